@@ -101,6 +101,12 @@ export class SimNode implements Watched {
     if (this.appliedIndex >= this.disk.storage.firstIndex()) this.disk.compact(this.state, kept);
   }
 
+  /** Lets one tick pass. As in `ClusterNode`, election time stands still while a vote may be being written. */
+  tick(): void {
+    const isVoting = this.#appends.length > 0 && this.lead === 0;
+    if (!isVoting) this.core.tick();
+  }
+
   /** Does what the core asks for, as far as the disk is free. */
   work(): void {
     while (this.isUp && this.core.hasReady()) {
@@ -154,21 +160,27 @@ export class SimNode implements Watched {
     }
   }
 
-  /** Writes all that waits, with one sync. */
+  /** Writes all that waits, with one sync. As in `ClusterNode`, answers that promise nothing new need no sync. */
   #appendNext(): void {
     const batch = this.#appends.length;
     if (batch === 0) return;
+    const before = this.disk.storage.initialState().hardState;
+    let mustSync = false;
     for (const { term, vote, commit, entries, snapshot } of this.#appends) {
+      const isPromise = term !== 0 && (term !== before.term || vote !== before.vote);
+      mustSync ||= isPromise || entries.length > 0 || snapshot !== undefined;
       this.#write(term === 0 ? undefined : { term, vote, commit }, entries, snapshot);
     }
-    this.#sync(() => {
+    const answer = (): void => {
       for (const { term, vote, snapshot, responses } of this.#appends.splice(0, batch)) {
         if (term > 0) this.#world.referee.stores(this.id, { term, vote });
         if (snapshot !== undefined) this.#restore(snapshot);
         for (const response of responses) this.#send(response);
       }
       this.#appendNext();
-    });
+    };
+    if (mustSync) this.#sync(answer);
+    else answer();
   }
 
   #applyNext(): void {

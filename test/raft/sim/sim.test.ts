@@ -21,6 +21,10 @@ for (const { seed, steps, found } of badSeeds) {
   });
 }
 
+test("three of four nodes with very slow disks elect a leader and confirm a write", () => {
+  assert.ok(simulate(1595923182, 1_000, "damaging").acknowledged > 0);
+});
+
 test("clusters keep their promises, and come together when all works again", () => {
   const first = seedFromEnvironment();
   console.log(`seeds from ${first}`);

@@ -167,13 +167,13 @@ export class World implements Surroundings {
     if (missedMs > 0) {
       // It learns of the time it has slept through before it hears anything else.
       this.timeline.after(missedMs, () => {
-        for (let count = 0; node.isUp && count < missedMs / paceMs; count++) node.core.tick();
+        for (let count = 0; node.isUp && count < missedMs / paceMs; count++) node.tick();
         this.#tick(node, paceMs);
       });
       return;
     }
     if (node.isUp) {
-      node.core.tick();
+      node.tick();
       this.#work(node);
     }
     this.timeline.after(paceMs, () => this.#tick(node, paceMs));
