@@ -14,11 +14,14 @@ const stackCharsMax = 16_384;
 const detailsMembersMax = 64;
 const heldErrorsMax = 8;
 
+/** The member in which an error says whether and when to retry. A subclass cannot replace it by accident, unlike `name` and `details`. */
+export const retryInstruction = Symbol.for("kron.retryInstruction");
+
 /** Name, message, stack, code and `details` of `thrown`, which may be anything. Never throws. */
 export function toLoggedError(thrown: unknown): LoggedError {
   try {
     if (!isError(thrown)) return ["Error", cut(describe(thrown), messageCharsMax), null, null];
-    const { code } = thrown as { code?: unknown };
+    const { code, [retryInstruction]: instruction } = thrown as { code?: unknown; [retryInstruction]?: unknown };
     const details = detailsOf(thrown);
     const base = [
       cut(String(thrown.name), nameCharsMax),
@@ -26,11 +29,20 @@ export function toLoggedError(thrown: unknown): LoggedError {
       typeof thrown.stack === "string" ? cut(thrown.stack, stackCharsMax) : null,
       typeof code === "string" ? cut(code, nameCharsMax) : null,
     ] as const;
-    return details === undefined ? base : [...base, details];
+    const logged: LoggedError = details === undefined ? base : [...base, details];
+    return isLoggedDetails(instruction) ? withInstruction(logged, instruction) : logged;
   } catch {
     // A getter or proxy of the thrown object failed.
     return ["Error", "The thrown value could not be read", null, null];
   }
+}
+
+/** The error with `instruction` in its details. It comes first there, as details that do not fit are left out at the end. */
+export function withInstruction(
+  [name, message, stack, code, details]: LoggedError,
+  instruction: LoggedDetails,
+): LoggedError {
+  return [name, message, stack, code, fittingMembers({ ...instruction, ...details, ...instruction })];
 }
 
 /** `error` with the details of another one, if that has any. */

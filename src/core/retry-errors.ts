@@ -3,6 +3,7 @@
  * process and worker.
  */
 
+import { retryInstruction } from "./logged-error.ts";
 import type { LoggedError } from "./record.ts";
 import { type DurationInput, parseDuration } from "./time/duration.ts";
 
@@ -11,20 +12,20 @@ const secondMs = 1_000;
 /** A server that asks for more than a day is not believed. */
 const headerMsMax = 86_400_000;
 
-/** Thrown by a callback or task when a retry cannot help: the run is dead at once. */
+/** Thrown by a callback or task when a retry cannot help: the run is dead at once. This also holds for subclasses. */
 export class NonRetriableError extends Error {
-  override readonly name: string = finalName;
+  override name: string = finalName;
 }
+Object.defineProperty(NonRetriableError.prototype, retryInstruction, { value: { noRetry: true } });
 
-/** Thrown by a callback or task to be tried again after `delay`, whatever the retry policy says. */
+/** Thrown by a callback or task to be tried again after `delay`, whatever the retry policy says. This also holds for subclasses. */
 export class RetryAfterError extends Error {
-  override readonly name: string = "RetryAfterError";
-  readonly details: { readonly retryAfterMs: number };
+  override name = "RetryAfterError";
 
   /** Throws `KRON_DURATION_INVALID` when `delay` cannot be read. */
   constructor(message: string, delay: DurationInput, options?: { readonly cause?: unknown }) {
     super(message, options);
-    this.details = { retryAfterMs: parseDuration(delay, "delay") };
+    Object.defineProperty(this, retryInstruction, { value: { retryAfterMs: parseDuration(delay, "delay") } });
   }
 }
 

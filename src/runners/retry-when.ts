@@ -4,7 +4,7 @@
  */
 
 import { isKronError } from "../core/errors.ts";
-import { fromLoggedError, toLoggedError } from "../core/logged-error.ts";
+import { fromLoggedError, toLoggedError, withInstruction } from "../core/logged-error.ts";
 import { isPlainObject, optionError } from "../core/options/option-reader.ts";
 import type { RetryWhen } from "../core/options/options.ts";
 import { parseDuration } from "../core/time/duration.ts";
@@ -43,7 +43,5 @@ function judged(error: unknown, when: RetryWhen, { signal, attempt }: RunContext
   if (answer === undefined || answer === true) return error;
   const verdict =
     answer === false ? { noRetry: true } : { retryAfterMs: parseDuration(answer, "what retry.when gives") };
-  const [name, message, stack, code, details] = toLoggedError(error);
-  // First, as details that are too many are left out at the end.
-  return fromLoggedError([name, message, stack, code, { ...verdict, ...details, ...verdict }]);
+  return fromLoggedError(withInstruction(toLoggedError(error), verdict));
 }

@@ -1,5 +1,5 @@
 import * as assert from "uvu/assert";
-import { toLoggedError } from "../../src/core/logged-error.ts";
+import { fromLoggedError, toLoggedError } from "../../src/core/logged-error.ts";
 import { isNonRetriable, NonRetriableError, RetryAfterError, retryDelayMs } from "../../src/core/retry-errors.ts";
 import { suite } from "../support/suite.ts";
 
@@ -13,6 +13,24 @@ test("errors with a retry instruction are recognised by their logged form", () =
   assert.is(later[0], "RetryAfterError");
   assert.is(retryDelayMs(later, 30_000), 90_000);
   assert.throws(() => new RetryAfterError("Busy", "soon"), /delay/);
+});
+
+test("a subclass keeps its retry instruction, also with a name and details of its own", () => {
+  // More details than the log keeps.
+  const details = Object.fromEntries(Array.from({ length: 100 }, (_, i) => [`field${i}`, "x".repeat(50)]));
+  class CardDeclined extends NonRetriableError {
+    override name = "CardDeclined";
+    readonly details = details;
+  }
+  class Throttled extends RetryAfterError {
+    override name = "Throttled";
+    readonly details = { status: 429 };
+  }
+  const declined = toLoggedError(new CardDeclined("No"));
+  assert.equal([declined[0], isNonRetriable(declined), declined[4]?.field0], ["CardDeclined", true, details.field0]);
+  // This is how an error comes from a thread or another process.
+  assert.ok(isNonRetriable(toLoggedError(fromLoggedError(declined))));
+  assert.equal(toLoggedError(new Throttled("Busy", "90s"))[4], { retryAfterMs: 90_000, status: 429 });
 });
 
 test("the header of an answer asks for the least time to wait, in seconds, up to a day", () => {
