@@ -7,7 +7,7 @@ import { splitScopedId, tenantOf } from "../core/tenant.ts";
 import type { AttemptHandle, AttemptOrder, Clock, ToDate } from "../ports.ts";
 import { outsideRequests } from "../system/no-request.ts";
 
-/** The argument of a callback. Its members can be destructured (`({ signal, progress }) => …`). */
+/** The argument of a callback. It can be destructured (`({ signal, progress }) => …`) and spread (`{ ...context, database }`). */
 export interface RunContext<Payload = unknown> {
   readonly timerId: string;
   /** The tenant of the timer; null for none. */
@@ -79,7 +79,7 @@ const unread = Symbol("unread");
 /** Node calls the method with this name when it prints an object. */
 const inspected = Symbol.for("nodejs.util.inspect.custom");
 
-/** The context of one attempt. */
+/** The context of one attempt. Its callback gets it through `forCallback`. */
 export class CallbackContext implements RunContext, AttemptHandle {
   readonly timerId: string;
   readonly attempt: number;
@@ -160,11 +160,6 @@ export class CallbackContext implements RunContext, AttemptHandle {
     this.#output = output;
   }
 
-  /** Replaces the payload by the value that a schema has returned. */
-  setPayload(payload: unknown): void {
-    this.#payload = payload;
-  }
-
   get idempotencyKey(): string {
     return this.#order.idempotencyKey;
   }
@@ -195,29 +190,7 @@ export class CallbackContext implements RunContext, AttemptHandle {
 
   /** All members, including those created on first access: for `console.log(context)`. */
   [inspected](): RunContext {
-    const { timerId, tenant, runId, attempt, maxAttempts, isManual, scheduledAt, dueAt, startedAt } = this;
-    const { scheduledAtMs, dueAtMs, startedAtMs, missedCount, payload, idempotencyKey, fencingToken } = this;
-    return {
-      timerId,
-      tenant,
-      runId,
-      attempt,
-      maxAttempts,
-      isManual,
-      payload,
-      scheduledAt,
-      dueAt,
-      startedAt,
-      scheduledAtMs,
-      dueAtMs,
-      startedAtMs,
-      missedCount,
-      idempotencyKey,
-      fencingToken,
-      signal: this.signal,
-      log: this.log,
-      progress: this.progress,
-    };
+    return { ...withOwnMembers(this) };
   }
 
   /** The data of the context: for loggers that write JSON. */
@@ -239,19 +212,41 @@ export class CallbackContext implements RunContext, AttemptHandle {
 }
 
 /**
- * The prototype of every context, so it is asked only for members that no context has.
- *
- * Workers of Kron for Python get the payload alone. A callback written for one reads `payload.list` from the context.
- * An error here shows the mistake; without it the callback would continue with `undefined`.
+ * The context as a callback gets it. It behaves like a plain object: a spread copies all members, and a wrapper can set members. A real
+ * plain object would need a signal for each attempt, which costs more than the rest of a run.
  */
-const otherMembers = new Proxy(Object.prototype, {
-  get(target, name, context: unknown) {
-    if (typeof name === "string" && context instanceof CallbackContext) checkMember(name, context);
-    return Reflect.get(target, name, context) as unknown;
-  },
-});
-Object.setPrototypeOf(CallbackContext.prototype, otherMembers);
+export function forCallback(context: CallbackContext): RunContext {
+  return new Proxy(context, likePlainObject);
+}
 
+const likePlainObject: ProxyHandler<CallbackContext> = {
+  get(context, name) {
+    if (typeof name === "string" && !(name in context)) checkMember(name, context);
+    return Reflect.get(context, name) as unknown;
+  },
+  set: (_, name, value, receiver: object) => setOwn(receiver, name, value),
+  ownKeys: (context) => Reflect.ownKeys(withOwnMembers(context)),
+  getOwnPropertyDescriptor: (context, name) =>
+    Reflect.getOwnPropertyDescriptor(Object.hasOwn(context, name) ? context : withOwnMembers(context), name),
+  preventExtensions: (context) => Reflect.preventExtensions(withOwnMembers(context)),
+};
+
+/** Turns the getters of the class into own members of `context`. */
+function withOwnMembers(context: CallbackContext): RunContext {
+  for (const [name, { get }] of Object.entries(Object.getOwnPropertyDescriptors(CallbackContext.prototype))) {
+    if (get !== undefined && !Object.hasOwn(context, name)) setOwn(context, name, get.call(context));
+  }
+  return context;
+}
+
+function setOwn(object: object, name: string | symbol, value: unknown): boolean {
+  return Reflect.defineProperty(object, name, { value, writable: true, enumerable: true, configurable: true });
+}
+
+/**
+ * Throws for a member that no context has, if it looks like a mistake. Workers of Kron for Python get the payload alone, so a callback
+ * written for one reads `payload.list` from the context. Without an error it would continue with `undefined`.
+ */
 function checkMember(name: string, context: CallbackContext): void {
   const { payload } = context;
   if (typeof payload === "object" && payload !== null && Object.hasOwn(payload, name)) {
@@ -259,6 +254,6 @@ function checkMember(name: string, context: CallbackContext): void {
     throw optionError(name, message, `Write async ({ payload }) => { … payload.${name} … }`);
   }
   const ours = name.replace(/_([a-z])/g, (_, letter: string) => letter.toUpperCase());
-  if (ours === name || !(ours in CallbackContext.prototype || Object.hasOwn(context, ours))) return;
+  if (!(ours in context)) return;
   throw optionError(name, `Expected a member of the context, got ${describe(name)}`, `Write ${ours}`);
 }

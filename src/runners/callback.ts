@@ -9,7 +9,7 @@ import type { TaskLimit } from "../core/task-limit.ts";
 import type { AttemptEnd, AttemptHandle, AttemptOrder, Clock, Runner } from "../ports.ts";
 import { outsideRequests } from "../system/no-request.ts";
 import { isThenable } from "../system/waiting.ts";
-import { type Callback, CallbackContext, type OutputSink } from "./callback-context.ts";
+import { type Callback, CallbackContext, forCallback, type OutputSink } from "./callback-context.ts";
 import type { CallbackExecutor } from "./callback-executor.ts";
 import { TaskPlaces } from "./task-places.ts";
 
@@ -118,7 +118,7 @@ function call(callback: Callback | undefined, context: CallbackContext): Attempt
     if (callback === undefined) {
       throw new KronError("KRON_NOT_STARTED", `Timer "${context.timerId}" has no callback in this process`);
     }
-    const result = outsideRequests(callback, context);
+    const result = outsideRequests(callback, forCallback(context));
     // `then` of a foreign promise may throw or answer twice; a promise of our own makes it answer once.
     return isThenable(result) ? Promise.resolve(result) : { kind: "succeeded", result };
   } catch (error) {

@@ -4,7 +4,7 @@ import { isKronError } from "../core/errors.ts";
 import { parsePayload, type StandardSchema } from "../core/payload-schema.ts";
 import { NonRetriableError } from "../core/retry-errors.ts";
 import { isThenable } from "../system/waiting.ts";
-import type { Callback, CallbackContext } from "./callback-context.ts";
+import type { Callback } from "./callback-context.ts";
 
 /**
  * Calls `callback` with the payload that the schema returns. A payload that does not fit makes the run dead, as the next attempt would fail
@@ -13,11 +13,7 @@ import type { Callback, CallbackContext } from "./callback-context.ts";
 export function withSchema(schema: StandardSchema | undefined, task: string, callback: Callback): Callback {
   if (schema === undefined) return callback;
   return (context) => {
-    const call = (payload: unknown): unknown => {
-      // All callbacks are called with one of these.
-      (context as CallbackContext).setPayload(payload);
-      return callback(context);
-    };
+    const call = (payload: unknown): unknown => callback(Object.assign(context, { payload }));
     let parsed: unknown;
     try {
       parsed = parsePayload(schema, context.payload, task);

@@ -24,6 +24,7 @@ import {
   type Callback,
   CallbackContext,
   type ContextOrder,
+  forCallback,
   type LogLevel,
   type OutputSink,
 } from "./callback-context.ts";
@@ -131,7 +132,7 @@ export class ModuleThread {
       const attempt = new ThreadAttempt(task, index, clock, toDate, this.#sayIfRead);
       this.#current = attempt;
       try {
-        const result = outsideRequests(() => this.#storage.run(attempt, call, attempt.context));
+        const result = outsideRequests(() => this.#storage.run(attempt, call, forCallback(attempt.context)));
         this.#succeed(attempt, isThenable(result) ? await result : result);
       } catch (error) {
         this.#fail(attempt, error);

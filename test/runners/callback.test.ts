@@ -77,7 +77,29 @@ test("a context shows all of itself when it is printed", () => {
   for (const name of ["timerId", "runId", "payload", "idempotencyKey", "signal", "log", "progress"]) {
     assert.ok(printed.includes(`${name}:`), name);
   }
-  assert.match(json, /"payload":\{"a":\[1\]\}.*"fencingToken":7/);
+  const { payload, fencingToken, signal } = JSON.parse(json) as Partial<RunContext>;
+  assert.equal([payload, fencingToken, signal], [{ a: [1] }, 7, undefined]);
+});
+
+test("a context can be spread, extended and frozen like a plain object", () => {
+  const { runner } = makeRunner();
+  const wrappers: ((context: RunContext) => RunContext & { database?: string })[] = [
+    (context) => ({ ...context, database: "shop" }),
+    ({ attempt, ...rest }) => ({ attempt, ...rest, database: "shop" }),
+    (context) => ({ ...Object.assign(context, { database: "shop" }) }),
+    (context) => Object.assign(Object.create(context) as RunContext, { database: "shop" }),
+    (context) => ({ ...Object.freeze(context), database: "shop" }),
+  ];
+  for (const wrap of wrappers) {
+    const seen: ReturnType<typeof wrap>[] = [];
+    runner.register(3, (context) => seen.push(wrap(context)));
+    runner.start(order, () => undefined).abort(new Error("Stop"));
+    assert.equal(
+      seen.map((one) => [one.database, one.payload, one.idempotencyKey, one.runId, one.dueAt, one.signal.aborted]),
+      [["shop", { a: [1] }, "t:1", "run_1", new Date(1_001), true]],
+      String(wrap),
+    );
+  }
 });
 
 test("done() is called once, and its errors do not count for the callback", () => {
