@@ -11,6 +11,7 @@ import {
   readOptions,
 } from "../../src/core/options/option-reader.ts";
 import { parseScheduleOptions } from "../../src/core/options/options.ts";
+import { heldPayload } from "../../src/core/payload-copy.ts";
 import { refuseRedacted } from "../../src/core/redact.ts";
 import { parseScopedId, scopedId, splitScopedId } from "../../src/core/tenant.ts";
 import { instantMsMax } from "../../src/core/time/instant.ts";
@@ -125,7 +126,7 @@ export class ImportReader {
     if (!isPlainObject(options)) throw optionError("options", "Expected options to be an object");
     const payload = untaggedPayload(options.payload);
     const { tenant, name } = splitScopedId(parseScopedId(line.id));
-    const request = parseScheduleOptions(name, { ...options, payload: payload ?? undefined }, (schedule) =>
+    const request = parseScheduleOptions(name, { ...options, payload }, (schedule) =>
       this.#recurrences.compile(name, schedule),
     );
     const id = scopedId(tenant, name);
@@ -154,7 +155,7 @@ export class ImportReader {
       nextAtMs,
       createdAtMs,
       isPaused: status === "paused",
-      payload,
+      payload: heldPayload(payload),
       payloadBytes,
     });
   }

@@ -259,7 +259,7 @@ function claimOf(state: State, run: Run): Claim {
     tenantId: tenant,
     runId,
     task: target.kind === "task" ? target.task : "",
-    payload: givenPayload(run.payload ?? timers.payload(run.slot) ?? null),
+    payload: givenPayload(run.payload ?? timers.payload(run.slot)),
     attempt: run.attempt,
     maxAttempts: lastAttemptOf(run, retry),
     fencingToken: run.token,

@@ -57,7 +57,7 @@ export const claim = object({
   tenantId: nullable(text()),
   runId: text(),
   task: text(),
-  payload: anything(),
+  payload: optional(anything("Missing if there is none; null then in the answer to a request without `max`")),
   attempt: count("", 1),
   maxAttempts: count("", 1),
   fencingToken: count("Greater than all earlier ones; send it with every report"),

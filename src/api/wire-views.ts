@@ -56,7 +56,7 @@ const runNames: readonly (keyof RunView)[] = [
 
 /** A timer as a tuple. */
 export function packTimer({ timer, anchorMs }: TimerRow): Tuple {
-  const tuple: unknown[] = timerNames.map<unknown>((name) => (name === "anchorMs" ? anchorMs : (timer[name] ?? null)));
+  const tuple: unknown[] = timerNames.map<unknown>((name) => (name === "anchorMs" ? anchorMs : packed(timer[name])));
   tuple[definitionAt] = encodeDefinition(timer.definition);
   return tuple;
 }
@@ -65,14 +65,14 @@ export function packTimer({ timer, anchorMs }: TimerRow): Tuple {
 export function unpackTimer(value: unknown): TimerRow {
   const members = tupleOf(value, timerNames, "a timer");
   const timer: Record<string, unknown> = { ...noTimer };
-  for (const [at, name] of timerNames.entries()) if (name !== "anchorMs") timer[name] = members[at] ?? undefined;
+  for (const [at, name] of timerNames.entries()) if (name !== "anchorMs") timer[name] = unpacked(members[at]);
   timer.definition = decodeDefinition(timer.definition);
   return { timer: timer as unknown as TimerFields, anchorMs: Number(members[timerNames.length - 1]) };
 }
 
 /** A finished occurrence as a tuple. */
 export function packHistory(entry: HistoryEntry): Tuple {
-  return historyNames.map((name) => entry[name] ?? null);
+  return historyNames.map((name) => packed(entry[name]));
 }
 
 /** Reads the tuple of a history entry. Throws `KRON_IPC_PROTOCOL` if it is none. */
@@ -103,9 +103,18 @@ export function roughBytes(value: unknown): number {
   return bytes;
 }
 
+/** In a tuple null means no value. So a payload or result that is null is sent as NaN, as in the log. */
+function packed(member: unknown): unknown {
+  return member === null ? Number.NaN : (member ?? null);
+}
+
+function unpacked(member: unknown): unknown {
+  return Number.isNaN(member) ? null : (member ?? undefined);
+}
+
 function membersOf<Name extends string>(value: unknown, names: readonly Name[], what: string): [Name, unknown][] {
   const tuple = tupleOf(value, names, what);
-  return names.map((name, at) => [name, tuple[at] ?? undefined]);
+  return names.map((name, at) => [name, unpacked(tuple[at])]);
 }
 
 function tupleOf(value: unknown, names: readonly string[], what: string): Tuple {

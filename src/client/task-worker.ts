@@ -19,8 +19,7 @@ import { unreachable } from "../core/assert.ts";
 import { BusyMap } from "../core/busy-map.ts";
 import { isKronError, KronError } from "../core/errors.ts";
 import { toLoggedError } from "../core/logged-error.ts";
-import { checkPayload, resultBytesMax } from "../core/payload.ts";
-import { copyPayload } from "../core/payload-copy.ts";
+import { keptResult } from "../core/payload-copy.ts";
 import type { TaskLimit } from "../core/task-limit.ts";
 import type { AttemptEnd, Clock, Logger, Random } from "../ports.ts";
 import { randomId } from "../system/system.ts";
@@ -360,18 +359,12 @@ function reportOf(
     return { report: { runId, fencingToken, outcome: "failed", error, ...(isCancelled && { noRetry: true }) }, bytes };
   }
   const report = { runId, fencingToken, outcome: "succeeded" } as const;
-  const { result } = end;
-  if (result === undefined || result === null) return { report, bytes: baseBytes };
-  try {
-    const bytes = baseBytes + checkPayload(result, "result", resultBytesMax);
-    if (!carries(result)) {
-      return { report, bytes, resultNote: "JSON has no form for bytes and bigints; use text" };
-    }
-    return { report: { ...report, result: copyPayload(result) }, bytes };
-  } catch (error) {
-    const resultNote = isKronError(error) ? error.message : "The result could not be read";
-    return { report, bytes: baseBytes, resultNote };
-  }
+  const kept = keptResult(end.result);
+  if (kept === undefined) return { report, bytes: baseBytes };
+  if ("note" in kept) return { report, bytes: baseBytes, resultNote: kept.note };
+  if (!carries(kept.value))
+    return { report, bytes: baseBytes, resultNote: "JSON has no form for bytes and bigints; use text" };
+  return { report: { ...report, result: kept.value }, bytes: baseBytes + kept.bytes };
 }
 
 interface ClaimsParts {

@@ -6,6 +6,7 @@ import { KronError } from "../core/errors.ts";
 import { wellFormed } from "../core/logged-error.ts";
 import { readTaskArguments, readTaskOptions, type WorkerTaskOptions } from "../core/options/job-options.ts";
 import { isPlainObject, optionError, readCount, readOptions, readText } from "../core/options/option-reader.ts";
+import { heldPayload } from "../core/payload-copy.ts";
 import type { SchemaOutput, StandardSchema } from "../core/payload-schema.ts";
 import type { TaskLimit } from "../core/task-limit.ts";
 import { lookupId } from "../core/tenant.ts";
@@ -227,7 +228,7 @@ export class Worker implements AsyncDisposable {
       dueAtMs: claim.dueAtMs,
       startedAtMs: this.#clock.nowMs(),
       missedCount: claim.missedCount,
-      payload: claim.payload ?? undefined,
+      payload: claim.payload === null ? heldPayload(null) : claim.payload,
       idempotencyKey: claim.idempotencyKey,
       fencingToken: claim.fencingToken,
     };

@@ -1,4 +1,5 @@
-import { checkPayload } from "./payload.ts";
+import { KronError } from "./errors.ts";
+import { checkPayload, resultBytesMax } from "./payload.ts";
 
 /** A frozen deep copy of data that `checkPayload` has accepted. Bytes are copied too, but cannot be frozen. */
 export function copyPayload(value: unknown): unknown {
@@ -11,8 +12,8 @@ export function copyPayload(value: unknown): unknown {
 }
 
 /**
- * A payload as the log holds it. There, null means no payload. So a payload that is null is held as NaN, which no payload can be, and
- * `givenPayload` reverses this.
+ * A payload or result as the log holds it. There, null means none. So null is held as NaN, which no payload can be. `givenPayload` reverses
+ * this.
  */
 export function heldPayload(payload: unknown): unknown {
   return payload === null ? Number.NaN : copyPayload(payload);
@@ -26,4 +27,20 @@ export function givenPayload(held: unknown): unknown {
 /** The bytes of a payload as it is held, 0 for none. Throws as `checkPayload` does. */
 export function heldBytes(held: unknown, bytesMax?: number): number {
   return held === null || held === undefined || Number.isNaN(held) ? 0 : checkPayload(held, "payload", bytesMax);
+}
+
+/** A copy of a result with its size in bytes, or why the history cannot keep it. */
+export type KeptResult = { readonly value: unknown; readonly bytes: number } | { readonly note: string };
+
+/** Checks and copies what a function has returned. Undefined for no result. Never throws. */
+export function keptResult(result: unknown): KeptResult | undefined {
+  if (result === undefined) return undefined;
+  try {
+    checkPayload(result, "result", resultBytesMax);
+    const value = copyPayload(result);
+    // Checked after the copy, as getters may return another value each time.
+    return { value, bytes: checkPayload(value, "result", resultBytesMax) };
+  } catch (error) {
+    return { note: error instanceof KronError ? error.message : "The result could not be read" };
+  }
 }

@@ -137,7 +137,7 @@ export type RunDue = readonly [
 export type RunTriggered = readonly [kind: typeof Kind.RUN_TRIGGERED, timer: number, start: 0 | 1, payload: unknown];
 /** A waiting or retrying run begins the attempt of this number. */
 export type RunStarted = readonly [kind: typeof Kind.RUN_STARTED, run: number, attempt: number];
-/** `tookUs`: microseconds the attempt took. `nextAtMs`: the fixed delay's next due time, else 0. */
+/** `tookUs`: microseconds the attempt took. `nextAtMs`: the fixed delay's next due time, else 0. `result`: see `heldPayload`. */
 export type RunSucceeded = readonly [
   kind: typeof Kind.RUN_SUCCEEDED,
   run: number,

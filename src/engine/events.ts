@@ -3,7 +3,7 @@
 import type { Outcome } from "../core/applied.ts";
 import type { KronError } from "../core/errors.ts";
 import type { Ending } from "../core/outcome.ts";
-import { copyPayload } from "../core/payload-copy.ts";
+import { copyPayload, givenPayload } from "../core/payload-copy.ts";
 import { Kind, kindName, type LoggedDetails, type LoggedError, type LogRecord } from "../core/record.ts";
 import { formatRunId, type Run } from "../core/run.ts";
 import type { State } from "../core/state/state.ts";
@@ -235,7 +235,7 @@ function emitRun(sink: EventSink, state: State, atMs: number, record: LogRecord,
     case Kind.RUN_SUCCEEDED: {
       const event = create("RUN_SUCCEEDED", run.attempt);
       event.durationMs = record[3] / 1_000;
-      if (record[5] !== null) event.result = copyPayload(record[5]);
+      if (record[5] !== null) event.result = givenPayload(record[5]);
       sink.emit("run", event);
       break;
     }

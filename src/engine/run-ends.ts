@@ -1,10 +1,8 @@
 /** Creates the records that end attempts: with the next attempt, the next due time, and the result or error for the history. */
 
-import { KronError } from "../core/errors.ts";
 import { detailsBytesMax } from "../core/logged-error.ts";
 import type { Ending } from "../core/outcome.ts";
-import { checkPayload, resultBytesMax } from "../core/payload.ts";
-import { copyPayload } from "../core/payload-copy.ts";
+import { heldPayload, keptResult } from "../core/payload-copy.ts";
 import {
   type CancelReason,
   Kind,
@@ -51,9 +49,19 @@ export class RunEnds {
     result: unknown,
     noteOfRunner?: string,
   ): { record: RunSucceeded; weight: number } {
-    const { value, note, bytes } = noteOfRunner === undefined ? keepable(result) : notKept(noteOfRunner);
-    const nextAtMs = this.#fixedDelayMs(run);
-    return { record: [Kind.RUN_SUCCEEDED, run.id, token, tookUs, nextAtMs, value, note], weight: 64 + bytes };
+    const kept = noteOfRunner === undefined ? keptResult(result) : { note: noteOfRunner };
+    const record = (value: unknown, note: string | null): RunSucceeded => [
+      Kind.RUN_SUCCEEDED,
+      run.id,
+      token,
+      tookUs,
+      this.#fixedDelayMs(run),
+      value,
+      note,
+    ];
+    if (kept === undefined) return { record: record(null, null), weight: 64 };
+    if ("note" in kept) return { record: record(null, kept.note), weight: 64 + kept.note.length };
+    return { record: record(kept.value ?? heldPayload(null), null), weight: 64 + kept.bytes };
   }
 
   /** Retried by the policy while attempts are left, dead otherwise. A lost attempt counts as interrupted. */
@@ -105,28 +113,4 @@ export class RunEnds {
  */
 export function failureWeight({ 6: [, message, stack, , details] }: RunFailed): number {
   return 256 + 3 * (message.length + (stack?.length ?? 0)) + (details === undefined ? 0 : detailsBytesMax);
-}
-
-interface Kept {
-  readonly value: unknown;
-  readonly note: string | null;
-  readonly bytes: number;
-}
-
-const nothingKept: Kept = { value: null, note: null, bytes: 0 };
-
-/** A result in the form that the history keeps, or a note why it cannot be kept. */
-function keepable(result: unknown): Kept {
-  if (result === undefined || result === null) return nothingKept;
-  try {
-    const bytes = checkPayload(result, "result", resultBytesMax);
-    return { value: copyPayload(result), note: null, bytes };
-  } catch (error) {
-    const note = error instanceof KronError ? error.message : "The result could not be read";
-    return notKept(note);
-  }
-}
-
-function notKept(note: string): Kept {
-  return { value: null, note, bytes: note.length };
 }

@@ -6,7 +6,7 @@ import { scheduleOptionsOf } from "../core/options/definition-options.ts";
 import { readCount, readOptions } from "../core/options/option-reader.ts";
 import type { InstantInput } from "../core/options/options.ts";
 import { outcomeOf, Status } from "../core/outcome.ts";
-import { copyPayload, givenPayload } from "../core/payload-copy.ts";
+import { givenPayload } from "../core/payload-copy.ts";
 import { redactDefinition } from "../core/redact.ts";
 import { type AttemptRecord, formatRunId } from "../core/run.ts";
 import { isReboot } from "../core/state/definition-table.ts";
@@ -188,7 +188,7 @@ export function viewRow(timerId: string, row: HistoryRow): HistoryEntry {
     attempts: row.attempts,
     missedCount: row.missedCount,
     failures: (detail?.failures ?? []).map(viewFailure),
-    ...(detail?.result !== undefined && { result: copyPayload(detail.result) }),
+    ...(detail?.result !== undefined && { result: givenPayload(detail.result) }),
     ...(detail?.resultNote !== undefined && { resultNote: detail.resultNote }),
     ...(detail?.reason !== undefined && { reason: detail.reason }),
     ...(detail?.ending !== undefined && { ending: detail.ending }),

@@ -16,6 +16,7 @@ import { assert } from "../core/assert.ts";
 import { describe, quote } from "../core/describe.ts";
 import { KronError } from "../core/errors.ts";
 import { fromLoggedError, toLoggedError } from "../core/logged-error.ts";
+import { keptResult } from "../core/payload-copy.ts";
 import type { Clock, OutputFile, ToDate } from "../ports.ts";
 import { pathOf } from "../system/file-path.ts";
 import { outsideRequests } from "../system/no-request.ts";
@@ -43,7 +44,7 @@ import {
   unreadCell,
   unreadMax,
 } from "./module-protocol.ts";
-import { clonableFields, portableResult } from "./portable.ts";
+import { clonableFields } from "./portable.ts";
 
 /** What a thread needs from the system. */
 export interface ThreadParts {
@@ -168,13 +169,13 @@ export class ModuleThread {
   }
 
   #succeed(attempt: ThreadAttempt, result: unknown): void {
-    const portable = portableResult(result);
-    if (portable === undefined) {
+    const kept = keptResult(result);
+    if (kept === undefined) {
       this.#end(attempt, Cell.DONE);
       return;
     }
-    if ("note" in portable) this.#ends.push(attempt.index, End.NOTE, portable.note);
-    else this.#ends.push(attempt.index, End.RESULT, portable.value);
+    if ("note" in kept) this.#ends.push(attempt.index, End.NOTE, kept.note);
+    else this.#ends.push(attempt.index, End.RESULT, kept.value);
     this.#end(attempt, Cell.REPORTED);
   }
 

@@ -1,34 +1,13 @@
-/**
- * Converts results and log fields of attempts so that they can be sent to another thread or process. Nothing here
- * throws.
- */
+/** Converts log lines of attempts so that they can be sent to another thread or process. Nothing here throws. */
 
 import { inspect } from "node:util";
-import { KronError } from "../core/errors.ts";
 import { wellFormed } from "../core/logged-error.ts";
-import { checkPayload, resultBytesMax } from "../core/payload.ts";
+import { checkPayload } from "../core/payload.ts";
 import { copyPayload } from "../core/payload-copy.ts";
 import { cutText } from "../core/utf8.ts";
 
-/** A result as plain data, or why it cannot be kept; undefined for no result. */
-export type PortableResult = { readonly value: unknown } | { readonly note: string } | undefined;
-
 const fieldsBytesMax = 64 * 1024;
 const textCharsMax = 16 * 1024;
-
-/** Converts a result. */
-export function portableResult(result: unknown): PortableResult {
-  if (result === undefined || result === null) return undefined;
-  try {
-    checkPayload(result, "result", resultBytesMax);
-    const value = copyPayload(result);
-    // Checked after the copy, as getters may return another value each time.
-    checkPayload(value, "result", resultBytesMax);
-    return { value };
-  } catch (error) {
-    return { note: error instanceof KronError ? error.message : "The result could not be read" };
-  }
-}
 
 /** Fields of a log line for another thread: unchanged where they can be cloned, as are errors, otherwise as text. */
 export function clonableFields(fields: object): object {

@@ -6,6 +6,7 @@
 
 import { KronError } from "../core/errors.ts";
 import { fromLoggedError, toLoggedError } from "../core/logged-error.ts";
+import { keptResult } from "../core/payload-copy.ts";
 import { decodeTarget, type TargetSpec, targetLayout } from "../core/target.ts";
 import { TimedSet } from "../core/timed-set.ts";
 import { protocolError } from "../ipc/protocol.ts";
@@ -22,7 +23,7 @@ import type {
 } from "../ports.ts";
 import type { ContextOrder, LogLevel, OutputSink } from "./callback-context.ts";
 import { PacedLink } from "./paced-link.ts";
-import { plainFields, plainText, portableResult } from "./portable.ts";
+import { plainFields, plainText } from "./portable.ts";
 import { RemoteOrder } from "./remote-order.ts";
 import {
   Answer,
@@ -220,10 +221,10 @@ export class RemoteHost {
   }
 
   #succeeded(id: number, result: unknown, noteOfRunner: string | undefined): void {
-    const portable = noteOfRunner === undefined ? portableResult(result) : { note: noteOfRunner };
-    if (portable === undefined) this.#doneSoon(id);
-    else if ("note" in portable) this.#sender.send([Answer.NOTE, id, portable.note]);
-    else this.#sender.send([Answer.RESULT, id, portable.value]);
+    const kept = noteOfRunner === undefined ? keptResult(result) : { note: noteOfRunner };
+    if (kept === undefined) this.#doneSoon(id);
+    else if ("note" in kept) this.#sender.send([Answer.NOTE, id, kept.note]);
+    else this.#sender.send([Answer.RESULT, id, kept.value]);
   }
 
   /** Successes without a result share a message, sent at the end of the turn. */

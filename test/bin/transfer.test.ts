@@ -212,6 +212,14 @@ test("a one-shot of a task that was due long ago runs after an import", async ()
   assert.is(kronJson(["doctor", "--data-dir", dataDir]).verdict, "ok");
 });
 
+test("a payload that is null stays null in an import", () => {
+  const dataDir = fresh();
+  const text = [head(), timer("none", { every: "1h" }), timer("null", { every: "1h", payload: null })].join("\n");
+  assert.is(importText(dataDir, text).exitCode, 0);
+  const payloads = timersOf(exportOf(dataDir)).map(({ options }) => (options as { payload?: unknown }).payload);
+  assert.equal(payloads, [undefined, null]);
+});
+
 test("all errors of an import are reported with their lines, and nothing is changed", () => {
   const dataDir = fresh();
   const wrong: [string, RegExp][] = [

@@ -66,6 +66,23 @@ test("a run is executed, and its result is in the history", async () => {
   await running;
 });
 
+test("null is a payload and a result, and none is undefined", async () => {
+  const seen: unknown[] = [];
+  const worker = workerOf().task("echo", ({ payload }) => {
+    seen.push(payload);
+    return payload;
+  });
+  void worker.run();
+  await client.schedule("echoing", { every: "1h", task: "echo", payload: "of the timer" });
+  const results = [
+    (await (await client.enqueue("echo", null)).finished()).result,
+    (await (await client.enqueue("echo")).finished()).result,
+    (await (await client.trigger("echoing", { payload: null })).finished()).result,
+  ];
+  assert.equal(seen, [null, undefined, null]);
+  assert.equal(results, seen);
+});
+
 test("a worker that has the task executes its jobs", async () => {
   const worker = workerOf().task("double", ({ payload }) => Number(payload) * 2);
   void worker.run();

@@ -120,7 +120,7 @@ test("a target is sent once for all orders that use it", async () => {
 
 test("every kind of end arrives unchanged; ends without details share a message", async () => {
   const { far, hands, start } = rig();
-  const started = Array.from({ length: 7 }, () => start());
+  const started = Array.from({ length: 8 }, () => start());
   await settle();
   const error = Object.assign(new TypeError("bad"), { code: "E_BAD", details: { exitCode: 3 } });
   const given: AttemptEnd[] = [
@@ -130,6 +130,7 @@ test("every kind of end arrives unchanged; ends without details share a message"
     { kind: "succeeded", result: () => 1 },
     { kind: "failed", error },
     { kind: "lost", error, ending: "thread-terminated" },
+    { kind: "succeeded", result: undefined },
     { kind: "succeeded", result: null },
   ];
   for (const [n, end] of given.entries()) hands.ends[n]?.(end);
@@ -137,7 +138,8 @@ test("every kind of end arrives unchanged; ends without details share a message"
   const shown = started.map(({ ends }) => ends.map(show).join());
   assert.equal(shown.slice(0, 3), ["succeeded null", 'succeeded {"a":1}', "succeeded null too large"]);
   assert.match(shown[3] ?? "", "succeeded null Expected result to be plain data, got a function");
-  assert.equal(shown.slice(4), ["failed E_BAD: bad", "lost thread-terminated E_BAD: bad", "succeeded null"]);
+  assert.equal(shown.slice(4, 7), ["failed E_BAD: bad", "lost thread-terminated E_BAD: bad", "succeeded null"]);
+  assert.equal(started[7]?.ends, [{ kind: "succeeded", result: null }]);
   assert.equal(
     far.sent.filter(([kind]) => kind === Answer.DONE),
     [[Answer.DONE, 1, 7]],

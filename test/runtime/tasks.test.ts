@@ -87,6 +87,39 @@ test("any JSON is a payload, and none is undefined: here, in attached processes,
   await kron.shutdown();
 });
 
+test("null is a result, and none is undefined: here, in attached processes, and after a restart", async () => {
+  const dataDir = freshDirectory();
+  const first = make({ dataDir });
+  await first.start();
+  const attached = make({ dataDir });
+  await attached.start({ attach: true });
+  const ids: string[] = [];
+  for (const [place, one] of [first, attached].entries()) {
+    const told: unknown[] = [];
+    one.on("run", ({ type, timerId, result }) => {
+      if (type === "RUN_SUCCEEDED" && timerId.startsWith(`${place}`)) told.push(result);
+    });
+    one.task(`echo${place}`, ({ payload }) => payload);
+    for (const payload of [null, undefined]) {
+      const id = `${place} ${payload}`;
+      ids.push(id);
+      assert.is((await (await one.enqueue(`echo${place}`, payload, { id })).finished()).result, payload, id);
+      assert.is((await one.history(id))[0]?.result, payload, id);
+      assert.is((await one.status(id))?.payload, payload, id);
+    }
+    await until(() => told.length === 2, "both events");
+    assert.equal(told, [null, undefined]);
+  }
+  await attached.shutdown();
+  await first.checkpoint();
+  await first.shutdown();
+  const next = make({ dataDir });
+  await next.start();
+  const results = await Promise.all(ids.map(async (id) => (await next.finished(id)).result));
+  assert.equal(results, [null, undefined, null, undefined]);
+  await next.shutdown();
+});
+
 test("finished() gives the result or the error of a run: while it is under way, later, and in the next process", async () => {
   const dataDir = freshDirectory();
   const kron = make({ dataDir });

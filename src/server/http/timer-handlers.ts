@@ -24,13 +24,11 @@ export function timerHandlers(api: ServerApi): Handlers<TimerRoute | OneOperatio
   const askOne = async (operation: OneOperation, call: Call<OneOperation>): Promise<unknown> => {
     const { id, runId, ...input } = call.input as OneInput;
     const { identity, tenant } = call;
-    // Clients of Kron 0.1 send null for no payload.
-    const asked = input.payload === null ? { ...input, payload: undefined } : input;
-    const ask = (key: TenantName | RunKey) => api.ask(operation, key, asked);
+    const ask = (key: TenantName | RunKey) => api.ask(operation, key, input);
     if (id === undefined) return ask({ tenant, runId: runId ?? "" });
     const key = keyOf(id, tenant);
     // With a payload, the caller decides what is executed, as with the definition.
-    const found = asked.payload === undefined ? undefined : await api.timer(key);
+    const found = input.payload === undefined ? undefined : await api.timer(key);
     if (found !== undefined) checkTarget(identity, { ...optionsOfTimer(found) });
     return ask(key);
   };

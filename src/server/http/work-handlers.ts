@@ -59,7 +59,10 @@ export function workHandlers(api: ServerApi): Handlers<WorkRoute> {
       const claims = await claimRuns(api, wish, caller.identify);
       if (claims.length > 0) caller.onUndelivered(() => void giveBack(api, wish, claims));
       const answer = toJson(claimsForm, { runs: claims }) as RouteOutput<"worker.poll">;
-      return max === undefined ? ((answer as { runs: never[] }).runs[0] ?? null) : answer;
+      if (max !== undefined) return answer;
+      // Workers of Kron 0.1 ask for one run, and expect null for no payload.
+      const [run] = (answer as { readonly runs: readonly object[] }).runs;
+      return run === undefined ? null : ({ payload: null, ...run } as typeof answer);
     },
     async "run.complete"({ tenant, input: { workerId, requestId, runs } }) {
       return { runs: await api.report(workerId, tenant, runs, requestId) };
