@@ -297,6 +297,7 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
       tasks: this.#tasks,
       recurrences: this.#recurrences,
       ask: (question) => this.#ask(question),
+      starting: () => this.#starting,
       isResponsible: () => store === undefined || this.#runtime?.hasEngine === true,
     });
   }
@@ -478,6 +479,7 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
       this.#phase = "open";
       hasJoined = how.attaches && this.#isStandby;
       this.#tasks.giveTo(this.#runtime);
+      if (this.#outbox !== undefined) await this.#outbox.open();
       await this.#beforeStart.carryOut(this.#runtime);
       if (!this.#isHeld && !this.#isStopped) await this.#runtime.ready();
       if (!this.#isStopped) this.#outbox?.begin();
@@ -614,6 +616,7 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
   async #abandonStart(): Promise<void> {
     this.#phase = "starting";
     try {
+      if (this.#outbox !== undefined) await this.#outbox.end();
       await this.#runtime?.closeNow();
     } catch (error) {
       this.#settings.logger.error({ err: error }, "The runtime could not be closed properly");

@@ -1,9 +1,15 @@
 /** `kron store status`, `check` and `migrate`: commands about a database with timers. */
 
-import { readStore } from "../../src/config/store-options.ts";
+import { readStore, type StoreSettings } from "../../src/config/store-options.ts";
 import { Database } from "../../src/postgres/database.ts";
-import { makeOutbox } from "../../src/postgres/outbox-table.ts";
-import { makeTenantSpace, migrate, readSecret, schemaVersion, tenantSpaceCount } from "../../src/postgres/schema.ts";
+import {
+  makeOutbox,
+  makeTenantSpace,
+  migrate,
+  readSecret,
+  schemaVersion,
+  tenantSpaceCount,
+} from "../../src/postgres/schema.ts";
 import { findProblems, readStoreFacts } from "../../src/postgres/store-facts.ts";
 import { noTables } from "../../src/postgres/store-node.ts";
 import { systemClock, systemRandom } from "../../src/system/system.ts";
@@ -56,11 +62,12 @@ export function storeCheck(context: CommandContext): Promise<ExitCodeValue> {
 
 /** Creates missing tables. */
 export function storeMigrate(context: CommandContext): Promise<void> {
-  return withDatabase(context, async (database, schema) => {
+  return withDatabase(context, async (database, place) => {
+    const { schema } = place;
     const isNew = (await readSecret(database, schema)) === undefined;
     const tools = { clock: systemClock(), random: systemRandom() };
-    await migrate(database, schema, tools);
-    await makeOutbox(database, schema);
+    await migrate(database, place, tools);
+    await makeOutbox(database, place, tools.clock);
     for (let space = 1; space <= tenantSpaceCount; space += 1) await makeTenantSpace(database, schema, space, tools);
     const text = `${schema}: the tables ${isNew ? "are made" : "were there"}`;
     print(context, { schema, tables: schemaVersion, isNew }, () => context.output.line(text));
@@ -75,7 +82,7 @@ function print({ name, output }: CommandContext, facts: object, toPeople: () => 
 
 /** As `withDatabase`, for a database with tables. */
 function withStore<T>(context: CommandContext, work: (database: Database, schema: string) => Promise<T>): Promise<T> {
-  return withDatabase(context, async (database, schema) => {
+  return withDatabase(context, async (database, { schema }) => {
     if ((await readSecret(database, schema)) === undefined) throw noTables(schema);
     return work(database, schema);
   });
@@ -83,16 +90,16 @@ function withStore<T>(context: CommandContext, work: (database: Database, schema
 
 async function withDatabase<T>(
   { store }: CommandContext,
-  work: (database: Database, schema: string) => Promise<T>,
+  work: (database: Database, settings: StoreSettings) => Promise<T>,
 ): Promise<T> {
   if (store === undefined) {
     const hint = "Write --store postgres://user@host/database";
     throw new CommandError(ExitCode.USAGE, "Expected the option --store with the URL of the database", hint);
   }
-  const { place, schema } = readStore(store);
-  const database = Database.open(place);
+  const settings = readStore(store);
+  const database = Database.open(settings.place);
   try {
-    return await work(database, schema);
+    return await work(database, settings);
   } finally {
     await database.close();
   }

@@ -6,6 +6,7 @@ import {
   type NetworkAddress,
   optionError,
   parseAddress,
+  type RawOptions,
   readOptions,
   readText,
 } from "../core/options/option-reader.ts";
@@ -19,7 +20,10 @@ export interface StoreOptions {
   readonly url?: string | undefined;
   /** A `Pool` of the package `pg`, in place of `url`; Kron does not close it. */
   readonly pool?: PgPool | undefined;
-  /** The schema with Kron's tables; default that of `?schema=` in the URL, else `"kron"`. Applications with different schemas share nothing. */
+  /**
+   * The schema with Kron's tables; default that of `?kron_schema=` or `?schema=` in the URL, else `"kron"`. Prisma's `?schema=public` does
+   * not count. Applications with different schemas share nothing.
+   */
   readonly schema?: string | undefined;
   /** After this time without a sign of life, another process runs the timers; default 10 s, from 1 s. */
   readonly lease?: DurationInput | undefined;
@@ -33,16 +37,21 @@ export interface StoreOptions {
 export type OutboxOptions = Pick<StoreOptions, "url" | "pool" | "schema">;
 
 /** The database and schema of an outbox. */
-export type OutboxSettings = Pick<StoreSettings, "place" | "schema">;
+export type OutboxSettings = Pick<StoreSettings, "place" | "schema" | "mayShareSchema">;
 
 /** The store of a runtime, checked. */
 export interface StoreSettings {
   readonly place: string | PgPool;
   readonly schema: string;
+  /** Whether Kron may create its tables beside others. False if `?schema=` names the schema, as that may be meant for Prisma. */
+  readonly mayShareSchema: boolean;
   readonly leaseMs: number;
   readonly listen: NetworkAddress | undefined;
   readonly advertise: NetworkAddress | undefined;
 }
+
+/** For a schema that may belong to the application. */
+export const ownSchemaHint = "Give Kron a schema of its own: add kron_schema=kron to the parameters of the URL";
 
 const names: ReadonlySet<string> = new Set(["url", "pool", "schema", "lease", "listen", "advertise"]);
 const textLengthMax = 4_096;
@@ -51,17 +60,9 @@ const outboxNames: ReadonlySet<string> = new Set(["url", "pool", "schema"]);
 /** Reads the option. Throws `KRON_OPTION_INVALID` and `KRON_DURATION_INVALID`. */
 export function readStore(value: unknown): StoreSettings {
   const given = isPlainObject(value) ? value : { url: value };
-  const {
-    url,
-    pool,
-    schema = schemaIn(given.url) ?? "kron",
-    lease = "10s",
-    listen,
-    advertise,
-  } = readOptions(given, "store", "store.", names);
+  const { lease = "10s", listen, advertise, ...database } = readOptions(given, "store", "store.", names);
   return {
-    place: readPlace("store", url, pool),
-    schema: readSchema("store", schema),
+    ...readDatabase("store", database),
     leaseMs: parseDuration(lease as DurationInput, "store.lease", { minMs: 1_000, maxMs: 3_600_000 }),
     listen: listen === undefined ? undefined : readAddress(listen, "store.listen"),
     advertise: advertise === undefined ? undefined : readAddress(advertise, "store.advertise"),
@@ -71,8 +72,18 @@ export function readStore(value: unknown): StoreSettings {
 /** Reads the option `outbox`. Throws `KRON_OPTION_INVALID`. */
 export function readOutbox(value: unknown): OutboxSettings {
   const given = isPlainObject(value) ? value : { url: value };
-  const { url, pool, schema = schemaIn(given.url) ?? "kron" } = readOptions(given, "outbox", "outbox.", outboxNames);
-  return { place: readPlace("outbox", url, pool), schema: readSchema("outbox", schema) };
+  return readDatabase("outbox", readOptions(given, "outbox", "outbox.", outboxNames));
+}
+
+function readDatabase(option: string, { url, pool, schema }: RawOptions): OutboxSettings {
+  const place = readPlace(option, url, pool);
+  const parameters = new URLSearchParams(typeof place === "string" ? /\?([^#]*)/.exec(place)?.[1] : undefined);
+  const own = schema ?? parameters.get("kron_schema") ?? undefined;
+  if (own !== undefined) return { place, schema: readSchema(option, own), mayShareSchema: true };
+  // Prisma writes `?schema=public` into each URL. The tables of the application are there, and Prisma drops those that it does not know.
+  const named = parameters.get("schema") || "public";
+  if (named === "public") return { place, schema: "kron", mayShareSchema: true };
+  return { place, schema: readSchema(option, named, ownSchemaHint), mayShareSchema: false };
 }
 
 function readPlace(option: string, url: unknown, pool: unknown): string | PgPool {
@@ -84,25 +95,22 @@ function readPlace(option: string, url: unknown, pool: unknown): string | PgPool
   throw optionError(`${option}.pool`, expected);
 }
 
-/** As in `postgres://host/database?schema=billing`, which Prisma also uses. */
-function schemaIn(url: unknown): string | undefined {
-  return /[?&]schema=([^&]+)/.exec(String(url))?.[1];
-}
-
 function readUrl(option: string, url: unknown): string {
   // An undefined store is an error too: each machine would use its own files, and run all timers.
   if (typeof url === "string" && /^postgres(ql)?:\/\//.test(url)) return url;
   // A URL may contain a password.
   const found = typeof url === "string" ? "another string" : describe(url);
-  const hint = `Write ${option}: process.env.DATABASE_URL, with a value such as postgres://user:password@host/database`;
+  const hint = String(url).startsWith("prisma")
+    ? "Only Prisma can use this URL; give the direct one, such as postgres://user:password@host/database"
+    : `Write ${option}: process.env.DATABASE_URL, with a value such as postgres://user:password@host/database`;
   throw optionError(option, `Expected ${option} to be the URL of a PostgreSQL database, got ${found}`, hint);
 }
 
 /** A name that means the same with and without quotes in SQL, unless it is a keyword. */
-function readSchema(option: string, value: unknown): string {
+function readSchema(option: string, value: unknown, hint?: string): string {
   const schema = readText(value, `${option}.schema`, 63);
   if (/^[a-z_][a-z0-9_]*$/.test(schema) && !schema.startsWith("pg_")) return schema;
-  throw optionError(`${option}.schema`, `Expected ${option}.schema to have only a-z, 0-9 and _, got "${schema}"`);
+  throw optionError(`${option}.schema`, `Expected ${option}.schema to have only a-z, 0-9 and _, got "${schema}"`, hint);
 }
 
 function readAddress(value: unknown, option: string): NetworkAddress {

@@ -6,7 +6,7 @@
 import { createHash } from "node:crypto";
 import { createRequire } from "node:module";
 import { join } from "node:path";
-import { codeOf, KronError } from "../core/errors.ts";
+import { codeOf, isKronError, KronError, messageOf } from "../core/errors.ts";
 import type { PgPool, PgResult } from "../ports.ts";
 import { systemClock } from "../system/system.ts";
 import { within } from "../system/waiting.ts";
@@ -191,21 +191,32 @@ export function isPassing(error: unknown): boolean {
   return /^(08|40|53|57|58)/.test(code) && code !== "53100";
 }
 
+/** Whether an error of `throwStoreError` only says that the server is away now. Other errors need a change of the settings. */
+export function isServerAway(error: unknown): boolean {
+  return isKronError(error, "KRON_STORE_FAILED") && isPassing(error.cause) && !isAboutTls(error.cause);
+}
+
 /** Throws `KRON_STORE_FAILED`, which tells users about the error of a statement. */
 export function throwStoreError(cause: unknown): never {
   const why = cause instanceof AggregateError ? String(cause.errors[0]) : String((cause as Error)?.message ?? cause);
-  const isAway = isPassing(cause);
-  const what = isAway ? "The database cannot be reached" : "The database refused a statement";
-  const hint = isAway
-    ? "Check that PostgreSQL runs, and the host, user and password of `store`"
-    : hintFor(codeOf(cause));
-  throw new KronError("KRON_STORE_FAILED", `${what}: ${why}`, { cause, hint });
+  const what = isPassing(cause) ? "The database cannot be reached" : "The database refused a statement";
+  throw new KronError("KRON_STORE_FAILED", `${what}: ${why}`, { cause, hint: hintFor(cause) });
 }
 
-function hintFor(code: unknown): string {
+function hintFor(error: unknown): string {
+  const code = codeOf(error);
   if (code === "42501") {
     return "Grant the user usage on the schema, and select, insert, update, delete and truncate on all its tables";
   }
+  if (isAboutTls(error)) {
+    return "Unlike Prisma and psql, the driver pg needs TLS and a valid certificate also with sslmode=prefer and require. In the URL, name the authority with sslrootcert=FILE, or write sslmode=no-verify or sslmode=disable";
+  }
+  if (isPassing(error)) return "Check that PostgreSQL runs, and the host, user and password in its URL";
   // Invalid authorization, and a database that does not exist.
-  return /^(28|3D)/.test(String(code)) ? "Check the user, password and database in `store`" : "Run `kron store check`";
+  return /^(28|3D)/.test(String(code)) ? "Check the user, password and database in the URL" : "Run `kron store check`";
+}
+
+/** Whether the server has no TLS, or a certificate that the driver does not accept. */
+function isAboutTls(error: unknown): boolean {
+  return /CERT|UNABLE_TO_VERIFY/.test(String(codeOf(error))) || messageOf(error).includes("does not support SSL");
 }

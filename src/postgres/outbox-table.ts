@@ -8,7 +8,6 @@
  *     error    why Kron has refused the job; such a row stays until it is removed by hand
  */
 
-import { codeOf, KronError } from "../core/errors.ts";
 import type { Clock } from "../ports.ts";
 import { pause } from "../system/waiting.ts";
 import type { Database } from "./database.ts";
@@ -28,26 +27,6 @@ export type TakenJob = "taken" | "later" | { readonly refusal: string };
 
 /** The number of rows that one transaction takes. */
 const rowsMax = 200;
-
-/** Creates the table, unless it exists. Rejects with `KRON_STORE_UNUSABLE` if the user may not, and with errors of the database. */
-export async function makeOutbox(database: Database, schema: string): Promise<void> {
-  const { rows } = await database.query("select to_regclass($1) is not null as found", [`"${schema}".outbox`]);
-  if (rows[0]?.found === true) return;
-  try {
-    await database.query(`create schema if not exists "${schema}"`);
-    await database.query(`create table if not exists "${schema}".outbox (
-      id bigint generated always as identity primary key, made timestamptz not null default clock_timestamp(),
-      job json not null, error text)`);
-  } catch (cause) {
-    // Another process has created it at the same time.
-    if (codeOf(cause) === "23505" || codeOf(cause) === "42P07") return;
-    if (codeOf(cause) !== "42501") throw cause;
-    throw new KronError("KRON_STORE_UNUSABLE", `The database user has no right to create the table ${schema}.outbox`, {
-      cause,
-      hint: "Run `kron store migrate` once, with a user who has that right",
-    });
-  }
-}
 
 /**
  * The statement that adds jobs, given as JSON. It has no parameters, because each database library passes them in another way.

@@ -10,8 +10,10 @@
  * emptied by itself. They are made when the first of their tenants has a timer.
  *
  *     node                      the processes that share these spaces out among themselves
+ *     outbox                    jobs of the transactions of applications: see `outbox-table.ts`
  */
 
+import { type OutboxSettings, ownSchemaHint } from "../config/store-options.ts";
 import { codeOf, isKronError, KronError } from "../core/errors.ts";
 import type { Clock, Random } from "../ports.ts";
 import { pause } from "../system/waiting.ts";
@@ -33,6 +35,11 @@ export function tableOf(space: number, name: SpaceTable): string {
   return space === 0 ? name : `space_${space}_${name}`;
 }
 
+/** The schema for Kron's tables. */
+export type SchemaPlace = Pick<OutboxSettings, "schema" | "mayShareSchema">;
+
+const ownTables = "^(store|space|node|outbox|(space_[0-9]+_)?(log|snapshot)_[01])$";
+const outboxColumns = ["id", "made", "job", "error"];
 const secretBytes = 32;
 const uuidBytes = 16;
 const triesMax = 10;
@@ -58,6 +65,8 @@ export async function readSecret(database: Database, schema: string): Promise<Ui
   } catch (error) {
     // No such schema, no such table.
     if (codeOf(error) === "3F000" || codeOf(error) === "42P01") return undefined;
+    // No such column.
+    if (codeOf(error) === "42703") throw foreignTable(schema, "store");
     if (isKronError(error)) throw error;
     throwStoreError(error);
   }
@@ -66,10 +75,12 @@ export async function readSecret(database: Database, schema: string): Promise<Ui
 /** Creates missing tables, and returns the secret. Several nodes may do this at the same time. */
 export async function migrate(
   database: Database,
-  schema: string,
+  place: SchemaPlace,
   { clock, random }: { readonly clock: Clock; readonly random: Random },
 ): Promise<Uint8Array> {
+  const { schema } = place;
   const make = async (query: Query): Promise<void> => {
+    await makeSchema(query, place);
     for (const statement of [...storeStatements(schema), ...spaceStatements(schema, 0)]) await query(statement);
     const secret = Buffer.from(random.bytes(secretBytes));
     await query(`insert into "${schema}".store (version, secret) values ($1, $2)`, [schemaVersion, secret]);
@@ -101,6 +112,44 @@ export async function makeTenantSpace(
   await untilMade(database, schema, clock, find, make);
 }
 
+/** Creates the table of the outbox, unless it exists. Rejects with `KRON_STORE_FAILED` and `KRON_STORE_UNUSABLE`. */
+export async function makeOutbox(database: Database, place: SchemaPlace, clock: Clock): Promise<void> {
+  const { schema } = place;
+  const find = async (): Promise<true | undefined> => {
+    const text = "select attname from pg_attribute where attrelid = to_regclass($1)";
+    const { rows } = await database.query(text, [`"${schema}".outbox`]).catch(throwStoreError);
+    if (rows.length === 0) return undefined;
+    if (outboxColumns.every((name) => rows.some(({ attname }) => attname === name))) return true;
+    throw foreignTable(schema, "outbox");
+  };
+  const make = async (query: Query): Promise<void> => {
+    await makeSchema(query, place);
+    await query(`create table "${schema}".outbox (
+      id bigint generated always as identity primary key, made timestamptz not null default clock_timestamp(),
+      job json not null, error text)`);
+  };
+  await untilMade(database, schema, clock, find, make);
+}
+
+/** Creates the schema, unless it exists. Rejects with `KRON_STORE_UNUSABLE` if it has other tables, and Kron may not share it. */
+async function makeSchema(query: Query, { schema, mayShareSchema }: SchemaPlace): Promise<void> {
+  const { rows } = await query(
+    `select (select min(relname::text) from pg_class where relnamespace = s.oid and relkind in ('r', 'p') and relname !~ $2) as other
+       from pg_namespace s where nspname = $1`,
+    [schema, ownTables],
+  );
+  const [found] = rows;
+  // `if not exists` would need the right to create a schema, also if it is there.
+  if (found === undefined) await query(`create schema "${schema}"`);
+  else if (found.other !== null && !mayShareSchema) throw foreignTable(schema, String(found.other));
+}
+
+/** The error for a schema with a table that Kron has not made. */
+function foreignTable(schema: string, table: string): KronError {
+  const message = `Expected only tables of Kron in the schema ${schema}, found a table ${table} of another program`;
+  return new KronError("KRON_STORE_UNUSABLE", message, { hint: ownSchemaHint });
+}
+
 /** Returns the result of `find`. Calls `make` in a transaction until there is one. */
 async function untilMade<Found>(
   database: Database,
@@ -115,6 +164,7 @@ async function untilMade<Found>(
     try {
       await database.transaction(make);
     } catch (error) {
+      if (isKronError(error)) throw error;
       if (codeOf(error) === "42501") throw forbidden(schema, error);
       // Another node may have created them.
       if (tries === 1) throwStoreError(error);
@@ -145,7 +195,6 @@ function spaceStatements(schema: string, space: number): readonly string[] {
 
 function storeStatements(schema: string): readonly string[] {
   return [
-    `create schema if not exists "${schema}"`,
     `create table "${schema}".store (version int not null, secret bytea not null)`,
     `create unique index on "${schema}".store ((true))`,
     // This row is updated with each append. There is space for the new version on the same page, and no index changes.

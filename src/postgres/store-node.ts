@@ -104,7 +104,7 @@ export class StoreNode {
     const database = Database.open(settings.place);
     try {
       const { schema, leaseMs } = settings;
-      const secret = await (tools.isNewRefused ? readSecret(database, schema) : migrate(database, schema, tools));
+      const secret = await (tools.isNewRefused ? readSecret(database, schema) : migrate(database, settings, tools));
       if (secret === undefined) throw noTables(schema);
       return new StoreNode(settings, tools, new Space(database, schema, leaseMs), secret);
     } catch (error) {
@@ -210,7 +210,7 @@ export class StoreNode {
 /** The error for a database without timers. */
 export function noTables(schema: string): KronError {
   return new KronError("KRON_STORE_UNUSABLE", `The database has no tables of Kron in the schema ${schema}`, {
-    hint: "Start the application, which makes them, or `kron store migrate`; or name another schema with ?schema= in the URL",
+    hint: "Start the application, which makes them, or `kron store migrate`; or name another schema with ?kron_schema= in the URL",
   });
 }
 

@@ -28,7 +28,6 @@ import type { CancelWait, Clock } from "../ports.ts";
 import type { Database } from "../postgres/database.ts";
 import {
   insertIntoOutbox,
-  makeOutbox,
   type OutboxJob,
   type TakenJob,
   takeFromOutbox,
@@ -61,6 +60,8 @@ export interface OutboxParts {
   readonly recurrences: Recurrences;
   /** Runs a call on the runtime. */
   readonly ask: <Answer>(question: (runtime: Runtime) => Promise<Answer>) => Promise<Answer>;
+  /** The `start()` that has not ended yet, if there is one. */
+  readonly starting: () => Promise<void> | undefined;
   /** Whether this process also takes over the jobs of other processes. */
   readonly isResponsible: () => boolean;
 }
@@ -79,6 +80,8 @@ export class Outbox {
   #cancelWait: CancelWait | undefined;
   #checking: Promise<void> | undefined;
   #database: Database | undefined;
+  /** Connects and creates the table. Undefined after it has failed. */
+  #opening: Promise<Database> | undefined;
   /** The first error of the current read. */
   #failure: unknown;
   /** That of the last complete read. */
@@ -98,6 +101,7 @@ export class Outbox {
       const timers = given.map((job) => this.#read(job, tenant));
       const jobs = tenant === null ? given : given.map((job) => ({ ...job, tenant }));
       for (const timer of timers) await tasks.check(timer);
+      await this.#untilTable();
       await execute(insertIntoOutbox(outbox.schema, jobs.map(toJson)));
       this.#checkSoon();
       return timers.map(({ id }) => ({ timerId: splitScopedId(id).name, action: "queued" }));
@@ -113,6 +117,17 @@ export class Outbox {
         return timer as ScheduleResult;
       },
     };
+  }
+
+  /**
+   * Creates the table. Rejects with `KRON_STORE_UNUSABLE` and `KRON_STORE_FAILED` if jobs could never be taken over, as without the driver.
+   * Resolves if the database is only away, because timers in files do not need it. `end` closes the connections.
+   */
+  async open(): Promise<void> {
+    await this.#connect().catch(async (error: unknown) => {
+      const { isServerAway } = await import("../postgres/database.ts");
+      if (!isServerAway(error)) throw error;
+    });
   }
 
   /** Begins to take over jobs. */
@@ -137,7 +152,7 @@ export class Outbox {
     };
     if (this.#isAway) return this.#lastFailure;
     // The next check reports an error of the database.
-    const settled = taken().catch(() => undefined);
+    const settled = taken().catch(ignore);
     if (!(await within(this.#clock, settled, endMsMax))) this.#isAway = true;
     return failure;
   }
@@ -146,8 +161,32 @@ export class Outbox {
   async end(): Promise<void> {
     this.#isOpen = false;
     this.#cancelWait?.();
-    const closed = Promise.resolve(this.#checking).then(() => this.#database?.close());
+    const opening = this.#opening;
+    this.#opening = undefined;
+    this.#database = undefined;
+    const closed = Promise.resolve(this.#checking).then(() => opening?.then((database) => database.close(), ignore));
     await within(this.#clock, closed, endMsMax);
+  }
+
+  #connect(): Promise<Database> {
+    this.#opening ??= openTable(this.#parts.outbox, this.#clock).then(
+      (database) => {
+        this.#database = database;
+        return database;
+      },
+      (error: unknown) => {
+        this.#opening = undefined;
+        throw error;
+      },
+    );
+    return this.#opening;
+  }
+
+  /** The table may be missing during the start, or if the database was away then. If it still is, the insert fails and says why. */
+  async #untilTable(): Promise<void> {
+    await this.#parts.starting()?.catch(ignore);
+    if (this.#isOpen && this.#database === undefined)
+      await within(this.#clock, this.#connect().catch(ignore), endMsMax);
   }
 
   /** The transaction of a call usually commits within moments. */
@@ -179,8 +218,7 @@ export class Outbox {
     this.#waitMs = Math.min(this.#waitMs * 2, waitMsMax);
     this.#failure = undefined;
     try {
-      this.#database ??= await openTable(outbox);
-      const count = await takeFromOutbox(this.#database, outbox.schema, (jobs) => this.#take(jobs));
+      const count = await takeFromOutbox(await this.#connect(), outbox.schema, (jobs) => this.#take(jobs));
       if (count > 0) this.#waitMs = waitMsMin;
     } catch (error) {
       this.#failure = error;
@@ -244,11 +282,16 @@ export class Outbox {
   }
 }
 
-async function openTable({ place, schema }: OutboxSettings): Promise<Database> {
-  const { Database } = await import("../postgres/database.ts");
-  const database = Database.open(place);
+const ignore = (): void => undefined;
+
+async function openTable(outbox: OutboxSettings, clock: Clock): Promise<Database> {
+  const [{ Database }, { makeOutbox }] = await Promise.all([
+    import("../postgres/database.ts"),
+    import("../postgres/schema.ts"),
+  ]);
+  const database = Database.open(outbox.place);
   try {
-    await makeOutbox(database, schema);
+    await makeOutbox(database, outbox, clock);
     return database;
   } catch (error) {
     await database.close();

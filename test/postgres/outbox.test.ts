@@ -1,6 +1,6 @@
 /** Jobs that an application hands over in transactions of its own. */
 
-import { createRequire } from "node:module";
+import Module, { createRequire } from "node:module";
 import { equal, is, match, ok } from "uvu/assert";
 import { checkKronOptions } from "../../src/config/kron-options.ts";
 import { Recurrences } from "../../src/engine/recurrences.ts";
@@ -17,6 +17,7 @@ import { codeOf, make } from "../support/runtimes.ts";
 import { suite } from "../support/suite.ts";
 
 const test = suite("outbox");
+const noFiles = { dataDir: undefined, snapshot: undefined };
 
 if (postgresMissing !== undefined) test.skip("all", postgresMissing);
 else {
@@ -59,11 +60,11 @@ else {
     client.release();
   };
 
-  const untilTable = (schema: string): Promise<unknown> =>
-    until(async () => {
-      const { rows } = await pool.query("select to_regclass($1) is not null as found", [`${schema}.outbox`]);
-      return rows[0]?.found === true;
-    }, "no table for the outbox");
+  const tablesOf = async (database: PgPool): Promise<string[]> => {
+    const text =
+      "select schemaname || '.' || tablename as name from pg_tables where schemaname !~ '^(pg_|information)'";
+    return (await database.query(text)).rows.map(({ name }) => String(name)).sort();
+  };
 
   /** Rows are removed after their jobs were made. */
   const untilEmpty = (schema: string): Promise<unknown> =>
@@ -72,7 +73,6 @@ else {
   test("a job exists once when its transaction commits, and never when it is rolled back", async () => {
     const schema = newSchema();
     const { kron, payloads } = await start({ outbox: { url: server.url, schema } });
-    await untilTable(schema);
     await inTransaction("rollback", (tx) => kron.within(tx).enqueue("note", "lost"));
     let id = "";
     await inTransaction("commit", async (tx) => {
@@ -92,10 +92,84 @@ else {
     await kron.shutdown();
   });
 
+  test("within() works in a new database during the first start, also of several processes at once", async () => {
+    for (const option of ["outbox", "store"]) {
+      const options = { [option]: { url: server.url, schema: newSchema() }, ...(option === "store" && noFiles) };
+      const processes = [make(options), make(options)];
+      const started = processes.map((kron) => kron.start());
+      await Promise.all(processes.map((kron) => inTransaction("commit", (tx) => kron.within(tx).enqueue("note"))));
+      await Promise.all(started);
+      await Promise.all(processes.map((kron) => kron.shutdown()));
+    }
+  });
+
+  test("start() goes on without a database that is away, and the first within() after it makes the table", async () => {
+    let isAway = true;
+    const unsteady: PgPool = {
+      query: (text, values) => (isAway ? Promise.reject(new Error("Connection refused")) : pool.query(text, values)),
+      connect: () => pool.connect(),
+    };
+    const { kron } = await start({ outbox: { pool: unsteady, schema: newSchema() } });
+    isAway = false;
+    await inTransaction("commit", (tx) => kron.within(tx).enqueue("note", 1, { id: "first" }));
+    is((await kron.finished("first")).outcome, "SUCCEEDED");
+    await kron.shutdown();
+  });
+
+  test("start() fails if jobs of the outbox could never run, and works after the cause is removed", async () => {
+    const schema = newSchema();
+    await pool.query(`create role ${schema} login`);
+    const kron = make({ outbox: { url: server.url.replace("postgres@", `${schema}@`), schema } });
+    is(await codeOf(() => kron.start()), "KRON_STORE_UNUSABLE");
+    // The user may not create a schema, and needs not.
+    await pool.query(`create schema ${schema} authorization ${schema}`);
+    await kron.start();
+    await kron.shutdown();
+    is(await codeOf(() => make({ outbox: `${server.url}-none` }).start()), "KRON_STORE_FAILED");
+    const withTls = make({ outbox: `${server.url}?sslmode=verify-full` });
+    match((await withTls.start().catch((error) => error))?.hint, /sslmode=disable/);
+  });
+
+  test("start() fails without the package pg", async () => {
+    const modules = Module as unknown as { _load(name: string, ...more: unknown[]): unknown };
+    const load = modules._load;
+    modules._load = (name, ...more) => load.call(modules, name === "pg" ? "not-installed" : name, ...more);
+    const failure = await make({ outbox: server.url })
+      .start()
+      .catch((error) => error);
+    modules._load = load;
+    equal([failure?.code, failure?.hint], ["KRON_STORE_UNUSABLE", "Run `npm install pg`"]);
+  });
+
+  test("the URL of Prisma never puts Kron's tables among those of the application", async () => {
+    await pool.query("create database prisma");
+    const url = server.url.replace(/[^/]*$/, "prisma");
+    const shop = new Pool({ connectionString: url });
+    await shop.query("create table store (name text); create table outbox (topic text)");
+    await shop.query("create schema shop; create table shop.orders (id int)");
+    const before = await tablesOf(shop);
+    for (const option of ["outbox", "store"]) {
+      const startAt = (parameters: string) =>
+        start({ [option]: `${url}?${parameters}`, ...(option === "store" && noFiles) });
+      is(await codeOf(() => startAt("schema=shop")), "KRON_STORE_UNUSABLE");
+      is(await codeOf(() => startAt("kron_schema=public")), "KRON_STORE_UNUSABLE");
+      for (const schema of ["schema=public", "schema=shop&kron_schema=kron"]) {
+        const { kron } = await startAt(`connection_limit=1&${schema}&pool_timeout=0&pgbouncer=true&socket_timeout=3`);
+        const { timerId } = await kron.within(shop).enqueue("note");
+        is((await kron.finished(timerId)).outcome, "SUCCEEDED");
+        await kron.shutdown();
+      }
+    }
+    equal(
+      (await tablesOf(shop)).filter((name) => !name.startsWith("kron.")),
+      before,
+    );
+    await shop.end();
+  });
+
   test("a timer of a task runs however late it is taken over, unless its time had long passed before", async () => {
     const schema = newSchema();
     const { kron } = await start({ outbox: { url: server.url, schema } });
-    await untilTable(schema);
     const at = new Date(Date.now() - 10 * 86_400_000).toISOString();
     const jobs = [
       { id: "after", after: "1h" },
@@ -112,7 +186,7 @@ else {
   });
 
   test("every process finds a job as soon as its transaction has committed", async () => {
-    const options = { store: { url: server.url, schema: newSchema() }, dataDir: undefined, snapshot: undefined };
+    const options = { store: { url: server.url, schema: newSchema() }, ...noFiles };
     const processes = [(await start(options)).kron, (await start(options)).kron];
     for (const [at, kron] of [...processes, ...processes].entries()) {
       await inTransaction("commit", async (tx) => {
@@ -129,7 +203,6 @@ else {
   test("status() finds a timer as soon as its transaction has committed", async () => {
     const schema = newSchema();
     const { kron } = await start({ outbox: { url: server.url, schema } });
-    await untilTable(schema);
     for (const id of ["a", "b", "c"]) {
       await inTransaction("commit", (tx) => kron.within(tx).schedule(id, { task: "note", after: "1h" }));
       is((await kron.status(id))?.state, "scheduled");
@@ -151,7 +224,6 @@ else {
       connect: () => ask(() => pool.connect()),
     };
     const { kron } = await start({ outbox: { pool: unsteady, schema } });
-    await untilTable(schema);
     isAway = true;
     is(await kron.status("missing"), undefined);
     callCount = 0;
@@ -169,7 +241,6 @@ else {
     const logger = { ...quiet, warn: (_details: object, message: string) => void warnings.push(message) };
     const options = { outbox: { url: server.url, schema }, logger };
     const first = await start(options);
-    await untilTable(schema);
     await first.kron.shutdown();
     await pool.query(`insert into ${schema}.outbox (job) values ('{"task":"note","payload":"held"}')`);
     const frozen = await pool.connect();
@@ -194,7 +265,6 @@ else {
       return nodeDisk.write(...given);
     };
     const { kron, payloads } = await start({ outbox: { url: server.url, schema }, disk: { ...nodeDisk, write } });
-    await untilTable(schema);
     isFull = true;
     await inTransaction("commit", (tx) => kron.within(tx).enqueue("note", "late", { id: "job" }));
     // The first call finds the reason, the second one is answered without another look.
@@ -209,7 +279,6 @@ else {
   test("jobs and timers of a tenant are its own", async () => {
     const schema = newSchema();
     const { kron, payloads } = await start({ outbox: { url: server.url, schema } });
-    await untilTable(schema);
     const acme = kron.tenant("acme");
     await inTransaction("commit", async (tx) => {
       is((await acme.within(tx).enqueue("note", "job", { id: "job" })).timerId, "job");
@@ -240,7 +309,6 @@ else {
       },
     };
     const { kron, payloads } = await start({ outbox: { pool: failing, schema } });
-    await untilTable(schema);
     await inTransaction("commit", async (tx) => {
       await kron.within(tx).enqueue("note", "job");
       await kron.within(tx).schedule("timer", { task: "note", after: 0, payload: "timer" });
@@ -254,7 +322,6 @@ else {
   test("rows can be written with SQL, and an invalid one stays with the reason", async () => {
     const schema = newSchema();
     const { kron, payloads } = await start({ outbox: { url: server.url, schema } });
-    await untilTable(schema);
     const jobs = [
       '{"task":"note","payload":1}',
       '{"task":"note","after":"soon","id":"x"}',
@@ -295,7 +362,7 @@ else {
     const note = (_details: object, message: string): void => {
       logged.push(message);
     };
-    const outbox = { place: pool, schema: newSchema() };
+    const outbox = { place: pool, schema: newSchema(), mayShareSchema: true };
     const settings = checkKronOptions({ logger: { ...quiet, warn: note, info: note } });
     let tries = 0;
     const enqueue = async (): Promise<readonly ScheduleResult[]> => {
@@ -308,11 +375,12 @@ else {
       settings,
       recurrences: new Recurrences(systemZones()),
       tasks: { check: () => undefined },
+      starting: () => undefined,
       isResponsible: () => true,
       ask: (question) => question({ enqueue } as unknown as Runtime),
     });
+    await taking.open();
     taking.begin();
-    await untilTable(outbox.schema);
     await taking.within(pool, null).enqueue("note");
     await until(() => logged.length === 2, "a warning and its end");
     is(tries, 4);
@@ -324,7 +392,6 @@ else {
     const store = { url: server.url, schema: newSchema(), lease: "2s" };
     const { kron, payloads } = await start({ dataDir: undefined, store });
     const producer = make({ dataDir: undefined, store });
-    await untilTable(store.schema);
     await inTransaction("commit", (tx) => producer.within(tx).enqueue("note", 7));
     await until(() => payloads.length === 1, "a job");
     ok(payloads[0] === 7);

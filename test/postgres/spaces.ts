@@ -14,7 +14,7 @@ export async function freshSpace(server: PostgresServer, leaseMs = 60_000): Prom
   schemas += 1;
   const schema = `space_${schemas}`;
   const database = Database.open(server.url);
-  await migrate(database, schema, { clock: systemClock(), random: systemRandom() });
+  await migrate(database, { schema, mayShareSchema: true }, { clock: systemClock(), random: systemRandom() });
   return new Space(database, schema, leaseMs);
 }
 
