@@ -19,16 +19,16 @@ export interface AppRequest {
 /** Maximum number of ids in one `app.register`. */
 export const idsMax = 5_000;
 
-/** The form of a registration on the socket: `[id, definition, atMs, payload, askedAtMs]`. */
+/** The form of a registration on the socket: `[id, definition, atMs, payload, askedAtMs, isRow]`. */
 export function packRegistration(registration: Registration): readonly unknown[] {
-  const { id, definition, atMs, payload, askedAtMs } = registration;
-  return [id, encodeDefinition(definition), atMs ?? null, payload ?? null, askedAtMs];
+  const { id, definition, atMs, payload, askedAtMs, isRow = false } = registration;
+  return [id, encodeDefinition(definition), atMs ?? null, payload ?? null, askedAtMs, isRow];
 }
 
 /** Reads a registration. Throws `KRON_IPC_PROTOCOL`, `KRON_ID_INVALID` or `KRON_PAYLOAD_INVALID`. */
 export function readRegistration(params: unknown): Registration {
   if (!Array.isArray(params) || params.length < 5) throw refusal();
-  const [id, encoded, atMs, payload, askedAtMs] = params as readonly unknown[];
+  const [id, encoded, atMs, payload, askedAtMs, isRow] = params as readonly unknown[];
   if (atMs !== null && !isInstant(atMs)) throw refusal();
   if (!isInstant(askedAtMs)) throw refusal();
   const definition = readDefinition(encoded);
@@ -40,6 +40,7 @@ export function readRegistration(params: unknown): Registration {
     payload: copyPayload(payload),
     payloadBytes: heldBytes(payload),
     askedAtMs,
+    isRow: isRow === true,
   };
 }
 

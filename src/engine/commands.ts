@@ -14,7 +14,7 @@ import { formatInstant } from "../core/time/instant.ts";
 import { isOneShot } from "../core/timer-kind.ts";
 import type { Engine } from "./engine.ts";
 import { findTimer } from "./find-timer.ts";
-import type { Registration, ScheduledTimers } from "./registration.ts";
+import { type Registration, type ScheduledTimers, whyRowMayNotChange } from "./registration.ts";
 
 /** The result of `schedule`. `queued`: kept in memory until `start`. `replaced`: a later call for the timer took its place. */
 export interface ScheduleResult {
@@ -93,7 +93,8 @@ export class Commands {
     const call: ScheduleCall = { registration, attach, caller };
     if (this.#engine.state === "draining") return Promise.reject(this.#engine.whyNoChange());
     const next = this.#next.get(id);
-    if (next !== undefined) {
+    // A row may be refused, so it must not take the place of another call.
+    if (next !== undefined && registration.isRow !== true) {
       next.call = call;
       return resultOf(next, registration);
     }
@@ -152,7 +153,10 @@ export class Commands {
       resolve({ timerId: id, action: "unchanged" });
       return false;
     }
-    const obstacle = tries < conflictsMax ? this.#engine.whyNoRecord() : tooManyConflicts(id);
+    const isChecked = !isNew && registration.isRow === true;
+    const obstacle =
+      (isChecked ? whyRowMayNotChange(id, data.definitionOf(slot), registration.definition) : undefined) ??
+      (tries < conflictsMax ? this.#engine.whyNoRecord() : tooManyConflicts(id));
     if (obstacle !== undefined) {
       reject(obstacle);
       return false;

@@ -1,18 +1,35 @@
 /** Checks the arguments of `schedule`, and converts them for the engine. */
 
-import { definitionKey } from "../core/definition.ts";
+import { definitionKey, type TimerDefinition } from "../core/definition.ts";
+import { KronError } from "../core/errors.ts";
 import { startingMs } from "../core/one-shot.ts";
 import { parseScheduleOptions } from "../core/options/options.ts";
 import { heldPayload } from "../core/payload-copy.ts";
 import { refuseRedacted } from "../core/redact.ts";
 import type { TimerRequest } from "../core/schedule-plan.ts";
 import { floatColumn } from "../core/state/column.ts";
+import { splitScopedId } from "../core/tenant.ts";
+import { isOneShot } from "../core/timer-kind.ts";
 import type { Recurrences } from "./recurrences.ts";
 
 /** A timer as `schedule` asks for it, read and checked. */
 export interface Registration extends TimerRequest {
   /** The bytes of the payload. */
   readonly payloadBytes: number;
+  /** Whether it is a row of the outbox, which may change only a job: see `whyRowMayNotChange`. */
+  readonly isRow?: boolean | undefined;
+}
+
+/**
+ * `KRON_FORBIDDEN` if a row of the outbox may not give the timer `id` the definition `asked`, as it has `held`. A row may change only a
+ * one-shot of the task that it names, because other programs than the application can write rows.
+ */
+export function whyRowMayNotChange(id: string, held: TimerDefinition, asked: TimerDefinition): KronError | undefined {
+  const { target } = held;
+  const isSameTask = target.kind === "task" && asked.target.kind === "task" && target.task === asked.target.task;
+  if (isSameTask && isOneShot(held)) return undefined;
+  const message = `Timer "${splitScopedId(id).name}" exists and is no one-shot of this task, so a transaction cannot change it`;
+  return new KronError("KRON_FORBIDDEN", message, { hint: "Use another id, or call kron.schedule() after the commit" });
 }
 
 /** The timers that one process has scheduled since it began, by slot. */

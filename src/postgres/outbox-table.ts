@@ -3,7 +3,7 @@
  *
  *     id       bigint, in the order of the calls
  *     made     when the row was written
- *     job      the arguments of `enqueue` or `schedule` in one JSON object, such as {"task": "receipt", "payload": 4711};
+ *     job      the arguments of `enqueue` or `schedule` for a task, in one JSON object, such as {"task": "receipt", "payload": 4711};
  *              `tenant` names the tenant, if there is one
  *     error    why Kron has refused the job; such a row stays until it is removed by hand
  */
@@ -16,14 +16,17 @@ import type { Database } from "./database.ts";
 export interface OutboxJob {
   /** Identifies the row, also if the table is created again. */
   readonly key: string;
-  /** Its JSON. */
-  readonly text: string;
+  /** Its JSON; undefined if that has more than `jobBytesMax` bytes. */
+  readonly text: string | undefined;
   /** When the row was written, in epoch milliseconds. */
   readonly madeAtMs: number;
 }
 
 /** The result for a job. A job with `later` stays in the table. */
 export type TakenJob = "taken" | "later" | { readonly refusal: string };
+
+/** The longest JSON of a job. Longer ones are not read, as they could use up the memory of the process. */
+export const jobBytesMax = 1024 * 1024;
 
 /** The number of rows that one transaction takes. */
 const rowsMax = 200;
@@ -58,25 +61,33 @@ export async function takeFromOutbox(
   for (let isLast = false; !isLast; ) {
     await database.transaction(async (query) => {
       const { rows } = await query(
-        `select id, job::text as text, extract(epoch from made) * 1000 as made from ${table}
+        `select id, case when octet_length(job::text) <= ${jobBytesMax} then job::text end as text,
+             extract(epoch from made) * 1000 as made from ${table}
            where error is null order by id limit ${rowsMax} for update skip locked`,
       );
       const jobs = rows.map(({ id, text, made }) => {
         const madeAtMs = Math.round(Number(made));
-        return { key: `${madeAtMs}-${String(id)}`, text: String(text), madeAtMs };
+        return { key: `${madeAtMs}-${String(id)}`, text: text === null ? undefined : String(text), madeAtMs };
       });
       const results = await take(jobs);
       const taken = rows.filter((_, at) => results[at] === "taken").map(({ id }) => id);
       await query(`delete from ${table} where id = any($1)`, [taken]);
       for (const [at, result] of results.entries()) {
         if (typeof result === "string") continue;
-        await query(`update ${table} set error = $2 where id = $1`, [rows[at]?.id, result.refusal]);
+        await query(`update ${table} set error = $2 where id = $1`, [rows[at]?.id, asAscii(result.refusal)]);
       }
       count += taken.length;
       isLast = rows.length < rowsMax || results.includes("later");
     });
   }
   return count;
+}
+
+/** A character that the encoding of the database lacks would fail the transaction, and so hold back all other jobs. */
+function asAscii(text: string): string {
+  return text
+    .replaceAll("…", "...")
+    .replace(/[^ -~]/g, (unit) => `\\u${unit.charCodeAt(0).toString(16).padStart(4, "0")}`);
 }
 
 /** Resolves when the jobs that are in the table now have been taken, or after about a second. Rejects with errors of the database. */

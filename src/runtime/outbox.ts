@@ -4,6 +4,9 @@
  *
  * If a process or connection fails meanwhile, a job may be taken over twice. This has no effect: each job has an id, and a time that does
  * not depend on when it is taken over.
+ *
+ * Every user of the database who may insert can write rows, so they are not trusted. A row names a task, never a command, module, request
+ * or callback. It changes no timer but a one-shot of that task. A row that is refused holds back no other.
  */
 
 import { checkJsonPayload } from "../client/json-value.ts";
@@ -11,23 +14,27 @@ import type { KronSettings } from "../config/kron-options.ts";
 import { type TargetChoice, withZone } from "../config/schedule-call.ts";
 import type { OutboxSettings } from "../config/store-options.ts";
 import { describe } from "../core/describe.ts";
-import { messageOf } from "../core/errors.ts";
+import { isKronError, KronError, type KronErrorCode, messageOf } from "../core/errors.ts";
 import { parseExactJson } from "../core/exact-json.ts";
 import { isMadeTooLate } from "../core/misfire.ts";
 import { type Job, type JobOptions, readEnqueue } from "../core/options/job-options.ts";
 import { isPlainObject, optionError, type RawOptions } from "../core/options/option-reader.ts";
 import { type PlainData, type ScheduleOptions, scheduleChoices } from "../core/options/options.ts";
+import { ownTargets } from "../core/options/target-options.ts";
+import { isSameRule } from "../core/recurrence.ts";
 import { ofTenant, splitScopedId, type Tenant } from "../core/tenant.ts";
 import { type DurationInput, durationMsMax, parseDuration } from "../core/time/duration.ts";
 import { formatInstant } from "../core/time/instant.ts";
+import { isOneShot } from "../core/timer-kind.ts";
 import type { ScheduleResult } from "../engine/commands.ts";
 import { readJobTimer } from "../engine/jobs.ts";
 import type { Recurrences } from "../engine/recurrences.ts";
-import { type Registration, readRegistration } from "../engine/registration.ts";
+import { type Registration, readRegistration, whyRowMayNotChange } from "../engine/registration.ts";
 import type { CancelWait, Clock } from "../ports.ts";
 import type { Database } from "../postgres/database.ts";
 import {
   insertIntoOutbox,
+  jobBytesMax,
   type OutboxJob,
   type TakenJob,
   takeFromOutbox,
@@ -48,9 +55,11 @@ export interface WithinTransaction {
     options?: JobOptions,
   ): Promise<ScheduleResult>;
   enqueue(jobs: readonly Job[]): Promise<readonly ScheduleResult[]>;
-  /** As `kron.schedule` without a callback. `after` counts from the call. */
-  schedule<Payload = unknown>(id: string, options: ScheduleOptions<Payload> & TargetChoice): Promise<ScheduleResult>;
+  /** As `kron.schedule` with a `task`. `after` counts from the call. Of existing timers, it changes only one-shots of that task. */
+  schedule<Payload = unknown>(id: string, options: ScheduleOptions<Payload> & TaskChoice): Promise<ScheduleResult>;
 }
+
+type TaskChoice = Extract<TargetChoice, { readonly task: string }>;
 
 /** The parts that an outbox needs. */
 export interface OutboxParts {
@@ -70,6 +79,15 @@ export interface OutboxParts {
 const waitMsMin = 10;
 const waitMsMax = 1_000;
 const endMsMax = 2_000;
+/** Errors of the runtime that are about the job itself, so that another try would fail too. */
+const refusalCodes: ReadonlySet<KronErrorCode> = new Set([
+  "KRON_FORBIDDEN",
+  "KRON_ID_INVALID",
+  "KRON_OPTION_INVALID",
+  "KRON_PAYLOAD_INVALID",
+  "KRON_CRON_INVALID",
+  "KRON_ZONE_INVALID",
+]);
 
 /** The outbox, as one process uses it. */
 export class Outbox {
@@ -101,8 +119,10 @@ export class Outbox {
       const timers = given.map((job) => this.#read(job, tenant));
       const jobs = tenant === null ? given : given.map((job) => ({ ...job, tenant }));
       for (const timer of timers) await tasks.check(timer);
+      const statement = insertIntoOutbox(outbox.schema, jobs.map(toJson));
       await this.#untilTable();
-      await execute(insertIntoOutbox(outbox.schema, jobs.map(toJson)));
+      for (const timer of timers) if (!isOneShot(timer.definition)) await this.#refuseChange(timer);
+      await execute(statement);
       this.#checkSoon();
       return timers.map(({ id }) => ({ timerId: splitScopedId(id).name, action: "queued" }));
     };
@@ -189,6 +209,15 @@ export class Outbox {
       await within(this.#clock, this.#connect().catch(ignore), endMsMax);
   }
 
+  /** Throws if the row would be refused, as it gives a recurring timer another schedule. The transaction can then still be rolled back. */
+  async #refuseChange({ id, definition }: Registration): Promise<void> {
+    // The engine decides in any case when it takes the row over.
+    const held = await this.#parts.ask((runtime) => runtime.status(id)).catch(ignore);
+    if (held === undefined || held.state === "cancelled" || isSameRule(held.definition, definition)) return;
+    const refusal = whyRowMayNotChange(id, held.definition, definition);
+    if (refusal !== undefined) throw refusal;
+  }
+
   /** The transaction of a call usually commits within moments. */
   #checkSoon(): void {
     this.#isAway = false;
@@ -241,10 +270,16 @@ export class Outbox {
   }
 
   async #takeOne(runtime: Runtime, { key, text, madeAtMs }: OutboxJob): Promise<TakenJob> {
-    const { logger } = this.#parts.settings;
+    const refuse = (error: unknown): TakenJob => {
+      const refusal = messageOf(error);
+      const details = { job: text?.slice(0, 200), reason: refusal };
+      this.#parts.settings.logger.error(details, "A job in the outbox is invalid, and stays there");
+      return { refusal };
+    };
     let timer: Registration;
     let isJob: boolean;
     try {
+      if (text === undefined) throw tooLarge();
       const job = parseExactJson(text);
       if (!isPlainObject(job)) throw optionError("job", `Expected a job to be an object, got ${describe(job)}`);
       isJob = !isScheduled(job);
@@ -258,14 +293,13 @@ export class Outbox {
         timer = this.#read({ ...given, misfire: { within: durationMsMax - 1 } }, tenant as Tenant);
       }
     } catch (error) {
-      const refusal = messageOf(error);
-      logger.error({ job: text.slice(0, 200), reason: refusal }, "A job in the outbox is invalid, and stays there");
-      return { refusal };
+      return refuse(error);
     }
     try {
-      await (isJob ? runtime.enqueue([timer]) : runtime.schedule(timer, undefined));
+      await (isJob ? runtime.enqueue([timer]) : runtime.schedule({ ...timer, isRow: true }, undefined));
       return "taken";
     } catch (error) {
+      if (isKronError(error) && refusalCodes.has(error.code)) return refuse(error);
       this.#failure ??= error;
       return "later";
     }
@@ -275,12 +309,18 @@ export class Outbox {
   #read({ id, ...given }: RawOptions, tenant: Tenant): Registration {
     const { settings, recurrences } = this.#parts;
     const nowMs = settings.clock.nowMs();
+    if (typeof given.task !== "string" || ownTargets.some((name) => given[name] !== undefined)) {
+      const got = ownTargets.find((name) => given[name] !== undefined) ?? describe(given.task);
+      throw optionError("task", `Expected a task for a job in a transaction, got ${got}`, taskHint);
+    }
     if (given.payload !== undefined) checkJsonPayload(given.payload);
     const options = withZone(given, settings.timezone) as RawOptions;
     const read = isScheduled(given) ? readRegistration : readJobTimer;
     return ofTenant(tenant, read(id, options, recurrences, nowMs));
   }
 }
+
+const taskHint = 'Give the work a name with kron.task("remind", …), and write task: "remind" here';
 
 const ignore = (): void => undefined;
 
@@ -310,9 +350,16 @@ function withInstant({ after, ...options }: RawOptions, fromMs: number): RawOpti
 }
 
 function toJson(job: RawOptions): string {
-  return JSON.stringify(job, (name, value: unknown) => {
+  const text = JSON.stringify(job, (name, value: unknown) => {
     if (typeof value !== "function") return value;
-    const hint = 'Give the function a name with kron.task("remind", …), and write task: "remind" here';
-    throw optionError(name, `Expected ${name} to be data, got a function`, hint);
+    throw optionError(name, `Expected ${name} to be data, got a function`, taskHint);
+  });
+  if (Buffer.byteLength(text) > jobBytesMax) throw tooLarge();
+  return text;
+}
+
+function tooLarge(): KronError {
+  return new KronError("KRON_PAYLOAD_INVALID", `Expected a job of at most ${jobBytesMax} bytes as JSON, got more`, {
+    hint: "Keep the data in your database, and give the job its id",
   });
 }

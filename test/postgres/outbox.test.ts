@@ -340,6 +340,78 @@ else {
     await kron.shutdown();
   });
 
+  /** Writes rows as another program would, and returns the reasons of those that stay. */
+  const refusalsOf = async (database: PgPool, schema: string, jobs: readonly object[]): Promise<string[]> => {
+    const texts = jobs.map((job) => JSON.stringify(job));
+    await database.query(`insert into ${schema}.outbox (job) select unnest($1::text[])::json`, [texts]);
+    const waiting = `select 1 from ${schema}.outbox where error is null`;
+    await until(async () => (await database.query(waiting)).rows.length === 0, "all rows are taken or refused");
+    const { rows } = await database.query(`select error from ${schema}.outbox order by id`);
+    return rows.map(({ error }) => String(error));
+  };
+
+  test("a row names a task, never a command, module, request or callback", async () => {
+    const schema = newSchema();
+    const { kron } = await start({ outbox: { url: server.url, schema } });
+    const targets = [{ command: "true", shell: true }, { module: "./job.js" }, { http: "http://127.0.0.1/" }, {}];
+    const jobs = targets.flatMap((target) => [target, { ...target, id: "x", after: "1h" }]);
+    const refusals = await refusalsOf(pool, schema, jobs);
+    equal(
+      refusals.map((text) => /^Expected a task/.test(text)),
+      jobs.map(() => true),
+    );
+    equal(await kron.list(), []);
+    const asked = () => kron.within(pool).schedule("x", { after: "1h", command: ["true"] } as never);
+    is(await codeOf(asked), "KRON_OPTION_INVALID");
+    await kron.shutdown();
+  });
+
+  test("a row changes only one-shots of its task, whichever process takes it over", async () => {
+    for (const isAttached of [false, true]) {
+      const schema = newSchema();
+      const outbox = { url: server.url, schema };
+      const { kron } = await start(isAttached ? {} : { outbox });
+      const taker = isAttached ? make({ outbox, dataDir: (await kron.runtime()).dataDir }) : kron;
+      await taker.start({ attach: true });
+      await kron.schedule("callback", { after: "1h" }, () => undefined);
+      await kron.schedule("command", { after: "1h", command: ["true"] });
+      await kron.schedule("daily", { every: "1d", task: "note" });
+      await kron.schedule("other", { after: "1h", task: "other" });
+      const before = await kron.list();
+      await kron.schedule("own", { after: "1h", task: "note" });
+      const changes = [...before, { id: "own" }].map(({ id }) => ({ id, task: "note", after: "2h", payload: 1 }));
+      const weekly = { id: "weekly", task: "note", every: "7d" };
+      const payloadOnly = { id: "daily", every: "1d", task: "note", payload: 1 };
+      const refusals = await refusalsOf(pool, schema, [...changes, payloadOnly, weekly, weekly]);
+      const refused = refusals.map((text) => /^Timer "(\w+)" exists and is no one-shot/.exec(text)?.[1]);
+      equal(refused, ["callback", "command", "daily", "other", "daily"]);
+      const after = await kron.list();
+      equal(after.slice(0, 4), before);
+      equal(
+        after.slice(4).map(({ id, payload }) => [id, payload]),
+        [
+          ["own", 1],
+          ["weekly", undefined],
+        ],
+      );
+      is(await codeOf(() => taker.within(pool).schedule("weekly", { task: "note", every: "1d" })), "KRON_FORBIDDEN");
+      await taker.shutdown();
+      await kron.shutdown();
+    }
+  });
+
+  test("rows that are too large, or whose reason the database cannot store, hold back no others", async () => {
+    await pool.query("create database latin template template0 encoding 'LATIN1' lc_collate 'C' lc_ctype 'C'");
+    const latin = new Pool({ connectionString: server.url.replace(/[^/]*$/, "latin") });
+    const { kron, payloads } = await start({ outbox: { pool: latin } });
+    const large = { task: "note", payload: "x".repeat(1024 * 1024) };
+    const refusals = await refusalsOf(latin, "kron", [{ task: "n".repeat(300) }, large, { task: "note", payload: 1 }]);
+    match(refusals.join("\n"), /^Expected .*\.\.\..*\nExpected a job of at most 1048576 bytes[^\n]*$/);
+    await until(() => payloads.length === 1, "the valid job");
+    await kron.shutdown();
+    await latin.end();
+  });
+
   test("within() refuses what Kron could not carry out, before a row is written", async () => {
     const kron = make({ outbox: server.url });
     const statements: string[] = [];
