@@ -5,8 +5,8 @@
  * `OutputClosed` ends the command without a message.
  */
 
-import { writeSync } from "node:fs";
 import { type ColourDepth, type Tone, toneCode } from "../src/core/palette.ts";
+import { type StandardFile, writeStandard } from "../src/system/standard-streams.ts";
 import { noProgress, ProgressLine, type ShownProgress } from "./progress.ts";
 import { printableJson } from "./text/printable.ts";
 
@@ -141,18 +141,12 @@ export function jsonText(value: unknown): string {
   return printableJson(JSON.stringify(value, jsonValue));
 }
 
-function writeFully(file: number, bytes: Uint8Array): void {
-  let done = 0;
-  while (done < bytes.length) {
-    try {
-      done += writeSync(file, bytes, done);
-    } catch (error) {
-      const { code } = error as NodeJS.ErrnoException;
-      if (code === "EPIPE") throw new OutputClosed("Nobody reads the output");
-      if (code !== "EAGAIN") throw error;
-      // A full pipe that does not block: its reader needs a moment.
-      Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 5);
-    }
+function writeFully(file: StandardFile, bytes: Uint8Array): void {
+  try {
+    writeStandard(file, bytes);
+  } catch (error) {
+    if ((error as NodeJS.ErrnoException).code === "EPIPE") throw new OutputClosed("Nobody reads the output");
+    throw error;
   }
 }
 

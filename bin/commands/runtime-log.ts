@@ -10,6 +10,7 @@ import { jsonText } from "../output.ts";
 import { printable } from "../text/printable.ts";
 import type { DisplayZone } from "../text/times.ts";
 import { localTime } from "../text/times.ts";
+import { neverWaitForOutput } from "./terminal.ts";
 
 const fieldCharactersMax = 300;
 /** The format of `formatInstant`. */
@@ -30,8 +31,14 @@ const runLevels: Readonly<Record<RunEventType, LogLine["level"]>> = {
   RUN_CANCELLED: "info",
 };
 
-/** The logger of `kron runtime start`; `zone` is for times on a terminal. */
+/** The logger of a runtime, a server or a worker; `zone` is for times on a terminal. From now on, output never holds up the process. */
 export function runtimeLogger(level: LogLevel, zone: DisplayZone): Logger {
+  const logger = formattingLogger(level, zone);
+  neverWaitForOutput((lines) => logger.warn({ lines }, "Output was dropped, as it was not read in time"));
+  return logger;
+}
+
+function formattingLogger(level: LogLevel, zone: DisplayZone): Logger {
   const format = logFormat(process.env);
   if (format === "json") return defaultLogger({ KRON_LOG_LEVEL: level, KRON_LOG_FORMAT: format });
   // The journal adds the time and level to each line.

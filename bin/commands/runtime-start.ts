@@ -9,13 +9,14 @@ import { Kron, startHeld } from "../../src/kron.ts";
 import type { Clock, Logger } from "../../src/ports.ts";
 import { ownHeap } from "../../src/runners/own-heap.ts";
 import { ServiceNotifier } from "../../src/supervisor/service-notifier.ts";
-import { exitSoon, listenToSignals } from "../../src/system/stop-signals.ts";
+import { exitSoon } from "../../src/system/stop-signals.ts";
 import { systemClock } from "../../src/system/system.ts";
 import type { CommandContext } from "../context.ts";
 import { ExitCode, type ExitCodeValue } from "../exit-codes.ts";
 import { counted } from "../text/printable.ts";
 import { type ConfigOptions, commandConfig, configRequest } from "./command-config.ts";
 import { logEvents, present, runtimeLogger } from "./runtime-log.ts";
+import { listenToCommandSignals } from "./terminal.ts";
 import { timerStore } from "./timer-store.ts";
 import { displayZone } from "./zones.ts";
 
@@ -33,7 +34,7 @@ export async function runtimeStart(context: CommandContext, options: ConfigOptio
     store: context.store,
     readConfig: () => readConfig(configRequest(options)),
   });
-  const silence = listenToSignals({
+  const silence = listenToCommandSignals({
     stop: (signal) => service.stop(signal),
     force: (signal) =>
       logger.error({ signal }, "Second signal: the process ends at once, and running attempts are retried as lost"),

@@ -12,12 +12,13 @@ import { pastReader } from "../../src/runtime/read-past.ts";
 import { ServerNode } from "../../src/runtime/server-node.ts";
 import type { UnavailableServer } from "../../src/server/http/unavailable-server.ts";
 import { ServiceNotifier } from "../../src/supervisor/service-notifier.ts";
-import { exitSoon, listenToSignals } from "../../src/system/stop-signals.ts";
+import { exitSoon } from "../../src/system/stop-signals.ts";
 import type { CommandContext } from "../context.ts";
 import { ExitCode, type ExitCodeValue } from "../exit-codes.ts";
 import { printable } from "../text/printable.ts";
 import { type ConfigOptions, commandConfig } from "./command-config.ts";
 import { logEvents, present, runtimeLogger } from "./runtime-log.ts";
+import { listenToCommandSignals } from "./terminal.ts";
 import { displayZone } from "./zones.ts";
 
 /** Why a server ends: at a request, which may include the time for runs, or because it has failed. */
@@ -48,7 +49,7 @@ export async function serverStart(context: CommandContext, options: ConfigOption
   const opening = new AbortController();
   let isOpen = false;
   let stay = (): void => undefined;
-  const silence = listenToSignals({
+  const silence = listenToCommandSignals({
     stop: (by) => {
       if (!isOpen) stay = exitSoon();
       opening.abort(new KronError("KRON_STOPPED", "Stopped before the directory was open"));

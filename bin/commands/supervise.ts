@@ -9,12 +9,12 @@ import { Supervisor, type SupervisorParts, type SupervisorPhase } from "../../sr
 import { ServiceNotifier } from "../../src/supervisor/service-notifier.ts";
 import { readSuperviseOptions, type SuperviseOptions } from "../../src/supervisor/supervise-options.ts";
 import { journalPriorities, logFormat } from "../../src/system/logger.ts";
-import { listenToSignals } from "../../src/system/stop-signals.ts";
 import { systemClock } from "../../src/system/system.ts";
 import type { CommandContext } from "../context.ts";
 import { ExitCode, type ExitCodeValue } from "../exit-codes.ts";
 import { printable } from "../text/printable.ts";
 import { type ConfigOptions, commandConfig } from "./command-config.ts";
+import { listenToCommandSignals, neverWaitForOutput } from "./terminal.ts";
 
 /** How long to wait for killed processes. */
 const forceMs = 10_000;
@@ -33,19 +33,20 @@ export async function supervise(
   checkIsFile(app.script);
   const { dataDir, baseDir, ...config } = await commandConfig(context, options);
   const runtime = checkKronOptions({ ...config.runtime, dataDir, baseDir });
-  // The supervisor continues without its terminal or pipe, and does not wait for a slow one.
-  for (const stream of [process.stdout, process.stderr]) stream.on("error", () => undefined);
   const format = logFormat(process.env);
   const print: SupervisorParts["print"] = (line, level = "info") => {
     process.stderr.write(`${format === "journal" ? journalPriorities[level] : ""}kron: ${printable(line)}\n`);
   };
+  neverWaitForOutput((lines) =>
+    print(`${lines} lines were not read in time; \`kron logs\` has those of the app`, "warn"),
+  );
   const { clock, logger } = runtime;
   // Removed from the environment here, so that the app cannot send messages for the service.
   const notifier = new ServiceNotifier({ environment: process.env, pid: process.pid, clock, logger });
   const signals = new Signals(print);
   const leaveHeap = ownHeap(runtime.clock);
   try {
-    const useColor = context.output.options.depth !== "none";
+    const { depth, messageDepth } = context.output.options;
     const { stdout, stderr } = process;
     const onPhase = (phase: SupervisorPhase): void => notify(notifier, phase, app.script);
     const supervisor = await Supervisor.start({
@@ -54,7 +55,7 @@ export async function supervise(
       runtime,
       stdout,
       stderr,
-      useColor,
+      colorDepth: messageDepth === "none" ? "none" : depth,
       logFormat: format,
       print,
       onPhase,
@@ -114,7 +115,7 @@ class Signals {
   #isStopping = false;
 
   constructor(print: SupervisorParts["print"]) {
-    this.close = listenToSignals({
+    this.close = listenToCommandSignals({
       stop: (signal) => {
         this.#isStopping = true;
         print(`${signal}: stopping; a second signal ends it at once`);

@@ -12,11 +12,11 @@ import type { Clock, Logger } from "../../src/ports.ts";
 import type { Callback } from "../../src/runners/callback-context.ts";
 import { clusterTokenName, httpFileName } from "../../src/runtime/server-files.ts";
 import { ServiceNotifier } from "../../src/supervisor/service-notifier.ts";
-import { listenToSignals } from "../../src/system/stop-signals.ts";
 import { systemClock, waitMsMax } from "../../src/system/system.ts";
 import type { CommandContext, Options } from "../context.ts";
 import { CommandError, ExitCode, type ExitCodeValue } from "../exit-codes.ts";
 import { runtimeLogger } from "./runtime-log.ts";
+import { listenToCommandSignals } from "./terminal.ts";
 import { displayZone } from "./zones.ts";
 
 type WorkerStartOptions = ServerOptions &
@@ -47,7 +47,7 @@ export async function workerStart(
   for (const [name, task] of tasks) worker.task(name, logged(task, logger));
   const notifier = new ServiceNotifier({ environment: process.env, pid: process.pid, clock, logger });
   let stopped: Promise<void> = Promise.resolve();
-  const silence = listenToSignals({
+  const silence = listenToCommandSignals({
     stop: (signal) => {
       logger.info({ signal, drainMs }, "The worker stops; running attempts may finish");
       notifier.stopping("Stopping: waiting for runs");

@@ -19,7 +19,7 @@ export function addRuntimeCommands(program: KronCommand): void {
   withConfig(runtime.command("start"))
     .description("run timers that need no application: modules, commands, requests")
     .note(
-      "At SIGTERM and SIGINT running attempts may finish (--drain), then the runtime ends. A second signal ends it at once. At SIGHUP it reads the configuration again.",
+      "At SIGTERM and SIGINT running attempts may finish (--drain), then the runtime ends. A second signal ends it at once. At SIGHUP it reads the configuration again; in a terminal it ends.",
     )
     .note(
       "Exit codes: 0 stopped, 1 failed, 2 wrong configuration, 5 another process holds the directory, 6 the directory is damaged, 7 stopped, but attempts took too long, 130 and 143 a second signal.",
@@ -95,7 +95,7 @@ function addSuperviseCommands(program: KronCommand): void {
     .option("--config <file>", "the options of the runtime (default: kron.config.* in the working directory)")
     .repeated("--node-arg <arg>", "an option of Node for the app; may be given again")
     .note(
-      "Write arguments of the app that begin with a dash after --. At SIGTERM and SIGINT running attempts may finish, then app and supervisor end. A second signal ends them at once. SIGHUP reloads the app.",
+      "Write arguments of the app that begin with a dash after --. At SIGTERM and SIGINT running attempts may finish, then app and supervisor end. A second signal ends them at once. SIGHUP reloads the app; in a terminal it ends them.",
     )
     .note(
       "Exit codes: 0 stopped, 1 the app failed for good or runs were stopped, 2 usage, 5 another process holds the directory, 130 and 143 a second signal.",

@@ -8,6 +8,7 @@ import type { Writable } from "node:stream";
 import type { AppService } from "../api/app-service.ts";
 import type { KronSettings } from "../config/kron-options.ts";
 import { messageOf } from "../core/errors.ts";
+import type { ColourDepth } from "../core/palette.ts";
 import { EventHub } from "../engine/event-hub.ts";
 import type { RunEvent } from "../engine/events.ts";
 import { Recurrences } from "../engine/recurrences.ts";
@@ -15,7 +16,7 @@ import type { IpcMethod } from "../ipc/methods.ts";
 import type { IpcServer } from "../ipc/server.ts";
 import { RotatingLog } from "../logs/rotating-log.ts";
 import { AppInstances } from "../supervisor/app-instances.ts";
-import { AppOutput } from "../supervisor/app-output.ts";
+import { AppOutput, colorVariables } from "../supervisor/app-output.ts";
 import { type AppProcess, AppProcesses } from "../supervisor/app-process.ts";
 import { AppSockets } from "../supervisor/app-sockets.ts";
 import type { ChildReport } from "../supervisor/child.ts";
@@ -41,7 +42,8 @@ export interface SupervisorParts {
   readonly runtime: KronSettings;
   readonly stdout: Writable;
   readonly stderr: Writable;
-  readonly useColor: boolean;
+  /** The colours that both streams can show. */
+  readonly colorDepth: ColourDepth;
   /** The format of its log, and of the logs of the app. */
   readonly logFormat: LogFormat;
   /** Receives a line for the operator; the level is `info` by default. */
@@ -63,6 +65,7 @@ export class Supervisor {
   readonly #parts: SupervisorParts;
   readonly #embedded: Embedded;
   readonly #log: RotatingLog;
+  readonly #output: AppOutput;
   readonly #instances: AppInstances;
   readonly #processes: readonly AppProcesses[];
   readonly #watching: Watching;
@@ -90,8 +93,10 @@ export class Supervisor {
       olderMax: olderLogsMax,
       onTrouble: (error) => print(`the output of the app cannot be kept: ${error.message}`, "warn"),
     });
-    const output = new AppOutput({
+    this.#output = new AppOutput({
       ...parts,
+      clock: runtime.clock,
+      useColor: parts.colorDepth !== "none",
       isJournal: parts.logFormat === "journal",
       keep: (bytes) => this.#log.write(bytes),
     });
@@ -100,13 +105,18 @@ export class Supervisor {
         args: [...app.nodeArgs, app.script, ...app.args],
         waitReady: app.policy.waitReady,
         sockets: this.#sockets,
-        environment: { ...process.env, KRON_HOME: dataDir, KRON_LOG_FORMAT: parts.logFormat },
+        environment: {
+          ...process.env,
+          ...colorVariables(parts.colorDepth, process.env),
+          KRON_HOME: dataDir,
+          KRON_LOG_FORMAT: parts.logFormat,
+        },
         dataDir,
         instance,
         random: runtime.random,
         clock: runtime.clock,
         expect: () => reaper.expect(),
-        output: (stream, readable) => output.take(instance, stream, readable),
+        output: (stream, readable) => this.#output.take(instance, stream, readable),
         drain: (key) => this.#service?.drain(key) ?? Promise.resolve(),
         gone: (key) => this.#service?.gone(key),
       });
@@ -240,6 +250,7 @@ export class Supervisor {
       print(messageOf(error), "error");
       this.#isCutShort = true;
     }
+    await this.#output.close();
     this.#log.close();
     this.#phase = "stopped";
     const end = this.#instances.hasFailed ? "app-failed" : this.#isCutShort ? "cut-short" : "clean";

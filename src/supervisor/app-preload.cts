@@ -14,6 +14,7 @@ import type { AppMessage, Binding, ReadyRule, SupervisorMessage } from "./app-ch
   "resolution-mode": "import",
 };
 
+const { fstatSync } = require("node:fs") as typeof import("node:fs");
 const { Server: NodeServer } = require("node:net") as typeof import("node:net");
 
 interface Server extends NetServer {
@@ -32,6 +33,8 @@ interface Server extends NetServer {
 /** The same as in `app-channel.ts` and `supervision.ts`, which are ES modules. */
 const channelVariable = "KRON_APP_CHANNEL";
 const supervisionVariable = "KRON_SUPERVISED";
+/** Names the pipes to the supervisor, for forks of the app. */
+const outputVariable = "KRON_APP_OUTPUT";
 /** Idle connections are closed after this time. A request that arrives earlier is answered with `connection: close`. */
 const idleMs = 1_000;
 const checkMs = 1_000;
@@ -45,6 +48,26 @@ if (rule !== undefined && process.connected) {
   const { whenListening, whenIdle, withKron } = JSON.parse(rule) as ReadyRule;
   if (whenIdle) tellWhenIdle(withKron === true);
   shareSockets(() => send({ kron: "listening", isReady: whenListening && !usesKron() }));
+  process.env[outputVariable] = [1, 2].map(identityOf).join(" ");
+}
+writeOutputAtOnce();
+
+/**
+ * Node writes to a pipe asynchronously, and `process.exit()` drops what waits. So writes to the supervisor block; it always reads. A fork
+ * of the app does the same, as it shares these pipes, and Node changes their mode for both when it opens them.
+ */
+function writeOutputAtOnce(): void {
+  const ofSupervisor = process.env[outputVariable]?.split(" ") ?? [];
+  for (const file of [1, 2]) {
+    if (!ofSupervisor.includes(identityOf(file))) continue;
+    const stream = (file === 1 ? process.stdout : process.stderr) as { _handle?: { setBlocking?(is: boolean): void } };
+    stream._handle?.setBlocking?.(true);
+  }
+}
+
+function identityOf(file: number): string {
+  const { dev, ino } = fstatSync(file, { bigint: true });
+  return `${dev}:${ino}`;
 }
 
 /** Kron removes the variable when it is loaded. */

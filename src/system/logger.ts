@@ -3,7 +3,7 @@
  * the fields and levels of pino, which log collectors know.
  */
 
-import { fstatSync, writeSync } from "node:fs";
+import { fstatSync } from "node:fs";
 import { isatty } from "node:tty";
 import { inspect } from "node:util";
 import { quote, unsafeOnTerminal } from "../core/describe.ts";
@@ -12,6 +12,7 @@ import { colourDepth, toneCode } from "../core/palette.ts";
 import type { Logger } from "../ports.ts";
 import { outsideRequests } from "./no-request.ts";
 import { ownFile } from "./own-file.ts";
+import { writeStandard } from "./standard-streams.ts";
 import { systemClock } from "./system.ts";
 
 /** One log line. */
@@ -32,7 +33,6 @@ const logFormats = ["json", "text", "journal"] as const;
 export type LineFormat = (line: LogLine) => string;
 
 const stderr = 2;
-const fullPipePauseMs = 5;
 
 /**
  * A logger that writes to stderr. `KRON_LOG_LEVEL` sets the lowest level: `trace`, `debug`, `info`, `warn` (the default), `error`, `fatal`
@@ -88,18 +88,11 @@ export function unfailing(logger: Logger): Logger {
   return { debug: log("debug"), info: log("info"), warn: log("warn"), error: log("error") };
 }
 
-/** Writes to stderr synchronously, as later output is lost when the process ends in this turn. */
 function writeNow(text: string): void {
-  let rest: Uint8Array = Buffer.from(text);
-  while (rest.length > 0) {
-    try {
-      rest = rest.subarray(writeSync(stderr, rest));
-    } catch (error) {
-      // The reader of stderr has closed it.
-      if ((error as NodeJS.ErrnoException).code !== "EAGAIN") return;
-      // A pipe that does not block is full: its reader needs a moment.
-      Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, fullPipePauseMs);
-    }
+  try {
+    writeStandard(stderr, Buffer.from(text));
+  } catch {
+    // The reader of stderr has closed it.
   }
 }
 

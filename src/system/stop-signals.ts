@@ -12,15 +12,13 @@ export interface SignalActions {
   readonly ignores?: (signal: StopSignal) => boolean;
   /** Called for the second one, right before the end. */
   readonly force?: (signal: StopSignal) => void;
-  /** SIGHUP. Without it, that signal ends the process, as is the default. */
-  readonly reload?: () => void;
 }
 
 /** The signals that ask a process to stop. */
 export type StopSignal = "SIGTERM" | "SIGINT";
 
 /** Listens to signals. Returns a function that ends this. */
-export function listenToSignals({ stop, ignores, force, reload }: SignalActions): () => void {
+export function listenToSignals({ stop, ignores, force }: SignalActions): () => void {
   let isStopping = false;
   const ask = (signal: StopSignal) => (): void => {
     if (isStopping) {
@@ -35,7 +33,6 @@ export function listenToSignals({ stop, ignores, force, reload }: SignalActions)
     ["SIGTERM", ask("SIGTERM")],
     ["SIGINT", ask("SIGINT")],
   ];
-  if (reload !== undefined) listeners.push(["SIGHUP", reload]);
   // First, so that it still sees listeners that are called only once.
   for (const [signal, listener] of listeners) process.prependListener(signal, listener);
   return () => {

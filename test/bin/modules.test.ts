@@ -140,6 +140,7 @@ test("kron --help loads only the descriptions of commands", () => {
     "src/journal/ownership.js",
     "src/server/auth/identity.js",
     "src/supervisor/child-policy.js",
+    "src/system/standard-streams.js",
     "src/system/version.js",
   ]);
   assert.equal(

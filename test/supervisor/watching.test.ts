@@ -2,10 +2,10 @@
 
 import { mkdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { PassThrough, Readable, Writable } from "node:stream";
+import { PassThrough, Writable } from "node:stream";
 import * as assert from "uvu/assert";
 import { Reconnecting, type ReconnectingOptions } from "../../src/runtime/attached.ts";
-import { AppOutput } from "../../src/supervisor/app-output.ts";
+import { AppOutput, type AppOutputOptions, colorVariables } from "../../src/supervisor/app-output.ts";
 import { MemoryGuard, overMin, quietMs, residentBytes } from "../../src/supervisor/memory-guard.ts";
 import { packSupervision, supervisionVariable, takeSupervision } from "../../src/supervisor/supervision.ts";
 import { PathWatch } from "../../src/supervisor/watching.ts";
@@ -29,99 +29,63 @@ test("takeSupervision() removes the variable, and accepts only values of a super
 });
 
 test("AppOutput shows whole lines with their origin in front, and keeps bytes as they are", async () => {
-  const shown: string[] = [];
-  const kept: Buffer[] = [];
-  const sink = new Writable({
-    write(chunk: Buffer, _encoding, done) {
-      shown.push(chunk.toString());
-      done();
-    },
-  });
-  const output = new AppOutput({
-    stdout: sink,
-    stderr: sink,
-    keep: (bytes) => kept.push(Buffer.from(bytes)),
-    useColor: false,
-  });
-  const [out, error] = [new PassThrough(), new PassThrough()];
-  output.take(0, "stdout", out);
-  output.take(3, "stderr", error);
+  const rig = new OutputRig();
+  const [out, error] = [rig.stream(0, "stdout"), rig.stream(3, "stderr")];
   out.write("one\ntw");
   await turn();
-  error.write("bad\n");
+  error.write("\u001b[31mbad\n");
   await turn();
   out.write("o\n\nrest");
   await turn();
   out.end();
   await turn();
-  assert.equal(shown.join(""), "app-0 | one\napp-3 ! bad\napp-0 | two\napp-0 | \napp-0 | rest\n");
-  assert.is(Buffer.concat(kept).toString(), "one\ntwbad\no\n\nrest");
+  assert.equal(rig.shown, "app-0 | one\napp-3 ! \u001b[31mbad\napp-0 | two\napp-0 | \napp-0 | rest\n");
+  assert.is(rig.kept, "one\ntw\u001b[31mbad\no\n\nrest");
 });
 
 test("AppOutput puts the priority of a line first in the journal of systemd", async () => {
-  const shown: string[] = [];
-  const sink = new Writable({
-    write(chunk: Buffer, _encoding, done) {
-      shown.push(chunk.toString());
-      done();
-    },
-  });
-  const output = new AppOutput({ stdout: sink, stderr: sink, keep: () => undefined, useColor: false, isJournal: true });
-  const error = new PassThrough();
-  output.take(0, "stderr", error);
-  error.write("<4>bad\nplain <4>\n");
+  const rig = new OutputRig({ isJournal: true });
+  rig.stream(0, "stderr").write("<4>bad\nplain <4>\n");
   await turn();
-  assert.is(shown.join(""), "<4>app-0 ! bad\napp-0 ! plain <4>\n");
+  assert.is(rig.shown, "<4>app-0 ! bad\napp-0 ! plain <4>\n");
 });
 
 test("AppOutput shows a line without an end in parts, and colours where it may", async () => {
-  const shown: string[] = [];
-  const sink = new Writable({
-    write(chunk: Buffer, _encoding, done) {
-      shown.push(chunk.toString());
-      done();
-    },
-  });
-  const output = new AppOutput({ stdout: sink, stderr: sink, keep: () => undefined, useColor: true });
-  const out = new PassThrough();
-  output.take(1, "stdout", out);
-  out.write("x".repeat(70_000));
+  const rig = new OutputRig({ useColor: true });
+  rig.stream(1, "stdout").write("x".repeat(70_000));
   await turn();
-  assert.is(shown.length, 1);
-  assert.match(shown[0] ?? "", "\u001b[33mapp-1 | \u001b[0mxxx");
+  assert.match(rig.shown, "\u001b[33mapp-1 | \u001b[0mxxx");
 });
 
-test("AppOutput lets the app wait for a slow terminal, but not for a closed one", async () => {
-  let takeOn: () => void = () => undefined;
-  const slow = new Writable({
-    highWaterMark: 1,
-    write(_chunk, _encoding, done) {
-      takeOn = done;
-    },
-  });
-  slow.on("error", () => undefined);
-  const output = new AppOutput({ stdout: slow, stderr: slow, keep: () => undefined, useColor: false });
-  const [one, other] = [new Readable({ read: () => undefined }), new Readable({ read: () => undefined })];
-  output.take(0, "stdout", one);
-  output.take(1, "stdout", other);
-  one.push("a\n");
-  other.push("b\n");
+test("AppOutput keeps the colours of a terminal out of the log", async () => {
+  const rig = new OutputRig({ useColor: true });
+  const out = rig.stream(0, "stdout");
+  out.write("\u001b[1;3");
   await turn();
-  assert.equal([one.isPaused(), other.isPaused()], [true, true]);
-  takeOn();
+  out.write("2mgrün\u001b[0m\n");
   await turn();
-  takeOn();
+  assert.match(rig.shown, "\u001b[1;32mgrün");
+  assert.is(rig.kept, "grün\n");
+});
+
+test("AppOutput.close() waits for the last output, but not for a stream that stays open", async () => {
+  const rig = new OutputRig();
+  const [late, open] = [rig.stream(0, "stdout"), rig.stream(1, "stdout")];
+  open.write("unfinished");
+  const closed = rig.output.close();
   await turn();
-  assert.equal([one.isPaused(), other.isPaused()], [false, false]);
-  one.push("c\n");
+  late.end("last\n");
   await turn();
-  assert.ok(one.isPaused());
-  slow.destroy(new Error("gone"));
-  await turn();
-  assert.not.ok(one.isPaused());
-  one.push("d\n");
-  await turn();
-  assert.not.ok(one.isPaused());
+  await rig.clock.advance("2s");
+  await closed;
+  assert.is(rig.shown, "app-0 | last\napp-1 | unfinished\n");
+});
+
+test("colorVariables() asks for the colours of the terminal, unless in production or decided", () => {
+  assert.equal(colorVariables("256", { NODE_ENV: "development" }), { FORCE_COLOR: "2" });
+  assert.equal(colorVariables("none", {}), {});
+  for (const environment of [{ NODE_ENV: "production" }, { FORCE_COLOR: "0" }, { NO_COLOR: "1" }])
+    assert.equal(colorVariables("true", environment), {});
 });
 
 test("MemoryGuard speaks after a few looks on end, and not again for a while", () => {
@@ -198,6 +162,32 @@ test("Reconnecting ends a process whose supervisor does not return", async () =>
 });
 
 test.run();
+
+class OutputRig {
+  readonly clock = new VirtualClock();
+  readonly output: AppOutput;
+  shown = "";
+  kept = "";
+
+  constructor(options: Partial<AppOutputOptions> = {}) {
+    const sink = new Writable({
+      write: (chunk: Buffer, _encoding, done) => {
+        this.shown += chunk.toString();
+        done();
+      },
+    });
+    const keep = (bytes: Uint8Array): void => {
+      this.kept += Buffer.from(bytes).toString();
+    };
+    this.output = new AppOutput({ stdout: sink, stderr: sink, clock: this.clock, keep, useColor: false, ...options });
+  }
+
+  stream(instance: number, name: "stdout" | "stderr"): PassThrough {
+    const stream = new PassThrough();
+    this.output.take(instance, name, stream);
+    return stream;
+  }
+}
 
 class ReconnectingRig {
   readonly clock = new VirtualClock();
