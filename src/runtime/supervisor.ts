@@ -110,6 +110,8 @@ export class Supervisor {
           ...colorVariables(parts.colorDepth, process.env),
           KRON_HOME: dataDir,
           KRON_LOG_FORMAT: parts.logFormat,
+          // The name that pm2 uses.
+          NODE_APP_INSTANCE: String(instance),
         },
         dataDir,
         instance,

@@ -49,6 +49,7 @@ if (rule !== undefined && process.connected) {
   if (whenIdle) tellWhenIdle(withKron === true);
   shareSockets(() => send({ kron: "listening", isReady: whenListening && !usesKron() }));
   process.env[outputVariable] = [1, 2].map(identityOf).join(" ");
+  passTermAsInt();
 }
 writeOutputAtOnce();
 
@@ -68,6 +69,28 @@ function writeOutputAtOnce(): void {
 function identityOf(file: number): string {
   const { dev, ino } = fstatSync(file, { bigint: true });
   return `${dev}:${ino}`;
+}
+
+/** pm2 ends an app with SIGINT. While the app listens to SIGINT and not to SIGTERM, it gets SIGTERM as SIGINT. */
+function passTermAsInt(): void {
+  const pass = (): void => void process.emit("SIGINT", "SIGINT");
+  const update = (): void => {
+    // The package signal-exit listens to both, and only waits for the end of the process.
+    const waiting = [
+      Reflect.get(globalThis, Symbol.for("signal-exit emitter")),
+      Reflect.get(process, "__signal_exit_emitter__"),
+    ]
+      .map((emitter?: { readonly count?: number }) => emitter?.count ?? 0)
+      .reduce((one, other) => one + other);
+    const own = (signal: NodeJS.Signals): number =>
+      process.listeners(signal).filter((one) => one !== pass).length - waiting;
+    if (own("SIGINT") <= 0 || own("SIGTERM") > 0) process.off("SIGTERM", pass);
+    else if (!process.listeners("SIGTERM").includes(pass)) process.on("SIGTERM", pass);
+  };
+  const changed = (name: string | symbol): void => {
+    if (name === "SIGINT" || name === "SIGTERM") queueMicrotask(update);
+  };
+  process.on("newListener", changed).on("removeListener", changed);
 }
 
 /** Kron removes the variable when it is loaded. */
