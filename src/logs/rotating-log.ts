@@ -1,9 +1,14 @@
 /**
  * A text log of limited size, such as `logs/app.log`. A full file becomes `app.log.1`, that one `app.log.2`, and so on,
  * and the oldest is removed. Writes are synchronous. A full disk loses output, and has no other effect.
+ *
+ * If the file was removed or moved, later output goes to a new one. It first waits in memory for a moment: a program that is deleting the
+ * folder would fail if a file appeared in it.
  */
 
-import { closeSync, fstatSync, renameSync, rmSync, writeSync } from "node:fs";
+import { closeSync, fstatSync, lstatSync, renameSync, rmSync, writeSync } from "node:fs";
+import { codeOf } from "../core/errors.ts";
+import type { CancelWait, Clock } from "../ports.ts";
 import { appendFiles } from "./run-log-writer.ts";
 
 interface RotatingLogOptions {
@@ -12,15 +17,23 @@ interface RotatingLogOptions {
   readonly bytesMax: number;
   /** The number of older files that are kept. */
   readonly olderMax: number;
+  readonly clock: Clock;
   /** Called when output cannot be written; again only after it could. */
   readonly onTrouble?: ((error: Error) => void) | undefined;
 }
+
+const waitMs = 250;
 
 /** Appends to a file that is replaced when it is large. */
 export class RotatingLog {
   readonly #options: RotatingLogOptions;
   #file: number | undefined;
+  #inode = 0;
   #bytes = 0;
+  /** Output since the file was found missing. It is limited to the size of a file. */
+  #waiting: Uint8Array[] | undefined;
+  #waitingBytes = 0;
+  #cancelWait: CancelWait | undefined;
   #isInTrouble = false;
   #isClosed = false;
 
@@ -33,15 +46,50 @@ export class RotatingLog {
     if (this.#isClosed || output.length === 0) return;
     const bytes = typeof output === "string" ? Buffer.from(output, "utf8") : output;
     try {
-      this.#append(bytes);
-      this.#isInTrouble = false;
+      if (this.#waiting === undefined && this.#isMissing()) this.#wait();
+      if (this.#waiting === undefined) this.#append(bytes);
+      else this.#hold(this.#waiting, bytes);
     } catch (error) {
-      this.#trouble(error);
+      // The data directory is gone, and may be written anew.
+      if (codeOf(error) === "ENOENT") this.#hold(this.#wait(), bytes);
+      else this.#trouble(error);
     }
   }
 
-  /** Opens the file again at the next write, as another program has moved it. Never throws. */
-  reopen(): void {
+  /** Closes the file. Later output is dropped. Never throws. */
+  close(): void {
+    this.#writeWaiting();
+    this.#cancelWait?.();
+    this.#closeFile();
+    this.#isClosed = true;
+  }
+
+  #isMissing(): boolean {
+    return this.#file !== undefined && lstatSync(this.#options.path, { throwIfNoEntry: false })?.ino !== this.#inode;
+  }
+
+  #wait(): Uint8Array[] {
+    this.#closeFile();
+    this.#cancelWait = this.#options.clock.wakeAfter(waitMs, () => this.#writeWaiting(), false);
+    this.#waiting = [];
+    return this.#waiting;
+  }
+
+  #hold(waiting: Uint8Array[], bytes: Uint8Array): void {
+    this.#waitingBytes += bytes.length;
+    if (this.#waitingBytes <= this.#options.bytesMax) waiting.push(Uint8Array.from(bytes));
+    else this.#trouble(new Error(`${this.#options.path} is missing`));
+  }
+
+  #writeWaiting(): void {
+    const waiting = this.#waiting ?? [];
+    this.#cancelWait?.();
+    this.#waiting = undefined;
+    this.#waitingBytes = 0;
+    for (const bytes of waiting) this.write(bytes);
+  }
+
+  #closeFile(): void {
     if (this.#file === undefined) return;
     const file = this.#file;
     this.#file = undefined;
@@ -50,12 +98,6 @@ export class RotatingLog {
     } catch (error) {
       this.#trouble(error);
     }
-  }
-
-  /** Closes the file. Later output is dropped. Never throws. */
-  close(): void {
-    this.reopen();
-    this.#isClosed = true;
   }
 
   #append(bytes: Uint8Array): void {
@@ -70,18 +112,19 @@ export class RotatingLog {
       written += more;
       this.#bytes += more;
     }
+    this.#isInTrouble = false;
   }
 
   #open(): number {
     const file = appendFiles.open(this.#options.path);
     this.#file = file;
-    this.#bytes = fstatSync(file).size;
+    ({ size: this.#bytes, ino: this.#inode } = fstatSync(file));
     return file;
   }
 
   #rotate(): void {
     const { path, olderMax } = this.#options;
-    this.reopen();
+    this.#closeFile();
     if (olderMax === 0) rmSync(path, { force: true });
     for (let number = olderMax; number > 0; number -= 1) {
       moveIfThere(number === 1 ? path : `${path}.${number - 1}`, `${path}.${number}`);

@@ -4,8 +4,9 @@
  * overwrite each other. An error never fails the attempt.
  */
 
-import { closeSync, constants, fstatSync, mkdirSync, openSync, writeSync } from "node:fs";
-import { dirname } from "node:path";
+import { closeSync, constants, existsSync, fstatSync, mkdirSync, openSync, writeSync } from "node:fs";
+import { basename, dirname } from "node:path";
+import { codeOf } from "../core/errors.ts";
 import type { OutputFile } from "../ports.ts";
 import { encodeMark, type RunLogMark } from "./run-log-format.ts";
 
@@ -41,7 +42,7 @@ export const appendFiles: AppendFiles = {
       } catch (error) {
         // The folder is missing, or was removed between the two calls.
         if ((error as NodeJS.ErrnoException).code !== "ENOENT" || tries === 0) throw error;
-        mkdirSync(dirname(path), { recursive: true, mode: 0o700 });
+        makeFolder(dirname(path));
       }
     }
   },
@@ -49,6 +50,17 @@ export const appendFiles: AppendFiles = {
   append: (file, from) => writeSync(file, from),
   close: (file) => closeSync(file),
 };
+
+/** Also makes the folders above, up to `logs`. A data directory that was deleted or unmounted must not come back by a line of output. */
+function makeFolder(path: string): void {
+  if (basename(path) !== "logs" && !existsSync(dirname(path))) makeFolder(dirname(path));
+  try {
+    mkdirSync(path, { mode: 0o700 });
+  } catch (error) {
+    // Another writer has made it meanwhile.
+    if (codeOf(error) !== "EEXIST") throw error;
+  }
+}
 
 const lineFeed = 0x0a;
 

@@ -1,12 +1,14 @@
-import { existsSync, readFileSync, renameSync, statSync, writeFileSync } from "node:fs";
+import { existsSync, mkdirSync, readFileSync, renameSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import * as assert from "uvu/assert";
 import { RotatingLog } from "../../src/logs/rotating-log.ts";
+import { TestClock } from "../journal/harness.ts";
 import { suite } from "../support/suite.ts";
 import { logDirectory } from "./log-directory.ts";
 
 const test = suite("logs/rotating-log");
 const { path: directory, dispose } = logDirectory();
+const clock = new TestClock();
 let logs = 0;
 
 test.after(dispose);
@@ -16,7 +18,7 @@ function fresh(more: { olderMax?: number; path?: string } = {}) {
   const path = more.path ?? join(directory, `d${logs}`, "app.log");
   const troubles: string[] = [];
   const onTrouble = ({ message }: Error): void => void troubles.push(message);
-  const log = new RotatingLog({ path, bytesMax: 10, olderMax: more.olderMax ?? 2, onTrouble });
+  const log = new RotatingLog({ path, bytesMax: 10, olderMax: more.olderMax ?? 2, clock, onTrouble });
   return { log, path, troubles, read: (suffix = "") => readFileSync(path + suffix, "utf8") };
 }
 
@@ -42,7 +44,7 @@ test("existing content counts", () => {
   const { log, path, read } = fresh();
   log.write("1234567\n");
   log.close();
-  const again = new RotatingLog({ path, bytesMax: 10, olderMax: 2 });
+  const again = new RotatingLog({ path, bytesMax: 10, olderMax: 2, clock });
   again.write("abc\n");
   again.close();
   assert.equal([read(), read(".1")], ["abc\n", "1234567\n"]);
@@ -57,16 +59,33 @@ test("with no older files, the only one is started again", () => {
   assert.is(existsSync(`${path}.1`), false);
 });
 
-test("reopen() continues in a new file after the old one was moved away", () => {
+test("later lines go to a new file after the old one was moved or removed", () => {
   const { log, path, read } = fresh();
   log.write("one\n");
   renameSync(path, `${path}.moved`);
   log.write("two\n");
-  log.reopen();
+  clock.advance(250);
+  assert.is(read(), "two\n");
+  rmSync(path);
   log.write("three\n");
   log.close();
   log.write("after the end\n");
-  assert.equal([read(), read(".moved")], ["three\n", "one\ntwo\n"]);
+  assert.equal([read(), read(".moved")], ["three\n", "one\n"]);
+});
+
+test("lines wait for a data directory that was deleted, and do not create it", () => {
+  const dataDir = join(directory, "deleted");
+  mkdirSync(dataDir);
+  const { log, read, troubles } = fresh({ path: join(dataDir, "logs", "app.log") });
+  log.write("one\n");
+  rmSync(dataDir, { recursive: true });
+  for (const line of ["two\n", "three\n", "too much\n"]) log.write(line);
+  clock.advance(1_000);
+  assert.equal([existsSync(dataDir), troubles.length], [false, 1]);
+  mkdirSync(dataDir);
+  clock.advance(250);
+  assert.is(read(), "two\nthree\n");
+  log.close();
 });
 
 test("a full disk loses output, and is reported once, and again after it had space", () => {
@@ -83,7 +102,6 @@ test("a folder that cannot be made costs output too", () => {
   writeFileSync(blocked, "");
   const { log, troubles } = fresh({ path: join(blocked, "app.log") });
   log.write("a\n");
-  log.reopen();
   log.close();
   assert.is(troubles.length, 1);
 });
