@@ -114,6 +114,7 @@ export class KronCommand extends Command {
     const context = makeContext(this.optsWithGlobals(), this.path.replace(/^kron /, ""));
     const { output, store } = context;
     try {
+      if (store === undefined) await (await import("./commands/runtime-presence.ts")).whileWrittenAnew(context.dataDir);
       const exitCode = await (store === undefined
         ? work(context)
         : (await import("./commands/store-place.ts")).atStore(store, context, this.args, work));

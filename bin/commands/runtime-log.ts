@@ -70,8 +70,8 @@ export function logEvents(kron: EventEmitter<KronEvents>, logger: Logger): void 
   kron.on("timer", ({ type, timerId }) => logger.info({ timerId }, type));
   kron.on("clock", ({ deltaMs }) => logger.warn({ deltaMs }, "The clock was set, or the machine slept"));
   kron.on("writable", (isWritable) => {
-    if (isWritable) logger.info({}, "The disk has space again");
-    else logger.error({}, "The disk is full; new work is refused until there is space");
+    if (isWritable) logger.info({}, "The disk accepts changes again");
+    else logger.error({}, "The disk is full or refuses changes; new work is refused meanwhile");
   });
 }
 

@@ -1,10 +1,13 @@
 /** Finds out whether a runtime holds a directory, without taking the lock: that could prevent a runtime from starting. */
 
-import { readdirSync, statSync } from "node:fs";
-import { join } from "node:path";
+import { existsSync, readdirSync, readFileSync, realpathSync, statSync } from "node:fs";
+import { basename, dirname, join } from "node:path";
 import type { State } from "../../src/core/state/state.ts";
+import { firstSocketPath, socketName } from "../../src/ipc/endpoint.ts";
 import { lockName } from "../../src/journal/files.ts";
 import { isAlive, readHolder } from "../../src/journal/lock.ts";
+import { systemClock } from "../../src/system/system.ts";
+import { until } from "../../src/system/waiting.ts";
 
 /** The runtime that wrote last. `ended`: it ended without closing the log. */
 export interface RuntimePresence {
@@ -19,6 +22,27 @@ export function findRuntime(directory: string, state: State): RuntimePresence {
   if (pid !== undefined) return { state: "running", pid };
   if (state.isRunning) return { state: "ended", pid: undefined };
   return { state: state.boot === "" ? "never" : "stopped", pid: undefined };
+}
+
+/** A runtime needs a moment to notice that its directory was deleted, and to copy its files. */
+const writtenAnewMs = 5_000;
+
+/** Waits if the runtime of `directory` is about to write it anew. Otherwise a command would not find it, or make an empty one in its place. */
+export async function whileWrittenAnew(directory: string): Promise<void> {
+  await until(systemClock(), () => !hasLostSocket(directory), writtenAnewMs);
+}
+
+/**
+ * Whether a runtime has lost its socket in `directory`. Only Linux tells this: it lists each socket with the path at which it was made.
+ */
+function hasLostSocket(directory: string): boolean {
+  if (existsSync(join(directory, socketName))) return false;
+  try {
+    const path = firstSocketPath(join(realpathSync(dirname(directory)), basename(directory), socketName));
+    return readFileSync("/proc/net/unix", "utf8").includes(` ${path}\n`);
+  } catch {
+    return false;
+  }
 }
 
 /** The process in the lock file, if it exists and holds a lock. */

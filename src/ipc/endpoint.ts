@@ -37,6 +37,11 @@ export function socketPath(directory: string): string | undefined {
   return process.platform === "win32" || Buffer.byteLength(path) > socketPathBytesMax ? undefined : path;
 }
 
+/** The name under which the socket at `path` is created. */
+export function firstSocketPath(path: string): string {
+  return `${path}.new`;
+}
+
 /** Whether `path` is a socket. Throws `KRON_IPC_ENDPOINT` when it is something else. Links are not followed. */
 export function isSocketAt(path: string): boolean {
   const found = lstatSync(path, { throwIfNoEntry: false });

@@ -11,11 +11,19 @@ import { FRAME_KIND } from "../journal/frame.ts";
 import type { Clock, Logger, Random } from "../ports.ts";
 import { within } from "../system/waiting.ts";
 import { Connection } from "./connection.ts";
-import { type IpcEndpoint, isSocketAt, loopback, portFileContent, portName, socketPath } from "./endpoint.ts";
+import {
+  firstSocketPath,
+  type IpcEndpoint,
+  isSocketAt,
+  loopback,
+  portFileContent,
+  portName,
+  socketPath,
+} from "./endpoint.ts";
 import { FrameWriter } from "./frame-writer.ts";
 import { defaultLimits, type IpcLimits } from "./limits.ts";
 import type { IpcMethod } from "./methods.ts";
-import { ensureToken, isPrivateDirectory, writePrivateFile } from "./private-files.ts";
+import { ensureToken, isPrivateDirectory, writePrivateFile, writeToken } from "./private-files.ts";
 import { ServerSession } from "./server-session.ts";
 import { errorBody } from "./wire-error.ts";
 
@@ -36,28 +44,27 @@ export interface IpcServerOptions {
 
 /** A server of one directory. */
 export class IpcServer {
-  readonly endpoint: IpcEndpoint;
-  readonly #access: Access;
-  readonly #forget: () => void;
-  readonly #server: Server;
+  readonly #directory: string;
+  readonly #options: IpcServerOptions;
+  readonly #access: Access & { readonly token: Uint8Array };
   readonly #connections: ServerConnections;
+  #listening: Listening;
+  /** The calls of `listenAgain`, one after another. */
+  #renewals = Promise.resolve();
   #closing: Promise<void> | undefined;
 
-  private constructor(server: Server, { endpoint, forget }: Listening, token: Uint8Array, options: IpcServerOptions) {
+  private constructor(directory: string, listening: Listening, token: Uint8Array, options: IpcServerOptions) {
     const { methods, keepAlive = true } = options;
-    this.#forget = forget;
-    this.#server = server;
-    this.endpoint = endpoint;
+    this.#directory = directory;
+    this.#options = options;
+    this.#listening = listening;
     this.#connections = new ServerConnections({
       ...options,
       limits: { ...defaultLimits, ...options.limits },
       keepAlive,
     });
-    const access = { token, methods, port: endpoint.kind === "tcp" ? endpoint.port : 0 };
-    this.#access = { ...access, port: 0 };
-    server.on("connection", (socket) => this.#connections.accept(socket, access));
-    server.on("error", (error) => options.logger.error({ error }, "The socket for commands failed"));
-    if (!keepAlive) server.unref();
+    this.#access = { token, methods, port: 0 };
+    this.#accept(listening);
   }
 
   /**
@@ -69,15 +76,38 @@ export class IpcServer {
       throw new KronError("KRON_DIR_UNUSABLE", `Expected a private directory at ${directory}: nothing is there`);
     }
     const token = ensureToken(directory, options.random);
-    const server = createServer({ noDelay: true });
-    try {
-      const path = realpathSync(directory);
-      const listening = await listenFor(path, server, options.clock);
-      return new IpcServer(server, listening, token, options);
-    } catch (error) {
-      server.close();
-      throw error;
-    }
+    return new IpcServer(directory, await listenIn(directory, options.clock), token, options);
+  }
+
+  get endpoint(): IpcEndpoint {
+    return this.#listening.endpoint;
+  }
+
+  /** Writes the token and the socket again, after the directory was written anew. Connections stay. A failure is logged. */
+  listenAgain(): Promise<void> {
+    const { clock, logger } = this.#options;
+    const renew = async (): Promise<void> => {
+      if (this.#closing !== undefined) return;
+      writeToken(this.#directory, this.#access.token);
+      const old = this.#listening;
+      old.forget();
+      this.#listening = await listenIn(this.#directory, clock);
+      this.#accept(this.#listening);
+      // Until now, commands could see that a runtime is here.
+      old.server.close();
+    };
+    this.#renewals = this.#renewals
+      .then(renew)
+      .catch((err: unknown) => logger.warn({ err }, "Commands cannot connect to this process"));
+    return this.#renewals;
+  }
+
+  #accept({ server, endpoint }: Listening): void {
+    const { logger, keepAlive = true } = this.#options;
+    const access = { ...this.#access, port: endpoint.kind === "tcp" ? endpoint.port : 0 };
+    server.on("connection", (socket) => this.#connections.accept(socket, access));
+    server.on("error", (error) => logger.error({ error }, "The socket for commands failed"));
+    if (!keepAlive) server.unref();
   }
 
   /** Number of connections, including those that are not authenticated. */
@@ -110,9 +140,14 @@ export class IpcServer {
   }
 
   async #close(): Promise<void> {
-    this.#server.close();
-    this.#forget();
-    await this.#connections.close();
+    const stop = (): void => {
+      this.#listening.server.close();
+      this.#listening.forget();
+    };
+    const stopped = this.#listening;
+    stop();
+    await Promise.all([this.#connections.close(), this.#renewals]);
+    if (this.#listening !== stopped) stop();
   }
 }
 
@@ -121,12 +156,23 @@ const backlog = 511;
 
 /** Where a server listens, and how to remove its file. */
 interface Listening {
+  readonly server: Server;
   readonly endpoint: IpcEndpoint;
   /** Removes the file that names the endpoint, unless another process has created a new one. */
   readonly forget: () => void;
 }
 
-/** Makes `server` listen for `directory`. Throws `KRON_IPC_ENDPOINT` when the endpoint is in use. */
+/** Listens for `directory`. Throws `KRON_IPC_ENDPOINT` when the endpoint is in use. */
+async function listenIn(directory: string, clock: Clock): Promise<Listening> {
+  const server = createServer({ noDelay: true });
+  try {
+    return await listenFor(realpathSync(directory), server, clock);
+  } catch (error) {
+    server.close();
+    throw error;
+  }
+}
+
 async function listenFor(directory: string, server: Server, clock: Clock): Promise<Listening> {
   const path = socketPath(directory);
   const portPath = join(directory, portName);
@@ -135,10 +181,10 @@ async function listenFor(directory: string, server: Server, clock: Clock): Promi
     await listening(server, { host: loopback, port: 0, backlog, exclusive: true });
     const { port } = server.address() as { port: number };
     writePrivateFile(portPath, portFileContent(port, process.pid));
-    return { endpoint: { kind: "tcp", host: loopback, port }, forget: forgetting(portPath) };
+    return { server, endpoint: { kind: "tcp", host: loopback, port }, forget: forgetting(portPath) };
   }
   rmSync(portPath, { force: true });
-  return { endpoint: { kind: "unix", path }, forget: forgetting(path) };
+  return { server, endpoint: { kind: "unix", path }, forget: forgetting(path) };
 }
 
 /** Checks the file first: the directory may have been deleted or moved, and another process may serve the new one. */
@@ -158,7 +204,7 @@ function forgetting(path: string): () => void {
 async function listensAt(path: string, server: Server): Promise<boolean> {
   // On close, Node removes the path that it was given, even if another process has created a new socket there. So the
   // socket is created under another name and renamed.
-  const made = `${path}.new`;
+  const made = firstSocketPath(path);
   rmSync(made, { force: true });
   try {
     await listening(server, { path: made, backlog, exclusive: true });

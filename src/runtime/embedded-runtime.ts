@@ -86,6 +86,7 @@ export class EmbeddedRuntime extends EngineCalls implements Runtime {
     const onProcesses = (pids: readonly number[]): void => noteAttached(dataDir, pids);
     const owner = { ...parts, dataDir, output, disk: settings.disk, mode: "embedded", onProcesses } as const;
     const serving = listen(embeddedService(embedded, owner), settings.logger, settings.random, store);
+    embedded.onWrittenAnew(() => void serving.then((server) => server?.listenAgain()));
     embedded.beforeClosing(async () => {
       store?.stopServing();
       await (await serving)?.close();
@@ -176,6 +177,7 @@ export class EmbeddedRuntime extends EngineCalls implements Runtime {
 
 /** An `IpcServer`. */
 interface Server {
+  listenAgain(): Promise<void>;
   close(): Promise<void>;
 }
 

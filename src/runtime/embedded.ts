@@ -21,7 +21,7 @@ import type { Recurrences } from "../engine/recurrences.ts";
 import { type Registration, ScheduledTimers } from "../engine/registration.ts";
 import type { JournalNotice } from "../journal/notice.ts";
 import { asOpenError } from "../journal/opening.ts";
-import type { Clock, Runner } from "../ports.ts";
+import type { Clock, Logger, Runner } from "../ports.ts";
 import { AppRunners } from "../runners/app-runners.ts";
 import { CallbackRunner } from "../runners/callback.ts";
 import type { Callback, OutputSink } from "../runners/callback-context.ts";
@@ -37,6 +37,7 @@ import type { Reaper } from "../supervisor/reaper.ts";
 import { randomId } from "../system/system.ts";
 import { within } from "../system/waiting.ts";
 import { shutdownTimeout } from "./call-arguments.ts";
+import type { DirectoryNews } from "./guarded-directory.ts";
 import { type DirectorySettings, keepSnapshots, type OpenedDirectory, openDirectoryWith } from "./open-directory.ts";
 import type { OnApplied } from "./read-directory.ts";
 import type { NamedFunction } from "./runtime.ts";
@@ -101,6 +102,7 @@ export class Embedded {
   /** Whether runs in other processes continue with the next start. */
   readonly #isResumable: boolean;
   #beforeClosing: () => Promise<void> = () => Promise.resolve();
+  #onWrittenAnew: () => void = () => undefined;
 
   private constructor(
     directory: string,
@@ -126,7 +128,17 @@ export class Embedded {
   static async open(directory: string, parts: EmbeddedParts): Promise<Embedded> {
     const { settings } = parts;
     let makeRoom = (): void => undefined;
-    const directorySettings = reportingTo(settings, () => makeRoom());
+    let onWrittenAnew = (): void => undefined;
+    const reportDirectory = (news: DirectoryNews): void => {
+      logDirectoryNews(settings.logger, directory, news);
+      // A call of the journal may be under way.
+      if (news.kind === "written-anew") queueMicrotask(() => onWrittenAnew());
+    };
+    const directorySettings = {
+      ...reportingTo(settings, () => makeRoom()),
+      // The other nodes of a cluster, or the database, have the log. A node without its files joins as a new member.
+      reportDirectory: parts.openJournal === undefined ? reportDirectory : undefined,
+    };
     const opened = await openWithEngine(directory, parts, directorySettings);
     const { engine, journal } = opened;
     const members = journal.members === undefined ? undefined : () => journal.members?.() ?? new Uint8Array(0);
@@ -146,7 +158,9 @@ export class Embedded {
       await journal.close();
       throw error;
     }
-    return new Embedded(directory, opened, snapshots, parts);
+    const embedded = new Embedded(directory, opened, snapshots, parts);
+    onWrittenAnew = () => embedded.#onWrittenAnew();
+    return embedded;
   }
 
   /** The applications in other processes that have callbacks. */
@@ -176,6 +190,11 @@ export class Embedded {
   /** `stop` is called when runs have ended, before the directory is closed. */
   beforeClosing(stop: () => Promise<void>): void {
     this.#beforeClosing = stop;
+  }
+
+  /** `listener` is called when the directory was deleted, and has its journal and snapshot again. Other files are missing. */
+  onWrittenAnew(listener: () => void): void {
+    this.#onWrittenAnew = listener;
   }
 
   /** Schedules a timer, with a callback if that is its target. */
@@ -350,6 +369,13 @@ function reportingTo(settings: KronSettings, onShortage: () => void): DirectoryS
     },
     reportSnapshot: (notice) => logger.warn({ ...notice }, noticeMessages[notice.kind]),
   };
+}
+
+function logDirectoryNews(logger: Logger, dataDir: string, news: DirectoryNews): void {
+  if (news.kind === "written-anew") {
+    const hint = "Keep it outside the folders that deployments change: dataDir, --data-dir or KRON_HOME";
+    logger.warn({ dataDir, hint }, "The data directory was deleted, and is written anew; no timer is lost");
+  } else logger.error({ code: news.error.code, hint: news.error.hint }, `Timers stop. ${news.error.message}`);
 }
 
 /** Opens the directory, and a new engine with its state. */

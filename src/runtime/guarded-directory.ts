@@ -1,77 +1,321 @@
 /**
- * Prevents a process from writing to a directory that was deleted, moved or replaced, and that another process may use
- * now.
+ * Watches that a data directory is still the one that was locked. It is, while the path of the lock file leads to the locked file.
  *
- * Open files are safe, so only paths need a check: the directory is the same while the path of the lock file leads to
- * the file that was locked.
+ *     found at the path                      what follows
+ *     nothing, or only some of the files     the directory is written anew from its open files (kept-files.ts)
+ *     the same, but that is not possible     writes are refused, as on a full disk, until it is possible
+ *     nothing, as it was moved or unmounted  the same, until it is back or deleted: two copies of a journal would both run its timers
+ *     a lock or files of another process     the journal fails, and changes nothing there; deleted files are saved beside it
+ *
+ * The folder above is never created: `git clone` and `mv` must find its name free.
+ *
+ * A directory without kept files cannot be written anew, and its journal fails in all these cases.
  */
 
-import { lstatSync } from "node:fs";
-import { join } from "node:path";
-import { KronError } from "../core/errors.ts";
-import type { Disk } from "../ports.ts";
-import { changedDisk } from "./counted-disk.ts";
-import { lockName } from "./files.ts";
-import { type AcquireLock, acquireLock } from "./lock.ts";
+import { closeSync, type FSWatcher, fstatSync, lstatSync, openSync, type Stats, watch } from "node:fs";
+import { dirname, join } from "node:path";
+import { isKronError, KronError, messageOf } from "../core/errors.ts";
+import { changedDisk } from "../journal/counted-disk.ts";
+import { prepareDirectory } from "../journal/directory.ts";
+import { lockName, quietly } from "../journal/files.ts";
+import { acquireLock, type DirectoryLock, openLocked } from "../journal/lock.ts";
+import { nodeDisk } from "../journal/node-disk.ts";
+import { runLogsPath } from "../logs/run-log-paths.ts";
+import type { CancelWait, Clock, Disk } from "../ports.ts";
+import { isAt, KeptFiles } from "./kept-files.ts";
 
-interface GuardedDirectory {
-  readonly disk: Disk;
-  readonly acquireLock: AcquireLock;
+/** What has happened to a directory. `lost` is final. */
+export type DirectoryNews =
+  | { readonly kind: "written-anew" }
+  | { readonly kind: "away" | "lost"; readonly error: KronError };
+
+/** What a directory needs to be written anew. */
+export interface Renewal {
+  /** With real durations. */
+  readonly clock: Clock;
+  /** Must not throw, and must not use the journal. */
+  readonly report: (news: DirectoryNews) => void;
 }
 
+/** The system reports a deleted lock at once. All else is found by a look at this interval. */
+const lookMs = 2_000;
 /**
- * `disk`, with a check of the directory before each sync and each use of a path, once the lock is taken. If the
- * directory is lost, syncs and other calls fail with `KRON_DIR_LOST`, which ends the journal.
+ * A program that deletes a folder fails if a file appears in it. So nothing is written until the directory has been missing for `goneMs`, or
+ * what is left of it has not changed for `unchangedMs`.
  */
-export function guardDirectory(directory: string, disk: Disk): GuardedDirectory {
-  const path = join(directory, lockName);
-  let held: ReturnType<typeof fileAt>;
-  const lost = (): KronError | undefined => {
-    if (held === undefined) return undefined;
-    const found = fileAt(path);
-    return found?.ino === held.ino && found.dev === held.dev ? undefined : lostError(directory);
-  };
-  const check = (): void => {
-    const error = lost();
-    if (error !== undefined) throw error;
-  };
-  return {
-    acquireLock: (wanted) => {
-      const lock = acquireLock(wanted);
-      held = fileAt(path);
-      return lock;
-    },
-    disk: changedDisk(disk, {
-      openWrite: (name, options) => {
-        check();
-        return disk.openWrite(name, options);
+const goneMs = 100;
+const unchangedMs = 600;
+const unchangedMsMax = 10_000;
+/** Writes are still accepted for this time if the directory cannot be written, as a deployment may be making its folder. */
+const refuseAfterMs = 2_000;
+
+interface Held {
+  readonly lock: DirectoryLock;
+  readonly descriptor: number;
+  readonly file: Stats;
+  /** The directory itself, if it can be written anew. */
+  readonly folder: number | undefined;
+  readonly watcher: FSWatcher | undefined;
+}
+
+/** The time since files are missing. */
+interface Absence {
+  readonly sinceMs: number;
+  /** What was left at the last look, and since when. */
+  remains: string;
+  remainsSinceMs: number;
+  /** Set once writes are refused. */
+  refusal: KronError | undefined;
+}
+
+/** A data directory with its lock. */
+export class GuardedDirectory {
+  /** Fails with `KRON_DIR_LOST` where the table says so. */
+  readonly disk: Disk;
+  readonly #directory: string;
+  readonly #lockPath: string;
+  readonly #renewal: (Renewal & { readonly files: KeptFiles }) | undefined;
+  #held: Held | undefined;
+  #absence: Absence | undefined;
+  #lost: KronError | undefined;
+  #cancelLook: CancelWait | undefined;
+
+  /** `renewal` counts only on the real disk. Windows does not delete a directory with open files. */
+  constructor(directory: string, given: Disk, renewal?: Renewal) {
+    this.#directory = directory;
+    this.#lockPath = join(directory, lockName);
+    const isKept = renewal !== undefined && given === nodeDisk && process.platform !== "win32";
+    this.#renewal = isKept ? { ...renewal, files: new KeptFiles(directory) } : undefined;
+    const disk = this.#renewal?.files.disk ?? given;
+    this.disk = changedDisk(disk, {
+      openWrite: (path, options) => {
+        this.#require();
+        return disk.openWrite(path, options);
       },
       rename: (from, to) => {
-        check();
+        this.#require();
         disk.rename(from, to);
       },
-      remove: (name) => {
-        check();
-        disk.remove(name);
+      remove: (path) => {
+        // A kept file is removed also while the directory is away, so that it does not come back.
+        if (this.#check() !== undefined) throw this.#lost;
+        disk.remove(path);
+      },
+      syncDirectory: (path) => {
+        if (path === directory) this.#require();
+        disk.syncDirectory(path);
+      },
+      write: (file, from, position) => {
+        if (this.#absence?.refusal !== undefined) throw this.#absence.refusal;
+        return disk.write(file, from, position);
       },
       syncData: (file, done) => {
-        const error = lost();
+        const error = this.#check();
         disk.syncData(file, error === undefined ? done : () => done(error));
       },
-    }),
-  };
+    });
+  }
+
+  /** Takes the lock, and begins to watch. Throws as `acquireLock` does. */
+  acquireLock(): DirectoryLock {
+    this.#lock();
+    this.#renewal?.files.keepAll();
+    this.#lookAfter(lookMs);
+    return {
+      release: () => {
+        // The reason of a failure is reported.
+        if (this.#renewal !== undefined) quietly(() => this.#require());
+        this.#cancelLook?.();
+        this.#renewal?.files.close();
+        this.#unlock();
+      },
+    };
+  }
+
+  #lock(): void {
+    let descriptor = 0;
+    const lock = acquireLock(this.#directory, (path) => {
+      const opened = openLocked(path);
+      descriptor = opened ?? 0;
+      return opened;
+    });
+    this.#unlock();
+    let folder: number | undefined;
+    let watcher: FSWatcher | undefined;
+    if (this.#renewal !== undefined) {
+      // The number of watches is limited. The looks are enough.
+      quietly(() => {
+        folder = openSync(this.#directory, "r");
+        watcher = watch(this.#lockPath, { persistent: false }, () => this.#check()).on("error", () => undefined);
+      });
+    }
+    this.#held = { lock, descriptor, file: fstatSync(descriptor), folder, watcher };
+  }
+
+  #unlock(): void {
+    const held = this.#held;
+    this.#held = undefined;
+    held?.watcher?.close();
+    if (held?.folder !== undefined) closeSync(held.folder);
+    held?.lock.release();
+  }
+
+  /** The error if the directory is lost for good. It costs one system call, as it comes before each sync. */
+  #check(): KronError | undefined {
+    if (this.#held === undefined || this.#lost !== undefined || this.#hasLock(this.#held)) return this.#lost;
+    if (this.#renewal === undefined) this.#lost = lostError(this.#directory);
+    else if (nodeDisk.exists(this.#lockPath) && !this.#hasLock(this.#held)) this.#lose();
+    else this.#noteAbsence();
+    return this.#lost;
+  }
+
+  #hasLock({ file }: Held): boolean {
+    try {
+      return isAt(this.#lockPath, file);
+    } catch {
+      // The path cannot be searched, for example because a file stands in place of a folder.
+      return false;
+    }
+  }
+
+  /** Makes sure that paths lead to the files, as the caller cannot wait. Throws `KRON_DIR_LOST`. */
+  #require(): void {
+    if (this.#check() !== undefined) throw this.#lost;
+    if (this.#isWhole()) return;
+    const error = this.#writeAnew();
+    if (error !== undefined) throw error;
+  }
+
+  #isWhole(): boolean {
+    if (this.#held === undefined || this.#renewal === undefined) return true;
+    try {
+      return this.#hasLock(this.#held) && this.#renewal.files.isComplete();
+    } catch {
+      // As in `#hasLock`.
+      return false;
+    }
+  }
+
+  #noteAbsence(): Absence {
+    if (this.#absence !== undefined) return this.#absence;
+    const sinceMs = this.#renewal?.clock.monotonicMs() ?? 0;
+    this.#absence = { sinceMs, remains: this.#remains(), remainsSinceMs: sinceMs, refusal: undefined };
+    this.#lookAfter(goneMs);
+    return this.#absence;
+  }
+
+  #lookAfter(ms: number): void {
+    this.#cancelLook?.();
+    this.#cancelLook = this.#renewal?.clock.wakeAfter(ms, () => this.#look(), false);
+  }
+
+  #look(): void {
+    if (this.#renewal === undefined || this.#check() !== undefined) return;
+    const { clock, files } = this.#renewal;
+    if (this.#isWhole()) {
+      // It may have been moved back.
+      this.#absence = undefined;
+      quietly(() => files.keepSpares());
+      this.#lookAfter(lookMs);
+      return;
+    }
+    const absence = this.#noteAbsence();
+    const nowMs = clock.monotonicMs();
+    const remains = this.#remains();
+    if (remains !== absence.remains) [absence.remains, absence.remainsSinceMs] = [remains, nowMs];
+    const isSettled = nowMs - absence.remainsSinceMs >= (remains === "" ? goneMs : unchangedMs);
+    this.#lookAfter(absence.refusal === undefined ? goneMs : lookMs / 2);
+    if (files.isBusy || (!isSettled && nowMs - absence.sinceMs < unchangedMsMax)) return;
+    const error = this.#writeAnew();
+    if (error !== undefined && error !== this.#lost && nowMs - absence.sinceMs >= refuseAfterMs) {
+      if (absence.refusal === undefined) this.#renewal.report({ kind: "away", error });
+      absence.refusal = error;
+    }
+  }
+
+  /** A text that changes while files are deleted; empty without a directory. */
+  #remains(): string {
+    const changedMs = (path: string): number | undefined => {
+      try {
+        return lstatSync(path).mtimeMs;
+      } catch {
+        // It is not there.
+        return undefined;
+      }
+    };
+    return [this.#directory, runLogsPath(this.#directory)].flatMap((path) => changedMs(path) ?? []).join();
+  }
+
+  /** Returns the error if that is not possible. */
+  #writeAnew(): KronError | undefined {
+    const [directory, held, renewal] = [this.#directory, this.#held, this.#renewal];
+    if (held === undefined || renewal === undefined) return undefined;
+    this.#noteAbsence();
+    try {
+      if (renewal.files.hasForeign()) return this.#lose();
+      if (this.#isElsewhere(held))
+        return awayError(directory, "it was moved, or its disk is not mounted", "Put it back");
+      if (!nodeDisk.exists(dirname(directory))) {
+        return awayError(directory, "the folder above it is gone", `Create ${dirname(directory)}`);
+      }
+      if (renewal.files.isBusy) return awayError(directory, "a snapshot is being written", "Wait");
+      prepareDirectory(directory, nodeDisk);
+      if (!this.#hasLock(held)) this.#lock();
+      // Another process may have made a journal before the lock was taken.
+      if (renewal.files.hasForeign()) return this.#lose();
+      renewal.files.putBack();
+    } catch (error) {
+      if (isKronError(error, "KRON_DIR_LOCKED")) return this.#lose();
+      return awayError(directory, messageOf(error), "Check the disk and the rights");
+    }
+    this.#absence = undefined;
+    renewal.report({ kind: "written-anew" });
+    return undefined;
+  }
+
+  /** Whether the directory still exists, but not at its path. */
+  #isElsewhere({ descriptor, folder }: Held): boolean {
+    // A backup may have another link to the lock file, but not to a directory.
+    const isLinked = fstatSync(descriptor).nlink > 0;
+    if (folder === undefined || !isLinked) return isLinked;
+    const found = fstatSync(folder);
+    return found.nlink > 0 && !isAt(this.#directory, found);
+  }
+
+  /** Gives the path up, and saves the files if they have no other name. */
+  #lose(): KronError {
+    const [held, renewal] = [this.#held, this.#renewal];
+    let savedIn: string | undefined;
+    // The error says whether they were saved.
+    quietly(() => {
+      if (held === undefined || renewal === undefined || this.#isElsewhere(held) || renewal.files.isComplete()) return;
+      const beside = `${this.#directory}-saved-${renewal.clock.nowMs()}`;
+      prepareDirectory(beside, nodeDisk);
+      renewal.files.copyTo(beside);
+      savedIn = beside;
+    });
+    this.#lost = lostError(this.#directory, savedIn);
+    this.#absence = undefined;
+    this.#cancelLook?.();
+    renewal?.report({ kind: "lost", error: this.#lost });
+    return this.#lost;
+  }
 }
 
-function fileAt(path: string): { readonly dev: number; readonly ino: number } | undefined {
-  return lstatSync(path, { throwIfNoEntry: false });
+function awayError(directory: string, why: string, remedy: string): KronError {
+  return new KronError("KRON_DIR_LOST", `The data directory ${directory} is gone and cannot be written anew: ${why}`, {
+    hint: `${remedy}; timers then continue by themselves. Until then do not end this process: it may have the only copy`,
+  });
 }
 
-function lostError(directory: string): KronError {
+function lostError(directory: string, savedIn?: string): KronError {
+  const saved = savedIn === undefined ? "" : `; its timers were saved in ${savedIn}`;
   return new KronError(
     "KRON_DIR_LOST",
-    `The data directory ${directory} was deleted, moved or replaced while the runtime used it`,
+    `The data directory ${directory} was deleted, moved or replaced while the runtime used it${saved}`,
     {
-      hint: "Start the process again, and next time stop it before you move its directory",
+      hint: "Put the right directory in its place and start the process again. Keep it outside the folders that deployments change",
+      ...(savedIn !== undefined && { details: { savedIn } }),
     },
   );
 }

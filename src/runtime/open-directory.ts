@@ -5,7 +5,6 @@ import { assert } from "../core/assert.ts";
 import { KronError } from "../core/errors.ts";
 import { defaultStateLimits, type State } from "../core/state/state.ts";
 import { beginJournal, countedDisk } from "../journal/counted-disk.ts";
-import { guardDirectory } from "../journal/guarded-disk.ts";
 import { type JournalOptions, type OpenedJournal, openJournal, type Replay } from "../journal/journal.ts";
 import { nodeDisk } from "../journal/node-disk.ts";
 import type { JournalNotice } from "../journal/notice.ts";
@@ -16,6 +15,7 @@ import type { SnapshotNotice } from "../snapshot/notice.ts";
 import { type OpenedSnapshot, openSnapshot } from "../snapshot/open-snapshot.ts";
 import { olderSnapshotPath } from "../snapshot/snapshot-files.ts";
 import { systemClock } from "../system/system.ts";
+import { type DirectoryNews, GuardedDirectory } from "./guarded-directory.ts";
 
 /** The settings of a directory. */
 export interface DirectorySettings
@@ -26,6 +26,8 @@ export interface DirectorySettings
   /** Receives problems that were handled; must not throw. */
   readonly reportJournal: (notice: JournalNotice) => void;
   readonly reportSnapshot: (notice: SnapshotNotice) => void;
+  /** If given, a directory that is deleted is written anew, and this is told. */
+  readonly reportDirectory?: ((news: DirectoryNews) => void) | undefined;
   /** Whether all history is checked first, which takes as long as reading it. */
   readonly isThorough?: boolean;
   /** Receives the progress of reading, and later of checkpoints. */
@@ -66,9 +68,9 @@ export async function openDirectoryWith<Journal>(
       },
     );
   }
-  const { random, durability, profile, segmentBytes, retention, progress } = settings;
+  const { random, durability, profile, segmentBytes, retention, progress, reportDirectory: report } = settings;
   const clock = diskClock(settings.clock);
-  const guarded = guardDirectory(directory, settings.disk ?? nodeDisk);
+  const guarded = new GuardedDirectory(directory, settings.disk ?? nodeDisk, report && { clock, report });
   const disk = countedDisk(guarded.disk, progress);
   let snapshot: OpenedSnapshot | undefined;
   let replay: Replay | undefined;
@@ -81,7 +83,7 @@ export async function openDirectoryWith<Journal>(
         durability,
         profile,
         disk,
-        acquireLock: guarded.acquireLock,
+        acquireLock: () => guarded.acquireLock(),
         ...(segmentBytes !== undefined && { limits: { segmentBytesMax: segmentBytes } }),
         report: settings.reportJournal,
         loadBase: async (found) => {

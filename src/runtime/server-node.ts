@@ -125,6 +125,7 @@ export class ServerNode {
     const context = { ...runtime, disk, signal: parts.signal };
     const embedded = await (cluster === undefined ? open() : openNode(dataDir, cluster, context, open));
     const node = new ServerNode(parts, embedded);
+    embedded.onWrittenAnew(() => events.emit("error", filesLostError(dataDir)));
     const service = embeddedService(embedded, {
       dataDir,
       mode: "server",
@@ -305,6 +306,12 @@ export class ServerNode {
       this.#phase = "stopped";
     }
   }
+}
+
+/** A server must not answer without its tokens and its audit log, so it ends when its timers are safe. */
+function filesLostError(dataDir: string): KronError {
+  const message = `The data directory ${dataDir} was deleted. Its timers are there again, but not its tokens and audit log`;
+  return new KronError("KRON_DIR_LOST", message, { hint: "Put them back from a backup, and start the server again" });
 }
 
 function hubTo(emitter: EventEmitter<KronEvents>, wantsUsualRuns: boolean): EventHub {

@@ -52,8 +52,8 @@ export interface SupervisorParts {
   readonly onPhase?: ((phase: SupervisorPhase) => void) | undefined;
 }
 
-/** How a supervisor ended: normally, with a failed app, or with interrupted work. */
-export type SupervisorEnd = "clean" | "app-failed" | "cut-short";
+/** How a supervisor ended: normally, with a failed app or runtime, or with interrupted work. */
+export type SupervisorEnd = "clean" | "failed" | "cut-short";
 
 type Phase = "running" | "draining" | "stopped";
 
@@ -73,7 +73,7 @@ export class Supervisor {
   #service: AppService | undefined;
   #server: IpcServer | undefined;
   #phase: Phase = "running";
-  /** The runtime has failed, or was ended by force. */
+  /** Whether runs were stopped before their end. */
   #isCutShort = false;
   #wasReady = false;
   #ending: Promise<SupervisorEnd> | undefined;
@@ -91,6 +91,7 @@ export class Supervisor {
       path: join(dataDir, "logs", "app.log"),
       bytesMax: logBytesMax,
       olderMax: olderLogsMax,
+      clock: runtime.clock,
       onTrouble: (error) => print(`the output of the app cannot be kept: ${error.message}`, "warn"),
     });
     this.#output = new AppOutput({
@@ -177,6 +178,7 @@ export class Supervisor {
         apps: () => started.#apps(),
       });
       started.#server = await serveRuntime(service, logger, random, started.#methods());
+      embedded.onWrittenAnew(() => void started.#server?.listenAgain());
       embedded.beforeClosing(() => started.#closeApps());
       started.#instances.start();
       started.#watching.start();
@@ -225,11 +227,11 @@ export class Supervisor {
   noteEvent(name: string, event: unknown): void {
     const { print } = this.#parts;
     if (name === "writable" && event === true) print("the disk takes changes again");
-    else if (name === "writable") print("the disk is full", "error");
+    else if (name === "writable") print("the disk refuses changes, so timers wait; the app goes on", "error");
     if (name !== "error") return;
+    // Nothing more can be acknowledged, but the app may still serve its requests.
     print(`the runtime has failed: ${messageOf(event)}`, "error");
-    // Nothing more can be acknowledged. The next start has everything before.
-    this.force();
+    print("no timer runs until the supervisor is started again; the app goes on", "error");
   }
 
   async #end(timeoutMs: number): Promise<SupervisorEnd> {
@@ -239,6 +241,7 @@ export class Supervisor {
     this.#watching.stop();
     this.#instances.prepareStop();
     const { engine } = this.#embedded;
+    const hasFailed = engine.state === "failed";
     const { activeCount } = engine.dispatcher;
     if (activeCount > 0) print(`running attempts: ${activeCount}; they have ${timeoutMs} ms to end`);
     const idle = new Promise<void>((whenIdle) => engine.drain(whenIdle));
@@ -255,7 +258,7 @@ export class Supervisor {
     await this.#output.close();
     this.#log.close();
     this.#phase = "stopped";
-    const end = this.#instances.hasFailed ? "app-failed" : this.#isCutShort ? "cut-short" : "clean";
+    const end = this.#instances.hasFailed || hasFailed ? "failed" : this.#isCutShort ? "cut-short" : "clean";
     this.#whenEnded(end);
     return end;
   }

@@ -1,7 +1,9 @@
 /** Unintended ends of an app and its supervisor, and their exit codes. */
 
+import { mkdirSync, rmSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
 import * as assert from "uvu/assert";
-import { kronJson } from "../bin/command-line.ts";
+import { kron, kronJson } from "../bin/command-line.ts";
 import { isAlive } from "../support/processes.ts";
 import { suite } from "../support/suite.ts";
 import { endSupervised, Supervised } from "./supervised.ts";
@@ -75,6 +77,33 @@ test("a run that is cut short makes the exit code 1", async () => {
     supervised.lines.join("\n"),
   );
   supervised.assertSound();
+});
+
+test("a deployment that deletes the data directory ends neither the app nor its timers", async () => {
+  const supervised = await Supervised.ready();
+  const at = ["--data-dir", supervised.dataDir];
+  rmSync(supervised.dataDir, { recursive: true });
+  assert.is(kron(["reload", ...at]).exitCode, 0);
+  assert.is(kron(["job", "trigger", "job", "--wait", ...at]).exitCode, 0);
+  await supervised.line(/written anew/);
+  await supervised.stop();
+  supervised.assertSound();
+  assert.match(kron(["logs", ...at]).stdout, "attempt 1");
+});
+
+test("the app goes on when the runtime has failed, and ends by SIGTERM with its supervisor", async () => {
+  const supervised = await Supervised.ready("drain");
+  const attached = await supervised.kron();
+  // Another directory takes the place, before the runtime can notice.
+  supervised.signal("SIGSTOP");
+  rmSync(supervised.dataDir, { recursive: true });
+  mkdirSync(supervised.dataDir, { mode: 0o700 });
+  writeFileSync(join(supervised.dataDir, "kron.lock"), "");
+  supervised.signal("SIGCONT");
+  assert.is(await attached.pause("job").catch(({ code }) => code), "KRON_DIR_LOST");
+  await supervised.line(/the app goes on/);
+  await supervised.stop(1);
+  await supervised.line(/drained/);
 });
 
 test.after(endSupervised);
