@@ -55,6 +55,7 @@ import {
   stopped,
   stoppedEarly,
 } from "./runtime/call-arguments.ts";
+import { drain, OpenCalls } from "./runtime/drain.ts";
 import type { OnReplay } from "./runtime/embedded.ts";
 import { EmbeddedRuntime, type EmbeddedRuntimeParts } from "./runtime/embedded-runtime.ts";
 import { FailureLog } from "./runtime/failure-log.ts";
@@ -126,7 +127,7 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
   readonly #outbox: Outbox | undefined;
   readonly #failures: FailureLog;
   readonly #notes: ScheduleNotes;
-  #phase: "new" | "starting" | "open" | "closing" | "stopped" = "new";
+  #phase: "new" | "starting" | "open" | "draining" | "closing" | "stopped" = "new";
   #runtime: Runtime | undefined;
   #dataDir: string | undefined;
   /** Whether another process holds the directory. This one then waits, and takes over when that process has ended. */
@@ -134,6 +135,9 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
   /** Whether runs begin later than the start: see `startHeld`. */
   #isHeld = false;
   #closing: Promise<void> | undefined;
+  readonly #calls = new OpenCalls();
+  /** After a signal, whether the application still has to close its web servers. Its own call of `shutdown` ends this. */
+  #isLeftToApplication: (() => boolean) | undefined;
   /** Aborted when a shutdown ends the current start. */
   #givenUp = new AbortController();
   /** The code that called `start`, by which a hot reload is recognised. */
@@ -193,10 +197,12 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
 
   #schedule(registration: Registration, callback: Callback | undefined): Promise<ScheduleResult> {
     const { id } = registration;
-    if (this.#phase === "closing" || this.#phase === "stopped") throw stopped();
+    if (this.#phase === "stopped") throw stopped();
     if (callback === undefined) this.#notes.noteTarget(registration);
     else if (this.#phase === "open") this.#notes.noteCallback(registration);
-    if (this.#phase === "open" && this.#starting === undefined) return this.#open().schedule(registration, callback);
+    // An engine in this process needs no count of open calls: it makes all requested changes before it closes.
+    if (this.#starting === undefined && this.#runtime instanceof EmbeddedRuntime)
+      return this.#runtime.schedule(registration, callback);
     if (this.#phase !== "new") return this.#ask((runtime) => runtime.schedule(registration, callback));
     this.#beforeStart.schedule({ registration, callback });
     return Promise.resolve({ timerId: id, action: "queued" });
@@ -345,7 +351,8 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
    * timer: then it is the run that is due or running, else the latest.
    */
   async finished<Result = unknown>(id: string, options: FinishedOptions = {}): Promise<RunResult<Result>> {
-    const end = await this.#ask((runtime) => runtime.finished(readId(id), readFinished(options)));
+    // A shutdown does not wait for this call, as the run may begin only after the next start.
+    const end = await this.#ask((runtime) => runtime.finished(readId(id), readFinished(options)), null);
     return end as RunResult<Result>;
   }
 
@@ -451,7 +458,10 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
     this.#givenUp = new AbortController();
     this.#phase = "starting";
     this.#starting = this.#start(how);
-    const ended = how.signals ? endBySignals(this, this.#starting, this.#settings.logger) : undefined;
+    const onSignal = (isLeftToOthers: () => boolean): void => {
+      this.#isLeftToApplication = isLeftToOthers;
+    };
+    const ended = how.signals ? endBySignals(this, this.#starting, this.#settings.logger, onSignal) : undefined;
     try {
       await this.#starting;
     } finally {
@@ -497,20 +507,22 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
   }
 
   /**
-   * Starts no more runs and waits for running ones. After `timeoutMs` it aborts their signals, and after the grace it
-   * abandons them. Always closes the directory. Rejects with `KRON_SHUTDOWN_TIMEOUT` when it had to abandon runs; the
-   * next start runs them again. A callback must not wait for it, as it waits for the callback.
+   * Starts no more runs. Waits for running ones, and for the requests that HTTP servers of this process are answering. All
+   * calls work meanwhile. After `timeoutMs` it aborts the signals of runs, and after the grace it abandons them. Always
+   * closes the directory. Rejects with `KRON_SHUTDOWN_TIMEOUT` when it had to abandon runs; the next start runs them
+   * again. A callback or a request must not wait for it, as it waits for them.
    */
   async shutdown(options: ShutdownOptions = {}): Promise<void> {
     const timeoutMs = readTimeoutMs(options);
+    this.#isLeftToApplication = undefined;
     // When the start fails, there is nothing to close.
     if (this.#phase === "starting") {
       this.#givenUp.abort();
       await this.#starting?.catch(() => undefined);
     }
     if (this.#phase === "open") {
-      this.#phase = "closing";
-      this.#closing = this.#close(this.#open(), timeoutMs);
+      this.#phase = "draining";
+      this.#closing = this.#close(timeoutMs);
     }
     await this.#closing;
   }
@@ -587,7 +599,7 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
   }
 
   async #takeOver(runtime: EmbeddedRuntime, successor: Successor): Promise<Runtime> {
-    if (this.#phase !== "open") {
+    if (this.#phase !== "open" && this.#phase !== "draining") {
       await runtime.closeNow();
       return runtime;
     }
@@ -599,7 +611,9 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
       { dataDir: this.#dataDir },
       "The process that ran the timers has ended, so this one runs them now",
     );
-    await runtime.ready();
+    // The shutdown already waits for the runs, which began before this runtime.
+    if (this.#phase === "open") await runtime.ready();
+    else void runtime.drain();
     return runtime;
   }
 
@@ -625,11 +639,17 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
     this.#phase = "new";
   }
 
-  async #close(runtime: Runtime, timeoutMs: number): Promise<void> {
+  async #close(timeoutMs: number): Promise<void> {
     try {
-      // Without an outbox, no turn may pass: calls that come after this one are refused.
-      if (this.#outbox !== undefined) await this.#outbox.end();
-      await runtime.close(timeoutMs);
+      const leftMs = await drain(this.#open(), timeoutMs, {
+        ...this.#settings,
+        calls: this.#calls,
+        awaitsServers: () => this.#isLeftToApplication?.() === true,
+      });
+      await this.#outbox?.end();
+      this.#phase = "closing";
+      // This process may have taken over meanwhile.
+      await this.#open().close(leftMs);
     } finally {
       this.#phase = "stopped";
     }
@@ -648,19 +668,25 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
     return this.#phase === "new" ? this.#beforeStart.ask(question) : this.#ask(question);
   }
 
-  /** Makes a call to the runtime. During the start, the call waits for its end. */
-  async #ask<Answer>(question: (runtime: Runtime) => Promise<Answer>): Promise<Answer> {
+  /** Makes a call to the runtime. During the start, the call waits for its end. A shutdown waits for `calls`. */
+  async #ask<Answer>(
+    question: (runtime: Runtime) => Promise<Answer>,
+    calls: OpenCalls | null = this.#calls,
+  ): Promise<Answer> {
     if (this.#starting !== undefined) await this.#starting;
+    calls?.begin();
     try {
       return await question(this.#open());
     } catch (error) {
       if (this.#outbox === undefined || !isKronError(error, "KRON_TIMER_NOT_FOUND")) throw error;
       // The timer may be in the outbox, as its transaction has just committed.
       const failure = await this.#outbox.takeOver();
-      return question(this.#open()).catch((again: unknown) => {
+      return await question(this.#open()).catch((again: unknown) => {
         // It may still be there, as when the disk is full.
         throw isKronError(again, "KRON_TIMER_NOT_FOUND") && isKronError(failure) ? failure : again;
       });
+    } finally {
+      calls?.end();
     }
   }
 

@@ -229,7 +229,7 @@ test("shutdown waits for running attempts, and starts no more", async () => {
   await kron.trigger("t");
   const closed = kron.shutdown();
   assert.is(kron.state, "draining");
-  assert.is(await codeOf(() => kron.trigger("t")), "KRON_STOPPED");
+  assert.is((await kron.trigger("t")).state, "waiting");
   assert.is((await kron.status("t"))?.state, "running", "reads continue");
   release();
   await closed;

@@ -93,7 +93,9 @@ export class Pollers {
 
   #wait(poll: Poll): void {
     const leftMs = poll.endsMs - this.#engine.clock.monotonicMs();
-    if (leftMs <= 0 || this.#engine.state !== "running") {
+    const { state } = this.#engine;
+    // Polls also wait during a shutdown. A worker would repeat an answered one at once.
+    if (leftMs <= 0 || (state !== "running" && state !== "draining")) {
       poll.resolve([]);
       return;
     }

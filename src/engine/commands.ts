@@ -91,7 +91,6 @@ export class Commands {
   ): Promise<ScheduleResult> {
     const { id } = registration;
     const call: ScheduleCall = { registration, attach, caller };
-    if (this.#engine.state === "draining") return Promise.reject(this.#engine.whyNoChange());
     const next = this.#next.get(id);
     // A row may be refused, so it must not take the place of another call.
     if (next !== undefined && registration.isRow !== true) {
@@ -156,7 +155,7 @@ export class Commands {
     const isChecked = !isNew && registration.isRow === true;
     const obstacle =
       (isChecked ? whyRowMayNotChange(id, data.definitionOf(slot), registration.definition) : undefined) ??
-      (tries < conflictsMax ? this.#engine.whyNoRecord() : tooManyConflicts(id));
+      (tries < conflictsMax ? this.#engine.whyNoChange() : tooManyConflicts(id));
     if (obstacle !== undefined) {
       reject(obstacle);
       return false;
@@ -240,7 +239,7 @@ export class Commands {
   }
 
   #proposeCancellation(slot: number, reference: number): Promise<Outcome> {
-    this.#assertWritable();
+    this.#engine.requireOpen();
     this.#proposeMissed(slot, missedBefore(this.#planning(), slot, "cancelled"));
     const { ledger, data } = this.#engine;
     for (const run of data.runs.ofSlot(slot)) {
@@ -330,7 +329,7 @@ export class Commands {
     const slot = findTimer(this.#engine.data, id);
     const status = this.#timers.status.get(slot);
     if (status === goal) return { timerId: id, changed: false };
-    this.#assertWritable();
+    this.#engine.requireOpen();
     const isOnce = isOneShot(this.#engine.data.definitionOf(slot));
     if (!catchUp && !isOnce && status === Status.PAUSED) {
       this.#proposeMissed(slot, missedBefore(this.#planning(), slot, "paused"));
@@ -344,14 +343,13 @@ export class Commands {
     throw refusal(id, outcome);
   }
 
-  /** Resolves when all requested changes are made or refused, including those that wait for others. */
+  /** Resolves when the changes that were requested so far are made or refused, including those that wait for others. */
   settled(): Promise<void> {
     return this.#turns.settled();
   }
 
   /** Calls `change` once the changes of the timer before it are settled: now, if there are none. */
   #inTurn<Result>(id: string, change: () => Promise<Result>): Promise<Result> {
-    if (this.#engine.state === "draining") this.#engine.requireOpen();
     // Later changes must not overtake earlier ones.
     this.#next.delete(id);
     return this.#turns.take(id, () => {
@@ -362,12 +360,6 @@ export class Commands {
       }
       return change();
     });
-  }
-
-  /** Throws if the log accepts no records. A change that was requested before a shutdown is still made. */
-  #assertWritable(): void {
-    const obstacle = this.#engine.whyNoRecord();
-    if (obstacle !== undefined) throw obstacle;
   }
 
   /**
@@ -455,9 +447,9 @@ export class Turns {
     this.#latest.set(id, turn);
   }
 
-  /** Resolves when no change is pending. */
+  /** Resolves when the changes that were requested so far are settled. */
   async settled(): Promise<void> {
-    while (this.#latest.size > 0) await Promise.all(this.#latest.values());
+    await Promise.all(this.#latest.values());
   }
 
   #wait<Result>(id: string, before: Promise<unknown>, change: () => Promise<Result>): Promise<Result> {

@@ -6,7 +6,7 @@
  */
 
 import type { Applied } from "../core/applied.ts";
-import { KronError } from "../core/errors.ts";
+import type { KronError } from "../core/errors.ts";
 import { type CancelReason, type Entry, Kind, type LoggedError, type LogRecord } from "../core/record.ts";
 import type { Run } from "../core/run.ts";
 import type { State } from "../core/state/state.ts";
@@ -148,6 +148,11 @@ export class Engine implements LedgerListener {
     return this.#state;
   }
 
+  /** Whether this process begins no more runs, after `drain` or `retire`. */
+  get isEnding(): boolean {
+    return this.#state === "draining" || this.#isRetired;
+  }
+
   get data(): State {
     return this.#options.state;
   }
@@ -241,7 +246,6 @@ export class Engine implements LedgerListener {
   beginRuns(): void {
     if (!this.#isHeld) return;
     this.#isHeld = false;
-    this.#onIdle = undefined;
     if (this.#state !== "running") return;
     this.scheduler.open();
     this.wakeSoon();
@@ -344,21 +348,15 @@ export class Engine implements LedgerListener {
     return this.#options.runner.canRun(slot);
   }
 
-  /** Why a change would be refused now; undefined if it would not. */
+  /** Why a change would be refused now; undefined if it would not. An engine that drains accepts changes. */
   whyNoChange(): KronError | undefined {
-    if (this.#state === "draining") return new KronError("KRON_STOPPED", "The runtime is shutting down");
-    return this.whyNoRecord();
+    return this.#state === "following" ? this.#whyNotHere() : this.ledger.whyNot();
   }
 
   /** Throws the error of `whyNoChange`, if there is one. Call it before anything is proposed or reserved. */
   requireOpen(): void {
     const obstacle = this.whyNoChange();
     if (obstacle !== undefined) throw obstacle;
-  }
-
-  /** As `whyNoChange`, for a change that was requested before a shutdown began, and is still made. */
-  whyNoRecord(): KronError | undefined {
-    return this.#state === "following" ? this.#whyNotHere() : this.ledger.whyNot();
   }
 
   /** Call it when a timer has received a callback. */

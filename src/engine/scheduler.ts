@@ -579,6 +579,7 @@ export class Scheduler implements StartSlots {
 
   /** Whether a new run of the timer may begin its first attempt at once. */
   mayStartNow(slot: number): boolean {
+    if (!this.#isOpen) return false;
     if (!this.hasSlotFor(slot) || !this.#deps.runner.canRun(slot) || this.tasks.taskOf(slot) !== undefined)
       return false;
     const { timers } = this.#state;

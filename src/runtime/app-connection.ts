@@ -108,9 +108,9 @@ export class AppConnection {
     await this.client.call("app.ready", offer);
   }
 
-  /** Accepts no more runs. */
+  /** Accepts no more runs. Never rejects: a runtime that does not answer sends none. */
   async drain(): Promise<void> {
-    await this.client.call("app.drain", null, { deadlineMs: 2_000 });
+    await this.client.call("app.drain", null, { deadlineMs: 2_000 }).catch(() => undefined);
   }
 
   close(): Promise<void> {

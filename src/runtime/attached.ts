@@ -2,8 +2,8 @@
  * The runtime whose engine is in another process: a supervisor, or any process that holds the directory. Calls go over a connection;
  * callbacks run here.
  *
- * When the connection is lost, a process of a supervisor ends. Any other process connects again and registers its callbacks; until then
- * calls reject with `KRON_UNREACHABLE`.
+ * When the connection is lost, a process of a supervisor ends. Any other process connects again and registers its callbacks. Calls wait
+ * for that, as a deployment replaces the other process. After `againMsMax` without a connection they reject with `KRON_UNREACHABLE`.
  *
  * With `takeOver`, this process opens the directory itself once no other process holds it. Running attempts continue, here and in the other
  * processes, and the next runtime records their ends. Without it they are told to stop, as they count as lost.
@@ -70,8 +70,10 @@ export interface AttachedParts {
 
 /** Time for a callback to end after its signal was aborted at shutdown. Then it is abandoned. */
 const abortGraceMs = 2_000;
-/** How long a call whose answer was lost waits for a new connection before it fails. */
+/** How long calls wait for a new connection, from the loss of the last one. */
 const againMsMax = 10_000;
+/** How often a call is sent if its answer is lost each time. */
+const sendsMax = 3;
 
 interface Held {
   readonly callback: Callback;
@@ -96,7 +98,12 @@ export class Attached implements Runtime {
   #connection: AppConnection | undefined;
   #reconnecting: Reconnecting | undefined;
   #isReady = false;
+  /** Defined once this process accepts no more runs. Resolves when the runtime knows that. */
+  #draining: Promise<void> | undefined;
+  /** Whether this process makes no new connection. */
   #isClosing = false;
+  /** When the last connection was lost, on the monotonic clock. */
+  #lostAtMs = 0;
   /** The mode of the runtime. It tells whether an application like this one holds the directory, or a service that will be restarted. */
   #mode: string | undefined;
   /** Unknown until this process accepts runs. */
@@ -136,14 +143,25 @@ export class Attached implements Runtime {
     }
   }
 
-  async schedule(registration: Registration, callback: Callback | undefined): Promise<ScheduleResult> {
+  schedule(registration: Registration, callback: Callback | undefined): Promise<ScheduleResult> {
+    return this.#call(
+      (connection) => this.#schedule(connection, registration, callback),
+      (next) => next.schedule(registration, callback),
+    );
+  }
+
+  async #schedule(
+    { client }: AppConnection,
+    registration: Registration,
+    callback: Callback | undefined,
+  ): Promise<ScheduleResult> {
     const { id } = registration;
     const before = this.#callbacks.get(id);
     // Stored before the call, as the first run may arrive before the answer.
     const held = callback === undefined ? undefined : { callback, isAsked: true };
     if (held !== undefined) this.#callbacks.set(id, held);
     try {
-      return (await this.#call("app.schedule", packRegistration(registration))) as ScheduleResult;
+      return (await client.call("app.schedule", packRegistration(registration))) as ScheduleResult;
     } catch (error) {
       if (held !== undefined && this.#callbacks.get(id) === held) this.#restore(id, before);
       throw error;
@@ -157,10 +175,12 @@ export class Attached implements Runtime {
     for (const id of await this.#open().register([...byTimer.keys()])) this.#callbacks.delete(id);
   }
 
-  async ask<Name extends ImplementedName>(name: Name, input: InputOf<Name>): Promise<OutputOf<Name>> {
-    if (!takesRequestId(name)) return (await this.#call(name, input)) as OutputOf<Name>;
-    const again = (next: Runtime, requestId: string) => next.ask(name, { requestId, ...input });
-    return (await this.#callOnce(name, input, again)) as OutputOf<Name>;
+  ask<Name extends ImplementedName>(name: Name, input: InputOf<Name>): Promise<OutputOf<Name>> {
+    const asked = takesRequestId(name) ? { requestId: randomId(systemRandom()), ...input } : input;
+    return this.#call(
+      ({ client }) => client.call(name, asked) as Promise<OutputOf<Name>>,
+      (next) => next.ask(name, asked),
+    );
   }
 
   task(name: string, task: NamedFunction): void {
@@ -174,15 +194,20 @@ export class Attached implements Runtime {
     }
   }
 
-  async enqueue(jobs: readonly Registration[]): Promise<readonly ScheduleResult[]> {
+  enqueue(jobs: readonly Registration[]): Promise<readonly ScheduleResult[]> {
     // Each job has an id, so repeated calls make it only once.
     const params = { jobs: jobs.map(packRegistration) };
-    return (await this.#callOnce("app.enqueue", params, (next) => next.enqueue(jobs))) as readonly ScheduleResult[];
+    return this.#call(
+      ({ client }) => client.call("app.enqueue", params) as Promise<readonly ScheduleResult[]>,
+      (next) => next.enqueue(jobs),
+    );
   }
 
   async finished(timerId: string, { runId, signal }: FinishedOptions): Promise<RunResult> {
     const input = { timerId, ...(runId !== undefined && { runId }) };
     while (this.#next === undefined) {
+      if (!(await this.#isConnectedSoon())) throw this.#unreachable(undefined);
+      if (this.#next !== undefined) break;
       const { client } = this.#open();
       try {
         const entry = await client.call("run.wait", input, { deadlineMs: 0, ...(signal && { signal }) });
@@ -196,37 +221,52 @@ export class Attached implements Runtime {
     return this.#next.finished(timerId, { runId, signal });
   }
 
-  async runs(id: string | undefined, tenant: Tenant): Promise<RunView[]> {
-    const runs = await askRuns(this.#open().asked, id);
-    return id === undefined ? runs.filter(({ timerId }) => tenantOf(timerId) === tenant) : runs;
+  runs(id: string | undefined, tenant: Tenant): Promise<RunView[]> {
+    const read = async ({ asked }: AppConnection): Promise<RunView[]> => {
+      const runs = await askRuns(asked, id);
+      return id === undefined ? runs.filter(({ timerId }) => tenantOf(timerId) === tenant) : runs;
+    };
+    return this.#call(read, (next) => next.runs(id, tenant));
   }
 
-  async status(id: string): Promise<TimerView | undefined> {
-    try {
-      const { timer, heldBackBy } = await this.#open().asked.call("timer.get", { id });
-      const row = unpackTimer(timer);
-      return { ...withOptions(row.timer, row.anchorMs), ...(heldBackBy && { heldBackBy }) };
-    } catch (error) {
-      if (isKronError(error, "KRON_TIMER_NOT_FOUND")) return undefined;
-      throw error;
-    }
+  status(id: string): Promise<TimerView | undefined> {
+    const read = async ({ asked }: AppConnection): Promise<TimerView | undefined> => {
+      try {
+        const { timer, heldBackBy } = await asked.call("timer.get", { id });
+        const row = unpackTimer(timer);
+        return { ...withOptions(row.timer, row.anchorMs), ...(heldBackBy && { heldBackBy }) };
+      } catch (error) {
+        if (isKronError(error, "KRON_TIMER_NOT_FOUND")) return undefined;
+        throw error;
+      }
+    };
+    return this.#call(read, (next) => next.status(id));
   }
 
-  async list(tenant: Tenant): Promise<TimerView[]> {
-    const rows = await askTimers(this.#open().asked, undefined, tenant ?? undefined);
-    return rows
-      .filter(({ timer }) => tenantOf(timer.id) === tenant)
-      .map(({ timer, anchorMs }) => withOptions(timer, anchorMs));
+  list(tenant: Tenant): Promise<TimerView[]> {
+    const read = async ({ asked }: AppConnection): Promise<TimerView[]> => {
+      const rows = await askTimers(asked, undefined, tenant ?? undefined);
+      return rows
+        .filter(({ timer }) => tenantOf(timer.id) === tenant)
+        .map(({ timer, anchorMs }) => withOptions(timer, anchorMs));
+    };
+    return this.#call(read, (next) => next.list(tenant));
   }
 
   async history(id: string, query: HistoryQuery): Promise<HistoryEntry[]> {
     const { limit, sinceMs, beforeMs } = readHistoryQuery(query);
     const finite = (ms: number): number | undefined => (Number.isFinite(ms) ? ms : undefined);
-    return askHistory(this.#open().asked, { id, limit, since: finite(sinceMs), before: finite(beforeMs) });
+    return this.#call(
+      ({ asked }) => askHistory(asked, { id, limit, since: finite(sinceMs), before: finite(beforeMs) }),
+      (next) => next.history(id, query),
+    );
   }
 
   async checkpoint(): Promise<void> {
-    await this.#call("log.compact");
+    await this.#call(
+      ({ client }) => client.call("log.compact", null),
+      (next) => next.checkpoint(),
+    );
   }
 
   async figures(): Promise<RuntimeFigures> {
@@ -246,28 +286,44 @@ export class Attached implements Runtime {
     this.#events.update();
   }
 
+  /** A lost connection is still replaced, as runs and requests may make calls. */
+  async drain(): Promise<void> {
+    // A lost supervisor does not come back, and must not end the process while its runs stop.
+    if (this.#parts.supervision !== undefined) this.#stopConnecting();
+    await this.#refuseRuns();
+    await this.#executor.whenIdle();
+  }
+
   async close(timeoutMs: number): Promise<void> {
-    this.#isClosing = true;
+    this.#stopConnecting();
     const abandoned = await this.#endRuns(timeoutMs);
     await this.closeNow();
     if (abandoned.length > 0) throw shutdownTimeout(abandoned);
   }
 
   async closeNow(): Promise<void> {
-    this.#isClosing = true;
-    this.#reconnecting?.stop();
+    this.#stopConnecting();
     await this.#takingOver?.catch(() => undefined);
     await this.#connection?.close();
     this.#dropRuns();
   }
 
+  #stopConnecting(): void {
+    this.#isClosing = true;
+    this.#reconnecting?.stop();
+    for (const resolve of this.#whenConnected.splice(0)) resolve();
+  }
+
+  #refuseRuns(): Promise<void> {
+    this.#draining ??= this.#connection?.drain() ?? Promise.resolve();
+    return this.#draining;
+  }
+
   /** Accepts no more runs and waits for running ones. Returns the names of those that do not end. */
   async #endRuns(timeoutMs: number): Promise<readonly string[]> {
     const callbacks = this.#executor;
-    // A lost connection sends no more runs, and must not end the process while these stop.
-    this.#reconnecting?.stop();
     if (this.#connection === undefined) this.#dropRuns();
-    else await this.#connection.drain().catch(() => undefined);
+    await this.#refuseRuns();
     if (await within(this.#clock, callbacks.whenIdle(), timeoutMs)) return [];
     callbacks.abortAll(new KronError("KRON_STOPPED", "The runtime of this process shuts down"));
     return (await within(this.#clock, callbacks.whenIdle(), abortGraceMs)) ? [] : callbacks.activeNames;
@@ -303,6 +359,7 @@ export class Attached implements Runtime {
   #take(connection: AppConnection): void {
     this.#cancelDrop();
     this.#connection = connection;
+    if (this.#draining !== undefined) this.#draining = connection.drain();
     this.#events.connect(connection.client);
     connection.client.onClose((error) => this.#lost(connection, error));
     for (const resolve of this.#whenConnected.splice(0)) resolve();
@@ -311,6 +368,7 @@ export class Attached implements Runtime {
   #lost(connection: AppConnection, cause: KronError | undefined): void {
     if (this.#connection !== connection) return;
     this.#connection = undefined;
+    this.#lostAtMs = this.#clock.monotonicMs();
     this.#events.disconnect();
     if (this.#isClosing) {
       this.#dropRuns();
@@ -350,7 +408,7 @@ export class Attached implements Runtime {
       await connection.registerTasks([...this.#tasks]);
       if (this.#isReady) {
         await connection.resume();
-        await this.#begin(connection);
+        if (this.#draining === undefined) await this.#begin(connection);
       }
     } catch (error) {
       await this.#discard(connection);
@@ -404,28 +462,35 @@ export class Attached implements Runtime {
   }
 
   /**
-   * For calls that must take effect only once. If the connection is lost before the answer, the call is repeated under
-   * the same id, and gets the first result. `again` repeats it if this process has taken over.
+   * Makes a call as soon as there is a connection, or with `callHere` if this process has taken over. Repeats it if the connection is lost
+   * before the answer. Calls that must take effect only once have an id for that.
    */
-  async #callOnce(
-    method: string,
-    params: object,
-    again: (next: Runtime, requestId: string) => Promise<unknown>,
-  ): Promise<unknown> {
-    const requestId = randomId(systemRandom());
-    const ask = () => this.#call(method, { requestId, ...params });
-    try {
-      return await ask();
-    } catch (error) {
-      if (this.#isClosing || !isKronError(error, "KRON_DISCONNECTED")) throw error;
-      const connected = new Promise<void>((resolve) => this.#whenConnected.push(resolve));
-      if (this.#connection === undefined && !(await within(this.#clock, connected, againMsMax))) throw error;
-      return await (this.#next === undefined ? ask() : again(this.#next, requestId));
+  async #call<Answer>(
+    call: (connection: AppConnection) => Promise<Answer>,
+    callHere: (next: Runtime) => Promise<Answer>,
+  ): Promise<Answer> {
+    let lost: KronError | undefined;
+    for (let sends = 1; ; sends += 1) {
+      if (this.#connection === undefined && !(await this.#isConnectedSoon()))
+        throw lost ?? this.#unreachable(undefined);
+      if (this.#next !== undefined) return callHere(this.#next);
+      try {
+        return await call(this.#open());
+      } catch (error) {
+        if (!this.#isReady || sends === sendsMax || !isKronError(error, "KRON_DISCONNECTED")) throw error;
+        lost = error;
+      }
     }
   }
 
-  async #call(method: string, params: unknown = null): Promise<unknown> {
-    return this.#open().client.call(method, params);
+  /** Whether there is a runtime to ask, at the latest `againMsMax` after the connection was lost. A start does not wait, as it begins again. */
+  async #isConnectedSoon(): Promise<boolean> {
+    const isConnected = (): boolean => this.#connection !== undefined || this.#next !== undefined;
+    const leftMs = this.#lostAtMs + againMsMax - this.#clock.monotonicMs();
+    if (!isConnected() && this.#isReady && !this.#isClosing && leftMs > 0) {
+      await within(this.#clock, this.#reconnected(undefined), leftMs);
+    }
+    return isConnected();
   }
 
   #open(): AppConnection {

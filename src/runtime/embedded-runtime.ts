@@ -1,6 +1,6 @@
 /** The runtime with an engine in this process, which also serves its socket. */
 
-import { setMaxListeners } from "node:events";
+import { once, setMaxListeners } from "node:events";
 import { type FinishedOptions, type RunResult, resultOf } from "../api/finished.ts";
 import { runEnd } from "../api/run-end.ts";
 import { engineFigures } from "../api/runtime-methods.ts";
@@ -160,6 +160,11 @@ export class EmbeddedRuntime extends EngineCalls implements Runtime {
     const closed = this.#closed.signal;
     const given = signal === undefined ? closed : AbortSignal.any([signal, closed]);
     return resultOf(await runEnd({ engine, history, events: this.#events }, { timerId, runId }, given));
+  }
+
+  async drain(): Promise<void> {
+    // A process that loses the log closes the runtime meanwhile.
+    await Promise.race([this.#embedded.drain(), once(this.#closed.signal, "abort")]);
   }
 
   close(timeoutMs: number): Promise<void> {

@@ -35,7 +35,7 @@ import type { CheckpointKeeper } from "../snapshot/keeper.ts";
 import type { SnapshotNotice } from "../snapshot/notice.ts";
 import type { Reaper } from "../supervisor/reaper.ts";
 import { randomId } from "../system/system.ts";
-import { within } from "../system/waiting.ts";
+import { within, withRealTime } from "../system/waiting.ts";
 import { shutdownTimeout } from "./call-arguments.ts";
 import type { DirectoryNews } from "./guarded-directory.ts";
 import { type DirectorySettings, keepSnapshots, type OpenedDirectory, openDirectoryWith } from "./open-directory.ts";
@@ -101,6 +101,8 @@ export class Embedded {
   readonly #stopWatching: (() => void) | undefined;
   /** Whether runs in other processes continue with the next start. */
   readonly #isResumable: boolean;
+  /** In a cluster, resolves when this node has tried to leave the lead to another one. */
+  #leftLead: Promise<void> | undefined;
   #beforeClosing: () => Promise<void> = () => Promise.resolve();
   #onWrittenAnew: () => void = () => undefined;
 
@@ -119,7 +121,7 @@ export class Embedded {
     this.history = new HistoryReader(snapshot.state, snapshot.store, retention, clock);
     this.#directory = directory;
     this.#opened = opened;
-    this.#clock = clock;
+    this.#clock = withRealTime(clock);
     const isWorking = workCheck(engine);
     this.#stopWatching = clock.onIdle?.(() => !isWorking() && journal.pendingCount === 0 && !snapshots.isBusy);
   }
@@ -287,6 +289,14 @@ export class Embedded {
     return this.#opened.callbacks.tasks;
   }
 
+  /** As `Runtime.drain`. If another process will take over, other processes still get runs. */
+  async drain(): Promise<void> {
+    // Without a cluster no turn passes, so no run begins after this call.
+    this.#leftLead ??= this.#opened.journal.retire?.();
+    if (this.#leftLead !== undefined) await this.#leftLead;
+    await (this.apps.hasStandby ? this.#retire() : new Promise<void>((whenIdle) => this.engine.drain(whenIdle)));
+  }
+
   /**
    * Starts no more runs, waits `timeoutMs`, then stops the others, by force or by abandoning them. Closes the directory in any case.
    * Rejects with `KRON_SHUTDOWN_TIMEOUT` if it had to abandon runs.
@@ -296,13 +306,13 @@ export class Embedded {
   async close(timeoutMs: number): Promise<void> {
     const { dispatcher } = this.engine;
     const endMs = this.#clock.monotonicMs() + timeoutMs;
-    const retired = this.#opened.journal.retire?.();
-    if (retired !== undefined) await retired;
+    this.#leftLead ??= this.#opened.journal.retire?.();
+    if (this.#leftLead !== undefined) await this.#leftLead;
     const { apps } = this.#opened;
     if (apps.hasStandby) await within(this.#clock, this.#retire(), timeoutMs);
     const drained = new Promise<void>((whenIdle) => this.engine.drain(whenIdle));
-    // Earlier changes that wait for others are still made.
-    const idle = Promise.all([drained, this.commands.settled()]);
+    // Changes that wait for others are still made.
+    const idle = drained.then(() => this.commands.settled());
     // Time for short runs to end, and for other processes to report theirs.
     if (apps.hasStandby) await within(this.#clock, idle, handOverMs);
     if (apps.hasStandby) await this.#detach();

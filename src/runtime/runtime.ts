@@ -54,7 +54,9 @@ export interface Runtime {
   ready(): Promise<void>;
   /** Call it when listeners of events have changed. */
   noteListeners(): void;
-  /** As `kron.shutdown()`. */
+  /** Begins no more runs in this process, and resolves when its runs have ended. All calls still work. Never rejects. */
+  drain(): Promise<void>;
+  /** Gives runs `timeoutMs`, stops them, and closes everything. Rejects as `kron.shutdown()` does. */
   close(timeoutMs: number): Promise<void>;
   /** Closes everything without waiting for runs, after a failed start. */
   closeNow(): Promise<void>;

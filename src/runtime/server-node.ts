@@ -37,6 +37,7 @@ import { checkIsPrivate, isLoopback, resolveHost } from "../server/http/listen-a
 import { httpLimits } from "../server/http/node-server.ts";
 import { UnavailableServer } from "../server/http/unavailable-server.ts";
 import { packageVersion } from "../system/version.ts";
+import { within } from "../system/waiting.ts";
 import { systemZones } from "../system/zone-source.ts";
 import { Embedded } from "./embedded.ts";
 import { embeddedService, outputEvents } from "./embedded-service.ts";
@@ -169,13 +170,20 @@ export class ServerNode {
   }
 
   /**
-   * Answers waiting requests, gives running attempts `timeoutMs`, and closes everything. Workers continue, and report
+   * Gives running attempts `timeoutMs`, and answers requests meanwhile. Then it closes everything. Workers continue, and report
    * to the next start. Rejects with `KRON_SHUTDOWN_TIMEOUT` when runs were abandoned.
    */
   stop(timeoutMs: number): Promise<void> {
     this.#phase = "draining";
-    this.#ending ??= this.#close(() => this.#embedded.close(timeoutMs));
+    this.#ending ??= this.#drainAndClose(timeoutMs);
     return this.#ending;
+  }
+
+  async #drainAndClose(timeoutMs: number): Promise<void> {
+    const { clock } = this.#parts.runtime;
+    const endMs = clock.monotonicMs() + timeoutMs;
+    await within(clock, this.#embedded.drain(), timeoutMs);
+    await this.#close(() => this.#embedded.close(Math.max(0, endMs - clock.monotonicMs())));
   }
 
   /** As `stop`, but at once, before the directory is opened again; undefined if nothing can answer meanwhile. */

@@ -56,6 +56,7 @@ export class SpreadRuntime extends SpreadCalls<StoreRuntime> implements Runtime 
   #checking: Promise<void> | undefined;
   #giveFromMs = 0;
   #isReady = false;
+  #isDraining = false;
   readonly #closing = new AbortController();
 
   private constructor(main: StoreRuntime, node: StoreNode, store: StoreSettings, parts: EmbeddedRuntimeParts) {
@@ -139,6 +140,13 @@ export class SpreadRuntime extends SpreadCalls<StoreRuntime> implements Runtime 
     for (const runtime of this.#all) runtime.noteListeners();
   }
 
+  /** All spaces stay open, as a run in one of them may make a call for another. */
+  async drain(): Promise<void> {
+    this.#isDraining = true;
+    this.#cancelCheck();
+    await Promise.all(this.#all.map((runtime) => runtime.drain()));
+  }
+
   close(timeoutMs: number): Promise<void> {
     return this.#close((runtime) => runtime.close(timeoutMs));
   }
@@ -202,7 +210,8 @@ export class SpreadRuntime extends SpreadCalls<StoreRuntime> implements Runtime 
     const runtime = await StoreRuntime.open(node, parts, this.#closing.signal, holdInMs);
     this.#spaces.set(id, runtime);
     for (const [name, task] of this.#tasks) runtime.task(name, task);
-    if (this.#isReady) await runtime.ready();
+    if (this.#isDraining) void runtime.drain();
+    else if (this.#isReady) await runtime.ready();
     return runtime;
   }
 
@@ -212,7 +221,7 @@ export class SpreadRuntime extends SpreadCalls<StoreRuntime> implements Runtime 
   }
 
   #checkIn(ms: number): void {
-    if (this.#closing.signal.aborted) return;
+    if (this.#isDraining || this.#closing.signal.aborted) return;
     this.#cancelCheck = this.#clock.wakeAfter(
       ms,
       () => {

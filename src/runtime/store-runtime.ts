@@ -35,6 +35,7 @@ export class StoreRuntime implements Runtime {
   readonly #remoteEvents: AttachedEvents;
   #current: EmbeddedRuntime | Attached | undefined;
   #isReady = false;
+  #isDraining = false;
   readonly #closing = new AbortController();
   /** Aborted when this runtime is closing. */
   readonly #end: AbortSignal;
@@ -115,6 +116,11 @@ export class StoreRuntime implements Runtime {
 
   noteListeners(): void {
     this.#current?.noteListeners();
+  }
+
+  async drain(): Promise<void> {
+    this.#isDraining = true;
+    await this.#current?.drain();
   }
 
   close(timeoutMs: number): Promise<void> {
@@ -200,7 +206,7 @@ export class StoreRuntime implements Runtime {
   /** Leaves the space to another process, if no run is running within `waitMs`. Meanwhile no run begins. Resolves with whether it did. */
   async handOver(waitMs: number): Promise<boolean> {
     const before = this.#current;
-    if (!(before instanceof EmbeddedRuntime) || !(await before.rest(waitMs))) return false;
+    if (this.#isDraining || !(before instanceof EmbeddedRuntime) || !(await before.rest(waitMs))) return false;
     if (this.#isClosing || this.#current !== before) return false;
     this.#leftUntilMs = this.#clock.monotonicMs() + leftMs;
     await this.#joinAgain(before, () => before.leave());
@@ -268,7 +274,9 @@ export class StoreRuntime implements Runtime {
     for (const [name, task] of this.#tasks) runtime.task(name, task);
     if (successor !== undefined && runtime instanceof EmbeddedRuntime) runtime.resume(successor);
     this.#continueWith(runtime);
-    if (this.#isReady) await runtime.ready();
+    // The caller of `drain` already waits for the runs, which began before this runtime.
+    if (this.#isDraining) void runtime.drain();
+    else if (this.#isReady) await runtime.ready();
   }
 
   /** Answers calls with `runtime`, until this process loses the log. It may have lost it while it read the state. */

@@ -73,9 +73,15 @@ function ownListeners(signal: StopSignal): number {
 
 /**
  * Shuts the runtime down at a signal, and then ends the process: with 0, or 1 if the shutdown failed. If the application also listens to
- * the signal, it decides when the process ends. Returns a function that waits for the end of such a shutdown, if one has begun.
+ * the signal, it decides when the process ends. When the shutdown has begun, `onSignal` gets a function that tells whether this is so.
+ * Returns a function that waits for the end of such a shutdown, if one has begun.
  */
-export function endBySignals(runtime: Stoppable, started: Promise<void>, logger: Logger): () => Promise<void> {
+export function endBySignals(
+  runtime: Stoppable,
+  started: Promise<void>,
+  logger: Logger,
+  onSignal: (isLeftToOthers: () => boolean) => void,
+): () => Promise<void> {
   let isStarting = true;
   let isLeftToOthers = false;
   /** The listeners of the application that stay after the first signal. */
@@ -104,7 +110,9 @@ export function endBySignals(runtime: Stoppable, started: Promise<void>, logger:
     try {
       // The shutdown does not wait for this, as the process that runs the timers may be away.
       runtime.runtime().then(warn, () => undefined);
-      await runtime.shutdown();
+      const closed = runtime.shutdown();
+      onSignal(() => isLeftToOthers);
+      await closed;
     } catch (error) {
       logger.error({ err: error }, "The runtime could not be closed properly");
       process.exitCode = 1;

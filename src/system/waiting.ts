@@ -2,6 +2,7 @@
 
 import { readingMs } from "../core/standstill.ts";
 import type { Clock } from "../ports.ts";
+import { systemClock } from "./system.ts";
 
 /** Resolves after `ms`, or when `signal` is aborted. */
 export function pause(clock: Clock, ms: number, signal?: AbortSignal): Promise<void> {
@@ -46,6 +47,30 @@ export async function until(clock: Clock, isDone: () => boolean, ms: number): Pr
     await pause(clock, 10);
   }
   return true;
+}
+
+/**
+ * The clock for the deadlines of a shutdown. A virtual clock may never move again, so real time counts too: a wait ends when either
+ * clock has moved far enough.
+ */
+export function withRealTime(clock: Clock): Clock {
+  if (clock.onIdle === undefined) return clock;
+  const real = systemClock();
+  return {
+    nowMs: () => clock.nowMs(),
+    monotonicMs: () => clock.monotonicMs() + real.monotonicMs(),
+    wakeAfter: (delayMs, wake, keepAlive) => {
+      const cancel = (): void => {
+        for (const cancelOne of cancels) cancelOne();
+      };
+      const over = (): void => {
+        cancel();
+        wake();
+      };
+      const cancels = [clock, real].map((one) => one.wakeAfter(delayMs, over, keepAlive));
+      return cancel;
+    },
+  };
 }
 
 /** Whether a function of the user returned a promise, of any kind. */

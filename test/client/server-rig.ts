@@ -36,8 +36,8 @@ export class ServerRig {
     this.address = this.#node.url.slice("http://".length);
   }
 
-  async stop(): Promise<void> {
-    await this.#node?.stop(0);
+  async stop(timeoutMs = 0): Promise<void> {
+    await this.#node?.stop(timeoutMs);
     this.#node = undefined;
   }
 

@@ -193,7 +193,7 @@ test("retry() with the same request id has one effect, even after later changes"
   assert.is(rig.engine.scheduler.startsProposed, 0);
 });
 
-test("a refused retry() reserves no slot, and a shutdown does not wait for it", async () => {
+test("retry() during a shutdown makes the next attempt due, and does not begin it", async () => {
   const rig = new EngineRig();
   await rig.add("t", { after: 0, retry: { base: "1h" } }, () => {
     throw new Error("no");
@@ -204,7 +204,9 @@ test("a refused retry() reserves no slot, and a shutdown does not wait for it", 
   rig.engine.drain(() => {
     isIdle = true;
   });
-  await refused(rig, commandsOf(rig).retry("t", slotOf(rig, "t")), "KRON_STOPPED");
+  const { runId, state } = await rig.settle(commandsOf(rig).retry("t", slotOf(rig, "t")));
+  const run = commandsOf(rig).find(runId);
+  assert.equal([state, run.state, run.retryAtMs <= rig.clock.nowMs()], ["waiting", "retrying", true]);
   assert.equal([isIdle, rig.engine.scheduler.startsProposed], [true, 0]);
 });
 

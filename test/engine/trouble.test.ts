@@ -201,7 +201,6 @@ test("drain waits for a start that the log has not settled, and for its end", as
     isIdle = true;
   });
   assert.is(isIdle, false);
-  assert.is(await codeOf(rig.commands.pause("t")), "KRON_STOPPED");
   rig.log.release();
   await rig.settle(triggered);
   assert.is(isIdle, false);

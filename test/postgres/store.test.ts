@@ -2,6 +2,7 @@
 
 import { equal, is, ok, throws } from "uvu/assert";
 import type { RunContext } from "../../src/index.ts";
+import { heldJob } from "../runtime/held-job.ts";
 import { until } from "../support/deadline.ts";
 import { postgresMissing } from "../support/postgres-server.ts";
 import { codeOf, make as makeLocal } from "../support/runtimes.ts";
@@ -26,6 +27,26 @@ function counting(): {
 
 if (postgresMissing !== undefined) test.skip("all", postgresMissing);
 else {
+  test("a job hands over work for tenants while the only process shuts down, and it runs after the restart", async () => {
+    const make = stores.make();
+    const [old, next] = [make(), make()];
+    const ran: string[] = [];
+    for (const [name, kron] of Object.entries({ old, next })) kron.task("mail", () => ran.push(name));
+    await old.start();
+    await old.tenant("known").list();
+    const proceed = await heldJob(old, async () => {
+      for (const timers of [old, old.tenant("known"), old.tenant("new")]) await timers.enqueue("mail");
+    });
+    const closed = old.shutdown();
+    proceed();
+    await closed;
+    await next.start();
+    is((await next.finished("held")).outcome, "SUCCEEDED");
+    await until(() => ran.length === 3, "three mails");
+    equal(ran, ["next", "next", "next"]);
+    await next.shutdown();
+  });
+
   test("two runtimes run each occurrence once between them, and the second continues after the first", async () => {
     const make = stores.make();
     const [first, second] = [make(), make()];

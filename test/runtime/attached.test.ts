@@ -216,23 +216,22 @@ test("an attached runtime waits for its callbacks when it shuts down", async () 
   await close(holder);
 });
 
-test("a lost connection is restored with all callbacks, and requests in between are refused", async () => {
+test("a lost connection is restored with all callbacks, and calls in between wait for it", async () => {
   const { holder, attached, dataDir } = await pair();
   await attached.schedule("t", { every: "1h" }, () => "ran");
   await attached.schedule("gone", { every: "1h" }, () => "never");
   const warned = new Promise<string>((resolve) => attached.once("warning", ({ code }) => resolve(code)));
   await holder.shutdown();
   assert.is(await warned, "KRON_UNREACHABLE");
-  const error = await attached.list().then(
-    () => undefined,
-    (reason: unknown) => reason,
-  );
-  assert.ok(isKronError(error, "KRON_UNREACHABLE"));
+  const calls = Promise.all([attached.schedule("new", { every: "1h" }, () => "new"), attached.cancel("gone")]);
   assert.is(attached.state, "running");
   const again = makeKron(dataDir);
   await again.start();
-  await until(() => attached.listenerCount("warning") === 0, "the warning was told");
-  await until(() => attached.runtime().catch(() => undefined), "the runtime answers again");
+  assert.equal(await calls, [
+    { timerId: "new", action: "created" },
+    { timerId: "gone", changed: true },
+  ]);
+  assert.is((await (await again.trigger("new")).finished()).result, "new");
   const succeeded = next(again, "RUN_SUCCEEDED");
   await until(async () => (await again.status("t"))?.state === "scheduled", "the timer is scheduled");
   await again.trigger("t");

@@ -3,6 +3,7 @@
  * its payload says, and appends a line for each attempt to `file`, so that what really ran can be counted.
  */
 
+import { once } from "node:events";
 import { appendFileSync, readFileSync } from "node:fs";
 import type { RunContext } from "../../src/index.ts";
 import { kron } from "../support/shipped.ts";
@@ -42,6 +43,7 @@ async function main(): Promise<void> {
 async function job(context: RunContext): Promise<unknown> {
   const { payload, attempt, signal } = context;
   const { what = "nothing" } = (payload ?? {}) as { what?: string };
+  const signalled = what === "hand over" ? once(process, "SIGUSR2") : undefined;
   note(what, context);
   // The first attempt does what the payload says; later ones show that there was a retry.
   if (attempt > 1) return `again in generation ${generation}`;
@@ -55,6 +57,10 @@ async function job(context: RunContext): Promise<unknown> {
     case "slow":
       await new Promise((resolve) => setTimeout(resolve, 1_000));
       return `done in generation ${generation}`;
+    case "hand over":
+      await signalled;
+      await kron.enqueue("job", null, { id: "next" });
+      return undefined;
     case "loop":
       for (;;) Math.sqrt(2);
     case "fail":

@@ -5,6 +5,7 @@ import { join } from "node:path";
 import * as assert from "uvu/assert";
 import { kron, kronJson } from "../bin/command-line.ts";
 import { isAlive } from "../support/processes.ts";
+import { make } from "../support/runtimes.ts";
 import { suite } from "../support/suite.ts";
 import { endSupervised, Supervised } from "./supervised.ts";
 
@@ -51,6 +52,16 @@ test("an app that does not end when asked is killed after its time", async () =>
   await supervised.stop();
   assert.ok(supervised.lines.some((line) => line.includes("is killed")));
   supervised.assertSound();
+});
+
+test("a job hands over its next step while the supervisor shuts down", async () => {
+  const supervised = await Supervised.ready();
+  await supervised.begin("hand over");
+  supervised.signal("SIGTERM");
+  await supervised.line(/running attempts: 1;/);
+  process.kill(supervised.appPid, "SIGUSR2");
+  assert.equal(await supervised.exited, { code: 0, signal: null });
+  assert.is((await make({ dataDir: supervised.dataDir }).status("next"))?.succeededCount, 0);
 });
 
 test("a second SIGINT ends all processes at once, with 130, and running attempts are lost", async () => {

@@ -74,6 +74,28 @@ test("the application's own listener is called once, and ends the process when i
   }
 });
 
+test("after a signal, requests can make jobs until the application has closed its web server", async () => {
+  const running = processWith(
+    scratchDirectory(),
+    `const { createServer } = await import("node:http");
+    const server = createServer(async (request, response) => {
+      if (request.url === "/last") server.close();
+      for (let job = 0; job < 20; job += 1) await kron.enqueue("mail").then(() => new Promise(setImmediate));
+      response.setHeader("connection", "close").end("accepted");
+    });
+    process.on("SIGTERM", () => console.log("asked"));
+    await kron.start({ signals: true });
+    server.listen(0, "127.0.0.1", () => console.log("port", server.address().port));`,
+  );
+  await running.line(/port/);
+  const url = `http://127.0.0.1:${running.lines[0]?.split(" ")[1]}`;
+  running.child.kill("SIGTERM");
+  await running.line(/asked/);
+  for (const path of ["/first", "/last"]) equal(await (await fetch(url + path)).text(), "accepted");
+  equal(await running.end(), 0);
+  equal(running.stderr, "");
+});
+
 test("runs may end although a listener sends the signal again when it is done, as that of NestJS", async () => {
   const running = processWith(
     scratchDirectory(),

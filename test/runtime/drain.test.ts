@@ -1,0 +1,175 @@
+/** Calls that runs and requests make while a shutdown waits for them. */
+
+import { once } from "node:events";
+import { createServer, get, type IncomingMessage, type Server, type ServerResponse } from "node:http";
+import type { AddressInfo } from "node:net";
+import { equal, is } from "uvu/assert";
+import { Client, type Kron } from "../../src/index.ts";
+import { adminToken, ServerRig } from "../client/server-rig.ts";
+import { until } from "../support/deadline.ts";
+import { quiet } from "../support/quiet.ts";
+import { codeOf, freshDirectory, make, silent } from "../support/runtimes.ts";
+import { suite } from "../support/suite.ts";
+import { heldJob } from "./held-job.ts";
+
+const test = suite("runtime/drain");
+
+/** Prepares the timers that `handOver` changes. */
+async function declare(kron: Kron, ran: string[]): Promise<void> {
+  kron.task("note", ({ timerId }) => ran.push(timerId));
+  await kron.schedule("digest", { every: "1h" }, () => ran.push("digest"));
+  await kron.schedule("reminder", { every: "1h", task: "note" });
+}
+
+async function handOver(kron: Kron): Promise<void> {
+  await kron.enqueue("note", null, { id: "enqueued" });
+  await kron.tenant("acme").enqueue("note", null, { id: "of-tenant" });
+  await kron.schedule("scheduled", { after: 0, task: "note" });
+  is((await kron.trigger("digest")).state, "waiting");
+  await kron.pause("reminder");
+  await kron.resume("reminder");
+  await kron.cancel("reminder");
+}
+
+/** Starts the next release, which runs all that `handOver` has made. */
+async function checkHandedOver(next: Kron): Promise<void> {
+  const ran: string[] = [];
+  next.task("note", ({ timerId }) => ran.push(timerId));
+  await next.schedule("digest", { every: "1h" }, () => ran.push("digest"));
+  await next.start();
+  await until(() => ran.length === 4, "four runs");
+  equal(ran.sort(), ["digest", "enqueued", "of-tenant", "scheduled"]);
+  is((await next.status("reminder"))?.state, "cancelled");
+  equal(
+    (await next.history("held")).map(({ outcome, attempts }) => [outcome, attempts]),
+    [["SUCCEEDED", 1]],
+  );
+  await next.shutdown();
+}
+
+for (const who of ["the process that runs the timers", "an attached process"]) {
+  test(`a job hands over its next steps while ${who} shuts down, and they run after the restart`, async () => {
+    const dataDir = freshDirectory();
+    const holder = make({ dataDir });
+    await holder.start();
+    const kron = who === "an attached process" ? make({ dataDir }) : holder;
+    await kron.start({ attach: true });
+    const ran: string[] = [];
+    await declare(kron, ran);
+    const proceed = await heldJob(kron, () => handOver(kron));
+    const closed = [kron.shutdown(), holder.shutdown()];
+    proceed();
+    await Promise.all(closed);
+    equal(ran, []);
+    await checkHandedOver(make({ dataDir }));
+  });
+}
+
+test("a job hands over its next steps while no process runs the timers, also if its own process shuts down", async () => {
+  const dataDir = freshDirectory();
+  const [holder, standby] = [make({ dataDir }), make({ dataDir })];
+  await holder.start();
+  is(await codeOf(() => standby.start()), "KRON_DIR_LOCKED");
+  await standby.start({ attach: true });
+  const ran: string[] = [];
+  await declare(standby, ran);
+  const proceed = await heldJob(standby, () => handOver(standby));
+  const closed = once(standby, "warning").then(() => {
+    proceed();
+    return standby.shutdown();
+  });
+  await Promise.all([holder.shutdown(), closed]);
+  equal(ran, []);
+  await checkHandedOver(make({ dataDir }));
+});
+
+test("a job that is told to stop can still hand over the rest of its work", async () => {
+  const dataDir = freshDirectory();
+  const kron = make({ dataDir });
+  await kron.schedule("import", { every: "1h" }, async ({ signal }) => {
+    await once(signal, "abort");
+    await kron.enqueue("import-rest", null, { id: "rest" });
+  });
+  await kron.start();
+  await kron.trigger("import");
+  await kron.shutdown({ timeoutMs: 0 });
+  is((await make({ dataDir }).status("rest"))?.id, "rest");
+});
+
+test("an attached process gets the answers to calls that it has not awaited", async () => {
+  const dataDir = freshDirectory();
+  const [holder, attached] = [make({ dataDir }), make({ dataDir })];
+  await holder.start();
+  await attached.start({ attach: true });
+  const calls = [attached.enqueue("mail"), attached.schedule("t", { every: "1h" }, silent)];
+  await attached.shutdown();
+  equal(
+    (await Promise.all(calls)).map(({ action }) => action),
+    ["created", "created"],
+  );
+  await holder.shutdown();
+});
+
+test("a server that shuts down accepts jobs over HTTP until its runs have ended", async () => {
+  const rig = new ServerRig();
+  await rig.start();
+  const server = `http://${rig.address}`;
+  const [kron, client] = [make(), new Client(server, { token: adminToken })];
+  await kron.start({ attach: server, token: adminToken });
+  const proceed = await heldJob(kron, () => kron.enqueue("mail", null, { id: "of-job" }));
+  const stopped = rig.stop(60_000);
+  is((await client.enqueue("mail", null, { id: "of-client" })).action, "created");
+  is((await fetch(`${server}/readyz`)).status, 503);
+  proceed();
+  await stopped;
+  await rig.start();
+  equal(
+    (await kron.list()).map(({ id }) => id),
+    ["held", "of-client", "of-job"],
+  );
+  await Promise.all([kron.shutdown(), client.close()]);
+  await rig.end();
+});
+
+async function listen(): Promise<Server> {
+  const server = createServer().listen(0, "127.0.0.1");
+  await once(server, "listening");
+  return server;
+}
+
+/** Sends a request, and resolves when the server has it. */
+async function openRequest(server: Server): Promise<ServerResponse> {
+  const { port } = server.address() as AddressInfo;
+  get({ host: "127.0.0.1", port, agent: false }, (answer: IncomingMessage) => answer.resume());
+  const [, response] = await once(server, "request");
+  return response as ServerResponse;
+}
+
+test("a shutdown without runs waits for open requests, but not for streams of events or for later requests", async () => {
+  const [kron, server] = [make(), await listen()];
+  await kron.start();
+  const [open, stream] = [await openRequest(server), await openRequest(server)];
+  stream.writeHead(200, { "Content-Type": "text/event-stream" });
+  const closed = kron.shutdown({ timeoutMs: 2 ** 31 - 1 });
+  const later = await openRequest(server);
+  is((await kron.enqueue("mail")).action, "created");
+  is(kron.state, "draining");
+  open.end();
+  await closed;
+  for (const response of [stream, later]) response.end();
+  server.close();
+});
+
+test("a request that outlasts the shutdown is reported, and its calls are refused", async () => {
+  const warned: unknown[] = [];
+  const [kron, server] = [make({ logger: { ...quiet, warn: (fields) => warned.push(fields) } }), await listen()];
+  await kron.start();
+  const response = await openRequest(server);
+  await kron.shutdown({ timeoutMs: 20 });
+  equal(warned, [{ requests: 1 }]);
+  is(await codeOf(() => kron.enqueue("mail")), "KRON_STOPPED");
+  response.end();
+  server.close();
+});
+
+test.run();
