@@ -6,8 +6,8 @@
 //                            pieces that these share or load later
 //     dist/types             declarations
 //
-// Of other packages the web framework, the validator and cron-parser are joined, each into a file without the parts that Kron does
-// not use. licences.txt has the terms of all that is in these files.
+// Of other packages the web framework, the validator, chokidar and cron-parser are joined, each into a file without the parts that
+// Kron does not use. licences.txt has the terms of all that is in these files.
 
 import { copyFileSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { isBuiltin } from "node:module";
@@ -61,6 +61,7 @@ const pieceBytesMin = 30_000;
  */
 const joinedPackages = {
   ajv: { exported: 'export { Ajv } from "ajv";' },
+  chokidar: { exported: 'export { watch } from "chokidar";' },
   "cron-parser": {
     exported: 'export { CronExpressionParser } from "cron-parser/dist/CronExpressionParser.js";',
     leftOut: { luxon: 'exports.DateTime = { fromMillis: () => ({ isValid: true, zoneName: "UTC" }) };' },

@@ -1,6 +1,6 @@
 /** `kron supervise`: a supervisor as a process of the command line, from its signals to its exit code. */
 
-import { statSync } from "node:fs";
+import { existsSync, statSync } from "node:fs";
 import { parse } from "node:path";
 import { checkKronOptions } from "../../src/config/kron-options.ts";
 import { isKronError, KronError } from "../../src/core/errors.ts";
@@ -31,6 +31,7 @@ export async function supervise(
     stripsTypes: Boolean((process.features as { typescript?: unknown }).typescript),
   });
   checkIsFile(app.script);
+  for (const path of app.watchPaths ?? []) checkIsWatchable(path);
   const { dataDir, baseDir, ...config } = await commandConfig(context, options);
   const runtime = checkKronOptions({ ...config.runtime, dataDir, baseDir });
   const format = logFormat(process.env);
@@ -104,6 +105,13 @@ function checkIsFile(path: string): void {
   if (found?.isFile() === true) return;
   const message = `Expected the app to be a file, ${path} is ${found ? "none" : "not there"}`;
   throw new KronError("KRON_OPTION_INVALID", message);
+}
+
+function checkIsWatchable(path: string): void {
+  if (existsSync(path)) return;
+  throw new KronError("KRON_OPTION_INVALID", `Expected --watch-path to be a file or folder, ${path} is not there`, {
+    hint: "Give a folder, not a pattern; --watch-ignore leaves files out",
+  });
 }
 
 /** The first signal asks the supervisor to stop, the second forces it, and a third ends this process. SIGHUP reloads. */

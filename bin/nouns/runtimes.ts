@@ -80,6 +80,10 @@ function addSuperviseCommands(program: KronCommand): void {
     .option("-i, --instances <count>", "the number of processes; each run goes to one of them (default: 1)")
     .option("--watch", "reload the app when a file in its folder changes")
     .repeated("--watch-path <path>", "reload the app when this file or folder changes; may be given again")
+    .repeated(
+      "--watch-ignore <pattern>",
+      "do not watch this name or path, such as uploads or '*.json'; may be given again",
+    )
     .option("--max-memory <size>", "reload an instance that takes more memory for three seconds, such as 512MB")
     .choice("--restart <when>", "when to start the app again (default: on-failure)", restartPolicies)
     .option("--max-restarts <count>", "give up after more restarts in 5 minutes (default: 10)")

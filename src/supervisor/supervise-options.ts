@@ -12,6 +12,7 @@ export interface SuperviseOptions {
   readonly instances?: string | undefined;
   readonly watch?: boolean | undefined;
   readonly watchPath?: readonly string[] | undefined;
+  readonly watchIgnore?: readonly string[] | undefined;
   readonly maxMemory?: string | undefined;
   readonly waitReady?: boolean | undefined;
   readonly readyTimeout?: string | undefined;
@@ -32,6 +33,8 @@ export interface SuperviseSettings {
   readonly instances: number;
   /** Absolute paths whose changes reload the app; undefined when nothing is watched. */
   readonly watchPaths: readonly string[] | undefined;
+  /** Patterns of names and paths that are not watched. */
+  readonly watchIgnore: readonly string[];
   /** Resident memory above which an instance is reloaded; undefined for no limit. */
   readonly maxMemoryBytes: number | undefined;
   readonly policy: ChildPolicy;
@@ -59,6 +62,7 @@ export function readSuperviseOptions(
     nodeArgs: [...typescriptArgs(path, options.nodeArg ?? [], node), ...(options.nodeArg ?? [])],
     instances: options.instances === undefined ? 1 : readWhole(options.instances, "--instances", 1, instancesMax),
     watchPaths: isWatched ? readWatchPaths(path, watchPaths) : undefined,
+    watchIgnore: readWatchIgnore(options.watchIgnore ?? [], isWatched),
     maxMemoryBytes: options.maxMemory === undefined ? undefined : readMemory(options.maxMemory),
     policy: readPolicy(options),
   };
@@ -84,6 +88,14 @@ function readPolicy(options: SuperviseOptions): ChildPolicy {
 function readWatchPaths(script: string, paths: readonly string[]): readonly string[] {
   if (paths.length === 0) return [resolve(script, "..")];
   return paths.map((path) => resolve(readText(path, "--watch-path", pathCharsMax)));
+}
+
+function readWatchIgnore(patterns: readonly string[], isWatched: boolean): readonly string[] {
+  if (patterns.length > 0 && !isWatched) {
+    const more = { hint: "Add --watch", details: { option: "--watch-ignore" } };
+    throw new KronError("KRON_OPTION_INVALID", "Expected --watch-ignore with --watch or --watch-path", more);
+  }
+  return patterns.map((pattern) => readText(pattern, "--watch-ignore", pathCharsMax));
 }
 
 function readMemory(text: string): number {

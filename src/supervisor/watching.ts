@@ -1,18 +1,20 @@
 /** Watches the files of an app and the memory of its processes. */
 
-import { type FSWatcher, statSync, watch } from "node:fs";
-import { relative, sep } from "node:path";
-import type { CancelWait, Clock, Logger } from "../ports.ts";
+import { existsSync } from "node:fs";
+import { isAbsolute } from "node:path";
+import { messageOf } from "../core/errors.ts";
+import type { CancelWait, Clock } from "../ports.ts";
 import type { AppInstances } from "./app-instances.ts";
 import { MemoryGuard, residentBytes } from "./memory-guard.ts";
+import type { PathWatch } from "./path-watch.ts";
 import type { SuperviseSettings } from "./supervise-options.ts";
 
 /** What `Watching` needs. */
 export interface WatchingOptions {
   readonly dataDir: string;
   readonly app: SuperviseSettings;
-  readonly runtime: { readonly clock: Clock; readonly logger: Logger };
-  readonly print: (line: string) => void;
+  readonly runtime: { readonly clock: Clock };
+  readonly print: (line: string, level?: "warn") => void;
   /** A file has changed. */
   readonly reload: () => void;
 }
@@ -37,16 +39,12 @@ export class Watching {
       maxMemoryBytes === undefined ? [] : Array.from({ length: count }, () => new MemoryGuard(maxMemoryBytes));
   }
 
-  /** Starts. Throws the system's error for a path that cannot be watched. */
   start(): void {
-    const { app, runtime, dataDir, print, reload } = this.#options;
-    if (app.watchPaths !== undefined) {
-      const changed = (path: string): void => {
-        print(`${path} has changed`);
-        reload();
-      };
-      this.#paths = new PathWatch({ paths: app.watchPaths, except: [dataDir], ...runtime, changed });
-    }
+    const { app, print } = this.#options;
+    if (app.watchPaths !== undefined)
+      this.#watchFiles(app.watchPaths).catch((error: unknown) =>
+        print(`no files are watched: ${messageOf(error)}`, "warn"),
+      );
     if (this.#guards.length > 0) this.#lookLater();
   }
 
@@ -54,6 +52,34 @@ export class Watching {
     this.#isStopped = true;
     this.#paths?.close();
     this.#cancelCheck?.();
+  }
+
+  async #watchFiles(paths: readonly string[]): Promise<void> {
+    const { app, runtime, dataDir, print, reload } = this.#options;
+    const sinceMs = runtime.clock.nowMs();
+    const { PathWatch } = await import("./path-watch.ts");
+    if (this.#isStopped) return;
+    const changed = (path: string): void => {
+      // A build has removed it, and will write it again.
+      if (isAbsolute(app.script) && !existsSync(app.script)) {
+        print(`${app.script} is not there; the app is reloaded when it is back`);
+        return;
+      }
+      print(`${path} has changed`);
+      // A reload does not start an app that has ended by itself.
+      if (this.#instances.views().every(({ state }) => state === "stopped")) this.#instances.start();
+      else reload();
+    };
+    const warn = (line: string): void => print(line, "warn");
+    this.#paths = new PathWatch({
+      paths,
+      ignore: app.watchIgnore,
+      dataDir,
+      sinceMs,
+      clock: runtime.clock,
+      warn,
+      changed,
+    });
   }
 
   #lookLater(): void {
@@ -71,62 +97,4 @@ export class Watching {
     }
     if (!this.#isStopped) this.#lookLater();
   }
-}
-
-/** What is watched. */
-interface PathWatchOptions {
-  readonly paths: readonly string[];
-  /** Folders whose changes are ignored, such as the data directory. */
-  readonly except: readonly string[];
-  readonly clock: Clock;
-  readonly logger: Logger;
-  /** Called with one changed path, once for many changes. */
-  readonly changed: (path: string) => void;
-}
-
-/** Quiet time before a report: editors write a file in several steps, builds write many files. */
-const quietMs = 300;
-const ignored = /(^|[\\/])(node_modules|\.[^\\/]*|[^\\/]*(~|\.sw[a-z]|\.log))([\\/]|$)/;
-
-/** Watches until it is closed. */
-export class PathWatch {
-  readonly #options: PathWatchOptions;
-  readonly #watchers: FSWatcher[] = [];
-  #cancelWait: CancelWait | undefined;
-
-  /** Throws the system's error when a path cannot be watched. */
-  constructor(options: PathWatchOptions) {
-    this.#options = options;
-    for (const path of options.paths) this.#watch(path);
-  }
-
-  close(): void {
-    this.#cancelWait?.();
-    for (const watcher of this.#watchers) watcher.close();
-  }
-
-  #watch(path: string): void {
-    const isFolder = statSync(path).isDirectory();
-    const watcher = watch(path, { recursive: isFolder }, (_event, name) => {
-      if (!isFolder || name === null) this.#note(path);
-      else if (!ignored.test(name)) this.#note(`${path}${sep}${name}`);
-    });
-    watcher.on("error", (error) => {
-      this.#options.logger.warn({ err: error, path }, "A path is no longer watched");
-      watcher.close();
-    });
-    this.#watchers.push(watcher);
-  }
-
-  #note(path: string): void {
-    const { except, clock, changed } = this.#options;
-    if (except.some((folder) => isWithin(path, folder))) return;
-    this.#cancelWait?.();
-    this.#cancelWait = clock.wakeAfter(quietMs, () => changed(path), false);
-  }
-}
-
-function isWithin(path: string, folder: string): boolean {
-  const way = relative(folder, path);
-  return way === "" || (!way.startsWith("..") && way !== path);
 }

@@ -17,6 +17,7 @@ test("readSuperviseOptions() gives the defaults", () => {
     nodeArgs: [],
     instances: 1,
     watchPaths: undefined,
+    watchIgnore: [],
     maxMemoryBytes: undefined,
     policy: { ...defaultChildPolicy, waitReady: false },
   });
@@ -62,6 +63,8 @@ test("an option that makes no sense is refused by its name", () => {
     [{ restart: "sometimes" }, "--restart"],
     [{ maxRestarts: "-1" }, "--max-restarts"],
     [{ restartDelay: "2d" }, "--restart-delay"],
+    [{ watchIgnore: ["uploads"] }, "--watch-ignore"],
+    [{ watch: true, watchIgnore: [""] }, "--watch-ignore"],
     [{ watchPath: [""] }, "--watch-path"],
   ];
   for (const [options, what] of cases) {

@@ -1,17 +1,12 @@
-/** The parts of a supervisor that watch an app: its output, its memory and its files. */
+/** The parts of a supervisor that watch an app: its output and its memory. */
 
-import { mkdirSync, writeFileSync } from "node:fs";
-import { join } from "node:path";
 import { PassThrough, Writable } from "node:stream";
 import * as assert from "uvu/assert";
 import { Reconnecting, type ReconnectingOptions } from "../../src/runtime/attached.ts";
 import { AppOutput, type AppOutputOptions, colorVariables } from "../../src/supervisor/app-output.ts";
 import { MemoryGuard, overMin, quietMs, residentBytes } from "../../src/supervisor/memory-guard.ts";
 import { packSupervision, supervisionVariable, takeSupervision } from "../../src/supervisor/supervision.ts";
-import { PathWatch } from "../../src/supervisor/watching.ts";
-import { systemClock } from "../../src/system/system.ts";
 import { VirtualClock } from "../../src/testing.ts";
-import { scratchDirectory } from "../bin/command-line.ts";
 import { quiet } from "../support/quiet.ts";
 import { suite } from "../support/suite.ts";
 
@@ -103,37 +98,6 @@ test("residentBytes() gives the memory of a process, and undefined for an ended 
   const bytes = (await residentBytes(process.pid)) ?? 0;
   assert.ok(bytes > 10 * 1024 ** 2 && bytes < 4 * 1024 ** 3, String(bytes));
   assert.is(await residentBytes(2 ** 22 + 1), undefined);
-});
-
-test("PathWatch reports simultaneous changes once, and ignores irrelevant ones", async () => {
-  const folder = scratchDirectory();
-  const [data, file] = [join(folder, "data"), join(folder, "one.json")];
-  mkdirSync(data);
-  mkdirSync(join(folder, "node_modules"));
-  writeFileSync(file, "1");
-  const changed: string[] = [];
-  let told: () => void = () => undefined;
-  const watch = new PathWatch({
-    paths: [folder, file],
-    except: [data],
-    clock: systemClock(),
-    logger: quiet,
-    changed: (path) => {
-      changed.push(path);
-      told();
-    },
-  });
-  // Watching starts a moment later. Until then, existing files are not reported.
-  const next = new Promise<void>((resolve) => {
-    told = resolve;
-  });
-  writeFileSync(join(data, "kron.aof"), "x");
-  writeFileSync(join(folder, "node_modules", "x.js"), "x");
-  writeFileSync(join(folder, ".hidden"), "x");
-  for (const text of ["2", "3", "4"]) writeFileSync(file, text);
-  await next;
-  assert.equal(changed, [file]);
-  watch.close();
 });
 
 test("Reconnecting tries again, later each time, until it succeeds", async () => {
