@@ -531,9 +531,9 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
     await this.shutdown();
   }
 
-  #embed(dataDir: string, onReplay?: OnReplay): Promise<EmbeddedRuntime> {
+  #embed(dataDir: string, successor?: Successor, onReplay?: OnReplay): Promise<EmbeddedRuntime> {
     return openInPlace(dataDir, { place: this.#startedAt, runtime: this }, () =>
-      EmbeddedRuntime.open(dataDir, { ...this.#parts(), onReplay, isSuccessor: onReplay !== undefined }),
+      EmbeddedRuntime.open(dataDir, { ...this.#parts(), successor, onReplay }),
     );
   }
 
@@ -586,7 +586,7 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
       remoteEvents,
       supervision,
       takeOver: this.#isStandby
-        ? async (successor) => this.#takeOver(await this.#embed(dataDir, remoteEvents.onReplay), successor)
+        ? async (successor) => this.#takeOver(await this.#embed(dataDir, successor, remoteEvents.onReplay), successor)
         : undefined,
     });
     this.#noteListeners(runtime);
@@ -600,7 +600,7 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
 
   async #takeOver(runtime: EmbeddedRuntime, successor: Successor): Promise<Runtime> {
     if (this.#phase !== "open" && this.#phase !== "draining") {
-      await runtime.closeNow();
+      await runtime.recordAndLeave(successor);
       return runtime;
     }
     await runtime.register(successor.callbacks);

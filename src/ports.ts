@@ -297,6 +297,8 @@ export interface AttemptHandle {
   readonly stillRuns?: boolean;
   /** The attempt may continue, but no longer counts towards the concurrency of its process. */
   freePlace?(): void;
+  /** The log has the end of the attempt. Until then another process keeps the end that it has reported. */
+  recorded?(): void;
   /**
    * How long it has been executing, in milliseconds; undefined while it waits, for instance for a thread; Infinity if it has never waited.
    * Absent for runners whose attempts never wait. Called when the timeout has passed since the start. The value from another process may be
@@ -323,8 +325,6 @@ export interface Runner {
   readonly concurrency?: number | undefined;
   /** The fencing tokens of attempts that other processes execute. These can continue without this runtime. */
   readonly remoteTokens?: readonly number[];
-  /** Makes these processes keep the ends of their attempts for the next runtime. Resolves when all earlier reports have arrived. */
-  detach?(): Promise<void>;
   /** The tasks that it can execute now, if any. When there is a new one, the engine must be informed (`wakeSoon`). */
   readonly tasks?: readonly string[];
   /** The limits of tasks, from each process that has declared some. After a change, the engine must be informed (`noteTasks`). */

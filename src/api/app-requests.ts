@@ -10,8 +10,10 @@ import { parseScopedId } from "../core/tenant.ts";
 import type { Registration } from "../engine/registration.ts";
 import type { AppOffer } from "../runners/app-runners.ts";
 
-/** The application that attaches. Both members are set if the runtime has started its process. */
+/** The application that attaches. `key` and `instance` are set if the runtime has started its process. */
 export interface AppRequest {
+  /** The same for all its connections, also to later runtimes. */
+  readonly name: string;
   readonly key: string | undefined;
   readonly instance: number | undefined;
 }
@@ -53,11 +55,12 @@ export function readJobs(params: unknown): readonly Registration[] {
 
 /** Reads the parameters of `app.attach`. Throws `KRON_IPC_PROTOCOL`. */
 export function readAttach(params: unknown): AppRequest {
-  if (params === null) return { key: undefined, instance: undefined };
   if (!isPlainObject(params)) throw refusal();
-  const { key, instance } = params;
+  const { name, key, instance } = params;
+  if (typeof name !== "string" || name.length > 400) throw refusal();
+  if (key === undefined && instance === undefined) return { name, key, instance };
   if (typeof key !== "string" || key.length > 100 || typeof instance !== "number") throw refusal();
-  return { key, instance };
+  return { name, key, instance };
 }
 
 /** Reads what an application offers; earlier versions do not say it. Throws `KRON_IPC_PROTOCOL`. */

@@ -4,7 +4,7 @@
  *
  * | method         | parameters                   | effect                                                       |
  * | -------------- | ---------------------------- | ------------------------------------------------------------ |
- * | `app.attach`   | `{ key, instance }`, or null | opens the link for attempts (see `remote-protocol.ts`)       |
+ * | `app.attach`   | `{ name, key, instance }`    | opens the link for attempts (see `remote-protocol.ts`)       |
  * | `app.schedule` | a registration, as a tuple   | schedules a timer whose callback this application has        |
  * | `app.register` | `{ ids }`                    | adds callbacks of this application to existing timers        |
  * | `app.tasks`    | `{ tasks, limits, options }` | adds tasks that this application can execute                 |
@@ -50,8 +50,8 @@ export interface AppServiceOptions {
   readonly onReady?: ((key: string) => void) | undefined;
   /** Called when such an application no longer reacts. Connections of other applications are just closed. */
   readonly onBlocked?: ((key: string) => void) | undefined;
-  /** Called with the applications that execute runs, when there are others than before. */
-  readonly onProcesses?: ((pids: readonly number[]) => void) | undefined;
+  /** Called with the names of the applications that may have attempts, when these may have changed. */
+  readonly onProcesses?: ((names: readonly string[]) => void) | undefined;
 }
 
 interface Connection extends AttachedApp {
@@ -87,6 +87,7 @@ export class AppService {
   constructor(options: AppServiceOptions) {
     this.#options = options;
     this.#jobs = new Jobs(options.engine);
+    options.engine.signals.claimsEnded = () => queueMicrotask(() => this.#noteProcesses());
   }
 
   /** The methods, by name. */
@@ -108,7 +109,7 @@ export class AppService {
       unary("app.resume", (params, connection) => {
         const { engine, runners } = this.#options;
         const start: Runner["start"] = (order, done) => runners.startIn(connection, order, done);
-        return { tokens: engine.claim(readTokens(params), { start }) };
+        return { tokens: engine.claim(connection.request.name, readTokens(params), { start }) };
       }),
       unary("app.enqueue", (params) => this.#jobs.enqueue(readJobs(params))),
       unary("app.ready", (params, connection) => {
@@ -179,6 +180,7 @@ export class AppService {
       clock,
       output,
       outputOf: () => undefined,
+      keepsEnds: true,
       onStuck: () => this.#blocked(connection),
     });
     const connection: Connection = {
@@ -214,11 +216,15 @@ export class AppService {
     this.#noteProcesses();
   }
 
+  /** The next runtime waits for these processes to claim their runs. */
   #noteProcesses(): void {
+    const { engine, onProcesses } = this.#options;
     // When this process ends, it leaves their runs to the next one.
-    if (this.#options.engine.state !== "running") return;
-    const ready = [...this.#connections.values()].filter(({ isReady }) => isReady);
-    this.#options.onProcesses?.(ready.flatMap(({ peer }) => peer.pid ?? []));
+    if (engine.state !== "running") return;
+    const working = [...this.#connections.values()].filter(({ isReady, remote }) => isReady || remote.activeCount > 0);
+    const names = [...new Set([...working.map(({ request }) => request.name), ...engine.claimants])];
+    onProcesses?.(names);
+    for (const { offer, remote } of working) if (offer?.isStandby) remote.tellOthers(names);
   }
 
   /** It is blocked in a callback that should have ended, so none of its runs will end by itself. */

@@ -8,16 +8,25 @@ import type { Run } from "../core/run.ts";
 /** Time for processes to claim their runs. A process that finds no runtime in this time stops its runs. */
 export const claimMs = 10_000;
 
+/** Stands for processes whose names are not known. It never claims, so runs wait for the full time. */
+export const unknownProcesses = "unknown";
+
 /** Runs that wait for the process that executes them. */
 export class Claims {
   /** When unclaimed runs are lost, on the monotonic clock. */
   readonly endMs: number;
-  /** How many processes have not claimed their runs yet. */
-  missingCount = Number.POSITIVE_INFINITY;
+  /** The names of the processes that have not claimed their runs yet. */
+  readonly missing: Set<string>;
   readonly #runs = new Map<number, Run>();
 
-  constructor(endMs: number) {
+  constructor(endMs: number, processes: readonly string[]) {
     this.endMs = endMs;
+    this.missing = new Set(processes);
+  }
+
+  /** Whether no run waits, or no process is left to claim one. */
+  get isOver(): boolean {
+    return this.#runs.size === 0 || this.missing.size === 0;
   }
 
   add(run: Run): void {

@@ -328,6 +328,7 @@ export class Dispatcher {
     if (attempt.isEnded) {
       this.#dropDeadline(attempt);
       if (attempt.isAbandoned) this.#abandonedCount -= 1;
+      attempt.handle?.recorded?.();
       // Its task may have a free place again, and no record reports that.
       this.#onLateEnd();
       return;
@@ -379,6 +380,7 @@ export class Dispatcher {
     this.#attempts.delete(attempt.run.id);
     if (attempt.isEnded) {
       this.#endingCount -= 1;
+      attempt.handle?.recorded?.();
       return;
     }
     // Another process ended the run. The target is asked to stop, and its result is ignored.

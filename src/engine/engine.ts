@@ -12,7 +12,7 @@ import type { Run } from "../core/run.ts";
 import type { State } from "../core/state/state.ts";
 import { isFunction } from "../core/target.ts";
 import type { CancelWait, Clock, Log, Logger, Runner } from "../ports.ts";
-import { Claims } from "./claims.ts";
+import { Claims, claimMs } from "./claims.ts";
 import { Dispatcher } from "./dispatcher.ts";
 import { EndedTimers } from "./ended-timers.ts";
 import { type EventSink, emitRecord } from "./events.ts";
@@ -52,8 +52,8 @@ export interface EngineOptions {
   readonly keepAlive: boolean;
   /** Whether no run begins before `beginRuns`. */
   readonly isHeld?: boolean;
-  /** How long runs of the previous runtime wait for the processes that execute them, see `claim`. By default they are lost at once. */
-  readonly claimMs?: number | undefined;
+  /** The names of the processes that may have runs of the previous runtime, see `claim`. Without any, these runs are lost at once. */
+  readonly claimants?: readonly string[] | undefined;
 }
 
 /** The phase of an engine. */
@@ -194,7 +194,6 @@ export class Engine implements LedgerListener {
     this.#state = "following";
     this.scheduler.close();
     this.dispatcher.close();
-    void this.detach();
     this.release();
     this.dispatcher.abortAll();
     this.signals.yielding();
@@ -220,14 +219,14 @@ export class Engine implements LedgerListener {
     this.#stalls.countFrom(this.clock.nowMs());
     if (!this.#isHeld) this.scheduler.open();
     this.workforce.start();
-    const { claimMs } = this.#options;
-    this.#claims = claimMs === undefined ? undefined : new Claims(this.clock.monotonicMs() + claimMs);
+    const claims = new Claims(this.clock.monotonicMs() + claimMs, this.#options.claimants ?? []);
     for (const run of data.runs.values()) {
       if (run.state !== "running") this.scheduler.noteRun(run);
       else if (run.worker !== 0) continue;
-      else if (this.#claims !== undefined && isFunction(data.definitionOf(run.slot).target)) this.#claims.add(run);
+      else if (claims.missing.size > 0 && isFunction(data.definitionOf(run.slot).target)) claims.add(run);
       else this.#declareLost(run);
     }
+    this.#claims = claims.isOver ? undefined : claims;
     this.scheduler.armAll();
     this.#graceEndsMonotonicMs = this.clock.monotonicMs() + this.#options.orphanGraceMs;
     this.wakeSoon();
@@ -251,16 +250,16 @@ export class Engine implements LedgerListener {
     this.wakeSoon();
   }
 
-  /** Once this many processes have claimed their runs, the others are lost at once. */
-  expectClaims(count: number): void {
-    if (this.#claims !== undefined) this.#claims.missingCount = count;
+  /** The names of the processes for which runs of the previous runtime still wait. */
+  get claimants(): readonly string[] {
+    return [...(this.#claims?.missing ?? [])];
   }
 
   /**
-   * Takes back attempts that one process still executes and that began under the previous runtime. `runner` receives the order of each
-   * again. Returns the tokens of those that continue; the others were abandoned.
+   * Takes back attempts that began under the previous runtime in the process `name`, and have no recorded end. `runner` receives the order
+   * of each again. Returns the tokens of those that continue; the others were abandoned. After the last process, unclaimed runs are lost.
    */
-  claim(tokens: readonly number[], runner: Pick<Runner, "start">): readonly number[] {
+  claim(name: string, tokens: readonly number[], runner: Pick<Runner, "start">): readonly number[] {
     const taken = tokens.filter((token) => {
       const run = this.#claims?.take(token);
       if (run === undefined) return false;
@@ -269,16 +268,15 @@ export class Engine implements LedgerListener {
       if (reason !== undefined) this.dispatcher.abort(run, reason);
       return true;
     });
-    if (this.#claims !== undefined) {
-      this.#claims.missingCount -= 1;
-      if (this.#claims.missingCount === 0) this.#endClaims();
-    }
+    this.#claims?.missing.delete(name);
+    if (this.#claims?.isOver === true) this.#endClaims();
     return taken;
   }
 
   #endClaims(): void {
     for (const run of this.#claims?.takeAll() ?? []) this.#declareLost(run);
     this.#claims = undefined;
+    this.signals.claimsEnded();
   }
 
   #declareLost(run: Run): void {
@@ -295,11 +293,6 @@ export class Engine implements LedgerListener {
     this.#isRetired = true;
     this.#onIdle = whenIdle;
     this.#checkIdle();
-  }
-
-  /** Tells other processes that another runtime will record the ends of their attempts. Resolves when all ends before that are here. */
-  async detach(): Promise<void> {
-    await this.#options.runner.detach?.();
   }
 
   /** Leaves the attempts of other processes to the next runtime. */

@@ -1,4 +1,4 @@
-/** Passes changes in the engine to the API for workers. It survives changes of the scheduler. */
+/** Passes changes in the engine to the APIs for workers and applications. It survives changes of the scheduler. */
 
 import type { WaitingTask } from "./task-queues.ts";
 
@@ -18,4 +18,6 @@ export class TaskSignals {
   silent: (worker: number) => void = nobody;
   /** Another engine leads now. */
   yielding: () => void = nobody;
+  /** No run of the previous runtime waits for its process any longer. */
+  claimsEnded: () => void = nobody;
 }

@@ -106,11 +106,6 @@ export class AppRunners implements Runner {
     return [...this.#ready].some(({ offer }) => offer?.isStandby);
   }
 
-  /** Applications keep their attempts for the next runtime. Resolves when all ends that they have reported have arrived. */
-  async detach(): Promise<void> {
-    await Promise.all(Array.from(this.#ready, ({ remote }) => remote.detach()));
-  }
-
   /** The fencing tokens of the attempts in applications that take runs. */
   get remoteTokens(): readonly number[] {
     return [...this.#ready].flatMap(({ remote }) => remote.tokens);
@@ -232,7 +227,7 @@ export class AppRunners implements Runner {
   /** The application accepts no more runs. */
   #withdraw(app: AttachedApp): void {
     app.offer = undefined;
-    if (this.#ready.delete(app)) this.#tellOthers();
+    this.#ready.delete(app);
     for (const name of app.tasks) dropFrom(this.#appsByTask, name, app);
     if (app.tasks.size > 0) this.#options.onTasks();
   }
@@ -243,17 +238,8 @@ export class AppRunners implements Runner {
     app.isReady = true;
     app.offer = offer;
     this.#ready.add(app);
-    this.#tellOthers();
     this.#offerTasks(app);
     this.#options.onGained([...app.slots.keys()].filter((slot) => this.canRun(slot)));
-  }
-
-  /** An application that takes over waits for the others to claim their runs. */
-  #tellOthers(): void {
-    // When this process ends, all connections are closed in one turn, and none of them must count as gone.
-    queueMicrotask(() => {
-      for (const { offer, remote } of this.#ready) if (offer?.isStandby) remote.tellOthers(this.#ready.size - 1);
-    });
   }
 
   /** The application accepts no more runs. Resolves when its current runs have ended. */

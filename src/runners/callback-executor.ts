@@ -1,6 +1,6 @@
 /**
  * Executes callbacks of this process for a runtime in another process, whose orders name timers by id. When that runtime has ended, its
- * attempts can continue for the next one.
+ * attempts continue for the next one. Each end is kept until a runtime has recorded it, so finished work is not done again.
  *
  * A callback cannot be ended by force. One that does not stop when asked is abandoned: it may continue, and its result is ignored. A
  * callback that blocks the event loop cannot even report that; the supervisor then ends the process.
@@ -30,7 +30,10 @@ export class CallbackExecutor implements Executor {
   readonly #parts: CallbackExecutorParts;
   /** By fencing token. */
   readonly #executing = new BusyMap<number, Executing>();
+  /** Attempts whose end is not recorded yet, by fencing token. */
+  readonly #ended = new BusyMap<number, Executing>();
   readonly #whenIdle: (() => void)[] = [];
+  readonly #whenRecorded: (() => void)[] = [];
 
   constructor(output: OutputSink, parts: CallbackExecutorParts) {
     this.output = output;
@@ -47,26 +50,53 @@ export class CallbackExecutor implements Executor {
     for (const executing of [...this.#executing.values()]) executing.abort(reason);
   }
 
-  /** The runtime has ended. Attempts continue, and their ends wait for the next runtime, which resumes them. */
+  /** Whether there are ends that are not recorded yet. */
+  get hasEnds(): boolean {
+    return this.#ended.size > 0;
+  }
+
+  /** The runtime has ended. Attempts and their ends wait for the next runtime, which resumes them. */
   detach(): void {
-    for (const executing of this.#executing.values()) executing.detach();
+    for (const executing of this.#all) executing.done = undefined;
   }
 
   /** The fencing tokens of the attempts that wait for the next runtime. */
   get detachedTokens(): readonly number[] {
-    return [...this.#executing].flatMap(([token, { isDetached }]) => (isDetached ? [token] : []));
+    return this.#detached.map(({ token }) => token);
   }
 
-  /** Gives up the attempts that still wait for a runtime, except those with these fencing tokens. */
+  /** Asks the attempts to stop that still wait for a runtime. If one succeeds nevertheless, its end is kept. */
+  abortDetached(): void {
+    for (const executing of this.#detached) executing.giveUp();
+  }
+
+  /** Gives up the attempts that still wait for a runtime, and their ends, except those with these fencing tokens. */
   dropDetached(except: readonly number[] = []): void {
     const kept = new Set(except);
-    const reason = new KronError("KRON_RUNNER_LOST", "The runtime counts this attempt as lost");
-    for (const token of this.detachedTokens) {
-      if (kept.has(token)) continue;
-      const executing = this.#executing.get(token);
-      executing?.attach((end) => this.#ended(token, () => undefined, end));
-      executing?.abort(reason);
+    for (const executing of this.#detached) {
+      if (kept.has(executing.token)) continue;
+      executing.done = () => this.recorded([executing.token]);
+      this.recorded([executing.token]);
+      executing.giveUp();
     }
+  }
+
+  get #all(): Executing[] {
+    return [...this.#executing.values(), ...this.#ended.values()];
+  }
+
+  get #detached(): Executing[] {
+    return this.#all.filter(({ done }) => done === undefined);
+  }
+
+  recorded(tokens: readonly number[]): void {
+    for (const token of tokens) this.#ended.delete(token);
+    if (!this.hasEnds) for (const resolve of this.#whenRecorded.splice(0)) resolve();
+  }
+
+  /** Resolves when all ends so far are recorded, or dropped. */
+  whenRecorded(): Promise<void> {
+    return this.hasEnds ? new Promise((resolve) => this.#whenRecorded.push(resolve)) : Promise.resolve();
   }
 
   /** Resolves when no attempt is under way, except abandoned ones. */
@@ -81,55 +111,68 @@ export class CallbackExecutor implements Executor {
 
   start(order: AttemptOrder, done: (end: AttemptEnd) => void): AttemptHandle {
     const { clock, logger, callbackOf } = this.#parts;
-    const { fencingToken } = order;
-    const ended = (end: AttemptEnd): void => this.#ended(fencingToken, done, end);
-    const detached = this.#executing.get(fencingToken);
-    if (detached?.isDetached === true) {
+    const token = order.fencingToken;
+    const detached = this.#executing.get(token) ?? this.#ended.get(token);
+    if (detached !== undefined && detached.done === undefined) {
       detached.context.continueAs(order, this.output);
-      detached.attach(ended);
+      detached.done = done;
+      if (detached.outcome !== undefined) done(detached.outcome);
       return detached;
     }
     const context = new CallbackContext(order, clock, this.output);
-    const executing = new Executing(context, logger, ended);
-    this.#executing.set(fencingToken, executing);
+    const executing = new Executing(context, logger, this.#owner, done);
+    this.#executing.set(token, executing);
     executeCallback(callbackOf(order), context, (end) => executing.end(end));
     return executing;
   }
 
-  #ended(token: number, done: (end: AttemptEnd) => void, end: AttemptEnd): void {
-    this.#executing.delete(token);
-    done(end);
-    if (this.#executing.size === 0) for (const resolve of this.#whenIdle.splice(0)) resolve();
-  }
+  readonly #owner: Owner = {
+    ended: (executing, end) => {
+      this.#executing.delete(executing.token);
+      // Without a claim, the next runtime counts the attempt as lost, too.
+      if (end.kind !== "lost") this.#ended.set(executing.token, executing);
+      executing.done?.(end);
+      if (this.#executing.size === 0) for (const resolve of this.#whenIdle.splice(0)) resolve();
+    },
+    recorded: ({ token }) => this.recorded([token]),
+  };
+}
+
+/** What an attempt reports to its executor. */
+interface Owner {
+  ended(executing: Executing, end: AttemptEnd): void;
+  recorded(executing: Executing): void;
 }
 
 class Executing implements AttemptHandle {
   readonly context: CallbackContext;
-  readonly #logger: Logger;
-  /** Undefined while there is no runtime. */
-  #done: ((end: AttemptEnd) => void) | undefined;
+  readonly token: number;
+  /** Receives the end; undefined while there is no runtime. */
+  done: ((end: AttemptEnd) => void) | undefined;
+  outcome: AttemptEnd | undefined;
   stillRuns = false;
+  readonly #logger: Logger;
+  readonly #owner: Owner;
   #abortReason: Error | undefined;
-  #end: AttemptEnd | undefined;
+  #isGivenUp = false;
 
-  constructor(context: CallbackContext, logger: Logger, done: (end: AttemptEnd) => void) {
+  constructor(context: CallbackContext, logger: Logger, owner: Owner, done: (end: AttemptEnd) => void) {
     this.context = context;
+    this.token = context.fencingToken;
     this.#logger = logger;
-    this.#done = done;
+    this.#owner = owner;
+    this.done = done;
   }
 
-  get isDetached(): boolean {
-    return this.#done === undefined;
+  /** Asks it to stop for lack of a runtime. An error then counts as an interruption, not as a failure. */
+  giveUp(): void {
+    if (this.outcome !== undefined) return;
+    this.#isGivenUp = true;
+    this.abort(new KronError("KRON_RUNNER_LOST", "The runtime counts this attempt as lost"));
   }
 
-  detach(): void {
-    this.#done = undefined;
-  }
-
-  /** Calls `done` at once if the attempt has ended meanwhile. */
-  attach(done: (end: AttemptEnd) => void): void {
-    this.#done = done;
-    if (this.#end !== undefined) done(this.#end);
+  recorded(): void {
+    this.#owner.recorded(this);
   }
 
   abort(reason: Error): void {
@@ -138,7 +181,7 @@ class Executing implements AttemptHandle {
   }
 
   terminate(): void {
-    if (this.#end !== undefined) return;
+    if (this.outcome !== undefined) return;
     // The runtime may have its timer wait for it.
     if (isKronError(this.#abortReason, "KRON_RUN_TIMEOUT")) {
       this.stillRuns = true;
@@ -151,8 +194,8 @@ class Executing implements AttemptHandle {
   }
 
   end(end: AttemptEnd): void {
-    if (this.#end !== undefined) return;
-    this.#end = end;
-    this.#done?.(end);
+    if (this.outcome !== undefined) return;
+    this.outcome = this.#isGivenUp && end.kind === "failed" ? { kind: "lost", error: end.error } : end;
+    this.#owner.ended(this, this.outcome);
   }
 }

@@ -41,6 +41,8 @@ export interface Executor {
   start(order: AttemptOrder, done: (end: AttemptEnd) => void): AttemptHandle;
   /** Drops the callbacks of timers that have ended. */
   free?(timerIds: readonly string[]): void;
+  /** Drops the ends of the attempts with these fencing tokens, as the log has them. */
+  recorded?(tokens: readonly number[]): void;
 }
 
 /** What `RemoteHost` needs from its owner. */
@@ -49,9 +51,9 @@ export interface RemoteHostParts {
   /** The grace of attempts after the link has closed. */
   readonly graceMs: number;
   /** Whether attempts continue after the link has closed; default no. */
-  readonly areKept?: () => boolean;
-  /** Called with the number of other applications that take runs. */
-  readonly onOthers?: (count: number) => void;
+  readonly areKept?: boolean;
+  /** Called with the names of the applications that may have attempts. */
+  readonly onOthers?: (names: readonly string[]) => void;
   /**
    * Called after the link has closed and the attempts have ended or had their grace. The owner ends the rest by force.
    */
@@ -178,14 +180,11 @@ export class RemoteHost {
       case Order.FREE:
         this.#executor.free?.(message.slice(1).map((id) => asText(id, "an id")));
         return;
-      case Order.DETACH:
-        this.#tellDone();
-        this.#closed(undefined);
-        this.#sender.send([Answer.DETACHED]);
+      case Order.RECORDED:
+        this.#executor.recorded?.(message.slice(1).map((token) => asWhole(token, "a fencing token")));
         return;
       case Order.OTHERS:
-        expectFields(message, 2, "a number of applications");
-        this.#parts.onOthers?.(asWhole(message[1], "a number"));
+        this.#parts.onOthers?.(message.slice(1).map((name) => asText(name, "a name")));
         return;
       default:
         throw protocolError("Expected an order of a known kind");
@@ -245,7 +244,7 @@ export class RemoteHost {
     this.#isOver = true;
     this.#beginnings.close();
     const { clock, graceMs, areKept, onOver } = this.#parts;
-    if (this.#handles.size === 0 || areKept?.() === true) {
+    if (this.#handles.size === 0 || areKept === true) {
       onOver(error);
       return;
     }

@@ -8,8 +8,8 @@
  *                         [Order.ABORT, id, error]             asks it to stop
  *                         [Order.TERMINATE, id]                ends it by force; its end follows
  *                         [Order.FREE, timerId, timerId, …]    to an app: these timers have ended, and need their callbacks no more
- *                         [Order.OTHERS, count]                to an app that can take over: how many other apps take runs
- *                         [Order.DETACH]                       to an app: keep the ends of attempts for the next runtime
+ *                         [Order.OTHERS, name, name, …]        to an app that can take over: the apps that may have attempts
+ *                         [Order.RECORDED, token, token, …]    to an app: the log has the ends of these attempts
  *
  * executor → supervisor   [Answer.READY, version]              it takes attempts; the first message of a host
  *                         [Answer.DONE, id, id, …]             these have ended well, with nothing to tell
@@ -22,7 +22,6 @@
  *                         [Answer.MEMORY, bytes]               resident memory of the process
  *                         [Answer.LOG, level, text, fields]    a line about the process itself
  *                         [Answer.BEGAN, id, atMs]             it executes since then, on the machine's monotonic clock
- *                         [Answer.DETACHED]                    no further end follows
  * ```
  *
  * An executor with a queue reports when an attempt with a timeout has begun. It checks when a quarter of the
@@ -31,7 +30,8 @@
  * Errors are `[name, message, stack or null, code or null]`, and their details where they have any. An attempt has one
  * end. Answers about attempts that the supervisor no longer knows are ignored, as are orders about those that have
  * ended: they may have crossed. Anything else that is not as described closes the link with `KRON_IPC_PROTOCOL`. A link
- * that is closed ends all of its attempts: on the supervisor's side they are lost at once; the executor stops them.
+ * that is closed ends all of its attempts: on the supervisor's side they are lost at once; a host stops them. An app
+ * keeps its attempts, and the ends that were not recorded, for the next runtime.
  */
 
 import { isLoggedDetails } from "../core/logged-error.ts";
@@ -42,7 +42,7 @@ import type { Ending } from "../ports.ts";
 import type { LogLevel } from "./callback-context.ts";
 
 /** Kinds of messages from the supervisor. */
-export const Order = { TARGET: 1, START: 2, ABORT: 3, TERMINATE: 4, FREE: 5, OTHERS: 6, DETACH: 7 } as const;
+export const Order = { TARGET: 1, START: 2, ABORT: 3, TERMINATE: 4, FREE: 5, OTHERS: 6, RECORDED: 7 } as const;
 
 /** Kinds of messages from the executor. */
 export const Answer = {
@@ -57,7 +57,6 @@ export const Answer = {
   MEMORY: 9,
   LOG: 10,
   BEGAN: 11,
-  DETACHED: 12,
 } as const;
 
 /** The version of this protocol, which a host sends when it is ready. */

@@ -46,6 +46,8 @@ export interface RemoteParts {
   readonly outputOf: (order: AttemptOrder) => OutputFile | undefined;
   /** Whether attempts may wait in a queue on the other side, which then reports when they begin. */
   readonly hasQueue?: boolean;
+  /** Whether the other side keeps each end until it is recorded. */
+  readonly keepsEnds?: boolean;
   /** Called when the other side takes attempts. */
   readonly onReady?: (() => void) | undefined;
   /** Called when the other side reports its memory. */
@@ -61,6 +63,8 @@ export interface RemoteParts {
 
 /** Number of ended timers that are reported in one message. */
 const freedAtATime = 100;
+/** The most recorded ends that are reported in one message. */
+const recordedMax = 1_000;
 /** Time for the other side to end an attempt by force. */
 const terminateMsMax = 2_000;
 
@@ -69,6 +73,7 @@ interface AttemptOwner {
   abortAttempt(attempt: RemoteAttempt): void;
   terminateAttempt(attempt: RemoteAttempt): void;
   freePlaceOf(attempt: RemoteAttempt): void;
+  noteRecorded(attempt: RemoteAttempt): void;
   executingMsOf(attempt: RemoteAttempt): number | undefined;
 }
 
@@ -107,6 +112,10 @@ class RemoteAttempt implements AttemptHandle {
     this.#owner.freePlaceOf(this);
   }
 
+  recorded(): void {
+    this.#owner.noteRecorded(this);
+  }
+
   executingMs(): number | undefined {
     return this.#owner.executingMsOf(this);
   }
@@ -122,10 +131,10 @@ export class RemoteRunner implements TargetRunner, AttemptOwner {
   readonly #placeless = new Set<number>();
   #targets = new Map<TargetSpec, number>();
   #freed: string[] = [];
+  readonly #recorded: number[] = [];
   #lastId = 0;
   #idleListeners: (() => void)[] = [];
   #lossError: KronError | undefined;
-  #whenDetached = (): void => undefined;
 
   constructor(link: Link, parts: RemoteParts) {
     this.#link = link;
@@ -177,18 +186,9 @@ export class RemoteRunner implements TargetRunner, AttemptOwner {
     if (this.#freed.length >= freedAtATime) this.#sender.send([Order.FREE, ...this.#freed.splice(0)]);
   }
 
-  /** Reports how many other applications take runs. */
-  tellOthers(count: number): void {
-    this.#sender.send([Order.OTHERS, count]);
-  }
-
-  /** Leaves the attempts to the next runtime. Resolves when all ends that the other side has reported have arrived. */
-  detach(): Promise<void> {
-    if (this.#lossError !== undefined) return Promise.resolve();
-    this.#sender.send([Order.DETACH]);
-    return new Promise((resolve) => {
-      this.#whenDetached = resolve;
-    });
+  /** Reports which applications may have attempts. */
+  tellOthers(names: readonly string[]): void {
+    this.#sender.send([Order.OTHERS, ...names]);
   }
 
   /** Resolves when the other side has no attempts. */
@@ -201,7 +201,6 @@ export class RemoteRunner implements TargetRunner, AttemptOwner {
   lose(error: KronError): void {
     if (this.#lossError !== undefined) return;
     this.#lossError = error;
-    this.#whenDetached();
     this.#link.close();
     const attempts = [...this.#attempts.values()];
     this.#attempts.clear();
@@ -238,6 +237,18 @@ export class RemoteRunner implements TargetRunner, AttemptOwner {
   /** See `AttemptOwner`. */
   freePlaceOf({ id }: RemoteAttempt): void {
     if (this.#attempts.has(id)) this.#placeless.add(id);
+  }
+
+  /** See `AttemptOwner`. The ends of one turn share a message. */
+  noteRecorded({ order }: RemoteAttempt): void {
+    if (this.#parts.keepsEnds !== true) return;
+    const count = this.#recorded.push(order.fencingToken);
+    if (count === 1) queueMicrotask(() => this.#tellRecorded());
+    if (count >= recordedMax) this.#tellRecorded();
+  }
+
+  #tellRecorded(): void {
+    if (this.#recorded.length > 0) this.#sender.send([Order.RECORDED, ...this.#recorded.splice(0)]);
   }
 
   /** See `AttemptOwner`. */
@@ -316,9 +327,6 @@ export class RemoteRunner implements TargetRunner, AttemptOwner {
         if (this.#parts.hasQueue !== true) attempt.cancelTerminateWait?.();
         return;
       }
-      case Answer.DETACHED:
-        this.#whenDetached();
-        return;
       case Answer.MEMORY:
         expectFields(message, 2, "a size");
         onMemory?.(asWhole(message[1], "a size"));

@@ -43,10 +43,6 @@ export class RunnerSet implements Runner {
     return this.#functions.remoteTokens ?? [];
   }
 
-  async detach(): Promise<void> {
-    await this.#functions.detach?.();
-  }
-
   taskLimits(): readonly TaskLimit[] {
     return this.#functions.taskLimits?.() ?? [];
   }

@@ -17,6 +17,8 @@ import type { NamedFunction } from "./runtime.ts";
 /** The parts that a connection needs. */
 export interface AppConnectionOptions {
   readonly dataDir: string;
+  /** See `AppRequest`. */
+  readonly name: string;
   /** Connects to a server on another machine, instead of the runtime of `dataDir`. */
   readonly dial?: (() => Promise<Socket>) | undefined;
   readonly supervision: Supervision | undefined;
@@ -25,10 +27,8 @@ export interface AppConnectionOptions {
   /** Executes the runs, also after this connection. */
   readonly callbacks: CallbackExecutor;
   readonly output: RemoteOutput;
-  /** Whether runs continue when the connection is lost, as another process takes over from the runtime. */
-  readonly areRunsKept: () => boolean;
-  /** Called with the number of other processes that execute runs. */
-  readonly onOthers: (count: number) => void;
+  /** Called with the names of the processes that may have attempts. */
+  readonly onOthers: (names: readonly string[]) => void;
 }
 
 /** A connection, from its handshake to its end. */
@@ -46,7 +46,7 @@ export class AppConnection {
 
   /** Connects and attaches. Rejects as `IpcClient.connect` does. */
   static async open(options: AppConnectionOptions): Promise<AppConnection> {
-    const { dataDir, dial, supervision, logger, keepAlive, callbacks, output, areRunsKept, onOthers } = options;
+    const { dataDir, name, dial, supervision, logger, keepAlive, callbacks, output, onOthers } = options;
     const realClock = systemClock();
     const session: IpcClientOptions = {
       clock: realClock,
@@ -59,18 +59,16 @@ export class AppConnection {
       ? IpcClient.connect(dataDir, session)
       : IpcClient.over(await dial(), session));
     try {
-      const params = supervision === undefined ? null : { key: supervision.key, instance: supervision.instance };
+      const params = { name, ...(supervision && { key: supervision.key, instance: supervision.instance }) };
       const { link } = await client.link("app.attach", params);
       output.connect(link);
       // From here on the host receives the messages of the link.
       new RemoteHost(link, callbacks, {
         clock: realClock,
         graceMs: 0,
-        areKept: areRunsKept,
+        areKept: true,
         onOthers,
-        onOver: () => {
-          if (areRunsKept()) callbacks.detach();
-        },
+        onOver: () => callbacks.detach(),
       });
       return new AppConnection(client, callbacks);
     } catch (error) {

@@ -5,8 +5,8 @@
  * When the connection is lost, a process of a supervisor ends. Any other process connects again and registers its callbacks. Calls wait
  * for that, as a deployment replaces the other process. After `againMsMax` without a connection they reject with `KRON_UNREACHABLE`.
  *
- * With `takeOver`, this process opens the directory itself once no other process holds it. Running attempts continue, here and in the other
- * processes, and the next runtime records their ends. Without it they are told to stop, as they count as lost.
+ * Running attempts continue without a connection, and ends are kept until they are recorded. The next runtime gets both, also from a process
+ * that shuts down. With `takeOver`, this process opens the directory itself once no other process holds it.
  */
 
 import type { Socket } from "node:net";
@@ -21,7 +21,7 @@ import { BusyMap } from "../core/busy-map.ts";
 import { isKronError, KronError } from "../core/errors.ts";
 import { type Tenant, tenantOf } from "../core/tenant.ts";
 import type { HistoryEntry, RunView, TimerView } from "../core/views.ts";
-import { claimMs } from "../engine/claims.ts";
+import { claimMs, unknownProcesses } from "../engine/claims.ts";
 import type { ScheduleResult } from "../engine/commands.ts";
 import type { EventHub } from "../engine/event-hub.ts";
 import type { Registration } from "../engine/registration.ts";
@@ -35,6 +35,7 @@ import { randomId, systemClock, systemRandom, toDate } from "../system/system.ts
 import { within } from "../system/waiting.ts";
 import { AppConnection } from "./app-connection.ts";
 import type { AttachedEvents } from "./attached-events.ts";
+import { attachedName } from "./attached-processes.ts";
 import { shutdownTimeout } from "./call-arguments.ts";
 import type { NamedFunction, Runtime, RuntimeFigures } from "./runtime.ts";
 
@@ -43,8 +44,10 @@ export interface Successor {
   readonly callbacks: ReadonlyMap<string, Callback>;
   /** Has the runs that this process executes. */
   readonly executor: CallbackExecutor;
-  /** How many other processes may execute runs. */
-  readonly otherCount: number;
+  /** The name under which this process was attached. */
+  readonly name: string;
+  /** The names of the processes that may have attempts, including this one. */
+  readonly processes: readonly string[];
 }
 
 /** The parts that an attached runtime gets from its `Kron`. */
@@ -100,14 +103,17 @@ export class Attached implements Runtime {
   #isReady = false;
   /** Defined once this process accepts no more runs. Resolves when the runtime knows that. */
   #draining: Promise<void> | undefined;
-  /** Whether this process makes no new connection. */
+  /** Whether this process only waits for its last runs, and for their ends to be recorded. */
   #isClosing = false;
+  /** Whether this process makes no new connection. */
+  #isClosed = false;
   /** When the last connection was lost, on the monotonic clock. */
   #lostAtMs = 0;
   /** The mode of the runtime. It tells whether an application like this one holds the directory, or a service that will be restarted. */
   #mode: string | undefined;
-  /** Unknown until this process accepts runs. */
-  #otherCount = Number.POSITIVE_INFINITY;
+  readonly #name = attachedName();
+  /** The processes that may have attempts. Known while this process accepts runs, and shortly after the connection is lost. */
+  #others: readonly string[] = [unknownProcesses];
   #takingOver: Promise<Runtime> | undefined;
   /** The runtime of this process that has taken over. Calls that wait for an answer ask it. */
   #next: Runtime | undefined;
@@ -288,30 +294,28 @@ export class Attached implements Runtime {
 
   /** A lost connection is still replaced, as runs and requests may make calls. */
   async drain(): Promise<void> {
-    // A lost supervisor does not come back, and must not end the process while its runs stop.
-    if (this.#parts.supervision !== undefined) this.#stopConnecting();
     await this.#refuseRuns();
     await this.#executor.whenIdle();
   }
 
   async close(timeoutMs: number): Promise<void> {
-    this.#stopConnecting();
+    this.#isClosing = true;
+    const endMs = this.#clock.monotonicMs() + timeoutMs;
     const abandoned = await this.#endRuns(timeoutMs);
+    // Work whose end is not recorded would be done again.
+    const waitMs = Math.min(Math.max(endMs - this.#clock.monotonicMs(), abortGraceMs), claimMs);
+    await within(this.#clock, this.#executor.whenRecorded(), waitMs);
     await this.closeNow();
     if (abandoned.length > 0) throw shutdownTimeout(abandoned);
   }
 
   async closeNow(): Promise<void> {
-    this.#stopConnecting();
+    this.#isClosed = true;
+    this.#reconnecting?.stop();
+    for (const resolve of this.#whenConnected.splice(0)) resolve();
     await this.#takingOver?.catch(() => undefined);
     await this.#connection?.close();
     this.#dropRuns();
-  }
-
-  #stopConnecting(): void {
-    this.#isClosing = true;
-    this.#reconnecting?.stop();
-    for (const resolve of this.#whenConnected.splice(0)) resolve();
   }
 
   #refuseRuns(): Promise<void> {
@@ -322,7 +326,6 @@ export class Attached implements Runtime {
   /** Accepts no more runs and waits for running ones. Returns the names of those that do not end. */
   async #endRuns(timeoutMs: number): Promise<readonly string[]> {
     const callbacks = this.#executor;
-    if (this.#connection === undefined) this.#dropRuns();
     await this.#refuseRuns();
     if (await within(this.#clock, callbacks.whenIdle(), timeoutMs)) return [];
     callbacks.abortAll(new KronError("KRON_STOPPED", "The runtime of this process shuts down"));
@@ -339,20 +342,21 @@ export class Attached implements Runtime {
     });
     connection = await AppConnection.open({
       dataDir: this.#dataDir,
+      name: this.#name,
       dial,
       supervision,
       logger: settings.logger,
       keepAlive: settings.keepAlive,
       callbacks: this.#executor,
       output: this.#output,
-      areRunsKept: () => this.#mode !== "supervised",
-      onOthers: (count) => {
-        this.#otherCount = count;
+      onOthers: (names) => {
+        this.#others = names;
       },
     });
     connected?.();
     if (isGone) void connection.close();
     this.#mode = connection.client.server.mode;
+    this.#others = [unknownProcesses];
     return connection;
   }
 
@@ -370,13 +374,15 @@ export class Attached implements Runtime {
     this.#connection = undefined;
     this.#lostAtMs = this.#clock.monotonicMs();
     this.#events.disconnect();
-    if (this.#isClosing) {
-      this.#dropRuns();
-      return;
-    }
-    this.#cancelDrop = this.#clock.wakeAfter(claimMs, () => this.#dropRuns(), false);
+    if (this.#isClosed) return;
     const { events, settings, supervision, isMoved } = this.#parts;
-    if (isMoved !== true) {
+    const giveUp = (): void => {
+      this.#executor.abortDetached();
+      this.#others = [unknownProcesses];
+    };
+    // A process of a supervisor ends in a few seconds, so its attempts must stop now.
+    this.#cancelDrop = this.#clock.wakeAfter(supervision === undefined ? claimMs : 0, giveUp, false);
+    if (isMoved !== true && !this.#isClosing) {
       settings.logger.warn(
         { dataDir: this.#dataDir },
         "The process that runs the timers has ended, or cannot be reached",
@@ -389,7 +395,8 @@ export class Attached implements Runtime {
       keepAlive: settings.keepAlive,
       isSupervised: supervision !== undefined,
       connect: () => this.#connectAgain(),
-      end: () => process.exit(1),
+      // A process that shuts down ends by itself.
+      end: () => void (this.#draining ?? process.exit(1)),
     });
   }
 
@@ -397,6 +404,9 @@ export class Attached implements Runtime {
     const connection = await this.#connect().catch((error: unknown) => this.#takeOver(error));
     if (connection === undefined) return;
     try {
+      // The limits of tasks come first, as the claimed runs count for them. Many callbacks may take longer than the runs wait.
+      await connection.registerTasks([...this.#tasks]);
+      await connection.resume();
       const unknown = await connection.register([...this.#callbacks.keys()]);
       for (const id of unknown) this.#callbacks.delete(id);
       if (unknown.length > 0) {
@@ -405,23 +415,14 @@ export class Attached implements Runtime {
           "Some timers no longer exist since the last connection",
         );
       }
-      await connection.registerTasks([...this.#tasks]);
-      if (this.#isReady) {
-        await connection.resume();
-        if (this.#draining === undefined) await this.#begin(connection);
-      }
+      if (this.#isReady && this.#draining === undefined) await this.#begin(connection);
     } catch (error) {
-      await this.#discard(connection);
+      await connection.close();
       throw error;
     }
-    if (this.#isClosing) await this.#discard(connection);
-    else this.#take(connection);
-  }
-
-  /** Closes a new connection. Its runs wait for the next one, unless there will be none. */
-  async #discard(connection: AppConnection): Promise<void> {
+    if (!this.#isClosed) return this.#take(connection);
     await connection.close();
-    if (this.#isClosing) this.#dropRuns();
+    this.#dropRuns();
   }
 
   #begin(connection: AppConnection): Promise<void> {
@@ -440,9 +441,11 @@ export class Attached implements Runtime {
   async #takeOver(error: unknown): Promise<undefined> {
     const { takeOver } = this.#parts;
     if (takeOver === undefined || this.#mode !== "embedded" || !isKronError(error, "KRON_UNREACHABLE")) throw error;
-    if (this.#isClosing) return;
+    // A process that shuts down begins no runs, so it opens the directory only to record its last ends.
+    if (this.#isClosed || (this.#isClosing && this.#executor.activeNames.length > 0)) throw error;
     const callbacks = new Map(Array.from(this.#callbacks, ([id, { callback }]) => [id, callback]));
-    this.#takingOver = takeOver({ callbacks, executor: this.#executor, otherCount: this.#otherCount });
+    const processes = [this.#name, ...this.#others];
+    this.#takingOver = takeOver({ callbacks, executor: this.#executor, name: this.#name, processes });
     this.#next = await this.#takingOver;
     for (const resolve of this.#whenConnected.splice(0)) resolve();
   }
@@ -487,7 +490,7 @@ export class Attached implements Runtime {
   async #isConnectedSoon(): Promise<boolean> {
     const isConnected = (): boolean => this.#connection !== undefined || this.#next !== undefined;
     const leftMs = this.#lostAtMs + againMsMax - this.#clock.monotonicMs();
-    if (!isConnected() && this.#isReady && !this.#isClosing && leftMs > 0) {
+    if (!isConnected() && this.#isReady && !this.#isClosed && leftMs > 0) {
       await within(this.#clock, this.#reconnected(undefined), leftMs);
     }
     return isConnected();

@@ -7,7 +7,7 @@ import { engineFigures } from "../api/runtime-methods.ts";
 import type { RuntimePhase, ServedRuntime } from "../api/served-runtime.ts";
 import type { KronSettings } from "../config/kron-options.ts";
 import { isKronError, KronError, messageOf } from "../core/errors.ts";
-import { claimMs } from "../engine/claims.ts";
+import { unknownProcesses } from "../engine/claims.ts";
 import type { ScheduleResult } from "../engine/commands.ts";
 import type { EventHub } from "../engine/event-hub.ts";
 import type { Recurrences } from "../engine/recurrences.ts";
@@ -16,7 +16,7 @@ import type { Logger, Random } from "../ports.ts";
 import type { StoreNode } from "../postgres/store-node.ts";
 import type { Callback } from "../runners/callback-context.ts";
 import type { Successor } from "./attached.ts";
-import { countAttached, noteAttached } from "./attached-processes.ts";
+import { mayBeThere, noteAttached, readAttached } from "./attached-processes.ts";
 import { Embedded, type OnReplay } from "./embedded.ts";
 import { embeddedService, outputEvents } from "./embedded-service.ts";
 import { EngineCalls } from "./engine-calls.ts";
@@ -33,8 +33,8 @@ export interface EmbeddedRuntimeParts {
   /** Where the log is, if it is not in the directory. */
   readonly store?: StoreNode | undefined;
   readonly onReplay?: OnReplay | undefined;
-  /** Whether this process was attached to the runtime before, with others that may still execute its runs. */
-  readonly isSuccessor?: boolean;
+  /** Set if this process was attached to the previous runtime. */
+  readonly successor?: Successor | undefined;
 }
 
 /** An engine in this process. */
@@ -65,9 +65,10 @@ export class EmbeddedRuntime extends EngineCalls implements Runtime {
 
   /** Opens `dataDir`, and begins to serve it. Rejects as `Embedded.open` does. */
   static async open(dataDir: string, parts: EmbeddedRuntimeParts): Promise<EmbeddedRuntime> {
-    const { settings, recurrences, events, store, onReplay, isSuccessor } = parts;
+    const { settings, recurrences, events, store, onReplay, successor } = parts;
     const output = outputEvents(events, settings.logger);
-    const attachedCount = countAttached(dataDir);
+    // A store has no list of its processes, which may be on any machine.
+    const known = successor?.processes.filter(mayBeThere) ?? (store === undefined ? [] : [unknownProcesses]);
     const embedded = await Embedded.open(dataDir, {
       settings,
       recurrences,
@@ -76,14 +77,14 @@ export class EmbeddedRuntime extends EngineCalls implements Runtime {
       openJournal: store?.openJournal,
       isHeld: true,
       onReplay,
-      claimMs: isSuccessor === true || attachedCount > 0 ? claimMs : undefined,
+      claimants: store === undefined ? [...known, ...readAttached(dataDir)] : known,
+      isResumable: store !== undefined,
     });
-    if (isSuccessor !== true) embedded.engine.expectClaims(attachedCount);
     if (!settings.ipc && store === undefined) {
       embedded.hostListener.served(false);
       return new EmbeddedRuntime(embedded, undefined, events);
     }
-    const onProcesses = (pids: readonly number[]): void => noteAttached(dataDir, pids);
+    const onProcesses = (names: readonly string[]): void => noteAttached(dataDir, names);
     const owner = { ...parts, dataDir, output, disk: settings.disk, mode: "embedded", onProcesses } as const;
     const serving = listen(embeddedService(embedded, owner), settings.logger, settings.random, store);
     embedded.onWrittenAnew(() => void serving.then((server) => server?.listenAgain()));
@@ -116,9 +117,15 @@ export class EmbeddedRuntime extends EngineCalls implements Runtime {
   }
 
   /** Continues the runs that this process began for the previous runtime. */
-  resume({ executor, otherCount }: Successor): void {
+  resume({ name, executor }: Successor): void {
     executor.output = outputEvents(this.#events, this.#embedded.engine.logger);
-    this.#embedded.resume(executor, otherCount);
+    this.#embedded.resume(name, executor);
+  }
+
+  /** For a process that shuts down: records the ends that it has kept, and leaves the log without beginning a run. */
+  recordAndLeave(successor: Successor): Promise<void> {
+    this.resume(successor);
+    return this.leave();
   }
 
   /** The callbacks of this process, by timer. */

@@ -67,7 +67,9 @@ export interface EmbeddedParts {
   /** Receives the state of the snapshot. The result is called for each later entry of the log. */
   readonly onReplay?: OnReplay | undefined;
   /** See `EngineOptions`. */
-  readonly claimMs?: number | undefined;
+  readonly claimants?: readonly string[] | undefined;
+  /** Whether runs in other processes that outlast a shutdown continue with the next start. By default they are asked to stop. */
+  readonly isResumable?: boolean;
 }
 
 /** An opened directory with the parts that run its timers. */
@@ -110,11 +112,11 @@ export class Embedded {
     directory: string,
     opened: Opened,
     snapshots: CheckpointKeeper,
-    { settings, claimMs }: EmbeddedParts,
+    { settings, isResumable = false }: EmbeddedParts,
   ) {
     const { engine, journal, snapshot } = opened;
     const { clock, retention } = settings;
-    this.#isResumable = claimMs !== undefined;
+    this.#isResumable = isResumable;
     this.engine = engine;
     this.commands = new Commands(engine, settings.queueMax, isHeapFull);
     this.snapshots = snapshots;
@@ -235,15 +237,9 @@ export class Embedded {
   /** Leaves the log to another process, after `rest`. Runs of other processes continue. */
   async leave(): Promise<void> {
     const drained = new Promise<void>((whenIdle) => this.engine.drain(whenIdle));
-    await this.#detach();
+    this.engine.release();
     await within(this.#clock, Promise.all([drained, this.commands.settled()]), abortGraceMs);
     await this.closeNow();
-  }
-
-  /** Leaves the runs of other processes to the next runtime, also those of a process that does not answer. */
-  async #detach(): Promise<void> {
-    await within(this.#clock, this.engine.detach(), abortGraceMs);
-    this.engine.release();
   }
 
   /** Registers callbacks for recorded timers, and drops all others. */
@@ -259,11 +255,10 @@ export class Embedded {
     }
   }
 
-  /** Continues the runs that `executor` began in this process for the previous runtime, while `otherCount` processes do the same. */
-  resume(executor: CallbackExecutor, otherCount: number): void {
-    this.engine.expectClaims(otherCount + 1);
+  /** Continues the runs that `executor` began in this process for the previous runtime. */
+  resume(name: string, executor: CallbackExecutor): void {
     const start: Runner["start"] = (order, done) => this.#opened.callbacks.resume(executor, order, done);
-    executor.dropDetached(this.engine.claim(executor.detachedTokens, { start }));
+    executor.dropDetached(this.engine.claim(name, executor.detachedTokens, { start }));
   }
 
   /** The callbacks of this process, by timer. */
@@ -315,10 +310,10 @@ export class Embedded {
     const idle = drained.then(() => this.commands.settled());
     // Time for short runs to end, and for other processes to report theirs.
     if (apps.hasStandby) await within(this.#clock, idle, handOverMs);
-    if (apps.hasStandby) await this.#detach();
+    if (apps.hasStandby) this.engine.release();
     let abandoned: string[] = [];
     if (!(await within(this.#clock, idle, Math.max(0, endMs - this.#clock.monotonicMs())))) {
-      if (this.#isResumable) await this.#detach();
+      if (this.#isResumable) this.engine.release();
       dispatcher.abortAll();
       if (!(await within(this.#clock, idle, abortGraceMs))) {
         abandoned = dispatcher.terminateAll();
@@ -450,7 +445,7 @@ function makeEngine(
     orphanGraceMs,
     keepAlive,
     isHeld: parts.isHeld ?? false,
-    claimMs: parts.claimMs,
+    claimants: parts.claimants,
   });
   return { engine, callbacks, apps, hostListener, runners, tools };
 }

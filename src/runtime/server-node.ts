@@ -17,7 +17,7 @@ import type { OpenRuntimeJournal } from "../cluster/runtime-journal.ts";
 import type { KronSettings } from "../config/kron-options.ts";
 import { KronError } from "../core/errors.ts";
 import { addressText, type NetworkAddress, optionError } from "../core/options/option-reader.ts";
-import { claimMs } from "../engine/claims.ts";
+import { unknownProcesses } from "../engine/claims.ts";
 import { EventHub } from "../engine/event-hub.ts";
 import type { KronEvents } from "../engine/events.ts";
 import { Recurrences } from "../engine/recurrences.ts";
@@ -118,7 +118,8 @@ export class ServerNode {
         recurrences: new Recurrences(systemZones()),
         events,
         output,
-        claimMs,
+        claimants: [unknownProcesses],
+        isResumable: true,
         openJournal,
       });
     const cluster = nodeCluster(dataDir, settings, runtime);

@@ -6,6 +6,7 @@
 import type { ImplementedName } from "../api/implementations.ts";
 import { type InputOf, type OutputOf, takesRequestId } from "../api/operations.ts";
 import { isKronError, KronError } from "../core/errors.ts";
+import { unknownProcesses } from "../engine/claims.ts";
 import type { Clock } from "../ports.ts";
 import type { StoreNode } from "../postgres/store-node.ts";
 import type { Callback } from "../runners/callback-context.ts";
@@ -58,8 +59,7 @@ export class StoreRuntime implements Runtime {
   private constructor(node: StoreNode, parts: EmbeddedRuntimeParts, signal: AbortSignal, holdInMs: () => number) {
     this.#end = AbortSignal.any([signal, this.#closing.signal]);
     this.#node = node;
-    // Also a process that has just started may be the next owner while others execute runs.
-    this.#parts = { ...parts, store: node, isSuccessor: true };
+    this.#parts = { ...parts, store: node };
     this.#holdInMs = holdInMs;
     this.#remoteEvents = AttachedEvents.withLog(parts.events, parts.settings.logger, node.log);
   }
@@ -175,15 +175,15 @@ export class StoreRuntime implements Runtime {
     return joinOrHold(ways, this.#end, this.#node.space.leaseMs + startMsMax);
   }
 
-  async #hold(): Promise<EmbeddedRuntime> {
+  async #hold(successor?: Successor): Promise<EmbeddedRuntime> {
     if (this.#clock.monotonicMs() < this.#leftUntilMs) {
       throw new KronError("KRON_STORE_HELD", "Another process runs these timers now");
     }
     const waitMs = this.#holdInMs();
     if (waitMs > 0) await pause(this.#clock, waitMs, this.#end);
-    if (this.#isClosing) throw stoppedEarly();
+    if (this.#isClosing && successor?.executor.hasEnds !== true) throw stoppedEarly();
     const { onReplay } = this.#remoteEvents;
-    return EmbeddedRuntime.open(this.#node.directory, { ...this.#parts, onReplay });
+    return EmbeddedRuntime.open(this.#node.directory, { ...this.#parts, successor, onReplay });
   }
 
   #join(): Promise<Attached> {
@@ -196,8 +196,11 @@ export class StoreRuntime implements Runtime {
       locate: (onGone) => this.#node.locate(onGone),
       isMoved: this.#node.space.id > 0,
       takeOver: async (successor) => {
-        const runtime = await this.#hold();
-        await this.#move(runtime, successor.callbacks, successor);
+        // An owner that this process has not joined had processes that it does not know.
+        const isNext = await this.#node.hasJoinedLastOwner();
+        const runtime = await this.#hold(isNext ? successor : { ...successor, processes: [unknownProcesses] });
+        if (this.#isClosing) await runtime.recordAndLeave(successor);
+        else await this.#move(runtime, successor.callbacks, successor);
         return runtime;
       },
     });

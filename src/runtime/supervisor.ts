@@ -27,6 +27,7 @@ import { Watching } from "../supervisor/watching.ts";
 import type { LogFormat } from "../system/logger.ts";
 import { within } from "../system/waiting.ts";
 import { systemZones } from "../system/zone-source.ts";
+import { noteAttached, readAttached } from "./attached-processes.ts";
 import { Embedded } from "./embedded.ts";
 import { embeddedService, outputEvents } from "./embedded-service.ts";
 import { FailureLog } from "./failure-log.ts";
@@ -157,6 +158,7 @@ export class Supervisor {
       recurrences,
       events,
       output,
+      claimants: readAttached(dataDir),
     });
     let supervisor: Supervisor | undefined;
     try {
@@ -172,6 +174,7 @@ export class Supervisor {
         shutdown: (timeoutMs) => void started.stop(timeoutMs),
         onReady: (key) => started.#processOf(key)?.ready(),
         onBlocked: (key) => started.#processOf(key)?.signal("kill"),
+        onProcesses: (names) => noteAttached(dataDir, names),
         onServing: (apps) => {
           started.#service = apps;
         },

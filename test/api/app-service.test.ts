@@ -36,8 +36,8 @@ test("app.attach must come before other requests about callbacks, and only once"
   for (const method of ["app.schedule", "app.register", "app.ready", "app.drain"]) {
     assert.is(await codeOf(() => client.call(method, null)), "KRON_IPC_PROTOCOL", method);
   }
-  await client.link("app.attach");
-  assert.is(await codeOf(() => client.link("app.attach")), "KRON_IPC_PROTOCOL");
+  await client.link("app.attach", { name: "test" });
+  assert.is(await codeOf(() => client.link("app.attach", { name: "test" })), "KRON_IPC_PROTOCOL");
   // The code is loaded now. It checks whether this connection has attached.
   const other = await connect();
   assert.is(await codeOf(() => other.call("app.ready")), "KRON_IPC_PROTOCOL");
@@ -45,7 +45,10 @@ test("app.attach must come before other requests about callbacks, and only once"
 
 test("connections during the load of the code share one service", async () => {
   let services = 0;
-  const runtime = { attaching: { begin: () => services++ } } as unknown as Required<ServedRuntime>;
+  const runtime = {
+    engine: { signals: {} },
+    attaching: { begin: () => services++ },
+  } as unknown as Required<ServedRuntime>;
   const attach = lazyMethods(runtime, quiet).get("app.attach");
   assert.ok(attach?.kind === "link");
   // Both requests are invalid, and the service refuses them.
@@ -61,9 +64,10 @@ test("the parameters of app.attach are checked", async () => {
     "x",
     [],
     {},
-    { key: 1, instance: 0 },
-    { key: "k", instance: "0" },
-    { key: "k".repeat(101), instance: 0 },
+    { name: "n".repeat(401) },
+    { name: "test", key: 1, instance: 0 },
+    { name: "test", key: "k", instance: "0" },
+    { name: "test", key: "k".repeat(101), instance: 0 },
   ]) {
     assert.is(await codeOf(() => client.link("app.attach", params)), "KRON_IPC_PROTOCOL", JSON.stringify(params));
   }
@@ -135,6 +139,6 @@ async function connect(): Promise<IpcClient> {
 
 async function attach(): Promise<IpcClient> {
   const client = await connect();
-  await client.link("app.attach");
+  await client.link("app.attach", { name: "test" });
   return client;
 }

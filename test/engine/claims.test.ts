@@ -26,9 +26,9 @@ class OtherProcess implements Pick<Runner, "start"> {
 
 /** A second runtime over the log of one that was killed during a run of each of these timers. */
 async function successor(...ids: string[]): Promise<{ readonly rig: EngineRig; readonly tokens: number[] }> {
-  const rig = new EngineRig({ claimMs: 3_000 });
+  const rig = new EngineRig({ claimants: ["one", "other"] });
   for (const id of ids) {
-    await rig.add(id, { every: "1h", timeout: "10s", retry: { base: "1s" } }, () => new Promise(() => undefined));
+    await rig.add(id, { every: "1h", timeout: "20s", retry: { base: "1s" } }, () => new Promise(() => undefined));
     await rig.settle(rig.commands.trigger(id, undefined, 0));
   }
   await rig.clock.advance("4s");
@@ -40,15 +40,15 @@ async function successor(...ids: string[]): Promise<{ readonly rig: EngineRig; r
 test("a claimed run continues, and one without a claim is lost after its time", async () => {
   const { rig, tokens } = await successor("claimed", "left");
   const other = new OtherProcess();
-  equal(rig.engine.claim([...tokens.slice(0, 1), 999], other), tokens.slice(0, 1));
-  equal(rig.engine.claim(tokens.slice(0, 1), other), [], "a run is claimed once");
+  equal(rig.engine.claim("one", [...tokens.slice(0, 1), 999], other), tokens.slice(0, 1));
+  equal(rig.engine.claim("one", tokens.slice(0, 1), other), [], "a run is claimed once");
   const [{ attempt, startedAtMs } = { attempt: 0, startedAtMs: 0 }] = other.orders;
   equal([attempt, rig.clock.nowMs() - startedAtMs], [1, 4_000]);
-  await rig.clock.advance("2999ms");
+  await rig.clock.advance("9999ms");
   equal(rig.runEvents("left"), ["RUN_DUE 0", "RUN_STARTED 1"]);
   await rig.clock.advance("1ms");
   equal(rig.runEvents("left"), ["RUN_DUE 0", "RUN_STARTED 1", "RUN_LOST 1", "RUN_RETRYING 2"]);
-  equal(rig.engine.claim(tokens, other), [], "it is too late");
+  equal(rig.engine.claim("other", tokens, other), [], "it is too late");
   other.end(0);
   await rig.clock.settle();
   equal(rig.runEvents("claimed"), ["RUN_DUE 0", "RUN_STARTED 1", "RUN_SUCCEEDED 1"]);
@@ -56,11 +56,13 @@ test("a claimed run continues, and one without a claim is lost after its time", 
 
 test("once all processes have claimed their runs, the others are lost at once", async () => {
   const { rig, tokens } = await successor("first", "left", "second");
-  rig.engine.expectClaims(2);
-  rig.engine.claim(tokens.slice(0, 1), new OtherProcess());
+  rig.engine.claim("one", tokens.slice(0, 1), new OtherProcess());
+  // Neither a second connection nor a process that is not expected takes the place of the other one.
+  for (const name of ["one", "new"]) rig.engine.claim(name, [], new OtherProcess());
+  equal(rig.engine.claimants, ["other"]);
   await rig.clock.settle();
   equal(rig.runEvents("left").at(-1), "RUN_STARTED 1");
-  rig.engine.claim(tokens.slice(2), new OtherProcess());
+  rig.engine.claim("other", tokens.slice(2), new OtherProcess());
   await rig.clock.settle();
   equal(
     ["first", "left", "second"].map((id) => rig.runEvents(id).at(-1)),
@@ -71,8 +73,8 @@ test("once all processes have claimed their runs, the others are lost at once", 
 test("the timeout of a claimed run counts from its start", async () => {
   const { rig, tokens } = await successor("t");
   const other = new OtherProcess();
-  rig.engine.claim(tokens, other);
-  await rig.clock.advance("5999ms");
+  rig.engine.claim("one", tokens, other);
+  await rig.clock.advance("15999ms");
   equal(other.aborted, []);
   await rig.clock.advance("1ms");
   equal(other.aborted.length, 1);
@@ -83,7 +85,7 @@ test("a run that was cancelled before its claim is asked to stop", async () => {
   const other = new OtherProcess();
   void rig.commands.cancel("t", true);
   await rig.clock.settle();
-  rig.engine.claim(tokens, other);
+  rig.engine.claim("one", tokens, other);
   equal(other.aborted.length, 1);
   other.end(0);
   await rig.clock.settle();

@@ -67,7 +67,7 @@ test("attempts continue without a runtime, and the next one gets their ends", as
   assert.equal(executor.detachedTokens, [1, 2, 3]);
   finish[0]?.("one");
   await Promise.resolve();
-  assert.equal([ends, executor.activeNames.length], [[], 3]);
+  assert.equal([ends, executor.activeNames.length], [[], 2]);
   executor.dropDetached([1, 2]);
   assert.equal(
     signals.map(({ aborted }) => aborted),
@@ -86,6 +86,29 @@ test("attempts continue without a runtime, and the next one gets their ends", as
     ["second", { kind: "succeeded", result: "one" }],
     ["second", { kind: "succeeded", result: "two" }],
   ]);
+});
+
+test("an end is kept until it is recorded, and no longer", async () => {
+  const rig = new Rig();
+  rig.callbacks.set("t", () => "done");
+  const [first, second] = [rig.begin({ ...order, fencingToken: 1 }), rig.begin({ ...order, fencingToken: 2 })];
+  await Promise.all([first.end, second.end]);
+  first.handle.recorded?.();
+  await rig.settle();
+  rig.executor.detach();
+  assert.equal(rig.executor.detachedTokens, [2]);
+});
+
+test("of attempts that were told to stop for lack of a runtime, only a success is kept", async () => {
+  const { executor, callbacks } = new Rig();
+  callbacks.set("t", waitForAbort);
+  callbacks.set("stubborn", (context) => waitForAbort(context).catch(() => "done"));
+  executor.start({ ...order, fencingToken: 1 }, () => undefined);
+  executor.start({ ...order, timerId: "stubborn", fencingToken: 2 }, () => undefined);
+  executor.detach();
+  executor.abortDetached();
+  await executor.whenIdle();
+  assert.equal(executor.detachedTokens, [2]);
 });
 
 test("ended timers are reported together", async () => {
@@ -256,6 +279,7 @@ class Rig {
         progress: (_order, fraction, note) => this.told.push([fraction, note]),
       },
       outputOf: () => undefined,
+      keepsEnds: true,
       onStuck: () => {
         this.stuck += 1;
       },

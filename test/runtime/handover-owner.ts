@@ -1,12 +1,18 @@
-/** Runs the timers of a directory until it is killed: node handover-owner.js DATADIR */
+/**
+ * Runs the timers of a directory, or is attached, until it is killed: node handover-owner.js DATADIR owner|attach. Its job ends at
+ * SIGUSR2.
+ */
 
+import { once } from "node:events";
 import { Kron } from "../support/shipped.ts";
 
-const kron = new Kron({ dataDir: process.argv[2] ?? "", snapshot: "file" });
-kron.task("owner", () => {
+const [dataDir = "", role = "owner"] = process.argv.slice(2);
+const kron = new Kron({ dataDir, snapshot: "file" });
+kron.task(role, async () => {
+  const signalled = once(process, "SIGUSR2");
   console.log("begun");
-  return new Promise(() => undefined);
+  await signalled;
 });
-await kron.start();
-await kron.enqueue("owner", undefined, { id: "owner" });
+await kron.start({ attach: role === "attach" });
+await kron.enqueue(role, undefined, { id: role });
 console.log("ready");

@@ -37,10 +37,10 @@ async function join(start: (options?: { attach: boolean }) => Promise<void>): Pr
   await start({ attach: true });
 }
 
-/** A process that runs the timers of the directory. */
-function spawnOwner(dataDir: string): LiveProcess {
+/** A process that runs the timers of the directory, or is attached. It begins one job with the name of its role. */
+function spawnOwner(dataDir: string, role: "owner" | "attach" = "owner"): LiveProcess {
   const path = fileURLToPath(new URL("./handover-owner.js", import.meta.url));
-  return new LiveProcess(spawn(process.execPath, [path, dataDir], { stdio: ["ignore", "pipe", "inherit"] }));
+  return new LiveProcess(spawn(process.execPath, [path, dataDir, role], { stdio: ["ignore", "pipe", "inherit"] }));
 }
 
 async function attemptsOf(kron: Kron, id: string): Promise<unknown[]> {
@@ -150,21 +150,78 @@ test("a process that starts after one was killed leaves the runs of others alone
   await Promise.all([worker.shutdown(), next.shutdown()]);
 });
 
-test("a process that shuts down waits for no runtime when that has ended", async () => {
+/** Has `worker` finish a job while the owner is frozen, and kills the owner. Returns how often the job was begun. */
+async function finishUnrecorded(
+  owner: LiveProcess,
+  worker: Kron,
+  beforeKill: () => void = () => undefined,
+): Promise<() => number> {
+  let count = 0;
+  await worker.schedule("charge", { after: "1h" }, () => {
+    count += 1;
+    owner.child.kill("SIGSTOP");
+    return "paid";
+  });
+  // The frozen owner may not have answered.
+  worker.trigger("charge").catch(() => undefined);
+  await until(() => count > 0, "the work is done");
+  beforeKill();
+  await owner.kill();
+  return () => count;
+}
+
+test("finished work is not repeated when the owner is killed before it has recorded the end", async () => {
   const dataDir = freshDirectory();
   const owner = spawnOwner(dataDir);
   await owner.line(/^ready$/);
   const worker = make({ dataDir });
-  const run = new LongRun();
-  worker.task("long", run.callback);
-  await worker.start({ attach: true });
-  await worker.enqueue("long");
-  await until(() => run.context !== undefined, "it is under way");
-  const closed = worker.shutdown();
-  await owner.kill();
-  await until(() => run.context?.signal.aborted, "the run is told that it counts as lost");
-  run.finish("done");
-  await closed;
+  await join((options) => worker.start(options));
+  const count = await finishUnrecorded(owner, worker);
+  await until(async () => (await attemptsOf(worker, "charge").catch(() => [])).length > 0, "the run has ended");
+  equal([await attemptsOf(worker, "charge"), count()], [[["SUCCEEDED", 1]], 1]);
+  await worker.shutdown();
+});
+
+for (const takesOver of [true, false]) {
+  const who = takesOver ? "itself" : "the next runtime";
+  test(`a process that shuts down while the owner is killed has its last end recorded by ${who}`, async () => {
+    const dataDir = freshDirectory();
+    const owner = spawnOwner(dataDir);
+    await owner.line(/^ready$/);
+    const [worker, next] = [make({ dataDir }), make({ dataDir })];
+    await (takesOver ? join((options) => worker.start(options)) : worker.start({ attach: true }));
+    let closed: Promise<void> | undefined;
+    await finishUnrecorded(owner, worker, () => {
+      closed = worker.shutdown();
+    });
+    if (takesOver) await closed;
+    await next.start();
+    await closed;
+    equal(await attemptsOf(next, "charge"), [["SUCCEEDED", 1]]);
+    await next.shutdown();
+  });
+}
+
+test("the runs of a process stay with it when two owners are killed before it has connected again", async () => {
+  const dataDir = freshDirectory();
+  const first = spawnOwner(dataDir);
+  await first.line(/^ready$/);
+  const slow = spawnOwner(dataDir, "attach");
+  await slow.line(/^begun$/);
+  slow.child.kill("SIGSTOP");
+  await first.kill();
+  const second = spawnOwner(dataDir);
+  await second.line(/^ready$/);
+  const next = make({ dataDir });
+  await join((options) => next.start(options));
+  await second.kill();
+  await until(() => next.list().catch(() => undefined), "it has taken over");
+  slow.child.kill("SIGCONT");
+  slow.child.kill("SIGUSR2");
+  await until(async () => (await next.runs("attach")).every(({ state }) => state !== "running"), "the attempt ends");
+  equal(await attemptsOf(next, "attach"), [["SUCCEEDED", 1]]);
+  await slow.kill();
+  await next.shutdown();
 });
 
 test("a process can shut down while it connects to another runtime", async () => {
@@ -180,7 +237,7 @@ test("a process can shut down while it connects to another runtime", async () =>
   worker.task("long", run.callback);
   await worker.start({ attach: true });
   await worker.schedule("cancelled", { every: "1h" }, () => undefined);
-  await worker.enqueue("long");
+  const { timerId } = await worker.enqueue("long");
   await until(() => run.context !== undefined, "it is under way");
   // By another process, so that the worker finds out when it connects again.
   const { stdout } = await kronBeside(["job", "rm", "cancelled", "--data-dir", dataDir]);
@@ -188,9 +245,10 @@ test("a process can shut down while it connects to another runtime", async () =>
   await owner.kill();
   const next = make({ dataDir });
   await next.start();
-  await until(() => closed !== undefined && run.context?.signal.aborted, "the run is told that it counts as lost");
+  await until(() => closed !== undefined, "the shutdown has begun");
   run.finish("done");
   await closed;
+  equal(await attemptsOf(next, timerId), [["SUCCEEDED", 1]]);
   await next.shutdown();
 });
 

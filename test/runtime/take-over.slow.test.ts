@@ -1,12 +1,14 @@
-/** Attached processes when the one that runs the timers is killed: the events of their listeners. */
+/** Attached processes when the one that runs the timers is killed: their finished work, and the events of their listeners. */
 
-import { execFileSync, spawn } from "node:child_process";
+import { type ChildProcess, execFileSync, spawn } from "node:child_process";
 import { once } from "node:events";
 import { readFileSync } from "node:fs";
 import { fileURLToPath } from "node:url";
 import { equal, is } from "uvu/assert";
 import type { Kron, KronOptions } from "../../src/index.ts";
+import { programPath } from "../bin/command-line.ts";
 import { until } from "../support/deadline.ts";
+import { freePort } from "../support/free-port.ts";
 import { PostgresServer, postgresMissing } from "../support/postgres-server.ts";
 import { codeOf, freshDirectory, make, removeDirectories } from "../support/runtimes.ts";
 import { suite } from "../support/suite.ts";
@@ -52,6 +54,41 @@ async function checkTold(options: KronOptions, start: (kron: Kron, at: number) =
   for (const kron of others) await kron.shutdown();
 }
 
+/** The owner is frozen when a job ends in `kron`, and then killed. `restart` has another process continue. */
+async function checkNotRepeated(kron: Kron, owner: ChildProcess, restart: () => Promise<unknown>): Promise<void> {
+  let begun = 0;
+  kron.task("charge", () => {
+    begun += 1;
+    if (begun === 1) owner.kill("SIGSTOP");
+  });
+  kron.enqueue("charge", undefined, { id: "charge" }).catch(() => undefined);
+  await until(() => begun > 0, "the work is done");
+  owner.kill("SIGKILL");
+  await once(owner, "exit");
+  await restart();
+  const { outcome, attempts } = await until(async () => (await kron.history("charge").catch(() => []))[0], "its end");
+  equal([outcome, attempts, begun], ["SUCCEEDED", 1, 1]);
+  await kron.shutdown();
+}
+
+test("work that was finished for a server is not repeated when the server is killed and started again", async () => {
+  const [dataDir, address] = [freshDirectory(), `127.0.0.1:${await freePort()}`];
+  const token = "a-token-that-is-long-enough";
+  const args = [programPath, "server", "start", "--http", address, "--data-dir", dataDir, "--cluster-token", token];
+  const start = (): ChildProcess => spawn(process.execPath, args, { stdio: "ignore" });
+  let server = start();
+  const kron = make();
+  await until(
+    async () => (await codeOf(() => kron.start({ attach: address, token }))) === "none",
+    "the server answers",
+  );
+  await checkNotRepeated(kron, server, async () => {
+    server = start();
+  });
+  server.kill();
+  await once(server, "exit");
+});
+
 test("listeners get the events that a killed owner of a directory had not sent", async () => {
   await checkTold({ dataDir: freshDirectory() }, async (kron, at) => {
     // Only a process that found the directory held takes it over.
@@ -75,6 +112,19 @@ test("a start continues although the process that it has joined shuts down meanw
 
 if (postgresMissing !== undefined) test.skip("the same with a store", postgresMissing);
 else {
+  test("finished work is not repeated when the owner of a store is killed before it has recorded the end", async () => {
+    const server = await PostgresServer.start("fsync=off");
+    const options = { dataDir: undefined, store: { url: server.url, lease: "1h" } } as const;
+    const owner = spawn(process.execPath, [ownerPath, JSON.stringify(options), "/dev/null"], {
+      stdio: ["pipe", "pipe", "inherit"],
+    });
+    await once(owner.stdout, "data");
+    const kron = make(options);
+    await kron.start();
+    await checkNotRepeated(kron, owner, () => Promise.resolve());
+    await server.remove();
+  });
+
   test("listeners get the events that a killed owner of a store had not sent", async () => {
     const server = await PostgresServer.start("fsync=off");
     await checkTold({ dataDir: undefined, store: { url: server.url, lease: "1h" } }, (kron) => kron.start());

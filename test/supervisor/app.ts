@@ -43,7 +43,7 @@ async function main(): Promise<void> {
 async function job(context: RunContext): Promise<unknown> {
   const { payload, attempt, signal } = context;
   const { what = "nothing" } = (payload ?? {}) as { what?: string };
-  const signalled = what === "hand over" ? once(process, "SIGUSR2") : undefined;
+  const signalled = what === "hand over" || what === "pause" ? once(process, "SIGUSR2") : undefined;
   note(what, context);
   // The first attempt does what the payload says; later ones show that there was a retry.
   if (attempt > 1) return `again in generation ${generation}`;
@@ -61,6 +61,9 @@ async function job(context: RunContext): Promise<unknown> {
       await signalled;
       await kron.enqueue("job", null, { id: "next" });
       return undefined;
+    case "pause":
+      await signalled;
+      return note("done", context);
     case "loop":
       for (;;) Math.sqrt(2);
     case "fail":

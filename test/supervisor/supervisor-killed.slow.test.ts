@@ -2,6 +2,7 @@
 
 import * as assert from "uvu/assert";
 import { kronJson } from "../bin/command-line.ts";
+import { until } from "../support/deadline.ts";
 import { isAlive } from "../support/processes.ts";
 import { suite } from "../support/suite.ts";
 import { endSupervised, Supervised } from "./supervised.ts";
@@ -58,6 +59,23 @@ test("killed between the end of a run and its record: the run has one outcome af
   const noted = again.noted().map((line) => line.split(" "));
   const attempts = noted.map(([, runId, attempt]) => `${runId} ${attempt}`);
   assert.is(new Set(attempts).size, attempts.length, "no attempt began twice");
+});
+
+test("killed before it has recorded an end: the app that shuts down gives the end to the next supervisor", async () => {
+  const supervised = await Supervised.ready("drain");
+  kronJson(["job", "trigger", "job", "--payload", '{"what":"pause"}', "--data-dir", supervised.dataDir]);
+  await supervised.line(/pause .* attempt 1/);
+  supervised.signal("SIGSTOP");
+  process.kill(supervised.appPid, "SIGUSR2");
+  await until(() => supervised.noted().some((line) => line.startsWith("done")), "the work is done");
+  supervised.signal("SIGKILL");
+  await supervised.exited;
+  const again = await Supervised.ready("plain", [], supervised.folder);
+  const kron = await again.kron();
+  const { outcome, attempts } = await until(async () => (await kron.history("job"))[0], "the run has ended");
+  assert.equal([outcome, attempts], ["SUCCEEDED", 1]);
+  await again.stop();
+  await until(() => !isAlive(supervised.appPid), "the old app has ended");
 });
 
 test("an app whose supervisor and reaper are both killed ends by itself", async () => {

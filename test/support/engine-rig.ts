@@ -42,7 +42,7 @@ export interface Told {
 export interface RigOptions {
   readonly concurrency?: number;
   readonly orphanGraceMs?: number;
-  readonly claimMs?: number;
+  readonly claimants?: readonly string[];
   readonly queueMax?: number;
   readonly isHeapFull?: () => boolean;
   readonly historyAgeMs?: number;
@@ -159,7 +159,7 @@ export class EngineRig {
       concurrency,
       orphanGraceMs,
       ...(this.#options.historyAgeMs !== undefined && { historyAgeMs: this.#options.historyAgeMs }),
-      claimMs: this.#options.claimMs,
+      claimants: this.#options.claimants,
       runner: new RunnerSet(callbacks, { module: targets, command: targets, http: targets }, targetOf),
       recurrences: new Recurrences(zones),
       keepAlive: true,

@@ -45,6 +45,16 @@ test("takes a change without an answer for made or not", () => {
   }
 });
 
+test("finds finished work that began again, unless its process was killed", () => {
+  const facts = [began("r"), { kind: "finished", by: "p", run: "r", attempt: 1 }, began("r", 2), row("r")] as const;
+  match(judge(...facts), "was finished by p, and began again");
+  const book = new ReplicaBook();
+  for (const fact of facts) book.take(fact);
+  book.excuse("p");
+  book.finish();
+  equal(book.problems, []);
+});
+
 test("finds a job that was lost, that ran twice, or that was rolled back", () => {
   match(judge(job("asked"), job("made")), "never began");
   match(judge(job("made"), began("r")), "has no outcome");

@@ -28,6 +28,8 @@ export type ReplicaFact =
       readonly token: number;
       readonly mark: string | undefined;
     }
+  /** A function has returned in the process `by`. */
+  | { readonly kind: "finished"; readonly by: string; readonly run: string; readonly attempt: number }
   /** `finished` gave the result of a job: the token of the attempt that ended it. */
   | { readonly kind: "heard"; readonly mark: string; readonly token: unknown }
   /** A timer as it is in the end. */
@@ -67,6 +69,9 @@ export class ReplicaBook {
   /** Acknowledged jobs and changes. */
   made = 0;
   readonly #attempts = new Map<string, number>();
+  /** The attempts that have returned, by process. */
+  readonly #finished = new Map<string, { readonly run: string; readonly attempt: number }[]>();
+  readonly #excused = new Set<string>();
   readonly #jobs = new Map<
     string,
     { fate: Fate; begun: number; timer?: string | undefined; run?: string; heard?: unknown }
@@ -89,6 +94,10 @@ export class ReplicaBook {
       case "began":
         this.#began(fact);
         break;
+      case "finished":
+        if (!this.#finished.has(fact.by)) this.#finished.set(fact.by, []);
+        this.#finished.get(fact.by)?.push(fact);
+        break;
       case "heard":
         this.#job(fact.mark).heard = fact.token;
         break;
@@ -105,6 +114,11 @@ export class ReplicaBook {
       default:
         unreachable(fact);
     }
+  }
+
+  /** The process is killed, frozen or cut off, so work that it has finished may be done again. */
+  excuse(name: string): void {
+    this.#excused.add(name);
   }
 
   /** The history is complete: all must agree with it. */
@@ -139,6 +153,12 @@ export class ReplicaBook {
     for (const [attempt, token] of this.#attempts) {
       const [run = ""] = attempt.split("#");
       if (!this.#rows.has(run)) this.problems.push(`Run ${run} began (${token}), and has no outcome`);
+    }
+    for (const [name, finished] of this.#finished) {
+      for (const { run, attempt } of this.#excused.has(name) ? [] : finished) {
+        if (this.#attempts.has(`${run}#${attempt + 1}`))
+          this.problems.push(`Run ${run} was finished by ${name}, and began again`);
+      }
     }
     for (const [id, { sure, perhaps = sure }] of this.#timers) {
       const isThere = [sure, perhaps].every(({ state }) => state !== "absent" && state !== "cancelled");

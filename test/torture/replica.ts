@@ -183,10 +183,15 @@ async function work({
 }: RunContext): Promise<number> {
   const mark = typeof payload === "string" ? payload : undefined;
   tell({ kind: "began", run: runOf(tenant, timerId, runId), attempt, token, mark });
-  if (settles || random.chance(0.5)) return token;
+  const finish = (): number => {
+    // After an abort the runtime has already decided to repeat the work.
+    if (!signal.aborted) tell({ kind: "finished", by: name, run: runOf(tenant, timerId, runId), attempt });
+    return token;
+  };
+  if (settles || random.chance(0.5)) return finish();
   await Promise.race([sleep(random.int(0, 60)), new Promise((resolve) => signal.addEventListener("abort", resolve))]);
   if (random.chance(0.2)) throw new Error("no luck");
-  return token;
+  return finish();
 }
 
 /** Waits until all enqueued jobs have ended, and reports the final state. */

@@ -93,6 +93,10 @@ class Fleet {
     const fault = random.pick(["kill", "kill", "freeze", "freeze", ...ofStore, "stop"] as const);
     this.tally.rounds += 1;
     this.#note({ fault, victim });
+    // A frozen owner of a store loses the log with its own ends. Other runs wait 10 s for their process.
+    if (fault === "kill" || fault === "cut" || (fault === "freeze" && this.#server !== undefined))
+      this.#book.excuse(victim);
+    if (fault === "crash") for (const name of this.#replicas.keys()) this.#book.excuse(name);
     switch (fault) {
       case "kill":
         this.tally.kills += 1;
