@@ -148,7 +148,7 @@ function addTokenCommands(program: KronCommand): void {
     .does(tokens, "tokenList");
   token
     .command("revoke <name>")
-    .description("revoke a token; a running server notices within a second")
+    .description("revoke a token; on a running server it stops working at once")
     .example("kron token revoke ci", "The token is no longer valid")
     .does(tokens, "tokenRevoke");
 }

@@ -1,15 +1,31 @@
 /**
  * The methods that an application on another machine may call: the operations, and the methods for callbacks and tasks. As over HTTP, it
- * can use only the kinds of targets that the server was started with (`--allow`).
+ * can use only the kinds of targets that the server was started with (`--allow`), and what it does is in the audit log.
  */
 
 import { KronError } from "../core/errors.ts";
 import { isPlainObject } from "../core/options/option-reader.ts";
 import { ownTargets } from "../core/options/target-options.ts";
 import type { IpcMethod } from "../ipc/methods.ts";
+import type { Link } from "../ports.ts";
+import { Answer, Order } from "../runners/remote-protocol.ts";
+import { isThenable } from "../system/waiting.ts";
 import { readJobs, readRegistration } from "./app-requests.ts";
 import type { AllowedTarget } from "./engine-timer-api.ts";
-import { operations } from "./operations.ts";
+import { type Operation, operations } from "./operations.ts";
+import { type HttpName, routes } from "./routes.ts";
+
+/** The audit log, for the calls of one application. */
+export interface CallAudit {
+  /** Records an action, with its error if it has failed. */
+  record(action: string, error?: unknown): void;
+  /** Why the log cannot be written now. */
+  trouble(): KronError | undefined;
+  /** Resolves when all records are on disk. Rejects with `KRON_AUDIT_FAILED`. */
+  flushed(): Promise<void>;
+}
+
+type Unary = Extract<IpcMethod, { kind: "unary" }>;
 
 /** The kinds of targets in the parameters of the methods that define timers. */
 const targetsOf: Readonly<Record<string, (params: unknown) => readonly string[]>> = {
@@ -25,20 +41,96 @@ const targetsOf: Readonly<Record<string, (params: unknown) => readonly string[]>
 export function networkMethods(
   methods: ReadonlyMap<string, IpcMethod>,
   targets: readonly AllowedTarget[],
+  audit: CallAudit,
 ): ReadonlyMap<string, IpcMethod> {
   const allowed = new Set<string>([...targets, "callback"]);
   const found = [...methods].filter(([name]) => name in operations || name.startsWith("app."));
-  return new Map(
-    found.map(([name, method]) => {
-      const read = targetsOf[name];
-      if (read === undefined || method.kind !== "unary") return [name, method];
-      const call: typeof method.call = (params, about) => {
-        const refused = read(params).find((kind) => !allowed.has(kind));
-        if (refused === undefined) return method.call(params, about);
-        const message = `Expected a callback or task, got a ${refused} for the server to execute`;
-        throw new KronError("KRON_FORBIDDEN", message, { hint: `Start the server with --allow ${refused}` });
-      };
-      return [name, { kind: "unary", call }];
-    }),
-  );
+  return new Map(found.map(([name, method]) => [name, audited(name, limited(name, method, allowed), audit)]));
+}
+
+/** The method, which refuses timers with other kinds of targets than `allowed`. */
+function limited(name: string, method: IpcMethod, allowed: ReadonlySet<string>): IpcMethod {
+  const read = targetsOf[name];
+  if (read === undefined || method.kind !== "unary") return method;
+  const call: Unary["call"] = (params, about) => {
+    const refused = read(params).find((kind) => !allowed.has(kind));
+    if (refused === undefined) return method.call(params, about);
+    const message = `Expected a callback or task, got a ${refused} for the server to execute`;
+    throw new KronError("KRON_FORBIDDEN", message, { hint: `Start the server with --allow ${refused}` });
+  };
+  return { kind: "unary", call };
+}
+
+/** These methods do the same as an operation, and are recorded as that. */
+const sameAs: Readonly<Record<string, HttpName>> = {
+  "app.schedule": "timer.create",
+  "timer.schedule": "timer.create",
+  "app.enqueue": "job.enqueue",
+};
+
+/** The method with records in the audit log, under the name that the same request has over HTTP. */
+function audited(method: string, served: IpcMethod, audit: CallAudit): IpcMethod {
+  const name = sameAs[method] ?? method;
+  const action = routes[name as HttpName]?.action ?? name;
+  if (served.kind === "link") {
+    return { kind: "link", open: (params, link, peer) => served.open(params, auditedLink(link, audit), peer) };
+  }
+  if (served.kind === "stream") {
+    const open: typeof served.open = (params, stream) => {
+      audit.record(action);
+      return served.open(params, stream);
+    };
+    return { kind: "stream", open };
+  }
+  const isChange = (operations as Readonly<Record<string, Operation>>)[name]?.audit === "change";
+  const done = (answer: unknown): unknown => {
+    audit.record(action);
+    return isChange ? audit.flushed().then(() => answer) : answer;
+  };
+  const call: Unary["call"] = (params, about) => {
+    const failed = (error: unknown): never => {
+      // A read that the application has given up is no event.
+      if (isChange || !about.signal.aborted) audit.record(action, error);
+      throw error;
+    };
+    let answer: unknown;
+    try {
+      const trouble = isChange ? audit.trouble() : undefined;
+      if (trouble !== undefined) throw trouble;
+      answer = served.call(params, about);
+    } catch (error) {
+      failed(error);
+    }
+    return isThenable(answer) ? answer.then(done, failed) : done(answer);
+  };
+  return { kind: "unary", call };
+}
+
+const ends: ReadonlySet<unknown> = new Set([Answer.DONE, Answer.RESULT, Answer.NOTE, Answer.FAILED, Answer.LOST]);
+
+/** The link, with a record for the runs that the application gets together, and one for those that it ends together, as for a worker. */
+function auditedLink(link: Link, audit: CallAudit): Link {
+  let isRecorded = false;
+  return {
+    send(message) {
+      if (message[0] === Order.START && !isRecorded) {
+        isRecorded = true;
+        queueMicrotask(() => {
+          isRecorded = false;
+        });
+        audit.record(routes["worker.poll"].action);
+      }
+      link.send(message);
+    },
+    onMessages: (listener) =>
+      link.onMessages((messages) => {
+        if (messages.some(([kind]) => ends.has(kind))) audit.record(routes["run.complete"].action);
+        listener(messages);
+      }),
+    onClose: (listener) => link.onClose(listener),
+    get queuedBytes() {
+      return link.queuedBytes;
+    },
+    close: () => link.close(),
+  };
 }

@@ -16,6 +16,8 @@ export interface ConnectionOptions {
   readonly closeMs: number;
   /** Called once, when the socket is closed and the session has ended. */
   readonly onGone: () => void;
+  /** Asked before input is handled and before output is sent. If it says false, it must also close the socket. */
+  readonly isAllowed?: (() => boolean) | undefined;
 }
 
 /** One connection. */
@@ -54,7 +56,7 @@ export class Connection {
 
   #received(chunk: Buffer): void {
     const session = this.#session;
-    if (session.isEnded) return;
+    if (session.isEnded || this.#options.isAllowed?.() === false) return;
     session.feed(chunk);
     this.#steer();
   }
@@ -80,7 +82,7 @@ export class Connection {
 
   #flush(): void {
     this.#isFlushing = false;
-    if (this.#isWriting || this.#isGone) return;
+    if (this.#isWriting || this.#isGone || this.#options.isAllowed?.() === false) return;
     const bytes = this.#session.takeOutput();
     if (bytes === undefined) {
       if (this.#session.isEnded) this.#finish();

@@ -125,9 +125,9 @@ export class IpcServer {
     this.#connections.accept(socket, this.#access);
   }
 
-  /** The same for a client that the listener has identified, and that may call only `methods`. */
-  admitIdentified(socket: Socket, methods: ReadonlyMap<string, IpcMethod>): void {
-    this.#connections.accept(socket, { token: undefined, port: 0, methods });
+  /** The same for a client that the listener has identified, and that may call only `methods` while `isAllowed` says so. */
+  admitIdentified(socket: Socket, methods: ReadonlyMap<string, IpcMethod>, isAllowed: () => boolean): void {
+    this.#connections.accept(socket, { token: undefined, port: 0, methods, isAllowed });
   }
 
   /**
@@ -294,6 +294,8 @@ interface Access {
   readonly port: number;
   /** Looked up for each request. */
   readonly methods: ReadonlyMap<string, IpcMethod>;
+  /** See `ConnectionOptions`. */
+  readonly isAllowed?: () => boolean;
 }
 
 interface Client {
@@ -362,7 +364,7 @@ class ServerConnections {
     else this.#turnAway(socket, why);
   }
 
-  #welcome(socket: Socket, access: Access): void {
+  #welcome(socket: Socket, { isAllowed, ...access }: Access): void {
     const { identity, random, clock, logger, limits, keepAlive } = this.#parts;
     if (!keepAlive) socket.unref();
     this.#epoch = (this.#epoch + 1) >>> 0 || 1;
@@ -389,7 +391,7 @@ class ServerConnections {
       if (endError !== undefined) logger.debug({ error: endError }, "A connection of the socket for commands ended");
       if (this.#clients.size === 0) this.#whenEmpty();
     };
-    const connection = new Connection(socket, session, { clock, closeMs: limits.closeMs, onGone });
+    const connection = new Connection(socket, session, { clock, closeMs: limits.closeMs, onGone, isAllowed });
     const client: Client = { session, connection };
     this.#clients.add(client);
   }

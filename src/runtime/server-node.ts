@@ -3,7 +3,6 @@
 import { createHash } from "node:crypto";
 import type { EventEmitter } from "node:events";
 import { rmSync } from "node:fs";
-import type { Socket } from "node:net";
 import { hostname } from "node:os";
 import { join } from "node:path";
 import { type ApiStatus, openApi, type ServerApi } from "../api/engine-api.ts";
@@ -31,6 +30,7 @@ import { AuditWriter, CondensedAudit } from "../server/audit/audit-writer.ts";
 import { makeRateLimiter } from "../server/auth/rate-limit.ts";
 import { tokenFileName } from "../server/auth/token-entries.ts";
 import { TokenFile } from "../server/auth/token-file.ts";
+import type { AttachParts } from "../server/http/attach.ts";
 import { currentCredentials, readCredentials, watchCredentials } from "../server/http/credential-files.ts";
 import { HttpServer } from "../server/http/http-server.ts";
 import { checkIsPrivate, isLoopback, resolveHost } from "../server/http/listen-address.ts";
@@ -224,8 +224,9 @@ export class ServerNode {
     };
     const socket = await serveRuntime(service, runtime.logger, runtime.random, [["server.status", status]]);
     this.#embedded.beforeClosing(() => socket.close());
-    const methods = networkMethods(socket.methods, node.targets);
-    const server = await this.#listen(service, api, ip, (connection) => socket.admitIdentified(connection, methods));
+    const server = await this.#listen(service, api, ip, (connection, { audit, isAllowed }) =>
+      socket.admitIdentified(connection, networkMethods(socket.methods, node.targets, audit), isAllowed),
+    );
     // Waiting workers and readers of events are answered before their connections are closed.
     this.#closers.push(() => api.close());
     this.#listensAt = server.address;
@@ -242,7 +243,7 @@ export class ServerNode {
     service: Required<ServedRuntime>,
     api: ServerApi,
     ip: string,
-    attach: (socket: Socket) => void,
+    attach: AttachParts["attach"],
   ): Promise<HttpServer> {
     const { dataDir, runtime, node, drainMs, unavailable } = this.#parts;
     const { clock, logger, random } = runtime;

@@ -229,8 +229,7 @@ test("events() gives readers the events they requested, and slow or late readers
 
 test("a client gets the way in which an attempt was ended by force", async () => {
   const { api, rig } = open();
-  const reader = { actor: "ada", role: "reader", tenant: null } as const;
-  const stream = new EventStream({ api, clock: rig.clock, identify: () => reader }, {});
+  const stream = new EventStream({ api, clock: rig.clock, pass: { refusal: () => undefined } }, {});
   await rig.settle(api.schedule(key("a"), { ...mail, timeout: "10s", grace: "5s" }));
   await rig.clock.advance("10s");
   await rig.settle(api.claim({ workerId: "w", tasks: ["mail"], max: 1, waitMs: 0, signal }));

@@ -1,10 +1,13 @@
 /** Applications that join a server over the network, with their callbacks and tasks. */
 
-import { writeFileSync } from "node:fs";
+import { readFileSync, writeFileSync } from "node:fs";
 import { request } from "node:http";
 import { join } from "node:path";
 import { equal, is, ok } from "uvu/assert";
+import { networkMethods } from "../../src/api/network-methods.ts";
+import { KronError } from "../../src/core/errors.ts";
 import type { Kron, RunContext } from "../../src/index.ts";
+import type { IpcCall } from "../../src/ipc/methods.ts";
 import { digestOf } from "../../src/server/auth/token-entries.ts";
 import { adminToken, ServerRig } from "../client/server-rig.ts";
 import { until } from "../support/deadline.ts";
@@ -21,11 +24,11 @@ test.afterEach(async () => {
 });
 test.after(() => rig.end());
 
-async function attached(prepare: (kron: Kron) => void = () => undefined): Promise<Kron> {
+async function attached(prepare: (kron: Kron) => void = () => undefined, token = adminToken): Promise<Kron> {
   const kron = make();
   runtimes.push(kron);
   prepare(kron);
-  await kron.start({ attach: `http://${rig.address}`, token: adminToken });
+  await kron.start({ attach: `http://${rig.address}`, token });
   return kron;
 }
 
@@ -88,14 +91,27 @@ test("it cannot have the server execute what that does not allow", async () => {
   is(await code({ task: "x" }), "none");
 });
 
+/** Each token is its name. */
+function writeTokens(...entries: readonly ({ readonly name: string } & Readonly<Record<string, string>>)[]): void {
+  const tokens = entries.map((token) => ({ ...token, token_sha256: digestOf(token.name) }));
+  writeFileSync(join(rig.directory, "data", "kron.tokens.json"), JSON.stringify({ tokens }), { mode: 0o600 });
+}
+
+/** The records of a token in the audit log, as `action outcome`. */
+function auditOf(name: string): string[] {
+  const lines = readFileSync(join(rig.directory, "data", "kron.audit.jsonl"), "utf8")
+    .split("\n")
+    .slice(0, -1);
+  const records = lines.map((line) => JSON.parse(line) as Readonly<Record<string, string>>);
+  return records.filter(({ actor }) => actor === name).map(({ action, outcome }) => `${action} ${outcome}`);
+}
+
 test("it needs the token of an admin without a tenant", async () => {
-  const tokens = [
+  writeTokens(
     { name: "ada", role: "admin" },
     { name: "bob", role: "operator" },
     { name: "eve", role: "admin", tenant_id: "shop" },
-  ].map((token) => ({ ...token, token_sha256: digestOf(token.name) }));
-  const path = join(rig.directory, "data", "kron.tokens.json");
-  writeFileSync(path, JSON.stringify({ tokens }), { mode: 0o600 });
+  );
   const startWith = (token: string) => codeOf(() => make().start({ attach: rig.address, token }));
   is(await startWith("bob"), "KRON_FORBIDDEN");
   is(await startWith("eve"), "KRON_FORBIDDEN");
@@ -103,6 +119,65 @@ test("it needs the token of an admin without a tenant", async () => {
   const kron = make();
   await kron.start({ attach: rig.address, token: "ada" });
   await kron.shutdown();
+});
+
+test("what an application does is in the audit log, and a change before it is answered", async () => {
+  writeTokens({ name: "shop", role: "admin" });
+  const kron = await attached((one) => one.task("audited", () => undefined), "shop");
+  await kron.schedule("audited", { every: "1h", task: "audited" });
+  is(auditOf("shop").at(-1), "timer.create ok");
+  await (await kron.enqueue("audited")).finished();
+  await kron.list();
+  await codeOf(() => kron.schedule("x", { every: "1h", command: ["id"] }));
+  await codeOf(() => kron.pause("unknown"));
+  await kron.cancel("audited");
+  const expected = [
+    ...["app.attach ok", "app.tasks ok", "job.enqueue ok", "worker.poll ok", "run.complete ok", "run.wait ok"],
+    ...["timer.list ok", "timer.create forbidden", "timer.pause error", "timer.cancel ok"],
+  ];
+  equal(
+    expected.filter((record) => !auditOf("shop").includes(record)),
+    [],
+  );
+});
+
+test("while the audit log cannot be written, an application can read but not change", async () => {
+  const called: string[] = [];
+  const names = ["timer.get", "timer.pause", "job.enqueue"];
+  const served = new Map(names.map((name) => [name, { kind: "unary", call: () => called.push(name) } as const]));
+  const trouble = () => new KronError("KRON_AUDIT_FAILED", "The disk is full");
+  const methods = networkMethods(served, [], { trouble, record: () => undefined, flushed: async () => undefined });
+  const codes: unknown[] = [];
+  for (const method of methods.values()) {
+    if (method.kind === "unary") codes.push(await codeOf(() => method.call({}, {} as IpcCall)));
+  }
+  equal([codes, called], [["none", "KRON_AUDIT_FAILED", "KRON_AUDIT_FAILED"], ["timer.get"]]);
+});
+
+test("an application whose token is revoked, expires or is limited gets no more runs, and can change nothing", async () => {
+  const keeper = { name: "keeper", role: "admin" };
+  const changes = {
+    revoked: { name: "other" },
+    expired: { expires_at: "2001-01-01T00:00:00Z" },
+    limited: { tenant_id: "a" },
+  };
+  for (const [name, change] of Object.entries(changes)) {
+    writeTokens(keeper, { name, role: "admin" });
+    let runs = 0;
+    const leaver = await attached((kron) => kron.task(name, () => (runs += 1)), name);
+    const stayer = await attached(undefined, "keeper");
+    writeTokens(keeper, { name, role: "admin", ...change });
+    // An unknown token makes the server look at the file.
+    await fetch(`http://${rig.address}/v1/timers`, { headers: { authorization: "Bearer unknown" } });
+    const [job, code] = await Promise.all([
+      stayer.enqueue(name),
+      name === "revoked" ? codeOf(() => leaver.schedule(name, { every: "1h", task: name })) : "not asked",
+    ]);
+    await until(() => auditOf(name).includes("app.attach unauthorized"), "the end of the connection");
+    stayer.task(name, () => "the other one");
+    equal([(await job.finished()).result, runs, await stayer.status(name)], ["the other one", 0, undefined]);
+    ok(code !== "none");
+  }
 });
 
 test("requests that offer a protocol which the server does not speak are answered as others", async () => {

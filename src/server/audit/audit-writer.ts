@@ -477,7 +477,8 @@ export class CondensedAudit implements AuditLog {
   }
 
   record(event: AuditEvent): void {
-    if (event.outcome !== "unauthorized" || this.#limiter.take("strangers").ok) {
+    // A request that was open when its token was revoked has the name of the token.
+    if (event.outcome !== "unauthorized" || event.role !== "none" || this.#limiter.take("strangers").ok) {
       this.#log.record(event);
       return;
     }

@@ -24,9 +24,6 @@ export interface Identity {
   readonly tenant: string | null;
 }
 
-/** Checks the token of a long request again. Throws when it is no longer valid. */
-export type Identify = () => Identity;
-
 /** The answer to a request without a valid token. */
 export interface Refusal {
   /** Why, for the audit log only: the caller must not learn it. */

@@ -13,15 +13,15 @@ export type Taken = { readonly ok: true } | { readonly ok: false; readonly retry
 
 /** Limits the requests of each key. */
 export interface RateLimiter {
-  /** Takes `cost` (default 1) from the bucket of `key`, or nothing if it holds less. */
-  take(key: string, cost?: number): Taken;
+  /** Takes one from the bucket of `key`, or nothing if it holds less. */
+  take(key: string): Taken;
 }
 
 /** The size of a limiter and its buckets. */
 export interface RateLimit {
   /** Refill of each bucket; may be a fraction. */
   readonly perSecond: number;
-  /** Size of a bucket, and so the highest cost. */
+  /** Size of a bucket. */
   readonly burst: number;
   /** Size of the table. */
   readonly keysMax: number;
@@ -46,15 +46,15 @@ export function makeRateLimiter({ perSecond, burst, keysMax }: RateLimit, clock:
   };
 
   return {
-    take(key, cost = 1) {
+    take(key) {
       const nowMs = clock.monotonicMs();
       forgetFull(nowMs);
       const known = fullAtMs.size < keysMax || fullAtMs.has(key) ? key : strangers;
       const fromMs = Math.max(nowMs, fullAtMs.get(known) ?? nowMs);
-      const nextMs = fromMs + cost * costMs;
-      if (nextMs - nowMs > depthMs) return { ok: false, retryAfterMs: Math.ceil(nextMs - nowMs - depthMs) };
+      const overMs = fromMs - nowMs + costMs - depthMs;
+      if (overMs > 0) return { ok: false, retryAfterMs: Math.ceil(overMs) };
       fullAtMs.delete(known);
-      fullAtMs.set(known, nextMs);
+      fullAtMs.set(known, fromMs + costMs);
       return { ok: true };
     },
   };

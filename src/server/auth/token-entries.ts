@@ -86,6 +86,13 @@ function tokensIn(file: unknown): unknown[] {
   return tokens;
 }
 
+/** The fields that limit a token, with their likely misspellings. If those were ignored, the token would have no limit. */
+const limitFields = [
+  ["tenant_id", /^tenants?[-_]?(id)?$/i],
+  ["expires_at", /^(expires?|expiry|expiration|(valid[-_]?)?until|not[-_]?after)[-_]?(at)?$/i],
+  ["not_before", /^not[-_]?before$/i],
+] as const;
+
 function readEntry(entry: unknown, index: number): TokenEntry {
   if (!isPlainObject(entry)) throw new Refused(`invalid token file: entry ${index + 1} is ${describe(entry)}`);
   const { name, role, tenant_id: tenant = null } = entry;
@@ -93,6 +100,10 @@ function readEntry(entry: unknown, index: number): TokenEntry {
   if (noName !== undefined) throw new Refused(`invalid token file: name of entry ${index + 1}: ${noName}`);
   const title = `token entry '${name}'`;
   if (!isRole(role)) throw new Refused(`${title} has no known role; expected one of ${roles.join(", ")}`);
+  for (const [field, pattern] of limitFields) {
+    const similar = Object.keys(entry).find((key) => key !== field && pattern.test(key));
+    if (similar !== undefined) throw new Refused(`${title} has a field ${quote(similar)}; expected ${field}`);
+  }
   const noTenant = tenant === null ? undefined : whyNoName(tenant);
   if (noTenant !== undefined) throw new Refused(`${title} has no valid tenant_id; ${noTenant}`);
   return {

@@ -1,7 +1,7 @@
 /**
  * Checks tokens against `kron.tokens.json`, or against the cluster token if there is no such file.
  *
- * The tokens are in memory. At most once a second, and when a token is unknown, a `stat` shows whether the file has changed. While a file
+ * The tokens are in memory. Every few milliseconds with requests, and when a token is unknown, a `stat` shows whether the file has changed. While a file
  * is not valid nobody is admitted, because the old tokens may just have been revoked. The exception is a file that changed less than
  * `settlingMs` ago: it may be half written, and the old tokens still count. A server does not start with an invalid file.
  */
@@ -28,8 +28,10 @@ export interface TokenFileOptions {
   readonly logger: Logger;
 }
 
-/** Between two checks of the file's version. */
-const checkEveryMs = 1_000;
+/** Between two checks of the file's version: less than `kron token revoke` takes to end. */
+const checkEveryMs = 2;
+/** Between two reads of a file that has changed a moment ago. */
+const readEveryMs = 1_000;
 /** How long after a change a file may be half written. */
 const settlingMs = 5_000;
 
@@ -42,12 +44,14 @@ export class TokenFile implements Authenticator {
   #version: string | undefined;
   #isSettling = false;
   #checkedAtMs: number;
+  #readAtMs: number;
 
   /** Reads the file. Throws `KRON_TOKEN_INVALID` if it is not valid. */
   constructor(options: TokenFileOptions) {
     const { path, disk, clock } = options;
     this.#options = options;
     this.#checkedAtMs = clock.monotonicMs();
+    this.#readAtMs = this.#checkedAtMs;
     this.#noteVersion();
     const read = readTokenFile(disk, path);
     if (read?.kind === "refused") {
@@ -62,11 +66,10 @@ export class TokenFile implements Authenticator {
   authenticate(authorization: string | undefined): Identity | Refusal {
     const token = /^Bearer +([\x21-\x7e]+)$/i.exec(authorization ?? "")?.[1];
     if (token === undefined) return { refusal: "missing bearer token" };
-    const { clock, path } = this.#options;
-    if (clock.monotonicMs() - this.#checkedAtMs >= checkEveryMs) this.#check();
+    if (this.#options.clock.monotonicMs() - this.#checkedAtMs >= checkEveryMs) this.#check();
     const found = this.#find(token);
     // The token may have been created a moment ago.
-    if (!("refusal" in found) || versionOf(path)?.id === this.#version) return found;
+    if (!("refusal" in found)) return found;
     this.#check();
     return this.#find(token);
   }
@@ -80,9 +83,10 @@ export class TokenFile implements Authenticator {
     const { path, disk, clock, logger } = this.#options;
     this.#checkedAtMs = clock.monotonicMs();
     // A second change may have the same time in the file system.
-    const wasSettling = this.#isSettling;
+    const isDue = this.#isSettling && this.#checkedAtMs - this.#readAtMs >= readEveryMs;
+    if (!isDue && versionOf(path)?.id === this.#version) return;
+    this.#readAtMs = this.#checkedAtMs;
     const isNew = this.#noteVersion();
-    if (!isNew && !wasSettling) return;
     const read = readTokenFile(disk, path);
     if (read?.kind !== "refused") {
       this.#book = this.#bookOf(read);

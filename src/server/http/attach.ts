@@ -7,27 +7,39 @@
  *     Upgrade: kron
  *     Authorization: Bearer …
  *
- * Its methods do not know tenants and roles, so they need the token of an admin without a tenant.
+ * Its methods do not know tenants and roles, so they need the token of an admin without a tenant. The connection is cut as soon as the
+ * token is no longer one. The application gets the reason when it connects again.
  */
 
 import type { IncomingMessage, Server } from "node:http";
 import type { Socket } from "node:net";
 import type { Duplex } from "node:stream";
+import type { CallAudit } from "../../api/network-methods.ts";
 import { prepareRemote } from "../../ipc/remote-socket.ts";
 import type { CancelWait, Clock } from "../../ports.ts";
 import type { AuditLog } from "../audit/audit-event.ts";
-import { admit, type GateParts } from "./gate.ts";
+import { admit, arrivalOf, type GateParts } from "./gate.ts";
+import type { Pass, Passes } from "./passes.ts";
 import { Refusal, refusalOf } from "./refusal.ts";
 
 /** The parts that attaching needs. */
 export interface AttachParts {
   readonly gate: GateParts;
+  readonly passes: Passes;
   readonly audit: AuditLog;
   readonly clock: Clock;
   /** Throws `KRON_NOT_LEADER` on a node that does not lead. */
   readonly requireLeader: () => void;
   /** Serves a connection. */
-  readonly attach: (socket: Socket) => void;
+  readonly attach: (socket: Socket, client: AttachedClient) => void;
+}
+
+/** The application at the other end of a connection. */
+export interface AttachedClient {
+  /** Whether its token is still valid. If not, the connection is cut. */
+  readonly isAllowed: () => boolean;
+  /** Records its calls under the name of its token. */
+  readonly audit: CallAudit;
 }
 
 const path = "/v1/attach";
@@ -55,12 +67,13 @@ export class AttachedSockets {
   }
 
   #open(request: IncomingMessage, socket: Socket, head: Buffer): void {
-    const { gate, audit, requireLeader, attach } = this.#parts;
-    const { headers, url = "" } = request;
-    const { identity, refusal } = admit(gate, { headers, remoteAddress: socket.remoteAddress ?? "unknown" }, access);
+    const { gate, passes, audit, requireLeader, attach } = this.#parts;
+    const { url = "" } = request;
+    const arrival = arrivalOf(request);
+    const { identity, refusal } = admit(gate, arrival, access);
     const { actor = "anonymous", role = "none", tenant = null } = identity ?? {};
     try {
-      if (refusal !== undefined) throw refusal;
+      if (refusal !== undefined || identity === undefined) throw refusal;
       if (url.split("?", 1)[0] !== path) throw new Refusal(404, { error: "not found" });
       requireLeader();
     } catch (error) {
@@ -69,6 +82,7 @@ export class AttachedSockets {
       refuse(socket, status, body, more);
       return;
     }
+    const client = clientOf(socket, passes.issue(arrival, identity, access.role), audit);
     audit.record({ action: "app.attach", outcome: "ok", status: 101, actor, role, tenant, reason: null });
     socket.setTimeout(0);
     prepareRemote(socket);
@@ -77,7 +91,7 @@ export class AttachedSockets {
     this.#sockets.add(socket);
     socket.once("close", () => this.#sockets.delete(socket));
     this.#checkLater();
-    attach(socket);
+    attach(socket, client);
   }
 
   /**
@@ -99,6 +113,23 @@ export class AttachedSockets {
       false,
     );
   }
+}
+
+function clientOf(socket: Socket, pass: Pass, audit: AuditLog): AttachedClient {
+  const record = (action: string, error?: unknown): void => {
+    const { status = 200, audited } = error === undefined ? {} : refusalOf(error);
+    audit.record({ action, status, outcome: "ok", reason: null, ...audited, ...pass.identity });
+  };
+  const isAllowed = (): boolean => {
+    const refusal = pass.refusal();
+    if (refusal !== undefined && !socket.destroyed) {
+      record("app.attach", refusal);
+      socket.destroy();
+    }
+    return refusal === undefined;
+  };
+  socket.once("close", pass.watch(isAllowed));
+  return { isAllowed, audit: { record, trouble: () => audit.trouble, flushed: () => audit.flushed() } };
 }
 
 function refuse(

@@ -6,14 +6,15 @@ import type { Page } from "../../api/api-views.ts";
 import type { HttpName, RouteInput, RouteOutput } from "../../api/routes.ts";
 import type { Tenant } from "../../core/tenant.ts";
 import { atEndOfTurn } from "../../journal/turn.ts";
-import type { Identify, Identity } from "../auth/identity.ts";
+import type { Identity } from "../auth/identity.ts";
+import type { Pass } from "./passes.ts";
 
 /** The other end of a request, as far as a handler needs to know it. */
 export interface Caller {
-  /** Aborted when the caller no longer waits for the answer. */
+  /** Aborted when the caller no longer waits for the answer, or its token no longer allows the request. */
   readonly signal: AbortSignal;
-  /** Checks the token again. The result has the tenant that the request names. */
-  readonly identify: Identify;
+  /** Checks the token again. */
+  readonly pass: Pass;
   /** The header `Last-Event-ID`. */
   readonly lastEventId: string | undefined;
   /** Whether it may be a client of Kron 0.1. They close the connection, and send no `User-Agent`. */
@@ -68,7 +69,7 @@ export class WaitingCallers {
 
 /** The other parts of a `Caller`. */
 interface CallerFacts {
-  readonly identify: Identify;
+  readonly pass: Pass;
   readonly lastEventId: string | undefined;
   readonly isAnonymousProgram: boolean;
   readonly waiting: WaitingCallers;
@@ -77,15 +78,15 @@ interface CallerFacts {
 /** The caller of `response`. It is only watched if the handler uses its signal. */
 export function waitingCaller(
   response: ServerResponse,
-  { identify, lastEventId, isAnonymousProgram, waiting }: CallerFacts,
+  { pass, lastEventId, isAnonymousProgram, waiting }: CallerFacts,
 ): Caller {
   let controller: AbortController | undefined;
   return {
-    identify,
+    pass,
     lastEventId,
     isAnonymousProgram,
     get signal() {
-      controller ??= watched(response, waiting);
+      controller ??= watched(response, pass, waiting);
       return controller.signal;
     },
     onUndelivered(undo) {
@@ -95,16 +96,18 @@ export function waitingCaller(
   };
 }
 
-function watched(response: ServerResponse, waiting: WaitingCallers): AbortController {
+function watched(response: ServerResponse, pass: Pass, waiting: WaitingCallers): AbortController {
   const controller = new AbortController();
   if (isOver(response)) {
     controller.abort();
     return controller;
   }
   const end = (): void => {
+    unwatch();
     waiting.delete(controller);
     controller.abort();
   };
+  const unwatch = pass.watch(end);
   waiting.add(controller);
   response.once("close", end);
   // Without a socket, the response waits for that of an earlier request on the same connection, so it must not wait itself. Over TLS, Node

@@ -9,21 +9,19 @@ import type { ServerApi } from "../../api/engine-api.ts";
 import { toJson } from "../../api/json-form.ts";
 import { event } from "../../api/server-forms.ts";
 import type { CancelWait, Clock } from "../../ports.ts";
-import type { Identify } from "../auth/identity.ts";
+import type { Pass } from "./passes.ts";
 
 /** How often something is sent, so that proxies and readers see that the connection works. */
 const beatMs = 15_000;
 /** A reader that reads nothing for this many beats counts as gone. */
 const idleBeatsMax = 4;
-/** How often the rights of the reader are checked at most. */
-const allowedMs = 1_000;
 
 /** What a stream needs. */
 export interface EventStreamParts {
   readonly api: ServerApi;
   readonly clock: Clock;
-  /** Throws if the reader may no longer see events. */
-  readonly identify: Identify;
+  /** Says whether the reader may still see events. */
+  readonly pass: Pick<Pass, "refusal">;
 }
 
 /** Sends events until the reader disconnects or loses its rights. */
@@ -33,12 +31,10 @@ export class EventStream extends Readable {
   #cancelBeat: CancelWait;
   #hasRoom = false;
   #idleBeats = 0;
-  #askedAtMs: number;
 
   constructor(parts: EventStreamParts, query: EventsQuery) {
     super();
     this.#parts = parts;
-    this.#askedAtMs = parts.clock.monotonicMs();
     this.#feed = parts.api.events(query, () => this.#pass());
     this.#cancelBeat = this.#nextBeat();
     // Sent at once, so that the reader knows when the feed begins.
@@ -75,7 +71,8 @@ export class EventStream extends Readable {
   }
 
   #send(text: string): void {
-    if (!this.#isAllowed()) {
+    // The reader gets the reason when it connects again.
+    if (this.#parts.pass.refusal() !== undefined) {
       this.finish();
       return;
     }
@@ -92,19 +89,6 @@ export class EventStream extends Readable {
     this.#idleBeats += 1;
     if (this.#hasRoom) this.#send(placeText(this.#feed.place()));
     else if (this.#idleBeats > idleBeatsMax) this.destroy();
-  }
-
-  #isAllowed(): boolean {
-    const nowMs = this.#parts.clock.monotonicMs();
-    if (nowMs - this.#askedAtMs < allowedMs) return true;
-    this.#askedAtMs = nowMs;
-    try {
-      this.#parts.identify();
-      return true;
-    } catch {
-      // The reader gets the reason when it connects again.
-      return false;
-    }
   }
 }
 

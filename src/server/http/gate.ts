@@ -3,6 +3,7 @@
  * that strangers do not learn which paths exist.
  */
 
+import type { IncomingMessage } from "node:http";
 import { isIP } from "node:net";
 import type { Route } from "../../api/routes.ts";
 import { type Authenticator, allows, type Identity } from "../auth/identity.ts";
@@ -17,6 +18,11 @@ export interface Arrival {
     readonly authorization?: string | undefined;
   };
   readonly remoteAddress: string;
+}
+
+/** These parts of a request. */
+export function arrivalOf({ headers, socket }: Pick<IncomingMessage, "headers" | "socket">): Arrival {
+  return { headers, remoteAddress: socket.remoteAddress ?? "unknown" };
 }
 
 /** The parts that the decision needs. */
@@ -39,12 +45,11 @@ export interface Admission {
 /** For routes that need no token. */
 const anonymous: Identity = { actor: "anonymous", role: "reader", tenant: null };
 
-/** Decides about a request. `route` is undefined if none matches. `cost` counts against the rate limit; it is 0 for a repeated check. */
+/** Decides about a request. `route` is undefined if none matches. */
 export function admit(
   parts: GateParts,
   { headers, remoteAddress }: Arrival,
   route: Pick<Route, "role" | "scope"> | undefined,
-  cost = 1,
 ): Admission {
   const { hostNames, authenticator, strangers, callers } = parts;
   if (hostNames !== undefined && !isOurHost(headers.host, hostNames)) {
@@ -61,7 +66,7 @@ export function admit(
     if (refusal !== undefined) return { identity: undefined, refusal };
     return { identity: undefined, refusal: unauthorized(found.refusal) };
   }
-  const turn = takeTurn(callers, `token:${found.actor}`, found, cost);
+  const turn = takeTurn(callers, `token:${found.actor}`, found);
   if (turn.refusal !== undefined || route === undefined) return turn;
   const { role, scope } = route;
   const isInScope = scope !== "server" || found.tenant === null;
@@ -70,13 +75,14 @@ export function admit(
   return { identity: found, refusal: new Refusal(403, body, {}, { outcome: "forbidden", reason: role }) };
 }
 
-function unauthorized(reason: string): Refusal {
+/** The answer to a request without a valid token. Only the audit log gets the reason. */
+export function unauthorized(reason: string): Refusal {
   const headers = { "www-authenticate": 'Bearer realm="kron"' };
   return new Refusal(401, { error: "unauthorized" }, headers, { outcome: "unauthorized", reason });
 }
 
-function takeTurn(limiter: RateLimiter, key: string, identity: Identity, cost = 1): Admission {
-  const turn = limiter.take(key, cost);
+function takeTurn(limiter: RateLimiter, key: string, identity: Identity): Admission {
+  const turn = limiter.take(key);
   if (turn.ok) return { identity, refusal: undefined };
   const seconds = Math.max(1, Math.ceil(turn.retryAfterMs / 1_000));
   return refused(429, "too many requests", {}, { "retry-after": String(seconds) });

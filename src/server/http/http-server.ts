@@ -11,9 +11,9 @@ import { checkIntegers } from "../../core/exact-json.ts";
 import type { NetworkAddress } from "../../core/options/option-reader.ts";
 import type { Clock, Logger } from "../../ports.ts";
 import type { AuditLog } from "../audit/audit-event.ts";
-import { AttachedSockets } from "./attach.ts";
+import { AttachedSockets, type AttachParts } from "./attach.ts";
 import { WaitingCallers } from "./call.ts";
-import type { GateParts } from "./gate.ts";
+import { admit, arrivalOf, type GateParts } from "./gate.ts";
 import { LeaderLink } from "./leader-link.ts";
 import {
   type Credentials,
@@ -23,8 +23,9 @@ import {
   makeServer,
   tlsOptions,
 } from "./node-server.ts";
+import { Passes } from "./passes.ts";
 import { Refusal, refusalOf } from "./refusal.ts";
-import { admitRequest, type RouteParts, refuse, ServedRoute } from "./served-route.ts";
+import { type RouteParts, refuse, ServedRoute } from "./served-route.ts";
 import { serverHandlers } from "./server-handlers.ts";
 import { RequestTally } from "./server-metrics.ts";
 import { timerHandlers } from "./timer-handlers.ts";
@@ -45,7 +46,7 @@ export interface HttpServerParts {
   /** Removes a node from the cluster for good. */
   readonly removeNode: (id: number) => Promise<void>;
   /** Serves the connection of an application that has attached. */
-  readonly attach?: (socket: Socket) => void;
+  readonly attach?: AttachParts["attach"];
   /** Undefined: without TLS. */
   readonly credentials?: Credentials | undefined;
   readonly limits?: HttpLimits;
@@ -92,8 +93,10 @@ export class HttpServer {
     });
     const facts = { ...parts, httpAddress: parts.httpAddress, figures };
     const leader = new LeaderLink(credentials, clock);
+    const passes = new Passes(gate.authenticator, clock);
     const app = makeApp({
       gate,
+      passes,
       audit,
       tally,
       logger,
@@ -112,11 +115,18 @@ export class HttpServer {
           socket.once("close", () => connections.delete(socket));
         });
         if (parts.attach !== undefined) {
-          const attach = (socket: Socket): void => {
+          const attach: AttachParts["attach"] = (socket, client) => {
             connections.delete(socket);
-            parts.attach?.(socket);
+            parts.attach?.(socket, client);
           };
-          const attached = new AttachedSockets({ gate, audit, clock, requireLeader: () => requireLeader(api), attach });
+          const attached = new AttachedSockets({
+            gate,
+            passes,
+            audit,
+            clock,
+            requireLeader: () => requireLeader(api),
+            attach,
+          });
           attached.serve(server, credentials !== undefined);
         }
         return server;
@@ -222,7 +232,7 @@ function makeApp(parts: AppParts): FastifyInstance {
   for (const name of Object.keys(routes)) new ServedRoute(parts, validator, name as HttpName).serve(app);
   app.addHook("onRequest", (request, _reply, done) => {
     // Without a valid token, a caller does not learn which paths exist.
-    done(request.is404 ? admitRequest(parts.gate, request, undefined).refusal : undefined);
+    done(request.is404 ? admit(parts.gate, arrivalOf(request), undefined).refusal : undefined);
   });
   app.setNotFoundHandler((request, reply) => refuse(reply, notFound(request)));
   app.setErrorHandler((error, _request, reply) => void refuse(reply, refusalOf(error)));

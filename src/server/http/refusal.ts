@@ -66,7 +66,9 @@ export function refusalOf(error: unknown): Refusal {
   const status = statuses.get(code) ?? 500;
   const text = (beginnings.get(code) ?? "") + message;
   const retry = status === 429 || status === 503 ? { "retry-after": "1" } : {};
-  return new Refusal(status, { error: text, code, ...defined({ hint, details }) }, retry);
+  const outcome = code === "KRON_FORBIDDEN" ? "forbidden" : "error";
+  const audited = { outcome, reason: typeof details?.requiredRole === "string" ? details.requiredRole : text } as const;
+  return new Refusal(status, { error: text, code, ...defined({ hint, details }) }, retry, audited);
 }
 
 /** The answer of Kron 0.1. Clients then ask the leader. */

@@ -12,8 +12,9 @@ import type { Logger } from "../../ports.ts";
 import type { AuditLog } from "../audit/audit-event.ts";
 import type { Identity } from "../auth/identity.ts";
 import { type Call, type Handlers, type WaitingCallers, waitingCaller } from "./call.ts";
-import { type Admission, admit, type GateParts } from "./gate.ts";
+import { admit, arrivalOf, type GateParts } from "./gate.ts";
 import type { LeaderLink } from "./leader-link.ts";
+import { confirm, type Pass, type Passes } from "./passes.ts";
 import { otherTenant, Refusal, refusalOf } from "./refusal.ts";
 import type { RequestTally } from "./server-metrics.ts";
 import type { Check, Validator } from "./validation.ts";
@@ -21,6 +22,7 @@ import type { Check, Validator } from "./validation.ts";
 /** The parts that all routes need. */
 export interface RouteParts {
   readonly gate: GateParts;
+  readonly passes: Passes;
   readonly handlers: Handlers<HttpName>;
   /** Resolves when this node has every change that was acknowledged before. */
   readonly caughtUp: () => Promise<void>;
@@ -46,7 +48,7 @@ export class ServedRoute {
   readonly #parts: RouteParts;
   readonly #name: HttpName;
   readonly #route: Route;
-  readonly #admitted = new WeakMap<FastifyRequest, Identity>();
+  readonly #admitted = new WeakMap<FastifyRequest, Pass>();
   readonly #checkQuery: Check;
   readonly #checkBody: Check;
 
@@ -78,8 +80,10 @@ export class ServedRoute {
 
   /** Decides about the request before its body is read. */
   #letIn(request: FastifyRequest): Refusal | undefined {
-    const { identity, refusal } = admitRequest(this.#parts.gate, request, this.#route);
-    if (identity !== undefined) this.#admitted.set(request, identity);
+    const { gate, passes } = this.#parts;
+    const arrival = arrivalOf(request);
+    const { identity, refusal } = admit(gate, arrival, this.#route);
+    if (identity !== undefined) this.#admitted.set(request, passes.issue(arrival, identity, this.#route.role));
     return refusal;
   }
 
@@ -107,26 +111,31 @@ export class ServedRoute {
     if (this.#route.isFresh && consistency !== "stale") await this.#parts.caughtUp();
     // The type follows from the name, but the compiler cannot follow it for a name that is a parameter.
     const handle = handlers[this.#name] as (call: unknown) => unknown;
-    const answer = (await handle(this.#call(request, reply))) ?? null;
+    const pass = this.#admitted.get(request) as Pass;
+    // The body may have come long after the headers.
+    confirm(pass);
+    const answer = (await handle(this.#call(request, reply, pass))) ?? null;
+    // A change that was made is answered, and a stream checks the pass itself.
+    const hasEffect = this.#route.kind === "change" && !(this.#route.audit === "work" && isNoWork(answer));
+    if (!hasEffect && !(answer instanceof Readable)) confirm(pass);
     await this.#audit(request, answer);
-    const { payload, next } = sentOf(answer, this.#route);
+    const { payload, next } = sentOf(answer, this.#route, pass);
     if (next !== undefined) reply.header("link", nextLink(request.url, next));
     // Clients of Kron 0.1 close the connection, and cannot read chunks.
     if (request.headers.connection === "close") reply.raw.removeHeader("transfer-encoding");
     return send(reply, 200, payload, this.#route.mediaType);
   }
 
-  #call(request: FastifyRequest, reply: FastifyReply): Omit<Call<HttpName>, "input"> & { readonly input: object } {
-    const identity = this.#admitted.get(request) as Identity;
+  #call(
+    request: FastifyRequest,
+    reply: FastifyReply,
+    pass: Pass,
+  ): Omit<Call<HttpName>, "input"> & { readonly input: object } {
+    const { identity } = pass;
     const { tenant_id: named } = (request.query ?? {}) as Query;
     const lastEventId = request.headers["last-event-id"];
     const caller = waitingCaller(reply.raw, {
-      identify: () => {
-        // The rate limit has counted this request already.
-        const { refusal, identity: own } = admitRequest(this.#parts.gate, request, this.#route, 0);
-        if (refusal !== undefined || own === undefined) throw refusal;
-        return named === undefined ? own : { ...own, tenant: tenantOf(own, named) ?? null };
-      },
+      pass,
       lastEventId: typeof lastEventId === "string" ? lastEventId : undefined,
       isAnonymousProgram: request.headers.connection === "close" && request.headers["user-agent"] === undefined,
       waiting: this.#parts.waiting,
@@ -172,20 +181,9 @@ export class ServedRoute {
     status: number,
     audited: { readonly outcome: "ok" | "forbidden" | "unauthorized" | "error"; readonly reason: string | null },
   ): void {
-    const { actor = "anonymous", role = "none", tenant = null } = this.#admitted.get(request) ?? {};
+    const { actor = "anonymous", role = "none", tenant = null } = this.#admitted.get(request)?.identity ?? {};
     this.#parts.audit.record({ ...audited, action: this.#route.action, status, actor, role, tenant });
   }
-}
-
-/** The decision of the gate about a request. */
-export function admitRequest(
-  gate: GateParts,
-  request: FastifyRequest,
-  route: Route | undefined,
-  cost?: number,
-): Admission {
-  const { headers, socket } = request;
-  return admit(gate, { headers, remoteAddress: socket.remoteAddress ?? "unknown" }, route, cost);
 }
 
 /** Sends a refusal as JSON. */
@@ -218,21 +216,27 @@ interface Sent {
   readonly next?: string | undefined;
 }
 
-function sentOf(answer: unknown, { answer: schema, mediaType }: Route): Sent {
+function sentOf(answer: unknown, { answer: schema, mediaType }: Route, pass: Pass): Sent {
   if (answer instanceof Readable || (typeof answer === "string" && mediaType !== undefined)) return { payload: answer };
   if (schema.json.type !== "array" || Array.isArray(answer)) return { payload: JSON.stringify(toJson(schema, answer)) };
   if (Symbol.asyncIterator in (answer as object)) {
     const pages = answer as AsyncIterable<readonly unknown[]>;
-    return { payload: Readable.from(arrayText(pages, schema), { highWaterMark: 1 }) };
+    return { payload: Readable.from(arrayText(pages, schema, pass), { highWaterMark: 1 }) };
   }
   const { items, next } = answer as Page<unknown>;
   return { payload: JSON.stringify(toJson(schema, items)), next };
 }
 
-async function* arrayText(pages: AsyncIterable<readonly unknown[]>, schema: Schema<unknown>): AsyncGenerator<string> {
+async function* arrayText(
+  pages: AsyncIterable<readonly unknown[]>,
+  schema: Schema<unknown>,
+  pass: Pass,
+): AsyncGenerator<string> {
   let before = "[";
   for await (const page of pages) {
     if (page.length === 0) continue;
+    // The client decides how long the list takes. After the first page, an error cuts the connection.
+    confirm(pass);
     yield before + JSON.stringify(toJson(schema, page)).slice(1, -1);
     before = ",";
   }

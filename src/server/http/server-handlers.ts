@@ -62,7 +62,7 @@ export function serverHandlers(facts: ServerFacts): Handlers<ServerRoute> {
       if (since !== undefined) await api.caughtUp().catch(() => undefined);
       // Unknown names match no event.
       const types = type === undefined ? undefined : (type.split(",") as ApiEventType[]);
-      const stream = new EventStream({ api, clock, identify: caller.identify }, { tenant, types, name, since });
+      const stream = new EventStream({ api, clock, pass: caller.pass }, { tenant, types, name, since });
       if (caller.signal.aborted) stream.finish();
       else caller.signal.addEventListener("abort", () => stream.finish(), { once: true });
       return stream;

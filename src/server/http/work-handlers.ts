@@ -9,8 +9,8 @@ import { claims as claimsForm } from "../../api/run-forms.ts";
 import type { Claim, ClaimRequest, Report } from "../../api/work-api.ts";
 import { readTaskLimit } from "../../core/task-limit.ts";
 import { splitScopedId, type Tenant } from "../../core/tenant.ts";
-import type { Identify } from "../auth/identity.ts";
 import type { Handlers } from "./call.ts";
+import type { Pass } from "./passes.ts";
 import { refusedReport } from "./refusal.ts";
 
 /** Workers of Kron 0.1 give up after 20 seconds, and treat that as an error. */
@@ -56,7 +56,7 @@ export function workHandlers(api: ServerApi): Handlers<WorkRoute> {
     async "worker.poll"({ tenant, input, caller }) {
       const { max, waitMs = waitMsUnlessGiven } = input;
       const wish = { ...input, tenant, max: max ?? 1, waitMs, signal: caller.signal };
-      const claims = await claimRuns(api, wish, caller.identify);
+      const claims = await claimRuns(api, wish, caller.pass);
       if (claims.length > 0) caller.onUndelivered(() => void giveBack(api, wish, claims));
       const answer = toJson(claimsForm, { runs: claims }) as RouteOutput<"worker.poll">;
       if (max !== undefined) return answer;
@@ -80,20 +80,10 @@ function viewRun(info: ServedRun): NonNullable<RouteOutput<"run.status">> {
   return { ...info, timer: name, tenantId: tenant };
 }
 
-/**
- * Claims runs for a worker. The request may have waited for a minute. If the worker has gone, or its token was revoked, the runs are
- * released. Then it returns none, or rejects with the error of `identify`.
- */
-async function claimRuns(api: ServerApi, wish: ClaimRequest, identify: Identify): Promise<readonly Claim[]> {
+/** Claims runs for a worker. The request may have waited for a minute. If the worker has gone, or its token was revoked, it gets none. */
+async function claimRuns(api: ServerApi, wish: ClaimRequest, pass: Pass): Promise<readonly Claim[]> {
   const claims = await api.claim(wish);
-  if (claims.length === 0) return claims;
-  try {
-    identify();
-  } catch (error) {
-    await giveBack(api, wish, claims);
-    throw error;
-  }
-  if (!wish.signal.aborted) return claims;
+  if (claims.length === 0 || (!wish.signal.aborted && pass.refusal() === undefined)) return claims;
   await giveBack(api, wish, claims);
   return [];
 }

@@ -19,16 +19,15 @@ test("take() allows the burst, then the refill, and gives the time until then", 
   assert.equal(limiter.take("a"), { ok: false, retryAfterMs: 500 }, "a refusal takes nothing");
 });
 
-test("take() respects costs, and accepts one of the whole burst after a pause", async () => {
+test("take() gives no more than the burst after a long pause", async () => {
   const clock = new VirtualClock();
-  const limiter = makeRateLimiter({ perSecond: 1, burst: 10, keysMax: 10 }, clock);
-  assert.equal(limiter.take("a", 10), { ok: true });
-  assert.equal(limiter.take("a", 4), { ok: false, retryAfterMs: 4_000 });
-  await clock.advance(4_000);
-  assert.equal(limiter.take("a", 4), { ok: true });
+  const limiter = makeRateLimiter({ perSecond: 1, burst: 2, keysMax: 10 }, clock);
+  limiter.take("a");
   await clock.advance(3_600_000);
-  assert.equal(limiter.take("a", 10), { ok: true }, "a long pause gives no more than the burst");
-  assert.equal(limiter.take("a"), { ok: false, retryAfterMs: 1_000 });
+  assert.equal(
+    [1, 2, 3].map(() => limiter.take("a").ok),
+    [true, true, false],
+  );
 });
 
 test("in any span of time a key gets at most the burst and the refill", async () => {
@@ -40,7 +39,8 @@ test("in any span of time a key gets at most the burst and the refill", async ()
       const taken: { readonly atMs: number; readonly cost: number }[] = [];
       for (const { pauseMs, cost } of steps) {
         await clock.advance(pauseMs);
-        if (limiter.take("a", cost).ok) taken.push({ atMs: clock.monotonicMs(), cost });
+        for (let left = cost; left > 0; left -= 1)
+          if (limiter.take("a").ok) taken.push({ atMs: clock.monotonicMs(), cost: 1 });
       }
       for (const [from, { atMs }] of taken.entries()) {
         let sum = 0;
@@ -57,14 +57,13 @@ test("in any span of time a key gets at most the burst and the refill", async ()
 test("many new keys share one allowance, and release none that has reached its limit", async () => {
   const clock = new VirtualClock();
   const limiter = makeRateLimiter({ perSecond: 1, burst: 2, keysMax: 2 }, clock);
-  limiter.take("held", 2);
-  limiter.take("other", 2);
+  for (const key of ["held", "held", "other", "other"]) limiter.take(key);
   const taken = Array.from({ length: 1_000 }, (_, number) => limiter.take(`new ${number}`).ok);
   assert.is(taken.filter((ok) => ok).length, 2);
   assert.not(limiter.take("held").ok);
   await clock.advance(2_000);
-  assert.ok(limiter.take("new 5", 2).ok, "keys whose allowance is whole again make room");
-  assert.ok(limiter.take("new 6", 2).ok);
+  const areTaken = ["new 5", "new 5", "new 6", "new 6"].every((key) => limiter.take(key).ok);
+  assert.ok(areTaken, "keys whose allowance is whole again make room");
 });
 
 test("addressKey() gives one key to all addresses that one may have", () => {

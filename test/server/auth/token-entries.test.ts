@@ -78,6 +78,8 @@ test("readTokenEntries() refuses all of a file for one bad entry, and says which
     [bad({ ...good, tenant_id: "a\u0000b" }), /has no valid tenant_id/],
     [bad({ ...good, tenant_id: `a${tenantSeparator}b` }), /has no valid tenant_id/],
     [bad({ ...good, expires_at: "tomorrow" }), /has an invalid expires_at; Expected expires_at/],
+    [bad({ ...good, tenant: "shop" }), /has a field "tenant"; expected tenant_id/],
+    [bad({ ...good, expiresAt: "2026-06-10T10:00:00Z" }), /has a field "expiresAt"; expected expires_at/],
     [bad({ ...good, not_before: 5 }), /has an invalid not_before; expected a string/],
     [bad({ ...good, name: "" }), /name of entry 2: expected a short visible text/],
     [bad({ ...good, name: "x".repeat(101) }), /at most 100 characters/],

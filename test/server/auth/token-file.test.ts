@@ -88,14 +88,14 @@ test("without a token file the cluster token has the role admin, and without bot
   assert.equal(new ServerApi().open().authenticate("Bearer cluster"), { refusal: "unknown token" });
 });
 
-test("a changed file is used within a second, and an invalid one refuses all requests until it is corrected", async () => {
+test("a changed file is used at once, and an invalid one refuses all requests until it is corrected", async () => {
   const api = new ServerApi();
   api.write([hashed("a", "a"), hashed("b", "b")]);
   const file = api.open("cluster");
   const getsIn = (token: string): boolean => "actor" in file.authenticate(`Bearer ${token}`);
   api.write([hashed("b", "b")], 50_000);
-  assert.ok(getsIn("a"), "no look at the file within the second");
-  await api.clock.advance(1_000);
+  assert.ok(getsIn("a"), "not every request looks at the file");
+  await api.clock.advance(2);
   assert.equal([getsIn("a"), getsIn("b")], [false, true]);
   api.write('{"tokens":[', 40_000);
   await api.clock.advance(1_000);

@@ -2,12 +2,15 @@
 
 import { once } from "node:events";
 import { readFileSync } from "node:fs";
+import { request } from "node:http";
 import { connect } from "node:net";
 import { connect as connectSecurely } from "node:tls";
 import * as assert from "uvu/assert";
+import type { ServerApi } from "../../../src/api/engine-api.ts";
 import type { Authenticator } from "../../../src/server/auth/identity.ts";
 import { WaitingCallers } from "../../../src/server/http/call.ts";
 import { VirtualClock } from "../../../src/testing.ts";
+import { until } from "../../support/deadline.ts";
 import { suite } from "../../support/suite.ts";
 import { repositoryPath } from "../../tooling/source-files.ts";
 import { type Answer, byName, follow, type HttpRig, startRig } from "./http-rig.ts";
@@ -129,26 +132,98 @@ test("a poll may wait though the answer before it is still on its way", async ()
   assert.match(text, /"timer":"behind"/);
 });
 
-test("after its token is revoked, a waiting request gets no runs and no events", async () => {
+/** A second server for the same API. `token.now` replaces the token of each request, as a changed file would. */
+async function startChanging(api = rig.api) {
   const clock = new VirtualClock();
-  let isRevoked = false;
+  const token = { now: undefined as string | undefined, checks: 0 };
   const authenticator: Authenticator = {
-    authenticate: (header, address) => (isRevoked ? { refusal: "revoked" } : byName.authenticate(header, address)),
+    authenticate(header, address) {
+      token.checks += 1;
+      return byName.authenticate(token.now === undefined ? header : `Bearer ${token.now}`, address);
+    },
   };
-  const guarded = await startRig({ api: rig.api, clock, authenticator });
-  const waiting = guarded.ask("POST", "/v1/workers/poll", { token: "worker", body: poll });
-  const reader = await follow(guarded.port, "/v1/events");
+  return { clock, token, server: await startRig({ api, clock, authenticator }) };
+}
+
+test("after its token is revoked or limited, a waiting request gets no runs, events or results", async () => {
+  for (const now of ["revoked", "raft", "admin@acme"]) {
+    const { clock, token, server } = await startChanging();
+    const name = `secret-${now}`;
+    await rig.ask("POST", "/v1/timers", { token: "operator", body: { name, task: "send", after: "1h" } });
+    const waiting = server.ask("POST", "/v1/workers/poll", { token: "worker", body: poll });
+    const finished = server.ask("GET", `/v1/finished/${name}?wait_ms=10000`, { token: "reader" });
+    const reader = await follow(server.port, "/v1/events");
+    const ended = once(reader.response, "end");
+    await untilWaiting();
+    await until(() => token.checks === 3, "three requests");
+    token.now = now;
+    await clock.advance(1);
+    await rig.ask("POST", `/v1/timers/${name}/trigger`, { token: "operator" });
+    assert.is((await waiting).status, 401);
+    await ended;
+    assert.not.match(reader.text(), /secret/);
+    const next = await rig.ask("POST", "/v1/workers/poll", { token: "worker", body: { ...poll, worker_id: "w2" } });
+    assert.equal([(next.json as { timer: string }).timer, (next.json as { attempt: number }).attempt], [name, 1]);
+    await rig.ask("DELETE", `/v1/timers/${name}`, { token: "operator" });
+    const { run_id, fencing_token } = next.json as { run_id: string; fencing_token: number };
+    await rig.ask("POST", `/v1/runs/${run_id}/succeed`, { token: "worker", body: { worker_id: "w2", fencing_token } });
+    assert.is((await finished).status, 401);
+    await server.close();
+  }
+});
+
+test("waiting requests end when their token is revoked, also if nothing happens, and go on if it has more rights", async () => {
+  const { clock, token, server } = await startChanging();
+  const waiting = server.ask("POST", "/v1/workers/poll", { token: "worker@acme", body: { ...poll, wait_ms: 60_000 } });
+  const reader = await follow(server.port, "/v1/events");
   const ended = once(reader.response, "end");
   await untilWaiting();
-  isRevoked = true;
+  token.now = "admin";
   await clock.advance("1s");
-  await dueNow("secret");
+  assert.is(rig.api.metrics().workersWaiting, 1);
+  token.now = "revoked";
+  await clock.advance("250ms");
+  assert.is(rig.api.metrics().workersWaiting, 0);
   assert.is((await waiting).status, 401);
   await ended;
-  assert.not.match(reader.text(), /secret/);
-  const next = await rig.ask("POST", "/v1/workers/poll", { token: "worker", body: { ...poll, worker_id: "w2" } });
-  assert.equal([(next.json as { timer: string }).timer, (next.json as { attempt: number }).attempt], ["secret", 1]);
-  await guarded.close();
+  const { action, outcome, actor } = server.audited.at(-1) ?? {};
+  assert.equal([action, outcome, actor], ["worker.poll", "unauthorized", "admin"]);
+  await server.close();
+});
+
+test("a body that comes after its token was revoked or limited changes nothing", async () => {
+  for (const [now, status] of [
+    ["revoked", 401],
+    ["operator", 403],
+  ] as const) {
+    const { clock, token, server } = await startChanging();
+    const headers = { authorization: "Bearer admin", "content-type": "application/json" };
+    const sent = request({ port: server.port, method: "PUT", path: "/v1/timers/late", headers, agent: false });
+    sent.flushHeaders();
+    await until(() => token.checks === 1, "the headers");
+    token.now = now;
+    await clock.advance(1);
+    const [response] = await once(sent.end(JSON.stringify({ every: "1h", command: ["true"] })), "response");
+    assert.is(response.resume().statusCode, status);
+    assert.is(await rig.api.timer({ tenant: null, name: "late" }), undefined);
+    assert.is(server.audited.at(-1)?.outcome, status === 401 ? "unauthorized" : "forbidden");
+    await server.close();
+  }
+});
+
+test("a long list is cut when its token is revoked", async () => {
+  await dueNow("first");
+  const timers: ServerApi["timers"] = async (query) => {
+    const { items } = await rig.api.timers({ ...query, cursor: undefined });
+    if (query.cursor === undefined) return { items, next: "more" };
+    token.now = "revoked";
+    await clock.advance(1);
+    return { items, next: undefined };
+  };
+  const { clock, token, server } = await startChanging({ ...rig.api, timers });
+  const { text, json } = await server.ask("GET", "/v1/timers", { token: "reader" });
+  assert.equal([text.match(/"first"/g)?.length, json], [1, undefined]);
+  await server.close();
 });
 
 test("to be given what one has waited for takes no second request from the allowance", async () => {
