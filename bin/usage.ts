@@ -20,9 +20,25 @@ const otherNames: Readonly<Record<string, readonly string[]>> = {
   delete: ["cancel", "revoke"],
   remove: ["cancel", "revoke"],
   start: ["trigger", "resume"],
+  monit: ["top"],
   stop: ["pause", "shutdown"],
   disable: ["pause"],
   enable: ["resume"],
+};
+
+/** What to write for options of pm2 and nodemon, in commands that take an app. */
+const otherOptions: Readonly<Record<string, string>> = {
+  "--name": "An app is known by its data directory: write --data-dir .kron-api",
+  "--env": "Set the variables before the command: NODE_ENV=production kron …",
+  "--max-memory-restart": "Write --max-memory",
+  "--ignore-watch": "Write --watch-ignore",
+  "--ignore": "Write --watch-ignore",
+  "--ext": "All files are watched; leave some out with --watch-ignore",
+  "--kill-timeout": "Write --drain, with a unit: --drain 5s",
+  "--listen-timeout": "Write --ready-timeout, with a unit: --ready-timeout 5s",
+  "--no-autorestart": "Write --restart never",
+  "--no-daemon": "Leave it out, as the supervisor stays in the foreground",
+  "--cron-restart": "For work at set times, make a timer with kron job add",
 };
 
 /** Makes `command`, and all commands within it, throw our errors instead of those of the parser. */
@@ -46,13 +62,16 @@ function usageError(error: CommanderError, command: KronCommand): CommanderError
     case "commander.unknownCommand":
       return usage(
         `Expected a command of ${path}, got "${printable(name)}"`,
-        namesakes([name], command) ?? otherName(name, command) ?? didYouMean(name, commandNames(command)),
+        startOfApp(command) ??
+          namesakes([name], command) ??
+          otherName(name, command) ??
+          didYouMean(name, commandNames(command)),
         path,
       );
     case "commander.unknownOption":
       return usage(
         `Expected an option of ${path}, got ${printable(name)}`,
-        didYouMean(name, optionNames(command)) ?? optionOfOther(command),
+        otherOption(name, command) ?? didYouMean(name, optionNames(command)) ?? optionOfOther(command),
         path,
       );
     case "commander.excessArguments": {
@@ -63,6 +82,17 @@ function usageError(error: CommanderError, command: KronCommand): CommanderError
     default:
       return usage(parserText(error), undefined, path);
   }
+}
+
+/** The hint for `kron start app.js`, as it is written for pm2. */
+function startOfApp({ parent, args: [name, app] }: KronCommand): string | undefined {
+  return parent === null && name === "start" && app?.includes(".")
+    ? `Did you mean \`kron supervise ${printable(app)}\`?`
+    : undefined;
+}
+
+function otherOption(name: string, command: KronCommand): string | undefined {
+  return optionNames(command).includes("--instances") ? otherOptions[name.replace(/=.*/s, "")] : undefined;
 }
 
 /** The hint for an option that may belong to the program that `command` starts. */

@@ -1,6 +1,6 @@
 /** `kron supervise`: a supervisor as a process of the command line, from its signals to its exit code. */
 
-import { existsSync, statSync } from "node:fs";
+import { existsSync } from "node:fs";
 import { parse } from "node:path";
 import { checkKronOptions } from "../../src/config/kron-options.ts";
 import { isKronError, KronError } from "../../src/core/errors.ts";
@@ -13,6 +13,7 @@ import { systemClock } from "../../src/system/system.ts";
 import type { CommandContext } from "../context.ts";
 import { ExitCode, type ExitCodeValue } from "../exit-codes.ts";
 import { printable } from "../text/printable.ts";
+import { checkIsFile, findEntry, habitNotes } from "./app-entry.ts";
 import { type ConfigOptions, commandConfig } from "./command-config.ts";
 import { listenToCommandSignals, neverWaitForOutput } from "./terminal.ts";
 
@@ -26,7 +27,7 @@ export async function supervise(
   args: readonly string[],
   options: SuperviseOptions & ConfigOptions,
 ): Promise<ExitCodeValue> {
-  const app = readSuperviseOptions(script, args, options, {
+  const app = readSuperviseOptions(await findEntry(script), args, options, {
     version: process.version,
     stripsTypes: Boolean((process.features as { typescript?: unknown }).typescript),
   });
@@ -65,6 +66,7 @@ export async function supervise(
     });
     print(`supervising ${app.script} in process ${process.pid}, with the timers of ${dataDir}`);
     if (config.timers.length > 0) print(`the timers of ${config.file} are created by kron sync, not by supervise`);
+    for (const note of habitNotes(app, process.argv)) print(note, "warn");
     signals.attach(supervisor);
     const end = await supervisor.whenEnded();
     return signals.exitCode ?? (end === "clean" ? ExitCode.OK : ExitCode.FAILURE);
@@ -98,13 +100,6 @@ function lockedError({ message, details, cause }: KronError, script: string): Kr
     details,
     hint: `Give another app a directory of its own: kron supervise ${script} ${own}`,
   });
-}
-
-function checkIsFile(path: string): void {
-  const found = statSync(path, { throwIfNoEntry: false });
-  if (found?.isFile() === true) return;
-  const message = `Expected the app to be a file, ${path} is ${found ? "none" : "not there"}`;
-  throw new KronError("KRON_OPTION_INVALID", message);
 }
 
 function checkIsWatchable(path: string): void {

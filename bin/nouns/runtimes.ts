@@ -77,7 +77,10 @@ function addSuperviseCommands(program: KronCommand): void {
     .command("supervise <app> [args...]")
     .former("--stop-timeout", "--drain")
     .description("run an application and keep it alive")
-    .option("-i, --instances <count>", "the number of processes; each run goes to one of them (default: 1)")
+    .option(
+      "-i, --instances <count>",
+      "the number of processes, or max for one a processor; each run goes to one of them (default: 1)",
+    )
     .option("--watch", "reload the app when a file in its folder changes")
     .repeated("--watch-path <path>", "reload the app when this file or folder changes; may be given again")
     .repeated(

@@ -1,5 +1,6 @@
 /** Reads the options of `kron supervise`: texts from the command line in, settings out. */
 
+import { availableParallelism } from "node:os";
 import { resolve } from "node:path";
 import { KronError } from "../core/errors.ts";
 import { optionError, readChoice, readCount, readText } from "../core/options/option-reader.ts";
@@ -60,7 +61,7 @@ export function readSuperviseOptions(
     script: path,
     args,
     nodeArgs: [...typescriptArgs(path, options.nodeArg ?? [], node), ...(options.nodeArg ?? [])],
-    instances: options.instances === undefined ? 1 : readWhole(options.instances, "--instances", 1, instancesMax),
+    instances: options.instances === undefined ? 1 : readInstances(options.instances),
     watchPaths: isWatched ? readWatchPaths(path, watchPaths) : undefined,
     watchIgnore: readWatchIgnore(options.watchIgnore ?? [], isWatched),
     maxMemoryBytes: options.maxMemory === undefined ? undefined : readMemory(options.maxMemory),
@@ -96,6 +97,12 @@ function readWatchIgnore(patterns: readonly string[], isWatched: boolean): reado
     throw new KronError("KRON_OPTION_INVALID", "Expected --watch-ignore with --watch or --watch-path", more);
   }
   return patterns.map((pattern) => readText(pattern, "--watch-ignore", pathCharsMax));
+}
+
+/** As in pm2, `max` and 0 mean one for each processor, and -1 one less. */
+function readInstances(text: string): number {
+  if (!/^(max|0|-[1-9]\d?)$/.test(text)) return readWhole(text, "--instances", 1, instancesMax);
+  return Math.max(1, Math.min(instancesMax, availableParallelism() + (Number(text) || 0)));
 }
 
 function readMemory(text: string): number {

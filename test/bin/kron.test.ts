@@ -59,6 +59,8 @@ test("usage errors lead to exit code 2, with a suggestion", () => {
     [["explain", "* * * * *", "--dst", "vixi"], /Did you mean vixie\?/],
     [["supervise", "a.js", "--restart", "on-fail"], /--restart to be one of always, on-failure, never/],
     [["supervise", "a.js", "--port", "8080"], /got --port\nhint: Write options of another program after --/],
+    [["supervise", "a.js", "--max-memory-restart=1G"], /hint: Write --max-memory\n/],
+    [["start", "a.js"], /Did you mean `kron supervise a.js`\?/],
     [["job", "add", "a", "--every", "1h", "pg_dump", "-Fc"], /got -Fc\nhint: .* after --/],
     [["help", "job", "lst"], /Did you mean list\?/],
     [["help", "--foo"], /`kron help help` shows what there is/],

@@ -1,8 +1,10 @@
 /** Apps and command lines that were written for pm2. */
 
-import { writeFileSync } from "node:fs";
-import { join } from "node:path";
+import { mkdirSync, writeFileSync } from "node:fs";
+import { dirname, join } from "node:path";
 import * as assert from "uvu/assert";
+import { checkIsFile, findEntry, habitNotes } from "../../bin/commands/app-entry.ts";
+import { isKronError } from "../../src/core/errors.ts";
 import { scratchDirectory } from "../bin/command-line.ts";
 import { KronProcess } from "../bin/kron-process.ts";
 import { suite } from "../support/suite.ts";
@@ -35,4 +37,91 @@ test("each instance has its NODE_APP_INSTANCE, and is ended by the signal to whi
   assert.not.match(run.stderr, "SIGKILL");
 });
 
+test("findEntry() finds the file of a name without extension, and of a folder", async () => {
+  const folder = folderWith({
+    "server.mjs": "",
+    "a/package.json": '{ "main": "dist/main" }',
+    "a/dist/main.js": "",
+    "a/index.js": "",
+    "b/index.js": "",
+    "c/package.json": '{ "scripts": { "start": "next start" } }',
+    "job.py": "",
+  });
+  const entries = await Promise.all(["server", "a", "b", "c"].map((name) => findEntry(join(folder, name))));
+  assert.equal(
+    entries,
+    ["server.mjs", "a/dist/main.js", "b/index.js", "c"].map((name) => join(folder, name)),
+  );
+  assert.match(await hintOf(() => checkIsFile(join(folder, "c"))), "or kron supervise npm start");
+  assert.match(await hintOf(() => findEntry(join(folder, "job.py"))), "kron job add");
+});
+
+test("findEntry() refuses an ecosystem file, and gives the commands for its apps without their secrets", async () => {
+  const api = {
+    name: "api",
+    script: "api.js",
+    instances: "max",
+    max_memory_restart: "300M",
+    kill_timeout: 5_000,
+    watch: true,
+  };
+  const env = { NODE_ENV: "production", TOKEN: "secret" };
+  const mail = {
+    script: "mail.js",
+    cwd: "/srv/mail",
+    args: "--queue out",
+    autorestart: false,
+    env,
+    cron_restart: "0 3 * * *",
+  };
+  const folder = folderWith({
+    "ecosystem.config.cjs": `module.exports = ${JSON.stringify({ apps: [api, mail] })}`,
+    "apps.json": JSON.stringify([{ script: "npm", args: ["start"], cwd: "." }]),
+    "apps.yml": "apps:",
+  });
+  const hint = (name: string): Promise<string> => hintOf(() => findEntry(join(folder, name)));
+  assert.is(
+    await hint("ecosystem.config.cjs"),
+    [
+      `Write \`cd ${folder} && kron supervise api.js -i max --watch-path . --max-memory 300M --drain 5000ms --data-dir .kron-api\``,
+      "and `cd /srv/mail && NODE_ENV=production TOKEN=… kron supervise mail.js --restart never --data-dir .kron-mail -- --queue out`;",
+      "for cron_restart see docs/migrate/pm2.md",
+    ].join(" "),
+  );
+  assert.is(await hint("apps.json"), "Write `kron supervise npm -- start`");
+  assert.match(await hint("apps.yml"), /^Name the file/);
+});
+
+test("habitNotes() warns of socket.io in several instances, of timers in memory, and of a path after --watch", () => {
+  const folder = folderWith({
+    "package.json": JSON.stringify({ dependencies: { "socket.io": "4", "node-cron": "4" } }),
+    "src/a.js": "",
+  });
+  const script = join(folder, "src/a.js");
+  const subjects = (instances: number, ...args: string[]): unknown[] =>
+    habitNotes({ script, args, instances }, [script, "--watch", ...args]).map((note) => note.split(/:? /)[0]);
+  assert.equal(subjects(2), ["socket.io", "node-cron"]);
+  assert.equal(subjects(1, "other"), ["node-cron"]);
+  assert.equal(subjects(1, folder), ["node-cron", "--watch"]);
+});
+
 test.run();
+
+function folderWith(files: Readonly<Record<string, string>>): string {
+  const folder = scratchDirectory();
+  for (const [name, text] of Object.entries(files)) {
+    mkdirSync(dirname(join(folder, name)), { recursive: true });
+    writeFileSync(join(folder, name), text, { mode: 0o644 });
+  }
+  return folder;
+}
+
+async function hintOf(call: () => unknown): Promise<string> {
+  try {
+    await call();
+  } catch (error) {
+    if (isKronError(error, "KRON_OPTION_INVALID")) return error.hint ?? "";
+    throw error;
+  }
+  return assert.unreachable("it was not refused") as never;
+}

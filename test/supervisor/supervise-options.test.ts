@@ -1,3 +1,4 @@
+import { availableParallelism } from "node:os";
 import { resolve } from "node:path";
 import * as assert from "uvu/assert";
 import { isKronError } from "../../src/core/errors.ts";
@@ -47,6 +48,17 @@ test("readSuperviseOptions() reads each option", () => {
   assert.equal(settings.nodeArgs, ["--inspect"]);
 });
 
+test("readSuperviseOptions() reads instances and sizes as pm2 writes them", () => {
+  const all = availableParallelism();
+  const counts = ["max", "0", "-1", "-99"].map((instances) => read({ instances }).instances);
+  assert.equal(
+    counts,
+    [all, all, all - 1, all - 99].map((count) => Math.min(64, Math.max(1, count))),
+  );
+  const sizes = ["32768K", "300M", "1g"].map((maxMemory) => read({ maxMemory }).maxMemoryBytes);
+  assert.equal(sizes, [32 * 1024 ** 2, 300 * 1024 ** 2, 1024 ** 3]);
+});
+
 test("--watch watches the folder of the app, --watch-path the given path", () => {
   assert.equal(read({ watch: true }, "src/app.js").watchPaths, [resolve("src")]);
   assert.equal(read({ watchPath: ["lib", "conf.json"] }).watchPaths, [resolve("lib"), resolve("conf.json")]);
@@ -54,7 +66,7 @@ test("--watch watches the folder of the app, --watch-path the given path", () =>
 
 test("an option that makes no sense is refused by its name", () => {
   const cases: readonly (readonly [options: SuperviseOptions, what: string])[] = [
-    [{ instances: "0" }, "--instances"],
+    [{ instances: "-0" }, "--instances"],
     [{ instances: "65" }, "--instances"],
     [{ instances: "x" }, "--instances"],
     [{ maxMemory: "1KB" }, "--max-memory"],

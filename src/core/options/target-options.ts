@@ -81,10 +81,13 @@ const limitNames: ReadonlySet<string> = new Set(["maxOldGenerationSizeMb"]);
 const byteUnits: ReadonlyMap<string, number> = new Map([
   ["", 1],
   ["B", 1],
+  ["K", 1024],
   ["KB", 1024],
   ["KIB", 1024],
+  ["M", 1024 ** 2],
   ["MB", 1024 ** 2],
   ["MIB", 1024 ** 2],
+  ["G", 1024 ** 3],
   ["GB", 1024 ** 3],
   ["GIB", 1024 ** 3],
 ]);
