@@ -11,7 +11,7 @@ export const ExitCode = {
   UNREACHABLE: 4,
   LOCKED: 5,
   PROBLEMS: 6,
-  /** `runtime start` stopped attempts that took too long. */
+  /** A shutdown stopped attempts that took too long. */
   INCOMPLETE: 7,
   /** A second signal ended `runtime start` or `supervise` at once; 128 plus its number, as in shells. */
   FORCED_BY_SIGINT: 130,

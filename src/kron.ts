@@ -52,6 +52,7 @@ import {
   type ShutdownOptions,
   type StartOptions,
   type StartSettings,
+  shutdownMs,
   stopped,
   stoppedEarly,
 } from "./runtime/call-arguments.ts";
@@ -100,15 +101,16 @@ const supervision = takeSupervision(process.env);
 
 /**
  * Starts a runtime as `start()` does, but lets no run begin before the result is called. In between `kron runtime start` brings
- * its timers in line with the configuration.
+ * its timers in line with the configuration. `drainMs` gives the time for runs when a command asks for a shutdown.
  */
-export let startHeld: (kron: Kron) => Promise<() => Promise<void>>;
+export let startHeld: (kron: Kron, drainMs: () => number) => Promise<() => Promise<void>>;
 
 /** A runtime: timers over one data directory, in this process. */
 export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
   static {
-    startHeld = async (kron) => {
+    startHeld = async (kron, drainMs) => {
       kron.#isHeld = true;
+      kron.#drainMs = drainMs;
       await kron.start();
       return () => kron.#open().ready();
     };
@@ -134,6 +136,7 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
   #isStandby = false;
   /** Whether runs begin later than the start: see `startHeld`. */
   #isHeld = false;
+  #drainMs = (): number => shutdownMs;
   #closing: Promise<void> | undefined;
   readonly #calls = new OpenCalls();
   /** After a signal, whether the application still has to close its web servers. Its own call of `shutdown` ends this. */
@@ -543,6 +546,7 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
       recurrences: this.#recurrences,
       events: this.#events,
       phase: () => this.state,
+      drainMs: () => this.#drainMs(),
       shutdown: (ms: number) => this.#shutdownFromOutside(ms),
     };
   }

@@ -32,6 +32,7 @@ export async function openServedApi(dataDir: string): Promise<ServedApi> {
     output,
     disk: nodeDisk,
     phase: () => "running",
+    drainMs: () => 0,
     shutdown: ignore,
   });
   const api = openApi(runtime);

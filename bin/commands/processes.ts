@@ -1,13 +1,13 @@
 /** `kron runtime status` and `shutdown`, `kron ps`, `kron reload` and `kron restart`: commands about a runtime and its processes. */
 
 import { isKronError } from "../../src/core/errors.ts";
-import { parseDuration } from "../../src/core/time/duration.ts";
+import { formatDuration, parseDuration } from "../../src/core/time/duration.ts";
 import { residentBytes } from "../../src/supervisor/memory-guard.ts";
 import { systemClock, waitMsMax } from "../../src/system/system.ts";
 import { until } from "../../src/system/waiting.ts";
 import { answer, answerList } from "../answer.ts";
-import type { CommandContext } from "../context.ts";
-import { CommandError, ExitCode } from "../exit-codes.ts";
+import type { CommandContext, Options } from "../context.ts";
+import { CommandError, ExitCode, type ExitCodeValue } from "../exit-codes.ts";
 import { type LabelledText, printLabelled } from "../text/labelled-lines.ts";
 import { bytesText } from "../text/numbers.ts";
 import { counted, printable } from "../text/printable.ts";
@@ -129,17 +129,29 @@ const drainMsMax = waitMsMax - 60_000;
 /** Time for graces, the last checkpoint, and closing, in addition to the time for runs. */
 const closingMs = 30_000;
 
-/** Requests the shutdown, and exits with 0 when the directory is free. */
-export function runtimeShutdown(context: CommandContext, options: { readonly drain?: string }): Promise<void> {
-  const timeoutMs = parseDuration(options.drain ?? "10s", "--drain", { minMs: 0, maxMs: drainMsMax });
+/** Requests the shutdown, and waits until the directory is free. Names the runs that were cut short, and then exits with 7. */
+export function runtimeShutdown(context: CommandContext, { drain }: Options<"drain">): Promise<ExitCodeValue> {
+  const { output } = context;
+  const givenMs = drain === undefined ? undefined : parseDuration(drain, "--drain", { minMs: 0, maxMs: drainMsMax });
   return withLive(context, async (live) => {
-    const { running } = await live.client.call("runtime.shutdown", { timeoutMs });
-    const { pid } = live.status;
-    await waitForRelease(context, live, timeoutMs + closingMs);
+    const { pid, drainMs, state } = live.status;
+    const timeoutMs = givenMs ?? drainMs;
+    if (live.status.running > 0 && state === "running" && output.options.showsProgress) {
+      output.message(
+        `waiting up to ${formatDuration(timeoutMs)} for ${counted(live.status.running, "running attempt")}`,
+      );
+    }
+    // A shutdown that has begun before keeps its own time. A supervisor also gives that time to its app.
+    const deadlineMs = Math.min(waitMsMax, Math.max(timeoutMs, drainMs) + closingMs);
+    const { running, cutRuns } = await live.client.call("runtime.shutdown", { timeoutMs }, { deadlineMs });
+    await waitForRelease(context, live, drainMs + closingMs);
     // `kron server shutdown` is the same command.
-    answer({ ...context, name: "runtime shutdown" }, { pid, running, outcome: "stopped" }, () =>
-      context.output.line(`the runtime of process ${pid} has stopped`),
-    );
+    answer({ ...context, name: "runtime shutdown" }, { pid, running, outcome: "stopped", cutRuns }, () => {
+      const cut = cutRuns.length === 0 ? "" : `, and cut ${counted(cutRuns.length, "run")} short:`;
+      output.line(`the runtime of process ${pid} has stopped${cut}`);
+      for (const { timerId, runId } of cutRuns) output.line(`  ${runId} of ${printable(timerId)}`);
+    });
+    return cutRuns.length === 0 ? ExitCode.OK : ExitCode.INCOMPLETE;
   });
 }
 

@@ -60,7 +60,9 @@ interface ServiceParts {
   readonly readConfig: () => Promise<Config>;
 }
 
-type Ending = { readonly kind: "asked"; readonly by: string } | { readonly kind: "failed"; readonly error: KronError };
+type Ending =
+  | { readonly kind: "asked"; readonly by: string; readonly drainMs?: number }
+  | { readonly kind: "failed"; readonly error: KronError };
 
 /** How often systemd gets the state of the runtime. This timer also keeps the process running. */
 const statusMs = 30_000;
@@ -103,7 +105,7 @@ class RuntimeService {
       if (this.#isEnding && isStopped) this.#stoppedCount += 1;
     });
     this.#kron.on("error", (error) => this.#end({ kind: "failed", error }));
-    this.#kron.on("shutdown", () => this.#end({ kind: "asked", by: "a command" }));
+    this.#kron.on("shutdown", ({ timeoutMs }) => this.#end({ kind: "asked", by: "a command", drainMs: timeoutMs }));
     let cancelStatus = (): void => undefined;
     try {
       const started = this.#start();
@@ -136,7 +138,7 @@ class RuntimeService {
   }
 
   async #start(): Promise<void> {
-    const beginRuns = await startHeld(this.#kron);
+    const beginRuns = await startHeld(this.#kron, () => this.#config.drainMs);
     await this.#sync();
     await beginRuns();
   }
@@ -196,7 +198,7 @@ class RuntimeService {
       await this.#kron.shutdown({ timeoutMs: 0 }).catch(() => undefined);
       return ExitCode.FAILURE;
     }
-    const { drainMs } = this.#config;
+    const { drainMs = this.#config.drainMs } = ending;
     const stay = this.#isStarted ? undefined : exitSoon();
     const tell = ({ running }: { readonly running: number }): void => {
       if (running > 0) stay?.();

@@ -163,6 +163,11 @@ async function stop(server: ServerNode, ending: Ending, drainMs: number, logger:
   logger.info({ by, ...server.figures, timeoutMs }, "The server stops; running attempts may finish");
   try {
     await server.stop(timeoutMs);
+    const runs = server.cutRuns.map(({ runId }) => runId);
+    if (runs.length > 0) {
+      logger.warn({ runs }, "The server has stopped. Some attempts took too long, and are retried as lost");
+      return ExitCode.INCOMPLETE;
+    }
     logger.info({}, "The server has stopped");
     return ExitCode.OK;
   } catch (error) {

@@ -3,11 +3,16 @@
 import { existsSync } from "node:fs";
 import { parse } from "node:path";
 import { checkKronOptions } from "../../src/config/kron-options.ts";
+import type { Config } from "../../src/config/read-config.ts";
 import { isKronError, KronError } from "../../src/core/errors.ts";
 import { ownHeap } from "../../src/runners/own-heap.ts";
 import { Supervisor, type SupervisorParts, type SupervisorPhase } from "../../src/runtime/supervisor.ts";
 import { ServiceNotifier } from "../../src/supervisor/service-notifier.ts";
-import { readSuperviseOptions, type SuperviseOptions } from "../../src/supervisor/supervise-options.ts";
+import {
+  readSuperviseOptions,
+  type SuperviseOptions,
+  type SuperviseSettings,
+} from "../../src/supervisor/supervise-options.ts";
 import { journalPriorities, logFormat } from "../../src/system/logger.ts";
 import { systemClock } from "../../src/system/system.ts";
 import type { CommandContext } from "../context.ts";
@@ -20,6 +25,8 @@ import { listenToCommandSignals, neverWaitForOutput } from "./terminal.ts";
 /** How long to wait for killed processes. */
 const forceMs = 10_000;
 
+const exitCodes = { clean: ExitCode.OK, failed: ExitCode.FAILURE, "cut-short": ExitCode.INCOMPLETE } as const;
+
 /** Supervises `script` until it is stopped, or the app has ended. */
 export async function supervise(
   context: CommandContext,
@@ -27,13 +34,8 @@ export async function supervise(
   args: readonly string[],
   options: SuperviseOptions & ConfigOptions,
 ): Promise<ExitCodeValue> {
-  const app = readSuperviseOptions(await findEntry(script), args, options, {
-    version: process.version,
-    stripsTypes: Boolean((process.features as { typescript?: unknown }).typescript),
-  });
-  checkIsFile(app.script);
-  for (const path of app.watchPaths ?? []) checkIsWatchable(path);
-  const { dataDir, baseDir, ...config } = await commandConfig(context, options);
+  const { app, config } = await readSupervised(context, script, args, options);
+  const { dataDir, baseDir } = config;
   const runtime = checkKronOptions({ ...config.runtime, dataDir, baseDir });
   const format = logFormat(process.env);
   const print: SupervisorParts["print"] = (line, level = "info") => {
@@ -69,12 +71,31 @@ export async function supervise(
     for (const note of habitNotes(app, process.argv)) print(note, "warn");
     signals.attach(supervisor);
     const end = await supervisor.whenEnded();
-    return signals.exitCode ?? (end === "clean" ? ExitCode.OK : ExitCode.FAILURE);
+    return signals.exitCode ?? exitCodes[end];
   } finally {
     leaveHeap();
     signals.close();
     notifier.close();
   }
+}
+
+/** Checks all that `supervise` is given, and starts nothing. Rejects with an error about the first wrong option. */
+export async function readSupervised(
+  context: CommandContext,
+  script: string,
+  args: readonly string[],
+  options: SuperviseOptions & ConfigOptions,
+): Promise<{ readonly app: SuperviseSettings; readonly config: Config }> {
+  const app = readSuperviseOptions(await findEntry(script), args, options, {
+    version: process.version,
+    stripsTypes: Boolean((process.features as { typescript?: unknown }).typescript),
+  });
+  checkIsFile(app.script);
+  for (const path of app.watchPaths ?? []) checkIsWatchable(path);
+  const config = await commandConfig(context, options);
+  // `KRON_DRAIN` and the configuration count as the flag does.
+  const stopTimeoutMs = config.layers.has("drain") ? config.drainMs : app.policy.stopTimeoutMs;
+  return { app: { ...app, policy: { ...app.policy, stopTimeoutMs } }, config };
 }
 
 function notify(notifier: ServiceNotifier, phase: SupervisorPhase, script: string): void {

@@ -68,7 +68,8 @@ export function addRuntimeCommands(program: KronCommand): void {
 export function withDrain(command: KronCommand): KronCommand {
   return command
     .former("--timeout", "--drain")
-    .option("--drain <duration>", "how long runs may take before they are stopped (default: 10s)")
+    .option("--drain <duration>", "how long runs may take before they are stopped (default: the drain of the runtime)")
+    .note("It names the runs that were cut short, and then exits with 7.")
     .does(processes, "runtimeShutdown");
 }
 
@@ -96,7 +97,7 @@ function addSuperviseCommands(program: KronCommand): void {
     )
     .option("--wait-ready", "wait until the app reports that it is ready, and end it if it does not in time")
     .option("--ready-timeout <duration>", "how long the app may take to become ready (default: 30s)")
-    .option("--drain <duration>", "how long runs, and then the app, may take to end (default: 10s)")
+    .option("--drain <duration>", "how long runs, and then the app, may take to end (KRON_DRAIN; default: 10s)")
     .option("--concurrency <count>", "how many attempts run at a time (default: 64)")
     .hinted("--durability <how>", "always, group:<duration> or everysec (default: always)", durabilityWords)
     .option("--config <file>", "the options of the runtime (default: kron.config.* in the working directory)")
@@ -105,7 +106,7 @@ function addSuperviseCommands(program: KronCommand): void {
       "Write arguments of the app that begin with a dash after --. At SIGTERM and SIGINT running attempts may finish, then app and supervisor end. A second signal ends them at once. SIGHUP reloads the app; in a terminal it ends them.",
     )
     .note(
-      "Exit codes: 0 stopped, 1 the app failed for good or runs were stopped, 2 usage, 5 another process holds the directory, 130 and 143 a second signal.",
+      "Exit codes: 0 stopped, 1 the app or the runtime failed for good, 2 usage, 5 another process holds the directory, 7 stopped, but attempts took too long, 130 and 143 a second signal.",
     )
     .example("kron supervise app.js", "Keep it alive")
     .example("kron supervise app.js -i 4 --max-memory 512MB -- --port 8080", "Four processes that share the work")

@@ -48,8 +48,8 @@ export interface ServerApi extends Methods<EngineTimerApi>, Methods<EngineWorkAp
   metrics(): ApiMetrics;
   /** The figures of one tenant; null: of timers and workers without one. */
   tenantFigures(tenant: Tenant): Promise<TenantFigures>;
-  /** Starts a shutdown and returns at once. Active runs in this process have `timeoutMs` to end. */
-  shutdown(timeoutMs: number): void;
+  /** Starts a shutdown and returns at once. */
+  shutdown(): void;
   /** Ends all feeds, and answers waiting calls with nothing. */
   close(): void;
 }
@@ -107,7 +107,7 @@ export function openApi(
     status: () => statusOf(runtime),
     metrics: () => figures.read(),
     tenantFigures: async (tenant) => tenantFigures(runtime, tenant, await work.workers(tenant)),
-    shutdown: (timeoutMs) => runtime.shutdown(timeoutMs),
+    shutdown: () => void runtime.shutdown(runtime.drainMs()),
     close: () => {
       work.close();
       feeds.close();

@@ -9,6 +9,7 @@ import type { ClusterView } from "../cluster/cluster-control.ts";
 import { jobsMax } from "../core/options/job-options.ts";
 import type { InstantInput } from "../core/options/options.ts";
 import { timerStates } from "../core/views.ts";
+import type { CutRun } from "../engine/attempt.ts";
 import type { ScheduleResult } from "../engine/commands.ts";
 import { type EventType, eventTypeNames } from "../engine/event-types.ts";
 import type { CallOptions, IpcClient, StreamOptions } from "../ipc/client.ts";
@@ -369,13 +370,12 @@ export const operations = {
     scope: "server",
     byLeader: false,
     summary: "Shut the server down; not for tokens of a tenant",
-    input: object({ timeoutMs: optional(count("Default 10,000", 0, 2 ** 31 - 1)) }),
+    input: object({ timeoutMs: optional(count("Default: the drain of the runtime", 0, 2 ** 31 - 1)) }),
     output: gives<{
       readonly pid: number;
-      readonly state: string;
-      readonly timeoutMs: number;
       readonly running: number;
-    }>("`{ pid, state, timeoutMs, running }` at once; the connection is closed when runs have ended"),
+      readonly cutRuns: readonly CutRun[];
+    }>("`{ pid, running, cutRuns }` when runs have ended or were stopped; then the connection is closed"),
     http: "POST /v1/runtime/shutdown",
   },
   "log.compact": {

@@ -2,7 +2,6 @@
 
 import type { ClusterView } from "../cluster/cluster-control.ts";
 import type { Engine } from "../engine/engine.ts";
-import { nextTurn } from "../system/system.ts";
 import { packageVersion } from "../system/version.ts";
 import { directorySizes } from "./directory-sizes.ts";
 import type { InputOf, OutputOf } from "./operations.ts";
@@ -16,6 +15,8 @@ export interface RuntimeStatus extends RuntimeView {
   readonly pid: number;
   readonly version: string;
   readonly startedAtMs: number;
+  /** The time for running attempts at a shutdown. */
+  readonly drainMs: number;
   readonly rssBytes: number;
   readonly apps: readonly object[];
   readonly hosts: readonly object[];
@@ -52,6 +53,7 @@ export function runtimeStatus(runtime: ServedRuntime): RuntimeStatus {
     version: packageVersion(),
     startedAtMs,
     ...engineFigures(engine),
+    drainMs: runtime.drainMs(),
     rssBytes: process.memoryUsage.rss(),
     apps: runtime.apps(),
     hosts: runtime.hosts(),
@@ -61,13 +63,15 @@ export function runtimeStatus(runtime: ServedRuntime): RuntimeStatus {
   };
 }
 
-/** Answers before the shutdown begins, which closes the connection. */
-export function shutdown(
+/** Answers when all runs have ended or were stopped. The connection is closed after that. */
+export async function shutdown(
   runtime: ServedRuntime,
-  { timeoutMs = 10_000 }: InputOf<"runtime.shutdown">,
-): OutputOf<"runtime.shutdown"> {
-  void nextTurn().then(() => runtime.shutdown(timeoutMs));
-  return { pid: process.pid, state: "draining", timeoutMs, running: runtime.engine.dispatcher.activeCount };
+  { timeoutMs = runtime.drainMs() }: InputOf<"runtime.shutdown">,
+): Promise<OutputOf<"runtime.shutdown">> {
+  const { dispatcher } = runtime.engine;
+  const running = dispatcher.activeCount;
+  await runtime.shutdown(timeoutMs);
+  return { pid: process.pid, running, cutRuns: dispatcher.cutRuns };
 }
 
 /** Writes a snapshot, and removes segments that the journal no longer needs. */

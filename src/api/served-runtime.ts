@@ -57,8 +57,10 @@ export interface ServedRuntime {
   /** Real time, even if the engine has a virtual clock: for waits and time slices on behalf of clients. */
   readonly realClock: Clock;
   phase(): RuntimePhase;
-  /** Starts a shutdown and returns at once. */
-  shutdown(timeoutMs: number): void;
+  /** The time for running attempts at a shutdown that names none. It is the same as after a signal. */
+  drainMs(): number;
+  /** Starts a shutdown. Resolves when all runs have ended or were stopped, before connections are closed. Never rejects. */
+  shutdown(timeoutMs: number): Promise<void>;
   /** The attached applications, as plain data. */
   apps(): readonly object[];
   /** The tasks of this process and of each attached application. */

@@ -10,6 +10,12 @@ import type { AttemptHandle, AttemptOrder } from "../ports.ts";
 /** Why an attempt was asked to stop. */
 export type AbortReason = "timeout" | "replaced" | "requested" | "timer-cancelled" | "shutdown";
 
+/** A run whose attempt was stopped by a shutdown. */
+export interface CutRun {
+  readonly timerId: string;
+  readonly runId: string;
+}
+
 /** An attempt under way, until its end is durable or its run was ended by something else. */
 export interface Attempt {
   readonly run: Run;

@@ -20,7 +20,7 @@ import { isFunction } from "../core/target.ts";
 import { TimedSet } from "../core/timed-set.ts";
 import { isOneShot } from "../core/timer-kind.ts";
 import type { AttemptEnd, Clock, Logger, Runner } from "../ports.ts";
-import { type AbortReason, type Attempt, Order } from "./attempt.ts";
+import { type AbortReason, type Attempt, type CutRun, Order } from "./attempt.ts";
 import type { Ledger } from "./ledger.ts";
 import { Prefetch } from "./prefetch.ts";
 import { failureWeight, type RunEnds } from "./run-ends.ts";
@@ -67,6 +67,7 @@ export class Dispatcher {
   #overdueCount = 0;
   /** Of `#attempts`. */
   #endingCount = 0;
+  readonly #cut = new Map<Run["id"], CutRun>();
   #isOpen = true;
   readonly #onLateEnd: () => void;
 
@@ -174,7 +175,16 @@ export class Dispatcher {
   /** Asks all attempts to stop, as the runtime shuts down. */
   abortAll(): void {
     this.prefetch.giveAllBack();
-    for (const attempt of this.#attempts.values()) this.#abort(attempt, "shutdown");
+    for (const attempt of this.#attempts.values()) {
+      const { run, isEnded, isReleased } = attempt;
+      if (!isEnded && !isReleased) this.#cut.set(run.id, { timerId: this.#idOf(run), runId: formatRunId(run.id) });
+      this.#abort(attempt, "shutdown");
+    }
+  }
+
+  /** The runs that `abortAll` has found executing. */
+  get cutRuns(): CutRun[] {
+    return [...this.#cut.values()];
   }
 
   /**

@@ -97,9 +97,12 @@ export function readStart(
   return { dataDir: dataDirectory(given), attaches, server: undefined, signals };
 }
 
+/** The time for running attempts at a shutdown that names none. */
+export const shutdownMs = 10_000;
+
 /** How long `shutdown` waits; default 10 s. Throws `KRON_OPTION_INVALID`. */
 export function readTimeoutMs(options: unknown): number {
-  const { timeoutMs = 10_000 } = readOptions(
+  const { timeoutMs = shutdownMs } = readOptions(
     options,
     "the options of shutdown()",
     "",

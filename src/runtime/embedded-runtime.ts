@@ -28,6 +28,7 @@ export interface EmbeddedRuntimeParts {
   readonly recurrences: Recurrences;
   readonly events: EventHub;
   phase(): RuntimePhase;
+  drainMs(): number;
   /** Shuts down at the request of a client. */
   shutdown(timeoutMs: number): void;
   /** Where the log is, if it is not in the directory. */

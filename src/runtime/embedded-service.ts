@@ -18,6 +18,7 @@ export interface EmbeddedOwner extends Pick<Attaching, AppListener> {
   readonly output: OutputSink;
   readonly disk: Disk | undefined;
   phase(): RuntimePhase;
+  drainMs(): number;
   /** Shuts down at the request of a client. */
   shutdown(timeoutMs: number): void;
   /** The attached applications, if the owner knows more about them. */
@@ -44,7 +45,12 @@ export function embeddedService(embedded: Embedded, owner: EmbeddedOwner): Requi
     disk: owner.disk ?? nodeDisk,
     realClock: systemClock(),
     phase: () => owner.phase(),
-    shutdown: (timeoutMs) => owner.shutdown(timeoutMs),
+    drainMs: () => owner.drainMs(),
+    shutdown: (timeoutMs) => {
+      const drained = embedded.whenDrained();
+      owner.shutdown(timeoutMs);
+      return drained;
+    },
     apps: owner.apps ?? (() => appService?.apps() ?? []),
     taskHolders: () => [{ pid: process.pid, tasks: embedded.tasks }, ...(appService?.taskHolders() ?? [])],
     hosts: () => embedded.hostListener.hosts(),

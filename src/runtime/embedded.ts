@@ -34,7 +34,7 @@ import { HistoryReader } from "../snapshot/history-reader.ts";
 import type { CheckpointKeeper } from "../snapshot/keeper.ts";
 import type { SnapshotNotice } from "../snapshot/notice.ts";
 import type { Reaper } from "../supervisor/reaper.ts";
-import { randomId } from "../system/system.ts";
+import { nextTurn, randomId } from "../system/system.ts";
 import { within, withRealTime } from "../system/waiting.ts";
 import { shutdownTimeout } from "./call-arguments.ts";
 import type { DirectoryNews } from "./guarded-directory.ts";
@@ -107,6 +107,8 @@ export class Embedded {
   #leftLead: Promise<void> | undefined;
   #beforeClosing: () => Promise<void> = () => Promise.resolve();
   #onWrittenAnew: () => void = () => undefined;
+  /** The callers of `whenDrained`; undefined once the directory is being closed. */
+  #onDrained: (() => void)[] | undefined = [];
 
   private constructor(
     directory: string,
@@ -194,6 +196,11 @@ export class Embedded {
   /** `stop` is called when runs have ended, before the directory is closed. */
   beforeClosing(stop: () => Promise<void>): void {
     this.#beforeClosing = stop;
+  }
+
+  /** Resolves when the runs of a shutdown have ended or were stopped. An answer that is sent then still reaches its client. */
+  whenDrained(): Promise<void> {
+    return new Promise((resolve) => (this.#onDrained === undefined ? resolve() : this.#onDrained.push(resolve)));
   }
 
   /** `listener` is called when the directory was deleted, and has its journal and snapshot again. Other files are missing. */
@@ -349,6 +356,10 @@ export class Embedded {
         failures.push(error);
       }
     };
+    const waiting = this.#onDrained ?? [];
+    this.#onDrained = undefined;
+    for (const resolve of waiting) resolve();
+    if (waiting.length > 0) await nextTurn();
     await attempt(this.#beforeClosing);
     engine.dispatcher.abortAll();
     engine.stop();

@@ -16,6 +16,7 @@ import type { OpenRuntimeJournal } from "../cluster/runtime-journal.ts";
 import type { KronSettings } from "../config/kron-options.ts";
 import { KronError } from "../core/errors.ts";
 import { addressText, type NetworkAddress, optionError } from "../core/options/option-reader.ts";
+import type { CutRun } from "../engine/attempt.ts";
 import { unknownProcesses } from "../engine/claims.ts";
 import { EventHub } from "../engine/event-hub.ts";
 import type { KronEvents } from "../engine/events.ts";
@@ -135,6 +136,7 @@ export class ServerNode {
       output,
       disk: runtime.disk,
       phase: () => node.phase,
+      drainMs: () => parts.drainMs,
       shutdown: (timeoutMs) => parts.onAskedToStop(timeoutMs),
     });
     try {
@@ -168,6 +170,11 @@ export class ServerNode {
   get figures(): { readonly timers: number; readonly running: number } {
     const { data, dispatcher } = this.#embedded.engine;
     return { timers: data.timers.size, running: dispatcher.activeCount };
+  }
+
+  /** The runs that `stop` had to stop. */
+  get cutRuns(): readonly CutRun[] {
+    return this.#embedded.engine.dispatcher.cutRuns;
   }
 
   /**
@@ -245,7 +252,7 @@ export class ServerNode {
     ip: string,
     attach: AttachParts["attach"],
   ): Promise<HttpServer> {
-    const { dataDir, runtime, node, drainMs, unavailable } = this.#parts;
+    const { dataDir, runtime, node, unavailable } = this.#parts;
     const { clock, logger, random } = runtime;
     const tools = { disk: runtime.disk ?? nodeDisk, clock, logger };
     const auditKey = node.auditKeyPath === undefined ? undefined : readAuditKeyFile(node.auditKeyPath);
@@ -274,7 +281,6 @@ export class ServerNode {
         logger,
         nodeId: this.#name,
         version,
-        drainMs,
         attach,
         httpAddress: addressText(advertised),
         limits: { ...httpLimits, connectionsPerAddressMax: node.connectionsPerAddressMax },

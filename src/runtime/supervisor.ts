@@ -171,6 +171,7 @@ export class Supervisor {
         output,
         disk: runtime.disk,
         phase: () => (embedded.engine.state === "failed" ? "failed" : started.#phase),
+        drainMs: () => parts.app.policy.stopTimeoutMs,
         shutdown: (timeoutMs) => void started.stop(timeoutMs),
         onReady: (key) => started.#processOf(key)?.ready(),
         onBlocked: (key) => started.#processOf(key)?.signal("kill"),
@@ -259,6 +260,8 @@ export class Supervisor {
       this.#isCutShort = true;
     }
     await this.#output.close();
+    for (const { timerId, runId } of engine.dispatcher.cutRuns)
+      print(`run ${runId} of ${timerId} was cut short`, "warn");
     this.#log.close();
     this.#phase = "stopped";
     const end = this.#instances.hasFailed || hasFailed ? "failed" : this.#isCutShort ? "cut-short" : "clean";

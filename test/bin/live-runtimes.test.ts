@@ -128,11 +128,15 @@ test("several commands at once get their answers", async () => {
   );
 });
 
-test("shutdown lets runs finish, and the process ends by itself", async () => {
+test("shutdown names the runs that it cut short, and the process ends by itself", async () => {
   json("job", "trigger", "endless");
   const { exitCode, stdout, stderr } = await kronAside(["runtime", "shutdown", "--drain", "100ms", ...at]);
-  assert.equal([exitCode, stderr], [0, ""]);
-  assert.match(stdout, new RegExp(`^the runtime of process ${runtime.child.pid} has stopped$`));
+  assert.is(exitCode, 7, stderr);
+  assert.match(
+    stdout,
+    new RegExp(`^the runtime of process ${runtime.child.pid} has stopped, and cut \\d+ runs? short:`),
+  );
+  assert.match(stdout, /^ {2}run_\w+ of endless$/m);
   assert.is(await runtime.end(), 0);
   assert.equal(runtime.lines.slice(-2), ["shutdown 100", "exit 0 stopped"]);
   assert.is((json("doctor").runtime as { state: string }).state, "stopped");

@@ -119,6 +119,18 @@ test("a run under way is finished, or given up when it takes too long", async ()
   assert.match(second.stderr, /Some attempts took too long/);
 });
 
+test("a shutdown by a command gives runs the drain with which the runtime was started", async () => {
+  const at = place({
+    timers: { slow: { after: "1ms", command: ["sh", "-c", "until [ -e go ]; do sleep 0.02; done"] } },
+  });
+  const run = start(at, { KRON_LOG_LEVEL: "debug" }, "--drain", "40s");
+  await run.said(/RUN_STARTED/);
+  const shutdown = new KronProcess(["runtime", "shutdown"], { cwd: at.directory });
+  await run.said(/"by":"a command","running":1,"drainMs":40000/);
+  writeFileSync(join(at.directory, "go"), "");
+  assert.equal([(await shutdown.ended()).exitCode, (await run.ended()).exitCode], [0, 0]);
+});
+
 test("a second SIGINT ends it at once, and the next start finds its run lost", async () => {
   const at = place({ timers: { long: { after: "1ms", command: ["sleep", "60"], retry: false } } });
   const run = start(at, { KRON_LOG_LEVEL: "debug" });

@@ -170,11 +170,11 @@ test("a client can request a shutdown: it gets an answer, the application an eve
   const told = new Promise<number>((resolve) => kron.on("shutdown", ({ timeoutMs }) => resolve(timeoutMs)));
   const client = await connect(dataDir);
   const closed = new Promise<KronError | undefined>((resolve) => client.onClose(resolve));
-  const answer = (await client.call("runtime.shutdown", { timeoutMs: 60_000 })) as Record<string, unknown>;
-  equal([answer.state, answer.pid, answer.timeoutMs], ["draining", process.pid, 60_000]);
+  const answer = client.call("runtime.shutdown", { timeoutMs: 60_000 });
   is(await told, 60_000);
   is(((await client.call("runtime.status")) as RuntimeStatus).state, "draining");
   finish();
+  equal(await answer, { pid: process.pid, running: 1, cutRuns: [] });
   is((await closed)?.code, "KRON_STOPPED");
   await kron.shutdown();
   equal([kron.state, isFinished], ["stopped", true]);

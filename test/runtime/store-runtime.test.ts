@@ -35,6 +35,7 @@ else {
       recurrences: new Recurrences(systemZones()),
       events: new EventHub({ has: () => false, emit: silent }),
       phase: () => "starting" as const,
+      drainMs: () => 0,
       shutdown: silent,
     };
     return { node, parts };

@@ -79,10 +79,18 @@ test("a second SIGINT ends all processes at once, with 130, and running attempts
   assert.is(runs[0]?.state, "retrying");
 });
 
-test("a run that is cut short makes the exit code 1", async () => {
-  const supervised = await Supervised.ready("plain", ["--drain", "300ms"]);
-  await supervised.begin("ignore");
-  await supervised.stop(1);
+test("a run that is cut short is named, and makes the exit code 7", async () => {
+  const supervised = Supervised.start("plain", [], { environment: { KRON_DRAIN: "300ms" } });
+  await supervised.line(/is ready/);
+  const runId = await supervised.begin("ignore");
+  await (await supervised.kron()).shutdown();
+  const { exitCode, stdout, stderr } = kron(["runtime", "shutdown", "--progress", "--data-dir", supervised.dataDir]);
+  assert.equal(
+    [exitCode, stdout.split("\n")[1], stderr.trim()],
+    [7, `  ${runId} of job`, "waiting up to 300ms for 1 running attempt"],
+  );
+  assert.equal(await supervised.exited, { code: 7, signal: null });
+  await supervised.line(new RegExp(`${runId} of job was cut short`));
   assert.ok(
     supervised.lines.some((line) => line.includes("are stopped now: 1")),
     supervised.lines.join("\n"),

@@ -79,7 +79,6 @@ export class FakeStream implements IpcStream {
 export class ServiceRig {
   readonly rig: EngineRig;
   readonly methods: Map<string, IpcMethod>;
-  readonly shutdowns: number[] = [];
   readonly runtime: ServedRuntime;
   readonly #onWritten = new Set<() => void>();
 
@@ -110,7 +109,8 @@ export class ServiceRig {
         },
       },
       phase: () => "running",
-      shutdown: (timeoutMs) => this.shutdowns.push(timeoutMs),
+      drainMs: () => 0,
+      shutdown: () => Promise.resolve(),
       apps: () => [],
       taskHolders: () => [{ pid: 5, tasks: rig.runner.tasks }],
       hosts: () => [],

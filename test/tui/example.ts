@@ -68,6 +68,7 @@ export function statsAt(second: number): RuntimeStats {
       due: 1,
       abandoned: 0,
       isWritable: true,
+      drainMs: 10_000,
       rssBytes: 93 * 1024 * 1024,
       lastIndex: 1_482_117,
       lastAtMs: nowMs - (120 - second) * 1_000,

@@ -50,8 +50,6 @@ export interface HttpServerParts {
   /** Undefined: without TLS. */
   readonly credentials?: Credentials | undefined;
   readonly limits?: HttpLimits;
-  /** After a request to shut down, active runs in this process have this time to end. */
-  readonly drainMs: number;
 }
 
 const closeCheckMs = 10;

@@ -26,8 +26,6 @@ export interface ServerFacts {
   /** Removes the node with this number from the cluster for good. */
   readonly removeNode: (id: number) => Promise<void>;
   readonly figures: () => ProcessFigures;
-  /** After a request to shut down, active runs in this process have this time to end. */
-  readonly drainMs: number;
 }
 
 const roles: Readonly<Record<ApiStatus["role"], "Leader" | "Follower" | "Learner">> = {
@@ -40,7 +38,7 @@ type ServerRoute = Extract<HttpName, `server.${string}` | `cluster.${string}` | 
 
 /** Handlers of the server itself, its cluster and its events. */
 export function serverHandlers(facts: ServerFacts): Handlers<ServerRoute> {
-  const { api, audit, clock, nodeId, httpAddress = null, version, figures, drainMs, removeNode } = facts;
+  const { api, audit, clock, nodeId, httpAddress = null, version, figures, removeNode } = facts;
   return {
     "server.health": () => ({ status: "ok" }),
     "server.readiness"() {
@@ -110,7 +108,7 @@ export function serverHandlers(facts: ServerFacts): Handlers<ServerRoute> {
       return { left: true };
     },
     "runtime.shutdown"() {
-      api.shutdown(drainMs);
+      api.shutdown();
       return { shutdown: "requested" };
     },
   };

@@ -78,7 +78,6 @@ export async function startRig(options: RigOptions = {}): Promise<HttpRig> {
       clock,
       nodeId: "n1",
       version: "1.2.3",
-      drainMs: 0,
       removeNode: async (id) => void removed.push(id),
       gate: { authenticator, strangers: limiter, callers: limiter, hostNames: new Set(["kron.test"]) },
       audit: {

@@ -36,6 +36,7 @@ export async function openTestApi(options: ApiOptions = {}): Promise<TestApi> {
     output,
     disk: undefined,
     phase: () => "running",
+    drainMs: () => 0,
     shutdown: ignore,
   });
   const api = openApi(service, options);
