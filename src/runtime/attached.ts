@@ -100,6 +100,8 @@ export class Attached implements Runtime {
   #cancelDrop: CancelWait = () => undefined;
   #connection: AppConnection | undefined;
   #reconnecting: Reconnecting | undefined;
+  /** Why the server has refused the token since the last connection. Calls reject with it at once. */
+  #refusal: KronError | undefined;
   #isReady = false;
   /** Defined once this process accepts no more runs. Resolves when the runtime knows that. */
   #draining: Promise<void> | undefined;
@@ -363,6 +365,7 @@ export class Attached implements Runtime {
   #take(connection: AppConnection): void {
     this.#cancelDrop();
     this.#connection = connection;
+    this.#refusal = undefined;
     if (this.#draining !== undefined) this.#draining = connection.drain();
     this.#events.connect(connection.client);
     connection.client.onClose((error) => this.#lost(connection, error));
@@ -401,7 +404,10 @@ export class Attached implements Runtime {
   }
 
   async #connectAgain(): Promise<void> {
-    const connection = await this.#connect().catch((error: unknown) => this.#takeOver(error));
+    const connection = await this.#connect().catch((error: unknown) => {
+      this.#noteRefusal(error);
+      return this.#takeOver(error);
+    });
     if (connection === undefined) return;
     try {
       // The limits of tasks come first, as the claimed runs count for them. Many callbacks may take longer than the runs wait.
@@ -423,6 +429,18 @@ export class Attached implements Runtime {
     if (!this.#isClosed) return this.#take(connection);
     await connection.close();
     this.#dropRuns();
+  }
+
+  /** The token may have been revoked. Kron goes on trying, as the token file of the server may only be wrong for a while. */
+  #noteRefusal(error: unknown): void {
+    const isRefusal = isKronError(error, "KRON_UNAUTHORIZED") || isKronError(error, "KRON_FORBIDDEN");
+    if (!isRefusal || this.#refusal !== undefined) return;
+    this.#refusal = error;
+    this.#parts.settings.logger.error({ err: error }, "The token is no longer accepted, so this process gets no runs");
+    this.#parts.events.emit("warning", error);
+    // The server has given them to other processes.
+    this.#executor.abortDetached();
+    for (const resolve of this.#whenConnected.splice(0)) resolve();
   }
 
   #begin(connection: AppConnection): Promise<void> {
@@ -457,7 +475,7 @@ export class Attached implements Runtime {
 
   /** Resolves when there is a connection again; rejects when `signal` is aborted before. */
   #reconnected(signal: AbortSignal | undefined): Promise<void> {
-    if (this.#connection !== undefined) return Promise.resolve();
+    if (this.#connection !== undefined || this.#refusal !== undefined) return Promise.resolve();
     return new Promise((resolve, reject) => {
       this.#whenConnected.push(resolve);
       signal?.addEventListener("abort", () => reject(signal.reason), { once: true });
@@ -475,7 +493,7 @@ export class Attached implements Runtime {
     let lost: KronError | undefined;
     for (let sends = 1; ; sends += 1) {
       if (this.#connection === undefined && !(await this.#isConnectedSoon()))
-        throw lost ?? this.#unreachable(undefined);
+        throw this.#refusal ?? lost ?? this.#unreachable(undefined);
       if (this.#next !== undefined) return callHere(this.#next);
       try {
         return await call(this.#open());
@@ -502,6 +520,7 @@ export class Attached implements Runtime {
   }
 
   #unreachable(cause: KronError | undefined): KronError {
+    if (this.#refusal !== undefined) return this.#refusal;
     return new KronError("KRON_UNREACHABLE", `The connection to the runtime of ${this.#dataDir} is lost`, {
       cause,
       hint: "Kron connects again by itself; try again then",

@@ -1,5 +1,6 @@
 /** Applications that join a server over the network, with their callbacks and tasks. */
 
+import { once } from "node:events";
 import { readFileSync, writeFileSync } from "node:fs";
 import { request } from "node:http";
 import { join } from "node:path";
@@ -176,8 +177,24 @@ test("an application whose token is revoked, expires or is limited gets no more 
     await until(() => auditOf(name).includes("app.attach unauthorized"), "the end of the connection");
     stayer.task(name, () => "the other one");
     equal([(await job.finished()).result, runs, await stayer.status(name)], ["the other one", 0, undefined]);
-    ok(code !== "none");
+    const expected = name === "limited" ? "KRON_FORBIDDEN" : "KRON_UNAUTHORIZED";
+    is(code, name === "revoked" ? expected : "not asked");
+    is(await codeOf(() => leaver.list()), expected);
   }
+});
+
+test("an application stops its runs when its token is revoked, and continues if the token is valid again", async () => {
+  writeTokens({ name: "back", role: "admin" });
+  const signals: AbortSignal[] = [];
+  const work = ({ signal }: RunContext) => (signals.push(signal) === 1 ? once(signal, "abort") : "again");
+  const kron = await attached((one) => one.task("back", { retry: { base: 0 } }, work), "back");
+  const job = await kron.enqueue("back");
+  await until(() => signals.length === 1, "a run");
+  const waiting = codeOf(() => job.finished());
+  writeTokens();
+  equal([await waiting, signals[0]?.aborted], ["KRON_UNAUTHORIZED", true]);
+  writeTokens({ name: "back", role: "admin" });
+  is((await until(() => job.finished().catch(() => undefined), "a new connection")).result, "again");
 });
 
 test("requests that offer a protocol which the server does not speak are answered as others", async () => {
