@@ -89,7 +89,7 @@ test("a process that starts while the clock is wrong drops no one-shot, and one 
   }
   const scheduled = work.contexts.map(({ scheduledAtMs }) => scheduledAtMs);
   assert.is(new Set(scheduled).size, scheduled.length);
-  assert.equal(once.began, []);
+  assert.is(rig.view("once").state, "scheduled");
   assertAuditFindsNothing(rig.store.entries());
 });
 

@@ -72,8 +72,15 @@ export class LivedTime {
     if (current === undefined) return nowMs;
     if (nowMs - latestMs >= doubtMsMin) return latestMs;
     if (nowMs - current.fromMs >= leapLastsMs) return nowMs;
-    const beforeMs = Math.max(0, ...this.#spans.map(({ toMs }) => toMs).filter((toMs) => toMs < current.fromMs));
+    const believed = this.#spans.filter((span, at) => span.toMs < current.fromMs && !this.#wasShortMistake(at));
+    const beforeMs = Math.max(0, ...believed.map(({ toMs }) => toMs));
     return beforeMs > 0 && current.fromMs - beforeMs >= doubtMsMin ? beforeMs : nowMs;
+  }
+
+  /** Whether the clock was set back after the span `at`, which had not lasted. The same mistake again must not confirm it. */
+  #wasShortMistake(at: number): boolean {
+    const [{ fromMs, toMs }, ...later] = this.#spans.slice(at) as [Span, ...Span[]];
+    return toMs - fromMs < leapLastsMs && later.some((span) => span.fromMs < fromMs);
   }
 
   /** Joins the two closest spans, except the last two. */

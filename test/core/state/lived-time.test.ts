@@ -59,6 +59,19 @@ test("settledMs() is the time before a leap of a day until that has lasted a min
   assert.is(lived.settledMs(9 * dayMs, 9 * dayMs + leapLastsMs), 9 * dayMs + leapLastsMs);
 });
 
+test("a leap that was taken back within a minute does not confirm the same leap later", () => {
+  for (const [lastedMs, settledMs] of [
+    [leapLastsMs - 1, dayMs + hourMs],
+    [leapLastsMs, 9 * dayMs + hourMs],
+  ] as const) {
+    const lived = begun();
+    lived.leap(dayMs, 9 * dayMs);
+    lived.leap(9 * dayMs + lastedMs, dayMs + 5 * minuteMs);
+    lived.leap(dayMs + hourMs, 9 * dayMs + hourMs);
+    assert.is(lived.settledMs(9 * dayMs + hourMs, 9 * dayMs + hourMs), settledMs);
+  }
+});
+
 test("of many spans the closest are joined, and the latest two are kept", () => {
   const lived = begun();
   for (let n = 2; n <= 40; n++) lived.leap(n * dayMs - hourMs - n * minuteMs, n * dayMs);
