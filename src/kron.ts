@@ -134,7 +134,7 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
   #dataDir: string | undefined;
   /** Whether another process holds the directory. This one then waits, and takes over when that process has ended. */
   #isStandby = false;
-  /** Whether runs begin later than the start: see `startHeld`. */
+  /** Whether runs begin later than the start: see `startHeld`. All timers of such a runtime are declared by its configuration. */
   #isHeld = false;
   #drainMs = (): number => shutdownMs;
   #closing: Promise<void> | undefined;
@@ -165,9 +165,10 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
    * argument, `options` can have the callback as `fn`, or one of `module`, `command`, `http` and `task`. Resolves when
    * the timer is durable. Rejects with a `KronError` that names a wrong option.
    *
-   * For one-shots: the first call of a process continues the recorded one. If that has ended, it runs again with
-   * another payload, or if the call comes more than a minute after `start()`. Each later call starts the time of
-   * `after` again.
+   * A call before `start()` declares the timer: an equal one-shot keeps its time, and is not repeated. A call after
+   * `start()` is a request and always counts: `after` begins again. The first call of a process with a callback also
+   * declares, within a minute of `start()` or while the one-shot waits for it. An `at` runs once for each instant and
+   * payload. Rejects with `KRON_ID_TAKEN` if a request has the id of another task.
    */
   schedule<Payload = unknown>(
     id: string,
@@ -186,7 +187,8 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
     try {
       const given = takeCallback(options, callback);
       const completed = withZone(given.options, this.#settings.timezone);
-      const read = () => readRegistration(id, completed, this.#recurrences, this.#settings.clock.nowMs());
+      const isDeclared = this.#phase === "new" || this.#isHeld;
+      const read = () => readRegistration(id, completed, this.#recurrences, this.#settings.clock.nowMs(), isDeclared);
       const registration = ofTenant(tenant, readArguments(read));
       const checked = checkCallback(registration, given.callback);
       const checking = this.#tasks.check(registration);

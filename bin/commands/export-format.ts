@@ -18,6 +18,7 @@ export const statusNames: readonly (readonly [number: number, name: string])[] =
   [Status.PAUSED, "paused"],
   [Status.COMPLETED, "completed"],
   [Status.DEAD, "dead"],
+  [Status.MISSED, "missed"],
   [Status.CANCELLED, "cancelled"],
 ];
 

@@ -30,8 +30,6 @@ export interface ImportedTimer {
   readonly anchorMs: number | undefined;
   /** The next due time; undefined if the line does not have one. */
   readonly nextAtMs: number | undefined;
-  /** When the exported timer was made; undefined if the line does not say. */
-  readonly createdAtMs: number | undefined;
   readonly isPaused: boolean;
   readonly payload: unknown;
   readonly payloadBytes: number;
@@ -135,7 +133,7 @@ export class ImportReader {
     const before = this.#lineOfId.get(id);
     if (before !== undefined) throw optionError("id", `Expected each timer once, line ${before} has the same id`);
     this.#lineOfId.set(id, number);
-    const createdAtMs = readTime(line.createdAtMs, "createdAtMs");
+    readTime(line.createdAtMs, "createdAtMs");
     if (unfinishedRuns !== undefined) readCount(unfinishedRuns, "unfinishedRuns", 0, Number.MAX_SAFE_INTEGER);
     const anchorMs = readTime(line.anchorMs, "anchorMs");
     const nextAtMs = readTime(line.nextAtMs, "nextAtMs", 1);
@@ -153,7 +151,6 @@ export class ImportReader {
       key,
       anchorMs: atMs ?? anchorMs,
       nextAtMs,
-      createdAtMs,
       isPaused: status === "paused",
       payload: heldPayload(payload),
       payloadBytes,

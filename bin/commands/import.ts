@@ -2,13 +2,11 @@
 
 import type { Outcome } from "../../src/core/applied.ts";
 import { encodeDefinition } from "../../src/core/definition.ts";
-import { isMadeTooLate } from "../../src/core/misfire.ts";
 import { Status } from "../../src/core/outcome.ts";
-import { Kind, type LogRecord } from "../../src/core/record.ts";
+import { Kind, type LogRecord, timerBefore } from "../../src/core/record.ts";
 import { isFixedDelay, isSameRule, nextOccurrence } from "../../src/core/recurrence.ts";
 import { missedBefore, type Planning } from "../../src/core/schedule-plan.ts";
 import type { State } from "../../src/core/state/state.ts";
-import type { TimerTable } from "../../src/core/state/timer-table.ts";
 import { isOneShot } from "../../src/core/timer-kind.ts";
 import type { Recurrences } from "../../src/engine/recurrences.ts";
 import type { Progress } from "../../src/ports.ts";
@@ -161,32 +159,18 @@ async function writeTimers(
     // A timer has at most three records and a limited payload, so an entry never gets much larger than this.
     if (records.length >= recordsPerEntryMax || bytes >= entryBytesMax) await flush();
   };
-  // Timers with a predicted slot come first, as the others may free slots.
+  // New ids come first. Their records name shared definitions, which the other changes may remove.
   const isNew = ({ id }: ImportedTimer): boolean => timers.slotOf(id) === undefined;
   const cancelled = fresh.filter((timer) => !isNew(timer));
-  const nextReference = foreseenReferences(timers);
-  for (const timer of fresh.filter(isNew)) {
-    await add(planCreation(planning, timer, nextReference()), "created", timer.payloadBytes);
-  }
+  for (const timer of fresh.filter(isNew)) await add(planCreation(planning, timer), "created", timer.payloadBytes);
   await flush();
-  for (const timer of cancelled) {
-    const reference = timers.reference(timers.slotOf(timer.id) ?? 0);
-    await add(planCreation(planning, timer, reference), "created", timer.payloadBytes);
-  }
+  for (const timer of cancelled) await add(planCreation(planning, timer), "created", timer.payloadBytes);
   for (const timer of taken) {
     const slot = onConflict === "skip" ? undefined : timers.slotOf(timer.id);
     const plan = slot === undefined ? undefined : planReplacement(planning, timer, slot);
     await add(plan, "replaced", timer.payloadBytes);
   }
   await flush();
-}
-
-/** Predicts the references of timers with new ids, so that one can be created and paused in one entry. */
-function foreseenReferences(timers: TimerTable): () => number {
-  // The slot that is used next is the last one.
-  const free = [...timers.freeSlots];
-  let { slotCount } = timers;
-  return () => timers.reference(free.pop() ?? slotCount++);
 }
 
 function requireTaken(outcome: Outcome): void {
@@ -211,7 +195,7 @@ function report(context: CommandContext, reader: ImportReader, tally: Tally, isD
   const { historyLines, finishedTimers } = reader;
   const outcome = isDryRun ? "would be imported" : "imported";
   const notes = [
-    [finishedTimers, "timer", " with nothing left to do (completed, dead, cancelled)"],
+    [finishedTimers, "timer", " with nothing left to do (completed, dead, missed, cancelled)"],
     [historyLines, "line", " of history: an import creates only timers, and `kron restore` also restores history"],
   ] as const;
   answer(context, { outcome, ...tally, finishedTimers, historyLines }, () => {
@@ -254,17 +238,14 @@ function isTaken({ timers }: State, id: string): boolean {
   return slot !== undefined && timers.status.get(slot) !== Status.CANCELLED;
 }
 
-/** Creates the timer; `reference` is the one that it will get. A known definition is written as its number. */
-function planCreation(context: PlanContext, timer: ImportedTimer, reference: number): TimerPlan {
-  const { id, definition, key, payload, isPaused, createdAtMs = context.nowMs } = timer;
+/** Creates the timer. A known definition is written as its number. */
+function planCreation(context: PlanContext, timer: ImportedTimer): TimerPlan {
+  const { id, definition, key, payload, isPaused } = timer;
   const { anchorMs, nextAtMs, isMoved = false } = dueTimes(context, timer, 0);
   const held = context.state.timers.slotOf(id) === undefined ? context.state.definitions.numberOf(key) : 0;
   const field = held === 0 ? encodeDefinition(definition) : held;
   const records: LogRecord[] = [[Kind.TIMER_CREATED, id, field, anchorMs, nextAtMs, payload ?? null]];
-  if (isPaused) records.push([Kind.TIMER_PAUSED, reference]);
-  else if (isMadeTooLate(definition, nextAtMs, createdAtMs, context.nowMs)) {
-    records.push([Kind.RUN_DUE, reference, nextAtMs, 0, 0, 0]);
-  }
+  if (isPaused) records.push([Kind.TIMER_PAUSED, timerBefore]);
   return { records, isMoved };
 }
 
@@ -289,7 +270,8 @@ function planReplacement(context: PlanContext, timer: ImportedTimer, slot: numbe
     if (pending !== undefined) records.push(pending);
     const hasRun = state.runs.ofSlot(slot).some((run) => !run.isManual);
     const nextAtMs = isFixedDelay(timer.definition) && hasRun ? 0 : times.nextAtMs;
-    records.push([Kind.TIMER_UPDATED, reference, field, times.anchorMs, nextAtMs, payload]);
+    const another = isOneShot(state.definitionOf(slot)) ? 1 : 0;
+    records.push([Kind.TIMER_UPDATED, reference, field, times.anchorMs, nextAtMs, payload, another]);
     if (status !== Status.PAUSED) status = Status.ACTIVE;
   }
   if (timer.isPaused && status === Status.ACTIVE) records.push([Kind.TIMER_PAUSED, reference]);

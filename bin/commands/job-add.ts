@@ -49,7 +49,7 @@ export async function jobAdd(
   answer(context, { timerId: id, action, via, nextRunAtMs }, () => {
     const nowMs = context.nowMs();
     const hasNone = nextRunAtMs === undefined && given.cron !== undefined && given.cron !== "@reboot";
-    const isOver = hasNone || atMs < oldestToRunMs(definition, nowMs, nowMs);
+    const isOver = hasNone || atMs < oldestToRunMs(definition, nowMs);
     const due = nextRunAtMs === undefined ? "" : `, due ${timeInText(nextRunAtMs, displayZone(context), nowMs)}`;
     output.line(`${printable(id)}: ${action}${isOver ? ", but all of its times have passed" : due}`);
     if (via === "files" && !isOver) {

@@ -78,7 +78,7 @@ export async function withStore<Result extends object | number>(
 function callsOf(asked: Caller, find: TimerCalls["find"]): TimerCalls {
   return {
     find,
-    schedule: (id, options) => asked.call("timer.schedule", { id, options }),
+    schedule: (id, options) => asked.call("timer.schedule", { id, options, isDeclared: true }),
     cancel: (id) => asked.call("timer.cancel", { id }),
   };
 }

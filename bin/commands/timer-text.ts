@@ -1,6 +1,6 @@
 /** Short texts for the schedule, policies and target of a timer, without secrets. */
 
-import { handedOverMisfire, type TimerDefinition } from "../../src/core/definition.ts";
+import { oneShotMisfire, type TimerDefinition } from "../../src/core/definition.ts";
 import type { TargetSpec } from "../../src/core/target.ts";
 import { formatDuration } from "../../src/core/time/duration.ts";
 import { printable } from "../text/printable.ts";
@@ -37,7 +37,7 @@ export function policyText(definition: TimerDefinition): string {
 }
 
 function withinText(withinMs: number): string {
-  return withinMs < handedOverMisfire.withinMs ? ` within ${formatDuration(withinMs)}` : ", however late";
+  return withinMs < oneShotMisfire.withinMs ? ` within ${formatDuration(withinMs)}` : ", however late";
 }
 
 /** `module ./report.js (export run, process)`, `command pg_dump "a b"`, `POST https://…`; undefined for a callback. */

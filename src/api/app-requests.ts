@@ -21,18 +21,28 @@ export interface AppRequest {
 /** Maximum number of ids in one `app.register`. */
 export const idsMax = 5_000;
 
-/** The form of a registration on the socket: `[id, definition, atMs, payload, askedAtMs, isRow]`. */
+/** The form of a registration on the socket: `[id, definition, atMs, payload, askedAtMs, isRow, isDeclared, requestId]`. */
 export function packRegistration(registration: Registration): readonly unknown[] {
-  const { id, definition, atMs, payload, askedAtMs, isRow = false } = registration;
-  return [id, encodeDefinition(definition), atMs ?? null, payload ?? null, askedAtMs, isRow];
+  const {
+    id,
+    definition,
+    atMs,
+    payload,
+    askedAtMs,
+    isRow = false,
+    isDeclared = false,
+    requestId = null,
+  } = registration;
+  return [id, encodeDefinition(definition), atMs ?? null, payload ?? null, askedAtMs, isRow, isDeclared, requestId];
 }
 
 /** Reads a registration. Throws `KRON_IPC_PROTOCOL`, `KRON_ID_INVALID` or `KRON_PAYLOAD_INVALID`. */
 export function readRegistration(params: unknown): Registration {
   if (!Array.isArray(params) || params.length < 5) throw refusal();
-  const [id, encoded, atMs, payload, askedAtMs, isRow] = params as readonly unknown[];
+  const [id, encoded, atMs, payload, askedAtMs, isRow, isDeclared, requestId = null] = params as readonly unknown[];
   if (atMs !== null && !isInstant(atMs)) throw refusal();
   if (!isInstant(askedAtMs)) throw refusal();
+  if (requestId !== null && (typeof requestId !== "string" || requestId.length > 200)) throw refusal();
   const definition = readDefinition(encoded);
   return {
     id: parseScopedId(id),
@@ -43,6 +53,8 @@ export function readRegistration(params: unknown): Registration {
     payloadBytes: heldBytes(payload),
     askedAtMs,
     isRow: isRow === true,
+    isDeclared: isDeclared === true,
+    requestId: requestId ?? undefined,
   };
 }
 

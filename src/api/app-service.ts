@@ -19,7 +19,7 @@ import { Status } from "../core/outcome.ts";
 import type { Commands, ScheduleResult } from "../engine/commands.ts";
 import type { Engine } from "../engine/engine.ts";
 import { Jobs } from "../engine/jobs.ts";
-import { ScheduledTimers } from "../engine/registration.ts";
+import { GivenCallbacks } from "../engine/registration.ts";
 import type { IpcCall, IpcMethod, IpcPeer } from "../ipc/methods.ts";
 import type { Clock, Link, Logger, Runner } from "../ports.ts";
 import type { AppRunners, AttachedApp } from "../runners/app-runners.ts";
@@ -58,7 +58,7 @@ interface Connection extends AttachedApp {
   readonly peer: IpcPeer;
   readonly request: AppRequest;
   readonly sinceMs: number;
-  readonly scheduled: ScheduledTimers;
+  readonly scheduled: GivenCallbacks;
 }
 
 /** An application that is attached, as plain data. */
@@ -190,7 +190,7 @@ export class AppService {
       request,
       remote,
       sinceMs: engine.clock.nowMs(),
-      scheduled: new ScheduledTimers(),
+      scheduled: new GivenCallbacks(),
       slots: new Map(),
       tasks: new Set(),
       places: new TaskPlaces(),

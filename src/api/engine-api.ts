@@ -72,8 +72,8 @@ export function openApi(
   const whyNotHere = (): KronError | undefined => (engine.state === "following" ? engine.whyNoChange() : undefined);
   const leader = new LeaderAnswers({ whyNotHere, caughtUp });
   return {
-    schedule: (key, options, ifAbsent) => leader.of(() => timers.schedule(key, options, ifAbsent), isWritten),
-    change: (key, optionsOf) => leader.of(() => timers.change(key, optionsOf), isWritten),
+    schedule: (key, options, terms) => leader.of(() => timers.schedule(key, options, terms), isWritten),
+    change: (key, optionsOf, terms) => leader.of(() => timers.change(key, optionsOf, terms), isWritten),
     timer: (key) => timers.timer(key),
     timers: (query) => timers.timers(query),
     history: (key, query) => timers.history(key, query),

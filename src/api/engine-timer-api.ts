@@ -26,6 +26,12 @@ export interface Scheduled {
   readonly change: "created" | "updated" | "unchanged";
 }
 
+/** How a call of `schedule` is meant. */
+export interface ScheduleTerms extends Pick<Registration, "isDeclared" | "requestId"> {
+  /** Rejects with `KRON_CONFLICT` if the timer exists. */
+  readonly ifAbsent?: boolean | undefined;
+}
+
 /** A filter for timers. They are sorted by tenant and name. */
 export interface TimersQuery {
   /** Undefined: timers of all tenants; null: timers without one. */
@@ -97,16 +103,20 @@ export class EngineTimerApi {
 
   /**
    * Creates the timer, or gives the existing one a new definition. `options` are those of `kron.schedule`, with a target that the server
-   * can execute, so no callback. Rejects with `KRON_CONFLICT` if the timer exists and `ifAbsent` is set, and for invalid options with
+   * can execute, so no callback. Rejects with `KRON_ID_TAKEN`, and for invalid options with
    * `KRON_ID_INVALID`, `KRON_CRON_INVALID`, `KRON_DURATION_INVALID`, `KRON_ZONE_INVALID` or `KRON_PAYLOAD_INVALID`.
    */
-  async schedule(key: TenantName, options: unknown, ifAbsent = false): Promise<Scheduled> {
-    return this.#inTurn(key, () => this.#schedule(key, options, ifAbsent));
+  async schedule(key: TenantName, options: unknown, terms: ScheduleTerms = {}): Promise<Scheduled> {
+    return this.#inTurn(key, () => this.#schedule(key, options, terms));
   }
 
   /** Like `schedule`, with options that depend on the existing timer. Also rejects with the error that `optionsOf` throws. */
-  async change(key: TenantName, optionsOf: (found: ServedTimer | undefined) => unknown): Promise<Scheduled> {
-    return this.#inTurn(key, async () => this.#schedule(key, optionsOf(await this.timer(key))));
+  async change(
+    key: TenantName,
+    optionsOf: (found: ServedTimer | undefined) => unknown,
+    terms: ScheduleTerms = {},
+  ): Promise<Scheduled> {
+    return this.#inTurn(key, async () => this.#schedule(key, optionsOf(await this.timer(key)), terms));
   }
 
   /** `change` builds on the current options, so changes of the same timer are made one after the other. */
@@ -114,9 +124,13 @@ export class EngineTimerApi {
     return this.#turns.take(JSON.stringify([tenant, name]), change);
   }
 
-  async #schedule(key: TenantName, options: unknown, ifAbsent = false): Promise<Scheduled> {
+  async #schedule(
+    key: TenantName,
+    options: unknown,
+    { ifAbsent = false, isDeclared, requestId }: ScheduleTerms,
+  ): Promise<Scheduled> {
     const { data } = this.#runtime.engine;
-    const registration = this.#read(key, options);
+    const registration = { ...this.#read(key, options), isDeclared, requestId };
     const held = data.timers.slotOf(registration.id);
     if (ifAbsent && held !== undefined && data.timers.status.get(held) !== Status.CANCELLED) {
       throw new KronError("KRON_CONFLICT", `Timer "${key.name}" exists already`);

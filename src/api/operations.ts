@@ -110,7 +110,11 @@ export const operations = {
   "timer.schedule": {
     ...change,
     summary: "Create a timer with a target, or change the options of an existing one",
-    input: object({ id, options: anything("The options of `schedule()`") }),
+    input: object({
+      id,
+      options: anything("The options of `schedule()`"),
+      isDeclared: optional(flag("Keep an equal one-shot, as before `start()`")),
+    }),
     output: gives<ScheduleResult>("`{ timerId, action }`; callbacks are refused"),
   },
   "timer.create": {

@@ -7,7 +7,7 @@ import type { Outcome } from "../core/applied.ts";
 import { BusyMap, BusySet } from "../core/busy-map.ts";
 import type { KronError } from "../core/errors.ts";
 import { idempotencyKeyOf } from "../core/idempotency-key.ts";
-import { givenPayload, heldBytes } from "../core/payload-copy.ts";
+import { givenPayload, heldBytes, payloadOfRun } from "../core/payload-copy.ts";
 import { Kind } from "../core/record.ts";
 import { formatRunId, lastAttemptOf, type Run } from "../core/run.ts";
 import type { State } from "../core/state/state.ts";
@@ -261,7 +261,7 @@ function claimOf(state: State, run: Run): Claim {
     tenantId: tenant,
     runId,
     task: target.kind === "task" ? target.task : "",
-    payload: givenPayload(run.payload ?? timers.payload(run.slot)),
+    payload: givenPayload(payloadOfRun(run.payload, timers.payload(run.slot))),
     attempt: run.attempt,
     maxAttempts: lastAttemptOf(run, retry),
     fencingToken: run.token,

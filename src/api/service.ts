@@ -155,9 +155,12 @@ async function sendAll(pieces: Iterable<Uint8Array> | AsyncIterable<Uint8Array>,
 const runsShownMax = 100;
 
 /** Schedules a timer. One with a callback can only be scheduled by the application that has the callback. */
-function scheduleTimer(runtime: ServedRuntime, { id, options }: InputOf<"timer.schedule">): Promise<ScheduleResult> {
+function scheduleTimer(
+  runtime: ServedRuntime,
+  { id, options, isDeclared }: InputOf<"timer.schedule">,
+): Promise<ScheduleResult> {
   const { recurrences, clock } = runtime.engine;
-  const registration = readRegistration(id, options, recurrences, clock.nowMs());
+  const registration = readRegistration(id, options, recurrences, clock.nowMs(), isDeclared);
   if (registration.definition.target.kind !== "callback") return runtime.commands.schedule(registration);
   const expected = "Expected the option task, module, command or http, got none";
   throw optionError("options", expected, "Only the application itself can schedule its callbacks");

@@ -115,7 +115,7 @@ const states = ["Scheduled", "Running", "Retrying", "Dead", "Orphaned", "Paused"
 export const timer = object({
   id: text("Its name"),
   tenantId: nullable(text()),
-  state: choice(states, "As Kron 0.1 names it. It has no names for `waiting` and `completed`"),
+  state: choice(states, "As Kron 0.1 names it. It has no names for `waiting`, `completed` and `missed`"),
   phase: choice(timerStates, "What it is doing. `waiting`: due, and no worker has taken it"),
   target: openObject("`kind`: `worker_task` (with `task`), `module`, `command`, `http_target`; and `payload`"),
   options: openObject("Its definition, as a request body that creates the same timer; durations are in milliseconds"),
@@ -196,7 +196,10 @@ export const timerForms = {
   },
   "timer.define": {
     id: "defineTimer",
-    query: object({ ifAbsent: optional(flag("Refuse if the timer exists")) }),
+    query: object({
+      ifAbsent: optional(flag("Refuse if the timer exists")),
+      requestId: optional(text("A repeated request with the same id makes no second run", { min: 1, max: 200 })),
+    }),
     body: definition,
     answer: timer,
   },

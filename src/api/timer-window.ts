@@ -41,7 +41,7 @@ interface Found {
 
 /** States that need attention come first. */
 const stateOrder: readonly TimerState[] = [
-  ...(["running", "retrying", "waiting", "dead", "orphaned", "paused"] as const),
+  ...(["running", "retrying", "waiting", "dead", "missed", "orphaned", "paused"] as const),
   ...(["scheduled", "completed", "cancelled"] as const),
 ];
 /** The key of a timer without a value. These timers always come last. */

@@ -115,7 +115,7 @@ export class Client implements Disposable {
 
   /**
    * Creates a timer, or changes the existing one. `options` are those of `kron.schedule`, with `task` for workers. Resolves when the change
-   * is durable. With `ifAbsent` it rejects with `KRON_CONFLICT` if the timer exists.
+   * is durable. Each call is a request: `after` begins again. With `ifAbsent` it rejects with `KRON_CONFLICT` if the timer exists.
    */
   async schedule<Payload = unknown>(
     id: string,
@@ -123,7 +123,9 @@ export class Client implements Disposable {
     more: { readonly ifAbsent?: boolean | undefined } = {},
   ): Promise<Scheduled> {
     const ifAbsent = more.ifAbsent === true || undefined;
-    const asked = { ...definitionOf(options), id: readId(id), ifAbsent };
+    // Without an id, a repeated request would ask for another run.
+    const requestId = options?.after === undefined ? undefined : randomId(this.#random);
+    const asked = { ...definitionOf(options), id: readId(id), ifAbsent, requestId };
     // A repeated request would find the timer that the first one created.
     const answer = await this.#ask("timer.define", asked, { isRepeatable: ifAbsent === undefined });
     return { timerId: answer.id, action: answer.change ?? "updated", timer: readTimer(answer) };

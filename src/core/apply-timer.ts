@@ -5,6 +5,7 @@ import { unreachable } from "./assert.ts";
 import type { TimerDefinition } from "./definition.ts";
 import { keepGoing } from "./due-time.ts";
 import { isDone, outcomeCode, type RunOutcome, Status } from "./outcome.ts";
+import { noPayload } from "./payload-copy.ts";
 import {
   Kind,
   type RunMissed,
@@ -15,6 +16,7 @@ import {
   type TimerResumed,
   type TimerRewound,
   type TimerUpdated,
+  timerBefore,
 } from "./record.ts";
 import { isSameRule } from "./recurrence.ts";
 import { retireIfDone } from "./retire.ts";
@@ -40,7 +42,7 @@ export type TimerRecord =
 /** Applies one record about a timer; see `apply`. A refused record has changed nothing. */
 export function applyTimer(state: State, atMs: number, record: TimerRecord, applied: Applied): TimerChange | Refusal {
   if (record[0] === Kind.TIMER_CREATED) return create(state, atMs, record);
-  const slot = state.timers.resolve(record[1]);
+  const slot = record[1] === timerBefore ? slotBefore(applied) : state.timers.resolve(record[1]);
   if (slot === undefined) return refused("KRON_TIMER_NOT_FOUND", "the timer has been forgotten");
   state.changes.touch(slot);
   switch (record[0]) {
@@ -62,6 +64,11 @@ export function applyTimer(state: State, atMs: number, record: TimerRecord, appl
   }
 }
 
+function slotBefore({ outcomes }: Applied): number | undefined {
+  const before = outcomes.at(-1);
+  return before?.kind === "timer" ? before.slot : undefined;
+}
+
 function create(state: State, atMs: number, record: TimerCreated): TimerChange | Refusal {
   const [, id, definitionField, anchorMs, nextAtMs, payload] = record;
   const { timers, definitions } = state;
@@ -76,20 +83,21 @@ function create(state: State, atMs: number, record: TimerCreated): TimerChange |
   if (nextAtMs === 0 && isOneShot(definition)) return noDueTime();
   state.changes.touch(held ?? timers.nextSlot);
   const slot = held ?? timers.insert(id);
+  if (held !== undefined) keepPayload(state, slot);
   define(state, slot, definition, payload);
   state.retired.delete(slot);
   timers.status.set(slot, Status.ACTIVE);
   timers.createdAtMs.set(slot, atMs);
   timers.anchorMs.set(slot, anchorMs);
   timers.nextAtMs.set(slot, nextAtMs);
-  if (held !== undefined) forgetDueTimes(state, slot);
+  if (held !== undefined) forgetDueTimes(state, slot, Math.min(atMs, nextAtMs === 0 ? atMs : nextAtMs - 1));
   keepGoing(state, slot, atMs);
   return { kind: "timer", slot };
 }
 
-/** A cancelled timer that is created again keeps its history and counts, but not its due times. */
-function forgetDueTimes({ timers }: State, slot: number): void {
-  timers.lastScheduledAtMs.set(slot, 0);
+/** A cancelled timer that is created again keeps its history and counts, and of its due times only the latest, up to `keptMs`. */
+function forgetDueTimes({ timers }: State, slot: number, keptMs: number): void {
+  if (timers.lastScheduledAtMs.get(slot) > keptMs) timers.lastScheduledAtMs.set(slot, 0);
   timers.lastDueAtMs.set(slot, 0);
   timers.heldUntilMs.set(slot, 0);
   timers.aheadFromMs.set(slot, 0);
@@ -126,8 +134,9 @@ function update(
   return { kind: "timer", slot };
 }
 
+/** Unfinished runs belong to the work that the timer had so far. Their further attempts must not get the payload of new work. */
 function keepPayload(state: State, slot: number): void {
-  const payload = state.timers.payload(slot) ?? null;
+  const payload = state.timers.payload(slot) ?? noPayload;
   for (const run of state.runs.ofSlot(slot)) {
     state.changes.touch(slot, run);
     run.payload ??= payload;
@@ -275,7 +284,7 @@ function passBy(
     missedCount: 0,
     detail: record[0] === Kind.RUN_MISSED ? { reason: record[6] } : undefined,
   });
-  if (isOnce) timers.status.set(slot, Status.COMPLETED);
+  if (isOnce) timers.status.set(slot, Status.MISSED);
   else keepGoing(state, slot, atMs);
   retireIfDone(state, slot, applied);
   return { kind: "timer", slot };

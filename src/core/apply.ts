@@ -67,7 +67,7 @@ export function apply(state: State, index: number, term: number, entry: Entry, a
 
 /**
  * Applies the records of a request, or refuses them if that was done before. Returns the position of the last one. A
- * request that changed no run is not remembered, so it can be made again.
+ * request that changed nothing is not remembered, so it can be made again.
  */
 function applyRequest(state: State, entry: Entry, at: number, applied: Applied, after?: AfterRecord): number {
   const [, id, count] = entry[at] as RequestNoted;
@@ -75,6 +75,7 @@ function applyRequest(state: State, entry: Entry, at: number, applied: Applied, 
   const earlier = state.requests.get(id)?.runs;
   const last = Math.min(at + count, entry.length - 1);
   const runs: number[] = [];
+  let hasChanged = false;
   for (let i = at + 1; i <= last; i++) {
     const record = entry[i] as LogRecord;
     state.recordCount += 1;
@@ -82,14 +83,20 @@ function applyRequest(state: State, entry: Entry, at: number, applied: Applied, 
       earlier === undefined ? applyRecord(state, atMs, record, applied) : { ...carriedOut, earlier };
     applied.outcomes.push(outcome);
     after?.(record, outcome);
+    hasChanged ||= outcome.kind === "run" || (outcome.kind === "timer" && isScheduling(record));
     if (outcome.kind !== "run") continue;
     // A run that was made and claimed at once is one.
     if (runs.at(-2) === outcome.id) runs.pop();
     else runs.push(outcome.id);
     runs.push(outcome.token);
   }
-  if (runs.length > 0) state.requests.note(id, { atMs, runs });
+  if (hasChanged) state.requests.note(id, { atMs, runs });
   return last;
+}
+
+/** A claim may also give a timer the options of its task, which is not what it was made for. */
+function isScheduling(record: LogRecord): boolean {
+  return record[0] === Kind.TIMER_CREATED || (record[0] === Kind.TIMER_UPDATED && record[4] !== -1);
 }
 
 const carriedOut = refused("KRON_CONFLICT", "the request has been carried out already");

@@ -104,8 +104,8 @@ const fieldCount = 15;
 /** One run for all missed occurrences of the last day. */
 export const defaultMisfire: MisfirePolicy = Object.freeze({ mode: "once", withinMs: 86_400_000, max: 1_000 });
 
-/** One-shots of tasks are work that was handed over. They run, however long nothing could run them. */
-export const handedOverMisfire: MisfirePolicy = Object.freeze({ ...defaultMisfire, withinMs: durationMsMax });
+/** A one-shot has no later occurrence that could replace it, so it runs however late. */
+export const oneShotMisfire: MisfirePolicy = Object.freeze({ ...defaultMisfire, withinMs: durationMsMax });
 
 /** A text that is equal for two definitions exactly when they are equal; for interning, not for storing. */
 export function definitionKey(definition: TimerDefinition): string {

@@ -25,6 +25,7 @@ export const ERROR_CODES = {
   KRON_FRAME_INVALID: "bytes do not form a valid frame",
   KRON_HTTP_FAILED: "a request got no response, or one with a status that is no success",
   KRON_ID_INVALID: "a timer id is empty, too long, or has characters that are not allowed",
+  KRON_ID_TAKEN: "the id of a job belongs to another task or timer",
   KRON_INTERNAL: "the other side failed with an unexpected error",
   KRON_IPC_ENDPOINT: "the socket cannot be created, because another file or process has its place",
   KRON_IPC_FOREIGN: "the socket belongs to another data directory",

@@ -6,8 +6,8 @@
  * `max`. Nothing older than `withinMs` (a minute for `skip`) runs.
  */
 
-import { defaultMisfire, handedOverMisfire, type MisfirePolicy, type TimerDefinition } from "./definition.ts";
-import { Kind, type LogRecord, type MissReason } from "./record.ts";
+import type { MisfirePolicy, TimerDefinition } from "./definition.ts";
+import { Kind, type MissReason, type RunMissed, type RunSkippedOverlap } from "./record.ts";
 import { countOccurrences, isFixedDelay, nextOccurrence, previousOccurrence, type Recurrence } from "./recurrence.ts";
 
 /** How late an occurrence may be under `skip` before it counts as missed. */
@@ -28,11 +28,9 @@ export interface MisfirePlan {
   readonly nextAtMs: number;
 }
 
-/**
- * Judges the occurrences from `firstMs` (the timer's next one, at or before `nowMs`) up to `nowMs`. The timer was made at `madeAtMs`.
- */
-export function planMisfires(recurrence: Recurrence, firstMs: number, nowMs: number, madeAtMs = 0): MisfirePlan {
-  const oldestMs = oldestToRunMs(recurrence.definition, nowMs, madeAtMs);
+/** Judges the occurrences from `firstMs` (the timer's next one, at or before `nowMs`) up to `nowMs`. */
+export function planMisfires(recurrence: Recurrence, firstMs: number, nowMs: number): MisfirePlan {
+  const oldestMs = oldestToRunMs(recurrence.definition, nowMs);
   const secondMs = nextOccurrence(recurrence, firstMs) ?? 0;
   if (secondMs === 0 || secondMs > nowMs) {
     if (firstMs >= oldestMs) return { missed: undefined, runAtMs: firstMs, nextAtMs: secondMs };
@@ -60,20 +58,9 @@ export function firstToRunMs(
   return policy.mode === "all" ? firstOfAll(recurrence, policy, firstMs, lastMs, oldestMs) : lastMs;
 }
 
-/**
- * Occurrences before this instant are too old to run. Without a limit, only an `at` can be too old: one that had passed a day before the
- * timer was made. An application may contain a one-shot of last year, which must not run on each machine where it is installed.
- */
-export function oldestToRunMs({ misfire, schedule }: TimerDefinition, nowMs: number, madeAtMs = 0): number {
-  if (misfire.mode === "skip") return nowMs - lateGraceMs;
-  if (misfire.withinMs < handedOverMisfire.withinMs) return nowMs - misfire.withinMs;
-  // The clock may have been ahead when the timer was made.
-  return schedule.kind === "at" ? Math.min(madeAtMs, nowMs) - defaultMisfire.withinMs : 0;
-}
-
-/** Whether a one-shot of `atMs`, asked for at `askedAtMs`, would be too old to run only because its timer is made as late as `nowMs`. */
-export function isMadeTooLate(definition: TimerDefinition, atMs: number, askedAtMs: number, nowMs: number): boolean {
-  return atMs < oldestToRunMs(definition, nowMs, nowMs) && atMs >= oldestToRunMs(definition, nowMs, askedAtMs);
+/** Occurrences before this instant are too old to run. */
+export function oldestToRunMs({ misfire }: TimerDefinition, nowMs: number): number {
+  return nowMs - (misfire.mode === "skip" ? lateGraceMs : misfire.withinMs);
 }
 
 /** All occurrences from `firstMs` up to `untilMs`, to record what passed during a run or a pause. */
@@ -94,7 +81,7 @@ export function passedRecord(
   recurrence: Recurrence,
   { firstMs, untilMs, nowMs }: DueSpan,
   reason: MissReason | "overlap",
-): LogRecord {
+): RunMissed | RunSkippedOverlap {
   const { firstAtMs, lastAtMs, count } = passedUntil(recurrence, firstMs, untilMs);
   const nextAtMs = nextOccurrence(recurrence, lastAtMs) ?? restartMs(recurrence.definition, nowMs);
   if (reason === "overlap") return [Kind.RUN_SKIPPED_OVERLAP, timer, firstAtMs, lastAtMs, count, nextAtMs];

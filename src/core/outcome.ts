@@ -44,7 +44,7 @@ export function attemptOutcomeOf(code: number): AttemptOutcome | undefined {
 }
 
 /** The status of a timer in the log. Whether it is orphaned, running or retrying follows from other data. */
-export const Status = { ACTIVE: 1, PAUSED: 2, COMPLETED: 3, DEAD: 4, CANCELLED: 5 } as const;
+export const Status = { ACTIVE: 1, PAUSED: 2, COMPLETED: 3, DEAD: 4, CANCELLED: 5, MISSED: 6 } as const;
 
 /** Whether a timer of this status will never run again by itself. */
 export function isDone(status: number): boolean {

@@ -39,7 +39,7 @@ const palettes: Readonly<Record<ColourDepth, Readonly<Record<Tone, string>>>> = 
 
 const tones: ReadonlyMap<string, Tone> = new Map<string, Tone>([
   ...(["running", "SUCCEEDED", "ready", "S"] as const).map((word) => [word, "good"] as const),
-  ...(["retrying", "waiting", "orphaned", "MISSED", "SKIPPED_OVERLAP", "M", "O"] as const).map(
+  ...(["retrying", "waiting", "orphaned", "missed", "MISSED", "SKIPPED_OVERLAP", "M", "O"] as const).map(
     (word) => [word, "warn"] as const,
   ),
   ...(["dead", "DEAD", "FAILED", "TIMED_OUT", "LOST", "failed", "D"] as const).map((word) => [word, "bad"] as const),

@@ -19,6 +19,14 @@ export function heldPayload(payload: unknown): unknown {
   return payload === null ? Number.NaN : copyPayload(payload);
 }
 
+/** The own payload of a run that has none, although its timer has one now. No payload can be this. */
+export const noPayload = Number.POSITIVE_INFINITY;
+
+/** The payload of a run as it is held, from its own and that of its timer; undefined for none. */
+export function payloadOfRun(own: unknown, ofTimer: unknown): unknown {
+  return own === noPayload ? undefined : (own ?? ofTimer);
+}
+
 /** A copy of a payload as its user gave it. */
 export function givenPayload(held: unknown): unknown {
   return Number.isNaN(held) ? null : copyPayload(held);
@@ -26,7 +34,9 @@ export function givenPayload(held: unknown): unknown {
 
 /** The bytes of a payload as it is held, 0 for none. Throws as `checkPayload` does. */
 export function heldBytes(held: unknown, bytesMax?: number): number {
-  return held === null || held === undefined || Number.isNaN(held) ? 0 : checkPayload(held, "payload", bytesMax);
+  return held === null || held === undefined || held === noPayload || Number.isNaN(held)
+    ? 0
+    : checkPayload(held, "payload", bytesMax);
 }
 
 /** A copy of a result with its size in bytes, or why the history cannot keep it. */

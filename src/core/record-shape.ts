@@ -9,20 +9,21 @@ import { describe } from "./describe.ts";
 import { isKronError, KronError } from "./errors.ts";
 import { isLoggedDetails } from "./logged-error.ts";
 import { isEnding } from "./outcome.ts";
-import { type Entry, Kind, kindName, type LogRecord } from "./record.ts";
+import { type Entry, Kind, kindName, type LogRecord, timerBefore } from "./record.ts";
 import { isTaskLimit } from "./task-limit.ts";
 import { instantMsMax } from "./time/instant.ts";
 import { isWhole } from "./whole.ts";
 
 /**
- * `count`: a whole number from 0. `time`: the same, up to the year 9999. `keepable`: a time or -1. `definition`: its
- * number or an encoded one. `value`: any plain data.
+ * `count`: a whole number from 0. `time`: the same, up to the year 9999. `keepable`: a time or -1. `timer`: a count
+ * or `timerBefore`. `definition`: its number or an encoded one. `value`: any plain data.
  */
 export type FieldType =
   | "count"
   | "counts"
   | "time"
   | "keepable"
+  | "timer"
   | "delta"
   | "text"
   | "texts"
@@ -56,7 +57,6 @@ const failure: readonly Field[] = [
 ];
 const workerOnly: readonly Field[] = [["worker", "count"]];
 const passedBy: readonly Field[] = [
-  ["timer", "count"],
   ["firstAtMs", "time"],
   ["lastAtMs", "time"],
   ["count", "count"],
@@ -88,7 +88,7 @@ const shapes: ReadonlyMap<number, readonly Field[]> = new Map<number, readonly F
       ["another", "flag", true],
     ],
   ],
-  [Kind.TIMER_PAUSED, timerOnly],
+  [Kind.TIMER_PAUSED, [["timer", "timer"]]],
   [Kind.TIMER_RESUMED, timerOnly],
   [Kind.TIMER_CANCELLED, timerOnly],
   [
@@ -149,8 +149,8 @@ const shapes: ReadonlyMap<number, readonly Field[]> = new Map<number, readonly F
       ["ending", "ending", true],
     ],
   ],
-  [Kind.RUN_MISSED, [...passedBy, ["reason", "text"]]],
-  [Kind.RUN_SKIPPED_OVERLAP, passedBy],
+  [Kind.RUN_MISSED, [["timer", "timer"], ...passedBy, ["reason", "text"]]],
+  [Kind.RUN_SKIPPED_OVERLAP, [...timerOnly, ...passedBy]],
   [
     Kind.RUN_CLAIMED,
     [
@@ -227,6 +227,7 @@ const expectations: Readonly<Record<FieldType, string>> = {
   counts: "expected whole numbers from 0",
   time: "expected milliseconds from 1970 to 9999",
   keepable: "expected milliseconds from 1970 to 9999, or -1",
+  timer: "expected a whole number from -1",
   delta: "expected a whole number",
   text: "expected a string",
   texts: "expected texts",
@@ -251,6 +252,8 @@ function fits(value: unknown, type: FieldType): boolean {
       return isTime(value);
     case "keepable":
       return value === -1 || isTime(value);
+    case "timer":
+      return value === timerBefore || isWhole(value);
     case "delta":
       return Number.isSafeInteger(value);
     case "flag":

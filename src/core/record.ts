@@ -65,6 +65,9 @@ export type CancelReason = "requested" | "replaced" | "timer-cancelled";
 /** Why occurrences were missed. */
 export type MissReason = "late" | "orphaned" | "cancelled" | "updated" | "paused";
 
+/** Stands for the timer of the record before, in the same entry. A new timer has no reference until its record is applied. */
+export const timerBefore = -1;
+
 /** The most record numbers that a start may pass over: more than the entries can have had that a crash or a repair takes. */
 export const skippedNumbersMax = 2 ** 32;
 
@@ -87,8 +90,8 @@ export type TimerCreated = readonly [
   payload: unknown,
 ];
 /**
- * As `TimerCreated`, for a timer that exists; `nextAtMs` -1 keeps anchor, due time and status. `another` 1: it is
- * another one-shot with the same id; runs of the one before keep their payload.
+ * As `TimerCreated`, for a timer that exists; `nextAtMs` -1 keeps anchor, due time and status. `another` 1: new
+ * work follows a one-shot under the same id; runs of the one-shot keep their payload.
  */
 export type TimerUpdated = readonly [
   kind: typeof Kind.TIMER_UPDATED,
@@ -99,7 +102,7 @@ export type TimerUpdated = readonly [
   payload: unknown,
   another?: 0 | 1,
 ];
-/** The timer starts no runs until it is resumed. A trigger still does. */
+/** The timer starts no runs until it is resumed. A trigger still does. `timer` may be `timerBefore`. */
 export type TimerPaused = readonly [kind: typeof Kind.TIMER_PAUSED, timer: number];
 /** The timer continues. Occurrences that passed in the pause have an outcome, or the misfire policy decides about them. */
 export type TimerResumed = readonly [kind: typeof Kind.TIMER_RESUMED, timer: number];
@@ -170,7 +173,7 @@ export type RunCancelled = readonly [
   nextAtMs: number,
   ending?: Ending,
 ];
-/** `count` occurrences from `firstAtMs` to `lastAtMs` did not run; the next one is `nextAtMs`. */
+/** `count` occurrences from `firstAtMs` to `lastAtMs` did not run; the next one is `nextAtMs`. `timer` may be `timerBefore`. */
 export type RunMissed = readonly [
   kind: typeof Kind.RUN_MISSED,
   timer: number,

@@ -41,7 +41,7 @@ export interface Run {
   /** When the log recorded it as due. */
   readonly dueAtMs: number;
   readonly missedCount: number;
-  /** The run's own payload: from a manual trigger, or from an earlier one-shot. Null means that of the timer. */
+  /** The run's own payload: from a manual trigger, or from an earlier one-shot. Null means that of the timer; see `payloadOfRun`. */
   payload: unknown;
   state: RunState;
   /** The number of the current or latest attempt; 0 while it waits for the first. */

@@ -1,13 +1,27 @@
-/** What `schedule` changes: the same rule for runtimes and for commands that change the files without a runtime. */
+/**
+ * What `schedule` changes: the same rule for runtimes and for commands that change the files without a runtime.
+ *
+ * A call is a declaration or a request. A declaration says that a timer shall exist. An application repeats it at each start, so it leaves
+ * an equal one-shot as it is. A request asks for a run: `after` counts from the call, whatever the one-shot has done before.
+ *
+ * The due times of a one-shot increase, like those of other timers. So no two of its occurrences have the same idempotency key.
+ */
 
 import { assert } from "./assert.ts";
 import type { RecurrenceOf } from "./checks/audit-timers.ts";
-import { definitionKey, ownDefinition, type TimerDefinition } from "./definition.ts";
-import { passedRecord, restartMs } from "./misfire.ts";
-import { asksForAnotherRun, type OneShotCall } from "./one-shot.ts";
-import { isDone, Status } from "./outcome.ts";
+import { defaultMisfire, definitionKey, oneShotMisfire, ownDefinition, type TimerDefinition } from "./definition.ts";
+import { oldestToRunMs, passedRecord, restartMs } from "./misfire.ts";
+import { Status } from "./outcome.ts";
 import { isEqualPayload } from "./payload-equal.ts";
-import { Kind, type LogRecord, type TimerCreated, type TimerUpdated } from "./record.ts";
+import {
+  Kind,
+  type LogRecord,
+  type RunMissed,
+  type RunSkippedOverlap,
+  type TimerCreated,
+  type TimerUpdated,
+  timerBefore,
+} from "./record.ts";
 import { isFixedDelay, isSameRule, jitterMs, nextOccurrence, type Recurrence } from "./recurrence.ts";
 import type { State } from "./state/state.ts";
 import { isOneShot } from "./timer-kind.ts";
@@ -23,6 +37,8 @@ export interface TimerRequest {
   readonly payload: unknown;
   /** When it was asked for; `after` counts from it. */
   readonly askedAtMs: number;
+  /** Whether the call is a declaration; by default it is a request. */
+  readonly isDeclared?: boolean | undefined;
 }
 
 /** The timers on record, and the time at which they are changed. */
@@ -37,59 +53,82 @@ export interface SchedulePlan {
   /** Gives an outcome to occurrences that were due under the old schedule; must be written before `change`. */
   readonly missed: LogRecord | undefined;
   readonly change: TimerCreated | TimerUpdated;
+  /** The outcome of a one-shot that is too old to run; must follow `change` in the same entry. */
+  readonly late?: RunMissed;
 }
-
-/** What the rule for one-shots needs to know about the calling process. */
-type Caller = Pick<OneShotCall, "isFirst" | "isStarting">;
 
 /**
  * The records that make the timer match `request`; undefined if it already does. `definitionField`: the definition as the record has it.
- * Due times stay if the schedule does.
+ * Due times stay if the schedule does, unless the call asks for another run of a one-shot.
  */
 export function planSchedule(
   planning: Planning,
   request: TimerRequest,
   definitionField: unknown,
-  caller: Caller = { isFirst: true, isStarting: true },
 ): SchedulePlan | undefined {
   const { state } = planning;
   const { timers } = state;
-  const { id, definition, key, atMs } = request;
+  const { id, definition, key, atMs, isDeclared = false } = request;
   const payload = request.payload ?? null;
   const slot = timers.slotOf(id);
   if (slot === undefined || timers.status.get(slot) === Status.CANCELLED) {
-    const [anchorMs, nextAtMs] = firstTimes(planning, request);
-    return { change: [Kind.TIMER_CREATED, id, definitionField, anchorMs, nextAtMs, payload], missed: undefined };
+    const [anchorMs, nextAtMs] = firstTimes(planning, request, latestBefore(planning, slot));
+    const change: TimerCreated = [Kind.TIMER_CREATED, id, definitionField, anchorMs, nextAtMs, payload];
+    return withLateness(planning, request, { change, missed: undefined });
   }
   const timer = timers.reference(slot);
   const isSamePayload = isEqualPayload(timers.payload(slot), payload);
   const isSameDefinition =
     state.definitions.keyOf(timers.definition.get(slot)) === key ||
     isSameApartFromTask(state.definitionOf(slot), definition);
-  const isSame =
+  const isSameSchedule =
     (isSameDefinition || isSameRule(state.definitionOf(slot), definition)) &&
     (atMs === undefined || atMs === timers.anchorMs.get(slot));
-  const isAnother =
-    isSame &&
-    isOneShot(definition) &&
-    asksForAnotherRun({
-      ...caller,
-      isAt: atMs !== undefined,
-      isSamePayload,
-      hasBegun: timers.nextAtMs.get(slot) === 0,
-      isDone: isDone(timers.status.get(slot)),
-    });
-  if (isSame && !isAnother) {
+  // The run of a one-shot keeps its payload, so another payload needs another run.
+  const isOtherWork = isOneShot(definition) && !isSamePayload && timers.nextAtMs.get(slot) === 0;
+  if (isSameSchedule && !isOtherWork && !asksForRun(request)) {
     if (isSameDefinition && isSamePayload) return undefined;
     return { change: [Kind.TIMER_UPDATED, timer, definitionField, 0, -1, payload], missed: undefined };
   }
   const missed = missedBefore(planning, slot, "updated");
-  const [anchorMs, nextAtMs] = firstTimes(planning, request, slot, isAnother);
-  if (isAnother)
-    return { change: [Kind.TIMER_UPDATED, timer, definitionField, anchorMs, nextAtMs, payload, 1], missed };
+  const lastMs = Math.max(timers.lastScheduledAtMs.get(slot), missed?.[3] ?? 0);
+  // The instant has run already, under an earlier schedule. Only a request for a one-shot that was moved meanwhile needs another run.
+  const another = isOneShot(state.definitionOf(slot)) ? 1 : 0;
+  if (atMs === lastMs && isSamePayload && missed === undefined && (isDeclared || another === 0)) {
+    return { change: [Kind.TIMER_UPDATED, timer, definitionField, atMs, atMs, payload], missed };
+  }
+  const [anchorMs, nextAtMs] = firstTimes(planning, request, lastMs, timers.aheadOf(slot));
   const waitsForFinish = isFixedDelay(definition) && state.runs.ofSlot(slot).some((run) => !run.isManual);
   const nextMs = waitsForFinish ? 0 : nextAtMs;
-  return { change: [Kind.TIMER_UPDATED, timer, definitionField, anchorMs, nextMs, payload], missed };
+  const change: TimerUpdated = [Kind.TIMER_UPDATED, timer, definitionField, anchorMs, nextMs, payload, another];
+  return withLateness(planning, request, { change, missed });
+}
+
+/** Whether each such call asks for a run of its own. Other calls name the state that they want, so a repetition changes nothing. */
+export function asksForRun({ definition, isDeclared }: TimerRequest): boolean {
+  return definition.schedule.kind === "after" && isDeclared !== true;
+}
+
+/** The latest due time of the cancelled timer in `slot`; 0 for none, and if the clock was set back since. */
+function latestBefore({ state, nowMs }: Planning, slot: number | undefined): number {
+  const lastMs = slot === undefined ? 0 : state.timers.lastScheduledAtMs.get(slot);
+  return lastMs > nowMs ? 0 : lastMs;
+}
+
+/** Adds the outcome of an `at` that is too old to run, if the scheduler could not tell that from the due time. */
+function withLateness({ state, nowMs }: Planning, request: TimerRequest, plan: SchedulePlan): SchedulePlan {
+  const { definition, atMs, isDeclared } = request;
+  if (atMs === undefined) return plan;
+  const dueMs = plan.change[4];
+  const isOverLimit = dueMs !== atMs && atMs < oldestToRunMs(definition, nowMs);
+  // An application may declare a one-shot of last year. It must not run on each machine where the application is installed.
+  const isOutdated =
+    isDeclared === true &&
+    definition.misfire.withinMs === oneShotMisfire.withinMs &&
+    atMs < state.lived.settledMs(state.atMs, nowMs) - defaultMisfire.withinMs;
+  return isOverLimit || isOutdated
+    ? { ...plan, late: [Kind.RUN_MISSED, timerBefore, dueMs, dueMs, 1, 0, "late"] }
+    : plan;
 }
 
 /** The options that the task decides are looked up when an attempt begins. */
@@ -103,7 +142,7 @@ export function missedBefore(
   { state, recurrences, nowMs }: Planning,
   slot: number,
   reason: "updated" | "cancelled" | "paused",
-): LogRecord | undefined {
+): RunMissed | RunSkippedOverlap | undefined {
   const { timers } = state;
   const firstMs = timers.nextAtMs.get(slot);
   if (firstMs === 0 || firstMs > nowMs) return undefined;
@@ -116,27 +155,25 @@ export function missedBefore(
   return passedRecord(timers.reference(slot), recurrences.of(state, slot), { firstMs, untilMs, nowMs }, reason);
 }
 
-/**
- * The instant from which a new schedule counts, and its first due time. `isAnother`: the instant of `at` has passed,
- * but there must be a run.
- */
+/** The instant from which a new schedule counts, and its first due time. `lastMs`: the latest due time that has had its turn. */
 function firstTimes(
-  { state, recurrences, nowMs }: Planning,
+  { recurrences, nowMs }: Planning,
   { id, definition, atMs = 0, askedAtMs }: TimerRequest,
-  slot?: number,
-  isAnother = false,
+  lastMs: number,
+  ahead?: Recurrence["ahead"],
 ): readonly [anchorMs: number, nextAtMs: number] {
-  // Where the wall clock was set back, occurrences up to this one have had their turn.
-  const lastMs = slot === undefined ? 0 : state.timers.lastScheduledAtMs.get(slot);
   const { schedule } = definition;
-  if (schedule.kind === "at") return [atMs, isAnother ? lastMs + 1 : atMs];
+  if (schedule.kind === "at") return [atMs, unusedMs(atMs, lastMs, nowMs)];
   if (schedule.kind === "after") {
-    // Another occurrence than the latest one, and so at another time.
-    const fromMs = askedAtMs + schedule.afterMs === lastMs ? askedAtMs + 1 : askedAtMs;
-    return [fromMs, fromMs + schedule.afterMs];
+    const dueMs = unusedMs(askedAtMs + schedule.afterMs, lastMs, nowMs);
+    return [dueMs - schedule.afterMs, dueMs];
   }
   const doneMs = Math.max(nowMs, lastMs);
-  const ahead = slot === undefined ? undefined : state.timers.aheadOf(slot);
   const recurrence = { ...recurrences.make(id, definition, nowMs), ahead };
   return [nowMs, nextOccurrence(recurrence, doneMs) ?? restartMs(definition, doneMs)];
+}
+
+/** The due time for a one-shot of `wantedMs`: after `lastMs`. If the clock was set back, the one-shot does not wait until it has caught up. */
+function unusedMs(wantedMs: number, lastMs: number, nowMs: number): number {
+  return wantedMs === lastMs || (wantedMs < lastMs && lastMs <= nowMs) ? lastMs + 1 : wantedMs;
 }

@@ -6,7 +6,10 @@ import type { AttemptOutcome, Ending, RunOutcome } from "./outcome.ts";
 import type { LoggedDetails } from "./record.ts";
 import type { TargetSpec } from "./target.ts";
 
-/** What a timer is doing. `paused`: also while a run continues. `orphaned`: on record, but nothing here can execute it. */
+/**
+ * What a timer is doing. `paused`: also while a run continues. `orphaned`: on record, but nothing here can execute it. `missed`: it has ended,
+ * and its last occurrence did not run.
+ */
 export type TimerState =
   | "scheduled"
   | "running"
@@ -16,12 +19,13 @@ export type TimerState =
   | "orphaned"
   | "completed"
   | "dead"
+  | "missed"
   | "cancelled";
 
 /** Every state a timer can be in. */
 export const timerStates: readonly TimerState[] = [
   ...(["scheduled", "running", "retrying", "waiting", "paused"] as const),
-  ...(["orphaned", "completed", "dead", "cancelled"] as const),
+  ...(["orphaned", "completed", "dead", "missed", "cancelled"] as const),
 ];
 
 /** An error as events and history show it. */

@@ -3,6 +3,7 @@
 import type { TimerDefinition } from "../core/definition.ts";
 import type { KronError } from "../core/errors.ts";
 import { idempotencyKeyOf } from "../core/idempotency-key.ts";
+import { payloadOfRun } from "../core/payload-copy.ts";
 import { formatRunId, lastAttemptOf, type Run } from "../core/run.ts";
 import type { TargetSpec } from "../core/target.ts";
 import type { AttemptHandle, AttemptOrder } from "../ports.ts";
@@ -97,7 +98,7 @@ export class Order implements AttemptOrder {
   }
 
   get payload(): unknown {
-    return this.#run.payload ?? this.#timerPayload;
+    return payloadOfRun(this.#run.payload, this.#timerPayload);
   }
 
   get idempotencyKey(): string {

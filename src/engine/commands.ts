@@ -4,17 +4,16 @@ import type { Outcome } from "../core/applied.ts";
 import { BusyMap } from "../core/busy-map.ts";
 import { encodeDefinition } from "../core/definition.ts";
 import { KronError } from "../core/errors.ts";
-import { oldestToRunMs } from "../core/misfire.ts";
-import { Status } from "../core/outcome.ts";
+import { isDone, Status } from "../core/outcome.ts";
 import { Kind, type LogRecord } from "../core/record.ts";
 import { formatRunId } from "../core/run.ts";
-import { missedBefore, type Planning, planSchedule } from "../core/schedule-plan.ts";
+import { asksForRun, missedBefore, type Planning, planSchedule } from "../core/schedule-plan.ts";
 import { isReboot } from "../core/state/definition-table.ts";
-import { formatInstant } from "../core/time/instant.ts";
 import { isOneShot } from "../core/timer-kind.ts";
 import type { Engine } from "./engine.ts";
 import { findTimer } from "./find-timer.ts";
-import { type Registration, type ScheduledTimers, whyRowMayNotChange } from "./registration.ts";
+import { type GivenCallbacks, type Registration, whyRowMayNotChange } from "./registration.ts";
+import { taskOf, whyTaken } from "./taken-id.ts";
 
 /** The result of `schedule`. `queued`: kept in memory until `start`. `replaced`: a later call for the timer took its place. */
 export interface ScheduleResult {
@@ -39,7 +38,7 @@ export interface ChangeResult {
 interface ScheduleCall {
   readonly registration: Registration;
   readonly attach: ((slot: number) => void) | undefined;
-  readonly caller: ScheduledTimers | undefined;
+  readonly caller: GivenCallbacks | undefined;
 }
 
 /** A `schedule` call that waits. A later one replaces it. */
@@ -81,19 +80,18 @@ export class Commands {
 
   /**
    * Creates or updates the timer, if its definition is new. `attach` gets its slot before any run can start. Of several waiting calls, only
-   * the last is carried out, as a timer may be postponed with each request. `caller`: what the calling process has scheduled before, see
-   * `asksForAnotherRun`; default nothing.
+   * the last is carried out, as a timer may be postponed with each request. `caller`: the callbacks that the calling process has given
+   * before. Rejects with `KRON_ID_TAKEN`.
    */
   schedule(
     registration: Registration,
     attach?: ScheduleCall["attach"],
-    caller?: ScheduledTimers,
+    caller?: GivenCallbacks,
   ): Promise<ScheduleResult> {
     const { id } = registration;
     const call: ScheduleCall = { registration, attach, caller };
     const next = this.#next.get(id);
-    // A row may be refused, so it must not take the place of another call.
-    if (next !== undefined && registration.isRow !== true) {
+    if (next !== undefined && mayReplace(registration, next.call.registration)) {
       next.call = call;
       return resultOf(next, registration);
     }
@@ -136,19 +134,26 @@ export class Commands {
     const { data, taskDefaults } = this.#engine;
     const slot = this.#timers.slotOf(id);
     const isNew = slot === undefined || this.#timers.status.get(slot) === Status.CANCELLED;
-    const asking = {
-      isFirst: isNew || caller?.has(slot, this.#timers.reference(slot)) !== true,
-      isStarting: caller?.isStarting(this.#engine.clock.monotonicMs()) !== false,
-    };
+    const declaresLate = registration.isDeclared !== true && this.#givesCallback(call, slot);
+    const asked = declaresLate ? { ...registration, isDeclared: true } : registration;
+    const requestId = requestOf(asked);
+    const isRepeated = requestId !== undefined && data.requests.get(requestId) !== undefined;
+    const taken = isNew || isRepeated ? undefined : whyTaken(data.definitionOf(slot), asked, "schedule");
+    if (taken !== undefined) {
+      reject(taken);
+      return false;
+    }
     const filled = taskDefaults.fill(registration);
     const number = data.definitions.numberOf(filled.key);
     // A shared definition's number is shorter than the definition.
     const definition = number === 0 ? encodeDefinition(filled.definition) : number;
-    const plan = planSchedule(this.#planning(), registration, definition, asking);
+    const plan = isRepeated ? undefined : planSchedule(this.#planning(), asked, definition);
     if (plan === undefined) {
-      const same = findTimer(data, id);
-      attach(same);
-      this.#engine.noteCallback(same);
+      // The timer of a repeated request may have been cancelled since.
+      if (!isNew) {
+        attach(slot);
+        this.#engine.noteCallback(slot);
+      }
       resolve({ timerId: id, action: "unchanged" });
       return false;
     }
@@ -160,8 +165,8 @@ export class Commands {
       reject(obstacle);
       return false;
     }
-    const { missed, change } = plan;
-    this.#warnIfOver(registration, change[4], isNew ? undefined : this.#timers.createdAtMs.get(slot));
+    const { missed, change, late } = plan;
+    this.#warnIfOver(registration, change[4]);
     if (!isNew) {
       this.#proposeMissed(slot, missed);
       this.#engine.scheduler.hold(slot);
@@ -188,25 +193,29 @@ export class Commands {
         this.#schedule(call, resolve, reject, tries + 1);
       }
     };
-    this.#engine.ledger.propose(change, settle, weightOf(registration));
+    const { ledger } = this.#engine;
+    const propose = (): void => {
+      ledger.propose(change, settle, weightOf(registration));
+      if (late !== undefined) ledger.propose(late, goesWithChange);
+    };
+    if (late === undefined && requestId === undefined) propose();
+    else ledger.together(requestId, propose);
     return true;
   }
 
+  /** Whether the process only gives a one-shot its callback: it does so for the first time, and is starting or the one-shot waits for it. */
+  #givesCallback({ registration: { definition }, caller }: ScheduleCall, slot: number | undefined): boolean {
+    if (caller === undefined || definition.target.kind !== "callback" || !isOneShot(definition)) return false;
+    if (slot !== undefined && caller.has(slot, this.#timers.reference(slot))) return false;
+    if (caller.isStarting(this.#engine.clock.monotonicMs())) return true;
+    return slot !== undefined && !isDone(this.#timers.status.get(slot)) && !this.#engine.canRun(slot);
+  }
+
   /** Warns about a timer that will never run. `nextAtMs` is 0 if it is not due again. */
-  #warnIfOver(
-    { id, definition, atMs = Number.POSITIVE_INFINITY }: Registration,
-    nextAtMs: number,
-    madeAtMs = this.#engine.clock.nowMs(),
-  ): void {
-    const { logger, clock } = this.#engine;
+  #warnIfOver({ id, definition }: Registration, nextAtMs: number): void {
     const { schedule } = definition;
-    if (nextAtMs === 0 && schedule.kind === "cron" && !isReboot(definition)) {
-      logger.warn({ timerId: id, schedule }, "All times of this schedule have passed; it never runs");
-    }
-    if (atMs < oldestToRunMs(definition, clock.nowMs(), madeAtMs)) {
-      const at = formatInstant(atMs);
-      logger.warn({ timerId: id, at }, "The time of this one-shot is too long ago; it does not run");
-    }
+    if (nextAtMs !== 0 || schedule.kind !== "cron" || isReboot(definition)) return;
+    this.#engine.logger.warn({ timerId: id, schedule }, "All times of this schedule have passed; it never runs");
   }
 
   async pause(id: string): Promise<ChangeResult> {
@@ -391,6 +400,21 @@ export class Commands {
 /** The approximate size of a registration's record. With a target, the length of `key` shows the size of the definition. */
 export function weightOf({ key, payloadBytes }: Registration): number {
   return 256 + payloadBytes + (key.length > 256 ? 3 * key.length : 0);
+}
+
+/** The id of the request in the log; undefined if a repetition does no harm. It includes the id of the timer, and with it the tenant. */
+function requestOf(registration: Registration): string | undefined {
+  const { id, requestId } = registration;
+  return requestId !== undefined && asksForRun(registration) ? `schedule ${id}\n${requestId}` : undefined;
+}
+
+/**
+ * Whether a later call makes an earlier one needless. A declaration does not carry out a request. A row of the outbox, or a call for another
+ * task, may be refused.
+ */
+function mayReplace(later: Registration, earlier: Registration): boolean {
+  if (later.isRow === true || (later.isDeclared === true && earlier.isDeclared !== true)) return false;
+  return earlier.requestId === undefined && taskOf(later.definition) === taskOf(earlier.definition);
 }
 
 /** The result for the call that made `registration`. */

@@ -396,7 +396,7 @@ export class Engine implements LedgerListener {
         this.workforce.applied(record);
         this.scheduler.tasks.limits.applied(record);
       }
-      if (!isFollowing) this.#stalls.applied(record, outcome, this.scheduler.tasks);
+      if (!isFollowing) this.#stalls.applied(entry[0], record, outcome, this.scheduler.tasks);
       emitRecord(events, this.data, entry[0], record, outcome);
     }
     // Must come first: its record must precede the ends of runs that begin now, see `TimersForgotten`.

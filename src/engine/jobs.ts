@@ -2,7 +2,7 @@
 
 import type { Outcome } from "../core/applied.ts";
 import { assert } from "../core/assert.ts";
-import { encodeDefinition } from "../core/definition.ts";
+import { encodeDefinition, type TimerDefinition } from "../core/definition.ts";
 import { KronError } from "../core/errors.ts";
 import { isPlainObject } from "../core/options/option-reader.ts";
 import { Status } from "../core/outcome.ts";
@@ -14,6 +14,7 @@ import { type ScheduleResult, weightOf } from "./commands.ts";
 import type { Engine } from "./engine.ts";
 import type { Recurrences } from "./recurrences.ts";
 import { type Registration, readRegistration } from "./registration.ts";
+import { refuseTakenIds, whyTaken } from "./taken-id.ts";
 
 /** The most bytes of payloads in one call; they must fit into one entry of the log. */
 const payloadBytesMax = 8 * 1024 * 1024;
@@ -42,6 +43,7 @@ export function readJobTimer(id: unknown, options: object, recurrences: Recurren
     payload: heldPayload(payload),
     payloadBytes,
     askedAtMs: nowMs,
+    isDeclared: false,
   };
 }
 
@@ -74,7 +76,7 @@ export class Jobs {
 
   /**
    * Makes jobs with one entry of the log. Resolves when they are durable. A job whose id exists is `unchanged`. Throws
-   * `KRON_PAYLOAD_INVALID` if the payloads are too large together.
+   * `KRON_ID_TAKEN`, and `KRON_PAYLOAD_INVALID` if the payloads are too large together.
    */
   async enqueue(jobs: readonly Registration[]): Promise<ScheduleResult[]> {
     const bytes = jobs.reduce((sum, { payloadBytes }) => sum + payloadBytes, 0);
@@ -86,6 +88,8 @@ export class Jobs {
       );
     }
     this.#engine.requireOpen();
+    // No job of a list is made if one of them is refused.
+    if (jobs.length > 1) refuseTakenIds(jobs, (id) => this.#held(id));
     const results: Promise<ScheduleResult>[] = [];
     this.#engine.ledger.together(undefined, () => {
       for (const job of jobs) results.push(this.#make(job));
@@ -95,7 +99,11 @@ export class Jobs {
 
   #make(job: Registration): Promise<ScheduleResult> {
     const { id } = job;
-    if (this.#isKnown(id)) return Promise.resolve({ timerId: id, action: "unchanged" });
+    const held = this.#held(id);
+    if (held !== undefined) {
+      const taken = whyTaken(held, job, "enqueue");
+      return taken === undefined ? Promise.resolve({ timerId: id, action: "unchanged" }) : Promise.reject(taken);
+    }
     return new Promise((resolve, reject) => {
       const settle = (outcome: Outcome | undefined, error: KronError | undefined): void => {
         if (outcome === undefined) reject(error);
@@ -114,9 +122,12 @@ export class Jobs {
     });
   }
 
-  #isKnown(id: string): boolean {
-    const { timers } = this.#engine.data;
-    const slot = timers.slotOf(id);
-    return slot !== undefined && timers.status.get(slot) !== Status.CANCELLED;
+  /** The definition of the timer with this id; undefined if the id is free. */
+  #held(id: string): TimerDefinition | undefined {
+    const { data } = this.#engine;
+    const slot = data.timers.slotOf(id);
+    return slot === undefined || data.timers.status.get(slot) === Status.CANCELLED
+      ? undefined
+      : data.definitionOf(slot);
   }
 }

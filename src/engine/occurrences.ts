@@ -88,7 +88,7 @@ export class Occurrences {
     const { definition } = recurrence;
     const { ledger } = this.#deps;
     const timer = this.#state.timers.reference(slot);
-    const plan = planMisfires(recurrence, span.firstMs, span.untilMs, this.#state.timers.createdAtMs.get(slot));
+    const plan = planMisfires(recurrence, span.firstMs, span.untilMs);
     const { missed, runAtMs } = plan;
     const nextAtMs = plan.nextAtMs === 0 && runAtMs === undefined ? restartMs(definition, span.nowMs) : plan.nextAtMs;
     if (missed !== undefined) {

@@ -2,13 +2,14 @@
 
 import { definitionKey, type TimerDefinition } from "../core/definition.ts";
 import { KronError } from "../core/errors.ts";
-import { startingMs } from "../core/one-shot.ts";
+import { optionError } from "../core/options/option-reader.ts";
 import { parseScheduleOptions } from "../core/options/options.ts";
 import { heldPayload } from "../core/payload-copy.ts";
 import { refuseRedacted } from "../core/redact.ts";
 import type { TimerRequest } from "../core/schedule-plan.ts";
 import { floatColumn } from "../core/state/column.ts";
 import { splitScopedId } from "../core/tenant.ts";
+import { formatInstant } from "../core/time/instant.ts";
 import { isOneShot } from "../core/timer-kind.ts";
 import type { Recurrences } from "./recurrences.ts";
 
@@ -16,6 +17,8 @@ import type { Recurrences } from "./recurrences.ts";
 export interface Registration extends TimerRequest {
   /** The bytes of the payload. */
   readonly payloadBytes: number;
+  /** Names a call that may be sent twice because its answer was lost. It then takes effect once. */
+  readonly requestId?: string | undefined;
   /** Whether it is a row of the outbox, which may change only a job: see `whyRowMayNotChange`. */
   readonly isRow?: boolean | undefined;
 }
@@ -32,13 +35,19 @@ export function whyRowMayNotChange(id: string, held: TimerDefinition, asked: Tim
   return new KronError("KRON_FORBIDDEN", message, { hint: "Use another id, or call kron.schedule() after the commit" });
 }
 
-/** The timers that one process has scheduled since it began, by slot. */
-export class ScheduledTimers {
+/** How long after `start()` a process may still give its callbacks, as it may wait for a database first. */
+const startingMs = 60_000;
+
+/**
+ * The timers that one process has given a callback. Each process has to give its callbacks again, and may do so after `start()`. Such a call
+ * is a declaration, too.
+ */
+export class GivenCallbacks {
   /** The reference of the timer in each slot at that time, plus 1. It shows whether the slot belongs to another timer now. */
   readonly #references = floatColumn();
   #startEndsMonotonicMs = Number.POSITIVE_INFINITY;
 
-  /** `start()` has ended. For `startingMs` from now, the process may continue to schedule the timers that it schedules at each start. */
+  /** `start()` has ended. */
   endStart(monotonicMs: number): void {
     this.#startEndsMonotonicMs = monotonicMs + startingMs;
   }
@@ -62,6 +71,7 @@ export function readRegistration(
   options: unknown,
   recurrences: Recurrences,
   askedAtMs: number,
+  isDeclared = false,
 ): Registration {
   const request = parseScheduleOptions(id, options, (schedule) =>
     // The id is checked before the schedule.
@@ -69,6 +79,7 @@ export function readRegistration(
   );
   const { definition, atMs, payload, payloadBytes } = request;
   refuseRedacted(definition.target, "A timer is shown without its secrets: give the target with them");
+  if (atMs !== undefined) refuseSeconds(atMs, askedAtMs);
   // One literal: copying members would take half of the time when an application schedules 100,000 timers.
   return {
     id: request.id,
@@ -78,5 +89,13 @@ export function readRegistration(
     payload: heldPayload(payload),
     payloadBytes,
     askedAtMs,
+    isDeclared,
   };
+}
+
+/** Seconds in place of milliseconds give an instant before 1974. The one-shot would run at once, long before the time that was meant. */
+function refuseSeconds(atMs: number, nowMs: number): void {
+  if (atMs < 1e9 || atMs >= 1e11 || nowMs < 1e12) return;
+  const hint = `If ${atMs} are seconds since 1970, multiply them by 1000`;
+  throw optionError("at", `Expected at to be a recent or future time, got ${formatInstant(atMs)}`, hint);
 }

@@ -3,7 +3,7 @@
 import type { Outcome } from "../core/applied.ts";
 import { isKronError, KronError } from "../core/errors.ts";
 import { outcomeOf } from "../core/outcome.ts";
-import { checkPayload } from "../core/payload.ts";
+import { heldBytes } from "../core/payload-copy.ts";
 import { Kind, type LogRecord } from "../core/record.ts";
 import { formatRunId, parseRunId, type Run } from "../core/run.ts";
 import type { HistorySource } from "../core/state/history.ts";
@@ -99,8 +99,7 @@ export class RunCommands {
       });
     }
     const payload = this.#payloadThatDied(timerId, slot);
-    const payloadBytes = payload === undefined ? 0 : checkPayload(payload, "payload");
-    const { runId, state } = await this.#commands.trigger(timerId, payload, payloadBytes, requestId);
+    const { runId, state } = await this.#commands.trigger(timerId, payload, heldBytes(payload), requestId);
     return { timerId, runId, state, isNewRun: true };
   }
 

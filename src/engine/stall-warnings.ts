@@ -1,13 +1,15 @@
-/** Reports hidden reasons why timers do not run: missing callbacks and tasks, and attempts that hold all slots. */
+/** Reports hidden reasons why timers do not run: missing callbacks and tasks, attempts that hold all slots, and missed occurrences. */
 
 import type { Outcome } from "../core/applied.ts";
 import { KronError } from "../core/errors.ts";
 import { Status } from "../core/outcome.ts";
-import { Kind, type LogRecord } from "../core/record.ts";
+import { Kind, type LogRecord, type RunMissed } from "../core/record.ts";
 import { formatRunId, type Run } from "../core/run.ts";
 import type { State } from "../core/state/state.ts";
 import { didYouMean } from "../core/suggest.ts";
 import type { Tenant } from "../core/tenant.ts";
+import { formatInstant } from "../core/time/instant.ts";
+import { isOneShot } from "../core/timer-kind.ts";
 import type { Logger, Runner } from "../ports.ts";
 import type { EventSink } from "./events.ts";
 import type { Scheduler } from "./scheduler.ts";
@@ -19,6 +21,8 @@ const slotWaitMsMax = 60_000;
 const taskWaitMsMax = 10_000;
 /** The most timers and runs that a message names. */
 const namedMax = 5;
+/** The most timers whose missed occurrences are logged in a minute: one-shots, and as many others. */
+const missedTimersMax = 10;
 
 /** The parts that `StallWarnings` needs. */
 export interface StallWarningsDeps {
@@ -37,6 +41,9 @@ export class StallWarnings {
   #hasWarnedOfSlots = false;
   /** Reported tasks without a process, with the tenant for whose timers there is none; undefined if there is none at all. */
   readonly #missing = new Map<string, Tenant | undefined>();
+
+  /** The timers whose missed occurrences were logged, in the latest minute that had any. */
+  #missed = { minute: 0, oneShots: new Set<string>(), others: new Set<string>() };
 
   constructor(deps: StallWarningsDeps) {
     this.#deps = deps;
@@ -73,13 +80,34 @@ export class StallWarnings {
     );
   }
 
-  /** Call it with each applied record, so that a wrong name of a task is reported at once. */
-  applied(record: LogRecord, outcome: Outcome, offers: TaskOffers): void {
-    if (record[0] !== Kind.TIMER_CREATED || outcome.kind !== "timer") return;
+  /** Call it with each applied record, so that missed occurrences and a wrong name of a task are reported at once. */
+  applied(atMs: number, record: LogRecord, outcome: Outcome, offers: TaskOffers): void {
+    if (outcome.kind !== "timer") return;
+    if (record[0] === Kind.RUN_MISSED) this.#logMissed(atMs, record, outcome.slot);
+    if (record[0] !== Kind.TIMER_CREATED) return;
     const task = offers.taskOf(outcome.slot);
     // Names are compared only if the task is missing, as that takes long and most timers are jobs.
     if (task === undefined || this.#missing.has(task) || offers.isHeld(task)) return;
     if (didYouMean(task, offers.held()) !== undefined) this.#warnOfTask(task, 1, offers);
+  }
+
+  /** Occurrences that a user has paused, changed or cancelled need no line. */
+  #logMissed(atMs: number, [, , firstAtMs, , count, , reason]: RunMissed, slot: number): void {
+    if (reason !== "late" && reason !== "orphaned") return;
+    const { state, logger } = this.#deps;
+    const minute = Math.floor(atMs / 60_000);
+    if (minute !== this.#missed.minute) this.#missed = { minute, oneShots: new Set(), others: new Set() };
+    const logged = isOneShot(state.definitionOf(slot)) ? this.#missed.oneShots : this.#missed.others;
+    const timerId = state.timers.idOf(slot) ?? "";
+    if (logged.size > missedTimersMax || logged.has(timerId)) return;
+    if (logged.add(timerId).size > missedTimersMax) {
+      logger.warn({}, "More timers miss their runs than are logged; see their history");
+      return;
+    }
+    const first = formatInstant(firstAtMs);
+    const what = count === 1 ? `the run of ${first} was missed` : `${count} runs from ${first} on were missed`;
+    const why = reason === "late" ? "it was too late to run, see the option misfire" : "the timer has no callback";
+    logger.warn({ timerId, count, reason }, `${timerId}: ${what}; ${why}`);
   }
 
   /** Reports a task without a process, once until a process has it. `tenant`: if only workers of other tenants have it. */

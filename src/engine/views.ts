@@ -127,22 +127,22 @@ export function stateOf(state: State, slot: number, prospect: Prospect): TimerSt
   // Also while its last run continues: otherwise nothing would tell that it has to be resumed.
   if (status === Status.PAUSED) return "paused";
   if (timers.runningRuns.get(slot) > 0) return "running";
-  switch (status) {
-    case Status.COMPLETED:
-      return "completed";
-    case Status.DEAD:
-      return hasDied(timers, slot) ? "dead" : "completed";
-    case Status.CANCELLED:
-      return "cancelled";
-    default:
-  }
-  if (isOver(state, slot)) return "completed";
+  if (status === Status.CANCELLED) return "cancelled";
+  if (isOver(state, slot)) return endOf(timers, slot);
   if (prospect === "orphaned") return "orphaned";
   if (timers.liveRuns.get(slot) > waiting) return "retrying";
   return waiting > 0 || prospect === "unclaimed" ? "waiting" : "scheduled";
 }
 
-/** Whether a cron schedule has no more due times, and no run is left that could set one. */
+/** The state of a timer that has ended. A run by hand that succeeds makes up for one that died or was missed. */
+function endOf(timers: TimerTable, slot: number): TimerState {
+  if (hasDied(timers, slot)) return "dead";
+  const outcome = outcomeOf(timers.lastOutcome.get(slot));
+  const isMissed = timers.status.get(slot) === Status.MISSED ? outcome !== "SUCCEEDED" : outcome === "MISSED";
+  return isMissed ? "missed" : "completed";
+}
+
+/** Whether the schedule has no more due times, and no run is left that could set one. */
 function isOver(state: State, slot: number): boolean {
   const { timers } = state;
   return timers.nextAtMs.get(slot) === 0 && timers.liveRuns.get(slot) === 0 && !isReboot(state.definitionOf(slot));

@@ -18,7 +18,7 @@ import { killMsMax } from "../engine/dispatcher.ts";
 import { Engine } from "../engine/engine.ts";
 import type { EventSink } from "../engine/events.ts";
 import type { Recurrences } from "../engine/recurrences.ts";
-import { type Registration, ScheduledTimers } from "../engine/registration.ts";
+import { GivenCallbacks, type Registration } from "../engine/registration.ts";
 import type { JournalNotice } from "../journal/notice.ts";
 import { asOpenError } from "../journal/opening.ts";
 import type { Clock, Logger, Runner } from "../ports.ts";
@@ -99,7 +99,7 @@ export class Embedded {
   readonly #opened: Opened;
   readonly #clock: Clock;
   /** Timers that this process has scheduled; those of its clients are not included. */
-  readonly #scheduled = new ScheduledTimers();
+  readonly #scheduled = new GivenCallbacks();
   readonly #stopWatching: (() => void) | undefined;
   /** Whether runs in other processes continue with the next start. */
   readonly #isResumable: boolean;

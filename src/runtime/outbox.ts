@@ -13,23 +13,25 @@ import { checkJsonPayload } from "../client/json-value.ts";
 import type { KronSettings } from "../config/kron-options.ts";
 import { type TargetChoice, withZone } from "../config/schedule-call.ts";
 import type { OutboxSettings } from "../config/store-options.ts";
+import type { TimerDefinition } from "../core/definition.ts";
 import { describe } from "../core/describe.ts";
 import { isKronError, KronError, type KronErrorCode, messageOf } from "../core/errors.ts";
 import { parseExactJson } from "../core/exact-json.ts";
-import { isMadeTooLate } from "../core/misfire.ts";
 import { type Job, type JobOptions, readEnqueue } from "../core/options/job-options.ts";
 import { isPlainObject, optionError, type RawOptions } from "../core/options/option-reader.ts";
 import { type PlainData, type ScheduleOptions, scheduleChoices } from "../core/options/options.ts";
 import { ownTargets } from "../core/options/target-options.ts";
 import { isSameRule } from "../core/recurrence.ts";
 import { ofTenant, splitScopedId, type Tenant } from "../core/tenant.ts";
-import { type DurationInput, durationMsMax, parseDuration } from "../core/time/duration.ts";
+import { type DurationInput, parseDuration } from "../core/time/duration.ts";
 import { formatInstant } from "../core/time/instant.ts";
 import { isOneShot } from "../core/timer-kind.ts";
+import type { TimerView } from "../core/views.ts";
 import type { ScheduleResult } from "../engine/commands.ts";
 import { readJobTimer } from "../engine/jobs.ts";
 import type { Recurrences } from "../engine/recurrences.ts";
 import { type Registration, readRegistration, whyRowMayNotChange } from "../engine/registration.ts";
+import { refuseTakenIds, taskOf, whyTaken } from "../engine/taken-id.ts";
 import type { CancelWait, Clock } from "../ports.ts";
 import type { Database } from "../postgres/database.ts";
 import {
@@ -79,15 +81,21 @@ export interface OutboxParts {
 const waitMsMin = 10;
 const waitMsMax = 1_000;
 const endMsMax = 2_000;
+/** How long a call waits for the runtime to show existing timers. The transaction of the application is open meanwhile. */
+const lookupMsMax = 500;
 /** Errors of the runtime that are about the job itself, so that another try would fail too. */
 const refusalCodes: ReadonlySet<KronErrorCode> = new Set([
   "KRON_FORBIDDEN",
   "KRON_ID_INVALID",
+  "KRON_ID_TAKEN",
   "KRON_OPTION_INVALID",
   "KRON_PAYLOAD_INVALID",
   "KRON_CRON_INVALID",
   "KRON_ZONE_INVALID",
 ]);
+
+/** A row that was read, or why it is not valid. */
+type Row = { readonly timer: Registration; readonly isJob: boolean } | { readonly error: unknown };
 
 /** The outbox, as one process uses it. */
 export class Outbox {
@@ -115,26 +123,37 @@ export class Outbox {
   within(transaction: Transaction, tenant: Tenant): WithinTransaction {
     const execute = readTransaction(transaction);
     const { settings, outbox, tasks } = this.#parts;
-    const write = async (given: readonly RawOptions[]): Promise<ScheduleResult[]> => {
-      const timers = given.map((job) => this.#read(job, tenant));
+    const write = async (given: readonly RawOptions[], timers: readonly Registration[]): Promise<ScheduleResult[]> => {
       const jobs = tenant === null ? given : given.map((job) => ({ ...job, tenant }));
       for (const timer of timers) await tasks.check(timer);
       const statement = insertIntoOutbox(outbox.schema, jobs.map(toJson));
       await this.#untilTable();
-      for (const timer of timers) if (!isOneShot(timer.definition)) await this.#refuseChange(timer);
       await execute(statement);
       this.#checkSoon();
       return timers.map(({ id }) => ({ timerId: splitScopedId(id).name, action: "queued" }));
     };
     const enqueue = async (...job: readonly unknown[]) => {
-      const written = await write(readEnqueue(job, settings.random).map(({ id, options }) => ({ id, ...options })));
+      const given = readEnqueue(job, settings.random).map(({ id, options }) => ({ id, ...options }));
+      const timers = given.map((one) => this.#read(one, tenant));
+      const asked = (Array.isArray(job[0]) ? job[0] : [job[2]]) as readonly (JobOptions | undefined)[];
+      const named = timers.filter((_, at) => asked[at]?.id !== undefined);
+      const held = await this.#lookUp(named);
+      refuseTakenIds(named, (id) => held.get(id)?.definition);
+      const written = await write(given, timers);
       return Array.isArray(job[0]) ? written : written[0];
     };
     return {
       enqueue: enqueue as WithinTransaction["enqueue"],
       schedule: async (id, options) => {
-        const [timer] = await write([withInstant({ ...options, id }, settings.clock.nowMs())]);
-        return timer as ScheduleResult;
+        const nowMs = settings.clock.nowMs();
+        const given = withInstant({ ...options, id }, nowMs);
+        const timer = this.#read(given, tenant);
+        const held = (await this.#lookUp([timer])).get(timer.id);
+        if (held !== undefined) refuseChange(held.definition, timer);
+        // With the instant of an earlier call, the row would count as a repetition of it.
+        const isUsed = options.after !== undefined && held?.options.at === given.at;
+        const [written] = await write([isUsed ? withInstant({ ...options, id }, nowMs + 1) : given], [timer]);
+        return written as ScheduleResult;
       },
     };
   }
@@ -209,13 +228,18 @@ export class Outbox {
       await within(this.#clock, this.#connect().catch(ignore), endMsMax);
   }
 
-  /** Throws if the row would be refused, as it gives a recurring timer another schedule. The transaction can then still be rolled back. */
-  async #refuseChange({ id, definition }: Registration): Promise<void> {
-    // The engine decides in any case when it takes the row over.
-    const held = await this.#parts.ask((runtime) => runtime.status(id)).catch(ignore);
-    if (held === undefined || held.state === "cancelled" || isSameRule(held.definition, definition)) return;
-    const refusal = whyRowMayNotChange(id, held.definition, definition);
-    if (refusal !== undefined) throw refusal;
+  /**
+   * The timers that have the ids of `timers` now, by id. So a row that would be refused fails while its transaction can still be rolled back.
+   * Leaves out what the runtime does not show soon; the engine decides in any case when it takes the row over.
+   */
+  async #lookUp(timers: readonly Registration[]): Promise<ReadonlyMap<string, TimerView>> {
+    const held = new Map<string, TimerView>();
+    const find = async ({ id }: Registration): Promise<void> => {
+      const timer = await this.#parts.ask((runtime) => runtime.status(id)).catch(ignore);
+      if (timer !== undefined && timer.state !== "cancelled") held.set(id, timer);
+    };
+    if (timers.length > 0) await within(this.#clock, Promise.all(timers.map(find)), lookupMsMax);
+    return held;
   }
 
   /** The transaction of a call usually commits within moments. */
@@ -265,36 +289,40 @@ export class Outbox {
   }
 
   #take(jobs: readonly OutboxJob[]): Promise<TakenJob[]> {
+    const rows = jobs.map((job) => this.#readRow(job));
+    // Of several rows for one one-shot the last counts. If all were taken over twice, each would move the timer and cause another run.
+    const last = new Map(rows.map((row) => [oneShotOf(row), row]));
+    const isReplaced = (row: Row): boolean => oneShotOf(row) !== undefined && last.get(oneShotOf(row)) !== row;
     // All are proposed in one turn, so they share a write.
-    return this.#parts.ask((runtime) => Promise.all(jobs.map((job) => this.#takeOne(runtime, job))));
+    return this.#parts.ask((runtime) =>
+      Promise.all(rows.map((row, at) => (isReplaced(row) ? "taken" : this.#takeOne(runtime, row, jobs[at]?.text)))),
+    );
   }
 
-  async #takeOne(runtime: Runtime, { key, text, madeAtMs }: OutboxJob): Promise<TakenJob> {
+  #readRow({ key, text, madeAtMs }: OutboxJob): Row {
+    try {
+      if (text === undefined) throw tooLarge();
+      const job = parseExactJson(text);
+      if (!isPlainObject(job)) throw optionError("job", `Expected a job to be an object, got ${describe(job)}`);
+      const isJob = !isScheduled(job);
+      const { tenant = null, ...given } = isJob
+        ? { id: `${String(job.task)}:${key}`, ...job }
+        : withInstant(job, madeAtMs);
+      return { timer: this.#read(given, tenant as Tenant), isJob };
+    } catch (error) {
+      return { error };
+    }
+  }
+
+  async #takeOne(runtime: Runtime, row: Row, text: string | undefined): Promise<TakenJob> {
     const refuse = (error: unknown): TakenJob => {
       const refusal = messageOf(error);
       const details = { job: text?.slice(0, 200), reason: refusal };
       this.#parts.settings.logger.error(details, "A job in the outbox is invalid, and stays there");
       return { refusal };
     };
-    let timer: Registration;
-    let isJob: boolean;
-    try {
-      if (text === undefined) throw tooLarge();
-      const job = parseExactJson(text);
-      if (!isPlainObject(job)) throw optionError("job", `Expected a job to be an object, got ${describe(job)}`);
-      isJob = !isScheduled(job);
-      const { tenant = null, ...given } = isJob
-        ? { id: `${String(job.task)}:${key}`, ...job }
-        : withInstant(job, madeAtMs);
-      timer = this.#read(given, tenant as Tenant);
-      const { definition, atMs } = timer;
-      if (atMs !== undefined && isMadeTooLate(definition, atMs, madeAtMs, this.#parts.settings.clock.nowMs())) {
-        // With a limit, however long, it does not matter that the timer is made only now.
-        timer = this.#read({ ...given, misfire: { within: durationMsMax - 1 } }, tenant as Tenant);
-      }
-    } catch (error) {
-      return refuse(error);
-    }
+    if ("error" in row) return refuse(row.error);
+    const { timer, isJob } = row;
     try {
       await (isJob ? runtime.enqueue([timer]) : runtime.schedule({ ...timer, isRow: true }, undefined));
       return "taken";
@@ -337,6 +365,21 @@ async function openTable(outbox: OutboxSettings, clock: Clock): Promise<Database
     await database.close();
     throw error;
   }
+}
+
+/** Throws if the engine would refuse the row of `schedule`, as the timer has the definition `held`. */
+function refuseChange(held: TimerDefinition, timer: Registration): void {
+  const { id, definition } = timer;
+  const isRepeated = !isOneShot(definition) && isSameRule(held, definition);
+  const refusal =
+    whyTaken(held, timer, "schedule") ?? (isRepeated ? undefined : whyRowMayNotChange(id, held, definition));
+  if (refusal !== undefined) throw refusal;
+}
+
+/** The id and task of a row that schedules a one-shot; undefined for other rows. */
+function oneShotOf(row: Row): string | undefined {
+  if (!("timer" in row) || row.isJob || !isOneShot(row.timer.definition)) return undefined;
+  return `${row.timer.id}\n${taskOf(row.timer.definition)}`;
 }
 
 function isScheduled(options: RawOptions): boolean {

@@ -6,7 +6,10 @@
 import type { ImplementedName } from "../api/implementations.ts";
 import { type InputOf, type OutputOf, takesRequestId } from "../api/operations.ts";
 import { isKronError, KronError } from "../core/errors.ts";
+import { asksForRun } from "../core/schedule-plan.ts";
 import { unknownProcesses } from "../engine/claims.ts";
+import type { ScheduleResult } from "../engine/commands.ts";
+import type { Registration } from "../engine/registration.ts";
 import type { Clock } from "../ports.ts";
 import type { StoreNode } from "../postgres/store-node.ts";
 import type { Callback } from "../runners/callback-context.ts";
@@ -45,7 +48,6 @@ export class StoreRuntime implements Runtime {
   /** Until then this process does not take back a space that it has handed over. */
   #leftUntilMs = 0;
   // These calls can be repeated without a further effect, as jobs have ids.
-  readonly schedule = this.#relay("schedule");
   readonly register = this.#relay("register");
   readonly enqueue = this.#relay("enqueue");
   readonly finished = this.#relay("finished");
@@ -95,6 +97,13 @@ export class StoreRuntime implements Runtime {
 
   get hasEngine(): boolean {
     return this.#current?.hasEngine === true;
+  }
+
+  schedule(registration: Registration, callback: Callback | undefined): Promise<ScheduleResult> {
+    const { random } = this.#parts.settings;
+    // The next owner must know whether the call was carried out.
+    const call = asksForRun(registration) ? { ...registration, requestId: randomId(random) } : registration;
+    return this.#do((runtime) => runtime.schedule(call, callback), true);
   }
 
   ask<Name extends ImplementedName>(name: Name, input: InputOf<Name>): Promise<OutputOf<Name>> {

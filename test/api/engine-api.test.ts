@@ -42,7 +42,7 @@ test("schedule() returns its action, accepts only tasks, and with ifAbsent no ex
   );
   assert.is((await rig.settle(api.schedule(key("a"), mail))).change, "unchanged");
   assert.is((await rig.settle(api.schedule(key("a"), { ...mail, payload: 1 }))).change, "updated");
-  await refuses(rig.settle(api.schedule(key("a"), mail, true)), "KRON_CONFLICT");
+  await refuses(rig.settle(api.schedule(key("a"), mail, { ifAbsent: true })), "KRON_CONFLICT");
   await refuses(rig.settle(api.schedule(key("b"), { every: "1s" })), "KRON_OPTION_INVALID");
   await refuses(
     rig.settle(api.schedule(key("b"), { every: "1s", command: ["rm", "-rf", "/"] })),

@@ -226,7 +226,7 @@ test("add creates a timer that runs a command, leaves it alone, changes it; rm e
 });
 
 test("add says that a time is too long ago, with and without a runtime", () => {
-  const once = ["job", "add", "late", "--at", "2020-01-01T00:00:00Z"];
+  const once = ["job", "add", "late", "--at", "2020-01-01T00:00:00Z", "--misfire", "skip"];
   for (const where of [at, ["--data-dir", scratchDirectory()]]) {
     const { stdout, stderr } = kron([...once, ...where, "--", process.execPath]);
     assert.equal(

@@ -195,7 +195,7 @@ test("without a runtime, a job can be paused, resumed and cancelled before the n
 test("without a runtime, add changes the directory under its lock", () => {
   const added = json("job", "add", "later", "--after", "5m", "--http", "http://127.0.0.1:9/");
   assert.equal([added.action, added.via], ["created", "files"]);
-  assert.is(json("job", "add", "later", "--after", "5m", "--http", "http://127.0.0.1:9/").action, "unchanged");
+  assert.is(json("job", "add", "later", "--after", "5m", "--http", "http://127.0.0.1:9/").action, "updated");
   assert.is(json("job", "add", "later", "--after", "9m", "--http", "http://127.0.0.1:9/").action, "updated");
   assert.is(timer("later").state, "scheduled");
   const said = kron(["job", "add", "other", "--every", "1h", ...at, "--", "true"]);
@@ -205,11 +205,10 @@ test("without a runtime, add changes the directory under its lock", () => {
   assert.equal(json("doctor").problems, []);
 });
 
-test("add with another payload keeps the due time of every schedule, with a runtime and without", async () => {
+test("add with another payload keeps the due time of every schedule but after, with a runtime and without", async () => {
   const directory = join(scratchDirectory(), "data");
   const nextRuns = (payload: number): unknown[] =>
     [
-      ["--after", "1h"],
       ["--at", "2099-01-01T00:00Z"],
       ["--every", "1h"],
       ["--every", "1h", "--overlap", "skip"],

@@ -69,6 +69,21 @@ test("config print reports all errors, in words and as JSON", () => {
   );
 });
 
+test("job add asks for another run of a one-shot, and a sync does not", () => {
+  const once = { after: "1h", http: "https://example.org/" };
+  const at = place({ timers: { once } });
+  const dueMs = (): number =>
+    (kronJson(["job", "list", "--data-dir", at.dataDir]).timers as [{ nextRunAtMs: number }])[0].nextRunAtMs;
+  sync(at);
+  const declaredMs = dueMs();
+  writeFileSync(at.file, JSON.stringify({ timers: { once: { ...once, retry: false } } }));
+  assert.match(sync(at).stdout, /done: 1 .*update/);
+  assert.is(dueMs(), declaredMs);
+  const add = ["job", "add", "once", "--after", "1h", "--http", once.http, "--data-dir", at.dataDir];
+  for (let call = 0; call < 2; call++) assert.is(kronJson(add).action, "updated");
+  assert.ok(dueMs() > declaredMs);
+});
+
 test("a sync creates, changes and prunes timers, and doctor finds no problems", () => {
   const at = place({ timers: { backup, poll: { every: "5m", http: "https://example.org/" } } });
   const dry = sync(at, "--dry-run");

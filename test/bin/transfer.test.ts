@@ -193,21 +193,22 @@ test("what became due while it travelled is judged by the misfire policy of the 
   assert.is(kronJson(["doctor", "--data-dir", dataDir]).verdict, "ok");
 });
 
-test("a one-shot of a task that was due long ago runs after an import", async () => {
+test("a one-shot that was due long ago runs after an import, also in the place of another", async () => {
   const dataDir = fresh();
   const at = Date.now() - 3 * 86_400_000;
+  assert.is(importText(dataDir, [head(), timer("old", { after: "1h", task: "mail" })].join("\n")).exitCode, 0);
   const text = [
     head(),
     timer("at", { at, task: "mail" }, { createdAtMs: at }),
     timer("after", { after: 0, task: "mail" }, { anchorMs: at }),
-    timer("old", { at, task: "mail" }, { createdAtMs: at + 2 * 86_400_000 }),
+    timer("old", { at, task: "mail" }),
   ].join("\n");
-  assert.is(importText(dataDir, text).exitCode, 0);
+  assert.is(importText(dataDir, text, "--on-conflict", "replace").exitCode, 0);
   const target = new Kron({ dataDir, logger: quiet });
   target.task("mail", noop);
   await target.start();
   const outcomes = await Promise.all(["at", "after", "old"].map(async (id) => (await target.finished(id)).outcome));
-  assert.equal(outcomes, ["SUCCEEDED", "SUCCEEDED", "MISSED"]);
+  assert.equal(outcomes, ["SUCCEEDED", "SUCCEEDED", "SUCCEEDED"]);
   await target.shutdown();
   assert.is(kronJson(["doctor", "--data-dir", dataDir]).verdict, "ok");
 });

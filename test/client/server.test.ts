@@ -66,6 +66,41 @@ test("a run is executed, and its result is in the history", async () => {
   await running;
 });
 
+test("each schedule() with after counts once, and the id of another task is refused", async () => {
+  const worker = workerOf();
+  const keys = new Set<string>();
+  worker.task("index", ({ idempotencyKey }) => void keys.add(idempotencyKey));
+  void worker.run();
+  const send = async (method: string, query: string, body: object): Promise<unknown> => {
+    const headers = { authorization: `Bearer ${adminToken}`, "content-type": "application/json" };
+    const answer = await fetch(`http://${rig.address}/v1/timers/page${query}`, {
+      method,
+      headers,
+      body: JSON.stringify(body),
+    });
+    return ((await answer.json()) as { change: string }).change;
+  };
+  const options = { task: "index", after: 0 };
+  const calls = [
+    () => client.schedule("page", options),
+    () => client.schedule("page", options),
+    () => send("PUT", "?request_id=a", options),
+    async () => assert.is(await send("PUT", "?request_id=a", options), "unchanged"),
+  ];
+  const counts: number[] = [];
+  for (const call of calls) {
+    await call();
+    await client.finished("page");
+    counts.push(keys.size);
+  }
+  assert.equal(counts, [1, 2, 3, 3]);
+  const { timer } = await client.schedule("page", { task: "index", after: "1h" });
+  assert.is(await send("PATCH", "", { payload: 1 }), "updated");
+  assert.is((await client.status("page"))?.nextRunAtMs, timer.nextRunAtMs);
+  assert.is(await codeOf(() => client.enqueue("invoice", 1, { id: "page" })), "KRON_ID_TAKEN");
+  assert.is(await codeOf(() => client.schedule("page", { task: "invoice", after: 0 })), "KRON_ID_TAKEN");
+});
+
 test("null is a payload and a result, and none is undefined", async () => {
   const seen: unknown[] = [];
   const worker = workerOf().task("echo", ({ payload }) => {

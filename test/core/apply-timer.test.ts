@@ -2,7 +2,7 @@ import * as assert from "uvu/assert";
 import { checkState } from "../../src/core/checks/invariants.ts";
 import { encodeDefinition, type TimerDefinition } from "../../src/core/definition.ts";
 import { outcomeOf, Status } from "../../src/core/outcome.ts";
-import { Kind, type LogRecord } from "../../src/core/record.ts";
+import { Kind, type LogRecord, timerBefore } from "../../src/core/record.ts";
 import { noRetry } from "../../src/core/retry.ts";
 import { cronOf, definitionOf, onceOf, StateLab } from "../support/state-lab.ts";
 import { suite } from "../support/suite.ts";
@@ -284,14 +284,27 @@ test("occurrences are passed by only in order, once, and in a number that is pos
   lab.refused(missed(1_000, 2_000, 2, 3_000), "KRON_CONFLICT");
 });
 
-test("a one-shot with a missed occurrence is completed, as it has no second one", () => {
+test("a one-shot with a missed occurrence has ended, as it has no second one", () => {
   const lab = new StateLab();
   const timer = lab.create("a", onceOf(), 1_000);
   lab.refused([Kind.RUN_MISSED, timer, 1_000, 1_000, 1, 2_000, "late"], "KRON_CONFLICT");
   lab.refused([Kind.RUN_MISSED, timer, 1_000, 2_000, 2, 0, "late"], "KRON_CONFLICT");
   lab.do([Kind.RUN_MISSED, timer, 1_000, 1_000, 1, 0, "late"]);
-  assert.is(lab.status("a"), Status.COMPLETED);
+  assert.is(lab.status("a"), Status.MISSED);
   assert.ok(lab.state.retired.has(lab.slot("a")));
+});
+
+test("timerBefore names the timer of the record before, unless that was refused", () => {
+  const lab = new StateLab();
+  const pause: LogRecord = [Kind.TIMER_PAUSED, timerBefore];
+  const kinds = (...records: LogRecord[]) => lab.entry(...records).outcomes.map(({ kind }) => kind);
+  assert.equal(kinds(creation("a", onceOf(), 1_000), creation("b", onceOf(), 1_000), pause), [
+    "timer",
+    "timer",
+    "timer",
+  ]);
+  assert.equal(kinds(pause, creation("a", onceOf(), 1_000), pause), ["refused", "refused", "refused"]);
+  assert.equal([lab.status("a"), lab.status("b")], [Status.ACTIVE, Status.PAUSED]);
 });
 
 test("a cron rule that has come to its end stays active without a due time", () => {

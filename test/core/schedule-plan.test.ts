@@ -17,7 +17,7 @@ class Lab extends StateLab {
   plan(definition: TimerDefinition, payload?: unknown, askedAtMs = this.atMs) {
     const atMs = definition.schedule.kind === "at" ? 90_000 : undefined;
     const key = definitionKey(definition);
-    const request = { id: "a", definition, key, atMs, payload, askedAtMs };
+    const request = { id: "a", definition, key, atMs, payload, askedAtMs, isDeclared: true };
     return planSchedule(this.planning, request, encodeDefinition(definition));
   }
 

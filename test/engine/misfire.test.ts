@@ -1,6 +1,7 @@
 import * as assert from "uvu/assert";
 import type { ScheduleOptions } from "../../src/core/options/options.ts";
 import { Kind } from "../../src/core/record.ts";
+import { assertAuditFindsNothing } from "../support/audit-check.ts";
 import { EngineRig, Work } from "../support/engine-rig.ts";
 import { suite } from "../support/suite.ts";
 import { WorkerRig } from "../support/worker-rig.ts";
@@ -107,7 +108,7 @@ test("all with delay: each of the backlog runs, one after the other", async () =
   assert.is(rig.view("t").skippedCount, 0);
 });
 
-test("at and after that passed while down run at the start, or are missed when too old", async () => {
+test("at and after that passed while down run at the start, but a declared at of days ago is missed", async () => {
   const rig = new EngineRig();
   const work = new Work(rig, 10);
   await rig.add("at", { at: "2026-01-01T06:00:00Z" }, work.run);
@@ -124,33 +125,85 @@ test("at and after that passed while down run at the start, or are missed when t
   assert.equal(rig.account("after"), ["SUCCEEDED @7200"]);
   assert.equal(rig.account("old"), ["MISSED(late) @-172800"]);
   assert.equal(rig.account("past"), ["SUCCEEDED @-14400"]);
-  for (const id of ["at", "after", "old", "past"]) assert.is(rig.view(id).state, "completed");
+  for (const id of ["at", "after", "past"]) assert.is(rig.view(id).state, "completed");
+  assert.is(rig.view("old").state, "missed");
 });
 
-test("one-shots of tasks run however late, unless they have a limit or were made long after their time", async () => {
+test("one-shots run however late, unless they have a limit or were declared long after their time", async () => {
+  for (const target of [{}, { task: "mail" }]) {
+    const rig = new EngineRig();
+    const at = rig.clock.nowMs() + 3_600_000;
+    const work = {
+      after: { after: "1h" },
+      at: { at },
+      "for a day": { at, misfire: { within: "1d" } },
+      "on time": { at, misfire: "skip" },
+    } as const;
+    const declareAll = async (): Promise<void> => {
+      for (const [id, options] of Object.entries(work)) await rig.declare(id, { ...options, ...target });
+    };
+    await declareAll();
+    rig.crash();
+    rig.clock.suspend("40d");
+    rig.start();
+    await declareAll();
+    rig.task("mail", () => undefined);
+    await rig.clock.advance("2m");
+    const old = { at: "2025-12-30T00:00:00Z", ...target };
+    await rig.declare("declared", old);
+    await rig.declare("with a limit", { ...old, misfire: { within: "100d" } });
+    await rig.add("requested", old);
+    await rig.clock.advance("1s");
+    for (const id of ["after", "at"]) assert.equal(rig.account(id), ["SUCCEEDED @3600"], id);
+    for (const id of ["for a day", "on time"]) assert.equal(rig.account(id), ["MISSED(late) @3600"], id);
+    for (const id of ["requested", "with a limit"]) assert.equal(rig.account(id), ["SUCCEEDED @-172800"], id);
+    assert.equal(rig.account("declared"), ["MISSED(late) @-172800"]);
+    assert.is((await rig.declare("declared", old)).action, "unchanged");
+    assertAuditFindsNothing(rig.store.entries());
+  }
+});
+
+test("what was missed is in the log, and its timer is not completed until a run by hand succeeds", async () => {
   const rig = new EngineRig();
-  const at = rig.clock.nowMs() + 3_600_000;
-  const work = {
-    after: { after: "1h" },
-    at: { at },
-    "for a day": { at, misfire: { within: "1d" } },
-    "on time": { at, misfire: "skip" },
+  const timers = {
+    once: { after: "1h", misfire: "skip", retry: false },
+    "new year": { cron: "0 0 12 1 1 ? 2026" },
+    hourly: { cron: "0 * * * *" },
   } as const;
-  const scheduleAll = async (): Promise<void> => {
-    for (const [id, options] of Object.entries(work)) await rig.add(id, { ...options, task: "mail" });
-  };
-  await scheduleAll();
-  rig.crash();
-  rig.clock.suspend("40d");
-  rig.start();
-  await scheduleAll();
-  await rig.add("old", { at: "2025-12-30T00:00:00Z", task: "mail" });
-  rig.task("mail", () => undefined);
+  const failsIfAsked = ({ payload }: { readonly payload: unknown }): void => assert.is.not(payload, "fail");
+  for (let start = 0; start < 2; start++) {
+    for (const [id, options] of Object.entries(timers)) await rig.declare(id, options, failsIfAsked);
+    if (start === 1) break;
+    rig.crash();
+    rig.clock.suspend("2d");
+    rig.start();
+  }
+  await rig.clock.advance("2m");
+  assert.equal(rig.warnings.toSorted(), [
+    "hourly: 47 runs from 2026-01-01T01:00:00.000Z on were missed; it was too late to run, see the option misfire",
+    "new year: the run of 2026-01-01T12:00:00.000Z was missed; it was too late to run, see the option misfire",
+    "once: the run of 2026-01-01T01:00:00.000Z was missed; it was too late to run, see the option misfire",
+  ]);
+  assert.equal([rig.view("once").state, rig.view("new year").state], ["missed", "missed"]);
+  for (const [payload, state] of [
+    ["fail", "missed"],
+    ["work", "completed"],
+  ]) {
+    await rig.settle(rig.commands.trigger("once", payload, 4));
+    await rig.clock.advance("1s");
+    assert.is(rig.view("once").state, state);
+  }
+});
+
+test("the log names ten one-shots a minute that were missed, and then says that there are more", async () => {
+  const rig = new EngineRig();
+  const declare = (id: string) => rig.declare(id, { at: "2025-01-01T00:00:00Z" });
+  for (let n = 0; n < 30; n++) await declare(`t${n}`);
+  assert.is(rig.warnings.length, 11);
+  assert.match(rig.warnings[10] ?? "", /^More timers miss/);
   await rig.clock.advance("1m");
-  assert.equal(rig.account("after"), ["SUCCEEDED @3600"]);
-  assert.equal(rig.account("at"), ["SUCCEEDED @3600"]);
-  for (const id of ["for a day", "on time"]) assert.equal(rig.account(id), ["MISSED(late) @3600"], id);
-  assert.equal(rig.account("old"), ["MISSED(late) @-172800"]);
+  await declare("later");
+  assert.match(rig.warnings[11] ?? "", /^later: /);
 });
 
 test("one-shots of tasks run however late if they were made by a clock that was ahead", async () => {

@@ -1,5 +1,8 @@
 import * as assert from "uvu/assert";
+import type { KronError } from "../../src/core/errors.ts";
 import type { ScheduleOptions } from "../../src/core/options/options.ts";
+import { Jobs, readJobTimer } from "../../src/engine/jobs.ts";
+import { GivenCallbacks, readRegistration } from "../../src/engine/registration.ts";
 import { assertAuditFindsNothing } from "../support/audit-check.ts";
 import { EngineRig, type Work } from "../support/engine-rig.ts";
 import { suite } from "../support/suite.ts";
@@ -98,6 +101,160 @@ test("a run that is tried again keeps its payload when the next one has another"
   await rig.add("mail", { after: 0, payload: "second" }, callback);
   await rig.clock.advance("1m");
   assert.equal(seen, ["first @0", "first @30", "second @30"]);
+});
+
+test("a request for a task counts, whether the one-shot waits, runs or has ended, and in any process", async () => {
+  const rig = new EngineRig();
+  const { seen, callback } = noting(rig, () => rig.sleep(2_000));
+  const options = { task: "index", after: "5s" } as const;
+  // Each call is the first of a process: while the one-shot waits, when it has ended, and while it runs.
+  for (const pause of ["3s", "10s", "6s", "10s"] as const) {
+    rig.scheduled = new GivenCallbacks();
+    rig.task("index", callback);
+    assert.is.not((await rig.add("page", options)).action, "unchanged");
+    await rig.clock.advance(pause);
+  }
+  assert.equal(seen.splice(0), ["- @8", "- @18", "- @24"]);
+  for (let call = 0; call < 2; call++) assert.is((await rig.declare("page", options)).action, "unchanged");
+  await rig.clock.advance("1m");
+  assert.equal(seen, []);
+  assertAuditFindsNothing(rig.store.entries());
+});
+
+test("a request is not lost among other calls of the same moment", async () => {
+  const rig = new EngineRig();
+  const { seen, callback } = noting(rig);
+  rig.task("index", callback);
+  const options = { task: "index", after: 0 } as const;
+  await rig.settle(Promise.all([rig.schedule("page", options), rig.schedule("page", options)]));
+  await rig.clock.advance("1s");
+  assert.equal(seen.splice(0), ["- @0.001"]);
+  const declare = (more = {}) => rig.schedule("page", { ...options, ...more }, undefined, { isDeclared: true });
+  await rig.settle(Promise.all([declare({ timeout: "1s" }), rig.schedule("page", options), declare()]));
+  await rig.clock.advance("1s");
+  assert.equal(seen, ["- @1"]);
+  assertAuditFindsNothing(rig.store.entries());
+});
+
+test("a request that is sent again under its id makes no second run, also after a restart", async () => {
+  const rig = new EngineRig();
+  const { seen, callback } = noting(rig);
+  const actions: string[] = [];
+  for (const requestId of ["a", "a", "b", "b", "a"]) {
+    rig.task("index", callback);
+    const asked = rig.schedule("page", { task: "index", after: "1s" }, undefined, { requestId });
+    actions.push((await rig.settle(asked)).action);
+    await rig.clock.advance("5s");
+    rig.restart();
+  }
+  assert.equal(actions, ["created", "unchanged", "updated", "unchanged", "unchanged"]);
+  assert.equal(seen, ["- @1", "- @11"]);
+});
+
+test("each order of an id has a key of its own, and all its attempts have its payload", async () => {
+  const rig = new EngineRig();
+  const orders = new Map<string, unknown[]>();
+  rig.task("charge", async ({ idempotencyKey, payload, attempt }) => {
+    orders.set(idempotencyKey, [...(orders.get(idempotencyKey) ?? []), payload]);
+    await rig.sleep(1_000);
+    if (attempt === 1) throw new Error("no connection");
+  });
+  const at = rig.clock.nowMs() + 100;
+  const calls = [
+    [{ at }, undefined],
+    [{ at }, "B"],
+    [{ at }, "C", "cancel"],
+    [{ at }, "D", "cancel"],
+    [{ at: at + 1 }, "E"],
+    [{ at }, "F"],
+    [{ after: 1 }, "G"],
+    [{ at }, "H"],
+  ] as const;
+  for (const [schedule, payload, cancel] of calls) {
+    if (cancel !== undefined) await rig.settle(rig.commands.cancel("ada", false));
+    await rig.add("ada", { ...schedule, task: "charge", payload, retry: { base: 10 } });
+    // The next call comes while the first attempt runs.
+    while (![...orders.values()].some(([first]) => first === payload)) await rig.clock.advance(100);
+  }
+  await rig.clock.advance("1m");
+  assert.equal(
+    [...orders.values()],
+    calls.map(([, payload]) => [payload, payload]),
+  );
+  assertAuditFindsNothing(rig.store.entries());
+});
+
+test("an at that is over its limit does not run because its id has run since", async () => {
+  const rig = new EngineRig();
+  await rig.add("t", { after: 0 });
+  await rig.clock.advance("1s");
+  await rig.add("t", { at: "2025-12-31T00:00:00Z", misfire: { within: "1h" } });
+  await rig.clock.advance("1s");
+  assert.equal(rig.account("t"), ["SUCCEEDED @0", "MISSED(late) @0.001"]);
+  assertAuditFindsNothing(rig.store.entries());
+});
+
+test("an at in seconds is refused, as it would run at once", () => {
+  const { recurrences, clock } = new EngineRig().engine;
+  const read = (at: number, nowMs = clock.nowMs()) => readRegistration("t", { at }, recurrences, nowMs).atMs;
+  for (const at of [1e9, clock.nowMs() / 1_000, 1e11 - 1])
+    assert.throws(() => read(at), /recent or future time, got 197/);
+  assert.equal([read(1e9 - 1), read(1e11), read(1e9, 5_000)], [1e9 - 1, 1e11, 1e9]);
+});
+
+test("a one-shot does not wait for a clock that was ahead at its last run", async () => {
+  for (const isCancelled of [false, true]) {
+    const rig = new EngineRig();
+    const { seen, callback } = noting(rig);
+    rig.task("index", callback);
+    for (const jump of ["30m", "-30m"] as const) {
+      rig.clock.jumpWall(jump);
+      await rig.add("page", { task: "index", after: "1s" });
+      await rig.clock.advance("10s");
+      if (isCancelled) await rig.settle(rig.commands.cancel("page", false));
+    }
+    assert.equal(seen, ["- @1", "- @11"]);
+  }
+});
+
+test("the id of another task or of a recurring timer is refused, and no job of the list is made", async () => {
+  const rig = new EngineRig();
+  const enqueue = (...jobs: readonly (readonly [id: string, task: string])[]) =>
+    rig.settle(
+      new Jobs(rig.engine).enqueue(
+        jobs.map(([id, task]) => readJobTimer(id, { task }, rig.engine.recurrences, rig.clock.nowMs())),
+      ),
+    );
+  const codeOf = (call: Promise<unknown>) =>
+    call.then(
+      () => "accepted",
+      (error: KronError) => error.code,
+    );
+  await enqueue(["42", "receipt"]);
+  await rig.add("nightly", { task: "invoice", every: "1d" });
+  await rig.add("callback", { after: "1d" });
+  const refused = [
+    () => enqueue(["42", "invoice"]),
+    () => enqueue(["new", "invoice"], ["42", "invoice"]),
+    () => enqueue(["new", "invoice"], ["new", "receipt"]),
+    () => enqueue(["nightly", "invoice"]),
+    () => enqueue(["callback", "invoice"]),
+    () => rig.add("42", { task: "invoice", after: 0 }),
+    () => rig.add("42", { task: "invoice", every: "1d" }),
+    () => rig.add("nightly", { task: "receipt", after: 0 }),
+  ];
+  for (const call of refused) assert.is(await codeOf(call()), "KRON_ID_TAKEN", String(call));
+  assert.is(rig.engine.data.timers.slotOf("new"), undefined);
+  const together = [enqueue(["43", "receipt"]), enqueue(["43", "invoice"])];
+  assert.equal(await Promise.all(together.map(codeOf)), ["accepted", "KRON_ID_TAKEN"]);
+  const accepted = [
+    () => enqueue(["42", "receipt"]),
+    () => rig.add("nightly", { task: "receipt", every: "1d" }),
+    () => rig.add("callback", { task: "invoice", after: "1d" }),
+    () => rig.declare("43", { task: "invoice", after: 0 }),
+    () => rig.settle(rig.commands.cancel("42", false)).then(() => enqueue(["42", "invoice"])),
+  ];
+  for (const call of accepted) assert.is(await codeOf(call()), "accepted", String(call));
 });
 
 test.run();

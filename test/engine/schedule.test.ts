@@ -85,9 +85,6 @@ test("a cron is completed after its last year, and the result says so if it is o
   await rig.add("typo", { cron: "0 0 0 1 6 ? 2025" });
   await rig.add("boot", { cron: "@reboot" });
   assert.equal(rig.warnings, ["All times of this schedule have passed; it never runs"]);
-  // Seconds instead of milliseconds.
-  await rig.add("unix", { at: rig.clock.nowMs() / 1_000 });
-  assert.is(rig.warnings[1], "The time of this one-shot is too long ago; it does not run");
   assert.is(rig.view("last").state, "scheduled");
   await rig.clock.advance("3d");
   assert.equal([rig.view("last").state, rig.view("last").succeededCount], ["completed", 1]);

@@ -96,7 +96,7 @@ class Simulation implements WorkersHost {
     if (this.rig.log.isHeld) this.rig.log.release();
     this.#comeBack();
     await this.rig.clock.advance("2s");
-    for (const [id, options] of this.#options) await this.rig.add(id, options, this.#callback(id));
+    for (const [id, options] of this.#options) await this.rig.declare(id, options, this.#callback(id));
     for (const id of this.#options.keys()) await this.rig.settle(this.rig.commands.resume(id).catch(() => undefined));
     await this.rig.clock.advance("5m");
   }
@@ -192,7 +192,8 @@ class Simulation implements WorkersHost {
     this.#host();
     // Some come back with their callback at once, some later or never in this life.
     for (const [id, options] of this.#options) {
-      if (this.#random.chance(0.8)) void this.rig.schedule(id, options, this.#callback(id)).catch(() => undefined);
+      if (this.#random.chance(0.8))
+        void this.rig.schedule(id, options, this.#callback(id), { isDeclared: true }).catch(() => undefined);
     }
   }
 
@@ -398,7 +399,7 @@ function checkLiveness(rig: EngineRig): void {
     const id = timers.idOf(slot) ?? "";
     const view = rig.view(id);
     const { schedule } = view.definition;
-    if (["running", "retrying", "waiting", "cancelled", "completed", "dead"].includes(view.state)) continue;
+    if (["running", "retrying", "waiting", "cancelled", "completed", "dead", "missed"].includes(view.state)) continue;
     if (schedule.kind === "cron" && schedule.expression === "@reboot") continue;
     assert.ok(view.nextRunAtMs !== undefined, `${id} has a next due time: ${JSON.stringify(view)}`);
     if (scheduler.hasFreeSlot)

@@ -10,6 +10,7 @@ import type { Disk, PgPool } from "../../src/ports.ts";
 import { Outbox } from "../../src/runtime/outbox.ts";
 import type { Runtime } from "../../src/runtime/runtime.ts";
 import { systemZones } from "../../src/system/zone-source.ts";
+import { VirtualClock } from "../../src/testing.ts";
 import { until } from "../support/deadline.ts";
 import { PostgresServer, postgresMissing } from "../support/postgres-server.ts";
 import { quiet } from "../support/quiet.ts";
@@ -167,13 +168,14 @@ else {
     await shop.end();
   });
 
-  test("a timer of a task runs however late it is taken over, unless its time had long passed before", async () => {
+  test("a timer of a task runs however late it is taken over, unless it has a limit", async () => {
     const schema = newSchema();
     const { kron } = await start({ outbox: { url: server.url, schema } });
     const at = new Date(Date.now() - 10 * 86_400_000).toISOString();
     const jobs = [
       { id: "after", after: "1h" },
       { id: "at", at },
+      { id: "limit", after: "1h", misfire: { within: "1d" } },
     ].map((job) => JSON.stringify({ ...job, task: "note" }));
     await pool.query(
       `insert into ${schema}.outbox (job, made) select job::json, now() - interval '3 days' from unnest($1::text[]) job`,
@@ -181,7 +183,8 @@ else {
     );
     await untilEmpty(schema);
     is((await kron.finished("after")).outcome, "SUCCEEDED");
-    is((await kron.finished("at")).outcome, "MISSED");
+    is((await kron.finished("at")).outcome, "SUCCEEDED");
+    is((await kron.finished("limit")).outcome, "MISSED");
     await kron.shutdown();
   });
 
@@ -311,6 +314,7 @@ else {
     const { kron, payloads } = await start({ outbox: { pool: failing, schema } });
     await inTransaction("commit", async (tx) => {
       await kron.within(tx).enqueue("note", "job");
+      await kron.within(tx).schedule("timer", { task: "note", at: Date.now() - 3 * 86_400_000, payload: "replaced" });
       await kron.within(tx).schedule("timer", { task: "note", after: 0, payload: "timer" });
     });
     await untilEmpty(schema);
@@ -383,7 +387,9 @@ else {
       const weekly = { id: "weekly", task: "note", every: "7d" };
       const payloadOnly = { id: "daily", every: "1d", task: "note", payload: 1 };
       const refusals = await refusalsOf(pool, schema, [...changes, payloadOnly, weekly, weekly]);
-      const refused = refusals.map((text) => /^Timer "(\w+)" exists and is no one-shot/.exec(text)?.[1]);
+      const refused = refusals.map(
+        (text) => /^(?:Timer|The id) "(\w+)" (?:exists and is no one-shot|belongs to)/.exec(text)?.[1],
+      );
       equal(refused, ["callback", "command", "daily", "other", "daily"]);
       const after = await kron.list();
       equal(after.slice(0, 4), before);
@@ -398,6 +404,35 @@ else {
       await taker.shutdown();
       await kron.shutdown();
     }
+  });
+
+  test("each request in a transaction counts, also in the same millisecond", async () => {
+    const schema = newSchema();
+    const clock = new VirtualClock();
+    const { kron, payloads } = await start({ outbox: { url: server.url, schema }, clock });
+    for (let count = 1; count <= 2; count++) {
+      await kron.within(pool).schedule("page", { task: "note", after: 0 });
+      await untilEmpty(schema);
+      await clock.advance(count - 1);
+    }
+    await kron.shutdown();
+    is(payloads.length, 2);
+  });
+
+  test("the id of another task is refused in the transaction, and a row with it stays with the reason", async () => {
+    const schema = newSchema();
+    const { kron } = await start({ outbox: { url: server.url, schema } });
+    await kron.enqueue("note", 1, { id: "42" });
+    const tx = kron.within(pool);
+    is(await codeOf(() => tx.enqueue("invoice", 1, { id: "42" })), "KRON_ID_TAKEN");
+    is(await codeOf(() => tx.enqueue([{ task: "note" }, { task: "invoice", id: "42" }])), "KRON_ID_TAKEN");
+    is(await codeOf(() => tx.schedule("42", { task: "invoice", after: 0 })), "KRON_ID_TAKEN");
+    const refusals = await refusalsOf(pool, schema, [
+      { task: "invoice", id: "42" },
+      { task: "note", id: "42" },
+    ]);
+    equal(refusals, ['The id "42" belongs to a one-shot of the task "note", so "invoice" cannot have it']);
+    await kron.shutdown();
   });
 
   test("rows that are too large, or whose reason the database cannot store, hold back no others", async () => {

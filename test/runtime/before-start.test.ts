@@ -144,7 +144,9 @@ test("a question before the start does not repeat the warnings of changes that w
   await kron.status("t");
   await kron.start();
   await kron.shutdown();
-  assert.equal(warnings, ["The time of this one-shot is too long ago; it does not run"]);
+  assert.equal(warnings, [
+    "t: the run of 2020-01-01T00:00:00.000Z was missed; it was too late to run, see the option misfire",
+  ]);
 });
 
 test("schedule() closes the files in memory only after the questions in progress", async () => {

@@ -52,6 +52,31 @@ test("enqueue() makes a job with a new id, or once under a given one; several ar
   assert.equal(got, [1, 2, 3]);
 });
 
+test("a request counts and a declaration does not, in the process with the timers and in an attached one", async () => {
+  const dataDir = freshDirectory();
+  const options = { task: "index", after: 0 } as const;
+  const holder = make({ dataDir });
+  const keys = new Set<string>();
+  holder.task("index", ({ idempotencyKey }) => void keys.add(idempotencyKey));
+  const first = make({ dataDir });
+  await first.schedule("page", options);
+  await first.start();
+  await first.shutdown();
+  for (const kron of [holder, make({ dataDir })]) {
+    await kron.schedule("page", options);
+    await kron.start({ attach: kron !== holder });
+    await kron.finished("page");
+    const before = keys.size;
+    assert.is(before, kron === holder ? 1 : 2, "the declaration made no run");
+    assert.is((await kron.schedule("page", options)).action, "updated");
+    await kron.finished("page");
+    assert.is(keys.size, before + 1);
+    assert.is(await codeOf(() => kron.enqueue("other", 1, { id: "page" })), "KRON_ID_TAKEN");
+    if (kron !== holder) await kron.shutdown();
+  }
+  await holder.shutdown();
+});
+
 test("any JSON is a payload, and none is undefined: here, in attached processes, and after a restart", async () => {
   const dataDir = freshDirectory();
   const payloads = [null, false, 0, "", [], {}, [null]];

@@ -18,7 +18,7 @@ import { Engine } from "../../src/engine/engine.ts";
 import type { EventSink, KronEvents, RunEvent } from "../../src/engine/events.ts";
 import { findTimer } from "../../src/engine/find-timer.ts";
 import { Recurrences } from "../../src/engine/recurrences.ts";
-import { ScheduledTimers } from "../../src/engine/registration.ts";
+import { GivenCallbacks, type Registration } from "../../src/engine/registration.ts";
 import { viewHistory, viewTimer } from "../../src/engine/views.ts";
 import type { CancelWait, Clock, Logger } from "../../src/ports.ts";
 import { CallbackRunner } from "../../src/runners/callback.ts";
@@ -120,7 +120,7 @@ export class EngineRig {
   commands!: Commands;
   processClock!: ProcessClock;
   /** What the process of now has scheduled. */
-  scheduled!: ScheduledTimers;
+  scheduled!: GivenCallbacks;
   /** The runner behind which callbacks may go away. */
   callbacks!: RigCallbacks;
   readonly #options: RigOptions;
@@ -182,7 +182,7 @@ export class EngineRig {
       targets,
       callbacks,
       processClock: clock,
-      scheduled: new ScheduledTimers(),
+      scheduled: new GivenCallbacks(),
       commands: new Commands(engine, queueMax, this.#options.isHeapFull),
     });
     this.scheduled.endStart(engine.clock.monotonicMs());
@@ -214,13 +214,19 @@ export class EngineRig {
     this.start();
   }
 
-  schedule(id: string, options: ScheduleOptions, callback: Callback = silent): Promise<ScheduleResult> {
+  schedule(
+    id: string,
+    options: ScheduleOptions,
+    callback: Callback = silent,
+    terms: Pick<Registration, "isDeclared" | "requestId"> = {},
+  ): Promise<ScheduleResult> {
     const request = parseScheduleOptions(id, options, (schedule) => this.engine.recurrences.compile(id, schedule));
     const registration = {
       ...request,
       key: definitionKey(request.definition),
       payload: copyPayload(request.payload),
       askedAtMs: this.clock.nowMs(),
+      ...terms,
     };
     const attach = (slot: number): void => {
       this.callbacks.comeBack(slot);
@@ -255,6 +261,11 @@ export class EngineRig {
   /** Schedules and lets the log settle it. */
   async add(id: string, options: ScheduleOptions, callback: Callback = silent): Promise<ScheduleResult> {
     return this.settle(this.schedule(id, options, callback));
+  }
+
+  /** As `add`, for a call before `start()`. */
+  async declare(id: string, options: ScheduleOptions, callback: Callback = silent): Promise<ScheduleResult> {
+    return this.settle(this.schedule(id, options, callback, { isDeclared: true }));
   }
 
   /** Waits for a promise that needs no time to pass. */

@@ -248,6 +248,8 @@ export class RandomRecords {
           return [draw.of(counts), draw.of(counts)];
         case "time":
           return draw.of(times);
+        case "timer":
+          return draw.of([-1, ...counts]);
         case "keepable":
           return draw.of([-1, ...times]);
         case "delta":

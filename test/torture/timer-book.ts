@@ -16,6 +16,7 @@ const statusOf: Readonly<Partial<Record<TimerState, Status>>> = {
   paused: "paused",
   completed: "done",
   dead: "done",
+  missed: "done",
   cancelled: "cancelled",
   scheduled: "active",
   orphaned: "active",
@@ -169,7 +170,7 @@ export class TimerBook {
       // A delay that is drawn puts the next due time off; that there is one can still be seen.
       if (!isJittered || nextMs === undefined || !problem.includes("nor to come")) this.#report(problem);
     }
-    const isDone = ["cancelled", "completed", "dead"].includes(state);
+    const isDone = ["cancelled", "completed", "dead", "missed"].includes(state);
     const isReboot = shown.rule.kind === "free" && shown.rule.isReboot;
     if (!isDone && nextMs === undefined && !isReboot) this.#report(`is ${state} and never due again`);
     return this.occurrences.checked;

@@ -134,7 +134,8 @@ function nextMark(): string {
 /** Holds all timers, waits until no run is alive and nothing is on its way to the log, and closes. */
 async function settle(): Promise<void> {
   for (const { id, state } of await kron.list()) {
-    if (!["cancelled", "completed", "dead"].includes(state)) void asker.change("pause", id, () => kron.pause(id));
+    if (!["cancelled", "completed", "dead", "missed"].includes(state))
+      void asker.change("pause", id, () => kron.pause(id));
   }
   const isAlive = async (): Promise<boolean> =>
     (await kron.list()).some(({ runningCount, waitingCount, nextRetryAtMs }) => {

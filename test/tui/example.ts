@@ -107,6 +107,7 @@ export function statsAt(second: number): RuntimeStats {
       orphaned: 0,
       completed: 17,
       dead: 4,
+      missed: 0,
       cancelled: 0,
     },
     totals: { started, succeeded: started - failed - 5, failed, dead: 4, cancelled: 1, missed: 6, skipped: 31 },

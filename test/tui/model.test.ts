@@ -165,7 +165,7 @@ test("sorting and states go round", () => {
   equal([model.timers.sort, model.timers.descending], ["last", true]);
   is(after(model, ...keys("S")).timers.descending, false);
   is(after(listed(), ...keys("f")).timers.state, "running");
-  is(after(listed(), ...keys(..."ffffffffff")).timers.state, undefined);
+  is(after(listed(), ...keys(..."fffffffffff")).timers.state, undefined);
 });
 
 test("what hurts is asked about, and only y is a yes", () => {

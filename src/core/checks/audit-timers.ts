@@ -154,7 +154,7 @@ export class TimerAudit {
     this.#expect(slot, isOneShot(definition) && nextMs === lastMs ? 0 : nextMs);
     // After the clock was set back, occurrences up to the latest one have been used under the rule before.
     const doneMs = Math.max(anchorMs, lastMs);
-    // A one-shot that is scheduled again for an instant that was used comes one millisecond later.
+    // A one-shot that is scheduled again for an instant up to its latest due time comes one millisecond after that.
     if (schedule.kind === "at") this.#checkEqual(index, slot, nextMs === lastMs + 1 ? nextMs : anchorMs, nextMs);
     else if (schedule.kind === "after") this.#checkEqual(index, slot, anchorMs + schedule.afterMs, nextMs);
     else if (!isFixedDelay(definition)) this.#checkNext(index, slot, doneMs, nextMs);

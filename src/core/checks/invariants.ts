@@ -84,7 +84,7 @@ function checkTimer(state: State, slot: number, tally: RunTally | undefined, pro
 function checkStatus(state: State, slot: number, name: string, problems: string[]): void {
   const { timers } = state;
   const status = timers.status.get(slot);
-  if (status < Status.ACTIVE || status > Status.CANCELLED) problems.push(`${name} has the unknown status ${status}`);
+  if (status < Status.ACTIVE || status > Status.MISSED) problems.push(`${name} has the unknown status ${status}`);
   if (isDone(status) && timers.nextAtMs.get(slot) !== 0) problems.push(`${name} is done and has a due time`);
   const isRetired = isDone(status) && timers.liveRuns.get(slot) === 0;
   if (isRetired !== state.retired.has(slot)) {
@@ -99,7 +99,7 @@ function checkRule(state: State, slot: number, name: string, problems: string[])
   const status = timers.status.get(slot);
   const nextAtMs = timers.nextAtMs.get(slot);
   const isOnce = isOneShot(definition);
-  const isEnded = status === Status.COMPLETED || status === Status.DEAD;
+  const isEnded = isDone(status) && status !== Status.CANCELLED;
   if (isEnded && !isOnce) problems.push(`${name} repeats and is completed or dead`);
   if (nextAtMs === 0) {
     const mayHalt = isDone(status) || timers.liveRuns.get(slot) > 0 || definition.schedule.kind === "cron";

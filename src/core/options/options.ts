@@ -7,12 +7,12 @@ import {
   dayMatches,
   defaultMisfire,
   dstPolicies,
-  handedOverMisfire,
   type JitterMode,
   jitterModes,
   type MisfirePolicy,
   misfireModes,
   type OverlapPolicy,
+  oneShotMisfire,
   overlapPolicies,
   type ScheduleSpec,
   type TimerDefinition,
@@ -75,7 +75,7 @@ export interface RetryOptions {
 export interface MisfireOptions {
   /** `"skip"` runs none of them, `"once"` (the default) one for all, `"all"` each. */
   readonly mode?: MisfirePolicy["mode"] | undefined;
-  /** Older occurrences are missed; default one day, and no limit for one-shots of tasks. Not with `"skip"`. */
+  /** Older occurrences are missed; default one day, and no limit for one-shots. Not with `"skip"`. */
   readonly within?: DurationInput | undefined;
   /** How many of the newest run at most, from 1 to 1,000 (the default); only with `"all"`. */
   readonly max?: number | undefined;
@@ -113,7 +113,7 @@ export interface TimerOptions<Payload = unknown> extends TargetOptions {
   readonly retry?: false | RetryOptions | undefined;
   /** The same as `retry.maxAttempts`. */
   readonly maxAttempts?: number | undefined;
-  /** What happens to occurrences that were due while nothing could run them; default `"once"` within a day. One-shots of tasks have no limit. */
+  /** What happens to occurrences that were due while nothing could run them; default `"once"` within a day. One-shots have no limit. */
   readonly misfire?: MisfirePolicy["mode"] | MisfireOptions | undefined;
   /** The longest an attempt may take; default (and 0) no limit. */
   readonly timeout?: DurationInput | undefined;
@@ -250,13 +250,13 @@ export function parseScheduleOptions(
   const overlap = raw.overlap === undefined ? "delay" : readChoice(raw.overlap, "overlap", overlapPolicies);
   const jitter = readJitter(raw.jitter, schedule);
   const cron = schedule.kind === "cron" ? compile(schedule) : undefined;
-  const isForLater = raw.task !== undefined && (schedule.kind === "at" || schedule.kind === "after");
+  const isOnce = schedule.kind === "at" || schedule.kind === "after";
   const definition: TimerDefinition = {
     schedule,
     target: readTarget(raw),
     overlap,
     retry: readRetry(raw, intervalMs(schedule, cron)),
-    misfire: readMisfire(raw.misfire, isForLater ? handedOverMisfire : defaultMisfire),
+    misfire: readMisfire(raw.misfire, isOnce ? oneShotMisfire : defaultMisfire),
     timeoutMs: readDuration(raw.timeout, "timeout", 0),
     graceMs: readDuration(raw.grace, "grace", defaultGraceMs),
     jitterMs: jitter.ms,

@@ -73,6 +73,7 @@ function oldState(state: TimerState): TimerAnswer["state"] {
     case "orphaned":
       return "Orphaned";
     case "dead":
+    case "missed":
       return "Dead";
     case "cancelled":
       return "Cancelled";

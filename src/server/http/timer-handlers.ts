@@ -2,7 +2,7 @@
 
 import type { Page, ServedTimer } from "../../api/api-views.ts";
 import type { ServerApi } from "../../api/engine-api.ts";
-import type { OneOperation, RunKey, Scheduled, TimersQuery } from "../../api/engine-timer-api.ts";
+import type { OneOperation, RunKey, Scheduled, ScheduleTerms, TimersQuery } from "../../api/engine-timer-api.ts";
 import { camelName } from "../../api/json-form.ts";
 import { type HttpName, routes } from "../../api/routes.ts";
 import { pageItemsMax, type TimerAnswer, type TimerBody } from "../../api/timer-forms.ts";
@@ -42,17 +42,18 @@ export function timerHandlers(api: ServerApi): Handlers<TimerRoute | OneOperatio
       const { timezone: _, ...others } = body;
       return define(api, identity, keyOf(name, tenant, body), body.cron === undefined ? others : body);
     },
-    "timer.define": async ({ identity, tenant, input: { id, ifAbsent, ...body } }) =>
-      define(api, identity, keyOf(id, tenant, body), body, ifAbsent),
+    "timer.define": async ({ identity, tenant, input: { id, ifAbsent, requestId, ...body } }) =>
+      define(api, identity, keyOf(id, tenant, body), body, { ifAbsent, requestId }),
     async "timer.update"({ identity, tenant, input: { id, ...body }, nulls }) {
       const key = keyOf(id, tenant, body);
+      const given = optionsOf(body);
       const optionsWith = (found: ServedTimer | undefined): object => {
-        const given = optionsOf(body);
         const options = patchedOptions(changeable(found, key, given), given, nulls.map(camelName));
         checkTarget(identity, options);
         return options;
       };
-      return viewScheduled(await api.change(key, optionsWith));
+      // A change of other options does not ask for a run.
+      return viewScheduled(await api.change(key, optionsWith, { isDeclared: !hasSchedule(given) }));
     },
     async "job.enqueue"({ tenant, input }) {
       const made = await api.enqueue(tenantFor(tenant, input), input.jobs.map(optionsOf));
@@ -107,12 +108,12 @@ async function define(
   identity: Identity,
   key: TenantName,
   body: TimerBody,
-  ifAbsent = false,
+  terms?: ScheduleTerms,
 ): Promise<TimerAnswer> {
   const options = optionsOf(body);
   if (scheduleChoices.filter((name) => options[name] !== undefined).length !== 1) throw noSchedule();
   checkTarget(identity, options);
-  return viewScheduled(await api.schedule(key, options, ifAbsent));
+  return viewScheduled(await api.schedule(key, options, terms));
 }
 
 function viewScheduled({ timer, change }: Scheduled): TimerAnswer {
@@ -125,11 +126,15 @@ function changeable(found: ServedTimer | undefined, key: TenantName, given: Opti
     throw new KronError("KRON_TIMER_NOT_FOUND", `Expected a timer named "${key.name}", found none`);
   }
   const { state } = found;
-  const hasEnded = state === "cancelled" || state === "completed" || state === "dead";
-  if (!hasEnded || scheduleChoices.some((name) => given[name] !== undefined)) return found;
+  const hasEnded = state === "cancelled" || state === "completed" || state === "dead" || state === "missed";
+  if (!hasEnded || hasSchedule(given)) return found;
   throw new KronError("KRON_TIMER_STATE", `Timer "${key.name}" is ${state}, so it needs a new schedule`, {
     hint: "Add a schedule, or replace the timer with PUT",
   });
+}
+
+function hasSchedule(options: Options): boolean {
+  return scheduleChoices.some((name) => options[name] !== undefined);
 }
 
 /** The first `count` items of a list, read page by page. */

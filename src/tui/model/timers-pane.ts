@@ -13,6 +13,7 @@ export const filterStates: readonly (TimerState | undefined)[] = [
   "retrying" as const,
   "waiting" as const,
   "dead" as const,
+  "missed" as const,
   "paused" as const,
   "orphaned" as const,
   "scheduled" as const,
