@@ -29,7 +29,7 @@ export interface Stretch {
 export class Occurrences {
   readonly #stretches: Stretch[] = [];
   readonly #accounted = new Map<string, Accounted>();
-  /** Runs by their due time, since the rule last changed. */
+  /** Runs by their due time, under any rule. Two runs of one time would have the same idempotency key. */
   readonly #runAt = new Map<number, string>();
   /** Stretches that were checked from end to end. */
   checked = 0;
@@ -38,7 +38,6 @@ export class Occurrences {
   begin(rule: Rule | undefined, fromMs: number | undefined): Stretch {
     const stretch: Stretch = { rule, fromMs };
     this.#stretches.push(stretch);
-    this.#runAt.clear();
     return stretch;
   }
 

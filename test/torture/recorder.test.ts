@@ -4,6 +4,7 @@ import * as assert from "uvu/assert";
 import type { RunEvent, TimerEvent } from "../../src/index.ts";
 import { suite } from "../support/suite.ts";
 import type { Fact, Rule, SurveyedRow, SurveyedTimer } from "./facts.ts";
+import { Occurrences } from "./occurrences.ts";
 import { Recorder } from "./recorder.ts";
 import { emptyTally, findTooLittle } from "./tally.ts";
 
@@ -177,6 +178,13 @@ test("finds an occurrence with two runs", () => {
   const second = [began("r3", 1, 30, 1_100), run("RUN_SUCCEEDED", "r3", 1)];
   const both = [...rows, row("r3", 1_100, 30)];
   assertFinds(judge([...founding, ...second], [shown(both, 1_150)]), /1100 became r2 and r3/);
+});
+
+test("finds two runs with one idempotency key, also after a change of the timer", () => {
+  const occurrences = new Occurrences();
+  assert.is(occurrences.ran(1_100, 1_100, "r2"), undefined);
+  occurrences.begin({ kind: "once", key: "at 1100" }, 1_200);
+  assert.match(occurrences.ran(1_100, 1_200, "r3") ?? "", /1100 became r2 and r3/);
 });
 
 test("finds an occurrence without an outcome: the first, one between, and the last", () => {
