@@ -3,7 +3,7 @@
 import { Command, Option } from "commander";
 import { isKronError, KronError } from "../src/core/errors.ts";
 import { didYouMean } from "../src/core/suggest.ts";
-import { type CommandContext, makeContext } from "./context.ts";
+import { type CommandContext, makeContext, namesNoPlace, type SharedOptions } from "./context.ts";
 import { CommandError, ExitCode, type ExitCodeValue } from "./exit-codes.ts";
 import { OutputClosed } from "./output.ts";
 import { shortened } from "./text/printable.ts";
@@ -27,6 +27,7 @@ export class KronCommand extends Command {
   /** Paragraphs after the options in the help. */
   readonly notes: string[] = [];
   readonly #examples: Example[] = [];
+  #findsService = true;
 
   override createCommand(name?: string): KronCommand {
     return new KronCommand(name);
@@ -50,6 +51,12 @@ export class KronCommand extends Command {
 
   note(text: string): this {
     this.notes.push(text);
+    return this;
+  }
+
+  /** Keeps the default data directory, even if a service is installed: the command starts a runtime, or uses no directory. */
+  withoutService(): this {
+    this.#findsService = false;
     return this;
   }
 
@@ -111,10 +118,15 @@ export class KronCommand extends Command {
 
   /** Runs `work`, writes its output in any case, and sets the exit code of the process. */
   async #run(work: (context: CommandContext) => Promise<unknown>): Promise<void> {
-    const context = makeContext(this.optsWithGlobals(), this.path.replace(/^kron /, ""));
+    const options: SharedOptions = this.optsWithGlobals();
+    let context = makeContext(options, this.path.replace(/^kron /, ""));
     const { output, store } = context;
     try {
       if (store === undefined) await (await import("./commands/runtime-presence.ts")).whileWrittenAnew(context.dataDir);
+      if (this.#findsService && namesNoPlace(options)) {
+        // The shell shows all that a completion prints.
+        context = (await import("./commands/installed-services.ts")).atService(context, this.name() === "__complete");
+      }
       const exitCode = await (store === undefined
         ? work(context)
         : (await import("./commands/store-place.ts")).atStore(store, context, this.args, work));

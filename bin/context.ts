@@ -73,6 +73,11 @@ export function makeContext(options: SharedOptions, name = ""): CommandContext {
   };
 }
 
+/** Whether the timers are those of the default directory, as neither an option nor `KRON_HOME` says where they are. */
+export function namesNoPlace({ dataDir, store }: SharedOptions): boolean {
+  return dataDir === undefined && store === undefined && !process.env.KRON_HOME;
+}
+
 function clockOf({ now }: SharedOptions): () => number {
   if (now === undefined) return () => Date.now();
   const nowMs = parseInstant(now, "--now");

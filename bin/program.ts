@@ -15,7 +15,7 @@ export function makeProgram(): KronCommand {
     .description("Show and change the timers of Kron, and keep applications running.")
     .version(packageVersion(), "-V, --version", "print the version")
     .helpOption("-h, --help", "print the help of the command")
-    .option("--data-dir <path>", "the data directory (default: $KRON_HOME, else .kron)")
+    .option("--data-dir <path>", "the data directory (default: $KRON_HOME, else .kron or that of an installed service)")
     .option("--store <url>", "a PostgreSQL database in place of the data directory")
     .option("--json", "print JSON")
     .option("--jsonl", "print a line of JSON for each item of a list, or one for all")
@@ -83,6 +83,7 @@ function addHelpCommands(program: KronCommand): void {
       .description(`print the script for ${shell}`)
       .example(line, does)
       .example(`kron completion ${shell} > ${file}`, "For all users")
+      .withoutService()
       .does(completion, "completionScript", shell);
   }
   program

@@ -11,7 +11,7 @@ import { readPayloadOption } from "../payload-json.ts";
 import { printable } from "../text/printable.ts";
 import { endText, exitCodeOfEnd, readWaitMs, type WaitOptions, waitForEnd } from "./changes.ts";
 import { type Live, withLive } from "./live.ts";
-import { change } from "./look.ts";
+import { change, sayNoRuntime } from "./look.ts";
 import { makeRecurrences } from "./recurrences.ts";
 import { findDelay } from "./task-list.ts";
 
@@ -49,7 +49,7 @@ export async function enqueue(
   const { output } = context;
   answer(context, { timerId, action, via, heldBackBy, end }, () => {
     output.line(`${printable(timerId)}: ${end === undefined ? action : endText(end)}`);
-    if (via === "files") output.message("note: no Kron runtime is running here; the job begins when one starts");
+    if (via === "files") sayNoRuntime(context, "the job begins when one starts");
   });
   return exitCodeOfEnd(end);
 }

@@ -1,23 +1,42 @@
 /** `kron install-service`: writes a systemd service that keeps a runtime or an application running. */
 
-import { existsSync, mkdirSync, realpathSync, writeFileSync } from "node:fs";
+import { spawnSync } from "node:child_process";
+import { existsSync, mkdirSync, realpathSync, statSync, writeFileSync } from "node:fs";
 import { homedir } from "node:os";
-import { dirname, isAbsolute, join, resolve } from "node:path";
+import { dirname, isAbsolute, join, resolve, sep } from "node:path";
+import type { Option } from "commander";
 import { readClaims } from "../../src/config/claims.ts";
 import { KronError } from "../../src/core/errors.ts";
+import { sidecarName } from "../../src/journal/files.ts";
+import type { SuperviseOptions } from "../../src/supervisor/supervise-options.ts";
 import { type CommandContext, jsonVersion, type Options } from "../context.ts";
 import { CommandError, ExitCode } from "../exit-codes.ts";
 import { printable, shellWord } from "../text/printable.ts";
 import { type ConfigOptions, commandConfig } from "./command-config.ts";
+import { unitDirectory, unitMark } from "./installed-services.ts";
+import { readSupervised } from "./supervise.ts";
 
-type InstallServiceOptions = ConfigOptions & Options<"name" | "exec" | "app" | "runAs", "user" | "dryRun" | "force">;
+type InstallServiceOptions = ConfigOptions &
+  SuperviseOptions &
+  Options<"name" | "exec" | "app" | "runAs", "user" | "dryRun" | "force">;
+
+/** An option of `kron supervise`, which is passed on to the service. */
+interface PassedOption {
+  readonly option: Option;
+  /** Whether `kron runtime start` lacks it. */
+  readonly needsApp: boolean;
+}
 
 const namePattern = /^[A-Za-z0-9_][A-Za-z0-9_.-]{0,99}$/;
-const drainMsOfApps = 30_000;
 
 /** Writes the unit, or prints it. */
-export async function installService(context: CommandContext, options: InstallServiceOptions): Promise<void> {
-  const unit = await unitOptions(context, options);
+export async function installService(
+  context: CommandContext,
+  passed: readonly PassedOption[],
+  args: readonly string[],
+  options: InstallServiceOptions,
+): Promise<void> {
+  const unit = await unitOptions(context, passedWords(passed, options), args, options);
   const { name, isUser } = unit;
   const text = systemdUnit(unit);
   const path = join(unitDirectory(isUser), `${name}.service`);
@@ -31,12 +50,22 @@ export async function installService(context: CommandContext, options: InstallSe
     output.json({ ...head, ...(isWritten ? { outcome: "written", next } : { outcome: "would be written", text }) });
   } else if (isWritten) {
     output.line(`written: ${printable(path)}`);
+    output.line(`data directory: ${printable(dataDirOf(unit))}`);
+    if (unit.dataDir === undefined && existsSync(join(context.dataDir, sidecarName))) {
+      const here = printable(shellWord(context.dataDir));
+      output.message(`note: the service does not run the timers in ${here}; for these add --data-dir ${here} --force`);
+    }
     output.line("next:");
     for (const step of next) output.line(`  ${printable(step)}`);
   } else output.line(text.trimEnd());
 }
 
-async function unitOptions(context: CommandContext, options: InstallServiceOptions): Promise<UnitOptions> {
+async function unitOptions(
+  context: CommandContext,
+  passed: readonly string[],
+  args: readonly string[],
+  options: InstallServiceOptions,
+): Promise<UnitOptions> {
   const { name = "kron", user = false, app, runAs } = options;
   if (!namePattern.test(name)) {
     throw new CommandError(ExitCode.USAGE, `Expected --name of letters, digits, _ . and -, got "${printable(name)}"`);
@@ -44,18 +73,23 @@ async function unitOptions(context: CommandContext, options: InstallServiceOptio
   if (runAs !== undefined && (user || !namePattern.test(runAs))) {
     throw new CommandError(ExitCode.USAGE, "Expected --run-as to name a user, and not together with --user");
   }
-  const work = app === undefined ? await runtimeWork(context, options) : appWork(app, options);
+  if (app === undefined && args.length > 0) {
+    const hint = `For an application: kron install-service --app ${printable(shellWord(args[0] ?? ""))}`;
+    throw new CommandError(ExitCode.USAGE, "Expected --app with arguments", hint);
+  }
+  const work = app === undefined ? await runtimeWork(context, options) : await appWork(context, app, args, options);
   return {
     name,
     isUser: user,
-    runAs,
+    runAs: runAs ?? (user || work.appFolder === undefined ? undefined : ownerOf(work.appFolder)),
     ...work,
-    command: [...program(options.exec), ...work.command],
+    command: [...program(options.exec), ...work.command, ...passed],
+    args,
     killPath: ["/bin/kill", "/usr/bin/kill"].find((path) => existsSync(path)) ?? "/bin/kill",
   };
 }
 
-type Work = Pick<UnitOptions, "command" | "workingDirectory" | "drainMs" | "dataDir" | "hasCrontab">;
+type Work = Pick<UnitOptions, "command" | "workingDirectory" | "appFolder" | "drainMs" | "dataDir" | "hasCrontab">;
 
 /** Checks the configuration now, as an error in it would prevent the start of the service. */
 async function runtimeWork(context: CommandContext, options: InstallServiceOptions): Promise<Work> {
@@ -64,19 +98,71 @@ async function runtimeWork(context: CommandContext, options: InstallServiceOptio
   const workingDirectory = file === undefined ? process.cwd() : dirname(file);
   const isGiven = layers.get("dataDir") !== undefined;
   // Timers made from a crontab, or a configuration that was printed from one.
-  const sources = [source, ...readClaims(isGiven ? dataDir : `/var/lib/${options.name ?? "kron"}`).keys()];
-  const hasCrontab = sources.some((name) => name.startsWith("crontab "));
+  const { name = "kron", user: isUser = false } = options;
+  const sources = [source, ...readClaims(dataDirOf({ dataDir: isGiven ? dataDir : undefined, isUser, name })).keys()];
+  const hasCrontab = sources.some((one) => one.startsWith("crontab "));
   return { command, workingDirectory, drainMs, dataDir: isGiven ? dataDir : undefined, hasCrontab };
 }
 
-function appWork(app: string, { dataDir }: InstallServiceOptions): Work {
-  const path = resolve(app);
-  if (!existsSync(path)) {
-    throw new CommandError(ExitCode.NOT_FOUND, `There is no application at ${printable(path)}`);
+/** Checks the options now, as `kron supervise` would. */
+async function appWork(
+  context: CommandContext,
+  script: string,
+  args: readonly string[],
+  options: InstallServiceOptions,
+): Promise<Work> {
+  const { app, config } = await readSupervised(context, script, args, options);
+  const folder = appFolder(app.script);
+  return {
+    command: ["supervise", app.script, ...(config.file === undefined ? [] : ["--config", config.file])],
+    workingDirectory: folder,
+    appFolder: folder,
+    // First the runs have this time, and then the app.
+    drainMs: 2 * app.policy.stopTimeoutMs,
+    dataDir: config.layers.has("dataDir") ? config.dataDir : undefined,
+    hasCrontab: false,
+  };
+}
+
+/** The project that `script` belongs to: the working directory if that is one, else the nearest one above it, else its own folder. */
+function appFolder(script: string): string {
+  const isProject = (folder: string): boolean => existsSync(join(folder, "package.json"));
+  const here = process.cwd();
+  if (!isAbsolute(script) || (isProject(here) && script.startsWith(here + sep))) return here;
+  for (let folder = dirname(script); folder !== dirname(folder); folder = dirname(folder)) {
+    if (isProject(folder)) return folder;
   }
-  const command = ["supervise", path];
-  const given = dataDir === undefined ? undefined : resolve(dataDir);
-  return { command, workingDirectory: dirname(path), drainMs: drainMsOfApps, dataDir: given, hasCrontab: false };
+  return dirname(script);
+}
+
+/** The user for an app, which has to write in `folder`. It is root only if that is asked for. */
+function ownerOf(folder: string): string {
+  const { uid } = statSync(folder);
+  if (uid === 0) {
+    const hint = `Give the folder to a user (chown -R shop ${shellWord(folder)}), or add --run-as <user>; --run-as root allows root`;
+    throw new CommandError(
+      ExitCode.USAGE,
+      `Expected a user for the app, as ${printable(folder)} belongs to root`,
+      hint,
+    );
+  }
+  const { status, stdout } = spawnSync("id", ["-nu", String(uid)], { encoding: "utf8" });
+  return status === 0 ? stdout.trim() : String(uid);
+}
+
+/** The words for the options that were given. Paths become absolute, as the service may work in another folder. */
+function passedWords(passed: readonly PassedOption[], options: InstallServiceOptions): string[] {
+  // The unit gets no variables, and its time for a stop depends on this one.
+  const given: Readonly<Record<string, unknown>> = { drain: process.env.KRON_DRAIN || undefined, ...options };
+  return passed.flatMap(({ option, needsApp }) => {
+    const { long = "", flags, negate } = option;
+    const value = given[option.attributeName()];
+    if (value === undefined || value === negate) return [];
+    if (needsApp && options.app === undefined) throw new CommandError(ExitCode.USAGE, `Expected --app with ${long}`);
+    if (typeof value === "boolean") return [long];
+    const texts = [value].flat().map(String);
+    return texts.map((text) => `${long}=${/<(path|file)>/.test(flags) ? resolve(text) : text}`);
+  });
 }
 
 /** The program to execute: the current `kron`, or another. */
@@ -87,11 +173,6 @@ function program(exec: string | undefined): string[] {
   if (isAbsolute(exec)) return [exec];
   const hint = "systemd does not use PATH: give the full path";
   throw new CommandError(ExitCode.USAGE, `Expected --exec to be an absolute path, got "${printable(exec)}"`, hint);
-}
-
-function unitDirectory(isUser: boolean): string {
-  if (!isUser) return "/etc/systemd/system";
-  return join(process.env.XDG_CONFIG_HOME || join(homedir(), ".config"), "systemd", "user");
 }
 
 function write(path: string, text: string, force: boolean): void {
@@ -127,8 +208,12 @@ export interface UnitOptions {
   readonly isUser: boolean;
   /** The program, absolute, and its arguments. */
   readonly command: readonly string[];
+  /** The arguments of an application, which come after all options. */
+  readonly args: readonly string[];
   readonly workingDirectory: string;
-  /** The data directory that the user has chosen; undefined for `/var/lib/<name>`, which systemd creates. */
+  /** The folder in which an application may write. */
+  readonly appFolder?: string;
+  /** The data directory that the user has chosen; undefined for the default. */
   readonly dataDir: string | undefined;
   /** The user of a system service; undefined for root. */
   readonly runAs: string | undefined;
@@ -138,6 +223,12 @@ export interface UnitOptions {
   readonly killPath: string;
   /** Whether it has jobs of a crontab, which get the same rights as under cron. */
   readonly hasCrontab: boolean;
+}
+
+/** systemd creates the default of a system service. A user's has its full path, as `%S` differs between versions of systemd. */
+function dataDirOf({ dataDir, isUser, name }: Pick<UnitOptions, "dataDir" | "isUser" | "name">): string {
+  const states = isUser ? process.env.XDG_STATE_HOME || join(homedir(), ".local", "state") : "/var/lib";
+  return dataDir ?? join(states, name);
 }
 
 /** Time for a stop in addition to the drain: attempts that are asked to stop, then killed, and the last checkpoint. */
@@ -187,7 +278,7 @@ export function plainPath(path: string): string {
 
 function head({ name, isUser }: UnitOptions): string[] {
   return [
-    "# Written by kron install-service. To change it, use systemctl edit, or run that again with --force.",
+    `${unitMark} To change it, use systemctl edit, or run that again with --force.`,
     "",
     "[Unit]",
     `Description=Kron, timers and jobs (${name})`,
@@ -198,11 +289,8 @@ function head({ name, isUser }: UnitOptions): string[] {
 
 function service(options: UnitOptions): string[] {
   const { command, workingDirectory, dataDir, isUser, runAs, drainMs, killPath, name, hasCrontab } = options;
-  const words = command.map((word, at) => execWord(word, at === 0));
-  const state =
-    dataDir === undefined
-      ? ["--data-dir", isUser ? `%S/${name}` : `/var/lib/${name}`]
-      : ["--data-dir", execWord(dataDir, false)];
+  const args = options.args.length === 0 ? [] : ["--", ...options.args];
+  const words = [...command, "--data-dir", dataDirOf(options), ...args].map((word, at) => execWord(word, at === 0));
   return [
     "[Service]",
     "# The runtime reports when it is ready, reloads and stops, and that it still runs.",
@@ -214,15 +302,15 @@ function service(options: UnitOptions): string[] {
           "NotifyAccess=all",
         ]),
     `WatchdogSec=${watchdogSeconds}s`,
-    `ExecStart=${[...words, ...state].join(" ")}`,
+    `ExecStart=${words.join(" ")}`,
     `ExecReload=${killPath} -HUP $MAINPID`,
     `WorkingDirectory=${plainPath(workingDirectory)}`,
     ...(hasCrontab ? ["# The same as cron sets for its jobs.", "EnvironmentFile=-/etc/environment"] : []),
     ...(runAs === undefined || isUser ? [] : [`User=${runAs}`]),
-    ...(dataDir === undefined ? [`StateDirectory=${name}`, "StateDirectoryMode=0700"] : []),
+    ...(dataDir === undefined && !isUser ? [`StateDirectory=${name}`, "StateDirectoryMode=0700"] : []),
     "# After a crash, reading a very large journal takes a while.",
     "TimeoutStartSec=5min",
-    `# Running attempts have ${Math.ceil(drainMs / 1_000)} s to finish (drain), then they are stopped. This must be longer.`,
+    `# Running work has ${Math.ceil(drainMs / 1_000)} s to finish (drain), then it is stopped. This must be longer.`,
     `TimeoutStopSec=${Math.ceil(drainMs / 1_000) + stopMarginSeconds}s`,
     ...(hasCrontab
       ? ["# The runtime stops its jobs. Background processes that @reboot jobs started continue.", "KillMode=process"]
@@ -236,14 +324,16 @@ function service(options: UnitOptions): string[] {
   ];
 }
 
-function hardening({ isUser, dataDir, hasCrontab }: UnitOptions): string[] {
+function hardening({ isUser, dataDir, appFolder, hasCrontab }: UnitOptions): string[] {
   if (hasCrontab) {
     return [
       "# Jobs of a crontab can do the same as under cron: write files, use sudo, send mail.",
       "# To restrict them: ProtectSystem=strict with ReadWritePaths=, ProtectHome=read-only, PrivateTmp=yes, NoNewPrivileges=yes",
     ];
   }
-  const writable = dataDir === undefined ? [] : [`ReadWritePaths=${listedPath(dataDir)}`];
+  const writable = [appFolder, dataDir].flatMap((path) =>
+    path === undefined ? [] : `ReadWritePaths=${listedPath(path)}`,
+  );
   if (isUser) {
     return ["# Jobs cannot become another user. Remove this line for jobs that use sudo.", "NoNewPrivileges=yes"];
   }

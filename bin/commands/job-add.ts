@@ -15,7 +15,7 @@ import { CommandError, ExitCode } from "../exit-codes.ts";
 import { readPayloadOption } from "../payload-json.ts";
 import { printable, shortened } from "../text/printable.ts";
 import { timeInText } from "../text/times.ts";
-import { change } from "./look.ts";
+import { change, sayNoRuntime } from "./look.ts";
 import { makeRecurrences } from "./recurrences.ts";
 import { displayZone } from "./zones.ts";
 
@@ -53,7 +53,7 @@ export async function jobAdd(
     const due = nextRunAtMs === undefined ? "" : `, due ${timeInText(nextRunAtMs, displayZone(context), nowMs)}`;
     output.line(`${printable(id)}: ${action}${isOver ? ", but all of its times have passed" : due}`);
     if (via === "files" && !isOver) {
-      output.message("note: no Kron runtime is running here; the timer begins when one starts");
+      sayNoRuntime(context, "the timer begins when one starts");
     }
   });
   if (output.options.isJson) return;

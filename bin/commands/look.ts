@@ -3,6 +3,7 @@
 import type { Caller } from "../../src/api/operations.ts";
 import type { CommandContext } from "../context.ts";
 import { ExitCode, type ExitCodeValue } from "../exit-codes.ts";
+import { printable } from "../text/printable.ts";
 import type { DisplayZone } from "../text/times.ts";
 import { askLive, type Live } from "./live.ts";
 import type { RuntimePresence } from "./runtime-presence.ts";
@@ -49,13 +50,16 @@ export function sourceOf({ status }: Pick<Live, "status">): Source {
 }
 
 /** Prints a note that no runtime executes the shown due times. `more` is about the last runtime. */
-export function noteNoRuntime(
-  { output }: CommandContext,
-  { runtime }: Seen,
-  more = "timers run when one starts",
-): void {
-  if (output.options.isJson || runtime.via === "socket" || runtime.state === "running") return;
-  output.message(`note: no Kron runtime is running here; ${more}`);
+export function noteNoRuntime(context: CommandContext, { runtime }: Seen, more = "timers run when one starts"): void {
+  if (context.output.options.isJson || runtime.via === "socket" || runtime.state === "running") return;
+  sayNoRuntime(context, more);
+}
+
+/** Prints that no runtime is running, with the directory: the user may have meant another one. */
+export function sayNoRuntime({ output, dataDir, store }: CommandContext, more: string): void {
+  output.message(
+    `note: no Kron runtime is running ${store === undefined ? `in ${printable(dataDir)}` : "on this store"}; ${more}`,
+  );
 }
 
 /**

@@ -5,6 +5,7 @@ import { answer } from "../answer.ts";
 import type { CommandContext, Options } from "../context.ts";
 import { CommandError, ExitCode, type ExitCodeValue } from "../exit-codes.ts";
 import { type ConfigOptions, commandConfig } from "./command-config.ts";
+import { atService } from "./installed-services.ts";
 import { printSteps, stepCounts, stepsJson } from "./sync-report.ts";
 import { withStore } from "./timer-store.ts";
 
@@ -23,8 +24,10 @@ export async function sync(
     const message = `Expected timers in ${config.file} before others are pruned, got none`;
     throw new CommandError(ExitCode.USAGE, message, "To cancel all timers, add --allow-empty");
   }
-  const { dataDir, source, timers } = config;
-  const context = { ...given, dataDir };
+  const { source, timers } = config;
+  const configured = { ...given, dataDir: config.dataDir };
+  const context = config.layers.has("dataDir") || given.store !== undefined ? configured : atService(configured);
+  const { dataDir } = context;
   const request = { dataDir, source, timers, prune, adopt, isDryRun: dryRun, onRefused: "stop" } as const;
   const result = await withStore(context, dryRun, (store) => syncTimers(request, store));
   const facts = {

@@ -1,6 +1,6 @@
 /** The commands about configurations, data directories and databases. */
 
-import type { KronCommand } from "../command.ts";
+import { KronCommand } from "../command.ts";
 import { withConfig } from "./config-options.ts";
 
 const log = () => import("../commands/log.ts");
@@ -13,6 +13,7 @@ export function addConfigCommands(program: KronCommand): void {
   withConfig(config.command("print"))
     .description("show the value of each option, and where it was set")
     .example("kron config print --config /etc/kron/kron.config.mjs", "With another configuration")
+    .withoutService()
     .does(() => import("../commands/config-print.ts"), "configPrint");
   withConfig(program.command("sync"))
     .description("make the timers match the configuration")
@@ -22,22 +23,37 @@ export function addConfigCommands(program: KronCommand): void {
     .option("--allow-empty", "prune even if the configuration declares no timers")
     .example("kron sync --dry-run", "See what would be changed")
     .example("kron sync --prune", "Change timers, and cancel those that were removed")
+    .withoutService()
     .does(() => import("../commands/sync.ts"), "sync");
-  program
-    .command("install-service")
-    .description("write a systemd service that keeps a runtime running")
+  addServiceCommand(program);
+}
+
+function addServiceCommand(program: KronCommand): void {
+  const install = program
+    .command("install-service [args...]")
+    .description("write a systemd service that keeps a runtime or an app running")
     .option("--config <file>", "the configuration (default: kron.config.{ts,js,mjs,json} in the working directory)")
     .option("--app <file>", "run this application with kron supervise, instead of kron runtime start")
     .option("--user", "write a user service instead of a system service")
     .option("--name <name>", "the name of the service (default: kron)")
-    .option("--run-as <user>", "the user of a system service (default: root)")
+    .option("--run-as <user>", "the user of a system service (default: root; with --app the owner of its folder)")
     .option("--exec <path>", "the kron to execute (default: this one, with this Node)")
     .option("--dry-run", "only print the unit")
     .option("--force", "replace an existing unit")
     .example("kron install-service --user --dry-run", "Read the unit first")
     .example("kron install-service --config /etc/kron/kron.config.mjs --run-as kron", "A system service")
-    .example("kron install-service --app ./app.js --name shop", "A service for an application")
-    .does(() => import("../commands/install-service.ts"), "installService");
+    .example("kron install-service --app app.js --name shop -i 4 -- --port 8080", "A service for an application")
+    .note(
+      "With --app it takes the options and arguments of kron supervise. Other commands then find the service by themselves.",
+    )
+    .withoutService();
+  const supervise = program.commands.find((one) => one.name() === "supervise");
+  const own = new Set(install.options.map(({ long }) => long));
+  const ofApp = (supervise?.options ?? []).filter(({ long, hidden }) => !hidden && !own.has(long));
+  for (const option of ofApp) install.addOption(option);
+  const ofRuntime = withConfig(new KronCommand()).options.map(({ long }) => long);
+  const passed = ofApp.map((option) => ({ option, needsApp: !ofRuntime.includes(option.long) }));
+  install.does(() => import("../commands/install-service.ts"), "installService", passed);
 }
 
 /** Adds the commands about data on disk. */
@@ -63,6 +79,7 @@ export function addDataCommands(program: KronCommand): void {
       "kron restore /mnt/backups/kron-2026-11-24.bak --data-dir ./restored",
       "A new directory beside the old one",
     )
+    .withoutService()
     .does(() => import("../commands/restore.ts"), "restore");
   program
     .command("export")
@@ -150,11 +167,13 @@ function addStoreCommands(program: KronCommand): void {
     .command("status")
     .description("show which process runs the timers, and the size of the database")
     .example(`kron store status ${storeUrl}`, "The owner and the size")
+    .withoutService()
     .does(stores, "storeStatus");
   store
     .command("check")
     .description("check that the database keeps what it confirms; exits with 6 if not")
     .example(`kron store check ${storeUrl}`, "Before the first start")
+    .withoutService()
     .does(stores, "storeCheck");
   store
     .command("migrate")
@@ -163,5 +182,6 @@ function addStoreCommands(program: KronCommand): void {
       `kron store migrate ${storeUrl.replace("app@", "admin@")}`,
       "As a database user with the right to make tables",
     )
+    .withoutService()
     .does(stores, "storeMigrate");
 }

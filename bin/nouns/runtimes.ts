@@ -26,6 +26,7 @@ export function addRuntimeCommands(program: KronCommand): void {
     )
     .example("kron runtime start", "With kron.config.* of this directory, if there is one")
     .example("kron runtime start --config /etc/kron/kron.config.mjs --log-level debug", "With another configuration")
+    .withoutService()
     .does(() => import("../commands/runtime-start.ts"), "runtimeStart");
   runtime
     .command("status")
@@ -111,6 +112,7 @@ function addSuperviseCommands(program: KronCommand): void {
     .example("kron supervise app.js", "Keep it alive")
     .example("kron supervise app.js -i 4 --max-memory 512MB -- --port 8080", "Four processes that share the work")
     .example("kron supervise app.js --watch", "Reload it when a file changes, while you write it")
+    .withoutService()
     .does(() => import("../commands/supervise.ts"), "supervise");
   program
     .command("reload")
@@ -168,5 +170,6 @@ function addWorkerCommand(program: KronCommand): void {
     )
     .example("kron worker start tasks.js", "Execute the tasks of the server of this directory")
     .example("kron worker start tasks.js --server https://kron.example.org:7379 --concurrency 50", "50 runs at a time")
+    .withoutService()
     .does(() => import("../commands/worker-start.ts"), "workerStart");
 }

@@ -66,6 +66,7 @@ function addStarts(server: KronCommand): void {
       "kron server start --http 10.0.0.1:7379 --raft 10.0.0.1:7380 --tls-cert node.pem --tls-key node.key.pem",
       "The first node of a cluster, which others join",
     )
+    .withoutService()
     .does(starting, "serverStart");
   withServerOptions(server.command("join <address...>"))
     .description("start a server as a node of the cluster to which the node at this address belongs (its --raft)")
@@ -81,6 +82,7 @@ function addStarts(server: KronCommand): void {
       "kron server join 127.0.0.1:7380 --data-dir n2 --http 127.0.0.1:7389 --raft 127.0.0.1:7390",
       "To try it on one machine",
     )
+    .withoutService()
     .does(starting, "serverJoin");
 }
 

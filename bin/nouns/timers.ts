@@ -33,6 +33,7 @@ export function addTimerCommands(program: KronCommand): void {
     .option("--timer <id>", "the timer whose id decides the value of H")
     .example('kron explain "0 2 * * *" --tz Europe/Riga', "With the clock changes of Riga")
     .example('kron explain "H/15 * * * *" --timer ping --limit 3', "With the value of H for one timer")
+    .withoutService()
     .does(() => import("../commands/explain.ts"), "explain");
 }
 

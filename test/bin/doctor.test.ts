@@ -151,7 +151,7 @@ test("doctor says why occurrences have no outcome", async () => {
     [minuteMs],
   );
   const listed = kron(["job", "list", "--data-dir", directory]);
-  assert.match(listed.stderr, /^note: no Kron runtime is running here; 1 timer was running when it ended\n$/);
+  assert.match(listed.stderr, /^note: no Kron runtime is running in \S+; 1 timer was running when it ended\n$/);
   assert.match(
     kron(["job", "status", "running", "--data-dir", directory]).stdout,
     /status: +running \(when the process ended\)/,

@@ -1,11 +1,13 @@
 /** `kron install-service` as its users run it, and what systemd says of the unit. */
 
 import { spawnSync } from "node:child_process";
-import { chmodSync, mkdirSync, readFileSync, statSync, writeFileSync } from "node:fs";
+import { chmodSync, chownSync, existsSync, mkdirSync, readFileSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import * as assert from "uvu/assert";
+import { chooseService } from "../../bin/commands/installed-services.ts";
 import { suite } from "../support/suite.ts";
 import { kron, kronJson, programPath, scratchDirectory } from "./command-line.ts";
+import { KronProcess } from "./kron-process.ts";
 
 const test = suite("kron install-service");
 
@@ -53,7 +55,10 @@ test("what would not work is refused before anything is written", () => {
     [["--name", "a/b"], /--name of letters/],
     [["--exec", "kron"], /absolute path/],
     [["--user", "--run-as", "x"], /--run-as/],
-    [["--app", join(directory, "no.js")], /There is no application at/],
+    [["--app", join(directory, "no.js")], /no\.js is not there/],
+    [["--app", programPath, "--instances", "many"], /--instances/],
+    [["--instances", "2"], /--app with --instances/],
+    [["app.js"], /--app app\.js/],
   ] as const) {
     const result = kron(["install-service", "--dry-run", "--config", file, ...args]);
     assert.ok(result.exitCode === 2 || result.exitCode === 3, result.stderr);
@@ -84,9 +89,80 @@ test("the data directory of the configuration, and an application, are taken", (
   assert.match(own, /^ReadWritePaths=".*data"$/m);
   const app = join(directory, "app.js");
   writeFileSync(app, "");
-  const supervised = kron(["install-service", "--dry-run", "--app", app]).stdout;
+  const supervised = kron(["install-service", "--dry-run", "--app", app, "--run-as", "shop"]).stdout;
   assert.match(supervised, /^Type=notify$/m);
   assert.match(supervised, /^ExecStart=.* supervise ".*app\.js"/m);
+});
+
+/** A project with its entry in `dist`. */
+function project(): { readonly folder: string; readonly app: string } {
+  const folder = scratchDirectory();
+  mkdirSync(join(folder, "dist"));
+  writeFileSync(join(folder, "package.json"), "{}");
+  writeFileSync(join(folder, "dist", "main.js"), "");
+  return { folder, app: join(folder, "dist", "main.js") };
+}
+
+test("the service of an app can write in its folder, and gets the options and arguments of supervise", () => {
+  const { folder, app } = project();
+  const options = ["-i", "4", "--wait-ready", "--drain", "1m", "--node-arg=--a", "--node-arg=--b", "--watch-path", "."];
+  const { stdout, stderr } = kron([
+    ...["install-service", "--dry-run", "--app", app, "--run-as", "shop"],
+    ...[...options, "--", "--port", "80 80"],
+  ]);
+  const passed = `--instances=4 --watch-path=${process.cwd()} --wait-ready --drain=1m --node-arg=--a --node-arg=--b`;
+  assert.match(stdout, ` supervise ${app} ${passed} --data-dir /var/lib/kron -- --port "80 80"\n`, stderr);
+  for (const line of [`WorkingDirectory=${folder}`, `ReadWritePaths=${folder}`, "TimeoutStopSec=140s"]) {
+    assert.ok(stdout.split("\n").includes(line), line);
+  }
+});
+
+test("an app runs as the owner of its folder, and as root only if that is asked for", () => {
+  const { folder, app } = project();
+  const unit = (...more: string[]) => kron(["install-service", "--dry-run", "--app", app, ...more]);
+  if (statSync(folder).uid === 0) {
+    const refused = unit();
+    assert.equal([refused.exitCode, /--run-as root/.test(refused.stderr)], [2, true]);
+    chownSync(folder, 54_321, 0);
+  }
+  assert.match(unit().stdout, /^User=(?!root$|0$).+$/m);
+  assert.match(unit("--run-as", "root").stdout, /^User=root$/m);
+});
+
+test("commands use the directory of the installed service, and say so", async () => {
+  const { directory, file } = oddPlace();
+  const env = { XDG_CONFIG_HOME: scratchDirectory(), XDG_STATE_HOME: directory };
+  const dataDir = join(directory, "kron");
+  assert.match(kron(["install-service", "--user", "--config", file], env).stdout, `data directory: ${dataDir}\n`);
+  const run = async (cwd: string, ...args: string[]): Promise<string> => {
+    const command = new KronProcess(args, { cwd, env });
+    assert.is((await command.ended()).exitCode, 0, command.stderr);
+    return command.stderr;
+  };
+  const elsewhere = scratchDirectory();
+  const add = ["job", "add", "backup", "--every", "1d", "--", "true"];
+  assert.match(await run(elsewhere, ...add), `note: using ${dataDir}, the directory of the service kron\n`);
+  await run(directory, "sync");
+  const { timers } = kronJson(["job", "list", "--data-dir", dataDir]) as { timers: { id: string }[] };
+  assert.equal([timers.map(({ id }) => id), existsSync(join(elsewhere, ".kron"))], [["a", "backup"], false]);
+  mkdirSync(join(elsewhere, ".kron"), { mode: 0o700 });
+  assert.match(await run(elsewhere, ...add), /^note: using \S+\.kron; add --data-dir .* for the service kron$/m);
+});
+
+test("chooseService() takes the service of the folder, and guesses none of several", () => {
+  const service = (name: string, workingDirectory: string) => ({ name, workingDirectory, dataDir: "", user: "" });
+  const [shop, mail, jobs] = [service("shop", "/srv/shop"), service("mail", "/srv/shop/mail"), service("kron", "/etc")];
+  for (const [services, folder, hasOwnDirectory, chosen] of [
+    [[shop, mail, jobs], "/srv/shop", true, shop],
+    [[shop, mail, jobs], "/srv/shop/mail/src", false, mail],
+    [[shop, mail, jobs], "/srv/shopping", false, jobs],
+    [[shop, mail], "/home", false, undefined],
+    [[shop], "/home", false, shop],
+    [[shop, jobs], "/srv/shop/test", true, undefined],
+    [[shop, service("staging", "/srv/shop"), jobs], "/srv/shop", false, undefined],
+  ] as const) {
+    assert.is(chooseService(services, folder, hasOwnDirectory), chosen, folder);
+  }
 });
 
 const hasAnalyzer = spawnSync("systemd-analyze", ["--version"]).status === 0;
@@ -104,7 +180,7 @@ else {
       [["--exec", exec], false],
       [["--exec", exec, "--data-dir", join(directory, "data")], false],
       [["--user"], true],
-      [["--app", programPath], false],
+      [["--app", programPath, "--run-as", "root", "-i", "2", "--", "--a", "b c"], false],
     ] as const) {
       const unit = join(scratchDirectory(), "kron.service");
       writeFileSync(unit, kron(["install-service", "--dry-run", "--config", file, ...more]).stdout);

@@ -35,7 +35,7 @@ test.before(async () => {
 
 test("job list prints a table, sorted by id", () => {
   const { exitCode, stdout, stderr } = kron(look("job", "list"));
-  assert.is(stderr, "note: no Kron runtime is running here; timers run when one starts\n");
+  assert.is(stderr, `note: no Kron runtime is running in ${dataDir}; timers run when one starts\n`);
   assert.is(kron(look("job", "list", "--json")).stderr, "");
   assert.is(exitCode, 0);
   assert.snapshot(

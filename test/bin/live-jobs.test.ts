@@ -162,7 +162,7 @@ test("enqueue without a runtime writes the job to the files, but cannot wait for
   const elsewhere = ["--data-dir", join(scratchDirectory(), "data")];
   const made = kron(["enqueue", "double", "4", "--id", "four", ...elsewhere]);
   assert.equal([made.exitCode, made.stdout], [0, "four: created\n"]);
-  assert.match(made.stderr, /no Kron runtime is running here; the job begins when one starts/);
+  assert.match(made.stderr, /no Kron runtime is running in \S+; the job begins when one starts/);
   assert.is(kron(["enqueue", "double", "5", "--id", "four", ...elsewhere]).stdout, "four: unchanged\n");
   const { timer: job } = kronJson(["job", "status", "four", ...elsewhere]);
   assert.is((job as { payload: unknown }).payload, 4);

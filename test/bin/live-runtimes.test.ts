@@ -199,7 +199,7 @@ test("without a runtime, add changes the directory under its lock", () => {
   assert.is(json("job", "add", "later", "--after", "9m", "--http", "http://127.0.0.1:9/").action, "updated");
   assert.is(timer("later").state, "scheduled");
   const said = kron(["job", "add", "other", "--every", "1h", ...at, "--", "true"]);
-  assert.match(said.stderr, /^note: no Kron runtime is running here/);
+  assert.match(said.stderr, /^note: no Kron runtime is running in /);
   const missing = kron(["job", "add", "other", "--every", "1h", "--module", "/srv/none.js", ...at]);
   assert.match(missing.stderr, /\nnote: there is no module \/srv\/none.js; the timer fails until it is there\n$/);
   assert.equal(json("doctor").problems, []);

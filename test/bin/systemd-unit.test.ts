@@ -108,6 +108,7 @@ const options: UnitOptions = {
   name: "kron",
   isUser: false,
   command: ["/usr/bin/node", "/opt/kron.js", "runtime", "start"],
+  args: [],
   workingDirectory: "/srv",
   dataDir: undefined,
   runAs: undefined,
@@ -142,7 +143,7 @@ test("a data directory of one's own may be written, and one of the user's servic
   assert.not.match(own, /StateDirectory/);
   assert.match(own, /^NotifyAccess=main$/m);
   const user = systemdUnit({ ...options, isUser: true });
-  assert.match(user, /--data-dir %S\/kron$/m);
+  assert.match(user, /--data-dir \/\S*\/kron$/m);
   assert.match(user, /^WantedBy=default\.target$/m);
   assert.match(user, /^NotifyAccess=all$/m);
   assert.not.match(user, /ProtectSystem|time-sync|User=/);
