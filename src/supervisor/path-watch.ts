@@ -3,8 +3,8 @@
  * loaded only for `--watch`.
  */
 
-import { fstatSync, type Stats, statSync } from "node:fs";
-import { isAbsolute, relative, resolve, sep } from "node:path";
+import { existsSync, fstatSync, realpathSync, type Stats, statSync } from "node:fs";
+import { isAbsolute, join, relative, resolve, sep } from "node:path";
 import { type FSWatcher, watch } from "chokidar";
 import { messageOf } from "../core/errors.ts";
 import type { CancelWait, Clock } from "../ports.ts";
@@ -144,11 +144,17 @@ export function ignoredPaths(paths: readonly string[], patterns: readonly string
   const places = trimmed
     .filter((pattern) => pattern.includes("/"))
     .map((place) => new RegExp(`^${globSource(slashed(resolve(place)))}(/|$)`));
+  // The working directory has no links in its name, but the watched paths may.
+  const roots = paths.map((given) => ({ given, real: existsSync(given) ? realpathSync(given) : given }));
   return (path) => {
-    if (paths.includes(resolve(path))) return false;
-    if (places.some((place) => place.test(slashed(path)))) return true;
-    const parts = paths.flatMap((given) => partBelow(given, path) ?? []);
-    return parts.length > 0 && parts.every((part) => names.some((name) => name.test(part)));
+    const verdicts = roots.flatMap(({ given, real }) => {
+      const part = partBelow(given, path);
+      if (part === undefined) return [];
+      const forms = [path, join(real, part)].map(slashed);
+      const isInPlace = places.some((place) => forms.some((form) => place.test(form)));
+      return [part !== "" && (isInPlace || names.some((name) => name.test(part)))];
+    });
+    return verdicts.length > 0 && verdicts.every(Boolean);
   };
 }
 

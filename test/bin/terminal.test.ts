@@ -121,16 +121,24 @@ threading.Thread(target=lambda: (os.read(0, 1), os.close(terminal)), daemon=True
 print(os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1]), flush=True)
 `;
 
+/** Closes the terminals that a failed test has left open. */
+const closers: (() => void)[] = [];
+test.after(() => {
+  for (const close of closers) close();
+});
+
 function inStoppedTerminal(args: readonly string[], cwd: string) {
   const env = { PATH: process.env.PATH, TERM: "xterm-256color" };
   const child = spawn("python3", ["-c", terminalProgram, process.execPath, programPath, ...args], { cwd, env });
+  const close = (): void => void child.stdin.destroy();
+  closers.push(close);
   let printed = "";
   child.stdout.on("data", (text) => {
     printed += text;
   });
   const number = async (line: number): Promise<number> =>
     Number(await until(() => printed.split("\n").slice(0, -1)[line], `line ${line} about ${args}`));
-  return { pid: () => number(0), exitCode: () => number(1), close: () => child.stdin.end() };
+  return { pid: () => number(0), exitCode: () => number(1), close };
 }
 
 const hasTerminals =

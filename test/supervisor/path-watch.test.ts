@@ -1,7 +1,7 @@
 /** `--watch`: which changes of files count. */
 
 import { execSync } from "node:child_process";
-import { readFileSync, writeFileSync } from "node:fs";
+import { readFileSync, symlinkSync, writeFileSync } from "node:fs";
 import { join, resolve } from "node:path";
 import * as assert from "uvu/assert";
 import { ignoredPaths, PathWatch } from "../../src/supervisor/path-watch.ts";
@@ -71,6 +71,13 @@ test("ignoredPaths() leaves out packages, hidden files and patterns, but nothing
     [...left, ...given, ...watched].filter((path) => isIgnored(resolve(path))),
     [...left, ...given],
   );
+});
+
+test("ignoredPaths() finds the path of a pattern also through a link", () => {
+  const link = join(scratchDirectory(), "current");
+  symlinkSync(process.cwd(), link);
+  const isIgnored = ignoredPaths([link], ["./data"]);
+  assert.equal([isIgnored(join(link, "data/a")), isIgnored(join(link, "a/data"))], [true, false]);
 });
 
 test("--watch waits for a build, starts an app that has ended, and ignores what the app and Kron write", async () => {
