@@ -7,6 +7,7 @@ import { pipeline } from "node:stream/promises";
 import { isKronError, KronError, messageOf } from "../../src/core/errors.ts";
 import { digest } from "../../src/core/state/digest.ts";
 import { everyRow } from "../../src/core/state/retention.ts";
+import type { Skipped } from "../../src/journal/base.ts";
 import { nodeDisk } from "../../src/journal/node-disk.ts";
 import type { Progress } from "../../src/ports.ts";
 import {
@@ -25,6 +26,7 @@ import { CommandError, ExitCode } from "../exit-codes.ts";
 import { printLabelled } from "../text/labelled-lines.ts";
 import { printable } from "../text/printable.ts";
 import { fullTime } from "../text/times.ts";
+import { skippedText } from "./doctor/doctor-start.ts";
 import { openBackup } from "./offline/backup-check.ts";
 import { checkDirectory, checkThere } from "./offline/directory-checks.ts";
 import { displayZone } from "./zones.ts";
@@ -39,12 +41,13 @@ export async function backup(
   const zone = displayZone(context);
   checkDirectory(dataDir);
   const path = checkTarget(dataDir, file, force);
-  const { snapshotCause, isInPart, ...written } = await writeBackup(dataDir, path, {
+  const { snapshotCause, isInPart, skipped, ...written } = await writeBackup(dataDir, path, {
     progress,
     withUncommitted: uncommitted,
   });
   progress.begin("hashing the backup", "bytes", written.bytes);
   const sha256 = await hashOf(path, progress);
+  if (skipped !== undefined) output.message(`note: ${skippedText(skipped)}`);
   if (snapshotCause !== undefined) {
     const why = messageOf(snapshotCause);
     const missing = isInPart ? "damaged history is missing" : "nothing is missing";
@@ -117,12 +120,13 @@ interface WrittenBackup {
   readonly snapshotCause: unknown;
   /** Whether damaged history is missing because no other file has it. */
   readonly isInPart: boolean;
+  readonly skipped: Skipped | undefined;
 }
 
 type BackupWatch = Required<Pick<ReadingWatch, "progress" | "withUncommitted">>;
 
 /** Facts about the source, to compare with the written file. */
-interface Source extends Pick<WrittenBackup, "snapshotCause" | "isInPart"> {
+interface Source extends Pick<WrittenBackup, "snapshotCause" | "isInPart" | "skipped"> {
   readonly digest: string;
 }
 
@@ -225,7 +229,7 @@ async function write(
   const context = { state, store, clock, uuid, retention: everyRow, synced: () => Promise.resolve(), progress };
   await writeCheckpoint(context, cursor);
   const isInPart = snapshot.cause !== undefined && file?.generation === "newest";
-  return { digest: digest(state), snapshotCause: snapshot.cause, isInPart };
+  return { digest: digest(state), snapshotCause: snapshot.cause, isInPart, skipped: reading.skipped };
 }
 
 async function readBack(path: string, source: Source, progress: Progress): Promise<WrittenBackup> {
@@ -243,6 +247,7 @@ async function readBack(path: string, source: Source, progress: Progress): Promi
       bytes: store.bytes,
       snapshotCause: source.snapshotCause,
       isInPart: source.isInPart,
+      skipped: source.skipped,
     };
   } finally {
     await store.close();

@@ -23,7 +23,7 @@ import { type LabelledText, printLabelled } from "../text/labelled-lines.ts";
 import { bytesText, readCount } from "../text/numbers.ts";
 import { counted, printable } from "../text/printable.ts";
 import { snapshotsJson } from "./doctor/doctor-snapshots.ts";
-import { isStale, judgeStart, readingJson, verdictText } from "./doctor/doctor-start.ts";
+import { isStale, judgeStart, readingJson, skippedText, verdictText } from "./doctor/doctor-start.ts";
 import { checkDirectory, checkThere } from "./offline/directory-checks.ts";
 import { retriedBesideWriter } from "./offline/offline.ts";
 
@@ -33,6 +33,7 @@ export async function logVerify(context: CommandContext): Promise<ExitCodeValue>
   checkDirectory(dataDir);
   const { reading, records, snapshots, start } = await retriedBesideWriter(() => verify(context), isStale);
   if (snapshots.length === 0) checkThere(dataDir, reading);
+  const isDamaged = reading.verdict.kind === "corrupt" || reading.skipped !== undefined;
   answer(context, { ...readingJson(reading), records, snapshots: snapshotsJson(snapshots) }, () => {
     const { entries, firstIndex, lastIndex, durableIndex, segments, bytes } = reading;
     const isApart = !start.isPossible && reading.verdict.kind !== "corrupt";
@@ -42,13 +43,15 @@ export async function logVerify(context: CommandContext): Promise<ExitCodeValue>
       ["synced:", `up to entry ${durableIndex} at least`],
       ...snapshots.map((snapshot): LabelledText => ["snapshot:", snapshotText(snapshot)]),
       ["verdict:", verdictText(reading)],
+      ...(reading.skipped === undefined ? [] : [["skipped:", skippedText(reading.skipped)] as const]),
+      ...(isDamaged && start.isPossible ? [["start:", "possible, and nothing is lost"] as const] : []),
       ...(isApart ? [["together:", printable(start.why)] as const] : []),
     ]);
   });
   const hasProblem = snapshots.some(
     ({ error, verified }) => error !== undefined || (verified?.problems.length ?? 0) > 0,
   );
-  return reading.verdict.kind === "corrupt" || !start.isPossible || hasProblem ? ExitCode.PROBLEMS : ExitCode.OK;
+  return isDamaged || !start.isPossible || hasProblem ? ExitCode.PROBLEMS : ExitCode.OK;
 }
 
 async function verify({ dataDir: directory, progress }: CommandContext) {
@@ -182,9 +185,9 @@ export async function logRepair(
   const look = (): JournalReading => readJournal(dataDir, nodeDisk, () => undefined);
   if (base === undefined) checkThere(dataDir, look());
   const report = repairJournal(dataDir, nodeDisk, { acceptLoss, clock, base });
-  const { outcome, damage, lastIndex, setAside } = report;
+  const { outcome, damage = null, skipped = null, lastIndex, setAside } = report;
   const lost = lostOf(report);
-  const facts = { outcome, damage, lost: lost ?? null, snapshotIndex: base?.index ?? 0, lastIndex, setAside };
+  const facts = { outcome, damage, skipped, lost: lost ?? null, snapshotIndex: base?.index ?? 0, lastIndex, setAside };
   answer(context, facts, () => printRepair(context, report, lost));
   if (outcome !== "loss not accepted") return ExitCode.OK;
   output.message("hint: restore a backup, or delete the damaged entries with `kron log repair --accept-loss`");
@@ -192,13 +195,13 @@ export async function logRepair(
 }
 
 /** Entries in the snapshot are not lost, even if they are damaged in the journal. */
-function lostOf({ damage, lastIndex }: RepairReport): Lost | undefined {
-  if (damage === undefined || damage.lastIndex <= lastIndex) return undefined;
-  return { firstIndex: Math.max(damage.firstIndex, lastIndex + 1), lastIndex: damage.lastIndex };
+function lostOf({ knownIndex, lastIndex }: RepairReport): Lost | undefined {
+  return knownIndex > lastIndex ? { firstIndex: lastIndex + 1, lastIndex: knownIndex } : undefined;
 }
 
 function printRepair({ output }: CommandContext, report: RepairReport, lost: Lost | undefined): void {
-  const { outcome, damage, lastIndex, setAside } = report;
+  const { outcome, damage, skipped, lastIndex, setAside } = report;
+  if (skipped !== undefined) output.message(`note: ${skippedText(skipped)}`);
   if (damage === undefined) {
     output.line("nothing to do: no confirmed changes are missing");
     return;

@@ -74,6 +74,9 @@ export interface Damage {
   readonly fault: string;
 }
 
+/** The first damaged place that a reading has skipped, as nothing there was needed. */
+export type Skipped = Pick<Damage, "segment" | "offset" | "fault">;
+
 /** The error for damage. Nothing was changed. */
 export function corruptError(directory: string, damage: Damage): KronError {
   const { segment, offset, firstIndex, lastIndex, fault } = damage;

@@ -88,6 +88,11 @@ export class EntryIndex {
     this.#isMarkWanted = true;
   }
 
+  /** Removes all entries so far, as some of them are damaged. Other nodes then get a snapshot in their place. */
+  clear(): void {
+    this.truncate(0);
+  }
+
   /** The active segment was sealed, under this name. */
   seal(name: string): void {
     if (this.#place.name === activeName) this.#place.name = name;

@@ -20,7 +20,7 @@ import {
   readHeader,
 } from "./frame.ts";
 import { isBlank } from "./hard-state.ts";
-import { readSegmentHead, segmentHeadBytes } from "./segment-head.ts";
+import { findSalt, readSegmentHead, segmentHeadBytes } from "./segment-head.ts";
 
 /** Counted for each entry in addition to its data. */
 const headerWeight = 24;
@@ -88,11 +88,12 @@ export class EntryReader {
     const window = new FileWindow(this.#disk, file);
     const at = window.ensure(0, segmentHeadBytes);
     const head = at < 0 ? "length" : readSegmentHead(window.bytes, at);
-    if (typeof head === "string") {
+    const salt = typeof head === "string" ? (findSalt(window) ?? head) : head.salt;
+    if (typeof salt === "string") {
       this.#disk.close(file);
-      throw unreadable(path, 0, index, head);
+      throw unreadable(path, 0, index, salt);
     }
-    this.#cursor = { place, file, window, salt: head.salt, offset, index: 0 };
+    this.#cursor = { place, file, window, salt, offset, index: 0 };
     return this.#cursor;
   }
 

@@ -3,16 +3,18 @@
 import { join } from "node:path";
 import type { Entry } from "../core/record.ts";
 import type { Disk, FileHandle } from "../ports.ts";
-import { type Base, type Damage, foreignError } from "./base.ts";
+import { type Base, type Damage, foreignError, type Skipped } from "./base.ts";
 import type { EntryIndex } from "./entry-index.ts";
 import { FileWindow } from "./file-window.ts";
-import { activeName, sidecarName } from "./files.ts";
+import { activeName, sidecarName, voteName } from "./files.ts";
 import { FRAME_KIND } from "./frame.ts";
+import { decide, endTable } from "./recovery-table.ts";
 import {
   type Chain,
   type EntryPlace,
   findDurable,
   foreignSegment,
+  hasWrites,
   type OnEntry,
   type OnFrame,
   type ScanEnd,
@@ -35,6 +37,8 @@ export interface ActiveReading {
   readonly end: ScanEnd;
   readonly salt: number | undefined;
   readonly isBatchOpen: boolean;
+  /** Whether damage was skipped in it. */
+  readonly hasSkipped: boolean;
   readonly entries: number;
   readonly bytes: number;
   /** Index of its first entry, or of the next entry when it has none. */
@@ -54,6 +58,9 @@ export interface JournalFiles {
   /** Segments before `firstIndex`, left by a drop that a crash has interrupted. */
   readonly leftovers: readonly SealedFile[];
   readonly damage: Damage | undefined;
+  /** Whether an incomplete write ends the active segment. */
+  readonly isTorn: boolean;
+  readonly skipped: Skipped | undefined;
   /** With `again`: a writer has dropped the next segment, and the journal now begins here. */
   readonly droppedTo: number | undefined;
   readonly segments: number;
@@ -74,7 +81,7 @@ interface ReadingOptions {
 }
 
 /**
- * Reads the requested entries up to the first fault. Of a replica's journal, only entries that are known to be
+ * Reads the requested entries up to the first fault in them. Of a replica's journal, only entries that are known to be
  * committed are passed on. Throws `KRON_JOURNAL_VERSION`, `KRON_SNAPSHOT_FOREIGN`, and errors of the disk.
  */
 export function readJournalFiles(
@@ -97,6 +104,8 @@ export function readJournalFiles(
 
 type Scanned = Omit<ActiveReading, "firstIndex"> & { readonly isOld: boolean };
 
+type Ending = Pick<JournalFiles, "chain" | "active" | "damage" | "isTorn">;
+
 /** The fault of a sidecar that names another journal than the segments do. */
 export const foreignSidecar = "sidecar of another journal";
 
@@ -111,6 +120,7 @@ class Reading {
   readonly #survey: Survey;
   readonly #plan: ReadingPlan;
   #activeBytes = 0;
+  #skipped: Skipped | undefined;
 
   constructor(directory: string, disk: Disk, onEntry: OnPlacedEntry, options: ReadingOptions, survey: Survey) {
     this.#directory = directory;
@@ -126,7 +136,7 @@ class Reading {
 
   run(): JournalFiles {
     const { sidecar, firstIndex, sealed, leftovers, activeFile } = this.#survey;
-    const { chain, active, damage } = this.#readSegments();
+    const { chain, active, damage, isTorn } = this.#readSegments();
     if (this.#withUncommitted) this.#held.commit(chain.index);
     const droppedTo = damage === undefined ? undefined : this.#droppedTo(damage);
     let bytes = this.#activeBytes;
@@ -139,6 +149,8 @@ class Reading {
       sealed,
       leftovers,
       droppedTo,
+      isTorn,
+      skipped: this.#skipped,
       bytes,
       damage: droppedTo === undefined ? damage : undefined,
       hasSegments: sealed.length > 0 || activeFile !== undefined,
@@ -146,11 +158,11 @@ class Reading {
     };
   }
 
-  #readSegments(): Pick<JournalFiles, "chain" | "active" | "damage"> {
+  #readSegments(): Ending {
     const { sealed } = this.#survey;
     const { position, chainFirst } = this.#plan;
     const gap = this.#judgeBeginning();
-    if (gap !== undefined) return { chain: startChain(gap.firstIndex, this.#base), active: undefined, damage: gap };
+    if (gap !== undefined) return refused(startChain(gap.firstIndex, this.#base), gap);
     const reading = this.#readFrom(position, startChain(chainFirst, this.#base));
     const last = sealed.at(-1);
     const isChainLost = position === sealed.length && reading.active?.entries === 0 && last !== undefined;
@@ -158,14 +170,29 @@ class Reading {
     return isChainLost ? this.#readFrom(sealed.length - 1, startChain(last.firstIndex, this.#base)) : reading;
   }
 
-  #readFrom(position: number, chain: Chain): Pick<JournalFiles, "chain" | "active" | "damage"> {
+  #readFrom(position: number, chain: Chain): Ending {
     const { sealed, activeFile } = this.#survey;
+    // The bad end of the last sealed segment. It held nothing that is needed if the next segment continues the entries.
+    let badEnd: Damage | undefined;
     for (const segment of sealed.slice(position)) {
-      const damage = this.#readSealed(segment, sealed, chain);
-      if (damage !== undefined) return { chain, active: undefined, damage };
+      const gap = gapBefore(segment, chain);
+      if (gap !== undefined) return refused(chain, badEnd ?? gap);
+      this.#noteSkipped(badEnd);
+      badEnd = this.#readSealed(segment, sealed, chain);
+      if (badEnd?.fault === foreignSegment) return refused(chain, badEnd);
     }
     const active = activeFile === undefined ? undefined : this.#readActive(activeFile, chain);
-    return { chain, active, damage: this.#judge(chain, active, position < sealed.length) };
+    if (active === undefined || active.entries === 0) return this.#judge(chain, active, badEnd);
+    this.#noteSkipped(badEnd);
+    return this.#judge(chain, active, undefined);
+  }
+
+  #noteSkipped(place: Skipped | undefined): void {
+    if (place !== undefined) this.#skipped ??= { segment: place.segment, offset: place.offset, fault: place.fault };
+  }
+
+  #isReplica(): boolean {
+    return this.#disk.exists(join(this.#directory, voteName));
   }
 
   /** Damage if entries are missing between the snapshot and the beginning of the journal. */
@@ -185,13 +212,9 @@ class Reading {
     return undefined;
   }
 
+  /** Returns the place where the segment ends badly, if it does. */
   #readSealed(segment: SealedFile, sealed: readonly SealedFile[], chain: Chain): Damage | undefined {
     const { name, firstIndex } = segment;
-    const next = chain.index + 1;
-    if (firstIndex !== next) {
-      const fault = firstIndex > next ? "a segment or its end is missing" : "segments overlap";
-      return { segment: name, offset: 0, firstIndex: next, lastIndex: Math.max(next, firstIndex - 1), fault };
-    }
     const following = sealed.find((other) => other.firstIndex > firstIndex);
     const lastIndex = (following?.firstIndex ?? 0) - 1;
     const file = openIfThere(this.#disk, join(this.#directory, name));
@@ -200,7 +223,7 @@ class Reading {
     }
     const { end, entries } = this.#scanAndClose(name, file, chain);
     if (end.kind === "end" && entries > 0) return undefined;
-    // A sealed segment was completely synced, so every unreadable part of it was acknowledged.
+    // A sealed segment was completely synced, so all entries in it were acknowledged.
     return {
       segment: name,
       offset: end.offset,
@@ -229,10 +252,18 @@ class Reading {
 
   #scan(name: string, file: FileHandle, chain: Chain): Scanned {
     const window = new FileWindow(this.#disk, file);
-    const onFrame = this.#framesOf(name, chain);
-    const scan = new SegmentScan(window, join(this.#directory, name), chain, this.#plan.wanted, onFrame);
+    const scan = new SegmentScan(window, chain, {
+      path: join(this.#directory, name),
+      wanted: this.#plan.wanted,
+      isReplica: () => this.#isReplica(),
+      onFrame: this.#framesOf(name, chain),
+      onSkipped: (offset, fault, areFramesSkipped) => {
+        this.#noteSkipped({ segment: name, offset, fault });
+        if (areFramesSkipped) this.#index?.clear();
+      },
+    });
     const onEntry: OnEntry = (index, term, entry, place) => {
-      this.#held.add(chain.writes !== 0, name, index, term, entry, place);
+      this.#held.add(hasWrites(chain), name, index, term, entry, place);
     };
     let end = scan.run(onEntry);
     for (let times = 0; end.kind === "bad"; times += 1) {
@@ -250,7 +281,8 @@ class Reading {
     const isOld =
       (scan.strayIndex > 0 && scan.strayIndex <= chain.index) ||
       (scan.strayWrite > 0 && scan.strayWrite <= chain.writes);
-    return { end, salt: scan.salt, isBatchOpen: scan.isBatchOpen, entries: scan.entries, bytes: window.size, isOld };
+    const { salt, isBatchOpen, hasSkipped, entries } = scan;
+    return { end, salt, isBatchOpen, hasSkipped, entries, bytes: window.size, isOld };
   }
 
   /** Records facts about each frame before its entry is passed on. */
@@ -265,37 +297,74 @@ class Reading {
     };
   }
 
-  #judge(chain: Chain, active: ActiveReading | undefined, isSealedRead: boolean): Damage | undefined {
+  /** Decides by `endTable`. `badEnd` is that of the last sealed segment, if no frame follows it. */
+  #judge(chain: Chain, active: ActiveReading | undefined, badEnd: Damage | undefined): Ending {
     const { sidecar } = this.#survey;
-    // All entries in a snapshot were synced here first.
-    const known = Math.max(chain.durable, sidecar?.durable ?? 0, this.#base?.index ?? 0);
-    const firstIndex = chain.index + 1;
-    const place = { segment: activeName, offset: active?.end.offset ?? 0, firstIndex };
-    if (known > chain.index) {
-      const fault =
-        active === undefined ? "missing" : active.end.kind === "bad" ? active.end.fault : "the end is missing";
-      return { ...place, lastIndex: known, fault };
-    }
+    const base = this.#base;
+    const held = Math.max(chain.index, base?.index ?? 0);
+    const known = Math.max(held, chain.durable, sidecar?.durable ?? 0);
     const lostWrites = judgeWrites(chain, active, sidecar?.writes ?? 0);
-    if (lostWrites !== undefined) return { ...place, lastIndex: firstIndex, fault: lostWrites };
-    if (sidecar !== undefined && chain.uuid !== undefined && Buffer.compare(sidecar.uuid, chain.uuid) !== 0) {
-      return { ...place, segment: sidecarName, offset: 0, lastIndex: firstIndex, fault: foreignSidecar };
+    const isBad = active !== undefined && (active.end.kind === "bad" || active.isBatchOpen);
+    const isShort = base !== undefined && chain.index < base.index;
+    // The sidecar of a node says nothing about entries that the node has confirmed, but that are not committed.
+    const isSame = sidecar?.durable === held && !((isShort || badEnd !== undefined) && this.#isReplica());
+    const decision = decide(endTable, {
+      synced: known > held || lostWrites !== undefined ? "more" : isSame ? "same" : "unknown",
+      reach: isShort ? "short" : "snapshot",
+      rest: badEnd !== undefined ? "sealed" : isBad ? "active" : "zeros",
+    });
+    const firstIndex = chain.index + 1;
+    const fault = known > chain.index || lostWrites === undefined ? endFault(active) : lostWrites;
+    const place = badEnd ?? { segment: activeName, offset: active?.end.offset ?? 0, firstIndex, fault };
+    const damage =
+      decision === "refuse"
+        ? { ...place, lastIndex: Math.max(firstIndex, known) }
+        : this.#judgeOwner(chain, active, firstIndex);
+    if (damage !== undefined) return { chain, active, damage, isTorn: false };
+    if (decision !== "skip") return { chain, active, damage, isTorn: decision === "cut" };
+    this.#noteSkipped(place);
+    if (!isShort) return { chain, active, damage, isTorn: isBad };
+    // The next entry follows the snapshot, in a new segment.
+    const after = { ...chain, index: base.index, term: base.term, prev: undefined };
+    return { chain: after, active: active && { ...active, hasSkipped: true }, damage, isTorn: false };
+  }
+
+  /** Damage if the files do not belong to one known journal. */
+  #judgeOwner({ uuid }: Chain, active: ActiveReading | undefined, firstIndex: number): Damage | undefined {
+    const { sidecar } = this.#survey;
+    const place = { segment: activeName, offset: 0, firstIndex, lastIndex: firstIndex };
+    if (sidecar !== undefined && uuid !== undefined && Buffer.compare(sidecar.uuid, uuid) !== 0) {
+      return { ...place, segment: sidecarName, fault: foreignSidecar };
     }
     // A valid head with another id is not a torn write, whatever follows it.
-    if (active?.end.kind === "bad" && active.end.fault === foreignSegment) {
-      return { ...place, lastIndex: firstIndex, fault: foreignSegment };
-    }
-    if (active !== undefined && active.salt === undefined && sidecar === undefined && !isSealedRead) {
-      // Without both, an empty journal looks like a lost one.
-      return { ...place, lastIndex: firstIndex, fault: "neither segment head nor sidecar can be read" };
-    }
-    return undefined;
+    if (endFault(active) === foreignSegment) return { ...place, fault: foreignSegment };
+    // Without both, an empty journal looks like a lost one.
+    const isUnknown = active !== undefined && sidecar === undefined && this.#survey.uuid === undefined;
+    return isUnknown ? { ...place, fault: "neither segment head nor sidecar can be read" } : undefined;
   }
+}
+
+function refused(chain: Chain, damage: Damage): Ending {
+  return { chain, active: undefined, damage, isTorn: false };
+}
+
+/** Damage if a sealed segment does not begin with the next entry. */
+function gapBefore({ name, firstIndex }: SealedFile, chain: Chain): Damage | undefined {
+  const next = chain.index + 1;
+  if (firstIndex === next) return undefined;
+  const fault = firstIndex > next ? "a segment or its end is missing" : "segments overlap";
+  return { segment: name, offset: 0, firstIndex: next, lastIndex: Math.max(next, firstIndex - 1), fault };
+}
+
+/** Why the active segment has no further entry. */
+function endFault(active: ActiveReading | undefined): string {
+  if (active === undefined) return "missing";
+  return active.end.kind === "bad" ? active.end.fault : "the end is missing";
 }
 
 /** Describes synced writes of a replica that are missing. The node may have confirmed them to others. */
 function judgeWrites(chain: Chain, active: ActiveReading | undefined, ofSidecar: number): string | undefined {
-  const known = Math.max(chain.durableWrites, ofSidecar);
+  const known = Math.max(chain.durableWrites, ofSidecar, hasWrites(chain) && chain.writes === 0 ? 1 : 0);
   if (known === 0) return undefined;
   const isLastCut = active !== undefined && active.entries > 0 && active.isBatchOpen;
   const whole = isLastCut ? chain.writes - 1 : chain.writes;

@@ -1,6 +1,7 @@
 /** Notices of the journal: problems that were handled and that an operator should know. */
 
 import type { KronError } from "../core/errors.ts";
+import type { Skipped } from "./base.ts";
 
 /** A notice for the log. */
 export type JournalNotice =
@@ -18,6 +19,8 @@ export type JournalNotice =
       /** The first missing index. */
       readonly firstIndex: number;
     }
+  /** Damaged bytes were skipped. The snapshot has their entries, or they held none. */
+  | ({ readonly kind: "damage-skipped" } & Skipped)
   /**
    * The sidecar was missing or unreadable, and was created again. Until then it could not prove that the journal is
    * complete.

@@ -5,7 +5,7 @@
 
 import type { Entry } from "../core/record.ts";
 import type { Disk } from "../ports.ts";
-import type { Base, Damage } from "./base.ts";
+import type { Base, Damage, Skipped } from "./base.ts";
 import { activeName } from "./files.ts";
 import { type JournalFiles, readJournalFiles } from "./journal-files.ts";
 
@@ -34,6 +34,8 @@ export type JournalVerdict =
 /** The result of a reading. */
 export interface JournalReading {
   readonly verdict: JournalVerdict;
+  /** Damage that cost none of the requested entries. */
+  readonly skipped: Skipped | undefined;
   /** 16 bytes; undefined if it cannot be read. */
   readonly uuid: Uint8Array | undefined;
   readonly entries: number;
@@ -51,7 +53,7 @@ export interface JournalReading {
 
 /** What to read. */
 export interface ReadOptions {
-  /** The first entry to pass on. Segments that end before it are not read. */
+  /** The first entry to pass on. Segments that end before it are not read, and damage before it is skipped. */
   readonly from?: number;
   /** The snapshot that was loaded. Entries after it are passed on, and must continue from it. */
   readonly base?: Base | undefined;
@@ -86,6 +88,7 @@ export function readJournal(
   const { chain, sidecar, firstIndex, segments, bytes } = files;
   return {
     verdict: verdictOf(files),
+    skipped: files.skipped,
     uuid: chain.uuid ?? sidecar?.uuid,
     entries,
     firstIndex,
@@ -97,11 +100,11 @@ export function readJournal(
   };
 }
 
-function verdictOf({ active, damage, droppedTo, hasSegments }: JournalFiles): JournalVerdict {
+function verdictOf({ active, damage, droppedTo, hasSegments, isTorn }: JournalFiles): JournalVerdict {
   if (damage !== undefined) return { kind: "corrupt", ...damage };
   if (droppedTo !== undefined) return { kind: "dropped", firstIndex: droppedTo };
   if (!hasSegments) return { kind: "missing" };
-  if (active === undefined || (active.end.kind === "end" && !active.isBatchOpen)) return { kind: "clean" };
+  if (active === undefined || !isTorn) return { kind: "clean" };
   const { offset } = active.end;
   return { kind: "torn", segment: activeName, offset, bytes: Math.max(0, active.bytes - offset) };
 }
@@ -109,6 +112,7 @@ function verdictOf({ active, damage, droppedTo, hasSegments }: JournalFiles): Jo
 function emptyReading(): JournalReading {
   return {
     verdict: { kind: "missing" },
+    skipped: undefined,
     uuid: undefined,
     entries: 0,
     firstIndex: 1,

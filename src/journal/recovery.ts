@@ -1,6 +1,6 @@
 /**
  * Recovery: reads a locked directory, removes an incomplete write at the end, and syncs everything that was passed to
- * `replay`. If acknowledged data is damaged, it refuses and changes nothing.
+ * `replay`. If needed entries are damaged, it refuses and changes nothing. `recovery-table.ts` has the decisions.
  *
  * A crash may interrupt any step. The next start repeats it.
  */
@@ -61,15 +61,18 @@ export function recover(
   const { directory, disk } = context;
   // A crash may have interrupted a change of segments before this sync.
   disk.syncDirectory(directory);
-  removeIfThere(disk, join(directory, nextName));
   const files = readJournalFiles(directory, disk, replay, { base, index });
   if (files.damage !== undefined) throw corruptError(directory, files.damage);
+  if (files.skipped !== undefined) context.report({ kind: "damage-skipped", ...files.skipped });
+  removeIfThere(disk, join(directory, nextName));
   const uuid = files.chain.uuid ?? files.sidecar?.uuid ?? context.random.bytes(uuidBytes);
   const reopened = files.active === undefined ? nothingReopened : reopenActive(context, files, files.active);
   for (const { name } of reopened.sealed) index?.seal(name);
   const { active } = reopened;
   try {
-    const sidecar = openSidecar(context, files, uuid);
+    // A journal without entries begins after the snapshot.
+    const isEmpty = active === undefined && files.sealed.length + reopened.sealed.length === 0;
+    const sidecar = openSidecar(context, files, uuid, isEmpty ? files.chain.index + 1 : files.firstIndex);
     const kept = removeLeftovers(context, files.leftovers);
     const sealed = [...kept, ...files.sealed, ...reopened.sealed];
     return { uuid, chain: files.chain, sidecar, sealed, active };
@@ -111,12 +114,12 @@ function reopenActive(context: RecoveryContext, files: JournalFiles, active: Act
   let isKept = false;
   try {
     const { end, salt, firstIndex } = active;
-    const isTorn = end.kind === "bad" || active.isBatchOpen;
+    const { isTorn } = files;
     if (isTorn) cutTail(context, file, end.offset, files.chain.index + 1);
     else if (files.sidecar?.syncFailed === true) rewriteTail(context, file, end.offset);
     // The data may only be in memory, and must be on disk before it is used.
     disk.syncDataNow(file);
-    if (!isTorn && salt !== undefined) {
+    if (!isTorn && !active.hasSkipped && salt !== undefined) {
       isKept = true;
       const capacity = Math.max(active.bytes, sectorBytes);
       return { active: { file, salt, offset: end.offset, capacity, firstIndex }, sealed: [] };
@@ -126,7 +129,10 @@ function reopenActive(context: RecoveryContext, files: JournalFiles, active: Act
     const name = sealedName(firstIndex, files.sealed.at(-1));
     disk.rename(path, join(directory, name));
     disk.syncDirectory(directory);
-    return { active: undefined, sealed: [{ name, firstIndex, bytes: Math.min(active.bytes, end.offset) }] };
+    return {
+      active: undefined,
+      sealed: [{ name, firstIndex, bytes: isTorn ? Math.min(active.bytes, end.offset) : active.bytes }],
+    };
   } finally {
     if (!isKept) disk.close(file);
   }
@@ -187,13 +193,13 @@ export function durableIndexOf({ index, state }: Pick<Chain, "index" | "state">)
   return state === undefined ? index : Math.min(index, state.commit);
 }
 
-function isBehind(state: SidecarState, chain: Chain): boolean {
-  return state.durable < durableIndexOf(chain) || state.writes < chain.writes;
+function isBehind(state: SidecarState, chain: Chain, firstIndex: number): boolean {
+  return state.durable < durableIndexOf(chain) || state.writes < chain.writes || state.firstIndex < firstIndex;
 }
 
-function openSidecar(context: RecoveryContext, files: JournalFiles, uuid: Uint8Array): Sidecar {
+function openSidecar(context: RecoveryContext, files: JournalFiles, uuid: Uint8Array, firstIndex: number): Sidecar {
   const { directory, disk, report } = context;
-  const { chain, firstIndex, leftovers, sidecar: state } = files;
+  const { chain, leftovers, sidecar: state } = files;
   const path = join(directory, sidecarName);
   const durable = durableIndexOf(chain);
   if (state === undefined) {
@@ -202,7 +208,8 @@ function openSidecar(context: RecoveryContext, files: JournalFiles, uuid: Uint8A
   }
   const sidecar = new Sidecar(disk, path, uuid, firstIndex, state?.serial ?? 1);
   sidecar.writes = chain.writes;
-  if (state === undefined || !(isBehind(state, chain) || state.syncFailed || leftovers.length > 0)) return sidecar;
+  if (state === undefined || !(isBehind(state, chain, firstIndex) || state.syncFailed || leftovers.length > 0))
+    return sidecar;
   try {
     sidecar.write(durable);
     sidecar.syncNow();

@@ -9,7 +9,7 @@
 import { join } from "node:path";
 import { KronError } from "../core/errors.ts";
 import type { Clock, Disk } from "../ports.ts";
-import type { Base, Damage } from "./base.ts";
+import type { Base, Damage, Skipped } from "./base.ts";
 import { endOfData, FileWindow } from "./file-window.ts";
 import { activeName, asidePath, findSealed, nextName, sidecarName, voteName } from "./files.ts";
 import { foreignSidecar, type JournalFiles, readJournalFiles } from "./journal-files.ts";
@@ -32,6 +32,10 @@ interface RepairOptions {
 export interface RepairReport {
   readonly outcome: "nothing to do" | "loss not accepted" | "repaired";
   readonly damage: Damage | undefined;
+  /** Damage that needs no repair, as a start skips it. */
+  readonly skipped: Skipped | undefined;
+  /** The last entry that is known to have been acknowledged. */
+  readonly knownIndex: number;
   /** The last remaining entry, in the journal or the snapshot. */
   readonly lastIndex: number;
   /** Paths of what was set aside. */
@@ -39,7 +43,7 @@ export interface RepairReport {
 }
 
 /**
- * Ends the journal in `directory` before the first damaged entry, if there is one.
+ * Ends the journal in `directory` before the first damaged entry that a start needs, if there is one.
  *
  * Throws `KRON_DIR_LOCKED`, `KRON_DIR_CLUSTERED` for the directory of a node, `KRON_JOURNAL_VERSION`,
  * `KRON_SNAPSHOT_FOREIGN`, and errors of the disk.
@@ -49,14 +53,16 @@ export function repairJournal(directory: string, disk: Disk, options: RepairOpti
   try {
     const { base } = options;
     const files = readJournalFiles(directory, disk, () => undefined, { base });
-    const { damage } = files;
+    const { damage, skipped } = files;
     const lastIndex = Math.max(files.chain.index, base?.index ?? 0);
-    if (damage === undefined) return { outcome: "nothing to do", damage, lastIndex, setAside: [] };
-    if (!options.acceptLoss) return { outcome: "loss not accepted", damage, lastIndex, setAside: [] };
+    const knownIndex = Math.max(lastIndex, damage?.lastIndex ?? 0, files.sidecar?.durable ?? 0);
+    const found = { damage, skipped, knownIndex, lastIndex };
+    if (damage === undefined) return { outcome: "nothing to do", ...found, setAside: [] };
+    if (!options.acceptLoss) return { outcome: "loss not accepted", ...found, setAside: [] };
     // A node must not vote without entries that it has confirmed.
     if (disk.exists(join(directory, voteName))) throw clusteredError(directory);
     const setAside = cut(directory, disk, options, files, damage);
-    return { outcome: "repaired", damage, lastIndex, setAside };
+    return { outcome: "repaired", ...found, setAside };
   } finally {
     lock.release();
   }

@@ -7,8 +7,11 @@
 
 import type { Random } from "../ports.ts";
 import { packCopy, unpackUuidAndNumber } from "./codec.ts";
+import { crc32 } from "./crc32.ts";
+import type { FileWindow } from "./file-window.ts";
 import { sectorBytes } from "./files.ts";
 import {
+  bodyBytesMax,
   bodyChecksum,
   emptyHeader,
   FRAME_FLAG,
@@ -16,9 +19,11 @@ import {
   frameBytes,
   frameHeaderBytes,
   type HeaderFault,
+  readFields,
   readHeader,
   writeFrame,
 } from "./frame.ts";
+import { viewOf } from "./view-of.ts";
 
 /** The size of this frame with its padding. Entries follow. */
 export const segmentHeadBytes = sectorBytes;
@@ -58,4 +63,33 @@ export function readSegmentHead(bytes: Uint8Array, at: number): SegmentHead | He
   if (bodyChecksum(bytes, bodyAt, header.bodyBytes) !== header.bodyCrc) return "body";
   const [uuid, createdAtMs] = unpackUuidAndNumber(bytes, bodyAt, bodyAt + header.bodyBytes);
   return { uuid, salt: header.prev, createdAtMs };
+}
+
+/**
+ * The salt of a segment whose head is damaged; undefined if it has no frame with a good body. The header checksum of each frame includes
+ * the salt. A header may be damaged too, so the salt of most frames counts.
+ */
+export function findSalt(window: FileWindow): number | undefined {
+  const header = emptyHeader();
+  const counts = new Map<number, number>();
+  for (let offset = findMagic(window, segmentHeadBytes); offset >= 0; offset = findMagic(window, offset + 8)) {
+    readFields(window.bytes, window.ensure(offset, frameHeaderBytes), header);
+    const bytes = frameBytes(header.bodyBytes);
+    const at = header.bodyBytes > bodyBytesMax ? -1 : window.ensure(offset, bytes);
+    if (at < 0 || bodyChecksum(window.bytes, at + frameHeaderBytes, header.bodyBytes) !== header.bodyCrc) continue;
+    const salt = (crc32(window.bytes, at, at + 36) ^ viewOf(window.bytes).getUint32(at + 36, true)) >>> 0;
+    counts.set(salt, (counts.get(salt) ?? 0) + 1);
+    // Bytes of a payload may look like a frame.
+    offset += bytes - 8;
+  }
+  return [...counts].sort(([, one], [, other]) => other - one)[0]?.[0];
+}
+
+/** The first position from `offset` on, in steps of 8 bytes, where a header may begin; -1 if there is none. */
+export function findMagic(window: FileWindow, offset: number): number {
+  for (let at = Math.ceil(offset / 8) * 8; ; at += 8) {
+    const start = window.ensure(at, frameHeaderBytes);
+    if (start < 0) return -1;
+    if (window.bytes[start] === 0x4b && window.bytes[start + 1] === 0x4e) return at;
+  }
 }

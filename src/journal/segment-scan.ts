@@ -1,6 +1,6 @@
 /**
- * Reads the entries of one segment, up to the first position without a good next frame. `journal-files.ts` decides whether that is the end,
- * an incomplete write, or damage.
+ * Reads the entries of one segment, up to the first position without a good next frame. Damage in entries that are not wanted is skipped,
+ * see `frameTable`. `journal-files.ts` decides whether the position is the end, an incomplete write, or damage.
  */
 
 import { KronError } from "../core/errors.ts";
@@ -23,7 +23,8 @@ import {
 } from "./frame.ts";
 import { blankEntry, unpackHardState } from "./hard-state.ts";
 import { scanMsgpack } from "./msgpack-scan.ts";
-import { readSegmentHead, segmentHeadBytes } from "./segment-head.ts";
+import { decide, type FactsOf, frameTable } from "./recovery-table.ts";
+import { findMagic, findSalt, readSegmentHead, segmentHeadBytes } from "./segment-head.ts";
 
 /** The state of a reading, which continues from one segment to the next. */
 export interface Chain {
@@ -40,7 +41,9 @@ export interface Chain {
   writes: number;
   /** The greatest number of a write that is known to have been synced. */
   durableWrites: number;
-  /** The hard state of that write; undefined with `writes` 0. */
+  /** Whether the hard state of a later write may have been skipped. */
+  mayLackWrites: boolean;
+  /** The hard state of the last write; undefined with `writes` 0. */
   state: ReplicaState | undefined;
 }
 
@@ -54,8 +57,14 @@ export function startChain(firstIndex: number, base?: Base): Chain {
     durable: 0,
     writes: 0,
     durableWrites: 0,
+    mayLackWrites: false,
     state: undefined,
   };
+}
+
+/** Whether the reading has reached writes of a replica, whose entries may be replaced. */
+export function hasWrites({ writes, mayLackWrites }: Chain): boolean {
+  return writes !== 0 || mayLackWrites;
 }
 
 /** The fault of a segment with a good head of another journal. */
@@ -74,6 +83,23 @@ export type OnEntry = (index: number, term: number, entry: Entry, place: EntryPl
 /** Called with each valid frame, before its entry. The header object is reused. */
 export type OnFrame = (header: Readonly<FrameHeader>, offset: number) => void;
 
+/** What a scan reads, and whom it tells. */
+export interface ScanOptions {
+  readonly path: string;
+  /** Entries before this one are not passed on, and may be damaged. */
+  readonly wanted: number;
+  /** Whether the directory belongs to a node of a cluster. Called only after damage. */
+  readonly isReplica: () => boolean;
+  readonly onFrame: OnFrame;
+  /** Called when damage was skipped. `areFramesSkipped`: frames cannot be read there, and not only the segment's head. */
+  readonly onSkipped: (offset: number, fault: string, areFramesSkipped: boolean) => void;
+}
+
+/** The kind of a bad place, and its description. */
+type Fault = readonly [bad: FactsOf<typeof frameTable>["bad"], text: string];
+
+const looseFault: Fault = ["order", "does not follow the frame before"];
+
 /** How the scan of a segment ended. */
 export type ScanEnd =
   /** Only zeros, or nothing, from `offset` on. */
@@ -87,6 +113,8 @@ export class SegmentScan {
   offset = 0;
   /** The segment's salt, once its head is read. */
   salt: number | undefined;
+  /** Whether damage was skipped in this segment. */
+  hasSkipped = false;
   /** Whether the last good frame was not the last of its batch, so the rest of that batch was lost. */
   isBatchOpen = false;
   /** The number of good frames, without the head. */
@@ -99,144 +127,210 @@ export class SegmentScan {
   /** The same for the first write of a replica. */
   strayWrite = 0;
   readonly #window: FileWindow;
-  readonly #path: string;
   readonly #chain: Chain;
-  readonly #wanted: number;
-  readonly #onFrame: OnFrame | undefined;
+  readonly #options: ScanOptions;
   readonly #header = emptyHeader();
   readonly #place: EntryPlace = { offset: 0, bytes: 0 };
 
-  /** Of entries before `wanted`, only the checksums are checked. They are not passed on. */
-  constructor(window: FileWindow, path: string, chain: Chain, wanted: number, onFrame?: OnFrame) {
+  constructor(window: FileWindow, chain: Chain, options: ScanOptions) {
     this.#window = window;
-    this.#path = path;
     this.#chain = chain;
-    this.#wanted = wanted;
-    this.#onFrame = onFrame;
+    this.#options = options;
   }
 
   /** Reads on from `offset`. Throws `KRON_JOURNAL_VERSION` at a frame of a later version. */
   run(onEntry: OnEntry): ScanEnd {
-    this.strayIndex = 0;
-    this.strayWrite = 0;
-    const salt = this.salt ?? this.#readHead();
-    if (typeof salt === "string") return this.#stop(salt);
     for (;;) {
-      const fault = this.#readEntry(salt, onEntry);
-      if (fault !== undefined) return this.#stop(fault);
+      this.strayIndex = 0;
+      this.strayWrite = 0;
+      const fault = this.salt === undefined ? this.#readHead() : this.#readEntry(this.salt, onEntry);
+      if (fault === undefined) continue;
+      const { offset } = this;
+      if (findNonZero(this.#window, offset) < 0) return { kind: "end", offset };
+      const [bad, text] = fault;
+      if (!this.#skip(bad)) return { kind: "bad", offset, fault: text };
+      this.hasSkipped = true;
+      this.#options.onSkipped(offset, text, bad !== "head");
     }
   }
 
-  #stop(fault: string): ScanEnd {
-    const isEmpty = findNonZero(this.#window, this.offset) < 0;
-    return isEmpty ? { kind: "end", offset: this.offset } : { kind: "bad", offset: this.offset, fault };
+  /** Moves behind a bad place, if nothing there is needed. Returns whether it did. */
+  #skip(bad: Fault[0]): boolean {
+    const next = this.#chain.index + 1 < this.#options.wanted ? "snapshot" : "needed";
+    switch (decide(frameTable, { bad, next })) {
+      case "find-salt":
+        this.salt = findSalt(this.#window);
+        if (this.salt !== undefined) this.offset = segmentHeadBytes;
+        return this.salt !== undefined;
+      case "skip-frame":
+        this.#accept(frameBytes(this.#header.bodyBytes));
+        return true;
+      case "find-frame":
+        return this.#findFrame(bad === "gap" ? this.offset : this.offset + 8);
+      default:
+        return false;
+    }
   }
 
-  /** The segment's salt, or the fault of its head. */
-  #readHead(): number | string {
+  /** Moves to the next good frame from `from` on, if no wanted entry is missing before it. Returns whether there is one. */
+  #findFrame(from: number): boolean {
+    const window = this.#window;
+    const chain = this.#chain;
+    for (let offset = findMagic(window, from); offset >= 0; offset = findMagic(window, offset + 8)) {
+      const before = this.#indexBefore(offset);
+      if (before === undefined || before < chain.index) continue;
+      if (before >= this.#options.wanted) return false;
+      // Entries of term 0 are from before there was a cluster.
+      const mayLackWrites = this.#header.term > 0 && this.#options.isReplica();
+      Object.assign(chain, { index: before, term: 0, prev: undefined, mayLackWrites });
+      this.offset = offset;
+      return true;
+    }
+    return false;
+  }
+
+  /** The last entry before the frame at `offset`; undefined if a reading cannot continue with this frame. */
+  #indexBefore(offset: number): number | undefined {
+    const window = this.#window;
+    const header = this.#header;
+    const { writes } = this.#chain;
+    const at = window.ensure(offset, frameHeaderBytes);
+    if (readHeader(window.bytes, at, header, this.salt as number) !== undefined) return undefined;
+    if (header.kind === FRAME_KIND.hardState) {
+      const bodyAt = header.seq > writes ? this.#goodBody(offset) : -1;
+      return bodyAt < 0 ? undefined : unpackHardState(window.bytes, bodyAt, bodyAt + header.bodyBytes)?.[2];
+    }
+    return header.kind === FRAME_KIND.truncate ? undefined : header.seq - 1;
+  }
+
+  /** Loads the frame at `offset`, whose header was read. Returns the position of its body; -1 if that is cut short or damaged. */
+  #goodBody(offset: number): number {
+    const { bodyBytes, bodyCrc } = this.#header;
+    const at = this.#window.ensure(offset, frameBytes(bodyBytes));
+    const bodyAt = at + frameHeaderBytes;
+    return at >= 0 && bodyChecksum(this.#window.bytes, bodyAt, bodyBytes) === bodyCrc ? bodyAt : -1;
+  }
+
+  /** Reads the segment's head, and returns its fault. */
+  #readHead(): Fault | undefined {
     const at = this.#window.ensure(0, segmentHeadBytes);
-    if (at < 0) return "segment head is cut short";
+    if (at < 0) return ["head", "segment head is cut short"];
     const head = readSegmentHead(this.#window.bytes, at);
-    if (head === "version") throw versionError(this.#path, 0);
-    if (typeof head === "string") return `segment head: ${head}`;
+    if (head === "version") throw versionError(this.#options.path, 0);
+    if (typeof head === "string") return ["head", `segment head: ${head}`];
     const known = this.#chain.uuid;
-    if (known !== undefined && Buffer.compare(known, head.uuid) !== 0) return foreignSegment;
+    if (known !== undefined && Buffer.compare(known, head.uuid) !== 0) return ["order", foreignSegment];
     this.#chain.uuid = head.uuid;
     this.salt = head.salt;
     this.offset = segmentHeadBytes;
-    return head.salt;
+    return undefined;
   }
 
   /** Reads and checks one entry. Returns its fault, or undefined when it was passed on. */
-  #readEntry(salt: number, onEntry: OnEntry): string | undefined {
+  #readEntry(salt: number, onEntry: OnEntry): Fault | undefined {
     const window = this.#window;
     const header = this.#header;
-    let at = window.ensure(this.offset, frameHeaderBytes);
-    if (at < 0) return "header is cut short";
+    const at = window.ensure(this.offset, frameHeaderBytes);
+    if (at < 0) return ["bytes", "header is cut short"];
     const headerFault = readHeader(window.bytes, at, header, salt);
-    if (headerFault === "version") throw versionError(this.#path, this.offset);
-    if (headerFault !== undefined) return headerFault;
+    if (headerFault === "version") throw versionError(this.#options.path, this.offset);
+    if (headerFault !== undefined) return ["bytes", headerFault];
     const bytes = frameBytes(header.bodyBytes);
-    at = window.ensure(this.offset, bytes);
-    if (at < 0) return "body is cut short";
-    const bodyAt = at + frameHeaderBytes;
-    if (bodyChecksum(window.bytes, bodyAt, header.bodyBytes) !== header.bodyCrc) return "body checksum";
-    if ((header.flags & ~FRAME_FLAG.lastOfBatch) !== 0) throw versionError(this.#path, this.offset);
+    const bodyAt = this.#goodBody(this.offset);
+    if (bodyAt < 0) return this.#bodyFault(bytes);
+    if ((header.flags & ~FRAME_FLAG.lastOfBatch) !== 0) throw versionError(this.#options.path, this.offset);
     if (header.kind !== FRAME_KIND.entry || header.stream !== 0) return this.#readOther(bodyAt, bytes, onEntry);
     const chainFault = this.#checkChain();
     if (chainFault !== undefined) return chainFault;
-    if (header.seq < this.#wanted) {
+    if (header.seq < this.#options.wanted) {
       this.#accept(bytes);
       return undefined;
     }
     const entry = readEntry(window.bytes, bodyAt, bodyAt + header.bodyBytes);
-    if (typeof entry === "string") return entry;
+    if (typeof entry === "string") return ["body", entry];
     this.#accept(bytes);
     onEntry(header.seq, header.term, entry, this.#place);
     return undefined;
   }
 
+  /** The fault of a frame of `bytes` with a good header and a bad body. */
+  #bodyFault(bytes: number): Fault {
+    if (this.offset + bytes > this.#window.size) return ["bytes", "body is cut short"];
+    const { kind, seq } = this.#header;
+    const isEntry = kind === FRAME_KIND.entry || kind === FRAME_KIND.membership;
+    return [isEntry && seq === this.#chain.index + 1 && !this.#isLoose() ? "body" : "bytes", "body checksum"];
+  }
+
   /** A frame that only the journal of a replica has. */
-  #readOther(bodyAt: number, bytes: number, onEntry: OnEntry): string | undefined {
+  #readOther(bodyAt: number, bytes: number, onEntry: OnEntry): Fault | undefined {
     const header = this.#header;
     const chain = this.#chain;
     const { kind, stream, seq, term, bodyBytes } = header;
     // The other kinds only follow a hard state.
     if (kind === FRAME_KIND.hardState && stream === 1) return this.#readState(bodyAt, bytes);
-    if (chain.writes === 0 || stream !== 0) throw versionError(this.#path, this.offset);
+    if (!hasWrites(chain) || stream !== 0) throw versionError(this.#options.path, this.offset);
     if (kind === FRAME_KIND.membership) {
-      const fault = this.#checkChain() ?? scanMsgpack(this.#window.bytes, bodyAt, bodyAt + bodyBytes);
-      if (fault !== undefined) return fault;
+      const chainFault = this.#checkChain();
+      if (chainFault !== undefined) return chainFault;
+      const fault = scanMsgpack(this.#window.bytes, bodyAt, bodyAt + bodyBytes);
+      if (fault !== undefined) return ["body", fault];
       this.#accept(bytes);
-      if (seq >= this.#wanted) onEntry(seq, term, blankEntry, this.#place);
+      if (seq >= this.#options.wanted) onEntry(seq, term, blankEntry, this.#place);
       return undefined;
     }
-    if (kind !== FRAME_KIND.truncate) throw versionError(this.#path, this.offset);
-    if (this.#isLoose()) return "does not follow the frame before";
-    if (seq > chain.index || seq < chain.durable) return `truncates ${chain.index} entries to ${seq}`;
+    if (kind !== FRAME_KIND.truncate) throw versionError(this.#options.path, this.offset);
+    if (this.#isLoose()) return looseFault;
+    if (seq > chain.index || seq < chain.durable) return ["order", `truncates ${chain.index} entries to ${seq}`];
     this.#accept(bytes);
     return undefined;
   }
 
   /** Reads the hard state, with which each write of a replica begins. */
-  #readState(bodyAt: number, bytes: number): string | undefined {
+  #readState(bodyAt: number, bytes: number): Fault | undefined {
     const chain = this.#chain;
     const { seq, term, bodyBytes } = this.#header;
     const body = unpackHardState(this.#window.bytes, bodyAt, bodyAt + bodyBytes);
-    if (body === undefined) return "hard state";
+    if (body === undefined) return ["bytes", "hard state"];
     const [vote, commit, lastIndex] = body;
-    if (chain.writes !== 0 && seq !== chain.writes + 1) {
+    const isNext = chain.mayLackWrites ? seq > chain.writes : seq === chain.writes + 1;
+    if (chain.writes !== 0 && !isNext) {
       if (this.entries === 0) this.strayWrite = seq;
-      return `write ${seq} where ${chain.writes + 1} was expected`;
+      return this.#strayFault(`write ${seq} where ${chain.writes + 1} was expected`);
     }
     if (lastIndex !== chain.index) {
       if (this.entries === 0) this.strayIndex = lastIndex + 1;
-      return `index ${lastIndex + 1} where ${chain.index + 1} was expected`;
+      return this.#strayFault(`index ${lastIndex + 1} where ${chain.index + 1} was expected`);
     }
     // The first segments of a node may have had no entries. Then the next one also begins with entry 1.
     const isFirstRead = chain.prev === 0 && chain.writes === 0 && seq > 1;
-    if (!isFirstRead && this.#isLoose()) return "does not follow the frame before";
+    if (!isFirstRead && this.#isLoose()) return looseFault;
     chain.writes = seq;
+    chain.mayLackWrites = false;
     chain.durableWrites = Math.max(chain.durableWrites, seq - 1);
     chain.state = { term, vote, commit };
     this.#accept(bytes);
     return undefined;
   }
 
+  /** The fault of a good frame with an unexpected number. */
+  #strayFault(text: string): Fault {
+    return [this.entries === 0 ? "gap" : "order", text];
+  }
+
   #isLoose(): boolean {
     return this.#chain.prev !== undefined && this.#header.prev !== this.#chain.prev;
   }
 
-  #checkChain(): string | undefined {
+  #checkChain(): Fault | undefined {
     const chain = this.#chain;
     const header = this.#header;
     if (header.seq !== chain.index + 1) {
       if (this.entries === 0) this.strayIndex = header.seq;
-      return `index ${header.seq} where ${chain.index + 1} was expected`;
+      return this.#strayFault(`index ${header.seq} where ${chain.index + 1} was expected`);
     }
-    if (this.#isLoose()) return "does not follow the frame before";
-    if (header.term < chain.term) return `term ${header.term} after ${chain.term}`;
-    return header.durable < header.seq ? undefined : "durable index ahead of its own";
+    if (this.#isLoose()) return looseFault;
+    if (header.term < chain.term) return ["order", `term ${header.term} after ${chain.term}`];
+    return header.durable < header.seq ? undefined : ["order", "durable index ahead of its own"];
   }
 
   #accept(bytes: number): void {
@@ -248,7 +342,7 @@ export class SegmentScan {
       chain.term = header.term;
       if (header.durable > chain.durable) chain.durable = header.durable;
     }
-    this.#onFrame?.(header, this.offset);
+    this.#options.onFrame(header, this.offset);
     this.#place.offset = this.offset;
     this.#place.bytes = bytes;
     this.entries += 1;
@@ -284,10 +378,8 @@ export function findDurable(window: FileWindow, offset: number, salt: number | u
   const header = emptyHeader();
   let greatest = 0;
   let writes = 0;
-  let at = Math.ceil(offset / 8) * 8;
-  for (let start = window.ensure(at, frameHeaderBytes); start >= 0; start = window.ensure(at, frameHeaderBytes)) {
-    at += 8;
-    if (window.bytes[start] !== 0x4b || window.bytes[start + 1] !== 0x4e) continue;
+  for (let at = findMagic(window, offset); at >= 0; at = findMagic(window, at + 8)) {
+    const start = window.ensure(at, frameHeaderBytes);
     if (salt === undefined) readFields(window.bytes, start, header);
     else if (readHeader(window.bytes, start, header, salt) !== undefined) continue;
     if (header.version !== 1) continue;

@@ -495,6 +495,8 @@ const noticeMessages: Readonly<Record<(JournalNotice | SnapshotNotice)["kind"], 
   "modes-not-kept": "The file system keeps no owners and modes: other users may be able to read the data directory",
   "torn-tail-cut":
     "An unfinished write from before a crash was set aside; it held nothing that was confirmed as synced",
+  "damage-skipped":
+    "Damaged bytes in the journal were skipped; they are not needed, so nothing is lost. Check the disk",
   "sidecar-rebuilt": "kron.sync was missing or damaged, and was created again",
   "sidecar-stale": "kron.sync cannot be written",
   "tail-rewritten": "The end of the journal was written again, as the disk had failed to sync it",

@@ -38,6 +38,8 @@ export interface DirectorySettings
 export interface OpenedDirectory<Journal = OpenedJournal> {
   readonly journal: Journal;
   readonly snapshot: OpenedSnapshot;
+  /** Whether recovery has skipped damage in the journal. */
+  readonly isJournalDamaged: boolean;
 }
 
 /**
@@ -74,6 +76,7 @@ export async function openDirectoryWith<Journal>(
   const disk = countedDisk(guarded.disk, progress);
   let snapshot: OpenedSnapshot | undefined;
   let replay: Replay | undefined;
+  let isJournalDamaged = false;
   try {
     const journal = await open(
       {
@@ -85,7 +88,10 @@ export async function openDirectoryWith<Journal>(
         disk,
         acquireLock: () => guarded.acquireLock(),
         ...(segmentBytes !== undefined && { limits: { segmentBytesMax: segmentBytes } }),
-        report: settings.reportJournal,
+        report: (notice) => {
+          isJournalDamaged ||= notice.kind === "damage-skipped";
+          settings.reportJournal(notice);
+        },
         loadBase: async (found) => {
           progress?.begin("reading the snapshot", "bytes");
           snapshot = await openSnapshot(
@@ -109,7 +115,7 @@ export async function openDirectoryWith<Journal>(
       (index, term, entry) => replay?.(index, term, entry),
     );
     assert(snapshot !== undefined, "the snapshot was asked for");
-    return { journal, snapshot };
+    return { journal, snapshot, isJournalDamaged };
   } catch (error) {
     await snapshot?.store.close();
     throw asOpenError(error, directory);
@@ -124,7 +130,7 @@ function diskClock(clock: Clock): Clock {
 /** Creates the keeper that writes checkpoints. */
 export function keepSnapshots(
   directory: string,
-  { journal, snapshot }: OpenedDirectory<CheckpointedJournal>,
+  { journal, snapshot, isJournalDamaged }: OpenedDirectory<CheckpointedJournal>,
   { clock, retention, checkpoint, reportSnapshot, progress }: DirectorySettings,
   members?: () => Uint8Array,
 ): CheckpointKeeper {
@@ -139,6 +145,7 @@ export function keepSnapshots(
       olderPath: (kind) => olderSnapshotPath(directory, kind),
       report: reportSnapshot,
       damage: snapshot.damage,
+      isJournalDamaged,
       members,
       progress,
     },

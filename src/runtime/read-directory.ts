@@ -10,7 +10,8 @@ import { sidecarName } from "../journal/files.ts";
 import { type JournalReading, readJournal } from "../journal/reader.ts";
 import { findJournal } from "../journal/survey.ts";
 import type { Clock, Disk, Progress } from "../ports.ts";
-import { type ReadingContext, type ReadSnapshot, readOlder, readSnapshot } from "../snapshot/read-snapshot.ts";
+import { isUnusable } from "../snapshot/choose-snapshot.ts";
+import { baseOf, type ReadingContext, type ReadSnapshot, readOlder, readSnapshot } from "../snapshot/read-snapshot.ts";
 import { storeKinds } from "../snapshot/snapshot-files.ts";
 
 /** A directory as of its last readable entry. */
@@ -77,7 +78,7 @@ export async function readDirectory(
 /**
  * Reads `directory` by its older snapshot, if a writer is too fast for the newest. LMDB reuses pages of the newest; the older one is only
  * replaced as a whole, and the journal holds what follows. With `isLongest`, or without an older one, it begins with entry 1, if the journal
- * still has that. Undefined if a writer has dropped what is needed. Rejects as `readDirectory` does.
+ * still has that. Undefined if a writer has dropped what is needed, or if it is damaged. Rejects as `readDirectory` does.
  */
 export async function readByOlder(
   directory: string,
@@ -92,13 +93,20 @@ export async function readByOlder(
   const found = findJournal(directory, disk);
   let snapshot: ReadSnapshot | undefined;
   if (found.firstIndex > 1 || !isLongest) {
-    for (const kind of storeKinds) snapshot ??= await readOlder(context, kind, found);
+    for (const kind of storeKinds) snapshot ??= await readOlder(context, kind, found).catch(ignoreUnusable);
   }
   if (snapshot === undefined && found.firstIndex > 1) return undefined;
   snapshot ??= { state: new State(limitsOfOlder), file: undefined, cause: undefined };
   const read = await replayBehind(context, snapshot, baseOf(snapshot) ?? emptyBase(found), watch);
-  if (read.reading.verdict.kind !== "dropped") return read;
+  const { kind } = read.reading.verdict;
+  // The newest snapshot may have the damaged entries.
+  if (kind !== "dropped" && kind !== "corrupt") return read;
   await snapshot.file?.store.close();
+  return undefined;
+}
+
+function ignoreUnusable(error: unknown): undefined {
+  if (!isUnusable(error)) throw error;
   return undefined;
 }
 
@@ -110,12 +118,6 @@ export async function readBase(directory: string, disk: Disk, clock: Clock): Pro
   const snapshot = await readSnapshot(context, findJournal(directory, disk));
   await snapshot.file?.store.close();
   return baseOf(snapshot);
-}
-
-/** The entry from which the journal continues; undefined for its beginning. */
-export function baseOf({ file }: ReadSnapshot): Base | undefined {
-  if (file === undefined) return undefined;
-  return { index: file.meta.appliedIndex, term: file.meta.appliedTerm, uuid: file.meta.uuid };
 }
 
 /** Applies the journal behind `snapshot`, which is closed if that fails. */

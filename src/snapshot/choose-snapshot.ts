@@ -1,15 +1,11 @@
-/**
- * Chooses the generation of a snapshot to load.
- *
- * The newest is used if it is valid. If it is damaged or has an unknown format, the older one is used, if the journal
- * continues from it. Otherwise, and if the snapshot belongs to another journal, the journal alone is used, if it still
- * holds everything. If nothing else works, the newest is used without its damaged history. A start and read-only
- * commands choose by the same rules.
- */
+/** Chooses the generation of a snapshot to load, by `sourceTable`. A start and read-only commands choose by the same rules. */
 
 import { isKronError, KronError } from "../core/errors.ts";
 import { State, type StateLimits } from "../core/state/state.ts";
-import type { SnapshotStore } from "../ports.ts";
+import type { Base, Damage } from "../journal/base.ts";
+import { readJournal } from "../journal/reader.ts";
+import { decide, type FactsOf, sourceTable } from "../journal/recovery-table.ts";
+import type { Disk, SnapshotStore } from "../ports.ts";
 import { readDamage } from "./damage.ts";
 import { loadSnapshot, readMeta } from "./load.ts";
 import type { SnapshotMeta } from "./meta.ts";
@@ -33,60 +29,117 @@ export interface LoadedState {
   readonly isInPart: boolean;
 }
 
-/** Opens generations by the rules of `loadState`. */
-export interface Generations<Newest, Older> {
-  /** Opens the newest snapshot, if there is one. With `isInPart` its history may be damaged. */
-  newest(isInPart: boolean): Promise<Newest>;
-  /** Opens the older generation of a kind; undefined if there is none, or the journal does not continue from it. */
-  older(kind: SnapshotStore["kind"]): Promise<Older | undefined>;
+/** A generation that was loaded. */
+export interface Generation<Opened> {
+  readonly opened: Opened;
+  /** Undefined if there is no snapshot. */
+  readonly base: Base | undefined;
+  close(): Promise<void> | undefined;
 }
 
-/** The chosen generation, and the reason if it is not the newest. */
-export type Choice<Newest, Older> =
-  | { readonly kind: "newest"; readonly opened: Newest }
-  | { readonly kind: "newest-in-part"; readonly opened: Newest; readonly cause: unknown }
-  | { readonly kind: "older-snapshot"; readonly opened: Older; readonly cause: unknown }
-  | { readonly kind: "journal"; readonly cause: unknown };
+/** Opens generations by the rules of `loadState`. */
+export interface Generations<Newest, Older> {
+  readonly directory: string;
+  readonly disk: Disk;
+  /** Opens the newest snapshot, if there is one. With `isInPart` its history may be damaged. */
+  newest(isInPart: boolean): Promise<Generation<Newest>>;
+  /** Opens the older generation of a kind; undefined if there is none, or the journal does not continue from it. */
+  older(kind: SnapshotStore["kind"]): Promise<Generation<Older> | undefined>;
+}
 
-/** Chooses a generation. If none can be used, rejects with the fault of the newest. */
+/** The chosen generation. `cause` is the fault of the newest, and `damage` that of the journal after the chosen one, if they were found. */
+export type Choice<Newest, Older> = { readonly cause: unknown; readonly damage?: Damage | undefined } & (
+  | { readonly kind: "newest" | "newest-in-part"; readonly opened: Newest }
+  | { readonly kind: "older-snapshot"; readonly opened: Older }
+  | { readonly kind: "journal" }
+);
+
+type SourceFacts = FactsOf<typeof sourceTable>;
+
+/**
+ * Chooses a generation, and changes nothing. If none can be used, rejects with the fault of the newest. Other sources are examined only if
+ * the decision depends on them.
+ */
 export async function chooseGeneration<Newest, Older>(
   generations: Generations<Newest, Older>,
   journal: JournalBeside,
 ): Promise<Choice<Newest, Older>> {
+  const { fact, newest, cause } = await examineNewest(generations);
+  let older: Generation<Older> | undefined;
+  let damage: Damage | undefined;
+  let facts: Partial<SourceFacts> = { newest: fact };
+  let kept: Generation<unknown> | undefined;
+  const isOpen = (): boolean => decide(sourceTable, facts) === undefined;
+  const reach = (base: Base | undefined): "all" | "part" => {
+    damage = damageAfter(generations, base);
+    return damage === undefined ? "all" : "part";
+  };
   try {
-    return { kind: "newest", opened: await generations.newest(false) };
+    if (isOpen() && fact !== "foreign") {
+      older = await openOlder(generations);
+      facts = { ...facts, older: older === undefined ? "none" : reach(older.base) };
+    }
+    const hasBeginning = journal.firstIndex === 1 && journal.hasSegments;
+    if (isOpen()) facts = { ...facts, journal: hasBeginning ? reach(undefined) : "none" };
+    const decision = decide(sourceTable, facts);
+    if (decision === "older" && older !== undefined) {
+      kept = older;
+      return { kind: "older-snapshot", opened: older.opened, cause: cause ?? noNewest(), damage };
+    }
+    // Without a file, the newest is the empty state before entry 1.
+    if (decision === "journal" && fact !== "missing") return { kind: "journal", cause, damage };
+    if (newest === undefined) throw cause;
+    kept = newest;
+    return { kind: decision === "newest-in-part" ? decision : "newest", opened: newest.opened, cause };
+  } finally {
+    for (const one of [newest, older]) if (one !== kept) await one?.close();
+  }
+}
+
+/** The state of the newest snapshot, its fault, and as much of it as can be loaded. */
+async function examineNewest<Newest>(
+  generations: Generations<Newest, unknown>,
+): Promise<{ readonly fact: SourceFacts["newest"]; readonly newest?: Generation<Newest>; readonly cause?: unknown }> {
+  try {
+    const newest = await generations.newest(false);
+    return { fact: newest.base === undefined ? "missing" : "whole", newest };
   } catch (cause) {
-    const isForeign = isKronError(cause, "KRON_SNAPSHOT_FOREIGN");
-    if (!isForeign && !isUnusable(cause)) throw cause;
-    const opened = isForeign ? undefined : await openOlder(generations);
-    if (opened !== undefined) return { kind: "older-snapshot", opened, cause };
-    // The journal has every entry, so it can replace the snapshot.
-    if (journal.firstIndex === 1 && journal.hasSegments) return { kind: "journal", cause };
-    if (isForeign) throw cause;
-    return { kind: "newest-in-part", opened: await openInPart(generations, cause), cause };
+    if (isKronError(cause, "KRON_SNAPSHOT_FOREIGN")) return { fact: "foreign", cause };
+    if (!isUnusable(cause)) throw cause;
+    try {
+      const newest = await generations.newest(true);
+      if (newest.base !== undefined) return { fact: "history", newest, cause };
+      await newest.close();
+    } catch (error) {
+      // More than history is damaged. The first error says more.
+      if (!isUnusable(error) && !isKronError(error, "KRON_SNAPSHOT_FOREIGN")) throw error;
+    }
+    return { fact: "damaged", cause };
   }
 }
 
-async function openInPart<Newest>(generations: Generations<Newest, unknown>, cause: unknown): Promise<Newest> {
-  try {
-    return await generations.newest(true);
-  } catch (error) {
-    // More than history is damaged. The first error says more.
-    throw isUnusable(error) ? cause : error;
-  }
-}
-
-async function openOlder<Older>(generations: Generations<unknown, Older>): Promise<Older | undefined> {
+async function openOlder<Older>(generations: Generations<unknown, Older>): Promise<Generation<Older> | undefined> {
   for (const kind of storeKinds) {
     try {
       const opened = await generations.older(kind);
       if (opened !== undefined) return opened;
     } catch (error) {
       // The fault of the newest is reported.
-      if (!isUnusable(error)) throw error;
+      if (!isUnusable(error) && !isKronError(error, "KRON_SNAPSHOT_FOREIGN")) throw error;
     }
   }
   return undefined;
+}
+
+/** The damage in the entries after `base`, if there is any. Throws as `readJournal` does. */
+function damageAfter(
+  { directory, disk }: Pick<Generations<unknown, unknown>, "directory" | "disk">,
+  base: Base | undefined,
+): Damage | undefined {
+  const { verdict } = readJournal(directory, disk, () => undefined, { base });
+  if (verdict.kind !== "corrupt") return undefined;
+  const { kind: _, ...damage } = verdict;
+  return damage;
 }
 
 /** Whether another generation may help after this error. */
@@ -108,7 +161,7 @@ export function loadState(
   const state = new State(limits);
   const meta = store === undefined ? undefined : readMeta(store);
   if (store === undefined || meta === undefined) {
-    if (journal.firstIndex > 1) throw missing(journal.firstIndex);
+    if (journal.firstIndex > 1) throw missing(journal.firstIndex - 1);
     return { state, meta: undefined, isInPart };
   }
   checkOwner(meta, journal);
@@ -125,6 +178,10 @@ export function connects(meta: SnapshotMeta | undefined, journal: JournalBeside)
   return (meta?.appliedIndex ?? 0) + 1 >= journal.firstIndex;
 }
 
+function noNewest(): KronError {
+  return new KronError("KRON_SNAPSHOT_CORRUPT", "Expected the newest snapshot beside the older one; there is none");
+}
+
 /** Called first, because a damaged snapshot may have no id. */
 function checkOwner(meta: SnapshotMeta, { uuid }: JournalBeside): void {
   if (uuid === undefined || Buffer.compare(uuid, meta.uuid) === 0) return;
@@ -135,10 +192,10 @@ function checkOwner(meta: SnapshotMeta, { uuid }: JournalBeside): void {
   });
 }
 
-function missing(firstIndex: number): KronError {
-  const message = `Expected a snapshot that holds entries 1 to ${firstIndex - 1}, as the journal begins after them; there is none`;
+function missing(lastIndex: number): KronError {
+  const message = `Expected a snapshot that holds entries 1 to ${lastIndex}, as the journal begins after them; there is none`;
   return new KronError("KRON_SNAPSHOT_CORRUPT", message, {
     hint: "Put the snapshot back, or move the directory away and restore a backup with `kron restore`",
-    details: { firstIndex: 1, lastIndex: firstIndex - 1 },
+    details: { firstIndex: 1, lastIndex },
   });
 }

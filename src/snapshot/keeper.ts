@@ -46,6 +46,8 @@ export interface KeeperContext {
   readonly members?: (() => Uint8Array) | undefined;
   readonly progress?: Progress | undefined;
   readonly damage?: HistoryDamage;
+  /** Whether the start has skipped damage in the journal. The older generation may need those entries, so a new one is made. */
+  readonly isJournalDamaged?: boolean;
 }
 
 interface CheckpointBeginning {
@@ -70,6 +72,7 @@ export class CheckpointKeeper {
   #cancelWake: CancelWait | undefined;
   #cancelRetry: CancelWait | undefined;
   #isMakingRoom = false;
+  #needsOlder: boolean;
   #failures = 0;
   #notBeforeMs = Number.NEGATIVE_INFINITY;
   #isClosed = false;
@@ -78,6 +81,7 @@ export class CheckpointKeeper {
   constructor(context: KeeperContext, begin: CheckpointBeginning) {
     this.#context = context;
     this.#damage = context.damage ?? new HistoryDamage();
+    this.#needsOlder = context.isJournalDamaged === true;
     this.#cursor = begin.cursor;
     this.#lastIndex = begin.index;
     this.#lastRecords = begin.recordCount;
@@ -175,6 +179,7 @@ export class CheckpointKeeper {
   #isDue(): boolean {
     const { state, journal, triggers } = this.#context;
     return (
+      this.#needsOlder ||
       state.recordCount - this.#lastRecords >= triggers.records ||
       journal.writtenBytes - this.#lastBytes >= triggers.bytes ||
       state.history.rowCount >= this.#historyRowsMax
@@ -234,8 +239,10 @@ export class CheckpointKeeper {
     this.#failures = 0;
     this.#notBeforeMs = Number.NEGATIVE_INFINITY;
     for (const listener of this.#listeners) listener();
+    const needsOlder = this.#needsOlder;
+    this.#needsOlder = false;
     // A copy should free at least as much space as it takes.
-    if (!isCompacting && journal.sealedBytes < Math.max(triggers.bytes, store.bytes)) return;
+    if (!isCompacting && !needsOlder && journal.sealedBytes < Math.max(triggers.bytes, store.bytes)) return;
     // After segments were dropped, the copy is the only source, so it is checked first.
     await this.#damage.check(store, clock);
     if (this.#damage.isToMend && !(await this.#giveUp())) {

@@ -5,6 +5,7 @@
  */
 
 import type { State, StateLimits } from "../core/state/state.ts";
+import { corruptError } from "../journal/base.ts";
 import type { Clock, Disk, SnapshotStore } from "../ports.ts";
 import type { CheckpointCursor } from "./checkpoint.ts";
 import { chooseGeneration, type JournalBeside, type LoadedState, loadState } from "./choose-snapshot.ts";
@@ -12,7 +13,7 @@ import { damagedHistory, HistoryDamage } from "./damage.ts";
 import { readMeta } from "./load.ts";
 import type { ReportSnapshot } from "./notice.ts";
 import { openKind, openStore, type StoreWish } from "./open-store.ts";
-import { readOlder } from "./read-snapshot.ts";
+import { baseOf, readOlder } from "./read-snapshot.ts";
 import { olderSnapshotPath, setAside, snapshotPath, storeKinds } from "./snapshot-files.ts";
 
 /** How to open a snapshot. */
@@ -43,23 +44,30 @@ export interface OpenedSnapshot {
 
 /**
  * Opens the snapshot of a directory that the caller has locked. Rejects with `KRON_SNAPSHOT_CORRUPT` or
- * `KRON_SNAPSHOT_VERSION` if acknowledged state would be lost, `KRON_SNAPSHOT_FOREIGN`, and `KRON_SNAPSHOT_FAILED`.
+ * `KRON_JOURNAL_CORRUPT` if acknowledged state would be lost, `KRON_SNAPSHOT_VERSION`, `KRON_SNAPSHOT_FOREIGN`, and `KRON_SNAPSHOT_FAILED`.
  */
 export async function openSnapshot(context: SnapshotContext, journal: JournalBeside): Promise<OpenedSnapshot> {
   const { directory, disk, clock, limits } = context;
   const generations = {
-    newest: (isInPart: boolean) => open(context, journal, isInPart),
+    directory,
+    disk,
+    newest: async (isInPart: boolean) => {
+      const opened = await open(context, journal, isInPart);
+      return { opened, base: opened.base, close: () => opened.store.close() };
+    },
     older: async (kind: SnapshotStore["kind"]) => {
       const older = await readOlder({ directory, disk, clock, limits }, kind, journal);
       await older?.file?.store.close();
-      return older === undefined ? undefined : kind;
+      return older && { opened: kind, base: baseOf(older), close: () => undefined };
     },
   };
   const choice = await chooseGeneration(generations, journal);
+  // The start would be refused, so no file is set aside.
+  if (choice.damage !== undefined) throw corruptError(directory, choice.damage);
   if (choice.kind === "newest-in-part") context.report({ kind: "history-lost", cause: choice.cause });
-  if (choice.kind === "newest" || choice.kind === "newest-in-part") return choice.opened;
   if (choice.kind === "journal") replace(context, choice.cause, choice.kind);
-  else await putBack(context, choice.opened, choice.cause);
+  else if (choice.kind === "older-snapshot") await putBack(context, choice.opened, choice.cause);
+  else return choice.opened;
   return await open(context, journal, false);
 }
 
@@ -78,6 +86,8 @@ async function putBack(context: SnapshotContext, kind: SnapshotStore["kind"], ca
 async function open(context: SnapshotContext, journal: JournalBeside, isInPart: boolean): Promise<OpenedSnapshot> {
   const { directory, disk, clock, wish, limits, report, isThorough = false } = context;
   const damage = new HistoryDamage(report);
+  // The choice reports this damage, once it knows whether another source has the rows.
+  if (isInPart) damage.giveUp();
   const store = await openStore(directory, {
     disk,
     clock,

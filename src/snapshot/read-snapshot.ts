@@ -5,8 +5,16 @@
 
 import { isKronError } from "../core/errors.ts";
 import type { State, StateLimits } from "../core/state/state.ts";
+import type { Base } from "../journal/base.ts";
 import type { Clock, Disk, SnapshotStore } from "../ports.ts";
-import { chooseGeneration, connects, isUnusable, type JournalBeside, loadState } from "./choose-snapshot.ts";
+import {
+  chooseGeneration,
+  connects,
+  type Generation,
+  isUnusable,
+  type JournalBeside,
+  loadState,
+} from "./choose-snapshot.ts";
 import { everything, isHistoryKey } from "./keys.ts";
 import { LmdbFile } from "./lmdb-file.ts";
 import { readMeta } from "./load.ts";
@@ -59,14 +67,28 @@ export async function readSnapshot(context: ReadingContext, journal: JournalBesi
   };
   const choice = await chooseGeneration(
     {
-      newest: (isInPart) => readSettled(context, () => readNewest(isInPart)),
-      older: (kind) => readOlder(context, kind, journal),
+      directory: context.directory,
+      disk: context.disk,
+      newest: async (isInPart) => generationOf(await readSettled(context, () => readNewest(isInPart))),
+      older: async (kind) => {
+        const older = await readOlder(context, kind, journal);
+        return older && generationOf(older);
+      },
     },
     journal,
   );
-  if (choice.kind === "newest") return choice.opened;
   const opened = choice.kind === "journal" ? await load(undefined, "newest", context, journal) : choice.opened;
   return { ...opened, cause: choice.cause };
+}
+
+function generationOf(opened: ReadSnapshot): Generation<ReadSnapshot> {
+  return { opened, base: baseOf(opened), close: () => opened.file?.store.close() };
+}
+
+/** The entry from which the journal continues; undefined for its beginning. */
+export function baseOf({ file }: ReadSnapshot): Base | undefined {
+  if (file === undefined) return undefined;
+  return { index: file.meta.appliedIndex, term: file.meta.appliedTerm, uuid: file.meta.uuid };
 }
 
 /** Opens the file at `path` for reading beside a writer. Rejects as the stores do. */

@@ -207,11 +207,11 @@ test("leftovers, renamed files, and a second kind of snapshot are notes", async 
   assert.is((report.replay as { snapshotAgrees: boolean }).snapshotAgrees, true);
 });
 
-test("a journal that ends before the snapshot is a problem, and no start is possible", () => {
+test("a journal that ends before the snapshot is a problem, and a start needs the sidecar", () => {
   for (const directory of directories) {
     const copy = copyOf(directory);
     rmSync(join(copy, "kron.aof"));
-    assert.is(startOf(examined(copy, ["journal-damaged"])), false);
+    assert.is(startOf(examined(copy, ["spare-damaged"])), "snapshot");
   }
   const [lmdb] = directories as [string, string];
   const copy = copyOf(lmdb);

@@ -89,10 +89,10 @@ function filesOf(dataDir: string): string[] {
     .sort();
 }
 
-async function assertRefused(dataDir: string, what: string): Promise<void> {
+async function assertRefused(dataDir: string, what: string, codes = refusals): Promise<void> {
   const before = filesOf(dataDir);
   const code = await startCode(dataDir);
-  assert.ok(refusals.includes(code), `${what}: ${code}`);
+  assert.ok(codes.includes(code), `${what}: ${code}`);
   assert.equal(filesOf(dataDir), before, what);
   const doctor = kron(["doctor", "--data-dir", dataDir]);
   assert.is(doctor.exitCode, 6, `${what}: ${doctor.stdout}${doctor.stderr}`);
@@ -139,7 +139,7 @@ for (const kind of ["lmdb", "file"] as const) {
     const damaged = copyOf(kind, "ours");
     copyDirectory(dataDir, damaged);
     writeFileSync(join(damaged, name), "not a snapshot at all");
-    await assertRefused(damaged, `${name}.1`);
+    await assertRefused(damaged, `${name}.1`, ["KRON_SNAPSHOT_CORRUPT"]);
     const report = kron(["doctor", "--data-dir", dataDir]);
     assert.is(report.exitCode, 6, report.stdout);
     assert.match(report.stdout, /older-snapshot-foreign/);

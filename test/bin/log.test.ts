@@ -2,7 +2,9 @@ import { spawn } from "node:child_process";
 import { chmodSync, existsSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import * as assert from "uvu/assert";
+import { Kron } from "../../src/kron.ts";
 import { copyDirectory } from "../support/copy-directory.ts";
+import { quiet } from "../support/quiet.ts";
 import { suite } from "../support/suite.ts";
 import { exampleDirectory, fingerprint, kron, kronJson, programPath, scratchDirectory } from "./command-line.ts";
 
@@ -107,6 +109,7 @@ test("log dump ends quietly when its reader goes away", async () => {
 
 test("a damaged journal is refused, and the entries before the damage are shown", () => {
   const directory = copy();
+  rmSync(join(directory, "kron.snapshot.pages"));
   const { index, last } = damage(directory);
   const before = fingerprint(directory);
   const range = `entries ${index} to ${last}`;
@@ -149,18 +152,39 @@ test("log repair requires --accept-loss, then moves the damaged bytes to a file"
   assert.equal([again.exitCode, again.stdout], [0, "nothing to do: no confirmed changes are missing\n"]);
 });
 
-test("log repair keeps the damaged entries that the snapshot contains", () => {
+test("all commands and a start skip damaged entries that the snapshot has, and say so", async () => {
   const directory = copy();
-  const { index, last } = damage(directory);
-  const asked = kron(["log", "repair", "--data-dir", directory]);
-  assert.is(asked.exitCode, 6);
-  const kept = `kept: {6}everything up to entry ${last}\n +the snapshot holds the damaged entries\n`;
-  assert.match(asked.stdout, new RegExp(`damage: {4}entries ${index} to ${last}, .*\n${kept}nothing was changed\n$`));
-  const repaired = kronJson(["log", "repair", "--accept-loss", "--data-dir", directory]);
-  assert.equal([repaired.outcome, repaired.lost, repaired.lastIndex], ["repaired", null, last]);
-  const examined = kron(["doctor", "--data-dir", directory]);
-  assert.is(examined.exitCode, 0, examined.stdout);
-  assert.is((kronJson(["job", "list", "--data-dir", directory]).timers as unknown[]).length, 6);
+  const { last } = damage(directory);
+  const said = /the journal is damaged at kron\.aof:\d+ \(.*\), but nothing there is needed/;
+  const file = join(scratchDirectory(), "backup");
+  for (const args of [
+    ["log", "repair", "--accept-loss"],
+    ["job", "list"],
+    ["backup", file],
+  ]) {
+    const { exitCode, stderr } = kron([...args, "--data-dir", directory]);
+    assert.is(exitCode, 0, stderr);
+    assert.match(stderr, said);
+  }
+  const verified = kron(["log", "verify", "--data-dir", directory]);
+  assert.is(verified.exitCode, 6);
+  assert.match(verified.stdout, /start: +possible, and nothing is lost/);
+  const { problems, start } = kronJson(["doctor", "--data-dir", directory], 6);
+  assert.equal(
+    (problems as { code: string }[]).map(({ code }) => code),
+    ["spare-damaged"],
+  );
+  assert.equal(start, { possible: true, from: "snapshot", behindEntry: last, why: null });
+  const warnings: unknown[] = [];
+  const warn = (_facts: unknown, message: unknown): void => void warnings.push(message);
+  const started = new Kron({ dataDir: directory, logger: { ...quiet, warn } });
+  await started.start();
+  assert.is((await started.list()).length, 6);
+  await started.shutdown();
+  assert.match(String(warnings[0]), /^Damaged bytes in the journal were skipped/);
+  // The start has made a new older snapshot, and dropped the damaged segment.
+  assert.is(kron(["log", "verify", "--data-dir", directory]).exitCode, 0);
+  assert.ok(existsSync(join(directory, "kron.snapshot.pages.1")));
 });
 
 test("an unfinished write at the end is not damage", () => {

@@ -1,6 +1,6 @@
 /** The situations that documents describe: directories and runtimes in trouble, created for each block of commands. */
 
-import { appendFileSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
+import { appendFileSync, mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { Kron, type KronOptions } from "../../src/index.ts";
 import { nodeDisk } from "../../src/journal/node-disk.ts";
@@ -102,6 +102,8 @@ async function live(options: KronOptions, callbacks: Readonly<Record<string, () 
 /** A journal in which a byte of a synced entry has changed. */
 async function damaged(): Promise<Scene> {
   const scene = await day();
+  // With the snapshot, the entry would not be needed.
+  rmSync(join(scene.home, "kron.snapshot.pages"));
   const path = join(scene.home, "kron.aof");
   const bytes = readFileSync(path);
   // The third frame that holds entries, some bytes behind its header of 40 (docs/journal-format.md).

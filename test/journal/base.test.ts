@@ -5,11 +5,22 @@ import { isKronError, KronError } from "../../src/core/errors.ts";
 import { type Base, emptyBase, type FoundJournal } from "../../src/journal/base.ts";
 import { openJournal } from "../../src/journal/journal.ts";
 import { readJournal } from "../../src/journal/reader.ts";
+import { createSidecar } from "../../src/journal/sidecar.ts";
 import { casesOf, roundsOf } from "../support/seeded.ts";
 import { SimDisk } from "../support/sim-disk.ts";
 import { suite } from "../support/suite.ts";
 import { commit, directory, numbersOf, type Opened, open, TestClock, testRandom, turns } from "./harness.ts";
-import { baseAt, longDisk, longEntry, openLong, range, sealedFirsts, sealedPaths, tinyLimits } from "./long-journal.ts";
+import {
+  baseAt,
+  harnessUuid,
+  longDisk,
+  longEntry,
+  openLong,
+  range,
+  sealedFirsts,
+  sealedPaths,
+  tinyLimits,
+} from "./long-journal.ts";
 
 const test = suite("journal base");
 const active = `${directory}/kron.aof`;
@@ -124,7 +135,7 @@ function activeFirst(disk: SimDisk): number {
   return first;
 }
 
-test("damage in unread parts is ignored, and damage in read parts is refused", async () => {
+test("damage in entries of the snapshot is ignored, and damage in later ones is refused", async () => {
   const disk = await longDisk(count);
   const paths = sealedPaths(disk);
   const firsts = sealedFirsts(disk);
@@ -134,7 +145,8 @@ test("damage in unread parts is ignored, and damage in read parts is refused", a
       const after = disk.copy();
       if (change === "damage") after.put(path, after.contents(path).fill(0xff, 600, 610));
       else after.drop(path);
-      if (at < 2) equal(numbersOf(open(after, {}, base).replayed), range(base.index + 1, count));
+      if (at < 2 || (at === 2 && change === "damage"))
+        equal(numbersOf(open(after, {}, base).replayed), range(base.index + 1, count));
       else is(refusal(after, base).code, "KRON_JOURNAL_CORRUPT", `${path} ${change}`);
     }
   }
@@ -229,7 +241,7 @@ test("entries missing between the snapshot and the journal's beginning are named
   equal([code, from], ["KRON_JOURNAL_CORRUPT", 4]);
 });
 
-test("a journal that ends before its snapshot is refused, also without any segment", async () => {
+test("a journal that ends before its snapshot is refused, unless the sidecar says that it ended there", async () => {
   const disk = await longDisk(count);
   equal(missing(refusal(disk.copy(), baseAt(count + 1))), ["KRON_JOURNAL_CORRUPT", count + 1, count + 1]);
   const noSidecar = disk.copy();
@@ -239,10 +251,13 @@ test("a journal that ends before its snapshot is refused, also without any segme
   equal(missing(refusal(empty, baseAt(5))), ["KRON_JOURNAL_CORRUPT", 1, 5]);
   const onlySidecar = disk.copy();
   for (const path of [...sealedPaths(disk), active]) onlySidecar.drop(path);
-  equal(missing(refusal(onlySidecar, baseAt(count))), ["KRON_JOURNAL_CORRUPT", 1, count]);
+  equal(missing(refusal(onlySidecar, baseAt(count - 1))), ["KRON_JOURNAL_CORRUPT", 1, count]);
+  const { notices } = open(onlySidecar, {}, baseAt(count));
+  equal(notices, [{ kind: "damage-skipped", segment: "kron.aof", offset: 0, fault: "missing" }]);
+  equal(open(onlySidecar.copy(), {}, baseAt(count)).notices, []);
   const noActive = disk.copy();
   noActive.drop(active);
-  is(refusal(noActive, baseAt(count)).code, "KRON_JOURNAL_CORRUPT");
+  is(open(noActive.copy(), {}, baseAt(count)).journal.replayedIndex, count);
   noActive.drop(sidecar);
   is(refusal(noActive, baseAt(count)).code, "KRON_JOURNAL_CORRUPT");
 });
@@ -385,6 +400,20 @@ test("emptyBase() names the journal as far as that is known", () => {
   const uuid = new Uint8Array(16);
   equal(emptyBase({ ...found, uuid }), { index: 0, term: 0, uuid });
   is(emptyBase({ ...found, uuid: undefined }), undefined);
+});
+
+test("bad bytes after the last entry of a sealed segment are skipped, if the next segment or the sidecar shows that", async () => {
+  const disk = await longDisk(count);
+  const last = sealedPaths(disk).at(-1) ?? "";
+  disk.put(last, Buffer.concat([disk.contents(last), Buffer.of(0, 1)]));
+  const { replayed, notices } = open(disk.copy());
+  equal([numbersOf(replayed), notices.map(({ kind }) => kind)], [range(1, count), ["damage-skipped"]]);
+  const lastIndex = (sealedFirsts(disk).at(-1) ?? 0) + 2;
+  disk.put(active, disk.contents(active).fill(0, 512));
+  createSidecar(disk, sidecar, { uuid: harnessUuid, firstIndex: 1, durable: lastIndex });
+  is(open(disk.copy()).journal.replayedIndex, lastIndex);
+  disk.drop(sidecar);
+  is(refusal(disk).code, "KRON_JOURNAL_CORRUPT");
 });
 
 test.run();

@@ -118,7 +118,6 @@ test("readJournal() is never wrong while a writer continues and drops segments, 
 
 test("a segment that is missing without a drop is damage for a reader, too", async () => {
   const disk = await longDisk(count);
-  const last = sealedPaths(disk).at(-1) ?? "";
   for (const path of sealedPaths(disk)) {
     const live = disk.copy();
     let isListed = false;
@@ -131,7 +130,7 @@ test("a segment that is missing without a drop is damage for a reader, too", asy
     is(verdict.kind, "corrupt");
     if (verdict.kind !== "corrupt") continue;
     equal([verdict.fault, verdict.firstIndex], ["missing", Number.parseInt(path.slice(-16), 16)]);
-    ok(path === last ? verdict.lastIndex === verdict.firstIndex : verdict.lastIndex > verdict.firstIndex);
+    ok(verdict.lastIndex > verdict.firstIndex);
   }
 });
 
@@ -202,7 +201,7 @@ test("repairJournal() with a base may be cut short at any call and repeated", as
   const first = sealedFirsts(await longDisk(count))[2] ?? 0;
   const disk = await droppedDisk(first);
   const path = sealedPaths(disk)[1] ?? "";
-  disk.put(path, disk.contents(path).fill(0xaa, 1030, 1100));
+  disk.put(path, disk.contents(path).fill(0xaa, 1030));
   for (const [index, kept] of [
     [first + 1, 0],
     [first - 3, first - 3],

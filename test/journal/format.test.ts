@@ -6,6 +6,7 @@ import { packCopy } from "../../src/journal/codec.ts";
 import { emptyHeader, FRAME_KIND, type FrameHeader, frameHeaderBytes, writeFrame } from "../../src/journal/frame.ts";
 import { readJournal } from "../../src/journal/reader.ts";
 import { packSegmentHead } from "../../src/journal/segment-head.ts";
+import { createSidecar } from "../../src/journal/sidecar.ts";
 import { SimDisk } from "../support/sim-disk.ts";
 import { suite } from "../support/suite.ts";
 import { directory, numbersOf, open } from "./harness.ts";
@@ -147,7 +148,7 @@ test("the writes of a replica follow one another by number and by index, and end
   is(read({ [sealed]: good, "kron.aof": [write(3, 5)] })[1], 1);
 });
 
-test("entries that are in a snapshot are not decoded, but one with a wrong checksum ends the journal as ever", () => {
+test("entries that are in a snapshot are not decoded, and may have a wrong checksum", () => {
   const directoryWith = (frames: readonly Frame[]): SimDisk => {
     const disk = new SimDisk();
     disk.makeDirectory(directory);
@@ -168,7 +169,8 @@ test("entries that are in a snapshot are not decoded, but one with a wrong check
   damaged[1024 + frameHeaderBytes] = 0xc1;
   const disk = directoryWith([]);
   disk.put(`${directory}/kron.aof`, damaged);
-  equal(read(disk, { base }), ["corrupt", 1, 0]);
+  equal(read(disk, { base }), ["clean", 3, 1]);
+  equal(read(disk, {}), ["torn", 1, 1]);
 });
 
 test("a later frame can prove that a bad one had been acknowledged", () => {
@@ -201,6 +203,60 @@ test("sealed segments contain the entries of their names, without damage", () =>
 test("a directory of zeros and no sidecar is not taken for an empty journal", () => {
   is(tryOpen(new Uint8Array(4096)), "KRON_JOURNAL_CORRUPT");
   is(tryOpen(new Uint8Array(0)), "KRON_JOURNAL_CORRUPT");
+});
+
+/** The verdict, the last index and the entries after a snapshot as of `index`, when the bytes at `places` are changed. */
+function readDamaged(frames: readonly Frame[], places: readonly number[], index: number, isNode = false): unknown[] {
+  const bytes = segment(frames);
+  for (const at of places) bytes[at] = (bytes[at] ?? 0) ^ 0x80;
+  const disk = new SimDisk();
+  disk.makeDirectory(directory);
+  disk.put(`${directory}/kron.aof`, bytes);
+  createSidecar(disk, `${directory}/kron.sync`, { uuid: head.uuid, firstIndex: 1, durable: index });
+  if (isNode) disk.put(`${directory}/kron.vote`, Buffer.alloc(0));
+  const base = { index, term: 0, uuid: head.uuid };
+  const { verdict, lastIndex, entries } = readJournal(directory, disk, () => undefined, { base });
+  return [verdict.kind, lastIndex, entries];
+}
+
+test("the salt of a damaged head is that of most frames, and not that of a damaged frame or of one in a payload", () => {
+  const inner = segment([{ salt: 7 }]).subarray(512, 560);
+  // The entry and the binary begin with 8 bytes, so each frame in it is where a frame may be.
+  const body = [1, [1, 1, 1, Buffer.concat([inner, inner, inner])]];
+  const [header, length, checksum] = [512 + 20, 1024 + 7, 1536 + 32];
+  equal(readDamaged([{}, {}, {}, { body }, {}], [28, header, length, checksum], 3), ["clean", 5, 2]);
+  equal(readDamaged([{}], [28, 512 + 32], 0), ["torn", 0, 0]);
+});
+
+test("after damage, a reader continues only at a good frame that follows those before, and not at an old one", () => {
+  equal(readDamaged([{}, {}, {}, { seq: 1 }, { seq: 4 }], [1024, 1536 + 20], 3), ["clean", 4, 1]);
+});
+
+test("after damage, the entries of a node count only with a hard state, as they may not be committed", () => {
+  const state = (seq: number, commit: number, last: number) => ({
+    kind: 6,
+    stream: 1,
+    seq,
+    term: 1,
+    body: [1, commit, last],
+  });
+  const entry = (seq: number) => ({ seq, term: 1 });
+  const first = [state(1, 0, 0), entry(1), entry(2)];
+  equal(readDamaged(first, [512], 1, true), ["corrupt", 2, 0]);
+  equal(readDamaged([...first, state(2, 1, 2)], [512], 1, true), ["clean", 2, 0]);
+  equal(readDamaged([...first, state(2, 2, 2)], [512], 1, true), ["clean", 2, 1]);
+  const unusable = [state(1, 0, 1), { ...state(2, 0, 1), body: [] }, state(2, 0, 1), { kind: 3, seq: 1, term: 1 }];
+  const frames = [state(1, 0, 0), entry(1), ...unusable, entry(2), state(3, 2, 2)];
+  equal(readDamaged(frames, [1024, 2560 + 41], 1, true), ["clean", 2, 1]);
+  equal(readDamaged([state(1, 0, 0), { kind: 5, seq: 1, term: 1, body: Uint8Array.of(0xc1) }], [], 0, true), [
+    "torn",
+    0,
+    0,
+  ]);
+});
+
+test("a header of another version proves nothing about synced entries", () => {
+  equal(readDamaged([{ version: 2, durable: 1, seq: 2 }], [28, 512 + 32], 0), ["torn", 0, 0]);
 });
 
 test.run();

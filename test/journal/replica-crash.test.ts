@@ -3,9 +3,13 @@
  * all of it. Damage to a promise is refused.
  */
 
-import { equal, ok } from "uvu/assert";
+import { equal, is, ok } from "uvu/assert";
+import { isKronError } from "../../src/core/errors.ts";
+import { frameHeaderBytes } from "../../src/journal/frame.ts";
+import { readJournal } from "../../src/journal/reader.ts";
+import { segmentHeadBytes } from "../../src/journal/segment-head.ts";
 import type { ReplicaEntry, ReplicaState } from "../../src/ports.ts";
-import { roundsOf, Seeded } from "../support/seeded.ts";
+import { casesOf, roundsOf, Seeded } from "../support/seeded.ts";
 import { type CrashChoice, SimDisk } from "../support/sim-disk.ts";
 import { suite } from "../support/suite.ts";
 import { directory, turns } from "./harness.ts";
@@ -123,6 +127,63 @@ test("damage to a write that was synced is refused, also when the entries before
     refused += 1;
   }
   ok(refused > 40, `${refused} bytes`);
+});
+
+test("a node skips any damaged byte in entries of its snapshot, and never loses an entry that it has confirmed", async () => {
+  const disk = new SimDisk();
+  const node = await openNode(disk, {
+    limits: { segmentBytesMin: 2_048, segmentBytesMax: 2_048, segmentBytesLeast: 1_024 },
+  });
+  const state = (term: number, commit: number) => ({ term, vote: 1, commit });
+  await write(node, state(1, 0), replicaEntry(1, 1), replicaEntry(2, 1));
+  await write(node, state(1, 1), replicaEntry(3, 1), replicaEntry(4, 1), replicaEntry(5, 1));
+  await write(node, state(2, 2), replicaEntry(4, 2), replicaEntry(5, 2));
+  await write(node, state(2, 4), replicaEntry(6, 2), replicaEntry(7, 2));
+  await write(node, state(2, 6), replicaEntry(8, 2), replicaEntry(9, 2));
+  const all = node.journal.read(1, 10, Number.POSITIVE_INFINITY);
+  const { uuid } = node.journal;
+  await node.journal.close();
+  const frames = new Map<number, { path: string; offset: number; bytes: number }>();
+  readJournal(
+    directory,
+    disk,
+    (index, _term, _entry, { segment, offset, bytes }) => {
+      frames.set(index, { path: `${directory}/${segment}`, offset, bytes });
+    },
+    { withUncommitted: true },
+  );
+  for (const index of [2, 4, 6, 7, 9]) {
+    const loadBase = () => ({ index, term: all[index - 1]?.term ?? 0, uuid });
+    for (const path of disk.paths().filter((one) => one.includes(".aof"))) {
+      const bytes = disk.contents(path);
+      for (const at of casesOf([...bytes.keys()].filter((one) => bytes[one] !== 0 || one % 64 === 0))) {
+        const what = `snapshot ${index}, ${path}:${at}`;
+        const [hit = 0, frame] =
+          [...frames].find(([, one]) => one.path === path && at >= one.offset && at < one.offset + one.bytes) ?? [];
+        const damaged = disk.copy();
+        damaged.put(path, Buffer.from(bytes).fill((bytes[at] ?? 0) ^ 4, at, at + 1));
+        const opened = await openNode(damaged, { loadBase }).catch((error: unknown) => {
+          ok(isKronError(error, "KRON_JOURNAL_CORRUPT"), what);
+          // Only the header of the last frame says that the write had no more entries.
+          const isLastHeader = hit === 9 && at < (frame?.offset ?? 0) + frameHeaderBytes;
+          ok(at >= segmentHeadBytes && (hit === 0 || hit > index || isLastHeader), `${what} was refused`);
+          return undefined;
+        });
+        if (opened === undefined) continue;
+        const { journal, replayed } = opened;
+        ok(journal.firstIndex <= index + 1 && journal.lastIndex === 9 && journal.state.term === 2, what);
+        equal(journal.read(journal.firstIndex, 10, Number.POSITIVE_INFINITY), all.slice(journal.firstIndex - 1), what);
+        is(journal.term(index), loadBase().term, what);
+        equal(
+          replayed.map(([one]) => one),
+          all.slice(index, 6).map((one) => one.index),
+          what,
+        );
+        await write(opened, state(2, 9), replicaEntry(10, 2));
+        is((await openNode(damaged.copy(), { loadBase })).journal.lastIndex, 10, what);
+      }
+    }
+  }
 });
 
 test.run();

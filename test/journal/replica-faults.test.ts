@@ -40,7 +40,7 @@ test("read() refuses an entry with damaged bytes, and names its position", async
   const flipped = (at: number): Buffer => Buffer.from(whole).fill((whole[at] ?? 0) ^ 1, at, at + 1);
   const cases: [fault: string, bytes: Buffer][] = [
     ["length", whole.subarray(0, 100)],
-    ["header-checksum", flipped(20)],
+    ["header-checksum", flipped(20).subarray(0, segmentHeadBytes)],
     ["header-checksum", flipped(entryAt + 20)],
     ["body", flipped(entryAt + 40)],
     ["body", whole.subarray(0, entryAt + 41)],

@@ -29,6 +29,7 @@ export interface MachineOptions {
   /** Moves a clock on that does not go by itself; called while something is waited for. */
   readonly tick?: () => void;
   readonly wish?: StoreWish;
+  readonly limits?: typeof tinySegments;
   /** Of the ids that are drawn. */
   readonly seed?: number;
   /** Locks on a simulated disk lock nothing. */
@@ -98,7 +99,7 @@ export class Machine implements LogSink {
           clock,
           report,
           random: testRandom(seed),
-          limits: tinySegments,
+          limits: options.limits ?? tinySegments,
           durability: { kind: "always" },
           profile: "standard",
           ...(isSimulated && { acquireLock: () => ({ release: () => undefined }) }),

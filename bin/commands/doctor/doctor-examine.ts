@@ -10,7 +10,7 @@ import { findPending, type Pending } from "../../../src/core/pending.ts";
 import { digest } from "../../../src/core/state/digest.ts";
 import { defaultStateLimits, State } from "../../../src/core/state/state.ts";
 import { Recurrences } from "../../../src/engine/recurrences.ts";
-import { type Base, emptyBase, type FoundJournal } from "../../../src/journal/base.ts";
+import { type Base, emptyBase, type FoundJournal, type Skipped } from "../../../src/journal/base.ts";
 import { beginJournal, countedDisk } from "../../../src/journal/counted-disk.ts";
 import { nextName, sidecarName } from "../../../src/journal/files.ts";
 import { nodeDisk } from "../../../src/journal/node-disk.ts";
@@ -44,7 +44,7 @@ import { displayZone } from "../zones.ts";
 import { Report } from "./doctor-report.ts";
 import { reportSnapshots } from "./doctor-snapshots.ts";
 import { checkSpace, type DirectorySpace } from "./doctor-space.ts";
-import { isStale, judgeStart, type Start, verdictText } from "./doctor-start.ts";
+import { isStale, judgeStart, type Start, skippedText, verdictText } from "./doctor-start.ts";
 
 /** The most pending occurrences in the list; the others are only counted. */
 const pendingListedMax = 100;
@@ -81,22 +81,37 @@ async function examineOnce(context: CommandContext): Promise<Examined> {
   const zones = systemZones();
   const recurrences = new Recurrences(zones);
   const recurrenceOf: Recurrences["make"] = (...args) => recurrences.make(...args);
-  const report = new Report();
   const found = findJournal(directory, disk);
   progress.begin("verifying snapshots", "bytes");
   const readingContext = { directory, disk, clock: systemClock(), limits: defaultStateLimits };
   const snapshots = await examineSnapshots(readingContext, found);
-  const begin = await beginningOf(readingContext, found, snapshots);
-  const audit = new LogAudit(begin.state, recurrenceOf);
-  beginJournal(progress, directory, disk, begin.base);
   const newest = newestOf(snapshots);
-  const { reading, failedAt, isSnapshotRight } = replay(readingContext, audit, { base: begin.base, newest }, report);
+  const auditFrom = async (source: ExaminedSnapshot | undefined) => {
+    const begin = await beginningOf(readingContext, found, source);
+    const parts = { begin, audit: new LogAudit(begin.state, recurrenceOf), report: new Report() };
+    beginJournal(progress, directory, disk, begin.base);
+    return { ...parts, ...replay(readingContext, parts.audit, { base: begin.base, newest }, parts.report) };
+  };
+  const [oldest, ...later] = sourcesOf(found, snapshots);
+  let audited = await auditFrom(oldest);
+  let skipped: Skipped | undefined;
+  let isSpareLost = false;
+  // A later snapshot may have the damaged entries. Then the audit begins there.
+  for (const source of later) {
+    const { verdict } = audited.reading;
+    if (verdict.kind !== "corrupt" || verdict.firstIndex > (source?.meta?.appliedIndex ?? 0)) continue;
+    skipped ??= verdict;
+    isSpareLost = source === newest;
+    audited = await auditFrom(source);
+  }
+  const { begin, audit, report, reading, failedAt, isSnapshotRight } = audited;
   if (snapshots.length === 0) checkThere(directory, reading);
   const { state } = audit;
   const runtime = findRuntime(directory, state);
   const baseIndex = begin.meta?.appliedIndex ?? 0;
   reportJournal(reading, runtime, baseIndex, report);
   const start = await judgeStart(readingContext, found, { reading, baseIndex, failedAt });
+  if (start.isPossible) reportSkipped(skipped ?? reading.skipped, isSpareLost, report);
   await reportSnapshots({ directory, found, snapshots, reading, runtime, start }, report);
   const files = checkFiles(directory, reading, runtime, report);
   const space = context.store === undefined ? checkSpace(directory, files, report) : undefined;
@@ -128,15 +143,20 @@ interface Beginning {
   readonly base: Base | undefined;
 }
 
-/** Entry 1 if the journal still has it; otherwise the older snapshot if the journal continues from it; otherwise the newest. */
+/**
+ * Where an audit can begin, oldest first: entry 1 (undefined) if the journal still has it, the older snapshot if the journal continues from
+ * it, and the newest.
+ */
+function sourcesOf(found: FoundJournal, snapshots: readonly ExaminedSnapshot[]): (ExaminedSnapshot | undefined)[] {
+  const usable = [olderOf(snapshots, found), newestOf(snapshots)].filter((one) => one?.digest !== undefined);
+  return found.firstIndex > 1 || !found.hasSegments ? usable : [undefined, ...usable];
+}
+
 async function beginningOf(
   context: ReadingContext,
   found: FoundJournal,
-  snapshots: readonly ExaminedSnapshot[],
+  begin: ExaminedSnapshot | undefined,
 ): Promise<Beginning> {
-  const newest = newestOf(snapshots);
-  const usable = newest?.digest === undefined ? undefined : newest;
-  const begin = found.firstIndex > 1 || !found.hasSegments ? (olderOf(snapshots, found) ?? usable) : undefined;
   if (begin === undefined) return { state: new State(), meta: undefined, base: emptyBase(found) };
   const { state, meta } = await loadExamined(begin, context, found);
   const base = meta === undefined ? undefined : { index: meta.appliedIndex, term: meta.appliedTerm, uuid: meta.uuid };
@@ -202,6 +222,18 @@ function reportJournal(reading: JournalReading, runtime: RuntimePresence, baseIn
       "The runtime did not close the log, or this is a backup made while it was running; the next start recovers";
     report.note("runtime-ended", message);
   }
+}
+
+/** Reports damage that costs nothing. It is a problem if only the newest snapshot has the damaged entries. */
+function reportSkipped(skipped: Skipped | undefined, isSpareLost: boolean, report: Report): void {
+  if (skipped === undefined) return;
+  const message = `Check the disk: ${skippedText(skipped)}`;
+  if (!isSpareLost) report.note("damage-skipped", message);
+  else
+    report.problem(
+      "spare-damaged",
+      `${message}. Only the newest snapshot has these entries now; \`kron log compact\` makes a second copy`,
+    );
 }
 
 /** Reports a changed or incomplete audit log. */

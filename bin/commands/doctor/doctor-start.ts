@@ -1,10 +1,9 @@
 /** Finds out whether the next start is possible, and from which files. */
 
 import { isKronError } from "../../../src/core/errors.ts";
-import type { FoundJournal } from "../../../src/journal/base.ts";
+import type { FoundJournal, Skipped } from "../../../src/journal/base.ts";
 import { type JournalReading, readJournal } from "../../../src/journal/reader.ts";
-import { baseOf } from "../../../src/runtime/read-directory.ts";
-import { type ReadingContext, readSnapshot } from "../../../src/snapshot/read-snapshot.ts";
+import { baseOf, type ReadingContext, readSnapshot } from "../../../src/snapshot/read-snapshot.ts";
 
 /** The next start, according to the files. */
 export type Start =
@@ -62,10 +61,10 @@ export async function judgeStart(
 }
 
 /** The end of the journal, in one line. */
-export function verdictText({ verdict }: JournalReading): string {
+export function verdictText({ verdict, skipped }: JournalReading): string {
   switch (verdict.kind) {
     case "clean":
-      return "clean, all checksums are correct";
+      return skipped === undefined ? "clean, all checksums are correct" : "all entries that are needed are correct";
     case "torn":
       return `correct up to an unfinished write at ${verdict.segment}:${verdict.offset}, which holds nothing that was confirmed as synced`;
     case "corrupt": {
@@ -79,7 +78,12 @@ export function verdictText({ verdict }: JournalReading): string {
   }
 }
 
+/** Damage that a start skips, in one line. */
+export function skippedText({ segment, offset, fault }: Skipped): string {
+  return `the journal is damaged at ${segment}:${offset} (${fault}), but nothing there is needed, so nothing is lost`;
+}
+
 /** A reading as JSON; the journal's id as hexadecimal digits. */
-export function readingJson({ uuid, ...reading }: JournalReading): object {
-  return { ...reading, uuid: uuid === undefined ? null : Buffer.from(uuid).toString("hex") };
+export function readingJson({ uuid, skipped, ...reading }: JournalReading): object {
+  return { ...reading, skipped: skipped ?? null, uuid: uuid === undefined ? null : Buffer.from(uuid).toString("hex") };
 }

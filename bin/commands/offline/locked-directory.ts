@@ -14,6 +14,7 @@ import type { SnapshotNotice } from "../../../src/snapshot/notice.ts";
 import type { CommandContext } from "../../context.ts";
 import { bytesText } from "../../text/numbers.ts";
 import { printable } from "../../text/printable.ts";
+import { skippedText } from "../doctor/doctor-start.ts";
 
 /**
  * Calls `work` with the data directory of `context`, which is created if it is missing, and closes it. Rejects with errors of journal and
@@ -44,6 +45,8 @@ function noticeText(notice: JournalNotice | SnapshotNotice): string {
       const saved = notice.savedAs === undefined ? "" : `, set aside as ${printable(notice.savedAs)}`;
       return `an unfinished write of ${bytesText(notice.bytes)} ended the journal${saved}`;
     }
+    case "damage-skipped":
+      return skippedText(notice);
     case "modes-not-kept":
       return `the file system of ${printable(notice.directory)} has no modes: how it is mounted decides who can read it`;
     case "sidecar-rebuilt":

@@ -12,6 +12,7 @@ import type { CommandContext } from "../../context.ts";
 import { ExitCode, type ExitCodeValue } from "../../exit-codes.ts";
 import { printable } from "../../text/printable.ts";
 import type { DisplayZone } from "../../text/times.ts";
+import { skippedText } from "../doctor/doctor-start.ts";
 import type { Source } from "../look.ts";
 import { makeRecurrences } from "../recurrences.ts";
 import { findRuntime, type RuntimePresence } from "../runtime-presence.ts";
@@ -73,7 +74,8 @@ export async function retriedBesideWriter<T>(
 
 /** Prints on standard error what is missing from the answer, and returns the exit code for it. */
 export function reportReading(context: CommandContext, { reading, state, snapshot }: Offline): ExitCodeValue {
-  const { verdict } = reading;
+  const { verdict, skipped } = reading;
+  if (skipped !== undefined) context.output.message(`note: ${skippedText(skipped)}`);
   if (snapshot.cause !== undefined) {
     const generation = snapshot.file?.generation;
     const source = generation === undefined ? "the journal" : "the older snapshot and the journal";
