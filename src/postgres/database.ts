@@ -76,7 +76,7 @@ export class Database {
   }
 
   /** Rejects with the error of the driver or the server; see `isPassing`. */
-  query(text: string, values: readonly unknown[] = []): Promise<PgResult> {
+  async query(text: string, values: readonly unknown[] = []): Promise<PgResult> {
     return this.#inTime(this.#pool.query(text, [...values]));
   }
 
@@ -216,7 +216,8 @@ function hintFor(error: unknown): string {
   return /^(28|3D)/.test(String(code)) ? "Check the user, password and database in the URL" : "Run `kron store check`";
 }
 
-/** Whether the server has no TLS, or a certificate that the driver does not accept. */
+/** Whether the server has no TLS, or a certificate that the driver does not accept, or the driver cannot open a file of one. */
 function isAboutTls(error: unknown): boolean {
+  if ((error as NodeJS.ErrnoException | undefined)?.syscall === "open") return true;
   return /CERT|UNABLE_TO_VERIFY/.test(String(codeOf(error))) || messageOf(error).includes("does not support SSL");
 }

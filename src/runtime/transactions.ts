@@ -60,10 +60,11 @@ function compiled(sql: string): object {
   return { sql, parameters: [], query: { kind: "RawNode", sqlFragments: [sql], parameters: [] } };
 }
 
-/** Libraries wrap the error of the driver. */
+/** Libraries wrap the error of the driver. Prisma has its code only in the message. */
 function isMissingTable(error: unknown): boolean {
   for (let cause = error; cause instanceof Error; cause = cause.cause) {
-    if (["42P01", "3F000"].includes(String(codeOf(cause)))) return true;
+    const [own, text] = [codeOf(cause), cause.message];
+    if (["42P01", "3F000"].some((code) => own === code || text.includes(`\`${code}\``))) return true;
   }
   return false;
 }

@@ -127,8 +127,12 @@ else {
     await kron.start();
     await kron.shutdown();
     is(await codeOf(() => make({ outbox: `${server.url}-none` }).start()), "KRON_STORE_FAILED");
-    const withTls = make({ outbox: `${server.url}?sslmode=verify-full` });
-    match((await withTls.start().catch((error) => error))?.hint, /sslmode=disable/);
+    for (const tls of ["sslmode=verify-full", "sslcert=none.pem"]) {
+      const failure = await make({ outbox: `${server.url}?${tls}` })
+        .start()
+        .catch((error) => error);
+      match(failure?.hint, /sslrootcert=FILE/);
+    }
   });
 
   test("start() fails without the package pg", async () => {
@@ -460,6 +464,8 @@ else {
     is(statements.length, 0);
     await within.enqueue("note");
     match(statements[0] ?? "", /^insert into "kron"\.outbox/);
+    const prisma = { $executeRawUnsafe: () => Promise.reject(new Error("Raw query failed. Code: `42P01`.")) };
+    is(await codeOf(() => kron.within(prisma).enqueue("note")), "KRON_STORE_UNUSABLE");
     is(await codeOf(() => make({}).within(pool)), "KRON_OPTION_INVALID");
     is(await codeOf(() => kron.within(5 as never)), "KRON_OPTION_INVALID");
   });
