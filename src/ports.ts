@@ -36,6 +36,15 @@ export interface Clock {
    * clocks regularly. Returns a function that removes the listener.
    */
   onJump?(listener: () => void): () => void;
+  /**
+   * Virtual clocks only. Calls `fetch` before the clock moves on, when no work is pending. It resolves with whether it has found more work.
+   * Returns a function that removes it.
+   */
+  onQuiet?(fetch: () => Promise<boolean>): () => void;
+  /** Virtual clocks only. Calls `start`. The result tells whether something that it has begun waits for real time. */
+  watch?(start: () => void): () => boolean;
+  /** Virtual clocks only. How many real milliseconds the clock waits for an attempt that is at work. */
+  readonly workMs?: number;
 }
 
 /** Makes the `Date` of an instant in epoch milliseconds, for output. */

@@ -16,9 +16,11 @@
 
 import { assert } from "./core/assert.ts";
 import { KronError } from "./core/errors.ts";
+import { readCount } from "./core/options/option-reader.ts";
 import { parseDuration } from "./core/time/duration.ts";
 import { formatInstant, parseInstant } from "./core/time/instant.ts";
 import type { CancelWait, Clock } from "./ports.ts";
+import { RealWork } from "./system/real-work.ts";
 import { nextTurn, systemClock, waitMsMax } from "./system/system.ts";
 
 /**
@@ -33,6 +35,8 @@ export interface VirtualClockOptions {
   readonly quietTurns?: number | undefined;
   /** Real milliseconds after which `advance` rejects if the program still works; default 60,000. */
   readonly timeoutMs?: number | undefined;
+  /** Real milliseconds that the clock waits for an attempt that is at work, such as a slow query; default 10,000. */
+  readonly workMs?: number | undefined;
 }
 
 interface Wait {
@@ -53,7 +57,10 @@ const defaultStart = "2026-01-01T00:00:00Z";
  * As on Linux, waits count monotonic time, which stands still while the machine is suspended.
  */
 export class VirtualClock implements Clock {
+  readonly #workMs: number;
   readonly #quietTurns: number;
+  readonly #realWork: RealWork;
+  readonly #fetchers = new Set<() => Promise<boolean>>();
   readonly #timeoutMs: number;
   readonly #real = systemClock();
   readonly #idleChecks = new Set<IdleCheck>();
@@ -74,6 +81,13 @@ export class VirtualClock implements Clock {
     this.#timeoutMs = options.timeoutMs ?? 60_000;
     assert(Number.isInteger(this.#quietTurns) && this.#quietTurns >= 1, "quietTurns is a whole number from 1");
     assert(this.#timeoutMs >= 0 && this.#timeoutMs <= waitMsMax, "timeoutMs is between 0 and 2^31 - 1");
+    this.#workMs = readCount(options.workMs ?? 10_000, "workMs", 0, waitMsMax);
+    this.#realWork = new RealWork(this.#workMs);
+  }
+
+  /** The value of the option `workMs`. */
+  get workMs(): number {
+    return this.#workMs;
   }
 
   /** Waits that have neither ended nor been cancelled. */
@@ -118,7 +132,26 @@ export class VirtualClock implements Clock {
     this.#idleChecks.add(check);
     return () => {
       this.#idleChecks.delete(check);
+      if (this.#idleChecks.size === 0) this.#realWork.stop();
     };
+  }
+
+  /**
+   * Calls `fetch` before the clock moves on, when the program has finished its work. It resolves with whether it has found more work. A
+   * runtime reads its outbox in this way. The returned function removes it.
+   */
+  onQuiet(fetch: () => Promise<boolean>): () => void {
+    this.#fetchers.add(fetch);
+    return () => {
+      this.#fetchers.delete(fetch);
+    };
+  }
+
+  /** Calls `start`. The result tells whether something that it has begun waits for real time. A runtime starts its callbacks in this way. */
+  watch(start: () => void): () => boolean {
+    if (this.#idleChecks.size > 0) return this.#realWork.watch(start);
+    start();
+    return () => false;
   }
 
   /**
@@ -189,6 +222,11 @@ export class VirtualClock implements Clock {
   /** Waits until the program has no more work, without moving the clock. Rejects with an `Error` after `timeoutMs`. */
   async settle(): Promise<void> {
     const startedMs = this.#real.monotonicMs();
+    do await this.#untilQuiet(startedMs);
+    while ((await Promise.all(Array.from(this.#fetchers, (fetch) => fetch()))).includes(true));
+  }
+
+  async #untilQuiet(startedMs: number): Promise<void> {
     let busyTurns = 0;
     for (let quiet = 0; quiet < this.#quietTurns; ) {
       const before = this.#changes;

@@ -1,10 +1,16 @@
+import { execFile } from "node:child_process";
+import { pbkdf2 } from "node:crypto";
+import { once } from "node:events";
 import { mkdtempSync, readdirSync, rmSync } from "node:fs";
 import { readFile } from "node:fs/promises";
+import { type AddressInfo, connect, createServer } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { mock } from "node:test";
+import { promisify } from "node:util";
 import * as assert from "uvu/assert";
 import { VirtualClock } from "../src/testing.ts";
+import { quiet } from "./support/quiet.ts";
 import { Kron } from "./support/shipped.ts";
 import { suite } from "./support/suite.ts";
 
@@ -76,6 +82,70 @@ test("virtual time waits for callbacks that read files or sleep, but not for one
   await kron.cancel("stuck", { abort: true });
   await clock.advance("1m");
   await kron.shutdown();
+});
+
+test("virtual time waits for real work that takes long, also after a virtual wait", async () => {
+  // Stands for a database: it answers over a connection that exists before the callback begins.
+  const server = createServer((socket) => socket.on("data", () => setTimeout(() => socket.write("rows"), 50)));
+  await once(server.listen(0, "127.0.0.1"), "listening");
+  const database = connect((server.address() as AddressInfo).port, "127.0.0.1");
+  await once(database, "connect");
+  const works = [
+    () => new Promise((done) => setTimeout(done, 50)),
+    () => promisify(execFile)(process.execPath, ["--version"]),
+    () => promisify(pbkdf2)("secret", "salt", 20_000, 64, "sha512"),
+    () => {
+      database.write("query");
+      return once(database, "data");
+    },
+  ];
+  const clock = new VirtualClock(0, { workMs: 50_000 });
+  const kron = new Kron({ clock, dataDir: directory() });
+  const tookMs: number[] = [];
+  await kron.schedule("slow", { after: 0 }, async () => {
+    for (const work of works) {
+      // From now on the clock waits only for work that it can see.
+      await new Promise<void>((done) => void clock.wakeAfter(1_000, done));
+      const startedMs = clock.nowMs();
+      await work();
+      tookMs.push(clock.nowMs() - startedMs);
+    }
+  });
+  await kron.start();
+  await clock.advance("2d");
+  assert.equal(tookMs, [0, 0, 0, 0]);
+  await kron.shutdown();
+  database.destroy();
+  server.close();
+});
+
+test("virtual time moves on with a warning when real work lasts longer than workMs", async () => {
+  const warned: unknown[] = [];
+  const logger = { ...quiet, warn: ({ timerId }: { timerId?: string }) => warned.push(timerId) };
+  const clock = new VirtualClock(0, { workMs: 20 });
+  const kron = new Kron({ clock, logger, dataDir: directory() });
+  await kron.schedule("endless", { after: "1h", command: [process.execPath, "-e", "setInterval(() => {}, 1000)"] });
+  await kron.start();
+  await clock.advance("2h");
+  assert.equal([warned, (await kron.status("endless"))?.state], [["endless"], "running"]);
+  await kron.shutdown({ timeoutMs: 0 });
+  assert.throws(() => new VirtualClock(0, { workMs: -1 }), /workMs/);
+});
+
+test("shutdown() stops a callback that waits for virtual time, whichever clock moves", async () => {
+  for (const isMoved of [false, true]) {
+    const clock = new VirtualClock();
+    const kron = new Kron({ clock, logger: quiet, dataDir: directory() });
+    let reason: unknown;
+    await kron.schedule("waits", { every: "1d" }, async ({ signal }) => {
+      await once(signal, "abort");
+      reason = signal.reason.code;
+    });
+    await kron.start();
+    await kron.trigger("waits");
+    await Promise.all([kron.shutdown({ timeoutMs: isMoved ? 3_600_000 : 10 }), isMoved && clock.advance("2h")]);
+    assert.is(reason, "KRON_STOPPED");
+  }
 });
 
 test("virtual time waits for many callbacks that overlap, however long they take together", async () => {

@@ -21,6 +21,7 @@ export class CallbackRunner implements Runner {
   readonly #tasks = new Map<string, Callback>();
   #taskNames: readonly string[] = [];
   readonly #places = new TaskPlaces();
+  readonly #watched = new WeakMap<AttemptHandle, () => boolean>();
   readonly #referenceOf: (slot: number) => number;
   readonly #clock: Clock;
   readonly #output: OutputSink;
@@ -80,8 +81,19 @@ export class CallbackRunner implements Runner {
     const context = new CallbackContext(order, this.#clock, this.#output);
     const { target } = order;
     const ended = target.kind === "task" ? this.#places.take(target.task, done) : done;
-    executeCallback(this.#callbackOf(order), context, ended);
+    const callback = this.#callbackOf(order);
+    if (this.#clock.watch === undefined) executeCallback(callback, context, ended);
+    else
+      this.#watched.set(
+        context,
+        this.#clock.watch(() => executeCallback(callback, context, ended)),
+      );
     return context;
+  }
+
+  /** Under a virtual clock, whether the callback of this attempt waits for something that takes real time. */
+  hasRealWork(handle: AttemptHandle | undefined): boolean {
+    return handle !== undefined && this.#watched.get(handle)?.() === true;
   }
 
   /** Continues an attempt that `executor` has begun in this process for another runtime. */

@@ -4,9 +4,9 @@
  */
 
 import type { Clock, Logger } from "../ports.ts";
+import { listeningServers, openRequests } from "../system/open-handles.ts";
 import { systemClock } from "../system/system.ts";
 import { pause, within, withRealTime } from "../system/waiting.ts";
-import { listeningServers, openRequests } from "../system/web-servers.ts";
 import type { Runtime } from "./runtime.ts";
 
 /** The parts that a drain needs. */

@@ -7,12 +7,9 @@ import type { ClusterControl } from "../cluster/cluster-control.ts";
 import { type OpenRuntimeJournal, openOwnJournal, type RuntimeJournal } from "../cluster/runtime-journal.ts";
 import type { KronSettings } from "../config/kron-options.ts";
 import { assert } from "../core/assert.ts";
-import type { TimerDefinition } from "../core/definition.ts";
 import { Status } from "../core/outcome.ts";
 import type { HistorySource } from "../core/state/history.ts";
 import type { State } from "../core/state/state.ts";
-import { isOneShot } from "../core/timer-kind.ts";
-import type { Attempt } from "../engine/attempt.ts";
 import { Commands, type ScheduleResult } from "../engine/commands.ts";
 import { killMsMax } from "../engine/dispatcher.ts";
 import { Engine } from "../engine/engine.ts";
@@ -41,6 +38,7 @@ import type { DirectoryNews } from "./guarded-directory.ts";
 import { type DirectorySettings, keepSnapshots, type OpenedDirectory, openDirectoryWith } from "./open-directory.ts";
 import type { OnApplied } from "./read-directory.ts";
 import type { NamedFunction } from "./runtime.ts";
+import { workCheck } from "./work-check.ts";
 
 /** Time for an attempt to end after its signal was aborted at shutdown. */
 const abortGraceMs = 2_000;
@@ -126,7 +124,7 @@ export class Embedded {
     this.#directory = directory;
     this.#opened = opened;
     this.#clock = withRealTime(clock);
-    const isWorking = workCheck(engine);
+    const isWorking = workCheck(engine, opened.callbacks);
     this.#stopWatching = clock.onIdle?.(() => !isWorking() && journal.pendingCount === 0 && !snapshots.isBusy);
   }
 
@@ -459,35 +457,6 @@ function makeEngine(
     claimants: parts.claimants,
   });
   return { engine, callbacks, apps, hostListener, runners, tools };
-}
-
-/** After the first ones, these are about a millisecond apart. */
-const workChecksMax = 500;
-
-/**
- * Tells a virtual clock whether attempts are at work. Files and requests take real time, so virtual time waits for them. But an attempt may
- * itself wait for virtual time, such as for its timeout. So it no longer counts when no attempt has begun or ended for `workChecksMax`
- * checks. Each time this happens, later attempts of its timer get half as many. Node cannot tell the two apart:
- * `process.getActiveResourcesInfo()` lacks the work of the thread pool, such as compression and hashes.
- */
-function workCheck({ dispatcher }: Engine): () => boolean {
-  let checks = 0;
-  let before: readonly Attempt[] = [];
-  const passedOver = new WeakSet<Attempt>();
-  /** By the slot of the timer. One-shots with equal options share one, by their definition. */
-  const checksMax = new Map<number | TimerDefinition, number>();
-  return () => {
-    const working = dispatcher.executing.filter((attempt) => !passedOver.has(attempt));
-    checks = working.length === before.length && working.at(-1) === before.at(-1) ? checks + 1 : 0;
-    before = working;
-    for (const attempt of working) {
-      const timer = isOneShot(attempt.definition) ? attempt.definition : attempt.run.slot;
-      if (checks <= (checksMax.get(timer) ?? workChecksMax)) continue;
-      checksMax.set(timer, checks / 2);
-      passedOver.add(attempt);
-    }
-    return working.length > 0;
-  };
 }
 
 /** The message for each notice, whose members are logged with it. */

@@ -114,6 +114,8 @@ export class Outbox {
   #lastFailure: unknown;
   /** Whether the last read failed, or the database did not answer. Then no call waits for another one. */
   #isAway = false;
+  #hasTaken = false;
+  #leaveClock: (() => void) | undefined;
 
   constructor(parts: OutboxParts) {
     this.#parts = parts;
@@ -173,6 +175,15 @@ export class Outbox {
   begin(): void {
     this.#isOpen = true;
     this.#wait();
+    this.#leaveClock ??= this.#parts.settings.clock.onQuiet?.(() => this.#fetchForClock());
+  }
+
+  /** A virtual clock moves on only when all committed jobs are taken over. Resolves with whether there were any since the last call. */
+  async #fetchForClock(): Promise<boolean> {
+    await this.takeOver();
+    const hasTaken = this.#hasTaken;
+    this.#hasTaken = false;
+    return hasTaken;
   }
 
   /**
@@ -200,6 +211,8 @@ export class Outbox {
   async end(): Promise<void> {
     this.#isOpen = false;
     this.#cancelWait?.();
+    this.#leaveClock?.();
+    this.#leaveClock = undefined;
     const opening = this.#opening;
     this.#opening = undefined;
     this.#database = undefined;
@@ -273,6 +286,7 @@ export class Outbox {
     try {
       const count = await takeFromOutbox(await this.#connect(), outbox.schema, (jobs) => this.#take(jobs));
       if (count > 0) this.#waitMs = waitMsMin;
+      this.#hasTaken ||= count > 0;
     } catch (error) {
       this.#failure = error;
     }

@@ -71,6 +71,24 @@ else {
   const untilEmpty = (schema: string): Promise<unknown> =>
     until(async () => (await pool.query(`select 1 from ${schema}.outbox`)).rows.length === 0, "an empty outbox");
 
+  test("a virtual clock moves only when committed jobs exist, also those of callbacks", async () => {
+    const clock = new VirtualClock(0);
+    const kron = make({ clock, outbox: { url: server.url, schema: newSchema() } });
+    const sentAtMs: number[] = [];
+    const later = () =>
+      inTransaction("commit", (tx) =>
+        kron.within(tx).schedule(`mail-${sentAtMs.length}`, { task: "mail", after: "1m" }),
+      );
+    kron.task("mail", async () => {
+      if (sentAtMs.push(clock.nowMs()) < 3) await later();
+    });
+    await kron.start();
+    await later();
+    await clock.advance("1h");
+    equal(sentAtMs, [60_000, 120_000, 180_000]);
+    await kron.shutdown();
+  });
+
   test("a job exists once when its transaction commits, and never when it is rolled back", async () => {
     const schema = newSchema();
     const { kron, payloads } = await start({ outbox: { url: server.url, schema } });
