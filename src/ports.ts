@@ -291,8 +291,8 @@ export type AttemptEnd =
   /** `note`: why there is no result although there was one. */
   | { readonly kind: "succeeded"; readonly result: unknown; readonly note?: string }
   | { readonly kind: "failed"; readonly error: unknown; readonly ending?: Ending }
-  /** The process, thread or connection of the attempt ended. How much was done is unknown. */
-  | { readonly kind: "lost"; readonly error: unknown; readonly ending?: Ending };
+  /** The process, thread or connection of the attempt ended. How much was done is unknown, unless `hasNotBegun` is true. */
+  | { readonly kind: "lost"; readonly error: unknown; readonly ending?: Ending; readonly hasNotBegun?: boolean };
 
 /** Controls a running attempt. */
 export interface AttemptHandle {

@@ -346,8 +346,15 @@ export class Dispatcher {
     if (end.kind === "succeeded" && attempt.abortReason !== "timeout")
       this.#recordSuccess(attempt, end.result, end.note);
     else if (end.kind === "succeeded") this.#recordFailure(attempt, "failed", attempt.abortError);
+    else if (end.kind === "lost" && end.hasNotBegun === true) this.#giveBack(attempt);
     else this.#recordFailure(attempt, end.kind, end.error, end.ending);
     this.prefetch.begin();
+  }
+
+  /** An attempt that no process has begun does not count, so the run waits again even with `retry: false`. */
+  #giveBack(attempt: Attempt): void {
+    this.#end(attempt);
+    this.#ledger.propose([Kind.RUN_RELEASED, attempt.run.id, attempt.token]);
   }
 
   #recordSuccess(attempt: Attempt, result: unknown, noteOfRunner: string | undefined): void {

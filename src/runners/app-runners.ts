@@ -294,10 +294,11 @@ export class AppRunners implements Runner {
     const executor = isThere ? kept : this.#choose(wanted);
     if (executor === "this process" && own !== undefined) return own.start(order, done);
     if (executor !== undefined && executor !== "this process") return this.startIn(executor, order, done);
-    // The application disconnected while the start was being written to the journal.
+    // The application began to shut down, or disconnected, while the start was being written to the journal.
     done({
       kind: "lost",
       error: new Error("The process disconnected before it started the attempt"),
+      hasNotBegun: true,
     });
     return { abort: () => undefined };
   }

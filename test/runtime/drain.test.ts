@@ -1,15 +1,21 @@
 /** Calls that runs and requests make while a shutdown waits for them. */
 
 import { once } from "node:events";
+import { readFileSync } from "node:fs";
 import { createServer, get, type IncomingMessage, type Server, type ServerResponse } from "node:http";
+import https from "node:https";
 import type { AddressInfo } from "node:net";
 import { equal, is } from "uvu/assert";
 import { Client, type Kron } from "../../src/index.ts";
+import { nodeDisk } from "../../src/journal/node-disk.ts";
+import type { Disk } from "../../src/ports.ts";
+import { nextTurn } from "../../src/system/system.ts";
 import { adminToken, ServerRig } from "../client/server-rig.ts";
 import { until } from "../support/deadline.ts";
 import { quiet } from "../support/quiet.ts";
 import { codeOf, freshDirectory, make, silent } from "../support/runtimes.ts";
 import { suite } from "../support/suite.ts";
+import { repositoryPath } from "../tooling/source-files.ts";
 import { heldJob } from "./held-job.ts";
 
 const test = suite("runtime/drain");
@@ -81,6 +87,29 @@ test("a job hands over its next steps while no process runs the timers, also if 
   await Promise.all([holder.shutdown(), closed]);
   equal(ran, []);
   await checkHandedOver(make({ dataDir }));
+});
+
+test("a job whose process shuts down while its start is written runs elsewhere, even without retries", async () => {
+  const dataDir = freshDirectory();
+  let beforeSync = (): Promise<void> => Promise.resolve();
+  const disk: Disk = {
+    ...nodeDisk,
+    syncData: (file, done) => void beforeSync().then(() => nodeDisk.syncData(file, done)),
+  };
+  const [holder, leaving] = [make({ dataDir, disk, ipc: true }), make({ dataDir })];
+  await holder.start();
+  const job = await holder.enqueue("charge", null, { retry: false });
+  await leaving.start({ attach: true });
+  const left = new Promise<void>((resolve) => {
+    beforeSync = () => leaving.shutdown().then(resolve);
+  });
+  leaving.task("charge", () => "in the old release");
+  await left;
+  // This change is written after the start.
+  await holder.enqueue("other");
+  holder.task("charge", ({ attempt }) => attempt);
+  equal(await job.finished(), { outcome: "SUCCEEDED", result: 1, error: undefined });
+  await holder.shutdown();
 });
 
 test("a job that is told to stop can still hand over the rest of its work", async () => {
@@ -158,6 +187,22 @@ test("a shutdown without runs waits for open requests, but not for streams of ev
   await closed;
   for (const response of [stream, later]) response.end();
   server.close();
+});
+
+test("a shutdown waits for a request over HTTPS whose server is already closed", async () => {
+  const read = (name: string): Buffer => readFileSync(repositoryPath(`test/data/tls/${name}.pem`));
+  const server = https.createServer({ key: read("server.key"), cert: read("server") }).listen(0, "127.0.0.1");
+  const kron = make();
+  await Promise.all([once(server, "listening"), kron.start()]);
+  const { port } = server.address() as AddressInfo;
+  https.get({ host: "127.0.0.1", port, agent: false, rejectUnauthorized: false }, (answer) => answer.resume());
+  const [, response] = await once(server, "request");
+  server.close();
+  const closed = kron.shutdown({ timeoutMs: 2 ** 31 - 1 });
+  await nextTurn();
+  is((await kron.enqueue("mail")).action, "created");
+  response.end();
+  await closed;
 });
 
 test("a request that outlasts the shutdown is reported, and its calls are refused", async () => {
