@@ -308,6 +308,8 @@ export interface AttemptHandle {
   freePlace?(): void;
   /** The log has the end of the attempt. Until then another process keeps the end that it has reported. */
   recorded?(): void;
+  /** Calls `listener` once, when another process has begun the attempt, or is gone. Absent if the attempt begins during `start`. */
+  whenBegun?(listener: () => void): void;
   /**
    * How long it has been executing, in milliseconds; undefined while it waits, for instance for a thread; Infinity if it has never waited.
    * Absent for runners whose attempts never wait. Called when the timeout has passed since the start. The value from another process may be

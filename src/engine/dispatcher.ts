@@ -19,7 +19,7 @@ import type { State } from "../core/state/state.ts";
 import { isFunction } from "../core/target.ts";
 import { TimedSet } from "../core/timed-set.ts";
 import { isOneShot } from "../core/timer-kind.ts";
-import type { AttemptEnd, Clock, Logger, Runner } from "../ports.ts";
+import type { AttemptEnd, AttemptHandle, Clock, Logger, Runner } from "../ports.ts";
 import { type AbortReason, type Attempt, type CutRun, Order } from "./attempt.ts";
 import type { Ledger } from "./ledger.ts";
 import { Prefetch } from "./prefetch.ts";
@@ -152,6 +152,11 @@ export class Dispatcher {
     if (run.state !== "running") this.prefetch.drop(run);
     else if (this.prefetch.has(run)) this.prefetch.begin();
     else if (this.#isOpen) this.#start(run, this.#runner, 0);
+  }
+
+  /** The handle of the attempt of a run; undefined if it has none here. */
+  handleOf(run: Run): AttemptHandle | undefined {
+    return this.#attempts.get(run.id)?.handle;
   }
 
   /** Asks the attempt of a run to stop. Its end is recorded when it has stopped, or when its grace is over. */

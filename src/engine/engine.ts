@@ -408,11 +408,27 @@ export class Engine implements LedgerListener {
         else this.ledger.propose(this.ends.cancellation(run, reason));
         this.workforce.reconcile(run);
       }
-      if (run.state === "running" && run.worker === 0) this.dispatcher.reconcile(run);
+      const confirm = this.scheduler.tasks.limits.takeUnconfirmed(run);
+      if (confirm !== undefined) this.#beginCounted(run, confirm);
+      else if (run.state === "running" && run.worker === 0) this.dispatcher.reconcile(run);
     }
     if (isFollowing) return;
     for (const slot of applied.slots) this.scheduler.arm(slot);
     this.#wall.applied();
+  }
+
+  /** Begins a run whose task has a rate, and calls `confirm` with the time at which it has begun. */
+  #beginCounted(run: Run, confirm: (atMs: number) => void): void {
+    const atMs = this.clock.monotonicMs();
+    if (run.state === "running" && run.worker === 0) this.dispatcher.reconcile(run);
+    const handle = this.dispatcher.handleOf(run);
+    if (handle?.whenBegun === undefined) confirm(atMs);
+    else {
+      handle.whenBegun(() => {
+        confirm(this.clock.monotonicMs());
+        this.wakeSoon();
+      });
+    }
   }
 
   /** Calls `note` after each batch of entries. */

@@ -4,6 +4,9 @@
  *
  * Starts are counted on the monotonic clock, so a change of the wall clock has no effect. They are also in the log, so that the next
  * process or leader continues to count.
+ *
+ * A start counts from when its function is called. A slow disk or a busy process can make that much later than its proposal. Until then it
+ * is counted with a time in the future.
  */
 
 import { Kind, type LogRecord } from "../core/record.ts";
@@ -34,9 +37,12 @@ interface Rate {
 interface Start {
   /** How long the log must remember it; 0 without a rate. */
   readonly countsMs: number;
-  /** Call it when the log has settled the start. */
-  readonly settled: (hasBegun: boolean) => void;
+  /** Call it when the log has settled the start, with the run if it has begun. */
+  readonly settled: (run: Run | undefined) => void;
 }
+
+/** A start that is not confirmed in this time counts from then, so that a frozen process does not stop a task for good. */
+const unconfirmedMs = 10_000;
 
 /** The limits of all tasks. */
 export class TaskLimits {
@@ -45,6 +51,8 @@ export class TaskLimits {
   #rates: ReadonlyMap<string, readonly Rate[]> | undefined;
   /** When runs have begun, on the monotonic clock, the oldest first. */
   readonly #startsMs = new Map<string, number[]>();
+  /** Starts that are in the log and are counted with a time in the future, by run. Each function sets the real time. */
+  readonly #unconfirmed = new Map<number, (atMs: number) => void>();
   /** Proposed starts of workers, by worker and task. */
   readonly #starting = new Map<string, number>();
 
@@ -108,18 +116,36 @@ export class TaskLimits {
     if (rates === undefined) return undefined;
     const free = worker === 0 ? this.#deps.runner.reserve?.(task) : this.#reserve(`${worker} ${task}`);
     const startsMs = this.#startsOf(name);
-    const atMs = this.#deps.clock.monotonicMs();
+    const nowMs = this.#deps.clock.monotonicMs();
     const countsMs = Math.max(0, ...rates.map(({ withinMs }) => withinMs));
-    if (countsMs > 0) startsMs.push(atMs);
-    while (startsMs.length > 0 && (startsMs[0] as number) <= atMs - countsMs) startsMs.shift();
+    while (startsMs.length > 0 && (startsMs[0] as number) <= nowMs - countsMs) startsMs.shift();
+    if (countsMs === 0) return { countsMs, settled: (run) => free?.(run !== undefined) };
+    const latestMs = nowMs + unconfirmedMs;
+    startsMs.push(latestMs);
+    const remove = (): void => {
+      const at = startsMs.lastIndexOf(latestMs);
+      if (at !== -1) startsMs.splice(at, 1);
+    };
+    const confirm = (atMs: number): void => {
+      remove();
+      startsMs.splice(startsMs.findLastIndex((otherMs) => otherMs <= atMs) + 1, 0, atMs);
+    };
     return {
       countsMs,
-      settled: (hasBegun) => {
-        free?.(hasBegun);
-        const at = hasBegun ? -1 : startsMs.lastIndexOf(atMs);
-        if (at !== -1) startsMs.splice(at, 1);
+      settled: (run) => {
+        free?.(run !== undefined);
+        if (run === undefined) remove();
+        else this.#unconfirmed.set(run.id, confirm);
       },
     };
+  }
+
+  /** For a run whose start counts for a rate and was just applied: a function to call with the monotonic time at which it really begins. */
+  takeUnconfirmed(run: Run): ((atMs: number) => void) | undefined {
+    if (this.#unconfirmed.size === 0) return undefined;
+    const confirm = this.#unconfirmed.get(run.id);
+    this.#unconfirmed.delete(run.id);
+    return confirm;
   }
 
   #reserve(starter: string): () => void {

@@ -108,7 +108,7 @@ export class TaskOffers {
     const { countsMs, settled } = start;
     const record = [Kind.RUN_CLAIMED, run, attempt, worker] as const;
     ledger.propose(countsMs === 0 ? record : [...record, countsMs], (outcome, error) => {
-      settled(outcome?.kind === "run");
+      settled(outcome?.kind === "run" ? outcome : undefined);
       settle?.(outcome, error);
     });
   }

@@ -183,6 +183,9 @@ export class RemoteHost {
       case Order.RECORDED:
         this.#executor.recorded?.(message.slice(1).map((token) => asWhole(token, "a fencing token")));
         return;
+      case Order.PING:
+        this.#sender.send([Answer.PONG]);
+        return;
       case Order.OTHERS:
         this.#parts.onOthers?.(message.slice(1).map((name) => asText(name, "a name")));
         return;

@@ -10,6 +10,7 @@
  *                         [Order.FREE, timerId, timerId, …]    to an app: these timers have ended, and need their callbacks no more
  *                         [Order.OTHERS, name, name, …]        to an app that can take over: the apps that may have attempts
  *                         [Order.RECORDED, token, token, …]    to an app: the log has the ends of these attempts
+ *                         [Order.PING]                         asks whether all earlier orders were carried out
  *
  * executor → supervisor   [Answer.READY, version]              it takes attempts; the first message of a host
  *                         [Answer.DONE, id, id, …]             these have ended well, with nothing to tell
@@ -22,6 +23,7 @@
  *                         [Answer.MEMORY, bytes]               resident memory of the process
  *                         [Answer.LOG, level, text, fields]    a line about the process itself
  *                         [Answer.BEGAN, id, atMs]             it executes since then, on the machine's monotonic clock
+ *                         [Answer.PONG]                        they were
  * ```
  *
  * An executor with a queue reports when an attempt with a timeout has begun. It checks when a quarter of the
@@ -42,7 +44,7 @@ import type { Ending } from "../ports.ts";
 import type { LogLevel } from "./callback-context.ts";
 
 /** Kinds of messages from the supervisor. */
-export const Order = { TARGET: 1, START: 2, ABORT: 3, TERMINATE: 4, FREE: 5, OTHERS: 6, RECORDED: 7 } as const;
+export const Order = { TARGET: 1, START: 2, ABORT: 3, TERMINATE: 4, FREE: 5, OTHERS: 6, RECORDED: 7, PING: 8 } as const;
 
 /** Kinds of messages from the executor. */
 export const Answer = {
@@ -57,6 +59,7 @@ export const Answer = {
   MEMORY: 9,
   LOG: 10,
   BEGAN: 11,
+  PONG: 12,
 } as const;
 
 /** The version of this protocol, which a host sends when it is ready. */

@@ -74,6 +74,7 @@ interface AttemptOwner {
   terminateAttempt(attempt: RemoteAttempt): void;
   freePlaceOf(attempt: RemoteAttempt): void;
   noteRecorded(attempt: RemoteAttempt): void;
+  ping(listener: () => void): void;
   executingMsOf(attempt: RemoteAttempt): number | undefined;
 }
 
@@ -116,6 +117,10 @@ class RemoteAttempt implements AttemptHandle {
     this.#owner.noteRecorded(this);
   }
 
+  whenBegun(listener: () => void): void {
+    this.#owner.ping(listener);
+  }
+
   executingMs(): number | undefined {
     return this.#owner.executingMsOf(this);
   }
@@ -132,6 +137,8 @@ export class RemoteRunner implements TargetRunner, AttemptOwner {
   #targets = new Map<TargetSpec, number>();
   #freed: string[] = [];
   readonly #recorded: number[] = [];
+  /** The listeners of unanswered pings, the oldest first. */
+  readonly #pings: (() => void)[] = [];
   #lastId = 0;
   #idleListeners: (() => void)[] = [];
   #lossError: KronError | undefined;
@@ -202,6 +209,7 @@ export class RemoteRunner implements TargetRunner, AttemptOwner {
     if (this.#lossError !== undefined) return;
     this.#lossError = error;
     this.#link.close();
+    for (const listener of this.#pings.splice(0)) listener();
     const attempts = [...this.#attempts.values()];
     this.#attempts.clear();
     this.#placeless.clear();
@@ -245,6 +253,12 @@ export class RemoteRunner implements TargetRunner, AttemptOwner {
     const count = this.#recorded.push(order.fencingToken);
     if (count === 1) queueMicrotask(() => this.#tellRecorded());
     if (count >= recordedMax) this.#tellRecorded();
+  }
+
+  /** See `AttemptOwner`. */
+  ping(listener: () => void): void {
+    this.#pings.push(listener);
+    this.#sender.send([Order.PING]);
   }
 
   #tellRecorded(): void {
@@ -327,6 +341,9 @@ export class RemoteRunner implements TargetRunner, AttemptOwner {
         if (this.#parts.hasQueue !== true) attempt.cancelTerminateWait?.();
         return;
       }
+      case Answer.PONG:
+        this.#pings.shift()?.();
+        return;
       case Answer.MEMORY:
         expectFields(message, 2, "a size");
         onMemory?.(asWhole(message[1], "a size"));

@@ -3,7 +3,7 @@
 import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { fileURLToPath } from "node:url";
-import { equal, is, throws } from "uvu/assert";
+import { equal, is, ok, throws } from "uvu/assert";
 import type { Callback } from "../../src/index.ts";
 import { until } from "../support/deadline.ts";
 import { freshDirectory, make, removeDirectories } from "../support/runtimes.ts";
@@ -35,6 +35,31 @@ test("a rate holds when the process was killed and another one continues", async
   equal(began, ["mail"]);
   await kron.shutdown();
 });
+
+for (const where of ["holder", "attached"] as const) {
+  test(`a rate counts from when functions are called, also if the ${where} process is busy before that`, async () => {
+    const dataDir = freshDirectory();
+    const krons = { holder: make({ dataDir }), attached: make({ dataDir }) };
+    const calledMs: number[] = [];
+    krons[where].task("call", { rate: "2/300ms" }, () => void calledMs.push(performance.now()));
+    await krons.holder.start();
+    await krons.attached.start({ attach: true });
+    const block = (): void => void Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 200);
+    krons.holder.on("run", ({ type, timerId }) => {
+      if (type !== "RUN_STARTED" || timerId !== "job0") return;
+      // The second is after the runtime has sent the order, and before the other process reads it.
+      if (where === "holder") block();
+      else queueMicrotask(block);
+    });
+    await krons.holder.enqueue([0, 1, 2, 3].map((n) => ({ task: "call", id: `job${n}` })));
+    await until(() => calledMs.length === 4, "all were called");
+    const [first = 0, , third = 0] = calledMs;
+    // A busy machine makes this longer, except for the instant between the count and the call.
+    ok(third - first > 200, `${third - first} ms between the first call and the third`);
+    await krons.attached.shutdown();
+    await krons.holder.shutdown();
+  });
+}
 
 test("each process has the concurrency that it declared, and all of them share the rate", async () => {
   const dataDir = freshDirectory();
