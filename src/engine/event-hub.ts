@@ -15,14 +15,15 @@ interface Subscription {
 
 /** Passes events on. */
 export class EventHub implements EventSink {
-  readonly #owner: EventSink;
+  /** Gets events without the other listeners. */
+  readonly owner: EventSink;
   readonly #subscriptions = new Set<Subscription>();
   readonly #taps = new Set<RecordTap>();
   /** The listeners for records; undefined when there are none, which costs nothing. */
   tap: RecordTap | undefined;
 
   constructor(owner: EventSink) {
-    this.#owner = owner;
+    this.owner = owner;
   }
 
   /**
@@ -30,7 +31,7 @@ export class EventHub implements EventSink {
    * only from this one.
    */
   beside(): EventHub {
-    const owner = this.#owner;
+    const { owner } = this;
     return new EventHub({
       has: (name, isUsual) => name !== "clock" && owner.has(name, isUsual),
       emit: (name, event) => {
@@ -40,14 +41,14 @@ export class EventHub implements EventSink {
   }
 
   has(name: EventName, isUsual?: boolean): boolean {
-    if (this.#owner.has(name, isUsual)) return true;
+    if (this.owner.has(name, isUsual)) return true;
     for (const { names } of this.#subscriptions) if (names.has(name)) return true;
     return false;
   }
 
   emit<Name extends EventName>(name: Name, event: KronEvents[Name][0]): void {
     for (const { names, listener } of this.#subscriptions) if (names.has(name)) listener(name, event);
-    this.#owner.emit(name, event);
+    this.owner.emit(name, event);
   }
 
   /** Calls `listener` for events with these names from now on. Returns a function that ends this. */

@@ -33,7 +33,8 @@ type ReadTypes = (types: string) => Promise<ReadPast>;
 
 /** Passes on the events that have listeners. Events during a lost connection are read from the log afterwards. */
 export class AttachedEvents {
-  readonly #hub: EventHub;
+  /** The listeners of this process alone. After it has taken over, others listen to its hub, and have had these events. */
+  readonly #own: EventSink;
   readonly #logger: Logger;
   readonly #readTypes: ReadTypes | undefined;
   #client: IpcClient | undefined;
@@ -46,7 +47,7 @@ export class AttachedEvents {
 
   /** Without `readTypes`, missed events are lost. */
   constructor(hub: EventHub, logger: Logger, readTypes: ReadTypes | undefined) {
-    this.#hub = hub;
+    this.#own = hub.owner;
     this.#logger = logger;
     this.#readTypes = readTypes;
   }
@@ -132,7 +133,7 @@ export class AttachedEvents {
   }
 
   #isWanted(name: EventName): boolean {
-    return !ownNames.has(name) && this.#hub.has(name);
+    return !ownNames.has(name) && this.#own.has(name);
   }
 
   async #read(subscription: Subscription): Promise<void> {
@@ -157,10 +158,12 @@ export class AttachedEvents {
     if (kind === "dropped") this.#logger.warn({ count }, "Events were dropped, as they were not taken fast enough");
     if (kind !== "event" || typeof name !== "string" || !(name in names)) return;
     if (typeof index === "number") this.#pass(index);
-    emit(this.#hub, name as EventName, event);
+    emit(this.#own, name as EventName, event);
   }
 
   #pass(index: number): void {
+    // The last events of a snapshot may come after those of later entries.
+    if (index < (this.#place?.index ?? 0)) return;
     this.#place = { index, passed: index === this.#place?.index ? this.#place.passed + 1 : 1 };
   }
 
@@ -225,7 +228,7 @@ export class AttachedEvents {
         return false;
       }
       this.#pass(index);
-      emit(this.#hub, name, event);
+      emit(this.#own, name, event);
       return true;
     };
   }
@@ -233,7 +236,7 @@ export class AttachedEvents {
 
 const names = Object.fromEntries(Object.values(eventTypes).map((name) => [name, true]));
 
-function emit(hub: EventHub, name: EventName, event: unknown): void {
+function emit(hub: EventSink, name: EventName, event: unknown): void {
   const value = isPlainObject(event) ? event : {};
   switch (name) {
     case "writable":

@@ -27,6 +27,7 @@ interface Rig {
   readonly told: string[];
   readonly said: unknown[];
   readonly events: AttachedEvents;
+  readonly hub: EventHub;
   /** Connects, and gets these items before the connection is lost. */
   connect(...items: readonly object[]): Promise<void>;
 }
@@ -53,7 +54,7 @@ function rigWith(past: readonly JournalEvent[] | undefined): Rig {
     await new Promise((resolve) => setImmediate(resolve));
     events.disconnect();
   };
-  return { told, said, events, connect };
+  return { told, said, events, hub, connect };
 }
 
 function pausedAt(index: number, timerId: string) {
@@ -93,6 +94,26 @@ test("a process that takes over emits the events of the last snapshot, even if n
   await until(() => told.length === 2, "the second event");
   events.onReplay(stateAt(9));
   equal([told, said], [["a", "b"], [{ events: 1 }]]);
+});
+
+test("a process that takes over does not send the events that it had missed to the other processes", async () => {
+  const { told, events, hub, connect } = rigWith([pausedAt(7, "a"), pausedAt(9, "b")]);
+  await connect({ kind: "begin", index: 4 });
+  const sent: unknown[] = [];
+  events.onReplay({ appliedIndex: 12 } as State);
+  hub.subscribe(new Set(["timer"]), (_, event) => void sent.push(event));
+  await until(() => told.length === 2, "both events");
+  equal(sent, []);
+});
+
+test("a process whose take-over has failed does not emit the same events again", async () => {
+  const { told, events, connect } = rigWith([pausedAt(7, "a"), pausedAt(7, "b"), pausedAt(13, "c"), pausedAt(15, "d")]);
+  await connect({ kind: "begin", index: 4 });
+  events.onReplay({ appliedIndex: 13 } as State);
+  events.notePassed(15);
+  await until(() => told.length === 3, "the events of the snapshot");
+  await connect({ kind: "begin", index: 15 });
+  equal(told, ["a", "b", "c"]);
 });
 
 test("an attached process gets the events of a runtime that started while it was disconnected", async () => {
