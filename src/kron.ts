@@ -137,6 +137,7 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
   /** Whether runs begin later than the start: see `startHeld`. All timers of such a runtime are declared by its configuration. */
   #isHeld = false;
   #drainMs = (): number => shutdownMs;
+  #notesListeners = false;
   #closing: Promise<void> | undefined;
   readonly #calls = new OpenCalls();
   /** After a signal, whether the application still has to close its web servers. Its own call of `shutdown` ends this. */
@@ -504,9 +505,11 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
       // With another error, an application might start again.
       if (this.#isStopped) throw stoppedEarly(error);
       if (isKronError(error, "KRON_DIR_LOCKED")) this.#isStandby = true;
-      if (!hasJoined || !(await import("./runtime/join-or-hold.ts")).isAway(error)) throw error;
+      const joining = hasJoined ? await import("./runtime/join-or-hold.ts") : undefined;
+      if (joining?.isAway(error) !== true) throw error;
       // The other process has ended meanwhile, as in a deployment. This one joins its successor, or takes its place.
       this.#phase = "starting";
+      await joining.pauseBeforeJoining(this.#givenUp.signal);
       await this.#start(how);
     }
   }
@@ -561,7 +564,7 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
     const { SpreadRuntime } = await import("./runtime/spread-runtime.ts");
     const runtime = await SpreadRuntime.open(store, this.#parts(), this.#givenUp.signal);
     this.#dataDir = runtime.directory;
-    this.#noteListeners(runtime);
+    this.#noteListeners();
     return runtime;
   }
 
@@ -569,7 +572,7 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
     this.#dataDir = undefined;
     const { attachToServer } = await import("./runtime/attach-to-server.ts");
     const runtime = await attachToServer(server, { settings: this.#settings, events: this.#events });
-    this.#noteListeners(runtime);
+    this.#noteListeners();
     return runtime;
   }
 
@@ -595,12 +598,14 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
         ? async (successor) => this.#takeOver(await this.#embed(dataDir, successor, remoteEvents.onReplay), successor)
         : undefined,
     });
-    this.#noteListeners(runtime);
+    this.#noteListeners();
     return runtime;
   }
 
-  #noteListeners(runtime: Runtime): void {
-    const note = (): void => queueMicrotask(() => runtime.noteListeners());
+  #noteListeners(): void {
+    if (this.#notesListeners) return;
+    this.#notesListeners = true;
+    const note = (): void => queueMicrotask(() => this.#runtime?.noteListeners());
     for (const name of ["newListener", "removeListener"]) EventEmitter.prototype.on.call(this, name, note);
   }
 

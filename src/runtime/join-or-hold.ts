@@ -44,6 +44,11 @@ export async function joinOrHold<Joined extends Runtime, Held extends Runtime>(
   }
 }
 
+/** Waits before the next `joinOrHold`. A process that shuts down may still accept connections, and refuse their calls. */
+export function pauseBeforeJoining(signal: AbortSignal): Promise<void> {
+  return pause(systemClock(), pauseMs, signal);
+}
+
 /** Whether no process holds the directory, or the one that does is about to end. */
 export function isAway(error: unknown): boolean {
   return isKronError(error) && ["KRON_UNREACHABLE", "KRON_STOPPED", "KRON_DISCONNECTED"].includes(error.code);

@@ -224,6 +224,24 @@ test("the runs of a process stay with it when two owners are killed before it ha
   await next.shutdown();
 });
 
+test("a process that starts while the owner shuts down joins it once, and takes over", async () => {
+  const dataDir = freshDirectory();
+  const [owner, next] = [make({ dataDir }), make({ dataDir })];
+  const run = new LongRun();
+  owner.task("long", run.callback);
+  await owner.start();
+  await owner.enqueue("long");
+  await until(() => run.context !== undefined, "it is under way");
+  const closed = owner.shutdown({ timeoutMs: 600_000 });
+  await next.schedule("mine", { after: 0 }, () => "ran");
+  await join((options) => next.start(options));
+  is(next.listenerCount("removeListener" as never), 1);
+  run.finish("done");
+  await closed;
+  is((await next.finished("mine")).result, "ran");
+  await next.shutdown();
+});
+
 test("a process can shut down while it connects to another runtime", async () => {
   const dataDir = freshDirectory();
   const owner = spawnOwner(dataDir);
