@@ -44,6 +44,8 @@ export interface Successor {
   readonly callbacks: ReadonlyMap<string, Callback>;
   /** Has the runs that this process executes. */
   readonly executor: CallbackExecutor;
+  /** The id of the journal that the previous runtime had, in hexadecimal digits. */
+  readonly journal: string;
   /** The name under which this process was attached. */
   readonly name: string;
   /** The names of the processes that may have attempts, including this one. */
@@ -78,6 +80,9 @@ const againMsMax = 10_000;
 /** How often a call is sent if its answer is lost each time. */
 const sendsMax = 3;
 
+/** Errors of a take-over that need no report: another process has the log, the database is away, or this process shuts down. */
+const passing: readonly string[] = ["KRON_DIR_LOCKED", "KRON_STORE_HELD", "KRON_STORE_FAILED", "KRON_STOPPED"];
+
 interface Held {
   readonly callback: Callback;
   /** Whether its `schedule` call waits for an answer. */
@@ -100,7 +105,7 @@ export class Attached implements Runtime {
   #cancelDrop: CancelWait = () => undefined;
   #connection: AppConnection | undefined;
   #reconnecting: Reconnecting | undefined;
-  /** Why the server has refused the token since the last connection. Calls reject with it at once. */
+  /** Why waiting is of no use: the token was refused, or the journal is gone. Calls reject with it at once. */
   #refusal: KronError | undefined;
   #isReady = false;
   /** Defined once this process accepts no more runs. Resolves when the runtime knows that. */
@@ -113,6 +118,10 @@ export class Attached implements Runtime {
   #lostAtMs = 0;
   /** The mode of the runtime. It tells whether an application like this one holds the directory, or a service that will be restarted. */
   #mode: string | undefined;
+  /** The id of the last runtime's journal. */
+  #journal = "";
+  /** The code of the last error that prevented a take-over. */
+  #obstacle: string | undefined;
   readonly #name = attachedName();
   /** The processes that may have attempts. Known while this process accepts runs, and shortly after the connection is lost. */
   #others: readonly string[] = [unknownProcesses];
@@ -357,9 +366,28 @@ export class Attached implements Runtime {
     });
     connected?.();
     if (isGone) void connection.close();
-    this.#mode = connection.client.server.mode;
+    const { mode, uuid } = connection.client.server;
+    if (this.#journal !== "" && this.#journal !== uuid) this.#noteOtherJournal();
+    this.#mode = mode;
+    this.#journal = uuid;
+    this.#obstacle = undefined;
     this.#others = [unknownProcesses];
     return connection;
+  }
+
+  /** The runtime has other timers than the last one. This process continues with them, as they already run. */
+  #noteOtherJournal(): void {
+    // The same fencing tokens mean other attempts there.
+    this.#dropRuns();
+    const message = `The runtime of ${this.#dataDir} has another journal now, without the earlier timers`;
+    const hint = "If that was not intended, stop all processes, and put the directory back or restore a backup";
+    this.#report(new KronError("KRON_DIR_LOST", message, { hint }));
+  }
+
+  #report(error: KronError): void {
+    const { settings, events } = this.#parts;
+    settings.logger.error({ code: error.code, hint: error.hint }, error.message);
+    events.emit("warning", error);
   }
 
   #take(connection: AppConnection): void {
@@ -463,9 +491,19 @@ export class Attached implements Runtime {
     if (this.#isClosed || (this.#isClosing && this.#executor.activeNames.length > 0)) throw error;
     const callbacks = new Map(Array.from(this.#callbacks, ([id, { callback }]) => [id, callback]));
     const processes = [this.#name, ...this.#others];
-    this.#takingOver = takeOver({ callbacks, executor: this.#executor, name: this.#name, processes });
-    this.#next = await this.#takingOver;
+    const journal = this.#journal;
+    this.#takingOver = takeOver({ callbacks, executor: this.#executor, journal, name: this.#name, processes });
+    this.#next = await this.#takingOver.catch((failure: unknown) => this.#noteObstacle(failure));
     for (const resolve of this.#whenConnected.splice(0)) resolve();
+  }
+
+  /** Reports once why no process runs the timers, and throws `failure`. */
+  #noteObstacle(failure: unknown): never {
+    if (!isKronError(failure) || passing.includes(failure.code)) throw failure;
+    if (failure.code !== this.#obstacle) this.#report(failure);
+    this.#obstacle = failure.code;
+    this.#refusal = failure.code === "KRON_DIR_LOST" ? failure : undefined;
+    throw failure;
   }
 
   #restore(id: string, held: Held | undefined): void {

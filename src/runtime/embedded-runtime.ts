@@ -12,6 +12,8 @@ import type { ScheduleResult } from "../engine/commands.ts";
 import type { EventHub } from "../engine/event-hub.ts";
 import type { Recurrences } from "../engine/recurrences.ts";
 import type { Registration } from "../engine/registration.ts";
+import { nodeDisk } from "../journal/node-disk.ts";
+import { findJournal } from "../journal/survey.ts";
 import type { Logger, Random } from "../ports.ts";
 import type { StoreNode } from "../postgres/store-node.ts";
 import type { Callback } from "../runners/callback-context.ts";
@@ -68,6 +70,7 @@ export class EmbeddedRuntime extends EngineCalls implements Runtime {
   static async open(dataDir: string, parts: EmbeddedRuntimeParts): Promise<EmbeddedRuntime> {
     const { settings, recurrences, events, store, onReplay, successor } = parts;
     const output = outputEvents(events, settings.logger);
+    if (successor !== undefined) await requireJournal(successor.journal, dataDir, parts);
     // A store has no list of its processes, which may be on any machine.
     const known = successor?.processes.filter(mayBeThere) ?? (store === undefined ? [] : [unknownProcesses]);
     const embedded = await Embedded.open(dataDir, {
@@ -186,6 +189,29 @@ export class EmbeddedRuntime extends EngineCalls implements Runtime {
   #stopWaiting(): void {
     this.#closed.abort(new KronError("KRON_STOPPED", "The runtime was shut down before the run had ended"));
   }
+}
+
+/** Refuses to take over where the journal with the id `expected` is missing, as an empty one would be created. Changes no file. */
+async function requireJournal(
+  expected: string,
+  dataDir: string,
+  { store, settings }: EmbeddedRuntimeParts,
+): Promise<void> {
+  const { disk = nodeDisk } = settings;
+  const inDirectory = () => (disk.exists(dataDir) ? findJournal(dataDir, disk).uuid : undefined);
+  const found = Buffer.from((store === undefined ? inDirectory() : (await store.space.head()).uuid) ?? []).toString(
+    "hex",
+  );
+  if (found === expected) return;
+  const [code, place] =
+    store === undefined ? (["KRON_DIR_LOST", dataDir] as const) : (["KRON_STORE_UNUSABLE", "the store"] as const);
+  throw new KronError(
+    code,
+    `No process runs the timers: expected their journal in ${place}, found ${found === "" ? "none" : "another"}`,
+    {
+      hint: "Put it back, and this process continues by itself. To begin without these timers, start the process again",
+    },
+  );
 }
 
 /** An `IpcServer`. */

@@ -1,9 +1,10 @@
 /** Processes that share a directory continue when the one that runs the timers ends. */
 
 import { spawn } from "node:child_process";
+import { existsSync, mkdirSync, readdirSync, renameSync, rmSync } from "node:fs";
 import { fileURLToPath } from "node:url";
 import { equal, is, ok } from "uvu/assert";
-import type { Kron, RunContext } from "../../src/index.ts";
+import type { Kron, KronError, RunContext } from "../../src/index.ts";
 import { kronBeside } from "../bin/kron-process.ts";
 import { LiveProcess } from "../bin/live-process.ts";
 import { until } from "../support/deadline.ts";
@@ -239,6 +240,66 @@ test("a process that starts while the owner shuts down joins it once, and takes 
   run.finish("done");
   await closed;
   is((await next.finished("mine")).result, "ran");
+  await next.shutdown();
+});
+
+/** The errors of the `warning` events of `kron` that say that its journal is gone. */
+function lossesOf(kron: Kron): readonly KronError[] {
+  const losses: KronError[] = [];
+  kron.on("warning", (error) => void (error.code === "KRON_DIR_LOST" && losses.push(error)));
+  return losses;
+}
+
+for (const found of ["no directory", "an empty directory", "another journal"] as const) {
+  test(`a process that finds ${found} does not take over, says so, and continues when its journal is back`, async () => {
+    const [dataDir, away, other] = [freshDirectory(), freshDirectory(), freshDirectory()];
+    if (found === "an empty directory") mkdirSync(other, { mode: 0o700 });
+    if (found === "another journal") {
+      const stranger = make({ dataDir: other });
+      await stranger.start();
+      await stranger.shutdown();
+    }
+    const owner = spawnOwner(dataDir);
+    await owner.line(/^ready$/);
+    const next = make({ dataDir });
+    const losses = lossesOf(next);
+    await join((options) => next.start(options));
+    await next.schedule("invoices", { every: "1h" }, () => "sent");
+    owner.child.kill("SIGSTOP");
+    renameSync(dataDir, away);
+    if (found !== "no directory") renameSync(other, dataDir);
+    const files = () => existsSync(dataDir) && readdirSync(dataDir);
+    const before = files();
+    await owner.kill();
+    await until(() => losses.length > 0, "it reports the loss");
+    is(await codeOf(() => next.enqueue("mail")), "KRON_DIR_LOST");
+    equal(files(), before);
+    rmSync(dataDir, { recursive: true, force: true });
+    renameSync(away, dataDir);
+    is((await until(() => next.status("invoices").catch(() => undefined), "it has taken over")).state, "scheduled");
+    is(losses.length, 1);
+    await next.shutdown();
+  });
+}
+
+test("a process that connects to a runtime with another journal says so, and stops the runs of the earlier one", async () => {
+  const dataDir = freshDirectory();
+  const owner = spawnOwner(dataDir);
+  await owner.line(/^ready$/);
+  const [worker, next] = [make({ dataDir }), make({ dataDir })];
+  const losses = lossesOf(worker);
+  const run = new LongRun();
+  worker.task("long", run.callback);
+  await worker.start({ attach: true });
+  await worker.enqueue("long");
+  await until(() => run.context !== undefined, "it is under way");
+  await owner.kill();
+  rmSync(dataDir, { recursive: true });
+  await next.start();
+  await until(() => losses.length > 0, "it reports the loss");
+  is(run.context?.signal.aborted, true);
+  run.finish("done");
+  await worker.shutdown();
   await next.shutdown();
 });
 
