@@ -62,6 +62,7 @@ import { EmbeddedRuntime, type EmbeddedRuntimeParts } from "./runtime/embedded-r
 import { FailureLog } from "./runtime/failure-log.ts";
 import { type CodePlace, callingPlace, openInPlace } from "./runtime/hot-reload.ts";
 import { Outbox, type WithinTransaction } from "./runtime/outbox.ts";
+import { refuseIfReserved } from "./runtime/reservation.ts";
 import type { Runtime } from "./runtime/runtime.ts";
 import { ScheduleNotes } from "./runtime/schedule-notes.ts";
 import type { TimerCalls } from "./runtime/spread-calls.ts";
@@ -539,7 +540,9 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
     await this.shutdown();
   }
 
-  #embed(dataDir: string, successor?: Successor, onReplay?: OnReplay): Promise<EmbeddedRuntime> {
+  async #embed(dataDir: string, successor?: Successor, onReplay?: OnReplay): Promise<EmbeddedRuntime> {
+    // `kron runtime start` is a service itself.
+    if (!this.#isHeld) refuseIfReserved(dataDir);
     return openInPlace(dataDir, { place: this.#startedAt, runtime: this }, () =>
       EmbeddedRuntime.open(dataDir, { ...this.#parts(), successor, onReplay }),
     );

@@ -8,6 +8,7 @@ import { parseInstant } from "../../src/core/time/instant.ts";
 import { Kron, startHeld } from "../../src/kron.ts";
 import type { Clock, Logger } from "../../src/ports.ts";
 import { ownHeap } from "../../src/runners/own-heap.ts";
+import { reserve } from "../../src/runtime/reservation.ts";
 import { ServiceNotifier } from "../../src/supervisor/service-notifier.ts";
 import { exitSoon } from "../../src/system/stop-signals.ts";
 import { systemClock } from "../../src/system/system.ts";
@@ -116,6 +117,7 @@ class RuntimeService {
       }
       this.#isStarted = true;
       const view = await this.#kron.runtime();
+      if (view.dataDir !== undefined) reserve(view.dataDir, notifier.isOn ? "kron runtime start" : undefined);
       logger.info({ dataDir: view.dataDir, timers: view.timers, config: this.#config.file }, "The runtime is ready");
       notifier.ready(statusText(view.timers, view.running));
       // A drain may take longer than the timeout of the watchdog.

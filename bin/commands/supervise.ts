@@ -6,6 +6,7 @@ import { checkKronOptions } from "../../src/config/kron-options.ts";
 import type { Config } from "../../src/config/read-config.ts";
 import { isKronError, KronError } from "../../src/core/errors.ts";
 import { ownHeap } from "../../src/runners/own-heap.ts";
+import { reserve } from "../../src/runtime/reservation.ts";
 import { Supervisor, type SupervisorParts, type SupervisorPhase } from "../../src/runtime/supervisor.ts";
 import { ServiceNotifier } from "../../src/supervisor/service-notifier.ts";
 import {
@@ -66,6 +67,7 @@ export async function supervise(
     }).catch((error: unknown) => {
       throw isKronError(error, "KRON_DIR_LOCKED") ? lockedError(error, script) : error;
     });
+    reserve(dataDir, notifier.isOn ? "kron supervise" : undefined);
     print(`supervising ${app.script} in process ${process.pid}, with the timers of ${dataDir}`);
     if (config.timers.length > 0) print(`the timers of ${config.file} are created by kron sync, not by supervise`);
     for (const note of habitNotes(app, process.argv)) print(note, "warn");

@@ -121,7 +121,8 @@ function noLocks(path: string, why: string, isMissing: boolean, cause?: unknown)
   });
 }
 
-function lockedError(directory: string, path: string): KronError {
+/** The error for a directory whose lock file at `path` is locked. */
+export function lockedError(directory: string, path: string): KronError {
   const pid = readHolder(path);
   const who = pid === undefined ? "another process" : `process ${pid}`;
   return new KronError("KRON_DIR_LOCKED", `${directory} is already in use by ${who}`, {

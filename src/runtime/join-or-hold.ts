@@ -15,7 +15,7 @@ const pauseMs = 100;
 const shutdownMsMax = 30_000;
 
 /**
- * Tries both in turn for up to `waitMsMax`, and at least once. Rejects with the error of `join`, and with `KRON_STOPPED` when `signal` is
+ * Tries both in turn for up to `waitMsMax`, and at least once. Rejects with the error of `join`, or that of a reserved directory, and with `KRON_STOPPED` when `signal` is
  * aborted.
  */
 export async function joinOrHold<Joined extends Runtime, Held extends Runtime>(
@@ -38,6 +38,8 @@ export async function joinOrHold<Joined extends Runtime, Held extends Runtime>(
       return await ways.hold();
     } catch (error) {
       if (!isKronError(error, "KRON_DIR_LOCKED") && !isKronError(error, "KRON_STORE_HELD")) throw error;
+      // It says which service is missing.
+      if (error.details?.service !== undefined) away = error;
     }
     if (clock.monotonicMs() > endMs) throw away;
     await pause(clock, pauseMs, signal);

@@ -13,11 +13,12 @@ import { quietly, removeIfThere, sidecarName } from "../journal/files.ts";
 import { nodeDisk } from "../journal/node-disk.ts";
 import { copyAside } from "../journal/recovery.ts";
 import type { Disk, FileHandle } from "../ports.ts";
+import { reservationName } from "./reservation.ts";
 
 /** The files that a running journal and its snapshot depend on. */
 const neededName = /^kron\.(sync|aof(\.[0-9a-f]{16})?|snapshot(\.pages)?(\.1)?)(\.next)?$/;
 /** Files that other code writes, or that may be removed. They are copied only together with a directory that is gone. */
-const spareNames = ["kron.snapshot.1", "kron.snapshot.pages.1", "kron.declared.json", "kron.attached"];
+const spareNames = ["kron.snapshot.1", "kron.snapshot.pages.1", "kron.declared.json", "kron.attached", reservationName];
 /** Above all descriptors. */
 const firstHandle = 2 ** 30;
 

@@ -43,6 +43,7 @@ import { systemZones } from "../system/zone-source.ts";
 import { Embedded } from "./embedded.ts";
 import { embeddedService, outputEvents } from "./embedded-service.ts";
 import { type ClusterToken, clusterToken, hasWeakToken, type NodeSettings } from "./node-options.ts";
+import { reserve } from "./reservation.ts";
 import { serveRuntime } from "./serve.ts";
 import { httpFileName } from "./server-files.ts";
 
@@ -127,6 +128,7 @@ export class ServerNode {
     const { disk = nodeDisk } = runtime;
     const context = { ...runtime, disk, signal: parts.signal };
     const embedded = await (cluster === undefined ? open() : openNode(dataDir, cluster, context, open));
+    reserve(dataDir, "kron server start");
     const node = new ServerNode(parts, embedded);
     embedded.onWrittenAnew(() => events.emit("error", filesLostError(dataDir)));
     const service = embeddedService(embedded, {

@@ -33,6 +33,12 @@ test("rejects when the time is over and neither is possible", async () => {
   is(await codeOf(() => joinOrHold(ways, signal, noTime)), "KRON_UNREACHABLE");
 });
 
+test("names the service that has reserved the directory, if it does not come in time", async () => {
+  const reserved = new KronError("KRON_DIR_LOCKED", "Reserved", { details: { service: "kron server start" } });
+  const ways = { join: failing("KRON_UNREACHABLE"), hold: () => Promise.reject(reserved) };
+  is(await joinOrHold(ways, signal, noTime).catch((error) => error), reserved);
+});
+
 test("rejects at once with an error that will not pass", async () => {
   is(
     await codeOf(() => joinOrHold({ join: failing("KRON_STORE_FAILED"), hold: async () => runtime }, signal)),

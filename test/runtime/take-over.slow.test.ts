@@ -2,7 +2,8 @@
 
 import { type ChildProcess, execFileSync, spawn } from "node:child_process";
 import { once } from "node:events";
-import { readFileSync } from "node:fs";
+import { existsSync, readFileSync, rmSync } from "node:fs";
+import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { equal, is } from "uvu/assert";
 import type { Kron, KronOptions } from "../../src/index.ts";
@@ -88,6 +89,49 @@ test("work that was finished for a server is not repeated when the server is kil
   server.kill();
   await once(server, "exit");
 });
+
+for (const [service, signal] of [
+  ["server", "SIGKILL"],
+  ["runtime", "SIGTERM"],
+] as const) {
+  test(`an application that starts while a ${service} restarts leaves the directory to it, and joins it`, async () => {
+    const dataDir = freshDirectory();
+    const args = [
+      programPath,
+      service,
+      "start",
+      "--data-dir",
+      dataDir,
+      ...(service === "server" ? ["--http", "127.0.0.1:0"] : []),
+    ];
+    // Of a runtime, this is known only if systemd has started it.
+    const env = { ...process.env, ...(service === "runtime" && { NOTIFY_SOCKET: join(dataDir, "nobody") }) };
+    const start = (): ChildProcess => spawn(process.execPath, args, { stdio: "ignore", env });
+    const stop = (child: ChildProcess): Promise<unknown> => {
+      child.kill(signal);
+      return once(child, "exit");
+    };
+    const first = start();
+    const path = join(dataDir, "kron.service");
+    await until(() => existsSync(path), "the service has started");
+    await stop(first);
+    const kron = make({ dataDir });
+    is(await codeOf(() => kron.start()), "KRON_DIR_LOCKED");
+    const joined = kron.start({ attach: true });
+    const second = start();
+    await joined;
+    const refusal = await make({ dataDir })
+      .start()
+      .catch((error) => error);
+    is(refusal.details.pid, second.pid);
+    await kron.shutdown();
+    await stop(second);
+    rmSync(path);
+    const alone = make({ dataDir });
+    await alone.start();
+    await alone.shutdown();
+  });
+}
 
 test("listeners get the events that a killed owner of a directory had not sent", async () => {
   await checkTold({ dataDir: freshDirectory() }, async (kron, at) => {
