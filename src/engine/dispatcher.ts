@@ -28,6 +28,8 @@ import { failureWeight, type RunEnds } from "./run-ends.ts";
 /** How long an attempt may take to end after force; then it is abandoned. */
 export const killMsMax = 5_000;
 
+/** A resumed attempt may have ended in time. It does not time out before its process has had this long to report that. */
+const keptEndMs = 2_000;
 /** The error of a timeout does not mention shorter waits for a thread or process. */
 const reportedWaitMsMin = 1_000;
 /** The shortest wait, as smaller fractions could be lost in rounding. */
@@ -258,7 +260,8 @@ export class Dispatcher {
     };
     this.#attempts.set(run.id, attempt);
     if (definition.timeoutMs > 0) {
-      attempt.deadline = this.#deadlines.add(attempt, attempt.startedMonotonicMs + definition.timeoutMs);
+      const timeoutMs = sinceMs === 0 ? definition.timeoutMs : Math.max(definition.timeoutMs, sinceMs + keptEndMs);
+      attempt.deadline = this.#deadlines.add(attempt, attempt.startedMonotonicMs + timeoutMs);
     }
     const order = new Order(run, this.#idOf(run), definition, timers.payload(run.slot), nowMs);
     attempt.handle = runner.start(order, (end) => this.#ended(attempt, end));

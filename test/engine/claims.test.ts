@@ -28,7 +28,7 @@ class OtherProcess implements Pick<Runner, "start"> {
 async function successor(...ids: string[]): Promise<{ readonly rig: EngineRig; readonly tokens: number[] }> {
   const rig = new EngineRig({ claimants: ["one", "other"] });
   for (const id of ids) {
-    await rig.add(id, { every: "1h", timeout: "20s", retry: { base: "1s" } }, () => new Promise(() => undefined));
+    await rig.add(id, { every: "1h", timeout: "10s", retry: { base: "1s" } }, () => new Promise(() => undefined));
     await rig.settle(rig.commands.trigger(id, undefined, 0));
   }
   await rig.clock.advance("4s");
@@ -44,13 +44,12 @@ test("a claimed run continues, and one without a claim is lost after its time", 
   equal(rig.engine.claim("one", tokens.slice(0, 1), other), [], "a run is claimed once");
   const [{ attempt, startedAtMs } = { attempt: 0, startedAtMs: 0 }] = other.orders;
   equal([attempt, rig.clock.nowMs() - startedAtMs], [1, 4_000]);
+  other.end(0);
   await rig.clock.advance("9999ms");
   equal(rig.runEvents("left"), ["RUN_DUE 0", "RUN_STARTED 1"]);
   await rig.clock.advance("1ms");
   equal(rig.runEvents("left"), ["RUN_DUE 0", "RUN_STARTED 1", "RUN_LOST 1", "RUN_RETRYING 2"]);
   equal(rig.engine.claim("other", tokens, other), [], "it is too late");
-  other.end(0);
-  await rig.clock.settle();
   equal(rig.runEvents("claimed"), ["RUN_DUE 0", "RUN_STARTED 1", "RUN_SUCCEEDED 1"]);
 });
 
@@ -74,10 +73,21 @@ test("the timeout of a claimed run counts from its start", async () => {
   const { rig, tokens } = await successor("t");
   const other = new OtherProcess();
   rig.engine.claim("one", tokens, other);
-  await rig.clock.advance("15999ms");
+  await rig.clock.advance("5999ms");
   equal(other.aborted, []);
   await rig.clock.advance("1ms");
   equal(other.aborted.length, 1);
+});
+
+test("a run that had ended in time does not time out because its claim is late", async () => {
+  const { rig, tokens } = await successor("t");
+  const other = new OtherProcess();
+  await rig.clock.advance("9s");
+  rig.engine.claim("one", tokens, other);
+  await rig.clock.advance("1999ms");
+  other.end(0);
+  await rig.clock.settle();
+  equal(rig.runEvents("t"), ["RUN_DUE 0", "RUN_STARTED 1", "RUN_SUCCEEDED 1"]);
 });
 
 test("a run that was cancelled before its claim is asked to stop", async () => {
