@@ -21,6 +21,8 @@ export interface CallbackExecutorParts {
   readonly callbackOf: (order: AttemptOrder) => Callback | undefined;
   /** Called when timers have ended, so that their callbacks can be dropped. */
   readonly free?: (timerIds: readonly string[]) => void;
+  /** Called with ends, by fencing token, when they begin to wait for the next runtime. */
+  readonly onWaiting?: (ends: ReadonlyMap<number, AttemptEnd>) => void;
 }
 
 /** Callbacks by timer id. */
@@ -50,6 +52,13 @@ export class CallbackExecutor implements Executor {
     for (const executing of [...this.#executing.values()]) executing.abort(reason);
   }
 
+  /** The ends that are not recorded yet, by fencing token. */
+  get ends(): ReadonlyMap<number, AttemptEnd> {
+    return new Map(
+      [...this.#ended].flatMap(([token, { outcome }]) => (outcome === undefined ? [] : [[token, outcome]])),
+    );
+  }
+
   /** Whether there are ends that are not recorded yet. */
   get hasEnds(): boolean {
     return this.#ended.size > 0;
@@ -58,6 +67,7 @@ export class CallbackExecutor implements Executor {
   /** The runtime has ended. Attempts and their ends wait for the next runtime, which resumes them. */
   detach(): void {
     for (const executing of this.#all) executing.done = undefined;
+    this.#parts.onWaiting?.(this.ends);
   }
 
   /** The fencing tokens of the attempts that wait for the next runtime. */
@@ -130,7 +140,10 @@ export class CallbackExecutor implements Executor {
     ended: (executing, end) => {
       this.#executing.delete(executing.token);
       // Without a claim, the next runtime counts the attempt as lost, too.
-      if (end.kind !== "lost") this.#ended.set(executing.token, executing);
+      if (end.kind !== "lost") {
+        this.#ended.set(executing.token, executing);
+        if (executing.done === undefined) this.#parts.onWaiting?.(new Map([[executing.token, end]]));
+      }
       executing.done?.(end);
       if (this.#executing.size === 0) for (const resolve of this.#whenIdle.splice(0)) resolve();
     },

@@ -37,6 +37,7 @@ import { AppConnection } from "./app-connection.ts";
 import type { AttachedEvents } from "./attached-events.ts";
 import { attachedName } from "./attached-processes.ts";
 import { shutdownTimeout } from "./call-arguments.ts";
+import { leaveEnds } from "./left-ends.ts";
 import type { NamedFunction, Runtime, RuntimeFigures } from "./runtime.ts";
 
 /** The state of a process that takes over from another. */
@@ -138,6 +139,8 @@ export class Attached implements Runtime {
       logger: parts.settings.logger,
       callbackOf: ({ timerId, target }) =>
         target.kind === "task" ? this.#tasks.get(target.task)?.callback : this.#callbacks.get(timerId)?.callback,
+      // A process of a supervisor may be ended at any instant after it has lost its connection.
+      ...(parts.supervision && { onWaiting: (ends) => leaveEnds(dataDir, ends) }),
       free: (ids) => {
         // A timer that is being scheduled again keeps its callback.
         for (const id of ids) if (this.#callbacks.get(id)?.isAsked === false) this.#callbacks.delete(id);
@@ -315,7 +318,8 @@ export class Attached implements Runtime {
     const abandoned = await this.#endRuns(timeoutMs);
     // Work whose end is not recorded would be done again.
     const waitMs = Math.min(Math.max(endMs - this.#clock.monotonicMs(), abortGraceMs), claimMs);
-    await within(this.#clock, this.#executor.whenRecorded(), waitMs);
+    const isInVain = this.#connection === undefined && (this.#parts.supervision ?? this.#refusal) !== undefined;
+    if (!isInVain) await within(this.#clock, this.#executor.whenRecorded(), waitMs);
     await this.closeNow();
     if (abandoned.length > 0) throw shutdownTimeout(abandoned);
   }
@@ -326,6 +330,9 @@ export class Attached implements Runtime {
     for (const resolve of this.#whenConnected.splice(0)) resolve();
     await this.#takingOver?.catch(() => undefined);
     await this.#connection?.close();
+    const { supervision, dial, locate } = this.#parts;
+    // Those of a supervised process are there already. A server or a store has no directory here.
+    if ((supervision ?? dial ?? locate ?? this.#refusal) === undefined) leaveEnds(this.#dataDir, this.#executor.ends);
     this.#dropRuns();
   }
 

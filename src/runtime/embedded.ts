@@ -35,6 +35,7 @@ import { nextTurn, randomId } from "../system/system.ts";
 import { within, withRealTime } from "../system/waiting.ts";
 import { shutdownTimeout } from "./call-arguments.ts";
 import type { DirectoryNews } from "./guarded-directory.ts";
+import { leftEndsName, readLeftEnds, recordLeftEnds } from "./left-ends.ts";
 import { type DirectorySettings, keepSnapshots, type OpenedDirectory, openDirectoryWith } from "./open-directory.ts";
 import type { OnApplied } from "./read-directory.ts";
 import type { NamedFunction } from "./runtime.ts";
@@ -143,7 +144,9 @@ export class Embedded {
       // The other nodes of a cluster, or the database, have the log. A node without its files joins as a new member.
       reportDirectory: parts.openJournal === undefined ? reportDirectory : undefined,
     };
-    const opened = await openWithEngine(directory, parts, directorySettings);
+    const leftEnds = readLeftEnds(directory);
+    const claimants = [...(parts.claimants ?? []), ...(leftEnds.size > 0 ? [leftEndsName] : [])];
+    const opened = await openWithEngine(directory, { ...parts, claimants }, directorySettings);
     const { engine, journal } = opened;
     const members = journal.members === undefined ? undefined : () => journal.members?.() ?? new Uint8Array(0);
     const snapshots = keepSnapshots(directory, opened, directorySettings, members);
@@ -162,6 +165,7 @@ export class Embedded {
       await journal.close();
       throw error;
     }
+    if (leftEnds.size > 0) recordLeftEnds(directory, leftEnds, engine);
     const embedded = new Embedded(directory, opened, snapshots, parts);
     onWrittenAnew = () => embedded.#onWrittenAnew();
     return embedded;

@@ -10,6 +10,7 @@ import { LiveProcess } from "../bin/live-process.ts";
 import { until } from "../support/deadline.ts";
 import { quiet } from "../support/quiet.ts";
 import { codeOf, freshDirectory, make, removeDirectories } from "../support/runtimes.ts";
+import { NonRetriableError } from "../support/shipped.ts";
 import { suite } from "../support/suite.ts";
 
 const test = suite("runtime/handover");
@@ -202,6 +203,29 @@ for (const takesOver of [true, false]) {
     await next.shutdown();
   });
 }
+
+test("a process that ends before there is another runtime leaves its results and errors in the directory", async () => {
+  const dataDir = freshDirectory();
+  const owner = spawnOwner(dataDir);
+  await owner.line(/^ready$/);
+  const [worker, next] = [make({ dataDir }), make({ dataDir })];
+  const ends: (() => void)[] = [];
+  worker.task("charge", async ({ payload }) => {
+    await new Promise<void>((resolve) => ends.push(resolve));
+    if (payload === "declined") throw new NonRetriableError("declined");
+    return { cents: 5n };
+  });
+  await worker.start({ attach: true });
+  await worker.enqueue(["paid", "declined"].map((id) => ({ task: "charge", id, payload: id })));
+  await until(() => ends.length === 2, "both are under way");
+  await owner.kill();
+  for (const end of ends) end();
+  await worker.shutdown({ timeoutMs: 0 });
+  await next.start();
+  const [paid, declined] = [await next.finished("paid"), await next.finished("declined")];
+  equal([paid.result, declined.outcome, declined.error?.message], [{ cents: 5n }, "DEAD", "declined"]);
+  await next.shutdown();
+});
 
 test("the runs of a process stay with it when two owners are killed before it has connected again", async () => {
   const dataDir = freshDirectory();

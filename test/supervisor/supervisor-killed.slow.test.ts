@@ -61,7 +61,7 @@ test("killed between the end of a run and its record: the run has one outcome af
   assert.is(new Set(attempts).size, attempts.length, "no attempt began twice");
 });
 
-test("killed before it has recorded an end: the app that shuts down gives the end to the next supervisor", async () => {
+test("killed before it has recorded an end: the app leaves the end to the next supervisor", async () => {
   const supervised = await Supervised.ready("drain");
   kronJson(["job", "trigger", "job", "--payload", '{"what":"pause"}', "--data-dir", supervised.dataDir]);
   await supervised.line(/pause .* attempt 1/);
@@ -69,13 +69,12 @@ test("killed before it has recorded an end: the app that shuts down gives the en
   process.kill(supervised.appPid, "SIGUSR2");
   await until(() => supervised.noted().some((line) => line.startsWith("done")), "the work is done");
   supervised.signal("SIGKILL");
-  await supervised.exited;
+  await until(() => !isAlive(supervised.appPid), "the app has ended");
   const again = await Supervised.ready("plain", [], supervised.folder);
   const kron = await again.kron();
   const { outcome, attempts } = await until(async () => (await kron.history("job"))[0], "the run has ended");
   assert.equal([outcome, attempts], ["SUCCEEDED", 1]);
   await again.stop();
-  await until(() => !isAlive(supervised.appPid), "the old app has ended");
 });
 
 test("an app whose supervisor and reaper are both killed ends by itself", async () => {
