@@ -128,6 +128,8 @@ export class HostProcess implements ChildProcessHandle {
   signal(how: "term" | "kill"): void {
     const { pid } = this;
     if (pid === undefined || this.#hasExited) return;
+    // The host ends when its input does. SIGTERM is for the processes that its modules have started.
+    this.#child.stdin?.destroy();
     try {
       process.kill(-pid, how === "kill" ? "SIGKILL" : "SIGTERM");
     } catch {

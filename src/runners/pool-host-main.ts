@@ -42,7 +42,8 @@ async function host(): Promise<void> {
     logger: output.logger(),
   });
   const remote = new RemoteHost(link, pool, { clock, graceMs, onOver: () => void end(pool, clock) });
-  process.on("SIGTERM", () => remote.stop());
+  // systemd may send SIGTERM to all processes of a service, while runs still have time to finish. The runtime ends this input instead.
+  process.on("SIGTERM", () => undefined);
   process.stdin.on("end", () => remote.stop()).on("error", () => remote.stop());
   process.stdin.resume();
   tellMemory(remote, clock);

@@ -116,6 +116,15 @@ test("a host that is killed loses its attempts at once, and the next attempt has
   assert.is.not(hosts.pids()[0], host);
 });
 
+test("a host stays when it gets SIGTERM, as all processes of a service may", async () => {
+  const hosts = await makeHosts();
+  files.write("signals.mjs", "export default () => process.kill(process.pid, 'SIGTERM');");
+  assert.match(await run(hosts, "signals.mjs", { isolate: "thread" }), "succeeded");
+  const [host] = hosts.pids();
+  assert.match(await run(hosts, fine, { isolate: "thread" }), "succeeded");
+  assert.equal(hosts.pids(), [host]);
+});
+
 test("a host that is killed while it starts, or idle, costs no more than the attempts it was given", async () => {
   const hosts = await makeHosts();
   const { end } = begin(hosts, files.order(fine, { isolate: "process" }));
