@@ -69,7 +69,7 @@ import type { TimerCalls } from "./runtime/spread-calls.ts";
 import { type Task, Tasks } from "./runtime/tasks.ts";
 import { TenantCalls } from "./runtime/tenant-calls.ts";
 import type { Transaction } from "./runtime/transactions.ts";
-import { takeSupervision } from "./supervisor/supervision.ts";
+import { joinSupervision } from "./supervisor/supervision.ts";
 import { outsideRequests } from "./system/no-request.ts";
 import { endBySignals } from "./system/stop-signals.ts";
 import { systemZones } from "./system/zone-source.ts";
@@ -98,7 +98,7 @@ export type TenantTimers = Pick<
 >;
 
 /** Read when Kron is loaded, so that child processes do not count as the app itself. */
-const supervision = takeSupervision(process.env);
+const supervision = joinSupervision();
 
 /**
  * Starts a runtime as `start()` does, but lets no run begin before the result is called. In between `kron runtime start` brings

@@ -68,7 +68,8 @@ export async function supervise(
       throw isKronError(error, "KRON_DIR_LOCKED") ? lockedError(error, script) : error;
     });
     reserve(dataDir, notifier.isOn ? "kron supervise" : undefined);
-    print(`supervising ${app.script} in process ${process.pid}, with the timers of ${dataDir}`);
+    const name = app.isCommand ? [app.script, ...args].join(" ") : app.script;
+    print(`supervising ${name} in process ${process.pid}, with the timers of ${dataDir}`);
     if (config.timers.length > 0) print(`the timers of ${config.file} are created by kron sync, not by supervise`);
     for (const note of habitNotes(app, process.argv)) print(note, "warn");
     signals.attach(supervisor);
@@ -92,7 +93,7 @@ export async function readSupervised(
     version: process.version,
     stripsTypes: Boolean((process.features as { typescript?: unknown }).typescript),
   });
-  checkIsFile(app.script);
+  if (!app.isCommand) checkIsFile(app.script);
   for (const path of app.watchPaths ?? []) checkIsWatchable(path);
   const config = await commandConfig(context, options);
   // `KRON_DRAIN` and the configuration count as the flag does.

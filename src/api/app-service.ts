@@ -46,6 +46,8 @@ export interface AppServiceOptions {
   readonly clock: Clock;
   readonly output: OutputSink;
   readonly logger: Logger;
+  /** Whether this runtime has started the application with this key. That of an earlier supervisor ends soon, so it gets no new runs. */
+  readonly isOwn?: ((key: string) => boolean) | undefined;
   /** Called when an application that this runtime started is ready. `key` is the one that it was started with. */
   readonly onReady?: ((key: string) => void) | undefined;
   /** Called when such an application no longer reacts. Connections of other applications are just closed. */
@@ -113,10 +115,11 @@ export class AppService {
       }),
       unary("app.enqueue", (params) => this.#jobs.enqueue(readJobs(params))),
       unary("app.ready", (params, connection) => {
+        const { key } = connection.request;
+        if (key !== undefined && this.#options.isOwn?.(key) === false) return null;
         this.#options.runners.ready(connection, readOffer(params));
         connection.scheduled.endStart(this.#options.engine.clock.monotonicMs());
         this.#noteProcesses();
-        const { key } = connection.request;
         if (key !== undefined) this.#options.onReady?.(key);
         return null;
       }),

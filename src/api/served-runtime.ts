@@ -32,7 +32,7 @@ export interface RuntimeView {
 export type RuntimePhase = RuntimeView["state"];
 
 /** The listeners for attached applications that the owner of a runtime may set. */
-export type AppListener = "onReady" | "onBlocked" | "onProcesses";
+export type AppListener = "isOwn" | "onReady" | "onBlocked" | "onProcesses";
 
 /** What is needed to run callbacks in other processes. */
 export interface Attaching extends Pick<AppServiceOptions, "runners" | "output" | AppListener> {

@@ -241,7 +241,7 @@ class PoolHost implements TargetRunner {
   #memory(process: HostProcess, bytes: number): void {
     const { memoryBytesMax, clock } = this.#parts;
     if (memoryBytesMax === 0 || bytes <= memoryBytesMax || process !== this.#current) return;
-    if (clock.monotonicMs() - this.#readyAtMs >= settledMsMin) this.#driver.noteMemoryHigh(bytes);
+    if (clock.monotonicMs() - this.#readyAtMs >= settledMsMin) void this.#driver.noteMemoryHigh(bytes);
   }
 
   #noteActive(change: 1 | -1): void {

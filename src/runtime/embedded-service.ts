@@ -30,7 +30,7 @@ export interface EmbeddedOwner extends Pick<Attaching, AppListener> {
 /** The service for `embedded`. */
 export function embeddedService(embedded: Embedded, owner: EmbeddedOwner): Required<ServedRuntime> {
   const { engine, commands, history, snapshots, uuid } = embedded;
-  const { dataDir, mode, events, output, onReady, onBlocked, onProcesses } = owner;
+  const { dataDir, mode, events, output, isOwn, onReady, onBlocked, onProcesses } = owner;
   let appService: AppService | undefined;
   return {
     dataDir,
@@ -59,6 +59,7 @@ export function embeddedService(embedded: Embedded, owner: EmbeddedOwner): Requi
     attaching: {
       runners: embedded.apps,
       output,
+      isOwn,
       onReady,
       onBlocked,
       onProcesses,

@@ -14,13 +14,17 @@ import type { RunEvent } from "../engine/events.ts";
 import { Recurrences } from "../engine/recurrences.ts";
 import type { IpcMethod } from "../ipc/methods.ts";
 import type { IpcServer } from "../ipc/server.ts";
+import { lockName } from "../journal/files.ts";
+import { readHolder } from "../journal/lock.ts";
 import { RotatingLog } from "../logs/rotating-log.ts";
+import { AppChannel } from "../supervisor/app-channel.ts";
 import { AppInstances } from "../supervisor/app-instances.ts";
 import { AppOutput, colorVariables } from "../supervisor/app-output.ts";
-import { type AppProcess, AppProcesses } from "../supervisor/app-process.ts";
+import { type AppProcess, AppProcesses, Preload } from "../supervisor/app-process.ts";
 import { AppSockets } from "../supervisor/app-sockets.ts";
 import type { ChildReport } from "../supervisor/child.ts";
 import { reportLevel, reportText } from "../supervisor/child-driver.ts";
+import { hasOrphans, orphansMsMax, poll } from "../supervisor/descendants.ts";
 import type { Reaper } from "../supervisor/reaper.ts";
 import type { SuperviseSettings } from "../supervisor/supervise-options.ts";
 import { Watching } from "../supervisor/watching.ts";
@@ -71,6 +75,8 @@ export class Supervisor {
   readonly #processes: readonly AppProcesses[];
   readonly #watching: Watching;
   readonly #sockets: AppSockets;
+  readonly #channel: AppChannel;
+  readonly #preload = new Preload();
   #service: AppService | undefined;
   #server: IpcServer | undefined;
   #phase: Phase = "running";
@@ -88,6 +94,9 @@ export class Supervisor {
     this.#parts = parts;
     this.#embedded = embedded;
     this.#sockets = new AppSockets(runtime.clock, () => this.#instances.isStarting);
+    this.#channel = new AppChannel(runtime.clock, runtime.random, (key, peer) =>
+      this.#processOf(String(key))?.accept(peer),
+    );
     this.#log = new RotatingLog({
       path: join(dataDir, "logs", "app.log"),
       bytesMax: logBytesMax,
@@ -104,8 +113,9 @@ export class Supervisor {
     });
     this.#processes = Array.from({ length: app.instances }, (_, instance) => {
       return new AppProcesses({
-        args: [...app.nodeArgs, app.script, ...app.args],
-        waitReady: app.policy.waitReady,
+        app,
+        preload: this.#preload,
+        channelPath: this.#channel.path,
         sockets: this.#sockets,
         environment: {
           ...process.env,
@@ -119,10 +129,12 @@ export class Supervisor {
         instance,
         random: runtime.random,
         clock: runtime.clock,
-        expect: () => reaper.expect(),
+        expect: () => reaper.expect("app"),
         output: (stream, readable) => this.#output.take(instance, stream, readable),
         drain: (key) => this.#service?.drain(key) ?? Promise.resolve(),
         gone: (key) => this.#service?.gone(key),
+        isStopping: () => this.#phase !== "running",
+        warn: (line) => print(line, "warn"),
       });
     });
     this.#instances = new AppInstances({
@@ -142,6 +154,9 @@ export class Supervisor {
   static async start(parts: SupervisorParts): Promise<Supervisor> {
     const { runtime, dataDir } = parts;
     const { logger, random } = runtime;
+    const previousPid = readHolder(join(dataDir, lockName));
+    // The next attempt of a command must not begin while that of a killed supervisor still runs.
+    await poll(runtime.clock, orphansMsMax, () => !hasOrphans(previousPid, "target"));
     const recurrences = new Recurrences(systemZones());
     const failures = new FailureLog(logger);
     const events = new EventHub({
@@ -173,6 +188,7 @@ export class Supervisor {
         phase: () => (embedded.engine.state === "failed" ? "failed" : started.#phase),
         drainMs: () => parts.app.policy.stopTimeoutMs,
         shutdown: (timeoutMs) => void started.stop(timeoutMs),
+        isOwn: (key) => started.#processOf(key) !== undefined,
         onReady: (key) => started.#processOf(key)?.ready(),
         onBlocked: (key) => started.#processOf(key)?.signal("kill"),
         onProcesses: (names) => noteAttached(dataDir, names),
@@ -184,7 +200,7 @@ export class Supervisor {
       started.#server = await serveRuntime(service, logger, random, started.#methods());
       embedded.onWrittenAnew(() => void started.#server?.listenAgain());
       embedded.beforeClosing(() => started.#closeApps());
-      started.#instances.start();
+      void started.#startApp(previousPid);
       started.#watching.start();
       void started.#instances.whenOver().then(() => started.#noteOver());
       return started;
@@ -199,12 +215,12 @@ export class Supervisor {
     return this.#ended;
   }
 
-  /** Replaces the app. If the new one does not become ready, rejects with `KRON_APP_FAILED`, and the old one stays. */
-  async reload(): Promise<void> {
+  /** Replaces the app. If the new one does not become ready, rejects with `KRON_APP_FAILED`, and the old one stays. For `mayRestart` see `AppInstances`. */
+  async reload(mayRestart = false): Promise<void> {
     const { onPhase } = this.#parts;
     onPhase?.("reloading");
     try {
-      await this.#instances.reload();
+      await this.#instances.reload(mayRestart);
     } finally {
       // Ready with the new app, or with the old one.
       if (this.#phase === "running") onPhase?.("ready");
@@ -223,6 +239,7 @@ export class Supervisor {
     this.#isCutShort = true;
     void this.stop(0);
     this.#instances.force();
+    for (const processes of this.#processes) processes.force();
     dispatcher.abortAll();
     dispatcher.terminateAll();
   }
@@ -236,6 +253,17 @@ export class Supervisor {
     // Nothing more can be acknowledged, but the app may still serve its requests.
     print(`the runtime has failed: ${messageOf(event)}`, "error");
     print("no timer runs until the supervisor is started again; the app goes on", "error");
+  }
+
+  /** The app of a killed supervisor may still have its ports and runs. It can report the ends of these runs meanwhile. */
+  async #startApp(previousPid: number | undefined): Promise<void> {
+    const isOver = (): boolean => this.#phase !== "running" || !hasOrphans(previousPid, "app");
+    if (!isOver()) {
+      this.#parts.print("waiting for the app of the previous supervisor to end");
+      this.#embedded.engine.holdGraces();
+      await poll(this.#parts.runtime.clock, orphansMsMax, isOver);
+    }
+    if (this.#phase === "running") this.#instances.start();
   }
 
   async #end(timeoutMs: number): Promise<SupervisorEnd> {
@@ -272,6 +300,9 @@ export class Supervisor {
   /** Called before the directory is closed, so that lost runs are still recorded. */
   async #closeApps(): Promise<void> {
     await this.#instances.stop();
+    await Promise.all(this.#processes.map((processes) => processes.whenGone()));
+    this.#channel.close();
+    this.#preload.close();
     this.#sockets.close();
     await this.#server?.close();
   }
@@ -291,12 +322,14 @@ export class Supervisor {
   }
 
   #reloadByItself(): void {
-    this.reload().catch((error: unknown) => {
+    this.reload(true).catch((error: unknown) => {
       this.#parts.print(messageOf(error), "warn");
     });
   }
 
   #report(instance: number, report: ChildReport, pid: number | undefined): void {
+    // The process has ended in time. What it has started has a time of its own.
+    if (report.what === "killed" && this.#processes[instance]?.withPid(pid)?.hasExited === true) return;
     this.#parts.print(reportText(instance, report, pid), reportLevel(report));
     if (report.what !== "ready" || this.#wasReady) return;
     this.#wasReady = true;
@@ -310,7 +343,7 @@ export class Supervisor {
     const instances = this.#instances.views().map((view) => {
       pids.add(view.pid);
       const app = attached.find(({ pid }) => pid !== null && pid === view.pid);
-      const startedAtMs = this.#processes[view.instance]?.startedAtMs(view.pid) ?? null;
+      const startedAtMs = this.#processes[view.instance]?.withPid(view.pid)?.startedAtMs ?? null;
       return { ...app, ...view, pid: view.pid ?? null, startedAtMs };
     });
     return [...instances, ...attached.filter(({ pid }) => !pids.has(pid ?? undefined))];

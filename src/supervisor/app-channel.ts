@@ -1,12 +1,23 @@
 /**
- * Messages between a supervisor and the code that it loads into an app (`app-preload.cts`), over the channel of
- * `process.send`.
+ * The connections between a supervisor and the code that it loads into an app (`app-preload.cts`). Each thread and each Node process of the
+ * app can connect, so also a server that npm has started. Messages are lines of JSON, and the first one has the key of the app.
  *
- * The supervisor holds the sockets that an app listens on. All instances, and the old and new process of a reload, take
- * connections from the same queue, so no connection is refused in between.
+ * A thread has one connection for its state, and one for each socket that it shares:
+ *
+ * ```
+ * app          bind ──────────▶ take ─────────▶ listening ──────────▶ closed, or the end of the connection
+ * supervisor          bound            socket                 leave
+ * ```
  */
 
-/** The variable that tells the app when it counts as ready. It is removed before the app's own code runs. */
+import { closeSync, openSync, rmSync } from "node:fs";
+import { type AddressInfo, createServer, type Server, Socket } from "node:net";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import type { Clock, Random } from "../ports.ts";
+import { randomId } from "../system/system.ts";
+
+/** The variable with the `ChannelSettings`. */
 export const channelVariable = "KRON_APP_CHANNEL";
 
 /** When a process counts as ready automatically. `kron.start()` and `process.send("ready")` always count. */
@@ -16,37 +27,182 @@ export interface ReadyRule {
   /** When it is loaded and nearly idle. Off if a clearer sign is expected. */
   readonly whenIdle: boolean;
   /** Whether `whenIdle` also applies to a process that has loaded Kron. */
-  readonly withKron?: boolean;
+  readonly withKron: boolean;
+}
+
+/** What the code in the app needs. */
+export interface ChannelSettings extends ReadyRule {
+  readonly path: string;
+  readonly key: string;
+  /** The parent of the app's main process. Null under a command such as `npm start`, where any process may be the main one. */
+  readonly parentPid: number | null;
+}
+
+/** The address that a server binds to, as Node derives it from the arguments. A Unix socket has its path, and port -1. */
+export type Binding = readonly [address: string | null, port: number, type: number | "udp4" | "udp6", flags: number];
+
+/** From the app. */
+export type AppMessage =
+  /** It will send `up` when it is loaded and nearly idle. */
+  | { readonly kron: "loading" }
+  | { readonly kron: "up" }
+  /** This is the main process. From now on it holds SIGTERM back until it gets `end`. */
+  | { readonly kron: "main"; readonly pid: number }
+  /** It has got a SIGTERM. */
+  | { readonly kron: "signalled" }
+  | { readonly kron: "bind"; readonly binding: Binding }
+  /** It has read `bound` with a call that blocks, and can now receive the socket. */
+  | { readonly kron: "take" }
+  | { readonly kron: "listening"; readonly isReady: boolean }
+  /** The app has closed its server. */
+  | { readonly kron: "closed" };
+
+/** To the app. If the supervisor ends a connection instead of `bound`, the app binds by itself, and gets the system's error. */
+export type SupervisorMessage =
+  /** A Unix socket has no address. */
+  | { readonly kron: "bound"; readonly address: Partial<AddressInfo> }
+  | { readonly kron: "socket" }
+  /** Take no more connections, close each existing one after its request is answered, and then end this connection. */
+  | { readonly kron: "leave" }
+  /** Act as at SIGTERM. */
+  | { readonly kron: "end" };
+
+/** One connection of an app. */
+export interface AppPeer {
+  /** No effect after the end. `socket` is a handle of Node; the app gets a copy. */
+  send(message: SupervisorMessage, socket?: object): void;
+  close(): void;
+}
+
+/** Receives the events of a connection. */
+export interface AppPeerListener {
+  message(message: AppMessage): void;
+  closed(): void;
+}
+
+/** The handle of a Unix socket in Node. */
+interface Pipe {
+  readonly fd: number;
+  open(fd: number): number;
+  close(done?: () => void): void;
+  writeUtf8String(request: object, text: string, socket: object): number;
+}
+
+const lineCharsMax = 4_096;
+const keyMsMax = 30_000;
+
+/** Accepts the connections of apps. */
+export class AppChannel {
+  /** On Linux an abstract name: it needs no folder that can be written, and nothing can remove it. */
+  readonly path: string;
+  readonly #clock: Clock;
+  readonly #accept: (key: unknown, peer: AppPeer) => AppPeerListener | undefined;
+  readonly #server: Server;
+  readonly #sockets = new Set<Socket>();
+
+  /** `accept` returns undefined for a key that it does not know. */
+  constructor(clock: Clock, random: Random, accept: (key: unknown, peer: AppPeer) => AppPeerListener | undefined) {
+    const name = `kron-${randomId(random)}`;
+    // Versions of Node fill a shorter abstract name in different ways.
+    this.path = process.platform === "linux" ? `\0${name}`.padEnd(108, "-") : join(tmpdir(), name);
+    this.#clock = clock;
+    this.#accept = accept;
+    this.#server = createServer({ pauseOnConnect: true }, (accepted) => this.#take(accepted));
+    // Without the channel an app binds by itself.
+    this.#server.on("error", () => undefined);
+    this.#server.listen(this.path).unref();
+  }
+
+  close(): void {
+    this.#server.close();
+    for (const socket of this.#sockets) socket.destroy();
+    if (!this.path.startsWith("\0")) rmSync(this.path, { force: true });
+  }
+
+  #take(accepted: Socket): void {
+    const { socket, sendWith } = passingSockets(accepted);
+    const peer: AppPeer = {
+      send: (message, handle) => {
+        if (socket.destroyed) return;
+        const line = `${JSON.stringify(message)}\n`;
+        if (handle === undefined) socket.write(line);
+        else sendWith(line, handle);
+      },
+      close: () => socket.destroy(),
+    };
+    const cancelClose = this.#clock.wakeAfter(keyMsMax, peer.close, false);
+    let listener: AppPeerListener | undefined;
+    let rest = "";
+    this.#sockets.add(socket);
+    socket.setEncoding("utf8").on("data", (text: string) => {
+      const lines = (rest + text).split("\n");
+      rest = lines.pop() ?? "";
+      for (const message of lines.map(parseLine)) {
+        listener ??= this.#accept(message?.key, peer);
+        if (message === undefined || listener === undefined) return peer.close();
+        cancelClose();
+        listener.message(message);
+      }
+      if (rest.length > lineCharsMax) peer.close();
+    });
+    // `close` follows an error.
+    socket.on("error", () => undefined).on("end", peer.close);
+    socket.on("close", () => {
+      cancelClose();
+      this.#sockets.delete(socket);
+      listener?.closed();
+    });
+  }
+}
+
+function parseLine(line: string): (AppMessage & { readonly key?: unknown }) | undefined {
+  try {
+    return JSON.parse(line) ?? undefined;
+  } catch {
+    // Another program has connected.
+    return undefined;
+  }
 }
 
 /**
- * The address a server binds to: the arguments that Node derives from those of `listen()`. A Unix socket has its path,
- * and port -1.
+ * The same connection, able to send sockets. Node has that only for the channel of a child process, and only in a handle that was made for
+ * it. So a second handle takes over the descriptor.
  */
-export type Binding = readonly [address: string | null, port: number, addressType: number, flags: number | undefined];
+function passingSockets(accepted: Socket): { socket: Socket; sendWith(line: string, handle: object): void } {
+  const first = (accepted as unknown as { _handle: Pipe })._handle;
+  const { WriteWrap } = (process as unknown as { binding(name: string): { WriteWrap: new () => object } }).binding(
+    "stream_wrap",
+  );
+  const ipcMode = 2;
+  const pipe = new (first.constructor as new (mode: number) => Pipe)(ipcMode);
+  const { fd } = first;
+  const { close } = pipe;
+  pipe.open(fd);
+  pipe.close = (done) => {
+    close.call(pipe, done);
+    // The first handle closes the same number again, which must not be a file of another thread by then.
+    if (occupy(fd)) accepted.destroy();
+    else keptHandles.push(accepted.unref());
+  };
+  return {
+    socket: new Socket({ handle: pipe, readable: true, writable: true } as object),
+    sendWith: (line, handle) => {
+      pipe.writeUtf8String(Object.assign(new WriteWrap(), { oncomplete: () => undefined, handle }), line, handle);
+    },
+  };
+}
 
-/**
- * From the app. `key` identifies a binding; where there can be several equal ones, as with port 0, it also says which.
- */
-export type AppMessage =
-  /** Asks for the socket of a binding. */
-  | { readonly kron: "bind"; readonly key: string; readonly binding: Binding }
-  /** A server on this socket is closed. */
-  | { readonly kron: "closed"; readonly key: string }
-  | { readonly kron: "listening"; readonly isReady: boolean }
-  /** It is loaded and nearly idle. */
-  | { readonly kron: "up" }
-  /** After `leave`: it has answered all requests and closed its servers. */
-  | { readonly kron: "left" };
+/** Handles whose descriptor belongs to another file now. They are never closed. */
+const keptHandles: Socket[] = [];
 
-/** To the app. */
-export type SupervisorMessage =
-  /** The answer to `bind`. Without a socket the app binds by itself, and gets the system's error. */
-  | { readonly kron: "socket"; readonly key: string }
-  /** Take no more connections, and close each existing one after its request is answered. */
-  | { readonly kron: "leave" };
-
-/** Whether `message` is from Kron's code, not from the app's own. */
-export function isAppMessage(message: unknown): message is AppMessage {
-  return typeof message === "object" && message !== null && "kron" in message;
+/** Opens /dev/null as descriptor `fd`. False if that number is taken. The system always gives the lowest free one. */
+function occupy(fd: number): boolean {
+  const opened: number[] = [];
+  try {
+    while ((opened.at(-1) ?? -1) < fd) opened.push(openSync("/dev/null", "r"));
+  } catch {
+    // No descriptor is free.
+  }
+  for (const other of opened) if (other !== fd) closeSync(other);
+  return opened.includes(fd);
 }

@@ -2,6 +2,7 @@
  * All instances of an app: starts them together, renews them one after another, and ends when the last one has ended.
  */
 
+import { isKronError } from "../core/errors.ts";
 import type { Clock } from "../ports.ts";
 import type { ChildReport, ChildState } from "./child.ts";
 import { ChildDriver, type ChildProcesses } from "./child-driver.ts";
@@ -80,11 +81,17 @@ export class AppInstances {
   /**
    * Replaces the processes, one instance after another; each waits until the one before is ready. Rejects with
    * `KRON_APP_FAILED` at the first that does not become ready; that instance and the following ones keep their
-   * processes. Calls made meanwhile share one further reload.
+   * processes. Calls made meanwhile share one further reload. With `mayRestart`, an instance is restarted if its new
+   * process cannot run beside the old one.
    */
-  reload(): Promise<void> {
+  reload(mayRestart = false): Promise<void> {
     return this.#renew(async () => {
-      for (const driver of this.#drivers) await driver.reload();
+      for (const driver of this.#drivers) {
+        await driver.reload().catch((error: unknown) => {
+          if (mayRestart && isBlocked(error)) return this.#restartInstead(driver);
+          throw error;
+        });
+      }
     });
   }
 
@@ -118,9 +125,25 @@ export class AppInstances {
     await Promise.all(this.#drivers.map((driver) => driver.whenOver()));
   }
 
-  /** Reports that an instance takes too much memory. */
-  noteMemoryHigh(instance: number, bytes: number): void {
-    this.#drivers[instance]?.noteMemoryHigh(bytes);
+  /**
+   * Reloads an instance that takes more memory than `bytesMax`. Restarts it if the new process cannot run beside the old one. If the new
+   * one fails for another reason, it may also fail alone, so the old one stays until it takes twice the limit.
+   */
+  noteMemoryHigh(instance: number, bytes: number, bytesMax: number): void {
+    const driver = this.#drivers[instance];
+    driver
+      ?.noteMemoryHigh(bytes)
+      .then(async (error) => {
+        if (isBlocked(error) || (error !== undefined && bytes >= 2 * bytesMax)) await this.#restartInstead(driver);
+      })
+      // Each failure is in the log.
+      .catch(() => undefined);
+  }
+
+  async #restartInstead(driver: ChildDriver): Promise<void> {
+    if (this.#isStopping || driver.state !== "ready") return;
+    this.#options.report(this.#drivers.indexOf(driver), { what: "restart-instead" }, driver.current?.pid);
+    await driver.restart();
   }
 
   #renew(renew: () => Promise<void>): Promise<void> {
@@ -162,4 +185,8 @@ export class AppInstances {
     this.#isAwaited = isAwaited;
     this.#options.awaited(isAwaited);
   }
+}
+
+function isBlocked(error: unknown): boolean {
+  return isKronError(error, "KRON_APP_FAILED") && error.details?.isBlocked === true;
 }

@@ -1,24 +1,43 @@
 /**
- * Node loads this file before the code of a supervised app. It makes servers listen on the supervisor's sockets,
- * reports when the app listens or is up, and closes its servers when another process takes over (`app-channel.ts`).
+ * Node loads this file before the code of a supervised app, also in its threads and forks. It makes servers listen on the supervisor's
+ * sockets, reports when the app listens or is up, closes its servers when another process takes over, and holds SIGTERM back while runs
+ * finish (`app-channel.ts`).
  *
  * Node derives the final arguments of `listen()` and passes them to `_listen2`, whose name it keeps for code that wraps
  * it. `node:cluster` is not used: its processes cannot lead a process group, an app that uses it itself would not be
  * the primary, and connections would pass through the supervisor.
  */
 
-import type { Server as HttpServer, ServerResponse } from "node:http";
-import type { ListenOptions, Server as NetServer } from "node:net";
+import type { Socket as UdpSocket } from "node:dgram";
+import type { Server as HttpServer, IncomingMessage, ServerResponse } from "node:http";
+import type { Http2Session } from "node:http2";
+import type { AddressInfo, Server as NetServer, Socket } from "node:net";
 
-import type { AppMessage, Binding, ReadyRule, SupervisorMessage } from "./app-channel.ts" with {
+import type { AppMessage, Binding, ChannelSettings, SupervisorMessage } from "./app-channel.ts" with {
   "resolution-mode": "import",
 };
 
-const { fstatSync } = require("node:fs") as typeof import("node:fs");
-const { Server: NodeServer } = require("node:net") as typeof import("node:net");
+const dgram = require("node:dgram") as typeof import("node:dgram");
+const { fstatSync, readSync, writeSync } = require("node:fs") as typeof import("node:fs");
+const net = require("node:net") as typeof import("node:net");
+const { resolve } = require("node:path") as typeof import("node:path");
+const { isMainThread } = require("node:worker_threads") as typeof import("node:worker_threads");
+
+/** A socket inside Node. */
+interface Handle {
+  close(done?: () => void): void;
+  fchmod?(mode: number): number;
+}
+
+/** A Unix socket inside Node. */
+interface Pipe {
+  readonly fd: number;
+  /** A socket that came with the last bytes. */
+  readonly pendingHandle?: Handle;
+}
 
 interface Server extends NetServer {
-  _handle?: { fchmod?(mode: number): number };
+  _handle?: Handle | null;
   _listen2(
     this: Server,
     address: string | null,
@@ -35,23 +54,108 @@ const channelVariable = "KRON_APP_CHANNEL";
 const supervisionVariable = "KRON_SUPERVISED";
 /** Names the pipes to the supervisor, for forks of the app. */
 const outputVariable = "KRON_APP_OUTPUT";
+const loadedEvent = Symbol.for("kron.loaded");
 /** Idle connections are closed after this time. A request that arrives earlier is answered with `connection: close`. */
 const idleMs = 1_000;
 const checkMs = 1_000;
 const busyMsMax = 100;
-const isWindows = process.platform === "win32";
+/** How long `listen()` waits for the supervisor. Then the app binds by itself. */
+const answerMsMax = 30_000;
+// An app may replace these in its tests, or for tracing.
+const { connect } = net.Socket.prototype;
+const { setImmediate, setInterval, setTimeout } = globalThis;
 
-const rule = process.env[channelVariable];
-// Child processes of the app may load this file too, and have another parent.
-delete process.env[channelVariable];
-if (rule !== undefined && process.connected) {
-  const { whenListening, whenIdle, withKron } = JSON.parse(rule) as ReadyRule;
-  if (whenIdle) tellWhenIdle(withKron === true);
-  shareSockets(() => send({ kron: "listening", isReady: whenListening && !usesKron() }));
-  process.env[outputVariable] = [1, 2].map(identityOf).join(" ");
-  passTermAsInt();
+/** A connection to the supervisor. It does not keep the process running, and does nothing without a supervisor. */
+class Connection {
+  readonly socket: Socket;
+  readonly #pipe: Pipe;
+  /** Receives each message, and undefined at the end. */
+  onMessage: (message: SupervisorMessage | undefined, handle?: Handle) => void = () => undefined;
+
+  /** A connection receives sockets only with a `pipe` that was made for that. */
+  constructor(pipe?: Pipe) {
+    this.socket = new net.Socket({ handle: pipe, manualStart: true } as object);
+    // The system connects a Unix socket at once.
+    Reflect.apply(connect, this.socket, [settings.path]);
+    this.#pipe = (this.socket as unknown as { _handle: Pipe })._handle;
+    this.socket.unref().on("error", () => undefined);
+    this.socket.on("close", () => this.onMessage(undefined));
+    this.socket.once("connect", () => {
+      this.socket.on("data", (bytes: Buffer) => {
+        // Messages are short, and each is one write.
+        for (const line of String(bytes).split("\n").slice(0, -1))
+          this.onMessage(JSON.parse(line), this.#pipe.pendingHandle);
+      });
+    });
+  }
+
+  /** Opens a connection for one shared socket. */
+  static forSocket(): Connection {
+    const ipcMode = 2;
+    const NodePipe = state().#pipe.constructor as new (mode: number) => Pipe;
+    return new Connection(new NodePipe(ipcMode));
+  }
+
+  send(message: AppMessage): void {
+    try {
+      if (!this.socket.destroyed) writeSync(this.#pipe.fd, `${JSON.stringify({ ...message, key: settings.key })}\n`);
+    } catch {
+      // The supervisor has ended, and the connection closes.
+    }
+  }
+
+  /** Asks for a socket, and blocks until the supervisor has bound it. Undefined if the app has to bind by itself. */
+  bind(binding: Binding): Partial<AddressInfo> | undefined {
+    this.send({ kron: "bind", binding });
+    const bytes = Buffer.alloc(1_024);
+    const pause = new Int32Array(new SharedArrayBuffer(4));
+    for (let waitedMs = 0; waitedMs < answerMsMax; waitedMs += 1) {
+      try {
+        const { address } = JSON.parse(bytes.toString("utf8", 0, readSync(this.#pipe.fd, bytes)));
+        this.socket.ref();
+        this.send({ kron: "take" });
+        return address;
+      } catch (error) {
+        if ((error as NodeJS.ErrnoException).code !== "EAGAIN") break;
+        Atomics.wait(pause, 0, 0, 1);
+      }
+    }
+    this.socket.destroy();
+    return undefined;
+  }
+
+  /** Tells the supervisor that the app has closed this socket. */
+  release(): void {
+    this.send({ kron: "closed" });
+    this.socket.destroy();
+  }
 }
-writeOutputAtOnce();
+
+const settings = JSON.parse(process.env[channelVariable] ?? "{}") as ChannelSettings;
+const mayBeMain = isMainThread && (settings.parentPid === null || settings.parentPid === process.ppid);
+/** The primary of `node:cluster` binds for its workers. */
+const isClusterWorker = (): boolean => (require("node:cluster") as { isWorker: boolean }).isWorker;
+let stateConnection: Connection | undefined;
+let sigterm: HeldSigterm | undefined;
+if (settings.key !== undefined) {
+  shareServers();
+  shareUdp();
+}
+if (mayBeMain) {
+  if (settings.whenIdle) tellWhenIdle();
+  sigterm = holdSigterm();
+  passTermAsInt();
+  // Under a command, the first process has the pipes to the supervisor.
+  if (settings.parentPid !== null || process.env[outputVariable] === undefined)
+    process.env[outputVariable] = [1, 2].map(identityOf).join(" ");
+}
+if (isMainThread) writeOutputAtOnce();
+
+/** The connection for the state of this thread. */
+function state(): Connection {
+  stateConnection ??= new Connection();
+  return stateConnection;
+}
 
 /**
  * Node writes to a pipe asynchronously, and `process.exit()` drops what waits. So writes to the supervisor block; it always reads. A fork
@@ -98,121 +202,243 @@ function usesKron(): boolean {
   return process.env[supervisionVariable] === undefined;
 }
 
+function tellListening(connection: Connection): void {
+  connection.send({ kron: "listening", isReady: settings.whenListening && !usesKron() });
+}
+
 /** An app counts as loaded after one nearly idle second, however slow the machine is. */
-function tellWhenIdle(withKron: boolean): void {
+function tellWhenIdle(): void {
   const { eventLoopUtilization } = performance;
   let before = eventLoopUtilization();
+  state().send({ kron: "loading" });
   const check = setInterval(() => {
     const { active } = eventLoopUtilization(before);
     before = eventLoopUtilization();
     if (active > busyMsMax) return;
     clearInterval(check);
-    if (withKron || !usesKron()) send({ kron: "up" });
+    if (settings.withKron || !usesKron()) state().send({ kron: "up" });
   }, checkMs).unref();
 }
 
-function shareSockets(listening: () => void): void {
-  const prototype = NodeServer.prototype as unknown as Server;
-  const listen = prototype._listen2;
-  const listenAny = prototype.listen;
-  /** The access rights of Unix sockets. Node sets them only if the socket exists at once. */
-  const modes = new WeakMap<Server, number>();
-  const servers = new Map<string, Server>();
-  const waiting = new Map<string, (socket: unknown) => void>();
-  let isHeard = false;
+interface HeldSigterm {
+  hold(): void;
+  /** Keeps the process running until the signal. Without its servers it would end before its listeners are called. */
+  expect(): void;
+}
 
-  prototype.listen = function (this: Server, ...args: unknown[]) {
-    const { readableAll, writableAll } = Object(args[0]) as ListenOptions;
-    modes.set(this, (readableAll === true ? 1 : 0) + (writableAll === true ? 2 : 0));
-    return listenAny.apply(this, args as [undefined]);
+/**
+ * systemd sends SIGTERM to all processes of a service, but the app must first finish its runs. So the supervisor decides when the app gets
+ * the signal. This begins when the app loads Kron, or with `hold`.
+ */
+function holdSigterm(): HeldSigterm {
+  let phase: "before" | "holding" | "signalled" | "after" = "before";
+  const keep = (): void => undefined;
+  const pass = (): void => {
+    phase = "after";
+    process.off("SIGTERM", keep);
+    setImmediate(() => process.kill(process.pid, "SIGTERM"));
+    // A signal does not keep the process running until its listeners are called.
+    setTimeout(keep, 20);
   };
-
-  prototype._listen2 = function (address, port, addressType, backlog, fd, flags) {
-    const begin = (): boolean => {
-      listen.call(this, address, port, addressType, backlog, fd, flags);
-      if (this._handle) listening();
-      return Boolean(this._handle);
+  // Node binds this function when a signal gets its first listener, so it is replaced before the app runs.
+  const { emit } = process;
+  process.emit = function (this: NodeJS.Process, ...args: unknown[]): boolean {
+    // The app's own call of `emit` has no number of a signal.
+    const isHeld = args[0] === "SIGTERM" && args.length === 3 && (phase === "holding" || phase === "signalled");
+    if (!isHeld) return Reflect.apply(emit, this, args);
+    phase = "signalled";
+    state().send({ kron: "signalled" });
+    if (state().socket.destroyed) pass();
+    else state().socket.ref();
+    return true;
+  } as typeof emit;
+  const begin = (): void => {
+    if (phase !== "before") return;
+    phase = "holding";
+    process.on("SIGTERM", keep);
+    // No child of this process is the main one.
+    process.env[channelVariable] = JSON.stringify({ ...settings, parentPid: -1 });
+    state().send({ kron: "main", pid: process.pid });
+    state().onMessage = (message) => {
+      state().socket.unref();
+      if (phase === "signalled" || (phase === "holding" && message?.kron === "end")) pass();
     };
-    const binding: Binding = [address, port, addressType, flags];
-    // Each port 0 gets another port. The first server of every process shares one, the second another, and so on.
-    let count = 0;
-    while (port === 0 && servers.has(JSON.stringify([...binding, count]))) count += 1;
-    const key = JSON.stringify([...binding, count]);
-    // The server has a socket already, or is the second on the same port, which must fail. On Windows, pipes cannot be
-    // shared.
-    const isOwn = this._handle || typeof fd === "number" || servers.has(key) || (port === -1 && isWindows);
-    if (isOwn || !process.connected) {
+  };
+  (process as NodeJS.EventEmitter).once(loadedEvent, begin);
+  return { hold: begin, expect: () => phase === "holding" && state().socket.ref() };
+}
+
+function shareServers(): void {
+  const prototype = net.Server.prototype as unknown as Server;
+  const listen = prototype._listen2;
+  prototype._listen2 = function (address, port, addressType, backlog, fd, flags) {
+    const begin = (): void => listen.call(this, address, port, addressType, backlog, fd, flags);
+    // Port 0 is a port of this process alone.
+    const connection = this._handle || typeof fd === "number" || port === 0 ? undefined : Connection.forSocket();
+    const name = port === -1 && address?.startsWith("\0") === false ? resolve(address) : address;
+    const bound = connection?.bind([name, port, addressType, flags ?? 0]);
+    if (connection === undefined || bound === undefined) {
       begin();
+      if (this._handle) tellListening(state());
       return;
     }
-    const closed = (): void => {
-      this.off("close", closed);
-      servers.delete(key);
-      send({ kron: "closed", key });
-    };
-    servers.set(key, this);
-    this.on("close", closed);
-    waiting.set(key, (socket) => {
-      // The server may have been closed meanwhile.
-      if (servers.get(key) !== this) return;
-      if (socket !== undefined) this._handle = socket as object;
-      if (!begin()) closed();
-      else if (port === -1 && modes.get(this)) this._handle?.fchmod?.(modes.get(this) ?? 0);
-    });
-    if (!isHeard) process.on("message", hear);
-    isHeard = true;
-    process.channel?.ref();
-    send({ kron: "bind", key, binding });
+    sigterm?.hold();
+    listenOnShared(this, connection, bound, begin);
   };
+}
 
-  function hear(message: SupervisorMessage | undefined, socket: unknown): void {
-    if (message?.kron === "leave")
-      void Promise.all([...servers.values()].map(leave)).then(() => send({ kron: "left" }));
-    if (message?.kron !== "socket") return;
-    const answered = waiting.get(message.key);
-    waiting.delete(message.key);
-    // Listening for messages must not keep the process running.
-    if (waiting.size === 0) process.channel?.unref();
-    answered?.(socket);
-  }
+/** The socket arrives in a later turn. Until then the server has a substitute, so that it behaves as if it listened. */
+function listenOnShared(server: Server, connection: Connection, bound: Partial<AddressInfo>, begin: () => void): void {
+  let mode = 0;
+  let isLeaving = false;
+  const substitute = {
+    getsockname: bound.port === undefined ? undefined : (out: object) => Object.assign(out, bound) && 0,
+    fchmod: (wanted: number): number => {
+      mode = wanted;
+      return 0;
+    },
+    close: () => connection.release(),
+    ref: () => undefined,
+    unref: () => undefined,
+  };
+  server._handle = substitute;
+  const sessions = new Set<Http2Session>();
+  const noteSession = (session: Http2Session): void => {
+    sessions.add(session);
+    session.once("close", () => sessions.delete(session));
+  };
+  connection.onMessage = (message, handle) => {
+    if (message?.kron === "leave") {
+      isLeaving = true;
+      sigterm?.expect();
+      void leave(server, sessions).then(() => connection.socket.destroy());
+    } else if (server._handle !== substitute) {
+      if (message?.kron === "socket") handle?.close();
+    } else {
+      connection.socket.unref();
+      server._handle = handle ?? null;
+      afterClose(handle, () => {
+        if (isLeaving) return;
+        server.off("session", noteSession);
+        connection.release();
+      });
+      server.on("session", noteSession);
+      begin();
+      if (mode !== 0) server._handle?.fchmod?.(mode);
+      if (server._handle) tellListening(connection);
+    }
+  };
+}
+
+function afterClose(handle: Handle | undefined, closed: () => void): void {
+  if (handle === undefined) return;
+  const { close } = handle;
+  handle.close = (done) => {
+    close.call(handle, done);
+    closed();
+  };
 }
 
 /** Takes no more connections. Resolves when the last existing one has ended. */
-function leave(server: NetServer): Promise<void> {
+function leave(server: NetServer, sessions: ReadonlySet<Http2Session>): Promise<void> {
   const closed = new Promise<void>((resolve) => server.once("close", resolve));
   // Not the `close` of HTTP servers: it ends idle connections at once, while a request may be arriving.
-  NodeServer.prototype.close.call(server);
+  net.Server.prototype.close.call(server);
   // The app closes the server too when it is told to end. A second `close` must not be an error.
   server.close = (done) => {
+    closeIdle();
     void closed.then(() => done?.());
     return server;
   };
-  if ("closeIdleConnections" in server) {
-    server.prependListener("request", (_request, response: ServerResponse) => {
-      response.setHeader("connection", "close");
-    });
-    // Responses in progress: without `connection: close`, clients would send another request over a connection that
-    // will end.
-    for (const { server: own, _httpMessage: response } of activeHandles()) {
-      if (own === server && response?.headersSent === false) response.setHeader("connection", "close");
-    }
-    const sweep = setInterval(() => (server as HttpServer).closeIdleConnections(), idleMs);
-    void closed.then(() => clearInterval(sweep));
+  server.prependListener("request", (request?: IncomingMessage, response?: ServerResponse) => {
+    if (request?.httpVersionMajor === 1) response?.setHeader("connection", "close");
+  });
+  // Responses in progress: without `connection: close`, clients would send another request over a connection that
+  // will end.
+  for (const { server: own, _httpMessage: response } of activeHandles()) {
+    if (own === server && response?.headersSent === false) response.setHeader("connection", "close");
   }
-  return closed;
+  const closeIdle = (): void => {
+    (server as Partial<HttpServer>).closeIdleConnections?.();
+    // HTTP/2: the client learns that it needs a new connection, and open streams finish.
+    for (const session of sessions) session.close();
+  };
+  const sweep = setInterval(closeIdle, idleMs);
+  return closed.then(() => clearInterval(sweep));
 }
 
-interface Socket {
+interface ActiveHandle {
   readonly server?: NetServer;
   /** The current response. */
   readonly _httpMessage?: ServerResponse | null;
 }
 
-function activeHandles(): readonly Socket[] {
-  return (process as unknown as { _getActiveHandles(): readonly Socket[] })._getActiveHandles();
+function activeHandles(): readonly ActiveHandle[] {
+  return (process as unknown as { _getActiveHandles(): readonly ActiveHandle[] })._getActiveHandles();
 }
 
-function send(message: AppMessage): void {
-  // Without a supervisor there is nothing to report to.
-  if (process.connected) process.send?.(message, undefined, undefined, () => undefined);
+type Lookup = (address: string, done: (error: Error | null, ip: string) => void) => void;
+
+/** What Node keeps of a UDP socket. */
+interface UdpState {
+  readonly handle: { lookup: Lookup; recvStop(): void } | null;
+  /** 0 when it is not bound. */
+  bindState: number;
+  readonly reuseAddr?: boolean;
+  readonly reusePort?: boolean;
+  readonly ipv6Only?: boolean;
+}
+
+/** Node resolves the address, and then binds. The socket of the supervisor is put in between. */
+function shareUdp(): void {
+  const { bind } = dgram.Socket.prototype;
+  dgram.Socket.prototype.bind = function (this: UdpSocket & { type: "udp4" | "udp6" }, ...args: unknown[]) {
+    const symbol = Object.getOwnPropertySymbols(this).find(({ description }) => description === "state symbol");
+    const udp = (symbol && Reflect.get(this, symbol)) as UdpState | undefined;
+    const options = (typeof args[0] === "object" ? args[0] : { port: args[0] }) as Record<string, unknown> | null;
+    const port = Number(options?.port);
+    // Sockets that allow others on their port need no help, and each of them must get its own copy of a multicast.
+    const isOwn = !(port > 0) || options?.exclusive || udp?.reuseAddr || udp?.reusePort || isClusterWorker();
+    if (!isOwn && udp?.handle && udp.bindState === 0) {
+      const { handle } = udp;
+      const { lookup } = handle;
+      handle.lookup = (address, done) => {
+        handle.lookup = lookup;
+        handle.lookup(address, (error, ip) => {
+          if (error !== null || udp.handle === null) return done(error, ip);
+          bindShared(udp, [ip, port, this.type, udp.ipv6Only ? 1 : 0], (shared) => {
+            if (shared === undefined) return done(null, ip);
+            udp.bindState = 0;
+            Reflect.apply(bind, this, [shared]);
+          });
+        });
+      };
+    }
+    return Reflect.apply(bind, this, args);
+  };
+}
+
+function bindShared(udp: UdpState, binding: Binding, begin: (shared?: Handle) => void): void {
+  const connection = Connection.forSocket();
+  if (connection.bind(binding) === undefined) {
+    begin();
+    return;
+  }
+  sigterm?.hold();
+  let isWaiting = true;
+  connection.onMessage = (message, handle) => {
+    if (message?.kron === "leave") {
+      sigterm?.expect();
+      udp.handle?.recvStop();
+      // The time to answer what it has received.
+      setTimeout(() => connection.socket.destroy(), idleMs);
+    } else if (isWaiting) {
+      isWaiting = false;
+      connection.socket.unref();
+      afterClose(handle, () => connection.release());
+      if (udp.handle === null) return handle?.close();
+      begin(handle);
+      tellListening(connection);
+    }
+  };
 }

@@ -1,37 +1,42 @@
 /**
- * Starts the processes of one instance of an app. Each leads its own process group, which the reaper knows. The
- * supervisor reads its output, shares a channel for `process.send("ready")` and for sockets, and passes settings in its
- * environment.
+ * Starts the processes of one instance of an app, and ends them with all that they have started. Each leads its own process group, which
+ * the reaper knows. The supervisor reads its output, hears `process.send("ready")`, and passes settings in its environment.
+ *
+ * The _main_ process of an app has its runs and servers. It is the one that was started, or under a command such as `npm start` a
+ * descendant of it. It is asked to end first, so that it can still use its own children. The others are asked when it has ended.
  */
 
 import { type ChildProcess, spawn } from "node:child_process";
-import type { Server } from "node:net";
+import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { dirname, join } from "node:path";
 import type { Readable } from "node:stream";
 import { fileURLToPath } from "node:url";
 import type { Clock, Random } from "../ports.ts";
 import { randomId } from "../system/system.ts";
 import {
   type AppMessage,
+  type AppPeer,
+  type AppPeerListener,
+  type Binding,
+  type ChannelSettings,
   channelVariable,
-  isAppMessage,
-  type ReadyRule,
-  type SupervisorMessage,
 } from "./app-channel.ts";
 import type { AppSockets, BoundSocket } from "./app-sockets.ts";
 import type { ExitInfo } from "./child.ts";
 import type { ChildProcesses, ChildProcessHandle, ChildProcessListener } from "./child-driver.ts";
+import { liveGroups, poll, signalGroup } from "./descendants.ts";
 import type { Expected } from "./reaper.ts";
+import type { SuperviseSettings } from "./supervise-options.ts";
 import { packSupervision, supervisionVariable } from "./supervision.ts";
-
-const preload = fileURLToPath(new URL("./app-preload.cjs", import.meta.url));
 
 /** What `AppProcesses` needs. */
 export interface AppProcessesOptions {
-  /** Options of Node, then the script and its arguments. */
-  readonly args: readonly string[];
-  /** Whether the app counts as ready only after it reports so. */
-  readonly waitReady: boolean;
+  readonly app: SuperviseSettings;
+  readonly preload: Preload;
   readonly sockets: AppSockets;
+  /** The path of the `AppChannel`. */
+  readonly channelPath: string;
   readonly environment: NodeJS.ProcessEnv;
   readonly dataDir: string;
   readonly instance: number;
@@ -44,22 +49,15 @@ export interface AppProcessesOptions {
   /** Drains the connections of a process, by its key, or ends their attempts as lost. */
   readonly drain: (key: string) => Promise<void>;
   readonly gone: (key: string) => void;
-}
-
-/** A process of an app. */
-export interface AppProcess extends ChildProcessHandle {
-  /** The key with which it identifies itself. */
-  readonly key: string;
-  readonly startedAtMs: number;
-  /** Notes that it has reported to be ready. */
-  ready(): void;
-  /** Makes it take no more connections. Resolves when it has none left, or has ended. */
-  leave(): Promise<void>;
+  /** Whether the supervisor ends. It then asks the app to end when the runs have finished. */
+  readonly isStopping: () => boolean;
+  readonly warn: (line: string) => void;
 }
 
 /** Starts processes of one instance. */
 export class AppProcesses implements ChildProcesses {
   readonly #options: AppProcessesOptions;
+  /** Each stays until all that it has started has ended. */
   readonly #processes = new Map<string, AppProcess>();
   /** Whether the previous process reported to be ready, or listened. The next one is then expected to do so too. */
   #givesSign: boolean | undefined;
@@ -68,81 +66,335 @@ export class AppProcesses implements ChildProcesses {
     this.#options = options;
   }
 
-  /** The running process with this key. */
+  /** The process with this key. */
   find(key: string): AppProcess | undefined {
     return this.#processes.get(key);
   }
 
-  /** When the running process with this pid was started. */
-  startedAtMs(pid: number | undefined): number | undefined {
-    return [...this.#processes.values()].find((process) => process.pid === pid)?.startedAtMs;
+  /** The process with this pid. */
+  withPid(pid: number | undefined): AppProcess | undefined {
+    return [...this.#processes.values()].find((process) => process.pid === pid);
   }
 
   async drain(process: ChildProcessHandle): Promise<void> {
-    const { key, leave } = process as AppProcess;
-    await Promise.all([this.#options.drain(key), leave()]);
+    const app = process as AppProcess;
+    await Promise.all([this.#options.drain(app.key), app.leave()]);
+  }
+
+  /** Kills all processes and what they have started. */
+  force(): void {
+    for (const process of this.#processes.values()) process.killAll();
+  }
+
+  /** Resolves when nothing is left of the processes that were started until now. */
+  async whenGone(): Promise<void> {
+    await Promise.all([...this.#processes.values()].map((process) => process.endAll()));
   }
 
   spawn(listener: ChildProcessListener): AppProcess {
-    const key = randomId(this.#options.random);
-    const expected = this.#options.expect();
-    const child = this.#start(key, expected);
-    const { pid } = child;
-    const release = pid === undefined ? undefined : expected.watch(pid);
-    if (pid === undefined) expected.drop();
-    let isOver = false;
-    const channel = new AppChannel(child, this.#options.sockets);
-    const ready = (isSign: boolean): void => {
-      if (isOver) return;
-      this.#givesSign = isSign;
-      listener.ready();
-    };
-    const app: AppProcess = {
-      key,
-      pid,
-      startedAtMs: this.#options.clock.nowMs(),
-      ready: () => ready(true),
-      leave: () => channel.leave(),
-      signal: (how) => {
-        if (!isOver) end(child, how);
+    const { app, random, gone } = this.#options;
+    const { waitReady } = app.policy;
+    const key = randomId(random);
+    const process = new AppProcess(this.#options, key, listener, {
+      rule: {
+        whenListening: !waitReady,
+        whenIdle: !waitReady && this.#givesSign !== true,
+        withKron: this.#givesSign === false,
       },
-    };
-    this.#processes.set(key, app);
-    const exited = (exit: ExitInfo): void => {
-      if (isOver) return;
-      isOver = true;
-      // Its remaining child processes must not continue without it.
-      if (pid !== undefined) killGroup(pid);
-      release?.();
-      channel.close();
-      this.#processes.delete(key);
-      this.#options.gone(key);
-      listener.exited(exit);
-    };
-    child.once("exit", (code, signal) => {
-      exited({ code: code ?? undefined, signal: signal ?? undefined, isFailure: code !== 0 });
+      noteSign: (isSign) => {
+        this.#givesSign = isSign;
+      },
+      socketsNeeded: () => Math.max(...[...this.#processes.values()].map(({ servedCount }) => servedCount)),
+      gone: () => {
+        this.#processes.delete(key);
+        gone(key);
+        for (const other of this.#processes.values()) other.checkReady();
+      },
     });
-    child.once("error", (error) => {
-      // The same event reports signals that could not be sent, and a broken channel.
-      if (pid === undefined) exited({ code: undefined, signal: undefined, error, isFailure: true });
-    });
+    this.#processes.set(key, process);
+    return process;
+  }
+}
+
+/** What a process needs of its instance. */
+interface Instance {
+  readonly rule: Pick<ChannelSettings, "whenListening" | "whenIdle" | "withKron">;
+  /** The process reported to be ready or listened, or it is only idle. */
+  noteSign(isSign: boolean): void;
+  /** On how many shared sockets the process listens that this one replaces. */
+  socketsNeeded(): number;
+  /** Nothing is left of the process. */
+  gone(): void;
+}
+
+/** The state of one connection. */
+interface Peer {
+  readonly connection: AppPeer;
+  isLoading: boolean;
+  /** Set if it is from a main process. */
+  pid?: number;
+  shared?: { readonly binding: Binding; readonly socket: BoundSocket } | undefined;
+  isListening: boolean;
+}
+
+/** A SIGTERM to all processes reaches the supervisor within this time. After it, the signal was for the app alone. */
+const signalMs = 250;
+/** The time for a command to end by itself after its main process, and to pass on the last output. */
+const commandEndMs = 1_000;
+/** How long to wait for processes that were killed. */
+const killedMsMax = 5_000;
+const lastOutputBytes = 8_192;
+/** What programs print when another process has what they need. */
+const blockedPattern =
+  /EADDRINUSE|EBUSY|EEXIST|EISCONN|(?<![a-z/-])lock(ed|file)?(?![a-z.-])|in use|\bbusy\b|already running|another (process|instance)/i;
+const codeErrorPattern = /^(Syntax|Reference|Type)Error|MODULE_NOT_FOUND/m;
+
+/** A process of an app, with all that it starts. */
+export class AppProcess implements ChildProcessHandle {
+  /** The key with which it identifies itself. */
+  readonly key: string;
+  readonly startedAtMs: number;
+  readonly #options: AppProcessesOptions;
+  readonly #listener: ChildProcessListener;
+  readonly #instance: Instance;
+  readonly #child: ChildProcess;
+  readonly #mark: string;
+  readonly #release: () => void;
+  readonly #peers = new Set<Peer>();
+  readonly #exited: Promise<void>;
+  #readiness: "starting" | "lacks-sockets" | "ready" = "starting";
+  #left: Promise<void> | undefined;
+  #whenLeft: () => void = () => undefined;
+  #isAskedToEnd = false;
+  #hasExited = false;
+  #ended: Promise<void> | undefined;
+  #lastOutput: Buffer = Buffer.alloc(0);
+
+  constructor(options: AppProcessesOptions, key: string, listener: ChildProcessListener, instance: Instance) {
+    this.key = key;
+    this.startedAtMs = options.clock.nowMs();
+    this.#options = options;
+    this.#listener = listener;
+    this.#instance = instance;
+    const expected = options.expect();
+    [, this.#mark] = expected.variable;
+    const child = this.#start(expected);
+    this.#child = child;
+    this.#release = child.pid === undefined ? expected.drop : expected.watch(child.pid);
     child.on("message", (message) => {
-      if (message === "ready") ready(true);
-      if (!isAppMessage(message)) return;
-      if (message.kron === "up") ready(false);
-      else if (message.kron !== "listening") channel.take(message);
-      else if (message.isReady) ready(true);
+      if (message === "ready") this.ready();
     });
-    return app;
+    this.#exited = new Promise<ExitInfo>((resolve) => {
+      child.once("exit", (code, signal) => {
+        resolve({ code: code ?? undefined, signal: signal ?? undefined, isFailure: code !== 0 });
+      });
+      child.on("error", (error) => {
+        // The same event reports signals that could not be sent, and a broken channel.
+        if (child.pid === undefined) resolve({ code: undefined, signal: undefined, error, isFailure: true });
+      });
+    }).then((exit) => this.#noteExit(exit));
   }
 
-  #start(key: string, expected: Expected): ChildProcess {
-    const { args, environment, dataDir, instance, output } = this.#options;
-    const [markName, mark] = expected.variable;
-    const child = spawn(process.execPath, ["--require", preload, ...args], {
+  /** The id of its main process. */
+  get pid(): number | undefined {
+    return this.#mains()[0]?.pid ?? this.#child.pid;
+  }
+
+  /** Whether the process has ended, and only what it has started is left. */
+  get hasExited(): boolean {
+    return this.#hasExited;
+  }
+
+  /** On how many shared sockets it listens, if it is the one that serves its instance. Otherwise 0. */
+  get servedCount(): number {
+    const serves = this.#readiness === "ready" && this.#left === undefined && !this.#isAskedToEnd && !this.#hasExited;
+    return serves ? this.#listening().length : 0;
+  }
+
+  /** Notes that it has reported to be ready, or with `isSign` false, that it is idle. */
+  ready(isSign = true): void {
+    if (this.#hasExited) return;
+    if (isSign || this.#readiness === "starting") this.#instance.noteSign(isSign);
+    if (this.#readiness === "starting") this.#readiness = "lacks-sockets";
+    this.checkReady();
+  }
+
+  /** A process that replaces another is ready only when it also listens on as many sockets. */
+  checkReady(): void {
+    if (this.#readiness !== "lacks-sockets" || this.#hasExited) return;
+    if (this.#listening().length < this.#instance.socketsNeeded()) return;
+    this.#readiness = "ready";
+    this.#listener.ready();
+  }
+
+  /** Makes it take no more connections. Resolves when it has none left, or has ended. */
+  leave(): Promise<void> {
+    this.#left ??= new Promise((resolve) => {
+      this.#whenLeft = resolve;
+      for (const { connection } of this.#listening()) connection.send({ kron: "leave" });
+      if (this.#listening().length === 0) resolve();
+    });
+    return this.#left;
+  }
+
+  /** Asks the main process to end, or kills it. The others get their own time after that. */
+  signal(how: "term" | "kill"): void {
+    const mains = this.#mains();
+    if (how === "term") {
+      this.#isAskedToEnd = true;
+      for (const { connection } of mains) connection.send({ kron: "end" });
+      if (mains.length === 0) this.#child.kill("SIGTERM");
+    } else if (this.#options.app.isCommand) this.killAll();
+    else this.#child.kill("SIGKILL");
+  }
+
+  /** Kills it with all that it has started. */
+  killAll(): void {
+    for (const group of this.#groups()) signalGroup(group, "SIGKILL");
+    this.#child.kill("SIGKILL");
+  }
+
+  /** For a process that has exited or was asked to end: resolves when nothing is left of it. */
+  async endAll(): Promise<void> {
+    if (this.#hasExited) this.signal("term");
+    await this.#exited;
+    await this.#ended;
+  }
+
+  /** Takes a connection of one of its threads. */
+  accept(connection: AppPeer): AppPeerListener {
+    const peer: Peer = { connection, isLoading: false, isListening: false };
+    this.#peers.add(peer);
+    return {
+      message: (message) => this.#take(peer, message),
+      closed: () => {
+        this.#peers.delete(peer);
+        this.#releaseSocket(peer, "ended");
+        // The command may not end by itself, as with a tool that waits for changes.
+        const wasLastMain = peer.pid !== undefined && peer.pid !== this.#child.pid && this.#mains().length === 0;
+        if (wasLastMain && this.#isAskedToEnd)
+          this.#options.clock.wakeAfter(commandEndMs, () => this.#child.kill("SIGTERM"), false);
+      },
+    };
+  }
+
+  #take(peer: Peer, message: AppMessage): void {
+    switch (message.kron) {
+      case "loading":
+      case "up":
+        peer.isLoading = message.kron === "loading";
+        if (![...this.#peers].some(({ isLoading }) => isLoading)) this.ready(false);
+        break;
+      case "main":
+        peer.pid = message.pid;
+        break;
+      case "signalled":
+        this.#noteSignal(peer);
+        break;
+      case "bind":
+        this.#bind(peer, message.binding);
+        break;
+      case "take":
+        peer.connection.send({ kron: "socket" }, peer.shared?.socket);
+        break;
+      case "listening":
+        peer.isListening = peer.shared !== undefined;
+        if (peer.isListening && this.#left !== undefined) peer.connection.send({ kron: "leave" });
+        if (message.isReady) this.ready();
+        else this.checkReady();
+        break;
+      default:
+        // A process that was asked to leave is followed by another.
+        this.#releaseSocket(peer, this.#left === undefined ? "closed" : "ended");
+    }
+  }
+
+  #noteSignal({ connection }: Peer): void {
+    const { clock, isStopping } = this.#options;
+    const pass = (): void => {
+      if (this.#isAskedToEnd || !isStopping()) connection.send({ kron: "end" });
+    };
+    if (this.#isAskedToEnd) pass();
+    else clock.wakeAfter(signalMs, pass, false);
+  }
+
+  #bind(peer: Peer, binding: Binding): void {
+    // A second server of the same app on the same port must fail.
+    const isTaken = [...this.#peers].some(({ shared }) => String(shared?.binding) === String(binding));
+    const socket = isTaken ? undefined : this.#options.sockets.use(binding);
+    if (socket === undefined) {
+      peer.connection.close();
+      return;
+    }
+    const address = {};
+    socket.getsockname?.(address);
+    peer.shared = { binding, socket };
+    peer.connection.send({ kron: "bound", address });
+  }
+
+  #releaseSocket(peer: Peer, why: "closed" | "ended"): void {
+    if (peer.shared !== undefined) this.#options.sockets.release(peer.shared.binding, why);
+    peer.shared = undefined;
+    peer.isListening = false;
+    if (this.#listening().length === 0) this.#whenLeft();
+  }
+
+  #mains(): Peer[] {
+    return [...this.#peers].filter(({ pid }) => pid !== undefined);
+  }
+
+  #listening(): Peer[] {
+    return [...this.#peers].filter(({ isListening }) => isListening);
+  }
+
+  #groups(): number[] {
+    return this.#child.pid === undefined ? [] : liveGroups(this.#child.pid, this.#mark);
+  }
+
+  async #noteExit(exit: ExitInfo): Promise<void> {
+    this.#hasExited = true;
+    this.#ended = this.#endOthers();
+    // After a crash the next process starts at once. After a planned end it may need what the others still hold.
+    if (this.#isAskedToEnd) await this.#ended;
+    const output = this.#lastOutput.toString("utf8");
+    this.#listener.exited({ ...exit, isBlocked: blockedPattern.test(output) && !codeErrorPattern.test(output) });
+  }
+
+  /** Asks what the process has left behind to end, and kills it after the time that the process had. */
+  async #endOthers(): Promise<void> {
+    const { clock, app, instance, warn } = this.#options;
+    const groups = this.#groups();
+    const areGone = (): boolean => this.#groups().length === 0;
+    for (const group of groups) signalGroup(group, "SIGTERM");
+    if (groups.length > 0 && !(await poll(clock, app.policy.stopTimeoutMs, areGone))) {
+      warn(`processes that app-${instance} has started did not end when asked, and are killed`);
+      this.killAll();
+      await poll(clock, killedMsMax, areGone);
+    }
+    this.#release();
+    for (const { connection } of this.#peers) connection.close();
+    this.#instance.gone();
+  }
+
+  #start({ variable: [markName, mark] }: Expected): ChildProcess {
+    const { app, preload, channelPath, environment, dataDir, instance, output } = this.#options;
+    const { key } = this;
+    const nodeArgs = ["--require", preload.path(), ...app.nodeArgs];
+    const parentPid = app.isCommand ? null : process.pid;
+    const channel: ChannelSettings = { ...this.#instance.rule, path: channelPath, key, parentPid };
+    // Only a variable reaches the Node processes of a command. Node reads double quotes and backslashes in it.
+    const nodeOptions = [
+      environment.NODE_OPTIONS ?? "",
+      ...nodeArgs.map((arg) => `"${arg.replace(/["\\]/g, "\\$&")}"`),
+    ];
+    const [program, ...args] = app.isCommand ? [app.script] : [process.execPath, ...nodeArgs, app.script];
+    const child = spawn(program, [...args, ...app.args], {
+      cwd: app.workingDirectory,
       env: {
         ...environment,
-        [channelVariable]: JSON.stringify(this.#readyRule()),
+        ...(app.isCommand && { NODE_OPTIONS: nodeOptions.join(" ").trim() }),
+        PWD: app.workingDirectory,
+        [channelVariable]: JSON.stringify(channel),
         [supervisionVariable]: packSupervision({ dataDir, instance, key }),
         [markName]: mark,
       },
@@ -151,86 +403,41 @@ export class AppProcesses implements ChildProcesses {
       detached: true,
       stdio: ["ignore", "pipe", "pipe", "ipc"],
     });
-    // Missing when the process could not be started.
-    if (child.stdout !== null) output("stdout", child.stdout);
-    if (child.stderr !== null) output("stderr", child.stderr);
+    for (const name of ["stdout", "stderr"] as const) {
+      const stream = child[name];
+      // Missing when the process could not be started.
+      if (!stream) continue;
+      output(name, stream);
+      stream.on("data", (bytes: Buffer) => {
+        if (this.#readiness !== "ready")
+          this.#lastOutput = Buffer.concat([this.#lastOutput, bytes]).subarray(-lastOutputBytes);
+      });
+    }
     return child;
   }
-
-  #readyRule(): ReadyRule {
-    const { waitReady } = this.#options;
-    const withKron = this.#givesSign === false;
-    return { whenListening: !waitReady, whenIdle: !waitReady && this.#givesSign !== true, withKron };
-  }
 }
 
-/** The messages about sockets with one process. */
-class AppChannel {
-  readonly #child: ChildProcess;
-  readonly #sockets: AppSockets;
-  readonly #used: string[] = [];
-  #left: Promise<void> | undefined;
-  #whenLeft: () => void = () => undefined;
+/** The file that Node loads into an app. A deployment may delete the release that Kron was started from; a copy is used then. */
+export class Preload {
+  readonly #original = fileURLToPath(new URL("./app-preload.cjs", import.meta.url));
+  readonly #text = readFileSync(this.#original);
+  #copy: string | undefined;
 
-  constructor(child: ChildProcess, sockets: AppSockets) {
-    this.#child = child;
-    this.#sockets = sockets;
+  path(): string {
+    if (existsSync(this.#original)) return this.#original;
+    try {
+      if (this.#copy !== undefined && existsSync(this.#copy)) return this.#copy;
+      this.#copy = join(mkdtempSync(join(tmpdir(), "kron-")), "app-preload.cjs");
+      writeFileSync(this.#copy, this.#text);
+      return this.#copy;
+    } catch {
+      // The app then fails at its start, and names the missing file.
+      return this.#original;
+    }
   }
 
-  take(message: AppMessage): void {
-    if (message.kron === "left") this.#whenLeft();
-    // A process that was asked to leave is followed by another.
-    if (message.kron === "closed") this.#release(message.key, this.#left === undefined ? "closed" : "ended");
-    if (message.kron !== "bind") return;
-    const { key, binding } = message;
-    const socket = this.#sockets.use(key, binding);
-    if (socket !== undefined) this.#used.push(key);
-    this.#send({ kron: "socket", key }, socket);
-  }
-
-  leave(): Promise<void> {
-    if (this.#used.length === 0) return Promise.resolve();
-    this.#left ??= new Promise((resolve) => {
-      this.#whenLeft = resolve;
-      this.#send({ kron: "leave" });
-    });
-    return this.#left;
-  }
-
-  /** Releases its sockets after the process has ended. */
+  /** Removes the copy. */
   close(): void {
-    this.#whenLeft();
-    for (const key of [...this.#used]) this.#release(key, "ended");
-  }
-
-  #release(key: string, why: "closed" | "ended"): void {
-    const at = this.#used.indexOf(key);
-    if (at === -1) return;
-    this.#used.splice(at, 1);
-    this.#sockets.release(key, why);
-  }
-
-  #send(message: SupervisorMessage, socket?: BoundSocket): void {
-    // A disconnected process has ended or is about to. Its exit is handled elsewhere.
-    if (this.#child.connected) this.#child.send(message, socket as unknown as Server | undefined, () => undefined);
-  }
-}
-
-/** Asks the process to end, and leaves its child processes to it; or kills it with all of them. */
-function end(child: ChildProcess, how: "term" | "kill"): void {
-  if (how === "term" || child.pid === undefined) child.kill("SIGTERM");
-  else if (!killGroup(child.pid)) child.kill("SIGKILL");
-}
-
-/** Kills a process group. False when there was none. */
-function killGroup(pid: number): boolean {
-  // Windows has no process groups.
-  if (process.platform === "win32") return false;
-  try {
-    process.kill(-pid, "SIGKILL");
-    return true;
-  } catch {
-    // The group has ended.
-    return false;
+    if (this.#copy !== undefined) rmSync(dirname(this.#copy), { recursive: true, force: true });
   }
 }

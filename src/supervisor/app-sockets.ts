@@ -6,12 +6,14 @@
  * end; the spare name is used to restore it.
  */
 
-import { linkSync, rmSync, statSync } from "node:fs";
+import { createSocket } from "node:dgram";
+import { linkSync, rmSync, statSync, unlinkSync } from "node:fs";
 import net from "node:net";
+import { relative } from "node:path";
 import type { CancelWait, Clock } from "../ports.ts";
 import type { Binding } from "./app-channel.ts";
 
-/** A socket as `process.send` passes it on. */
+/** A socket as Node has it inside, and as the channel passes it on. */
 export interface BoundSocket {
   close(): void;
   /** Missing for Unix sockets. */
@@ -32,10 +34,12 @@ const { _createServerHandle: bind } = net as unknown as { readonly _createServer
 
 /** How long connections wait when no process accepts them and none is starting. Then they are refused. */
 const unusedMs = 5_000;
+const pathBytesMax = process.platform === "linux" ? 107 : 103;
 
 interface Shared {
   /** -1 for a Unix socket. */
   readonly port: number;
+  readonly isUdp: boolean;
   /** The file of a Unix socket. */
   readonly path: string | undefined;
   readonly socket: BoundSocket;
@@ -56,14 +60,16 @@ export class AppSockets {
   }
 
   /** The socket of a binding, with one more user; undefined when it cannot be bound. */
-  use(key: string, binding: Binding): BoundSocket | undefined {
+  use(binding: Binding): BoundSocket | undefined {
+    const key = JSON.stringify(binding);
     let shared = this.#sockets.get(key);
     if (shared === undefined) {
-      const [, port] = binding;
+      const [address, port, type, flags] = binding;
       // After a restart, an app may bind the same port with other options.
       for (const [other, { port: taken, users }] of this.#sockets)
-        if (taken === port && port > 0 && users === 0) this.#close(other);
-      shared = port === -1 ? bindPath(binding) : bindPort(binding);
+        if (taken === port && port > 0 && users === 0 && typeof type === "number") this.#close(other);
+      if (typeof type !== "number") shared = bindUdp(address, port, type, flags);
+      else shared = port === -1 ? bindPath(address ?? "") : bindPort(address, port, type, flags);
       if (shared === undefined) return undefined;
       this.#sockets.set(key, shared);
     }
@@ -74,12 +80,14 @@ export class AppSockets {
   }
 
   /** Removes one user: a process that closed its server, or one that has ended or will end, and may be replaced. */
-  release(key: string, why: "closed" | "ended"): void {
+  release(binding: Binding, why: "closed" | "ended"): void {
+    const key = JSON.stringify(binding);
     const shared = this.#sockets.get(key);
     if (shared === undefined) return;
     shared.users -= 1;
     if (shared.users > 0) restoreFile(shared);
-    else if (why === "closed") this.#close(key);
+    // A UDP socket keeps the groups that an app has joined, and the next process could not join them.
+    else if (why === "closed" || shared.isUdp) this.#close(key);
     else this.#closeLater(key, shared);
   }
 
@@ -107,22 +115,44 @@ export class AppSockets {
   }
 }
 
-function bindPort([address, port, addressType, flags]: Binding): Shared | undefined {
+function bindPort(address: string | null, port: number, addressType: number, flags: number): Shared | undefined {
   const socket = bind(address, port, addressType, undefined, flags);
   if (typeof socket === "number") return undefined;
   // libuv reports a port in use only on listen(). Without this check the socket would listen on a random port.
   const name: { port?: number } = {};
   socket.getsockname?.(name);
-  if (port === 0 || name.port === port) return newShared(name.port ?? port, undefined, socket);
+  if (name.port === port) return newShared(port, undefined, socket);
   socket.close();
   return undefined;
 }
 
-function bindPath([path, port, addressType]: Binding): Shared | undefined {
-  if (path === null) return undefined;
+/** The `bind` of a UDP socket would also receive. That of its handle does not. */
+function bindUdp(address: string | null, port: number, type: "udp4" | "udp6", flags: number): Shared | undefined {
+  const owner = createSocket(type);
+  const symbol = Object.getOwnPropertySymbols(owner).find(({ description }) => description === "state symbol");
+  const socket: (BoundSocket & { bind(...args: unknown[]): number }) | undefined =
+    symbol && Reflect.get(owner, symbol).handle;
+  if (socket?.bind(address, port, flags) === 0) return { ...newShared(port, undefined, socket), isUdp: true };
+  owner.close();
+  return undefined;
+}
+
+function bindPath(name: string): Shared | undefined {
+  const [port, addressType] = [-1, -1];
+  // An abstract name has no file.
+  if (name.startsWith("\0")) {
+    const socket = bind(name, port, addressType, undefined);
+    return typeof socket === "number" ? undefined : newShared(port, undefined, socket);
+  }
+  const path = shortPath(name);
+  if (Buffer.byteLength(path) >= pathBytesMax) return undefined;
   const spare = spareName(path);
-  // Left by a supervisor that was killed.
-  rmSync(spare, { force: true });
+  try {
+    // Left by a supervisor that was killed.
+    unlinkSync(spare);
+  } catch {
+    // There is none, or the next call fails too.
+  }
   const socket = bind(spare, port, addressType, undefined);
   if (typeof socket === "number") return undefined;
   try {
@@ -136,7 +166,12 @@ function bindPath([path, port, addressType]: Binding): Shared | undefined {
 }
 
 function newShared(port: number, path: string | undefined, socket: BoundSocket): Shared {
-  return { port, path, socket, users: 0, cancelClose: undefined };
+  return { port, isUdp: false, path, socket, users: 0, cancelClose: undefined };
+}
+
+/** The path of a socket is limited, so a long one is taken from the working directory. */
+function shortPath(path: string): string {
+  return Buffer.byteLength(path) < pathBytesMax ? path : relative(".", path);
 }
 
 function spareName(path: string): string {

@@ -128,9 +128,10 @@ export class ChildDriver {
     return this.#renew({ kind: "restartAsked" });
   }
 
-  /** Reports that the process takes more memory than allowed. */
-  noteMemoryHigh(bytes: number): void {
-    this.#step({ kind: "memoryHigh", bytes });
+  /** Reports that the process takes more memory than allowed. If it is ready, this is a `reload`; resolves with its error, if any. */
+  async noteMemoryHigh(bytes: number): Promise<unknown> {
+    if (this.state !== "ready") return undefined;
+    return this.#renew({ kind: "memoryHigh", bytes }).catch((error: unknown) => error);
   }
 
   #renew(event: ChildEvent): Promise<void> {
@@ -273,8 +274,16 @@ export class ChildDriver {
 
   #rejectReloads(report: ChildReport): void {
     if (this.#reloads.length === 0) return;
+    const reason = report.what === "reload-failed" ? report.reason : undefined;
+    const isBlocked = reason?.kind === "exited" && reason.exit.isBlocked === true;
+    const advice = isBlocked
+      ? ". If two of its processes cannot run at the same time, use `kron restart`"
+      : reason?.kind === "not-ready"
+        ? ". If it now listens on fewer ports than before, use `kron restart`"
+        : "";
     const error = new KronError("KRON_APP_FAILED", `The app did not become ready: ${whyNot(report)}`, {
-      hint: "See its output in logs/app.log",
+      hint: `See its output in logs/app.log${advice}`,
+      details: { isBlocked },
     });
     for (const { reject } of this.#reloads.splice(0)) reject(error);
   }
@@ -324,6 +333,8 @@ export function reportText(instance: number, report: ChildReport, pid: number | 
       return `${who} is ready, and has replaced the previous one`;
     case "reload-failed":
       return `app-${instance} was not reloaded: ${whyNotReplaced(report.reason)}`;
+    case "restart-instead":
+      return `${who} is restarted instead`;
     case "killed":
       return `${who} did not end when asked, and is killed`;
     case "failed":

@@ -9,6 +9,8 @@ export interface ExitInfo {
   readonly error?: Error | undefined;
   /** Anything but an exit with code 0. */
   readonly isFailure: boolean;
+  /** Whether its last output says that another process has something that it needs, such as a lock. */
+  readonly isBlocked?: boolean | undefined;
 }
 
 /** The state of a child. `goal`: what follows after the ending process has exited. */
@@ -63,6 +65,8 @@ export type ChildReport =
   | { readonly what: "memory-high"; readonly bytes: number }
   | { readonly what: "reloaded" }
   | { readonly what: "reload-failed"; readonly reason: ReloadFailure }
+  /** After a reload that failed: the process is ended first. */
+  | { readonly what: "restart-instead" }
   /** The process did not end within the stop timeout and is killed. */
   | { readonly what: "killed" }
   | { readonly what: "failed"; readonly reason: "too-often" | "not-to-be-restarted" }

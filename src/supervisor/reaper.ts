@@ -21,6 +21,9 @@ export interface ReaperParts {
   readonly graceMs?: number | undefined;
 }
 
+/** A process of a supervised app, or one that executes commands or modules. */
+export type ChildKind = "app" | "target";
+
 /** A process about to be started. Call either `watch` or `drop`, directly after the start. */
 export interface Expected {
   /** A variable for the environment of the process. */
@@ -31,7 +34,8 @@ export interface Expected {
   drop(): void;
 }
 
-const graceMsDefault = 5_000;
+/** From SIGTERM to SIGKILL, in milliseconds. */
+export const graceMsDefault = 5_000;
 /** A shell that ended sooner than this is not restarted at once. */
 const lifeMsMin = 1_000;
 
@@ -64,18 +68,29 @@ export class Reaper {
     return this.#shell?.pid;
   }
 
-  /** Announces a process. It is then found even if this process is killed before it can report the group. */
-  expect(): Expected {
-    const mark = randomId(this.#random);
+  /**
+   * Announces a process. It is then found even if this process is killed before it can report the group. Of an app, the reaper
+   * also ends the descendants that have left the group.
+   */
+  expect(kind: ChildKind = "target"): Expected {
+    const mark = `${markPrefix(process.pid, kind)}${randomId(this.#random)}`;
+    const drop = (): void => {
+      this.#marks.delete(mark);
+      this.#send(`! ${mark}\n`);
+    };
     this.#marks.add(mark);
     this.#send(`? ${mark}\n`);
     return {
       variable: [markVariable, mark],
-      watch: (pgid) => this.#watch(pgid, mark),
-      drop: () => {
-        this.#marks.delete(mark);
-        this.#send(`! ${mark}\n`);
+      watch: (pgid) => {
+        if (kind === "target") return this.#watch(pgid, mark);
+        const release = this.watch(pgid);
+        return () => {
+          release();
+          drop();
+        };
       },
+      drop,
     };
   }
 
@@ -174,8 +189,13 @@ export class Reaper {
   }
 }
 
-/** The variable that carries the mark of a process. */
-const markVariable = "KRON_SPAWN_MARK";
+/** The variable that carries the mark of a process. Its descendants inherit it. */
+export const markVariable = "KRON_SPAWN_MARK";
+
+/** How the marks begin that the process `ownerPid` gives. */
+export function markPrefix(ownerPid: number, kind: ChildKind): string {
+  return `${ownerPid}-${kind}-`;
+}
 
 /**
  * The script of the reaper: a POSIX shell that stores process groups while its owner lives, and ends them when its
@@ -185,7 +205,7 @@ const markVariable = "KRON_SPAWN_MARK";
  * [<mark>]` it was, as leader of this group; `- <pgid>` the group has ended.
  *
  * An owner that is killed between the start of a process and its `+` leaves only a mark. Where `/proc` exists, the
- * script finds the process by the mark in its environment. Its input closes only after the new process has loaded its
+ * script finds the groups of all processes with the mark in their environment. Its input closes only after the new process has loaded its
  * program, as until then the process has a copy of the pipe. The second search covers a kernel that is still loading
  * it.
  */
@@ -201,10 +221,13 @@ without() {
 }
 seek() {
   for mark in $marks; do
-    for environ in /proc/[0-9]*/environ; do
-      grep -q "${markVariable}=$mark" "$environ" 2>/dev/null || continue
-      pid=\${environ#/proc/}
-      groups="$groups\${pid%/environ} "
+    for environ in $(grep -l "${markVariable}=$mark" /proc/[0-9]*/environ 2>/dev/null); do
+      read -r stat 2>/dev/null < "\${environ%environ}stat" || continue
+      set -- \${stat##*) }
+      case $groups in
+        *" $3 "*) ;;
+        *) if [ "$3" -gt 1 ]; then groups="$groups$3 "; fi ;;
+      esac
     done
   done
 }

@@ -1,12 +1,13 @@
 /** Reads the options of `kron supervise`: texts from the command line in, settings out. */
 
 import { availableParallelism } from "node:os";
-import { resolve } from "node:path";
+import { basename, resolve } from "node:path";
 import { KronError } from "../core/errors.ts";
 import { optionError, readChoice, readCount, readText } from "../core/options/option-reader.ts";
 import { readByteSize } from "../core/options/target-options.ts";
 import { parseDuration } from "../core/time/duration.ts";
 import { type ChildPolicy, defaultChildPolicy, restartPolicies } from "./child-policy.ts";
+import { linkedDirectory, resolveLinked } from "./linked-directory.ts";
 
 /** The options as given; all except flags are texts. */
 export interface SuperviseOptions {
@@ -26,8 +27,12 @@ export interface SuperviseOptions {
 
 /** How an app is supervised. */
 export interface SuperviseSettings {
-  /** The absolute path of the app's entry. */
+  /** The absolute path of the app's entry, or the program of a command. Links are not resolved. */
   readonly script: string;
+  /** Whether the app is a command that starts Node, such as `npm start`. */
+  readonly isCommand: boolean;
+  /** Where each process starts. Links are not resolved. */
+  readonly workingDirectory: string;
   readonly args: readonly string[];
   /** Options of Node itself. */
   readonly nodeArgs: readonly string[];
@@ -41,6 +46,7 @@ export interface SuperviseSettings {
   readonly policy: ChildPolicy;
 }
 
+const commands = ["npm", "npx", "pnpm", "yarn", "node"];
 const instancesMax = 64;
 const timeoutMsMax = 86_400_000;
 const restartsMax = 1_000_000;
@@ -54,15 +60,19 @@ export function readSuperviseOptions(
   options: SuperviseOptions,
   node: { readonly version: string; readonly stripsTypes: boolean },
 ): SuperviseSettings {
-  const path = resolve(readText(script, "the app", pathCharsMax));
+  const workingDirectory = linkedDirectory(readText(script, "the app", pathCharsMax));
+  const isCommand = commands.includes(basename(script));
+  const path = isCommand ? script : resolveLinked(workingDirectory, script);
   const watchPaths = options.watchPath ?? [];
   const isWatched = options.watch === true || watchPaths.length > 0;
   return {
     script: path,
+    isCommand,
+    workingDirectory,
     args,
     nodeArgs: [...typescriptArgs(path, options.nodeArg ?? [], node), ...(options.nodeArg ?? [])],
     instances: options.instances === undefined ? 1 : readInstances(options.instances),
-    watchPaths: isWatched ? readWatchPaths(path, watchPaths) : undefined,
+    watchPaths: isWatched ? readWatchPaths(isCommand ? workingDirectory : resolve(path, ".."), watchPaths) : undefined,
     watchIgnore: readWatchIgnore(options.watchIgnore ?? [], isWatched),
     maxMemoryBytes: options.maxMemory === undefined ? undefined : readMemory(options.maxMemory),
     policy: readPolicy(options),
@@ -86,8 +96,8 @@ function readPolicy(options: SuperviseOptions): ChildPolicy {
   };
 }
 
-function readWatchPaths(script: string, paths: readonly string[]): readonly string[] {
-  if (paths.length === 0) return [resolve(script, "..")];
+function readWatchPaths(folder: string, paths: readonly string[]): readonly string[] {
+  if (paths.length === 0) return [folder];
   return paths.map((path) => resolve(readText(path, "--watch-path", pathCharsMax)));
 }
 

@@ -31,6 +31,13 @@ export function takeSupervision(environment: NodeJS.ProcessEnv): Supervision | u
   return { dataDir, instance, key };
 }
 
+/** As `takeSupervision` for this process. Also tells the code that the supervisor has loaded into it that it may have runs. */
+export function joinSupervision(): Supervision | undefined {
+  const supervision = takeSupervision(process.env);
+  if (supervision !== undefined) (process as NodeJS.EventEmitter).emit(Symbol.for("kron.loaded"));
+  return supervision;
+}
+
 /** Removes a variable from `environment` and parses its JSON; undefined if that is not possible. */
 export function takeVariable(environment: NodeJS.ProcessEnv, name: string): unknown {
   const text = environment[name];

@@ -92,7 +92,7 @@ export class Watching {
       const bytes = await residentBytes(pid);
       const nowMs = this.#options.runtime.clock.monotonicMs();
       if (bytes !== undefined && this.#guards[instance]?.isTooMuch(pid, bytes, nowMs) === true && !this.#isStopped) {
-        this.#instances.noteMemoryHigh(instance, bytes);
+        this.#instances.noteMemoryHigh(instance, bytes, this.#options.app.maxMemoryBytes ?? 0);
       }
     }
     if (!this.#isStopped) this.#lookLater();

@@ -1,4 +1,5 @@
 import * as assert from "uvu/assert";
+import type { KronError } from "../../src/core/errors.ts";
 import { AppInstances } from "../../src/supervisor/app-instances.ts";
 import type { ExitInfo } from "../../src/supervisor/child.ts";
 import {
@@ -98,10 +99,39 @@ test("an instance that is given up is remembered", async () => {
 
 test("memory of an instance that is too much has it reloaded", async () => {
   const rig = await Rig.ready(2);
-  rig.instances.noteMemoryHigh(1, 300 * 1024 ** 2);
+  rig.instances.noteMemoryHigh(1, 300 * 1024 ** 2, 200 * 1024 ** 2);
   await rig.settle();
   assert.equal(rig.counts(), [1, 2]);
   assert.ok(rig.told.some((line) => line.includes("app-1 (pid 101) takes 300 MiB")));
+});
+
+test("an instance with too much memory is restarted if it cannot be reloaded, or takes twice the limit", async () => {
+  const signalsAfter = async (bytes: number, isBlocked: boolean): Promise<string[]> => {
+    const rig = await Rig.ready(1);
+    const [old = []] = rig.signals();
+    rig.instances.noteMemoryHigh(0, bytes, 100);
+    await rig.exit(0, { code: 1, signal: undefined, isFailure: true, isBlocked });
+    return old;
+  };
+  assert.equal(await signalsAfter(101, true), ["term"]);
+  assert.equal(await signalsAfter(199, false), []);
+  assert.equal(await signalsAfter(200, false), ["term"]);
+});
+
+test("a reload ends the old process first only if it may, and the new one cannot run beside it", async () => {
+  const after = async (mayRestart: boolean, isBlocked: boolean): Promise<string> => {
+    const rig = await Rig.ready(1);
+    const [old = []] = rig.signals();
+    let hint = "";
+    rig.instances.reload(mayRestart).catch((error: KronError) => {
+      hint = error.hint?.includes("kron restart") ? "restart it" : "see the log";
+    });
+    await rig.exit(0, { code: 1, signal: undefined, isFailure: true, isBlocked });
+    return `${old}${hint}`;
+  };
+  assert.is(await after(true, true), "term");
+  assert.is(await after(true, false), "see the log");
+  assert.is(await after(false, true), "restart it");
 });
 
 test("reportText() has a line for everything", () => {

@@ -202,8 +202,8 @@ test("force() kills all processes, including replaced ones", async () => {
 
 test("noteMemoryHigh() reloads, once", async () => {
   const rig = await ready();
-  rig.driver.noteMemoryHigh(5_000);
-  rig.driver.noteMemoryHigh(6_000);
+  void rig.driver.noteMemoryHigh(5_000);
+  void rig.driver.noteMemoryHigh(6_000);
   assert.is(rig.processes.length, 2);
   assert.is(rig.driver.state, "reloading");
 });

@@ -1,7 +1,10 @@
 /** Apps that listen on a port: instances share it, and a reload refuses no connections. */
 
+import { createSocket } from "node:dgram";
+import { once } from "node:events";
 import { readdirSync, statSync, writeFileSync } from "node:fs";
 import { createServer, get } from "node:http";
+import { connect } from "node:http2";
 import type { AddressInfo } from "node:net";
 import { dirname, join } from "node:path";
 import * as assert from "uvu/assert";
@@ -60,35 +63,36 @@ test("kron restart loses no request, though no process listens for a while", asy
   await supervised.stop();
 });
 
-test("instances share a Unix socket and port 0, also when each removes the file first, and after a reload", async () => {
+test("instances share a Unix socket, also when each removes the file first, and after a reload; port 0 is their own", async () => {
   const path = join(scratchDirectory(), "app.sock");
   const supervised = startApp(
-    `import { rmSync } from "node:fs";
+    `import { existsSync, rmSync } from "node:fs";
     rmSync(${JSON.stringify(path)}, { force: true });
     const answer = (request, response) => response.end(String(process.pid));
     http.createServer(answer).listen({ path: ${JSON.stringify(path)}, readableAll: true, writableAll: true });
-    const any = http.createServer(answer).listen(0, () => console.log("port", any.address().port));`,
+    console.log("is there", existsSync(${JSON.stringify(path)}));
+    console.log("port", http.createServer(answer).listen(0).address().port, process.pid);`,
     ["-i", "2"],
   );
   for (const name of ["app-0", "app-1"]) await supervised.line(new RegExp(`${name} .*is ready`));
-  const [, port] = await supervised.line(/app-0 \| port (\d+)/);
-  await supervised.line(new RegExp(`app-1 \\| port ${port}$`));
-  assert.is(statSync(path).mode & 0o666, 0o666);
-  for (const place of [{ socketPath: path }, { port: Number(port) }]) {
-    const first = Number(await ask(place));
-    process.kill(first, "SIGSTOP");
-    assert.is(
-      Number(await ask(place)),
-      supervised.appPids.find((pid) => pid !== first),
-    );
-    process.kill(first, "SIGCONT");
+  for (const name of ["app-0", "app-1"]) {
+    const [, port, pid] = await supervised.line(new RegExp(`${name} \\| port (\\d+) (\\d+)`));
+    assert.is(await ask({ port: Number(port) }), pid);
   }
+  await supervised.line(/is there true/);
+  assert.is(statSync(path).mode & 0o666, 0o666);
+  const first = Number(await ask({ socketPath: path }));
+  process.kill(first, "SIGSTOP");
+  assert.is(
+    Number(await ask({ socketPath: path })),
+    supervised.appPids.find((pid) => pid !== first),
+  );
+  process.kill(first, "SIGCONT");
   const old = [...supervised.appPids];
   supervised.signal("SIGHUP");
   for (const name of ["app-0", "app-1"]) await supervised.line(new RegExp(`${name} .*has replaced`));
   await until(() => !old.some(isAlive), "the old processes have ended");
-  for (const place of [{ socketPath: path }, { port: Number(port) }])
-    assert.not.ok(old.includes(Number(await ask(place))));
+  assert.not.ok(old.includes(Number(await ask({ socketPath: path }))));
   await supervised.stop();
   assert.equal(readdirSync(dirname(path)), []);
 });
@@ -109,7 +113,11 @@ test("listen() fails and succeeds as it does without a supervisor", async () => 
     console.log("taken", await listen(http.createServer(), ${taken}));
     await new Promise((resolve) => first.close(resolve));
     console.log("again", await listen(first, ${port}, "0.0.0.0"));
-    console.log("any", await listen(http.createServer(), 0, "127.0.0.1"));`);
+    console.log("any", await listen(http.createServer(), 0, "127.0.0.1"));
+    first.close();
+    console.log("at once", first.listen(${port}).address().port, first.listening);
+    first.close((error) => console.log("closed", error, first.address()));
+    console.log("abstract", await listen(http.createServer(), "\\0kron-test-${port}"));`);
   const told = async (what: string): Promise<string> =>
     (await supervised.line(new RegExp(`\\| ${what} (.*)`)))[1] ?? "";
   assert.is(await told("first"), "127.0.0.1");
@@ -117,7 +125,58 @@ test("listen() fails and succeeds as it does without a supervisor", async () => 
   assert.is(await told("taken"), `EADDRINUSE ${taken}`);
   assert.is(await told("again"), "0.0.0.0");
   assert.is(await told("any"), "127.0.0.1");
+  assert.is(await told("at once"), `${port} true`);
+  assert.is(await told("closed"), "undefined null");
+  assert.is(await told("abstract"), "undefined");
   other.close();
+  await supervised.stop();
+});
+
+test("a UDP port and a server in a worker thread are shared by instances, and over a reload", async () => {
+  const port = await freePort();
+  const supervised = startApp(
+    `import { createSocket } from "node:dgram";
+    import { Worker } from "node:worker_threads";
+    const udp = createSocket("udp4", (_, from) => udp.send(String(process.pid), from.port, from.address));
+    // freePort() holds this port on 127.0.0.1.
+    udp.bind(${port}, "127.0.0.2");
+    const code = 'require("node:http").createServer((_, response) => response.end(String(process.pid))).listen(${port}, () => console.log("listens"))';
+    udp.once("listening", () => new Worker(code, { eval: true }));`,
+    ["-i", "2"],
+  );
+  await until(() => supervised.lines.filter((line) => line.endsWith("listens")).length === 2, "both listen");
+  const old = [...supervised.appPids];
+  assert.ok(old.includes(await askByUdp(port)));
+  assert.ok(old.includes(Number(await ask({ port }))));
+  supervised.signal("SIGHUP");
+  for (const name of ["app-0", "app-1"]) await supervised.line(new RegExp(`${name} .*has replaced`));
+  await until(() => !old.some(isAlive), "the old processes have ended");
+  assert.ok(supervised.appPids.slice(2).includes(await askByUdp(port)));
+  assert.ok(supervised.appPids.slice(2).includes(Number(await ask({ port }))));
+  await supervised.stop();
+});
+
+test("a reload closes the sessions of HTTP/2 after their streams, and server.close() finishes", async () => {
+  const port = await freePort();
+  const supervised = startApp(
+    `import http2 from "node:http2";
+    const server = http2.createServer((request, response) => {
+      console.log("asked");
+      request.resume().on("end", () => response.end(String(process.pid)));
+    });
+    server.listen(${port});
+    process.on("SIGTERM", () => server.close((error) => console.log("closed", error)));`,
+    ["--drain", "10m"],
+  );
+  await supervised.line(/is ready/);
+  const session = connect(`http://127.0.0.1:${port}`);
+  const stream = session.request({ ":method": "POST" }).setEncoding("utf8");
+  await supervised.line(/asked/);
+  supervised.signal("SIGHUP");
+  await once(session, "goaway");
+  assert.equal(await once(stream.end(), "data"), [String(supervised.appPids[0])]);
+  await until(() => !isAlive(supervised.appPids[0] ?? 0), "the old process has ended");
+  await supervised.line(/closed undefined/);
   await supervised.stop();
 });
 
@@ -142,4 +201,12 @@ function ask(place: { readonly port: number } | { readonly socketPath: string })
       response.on("end", () => resolve(text)).on("error", reject);
     }).on("error", reject);
   });
+}
+
+async function askByUdp(port: number): Promise<number> {
+  const socket = createSocket("udp4");
+  socket.send("who", port, "127.0.0.2");
+  const [answer] = await once(socket, "message");
+  socket.close();
+  return Number(String(answer));
 }

@@ -1,9 +1,12 @@
+import { mkdirSync, realpathSync, symlinkSync } from "node:fs";
 import { availableParallelism } from "node:os";
-import { resolve } from "node:path";
+import { join, resolve } from "node:path";
 import * as assert from "uvu/assert";
 import { isKronError } from "../../src/core/errors.ts";
 import { defaultChildPolicy } from "../../src/supervisor/child-policy.ts";
+import { linkedDirectory } from "../../src/supervisor/linked-directory.ts";
 import { readSuperviseOptions, type SuperviseOptions } from "../../src/supervisor/supervise-options.ts";
+import { scratchDirectory } from "../bin/command-line.ts";
 import { suite } from "../support/suite.ts";
 
 const test = suite("supervise options");
@@ -14,6 +17,8 @@ const read = (options: SuperviseOptions, script = "app.js") => readSuperviseOpti
 test("readSuperviseOptions() gives the defaults", () => {
   assert.equal(read({}), {
     script: resolve("app.js"),
+    isCommand: false,
+    workingDirectory: resolve("."),
     args: ["a"],
     nodeArgs: [],
     instances: 1,
@@ -22,6 +27,19 @@ test("readSuperviseOptions() gives the defaults", () => {
     maxMemoryBytes: undefined,
     policy: { ...defaultChildPolicy, waitReady: false },
   });
+});
+
+test("linkedDirectory() names the working directory by the link that leads to it", () => {
+  const top = realpathSync(scratchDirectory());
+  const cwd = join(top, "releases", "1");
+  mkdirSync(cwd, { recursive: true });
+  symlinkSync(cwd, join(top, "live"));
+  assert.is(linkedDirectory("app.js", cwd, "/"), cwd);
+  assert.is(linkedDirectory("app.js", cwd, join(top, "live")), join(top, "live"));
+  assert.is(linkedDirectory(join(top, "live", "dist", "app.js"), cwd, "/"), join(top, "live"));
+  symlinkSync(cwd, join(top, "current"));
+  assert.is(linkedDirectory("app.js", cwd, "/"), join(top, "current"));
+  assert.is(linkedDirectory("app.js", cwd, cwd), cwd, "the user has chosen this release");
 });
 
 test("readSuperviseOptions() reads each option", () => {

@@ -44,6 +44,7 @@ export class Supervised {
     options: readonly string[],
     script: string,
     more: Readonly<Record<string, string>>,
+    cwd: string | undefined,
   ) {
     this.dataDir = join(folder, "data");
     this.file = join(folder, "noted");
@@ -51,7 +52,7 @@ export class Supervised {
     this.child = spawn(
       process.execPath,
       [programPath, "--data-dir", this.dataDir, "supervise", ...options, script, way, this.file],
-      { stdio: ["ignore", "pipe", "pipe"], env: { ...environment, TZ: "UTC", ...more } },
+      { cwd, stdio: ["ignore", "pipe", "pipe"], env: { ...environment, TZ: "UTC", ...more } },
     );
     all.add(this.child);
     for (const stream of [this.child.stdout, this.child.stderr]) this.#read(stream);
@@ -63,18 +64,19 @@ export class Supervised {
     });
   }
 
-  /** Starts it with the app doing things in this `way`; `more` are a folder that is there, another script, or variables. */
+  /** Starts it with the app doing things in this `way`; `more` are a folder that is there, another script, variables, or a working directory. */
   static start(
     way: string,
     options: readonly string[] = [],
     more: {
       readonly folder?: string;
       readonly script?: string;
+      readonly cwd?: string;
       readonly environment?: Readonly<Record<string, string>>;
     } = {},
   ): Supervised {
     const { folder = scratchDirectory(), script = appPath, environment = {} } = more;
-    return new Supervised(folder, way, options, script, environment);
+    return new Supervised(folder, way, options, script, environment, more.cwd);
   }
 
   /** Starts it, and waits until the app is ready. */

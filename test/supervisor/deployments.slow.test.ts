@@ -1,0 +1,173 @@
+/** Apps as they are deployed: started by npm, with child processes, behind a link, and under a service manager. */
+
+import { cpSync, mkdirSync, readFileSync, realpathSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import * as assert from "uvu/assert";
+import { scratchDirectory } from "../bin/command-line.ts";
+import { kronBeside } from "../bin/kron-process.ts";
+import { until } from "../support/deadline.ts";
+import { freePort } from "../support/free-port.ts";
+import { libraryPath } from "../support/library-path.ts";
+import { isAlive } from "../support/processes.ts";
+import { suite } from "../support/suite.ts";
+import { endSupervised, Supervised } from "./supervised.ts";
+
+const test = suite("supervisor/deployments", 120_000);
+
+const hello = `console.log("app", process.pid, "generation");`;
+const startKron = `import { Kron } from ${JSON.stringify(libraryPath)}; const kron = new Kron(); await kron.start();`;
+
+test("a release that fails between kron.start() and listen() does not replace the one that works", async () => {
+  const port = await freePort();
+  const folder = folderWith({ "app.mjs": `${startKron} ${serve(port, '"good"')}` });
+  const supervised = start(folder, "app.mjs");
+  await supervised.line(/listens/);
+  await supervised.line(/is ready/);
+  writeFileSync(join(folder, "app.mjs"), `${startKron} await kron.list(); throw new Error("no database");`);
+  assert.is((await kronBeside(["reload", "--data-dir", supervised.dataDir])).exitCode, 1);
+  assert.is(await answerOf(port), "good");
+  const other = await freePort();
+  writeFileSync(join(folder, "app.mjs"), `${startKron} ${serve(other, '"moved"')}`);
+  assert.is((await kronBeside(["reload", "--data-dir", supervised.dataDir])).exitCode, 0);
+  assert.is(await answerOf(other), "moved");
+  await supervised.stop();
+});
+
+test("npm start is reloaded without a failed request, and its server gets one SIGTERM", async () => {
+  const port = await freePort();
+  const folder = folderWith({
+    "package.json": JSON.stringify({ scripts: { start: "node app.mjs | cat; true" } }),
+    "app.mjs": `${hello} ${serve(port, "String(process.pid)")}
+      const stay = setInterval(() => undefined, 1000);
+      process.once("SIGTERM", () => setTimeout(() => { console.log("saved", process.pid); process.exit(); }, 200));`,
+  });
+  const supervised = Supervised.start("start", [], { folder, script: "npm", cwd: folder });
+  await supervised.line(/listens/);
+  await supervised.line(/is ready/);
+  const answers = new Set([await answerOf(port)]);
+  supervised.signal("SIGHUP");
+  while (answers.size < 2) answers.add(await answerOf(port));
+  await supervised.line(new RegExp(`pid ${[...answers][1]}\\) is ready, and has replaced`));
+  await supervised.stop();
+  for (const pid of answers) await supervised.line(new RegExp(`saved ${pid}`));
+});
+
+test("child processes of an app, also detached ones, get time to end, and none is left", async () => {
+  const folder = folderWithChildren();
+  const supervised = start(folder, "app.mjs", ["--drain", "3s"]);
+  await until(() => supervised.appPids.length === 3, "the children run");
+  await supervised.stop();
+  assert.equal(readFileSync(join(folder, "saved"), "utf8").trim().split("\n").sort(), ["detached", "plain"]);
+  await supervised.line(/that app-0 has started did not end when asked/);
+});
+
+test("detached child processes of an app end when its supervisor is killed", async () => {
+  const supervised = start(folderWithChildren(), "app.mjs");
+  await until(() => supervised.appPids.length === 3, "the children run");
+  await supervised.kill();
+});
+
+test("a reload follows the link to the new release, also when the old one is deleted", async () => {
+  const code = `console.log("in", process.cwd()); process.send("ready"); setInterval(() => undefined, 1000);`;
+  const folder = realpathSync(scratchDirectory());
+  const current = join(folder, "current");
+  mkdirSync(join(folder, "one"));
+  writeFileSync(join(folder, "one", "app.mjs"), code);
+  cpSync(join(folder, "one"), join(folder, "two"), { recursive: true });
+  symlinkSync("one", current);
+  const supervised = Supervised.start("x", [], { folder, script: "app.mjs", cwd: current });
+  await supervised.line(/is ready/);
+  rmSync(current);
+  symlinkSync("two", current);
+  rmSync(join(folder, "one"), { recursive: true });
+  supervised.signal("SIGHUP");
+  await supervised.line(/\| in .*two$/);
+  await supervised.line(/has replaced/);
+  await supervised.stop();
+});
+
+test("SIGTERM to all processes lets runs finish, and SIGTERM to the app alone ends it", async () => {
+  const supervised = await Supervised.ready();
+  process.kill(supervised.appPid, "SIGTERM");
+  await supervised.line(/it was ended by SIGTERM/);
+  await until(() => supervised.lines.filter((line) => line.includes("is ready")).length === 2, "it runs again");
+  await supervised.begin("slow");
+  process.kill(supervised.appPid, "SIGTERM");
+  supervised.signal("SIGTERM");
+  await (await supervised.kron()).shutdown();
+  assert.equal(await supervised.exited, { code: 0, signal: null });
+  const { stdout } = await kronBeside(["job", "history", "job", "--data-dir", supervised.dataDir]);
+  assert.match(stdout, /SUCCEEDED/);
+  assert.is(supervised.appPids.length, 2);
+});
+
+test("a supervisor that follows a killed one starts no app while the old one is there", async () => {
+  const killed = await Supervised.ready("stubborn");
+  await killed.begin("ignore");
+  await (await killed.kron()).shutdown();
+  killed.signal("SIGKILL");
+  await killed.exited;
+  const next = Supervised.start("plain", [], { folder: killed.folder });
+  await next.line(/supervising/);
+  const kron = await next.kron();
+  const { runId } = await kron.trigger("short");
+  await next.line(/generation/);
+  assert.not.ok(isAlive(killed.appPid));
+  await next.line(new RegExp(`${runId} attempt 1`));
+  await next.line(/ignore .* attempt 2/);
+  await next.stop();
+});
+
+test("--watch restarts an app that cannot run twice", async () => {
+  const code = (name: string): string => `import { closeSync, openSync, rmSync } from "node:fs";
+    closeSync(openSync("../lock", "wx"));
+    process.on("SIGTERM", () => { rmSync("../lock"); process.exit(); });
+    console.log("${name}"); process.send("ready"); setInterval(() => undefined, 1000);`;
+  const folder = scratchDirectory();
+  const cwd = join(folder, "app");
+  mkdirSync(cwd);
+  writeFileSync(join(cwd, "app.mjs"), code("first"));
+  const supervised = Supervised.start("x", ["--watch"], { folder, script: "app.mjs", cwd });
+  await supervised.line(/is ready/);
+  writeFileSync(join(cwd, "app.mjs"), code("second"));
+  await supervised.line(/is restarted instead/);
+  await supervised.line(/\| second/);
+  await supervised.stop();
+});
+
+test.after(endSupervised);
+test.run();
+
+function folderWith(files: Readonly<Record<string, string>>): string {
+  const folder = scratchDirectory();
+  for (const [name, text] of Object.entries(files)) writeFileSync(join(folder, name), text);
+  return folder;
+}
+
+/** Two children need time to save their work. The third never ends by itself. */
+function folderWithChildren(): string {
+  return folderWith({
+    "app.mjs": `import { spawn } from "node:child_process";
+      for (const name of ["plain", "detached", "stubborn"])
+        spawn(process.execPath, ["child.mjs", name], { detached: name !== "plain", stdio: "inherit" });`,
+    "child.mjs": `import { appendFileSync } from "node:fs";
+      const name = process.argv[2];
+      const save = () => { appendFileSync("saved", name + "\\n"); process.exit(); };
+      process.on("SIGTERM", () => name === "stubborn" || setTimeout(save, 200));
+      setInterval(() => undefined, 1000);
+      ${hello}`,
+  });
+}
+
+function start(folder: string, script: string, options: readonly string[] = []): Supervised {
+  return Supervised.start("x", options, { folder, script, cwd: folder });
+}
+
+function serve(port: number, answer: string): string {
+  return `import http from "node:http";
+    http.createServer((_, response) => response.end(${answer})).listen(${port}, () => console.log("listens"));`;
+}
+
+async function answerOf(port: number): Promise<string> {
+  return (await fetch(`http://127.0.0.1:${port}`)).text();
+}
