@@ -7,13 +7,15 @@
  *     nothing, as it was moved or unmounted  the same, until it is back or deleted: two copies of a journal would both run its timers
  *     a lock or files of another process     the journal fails, and changes nothing there; deleted files are saved beside it
  *
- * The folder above is never created: `git clone` and `mv` must find its name free.
+ * The folder above is never created: `git clone` and `mv` must find its name free. If the process ends before it can write the directory,
+ * it saves the files too, if need be in the folder for temporary files.
  *
  * A directory without kept files cannot be written anew, and its journal fails in all these cases.
  */
 
-import { closeSync, type FSWatcher, fstatSync, lstatSync, openSync, type Stats, watch } from "node:fs";
-import { dirname, join } from "node:path";
+import { closeSync, type FSWatcher, fstatSync, lstatSync, mkdtempSync, openSync, type Stats, watch } from "node:fs";
+import { tmpdir } from "node:os";
+import { basename, dirname, join } from "node:path";
 import { isKronError, KronError, messageOf } from "../core/errors.ts";
 import { changedDisk } from "../journal/counted-disk.ts";
 import { prepareDirectory } from "../journal/directory.ts";
@@ -123,8 +125,8 @@ export class GuardedDirectory {
     this.#lookAfter(lookMs);
     return {
       release: () => {
-        // The reason of a failure is reported.
-        if (this.#renewal !== undefined) quietly(() => this.#require());
+        const isAway = this.#check() === undefined && !this.#isWhole() && this.#writeAnew() !== undefined;
+        if (isAway && this.#lost === undefined) this.#lose();
         this.#cancelLook?.();
         this.#renewal?.files.close();
         this.#unlock();
@@ -286,14 +288,17 @@ export class GuardedDirectory {
   #lose(): KronError {
     const [held, renewal] = [this.#held, this.#renewal];
     let savedIn: string | undefined;
-    // The error says whether they were saved.
-    quietly(() => {
-      if (held === undefined || renewal === undefined || this.#isElsewhere(held) || renewal.files.isComplete()) return;
-      const beside = `${this.#directory}-saved-${renewal.clock.nowMs()}`;
-      prepareDirectory(beside, nodeDisk);
-      renewal.files.copyTo(beside);
-      savedIn = beside;
-    });
+    for (const folder of [dirname(this.#directory), tmpdir()]) {
+      // The error says whether they were saved.
+      quietly(() => {
+        if (held === undefined || renewal === undefined || savedIn !== undefined || this.#isElsewhere(held)) return;
+        if (renewal.files.isComplete()) return;
+        const copy = mkdtempSync(join(folder, `${basename(this.#directory)}-saved-`));
+        prepareDirectory(copy, nodeDisk);
+        renewal.files.copyTo(copy);
+        savedIn = copy;
+      });
+    }
     this.#lost = lostError(this.#directory, savedIn);
     this.#absence = undefined;
     this.#cancelLook?.();
@@ -304,7 +309,7 @@ export class GuardedDirectory {
 
 function awayError(directory: string, why: string, remedy: string): KronError {
   return new KronError("KRON_DIR_LOST", `The data directory ${directory} is gone and cannot be written anew: ${why}`, {
-    hint: `${remedy}; timers then continue by themselves. Until then do not end this process: it may have the only copy`,
+    hint: `${remedy}; timers then continue by themselves`,
   });
 }
 

@@ -153,6 +153,18 @@ for (const [how, { take, give }] of Object.entries(absences)) {
   });
 }
 
+test("a journal that ends before it can write its deleted directory saves its files elsewhere", async () => {
+  const { directory, news, journal, write } = await open();
+  await write(4);
+  rmSync(dirname(directory), { recursive: true });
+  await journal.close();
+  const [lost] = news;
+  ok(lost?.kind === "lost" && !existsSync(dirname(directory)));
+  const savedIn = String(lost.error.details?.savedIn);
+  is(await lastIndexIn(savedIn), 4);
+  rmSync(savedIn, { recursive: true });
+});
+
 test("no copy is made while LMDB may write to the snapshot", async () => {
   const { directory, clock, journal, disk } = await open();
   const lock = join(directory, "kron.snapshot-lock");
