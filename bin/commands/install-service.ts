@@ -1,13 +1,14 @@
 /** `kron install-service`: writes a systemd service that keeps a runtime or an application running. */
 
 import { spawnSync } from "node:child_process";
-import { existsSync, mkdirSync, realpathSync, statSync, writeFileSync } from "node:fs";
+import { existsSync, lstatSync, mkdirSync, realpathSync, statSync, writeFileSync } from "node:fs";
 import { homedir } from "node:os";
-import { dirname, isAbsolute, join, resolve, sep } from "node:path";
+import { dirname, isAbsolute, join, sep } from "node:path";
 import type { Option } from "commander";
 import { readClaims } from "../../src/config/claims.ts";
 import { KronError } from "../../src/core/errors.ts";
 import { sidecarName } from "../../src/journal/files.ts";
+import { linkedDirectory, resolveLinked } from "../../src/supervisor/linked-directory.ts";
 import type { SuperviseOptions } from "../../src/supervisor/supervise-options.ts";
 import { type CommandContext, jsonVersion, type Options } from "../context.ts";
 import { CommandError, ExitCode } from "../exit-codes.ts";
@@ -81,7 +82,7 @@ async function unitOptions(
   return {
     name,
     isUser: user,
-    runAs: runAs ?? (user || work.appFolder === undefined ? undefined : ownerOf(work.appFolder)),
+    runAs: runAs ?? (user || work.appFolder === undefined ? undefined : ownerOf(work.workingDirectory)),
     ...work,
     command: [...program(options.exec), ...work.command, ...passed],
     args,
@@ -94,8 +95,8 @@ type Work = Pick<UnitOptions, "command" | "workingDirectory" | "appFolder" | "dr
 /** Checks the configuration now, as an error in it would prevent the start of the service. */
 async function runtimeWork(context: CommandContext, options: InstallServiceOptions): Promise<Work> {
   const { file, drainMs, layers, dataDir, source } = await commandConfig(context, options);
-  const command = ["runtime", "start", ...(file === undefined ? [] : ["--config", file])];
-  const workingDirectory = file === undefined ? process.cwd() : dirname(file);
+  const command = ["runtime", "start", ...(file === undefined ? [] : ["--config", linked(file)])];
+  const workingDirectory = linked(file === undefined ? "." : dirname(file));
   const isGiven = layers.get("dataDir") !== undefined;
   // Timers made from a crontab, or a configuration that was printed from one.
   const { name = "kron", user: isUser = false } = options;
@@ -112,11 +113,11 @@ async function appWork(
   options: InstallServiceOptions,
 ): Promise<Work> {
   const { app, config } = await readSupervised(context, script, args, options);
-  const folder = appFolder(app.script);
+  const folder = app.isCommand ? app.workingDirectory : appFolder(app.script, app.workingDirectory);
   return {
-    command: ["supervise", app.script, ...(config.file === undefined ? [] : ["--config", config.file])],
+    command: ["supervise", app.script, ...(config.file === undefined ? [] : ["--config", linked(config.file)])],
     workingDirectory: folder,
-    appFolder: folder,
+    appFolder: writableFolder(folder),
     // First the runs have this time, and then the app.
     drainMs: 2 * app.policy.stopTimeoutMs,
     dataDir: config.layers.has("dataDir") ? config.dataDir : undefined,
@@ -125,10 +126,9 @@ async function appWork(
 }
 
 /** The project that `script` belongs to: the working directory if that is one, else the nearest one above it, else its own folder. */
-function appFolder(script: string): string {
+function appFolder(script: string, here: string): string {
   const isProject = (folder: string): boolean => existsSync(join(folder, "package.json"));
-  const here = process.cwd();
-  if (!isAbsolute(script) || (isProject(here) && script.startsWith(here + sep))) return here;
+  if (isProject(here) && script.startsWith(here + sep)) return here;
   for (let folder = dirname(script); folder !== dirname(folder); folder = dirname(folder)) {
     if (isProject(folder)) return folder;
   }
@@ -161,14 +161,24 @@ function passedWords(passed: readonly PassedOption[], options: InstallServiceOpt
     if (needsApp && options.app === undefined) throw new CommandError(ExitCode.USAGE, `Expected --app with ${long}`);
     if (typeof value === "boolean") return [long];
     const texts = [value].flat().map(String);
-    return texts.map((text) => `${long}=${/<(path|file)>/.test(flags) ? resolve(text) : text}`);
+    return texts.map((text) => `${long}=${/<(path|file)>/.test(flags) ? linked(text) : text}`);
   });
+}
+
+/** The absolute path, by way of a link such as `current`. The service must not stay with the release of today. */
+function linked(path: string): string {
+  return resolveLinked(linkedDirectory(""), path);
+}
+
+/** systemd follows a link only when the service starts. The next release lies beside this one, and must be writable after a reload. */
+function writableFolder(folder: string): string {
+  return lstatSync(folder).isSymbolicLink() ? dirname(realpathSync(folder)) : folder;
 }
 
 /** The program to execute: the current `kron`, or another. */
 function program(exec: string | undefined): string[] {
   if (exec === undefined) {
-    return [process.execPath, realpathSync(process.argv[1] ?? "")];
+    return [process.execPath, linked(realpathSync(process.argv[1] ?? ""))];
   }
   if (isAbsolute(exec)) return [exec];
   const hint = "systemd does not use PATH: give the full path";

@@ -4,7 +4,7 @@
  */
 
 import { realpathSync } from "node:fs";
-import { dirname, isAbsolute, join, resolve } from "node:path";
+import { dirname, isAbsolute, join, relative, resolve, sep } from "node:path";
 
 /**
  * The working directory `cwd` by the name that the user has used: a folder in the path of `script`, or `pwd`, which shells set. systemd
@@ -18,9 +18,10 @@ export function linkedDirectory(script: string, cwd = process.cwd(), pwd = proce
   return resolve(names.find((name) => realPathOf(name) === cwd) ?? cwd);
 }
 
-/** The absolute form of `path`, through the links of `directory`. The system takes `..` from the real folder. */
+/** The absolute form of `path`. If it is in the working directory, it begins with `directory`, the linked name of that. */
 export function resolveLinked(directory: string, path: string): string {
-  return path.split("/").includes("..") ? resolve(path) : resolve(directory, path);
+  const way = relative(".", path);
+  return way.split(sep)[0] === ".." ? resolve(path) : join(directory, way);
 }
 
 function realPathOf(path: string): string | undefined {

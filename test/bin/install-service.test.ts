@@ -1,8 +1,17 @@
 /** `kron install-service` as its users run it, and what systemd says of the unit. */
 
 import { spawnSync } from "node:child_process";
-import { chmodSync, chownSync, existsSync, mkdirSync, readFileSync, statSync, writeFileSync } from "node:fs";
-import { join } from "node:path";
+import {
+  chmodSync,
+  chownSync,
+  existsSync,
+  mkdirSync,
+  readFileSync,
+  statSync,
+  symlinkSync,
+  writeFileSync,
+} from "node:fs";
+import { dirname, join } from "node:path";
 import * as assert from "uvu/assert";
 import { chooseService } from "../../bin/commands/installed-services.ts";
 import { suite } from "../support/suite.ts";
@@ -114,6 +123,19 @@ test("the service of an app can write in its folder, and gets the options and ar
   assert.match(stdout, ` supervise ${app} ${passed} --data-dir /var/lib/kron -- --port "80 80"\n`, stderr);
   for (const line of [`WorkingDirectory=${folder}`, `ReadWritePaths=${folder}`, "TimeoutStopSec=140s"]) {
     assert.ok(stdout.split("\n").includes(line), line);
+  }
+});
+
+test("the service of an app names the link to the current release, and can write in later releases", async () => {
+  const { folder } = project();
+  const current = join(scratchDirectory(), "current");
+  symlinkSync(folder, current);
+  const args = ["install-service", "--dry-run", "--app", "dist/main.js", "--run-as", "shop"];
+  const command = new KronProcess(args, { cwd: current, env: { PWD: current } });
+  await command.ended();
+  assert.match(command.stdout, ` supervise ${current}/dist/main.js `, command.stderr);
+  for (const line of [`WorkingDirectory=${current}`, `ReadWritePaths=${dirname(folder)}`]) {
+    assert.ok(command.stdout.split("\n").includes(line), line);
   }
 });
 
