@@ -355,7 +355,8 @@ export class AppProcess implements ChildProcessHandle {
     this.#hasExited = true;
     this.#ended = this.#endOthers();
     // After a crash the next process starts at once. After a planned end it may need what the others still hold.
-    if (this.#isAskedToEnd) await this.#ended;
+    // A command may also end before its main process.
+    if (this.#isAskedToEnd || this.#mains().some(({ pid }) => pid !== this.#child.pid)) await this.#ended;
     const output = this.#lastOutput.toString("utf8");
     this.#listener.exited({ ...exit, isBlocked: blockedPattern.test(output) && !codeErrorPattern.test(output) });
   }

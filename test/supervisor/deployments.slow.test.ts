@@ -52,6 +52,24 @@ test("npm start is reloaded without a failed request, and its server gets one SI
   for (const pid of answers) await supervised.line(new RegExp(`saved ${pid}`));
 });
 
+test("an app is not started again while the server of its ended command still runs", async () => {
+  const folder = folderWith({
+    "package.json": JSON.stringify({ scripts: { start: "node app.mjs; true" } }),
+    "app.mjs": `import { existsSync, rmSync, writeFileSync } from "node:fs";
+      console.log("parent", process.ppid, "beside another", existsSync("runs"));
+      writeFileSync("runs", "");
+      process.once("SIGTERM", () => setTimeout(() => { rmSync("runs"); process.exit(); }, 2000));
+      ${startKron}`,
+  });
+  const supervised = Supervised.start("start", [], { folder, script: "npm", cwd: folder });
+  const [, parent] = await supervised.line(/parent (\d+)/);
+  await supervised.line(/is ready/);
+  const next = supervised.next(/beside another (\w+)/);
+  process.kill(Number(parent), "SIGKILL");
+  assert.is((await next)[1], "false");
+  await supervised.stop();
+});
+
 test("child processes of an app, also detached ones, get time to end, and none is left", async () => {
   const folder = folderWithChildren();
   const supervised = start(folder, "app.mjs", ["--drain", "3s"]);
