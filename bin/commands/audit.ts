@@ -1,13 +1,11 @@
 /** `kron audit verify`, `tail` and `query`: read the audit log of a server from its files, and check each record by the chain of hashes. */
 
-import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { isKronError } from "../../src/core/errors.ts";
 import { parseInstant } from "../../src/core/time/instant.ts";
 import { nodeDisk } from "../../src/journal/node-disk.ts";
 import { waitForChange } from "../../src/logs/file-change.ts";
 import type { Disk } from "../../src/ports.ts";
-import { readAuditKey } from "../../src/server/audit/audit-anchor.ts";
 import { auditBytes, auditFileName } from "../../src/server/audit/audit-files.ts";
 import { type AuditRecord, auditLine, type ChainEnd } from "../../src/server/audit/audit-record.ts";
 import { readAudit, verifyAudit } from "../../src/server/audit/read-audit.ts";
@@ -18,25 +16,26 @@ import { CommandError, ExitCode } from "../exit-codes.ts";
 import { isDay, readMoment } from "../moment.ts";
 import type { Output } from "../output.ts";
 import { readCount } from "../text/numbers.ts";
-import { counted, printableJson, shortened } from "../text/printable.ts";
+import { counted, printable, printableJson, shortened } from "../text/printable.ts";
 import { checkDirectory } from "./offline/directory-checks.ts";
 
 const dayMs = 86_400_000;
 const pollMs = 500;
 
-/** Checks that the log is complete and unchanged. Rejects with `KRON_AUDIT_TAMPERED`. */
-export async function auditVerify(context: CommandContext, options: Options<"key" | "known">): Promise<void> {
+/** Checks that the log is unchanged, and prints its gaps. Rejects with `KRON_AUDIT_TAMPERED`. */
+export async function auditVerify(context: CommandContext, options: Options<"known">): Promise<void> {
   const { dataDir, output, progress } = context;
   checkDirectory(dataDir);
-  const key = options.key === undefined ? undefined : readAuditKey(readFileSync(options.key, "utf8"));
   const known = options.known === undefined ? undefined : readKnown(options.known);
-  const { records, firstSeq, expiredSeq, end, unfinishedBytes, anchor } = besideWriter(() => {
+  const { records, firstSeq, expiredSeq, end, unfinishedBytes, gaps, isBehind } = besideWriter(() => {
     progress.begin("reading the audit log", "bytes", auditBytes(nodeDisk, dataDir));
-    return verifyAudit(nodeDisk, dataDir, { key, known, progress });
+    return verifyAudit(nodeDisk, dataDir, { known, progress });
   });
-  const last = { lastSeq: end?.seq ?? 0, lastHash: end?.hash ?? null, anchorSeq: anchor?.seq ?? null };
-  answer(context, { records, firstSeq, expiredSeq, ...last, unfinishedBytes }, () => {
+  const last = { lastSeq: end?.seq ?? 0, lastHash: end?.hash ?? null };
+  answer(context, { records, firstSeq, expiredSeq, ...last, unfinishedBytes, gaps, isBehind }, () => {
     output.line(`Audit chain verified: ${records} records OK`);
+    for (const { seq, ts, reason } of gaps) output.line(printable(`gap: record ${seq} of ${ts} says: ${reason}`));
+    if (isBehind) output.line(`gap: the disk has refused the records after record ${last.lastSeq}`);
     const isExpired = firstSeq <= expiredSeq + 1;
     const why = isExpired
       ? "older ones were removed, to keep the size of --audit-size"

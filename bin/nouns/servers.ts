@@ -104,7 +104,6 @@ function withServerOptions(command: KronCommand): KronCommand {
       "--connections-per-address <count>",
       "the most connections from one address of another machine (default: 1024)",
     )
-    .option("--audit-key <file>", "sign the audit log with this Ed25519 key, or secret")
     .option("--audit-size <size>", "the size above which the oldest files of the audit log are removed (default: 1GB)")
     .repeated("--allow <kind>", "let the server itself execute these targets, for admins; may be given again", [
       "http",
@@ -159,11 +158,10 @@ function addAuditCommands(program: KronCommand): void {
   const audit = program.command("audit").description("the log of all requests to a server");
   audit
     .command("verify")
-    .description("check that the audit log is complete and unchanged")
-    .option("--key <file>", "the key that signs the anchors, or its public part")
-    .option("--known <seq:hash>", "a record that must be in the log, from the server's own log")
+    .description("check that the audit log is unchanged, and print its gaps")
+    .option("--known <seq:hash>", "a record that must be in the log, from an earlier check with --json")
     .example("kron audit verify", "Exit with 6 when a record was changed, added or removed")
-    .example("kron audit verify --key audit.pub", "Also check that nobody has replaced the whole log")
+    .example("kron audit verify --json", "Also print the number and hash of the last record, for --known")
     .does(audits, "auditVerify");
   audit
     .command("tail")

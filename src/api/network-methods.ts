@@ -19,9 +19,7 @@ import { type HttpName, routes } from "./routes.ts";
 export interface CallAudit {
   /** Records an action, with its error if it has failed. */
   record(action: string, error?: unknown): void;
-  /** Why the log cannot be written now. */
-  trouble(): KronError | undefined;
-  /** Resolves when all records are on disk. Rejects with `KRON_AUDIT_FAILED`. */
+  /** Resolves when all records are on disk, or the disk has refused them. */
   flushed(): Promise<void>;
 }
 
@@ -95,8 +93,6 @@ function audited(method: string, served: IpcMethod, audit: CallAudit): IpcMethod
     };
     let answer: unknown;
     try {
-      const trouble = isChange ? audit.trouble() : undefined;
-      if (trouble !== undefined) throw trouble;
       answer = served.call(params, about);
     } catch (error) {
       failed(error);

@@ -4,8 +4,7 @@
 export const ERROR_CODES = {
   KRON_ALREADY_STARTED: "start() was called on a runtime that has been shut down",
   KRON_APP_FAILED: "a supervised application did not become ready, or ended too often",
-  KRON_AUDIT_FAILED: "the audit log cannot be written",
-  KRON_AUDIT_TAMPERED: "the audit log was changed, or its end is missing",
+  KRON_AUDIT_TAMPERED: "the audit log was changed",
   KRON_BACKLOG_FULL: "too many changes wait for the disk",
   KRON_CALLBACK_MISSING: "timers wait for a callback that no process has",
   KRON_CANCELLED: "the caller cancelled the request before it was answered",

@@ -47,7 +47,6 @@ export interface NodeFlags {
   readonly allow?: readonly string[];
   readonly lease?: string;
   readonly connectionsPerAddress?: string;
-  readonly auditKey?: string;
   readonly auditSize?: string;
 }
 
@@ -77,8 +76,6 @@ export interface NodeSettings {
   readonly leaseMs: number;
   /** Maximum number of HTTP connections from one address of another machine. */
   readonly connectionsPerAddressMax: number;
-  /** The file of the key that signs the audit log; undefined: no signature. */
-  readonly auditKeyPath: string | undefined;
   /** The maximum size of the audit log, beyond which the oldest files are removed. */
   readonly auditBytesMax: number;
 }
@@ -117,7 +114,6 @@ export function readNodeFlags(
     targets: ["task", ...(flags.allow ?? []).map((name) => readChoice(name, "--allow", onServer))],
     leaseMs: parseDuration(lease, "--lease", { minMs: 1_000, maxMs: 86_400_000 }),
     connectionsPerAddressMax: readConnections(flags.connectionsPerAddress),
-    auditKeyPath: flags.auditKey,
     auditBytesMax: readByteSize(flags.auditSize ?? "1GB", "--audit-size"),
   };
 }

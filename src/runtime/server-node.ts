@@ -22,11 +22,10 @@ import { EventHub } from "../engine/event-hub.ts";
 import type { KronEvents } from "../engine/events.ts";
 import { Recurrences } from "../engine/recurrences.ts";
 import type { IpcMethod } from "../ipc/methods.ts";
-import { readPrivateFile, writePrivateFile } from "../ipc/private-files.ts";
+import { writePrivateFile } from "../ipc/private-files.ts";
 import { voteName } from "../journal/files.ts";
 import { nodeDisk } from "../journal/node-disk.ts";
 import { timings } from "../raft/log/timing.ts";
-import { type AuditKey, readAuditKey } from "../server/audit/audit-anchor.ts";
 import { AuditWriter, CondensedAudit } from "../server/audit/audit-writer.ts";
 import { makeRateLimiter } from "../server/auth/rate-limit.ts";
 import { tokenFileName } from "../server/auth/token-entries.ts";
@@ -257,15 +256,13 @@ export class ServerNode {
     const { dataDir, runtime, node, unavailable } = this.#parts;
     const { clock, logger, random } = runtime;
     const tools = { disk: runtime.disk ?? nodeDisk, clock, logger };
-    const auditKey = node.auditKeyPath === undefined ? undefined : readAuditKeyFile(node.auditKeyPath);
     const place = {
       directory: dataDir,
       nodeId: this.#name,
       fileBytesMax: auditFileBytesMax,
       bytesMax: node.auditBytesMax,
     };
-    const onRefused = (): void => this.#giveUpLead();
-    const audit = new CondensedAudit(new AuditWriter({ ...tools, ...place, key: auditKey, onRefused }), clock);
+    const audit = new CondensedAudit(new AuditWriter({ ...tools, ...place }), clock);
     this.#closers.push(() => audit.close());
     this.#token = clusterToken(dataDir, node.clusterToken, random);
     const path = join(dataDir, tokenFileName);
@@ -304,15 +301,6 @@ export class ServerNode {
     return server;
   }
 
-  /** A node without an audit log accepts no changes, so another one should lead. */
-  #giveUpLead(): void {
-    const { cluster } = this.#embedded;
-    const view = cluster?.view();
-    if (cluster === undefined || view?.leaderId !== view?.nodeId) return;
-    // If no node can lead now, the next failed write tries again.
-    cluster.handOver().catch(() => undefined);
-  }
-
   /** Closes everything in reverse order, but the audit log last, as it records the end. */
   async #close(closeRuntime: () => Promise<void>): Promise<void> {
     const [closeAudit, ...others] = this.#closers;
@@ -341,19 +329,6 @@ function hubTo(emitter: EventEmitter<KronEvents>, wantsUsualRuns: boolean): Even
       if (listeners.listenerCount(name) > 0) listeners.emit(name, event);
     },
   });
-}
-
-const bytesMax = 16 * 1024;
-
-/** The key at `path`. Throws `KRON_OPTION_INVALID` if it is invalid, or others may read it. */
-function readAuditKeyFile(path: string): AuditKey {
-  const refuse = (why: string): KronError =>
-    new KronError("KRON_OPTION_INVALID", `Expected a private key for the audit log at ${path}: ${why}`, {
-      hint: `If it is yours: chmod 600 ${path}`,
-    });
-  const bytes = readPrivateFile(path, bytesMax, refuse);
-  if (bytes === undefined) throw refuse("nothing is there");
-  return readAuditKey(bytes.toString("utf8"));
 }
 
 /** Undefined without a cluster. Throws `KRON_OPTION_INVALID` without the common token, and `KRON_TLS_INVALID`. */

@@ -8,6 +8,7 @@ import { nodeDisk } from "../../src/journal/node-disk.ts";
 import type { Disk } from "../../src/ports.ts";
 import type { AuditEvent } from "../../src/server/audit/audit-event.ts";
 import { type AuditRecord, auditLine, nextRecord } from "../../src/server/audit/audit-record.ts";
+import { eventOf } from "../server/audit/audit-rig.ts";
 import { until } from "../support/deadline.ts";
 import { suite } from "../support/suite.ts";
 import { repositoryPath } from "../tooling/source-files.ts";
@@ -36,6 +37,9 @@ test("verify reports a complete log, or the missing records", async () => {
     (await verify("--known", `9:${"0".repeat(64)}`)).stderr,
     /^kron: TAMPERED: truncated after record seq=4/,
   );
+  const { lastSeq, lastHash } = JSON.parse((await verify("--json")).stdout);
+  assert.is((await verify("--known", `${lastSeq}:${lastHash}`)).exitCode, 0);
+  assert.match((await verify("--known", `3:${lastHash}`)).stderr, /record seq=3 is not the known one/);
   assert.is((await verify("--known", "nine")).exitCode, 2);
   const path = join(directory, "kron.audit.jsonl");
   appendFileSync(path, '{"seq":5');
@@ -47,6 +51,19 @@ test("verify reports a complete log, or the missing records", async () => {
   assert.equal([exitCode, stderr.split("\n")[0]], [6, "kron: TAMPERED: record seq=3 hash mismatch"]);
   const empty = await batch.run(["audit", "verify", "--data-dir", scratchDirectory()]);
   assert.is(empty.stdout, "Audit chain verified: 0 records OK\n");
+});
+
+test("verify prints the gaps that the server has left", async () => {
+  const directory = logDirectory();
+  const event = { ...eventOf("7 records had no room"), action: "audit.lost" };
+  const lost = nextRecord(JSON.parse(lines[3] ?? ""), event, "n1", Date.UTC(2026, 5, 11));
+  appendFileSync(join(directory, "kron.audit.jsonl"), `${auditLine(lost)}\n`);
+  writeFileSync(join(directory, "kron.audit.behind"), "");
+  const { stdout } = await batch.run(["audit", "verify", "--data-dir", directory]);
+  assert.equal(stdout.trimEnd().split("\n").slice(1), [
+    "gap: record 5 of 2026-06-11T00:00:00Z says: 7 records had no room",
+    "gap: the disk has refused the records after record 5",
+  ]);
 });
 
 test("query prints what matches all that is asked for, within a time", async () => {

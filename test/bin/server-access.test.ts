@@ -41,9 +41,7 @@ async function created(...args: string[]): Promise<string> {
 }
 
 test("tokens are made, used and taken back while the server runs, and the audit log has it all", async () => {
-  const keyPath = join(scratchDirectory(), "audit.key");
-  writeFileSync(keyPath, "0123456789abcdef0123456789abcdef", { mode: 0o600 });
-  server = new KronProcess(["server", "start", "--http", "127.0.0.1:0", "--audit-key", keyPath, ...here]);
+  server = new KronProcess(["server", "start", "--http", "127.0.0.1:0", ...here]);
   while (!/token: .*\n/.test(server.stdout)) await new Promise((resolve) => server.child.stdout.once("data", resolve));
   port = Number(/http:\/\/127\.0\.0\.1:(\d+)/.exec(server.stdout)?.[1]);
   const cluster = readFileSync(/token: (.*)\n/.exec(server.stdout)?.[1] ?? "", "utf8").trim();
@@ -74,10 +72,7 @@ test("tokens are made, used and taken back while the server runs, and the audit 
   server.child.kill("SIGTERM");
   assert.is((await server.ended()).exitCode, 0, server.stderr);
 
-  assert.match(
-    (await batch.run(["audit", "verify", "--key", keyPath, ...here])).stdout,
-    /^Audit chain verified: \d+ records OK\n$/,
-  );
+  assert.match((await batch.run(["audit", "verify", ...here])).stdout, /^Audit chain verified: \d+ records OK\n$/);
   const { stdout } = await batch.run(["audit", "query", ...here]);
   const records = stdout
     .trimEnd()

@@ -25,11 +25,9 @@ const retry = { maxAttempts: 1_000, base: 10, backoff: "fixed" } as const;
 const steadily = { every: everyMs, retry, overlap: "allow", history: { count: 10_000 }, misfire: "all" } as const;
 /**
  * Errors after which a change that may be repeated is asked for again: no node is there, the answer was lost with one, or the
- * leader's disk is full. The last one comes when it filled up behind the change, before the audit log.
+ * leader's disk is full.
  */
-const passing: readonly KronErrorCode[] = [
-  ...(["KRON_UNREACHABLE", "KRON_DISCONNECTED", "KRON_DISK_FULL", "KRON_AUDIT_FAILED", "KRON_HTTP_FAILED"] as const),
-];
+const passing: readonly KronErrorCode[] = ["KRON_UNREACHABLE", "KRON_DISCONNECTED", "KRON_DISK_FULL"];
 const linesTold = 20;
 const lineCharsTold = 500;
 const changePauseMs = 50;

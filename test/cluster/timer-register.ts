@@ -46,14 +46,8 @@ export function findLie(calls: readonly RegisterCall[]): RegisterCall | undefine
 }
 
 /** Errors after which certainly nothing was changed, and those after which this is unknown. All others are bugs. */
-const refusals: readonly KronErrorCode[] = [
-  ...(["KRON_UNREACHABLE", "KRON_NOT_LEADER", "KRON_STOPPED", "KRON_DISK_FULL", "KRON_AUDIT_FAILED"] as const),
-];
-const riddles: readonly KronErrorCode[] = [
-  ...(["KRON_DISCONNECTED", "KRON_DEADLINE", "KRON_OUTCOME_UNKNOWN"] as const),
-  // The change was made, but the audit log could not be written.
-  "KRON_HTTP_FAILED",
-];
+const refusals: readonly KronErrorCode[] = ["KRON_UNREACHABLE", "KRON_NOT_LEADER", "KRON_STOPPED", "KRON_DISK_FULL"];
+const riddles: readonly KronErrorCode[] = ["KRON_DISCONNECTED", "KRON_DEADLINE", "KRON_OUTCOME_UNKNOWN"];
 const deadlineMs = 8_000;
 /** Never due. */
 const at = "2099-01-01T00:00:00Z";

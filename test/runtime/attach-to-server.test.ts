@@ -5,10 +5,7 @@ import { readFileSync, writeFileSync } from "node:fs";
 import { request } from "node:http";
 import { join } from "node:path";
 import { equal, is, ok } from "uvu/assert";
-import { networkMethods } from "../../src/api/network-methods.ts";
-import { KronError } from "../../src/core/errors.ts";
 import type { Kron, RunContext } from "../../src/index.ts";
-import type { IpcCall } from "../../src/ipc/methods.ts";
 import { digestOf } from "../../src/server/auth/token-entries.ts";
 import { adminToken, ServerRig } from "../client/server-rig.ts";
 import { until } from "../support/deadline.ts";
@@ -140,19 +137,6 @@ test("what an application does is in the audit log, and a change before it is an
     expected.filter((record) => !auditOf("shop").includes(record)),
     [],
   );
-});
-
-test("while the audit log cannot be written, an application can read but not change", async () => {
-  const called: string[] = [];
-  const names = ["timer.get", "timer.pause", "job.enqueue"];
-  const served = new Map(names.map((name) => [name, { kind: "unary", call: () => called.push(name) } as const]));
-  const trouble = () => new KronError("KRON_AUDIT_FAILED", "The disk is full");
-  const methods = networkMethods(served, [], { trouble, record: () => undefined, flushed: async () => undefined });
-  const codes: unknown[] = [];
-  for (const method of methods.values()) {
-    if (method.kind === "unary") codes.push(await codeOf(() => method.call({}, {} as IpcCall)));
-  }
-  equal([codes, called], [["none", "KRON_AUDIT_FAILED", "KRON_AUDIT_FAILED"], ["timer.get"]]);
 });
 
 test("an application whose token is revoked, expires or is limited gets no more runs, and can change nothing", async () => {

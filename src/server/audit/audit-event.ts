@@ -1,6 +1,5 @@
 /** The interface of the audit log, which records who asked for what, with the result. */
 
-import type { KronError } from "../../core/errors.ts";
 import type { Role } from "../auth/identity.ts";
 
 /** The result of a request. */
@@ -25,9 +24,7 @@ export interface AuditEvent {
 export interface AuditLog {
   /** Queues an event to be written. Never throws. */
   record(event: AuditEvent): void;
-  /** Why the log cannot be written now (`KRON_AUDIT_FAILED`). The server refuses changes until it can. */
-  readonly trouble: KronError | undefined;
-  /** Resolves when all earlier events are on disk. Rejects with `KRON_AUDIT_FAILED`. */
+  /** Resolves when all earlier events are on disk, or the disk has refused them. Never rejects. */
   flushed(): Promise<void>;
   /** Writes what is queued, and closes the file. */
   close(): Promise<void>;

@@ -3,7 +3,7 @@
  *
  *     kron.audit.jsonl                     the current file
  *     kron.audit.0000000000000001.jsonl    an older one, named for its first record
- *     kron.audit.anchor                    see audit-anchor.ts
+ *     kron.audit.behind                    an empty file, while records wait that the disk has refused
  *     kron.audit.torn-<time>               an unfinished write that a start has moved away
  */
 
@@ -15,6 +15,9 @@ import { auditLineBytesMax } from "./audit-record.ts";
 
 /** The name of the current file. */
 export const auditFileName = "kron.audit.jsonl";
+
+/** The name of the file that says that the log lacks its newest records. It is empty, so a full disk usually has room for it. */
+export const behindFileName = "kron.audit.behind";
 
 const sealedPattern = /^kron\.audit\.(\d{16})\.jsonl$/;
 const chunkBytes = 64 * 1024;

@@ -1,22 +1,21 @@
 /**
  * Writes the audit log of a node in batches: records that come during a write are in the next one.
  *
- * If a write fails, it is repeated once a second, and the server refuses changes until it succeeds. The queue is bounded. Records beyond it
- * are counted, and a later record gives their number.
+ * If a write fails, it is repeated once a second, and the server continues. The queue is bounded. Records beyond it are counted, and a later
+ * record gives their number. An empty file marks the log until the queue is written. So readers and the next start know that records are
+ * missing, also if the server ends first.
  */
 
 import { join } from "node:path";
 import { assert } from "../../core/assert.ts";
-import { isKronError, KronError } from "../../core/errors.ts";
-import { formatInstant } from "../../core/time/instant.ts";
+import { isKronError, KronError, messageOf } from "../../core/errors.ts";
 import { quietly, readFully, writeFully } from "../../journal/files.ts";
 import { atEndOfTurn } from "../../journal/turn.ts";
 import type { CancelWait, Clock, Disk, FileHandle, Logger } from "../../ports.ts";
 import { makeRateLimiter, type RateLimiter } from "../auth/rate-limit.ts";
-import { type AuditKey, makeAnchor, writeAnchor } from "./audit-anchor.ts";
 import type { AuditEvent, AuditLog } from "./audit-event.ts";
-import { auditFileName, sealedAuditName } from "./audit-files.ts";
-import { auditLine, type ChainEnd, emptyChain, nextRecord } from "./audit-record.ts";
+import { auditFileName, behindFileName, sealedAuditName } from "./audit-files.ts";
+import { auditLine, type ChainEnd, nextRecord } from "./audit-record.ts";
 import {
   batchBytesMax,
   type ExpiredFiles,
@@ -29,13 +28,16 @@ import {
 } from "./recover-audit.ts";
 
 /** How an audit log is kept. */
-export interface AuditOptions extends AnchorOptions {
+export interface AuditOptions {
+  readonly directory: string;
+  readonly nodeId: string;
+  readonly disk: Disk;
+  readonly clock: Clock;
+  readonly logger: Logger;
   /** Size at which a new file begins. */
   readonly fileBytesMax: number;
   /** Size of all files at which the oldest are removed; the newest is kept. */
   readonly bytesMax: number;
-  /** Called after each failed write, so once a second until one succeeds. */
-  readonly onRefused?: () => void;
 }
 
 interface Batch {
@@ -47,7 +49,6 @@ interface Batch {
 interface Waiter {
   readonly seq: number;
   readonly resolve: () => void;
-  readonly reject: (error: KronError) => void;
 }
 
 interface Pending {
@@ -63,7 +64,7 @@ const pendingLengthMax = 4 * 1024 * 1024;
 export class AuditWriter implements AuditLog {
   readonly #options: AuditOptions;
   readonly #file: AuditFile;
-  readonly #anchors: AnchorKeeper;
+  readonly #behindPath: string;
   #end: ChainEnd;
   #synced: ChainEnd;
   #pending: Pending[] = [];
@@ -73,36 +74,38 @@ export class AuditWriter implements AuditLog {
   #batch: Batch | undefined;
   #isBusy = false;
   #isClosed = false;
-  #trouble: KronError | undefined;
+  #isRefused = false;
+  /** The mark is removed when this record is synced; undefined if there is no mark. */
+  #behindSeq: number | undefined;
   #waiters: Waiter[] = [];
   #cancelRetry: CancelWait | undefined;
   #cancelTurn: CancelWait | undefined;
   /** Files to remove as soon as record `recordSeq`, which says so, is synced. */
   #expired: (ExpiredFiles & { readonly recordSeq: number }) | undefined;
 
-  /** Opens or creates the log. Throws `KRON_AUDIT_TAMPERED` or `KRON_AUDIT_FAILED`. */
+  /** Opens or creates the log. Throws `KRON_AUDIT_TAMPERED` or `KRON_DIR_UNUSABLE`. */
   constructor(options: AuditOptions) {
     const { disk, directory, logger, bytesMax } = options;
     // Only whole files are removed.
     const fileBytesMax = Math.min(options.fileBytesMax, Math.ceil(bytesMax / 4));
-    const { end, firstSeq, setAside } = recovered(options);
+    const { end, firstSeq, setAside, isBehind } = recovered(options);
     this.#options = options;
     this.#end = end;
     this.#synced = end;
-    this.#anchors = new AnchorKeeper(options);
+    this.#behindPath = join(directory, behindFileName);
     const onChanged = (): void => {
       logger.error({ directory }, "Another process has changed or moved the audit log; Kron continues it in its place");
       this.#add(ownEvent("audit.changed", "error", "the file was changed or moved by another process"));
     };
     const onFull = (): void => this.#expire();
     this.#file = new AuditFile({ disk, directory, bytesMax: fileBytesMax, firstSeq, onChanged, onFull });
+    if (isBehind) {
+      this.record(ownEvent("audit.lost", "error", "the server ended while the disk refused records"));
+      this.#behindSeq = this.#end.seq;
+    }
     if (setAside === undefined) return;
     logger.warn(setAside, "The audit log ended with an unfinished write, which was set aside");
     this.record(ownEvent("audit.recover", "ok", `${setAside.bytes} bytes of an unfinished write were set aside`));
-  }
-
-  get trouble(): KronError | undefined {
-    return this.#trouble;
   }
 
   record(event: AuditEvent): void {
@@ -117,8 +120,7 @@ export class AuditWriter implements AuditLog {
   }
 
   flushed(): Promise<void> {
-    const isSynced = this.#end.seq === this.#synced.seq;
-    return this.#trouble === undefined || isSynced ? this.#untilSynced() : Promise.reject(this.#trouble);
+    return this.#isRefused ? Promise.resolve() : this.#untilSynced();
   }
 
   async close(): Promise<void> {
@@ -127,16 +129,14 @@ export class AuditWriter implements AuditLog {
     // A failed write is tried once more.
     this.#cancelRetry?.();
     this.#cancelRetry = undefined;
-    const synced = this.#untilSynced();
-    this.#write();
-    try {
+    // A successful write can add the record `audit.lost`.
+    do {
+      const synced = this.#untilSynced();
+      this.#write();
       await synced;
-    } catch {
-      // Logged when it happened; the missing records are counted below.
-    }
+    } while (!this.#isRefused && this.#synced.seq < this.#end.seq);
     const lost = this.#end.seq - this.#synced.seq + this.#lostCount;
     if (lost > 0) this.#options.logger.error({ lost }, "Records of the audit log could not be written before the end");
-    await this.#anchors.close();
     this.#file.close();
   }
 
@@ -157,7 +157,7 @@ export class AuditWriter implements AuditLog {
   #untilSynced(): Promise<void> {
     const { seq } = this.#end;
     if (seq === this.#synced.seq) return Promise.resolve();
-    return new Promise((resolve, reject) => this.#waiters.push({ seq, resolve, reject }));
+    return new Promise((resolve) => this.#waiters.push({ seq, resolve }));
   }
 
   #add(event: AuditEvent): void {
@@ -188,8 +188,6 @@ export class AuditWriter implements AuditLog {
       this.#refused(error);
       return;
     }
-    if (this.#trouble !== undefined) this.#options.logger.info({}, "The audit log can be written again");
-    this.#trouble = undefined;
     this.#batch = undefined;
     this.#synced = batch.end;
     if (this.#expired !== undefined && this.#expired.recordSeq <= batch.end.seq) {
@@ -200,26 +198,35 @@ export class AuditWriter implements AuditLog {
       this.#add(ownEvent("audit.lost", "error", `${this.#lostCount} records had no room while the disk refused them`));
       this.#lostCount = 0;
     }
+    if (this.#isRefused) {
+      this.#options.logger.info({}, "The audit log can be written again");
+      this.#isRefused = false;
+      this.#behindSeq = this.#end.seq;
+    }
+    if (this.#behindSeq !== undefined && this.#behindSeq <= batch.end.seq) {
+      quietly(() => this.#options.disk.remove(this.#behindPath));
+      this.#behindSeq = undefined;
+    }
     const isDone = ({ seq }: Waiter): boolean => seq <= batch.end.seq;
     const done = this.#waiters.filter(isDone);
     this.#waiters = this.#waiters.filter((waiter) => !isDone(waiter));
     for (const { resolve } of done) resolve();
-    this.#anchors.note(batch.end);
     this.#write();
   }
 
   #refused(cause: Error): void {
-    const { clock, logger, onRefused } = this.#options;
+    const { disk, directory, clock, logger } = this.#options;
     this.#file.cutBack();
-    const error = failed("written", cause);
-    if (this.#trouble === undefined)
-      logger.error({ err: cause }, "The audit log cannot be written; changes are refused");
-    this.#trouble = error;
-    const waiters = this.#waiters;
-    this.#waiters = [];
-    for (const { reject } of waiters) reject(error);
+    if (!this.#isRefused) logger.error({ err: cause }, "The audit log cannot be written; the server continues");
+    this.#isRefused = true;
+    // If the disk refuses the mark too, the next failed write tries again.
+    quietly(() => {
+      if (disk.exists(this.#behindPath)) return;
+      disk.close(disk.openWrite(this.#behindPath, { create: true }));
+      disk.syncDirectory(directory);
+    });
+    for (const { resolve } of this.#waiters.splice(0)) resolve();
     if (this.#isClosed) return;
-    onRefused?.();
     this.#cancelRetry = clock.wakeAfter(
       retryMs,
       () => {
@@ -251,84 +258,17 @@ export class AuditWriter implements AuditLog {
 function recovered({ disk, directory, clock }: AuditOptions): RecoveredAudit {
   try {
     return recoverAudit(disk, directory, clock.nowMs());
-  } catch (error) {
-    throw isKronError(error) ? error : failed("opened", error as Error);
+  } catch (cause) {
+    if (isKronError(cause)) throw cause;
+    const hint = `Check the disk, and the rights of kron.audit.* in ${directory}`;
+    throw new KronError("KRON_DIR_UNUSABLE", `The audit log cannot be opened: ${messageOf(cause)}`, { cause, hint });
   }
-}
-
-function failed(what: string, cause: Error): KronError {
-  return new KronError("KRON_AUDIT_FAILED", `The audit log cannot be ${what}: ${cause.message}`, {
-    cause,
-    hint: "Free some space, or check the disk; changes are refused until then",
-  });
 }
 
 /** An event of the log itself. */
 function ownEvent(action: string, outcome: "ok" | "error", reason: string): AuditEvent {
   const status = outcome === "ok" ? 200 : 500;
   return { action, outcome, status, actor: "kron", role: "none", tenant: null, reason };
-}
-
-/** How anchors are written. */
-interface AnchorOptions {
-  readonly directory: string;
-  readonly nodeId: string;
-  /** Without a key, anchors show accidents but not attacks. */
-  readonly key?: AuditKey | undefined;
-  readonly disk: Disk;
-  readonly clock: Clock;
-  readonly logger: Logger;
-}
-
-const everyMs = 60_000;
-
-/** Writes anchors, one at a time. */
-class AnchorKeeper {
-  readonly #options: AnchorOptions;
-  /** The next anchor; undefined if the last one is current. */
-  #next: ChainEnd | undefined;
-  #cancelWait: CancelWait | undefined;
-  #writing: Promise<void> = Promise.resolve();
-
-  /** Throws `KRON_OPTION_INVALID` if the key cannot sign. */
-  constructor(options: AnchorOptions) {
-    this.#options = options;
-    makeAnchor(emptyChain, options.nodeId, "", options.key);
-  }
-
-  /** Call this when all records up to `end` are synced. */
-  note(end: ChainEnd): void {
-    this.#next = end;
-    this.#cancelWait ??= this.#options.clock.wakeAfter(
-      everyMs,
-      () => {
-        this.#cancelWait = undefined;
-        this.#writing = this.#writing.then(() => this.#write());
-      },
-      false,
-    );
-  }
-
-  /** Writes the last anchor. */
-  async close(): Promise<void> {
-    this.#cancelWait?.();
-    await this.#writing;
-    await this.#write();
-  }
-
-  /** Never rejects, because a later anchor replaces this one. */
-  async #write(): Promise<void> {
-    const { disk, directory, clock, nodeId, key, logger } = this.#options;
-    const end = this.#next;
-    if (end === undefined) return;
-    this.#next = undefined;
-    try {
-      await writeAnchor(disk, directory, makeAnchor(end, nodeId, formatInstant(clock.nowMs()), key));
-      logger.info({ seq: end.seq, hash: end.hash }, "Newest record of the audit log");
-    } catch (error) {
-      logger.warn({ err: error }, "The anchor of the audit log could not be written");
-    }
-  }
 }
 
 /** How an audit file is kept. */
@@ -454,6 +394,7 @@ class AuditFile {
 
 /** Requests without a valid token that are recorded one by one, before the limit of one a minute applies. */
 const burst = 100;
+const everyMs = 60_000;
 
 /**
  * Keeps requests without a valid token from filling another log. After the first hundred, one a minute is recorded, with a second record for
@@ -470,10 +411,6 @@ export class CondensedAudit implements AuditLog {
     this.#log = log;
     this.#clock = clock;
     this.#limiter = makeRateLimiter({ perSecond: 1_000 / everyMs, burst, keysMax: 1 }, clock);
-  }
-
-  get trouble(): KronError | undefined {
-    return this.#log.trouble;
   }
 
   record(event: AuditEvent): void {

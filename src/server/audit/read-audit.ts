@@ -1,8 +1,8 @@
 /** Reads an audit log, and checks its hash chain. */
 
+import { join } from "node:path";
 import type { Disk, Progress } from "../../ports.ts";
-import { type AuditAnchor, type AuditKey, isSignedWith, readAnchor } from "./audit-anchor.ts";
-import { auditPaths, findLastLines, readLines } from "./audit-files.ts";
+import { auditPaths, behindFileName, findLastLines, readLines } from "./audit-files.ts";
 import { AuditChain, type AuditRecord, type ChainEnd, tampered } from "./audit-record.ts";
 import { expiredEnd } from "./recover-audit.ts";
 
@@ -16,19 +16,22 @@ export interface AuditSummary {
   readonly end: ChainEnd | undefined;
   /** Size of an unfinished write at the end, which a crash can leave. The next start moves it to another file. */
   readonly unfinishedBytes: number;
-  readonly anchor: AuditAnchor | undefined;
+  /** The records in which the server says that other records are missing. */
+  readonly gaps: readonly Pick<AuditRecord, "seq" | "ts" | "reason">[];
+  /** Whether the disk has refused records that are still not in the log. */
+  readonly isBehind: boolean;
 }
 
 /** How a log is read. */
 export interface AuditReadOptions {
   /** The number of records to read from the end; all by default. */
   readonly last?: number | undefined;
-  /** The anchor must be signed with this key. */
-  readonly key?: AuditKey | undefined;
   /** A record that the log must contain. */
   readonly known?: ChainEnd | undefined;
   readonly progress?: Progress;
 }
+
+const gapActions: ReadonlySet<string> = new Set(["audit.lost", "audit.recover", "audit.changed"]);
 
 interface Place {
   readonly path: string;
@@ -37,17 +40,15 @@ interface Place {
 
 /**
  * Yields the records of the log in `directory`, the oldest first, and returns a summary. Throws `KRON_AUDIT_TAMPERED` at the first record
- * that was changed, or if the end is missing.
+ * that was changed, or if the `known` record is missing.
  */
 export function* readAudit(
   disk: Disk,
   directory: string,
   options: AuditReadOptions = {},
 ): Generator<AuditRecord, AuditSummary> {
-  // Read before the records, because a running server may add records and a newer anchor.
-  const anchor = readAnchor(disk, directory);
-  if (options.key !== undefined) checkSignature(anchor, options.key);
-  const expected = [anchor, options.known].filter((end) => end !== undefined);
+  const { known } = options;
+  const gaps: AuditSummary["gaps"][number][] = [];
   const chain = new AuditChain();
   let records = 0;
   let first: AuditRecord | undefined;
@@ -63,10 +64,9 @@ export function* readAudit(
       const checked = chain.check(line.text ?? "", number);
       if (checked.kind === "bad") throw tampered(checked.fault, path);
       const { record } = checked;
-      for (const end of expected) {
-        if (end.seq === record.seq && end.hash !== record.hash)
-          throw tampered(`record seq=${end.seq} anchor mismatch`, path);
-      }
+      if (known?.seq === record.seq && known.hash !== record.hash)
+        throw tampered(`record seq=${known.seq} is not the known one`, path);
+      if (gapActions.has(record.action)) gaps.push({ seq: record.seq, ts: record.ts, reason: record.reason });
       records += 1;
       first ??= record;
       const expired = expiredEnd(record);
@@ -77,11 +77,10 @@ export function* readAudit(
     }
   }
   const lastSeq = chain.end?.seq ?? 0;
-  for (const { seq } of expected) {
-    if (seq > lastSeq)
-      throw tampered(`truncated after record seq=${lastSeq}, the log had come to seq=${seq}`, directory);
-  }
-  return { records, firstSeq: first?.seq ?? 0, expiredSeq, end: chain.end, unfinishedBytes, anchor };
+  if (known !== undefined && known.seq > lastSeq)
+    throw tampered(`truncated after record seq=${lastSeq}, the log had come to seq=${known.seq}`, directory);
+  const isBehind = disk.exists(join(directory, behindFileName));
+  return { records, firstSeq: first?.seq ?? 0, expiredSeq, end: chain.end, unfinishedBytes, gaps, isBehind };
 }
 
 /** Reads the log like `readAudit`, and returns only the summary. */
@@ -120,9 +119,4 @@ function lastPlaces(disk: Disk, directory: string, last: number): Place[] {
     wanted -= lines;
   }
   return places;
-}
-
-function checkSignature(anchor: AuditAnchor | undefined, key: AuditKey): void {
-  if (anchor === undefined) throw tampered("there is no anchor", "the log");
-  if (!isSignedWith(anchor, key)) throw tampered("the anchor is not signed with this key", "the log");
 }

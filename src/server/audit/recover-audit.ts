@@ -2,15 +2,13 @@
  * Opens an audit log after a crash.
  *
  * Each write has at most `batchBytesMax` and is synced before the next, so a crash can damage only the last one. Damage within that
- * distance of the end is moved to another file, and the next record says so. Damage further back, or a record missing that an anchor names,
- * cannot come from a crash, and is an error.
+ * distance of the end is moved to another file, and the next record says so. A crash cannot cause damage further back.
  */
 
 import { join } from "node:path";
 import { quietly, readFully, replaceFile, unusedPath } from "../../journal/files.ts";
 import type { Disk } from "../../ports.ts";
-import { readAnchor } from "./audit-anchor.ts";
-import { auditFileName, auditPaths, findLastLines, readLines } from "./audit-files.ts";
+import { auditFileName, auditPaths, behindFileName, findLastLines, readLines } from "./audit-files.ts";
 import {
   AuditChain,
   type AuditRecord,
@@ -31,6 +29,8 @@ export interface RecoveredAudit {
   readonly firstSeq: number;
   /** An unfinished write that was moved to `path`. */
   readonly setAside: { readonly path: string; readonly bytes: number } | undefined;
+  /** Whether the last server ended while the disk refused records. */
+  readonly isBehind: boolean;
 }
 
 /** Finds the end of the log in `directory`, and repairs it. Throws `KRON_AUDIT_TAMPERED` and errors of the disk. */
@@ -42,15 +42,9 @@ export function recoverAudit(disk: Disk, directory: string, nowMs: number): Reco
   const bytes = disk.stat(path)?.bytes ?? 0;
   const { end = before ?? emptyChain, goodBytes } =
     bytes === 0 ? { goodBytes: 0 } : followEnd(disk, path, bytes, before);
-  const anchor = readAnchor(disk, directory);
-  if (anchor !== undefined && anchor.seq > end.seq) {
-    throw tampered(`truncated after record seq=${end.seq}, the log had come to seq=${anchor.seq}`, path);
-  }
-  if (anchor?.seq === end.seq && anchor.hash !== end.hash)
-    throw tampered(`record seq=${end.seq} anchor mismatch`, path);
   const setAside = goodBytes === bytes ? undefined : setEndAside(disk, directory, { path, goodBytes, bytes, nowMs });
   const firstSeq = goodBytes === 0 ? end.seq + 1 : (recordAt(disk, path, 0)?.seq ?? end.seq);
-  return { end, firstSeq, setAside };
+  return { end, firstSeq, setAside, isBehind: disk.exists(join(directory, behindFileName)) };
 }
 
 /** Follows the chain near the end of a file, where the last write may be damaged. */

@@ -129,7 +129,7 @@ function clientOf(socket: Socket, pass: Pass, audit: AuditLog): AttachedClient {
     return refusal === undefined;
   };
   socket.once("close", pass.watch(isAllowed));
-  return { isAllowed, audit: { record, trouble: () => audit.trouble, flushed: () => audit.flushed() } };
+  return { isAllowed, audit: { record, flushed: () => audit.flushed() } };
 }
 
 function refuse(

@@ -101,7 +101,6 @@ export class HttpServer {
       waiting,
       leader,
       caughtUp: () => api.caughtUp(),
-      requireLeader: () => requireLeader(api),
       handlers: { ...timerHandlers(api), ...workHandlers(api), ...serverHandlers(facts) },
       makeServer: (handle) => {
         const server = makeServer(handle, credentials, limits);

@@ -6,7 +6,6 @@ import type { Page } from "../../api/api-views.ts";
 import { fromJson, jsonSchemaOf, toJson } from "../../api/json-form.ts";
 import { type HttpName, paramName, querySchema, type Route, routes } from "../../api/routes.ts";
 import type { Schema } from "../../api/schema.ts";
-import { messageOf } from "../../core/errors.ts";
 import type { Tenant } from "../../core/tenant.ts";
 import type { Logger } from "../../ports.ts";
 import type { AuditLog } from "../audit/audit-event.ts";
@@ -27,8 +26,6 @@ export interface RouteParts {
   /** Resolves when this node has every change that was acknowledged before. */
   readonly caughtUp: () => Promise<void>;
   readonly leader: LeaderLink;
-  /** Throws `KRON_NOT_LEADER` unless this node leads. */
-  readonly requireLeader: () => void;
   readonly audit: AuditLog;
   readonly tally: RequestTally;
   readonly logger: Logger;
@@ -98,12 +95,7 @@ export class ServedRoute {
   }
 
   async #answer(request: FastifyRequest, reply: FastifyReply): Promise<FastifyReply> {
-    const { handlers, audit } = this.#parts;
-    if (this.#route.audit === "change" && audit.trouble !== undefined) {
-      // The leader may be able to write its audit log.
-      if (this.#route.byLeader) this.#parts.requireLeader();
-      throw audit.trouble;
-    }
+    const { handlers } = this.#parts;
     if (Object.values(request.params as object).includes("")) throw new Refusal(404, { error: "not found" });
     this.#checkQuery(request.query);
     this.#checkBody(request.body);
@@ -152,19 +144,13 @@ export class ServedRoute {
     return { identity, tenant: tenantOf(identity, named), input, nulls, caller };
   }
 
-  /** Records the request in the audit log. For changes it resolves when the record is on disk. */
+  /** Records the request in the audit log. For changes it resolves when the record is on disk, or the disk has refused it. */
   async #audit(request: FastifyRequest, answer: unknown): Promise<void> {
     const { audit } = this.#parts;
     const kind = this.#route.audit;
     if (kind === "refusals" || (kind === "work" && isNoWork(answer))) return;
     this.#record(request, 200, { outcome: "ok", reason: null });
-    if (kind !== "change") return;
-    try {
-      await audit.flushed();
-    } catch (error) {
-      const message = messageOf(error);
-      throw new Refusal(500, { error: "audit_write_failed", message }, {}, null);
-    }
+    if (kind === "change") await audit.flushed();
   }
 
   #refuse(error: unknown, request: FastifyRequest, reply: FastifyReply): void {

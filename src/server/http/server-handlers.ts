@@ -8,7 +8,6 @@ import type { JsonSchema } from "../../api/schema.ts";
 import { refusal } from "../../api/server-forms.ts";
 import { KronError } from "../../core/errors.ts";
 import type { Clock } from "../../ports.ts";
-import type { AuditLog } from "../audit/audit-event.ts";
 import type { Handlers } from "./call.ts";
 import { EventStream } from "./event-stream.ts";
 import { Refusal } from "./refusal.ts";
@@ -17,7 +16,6 @@ import { metricsText, type ProcessFigures, tenantMetricsText } from "./server-me
 /** What the handlers need. */
 export interface ServerFacts {
   readonly api: ServerApi;
-  readonly audit: AuditLog;
   readonly clock: Clock;
   readonly nodeId: string;
   /** The server's address for other machines, as `host:port`. */
@@ -38,13 +36,11 @@ type ServerRoute = Extract<HttpName, `server.${string}` | `cluster.${string}` | 
 
 /** Handlers of the server itself, its cluster and its events. */
 export function serverHandlers(facts: ServerFacts): Handlers<ServerRoute> {
-  const { api, audit, clock, nodeId, httpAddress = null, version, figures, removeNode } = facts;
+  const { api, clock, nodeId, httpAddress = null, version, figures, removeNode } = facts;
   return {
     "server.health": () => ({ status: "ok" }),
     "server.readiness"() {
-      const status = api.status();
-      const trouble = status.state === "ready" ? audit.trouble : undefined;
-      const { state, reason = null } = trouble === undefined ? status : { state: "read-only", reason: trouble.message };
+      const { state, reason = null } = api.status();
       if (state === "ready") return { state, reason };
       throw new Refusal(503, { error: `the server is ${state}`, state, reason }, { "retry-after": "1" });
     },

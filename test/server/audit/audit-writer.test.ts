@@ -8,18 +8,10 @@ import { repositoryPath } from "../../tooling/source-files.ts";
 import { currentPath, directory, eventOf, openLog, readAll, reasonsOf } from "./audit-rig.ts";
 
 const test = suite("audit writer");
+const refused = "The audit log cannot be written; the server continues";
 
 /** Resolves once what this turn of the event loop has begun is written. */
 const turn = (): Promise<void> => new Promise((resolve) => setImmediate(resolve));
-
-async function codeOf(work: Promise<unknown>): Promise<string> {
-  try {
-    await work;
-  } catch (error) {
-    return isKronError(error) ? error.code : String(error);
-  }
-  return "none";
-}
 
 test("flushed() resolves only after the sync, and later records share the next one", async () => {
   const disk = new SimDisk();
@@ -57,10 +49,10 @@ test("a log continues where it ended, over files that are full", async () => {
   }
   const names = disk.paths().map((path) => path.slice(directory.length + 1));
   assert.equal(names.slice(0, 2), ["kron.audit.0000000000000001.jsonl", "kron.audit.0000000000000008.jsonl"]);
-  assert.equal(names.slice(-2), ["kron.audit.anchor", "kron.audit.jsonl"]);
+  assert.equal(names.at(-1), "kron.audit.jsonl");
   const { records, summary } = readAll(disk);
   assert.is(records.length, 30);
-  assert.equal([summary.firstSeq, summary.end?.seq, summary.anchor?.seq], [1, 30, 30]);
+  assert.equal([summary.firstSeq, summary.end?.seq], [1, 30]);
   assert.equal(
     readAll(disk, { last: 15 }).records.map(({ seq }) => seq),
     Array.from({ length: 15 }, (_, index) => index + 16),
@@ -147,31 +139,25 @@ test("an unfinished write is moved to a file, and the log has a record of it", a
   assert.is(disk.contents(aside).toString(), '{"seq":2,"ts":');
   const { action, reason } = readAll(disk).records[1] ?? {};
   assert.equal([action, reason], ["audit.recover", "14 bytes of an unfinished write were set aside"]);
+  assert.is(readAll(disk).summary.gaps[0]?.reason, reason);
 });
 
-test("with a disk fault at any call, no record is lost or repeated, and changes are refused until it is over", async () => {
+test("with a disk fault at any call, no record is lost or repeated, and no request waits for the repair", async () => {
   let failures = 0;
   for (let call = 1; call < 80; call += 1) {
     const disk = new SimDisk();
-    const { log, clock } = openLog(disk, { fileBytesMax: 700 });
+    const { log, clock, said } = openLog(disk, { fileBytesMax: 700 });
     disk.failAt = { call: disk.calls + call, code: call % 2 === 0 ? "EIO" : "ENOSPC" };
-    const told: string[] = [];
     for (let count = 0; count < 6; count += 1) {
       log.record(eventOf(String(count)));
-      const code = await codeOf(log.flushed());
-      if (code === "none") continue;
-      assert.is(log.trouble?.code, code);
-      told.push(code);
-      assert.is(await codeOf(log.flushed()), "KRON_AUDIT_FAILED", "at once, while the trouble lasts");
-      await clock.advance(1_000);
       await log.flushed();
-      assert.is(log.trouble, undefined);
+      if (count % 2 === 1) await clock.advance(1_000);
     }
     await log.close();
     disk.failAt = undefined;
     assert.equal(reasonsOf(disk), ["0", "1", "2", "3", "4", "5"], `call ${call}`);
-    failures += told.length;
-    assert.ok(told.every((code) => code === "KRON_AUDIT_FAILED"));
+    assert.not(readAll(disk).summary.isBehind, `call ${call}`);
+    if (said.includes(refused)) failures += 1;
   }
   assert.ok(failures > 10, `${failures} failures were met`);
 });
@@ -185,28 +171,34 @@ test("a log that cannot be opened is reported as such, with any error of the dis
     try {
       openLog(disk);
     } catch (error) {
-      assert.ok(isKronError(error, "KRON_AUDIT_FAILED"), `call ${call}: ${error}`);
+      assert.ok(isKronError(error, "KRON_DIR_UNUSABLE"), `call ${call}: ${error}`);
     }
   }
 });
 
-test("close() writes records that the disk had refused, or reports the number of lost ones", async () => {
-  for (const isFullForGood of [false, true]) {
-    const disk = new SimDisk();
+test("records that the disk refused until the end are a gap, also after the next start", async () => {
+  for (const end of ["close", "crash"]) {
+    let disk = new SimDisk();
     const { log, said } = openLog(disk);
-    disk.freeBytes = 100;
+    disk.freeBytes = 0;
     log.record(eventOf("a"));
-    assert.is(await codeOf(log.flushed()), "KRON_AUDIT_FAILED");
-    if (!isFullForGood) disk.freeBytes = Number.POSITIVE_INFINITY;
-    await log.close();
-    assert.equal(reasonsOf(disk), isFullForGood ? [] : ["a"]);
-    assert.is(said.includes("Records of the audit log could not be written before the end"), isFullForGood);
+    await log.flushed();
+    if (end === "crash") disk = disk.crash({ sector: () => "old", size: () => "old", names: () => 0 });
+    else await log.close();
+    const lost = end === "crash" ? [] : ["Records of the audit log could not be written before the end"];
+    assert.equal(said, [refused, ...lost]);
+    assert.ok(readAll(disk).summary.isBehind, end);
+    disk.freeBytes = Number.POSITIVE_INFINITY;
+    await openLog(disk).log.close();
+    const { gaps, isBehind } = readAll(disk).summary;
+    const reasons = gaps.map(({ reason }) => reason);
+    assert.equal([reasons, isBehind], [["the server ended while the disk refused records"], false], end);
   }
 });
 
 test("records that wait for a full disk have a limit, and lost ones are counted", async () => {
   const disk = new SimDisk();
-  const { log, clock, said } = openLog(disk);
+  const { log, said } = openLog(disk);
   log.record(eventOf("before"));
   await log.flushed();
   disk.freeBytes = 100;
@@ -214,16 +206,12 @@ test("records that wait for a full disk have a limit, and lost ones are counted"
   for (let count = 0; count < 5_000; count += 1) log.record(eventOf(long));
   await turn();
   disk.freeBytes = Number.POSITIVE_INFINITY;
-  await clock.advance(1_000);
-  for (let sync = 0; sync < 100; sync += 1) await log.flushed();
   await log.close();
-  const { records } = readAll(disk);
-  const lost = records.find(({ action }) => action === "audit.lost")?.reason ?? "";
+  const { records, summary } = readAll(disk);
+  const lost = summary.gaps[0]?.reason ?? "";
   assert.is(records.length - 2 + Number.parseInt(lost, 10), 5_000, lost);
-  assert.equal(said.slice(0, 2), [
-    "The audit log cannot be written; changes are refused",
-    "The audit log can be written again",
-  ]);
+  assert.not(summary.isBehind);
+  assert.equal(said, [refused, "The audit log can be written again"]);
 });
 
 test("cutting, moving or emptying the file under a running server is noticed", async () => {

@@ -47,7 +47,6 @@ test("counted requests are recorded at the end, and those with a valid token alw
     condensed.record(refused);
     condensed.record({ ...eventOf("admin"), outcome: "forbidden" });
   }
-  assert.is(condensed.trouble, undefined);
   await condensed.close();
   const reasons = readAll(disk).records.map(({ reason }) => reason);
   assert.is(reasons.filter((reason) => reason === "admin").length, 150);

@@ -4,7 +4,6 @@ import { once } from "node:events";
 import { type IncomingHttpHeaders, type IncomingMessage, request } from "node:http";
 import * as assert from "uvu/assert";
 import type { ServerApi } from "../../../src/api/engine-api.ts";
-import type { KronError } from "../../../src/core/errors.ts";
 import type { AuditEvent } from "../../../src/server/audit/audit-event.ts";
 import { type Authenticator, type Role, roles } from "../../../src/server/auth/identity.ts";
 import { makeRateLimiter, type RateLimit } from "../../../src/server/auth/rate-limit.ts";
@@ -48,9 +47,6 @@ export interface RigOptions extends Partial<Pick<HttpServerParts, "credentials" 
   /** Default `byName`. */
   readonly authenticator?: Authenticator;
   readonly limit?: RateLimit;
-  readonly flushed?: () => Promise<void>;
-  /** Why the audit log cannot be written. */
-  readonly trouble?: KronError;
 }
 
 const plenty: RateLimit = { perSecond: 1e6, burst: 1e6, keysMax: 1_000 };
@@ -82,9 +78,8 @@ export async function startRig(options: RigOptions = {}): Promise<HttpRig> {
       gate: { authenticator, strangers: limiter, callers: limiter, hostNames: new Set(["kron.test"]) },
       audit: {
         record: (event) => void audited.push(event),
-        flushed: options.flushed ?? (() => Promise.resolve()),
+        flushed: () => Promise.resolve(),
         close: () => Promise.resolve(),
-        trouble: options.trouble,
       },
       logger: silent,
       ...(credentials !== undefined && { credentials }),
