@@ -19,6 +19,7 @@ import { unpackHistory, unpackTimer } from "../api/wire-views.ts";
 import type { KronSettings } from "../config/kron-options.ts";
 import { BusyMap } from "../core/busy-map.ts";
 import { isKronError, KronError } from "../core/errors.ts";
+import { asksForRun } from "../core/schedule-plan.ts";
 import { type Tenant, tenantOf } from "../core/tenant.ts";
 import type { HistoryEntry, RunView, TimerView } from "../core/views.ts";
 import { claimMs, unknownProcesses } from "../engine/claims.ts";
@@ -26,7 +27,7 @@ import type { ScheduleResult } from "../engine/commands.ts";
 import type { EventHub } from "../engine/event-hub.ts";
 import type { Registration } from "../engine/registration.ts";
 import { type HistoryQuery, readHistoryQuery, withOptions } from "../engine/views.ts";
-import type { CancelWait, Clock, Logger } from "../ports.ts";
+import type { CancelWait, Clock, Logger, Random } from "../ports.ts";
 import type { Callback } from "../runners/callback-context.ts";
 import { CallbackExecutor } from "../runners/callback-executor.ts";
 import { RemoteOutput } from "../runners/remote-host.ts";
@@ -164,9 +165,10 @@ export class Attached implements Runtime {
   }
 
   schedule(registration: Registration, callback: Callback | undefined): Promise<ScheduleResult> {
+    const once = withRequestId(registration, this.#parts.settings.random);
     return this.#call(
-      (connection) => this.#schedule(connection, registration, callback),
-      (next) => next.schedule(registration, callback),
+      (connection) => this.#schedule(connection, once, callback),
+      (next) => next.schedule(once, callback),
     );
   }
 
@@ -571,6 +573,12 @@ export class Attached implements Runtime {
       hint: "Kron connects again by itself; try again then",
     });
   }
+}
+
+/** Gives an id to a call that asks for a run, so that it has no further effect when it is repeated. */
+export function withRequestId(registration: Registration, random: Random): Registration {
+  const needsId = registration.requestId === undefined && asksForRun(registration);
+  return needsId ? { ...registration, requestId: randomId(random) } : registration;
 }
 
 /** The options for it. */

@@ -6,7 +6,6 @@
 import type { ImplementedName } from "../api/implementations.ts";
 import { type InputOf, type OutputOf, takesRequestId } from "../api/operations.ts";
 import { isKronError, KronError } from "../core/errors.ts";
-import { asksForRun } from "../core/schedule-plan.ts";
 import { unknownProcesses } from "../engine/claims.ts";
 import type { ScheduleResult } from "../engine/commands.ts";
 import type { Registration } from "../engine/registration.ts";
@@ -15,7 +14,7 @@ import type { StoreNode } from "../postgres/store-node.ts";
 import type { Callback } from "../runners/callback-context.ts";
 import { randomId, systemClock } from "../system/system.ts";
 import { pause } from "../system/waiting.ts";
-import { Attached, type Successor } from "./attached.ts";
+import { Attached, type Successor, withRequestId } from "./attached.ts";
 import { AttachedEvents } from "./attached-events.ts";
 import { stoppedEarly } from "./call-arguments.ts";
 import { EmbeddedRuntime, type EmbeddedRuntimeParts } from "./embedded-runtime.ts";
@@ -100,9 +99,8 @@ export class StoreRuntime implements Runtime {
   }
 
   schedule(registration: Registration, callback: Callback | undefined): Promise<ScheduleResult> {
-    const { random } = this.#parts.settings;
     // The next owner must know whether the call was carried out.
-    const call = asksForRun(registration) ? { ...registration, requestId: randomId(random) } : registration;
+    const call = withRequestId(registration, this.#parts.settings.random);
     return this.#do((runtime) => runtime.schedule(call, callback), true);
   }
 

@@ -260,6 +260,22 @@ test("a trigger whose answer is lost with the connection is repeated, and makes 
   cutter.close();
 });
 
+test("a schedule whose answer is lost with the connection is repeated, and makes one run", async () => {
+  const dataDir = scratchDirectory();
+  const holder = makeKron(dataDir);
+  holder.task("mail", () => "sent");
+  await holder.start();
+  const cutter = await cutConnections(dataDir);
+  const attached = await attach(dataDir);
+  holder.once("timer", () => cutter.cutOnce());
+  await attached.schedule("t", { task: "mail", after: 0 });
+  assert.is(cutter.cuts, 1);
+  await holder.finished("t");
+  assert.is((await holder.history("t")).length, 1);
+  await close(attached, holder);
+  cutter.close();
+});
+
 test("a retry whose answer is lost with the connection is repeated, and makes one more run", async () => {
   const dataDir = scratchDirectory();
   const holder = makeKron(dataDir);

@@ -176,4 +176,16 @@ else {
   });
 }
 
+test("calls of an attached process are refused when no process has run the timers for 10 s", async () => {
+  const dataDir = freshDirectory();
+  const [holder, attached] = [make({ dataDir }), make({ dataDir })];
+  await holder.start();
+  await attached.start({ attach: true });
+  await Promise.all([once(attached, "warning"), holder.shutdown()]);
+  for (const call of [() => attached.enqueue("mail"), () => attached.finished("mail"), () => attached.list()]) {
+    is(await codeOf(call), "KRON_UNREACHABLE");
+  }
+  await attached.shutdown();
+});
+
 test.run();
