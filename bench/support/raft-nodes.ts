@@ -164,6 +164,7 @@ async function startNode(
     quiet,
   );
   const log = await ClusterLog.open({
+    format: () => 1,
     settings,
     journal,
     members: membersOf(journal),

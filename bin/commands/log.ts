@@ -4,7 +4,7 @@ import { basename } from "node:path";
 import { decodeDefinition } from "../../src/core/definition.ts";
 import { isKronError, messageOf } from "../../src/core/errors.ts";
 import { type Entry, kindName, type LogRecord } from "../../src/core/record.ts";
-import { recordFields } from "../../src/core/record-shape.ts";
+import { recordFields, refuseLater } from "../../src/core/record-shape.ts";
 import { redactDefinition } from "../../src/core/redact.ts";
 import { defaultStateLimits } from "../../src/core/state/state.ts";
 import { formatInstant } from "../../src/core/time/instant.ts";
@@ -62,7 +62,8 @@ async function verify({ dataDir: directory, progress }: CommandContext) {
   const snapshots = await examineSnapshots(context, found);
   let records = 0;
   beginJournal(progress, directory, disk, undefined);
-  const reading = readJournal(directory, disk, (_index, _term, entry) => {
+  const reading = readJournal(directory, disk, (index, term, entry) => {
+    refuseLater(index, term, entry);
     records += entry.length - 1;
   });
   // Whether journal and snapshots together have everything.
@@ -100,6 +101,7 @@ export async function logDump(
   let count = 0;
   const onEntry = (index: number, term: number, entry: Entry, where: EntryWhere): void => {
     if (index > to || count >= limit) throw new Enough("All requested entries were printed");
+    refuseLater(index, term, entry);
     // These entries were dropped after a snapshot, now or earlier. That matters if they were requested.
     if (index > next && (options.from !== undefined || next > 1)) {
       const dropped = `entries ${next} to ${index - 1} are no longer in the journal`;
@@ -181,9 +183,9 @@ export async function logRepair(
   checkDirectory(dataDir);
   const clock = systemClock();
   const base = await readBase(dataDir, nodeDisk, clock);
-  // Checked first, so that no lock file is created in a directory without a journal.
-  const look = (): JournalReading => readJournal(dataDir, nodeDisk, () => undefined);
-  if (base === undefined) checkThere(dataDir, look());
+  // Checked first, so that no lock file is created in a directory without a journal, and nothing of a later version is cut.
+  const reading = readJournal(dataDir, nodeDisk, refuseLater, { base });
+  if (base === undefined) checkThere(dataDir, reading);
   const report = repairJournal(dataDir, nodeDisk, { acceptLoss, clock, base });
   const { outcome, damage = null, skipped = null, lastIndex, setAside } = report;
   const lost = lostOf(report);

@@ -7,6 +7,7 @@ import { parseScheduleOptions } from "../core/options/options.ts";
 import { copyPayload, heldBytes } from "../core/payload-copy.ts";
 import { isTaskLimit, type TaskLimit } from "../core/task-limit.ts";
 import { parseScopedId } from "../core/tenant.ts";
+import { isWhole } from "../core/whole.ts";
 import type { Registration } from "../engine/registration.ts";
 import type { AppOffer } from "../runners/app-runners.ts";
 
@@ -14,6 +15,8 @@ import type { AppOffer } from "../runners/app-runners.ts";
 export interface AppRequest {
   /** The same for all its connections, also to later runtimes. */
   readonly name: string;
+  /** The latest format of the log that it can read, if it takes over. */
+  readonly format: number;
   readonly key: string | undefined;
   readonly instance: number | undefined;
 }
@@ -68,11 +71,11 @@ export function readJobs(params: unknown): readonly Registration[] {
 /** Reads the parameters of `app.attach`. Throws `KRON_IPC_PROTOCOL`. */
 export function readAttach(params: unknown): AppRequest {
   if (!isPlainObject(params)) throw refusal();
-  const { name, key, instance } = params;
-  if (typeof name !== "string" || name.length > 400) throw refusal();
-  if (key === undefined && instance === undefined) return { name, key, instance };
+  const { name, format = 1, key, instance } = params;
+  if (typeof name !== "string" || name.length > 400 || !isWhole(format)) throw refusal();
+  if (key === undefined && instance === undefined) return { name, format, key, instance };
   if (typeof key !== "string" || key.length > 100 || typeof instance !== "number") throw refusal();
-  return { name, key, instance };
+  return { name, format, key, instance };
 }
 
 /** Reads what an application offers; earlier versions do not say it. Throws `KRON_IPC_PROTOCOL`. */

@@ -4,7 +4,7 @@
  *
  * | method         | parameters                   | effect                                                       |
  * | -------------- | ---------------------------- | ------------------------------------------------------------ |
- * | `app.attach`   | `{ name, key, instance }`    | opens the link for attempts (see `remote-protocol.ts`)       |
+ * | `app.attach`   | `{ name, format, key, … }`   | opens the link for attempts (see `remote-protocol.ts`)       |
  * | `app.schedule` | a registration, as a tuple   | schedules a timer whose callback this application has        |
  * | `app.register` | `{ ids }`                    | adds callbacks of this application to existing timers        |
  * | `app.tasks`    | `{ tasks, limits, options }` | adds tasks that this application can execute                 |
@@ -89,6 +89,9 @@ export class AppService {
   constructor(options: AppServiceOptions) {
     this.#options = options;
     this.#jobs = new Jobs(options.engine);
+    options.engine.readerFormats.push(() =>
+      Math.min(...[...this.#connections.values()].map(({ request }) => request.format)),
+    );
     options.engine.signals.claimsEnded = () => queueMicrotask(() => this.#noteProcesses());
   }
 

@@ -35,7 +35,7 @@ export async function askLeader(
       last = new KronError("KRON_NOT_LEADER", "No node is known to lead now");
     } catch (error) {
       last = error;
-      if (error instanceof KronError && error.code === "KRON_UNAUTHORIZED") throw error;
+      if (isKronError(error, "KRON_UNAUTHORIZED") || isKronError(error, "KRON_DATA_VERSION")) throw error;
     }
     if (next !== undefined) continue;
     // Logged after all nodes were tried. The operator may know the reason before the attempt times out.

@@ -26,12 +26,14 @@ interface ClusterLogParts {
   readonly journal: OpenedReplica;
   /** The members as of the journal's commit index. */
   readonly members: Members;
+  /** The format of the log, as far as it is applied. */
+  readonly format: () => number;
   readonly clock: Clock;
   readonly random: Random;
   readonly sink: LogSink;
   readonly roles: Roles;
   readonly snapshots: SnapshotOffers | undefined;
-  /** The cluster has replaced this node, which must stop. */
+  /** The cluster has replaced this node, or has a format that it cannot read. The node must stop. */
   readonly onReplaced: (error: KronError) => void;
   /**
    * Called when this node must stop, for example because a message shows that its log lacks entries it had confirmed.
@@ -108,6 +110,7 @@ export class ClusterLog implements Log, ClusterControl {
       listen: settings.listen,
       address: settings.address,
       snapshots: parts.snapshots ?? { open: () => undefined },
+      format: parts.format,
       members: () => log?.membership.members ?? parts.members,
       onMessages: (messages) => log?.receive(messages),
       onUnreachable: (to) => node?.reportUnreachable(to),
@@ -141,6 +144,11 @@ export class ClusterLog implements Log, ClusterControl {
   /** The address of this node for the others. */
   get address(): string {
     return this.#transport.address;
+  }
+
+  /** The latest format that all other members read; 0 while that is unknown. */
+  readableFormat(): number {
+    return this.#transport.readableFormat();
   }
 
   view(): ClusterView {

@@ -104,6 +104,7 @@ export class ClusteredJournal implements RuntimeJournal {
       random,
       sink: engine.ledger,
       members: membersOf(this.#replica, snapshot.index, known),
+      format: () => engine.data.format,
       roles: {
         leading: () => engine.lead(boot),
         following: () => engine.yield(),
@@ -117,6 +118,7 @@ export class ClusteredJournal implements RuntimeJournal {
       onMembers: (members) => notePeers(directory, disk, members, this.#replica.identity.id),
     });
     this.#log = log;
+    engine.readerFormats.push(() => log.readableFormat());
     engine.follow(log, () => log.notLeader());
     log.start();
   }

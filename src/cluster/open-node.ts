@@ -11,6 +11,7 @@ import { acquireLock } from "../journal/lock.ts";
 import { createReplica } from "../journal/replica.ts";
 import { type NodeIdentity, readVote } from "../journal/vote-file.ts";
 import type { Disk } from "../ports.ts";
+import { isFinal } from "../raft/transport/handshake.ts";
 import { pause } from "../system/waiting.ts";
 import { askLeader, clusterAt } from "./ask-leader.ts";
 import { type ClusterSettings, hex } from "./cluster-settings.ts";
@@ -73,7 +74,7 @@ async function waitForState(
     const cause = await takeState(directory, settings, context, identity);
     if (cause === undefined) return;
     context.signal?.throwIfAborted();
-    if (isKronError(cause, "KRON_NODE_REPLACED")) throw cause;
+    if (isKronError(cause) && isFinal(cause)) throw cause;
     const why = String(cause);
     if (why !== logged)
       settings.logger.warn({ err: cause }, "No leader gives this node the state yet; it continues asking");

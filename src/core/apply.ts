@@ -9,6 +9,7 @@ import { type Applied, type Noted, type Outcome, type Refusal, refused } from ".
 import { applyRun, beginAttempt, endAttempt } from "./apply-run.ts";
 import { applyTimer } from "./apply-timer.ts";
 import { assert, unreachable } from "./assert.ts";
+import { requireFormat } from "./format.ts";
 import { Status } from "./outcome.ts";
 import {
   type Entry,
@@ -38,7 +39,7 @@ export type AfterRecord = (record: LogRecord, outcome: Outcome) => void;
 /**
  * Applies the entry of `index` and returns the outcome of each record.
  *
- * Throws `KRON_JOURNAL_CORRUPT` or `KRON_JOURNAL_VERSION`, before anything has changed, if a definition cannot be read;
+ * Throws `KRON_JOURNAL_CORRUPT` or `KRON_DATA_VERSION`, before anything has changed, if a definition or the format cannot be read;
  * `checkEntry` finds that earlier.
  */
 export function apply(state: State, index: number, term: number, entry: Entry, after?: AfterRecord): Applied {
@@ -48,7 +49,7 @@ export function apply(state: State, index: number, term: number, entry: Entry, a
   assert(index === state.appliedIndex + 1, "entries are applied in order, without gaps");
   assert(term >= state.appliedTerm, "terms never decrease along the log");
   // An entry is applied as a whole or not at all.
-  for (let i = 1; i < entry.length; i++) readDefinition(state, entry[i] as LogRecord);
+  for (let i = 1; i < entry.length; i++) readAhead(state, entry[i] as LogRecord);
   state.appliedIndex = index;
   state.appliedTerm = term;
   // An entry without records is a place in the log, such as the beginning of a leader's term, and has no time.
@@ -101,7 +102,8 @@ function isScheduling(record: LogRecord): boolean {
 
 const carriedOut = refused("KRON_CONFLICT", "the request has been carried out already");
 
-function readDefinition(state: State, record: LogRecord): void {
+function readAhead(state: State, record: LogRecord): void {
+  if (record[0] === Kind.FORMAT_RAISED) requireFormat(record[1], "the log");
   if (record[0] === Kind.TIMER_CREATED || record[0] === Kind.TIMER_UPDATED) state.definitions.read(record[2]);
 }
 
@@ -150,6 +152,9 @@ function applyRecord(state: State, atMs: number, record: LogRecord, applied: App
       return noted;
     case Kind.CLOCK_STEPPED:
       state.lived.leap(atMs - record[1], atMs);
+      return noted;
+    case Kind.FORMAT_RAISED:
+      state.format = Math.max(state.format, record[1]);
       return noted;
     // `applyRequest` applies the records that it covers. A request within another one covers none.
     case Kind.REQUEST_NOTED:

@@ -8,7 +8,7 @@
 
 import { unreachable } from "./assert.ts";
 import { asArray, asChoice, asCount, asText, asTuple } from "./definition-fields.ts";
-import { KronError } from "./errors.ts";
+import { laterVersionError } from "./format.ts";
 import { defaultRetry, type RetryPolicy } from "./retry.ts";
 import { decodeTarget, encodeTarget, type TargetSpec, targetKey } from "./target.ts";
 import type { DayMatch, DstPolicy } from "./time/cron.ts";
@@ -211,16 +211,14 @@ function layoutOf({ target, history, retry, taskDecides: decided }: TimerDefinit
 }
 
 /**
- * Reverses `encodeDefinition`. Throws `KRON_JOURNAL_VERSION` for a later layout, and `KRON_JOURNAL_CORRUPT` for a wrong
+ * Reverses `encodeDefinition`. Throws `KRON_DATA_VERSION` for a later layout, and `KRON_JOURNAL_CORRUPT` for a wrong
  * shape.
  */
 export function decodeDefinition(value: unknown): TimerDefinition {
   const fields = asArray(value, "definition");
   const found = asCount(fields[0], "layout", 1);
   if (found > 6) {
-    throw new KronError("KRON_JOURNAL_VERSION", `Expected timer definitions of layout 1 to 6, got layout ${found}`, {
-      hint: "Use the version of Kron that wrote this journal, or a later one",
-    });
+    throw laterVersionError(`a timer definition of layout ${found}`);
   }
   asTuple(fields, fieldCount + (found === 1 ? -1 : Math.max(0, found - 4)), "definition");
   const hasInterruptions = found === 5 || (found === 6 && fields[15] !== null);

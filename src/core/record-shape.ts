@@ -7,6 +7,7 @@ import { unreachable } from "./assert.ts";
 import { decodeDefinition } from "./definition.ts";
 import { describe } from "./describe.ts";
 import { isKronError, KronError } from "./errors.ts";
+import { formatMax, laterVersionError, requireFormat } from "./format.ts";
 import { isLoggedDetails } from "./logged-error.ts";
 import { isEnding } from "./outcome.ts";
 import { type Entry, Kind, kindName, type LogRecord, timerBefore } from "./record.ts";
@@ -25,6 +26,7 @@ export type FieldType =
   | "keepable"
   | "timer"
   | "delta"
+  | "format"
   | "text"
   | "texts"
   | "flag"
@@ -63,10 +65,13 @@ const passedBy: readonly Field[] = [
   ["nextAtMs", "time"],
 ];
 
-const shapes: ReadonlyMap<number, readonly Field[]> = new Map<number, readonly Field[]>([
+type Shapes = ReadonlyMap<number, readonly Field[]>;
+
+const firstShapes: Shapes = new Map<number, readonly Field[]>([
   [Kind.RUNTIME_STARTED, started],
   [Kind.RUNTIME_STOPPED, []],
   [Kind.CLOCK_STEPPED, [["deltaMs", "delta"]]],
+  [Kind.FORMAT_RAISED, [["format", "format"]]],
   [
     Kind.TIMER_CREATED,
     [
@@ -189,28 +194,47 @@ const shapes: ReadonlyMap<number, readonly Field[]> = new Map<number, readonly F
   ],
 ]);
 
+/** The records of each format, from 1. A released table never changes: a new format gets a changed copy. */
+const shapesOfFormats: readonly Shapes[] = [firstShapes];
+
+function shapesOf(format: number): Shapes {
+  // The latest formats need no table if they have changed no record.
+  return shapesOfFormats[Math.min(format, shapesOfFormats.length) - 1] as Shapes;
+}
+
 /** The fields of a record kind in order, or undefined for a number that is no kind. */
-export function recordFields(kind: number): readonly Field[] | undefined {
-  return shapes.get(kind);
+export function recordFields(kind: number, format = formatMax): readonly Field[] | undefined {
+  return shapesOf(format).get(kind);
 }
 
 /**
  * Returns decoded data as an entry, or throws `KRON_JOURNAL_CORRUPT` with the wrong field. `where`: its origin, for the
- * message.
+ * message. Throws `KRON_DATA_VERSION` for a kind or a field that `format` does not have.
  */
-export function checkEntry(data: unknown, where: string): Entry {
+export function checkEntry(data: unknown, where: string, format = formatMax): Entry {
+  const shapes = shapesOf(format);
   if (!Array.isArray(data) || !isTime(data[0])) throw corrupt(where, "expected [atMs, record, …]");
-  for (let i = 1; i < data.length; i++) checkRecord(data[i], where, i - 1);
+  for (let i = 1; i < data.length; i++) checkRecord(data[i], shapes, where, i - 1);
   // Every element was checked just above.
   return data as unknown as Entry;
 }
 
-function checkRecord(data: unknown, where: string, position: number): asserts data is LogRecord {
+/** Throws `KRON_DATA_VERSION` if a later version wrote the entry at `index`. For readers that do not apply entries. */
+export function refuseLater(index: number, _term: number, entry: Entry): void {
+  try {
+    checkEntry(entry, `index ${index}`);
+  } catch (error) {
+    if (!isKronError(error, "KRON_JOURNAL_CORRUPT")) throw error;
+  }
+}
+
+function checkRecord(data: unknown, shapes: Shapes, where: string, position: number): asserts data is LogRecord {
   if (!Array.isArray(data)) throw corrupt(where, `record ${position} is not a tuple`);
   const fields = shapes.get(data[0] as number);
-  if (fields === undefined) throw unknownKind(where, position, data[0]);
+  if (fields === undefined) throw laterVersionError(`a record of kind ${describe(data[0])} at ${where}`);
   const count = data.length - 1;
-  if (count > fields.length || (count < fields.length && fields[count]?.[2] !== true)) {
+  if (count > fields.length) throw laterVersionError(`${kindName(data[0] as number)} with ${count} fields at ${where}`);
+  if (count < fields.length && fields[count]?.[2] !== true) {
     throw corrupt(where, `record ${position} has ${count} fields, expected ${fields.length}`);
   }
   for (let i = 0; i < count; i++) {
@@ -228,6 +252,7 @@ const expectations: Readonly<Record<FieldType, string>> = {
   time: "expected milliseconds from 1970 to 9999",
   keepable: "expected milliseconds from 1970 to 9999, or -1",
   timer: "expected a whole number from -1",
+  format: "expected a whole number from 1",
   delta: "expected a whole number",
   text: "expected a string",
   texts: "expected texts",
@@ -256,6 +281,10 @@ function fits(value: unknown, type: FieldType): boolean {
       return value === timerBefore || isWhole(value);
     case "delta":
       return Number.isSafeInteger(value);
+    case "format":
+      if (!isWhole(value)) return false;
+      requireFormat(value, "the log");
+      return value > 0;
     case "flag":
       return value === 0 || value === 1;
     case "start":
@@ -309,15 +338,7 @@ function isLoggedError(value: unknown): boolean {
 /** One that this version does not know was written by a later one: that is not damage. */
 function isEndingOrLater(value: unknown): boolean {
   if (typeof value !== "string" || isEnding(value)) return typeof value === "string";
-  throw new KronError("KRON_JOURNAL_VERSION", `Expected an ending that this version knows, got ${describe(value)}`, {
-    hint: "The journal was written by a newer Kron; use that version or a newer one",
-  });
-}
-
-function unknownKind(where: string, position: number, kind: unknown): KronError {
-  return new KronError("KRON_JOURNAL_VERSION", `Record ${position} at ${where} is of unknown kind ${describe(kind)}`, {
-    hint: "The journal was written by a newer Kron; use that version or a newer one",
-  });
+  throw laterVersionError(`an attempt that ended as ${describe(value)}`);
 }
 
 function corrupt(where: string, what: string): KronError {

@@ -2,7 +2,7 @@
  * Records: everything that can change the state, as the tuples in the log.
  *
  * A record is `[kind, ...fields]`; an entry is `[atMs, ...records]`, one atomic group with the leader's wall-clock
- * time. The number of a kind is never reused, and fields are only added at the end. Timers are named by reference (see
+ * time. The number of a kind is never reused, and fields are only added at the end, with a new format (`format.ts`). Timers are named by reference (see
  * `timer-table.ts`), runs by id. A time of 0 means "none"; optional fields can be absent.
  *
  * One record can make two events, which halves the bytes of a run: a RUN_DUE can also start attempt 1, and a failure
@@ -29,6 +29,7 @@ export const Kind = {
   RUNTIME_STARTED: 1,
   RUNTIME_STOPPED: 2,
   CLOCK_STEPPED: 3,
+  FORMAT_RAISED: 4,
   TIMER_CREATED: 10,
   TIMER_UPDATED: 11,
   TIMER_PAUSED: 12,
@@ -80,6 +81,8 @@ export type RuntimeStarted = readonly [kind: typeof Kind.RUNTIME_STARTED, boot: 
 export type RuntimeStopped = readonly [kind: typeof Kind.RUNTIME_STOPPED];
 /** The wall clock moved `deltaMs` against the monotonic one: set, stepped, or the machine slept. */
 export type ClockStepped = readonly [kind: typeof Kind.CLOCK_STEPPED, deltaMs: number];
+/** Later entries and snapshots may use this format, see `format.ts`. This record never changes its form. */
+export type FormatRaised = readonly [kind: typeof Kind.FORMAT_RAISED, format: number];
 /** `definition` is its number when the state already holds it, else its encoded shape. */
 export type TimerCreated = readonly [
   kind: typeof Kind.TIMER_CREATED,
@@ -234,6 +237,7 @@ export type LogRecord =
   | RuntimeStarted
   | RuntimeStopped
   | ClockStepped
+  | FormatRaised
   | TimerCreated
   | TimerUpdated
   | TimerPaused

@@ -7,6 +7,7 @@
 
 import type { Applied } from "../core/applied.ts";
 import type { KronError } from "../core/errors.ts";
+import { formatMax } from "../core/format.ts";
 import { type CancelReason, type Entry, Kind, type LoggedError, type LogRecord } from "../core/record.ts";
 import type { Run } from "../core/run.ts";
 import type { State } from "../core/state/state.ts";
@@ -33,6 +34,9 @@ import { Workforce } from "./workforce.ts";
 export const wakeMsMax = 30_000;
 /** The longest wait if the clock itself reports changes. */
 const jumpAwareWakeMsMax = 2 ** 31 - 1;
+
+/** How long an engine leads before it raises the format. Meanwhile the other processes connect, and say which format they read. */
+const raiseAfterMs = 60_000;
 
 /** The parts that an engine needs. */
 export interface EngineOptions {
@@ -65,6 +69,8 @@ export class Engine implements LedgerListener {
   readonly dispatcher: Dispatcher;
   /** Receives events about workers. */
   readonly signals = new TaskSignals();
+  /** Each gives the latest format that some other readers of the log can read; 0 while that is unknown. */
+  readonly readerFormats: (() => number)[] = [];
   readonly recurrences: Recurrences;
   readonly taskDefaults: TaskDefaults;
   /** Creates the records that end attempts. */
@@ -85,6 +91,7 @@ export class Engine implements LedgerListener {
   #graceEndsMonotonicMs = Number.POSITIVE_INFINITY;
   /** No grace ends before this time, on the monotonic clock. */
   #gracesEndFromMs = Number.NEGATIVE_INFINITY;
+  #raiseFromMonotonicMs = 0;
   #isHeld: boolean;
   #claims: Claims | undefined;
   #onIdle: (() => void) | undefined;
@@ -228,6 +235,7 @@ export class Engine implements LedgerListener {
     }
     this.#claims = claims.isOver ? undefined : claims;
     this.scheduler.armAll();
+    this.#raiseFromMonotonicMs = this.clock.monotonicMs() + raiseAfterMs;
     this.#graceEndsMonotonicMs = this.clock.monotonicMs() + this.#options.orphanGraceMs;
     this.wakeSoon();
   }
@@ -489,10 +497,23 @@ export class Engine implements LedgerListener {
     const monotonicMs = this.clock.monotonicMs();
     if (monotonicMs >= this.#gracesEndFromMs) this.#endGraces(monotonicMs);
     if (this.#claims !== undefined && monotonicMs >= this.#claims.endMs) this.#endClaims();
+    if (this.data.format < formatMax && this.#state === "running") this.#raiseFormat(monotonicMs);
     this.dispatcher.expire(monotonicMs);
     if (this.#state !== "following") this.workforce.expire(monotonicMs);
     this.#pump();
     if (this.#state === "running") this.#stalls.check(this.scheduler, this.clock.nowMs());
+  }
+
+  /** Raises the format of the log as far as all its readers can read. */
+  #raiseFormat(monotonicMs: number): void {
+    if (monotonicMs < this.#raiseFromMonotonicMs) return;
+    const format = Math.min(formatMax, ...this.readerFormats.map((formatOf) => formatOf()));
+    if (format <= this.data.format) return;
+    this.#raiseFromMonotonicMs = monotonicMs + raiseAfterMs;
+    this.ledger.propose([Kind.FORMAT_RAISED, format], (outcome) => {
+      if (outcome !== undefined)
+        this.logger.info({ format }, "The data has a new format now, which older versions of Kron refuse");
+    });
   }
 
   #endGraces(monotonicMs: number): void {

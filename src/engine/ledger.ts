@@ -158,8 +158,8 @@ export class Ledger implements LogSink {
     this.#settles = [];
     this.#weight = 0;
     entry[0] = this.#clock.nowMs();
-    // The log must never get an entry that a start would refuse.
-    checkEntry(entry, "a proposal of this process");
+    // The log must never get an entry that a start would refuse, also not the start of an older member.
+    checkEntry(entry, "a proposal of this process", this.state.format);
     const obstacle = this.#failure ?? this.#offer(entry);
     if (obstacle !== undefined) {
       // Later, as the callback may propose again, even during this call.
@@ -183,7 +183,7 @@ export class Ledger implements LogSink {
     }
   }
 
-  /** Applies an entry of an earlier runtime, without callbacks. Throws `KRON_JOURNAL_CORRUPT` or `_VERSION`. */
+  /** Applies an entry of an earlier runtime, without callbacks. Throws `KRON_JOURNAL_CORRUPT` or `KRON_DATA_VERSION`. */
   replay(index: number, term: number, entry: Entry): Applied {
     return apply(this.state, index, term, checkEntry(entry, `index ${index}`));
   }

@@ -82,7 +82,7 @@ interface ReadingOptions {
 
 /**
  * Reads the requested entries up to the first fault in them. Of a replica's journal, only entries that are known to be
- * committed are passed on. Throws `KRON_JOURNAL_VERSION`, `KRON_SNAPSHOT_FOREIGN`, and errors of the disk.
+ * committed are passed on. Throws `KRON_DATA_VERSION`, `KRON_SNAPSHOT_FOREIGN`, and errors of the disk.
  */
 export function readJournalFiles(
   directory: string,

@@ -56,7 +56,7 @@ export type Replay = (index: number, term: number, entry: Entry) => void;
 /**
  * Locks the directory, loads a snapshot with `options.loadBase`, recovers, and passes all entries after it to `replay`.
  *
- * Rejects with `KRON_DIR_UNUSABLE`, `KRON_DIR_LOCKED`, `KRON_DISK_FULL`, `KRON_JOURNAL_VERSION`, and errors of
+ * Rejects with `KRON_DIR_UNUSABLE`, `KRON_DIR_LOCKED`, `KRON_DISK_FULL`, `KRON_DATA_VERSION`, and errors of
  * `loadBase` and `replay`; with `KRON_JOURNAL_CORRUPT` if an acknowledged entry is damaged or missing; with
  * `KRON_SNAPSHOT_FOREIGN` if the snapshot belongs to another journal; and with `KRON_SNAPSHOT_CORRUPT` if there is no
  * snapshot, but the journal no longer has its beginning.

@@ -65,7 +65,7 @@ export interface ReadOptions {
 const readAgain = 3;
 
 /**
- * Passes all good entries to `onEntry`, in order, and returns how the journal ends. Throws `KRON_JOURNAL_VERSION`,
+ * Passes all good entries to `onEntry`, in order, and returns how the journal ends. Throws `KRON_DATA_VERSION`,
  * `KRON_SNAPSHOT_FOREIGN`, and errors of the disk.
  */
 export function readJournal(

@@ -50,7 +50,7 @@ export interface Recovered {
 
 /**
  * Recovers the directory, and passes entries after `base` to `replay`. For a replica, `index` receives the positions of
- * all entries. Throws `KRON_JOURNAL_CORRUPT`, `KRON_JOURNAL_VERSION`, `KRON_SNAPSHOT_FOREIGN`, and errors of the disk.
+ * all entries. Throws `KRON_JOURNAL_CORRUPT`, `KRON_DATA_VERSION`, `KRON_SNAPSHOT_FOREIGN`, and errors of the disk.
  */
 export function recover(
   context: RecoveryContext,

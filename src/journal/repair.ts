@@ -45,7 +45,7 @@ export interface RepairReport {
 /**
  * Ends the journal in `directory` before the first damaged entry that a start needs, if there is one.
  *
- * Throws `KRON_DIR_LOCKED`, `KRON_DIR_CLUSTERED` for the directory of a node, `KRON_JOURNAL_VERSION`,
+ * Throws `KRON_DIR_LOCKED`, `KRON_DIR_CLUSTERED` for the directory of a node, `KRON_DATA_VERSION`,
  * `KRON_SNAPSHOT_FOREIGN`, and errors of the disk.
  */
 export function repairJournal(directory: string, disk: Disk, options: RepairOptions): RepairReport {

@@ -3,7 +3,8 @@
  * see `frameTable`. `journal-files.ts` decides whether the position is the end, an incomplete write, or damage.
  */
 
-import { KronError } from "../core/errors.ts";
+import type { KronError } from "../core/errors.ts";
+import { laterVersionError } from "../core/format.ts";
 import type { Entry } from "../core/record.ts";
 import type { ReplicaState } from "../ports.ts";
 import type { Base } from "./base.ts";
@@ -138,7 +139,7 @@ export class SegmentScan {
     this.#options = options;
   }
 
-  /** Reads on from `offset`. Throws `KRON_JOURNAL_VERSION` at a frame of a later version. */
+  /** Reads on from `offset`. Throws `KRON_DATA_VERSION` at a frame of a later version. */
   run(onEntry: OnEntry): ScanEnd {
     for (;;) {
       this.strayIndex = 0;
@@ -354,10 +355,7 @@ export class SegmentScan {
 }
 
 function versionError(path: string, offset: number): KronError {
-  return new KronError("KRON_JOURNAL_VERSION", `Expected frames of version 1 and a known kind at ${path}:${offset}`, {
-    hint: "Use the version of Kron that wrote this directory, or a newer one",
-    details: { path, offset },
-  });
+  return laterVersionError(`an unknown frame at ${path}:${offset}`);
 }
 
 /** Proof of synced data, from headers after a damaged place. */

@@ -32,7 +32,7 @@ export interface SidecarState {
   readonly writes: number;
 }
 
-/** The newest good slot of the file, or undefined if there is none. Throws `KRON_JOURNAL_VERSION`. */
+/** The newest good slot of the file, or undefined if there is none. Throws `KRON_DATA_VERSION`. */
 export function readSidecar(disk: Disk, file: FileHandle, path: string): SidecarState | undefined {
   const bytes = Buffer.alloc(fileBytes);
   readFully(disk, file, bytes, 0);

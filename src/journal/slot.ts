@@ -1,6 +1,6 @@
 /** Slots: small files have two and write them in turn, so that an interrupted write damages only one. A slot is one frame without salt. */
 
-import { KronError } from "../core/errors.ts";
+import { laterVersionError } from "../core/format.ts";
 import { bodyChecksum, emptyHeader, type FrameHeader, frameBytes, frameHeaderBytes, readHeader } from "./frame.ts";
 
 /** Bytes of one slot. */
@@ -14,7 +14,7 @@ export interface Slot {
 }
 
 /**
- * The slot at `at`; undefined if it is damaged. Throws `KRON_JOURNAL_VERSION` for another kind or version: the other
+ * The slot at `at`; undefined if it is damaged. Throws `KRON_DATA_VERSION` for another kind or version: the other
  * slot may be readable, but older than what a newer version has written.
  */
 export function readSlot(
@@ -25,9 +25,7 @@ export function readSlot(
   const header = emptyHeader();
   const fault = readHeader(bytes, at, header, 0);
   if (fault === "version" || (fault === undefined && header.kind !== kind)) {
-    throw new KronError("KRON_JOURNAL_VERSION", `Expected a ${name} of version 1 at ${path}:${at}`, {
-      hint: "Use the version of Kron that wrote this directory, or a newer one",
-    });
+    throw laterVersionError(`an unknown ${name} at ${path}:${at}`);
   }
   if (fault !== undefined || frameBytes(header.bodyBytes) > slotBytes) return undefined;
   const bodyAt = at + frameHeaderBytes;

@@ -43,7 +43,7 @@ export interface Survey {
   readonly uuid: Uint8Array | undefined;
 }
 
-/** Surveys `directory`. Throws `KRON_JOURNAL_VERSION`, and errors of the disk. */
+/** Surveys `directory`. Throws `KRON_DATA_VERSION`, and errors of the disk. */
 export function surveyJournal(directory: string, disk: Disk): Survey {
   // In this order it is safe while another process writes: the journal can only be longer than the sidecar says, and a segment that is
   // sealed after it was opened appears in the list.
@@ -72,7 +72,7 @@ export function surveyJournal(directory: string, disk: Disk): Survey {
 }
 
 /**
- * Throws `KRON_JOURNAL_VERSION` for a directory of Kron 0.1 for Python and Rust. Its files have the same names, and
+ * Throws `KRON_DATA_VERSION` for a directory of Kron 0.1 for Python and Rust. Its files have the same names, and
  * lines of JSON, which would look like damage.
  */
 function refuseOlderKron(directory: string, disk: Disk): void {
@@ -80,7 +80,7 @@ function refuseOlderKron(directory: string, disk: Disk): void {
     disk.exists(join(directory, "raft", "manifest.json")) ||
     [activeName, "kron.snapshot"].some((name) => beginsAsJson(disk, join(directory, name)));
   if (!isOlder) return;
-  throw new KronError("KRON_JOURNAL_VERSION", `Expected a journal in ${directory}, found one of Kron 0.1 for Python`, {
+  throw new KronError("KRON_DATA_VERSION", `Expected a journal in ${directory}, found one of Kron 0.1 for Python`, {
     hint: "Keep it, and choose another data directory; docs/migrate/kron-python.md explains how to move timers to this one",
   });
 }

@@ -35,7 +35,7 @@ export interface VoteState {
 
 /**
  * The newest copy in the vote file of `directory`; undefined if there is no file. Throws `KRON_DIR_UNUSABLE` if both
- * copies are damaged, and `KRON_JOURNAL_VERSION`.
+ * copies are damaged, and `KRON_DATA_VERSION`.
  */
 export function readVote(directory: string, disk: Disk): VoteState | undefined {
   const path = join(directory, voteName);

@@ -1,6 +1,7 @@
 /** Reads entries from the database, in order and without gaps. */
 
 import { KronError } from "../core/errors.ts";
+import { laterVersionError } from "../core/format.ts";
 import type { Entry } from "../core/record.ts";
 import { unpackEntry } from "../journal/codec.ts";
 import {
@@ -75,6 +76,7 @@ function readFrames(bytes: Uint8Array, index: number, onEntry: OnEntry): number 
   let prev: number | undefined;
   for (let at = 0; at < bytes.length; at += frameBytes(header.bodyBytes)) {
     const fault = faultAt(bytes, at, header);
+    if (fault === "version") throw laterVersionError(`an unknown frame as entry ${last + 1} in the database`);
     if (fault !== undefined) throw damaged(last + 1, fault);
     if (header.seq !== last + 1 || (prev !== undefined && header.prev !== prev))
       throw damaged(last + 1, `entry ${header.seq} stands in its place`);

@@ -15,6 +15,7 @@
 
 import { type OutboxSettings, ownSchemaHint } from "../config/store-options.ts";
 import { codeOf, isKronError, KronError } from "../core/errors.ts";
+import { laterVersionError } from "../core/format.ts";
 import type { Clock, Random } from "../ports.ts";
 import { pause } from "../system/waiting.ts";
 import { type Database, type Query, throwStoreError } from "./database.ts";
@@ -47,20 +48,15 @@ const pauseMs = 100;
 
 /**
  * The secret of the store in `schema`: 32 bytes by which its nodes know each other. Undefined if there are no tables. Rejects with
- * `KRON_STORE_UNUSABLE` for another version.
+ * `KRON_DATA_VERSION` for another version.
  */
 export async function readSecret(database: Database, schema: string): Promise<Uint8Array | undefined> {
   try {
     const { rows } = await database.query(`select version, secret from "${schema}".store`);
     const [row] = rows;
     if (row === undefined) return undefined;
-    if (row.version !== schemaVersion) {
-      throw new KronError(
-        "KRON_STORE_UNUSABLE",
-        `Expected tables of version ${schemaVersion} in the schema ${schema}, found version ${row.version}`,
-        { hint: "Install the same version of Kron as on the other nodes" },
-      );
-    }
+    if (row.version !== schemaVersion)
+      throw laterVersionError(`tables of version ${row.version} in the schema ${schema}`);
     return new Uint8Array(row.secret as Buffer);
   } catch (error) {
     // No such schema, no such table.

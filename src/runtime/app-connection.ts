@@ -4,6 +4,7 @@ import type { Socket } from "node:net";
 import { idsMax, readTokens } from "../api/app-requests.ts";
 import type { RuntimeClient } from "../api/operations.ts";
 import { KronError } from "../core/errors.ts";
+import { formatMax } from "../core/format.ts";
 import { IpcClient, type IpcClientOptions } from "../ipc/client.ts";
 import type { Logger } from "../ports.ts";
 import type { AppOffer } from "../runners/app-runners.ts";
@@ -60,7 +61,7 @@ export class AppConnection {
       : IpcClient.over(await dial(), session));
     try {
       const params = { name, ...(supervision && { key: supervision.key, instance: supervision.instance }) };
-      const { link } = await client.link("app.attach", params);
+      const { link } = await client.link("app.attach", { ...params, format: formatMax });
       output.connect(link);
       // From here on the host receives the messages of the link.
       new RemoteHost(link, callbacks, {

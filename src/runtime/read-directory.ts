@@ -3,6 +3,7 @@
 import type { Applied } from "../core/applied.ts";
 import { apply } from "../core/apply.ts";
 import type { Entry } from "../core/record.ts";
+import { checkEntry } from "../core/record-shape.ts";
 import { defaultStateLimits, State, type StateLimits } from "../core/state/state.ts";
 import { type Base, emptyBase } from "../journal/base.ts";
 import { beginJournal, countedDisk } from "../journal/counted-disk.ts";
@@ -48,7 +49,7 @@ const limits: StateLimits = { ...defaultStateLimits, history: { perTimerMax: 100
 const limitsOfOlder: StateLimits = { ...defaultStateLimits, history: { perTimerMax: 2 ** 24, rowsMax: 2 ** 24 } };
 
 /**
- * Reads `directory`. Rejects as `readSnapshot` does, with `KRON_JOURNAL_VERSION`, and with errors of the disk. If the
+ * Reads `directory`. Rejects as `readSnapshot` does, with `KRON_DATA_VERSION`, and with errors of the disk. If the
  * journal is damaged, `verdict` says so, and the state is the one before the damage.
  */
 export async function readDirectory(
@@ -135,7 +136,7 @@ async function replayBehind(
     const replay = (index: number, term: number, entry: Entry): void => {
       // Without a snapshot, only this shows that the beginning of the journal was deleted meanwhile.
       if (index !== state.appliedIndex + 1) droppedTo ??= index;
-      else onApplied(state, entry, apply(state, index, term, entry));
+      else onApplied(state, entry, apply(state, index, term, checkEntry(entry, `index ${index}`)));
     };
     const reading = readJournal(directory, disk, replay, { base, withUncommitted });
     if (droppedTo === undefined) return { state, snapshot, reading };

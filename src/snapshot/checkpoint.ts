@@ -120,6 +120,7 @@ function freeze(context: CheckpointContext, cursor: CheckpointCursor, pages: Pag
   );
   pages.begin(changes);
   const meta: SnapshotMeta = {
+    format: state.format,
     uuid,
     appliedIndex: state.appliedIndex,
     appliedTerm: state.appliedTerm,
@@ -137,8 +138,7 @@ function freeze(context: CheckpointContext, cursor: CheckpointCursor, pages: Pag
     writtenAtMs: clock.nowMs(),
     workerCount: work.workers.length,
     requestCount: work.requests.length,
-    ...(!timers.aheadToMs.isUnused && { hasAhead: true }),
-    ...(!state.isForgetful && { keepsEnded: true }),
+    keepsEnded: !state.isForgetful,
     ...(context.members !== undefined && { members: context.members() }),
   };
   return { meta, changes, definitions: definitions.takeChanges(), forgotten: state.history.takeForgotten(), work };

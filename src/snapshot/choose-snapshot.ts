@@ -1,6 +1,7 @@
 /** Chooses the generation of a snapshot to load, by `sourceTable`. A start and read-only commands choose by the same rules. */
 
 import { isKronError, KronError } from "../core/errors.ts";
+import { refuseLater } from "../core/record-shape.ts";
 import { State, type StateLimits } from "../core/state/state.ts";
 import type { Base, Damage } from "../journal/base.ts";
 import { readJournal } from "../journal/reader.ts";
@@ -57,7 +58,7 @@ export type Choice<Newest, Older> = { readonly cause: unknown; readonly damage?:
 type SourceFacts = FactsOf<typeof sourceTable>;
 
 /**
- * Chooses a generation, and changes nothing. If none can be used, rejects with the fault of the newest. Other sources are examined only if
+ * Chooses a generation, and changes nothing. If none can be used, rejects with the fault of the newest; also with `KRON_DATA_VERSION`. Other sources are examined only if
  * the decision depends on them.
  */
 export async function chooseGeneration<Newest, Older>(
@@ -136,19 +137,19 @@ function damageAfter(
   { directory, disk }: Pick<Generations<unknown, unknown>, "directory" | "disk">,
   base: Base | undefined,
 ): Damage | undefined {
-  const { verdict } = readJournal(directory, disk, () => undefined, { base });
+  const { verdict } = readJournal(directory, disk, refuseLater, { base });
   if (verdict.kind !== "corrupt") return undefined;
   const { kind: _, ...damage } = verdict;
   return damage;
 }
 
-/** Whether another generation may help after this error. */
+/** Whether another generation may help after this error. None does for a snapshot of a later version, as the journal is as new. */
 export function isUnusable(error: unknown): boolean {
-  return isKronError(error, "KRON_SNAPSHOT_CORRUPT") || isKronError(error, "KRON_SNAPSHOT_VERSION");
+  return isKronError(error, "KRON_SNAPSHOT_CORRUPT");
 }
 
 /**
- * Loads the state in `store`. Throws `KRON_SNAPSHOT_FOREIGN` for a snapshot of another journal, and `KRON_SNAPSHOT_VERSION`. Throws
+ * Loads the state in `store`. Throws `KRON_SNAPSHOT_FOREIGN` for a snapshot of another journal, and `KRON_DATA_VERSION`. Throws
  * `KRON_SNAPSHOT_CORRUPT` for damage, and if the store is empty but the journal no longer has its beginning. Unless `isInPart`, it also
  * throws while another source may have the damaged history.
  */

@@ -23,7 +23,7 @@ export interface ExaminedSnapshot {
   readonly kind: SnapshotStore["kind"];
   readonly generation: "newest" | "older";
   readonly fileBytes: number;
-  /** Why it cannot be loaded: `KRON_SNAPSHOT_CORRUPT`, `_VERSION` or `_FOREIGN`; undefined if it can. */
+  /** Why it cannot be loaded: `KRON_SNAPSHOT_CORRUPT` or `_FOREIGN`; undefined if it can. */
   readonly error: unknown;
   /** Undefined if it cannot be read, or if it is empty. */
   readonly meta: SnapshotMeta | undefined;

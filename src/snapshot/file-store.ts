@@ -29,7 +29,7 @@ export interface FileStoreOptions {
  * Opens the plain file at `path`, and reads all of it once. The first write creates a missing file. A reader beside a
  * writer keeps the file that it has opened.
  *
- * Rejects with `KRON_SNAPSHOT_CORRUPT`, `KRON_SNAPSHOT_VERSION`, or `KRON_SNAPSHOT_FAILED`.
+ * Rejects with `KRON_SNAPSHOT_CORRUPT`, `KRON_DATA_VERSION`, or `KRON_SNAPSHOT_FAILED`.
  */
 export async function openFileStore(path: string, options: FileStoreOptions): Promise<SnapshotStore> {
   const { disk, clock, isInPart } = options;

@@ -92,5 +92,6 @@ function takeMeta(state: State, meta: SnapshotMeta): void {
   state.atMs = meta.atMs;
   state.boot = meta.boot;
   state.isRunning = meta.isRunning;
-  state.isForgetful = meta.keepsEnded !== true;
+  state.isForgetful = !meta.keepsEnded;
+  state.format = meta.format;
 }

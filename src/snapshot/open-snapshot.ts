@@ -44,7 +44,7 @@ export interface OpenedSnapshot {
 
 /**
  * Opens the snapshot of a directory that the caller has locked. Rejects with `KRON_SNAPSHOT_CORRUPT` or
- * `KRON_JOURNAL_CORRUPT` if acknowledged state would be lost, `KRON_SNAPSHOT_VERSION`, `KRON_SNAPSHOT_FOREIGN`, and `KRON_SNAPSHOT_FAILED`.
+ * `KRON_JOURNAL_CORRUPT` if acknowledged state would be lost, `KRON_DATA_VERSION`, `KRON_SNAPSHOT_FOREIGN`, and `KRON_SNAPSHOT_FAILED`.
  */
 export async function openSnapshot(context: SnapshotContext, journal: JournalBeside): Promise<OpenedSnapshot> {
   const { directory, disk, clock, limits } = context;

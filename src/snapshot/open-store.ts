@@ -54,7 +54,7 @@ export interface ChosenStore extends SnapshotStore {
 /**
  * Opens the snapshot in `directory`, which the caller has locked. Removes what interrupted writes have left.
  *
- * Rejects with `KRON_SNAPSHOT_CORRUPT` (`details.path` is the file), `KRON_SNAPSHOT_VERSION`, or
+ * Rejects with `KRON_SNAPSHOT_CORRUPT` (`details.path` is the file), `KRON_DATA_VERSION`, or
  * `KRON_SNAPSHOT_FAILED`, also if LMDB is requested and does not work.
  */
 export async function openStore(directory: string, options: OpenStoreOptions): Promise<ChosenStore> {

@@ -1,7 +1,8 @@
 /** A plain file that is open for reading. It is checked as a whole when it is opened, and then read value by value. */
 
 import { createHash } from "node:crypto";
-import { KronError } from "../core/errors.ts";
+import type { KronError } from "../core/errors.ts";
+import { laterVersionError } from "../core/format.ts";
 import { readFully } from "../journal/files.ts";
 import type { Clock, Disk, FileHandle, SkipDamaged, SnapshotRange } from "../ports.ts";
 import { TimeSlice } from "../system/time-slice.ts";
@@ -109,7 +110,7 @@ export class PagesFile {
  * Opens the plain file at `path` after checking all of it. With `isInPart`, damage is accepted, as each value has its
  * own checksum.
  *
- * Rejects with `KRON_SNAPSHOT_CORRUPT`, `KRON_SNAPSHOT_VERSION`, or `KRON_SNAPSHOT_FAILED`.
+ * Rejects with `KRON_SNAPSHOT_CORRUPT`, `KRON_DATA_VERSION`, or `KRON_SNAPSHOT_FAILED`.
  */
 export async function openPagesFile(disk: Disk, clock: Clock, path: string, isInPart = false): Promise<PagesFile> {
   let file: FileHandle;
@@ -147,9 +148,9 @@ async function judgeFile(
   const judgement = judgeHeader(header);
   if (judgement === "foreign") throw corruptError(path, "Expected a snapshot, got another file");
   if (judgement !== "ours") {
-    throw new KronError("KRON_SNAPSHOT_VERSION", `Expected format 1, got ${judgement.version} in ${path}`, {
-      hint: "Use the version of Kron that wrote it, or a later one",
-    });
+    // Without the hash, the number may be damaged.
+    if (!isWhole) throw corruptError(path, "Bad SHA-256");
+    throw laterVersionError(`a file of version ${judgement.version} at ${path}`);
   }
   const { indexAt, entries } = readFooter(footer);
   const indexBytes = bytes - footerBytes - indexAt;

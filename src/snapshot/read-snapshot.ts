@@ -53,8 +53,8 @@ export interface ReadSnapshot {
 const triesMax = 20;
 
 /**
- * Reads the snapshot that a start would choose. Rejects with `KRON_SNAPSHOT_CORRUPT` or `KRON_SNAPSHOT_VERSION` if
- * neither a generation nor the journal alone can be used, `KRON_SNAPSHOT_FOREIGN`, and `KRON_SNAPSHOT_FAILED`.
+ * Reads the snapshot that a start would choose. Rejects with `KRON_SNAPSHOT_CORRUPT` if neither a generation
+ * nor the journal alone can be used, `KRON_DATA_VERSION`, `KRON_SNAPSHOT_FOREIGN`, and `KRON_SNAPSHOT_FAILED`.
  */
 export async function readSnapshot(context: ReadingContext, journal: JournalBeside): Promise<ReadSnapshot> {
   const readNewest = async (isInPart: boolean): Promise<ReadSnapshot> => {

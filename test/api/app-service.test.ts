@@ -46,7 +46,7 @@ test("app.attach must come before other requests about callbacks, and only once"
 test("connections during the load of the code share one service", async () => {
   let services = 0;
   const runtime = {
-    engine: { signals: {} },
+    engine: { signals: {}, readerFormats: [] },
     attaching: { begin: () => services++ },
   } as unknown as Required<ServedRuntime>;
   const attach = lazyMethods(runtime, quiet).get("app.attach");

@@ -5,7 +5,6 @@ import { join } from "node:path";
 import * as assert from "uvu/assert";
 import { examine } from "../../bin/commands/doctor/doctor-examine.ts";
 import { makeContext } from "../../bin/context.ts";
-import { packCopy, unpackValue } from "../../src/journal/codec.ts";
 import { createJournal } from "../../src/journal/create.ts";
 import { nodeDisk } from "../../src/journal/node-disk.ts";
 import { findJournal } from "../../src/journal/survey.ts";
@@ -136,15 +135,6 @@ test("a snapshot of another journal, or of a newer format, is not reported as da
       put: [[metaKey, encodeMeta({ ...meta, uuid: new Uint8Array(16).fill(1) })]],
     }));
     assert.is(startOf(examined(foreign, ["snapshot-foreign"])), false);
-    const newer = copyOf(directory);
-    await rewrite(newer, (store) => {
-      const bytes = store.get(metaKey) ?? new Uint8Array();
-      const [, ...fields] = unpackValue(bytes, 0, bytes.length) as unknown[];
-      return { put: [[metaKey, packCopy([99, ...fields])]] };
-    });
-    const report = examined(newer, ["snapshot-version"]);
-    assert.match(messageOf(report), /Expected a snapshot of format 1 to 4, got format 99/);
-    assert.is(startOf(report), "older-snapshot");
   }
 });
 

@@ -129,7 +129,7 @@ test("hintOf() says what to do where a right is missing", () => {
 test("exitCodeOf() gives each error its exit code", () => {
   assert.is(exitCodeOf(new KronError("KRON_DIR_LOCKED", "x")), ExitCode.LOCKED);
   assert.is(exitCodeOf(new KronError("KRON_JOURNAL_CORRUPT", "x")), ExitCode.PROBLEMS);
-  assert.is(exitCodeOf(new KronError("KRON_JOURNAL_VERSION", "x")), ExitCode.FAILURE);
+  assert.is(exitCodeOf(new KronError("KRON_DATA_VERSION", "x")), ExitCode.FAILURE);
   assert.is(exitCodeOf(new CommandError(ExitCode.UNREACHABLE, "x")), ExitCode.UNREACHABLE);
   assert.is(exitCodeOf(new TypeError("x")), ExitCode.FAILURE);
 });

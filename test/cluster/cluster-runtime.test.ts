@@ -19,15 +19,22 @@ import type { Callback } from "../../src/runners/callback-context.ts";
 import { Embedded } from "../../src/runtime/embedded.ts";
 import { systemClock, systemRandom, toDate } from "../../src/system/system.ts";
 import { systemZones } from "../../src/system/zone-source.ts";
+import { copyDirectory } from "../support/copy-directory.ts";
 import { until } from "../support/deadline.ts";
 import { freePort } from "../support/free-port.ts";
+import { importNext, leapingClock, nextFormat } from "../support/next-version.ts";
 import { suite } from "../support/suite.ts";
 import { silent, testKey } from "./tcp-rig.ts";
 
 const test = suite("clustered runtime");
 const context = { disk: nodeDisk, clock: systemClock(), random: systemRandom() };
 
+/** The parts of a version of Kron that a node needs. */
+const thisVersion = { prepareNode, Embedded, ClusteredJournal };
+const { clock: engineClock, leap } = leapingClock();
+
 class Node {
+  version = thisVersion;
   readonly directory: string;
   readonly settings: ClusterSettings;
   readonly failures: unknown[] = [];
@@ -39,7 +46,7 @@ class Node {
     this.settings = settings;
   }
 
-  static async make(others: readonly Node[] = [], directory?: string): Promise<Node> {
+  static async make(others: readonly Node[] = [], directory?: string, version = thisVersion): Promise<Node> {
     const address = `127.0.0.1:${await freePort()}`;
     // On a busy machine a leader must not lose its place while it works.
     const timing = { heartbeatMs: 50, electionMs: 3_000 };
@@ -55,14 +62,16 @@ class Node {
       logger: silent,
     };
     const node = new Node(directory ?? mkdtempSync(join(tmpdir(), "kron-clustered-")), settings);
+    node.version = version;
     await node.start();
     return node;
   }
 
   async start(): Promise<void> {
+    const { prepareNode, Embedded, ClusteredJournal } = this.version;
     await prepareNode(this.directory, this.settings, context);
     this.embedded = await Embedded.open(this.directory, {
-      settings: checkKronOptions({ orphanGrace: "1h", snapshot: "file", logger: silent }),
+      settings: checkKronOptions({ orphanGrace: "1h", snapshot: "file", logger: silent, clock: engineClock }),
       recurrences: new Recurrences(systemZones()),
       events: { has: () => true, emit: (name, event) => void (name === "error" && this.failures.push(event)) },
       output: { toDate, line: () => undefined, progress: () => undefined },
@@ -75,7 +84,7 @@ class Node {
 
   schedule(id: string, options: ScheduleOptions, callback: Callback = () => undefined): Promise<unknown> {
     const { recurrences } = this.embedded.engine;
-    return this.embedded.schedule(readRegistration(id, options, recurrences, context.clock.nowMs()), callback);
+    return this.embedded.schedule(readRegistration(id, options, recurrences, engineClock.nowMs()), callback);
   }
 
   get isLeading(): boolean {
@@ -214,6 +223,47 @@ test("a join that was cut short continues as the same node", async () => {
     await node.embedded.close(5_000);
     rmSync(node.directory, { recursive: true });
   }
+});
+
+test("a leader raises the format only when all members read it, and then nodes of an older version are refused", async () => {
+  const paths = ["cluster/open-node.js", "runtime/embedded.js", "cluster/clustered-journal.js"];
+  const next: typeof thisVersion = Object.assign({}, ...(await Promise.all(paths.map((path) => importNext(path)))));
+  const leader = await Node.make([], undefined, next);
+  await until(() => leader.isLeading, "the founder leads");
+  const [newer, older] = [await Node.make([leader], undefined, next), await Node.make([leader])];
+  await until(() => leader.journal.membership?.members.confState.voters.length === 3, "all have a vote");
+  const formatAfterWake = async (id: string): Promise<number> => {
+    await new Promise((resolve) => void leader.schedule(id, { after: 20 }, resolve));
+    return leader.embedded.engine.data.format;
+  };
+  leap();
+  is(await formatAfterWake("mixed"), nextFormat - 1);
+  await until(() => older.digest === leader.digest, "the older node follows");
+  await older.embedded.close(1_000);
+  is(await formatAfterWake("down"), nextFormat - 1, "a node that is down may come back with the older version");
+  const before = `${older.directory}-before`;
+  copyDirectory(older.directory, before);
+  older.version = next;
+  await older.start();
+  let wakes = 0;
+  await until(async () => (await formatAfterWake(`all-${wakes++}`)) === nextFormat, "the format is raised");
+  await until(() => older.digest === leader.digest, "all have the new format");
+  await older.embedded.close(1_000);
+  older.version = thisVersion;
+  const refusal = { code: "KRON_DATA_VERSION", hint: /^A later version/ };
+  await rejects(older.start(), refusal);
+  // With its files of before, only the other nodes know the format.
+  const unaware = new Node(before, older.settings);
+  await unaware.start();
+  const { engine } = unaware.embedded;
+  await until(() => engine.ledger.failure !== undefined, "it is refused");
+  await rejects(Promise.reject(engine.ledger.failure), refusal);
+  const joining = mkdtempSync(join(tmpdir(), "kron-clustered-"));
+  await rejects(Node.make([leader], joining), refusal);
+  is(leader.journal.membership?.members.lastId, 3);
+  await Promise.allSettled([unaware, newer, leader].map((node) => node.embedded.close(1_000)));
+  for (const directory of [before, joining, older.directory, newer.directory, leader.directory])
+    rmSync(directory, { recursive: true });
 });
 
 test.run();

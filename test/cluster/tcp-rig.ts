@@ -106,6 +106,7 @@ export class TcpNode implements LogSink {
         },
         replaced: () => undefined,
       },
+      format: () => 1,
       snapshots: undefined,
       onBehind: () => undefined,
       onMembers: () => undefined,

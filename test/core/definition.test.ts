@@ -249,7 +249,7 @@ test("options left to a task need the sixth layout", () => {
 test("decodeDefinition() names a layout that it is too old to read", () => {
   assert.throws(
     () => decodeDefinition([7, "whatever"]),
-    (error: unknown) => isKronError(error, "KRON_JOURNAL_VERSION"),
+    (error: unknown) => isKronError(error, "KRON_DATA_VERSION"),
   );
 });
 

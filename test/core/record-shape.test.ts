@@ -1,9 +1,13 @@
 import { inspect } from "node:util";
 import * as assert from "uvu/assert";
+import { apply } from "../../src/core/apply.ts";
 import { encodeDefinition } from "../../src/core/definition.ts";
 import { isKronError } from "../../src/core/errors.ts";
-import { Kind } from "../../src/core/record.ts";
-import { checkEntry, recordFields } from "../../src/core/record-shape.ts";
+import { formatMax } from "../../src/core/format.ts";
+import { type Entry, Kind } from "../../src/core/record.ts";
+import { checkEntry, recordFields, refuseLater } from "../../src/core/record-shape.ts";
+import { digest } from "../../src/core/state/digest.ts";
+import { State } from "../../src/core/state/state.ts";
 import { instantMsMax } from "../../src/core/time/instant.ts";
 import { boom, boomWith, definitionOf } from "../support/state-lab.ts";
 import { suite } from "../support/suite.ts";
@@ -15,6 +19,7 @@ const good: readonly (readonly unknown[])[] = [
   [Kind.RUNTIME_STARTED, "boot", 4_294_967_296],
   [Kind.RUNTIME_STOPPED],
   [Kind.CLOCK_STEPPED, -5],
+  [Kind.FORMAT_RAISED, formatMax],
   [Kind.TIMER_CREATED, "a", definition, 0, instantMsMax, { a: 1 }],
   [Kind.TIMER_CREATED, "a", 7, 0, 0, null],
   [Kind.TIMER_UPDATED, 1, definition, 0, -1, null],
@@ -50,7 +55,7 @@ const good: readonly (readonly unknown[])[] = [
 function refuses(
   data: unknown,
   message: RegExp,
-  code: "KRON_JOURNAL_CORRUPT" | "KRON_JOURNAL_VERSION" = "KRON_JOURNAL_CORRUPT",
+  code: "KRON_JOURNAL_CORRUPT" | "KRON_DATA_VERSION" = "KRON_JOURNAL_CORRUPT",
 ): void {
   assert.throws(
     () => checkEntry(data, "kron.aof:40"),
@@ -71,7 +76,11 @@ test("a field too few or too many is refused, for every kind", () => {
   for (const record of good) {
     const fields = recordFields(record[0] as number) ?? [];
     const needed = fields.filter(([, , isOptional]) => isOptional !== true).length;
-    refuses([5, [...record, ...new Array<number>(fields.length + 2 - record.length).fill(1)]], /fields, expected/);
+    refuses(
+      [5, [...record, ...new Array<number>(fields.length + 2 - record.length).fill(1)]],
+      /with \d+ fields/,
+      "KRON_DATA_VERSION",
+    );
     if (needed > 0) refuses([5, record.slice(0, needed)], /fields, expected/);
   }
 });
@@ -85,7 +94,7 @@ test("invalid entries and records are refused", () => {
 
 test("every unknown kind gives a hint to use a newer version", () => {
   for (const kind of [0, 99, "20", null, undefined, {}, Object.create(null), [20]]) {
-    refuses([5, good[1], [kind]], /Record 1 at kron\.aof:40 is of unknown kind/, "KRON_JOURNAL_VERSION");
+    refuses([5, good[1], [kind]], /a record of kind .* at kron\.aof:40/, "KRON_DATA_VERSION");
   }
 });
 
@@ -129,8 +138,8 @@ test("the ending is optional, and only valid ones are accepted", () => {
   for (const record of [failed, cancelled]) {
     for (const ending of [undefined, 1, {}])
       refuses([5, [...record, ending]], /bad ending: expected how an attempt was ended by force/);
-    refuses([5, [...record, "vaporized"]], /Expected an ending .* got "vaporized"/, "KRON_JOURNAL_VERSION");
-    refuses([5, [...record, "given-up", 1, 1]], /fields, expected/);
+    refuses([5, [...record, "vaporized"]], /ended as "vaporized"/, "KRON_DATA_VERSION");
+    refuses([5, [...record, "given-up", 1, 1]], /with \d+ fields/, "KRON_DATA_VERSION");
   }
   refuses([5, [...cancelled, null]], /bad ending/);
   for (const more of [[null], [null, 1], ["given-up", 0]]) checkEntry([5, [...failed, ...more]], "here");
@@ -145,8 +154,21 @@ test("details of an error are an object of plain data, and small", () => {
   refuses([5, [Kind.RUN_FAILED, 1, 1, 0, 0, 0, [...boom, {}, 1]]], /bad error/);
 });
 
+test("a later format asks for a newer version, in a check and in apply(), which then changes nothing", () => {
+  const later: Entry = [5, [Kind.CLOCK_STEPPED, 1], [Kind.FORMAT_RAISED, formatMax + 1]];
+  refuses(later, /got format \d+ in the log/, "KRON_DATA_VERSION");
+  assert.throws(() => refuseLater(1, 0, later), /got format/);
+  const state = new State();
+  assert.throws(() => apply(state, 1, 0, later), /got format/);
+  assert.is(digest(state), digest(new State()));
+  state.format += 1;
+  assert.is.not(digest(state), digest(new State()));
+  for (const format of [0, "1"]) refuses([5, [Kind.FORMAT_RAISED, format]], /bad format/);
+  refuseLater(1, 0, [5, [Kind.FORMAT_RAISED, 0]]);
+});
+
 test("a definition of a later layout asks for a newer version", () => {
-  refuses([5, [Kind.TIMER_CREATED, "a", [7], 0, 0, null]], /layout 7/, "KRON_JOURNAL_VERSION");
+  refuses([5, [Kind.TIMER_CREATED, "a", [7], 0, 0, null]], /layout 7/, "KRON_DATA_VERSION");
 });
 
 test.run();

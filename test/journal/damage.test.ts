@@ -42,7 +42,7 @@ function tryOpen(disk: SimDisk): { code: string | undefined; numbers: unknown[] 
   }
 }
 
-const refusals = ["KRON_JOURNAL_CORRUPT", "KRON_JOURNAL_VERSION"];
+const refusals = ["KRON_JOURNAL_CORRUPT", "KRON_DATA_VERSION"];
 const files = (disk: SimDisk): string[] => disk.paths().filter((path) => !path.endsWith(".next"));
 
 /** Where to damage a file: at each byte that differs from the one before or after it, and at every eighth of the others. */

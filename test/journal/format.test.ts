@@ -35,9 +35,9 @@ function segment(frames: readonly Frame[]): Buffer {
 
 test("a directory of Kron 0.1 is refused as such, and not as damaged or empty", () => {
   const event = Buffer.from('{"v":1,"ts":"2026-11-23T11:37:09Z","event":{"type":"TIMER_CREATED"}}\n');
-  is(tryOpen(event), "KRON_JOURNAL_VERSION");
-  is(tryOpen(Buffer.from('{\n  "v": 1,'), "kron.snapshot"), "KRON_JOURNAL_VERSION");
-  is(tryOpen(Buffer.from("{}"), "raft/manifest.json"), "KRON_JOURNAL_VERSION");
+  is(tryOpen(event), "KRON_DATA_VERSION");
+  is(tryOpen(Buffer.from('{\n  "v": 1,'), "kron.snapshot"), "KRON_DATA_VERSION");
+  is(tryOpen(Buffer.from("{}"), "raft/manifest.json"), "KRON_DATA_VERSION");
   equal(tryOpen(Buffer.from("{}"), "kron.snapshot"), []);
 });
 
@@ -70,18 +70,18 @@ test("an unknown version, kind, stream or flag with a good checksum is refused, 
     { flags: 2 },
     { flags: 1 | 16 },
   ]) {
-    is(tryOpen(segment([{}, frame])), "KRON_JOURNAL_VERSION", JSON.stringify(frame));
+    is(tryOpen(segment([{}, frame])), "KRON_DATA_VERSION", JSON.stringify(frame));
   }
-  is(tryOpen(segment([{ kind: 99 }])), "KRON_JOURNAL_VERSION");
+  is(tryOpen(segment([{ kind: 99 }])), "KRON_DATA_VERSION");
   const later = segment([]);
   writeFrame(later, 0, { ...emptyHeader(), version: 9, kind: 1 }, new Uint8Array(0));
-  is(tryOpen(later), "KRON_JOURNAL_VERSION");
+  is(tryOpen(later), "KRON_DATA_VERSION");
   writeFrame(later, 0, { ...emptyHeader(), kind: 2 }, new Uint8Array(0));
-  is(tryOpen(later), "KRON_JOURNAL_VERSION");
+  is(tryOpen(later), "KRON_DATA_VERSION");
   for (const fields of [{ version: 3, kind: 4 }, { kind: 2 }]) {
     const sidecar = new Uint8Array(8192);
     writeFrame(sidecar, 0, { ...emptyHeader(), ...fields }, packCopy([head.uuid, 1]));
-    is(tryOpen(segment([{}]), "kron.aof", sidecar), "KRON_JOURNAL_VERSION");
+    is(tryOpen(segment([{}]), "kron.aof", sidecar), "KRON_DATA_VERSION");
   }
 });
 

@@ -2,18 +2,27 @@
  * Old records can still be read, and have the same effect. A journal with a record of every kind and definitions of every layout is kept
  * under test/golden/journal/records. `KRON_WRITE_GOLDEN=1` writes it again. Do that only after something was added at the end of `entries`,
  * and never change existing ones.
+ *
+ * test/golden/formats describes the records and snapshots of each format. A missing description is written, and none is ever changed.
  */
 
-import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
-import { join } from "node:path";
+import { createHash } from "node:crypto";
+import { existsSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
+import { dirname, join } from "node:path";
 import { equal, is, ok } from "uvu/assert";
 import { apply } from "../../src/core/apply.ts";
 import { checkState } from "../../src/core/checks/invariants.ts";
-import { type Entry, Kind } from "../../src/core/record.ts";
-import { checkEntry } from "../../src/core/record-shape.ts";
+import { formatMax } from "../../src/core/format.ts";
+import { type Entry, Kind, kindName, type LogRecord } from "../../src/core/record.ts";
+import { checkEntry, recordFields } from "../../src/core/record-shape.ts";
 import { digest } from "../../src/core/state/digest.ts";
+import { everyRow } from "../../src/core/state/retention.ts";
 import { State } from "../../src/core/state/state.ts";
 import { readJournal } from "../../src/journal/reader.ts";
+import { writeCheckpoint } from "../../src/snapshot/checkpoint.ts";
+import { readMeta } from "../../src/snapshot/load.ts";
+import { systemClock } from "../../src/system/system.ts";
+import { MemorySnapshots } from "../support/memory-snapshots.ts";
 import { SimDisk } from "../support/sim-disk.ts";
 import { suite } from "../support/suite.ts";
 import { commit, directory, open } from "./harness.ts";
@@ -128,6 +137,9 @@ const entries: Entry[] = [
   ],
   // The runtime begins the run of a task by one record.
   [2_022, [Kind.RUN_CANCELLED, 52, "requested", 0], [Kind.RUN_DUE, 7, 62_016, 0, 0, 2]],
+  [2_100, [Kind.FORMAT_RAISED, 1], [Kind.RUNTIME_STARTED, "again", 1_000]],
+  // Layout 6 leaves options to the task.
+  [2_101, [Kind.TIMER_CREATED, "decided", [6, [3], [4, "send-mail"], ...policies, null, null, 7], 3_000, 3_000, null]],
 ];
 
 async function write(): Promise<SimDisk> {
@@ -165,6 +177,8 @@ test("the records of earlier versions are read, and lead to the state they led t
     if (entry[0] === 2_020) is(digest(state), "67527be15c9224ef");
     // And for runs of tasks that begin by one record.
     if (entry[0] === 2_022) is(digest(state), "f859bb6f8fd97e30");
+    // And for formats.
+    if (entry[0] === 2_100) is(digest(state), "4b04b23e5a45d245");
     found.push(entry);
     for (const outcome of apply(state, index, term, checkEntry(entry, `index ${index}`)).outcomes)
       is.not(outcome.kind, "refused", `index ${index}: ${JSON.stringify(outcome)}`);
@@ -178,13 +192,111 @@ test("the records of earlier versions are read, and lead to the state they led t
     "a record of every kind",
   );
   equal(checkState(state), []);
-  is(digest(state), "4b04b23e5a45d245");
 });
 
 test("today's code still writes those very bytes", async () => {
   const disk = await write();
   for (const name of ["kron.aof", "kron.sync"])
     ok(disk.contents(join(directory, name)).equals(readFileSync(join(golden, name))), name);
+});
+
+/** The examples that a log of `format` may have. */
+function entriesOf(format: number): readonly Entry[] {
+  const end = entries.findIndex(([, first]) => first?.[0] === Kind.FORMAT_RAISED && first[1] > format);
+  return end < 0 ? entries : entries.slice(0, end);
+}
+
+const probes: readonly unknown[] = [-1, 0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 0.5, null, true, "text", [], {}];
+
+/** Adds the values that are accepted at each place of `record`, and after the end of each of its arrays. */
+function probe(record: LogRecord, format: number, accepted: Map<string, Set<number>>): void {
+  const copy: unknown[] = structuredClone([...record]);
+  const visit = (array: unknown[], path: string): void => {
+    const { length } = array;
+    for (let at = array === copy ? 1 : 0; at <= length; at += 1) {
+      const value = array[at];
+      const found = accepted.get(`${path}.${at}`) ?? new Set();
+      accepted.set(`${path}.${at}`, found);
+      for (const [number, one] of probes.entries()) {
+        array[at] = one;
+        if (isAccepted(copy, format)) found.add(number);
+      }
+      array[at] = value;
+      array.length = length;
+      if (Array.isArray(value)) visit(value, `${path}.${at}`);
+    }
+  };
+  // The record that raises the format accepts more with each version.
+  if (record[0] !== Kind.FORMAT_RAISED) visit(copy, String(kindName(record[0])));
+}
+
+function isAccepted(record: unknown, format: number): boolean {
+  try {
+    return checkEntry([0, record], "a probe", format) !== undefined;
+  } catch {
+    return false;
+  }
+}
+
+/** Lines with the fields of all records, the values that they accept, and the state and the snapshot after each example. */
+async function describeFormat(format: number): Promise<string[]> {
+  const lines = Object.entries(Kind).flatMap(([name, kind]) => {
+    const fields = recordFields(kind, format)?.map(
+      ([field, type, isOptional]) => `${field}${isOptional ? "?" : ""}: ${type}`,
+    );
+    return fields === undefined ? [] : [`record ${kind} ${name} (${fields.join(", ")})`];
+  });
+  const accepted = new Map<string, Set<number>>();
+  const state = new State();
+  const store = new MemorySnapshots();
+  const clock = { ...systemClock(), nowMs: () => 3_000 };
+  const context = { state, store, clock, uuid: new Uint8Array(16), retention: everyRow, synced: async () => undefined };
+  let cursor: Parameters<typeof writeCheckpoint>[1] = { serial: 0, historyBytes: 0, sweepFrom: undefined };
+  const runFields = new Set<string>();
+  for (const entry of entriesOf(format)) {
+    for (const record of entry.slice(1)) probe(record as LogRecord, format, accepted);
+    apply(state, state.appliedIndex + 1, 0, checkEntry(entry, "an example", format));
+    for (const run of state.runs.values()) for (const name of Object.keys(run)) runFields.add(name);
+    cursor = (await writeCheckpoint(context, cursor)).next;
+    const hash = createHash("sha256");
+    for (const key of [...store.values.keys()].sort()) hash.update(key).update(store.values.get(key) as Uint8Array);
+    lines.push(`after ${entry[0]}: state ${digest(state)}, snapshot ${hash.digest("hex").slice(0, 16)}`);
+  }
+  lines.push(`snapshot: ${Object.keys(readMeta(store) ?? {}).join(", ")}`);
+  lines.push(`timer: ${state.timers.numberCount} numbers`, `run: ${[...runFields].sort().join(", ")}`);
+  for (const [path, found] of accepted) {
+    const values = probes.filter((_, number) => found.has(number));
+    lines.push(`${path} accepts ${values.length === probes.length ? "all" : JSON.stringify(values)}`);
+  }
+  return lines;
+}
+
+test("records and snapshots keep their form and their effect within a format", async () => {
+  const lines = await describeFormat(formatMax);
+  const path = (format: number): string => join("test", "golden", "formats", `${format}.txt`);
+  if (process.env.KRON_WRITE_GOLDEN === "1" && !existsSync(path(formatMax))) {
+    mkdirSync(dirname(path(formatMax)), { recursive: true });
+    writeFileSync(path(formatMax), `${lines.join("\n")}\n`);
+  }
+  const described = (format: number): string[] => readFileSync(path(format), "utf8").trimEnd().split(/\r?\n/);
+  const advice = 'An older Kron would misread this: see "Formats" in CONTRIBUTING.md';
+  equal(lines, described(formatMax), advice);
+  // A later version may read more than an earlier format had, but must still write that format in the same way.
+  const isWritten = (line: string): boolean => /^(record|after) /.test(line);
+  for (let format = 1; format < formatMax; format += 1) {
+    equal((await describeFormat(format)).filter(isWritten), described(format).filter(isWritten), advice);
+  }
+});
+
+test("every field of every record has an example", () => {
+  const records = entries.flatMap(([, ...all]) => all);
+  for (const [name, kind] of Object.entries(Kind)) {
+    const fields = recordFields(kind);
+    ok(
+      records.some((record) => recordFields(record[0]) === fields && record.length - 1 === fields?.length),
+      name,
+    );
+  }
 });
 
 test.run();

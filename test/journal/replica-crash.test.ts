@@ -123,7 +123,7 @@ test("damage to a write that was synced is refused, also when the entries before
       () => "opened",
       (error: { code: string }) => error.code,
     );
-    ok(code === "KRON_JOURNAL_CORRUPT" || code === "KRON_JOURNAL_VERSION", `byte ${at}: ${code}`);
+    ok(code === "KRON_JOURNAL_CORRUPT" || code === "KRON_DATA_VERSION", `byte ${at}: ${code}`);
     refused += 1;
   }
   ok(refused > 40, `${refused} bytes`);

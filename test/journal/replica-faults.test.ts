@@ -71,7 +71,7 @@ test("a frame of a kind that only a newer Kron writes is refused as such", async
   const at = segmentHeadBytes + frameBytes(headerAt(bytes, segmentHeadBytes).bodyBytes);
   writeHeader(bytes, at, { ...headerAt(bytes, at), kind: FRAME_KIND.request }, head.salt);
   disk.put(activePath, bytes);
-  await rejects(openNode(disk), { code: "KRON_JOURNAL_VERSION" });
+  await rejects(openNode(disk), { code: "KRON_DATA_VERSION" });
 });
 
 test("a disk that has no room for the next segment, or keeps the old one's name, is asked again", async () => {

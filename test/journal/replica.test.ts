@@ -123,7 +123,7 @@ test("an unfinished vote file is replaced, and a damaged or newer one is refused
   const copies = Buffer.from(disk.contents(path));
   writeFrame(copies, 0, { ...header, version: 9 }, new Uint8Array(0));
   newer.put(path, copies);
-  await rejects(openNode(newer), { code: "KRON_JOURNAL_VERSION" });
+  await rejects(openNode(newer), { code: "KRON_DATA_VERSION" });
 });
 
 test("write() replaces entries from its first one on, and readers get committed ones", async () => {

@@ -169,7 +169,9 @@ test("a file of a later version is refused as such, one with a good hash and bad
   const later = packHeader();
   later[8] = 2;
   disk.put(path, fileOf(later, packFooter(16, 0)));
-  await rejects(open(disk), hasCode("KRON_SNAPSHOT_VERSION"));
+  await rejects(open(disk), hasCode("KRON_DATA_VERSION"));
+  disk.put(path, Buffer.concat([later, packFooter(16, 0), Buffer.alloc(32)]));
+  await rejects(openFileStore(path, { disk, clock, isInPart: true }), hasCode("KRON_SNAPSHOT_CORRUPT"));
   const entry = packEntry("a", { position: 16, bytes: 8 });
   for (const bad of [
     fileOf(Buffer.alloc(16), packFooter(16, 0)),

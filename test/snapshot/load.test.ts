@@ -111,7 +111,6 @@ test("the history of the clock is restored, with timers that ran too early", asy
   lab.entry([Kind.CLOCK_STEPPED, -4_990_000]);
   lab.entry([Kind.TIMER_REWOUND, timer, 0, 12_000, 5_000_000]);
   const store = await storeOf(lab.state);
-  assert.is(readMeta(store)?.hasAhead, true);
   const loaded = load(store);
   assert.is(digest(loaded), digest(lab.state));
   assert.equal(loaded.lived.spans, lab.state.lived.spans);
@@ -174,7 +173,7 @@ test("another format is distinguished from a file that is no snapshot", async ()
   const meta = readMeta(store);
   assert.ok(meta !== undefined);
   const bytes = encodeMeta(meta);
-  const refuses = (value: Uint8Array, code: "KRON_SNAPSHOT_VERSION" | "KRON_SNAPSHOT_CORRUPT"): void => {
+  const refuses = (value: Uint8Array, code: "KRON_DATA_VERSION" | "KRON_SNAPSHOT_CORRUPT"): void => {
     store.values.set(Buffer.from(metaKey).toString("hex"), value);
     assert.throws(
       () => readMeta(store),
@@ -184,7 +183,7 @@ test("another format is distinguished from a file that is no snapshot", async ()
   const other = new Uint8Array(bytes);
   // The format follows the one byte that says how long the array is (0xdc and two bytes when it has 16 or more).
   other[bytes[0] === 0xdc ? 3 : 1] = 9;
-  refuses(other, "KRON_SNAPSHOT_VERSION");
+  refuses(other, "KRON_DATA_VERSION");
   refuses(Uint8Array.of(0x90), "KRON_SNAPSHOT_CORRUPT");
   refuses(Uint8Array.of(0x91, 0x01), "KRON_SNAPSHOT_CORRUPT");
   refuses(encodeMeta({ ...meta, appliedIndex: -1 }), "KRON_SNAPSHOT_CORRUPT");

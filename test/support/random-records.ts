@@ -10,7 +10,8 @@ import type { State } from "../../src/core/state/state.ts";
 import { instantMsMax } from "../../src/core/time/instant.ts";
 import { boom, boomWith, definitionOf } from "./state-lab.ts";
 
-const kinds = Object.values(Kind);
+// `FORMAT_RAISED` can have only one effect here, which is none.
+const kinds = Object.values(Kind).filter((kind) => kind !== Kind.FORMAT_RAISED);
 const cron = { kind: "cron", zone: "UTC", dst: "vixie", dayMatch: "or" } as const;
 const schedules: readonly ScheduleSpec[] = [
   { kind: "every", everyMs: 10 },

@@ -7,6 +7,7 @@ import { checkState } from "../../../src/core/checks/invariants.ts";
 import { isKronError, messageOf } from "../../../src/core/errors.ts";
 import { isDone } from "../../../src/core/outcome.ts";
 import { findPending, type Pending } from "../../../src/core/pending.ts";
+import { refuseLater } from "../../../src/core/record-shape.ts";
 import { digest } from "../../../src/core/state/digest.ts";
 import { defaultStateLimits, State } from "../../../src/core/state/state.ts";
 import { Recurrences } from "../../../src/engine/recurrences.ts";
@@ -185,6 +186,7 @@ function replay(
   };
   compare(base?.index ?? 0);
   const take: Parameters<typeof readJournal>[2] = (index, term, entry) => {
+    refuseLater(index, term, entry);
     if (failedAt > 0) return;
     try {
       audit.take(index, term, entry);

@@ -85,8 +85,7 @@ export function snapshotsJson(snapshots: readonly ExaminedSnapshot[]): object[] 
 }
 
 function reportUnusable({ path, generation, error }: ExaminedSnapshot, start: Start, report: Report): void {
-  const code = isKronError(error) ? error.code : "";
-  const fault = code === "KRON_SNAPSHOT_FOREIGN" ? "foreign" : code === "KRON_SNAPSHOT_VERSION" ? "version" : "damaged";
+  const fault = isKronError(error, "KRON_SNAPSHOT_FOREIGN") ? "foreign" : "damaged";
   const what = `${basename(path)} cannot be used: ${messageOf(error)}`;
   const isOlder = generation === "older";
   const wayOut = isOlder ? "`kron log compact` creates it again" : startText(start);

@@ -1,6 +1,7 @@
 /** Finds out whether the next start is possible, and from which files. */
 
 import { isKronError } from "../../../src/core/errors.ts";
+import { refuseLater } from "../../../src/core/record-shape.ts";
 import type { FoundJournal, Skipped } from "../../../src/journal/base.ts";
 import { type JournalReading, readJournal } from "../../../src/journal/reader.ts";
 import { baseOf, type ReadingContext, readSnapshot } from "../../../src/snapshot/read-snapshot.ts";
@@ -28,7 +29,7 @@ export interface AuditedJournal {
   readonly failedAt: number;
 }
 
-/** Decides by the rules of a start. Rejects with errors of the disk. */
+/** Decides by the rules of a start. Rejects with `KRON_DATA_VERSION`, and with errors of the disk. */
 export async function judgeStart(
   context: ReadingContext,
   found: FoundJournal,
@@ -43,7 +44,7 @@ export async function judgeStart(
     const reading =
       audited.baseIndex === baseIndex
         ? audited.reading
-        : readJournal(directory, disk, () => undefined, base === undefined ? {} : { base });
+        : readJournal(directory, disk, refuseLater, base === undefined ? {} : { base });
     const { kind } = reading.verdict;
     // The snapshot was chosen for the journal as it was then. If the journal begins later now, its beginning was dropped meanwhile.
     const isStale = kind === "dropped" || reading.firstIndex > baseIndex + 1;
@@ -55,7 +56,7 @@ export async function judgeStart(
     const from = generation === undefined ? "journal" : generation === "newest" ? "snapshot" : "older-snapshot";
     return { isPossible: true, from, baseIndex };
   } catch (error) {
-    if (!isKronError(error)) throw error;
+    if (!isKronError(error) || error.code === "KRON_DATA_VERSION") throw error;
     return { isPossible: false, why: error.message, isStale: false };
   }
 }

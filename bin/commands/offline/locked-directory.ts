@@ -85,7 +85,7 @@ export class EntryWriter implements LogSink {
   /** Resolves when the entry is durable and applied, with the outcomes of its records. Rejects with the error if it was refused. */
   write(entry: Entry): Promise<readonly Outcome[]> {
     // The log must never get an entry that a later start would refuse.
-    checkEntry(entry, "the import");
+    checkEntry(entry, "the import", this.state.format);
     return new Promise((resolve, reject) => {
       [this.#resolve, this.#reject] = [resolve, reject];
       this.#journal.propose(entry);

@@ -27,11 +27,6 @@ export class Column<T extends Cells> {
     this.#empty = new make(0);
   }
 
-  /** Whether nothing but 0 was ever set. */
-  get isUnused(): boolean {
-    return this.#chunks.length === 0;
-  }
-
   get(slot: number): number {
     const chunk = this.#chunks[slot >>> chunkShift];
     return chunk === undefined ? 0 : (chunk[slot & chunkMask] ?? 0);

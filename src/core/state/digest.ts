@@ -25,6 +25,7 @@ export function digest(state: State): string {
   lanes.value([...state.retired.keys()]);
   // Older logs, which never forgot a timer by a record, keep their digest.
   if (!state.isForgetful) lanes.number(1);
+  if (state.format > 1) lanes.number(state.format);
   lanes.value(state.timers.freeSlots);
   return lanes.end();
 }

@@ -42,6 +42,8 @@ export class State {
   readonly retired = new RetiredTimers();
   /** Whether `apply` itself forgets the oldest retired timer when there are too many, see `TimersForgotten`. */
   isForgetful = true;
+  /** The latest format that records and snapshots may use, see `format.ts`. */
+  format = 1;
   appliedIndex = 0;
   appliedTerm = 0;
   /** Records applied so far; the next record gets this plus one as its sequence number. */

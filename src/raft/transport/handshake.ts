@@ -6,6 +6,7 @@
 
 import { type SecureContextOptions, TLSSocket } from "node:tls";
 import { isKronError, isKronErrorCode, KronError, type KronErrorCode } from "../../core/errors.ts";
+import { formatMax, laterVersionError, laterVersionHint } from "../../core/format.ts";
 import { isWhole } from "../../core/whole.ts";
 import { packCopy } from "../../journal/codec.ts";
 import { FRAME_KIND } from "../../journal/frame.ts";
@@ -70,6 +71,8 @@ export interface DialledNode {
   readonly id: number;
   readonly cluster: string;
   readonly incarnation: string;
+  /** The latest format that it reads. */
+  readonly format: number;
 }
 
 /** Authenticates this node to the one that was dialled. Rejects with the reason of a refusal. */
@@ -77,35 +80,42 @@ export async function introduce(link: FrameSocket, context: HandshakeContext, he
   const { key } = context.credentials;
   const { purpose, cluster, from, incarnation, to, address } = hello;
   const nonce = context.random.bytes(nonceBytes);
-  const said = packCopy([protocolVersion, purpose, cluster, from, incarnation, to, nonce, address]);
+  const said = packCopy([protocolVersion, purpose, cluster, from, incarnation, to, nonce, address, formatMax]);
   link.send(FRAME_KIND.nodeHello, said);
   const challenge = await nextFrame(link, context.clock, FRAME_KIND.nodeChallenge);
   const [answer, proof] = fieldsOf(challenge);
   if (!(answer instanceof Uint8Array) || !(proof instanceof Uint8Array)) throw stranger("no challenge");
   if (!isSameProof(proof, proofOf(key, "server", said, answer, protocolName))) throw stranger("another key");
-  const [id, ofCluster, , ofDisk] = fieldsOf({ kind: 0, body: answer });
-  if (typeof id !== "number" || typeof ofCluster !== "string" || typeof ofDisk !== "string")
+  const [id, ofCluster, , ofDisk, format] = fieldsOf({ kind: 0, body: answer });
+  if (typeof id !== "number" || typeof ofCluster !== "string" || typeof ofDisk !== "string" || !isWhole(format))
     throw stranger("no challenge");
   const fault = certificateFault(link, context.credentials, id);
   if (fault !== undefined) throw fault;
   link.send(FRAME_KIND.nodeProof, packCopy([proofOf(key, "client", said, answer, protocolName)]));
   await nextFrame(link, context.clock, FRAME_KIND.nodeWelcome);
   link.bytesMax = openBytesMax;
-  return { id, cluster: ofCluster, incarnation: ofDisk };
+  return { id, cluster: ofCluster, incarnation: ofDisk, format };
 }
 
 /**
- * Authenticates the node that has dialled, and accepts it unless `judge` returns an error. Rejects when it is refused.
+ * Authenticates the node that has dialled, and accepts it unless `judge` returns an error. It gets the latest format that the node reads.
+ * Rejects when it is refused.
  */
 export async function welcome(
   link: FrameSocket,
   context: HandshakeContext,
-  judge: (hello: NodeHello) => KronError | undefined,
+  judge: (hello: NodeHello, format: number) => KronError | undefined,
 ): Promise<NodeHello> {
   const { credentials, clock, random } = context;
   const said = await nextFrame(link, clock, FRAME_KIND.nodeHello);
-  const hello = readHello(said);
-  const answer = packCopy([credentials.id, credentials.cluster, random.bytes(nonceBytes), credentials.incarnation]);
+  const { format, ...hello } = readHello(said);
+  const answer = packCopy([
+    credentials.id,
+    credentials.cluster,
+    random.bytes(nonceBytes),
+    credentials.incarnation,
+    formatMax,
+  ]);
   const proof = proofOf(credentials.key, "server", said.body, answer, protocolName);
   link.send(FRAME_KIND.nodeChallenge, packCopy([answer, proof]));
   const [proven] = fieldsOf(await nextFrame(link, clock, FRAME_KIND.nodeProof));
@@ -113,7 +123,7 @@ export async function welcome(
   // Only a node that knows the key gets the reason.
   if (!(proven instanceof Uint8Array) || !isSameProof(proven, expected)) throw stranger("another key");
   const fault = hello.from === 0 ? undefined : certificateFault(link, credentials, hello.from);
-  const refusal = fault ?? judge(hello);
+  const refusal = fault ?? judge(hello, format);
   if (refusal !== undefined) {
     refuse(link, refusal);
     throw refusal;
@@ -137,11 +147,22 @@ export function replacedError(id: number, why: string): KronError {
   });
 }
 
+/** The error for a node that cannot read the log, which has `format`. */
+export function outdatedError(format: number): KronError {
+  return laterVersionError(`format ${format} in the log of the cluster`);
+}
+
+/** Whether a node must stop after this refusal. */
+export function isFinal({ code }: KronError): boolean {
+  return code === "KRON_NODE_REPLACED" || code === "KRON_DATA_VERSION";
+}
+
 /** Decodes the error in a refusal. */
 export function refusalOf(frame: NodeFrame): KronError {
   const [code, message] = fieldsOf(frame);
   const known: KronErrorCode = typeof code === "string" && isKronErrorCode(code) ? code : "KRON_INTERNAL";
-  return new KronError(known, typeof message === "string" ? message : "The other node refused");
+  const options = known === "KRON_DATA_VERSION" ? { hint: laterVersionHint } : {};
+  return new KronError(known, typeof message === "string" ? message : "The other node refused", options);
 }
 
 /**
@@ -171,16 +192,30 @@ export function nextFrame(link: FrameSocket, clock: Clock, kind: number, limitMs
   });
 }
 
-function readHello(frame: NodeFrame): NodeHello {
-  const [version, purpose, cluster, from, incarnation, to, nonce, address] = fieldsOf(frame);
+function readHello(frame: NodeFrame): NodeHello & { readonly format: number } {
+  const [version, purpose, cluster, from, incarnation, to, nonce, address, format] = fieldsOf(frame);
   if (version !== protocolVersion) throw stranger(`version ${String(version)}`);
   const isKnown = purpose === "raft" || purpose === "fetch" || purpose === "call";
   const texts = [cluster, incarnation, address];
   if (!isKnown || !texts.every((text) => typeof text === "string")) throw stranger("no greeting");
-  if (!isWhole(from) || !isWhole(to) || !(nonce instanceof Uint8Array) || nonce.length !== nonceBytes) {
+  if (
+    !isWhole(from) ||
+    !isWhole(to) ||
+    !isWhole(format) ||
+    !(nonce instanceof Uint8Array) ||
+    nonce.length !== nonceBytes
+  ) {
     throw stranger("no greeting");
   }
-  return { purpose, from, to, cluster: String(cluster), incarnation: String(incarnation), address: String(address) };
+  return {
+    purpose,
+    from,
+    to,
+    format,
+    cluster: String(cluster),
+    incarnation: String(incarnation),
+    address: String(address),
+  };
 }
 
 /**

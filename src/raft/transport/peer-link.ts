@@ -10,7 +10,7 @@ import type { CancelWait, Logger } from "../../ports.ts";
 import type { Message } from "../core/message.ts";
 import { dial } from "./dial.ts";
 import type { FrameSocket } from "./frame-socket.ts";
-import { type HandshakeContext, refusalOf, refuse, replacedError } from "./handshake.ts";
+import { type HandshakeContext, isFinal, outdatedError, refusalOf, refuse, replacedError } from "./handshake.ts";
 import { encodedBytes, encodeMessage } from "./message-codec.ts";
 
 /** With more unsent bytes than this, messages are dropped: the other node is too slow, or has disconnected. */
@@ -35,6 +35,8 @@ interface PeerLinkContext extends HandshakeContext {
   readonly address: string;
   /** The known incarnation of the other node; undefined while it is unknown. */
   readonly incarnation: () => string | undefined;
+  /** The format of the log. */
+  readonly format: () => number;
   readonly ownAddress: string;
   readonly onUnreachable: () => void;
   /** Called when nothing listens there any more: the process of the other node has ended. */
@@ -59,6 +61,7 @@ export class PeerLink {
   readonly #logged = new Set<string>();
   /** Until then, a node that does not listen is not logged. Once it was reached, it is. */
   #expectedUntilMs: number;
+  #format = 0;
 
   constructor(context: PeerLinkContext) {
     this.#context = context;
@@ -70,6 +73,11 @@ export class PeerLink {
   /** Whether messages can be sent at once. */
   get isUp(): boolean {
     return this.#link !== undefined;
+  }
+
+  /** The latest format that the other node reads; 0 without a connection. */
+  get format(): number {
+    return this.isUp ? this.#format : 0;
   }
 
   /** Bytes that the other node has not taken. */
@@ -135,12 +143,16 @@ export class PeerLink {
     try {
       const { cluster, id: from, incarnation } = credentials;
       const hello = { purpose: "raft", cluster, from, incarnation, to, address: ownAddress } as const;
-      const { link, incarnation: found } = await dial(address, this.#context, hello);
+      const { link, incarnation: found, format } = await dial(address, this.#context, hello);
       const known = this.#context.incarnation();
       if (known !== undefined && found !== known) {
         const error = replacedError(to, "is on another disk than before");
         refuse(link, error);
         throw error;
+      }
+      if (format < this.#context.format()) {
+        refuse(link, outdatedError(this.#context.format()));
+        throw new KronError("KRON_CONFLICT", "Its version of Kron is too old for the format of the log");
       }
       if (this.#isClosed) {
         link.destroy();
@@ -150,6 +162,7 @@ export class PeerLink {
       this.#expectedUntilMs = 0;
       this.#unanswered = undefined;
       this.#link = link;
+      this.#format = format;
       if (this.#logged.size > 0) this.#context.logger.info({ node: to, address }, "Another node is reached again");
       this.#logged.clear();
       link.onFrame((frame) => {
@@ -169,7 +182,7 @@ export class PeerLink {
     this.#log(error);
     if (error instanceof KronError && (error.cause as NodeJS.ErrnoException)?.code === "ECONNREFUSED")
       this.#context.onGone();
-    const isRefused = error instanceof KronError && error.code === "KRON_NODE_REPLACED";
+    const isRefused = error instanceof KronError && isFinal(error);
     if (isRefused && error.details?.id !== this.#context.to) this.#context.onRefused(error);
     const pauseMs = doubledMs(pauseMsMin, this.#failures, pauseMsMax);
     this.#failures += 1;

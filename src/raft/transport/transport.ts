@@ -17,9 +17,11 @@ import { dial } from "./dial.ts";
 import { FrameSocket, fieldsOf, type NodeFrame } from "./frame-socket.ts";
 import {
   type HandshakeContext,
+  isFinal,
   type NodeHello,
   type NodeTls,
   nextFrame,
+  outdatedError,
   refusalOf,
   refuse,
   replacedError,
@@ -39,13 +41,15 @@ export interface TransportOptions extends HandshakeContext {
   readonly logger: Logger;
   /** The members as this node knows them now. */
   readonly members: () => Members;
+  /** The format of the log. Nodes that cannot read it are refused. */
+  readonly format: () => number;
   /** Called with messages from another node, in order. */
   readonly onMessages: (messages: readonly Message[]) => void;
   /** Called when messages to this node were dropped. */
   readonly onUnreachable: (id: number) => void;
   /** Called when the process of this node has ended. */
   readonly onGone: (id: number) => void;
-  /** Called when the other nodes report that this one is no member any more. */
+  /** Called when the other nodes report that this one is no member any more, or cannot read the log. */
   readonly onReplaced: (error: KronError) => void;
   /** Answers requests of other nodes. An error is sent to them. */
   readonly onCall: (method: string, params: unknown) => Promise<unknown>;
@@ -73,7 +77,7 @@ export class Transport {
     const transport = new Transport(options);
     transport.#acceptor = await Acceptor.listen(options.listen, {
       ...options,
-      judge: (hello) => transport.#judge(hello),
+      judge: (hello, format) => transport.#judge(hello, format),
       onLink: (link, hello) => transport.#onLink(link, hello),
     });
     return transport;
@@ -99,6 +103,13 @@ export class Transport {
   linkTo(id: number): { readonly isUp: boolean; readonly queuedBytes: number } {
     const link = this.#links.get(id);
     return { isUp: link?.isUp ?? false, queuedBytes: link?.queuedBytes ?? 0 };
+  }
+
+  /** The latest format that all other members read; 0 while one is not connected, as it may come back with another version. */
+  readableFormat(): number {
+    const { members, credentials } = this.#options;
+    const others = memberIds(members().confState).filter((id) => id !== credentials.id);
+    return Math.min(...others.map((id) => this.#links.get(id)?.format ?? 0));
   }
 
   /** Sends each message to its node. Messages that cannot be sent are dropped. */
@@ -154,9 +165,10 @@ export class Transport {
   }
 
   /** The reason to refuse a node that knows the key. */
-  #judge({ purpose, cluster, from, incarnation, to }: NodeHello): KronError | undefined {
-    const { credentials, members } = this.#options;
-    if (purpose === "call" && from === 0) return undefined;
+  #judge({ purpose, cluster, from, incarnation, to }: NodeHello, readable: number): KronError | undefined {
+    const { credentials, members, format } = this.#options;
+    const outdated = readable < format() ? outdatedError(format()) : undefined;
+    if (purpose === "call" && from === 0) return outdated;
     if (cluster !== credentials.cluster) return new KronError("KRON_UNAUTHORIZED", "This is another cluster");
     if (to !== 0 && to !== credentials.id) {
       return new KronError("KRON_UNAUTHORIZED", `This is node ${credentials.id}, not ${to}`);
@@ -164,7 +176,7 @@ export class Transport {
     const { nodes, confState, lastId } = members();
     const known = nodes.get(from);
     const isGone = from <= lastId && !memberIds(confState).includes(from);
-    if (!isGone && (known === undefined || known.incarnation === incarnation)) return undefined;
+    if (!isGone && (known === undefined || known.incarnation === incarnation)) return outdated;
     return replacedError(from, isGone ? "has left the cluster" : "is on another disk than before");
   }
 
@@ -182,7 +194,7 @@ export class Transport {
         // The dialling node found another node here than it expected.
         if (kind === FRAME_KIND.nodeRefusal) {
           const error = refusalOf(frame);
-          if (error.code === "KRON_NODE_REPLACED") onReplaced(error);
+          if (isFinal(error)) onReplaced(error);
           return;
         }
         if (kind !== FRAME_KIND.raft) throw new KronError("KRON_FRAME_INVALID", `Expected messages, got kind ${kind}`);
@@ -245,7 +257,7 @@ const logEveryMs = 10_000;
 interface AcceptorContext extends HandshakeContext {
   readonly logger: Logger;
   /** The reason to refuse a node that knows the key; undefined to accept it. */
-  readonly judge: (hello: NodeHello) => KronError | undefined;
+  readonly judge: (hello: NodeHello, format: number) => KronError | undefined;
   readonly onLink: (link: FrameSocket, hello: NodeHello) => void;
 }
 

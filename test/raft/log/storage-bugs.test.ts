@@ -79,7 +79,7 @@ test("bug 25: a vote written by an unknown version is refused, although an older
     writeHeader(changed, at, header, 0);
     const other = disk.copy();
     other.put(votePath, changed);
-    await rejects(openNode(other), { code: "KRON_JOURNAL_VERSION" });
+    await rejects(openNode(other), { code: "KRON_DATA_VERSION" });
   }
 });
 

@@ -35,6 +35,7 @@ async function listen(id: number, members: () => Members, more: Partial<Transpor
   const replaced: KronError[] = [];
   const gone: number[] = [];
   const transport = await Transport.listen({
+    format: () => 1,
     ...tools,
     members,
     listen: `127.0.0.1:${await freePort()}`,

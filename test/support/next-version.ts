@@ -1,0 +1,38 @@
+/** The next version of Kron, in this process: the same modules, loaded again, but they read one format more. */
+
+import { register } from "node:module";
+import { formatMax } from "../../src/core/format.ts";
+import type { Clock } from "../../src/ports.ts";
+import { systemClock } from "../../src/system/system.ts";
+
+const hooks = `
+export async function resolve(specifier, context, next) {
+  const found = await next(specifier, context);
+  const isNext = context.parentURL?.endsWith("?next") && specifier.startsWith(".") && !found.url.includes("/node_modules/");
+  return isNext ? { ...found, url: found.url + "?next" } : found;
+}
+export async function load(url, context, next) {
+  const loaded = await next(url, context);
+  if (!url.endsWith("/core/format.js?next")) return loaded;
+  return { ...loaded, source: String(loaded.source).replace("formatMax = ${formatMax};", "formatMax = ${formatMax + 1};") };
+}`;
+register(`data:text/javascript,${encodeURIComponent(hooks)}`);
+
+/** The latest format of the next version. */
+export const nextFormat = formatMax + 1;
+
+/** A module of the next version, by its path below `src`, such as `kron.js`. */
+export async function importNext<Module>(path: string): Promise<Module> {
+  return (await import(`${new URL(`../../src/${path}`, import.meta.url).href}?next`)) as Module;
+}
+
+/** The real clock, and a function that moves it on by more than a leader waits before it raises the format. */
+export function leapingClock(): { readonly clock: Clock; readonly leap: () => void } {
+  const real = systemClock();
+  let aheadMs = 0;
+  const clock = { ...real, nowMs: () => real.nowMs() + aheadMs, monotonicMs: () => real.monotonicMs() + aheadMs };
+  const leap = (): void => {
+    aheadMs += 61_000;
+  };
+  return { clock, leap };
+}
