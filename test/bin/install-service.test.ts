@@ -124,6 +124,8 @@ test("the service of an app can write in its folder, and gets the options and ar
   for (const line of [`WorkingDirectory=${folder}`, `ReadWritePaths=${folder}`, "TimeoutStopSec=140s"]) {
     assert.ok(stdout.split("\n").includes(line), line);
   }
+  const command = kron(["install-service", "--dry-run", "--user", "--app", "npm", "start"]).stdout;
+  assert.match(command, / supervise npm --data-dir \S+ -- start$/m);
 });
 
 test("the service of an app names the link to the current release, and can write in later releases", async () => {
