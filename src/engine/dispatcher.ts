@@ -182,14 +182,18 @@ export class Dispatcher {
   /** Asks all attempts to stop, as the runtime shuts down. */
   abortAll(): void {
     this.prefetch.giveAllBack();
-    for (const attempt of this.#attempts.values()) {
-      const { run, isEnded, isReleased } = attempt;
-      if (!isEnded && !isReleased) this.#cut.set(run.id, { timerId: this.#idOf(run), runId: formatRunId(run.id) });
-      this.#abort(attempt, "shutdown");
-    }
+    for (const attempt of this.#attempts.values()) this.#abort(attempt, "shutdown");
   }
 
-  /** The runs that `abortAll` has found executing. */
+  /** The same when the time of a shutdown is over. It notes the runs for `cutRuns`. */
+  cutAll(): void {
+    for (const { run, isReleased } of this.executing) {
+      if (!isReleased) this.#cut.set(run.id, { timerId: this.#idOf(run), runId: formatRunId(run.id) });
+    }
+    this.abortAll();
+  }
+
+  /** The runs that `cutAll` has found executing. */
   get cutRuns(): CutRun[] {
     return [...this.#cut.values()];
   }

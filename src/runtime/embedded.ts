@@ -323,7 +323,7 @@ export class Embedded {
     let abandoned: string[] = [];
     if (!(await within(this.#clock, idle, Math.max(0, endMs - this.#clock.monotonicMs())))) {
       if (this.#isResumable) this.engine.release();
-      dispatcher.abortAll();
+      dispatcher.cutAll();
       if (!(await within(this.#clock, idle, abortGraceMs))) {
         abandoned = dispatcher.terminateAll();
         const isTerminating = dispatcher.executingCount > 0;

@@ -240,7 +240,7 @@ export class Supervisor {
     void this.stop(0);
     this.#instances.force();
     for (const processes of this.#processes) processes.force();
-    dispatcher.abortAll();
+    dispatcher.cutAll();
     dispatcher.terminateAll();
   }
 
