@@ -1,4 +1,4 @@
-/** `kron import crontab`: makes a timer of each entry. Another import applies changes, and cancels timers whose entries were removed. */
+/** `kron import crontab`: converts each crontab to a configuration. The code of `kron sync` applies it, or `--as-config` prints it. */
 
 import { execFileSync } from "node:child_process";
 import { existsSync, readdirSync, readFileSync, statSync } from "node:fs";
@@ -6,20 +6,24 @@ import { homedir, userInfo } from "node:os";
 import { basename, dirname, join, resolve } from "node:path";
 import { readClaims } from "../../src/config/claims.ts";
 import { readConfigTimers } from "../../src/config/config-timers.ts";
-import { type SyncResult, syncTimers, type TimerStore } from "../../src/config/sync.ts";
 import { isKronError } from "../../src/core/errors.ts";
-import type { ScheduleOptions } from "../../src/core/options/options.ts";
 import type { Recurrences } from "../../src/engine/recurrences.ts";
 import { readRegistration } from "../../src/engine/registration.ts";
 import { answer } from "../answer.ts";
 import type { CommandContext, Options } from "../context.ts";
 import { type CrontabDifference, crontabDifferences } from "../crontab/crontab-differences.ts";
 import { type CrontabProblem, readCrontab } from "../crontab/crontab-lines.ts";
-import { type CrontabSettings, type CrontabTimer, crontabTimers, type UserChoice } from "../crontab/crontab-timers.ts";
+import {
+  type CheckTimer,
+  type CrontabSettings,
+  type CrontabTimer,
+  crontabTimers,
+  type UserChoice,
+} from "../crontab/crontab-timers.ts";
 import { CommandError, ExitCode, type ExitCodeValue } from "../exit-codes.ts";
 import { counted, printable } from "../text/printable.ts";
 import { makeRecurrences } from "./recurrences.ts";
-import { printSteps, stepCounts, stepsJson } from "./sync-report.ts";
+import { type SyncOptions, syncConfig } from "./sync.ts";
 import { withStore } from "./timer-store.ts";
 import { localZoneName } from "./zones.ts";
 
@@ -27,10 +31,8 @@ import { localZoneName } from "./zones.ts";
 const getentMsMax = 30_000;
 
 /** Without `prune` and `--no-prune`, timers whose entries were removed from a file are cancelled. */
-type ImportCrontabOptions = Options<
-  "home" | "prefix",
-  "user" | "system" | "dryRun" | "prune" | "adopt" | "skipInvalid" | "asConfig"
-> & { readonly users?: UserChoice };
+type ImportCrontabOptions = SyncOptions &
+  Options<"home" | "prefix", "user" | "system" | "skipInvalid" | "asConfig"> & { readonly users?: UserChoice };
 
 interface Reading {
   readonly source: CrontabSource;
@@ -50,63 +52,63 @@ export async function importCrontab(
   if ((files.length === 0) !== (options.user === true)) {
     throw new CommandError(ExitCode.USAGE, "Expected either files, - for standard input, or --user for `crontab -l`");
   }
-  const claimed = [...readClaims(context.dataDir).keys()];
-  const sources = crontabSources(files, settings.user, options.system === true, claimed);
-  const first = sources.map((source) => read(source, settings, recurrences));
-  const wrong = first.filter(({ problems }) => problems.length > 0);
-  if (wrong.length > 0 && options.skipInvalid !== true) return reportProblems(context, wrong);
-  const isDryRun = options.dryRun === true || options.asConfig === true;
-  return await withStore(context, isDryRun, async (store) => {
-    let exitCode: ExitCodeValue = ExitCode.OK;
-    const taken = new Set<string>();
-    for (const source of sources) {
-      const reading = await readAgain(context, source, settings, recurrences, store, taken);
-      for (const { id } of reading.timers) taken.add(id);
-      const isDone = await bringIn(context, reading, options, recurrences, store, sources.length > 1);
-      if (!isDone) exitCode = ExitCode.FAILURE;
-    }
-    return exitCode;
-  });
+  const readings = await convert(context, files, options.system === true, settings, recurrences);
+  const wrong = readings.filter(({ problems }) => problems.length > 0);
+  if (wrong.length > 0 && options.skipInvalid !== true) return reportProblems(context, wrong, options.asConfig);
+  const { output } = context;
+  if (options.asConfig === true) {
+    for (const problem of wrong.flatMap(({ problems }) => problems)) output.message(`skipped: ${problemText(problem)}`);
+    const name = readings.length === 1 ? readings[0]?.source.name : "crontab files";
+    output.json({ name, timers: declared(readings.flatMap(({ timers }) => timers)) });
+    return ExitCode.OK;
+  }
+  let exitCode: ExitCodeValue = ExitCode.OK;
+  for (const reading of readings) {
+    const { source, timers, problems, differences } = reading;
+    const config = { ...readConfigTimers(declared(timers), undefined, recurrences), source: source.name };
+    // An entry that cannot be read may belong to any timer, so none is cancelled then.
+    const prune = (options.prune ?? source.isLasting) && problems.length === 0;
+    const facts = { entries: timers.map(({ id, entry: { line } }) => ({ id, line })), problems, differences };
+    if (readings.length > 1 && !output.options.isJson) output.line(`${printable(source.name)}:`);
+    const code = await syncConfig(context, config, { ...options, prune }, facts);
+    if (code !== ExitCode.OK) exitCode = code;
+    if (!output.options.isJson) printNotes(context, reading, readings.length > 1);
+  }
+  return exitCode;
 }
 
-/** Reads a crontab, and matches its entries with existing timers. */
-async function readAgain(
-  { dataDir }: CommandContext,
-  source: CrontabSource,
+/** Converts the crontabs. An entry that has a timer from an earlier import keeps its id. */
+async function convert(
+  context: CommandContext,
+  files: readonly string[],
+  isSystem: boolean,
   settings: CrontabSettings,
   recurrences: Recurrences,
-  store: TimerStore,
-  taken: ReadonlySet<string>,
-): Promise<Reading> {
-  const claims = readClaims(dataDir);
-  const known = await store.recorded(new Set(claims.get(source.name)?.keys()));
-  const others = [...claims].filter(([name]) => name !== source.name).flatMap(([, ids]) => [...ids.keys()]);
-  return read(source, settings, recurrences, known, new Set([...others, ...taken]));
+): Promise<Reading[]> {
+  const claims = readClaims(context.dataDir);
+  const taken = new Set([...claims.values()].flatMap((ids) => [...ids.keys()]));
+  const check: CheckTimer = (id, own) => readRegistration(id, own, recurrences, 0);
+  const readings: Reading[] = [];
+  for (const source of crontabSources(files, settings.user, isSystem, [...claims.keys()])) {
+    const own = new Set(claims.get(source.name)?.keys());
+    const known = own.size === 0 ? undefined : await withStore(context, true, (store) => store.recorded(own));
+    const crontab = readCrontab(source.text, source.isSystem);
+    const made = crontabTimers(
+      crontab.entries,
+      settings,
+      check,
+      known,
+      new Set([...taken].filter((id) => !own.has(id))),
+    );
+    for (const { id } of made.timers) taken.add(id);
+    const problems = [...crontab.problems, ...made.problems].sort((a, b) => a.line - b.line);
+    readings.push({ source, timers: made.timers, problems, differences: crontabDifferences(crontab, made, settings) });
+  }
+  return readings;
 }
 
-/** Makes the timers of one crontab, or prints the changes; false if some were refused. */
-async function bringIn(
-  context: CommandContext,
-  reading: Reading,
-  options: ImportCrontabOptions,
-  recurrences: Recurrences,
-  store: TimerStore,
-  isOneOfMany: boolean,
-): Promise<boolean> {
-  const { source, problems } = reading;
-  const declared = Object.fromEntries(reading.timers.map(({ id, options: own }) => [id, own]));
-  if (options.asConfig === true) {
-    context.output.json({ name: source.name, timers: declared });
-    return true;
-  }
-  // An entry that cannot be read may belong to any timer, so none is cancelled then.
-  const prune = (options.prune ?? source.isLasting) && problems.length === 0;
-  const { timers } = readConfigTimers(declared, undefined, recurrences);
-  const { dryRun: isDryRun = false, adopt = false } = options;
-  const request = { dataDir: context.dataDir, source: source.name, timers, prune, adopt, isDryRun } as const;
-  const result = await syncTimers({ ...request, onRefused: "stop" }, store);
-  report(context, reading, result, isOneOfMany);
-  return result.steps.every(({ kind }) => kind !== "refuse");
+function declared(timers: readonly CrontabTimer[]): object {
+  return Object.fromEntries(timers.map(({ id, options }) => [id, options]));
 }
 
 function settingsOf(options: ImportCrontabOptions, recurrences: Recurrences, named?: string): CrontabSettings {
@@ -135,21 +137,6 @@ function settingsOf(options: ImportCrontabOptions, recurrences: Recurrences, nam
     homeOf: homesOfUsers(localUsers),
     isDirectory: (path) => statSync(path, { throwIfNoEntry: false })?.isDirectory() === true,
   };
-}
-
-function read(
-  source: CrontabSource,
-  settings: CrontabSettings,
-  recurrences: Recurrences,
-  known?: Parameters<typeof crontabTimers>[3],
-  taken?: ReadonlySet<string>,
-): Reading {
-  const crontab = readCrontab(source.text, source.isSystem);
-  const check = (id: string, own: ScheduleOptions): ReturnType<typeof readRegistration> =>
-    readRegistration(id, own, recurrences, 0);
-  const made = crontabTimers(crontab.entries, settings, check, known, taken);
-  const problems = [...crontab.problems, ...made.problems].sort((a, b) => a.line - b.line);
-  return { source, timers: made.timers, problems, differences: crontabDifferences(crontab, made, settings) };
 }
 
 /** The home directories of the users in /etc/passwd. */
@@ -193,14 +180,16 @@ function homesIn(lines: string): Map<string, string | undefined> {
   return new Map(fields.map(([user = "", , , , , home]) => [user, home]));
 }
 
-function reportProblems(context: CommandContext, wrong: readonly Reading[]): ExitCodeValue {
+function reportProblems(context: CommandContext, wrong: readonly Reading[], isConfig = false): ExitCodeValue {
   const { output } = context;
+  // The problems are the result, as in `kron doctor`. But they must not end in the file of a configuration.
+  const print = (text: string): void => (isConfig ? output.message(text) : output.line(text));
   let count = 0;
   for (const { source, problems } of wrong) {
     count += problems.length;
     answer(context, { source: source.name, outcome: "refused", problems }, () => {
-      if (wrong.length > 1) output.message(`${printable(source.name)}:`);
-      for (const problem of problems) output.message(problemText(problem));
+      if (wrong.length > 1) print(`${printable(source.name)}:`);
+      for (const problem of problems) print(problemText(problem));
     });
   }
   if (output.options.isJson) return ExitCode.USAGE;
@@ -213,23 +202,9 @@ function problemText({ line, column, message, hint }: CrontabProblem): string {
   return `line ${line}, column ${column}: ${printable(message)}${hint === undefined ? "" : ` (${printable(hint)})`}`;
 }
 
-function report(context: CommandContext, reading: Reading, result: SyncResult, isOneOfMany: boolean): void {
-  const { source, timers, problems, differences } = reading;
-  const entries = timers.map(({ id, entry: { line } }) => ({ id, line }));
-  const facts = { source: source.name, isDone: result.isDone, counts: stepCounts(result), steps: stepsJson(result) };
-  answer(context, { ...facts, entries, problems, differences }, () => print(context, reading, result, isOneOfMany));
-}
-
-function print(
-  context: CommandContext,
-  { source, problems, differences }: Reading,
-  result: SyncResult,
-  isOneOfMany: boolean,
-): void {
-  const { output } = context;
-  if (isOneOfMany) output.line(`${printable(source.name)}:`);
+/** Prints the skipped entries, and the differences from cron. */
+function printNotes({ output }: CommandContext, { problems, differences }: Reading, isOneOfMany: boolean): void {
   for (const problem of problems) output.message(`skipped: ${problemText(problem)}`);
-  printSteps(context, result);
   if (problems.length > 0) {
     const [entries, they] = problems.length === 1 ? ["1 entry", "it is"] : [`${problems.length} entries`, "they are"];
     output.line(`skipped: ${entries}; no timers are removed until ${they} corrected`);

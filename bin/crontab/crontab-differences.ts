@@ -36,7 +36,6 @@ export function crontabDifferences(
     { code: "uneven-step", lines: linesOf(entries, hasUnevenStep), message: texts.unevenStep },
     { code: "never-due", lines: neverDue.map(({ line }) => line), message: texts.neverDue },
     { code: "other-reading", lines: linesOf(entries, isReadOtherwise), message: texts.otherReading },
-    { code: "sixth-field", lines: linesOf(entries, hasSixthField), message: texts.sixthField },
     { code: "background", lines: linesOf(entries, isLeftBehind), message: texts.background },
     { code: "writes", lines: linesOf(entries, ({ command }) => redirection.test(command)), message: texts.writes },
     { code: "user", lines: otherUsers(entries, settings), message: userText(settings) },
@@ -86,7 +85,6 @@ const texts = {
   neverDue: "These dates never occur, so there is no timer for them",
   otherReading:
     "Debian's cron reads these times differently: it ignores what follows the 5 in 5#2 and 5/15, and refuses fri-sun. For Kron, 5#2 is the second Friday, fri-sun is Friday to Sunday, and 5/15 is 5",
-  sixthField: "cron has five fields, so the command begins with the sixth; remove the field for seconds",
   background: "Background processes continue after the command, and after Kron, has ended; their output is not kept",
   writes: "These commands write files; a service of `kron install-service` allows that for jobs of a crontab",
   carriageReturn: "A carriage return at the end of the line was removed; cron would pass it to the command",
@@ -124,10 +122,6 @@ function isReadOtherwise({ expression }: CrontabEntry): boolean {
   const place = (end = ""): number => (/^\d/.test(end) ? Number(end) : names.indexOf(end.toLowerCase()));
   const ranges = [...expression.matchAll(/(\w+)-(\w+)/g)];
   return /[#?]|(?<![^\s,])\w+\//.test(expression) || ranges.some(([, from, to]) => place(from) > place(to));
-}
-
-function hasSixthField({ command }: CrontabEntry): boolean {
-  return /^(?:\*|\d+(?:[-,]\d+)*)(?:\/\d+)?[ \t]/.test(command);
 }
 
 function isLeftBehind({ command }: CrontabEntry): boolean {

@@ -61,6 +61,8 @@ interface Head {
 export const lineCharactersMax = 64 * 1024;
 const fieldCount = 5;
 const variablePattern = /^[ \t]*(?:"([^"]*)"|'([^']*)'|([^\s"'=]+))[ \t]*=[ \t]*(.*)$/;
+/** A word that is a field of times, and no command or user. `mon` in lower case is also a program. */
+const sixthField = /^(?:[*?\d][*\d,/#-]*|(?:SUN|MON|TUE|WED|THU|FRI|SAT)(?:[-,#]\w+)*)(?:[ \t]|$)/;
 const namePattern = /^[A-Za-z_][A-Za-z0-9_]*$/;
 
 /** Reads a whole crontab. With `isSystem`, each command has a user before it. All errors are collected. */
@@ -120,6 +122,11 @@ class CrontabReader implements Crontab {
     const head = this.#head(text, start, line);
     if (head === undefined) return;
     const { expression, column } = head;
+    if (!expression.startsWith("@") && sixthField.test(head.rest)) {
+      const message = `Expected ${fieldCount} fields, got a sixth: ${splitWord(head.rest).word}`;
+      this.#problem(line, head.restColumn, message, "A crontab has no field for seconds; remove the first one");
+      return;
+    }
     const words = this.#isSystem ? splitWord(head.rest) : undefined;
     const command = words === undefined ? head.rest : words.rest;
     if (command.trim() === "") {

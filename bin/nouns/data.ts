@@ -15,17 +15,21 @@ export function addConfigCommands(program: KronCommand): void {
     .example("kron config print --config /etc/kron/kron.config.mjs", "With another configuration")
     .withoutService()
     .does(() => import("../commands/config-print.ts"), "configPrint");
-  withConfig(program.command("sync"))
+  withSync(withConfig(program.command("sync")))
     .description("make the timers match the configuration")
-    .option("--dry-run", "only show the changes")
-    .option("--prune", "cancel timers that were removed from this configuration")
-    .option("--adopt", "take over timers that another configuration declared")
     .option("--allow-empty", "prune even if the configuration declares no timers")
     .example("kron sync --dry-run", "See what would be changed")
     .example("kron sync --prune", "Change timers, and cancel those that were removed")
     .withoutService()
     .does(() => import("../commands/sync.ts"), "sync");
   addServiceCommand(program);
+}
+
+function withSync(command: KronCommand): KronCommand {
+  return command
+    .option("--dry-run", "only show the changes")
+    .option("--prune", "cancel timers that were removed from this file")
+    .option("--adopt", "take over timers that another file declared");
 }
 
 function addServiceCommand(program: KronCommand): void {
@@ -134,8 +138,7 @@ function addImportCommands(program: KronCommand): void {
     .example("kron export --data-dir old --secrets | kron import --data-dir new", "From one directory to another")
     .does(() => import("../commands/import.ts"), "importLines");
   // This command has priority over `kron import [file]`, where a file with the name `crontab` is `./crontab`.
-  imports
-    .command("crontab [files...]")
+  withSync(imports.command("crontab [files...]"))
     .former("--zone", "--tz")
     .description(
       "make timers from the entries of crontabs: files, /etc/cron.d, standard input (-) or `crontab -l` (--user)",
@@ -149,10 +152,7 @@ function addImportCommands(program: KronCommand): void {
     )
     .option("--home <directory>", "the working directory of commands (default: the home of the user)")
     .option("--prefix <text>", "the beginning of all ids (default: cron:)")
-    .option("--dry-run", "only show the changes")
-    .option("--prune", "cancel timers whose entries were removed (default, except for standard input)")
-    .option("--no-prune", "keep timers whose entries were removed")
-    .option("--adopt", "take over timers that another file or configuration declared")
+    .option("--no-prune", "keep timers whose entries were removed (default for standard input only)")
     .option("--skip-invalid", "ignore lines that cannot be read")
     .option("--as-config", "print a configuration (kron.config.json) and change nothing")
     .example("kron import crontab --user --dry-run", "The timers for your own crontab")

@@ -136,16 +136,26 @@ test("what cron reads otherwise is read as cron does, or named", () => {
   assert.is(onlyOptions("5/15,7 * * * 1/2 a").cron, "5 * * * 1");
   assert.is(onlyOptions("* * * * * printf 'a\\\\nb' \\x \\% %c\\\\d").command, "printf 'a\\nb' \\x % ");
   const text =
-    "0 0 31 2 * off\n0 0 * * 5#2 a\n0 0 * * fri-sun b\n0 0 * * mon-fri c\n* * * * * * echo d\n@daily e &\n@daily f >>/x 2>&1\n@daily g >/dev/null";
+    "0 0 31 2 * off\n0 0 * * 5#2 a\n0 0 * * fri-sun b\n0 0 * * mon-fri c\n* * * * * echo d\n@daily e &\n@daily f >>/x 2>&1\n@daily g >/dev/null";
   const crontab = readCrontab(text, false);
   const made = crontabTimers(crontab.entries, settings, check);
   assert.is(made.timers.length, 7);
   const lines = Object.fromEntries(crontabDifferences(crontab, made, settings).map((one) => [one.code, one.lines]));
   assert.equal(lines["never-due"], [1]);
   assert.equal(lines["other-reading"], [2, 3]);
-  assert.equal(lines["sixth-field"], [5]);
   assert.equal(lines.background, [6]);
   assert.equal(lines.writes, [7]);
+});
+
+test("a line with a field for seconds is refused, and a command that only begins like a field is not", () => {
+  for (const last of ["*", "?", "1-5", "*/2", "0,6", "MON-FRI"]) {
+    for (const isSystem of [false, true]) {
+      const { entries, problems } = readCrontab(`0 0 3 * * ${last} ada report`, isSystem);
+      assert.equal([entries, problems.map(({ column }) => column)], [[], [11]], last);
+      assert.match(problems[0]?.hint ?? "", /seconds/);
+    }
+  }
+  for (const command of ["7z a x", "2>/dev/null x", "mon -d", "MONITOR=1 x"]) onlyOptions(`0 3 * * * ${command}`);
 });
 
 test("a crontab of the other kind is recognised by its users", () => {

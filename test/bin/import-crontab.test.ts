@@ -82,9 +82,9 @@ test("all errors are reported with line and column, and nothing is changed", () 
   const at = place("0 25 * * * a\n@daily ok\n* * * *\n@dayly c\n");
   const refused = kron(asked(at, at.file));
   assert.is(refused.exitCode, 2);
-  assert.match(refused.stderr, /^line 1, column 3: Bad hour field/m);
-  assert.match(refused.stderr, /^line 3, column 8: Expected 5 fields/m);
-  assert.match(refused.stderr, /^line 4, column 1: .*Did you mean @daily/m);
+  assert.match(refused.stdout, /^line 1, column 3: Bad hour field/m);
+  assert.match(refused.stdout, /^line 3, column 8: Expected 5 fields/m);
+  assert.match(refused.stdout, /^line 4, column 1: .*Did you mean @daily/m);
   assert.match(refused.stderr, /3 problems .*nothing was changed\nhint: .*--skip-invalid/);
   assert.is(kron(["job", "list", "--data-dir", at.dataDir]).exitCode, 3, "no directory was made");
   const json = kronJson(asked(at, at.file), 2);
@@ -115,7 +115,7 @@ test("standard input, `crontab -l` and the system's format are read", () => {
   writeFileSync(at.file, "17 * * * * kron-no-such-user run-parts /etc/cron.hourly\n");
   const other = kron(asked(at, at.file, "--system"));
   assert.is(other.exitCode, 2);
-  assert.match(other.stderr, /line 1, column 12: Expected a user of this machine, got kron-no-such-user/);
+  assert.match(other.stdout, /line 1, column 12: Expected a user of this machine, got kron-no-such-user/);
   writeFileSync(at.file, "17 * * * * nobody run-parts /etc/cron.hourly\n");
   assert.match(kron(asked(at, at.file, "--system", "--users", "same")).stdout, /cron:cron\.hourly /);
 });
@@ -127,11 +127,13 @@ test("users that only getent knows, as those of LDAP, are found", () => {
   chmodSync(join(tools, "getent"), 0o755);
   const at = place("17 * * * * kron-from-ldap sync.sh\n18 * * * * kron-no-such-user sync.sh\n");
   const path = { PATH: `${tools}${delimiter}${process.env.PATH ?? ""}` };
-  const { stderr } = kron(asked(at, at.file, "--system", "--users", "runuser"), path);
+  const { stdout, stderr } = kron(asked(at, at.file, "--system", "--users", "runuser", "--as-config"), path);
+  assert.is(stdout, "", "problems do not end in the file of a configuration");
   assert.match(stderr, /got kron-no-such-user/);
   assert.not.match(stderr, /got kron-from-ldap/);
   const configured = kron(asked(at, at.file, "--system", "--users", "runuser", "--skip-invalid", "--as-config"), path);
   assert.match(configured.stdout, /"HOME": ?"\/home\/kron-from-ldap"/);
+  assert.match(configured.stderr, /^skipped: line 2/);
 });
 
 test("the files of a directory are crontabs of their own", () => {
@@ -140,6 +142,8 @@ test("the files of a directory are crontabs of their own", () => {
   writeFileSync(join(directory, "a"), "@daily sync.sh\n");
   writeFileSync(join(directory, "b"), "0 5 * * * sync.sh\n");
   writeFileSync(join(directory, "b.bak"), "@daily old\n");
+  const { timers } = JSON.parse(kron(asked(at, directory, "--as-config")).stdout);
+  assert.equal(Object.keys(timers), ["cron:sync.sh", "cron:sync.sh-2"], "one configuration has them all");
   assert.match(kron(asked(at, directory)).stdout, /\/a:\n(.|\n)*cron:sync\.sh (.|\n)*\/b:\n(.|\n)*cron:sync\.sh-2 /);
   rmSync(join(directory, "a"));
   assert.match(kron(asked(at, directory)).stdout, /done: 1 unchanged(.|\n)*prune\s+cron:sync\.sh$/m);

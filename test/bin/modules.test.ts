@@ -54,7 +54,7 @@ const heavy: ReadonlySet<string> = new Set([
 
 /** What the others load; one that is not here may load as much as takes no time worth speaking of. */
 const expected: Readonly<Record<string, readonly Purpose[]>> = {
-  "import-crontab": ["ask", "zone", "views", "schedules", "disk", "sync"],
+  "import-crontab": ["config", "ask", "zone", "views", "schedules", "disk", "sync"],
   complete: ["ask"],
   explain: ["zone", "cron"],
   events: ["ask", "zone", "waiting", "disk"],

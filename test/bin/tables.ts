@@ -2,7 +2,7 @@
 
 import { optionsTable, type ShownOption } from "../../bin/commands/config-print.ts";
 import { pendingTable } from "../../bin/commands/doctor.ts";
-import { stepsTable } from "../../bin/commands/sync-report.ts";
+import { stepsTable } from "../../bin/commands/sync.ts";
 import { historyTable, runsTable, timersTable } from "../../bin/commands/timers.ts";
 import { labelledZone } from "../../bin/commands/zones.ts";
 import { type Table, tableLines } from "../../bin/text/table.ts";
