@@ -1,6 +1,9 @@
 /**
  * `kron __complete`: prints words for the completion of a command line. It must be quick, so it reads only small files. After an error it
  * prints no words.
+ *
+ * The library @bomb.sh/tab (0.0.23) cannot replace this file. It completes no paths and cannot wait for ids. Its script for bash executes a
+ * `$(…)` in the typed line or in an offered word.
  */
 
 import { statSync } from "node:fs";
