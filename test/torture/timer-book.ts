@@ -142,7 +142,9 @@ export class TimerBook {
       if (!this.#statuses.has("absent")) this.#report(`is gone, and was ${[...this.#statuses].join(" or ")}`);
       return;
     }
-    const status = statusOf[shown.state];
+    // A one-shot without a due time shows the state of its unfinished run, which may also be one by hand.
+    const showsRun = shown.rule.kind === "once" && shown.nextMs === undefined && statusOf[shown.state] === "active";
+    const status = showsRun ? undefined : statusOf[shown.state];
     const markBefore = this.#mark;
     // A timer that shows a run under way may be anything besides.
     if (status !== undefined) {
