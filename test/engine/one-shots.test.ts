@@ -1,8 +1,10 @@
 import * as assert from "uvu/assert";
 import type { KronError } from "../../src/core/errors.ts";
 import type { ScheduleOptions } from "../../src/core/options/options.ts";
+import { findTimer } from "../../src/engine/find-timer.ts";
 import { Jobs, readJobTimer } from "../../src/engine/jobs.ts";
 import { GivenCallbacks, readRegistration } from "../../src/engine/registration.ts";
+import { RunCommands } from "../../src/engine/run-commands.ts";
 import { assertAuditFindsNothing } from "../support/audit-check.ts";
 import { EngineRig, type Work } from "../support/engine-rig.ts";
 import { suite } from "../support/suite.ts";
@@ -182,6 +184,24 @@ test("each order of an id has a key of its own, and all its attempts have its pa
     calls.map(([, payload]) => [payload, payload]),
   );
   assertAuditFindsNothing(rig.store.entries());
+});
+
+test("retry() repeats a dead run without a payload, or with null, when its id has another payload since", async () => {
+  for (const payload of [undefined, null]) {
+    const rig = new EngineRig();
+    const seen: unknown[] = [];
+    rig.task("mail", async (context) => {
+      seen.push(context.payload);
+      await rig.sleep(1_000);
+      throw new Error("no connection");
+    });
+    await rig.add("mail", { task: "mail", after: 0, retry: false, payload });
+    await rig.add("mail", { task: "mail", after: "1h", retry: false, payload: "next" });
+    await rig.clock.advance("2s");
+    const runs = new RunCommands(rig.engine, rig.commands, rig.source);
+    await rig.settle(runs.retry("mail", findTimer(rig.engine.data, "mail")));
+    assert.equal(seen, [payload, payload]);
+  }
 });
 
 test("an at that is over its limit does not run because its id has run since", async () => {
