@@ -119,6 +119,9 @@ function update(
   if (definition === undefined) return notHeld();
   const obstacle = whyNotDueAt(state, slot, definition, nextAtMs);
   if (obstacle !== undefined) return obstacle;
+  if (another === 1 && nextAtMs === -1 && timers.nextAtMs.get(slot) === 0) {
+    return refused("KRON_CONFLICT", "the one-shot has begun, so new work needs a new due time");
+  }
   if (another === 1) keepPayload(state, slot);
   define(state, slot, definition, payload);
   if (nextAtMs === -1) return { kind: "timer", slot };

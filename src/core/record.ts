@@ -94,7 +94,7 @@ export type TimerCreated = readonly [
 ];
 /**
  * As `TimerCreated`, for a timer that exists; `nextAtMs` -1 keeps anchor, due time and status. `another` 1: new
- * work follows a one-shot under the same id; runs of the one-shot keep their payload.
+ * work follows a one-shot under the same id; runs of the one-shot keep their payload. With -1 it must not have begun.
  */
 export type TimerUpdated = readonly [
   kind: typeof Kind.TIMER_UPDATED,

@@ -85,10 +85,13 @@ export function planSchedule(
     (isSameDefinition || isSameRule(state.definitionOf(slot), definition)) &&
     (atMs === undefined || atMs === timers.anchorMs.get(slot));
   // The run of a one-shot keeps its payload, so another payload needs another run.
-  const isOtherWork = isOneShot(definition) && !isSamePayload && timers.nextAtMs.get(slot) === 0;
-  if (isSameSchedule && !isOtherWork && !asksForRun(request)) {
+  const isOtherWork = isOneShot(definition) && !isSamePayload;
+  if (isSameSchedule && !(isOtherWork && timers.nextAtMs.get(slot) === 0) && !asksForRun(request)) {
     if (isSameDefinition && isSamePayload) return undefined;
-    return { change: [Kind.TIMER_UPDATED, timer, definitionField, 0, -1, payload], missed: undefined };
+    return {
+      change: [Kind.TIMER_UPDATED, timer, definitionField, 0, -1, payload, isOtherWork ? 1 : 0],
+      missed: undefined,
+    };
   }
   const missed = missedBefore(planning, slot, "updated");
   const lastMs = Math.max(timers.lastScheduledAtMs.get(slot), missed?.[3] ?? 0);

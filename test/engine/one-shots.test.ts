@@ -204,6 +204,22 @@ test("retry() repeats a dead run without a payload, or with null, when its id ha
   }
 });
 
+test("another payload gets its own run if the one-shot begins while the call is written", async () => {
+  const rig = new EngineRig();
+  const { seen, callback } = noting(rig);
+  rig.task("charge", callback);
+  const options = { task: "charge", at: rig.clock.nowMs() + 1_000 };
+  await rig.add("ada", { ...options, payload: "A" });
+  rig.log.isHeld = true;
+  await rig.clock.advance("2s");
+  const second = rig.schedule("ada", { ...options, payload: "B" });
+  await rig.clock.settle();
+  rig.log.release();
+  await rig.settle(second);
+  assert.equal(seen, ["A @2", "B @2"]);
+  assertAuditFindsNothing(rig.store.entries());
+});
+
 test("an at that is over its limit does not run because its id has run since", async () => {
   const rig = new EngineRig();
   await rig.add("t", { after: 0 });
