@@ -21,7 +21,7 @@ export const ERROR_CODES = {
   KRON_DISCONNECTED: "the connection was lost before the answer; the request may or may not have taken effect",
   KRON_DISK_FULL: "the disk is full, and changes are refused until there is space",
   KRON_DURATION_INVALID: "a duration cannot be read or is out of range",
-  KRON_FORBIDDEN: "the token is valid, but does not allow this request",
+  KRON_FORBIDDEN: "the token is valid, but does not allow this request; or a transaction may not make this change",
   KRON_FRAME_INVALID: "bytes do not form a valid frame",
   KRON_HTTP_FAILED: "a request got no response, or one with a status that is no success",
   KRON_ID_INVALID: "a timer id is empty, too long, or has characters that are not allowed",
@@ -59,7 +59,8 @@ export const ERROR_CODES = {
   KRON_STOPPED: "the runtime has been shut down or has failed",
   KRON_STORE_FAILED: "the database of a store cannot be reached, or has refused a statement",
   KRON_STORE_HELD: "another process runs the timers of the store",
-  KRON_STORE_UNUSABLE: "the driver, the tables or a right is missing, or the database may lose confirmed changes",
+  KRON_STORE_UNUSABLE:
+    "the driver, the tables or a right is missing, the schema has other tables, or the database may lose confirmed changes",
   KRON_TASK_MISSING: "timers wait for a task that no process has",
   KRON_TIMERS_FULL: "the maximum number of timers is reached",
   KRON_TIMER_NOT_FOUND: "no timer has this id",
