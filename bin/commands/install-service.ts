@@ -15,7 +15,6 @@ import { CommandError, ExitCode } from "../exit-codes.ts";
 import { printable, shellWord } from "../text/printable.ts";
 import { type ConfigOptions, commandConfig } from "./command-config.ts";
 import { unitDirectory, unitMark } from "./installed-services.ts";
-import { readSupervised } from "./supervise.ts";
 
 type InstallServiceOptions = ConfigOptions &
   SuperviseOptions &
@@ -112,6 +111,7 @@ async function appWork(
   args: readonly string[],
   options: InstallServiceOptions,
 ): Promise<Work> {
+  const { readSupervised } = await import("./supervise.ts");
   const { app, config } = await readSupervised(context, script, args, options);
   const folder = app.isCommand ? app.workingDirectory : appFolder(app.script, app.workingDirectory);
   return {

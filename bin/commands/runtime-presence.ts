@@ -7,7 +7,6 @@ import { firstSocketPath, socketName } from "../../src/ipc/endpoint.ts";
 import { lockName } from "../../src/journal/files.ts";
 import { isAlive, readHolder } from "../../src/journal/lock.ts";
 import { systemClock } from "../../src/system/system.ts";
-import { until } from "../../src/system/waiting.ts";
 
 /** The runtime that wrote last. `ended`: it ended without closing the log. */
 export interface RuntimePresence {
@@ -29,6 +28,8 @@ const writtenAnewMs = 5_000;
 
 /** Waits if the runtime of `directory` is about to write it anew. Otherwise a command would not find it, or make an empty one in its place. */
 export async function whileWrittenAnew(directory: string): Promise<void> {
+  if (!hasLostSocket(directory)) return;
+  const { until } = await import("../../src/system/waiting.ts");
   await until(systemClock(), () => !hasLostSocket(directory), writtenAnewMs);
 }
 

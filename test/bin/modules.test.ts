@@ -22,6 +22,8 @@ const purposes = {
   waiting: ["system/waiting"],
   /** To measure the memory of a process. */
   memory: ["supervisor/memory-guard"],
+  /** To keep a link such as `current` in a path. */
+  links: ["supervisor/linked-directory"],
   /** To read schedules. */
   schedules: ["engine/recurrences", "engine/registration", "cron-parser"],
   cron: ["cron-parser"],
@@ -59,7 +61,7 @@ const expected: Readonly<Record<string, readonly Purpose[]>> = {
   explain: ["zone", "cron"],
   events: ["ask", "zone", "waiting", "disk"],
   "config-print": ["config", "zone"],
-  "install-service": ["config", "zone", "disk", "sync"],
+  "install-service": ["ask", "links", "config", "zone", "disk", "sync"],
   sync: ["config", "zone", "ask", "views", "disk", "sync"],
   timers: ["ask", "zone", "views"],
   changes: ["ask", "zone", "views", "waiting"],
