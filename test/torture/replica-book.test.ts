@@ -49,8 +49,8 @@ test("finds finished work that began again, unless its process was killed", () =
   const facts = [began("r"), { kind: "finished", by: "p", run: "r", attempt: 1 }, began("r", 2), row("r")] as const;
   match(judge(...facts), "was finished by p, and began again");
   const book = new ReplicaBook();
-  for (const fact of facts) book.take(fact);
   book.excuse("p");
+  for (const fact of facts) book.take(fact);
   book.finish();
   equal(book.problems, []);
 });

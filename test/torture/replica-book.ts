@@ -69,8 +69,8 @@ export class ReplicaBook {
   /** Acknowledged jobs and changes. */
   made = 0;
   readonly #attempts = new Map<string, number>();
-  /** The attempts that have returned, by process. */
-  readonly #finished = new Map<string, { readonly run: string; readonly attempt: number }[]>();
+  /** The process in which each attempt has returned. */
+  readonly #finished = new Map<string, string>();
   readonly #excused = new Set<string>();
   readonly #jobs = new Map<
     string,
@@ -95,8 +95,7 @@ export class ReplicaBook {
         this.#began(fact);
         break;
       case "finished":
-        if (!this.#finished.has(fact.by)) this.#finished.set(fact.by, []);
-        this.#finished.get(fact.by)?.push(fact);
+        this.#finished.set(`${fact.run}#${fact.attempt}`, fact.by);
         break;
       case "heard":
         this.#job(fact.mark).heard = fact.token;
@@ -116,7 +115,7 @@ export class ReplicaBook {
     }
   }
 
-  /** The process is killed, frozen or cut off, so work that it has finished may be done again. */
+  /** The process is killed, frozen or cut off, so from now on work that it has finished may be done again. */
   excuse(name: string): void {
     this.#excused.add(name);
   }
@@ -153,12 +152,6 @@ export class ReplicaBook {
     for (const [attempt, token] of this.#attempts) {
       const [run = ""] = attempt.split("#");
       if (!this.#rows.has(run)) this.problems.push(`Run ${run} began (${token}), and has no outcome`);
-    }
-    for (const [name, finished] of this.#finished) {
-      for (const { run, attempt } of this.#excused.has(name) ? [] : finished) {
-        if (this.#attempts.has(`${run}#${attempt + 1}`))
-          this.problems.push(`Run ${run} was finished by ${name}, and began again`);
-      }
     }
     for (const [id, { sure, perhaps = sure }] of this.#timers) {
       const isThere = [sure, perhaps].every(({ state }) => state !== "absent" && state !== "cancelled");
@@ -203,6 +196,9 @@ export class ReplicaBook {
     const before = this.#attempts.get(key);
     if (before !== undefined) this.problems.push(`Attempt ${key} began twice, as ${before} and ${token}`);
     this.#attempts.set(key, token);
+    const by = this.#finished.get(`${run}#${attempt - 1}`);
+    if (by !== undefined && !this.#excused.has(by))
+      this.problems.push(`Run ${run} was finished by ${by}, and began again`);
     if (mark === undefined) return;
     const job = this.#job(mark);
     job.begun += 1;
