@@ -17,7 +17,7 @@ const row = (run: string | undefined, firstMs = 0): ReplicaFact => ({
   firstMs,
   lastMs: firstMs,
 });
-const change = (fate: "asked" | "made" | "refused", what: "paused" | { mark: string }): ReplicaFact => ({
+const change = (fate: "asked" | "made" | "unchanged" | "refused", what: "paused" | { mark: string }): ReplicaFact => ({
   kind: "change",
   id: "t",
   what,
@@ -36,6 +36,7 @@ function judge(...facts: readonly ReplicaFact[]): string {
 test("finds no problems in a correct account", () => {
   equal(judge(job("asked"), job("made"), began("r"), { kind: "heard", mark: "j", token: 7 }, row("r")), "");
   equal(judge(job("undone")), "");
+  equal(judge(...created, change("asked", "paused"), change("unchanged", "paused"), timer("paused")), "");
   equal(judge(...created, change("asked", "paused"), change("made", "paused"), timer("paused")), "");
 });
 

@@ -9,8 +9,11 @@ import type { RunOutcome, TimerState } from "../../src/index.ts";
 /** What a timer is after a change: its state, or the mark of its new definition. */
 export type Change = "active" | "paused" | "cancelled" | { readonly mark: string };
 
-/** `undone`: the transaction of a job was rolled back. */
-type Fate = "asked" | "made" | "refused" | "undone";
+/**
+ * `undone`: the transaction of a job was rolled back. `unchanged`: the timer has ended, or is as asked already, for example by the same call
+ * before its connection was lost.
+ */
+type Fate = "asked" | "made" | "unchanged" | "refused" | "undone";
 
 /** A job that was handed over, with its timer once that is known, or a change of a timer. */
 export type Asked =
@@ -171,7 +174,10 @@ export class ReplicaBook {
   #change({ id, what, fate }: Extract<Asked, { kind: "change" }>): void {
     const { sure, perhaps = sure } = this.#timers.get(id) ?? { sure: { state: "absent", mark: undefined } };
     if (fate === "asked") this.#timers.set(id, { sure, perhaps: after(sure, what) });
-    else this.#timers.set(id, { sure: fate === "made" ? perhaps : sure });
+    else {
+      const isSo = fate === "made" || (fate === "unchanged" && sure.state !== "cancelled");
+      this.#timers.set(id, { sure: isSo ? perhaps : sure });
+    }
   }
 
   #compare({ id, state, mark }: Extract<ReplicaFact, { kind: "timer" }>): void {

@@ -161,8 +161,7 @@ async function ask(asked: Asked | undefined, work: () => Promise<unknown>): Prom
   answer("asked");
   try {
     const { changed } = Object(await work());
-    // A timer that has ended stays as it is.
-    answer(changed === false ? "refused" : "made");
+    answer(changed === false ? "unchanged" : "made");
   } catch (error) {
     if (!isKronError(error)) return trouble(error);
     if (refusals.includes(error.code)) return answer("refused");
@@ -189,7 +188,9 @@ async function work({
     return token;
   };
   if (settles || random.chance(0.5)) return finish();
-  await Promise.race([sleep(random.int(0, 60)), new Promise((resolve) => signal.addEventListener("abort", resolve))]);
+  // Some are still under way when a fault comes.
+  const workMs = random.int(0, random.chance(0.3) ? 1_000 : 60);
+  await Promise.race([sleep(workMs), new Promise((resolve) => signal.addEventListener("abort", resolve))]);
   if (random.chance(0.2)) throw new Error("no luck");
   return finish();
 }

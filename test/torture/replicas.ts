@@ -9,6 +9,8 @@ import { join } from "node:path";
 import { createInterface } from "node:readline";
 import type { Readable } from "node:stream";
 import { fileURLToPath } from "node:url";
+import { lockName } from "../../src/journal/files.ts";
+import { readHolder } from "../../src/journal/lock.ts";
 import { until } from "../support/deadline.ts";
 import { Relay } from "../support/link.ts";
 import { PostgresServer } from "../support/postgres-server.ts";
@@ -22,6 +24,7 @@ import { emptyTally } from "./tally.ts";
 const program = fileURLToPath(new URL("./replica.js", import.meta.url));
 const replicaCount = 3;
 const pauseMsMax = 1_500;
+const stallMs = 500;
 const freezeMsMax = 10_000;
 /** Functions that have to begin after a fault. */
 const progressMin = 30;
@@ -88,7 +91,8 @@ class Fleet {
   /** One fault; at times the next one comes before all is well again. */
   async #round(): Promise<void> {
     const random = this.#random;
-    const victim = random.pick([...this.#replicas.keys()]);
+    const anyone = random.pick([...this.#replicas.keys()]);
+    const victim = (random.chance(0.5) ? this.#holder() : undefined) ?? anyone;
     const ofStore = this.#server === undefined ? [] : (["cut", "crash"] as const);
     const fault = random.pick(["kill", "kill", "freeze", "freeze", ...ofStore, "stop"] as const);
     this.tally.rounds += 1;
@@ -100,6 +104,11 @@ class Fleet {
     switch (fault) {
       case "kill":
         this.tally.kills += 1;
+        // Meanwhile other processes finish work whose ends it does not record.
+        if (random.chance(0.7)) {
+          this.#replicas.get(victim)?.child.kill("SIGSTOP");
+          await new Promise((resolve) => setTimeout(resolve, stallMs));
+        }
         await this.#end(victim, "SIGKILL");
         await this.#start();
         break;
@@ -130,6 +139,12 @@ class Fleet {
     if (random.chance(0.7)) await this.#goOn(`after round ${this.tally.rounds} (${fault} ${victim})`);
     await new Promise((resolve) => setTimeout(resolve, random.int(0, pauseMsMax)));
     if (random.chance(0.5)) this.#heal();
+  }
+
+  /** The process that holds the directory, if it is known. */
+  #holder(): string | undefined {
+    const pid = readHolder(join(this.#directory, lockName));
+    return [...this.#replicas].find(([, { child }]) => child.pid === pid)?.[0];
   }
 
   /** No process is frozen or cut off any longer. */
