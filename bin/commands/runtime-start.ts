@@ -9,7 +9,9 @@ import { Kron, startHeld } from "../../src/kron.ts";
 import type { Clock, Logger } from "../../src/ports.ts";
 import { ownHeap } from "../../src/runners/own-heap.ts";
 import { reserve } from "../../src/runtime/reservation.ts";
+import { linkedDirectory } from "../../src/supervisor/linked-directory.ts";
 import { ServiceNotifier } from "../../src/supervisor/service-notifier.ts";
+import { outliveOwnFiles } from "../../src/system/own-file.ts";
 import { exitSoon } from "../../src/system/stop-signals.ts";
 import { systemClock } from "../../src/system/system.ts";
 import type { CommandContext } from "../context.ts";
@@ -116,6 +118,7 @@ class RuntimeService {
         return await this.#close(await this.#ending);
       }
       this.#isStarted = true;
+      void outliveOwnFiles(linkedDirectory(""));
       const view = await this.#kron.runtime();
       if (view.dataDir !== undefined) reserve(view.dataDir, notifier.isOn ? "kron runtime start" : undefined);
       logger.info({ dataDir: view.dataDir, timers: view.timers, config: this.#config.file }, "The runtime is ready");

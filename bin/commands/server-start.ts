@@ -11,7 +11,9 @@ import { type NodeFlags, readNodeFlags } from "../../src/runtime/node-options.ts
 import { pastReader } from "../../src/runtime/read-past.ts";
 import { ServerNode } from "../../src/runtime/server-node.ts";
 import type { UnavailableServer } from "../../src/server/http/unavailable-server.ts";
+import { linkedDirectory } from "../../src/supervisor/linked-directory.ts";
 import { ServiceNotifier } from "../../src/supervisor/service-notifier.ts";
+import { outliveOwnFiles } from "../../src/system/own-file.ts";
 import { exitSoon } from "../../src/system/stop-signals.ts";
 import type { CommandContext } from "../context.ts";
 import { ExitCode, type ExitCodeValue } from "../exit-codes.ts";
@@ -99,6 +101,7 @@ export async function serverStart(context: CommandContext, options: ConfigOption
   try {
     const life = await open();
     announce(context, life.server);
+    void outliveOwnFiles(linkedDirectory(""));
     if (config.timers.length > 0) logger.info({ file: config.file }, "`kron sync` creates its timers");
     notifier.ready(`Serving ${life.server.url}`);
     const { server, ending } = await serve(life, open, notifier, logger);

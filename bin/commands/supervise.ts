@@ -8,6 +8,7 @@ import { isKronError, KronError } from "../../src/core/errors.ts";
 import { ownHeap } from "../../src/runners/own-heap.ts";
 import { reserve } from "../../src/runtime/reservation.ts";
 import { Supervisor, type SupervisorParts, type SupervisorPhase } from "../../src/runtime/supervisor.ts";
+import { resolveLinked } from "../../src/supervisor/linked-directory.ts";
 import { ServiceNotifier } from "../../src/supervisor/service-notifier.ts";
 import {
   readSuperviseOptions,
@@ -15,6 +16,7 @@ import {
   type SuperviseSettings,
 } from "../../src/supervisor/supervise-options.ts";
 import { journalPriorities, logFormat } from "../../src/system/logger.ts";
+import { outliveOwnFiles } from "../../src/system/own-file.ts";
 import { systemClock } from "../../src/system/system.ts";
 import type { CommandContext } from "../context.ts";
 import { ExitCode, type ExitCodeValue } from "../exit-codes.ts";
@@ -36,7 +38,9 @@ export async function supervise(
   options: SuperviseOptions & ConfigOptions,
 ): Promise<ExitCodeValue> {
   const { app, config } = await readSupervised(context, script, args, options);
-  const { dataDir, baseDir } = config;
+  const { dataDir } = config;
+  // Commands and modules run in the current release, as the app does.
+  const baseDir = resolveLinked(app.workingDirectory, config.baseDir);
   const runtime = checkKronOptions({ ...config.runtime, dataDir, baseDir });
   const format = logFormat(process.env);
   const print: SupervisorParts["print"] = (line, level = "info") => {
@@ -73,6 +77,7 @@ export async function supervise(
     if (config.timers.length > 0) print(`the timers of ${config.file} are created by kron sync, not by supervise`);
     for (const note of habitNotes(app, process.argv)) print(note, "warn");
     signals.attach(supervisor);
+    await outliveOwnFiles(app.workingDirectory);
     const end = await supervisor.whenEnded();
     return signals.exitCode ?? exitCodes[end];
   } finally {

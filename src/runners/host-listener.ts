@@ -15,6 +15,8 @@ export interface HostRegistry {
   attach(params: unknown, link: Link): null;
   /** The hosts there are, as plain data. */
   hosts(): readonly object[];
+  /** Later attempts get new hosts. The present ones end after their attempts. */
+  renew(): void;
 }
 
 /** Accepts the hosts of one runtime. */
@@ -35,6 +37,11 @@ export class HostListener {
   /** The hosts there are, as plain data. */
   hosts(): readonly object[] {
     return this.#registry?.hosts() ?? [];
+  }
+
+  /** See `HostRegistry`. */
+  renew(): void {
+    this.#registry?.renew();
   }
 
   /** Accepts hosts from now on. */

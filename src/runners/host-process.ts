@@ -13,7 +13,7 @@ import { randomId } from "../system/system.ts";
 import type { OutputSink } from "./callback-context.ts";
 import { visibleTo } from "./environment.ts";
 import { encodeHostSettings, hostVariable } from "./host-settings.ts";
-import { hostEntry } from "./own-files.ts";
+import { findHostEntry } from "./own-files.ts";
 import { RemoteRunner } from "./remote-runner.ts";
 
 /** What host processes are created from. */
@@ -40,6 +40,7 @@ export interface HostListener extends ChildProcessListener {
   memory(bytes: number): void;
 }
 
+const hostEntry = findHostEntry();
 const linesKeptMax = 100;
 const lineCharsMax = 4_096;
 /** How long a host may run after its connection was lost, before it is killed. */

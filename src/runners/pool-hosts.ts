@@ -27,6 +27,7 @@ const hostsMax = 64;
 export class PoolHosts implements TargetRunner, HostRegistry {
   readonly #parts: HostParts;
   readonly #hosts = new Map<string, PoolHost>();
+  readonly #retired = new Set<PoolHost>();
   /** Processes that may connect, by their keys. */
   readonly #processes = new Map<string, HostProcess>();
 
@@ -57,7 +58,7 @@ export class PoolHosts implements TargetRunner, HostRegistry {
   }
 
   async close(): Promise<void> {
-    await Promise.all([...this.#hosts.values()].map((host) => host.close()));
+    await Promise.all([...this.#hosts.values(), ...this.#retired].map((host) => host.close()));
   }
 
   #makeHost(memoryBytesMax: number): PoolHost {
@@ -72,6 +73,15 @@ export class PoolHosts implements TargetRunner, HostRegistry {
   /** See `HostRegistry`. */
   hosts(): readonly object[] {
     return [...this.#hosts].map(([key, host]) => ({ key, ...host.view() }));
+  }
+
+  /** See `HostRegistry`. */
+  renew(): void {
+    for (const [key, host] of this.#hosts) {
+      this.#hosts.delete(key);
+      this.#retired.add(host);
+      void host.retire().then(() => this.#retired.delete(host));
+    }
   }
 
   /** See `HostRegistry`. */
@@ -136,6 +146,7 @@ class PoolHost implements TargetRunner {
   #waiting: WaitingAttempt[] = [];
   #activeCount = 0;
   #cancelIdleWait: CancelWait | undefined;
+  #whenIdle: (() => void) | undefined;
   #readyAtMs = 0;
   #isClosed = false;
 
@@ -179,6 +190,16 @@ class PoolHost implements TargetRunner {
       this.#driver.start();
     }
     return waiting;
+  }
+
+  /** Closes it when it has no attempts. */
+  async retire(): Promise<void> {
+    if (this.#activeCount > 0) {
+      await new Promise<void>((resolve) => {
+        this.#whenIdle = resolve;
+      });
+    }
+    await this.close();
   }
 
   async close(): Promise<void> {
@@ -252,6 +273,7 @@ class PoolHost implements TargetRunner {
     const isBusy = this.#activeCount > 0;
     for (const process of this.#processes) process.setBusy(isBusy);
     if (isBusy || this.#isClosed) return;
+    this.#whenIdle?.();
     this.#cancelIdleWait = this.#parts.clock.wakeAfter(idleMsMax, () => void this.#driver.stop(), false);
   }
 }

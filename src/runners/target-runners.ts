@@ -3,11 +3,16 @@
 import { assert } from "../core/assert.ts";
 import { isKronError } from "../core/errors.ts";
 import type { AttemptEnd, AttemptHandle, AttemptOrder, Clock, TargetRunner } from "../ports.ts";
+import { lazily } from "../system/own-file.ts";
 import { systemClock } from "../system/system.ts";
 import { threadEntry } from "./own-files.ts";
 import type { TargetRunners } from "./runner-set.ts";
 import type { TargetParts, TargetTools } from "./target-tools.ts";
 import { WaitingAttempt } from "./waiting-attempt.ts";
+
+const commandCode = lazily(() => import("./command.ts"));
+const httpCode = lazily(() => import("./http.ts"));
+const hostsCode = lazily(() => import("./pool-hosts.ts"));
 
 /** The runners of a runtime. */
 export function makeTargetRunners(parts: TargetParts, tools: TargetTools): TargetRunners {
@@ -24,13 +29,13 @@ export function makeTargetRunners(parts: TargetParts, tools: TargetTools): Targe
 }
 
 async function loadCommands({ baseDir, clock, logger }: TargetParts, tools: TargetTools): Promise<TargetRunner> {
-  const { CommandRunner } = await import("./command.ts");
+  const { CommandRunner } = await commandCode();
   const [output, reaper] = await Promise.all([tools.output(), tools.reaper()]);
   return new CommandRunner({ clock, logger, output, reaper, baseDir, environment: () => process.env });
 }
 
 async function loadRequests(): Promise<TargetRunner> {
-  const { HttpRunner } = await import("./http.ts");
+  const { HttpRunner } = await httpCode();
   return new HttpRunner({ environment: () => process.env });
 }
 
@@ -51,7 +56,7 @@ async function loadThreads(parts: TargetParts, tools: TargetTools): Promise<Targ
 }
 
 async function loadHosts(parts: TargetParts, tools: TargetTools): Promise<TargetRunner> {
-  const { PoolHosts } = await import("./pool-hosts.ts");
+  const { PoolHosts } = await hostsCode();
   const { dataDir, baseDir, logger, random, output, threads } = parts;
   const [files, reaper] = await Promise.all([tools.output(), tools.reaper()]);
   const hosts = new PoolHosts({

@@ -5,10 +5,14 @@ import type { IpcServer } from "../ipc/server.ts";
 import type { RunLogs } from "../logs/run-logs.ts";
 import type { Clock, Logger, OutputFiles, Random } from "../ports.ts";
 import type { Reaper } from "../supervisor/reaper.ts";
+import { lazily } from "../system/own-file.ts";
 import { randomId, systemClock } from "../system/system.ts";
 import { packageVersion } from "../system/version.ts";
 import type { OutputSink } from "./callback-context.ts";
 import type { HostListener, HostRegistry } from "./host-listener.ts";
+
+const runLogsCode = lazily(() => import("../logs/run-logs.ts"));
+const reaperCode = lazily(() => import("../supervisor/reaper.ts"));
 
 /** What the target runners need. */
 export interface TargetParts {
@@ -76,13 +80,13 @@ export class TargetTools {
   }
 
   async #makeLogs(): Promise<RunLogs> {
-    const { RunLogs } = await import("../logs/run-logs.ts");
+    const { RunLogs } = await runLogsCode();
     const { dataDir, logs, clock, settledMs, logger } = this.#parts;
     return new RunLogs({ dataDir, limits: logs, clock, settledMs, logger });
   }
 
   async #makeReaper(): Promise<Reaper> {
-    const { Reaper } = await import("../supervisor/reaper.ts");
+    const { Reaper } = await reaperCode();
     const { clock, random, logger } = this.#parts;
     return new Reaper({ clock, random, logger });
   }

@@ -5,6 +5,9 @@ import type { KronSettings } from "../config/kron-options.ts";
 import type { TargetSpec } from "../core/target.ts";
 import { formatDuration } from "../core/time/duration.ts";
 import type { Registration } from "../engine/registration.ts";
+import { lazily } from "../system/own-file.ts";
+
+const missingHereCode = lazily(() => import("../runners/missing-here.ts"));
 
 /** For a one-shot that is due earlier, a restart of the application is only a short pause. */
 const waitMsMin = 60_000;
@@ -50,7 +53,7 @@ export class ScheduleNotes {
 
   async #checkFile(timerId: string, target: TargetSpec): Promise<void> {
     const { baseDir, logger } = this.#settings;
-    const { missingHere } = await import("../runners/missing-here.ts");
+    const { missingHere } = await missingHereCode();
     const isRelative = target.kind === "module" && !target.path.startsWith("file:");
     const found = isRelative ? { ...target, path: resolve(baseDir, target.path) } : target;
     const missing = missingHere(found, { baseDir, searchPath: process.env.PATH });

@@ -6,7 +6,11 @@ import type { ClusterControl } from "../cluster/cluster-control.ts";
 import type { IpcCall, IpcMethod } from "../ipc/methods.ts";
 import { IpcServer } from "../ipc/server.ts";
 import type { Logger, Random } from "../ports.ts";
+import { lazily } from "../system/own-file.ts";
 import { packageVersion } from "../system/version.ts";
+
+const serviceCode = lazily(() => import("../api/service.ts"));
+const appServiceCode = lazily(() => import("../api/app-service.ts"));
 
 /**
  * Listens for clients of the runtime's directory, whose lock it must hold. `more`: additional methods. Rejects as `IpcServer.listen` does.
@@ -91,10 +95,7 @@ const appNames = [
 export function lazyMethods(runtime: Required<ServedRuntime>, logger: Logger): Map<string, IpcMethod> {
   let methods: Methods | undefined;
   const load = async (): Promise<Methods> => {
-    const [{ serviceMethods }, { AppService }] = await Promise.all([
-      import("../api/service.ts"),
-      import("../api/app-service.ts"),
-    ]);
+    const [{ serviceMethods }, { AppService }] = await Promise.all([serviceCode(), appServiceCode()]);
     // Another call may have created them while this one waited.
     if (methods === undefined) {
       const { attaching, engine, commands, realClock } = runtime;

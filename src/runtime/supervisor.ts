@@ -221,6 +221,7 @@ export class Supervisor {
     onPhase?.("reloading");
     try {
       await this.#instances.reload(mayRestart);
+      this.#embedded.hostListener.renew();
     } finally {
       // Ready with the new app, or with the old one.
       if (this.#phase === "running") onPhase?.("ready");
@@ -356,7 +357,7 @@ export class Supervisor {
     ];
     return [
       renew("supervisor.reload", () => this.reload()),
-      renew("supervisor.restart", () => this.#instances.restart()),
+      renew("supervisor.restart", () => this.#instances.restart().then(() => this.#embedded.hostListener.renew())),
     ];
   }
 }

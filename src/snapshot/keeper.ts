@@ -15,10 +15,13 @@ import { doubledMs } from "../core/retry.ts";
 import type { Retention } from "../core/state/retention.ts";
 import type { State } from "../core/state/state.ts";
 import type { CancelWait, CheckpointTriggers, Clock, Progress, SnapshotStore } from "../ports.ts";
+import { lazily } from "../system/own-file.ts";
 import { waitMsMax } from "../system/system.ts";
 import type { CheckpointCursor } from "./checkpoint.ts";
 import { damagedHistory, HistoryDamage } from "./damage.ts";
 import type { ReportSnapshot } from "./notice.ts";
+
+const checkpointCode = lazily(() => import("./checkpoint.ts"));
 
 /** The journal, as checkpoints use it. */
 export interface CheckpointedJournal {
@@ -230,7 +233,7 @@ export class CheckpointKeeper {
       progress,
     };
     // Loaded by the first checkpoint, as a start should not have to wait for it.
-    const { writeCheckpoint } = await import("./checkpoint.ts");
+    const { writeCheckpoint } = await checkpointCode();
     const { meta, next } = await writeCheckpoint(context, this.#cursor);
     this.#cursor = next;
     this.#lastIndex = meta.appliedIndex;

@@ -12,6 +12,7 @@ import { dirname } from "node:path";
 import { KronError } from "../core/errors.ts";
 import { quietly, synced } from "../journal/files.ts";
 import type { Disk, SkipDamaged, SnapshotBatch, SnapshotRange, SnapshotStore } from "../ports.ts";
+import { lazily } from "../system/own-file.ts";
 import { appendPut, appendRemoval, type BatchChunk } from "./batch-chunks.ts";
 import { compareKeys } from "./keys.ts";
 import { checkOpenFile } from "./lmdb-check.ts";
@@ -22,6 +23,8 @@ import { OneAtATime } from "./one-at-a-time.ts";
 import { openSealed } from "./sealed-value.ts";
 import { lmdbFailure, writeError } from "./snapshot-error.ts";
 import { discard, nextPath } from "./snapshot-files.ts";
+
+const writeCode = lazily(() => import("./lmdb-write.ts"));
 
 /** How to open an LMDB file. */
 export interface LmdbStoreOptions {
@@ -178,7 +181,7 @@ class LmdbStore implements SnapshotStore {
   async #create(chunks: readonly BatchChunk[]): Promise<void> {
     const next = nextPath(this.#path);
     try {
-      const { makeEmptyFile } = await import("./lmdb-write.ts");
+      const { makeEmptyFile } = await writeCode();
       makeEmptyFile(this.#disk, next);
       await this.#runLmdb(next, chunks);
       // On 32-bit machines the format differs, and this throws.
@@ -209,7 +212,7 @@ class LmdbStore implements SnapshotStore {
   }
 
   async #runLmdb(path: string, chunks: readonly BatchChunk[]): Promise<void> {
-    const { writeLmdb } = await import("./lmdb-write.ts");
+    const { writeLmdb } = await writeCode();
     const result = await writeLmdb(this.#disk, path, chunks);
     if (result.kind !== "done") throw lmdbFailure(path, result);
   }

@@ -13,6 +13,7 @@
 import { KronError } from "../core/errors.ts";
 import { quietly, removeIfThere } from "../journal/files.ts";
 import type { Disk, SnapshotBatch, SnapshotRange, SnapshotStore } from "../ports.ts";
+import { lazily } from "../system/own-file.ts";
 import { TimeSlice } from "../system/time-slice.ts";
 import { visitInSlices } from "./damage.ts";
 import type { FileStoreOptions } from "./file-store.ts";
@@ -20,6 +21,9 @@ import { keyBytesMax } from "./keys.ts";
 import { type LmdbStoreOptions, openLmdbStore } from "./lmdb-store.ts";
 import { OneAtATime } from "./one-at-a-time.ts";
 import { removeLeftovers, snapshotPath, storeKinds } from "./snapshot-files.ts";
+
+const fileStoreCode = lazily(() => import("./file-store.ts"));
+const probeCode = lazily(() => import("./lmdb-probe.ts"));
 
 /** Up to this size, the snapshot is a plain file, unless LMDB is requested. */
 export const plainBytesMax = 4 * 1024 * 1024;
@@ -75,7 +79,7 @@ export async function openKind(
 ): Promise<SnapshotStore> {
   if (kind === "lmdb") return openLmdbStore(path, options);
   // Most directories never need it, so it is loaded when one does.
-  const { openFileStore } = await import("./file-store.ts");
+  const { openFileStore } = await fileStoreCode();
   return openFileStore(path, options);
 }
 
@@ -188,7 +192,7 @@ class SwitchingStore implements ChosenStore {
   /** Finds out whether LMDB works, once. */
   async decide(): Promise<void> {
     if (this.#isDecided) return;
-    const { wish, disk, probe = (await import("./lmdb-probe.ts")).probeLmdb } = this.#options;
+    const { wish, disk, probe = (await probeCode()).probeLmdb } = this.#options;
     const trouble = await probe(this.#directory, disk);
     if (trouble !== undefined && wish === "lmdb") {
       throw new KronError("KRON_SNAPSHOT_FAILED", `Expected LMDB to work, got: ${trouble}`, {

@@ -1,8 +1,9 @@
 /** Apps as they are deployed: started by npm, with child processes, behind a link, and under a service manager. */
 
-import { cpSync, mkdirSync, readFileSync, realpathSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
+import { cpSync, existsSync, mkdirSync, readFileSync, realpathSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import * as assert from "uvu/assert";
+import { snapshotPath } from "../../src/snapshot/snapshot-files.ts";
 import { scratchDirectory } from "../bin/command-line.ts";
 import { kronBeside } from "../bin/kron-process.ts";
 import { until } from "../support/deadline.ts";
@@ -10,7 +11,8 @@ import { freePort } from "../support/free-port.ts";
 import { libraryPath } from "../support/library-path.ts";
 import { isAlive } from "../support/processes.ts";
 import { suite } from "../support/suite.ts";
-import { endSupervised, Supervised } from "./supervised.ts";
+import { repositoryPath } from "../tooling/source-files.ts";
+import { endSupervised, nextEvent, Supervised } from "./supervised.ts";
 
 const test = suite("supervisor/deployments", 120_000);
 
@@ -102,6 +104,55 @@ test("a reload follows the link to the new release, also when the old one is del
   await supervised.line(/\| in .*two$/);
   await supervised.line(/has replaced/);
   await supervised.stop();
+});
+
+test("a supervisor reloads, runs timers and writes checkpoints after its own files were deleted", async () => {
+  const folder = realpathSync(scratchDirectory());
+  const current = join(folder, "current");
+  const release = (name: string): string => {
+    const installed = join(folder, name, "node_modules", "kron-scheduler");
+    cpSync(repositoryPath("dist/lib"), join(installed, "dist", "lib"), { recursive: true });
+    cpSync(repositoryPath("package.json"), join(installed, "package.json"));
+    symlinkSync(repositoryPath("node_modules"), join(installed, "node_modules"));
+    writeFileSync(join(folder, name, "app.mjs"), 'process.send("ready"); setInterval(() => undefined, 1000);');
+    writeFileSync(join(folder, name, "job.mjs"), 'export { default } from "./name.mjs";');
+    writeFileSync(join(folder, name, "name.mjs"), `export default () => "${name}";`);
+    rmSync(current, { force: true });
+    symlinkSync(name, current);
+    return join(installed, "dist", "lib", "kron.js");
+  };
+  const program = release("one");
+  const supervised = Supervised.start("x", [], { folder, script: "app.mjs", cwd: current, program });
+  await supervised.line(/is ready/);
+  const reload = async (): Promise<void> => {
+    const { exitCode, stderr } = await kronBeside(["reload", "--data-dir", supervised.dataDir]);
+    assert.is(exitCode, 0, stderr);
+  };
+  release("two");
+  rmSync(join(folder, "one"), { recursive: true });
+  await reload();
+  const kron = await supervised.kron();
+  const resultOf = async (id: string, target: { module: string } | { command: string[] }): Promise<unknown> => {
+    const succeeded = nextEvent(kron, "RUN_SUCCEEDED", id);
+    await kron.schedule(id, { after: 0, ...target });
+    return (await succeeded).result;
+  };
+  assert.equal(await resultOf("command", { command: ["pwd", "-P"] }), { exitCode: 0, stdout: `${folder}/two\n` });
+  assert.is(await resultOf("first", { module: join(current, "job.mjs") }), "two");
+  release("three");
+  await reload();
+  assert.is(await resultOf("second", { module: join(current, "job.mjs") }), "three");
+
+  // As during `npm ci`: no host can start.
+  await reload();
+  rmSync(join(current, "node_modules"), { recursive: true });
+  const lost = nextEvent(kron, "RUN_LOST", "third");
+  const third = resultOf("third", { module: join(current, "job.mjs") });
+  await lost;
+  release("four");
+  assert.is(await third, "four");
+  await supervised.stop();
+  assert.ok(existsSync(snapshotPath(supervised.dataDir, "file")));
 });
 
 test("SIGTERM to all processes lets runs finish, and SIGTERM to the app alone ends it", async () => {

@@ -45,13 +45,14 @@ export class Supervised {
     script: string,
     more: Readonly<Record<string, string>>,
     cwd: string | undefined,
+    program: string,
   ) {
     this.dataDir = join(folder, "data");
     this.file = join(folder, "noted");
     const { KRON_HOME: _home, FORCE_COLOR: _color, ...environment } = process.env;
     this.child = spawn(
       process.execPath,
-      [programPath, "--data-dir", this.dataDir, "supervise", ...options, script, way, this.file],
+      [program, "--data-dir", this.dataDir, "supervise", ...options, script, way, this.file],
       { cwd, stdio: ["ignore", "pipe", "pipe"], env: { ...environment, TZ: "UTC", ...more } },
     );
     all.add(this.child);
@@ -64,7 +65,7 @@ export class Supervised {
     });
   }
 
-  /** Starts it with the app doing things in this `way`; `more` are a folder that is there, another script, variables, or a working directory. */
+  /** Starts it with the app doing things in this `way`; `more` are a folder that is there, another script, variables, a working directory, or a copy of `kron`. */
   static start(
     way: string,
     options: readonly string[] = [],
@@ -72,11 +73,12 @@ export class Supervised {
       readonly folder?: string;
       readonly script?: string;
       readonly cwd?: string;
+      readonly program?: string;
       readonly environment?: Readonly<Record<string, string>>;
     } = {},
   ): Supervised {
     const { folder = scratchDirectory(), script = appPath, environment = {} } = more;
-    return new Supervised(folder, way, options, script, environment, more.cwd);
+    return new Supervised(folder, way, options, script, environment, more.cwd, more.program ?? programPath);
   }
 
   /** Starts it, and waits until the app is ready. */
