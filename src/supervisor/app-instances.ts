@@ -85,21 +85,17 @@ export class AppInstances {
    * process cannot run beside the old one.
    */
   reload(mayRestart = false): Promise<void> {
-    return this.#renew(async () => {
-      for (const driver of this.#drivers) {
-        await driver.reload().catch((error: unknown) => {
-          if (mayRestart && isBlocked(error)) return this.#restartInstead(driver);
-          throw error;
-        });
-      }
-    });
+    return this.#renew((driver) =>
+      driver.reload().catch((error: unknown) => {
+        if (mayRestart && isBlocked(error)) return this.#restartInstead(driver);
+        throw error;
+      }),
+    );
   }
 
   /** Ends and starts one instance after another. Rejects as `reload` does. */
   restart(): Promise<void> {
-    return this.#renew(async () => {
-      for (const driver of this.#drivers) await driver.restart();
-    });
+    return this.#renew((driver) => driver.restart());
   }
 
   /** Starts no more instances automatically, and ends those that are not ready. The others run until `stop`. */
@@ -146,9 +142,9 @@ export class AppInstances {
     await driver.restart();
   }
 
-  #renew(renew: () => Promise<void>): Promise<void> {
+  #renew(renew: (driver: ChildDriver) => Promise<void>): Promise<void> {
     if (this.#renewing === undefined) {
-      this.#renewing = renew().finally(() => {
+      this.#renewing = this.#renewEach(renew).finally(() => {
         this.#renewing = undefined;
       });
       return this.#renewing;
@@ -160,6 +156,12 @@ export class AppInstances {
         return this.#renew(renew);
       });
     return this.#renewingNext;
+  }
+
+  /** An instance that has ended by itself starts last. It may end again at once, so nothing waits for it. */
+  async #renewEach(renew: (driver: ChildDriver) => Promise<void>): Promise<void> {
+    for (const driver of this.#drivers) if (driver.state !== "stopped" || this.#isStopping) await renew(driver);
+    if (!this.#isStopping) this.start();
   }
 
   #reported(instance: number, report: ChildReport, pid: number | undefined): void {

@@ -66,9 +66,7 @@ export class Watching {
         return;
       }
       print(`${path} has changed`);
-      // A reload does not start an app that has ended by itself.
-      if (this.#instances.views().every(({ state }) => state === "stopped")) this.#instances.start();
-      else reload();
+      reload();
     };
     const warn = (line: string): void => print(line, "warn");
     this.#paths = new PathWatch({

@@ -43,6 +43,17 @@ test("instances are reloaded one after another, until one fails", async () => {
   assert.not.ok(rig.instances.hasFailed, "the old one is there");
 });
 
+test("a reload passes an instance that has ended with 0, and starts it last", async () => {
+  const rig = await Rig.ready(2);
+  await rig.exit(0, { code: 0, signal: undefined, isFailure: false });
+  const reloaded = rig.instances.reload();
+  await rig.settle();
+  assert.equal(rig.counts(), [1, 2]);
+  await rig.ready(1);
+  await reloaded;
+  assert.equal(rig.counts(), [2, 2]);
+});
+
 test("a reload during another one follows it, once for all callers", async () => {
   const rig = await Rig.ready(1);
   const all = [rig.instances.reload(), rig.instances.reload(), rig.instances.reload()];
