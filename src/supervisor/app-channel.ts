@@ -54,6 +54,8 @@ export type AppMessage =
   /** It has read `bound` with a call that blocks, and can now receive the socket. */
   | { readonly kron: "take" }
   | { readonly kron: "listening"; readonly isReady: boolean }
+  /** A worker of `node:cluster` has a server, which gets its connections from the primary. It gets `leave` too. */
+  | { readonly kron: "serving" }
   /** The app has closed its server. */
   | { readonly kron: "closed" };
 

@@ -57,6 +57,7 @@ const outputVariable = "KRON_APP_OUTPUT";
 const loadedEvent = Symbol.for("kron.loaded");
 /** Idle connections are closed after this time. A request that arrives earlier is answered with `connection: close`. */
 const idleMs = 1_000;
+const passOnMs = 250;
 const checkMs = 1_000;
 const busyMsMax = 100;
 /** How long `listen()` waits for the supervisor. Then the app binds by itself. */
@@ -279,7 +280,8 @@ function shareServers(): void {
     const bound = connection?.bind([name, port, addressType, flags ?? 0]);
     if (connection === undefined || bound === undefined) {
       begin();
-      if (this._handle) tellListening(state());
+      if (this._handle && isClusterWorker()) leaveWithPrimary(this);
+      else if (this._handle) tellListening(state());
       return;
     }
     sigterm?.hold();
@@ -287,10 +289,34 @@ function shareServers(): void {
   };
 }
 
+/** In `node:cluster` the primary has the socket, and a worker has the connections. */
+function leaveWithPrimary(server: Server): void {
+  const connection = new Connection();
+  const sessions = sessionsOf(server);
+  connection.send({ kron: "serving" });
+  server.once("close", () => connection.socket.destroy());
+  connection.onMessage = (message) => {
+    // The primary first passes on the connections that it has accepted.
+    if (message?.kron === "leave") setTimeout(() => server._handle && void leave(server, sessions), passOnMs);
+  };
+}
+
+/** The open sessions of HTTP/2, until the server is closed. */
+function sessionsOf(server: NetServer): ReadonlySet<Http2Session> {
+  const sessions = new Set<Http2Session>();
+  const note = (session: Http2Session): void => {
+    sessions.add(session);
+    session.once("close", () => sessions.delete(session));
+  };
+  server.on("session", note).once("close", () => server.off("session", note));
+  return sessions;
+}
+
 /** The socket arrives in a later turn. Until then the server has a substitute, so that it behaves as if it listened. */
 function listenOnShared(server: Server, connection: Connection, bound: Partial<AddressInfo>, begin: () => void): void {
   let mode = 0;
   let isLeaving = false;
+  let shared: Handle | undefined;
   const substitute = {
     getsockname: bound.port === undefined ? undefined : (out: object) => Object.assign(out, bound) && 0,
     fchmod: (wanted: number): number => {
@@ -302,31 +328,62 @@ function listenOnShared(server: Server, connection: Connection, bound: Partial<A
     unref: () => undefined,
   };
   server._handle = substitute;
-  const sessions = new Set<Http2Session>();
-  const noteSession = (session: Http2Session): void => {
-    sessions.add(session);
-    session.once("close", () => sessions.delete(session));
-  };
+  const sessions = sessionsOf(server);
+  const arrived = holdConnects();
   connection.onMessage = (message, handle) => {
+    queueMicrotask(arrived);
     if (message?.kron === "leave") {
       isLeaving = true;
       sigterm?.expect();
+      // The primary of `node:cluster` has taken the socket from its server.
+      if (!server._handle) shared?.close();
       void leave(server, sessions).then(() => connection.socket.destroy());
     } else if (server._handle !== substitute) {
       if (message?.kron === "socket") handle?.close();
     } else {
       connection.socket.unref();
+      shared = handle;
       server._handle = handle ?? null;
-      afterClose(handle, () => {
-        if (isLeaving) return;
-        server.off("session", noteSession);
-        connection.release();
-      });
-      server.on("session", noteSession);
+      afterClose(handle, () => isLeaving || connection.release());
       begin();
       if (mode !== 0) server._handle?.fchmod?.(mode);
       if (server._handle) tellListening(connection);
     }
+  };
+}
+
+interface ConnectRequest {
+  oncomplete(status: number, handle: unknown, request: ConnectRequest): void;
+}
+
+/** The system refuses connections to a new socket until the app has it. So those of the app wait until the returned function is called. */
+function holdConnects(): () => void {
+  const { prototype } = net.Socket;
+  const { connect: before } = prototype;
+  let held: (() => void)[] | undefined = [];
+  const holding = function (this: Socket, ...args: unknown[]): Socket {
+    Reflect.apply(before, this, args);
+    // Node calls these functions of a TCP handle in a later tick.
+    const handle = held && Reflect.get(this, "_handle");
+    for (const name of handle?.connect6 === undefined ? [] : ["connect", "connect6"]) {
+      const begin = handle[name].bind(handle);
+      handle[name] = (request: ConnectRequest, ...place: unknown[]): number => {
+        if (held === undefined) return begin(request, ...place);
+        held.push(() => {
+          const status = this.destroyed ? 0 : begin(request, ...place);
+          if (status !== 0) request.oncomplete(status, handle, request);
+        });
+        return 0;
+      };
+    }
+    return this;
+  };
+  prototype.connect = holding;
+  return () => {
+    if (prototype.connect === holding) prototype.connect = before;
+    const waiting = held ?? [];
+    held = undefined;
+    for (const begin of waiting) begin();
   };
 }
 

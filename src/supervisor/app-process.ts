@@ -208,7 +208,7 @@ export class AppProcess implements ChildProcessHandle {
   /** On how many shared sockets it listens, if it is the one that serves its instance. Otherwise 0. */
   get servedCount(): number {
     const serves = this.#readiness === "ready" && this.#left === undefined && !this.#isAskedToEnd && !this.#hasExited;
-    return serves ? this.#listening().length : 0;
+    return serves ? this.#sharedCount() : 0;
   }
 
   /** Notes that it has reported to be ready, or with `isSign` false, that it is idle. */
@@ -222,7 +222,7 @@ export class AppProcess implements ChildProcessHandle {
   /** A process that replaces another is ready only when it also listens on as many sockets. */
   checkReady(): void {
     if (this.#readiness !== "lacks-sockets" || this.#hasExited) return;
-    if (this.#listening().length < this.#instance.socketsNeeded()) return;
+    if (this.#sharedCount() < this.#instance.socketsNeeded()) return;
     this.#readiness = "ready";
     this.#listener.ready();
   }
@@ -298,9 +298,10 @@ export class AppProcess implements ChildProcessHandle {
         peer.connection.send({ kron: "socket" }, peer.shared?.socket);
         break;
       case "listening":
-        peer.isListening = peer.shared !== undefined;
+      case "serving":
+        peer.isListening = message.kron === "serving" || peer.shared !== undefined;
         if (peer.isListening && this.#left !== undefined) peer.connection.send({ kron: "leave" });
-        if (message.isReady) this.ready();
+        if (message.kron === "listening" && message.isReady) this.ready();
         else this.checkReady();
         break;
       default:
@@ -345,6 +346,10 @@ export class AppProcess implements ChildProcessHandle {
 
   #listening(): Peer[] {
     return [...this.#peers].filter(({ isListening }) => isListening);
+  }
+
+  #sharedCount(): number {
+    return this.#listening().filter(({ shared }) => shared !== undefined).length;
   }
 
   #groups(): number[] {

@@ -3,7 +3,7 @@
 import { createSocket } from "node:dgram";
 import { once } from "node:events";
 import { readdirSync, statSync, writeFileSync } from "node:fs";
-import { createServer, get } from "node:http";
+import { createServer, get, request } from "node:http";
 import { connect } from "node:http2";
 import type { AddressInfo } from "node:net";
 import { dirname, join } from "node:path";
@@ -107,6 +107,9 @@ test("listen() fails and succeeds as it does without a supervisor", async () => 
       server.once("error", ({ code, port }) => resolve(code + " " + port));
       server.listen(...args, () => resolve(server.address().address));
     });
+    const own = http.createServer((_, response) => response.end("answer")).listen(${port});
+    await new Promise((resolve) => http.get("http://127.0.0.1:${port}", { agent: false }, resolve)).then((response) => response.resume());
+    await new Promise((resolve) => own.close(resolve));
     const first = http.createServer();
     console.log("first", await listen(first, ${port}, "127.0.0.1"));
     console.log("second", await listen(http.createServer(), ${port}, "127.0.0.1"));
@@ -153,6 +156,32 @@ test("a UDP port and a server in a worker thread are shared by instances, and ov
   await until(() => !old.some(isAlive), "the old processes have ended");
   assert.ok(supervised.appPids.slice(2).includes(await askByUdp(port)));
   assert.ok(supervised.appPids.slice(2).includes(Number(await ask({ port }))));
+  await supervised.stop();
+});
+
+test("a reload lets the workers of node:cluster answer their requests", async () => {
+  const port = await freePort();
+  const supervised = startApp(
+    `import cluster from "node:cluster";
+    if (cluster.isPrimary) cluster.fork();
+    else http.createServer((request, response) => {
+      console.log("asked");
+      request.resume().on("end", () => response.end(String(process.pid)));
+    }).listen(${port}, () => console.log("listens", process.pid));`,
+    ["--drain", "10m"],
+  );
+  const [, old] = await supervised.line(/listens (\d+)/);
+  await supervised.line(/is ready/);
+  const open = request({ port, host: "127.0.0.1", method: "POST", agent: false });
+  const answered = once(open, "response");
+  open.flushHeaders();
+  await supervised.line(/asked/);
+  supervised.signal("SIGHUP");
+  await supervised.line(/has replaced/);
+  while ((await ask({ port })) === old);
+  open.end();
+  assert.is(String(await once((await answered)[0], "data")), old);
+  await until(() => !isAlive(Number(old)), "the old worker has ended");
   await supervised.stop();
 });
 
