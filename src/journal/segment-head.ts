@@ -87,9 +87,10 @@ export function findSalt(window: FileWindow): number | undefined {
 
 /** The first position from `offset` on, in steps of 8 bytes, where a header may begin; -1 if there is none. */
 export function findMagic(window: FileWindow, offset: number): number {
-  for (let at = Math.ceil(offset / 8) * 8; ; at += 8) {
-    const start = window.ensure(at, frameHeaderBytes);
-    if (start < 0) return -1;
+  let at = Math.ceil(offset / 8) * 8;
+  for (let start = window.ensure(at, frameHeaderBytes); start >= 0; start = window.ensure(at, frameHeaderBytes)) {
     if (window.bytes[start] === 0x4b && window.bytes[start + 1] === 0x4e) return at;
+    at += 8;
   }
+  return -1;
 }
