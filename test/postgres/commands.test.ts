@@ -77,7 +77,8 @@ else {
     await end(application);
     check();
     for (const change of ["resume", "pause"]) {
-      is(kron(["job", change, "acme\u241ftick", "--store", store]).exitCode, 0);
+      const { exitCode, stderr } = kron(["job", change, "acme\u241ftick", "--store", store]);
+      is(exitCode, 0, stderr);
     }
     const next = make({ dataDir: undefined, store });
     is((await next.tenant("acme").status("tick"))?.state, "paused");
