@@ -36,6 +36,8 @@ export interface ChannelSettings extends ReadyRule {
   readonly key: string;
   /** The parent of the app's main process. Null under a command such as `npm start`, where any process may be the main one. */
   readonly parentPid: number | null;
+  /** The parent of a package manager that starts the app. That process is idle long before the app is. */
+  readonly managerParentPid: number | null;
 }
 
 /** The address that a server binds to, as Node derives it from the arguments. A Unix socket has its path, and port -1. */

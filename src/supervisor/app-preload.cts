@@ -143,7 +143,7 @@ if (settings.key !== undefined) {
   shareUdp();
 }
 if (mayBeMain) {
-  if (settings.whenIdle) tellWhenIdle();
+  if (settings.whenIdle && settings.managerParentPid !== process.ppid) tellWhenIdle();
   sigterm = holdSigterm();
   passTermAsInt();
   // Under a command, the first process has the pipes to the supervisor.

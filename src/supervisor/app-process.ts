@@ -9,7 +9,7 @@
 import { type ChildProcess, spawn } from "node:child_process";
 import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
-import { dirname, join } from "node:path";
+import { basename, dirname, join } from "node:path";
 import type { Readable } from "node:stream";
 import { fileURLToPath } from "node:url";
 import type { Clock, Random } from "../ports.ts";
@@ -387,7 +387,8 @@ export class AppProcess implements ChildProcessHandle {
     const { key } = this;
     const nodeArgs = ["--require", preload.path(), ...app.nodeArgs];
     const parentPid = app.isCommand ? null : process.pid;
-    const channel: ChannelSettings = { ...this.#instance.rule, path: channelPath, key, parentPid };
+    const managerParentPid = app.isCommand && basename(app.script) !== "node" ? process.pid : null;
+    const channel: ChannelSettings = { ...this.#instance.rule, path: channelPath, key, parentPid, managerParentPid };
     // Only a variable reaches the Node processes of a command. Node reads double quotes and backslashes in it.
     const nodeOptions = [
       environment.NODE_OPTIONS ?? "",

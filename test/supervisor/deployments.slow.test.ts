@@ -54,6 +54,19 @@ test("npm start is reloaded without a failed request, and its server gets one SI
   for (const pid of answers) await supervised.line(new RegExp(`saved ${pid}`));
 });
 
+test("a release that fails after a slow step of npm start does not replace an app without a port", async () => {
+  const manifest = (prestart: string): string => JSON.stringify({ scripts: { prestart, start: "node app.mjs" } });
+  const folder = folderWith({ "package.json": manifest("true"), "app.mjs": `${hello} setInterval(() => 0, 1000);` });
+  const supervised = Supervised.start("start", [], { folder, script: "npm", cwd: folder });
+  await supervised.line(/generation/);
+  await supervised.line(/is ready/);
+  // npm is idle during this step, for longer than an app must be.
+  writeFileSync(join(folder, "package.json"), manifest("sleep 4; false"));
+  assert.is((await kronBeside(["reload", "--data-dir", supervised.dataDir])).exitCode, 1);
+  assert.ok(isAlive(supervised.appPid));
+  await supervised.stop();
+});
+
 test("an app is not started again while the server of its ended command still runs", async () => {
   const folder = folderWith({
     "package.json": JSON.stringify({ scripts: { start: "node app.mjs; true" } }),
