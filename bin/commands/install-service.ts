@@ -3,7 +3,7 @@
 import { spawnSync } from "node:child_process";
 import { existsSync, lstatSync, mkdirSync, realpathSync, statSync, writeFileSync } from "node:fs";
 import { homedir } from "node:os";
-import { dirname, isAbsolute, join, sep } from "node:path";
+import { delimiter, dirname, isAbsolute, join, sep } from "node:path";
 import type { Option } from "commander";
 import { readClaims } from "../../src/config/claims.ts";
 import { KronError } from "../../src/core/errors.ts";
@@ -89,7 +89,10 @@ async function unitOptions(
   };
 }
 
-type Work = Pick<UnitOptions, "command" | "workingDirectory" | "appFolder" | "drainMs" | "dataDir" | "hasCrontab">;
+type Work = Pick<
+  UnitOptions,
+  "searchPath" | "command" | "workingDirectory" | "appFolder" | "drainMs" | "dataDir" | "hasCrontab"
+>;
 
 /** Checks the configuration now, as an error in it would prevent the start of the service. */
 async function runtimeWork(context: CommandContext, options: InstallServiceOptions): Promise<Work> {
@@ -118,11 +121,19 @@ async function appWork(
     command: ["supervise", app.script, ...(config.file === undefined ? [] : ["--config", linked(config.file)])],
     workingDirectory: folder,
     appFolder: writableFolder(folder),
+    ...(app.isCommand && { searchPath: searchPathFor(app.script) }),
     // First the runs have this time, and then the app.
     drainMs: 2 * app.policy.stopTimeoutMs,
     dataDir: config.layers.has("dataDir") ? config.dataDir : undefined,
     hasCrontab: false,
   };
+}
+
+/** The `PATH` of systemd lacks the folders of nvm and pnpm. This one finds `command`, and the Node that runs now. */
+function searchPathFor(command: string): string {
+  const found = process.env.PATH?.split(delimiter).find((one) => isAbsolute(one) && existsSync(join(one, command)));
+  const usual = ["/usr/local/sbin", "/usr/local/bin", "/usr/sbin", "/usr/bin", "/sbin", "/bin"];
+  return [...new Set([dirname(process.execPath), linked(found ?? dirname(process.execPath)), ...usual])].join(":");
 }
 
 /** The project that `script` belongs to: the working directory if that is one, else the nearest one above it, else its own folder. */
@@ -223,6 +234,8 @@ export interface UnitOptions {
   readonly workingDirectory: string;
   /** The folder in which an application may write. */
   readonly appFolder?: string;
+  /** `PATH`, if that of systemd is not enough. */
+  readonly searchPath?: string;
   /** The data directory that the user has chosen; undefined for the default. */
   readonly dataDir: string | undefined;
   /** The user of a system service; undefined for root. */
@@ -315,6 +328,7 @@ function service(options: UnitOptions): string[] {
     `ExecStart=${words.join(" ")}`,
     `ExecReload=${killPath} -HUP $MAINPID`,
     `WorkingDirectory=${plainPath(workingDirectory)}`,
+    ...(options.searchPath === undefined ? [] : [`Environment=${listedPath(`PATH=${options.searchPath}`)}`]),
     ...(hasCrontab ? ["# The same as cron sets for its jobs.", "EnvironmentFile=-/etc/environment"] : []),
     ...(runAs === undefined || isUser ? [] : [`User=${runAs}`]),
     ...(dataDir === undefined && !isUser ? [`StateDirectory=${name}`, "StateDirectoryMode=0700"] : []),

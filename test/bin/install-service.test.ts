@@ -126,6 +126,9 @@ test("the service of an app can write in its folder, and gets the options and ar
   }
   const command = kron(["install-service", "--dry-run", "--user", "--app", "npm", "start"]).stdout;
   assert.match(command, / supervise npm --data-dir \S+ -- start$/m);
+  writeFileSync(join(folder, "pnpm"), "");
+  const own = kron(["install-service", "--dry-run", "--user", "--app", "pnpm", "start"], { PATH: folder }).stdout;
+  assert.match(own, `\nEnvironment=PATH=${dirname(process.execPath)}:${folder}:/usr/`);
 });
 
 test("the service of an app names the link to the current release, and can write in later releases", async () => {
