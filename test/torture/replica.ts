@@ -32,7 +32,9 @@ const logger = { debug: silent, info: silent, warn: silent, error: silent };
 const full = settles || random.chance(0.5) ? undefined : { fromWrite: random.int(1, 2_000), times: random.int(1, 10) };
 const diskPlan = { syncDelayMsMax: 0, full, failsAtSync: undefined, diesAtOperation: undefined };
 const kron = new Kron({
-  ...(url === undefined ? { dataDir, disk: faultyDisk(diskPlan, random, silent) } : { store: { url, lease: "2s" } }),
+  ...(url === undefined
+    ? { dataDir, disk: faultyDisk(diskPlan, random, silent), ipc: true }
+    : { store: { url, lease: "2s" } }),
   logger,
   history: { count: 100_000 },
   // Small enough that owners often copy their state to the database.
@@ -183,8 +185,9 @@ async function work({
   const mark = typeof payload === "string" ? payload : undefined;
   tell({ kind: "began", run: runOf(tenant, timerId, runId), attempt, token, mark });
   const finish = (): number => {
-    // After an abort the runtime has already decided to repeat the work.
-    if (!signal.aborted) tell({ kind: "finished", by: name, run: runOf(tenant, timerId, runId), attempt });
+    // After an abort the runtime has already decided to repeat the work. Other timers may time out before the signal arrives.
+    if (!signal.aborted && (mark !== undefined || timerId === "tick"))
+      tell({ kind: "finished", by: name, run: runOf(tenant, timerId, runId), attempt });
     return token;
   };
   if (settles || random.chance(0.5)) return finish();

@@ -63,6 +63,7 @@ class Fleet {
   readonly #random: Seeded;
   readonly #book = new ReplicaBook();
   readonly #replicas = new Map<string, Replica>();
+  readonly #starting = new Set<string>();
   #count = 0;
 
   constructor(seed: number, directory: string, server: PostgresServer | undefined) {
@@ -106,6 +107,8 @@ class Fleet {
         this.tally.kills += 1;
         // Meanwhile other processes finish work whose ends it does not record.
         if (random.chance(0.7)) {
+          // On a busy machine they may still be starting. With a store, one may be frozen or cut off.
+          if (this.#server === undefined) await until(() => this.#starting.size === 0, "all processes have started");
           this.#replicas.get(victim)?.child.kill("SIGSTOP");
           await new Promise((resolve) => setTimeout(resolve, stallMs));
         }
@@ -199,14 +202,17 @@ class Fleet {
     });
     this.#replicas.set(name, { child, relay });
     let hasReported = false;
+    this.#starting.add(name);
     createInterface({ input: child.stdio[3] as Readable }).on("line", (line) => {
       hasReported = true;
       const fact = JSON.parse(line) as ReplicaFact;
+      this.#starting.delete(name);
       this.#note({ name, ...fact });
       this.#book.take(fact);
     });
     child.once("exit", (code, signal) => {
       this.#note({ name, code, signal });
+      this.#starting.delete(name);
       // One that is stopped while it has no connection cannot start, and says so.
       const isExpected = code === 0 || (!hasReported && !this.#replicas.has(name));
       if (signal === null && !isExpected) this.#book.problems.push(`${name} ended by itself with ${code}`);
