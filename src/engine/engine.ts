@@ -13,7 +13,7 @@ import type { Run } from "../core/run.ts";
 import type { State } from "../core/state/state.ts";
 import { isFunction } from "../core/target.ts";
 import type { CancelWait, Clock, Log, Logger, Runner } from "../ports.ts";
-import { Claims, claimMs } from "./claims.ts";
+import { Claims } from "./claims.ts";
 import { Dispatcher } from "./dispatcher.ts";
 import { EndedTimers } from "./ended-timers.ts";
 import { type EventSink, emitRecord } from "./events.ts";
@@ -226,7 +226,7 @@ export class Engine implements LedgerListener {
     this.#stalls.countFrom(this.clock.nowMs());
     if (!this.#isHeld) this.scheduler.open();
     this.workforce.start();
-    const claims = new Claims(this.clock.monotonicMs() + claimMs, this.#options.claimants ?? []);
+    const claims = new Claims(this.clock.monotonicMs(), this.#options.claimants ?? []);
     for (const run of data.runs.values()) {
       if (run.state !== "running") this.scheduler.noteRun(run);
       else if (run.worker !== 0) continue;
@@ -496,7 +496,7 @@ export class Engine implements LedgerListener {
     this.#wakeAtMonotonicMs = Number.POSITIVE_INFINITY;
     const monotonicMs = this.clock.monotonicMs();
     if (monotonicMs >= this.#gracesEndFromMs) this.#endGraces(monotonicMs);
-    if (this.#claims !== undefined && monotonicMs >= this.#claims.endMs) this.#endClaims();
+    if (this.#claims?.expire(monotonicMs) === true) this.#endClaims();
     if (this.data.format < formatMax && this.#state === "running") this.#raiseFormat(monotonicMs);
     this.dispatcher.expire(monotonicMs);
     if (this.#state !== "following") this.workforce.expire(monotonicMs);
@@ -545,7 +545,7 @@ export class Engine implements LedgerListener {
     const firstGraceEndMs = Math.min(this.#graceEndsMonotonicMs, this.scheduler.nextGraceEndMs());
     const graceEndMs = Math.max(this.#gracesEndFromMs, firstGraceEndMs);
     const expiryMs = Math.min(this.workforce.nextDeadlineMs(), this.#wall.nextDeadlineMs, this.#taskFreeMs());
-    const claimsEndMs = this.#claims?.endMs ?? Number.POSITIVE_INFINITY;
+    const claimsEndMs = this.#claims?.stepEndMs ?? Number.POSITIVE_INFINITY;
     const deadlineMs = Math.min(this.dispatcher.nextDeadlineMs(), expiryMs, graceEndMs, claimsEndMs);
     const deadlineInMs = deadlineMs - this.clock.monotonicMs();
     this.#wakeIn(Math.max(0, Math.min(dueInMs, deadlineInMs, this.#reportInMs(), this.#wakeMsMax)));

@@ -1,6 +1,7 @@
 /** Runs that continue in other processes while another runtime takes over. */
 
 import { equal } from "uvu/assert";
+import { Claims } from "../../src/engine/claims.ts";
 import type { AttemptEnd, AttemptOrder, Runner } from "../../src/ports.ts";
 import { EngineRig } from "../support/engine-rig.ts";
 import { suite } from "../support/suite.ts";
@@ -66,6 +67,15 @@ test("once all processes have claimed their runs, the others are lost at once", 
   equal(
     ["first", "left", "second"].map((id) => rig.runEvents(id).at(-1)),
     ["RUN_STARTED 1", "RUN_RETRYING 2", "RUN_STARTED 1"],
+  );
+});
+
+test("the time in which a runtime was frozen leaves the processes their time to claim", () => {
+  const claims = new Claims(0, ["one"]);
+  const seconds = [60, 61, 62, 63, 64, 65, 66, 67, 68, 68.9, 69];
+  equal(
+    seconds.filter((second) => claims.expire(second * 1_000)),
+    [69],
   );
 });
 
