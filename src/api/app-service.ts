@@ -192,6 +192,7 @@ export class AppService {
     const connection: Connection = {
       id: peer.id,
       pid: peer.pid,
+      isAllowed: peer.isAllowed,
       peer,
       request,
       remote,

@@ -364,7 +364,7 @@ class ServerConnections {
     else this.#turnAway(socket, why);
   }
 
-  #welcome(socket: Socket, { isAllowed, ...access }: Access): void {
+  #welcome(socket: Socket, access: Access): void {
     const { identity, random, clock, logger, limits, keepAlive } = this.#parts;
     if (!keepAlive) socket.unref();
     this.#epoch = (this.#epoch + 1) >>> 0 || 1;
@@ -391,6 +391,7 @@ class ServerConnections {
       if (endError !== undefined) logger.debug({ error: endError }, "A connection of the socket for commands ended");
       if (this.#clients.size === 0) this.#whenEmpty();
     };
+    const { isAllowed } = access;
     const connection = new Connection(socket, session, { clock, closeMs: limits.closeMs, onGone, isAllowed });
     const client: Client = { session, connection };
     this.#clients.add(client);

@@ -22,6 +22,8 @@ export interface AttachedApp {
   /** Different for each application that is attached. */
   readonly id: number;
   readonly pid: number | undefined;
+  /** Whether its token is still valid; undefined if it needs none. */
+  readonly isAllowed?: (() => boolean) | undefined;
   readonly remote: RemoteRunner;
   /** Timers whose callbacks it has: the slot of each, with its reference at registration. */
   readonly slots: Map<number, number>;
@@ -293,8 +295,8 @@ export class AppRunners implements Runner {
     const isThere = kept === "this process" ? own !== undefined && has(own, wanted) : takesRuns(kept);
     const executor = isThere ? kept : this.#choose(wanted);
     if (executor === "this process" && own !== undefined) return own.start(order, done);
-    if (executor !== undefined && executor !== "this process") return this.startIn(executor, order, done);
-    // The application began to shut down, or disconnected, while the start was being written to the journal.
+    if (typeof executor === "object" && executor.isAllowed?.() !== false) return this.startIn(executor, order, done);
+    // The application began to shut down, disconnected or lost its token while the start was being written to the journal.
     done({
       kind: "lost",
       error: new Error("The process disconnected before it started the attempt"),

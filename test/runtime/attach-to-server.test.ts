@@ -155,7 +155,7 @@ test("an application whose token is revoked, expires or is limited gets no more 
     // An unknown token makes the server look at the file.
     await fetch(`http://${rig.address}/v1/timers`, { headers: { authorization: "Bearer unknown" } });
     const [job, code] = await Promise.all([
-      stayer.enqueue(name),
+      stayer.enqueue(name, null, { retry: false }),
       name === "revoked" ? codeOf(() => leaver.schedule(name, { every: "1h", task: name })) : "not asked",
     ]);
     await until(() => auditOf(name).includes("app.attach unauthorized"), "the end of the connection");
