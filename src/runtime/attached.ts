@@ -312,6 +312,8 @@ export class Attached implements Runtime {
   async drain(): Promise<void> {
     await this.#refuseRuns();
     await this.#executor.whenIdle();
+    // The events of the last runs come when their ends are recorded, and listeners may make calls.
+    if (this.#connection !== undefined) await within(this.#clock, this.#executor.whenRecorded(), abortGraceMs);
   }
 
   async close(timeoutMs: number): Promise<void> {

@@ -5,7 +5,7 @@
 
 import type { Clock, Logger } from "../ports.ts";
 import { listeningServers, openRequests } from "../system/open-handles.ts";
-import { systemClock } from "../system/system.ts";
+import { nextTurn, systemClock } from "../system/system.ts";
 import { pause, within, withRealTime } from "../system/waiting.ts";
 import type { Runtime } from "./runtime.ts";
 
@@ -60,11 +60,14 @@ export class OpenCalls {
     if (this.#count === 0) this.#onNone?.();
   }
 
-  /** Resolves when no call is open. Call it only once. */
-  whenNone(): Promise<void> {
-    return new Promise((resolve) => {
-      this.#onNone = resolve;
-      if (this.#count === 0) resolve();
-    });
+  /** Resolves when no call is open, and the last answer has led to no further call. Call it only once. */
+  async whenNone(): Promise<void> {
+    await nextTurn();
+    while (this.#count > 0) {
+      await new Promise<void>((resolve) => {
+        this.#onNone = resolve;
+      });
+      await nextTurn();
+    }
   }
 }

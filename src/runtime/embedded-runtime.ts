@@ -176,6 +176,9 @@ export class EmbeddedRuntime extends EngineCalls implements Runtime {
   async drain(): Promise<void> {
     // A process that loses the log closes the runtime meanwhile.
     await Promise.race([this.#embedded.drain(), once(this.#closed.signal, "abort")]);
+    // No run can end any more. A request that waits for one would delay the shutdown in vain.
+    const { state, claimants } = this.#embedded.engine;
+    if (state === "draining" && claimants.length === 0) this.#stopWaiting();
   }
 
   close(timeoutMs: number): Promise<void> {

@@ -171,7 +171,8 @@ export class StoreRuntime implements Runtime {
         const nowMs = this.#clock.monotonicMs();
         // A call that was open for long, because it waits for the end of a run, gets the full time again.
         if (nowMs - askedMs > waitMsMax / 2) sinceMs = nowMs;
-        if (this.#isClosing || !mayBeRepeated(error, isRepeatable) || nowMs - sinceMs > waitMsMax) throw error;
+        const isLast = this.#isClosing || (this.#isDraining && this.hasEngine && isKronError(error, "KRON_STOPPED"));
+        if (isLast || !mayBeRepeated(error, isRepeatable) || nowMs - sinceMs > waitMsMax) throw error;
       }
       await pause(this.#clock, pauseMs);
     }

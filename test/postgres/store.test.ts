@@ -34,12 +34,15 @@ else {
     for (const [name, kron] of Object.entries({ old, next })) kron.task("mail", () => ran.push(name));
     await old.start();
     await old.tenant("known").list();
+    await old.schedule("later", { task: "mail", after: "1h" });
     const proceed = await heldJob(old, async () => {
       for (const timers of [old, old.tenant("known"), old.tenant("new")]) await timers.enqueue("mail");
     });
     const closed = old.shutdown();
+    const refused = codeOf(() => old.finished("later")).then((code) => [code, old.state]);
     proceed();
     await closed;
+    equal(await refused, ["KRON_STOPPED", "draining"]);
     await next.start();
     is((await next.finished("held")).outcome, "SUCCEEDED");
     await until(() => ran.length === 3, "three mails");

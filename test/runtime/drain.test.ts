@@ -139,6 +139,25 @@ test("an attached process gets the answers to calls that it has not awaited", as
   await holder.shutdown();
 });
 
+test("a listener of an attached process hands over work for the last run of a shutdown, with several calls", async () => {
+  const dataDir = freshDirectory();
+  const [holder, attached] = [make({ dataDir }), make({ dataDir })];
+  await holder.start();
+  const alert = async (timerId: string): Promise<string> => {
+    for (let asked = 0; asked < 3; asked += 1) await attached.status(timerId);
+    return (await attached.enqueue("alert")).action;
+  };
+  const alerts: Promise<string>[] = [];
+  attached.on("run", ({ type, timerId }) => type === "RUN_DEAD" && alerts.push(alert(timerId).catch(String)));
+  await attached.start({ attach: true });
+  const proceed = await heldJob(attached, () => Promise.reject(new Error("Declined")));
+  const closed = attached.shutdown();
+  proceed();
+  await closed;
+  equal(await Promise.all(alerts), ["created"]);
+  await holder.shutdown();
+});
+
 test("a server that shuts down accepts jobs over HTTP until its runs have ended", async () => {
   const rig = new ServerRig();
   await rig.start();
@@ -186,6 +205,23 @@ test("a shutdown without runs waits for open requests, but not for streams of ev
   open.end();
   await closed;
   for (const response of [stream, later]) response.end();
+  server.close();
+});
+
+test("a request that waits for a job which cannot begin is told so, and does not delay the shutdown", async () => {
+  const [kron, server] = [make(), await listen()];
+  kron.task("pdf", silent);
+  await kron.start();
+  const proceed = await heldJob(kron, nextTurn);
+  const response = await openRequest(server);
+  const closed = kron.shutdown({ timeoutMs: 2 ** 31 - 1 });
+  const job = await kron.enqueue("pdf");
+  const [held, refused] = [kron.finished("held"), codeOf(() => job.finished())];
+  proceed();
+  equal([(await held).outcome, await refused, kron.state], ["SUCCEEDED", "KRON_STOPPED", "draining"]);
+  is((await kron.finished("held")).outcome, "SUCCEEDED");
+  response.end();
+  await closed;
   server.close();
 });
 
