@@ -7,7 +7,7 @@ import { execFile } from "node:child_process";
 import { messageOf } from "../core/errors.ts";
 import { quietly, removeIfThere } from "../journal/files.ts";
 import type { Disk } from "../ports.ts";
-import { ownFile } from "../system/own-file.ts";
+import { leaveDeletedFolder, ownFile } from "../system/own-file.ts";
 import { appendPut, type BatchChunk } from "./batch-chunks.ts";
 import { checkLmdbFile } from "./lmdb-check.ts";
 import type { LmdbResult } from "./lmdb-job.ts";
@@ -55,6 +55,7 @@ export function runProbe(path: string): Promise<LmdbResult> {
 async function spawnProbe(path: string): Promise<LmdbResult> {
   const script = ownFile("./lmdb-probe-process.js", () => import.meta.url);
   if (script === undefined) return bundled;
+  leaveDeletedFolder();
   return new Promise((resolve) => {
     execFile(process.execPath, [script, path], { timeout: probeMsMax, encoding: "utf8" }, (error, stdout) => {
       const said = error === null ? stdout.trim().split("\n").at(-1) : undefined;

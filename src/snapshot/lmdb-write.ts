@@ -3,7 +3,7 @@
 import { Worker } from "node:worker_threads";
 import { quietly, removeIfThere, writeFully } from "../journal/files.ts";
 import type { Disk } from "../ports.ts";
-import { ownFile } from "../system/own-file.ts";
+import { leaveDeletedFolder, ownFile } from "../system/own-file.ts";
 import type { BatchChunk } from "./batch-chunks.ts";
 import { packEmptyFile } from "./lmdb-format.ts";
 import { gateBusy, gateEnding, gateOpen, gateShut, type LmdbJob, type LmdbResult, lmdbPageBytes } from "./lmdb-job.ts";
@@ -75,6 +75,7 @@ export const bundled: LmdbResult = { kind: "unavailable", reason: "this applicat
 async function resultOf(job: LmdbJob): Promise<LmdbResult> {
   const entry = ownFile("./lmdb-thread.js", () => import.meta.url);
   if (entry === undefined) return bundled;
+  leaveDeletedFolder();
   return new Promise((resolve) => {
     let result: LmdbResult = { kind: "failed", message: "The thread ended without a result", code: undefined };
     const worker = new Worker(entry, {

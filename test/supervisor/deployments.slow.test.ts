@@ -135,6 +135,7 @@ test("a supervisor reloads, runs timers and writes checkpoints after its own fil
     return join(installed, "dist", "lib", "kron.js");
   };
   const program = release("one");
+  writeFileSync(join(current, "kron.config.json"), JSON.stringify({ snapshot: "lmdb" }));
   const supervised = Supervised.start("x", [], { folder, script: "app.mjs", cwd: current, program });
   await supervised.line(/is ready/);
   const reload = async (): Promise<void> => {
@@ -165,7 +166,7 @@ test("a supervisor reloads, runs timers and writes checkpoints after its own fil
   release("four");
   assert.is(await third, "four");
   await supervised.stop();
-  assert.ok(existsSync(snapshotPath(supervised.dataDir, "file")));
+  assert.ok(existsSync(snapshotPath(supervised.dataDir, "lmdb")));
 });
 
 test("SIGTERM to all processes lets runs finish, and SIGTERM to the app alone ends it", async () => {
