@@ -39,8 +39,10 @@ export interface Renewal {
   readonly report: (news: DirectoryNews) => void;
 }
 
-/** The system reports a deleted lock at once. All else is found by a look at this interval. */
+/** The system reports a deleted lock at once. All else is found by a look this long after a write. */
 const lookMs = 2_000;
+/** The interval of looks without writes. It is long, as an idle runtime should not wake its machine. */
+const idleLookMs = 300_000;
 /**
  * A program that deletes a folder fails if a file appears in it. So nothing is written until the directory has been missing for `goneMs`, or
  * what is left of it has not changed for `unchangedMs`.
@@ -81,6 +83,8 @@ export class GuardedDirectory {
   #absence: Absence | undefined;
   #lost: KronError | undefined;
   #cancelLook: CancelWait | undefined;
+  /** Whether the next look is far away. */
+  #isIdle = false;
 
   /** `renewal` counts only on the real disk. Windows does not delete a directory with open files. */
   constructor(directory: string, given: Disk, renewal?: Renewal) {
@@ -113,6 +117,7 @@ export class GuardedDirectory {
       },
       syncData: (file, done) => {
         const error = this.#check();
+        if (this.#isIdle) this.#lookAfter(lookMs);
         disk.syncData(file, error === undefined ? done : () => done(error));
       },
     });
@@ -207,6 +212,7 @@ export class GuardedDirectory {
   }
 
   #lookAfter(ms: number): void {
+    this.#isIdle = ms === idleLookMs;
     this.#cancelLook?.();
     this.#cancelLook = this.#renewal?.clock.wakeAfter(ms, () => this.#look(), false);
   }
@@ -218,7 +224,7 @@ export class GuardedDirectory {
       // It may have been moved back.
       this.#absence = undefined;
       quietly(() => files.keepSpares());
-      this.#lookAfter(lookMs);
+      this.#lookAfter(this.#held?.watcher === undefined ? lookMs : idleLookMs);
       return;
     }
     const absence = this.#noteAbsence();

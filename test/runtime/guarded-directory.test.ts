@@ -90,6 +90,23 @@ test("a directory that is deleted while nothing is written comes back with every
   is(await lastIndexIn(directory), 16);
 });
 
+test("an idle directory is looked at only every five minutes, and soon after a write", async () => {
+  const { directory, clock, kinds, journal, write } = await open();
+  const segment = join(directory, "kron.aof");
+  await write(1);
+  clock.advance(2_000);
+  rmSync(segment);
+  clock.advance(299_000);
+  ok(!existsSync(segment));
+  clock.advance(5_000);
+  equal([existsSync(segment), kinds().length], [true, 1]);
+  rmSync(segment);
+  await write(1, 10);
+  clock.advance(3_000);
+  is(await lastIndexAfterCrash(directory), 2);
+  await journal.close();
+});
+
 test("nothing is written while files are deleted one by one, and entries of that time are kept", async () => {
   const { directory, clock, kinds, journal, write } = await open();
   await write(4);
