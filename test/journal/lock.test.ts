@@ -20,7 +20,7 @@ import { isKronError, type KronError } from "../../src/core/errors.ts";
 import { createJournal } from "../../src/journal/create.ts";
 import { prepareDirectory } from "../../src/journal/directory.ts";
 import { type OpenedJournal, openJournal } from "../../src/journal/journal.ts";
-import { acquireLock, type LockSystem, openLocked, readBootId } from "../../src/journal/lock.ts";
+import { acquireLock, isThere, type LockSystem, markProcess, openLocked, readBootId } from "../../src/journal/lock.ts";
 import { nodeDisk, syncDirectory } from "../../src/journal/node-disk.ts";
 import type { Report } from "../../src/journal/notice.ts";
 import { dataDirectory } from "../../src/journal/ownership.ts";
@@ -321,6 +321,13 @@ test("the lock of a killed process is free at once, also when children of it con
   } finally {
     for (const pid of children) process.kill(pid, "SIGKILL");
   }
+});
+
+test("markProcess() has no start time for a process that the system does not list", () => {
+  // Above the largest id of any system.
+  const pid = 2 ** 30;
+  equal(markProcess(pid), { pid, startTicks: 0 });
+  equal([isThere(markProcess(pid)), isThere(markProcess(process.pid))], [false, true]);
 });
 
 test("readBootId() is empty where the system has none", () => {
