@@ -201,7 +201,6 @@ export class Supervisor {
       embedded.onWrittenAnew(() => void started.#server?.listenAgain());
       embedded.beforeClosing(() => started.#closeApps());
       void started.#startApp(previousPid);
-      started.#watching.start();
       void started.#instances.whenOver().then(() => started.#noteOver());
       return started;
     } catch (error) {
@@ -264,6 +263,8 @@ export class Supervisor {
       this.#embedded.engine.holdGraces();
       await poll(this.#parts.runtime.clock, orphansMsMax, isOver);
     }
+    // The watch comes first, so that it misses no change of a file that the app has read.
+    if (this.#phase === "running") await this.#watching.start();
     if (this.#phase === "running") this.#instances.start();
   }
 

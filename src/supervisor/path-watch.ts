@@ -16,10 +16,10 @@ export interface PathWatchOptions {
   /** The patterns of `--watch-ignore`. */
   readonly ignore: readonly string[];
   readonly dataDir: string;
-  /** Changes count from this time on, also those before the watch is complete. */
-  readonly sinceMs: number;
   readonly clock: Clock;
   readonly warn: (line: string) => void;
+  /** Called once, when all files are known. Changes count from then on. */
+  readonly ready: () => void;
   /** Called with one changed path, once for many changes. */
   readonly changed: (path: string) => void;
 }
@@ -41,13 +41,14 @@ export class PathWatch {
   #identities: readonly (string | undefined)[] = [];
   #watcher: FSWatcher | undefined;
   #isPolling = false;
+  #isReady = false;
   #cancelReport: CancelWait | undefined;
   #cancelCheck: CancelWait | undefined;
 
   constructor(options: PathWatchOptions) {
     this.#options = options;
     this.#isIgnored = ignoredPaths(options.paths, options.ignore);
-    this.#begin(options.sinceMs);
+    this.#begin();
     this.#checkLater();
   }
 
@@ -57,8 +58,9 @@ export class PathWatch {
     this.#closeWatcher();
   }
 
-  #begin(sinceMs: number): void {
-    const { paths, warn } = this.#options;
+  #begin(): void {
+    const { paths, clock, warn, ready } = this.#options;
+    const sinceMs = clock.nowMs();
     this.#closeWatcher();
     this.#identities = paths.map(identityAt);
     const watcher = watch([...paths], {
@@ -71,6 +73,8 @@ export class PathWatch {
     let isScanning = true;
     watcher.on("ready", () => {
       isScanning = false;
+      if (!this.#isReady) ready();
+      this.#isReady = true;
     });
     watcher.on("add", (path, stats) => {
       if (!isScanning || (stats?.ctimeMs ?? 0) > sinceMs + 1) this.#note(path);
@@ -83,7 +87,7 @@ export class PathWatch {
       }
       warn("the system cannot watch this many files, so they are checked each second; --watch-ignore leaves some out");
       this.#isPolling = true;
-      this.#begin(isScanning ? sinceMs : this.#options.clock.nowMs());
+      this.#begin();
     });
   }
 
@@ -112,13 +116,14 @@ export class PathWatch {
 
   /** chokidar misses that one of the given paths becomes another folder, by `mv` or `ln -sfn`. Begins anew then, and returns that path. */
   #followReplaced(): string | undefined {
-    const { paths, clock } = this.#options;
+    const { paths } = this.#options;
     const replaced = paths.find((path, at) => ![undefined, this.#identities[at]].includes(identityAt(path)));
-    if (replaced !== undefined) this.#begin(clock.nowMs());
+    if (replaced !== undefined) this.#begin();
     return replaced;
   }
 
   #note(path: string): void {
+    if (!this.#isReady) return;
     const { paths, clock, changed } = this.#options;
     const report = (): void => {
       this.#followReplaced();

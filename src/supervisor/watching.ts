@@ -39,13 +39,14 @@ export class Watching {
       maxMemoryBytes === undefined ? [] : Array.from({ length: count }, () => new MemoryGuard(maxMemoryBytes));
   }
 
-  start(): void {
+  /** Resolves when each later change of a file will be noticed. Never rejects. */
+  async start(): Promise<void> {
     const { app, print } = this.#options;
-    if (app.watchPaths !== undefined)
-      this.#watchFiles(app.watchPaths).catch((error: unknown) =>
-        print(`no files are watched: ${messageOf(error)}`, "warn"),
-      );
     if (this.#guards.length > 0) this.#lookLater();
+    if (app.watchPaths === undefined) return;
+    await this.#watchFiles(app.watchPaths).catch((error: unknown) =>
+      print(`no files are watched: ${messageOf(error)}`, "warn"),
+    );
   }
 
   stop(): void {
@@ -56,7 +57,6 @@ export class Watching {
 
   async #watchFiles(paths: readonly string[]): Promise<void> {
     const { app, runtime, dataDir, print, reload } = this.#options;
-    const sinceMs = runtime.clock.nowMs();
     const { PathWatch } = await import("./path-watch.ts");
     if (this.#isStopped) return;
     const changed = (path: string): void => {
@@ -69,14 +69,16 @@ export class Watching {
       reload();
     };
     const warn = (line: string): void => print(line, "warn");
-    this.#paths = new PathWatch({
-      paths,
-      ignore: app.watchIgnore,
-      dataDir,
-      sinceMs,
-      clock: runtime.clock,
-      warn,
-      changed,
+    await new Promise<void>((ready) => {
+      this.#paths = new PathWatch({
+        paths,
+        ignore: app.watchIgnore,
+        dataDir,
+        clock: runtime.clock,
+        warn,
+        ready,
+        changed,
+      });
     });
   }
 

@@ -28,11 +28,10 @@ test("PathWatch notices each change, however the file or its folder is replaced"
     const folder = scratchDirectory();
     execSync("mkdir app; echo 0 > app/a.js", { cwd: folder });
     let seen = "";
-    const watch = watchIn(folder, watched, () => {
+    const watch = await watchIn(folder, watched, () => {
       seen = execSync("cat app/a.js 2>&1; true", { cwd: folder, encoding: "utf8" }).trim();
     });
     try {
-      await until(() => seen === "0", "the watch has begun");
       for (const [version, command] of [save, save, "echo $V > app/a.js"].entries()) {
         execSync(`V=${version + 1}; ${command}`, { cwd: folder });
         await until(() => seen === String(version + 1), `change ${version + 1} of ${watched} by ${save}`);
@@ -110,16 +109,18 @@ test("--watch waits for a build, starts an app that has ended, and ignores what 
 
 test.run();
 
-/** Files that exist count as changed, so the first report shows that the watch has begun. */
-function watchIn(folder: string, watched: string, changed: () => void): PathWatch {
+/** Resolves when the watch has begun. */
+function watchIn(folder: string, watched: string, changed: () => void): Promise<PathWatch> {
   const paths = [join(folder, watched)];
-  return new PathWatch({
-    paths,
-    ignore: [],
-    dataDir: join(folder, "data"),
-    sinceMs: 0,
-    clock: systemClock(),
-    warn: assert.unreachable,
-    changed,
+  return new Promise((resolve) => {
+    const watch: PathWatch = new PathWatch({
+      paths,
+      ignore: [],
+      dataDir: join(folder, "data"),
+      clock: systemClock(),
+      warn: assert.unreachable,
+      ready: () => resolve(watch),
+      changed,
+    });
   });
 }
