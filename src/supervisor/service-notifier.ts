@@ -101,7 +101,9 @@ export class ServiceNotifier {
   watch(isAlive: () => boolean): void {
     if (this.#watchdogMs < 1 || this.#cancelWatchdog !== undefined) return;
     const tick = (): void => {
-      if (isAlive()) this.#send("WATCHDOG=1");
+      // One that waits is enough. More of them would push other messages out of the queue.
+      const isWaiting = this.#waiting.some(([line]) => line === "WATCHDOG=1");
+      if (isAlive() && !isWaiting) this.#send("WATCHDOG=1");
       this.#cancelWatchdog = this.#clock.wakeAfter(this.#watchdogMs, tick, false);
     };
     tick();

@@ -35,6 +35,22 @@ function rig(given: Record<string, string>, more: Partial<NotifierParts> = {}): 
 
 const address = { NOTIFY_SOCKET: "/run/notify" };
 
+test("keep-alive messages never push a state out of the queue of a slow systemd", async () => {
+  const sent: string[] = [];
+  const answers: (() => void)[] = [];
+  const send = (_address: string, [first = ""]: readonly string[]): Promise<void> => {
+    sent.push(first);
+    return new Promise((resolve) => answers.push(resolve));
+  };
+  const { notifier, clock } = rig({ ...address, WATCHDOG_USEC: "200000" }, { send });
+  notifier.watch(() => true);
+  notifier.ready("Running");
+  await clock.advance(2_000);
+  notifier.close();
+  while (answers.length > 0) await Promise.resolve(answers.shift()?.());
+  assert.equal(sent, ["WATCHDOG=1", "READY=1", "WATCHDOG=1"]);
+});
+
 test("it reports ready, reloading, stopping and its state, and removes its variables", async () => {
   const { notifier, sent, environment, clock } = rig({
     ...address,
