@@ -68,7 +68,10 @@ test("tokens are made, used and taken back while the server runs, and the audit 
   await untilStatus(operator, 200);
 
   const flood = await Promise.all(Array.from({ length: 300 }, () => statusOf(undefined)));
-  assert.ok(flood.every((status) => status === 401 || status === 429) && flood.includes(429));
+  assert.ok(
+    flood.every((status) => status === 401 || status === 429) && flood.includes(429),
+    [...new Set(flood)].join(),
+  );
   server.child.kill("SIGTERM");
   assert.is((await server.ended()).exitCode, 0, server.stderr);
 
