@@ -2,11 +2,12 @@ import { existsSync, readFileSync } from "node:fs";
 import * as assert from "uvu/assert";
 import { suite } from "../support/suite.ts";
 import { repositoryPath } from "../tooling/source-files.ts";
-import { promisesOf, testNamesOf } from "./guarantees.ts";
+import { promisesOf, referencesOf, testNamesOf } from "./guarantees.ts";
 
 const test = suite("guarantees");
 
-const promises = promisesOf(readFileSync(repositoryPath("docs/guarantees.md"), "utf8"));
+const guarantees = readFileSync(repositoryPath("docs/guarantees.md"), "utf8");
+const promises = promisesOf(guarantees);
 const namesByPath = new Map<string, ReadonlySet<string> | undefined>();
 
 /** The names of the tests in a file, undefined when there is none. */
@@ -36,6 +37,20 @@ test("every test that docs/guarantees.md names is there", () => {
   assert.equal(missing, []);
 });
 
+test("each number of docs/guarantees.md belongs to one sentence", () => {
+  const marks = promises.map(({ mark }) => mark);
+  assert.equal(
+    marks.filter((mark, index) => marks.indexOf(mark) !== index),
+    [],
+    "used twice",
+  );
+  assert.equal(
+    referencesOf(guarantees).filter(({ mark }) => !marks.includes(mark)),
+    [],
+    "rows without a sentence",
+  );
+});
+
 test("a sentence without a reference is found at every position", () => {
   const page = [
     "# Guarantees",
@@ -46,32 +61,36 @@ test("a sentence without a reference is found at every position", () => {
     "",
     "These hold:",
     "",
-    '- One. <sup title="a: x">test</sup>',
+    "- One. [1.1]",
     "- Two, on",
-    '  two lines. Three. <sup title="a: x">test</sup> <sup title="b/c: y … z">test</sup>',
+    "  two lines. Three. [1.2] Not in the table. [1.5]",
     "",
     "A paragraph.",
     "",
     "| what | proof |",
     "| ---- | ----- |",
-    '| row  | <sup title="a: x">test</sup> |',
+    "| row  | [1.3] |",
     "| bare | none |",
-    '| in   | <sup title="a: x">test</sup> the midst |',
+    "| in   | [1.4] the middle |",
     "",
     "> See it: free.",
     "",
     "```",
     "code is free.",
     "```",
+    "",
+    "## Tests",
+    "",
+    ...["| 1.1 | a | x |", "| 1.2 | a | x |", "| 1.2 | b/c | y … z |", "| 1.3 | a | x |", "| 1.4 | a | x |"],
   ].join("\n");
   const found = promisesOf(page);
   assert.equal(
     found.filter(({ references }) => references.length === 0).map(({ text }) => text),
-    ["Two, on two lines.", "A paragraph.", "| bare | none |", "| in   |  the midst |"],
+    ["Two, on two lines.", "Not in the table.", "A paragraph.", "| bare | none |", "| in   | [1.4] the middle |"],
   );
   assert.equal(found.find(({ text }) => text === "Three.")?.references, [
-    { path: "a", name: "x" },
-    { path: "b/c", name: "y … z" },
+    { mark: "1.2", path: "a", name: "x" },
+    { mark: "1.2", path: "b/c", name: "y … z" },
   ]);
   assert.throws(() => promisesOf("## Order\n\n> A promise in a note."), /begin with "See it:"/);
 });

@@ -5,6 +5,8 @@
 
 /** A test as a document names it: the file below test/ without its ending, and the name with `…` for values. */
 export interface Reference {
+  /** The number of the promise that it proves. */
+  readonly mark: string;
   readonly path: string;
   readonly name: string;
 }
@@ -13,33 +15,38 @@ export interface Reference {
 export interface Sentence {
   readonly section: string;
   readonly text: string;
+  readonly mark: string | undefined;
   readonly references: readonly Reference[];
 }
 
 /** The sections that hold no promises. */
-export const freeSections: readonly string[] = ["Guarantees", "What Kron does not promise"];
+export const freeSections: readonly string[] = ["Guarantees", "What Kron does not promise", "Tests"];
 
-const referencePattern = /<sup title="([\w/-]+): ([^"]*)">test<\/sup>/g;
-// References stand behind the full stop of their sentence, so they are made marks that belong to it.
-const markPattern = /⟦(\d+)⟧/g;
+// A mark, such as [1.2], counts only behind the full stop of its sentence, or in the last cell of its row.
+const markPattern = /\s*\[(\d+\.\d+)\](?:\s*\|)?$/;
 
 /** All sentences that promise something. Throws where a note does not say how to see something. */
 export function promisesOf(page: string): Sentence[] {
+  const references = referencesOf(page);
   return blocksOf(page)
     .filter(({ section, text }) => !freeSections.includes(section) && !text.endsWith(":"))
-    .flatMap(({ section, text, isRow }) => {
-      const references: Reference[] = [];
-      const marked = text.replace(referencePattern, (_, path: string, name: string) => {
-        references.push({ path, name });
-        return `⟦${references.length - 1}⟧`;
-      });
-      const parts = isRow ? [marked] : marked.split(/(?<=[.!?⟧])\s+(?=[^⟦])/);
-      return parts.map((part) => ({
-        section,
-        text: part.replace(markPattern, "").trim(),
-        references: endOf(part, isRow).flatMap((index) => references[index] ?? []),
-      }));
-    });
+    .flatMap(({ section, text, isRow }) =>
+      (isRow ? [text] : text.split(/(?<=[.!?]|\[\d+\.\d+\])\s+(?!\[\d+\.\d+\])/)).map((part) => {
+        const mark = markPattern.exec(part)?.[1];
+        return {
+          section,
+          text: part.replace(markPattern, ""),
+          mark,
+          references: references.filter((each) => each.mark === mark),
+        };
+      }),
+    );
+}
+
+/** The rows of the table of tests. */
+export function referencesOf(page: string): Reference[] {
+  const rows = page.matchAll(/^\| (\d+\.\d+) +\| ([\w/-]+) +\| (.*?) +\|$/gm);
+  return [...rows].map(([, mark = "", path = "", name = ""]) => ({ mark, path, name }));
 }
 
 /** What a file of tests calls its tests, with `…` where it fills in a value. */
@@ -50,12 +57,6 @@ export function testNamesOf(source: string): Set<string> {
     names.add(name.replace(/\\(.)/g, "$1"));
   }
   return names;
-}
-
-/** The marks at the very end, where alone they count. */
-function endOf(part: string, isRow: boolean): number[] {
-  const end = /(?:⟦\d+⟧\s*)+$/.exec(isRow ? part.replace(/\|\s*$/, "") : part)?.[0] ?? "";
-  return [...end.matchAll(markPattern)].map(([, index]) => Number(index));
 }
 
 interface Block {
