@@ -149,7 +149,7 @@ async function measure(way: string, missed: number, perSecond: number, timers: n
   const fill = await tell(leader, { count: missed, inFlight });
   if (fill.committed < missed - inFlight)
     throw new Error("The leader was replaced: this machine is too busy to measure");
-  if (way === "snapshot") for (const { server } of others) await server.command("log", "compact");
+  if (way === "snapshot") for (const { server } of others) await server.command("journal", "compact");
   await note("one is gone", after(steadyMs));
   const startMs = performance.now();
   const listening = comeBack().then(() => performance.now() - startMs);

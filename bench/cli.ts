@@ -69,12 +69,12 @@ async function main(): Promise<void> {
     measured("bare Node", "--eval", "0"),
     measured("`kron --version`", program, "--version"),
     measured("`kron --help`", program, "--help"),
-    measured("`kron help job add`", program, "help", "job", "add"),
+    measured("`kron help timer add`", program, "help", "timer", "add"),
     measured('`kron explain "0 9 * * 1-5"`', program, "explain", "0 9 * * 1-5"),
-    measured("`kron job status`, from files", program, "job", "status", "timer-7", "--data-dir", closed),
-    measured("`kron job status`, of a runtime", program, "job", "status", "timer-7", "--data-dir", open),
-    measured("`kron job list`, from files", program, "job", "list", "--data-dir", closed),
-    measured("`kron job list`, of a runtime", program, "job", "list", "--data-dir", open),
+    measured("`kron timer status`, from files", program, "timer", "status", "timer-7", "--data-dir", closed),
+    measured("`kron timer status`, of a runtime", program, "timer", "status", "timer-7", "--data-dir", open),
+    measured("`kron timer list`, from files", program, "timer", "list", "--data-dir", closed),
+    measured("`kron timer list`, of a runtime", program, "timer", "list", "--data-dir", open),
   ];
   for (let round = 0; round < rounds; round++) for (const command of commands) run(command);
   runtime.kill();

@@ -38,7 +38,7 @@ async function runMany(kron: Kron, id: string, count: number): Promise<void> {
 function commandMs(dataDir: string, id: string): number {
   const bin = fileURLToPath(new URL("../lib/kron.js", import.meta.url));
   const beganMs = performance.now();
-  execFileSync(process.execPath, [bin, "job", "history", id, "--limit", "10", "--json", "--data-dir", dataDir]);
+  execFileSync(process.execPath, [bin, "timer", "history", id, "--limit", "10", "--json", "--data-dir", dataDir]);
   return performance.now() - beganMs;
 }
 
@@ -67,4 +67,4 @@ const rows = timers.map(([id, count], at) => {
   return [show(count), show(median(tookUs)), show(quantile(tookUs, 0.99)), show(median(commands))];
 });
 rmSync(directory, { recursive: true });
-printTable("The last 10 rows of a timer's history", ["rows", "p50 µs", "p99 µs", "`kron job history` ms"], rows);
+printTable("The last 10 rows of a timer's history", ["rows", "p50 µs", "p99 µs", "`kron timer history` ms"], rows);

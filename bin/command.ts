@@ -27,13 +27,14 @@ export class KronCommand extends Command {
   /** Paragraphs after the options in the help. */
   readonly notes: string[] = [];
   readonly #examples: Example[] = [];
+  readonly #hiddenAliases: string[] = [];
   #findsService = true;
 
   override createCommand(name?: string): KronCommand {
     return new KronCommand(name);
   }
 
-  /** `kron job add`. */
+  /** `kron timer add`. */
   get path(): string {
     return this.parent instanceof KronCommand ? `${this.parent.path} ${this.name()}` : this.name();
   }
@@ -42,6 +43,17 @@ export class KronCommand extends Command {
   get examples(): readonly Example[] {
     if (this.#examples.length > 0) return this.#examples;
     return this.commands.slice(0, 2).flatMap((one) => (one as KronCommand).examples.slice(0, 1));
+  }
+
+  /** Its name, and the aliases that help and hints show. */
+  get shownNames(): string[] {
+    return [this.name(), ...this.aliases().filter((alias) => !this.#hiddenAliases.includes(alias))];
+  }
+
+  /** Accepts `alias` in place of its name. Help and hints do not show it. */
+  hiddenAlias(alias: string): this {
+    this.#hiddenAliases.push(alias);
+    return this.alias(alias);
   }
 
   example(line: string, does: string): this {

@@ -29,7 +29,7 @@ export type Options<Text extends string, Flag extends string = never> = {
 
 /** The context of one command. */
 export interface CommandContext {
-  /** The command without the program: `job add`. */
+  /** The command without the program: `timer add`. */
   readonly name: string;
   readonly dataDir: string;
   /** The URL of the database that `dataDir` represents. */

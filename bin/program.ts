@@ -32,10 +32,10 @@ export function makeProgram(): KronCommand {
     .note(
       "Exit codes: 0 ok, 1 failure, 2 usage, 3 not found, 4 runtime not reachable, 5 locked, 6 problems found, 7 stopped before runs had ended.",
     )
-    .example("kron job list", "All timers of .kron, or of KRON_HOME")
-    .example("kron job history nightly-report --since 7d --json", "The history of a timer, as JSON")
+    .example("kron timer list", "All timers of .kron, or of KRON_HOME")
+    .example("kron timer history nightly-report --since 7d --json", "The history of a timer, as JSON")
     .example('kron explain "0 2 * * *" --tz Europe/Riga', "What a cron expression means")
-    .example("kron help job add", "The help of a command, as with --help")
+    .example("kron help timer add", "The help of a command, as with --help")
     .configureHelp(helpLayout);
   program.configureOutput({
     // Errors are printed elsewhere. The rest would be help that the user did not request.
@@ -94,7 +94,7 @@ function addHelpCommands(program: KronCommand): void {
     .helpCommand(false)
     .command("help [command...]")
     .description("show what a command does, with examples")
-    .example("kron help job add", "The same as kron job add --help")
+    .example("kron help timer add", "The same as kron timer add --help")
     .action((path: readonly string[]) => {
       let command = program;
       for (const name of path) {

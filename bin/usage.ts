@@ -38,7 +38,7 @@ const otherOptions: Readonly<Record<string, string>> = {
   "--listen-timeout": "Write --ready-timeout, with a unit: --ready-timeout 5s",
   "--no-autorestart": "Write --restart never",
   "--no-daemon": "Leave it out, as the supervisor stays in the foreground",
-  "--cron-restart": "For work at set times, make a timer with kron job add",
+  "--cron-restart": "For work at set times, make a timer with kron timer add",
 };
 
 /** Makes `command`, and all commands within it, throw our errors instead of those of the parser. */
@@ -65,7 +65,8 @@ function usageError(error: CommanderError, command: KronCommand): CommanderError
         startOfApp(command) ??
           namesakes([name], command) ??
           otherName(name, command) ??
-          didYouMean(name, commandNames(command)),
+          didYouMean(name, commandNames(command)) ??
+          (command.parent === null ? undefined : namesakes([name], command.parent as KronCommand)),
         path,
       );
     case "commander.unknownOption":
@@ -141,7 +142,7 @@ function commandNames(command: KronCommand): string[] {
   return command
     .createHelp()
     .visibleCommands(command)
-    .flatMap((one) => [one.name(), ...one.aliases()]);
+    .flatMap((one) => (one as KronCommand).shownNames);
 }
 
 function optionNames(command: KronCommand): string[] {

@@ -30,8 +30,8 @@ try {
   checkThreads();
   const answer = run("npx", ["--no", "--", "kron", "--version"]).trim();
   assert.equal(answer, version, "kron --version");
-  const { timers } = JSON.parse(run("npx", ["--no", "--", "kron", "job", "list", "--data-dir", "data", "--json"]));
-  assert.equal(timers.length, 2, "kron job list");
+  const { timers } = JSON.parse(run("npx", ["--no", "--", "kron", "timer", "list", "--data-dir", "data", "--json"]));
+  assert.equal(timers.length, 2, "kron timer list");
   console.log(`kron --version: ${answer}`);
 } finally {
   rmSync(folder, { recursive: true, force: true });

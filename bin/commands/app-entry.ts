@@ -38,7 +38,7 @@ export async function findEntry(script: string): Promise<string> {
     throw new KronError("KRON_OPTION_INVALID", message, { hint: await ecosystemHint(entry) });
   }
   if (/\.(py|rb|php|sh)$/.test(entry)) {
-    const hint = "Only Node apps are supervised. To run another program at set times, use kron job add";
+    const hint = "Only Node apps are supervised. To run another program at set times, use kron timer add";
     throw new KronError("KRON_OPTION_INVALID", `Expected the file of a Node app, got ${entry}`, { hint });
   }
   return entry;

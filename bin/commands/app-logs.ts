@@ -29,7 +29,7 @@ export async function appLogs(
     throw new CommandError(
       ExitCode.NOT_FOUND,
       `There is no output of an app in ${printable(dataDir)}`,
-      "Start the app with kron supervise; kron job logs <timer> shows the output of runs",
+      "Start the app with kron supervise; kron run logs <timer> shows the output of runs",
     );
   }
   const renderer = logRenderer(output);

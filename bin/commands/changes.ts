@@ -20,7 +20,7 @@ import { change, sourceOf } from "./look.ts";
 import { findDelay } from "./task-list.ts";
 
 /** Makes a change from the table of operations, also without a runtime, and prints whether it had an effect. */
-export async function jobChange(
+export async function timerChange(
   context: CommandContext,
   name: TimerChange,
   id: string,
@@ -44,7 +44,7 @@ export async function jobChange(
 }
 
 /** Retries a failed run. */
-export function jobRetry(context: CommandContext, id: string): Promise<void> {
+export function timerRetry(context: CommandContext, id: string): Promise<void> {
   return withLive(context, async (live) => {
     const result = await live.client.call("run.retry", { id });
     const how = result.isNewRun ? "a new run of it" : "the next attempt of";
@@ -73,7 +73,7 @@ function begun({ state }: { readonly state: "running" | "waiting" }): string {
 export type WaitOptions = Options<"timeout", "wait">;
 
 /** Runs a timer now. */
-export async function jobTrigger(
+export async function timerTrigger(
   context: CommandContext,
   id: string,
   options: WaitOptions & Options<"payload">,

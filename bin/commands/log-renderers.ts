@@ -1,4 +1,4 @@
-/** The output of `kron job logs` and `kron logs`: unchanged, safe for a terminal, or as lines of JSON. */
+/** The output of `kron run logs` and `kron logs`: unchanged, safe for a terminal, or as lines of JSON. */
 
 import { StringDecoder } from "node:string_decoder";
 import type { RunLogMark, RunLogPiece } from "../../src/logs/run-log-format.ts";

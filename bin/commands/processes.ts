@@ -33,7 +33,7 @@ export function runtimeStatus(context: CommandContext): Promise<void> {
         ["timers", `${timers}, ${due} due and not started`],
         ["runs", `${running} of at most ${concurrency} running, ${waiting} waiting`],
         ["memory", bytesText(status.rssBytes)],
-        ["log", `entry ${status.lastIndex}, ${time(status.lastAtMs)}`],
+        ["journal", `entry ${status.lastIndex}, ${time(status.lastAtMs)}`],
         ...(abandoned > 0
           ? [["abandoned", `${abandoned} attempts did not stop when asked, and may still be executing`] as const]
           : []),

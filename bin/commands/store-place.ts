@@ -21,7 +21,7 @@ import { CommandError, ExitCode } from "../exit-codes.ts";
 
 const tools = { clock: systemClock(), random: systemRandom() };
 /** Commands that read only files, even if there is a runtime. */
-const fileCommands: ReadonlySet<string> = new Set(["backup", "export", "log"]);
+const fileCommands: ReadonlySet<string> = new Set(["backup", "export", "journal"]);
 /** Commands that read files, and also ask the runtime. */
 const bothCommands: ReadonlySet<string> = new Set(["doctor", "events"]);
 /** Commands that are not for a store, or open it in another way. */
@@ -30,7 +30,7 @@ const others: ReadonlySet<string> = new Set([
 ]);
 
 /** Commands about the timers of all tenants. Others are about the space of the timer that they name. */
-const overall: ReadonlySet<string> = new Set(["job list", "task list", "doctor", "export"]);
+const overall: ReadonlySet<string> = new Set(["timer list", "task list", "doctor", "export"]);
 
 /** Does `work` with directories that stand for the store at `url`. `given`: the arguments of the command. */
 export async function atStore<T>(

@@ -1,4 +1,4 @@
-/** `kron job list`, `status`, `history` and `next`, and `kron run list`: print timers and their runs. */
+/** `kron timer list`, `status`, `history` and `next`, and `kron run list`: print timers and their runs. */
 
 import { askHistory, askRuns, askTimers } from "../../src/api/answers.ts";
 import { type TimerRow, unpackRun, unpackTimer } from "../../src/api/wire-views.ts";
@@ -25,7 +25,7 @@ const shownCharactersMax = 200;
 const labelWidth = 13;
 
 /** Lists the timers, sorted by id. */
-export async function jobList(
+export async function timerList(
   context: CommandContext,
   { state }: { readonly state?: readonly TimerState[] },
 ): Promise<ExitCodeValue> {
@@ -86,7 +86,7 @@ function timerCells({ timer, anchorMs }: TimerRow, zone: DisplayZone, nowMs: num
 }
 
 /** Prints everything about one timer except its history. */
-export async function jobStatus(context: CommandContext, id: string): Promise<ExitCodeValue> {
+export async function timerStatus(context: CommandContext, id: string): Promise<ExitCodeValue> {
   const found = await look(context, async (asked) => {
     const { timer, runs, heldBackBy = null } = await asked.call("timer.get", { id });
     return { row: unpackTimer(timer), runs: runs.map(unpackRun), heldBackBy };
@@ -158,7 +158,7 @@ function runText(run: RunView, time: (ms: number) => string): string {
 }
 
 /** Lists the finished occurrences of a timer, the newest first. */
-export async function jobHistory(
+export async function timerHistory(
   context: CommandContext,
   id: string,
   { limit, since, before }: Options<"limit" | "since" | "before">,
@@ -225,7 +225,7 @@ function entryDetail(entry: HistoryEntry): string {
 }
 
 /** Prints the next due times of a timer, with jitter. */
-export async function jobNext(
+export async function timerNext(
   context: CommandContext,
   id: string,
   { limit }: Options<"limit">,

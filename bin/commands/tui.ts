@@ -25,7 +25,9 @@ export async function tui(context: CommandContext, view: ViewName | undefined): 
   const { stdin, stdout, env } = process;
   if (!stdin.isTTY || !stdout.isTTY) {
     const others =
-      view === "cluster" ? "is `kron server nodes`" : "are `kron runtime status`, `kron job list` and `kron events -f`";
+      view === "cluster"
+        ? "is `kron server nodes`"
+        : "are `kron runtime status`, `kron timer list` and `kron events -f`";
     const hint = `Without one there ${others}`;
     throw new CommandError(ExitCode.USAGE, "This command needs a terminal", hint);
   }

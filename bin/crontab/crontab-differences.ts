@@ -69,7 +69,7 @@ const texts = {
   missed:
     'misfire: "skip", as cron makes up for nothing that passed while the machine was off; it is recorded as missed. Kron\'s own default is one run for all of it',
   failure: "retry: false, as cron has no retries. A run whose exit code is not 0 is dead; cron ignores the code",
-  output: "Output is not mailed, but kept with the run: see `kron job logs`",
+  output: "Output is not mailed, but kept with the run: see `kron run logs`",
   environment:
     "Commands get the environment of the runtime, with its PATH, and the variables of the crontab. Under cron they get only HOME, LOGNAME, SHELL, PATH=/usr/bin:/bin and /etc/environment. A service of `kron install-service` also reads that file",
   granularity: "Runs start at second 0 of the minute, and at most as many at a time as the option concurrency allows",

@@ -14,9 +14,9 @@ const besideWidthMin = 30;
 /** The first commands for new users, at the beginning of `kron --help`. */
 const firstCommands: readonly Example[] = [
   { line: "kron top", does: "watch a runtime: what runs, what failed and why" },
-  { line: "kron job list", does: "all timers, and when each is due" },
-  { line: "kron job history <timer>", does: "how the runs of a timer ended" },
-  { line: "kron job add <timer>", does: "run a command, a module or a request at set times" },
+  { line: "kron timer list", does: "all timers, and when each is due" },
+  { line: "kron timer history <timer>", does: "how the runs of a timer ended" },
+  { line: "kron timer add <timer>", does: "run a command, a module or a request at set times" },
   { line: "kron supervise <app>", does: "run an app, and start it again when it ends" },
   { line: "kron doctor", does: "check that nothing is lost" },
 ];
@@ -33,9 +33,10 @@ export const helpLayout: HelpConfiguration = {
     return Help.prototype.visibleCommands.call(this, command).filter((one) => isTop || one.name() !== "help");
   },
   subcommandTerm(command: Command): string {
-    return [[command.name(), ...command.aliases()].join(", "), ...command.registeredArguments.map(argumentText)].join(
-      " ",
-    );
+    return [(command as KronCommand).shownNames.join(", "), ...command.registeredArguments.map(argumentText)].join(" ");
+  },
+  commandUsage(command: Command): string {
+    return `${(command as KronCommand).path} ${command.usage()}`;
   },
   optionDescription({ description, argChoices }: Option): string {
     // The possible values, before the default, unless the description already names them.

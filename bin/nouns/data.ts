@@ -3,7 +3,7 @@
 import { KronCommand } from "../command.ts";
 import { withConfig } from "./config-options.ts";
 
-const log = () => import("../commands/log.ts");
+const journal = () => import("../commands/journal.ts");
 const stores = () => import("../commands/store.ts");
 const storeUrl = "--store postgres://app@db.internal/app";
 
@@ -68,7 +68,7 @@ export function addDataCommands(program: KronCommand): void {
     .example("kron doctor --data-dir /var/lib/app/.kron", "Check a directory, also beside its runtime")
     .example("kron doctor --json", "For monitoring; exit code 6 says that there are problems")
     .does(() => import("../commands/doctor.ts"), "doctor");
-  addLogCommands(program);
+  addJournalCommands(program);
   program
     .command("backup <file>")
     .description("write everything to one file, also beside a runtime")
@@ -97,33 +97,34 @@ export function addDataCommands(program: KronCommand): void {
   addStoreCommands(program);
 }
 
-function addLogCommands(program: KronCommand): void {
-  const noun = program.command("log").description("the journal");
+function addJournalCommands(program: KronCommand): void {
+  // Kron for Python has `kron log compact`.
+  const noun = program.command("journal").hiddenAlias("log").description("the files with all changes of a directory");
   noun
     .command("verify")
     .description("check all bytes of the journal and the snapshots")
-    .example("kron log verify --data-dir /mnt/copy/.kron", "Check a copy")
-    .does(log, "logVerify");
+    .example("kron journal verify --data-dir /mnt/copy/.kron", "Check a copy")
+    .does(journal, "journalVerify");
   noun
     .command("dump")
     .description("print every entry as a line of JSON")
     .option("--from <index>", "begin at this entry")
     .option("--to <index>", "end with this entry")
     .option("-n, --limit <count>", "how many entries at most")
-    .example("kron log dump --from 1000 --limit 10", "Ten entries, with the names of their fields")
-    .does(log, "logDump");
+    .example("kron journal dump --from 1000 --limit 10", "Ten entries, with the names of their fields")
+    .does(journal, "journalDump");
   noun
     .command("compact")
     .description("write a checkpoint, and delete parts of the journal that are no longer needed")
-    .example("kron log compact", "Make the directory as small as possible")
-    .does(() => import("../commands/log-compact.ts"), "logCompact");
+    .example("kron journal compact", "Make the directory as small as possible")
+    .does(() => import("../commands/journal-compact.ts"), "journalCompact");
   noun
     .command("repair")
     .description("cut a damaged journal before the damage; takes the lock of the directory")
     .option("--accept-loss", "delete acknowledged entries that cannot be read")
-    .example("kron log repair", "See what is damaged, and change nothing")
-    .example("kron log repair --accept-loss", "Cut the journal, if there is no backup")
-    .does(log, "logRepair");
+    .example("kron journal repair", "See what is damaged, and change nothing")
+    .example("kron journal repair --accept-loss", "Cut the journal, if there is no backup")
+    .does(journal, "journalRepair");
 }
 
 function addImportCommands(program: KronCommand): void {

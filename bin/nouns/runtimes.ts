@@ -135,7 +135,7 @@ function addSuperviseCommands(program: KronCommand): void {
     .description("show the last lines that a supervised app has printed")
     .option("-f, --follow", "also show new lines")
     .option("-n, --limit <count>", "how many of the last lines (default: 20)")
-    .note("For the output of a run, use kron job logs.")
+    .note("For the output of a run, use kron run logs.")
     .example("kron logs -f", "The last lines, then new ones")
     .does(() => import("../commands/app-logs.ts"), "appLogs");
 }

@@ -20,10 +20,11 @@ const changes = () => import("../commands/changes.ts");
 
 /** Adds these commands to `program`. */
 export function addTimerCommands(program: KronCommand): void {
-  const job = program.command("job").description("timers and their runs");
-  addReads(job);
-  addChanges(job);
-  addSchedule(job);
+  // Kron for Python has `kron job`.
+  const timer = program.command("timer").alias("job").description("show, create and change timers");
+  addReads(timer);
+  addChanges(timer);
+  addSchedule(timer);
   addRuns(program);
   withCronReading(program.command("explain <cron>"))
     .description("explain a cron expression: its meaning, its next due times, and clock changes")
@@ -37,67 +38,61 @@ export function addTimerCommands(program: KronCommand): void {
     .does(() => import("../commands/explain.ts"), "explain");
 }
 
-function addReads(job: KronCommand): void {
-  job
+function addReads(timer: KronCommand): void {
+  timer
     .command("list")
     .description("list all timers, sorted by id")
     .choices("--state <states>", "only those in these states, separated by commas", timerStates)
-    .example("kron job list", "All timers of .kron, or of KRON_HOME")
-    .example("kron job list --state dead,orphaned", "Only those that need attention")
-    .example("kron job list --data-dir /var/lib/app/.kron --tz Europe/Riga", "The timers of another directory")
-    .does(timers, "jobList");
-  job
+    .example("kron timer list", "All timers of .kron, or of KRON_HOME")
+    .example("kron timer list --state dead,orphaned", "Only those that need attention")
+    .example("kron timer list --data-dir /var/lib/app/.kron --tz Europe/Riga", "The timers of another directory")
+    .does(timers, "timerList");
+  timer
     .command("status <timer>")
     .description("show a timer, with its unfinished runs")
-    .example("kron job status nightly-report", "Its schedule, options, counts and runs")
-    .does(timers, "jobStatus");
-  job
+    .example("kron timer status nightly-report", "Its schedule, options, counts and runs")
+    .does(timers, "timerStatus");
+  timer
     .command("history <timer>")
     .description("show how the occurrences of a timer ended, the newest first")
     .option("-n, --limit <count>", "how many at most (default: 20)")
     .option("--since <when>", "finished at or after an instant, a day (UTC), or this long ago: 2026-11-24T00:00Z, 24h")
     .option("--before <when>", "finished before an instant, a day, or this long ago")
-    .example("kron job history nightly-report --limit 5", "The last five")
-    .example("kron job history nightly-report --since 24h --json", "The last day, as JSON")
-    .does(timers, "jobHistory");
-  job
-    .command("logs <timer>")
-    .description("show the output of a timer's newest run")
-    .option("--run <id>", "the output of another run")
-    .option("-f, --follow", "follow the output until the run has ended")
-    .example("kron job logs backup", "The output of its newest run")
-    .example("kron job logs backup -f", "Follow the output of its newest run")
-    .example("kron job logs backup --run run_00000000a1", "The output of another run")
-    .does(() => import("../commands/job-logs.ts"), "jobLogs");
-  job
+    .example("kron timer history nightly-report --limit 5", "The last five")
+    .example("kron timer history nightly-report --since 24h --json", "The last day, as JSON")
+    .does(timers, "timerHistory");
+  timer
     .command("next <timer>")
     .former("--number", "--limit")
     .description("show the next due times of a timer")
     .option("-n, --limit <count>", "how many due times to show (default: 10)")
-    .example("kron job next nightly-report -n 3 --tz Europe/Riga", "The next three due times, in the time zone of Riga")
-    .does(timers, "jobNext");
+    .example(
+      "kron timer next nightly-report -n 3 --tz Europe/Riga",
+      "The next three due times, in the time zone of Riga",
+    )
+    .does(timers, "timerNext");
 }
 
 /** All of these need a runtime. */
-function addChanges(job: KronCommand): void {
+function addChanges(timer: KronCommand): void {
   for (const { name, verb, summary, does, options, needsMore } of timerChanges) {
-    const command = job.command(`${verb} <timer>`).description(does).does(changes, "jobChange", name);
+    const command = timer.command(`${verb} <timer>`).description(does).does(changes, "timerChange", name);
     for (const option of options) command.option(...option);
-    if (!needsMore) command.example(`kron job ${verb} nightly-report`, summary);
+    if (!needsMore) command.example(`kron timer ${verb} nightly-report`, summary);
     if (verb === "cancel")
-      command.alias("rm").example("kron job rm nightly-report --abort", "Also ask its run to stop");
+      command.alias("rm").example("kron timer rm nightly-report --abort", "Also ask its run to stop");
   }
-  job
+  timer
     .command("retry <timer>")
     .description("start the next attempt of a failed run now, or a new run if the last one died")
-    .example("kron job retry nightly-report", "Retry a failed run now")
-    .does(changes, "jobRetry");
-  withWait(job.command("trigger <timer>"), "run")
+    .example("kron timer retry nightly-report", "Retry a failed run now")
+    .does(changes, "timerRetry");
+  withWait(timer.command("trigger <timer>"), "run")
     .description("run a timer now, in addition to its schedule")
     .option("--payload <json>", "a payload for this run, in place of the timer's own")
-    .example("kron job trigger nightly-report", "Run it now, in addition to its schedule")
-    .example(`kron job trigger report --payload '{"day":"2026-11-24"}' --wait`, "With a payload; print how it ended")
-    .does(changes, "jobTrigger");
+    .example("kron timer trigger nightly-report", "Run it now, in addition to its schedule")
+    .example(`kron timer trigger report --payload '{"day":"2026-11-24"}' --wait`, "With a payload; print how it ended")
+    .does(changes, "timerTrigger");
 }
 
 function withWait(command: KronCommand, what: string): KronCommand {
@@ -107,7 +102,7 @@ function withWait(command: KronCommand, what: string): KronCommand {
 }
 
 function addRuns(program: KronCommand): void {
-  const run = program.command("run").description("runs that have not ended");
+  const run = program.command("run").description("runs, and their output");
   run
     .command("list")
     .description("list the runs that have not ended")
@@ -116,6 +111,15 @@ function addRuns(program: KronCommand): void {
     .example("kron run list --state running,retrying", "Without those that wait for their first attempt")
     .example("kron run list --timer backup --json", "Those of one timer, as JSON")
     .does(timers, "runList");
+  run
+    .command("logs <timer>")
+    .description("show the output of a timer's newest run")
+    .option("--run <id>", "the output of another run")
+    .option("-f, --follow", "follow the output until the run has ended")
+    .example("kron run logs backup", "The output of its newest run")
+    .example("kron run logs backup -f", "Follow the output of its newest run")
+    .example("kron run logs backup --run run_00000000a1", "The output of another run")
+    .does(() => import("../commands/run-logs.ts"), "runLogs");
   run
     .command("cancel <run>")
     .description("cancel a waiting run, or ask a running one to stop")
@@ -145,9 +149,9 @@ function withCronReading(command: KronCommand): KronCommand {
     .choice("--day-match <rule>", "whether one (or) or both (and) day fields must match (default: or)", dayMatches);
 }
 
-/** `kron job add`, with the options of `schedule()`. */
-function addSchedule(job: KronCommand): void {
-  const add = job
+/** `kron timer add`, with the options of `schedule()`. */
+function addSchedule(timer: KronCommand): void {
+  const add = timer
     .command("add <timer> [command...]")
     .description("create or change a timer")
     .optionsGroup("When it is due, one of:")
@@ -195,10 +199,10 @@ function addSchedule(job: KronCommand): void {
     .repeated("--env <name=value>", "with a command: a variable; may be given again")
     .option("--shell", "the command is one string for the shell")
     .note("If the timer exists, it is changed: options that are not given get their defaults.")
-    .example('kron job add backup --cron "0 2 * * *" --tz Europe/Riga -- ./backup.sh --full', "Run a command")
-    .example("kron job add report --every 15m --module ./jobs/report.js --export run", "Call an export of a module")
-    .example("kron job add ping --every 1m --timeout 10s --http https://example.org/health", "Send a request")
-    .example("kron job add digest --every 1d --task send-mail", "Call a task of an application or a worker")
-    .example("kron job add deploy --after 10m --retry 5 --backoff exponential -- ./deploy.sh", "Once, with retries")
-    .does(() => import("../commands/job-add.ts"), "jobAdd");
+    .example('kron timer add backup --cron "0 2 * * *" --tz Europe/Riga -- ./backup.sh --full', "Run a command")
+    .example("kron timer add report --every 15m --module ./jobs/report.js --export run", "Call an export of a module")
+    .example("kron timer add ping --every 1m --timeout 10s --http https://example.org/health", "Send a request")
+    .example("kron timer add digest --every 1d --task send-mail", "Call a task of an application or a worker")
+    .example("kron timer add deploy --after 10m --retry 5 --backoff exponential -- ./deploy.sh", "Once, with retries")
+    .does(() => import("../commands/timer-add.ts"), "timerAdd");
 }

@@ -64,7 +64,7 @@ export interface Operation {
   readonly input?: ObjectSchema<object>;
   readonly output?: Schema<unknown>;
   /**
-   * What `kron job` and the live view print after a change, and after one that had no effect. Only changes of one timer have these messages;
+   * What `kron timer` and the live view print after a change, and after one that had no effect. Only changes of one timer have these messages;
    * with them, both offer the operation without further code.
    */
   readonly messages?: readonly [changed: string, unchanged: string];

@@ -15,7 +15,7 @@ export function findTimer(state: State, id: string): number {
   // Timers of a crontab have ids such as `cron:backup.sh`, and people type `backup.sh`.
   const prefixed = ids.find((known) => known.endsWith(`:${id}`));
   throw new KronError("KRON_TIMER_NOT_FOUND", `Timer ${quote(id)} is not known`, {
-    hint: didYouMean(prefixed ?? id, ids, quote) ?? "`kron job list` shows the ids of all timers",
+    hint: didYouMean(prefixed ?? id, ids, quote) ?? "`kron timer list` shows the ids of all timers",
   });
 }
 

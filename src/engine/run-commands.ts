@@ -54,7 +54,7 @@ export class RunCommands {
     throw new KronError("KRON_RUN_NOT_FOUND", `Run "${runId}" is not known, or has ended`, {
       hint:
         didYouMeanRun(runId, this.#liveIds()) ??
-        "`kron run list` shows the runs that have not ended, `kron job history` those that have",
+        "`kron run list` shows the runs that have not ended, `kron timer history` those that have",
     });
   }
 
@@ -95,7 +95,7 @@ export class RunCommands {
     const isDead = hasDied(data.timers, slot) || outcomeOf(data.timers.lastOutcome.get(slot)) === "DEAD";
     if (!isDead || data.timers.liveRuns.get(slot) > 0) {
       throw new KronError("KRON_TIMER_STATE", `Timer "${timerId}" has no dead run and none that waits for a retry`, {
-        hint: "Use `kron job trigger` to run it besides its schedule",
+        hint: "Use `kron timer trigger` to run it besides its schedule",
       });
     }
     const payload = this.#payloadThatDied(timerId, slot);
@@ -117,7 +117,7 @@ export class RunCommands {
     } catch (cause) {
       if (!isKronError(cause, "KRON_SNAPSHOT_CORRUPT")) throw cause;
       throw new KronError(cause.code, `The history of timer "${timerId}" is damaged, so the payload is unknown`, {
-        hint: "Run the timer with `kron job trigger --payload …`, or `kron.trigger(id, { payload })`",
+        hint: "Run the timer with `kron timer trigger --payload …`, or `kron.trigger(id, { payload })`",
         cause,
       });
     }

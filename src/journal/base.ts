@@ -84,7 +84,7 @@ export function corruptError(directory: string, damage: Damage): KronError {
     "KRON_JOURNAL_CORRUPT",
     `Acknowledged entries ${firstIndex} to ${lastIndex} are damaged or missing in ${directory} at ${segment}:${offset} (${fault})`,
     {
-      hint: "Restore a backup, or keep what comes before the damage with `kron log repair --accept-loss`",
+      hint: "Restore a backup, or keep what comes before the damage with `kron journal repair --accept-loss`",
       details: { ...damage },
     },
   );

@@ -1,5 +1,5 @@
 /**
- * Reads a journal without the lock, for `kron log`, `kron doctor` and backups. It writes nothing. A writer may be
+ * Reads a journal without the lock, for `kron journal`, `kron doctor` and backups. It writes nothing. A writer may be
  * active, so an incomplete last frame or a growing file is no error.
  */
 

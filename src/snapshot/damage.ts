@@ -71,7 +71,7 @@ export function readDamage(store: SnapshotStore): boolean {
 /** The error for a snapshot with damaged history, while another source may still hold the lost rows. */
 export function damagedHistory(): KronError {
   return new KronError("KRON_SNAPSHOT_CORRUPT", "Some history in the snapshot is damaged", {
-    hint: "Restart the runtime, or stop it and run `kron log compact`: both create the snapshot again from the older generation and the journal",
+    hint: "Restart the runtime, or stop it and run `kron journal compact`: both create the snapshot again from the older generation and the journal",
   });
 }
 

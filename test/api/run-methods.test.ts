@@ -116,7 +116,7 @@ test("run.retry starts a new run only if the last one died", async () => {
   await service.rig.clock.settle();
   is(service.rig.history("once")[0]?.outcome, "SUCCEEDED");
   const error = await refused(service.call("run.retry", { id: "fine" }), "KRON_TIMER_STATE");
-  match(error.hint ?? "", /kron job trigger/);
+  match(error.hint ?? "", /kron timer trigger/);
 });
 
 test("run.retry does not take the place of runs that fill every slot", async () => {

@@ -35,7 +35,7 @@ test("an unknown id has a hint with the closest existing one", async () => {
     const said = await refusal(service, name, { id: "nigthly" }, "KRON_TIMER_NOT_FOUND");
     is(said, 'Timer "nigthly" is not known; Did you mean "nightly"?', name);
   }
-  match(await refusal(service, "timer.get", { id: "?" }, "KRON_TIMER_NOT_FOUND"), /`kron job list`/);
+  match(await refusal(service, "timer.get", { id: "?" }, "KRON_TIMER_NOT_FOUND"), /`kron timer list`/);
   match(await refusal(service, "timer.get", { id: 5 }, "KRON_OPTION_INVALID"), /Expected id to be a string, got 5/);
   match(await refusal(service, "timer.get", null, "KRON_OPTION_INVALID"), /got undefined/);
 });

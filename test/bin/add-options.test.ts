@@ -2,7 +2,7 @@ import { resolve } from "node:path";
 import { pathToFileURL } from "node:url";
 import * as assert from "uvu/assert";
 import { eventJson, eventLine } from "../../bin/commands/event-text.ts";
-import { type AddOptions, addedOptions, namedAsTyped } from "../../bin/commands/job-add.ts";
+import { type AddOptions, addedOptions, namedAsTyped } from "../../bin/commands/timer-add.ts";
 import { labelledZone, localZoneName } from "../../bin/commands/zones.ts";
 import { CommandError } from "../../bin/exit-codes.ts";
 import { Output } from "../../bin/output.ts";

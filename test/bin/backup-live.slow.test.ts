@@ -97,7 +97,7 @@ for (const snapshot of ["lmdb", "file"] as const) {
       await checkRestored(dataDir, acknowledged);
       rmSync(dataDir, { recursive: true });
       busy.resume();
-      const verify = kronJson(["log", "verify", "--data-dir", busy.dataDir]);
+      const verify = kronJson(["journal", "verify", "--data-dir", busy.dataDir]);
       firstIndex = Math.max(firstIndex, (verify.firstIndex as number) ?? 1);
       assert.ok(asOfEntry > 0);
     }

@@ -29,8 +29,8 @@ const noop = (): void => undefined;
 /** What a person sees of a directory. */
 function seen(dataDir: string): string {
   const look = ["--data-dir", dataDir, "--now", lookedAt, "--tz", "UTC"];
-  const ids = (kronJson(["job", "list", ...look]).timers as { id: string }[]).map(({ id }) => id);
-  const parts = [kron(["job", "list", ...look]), ...ids.map((id) => kron(["job", "history", id, ...look]))];
+  const ids = (kronJson(["timer", "list", ...look]).timers as { id: string }[]).map(({ id }) => id);
+  const parts = [kron(["timer", "list", ...look]), ...ids.map((id) => kron(["timer", "history", id, ...look]))];
   return parts.map(({ stdout }) => stdout).join("\n");
 }
 
@@ -127,7 +127,7 @@ test("payloads, retries and runs that wait are restored; an attempt under way is
   // The original may have given out more tokens since the backup; none comes twice.
   assert.ok(context.fencingToken > 2 ** 40);
   await target.shutdown();
-  const [entry] = (kronJson(["job", "history", "endless", "--data-dir", restored]).entries ?? []) as {
+  const [entry] = (kronJson(["timer", "history", "endless", "--data-dir", restored]).entries ?? []) as {
     failures: { outcome: string }[];
   }[];
   assert.is(entry?.failures[0]?.outcome, "LOST");
@@ -180,7 +180,7 @@ test("backups and commands read damaged history from the journal", async () => {
   assert.is(exitCode, 0, stderr);
   assert.match(stderr, /nothing is missing/);
   assert.ok(readFileSync(to).includes("needle"));
-  assert.match(kron(["job", "history", "t", "--json", "--data-dir", dataDir]).stdout, /"needle"/);
+  assert.match(kron(["timer", "history", "t", "--json", "--data-dir", dataDir]).stdout, /"needle"/);
 });
 
 test("backup refuses to replace other files", () => {

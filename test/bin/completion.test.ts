@@ -94,22 +94,22 @@ async function expectOffers(ask: (lines: readonly string[]) => string[][], expec
 }
 
 const cases: readonly Case[] = [
-  ["kron jo", ["job"]],
+  ["kron ti", ["timer"]],
   ["kron job re", ["resume", "retry"]],
   ["kron --json job hi", ["history"]],
   ["kron --data-dir x job hi", ["history"]],
-  ["kron job list --sta", ["--state"]],
-  ["kron job list --state or", ["orphaned"]],
-  ["kron job list --state dead,pa", ["dead,paused"]],
+  ["kron timer list --sta", ["--state"]],
+  ["kron timer list --state or", ["orphaned"]],
+  ["kron timer list --state dead,pa", ["dead,paused"]],
   ["kron explain '* * * * *' --dst ", ["vixie", "fixed", "wildcard", "skip"]],
   ["kron import cr", ["crontab"]],
   ["kron help job hi", ["history"]],
   ["kron completion ", ["bash", "zsh", "fish"]],
   ["kron --tz Europe/Rig", ["Europe/Riga"]],
-  ["kron job status nig", ["nightly", "nightly-report"]],
-  ["kron job rm nightly-", ["nightly-report"]],
+  ["kron timer status nig", ["nightly", "nightly-report"]],
+  ["kron timer rm nightly-", ["nightly-report"]],
   ["kron run list --timer nightly-", ["nightly-report"]],
-  ["kron job status nightly no", []],
+  ["kron timer status nightly no", []],
   ["kron job frobnicate ", []],
 ];
 
@@ -117,25 +117,25 @@ inShell("bash", "completes commands, options, their words, and ids", () =>
   expectOffers(bashOffers, [
     ...cases,
     // bash has a word of its own behind the sign.
-    ["kron job list --state=dea", ["dead"]],
+    ["kron timer list --state=dea", ["dead"]],
     ['kron --data-dir "a da', ["a data dir"]],
   ]),
 );
 
 inShell("bash", "quotes ids as the word is quoted, and finds those that were typed in quotes", () =>
   expectOffers(bashOffers, [
-    ["kron job status it", ['it\\\'s\\ \\$HOME\\ \\"x\\"\\ \\`y\\`']],
-    ["kron job status 'it", ["it'\\''s $HOME \"x\" `y`"]],
-    ['kron job status "it', ['it\'s \\$HOME \\"x\\" \\`y\\`']],
-    ["kron job status it\\'s\\ ", ['it\\\'s\\ \\$HOME\\ \\"x\\"\\ \\`y\\`']],
-    ["kron job status a\\ ", ["a\\ b"]],
-    ["kron job status reports:d", ["daily"]],
-    ["kron job status 'reports:d", ["reports:daily"]],
-    ["kron job status ba", ["back\\\\slash"]],
-    ["kron job status ü", ["ünï✓"]],
-    ["kron job status \\(", ["\\(paren\\)"]],
-    ["kron job status st", ["star\\*\\?"]],
-    ["kron job status se", ["semi\\;colon\\&more"]],
+    ["kron timer status it", ['it\\\'s\\ \\$HOME\\ \\"x\\"\\ \\`y\\`']],
+    ["kron timer status 'it", ["it'\\''s $HOME \"x\" `y`"]],
+    ['kron timer status "it', ['it\'s \\$HOME \\"x\\" \\`y\\`']],
+    ["kron timer status it\\'s\\ ", ['it\\\'s\\ \\$HOME\\ \\"x\\"\\ \\`y\\`']],
+    ["kron timer status a\\ ", ["a\\ b"]],
+    ["kron timer status reports:d", ["daily"]],
+    ["kron timer status 'reports:d", ["reports:daily"]],
+    ["kron timer status ba", ["back\\\\slash"]],
+    ["kron timer status ü", ["ünï✓"]],
+    ["kron timer status \\(", ["\\(paren\\)"]],
+    ["kron timer status st", ["star\\*\\?"]],
+    ["kron timer status se", ["semi\\;colon\\&more"]],
   ]),
 );
 
@@ -160,8 +160,8 @@ function fishOffers(lines: readonly string[]): string[][] {
 inShell("fish", "completes commands, options, their words, and ids", () =>
   expectOffers(fishOffers, [
     ...cases,
-    ["kron job list --state=dea", ["--state=dead"]],
-    ["kron job status it", ['it\'s $HOME "x" `y`']],
+    ["kron timer list --state=dea", ["--state=dead"]],
+    ["kron timer status it", ['it\'s $HOME "x" `y`']],
   ]),
 );
 
@@ -197,21 +197,21 @@ async function typeInto(shell: string, args: readonly string[], setup: string): 
   try {
     await enter("kron exp", /ready> kron exp(lain|ort)?/);
     await clear();
-    await enter("kron job hist", /kron job history$/m);
-    await complete("nightly-r", /kron job history nightly-report$/m);
+    await enter("kron timer hist", /kron timer history$/m);
+    await complete("nightly-r", /kron timer history nightly-report$/m);
     await complete("--lim", /nightly-report --limit$/m);
     await clear();
-    await enter("kron job list --state orp", /--state orphaned/);
+    await enter("kron timer list --state orp", /--state orphaned/);
     await clear();
-    await enter("kron job status reports:d", /reports:daily/);
+    await enter("kron timer status reports:d", /reports:daily/);
     terminal.press("Enter");
     await terminal.shows(/timer: +reports:daily/);
     await clear();
-    await enter("kron job status it", /HOME/);
+    await enter("kron timer status it", /HOME/);
     terminal.press("Enter");
     await terminal.shows(/timer: +it's \$HOME "x" `y`/);
     await clear();
-    await enter("kron job status 'a", /'a b/);
+    await enter("kron timer status 'a", /'a b/);
     terminal.press("Enter");
     await terminal.shows(/timer: +a b/);
   } finally {
@@ -269,14 +269,14 @@ test("completion prints no errors and writes nothing, with any problem", () => {
     return stdout.split("\n").filter((line) => line !== "");
   };
   const at = ["--data-dir", dataDir];
-  assert.equal(offers("job", "status", ...at, "nightly-"), ["timers", "nightly-report\tscheduled"]);
+  assert.equal(offers("timer", "status", ...at, "nightly-"), ["timers", "nightly-report\tscheduled"]);
   assert.equal(offers("run", "list", ...at, "--timer", "-"), ["timers", "-dash\tscheduled"]);
   assert.equal(offers("run", "cancel", ...at, ""), ["runs"]);
-  assert.equal(offers("job", "logs", "nightly", ...at, "--run", ""), ["logs"]);
-  assert.equal(offers("job", "frobnicate", ...at, ""), ["anything"]);
-  assert.equal(offers("job", "status", "--data-dir", join(home, "nowhere"), ""), ["timers"]);
-  assert.equal(offers("job", "status", `--data-dir=${programPath}`, ""), ["timers"]);
-  assert.equal(offers("job", "add", "x", "--every", "1h", "--", "ba"), ["files"]);
+  assert.equal(offers("run", "logs", "nightly", ...at, "--run", ""), ["logs"]);
+  assert.equal(offers("timer", "frobnicate", ...at, ""), ["anything"]);
+  assert.equal(offers("timer", "status", "--data-dir", join(home, "nowhere"), ""), ["timers"]);
+  assert.equal(offers("timer", "status", `--data-dir=${programPath}`, ""), ["timers"]);
+  assert.equal(offers("timer", "add", "x", "--every", "1h", "--", "ba"), ["files"]);
   assert.not(existsSync(join(home, "nowhere")));
   assert.equal(fingerprint(dataDir), before);
 });
@@ -286,8 +286,8 @@ test("a runtime is asked, for timers and for runs", async () => {
   runtime = await startRuntime(live);
   const asked = (...args: string[]): string =>
     kron(["__complete", "fish", "--", "kron", "--data-dir", live, ...args]).stdout;
-  assert.is(asked("job", "status", "fl"), "timers\nflaky\tscheduled\n");
-  assert.is(kron(["job", "trigger", "endless", "--data-dir", live]).exitCode, 0);
+  assert.is(asked("timer", "status", "fl"), "timers\nflaky\tscheduled\n");
+  assert.is(kron(["timer", "trigger", "endless", "--data-dir", live]).exitCode, 0);
   assert.match(asked("run", "cancel", "run_"), /^run_\w+\trunning, of endless\n/m);
 });
 

@@ -105,7 +105,7 @@ test("a damaged older generation is a problem, and no hindrance", () => {
     const copy = copyOf(directory);
     damageFile(join(copy, `${snapshotName(copy)}.1`));
     const report = examined(copy, ["older-snapshot-damaged"]);
-    assert.match(messageOf(report), /`kron log compact` creates it again$/);
+    assert.match(messageOf(report), /`kron journal compact` creates it again$/);
     assert.is(startOf(report), "snapshot");
   }
 });
@@ -213,8 +213,8 @@ test("a journal that ends before the snapshot is a problem, and a start needs th
 test("an older snapshot without its following journal is no problem", () => {
   const [lmdb] = directories as [string, string];
   const copy = copyOf(lmdb);
-  const last = (kronJson(["log", "verify", "--data-dir", copy]) as { lastIndex: number; uuid: string }).lastIndex;
-  const uuid = Buffer.from(kronJson(["log", "verify", "--data-dir", copy]).uuid as string, "hex");
+  const last = (kronJson(["journal", "verify", "--data-dir", copy]) as { lastIndex: number; uuid: string }).lastIndex;
+  const uuid = Buffer.from(kronJson(["journal", "verify", "--data-dir", copy]).uuid as string, "hex");
   for (const name of nodeDisk.list(copy)) if (/aof|sync/.test(name)) rmSync(join(copy, name));
   createJournal(copy, nodeDisk, { uuid, firstIndex: last + 1 });
   const report = examined(copy, []);

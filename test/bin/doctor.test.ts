@@ -150,14 +150,14 @@ test("doctor says why occurrences have no outcome", async () => {
     due.map(({ lateMs }) => lateMs),
     [minuteMs],
   );
-  const listed = kron(["job", "list", "--data-dir", directory]);
+  const listed = kron(["timer", "list", "--data-dir", directory]);
   assert.match(listed.stderr, /^note: no Kron runtime is running in \S+; 1 timer was running when it ended\n$/);
   assert.match(
-    kron(["job", "status", "running", "--data-dir", directory]).stdout,
+    kron(["timer", "status", "running", "--data-dir", directory]).stdout,
     /status: +running \(when the process ended\)/,
   );
   assert.match(
-    kron(["job", "status", "retrying", "--data-dir", directory]).stdout,
+    kron(["timer", "status", "retrying", "--data-dir", directory]).stdout,
     /\nrun: +run_\w+ due .*, attempt 2 /,
   );
 });
@@ -167,8 +167,8 @@ test("a timer that was paused during a run counts among those that were running 
     [0, [Kind.RUNTIME_STARTED, "a"], [Kind.TIMER_CREATED, "t", everyMinute, 0, minuteMs, null]],
     [minuteMs, [Kind.RUN_DUE, 0, minuteMs, 2 * minuteMs, 0, 1], [Kind.TIMER_PAUSED, 0]],
   );
-  assert.match(kron(["job", "list", "--data-dir", directory]).stderr, /; 1 timer was running when it ended\n$/);
-  const { stdout } = kron(["job", "status", "t", "--data-dir", directory]);
+  assert.match(kron(["timer", "list", "--data-dir", directory]).stderr, /; 1 timer was running when it ended\n$/);
+  const { stdout } = kron(["timer", "status", "t", "--data-dir", directory]);
   assert.match(stdout, /status: +paused \(running when the process ended\)\n/);
 });
 

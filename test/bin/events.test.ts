@@ -72,12 +72,12 @@ test("events are chosen by type, by what kron.on() calls them, by timer, time an
 test("entries that the journal has dropped are reported", async () => {
   const dataDir = join(scratchDirectory(), "data");
   const at = ["--data-dir", dataDir];
-  for (const id of ["a", "b"]) await batch.run(["job", "add", id, "--every", "1h", ...at, "--", "true"]);
+  for (const id of ["a", "b"]) await batch.run(["timer", "add", id, "--every", "1h", ...at, "--", "true"]);
   const backup = join(dataDir, "../backup");
   await batch.run(["backup", backup, ...at]);
   const restored = ["--data-dir", join(dataDir, "../restored")];
   await batch.run(["restore", backup, ...restored]);
-  await batch.run(["job", "add", "c", "--every", "1h", ...restored, "--", "true"]);
+  await batch.run(["timer", "add", "c", "--every", "1h", ...restored, "--", "true"]);
   const { stdout, stderr } = await batch.run(["events", "--after", "1", ...restored]);
   assert.match(stdout, /^\S+ \S+ UTC +TIMER_CREATED +c\n$/);
   const [, lastIndex] = /^note: the journal no longer holds entries 2 to (\d+), /.exec(stderr) ?? [];
@@ -108,7 +108,7 @@ test("-f continues with the next runtime, with each event exactly once", async (
 
 test("-f waits for a runtime, but not for a missing directory", async () => {
   const dataDir = join(scratchDirectory(), "data");
-  await batch.run(["job", "add", "a", "--every", "1h", "--data-dir", dataDir, "--", "true"]);
+  await batch.run(["timer", "add", "a", "--every", "1h", "--data-dir", dataDir, "--", "true"]);
   const feed = spawnKron(["events", "-f", "--data-dir", dataDir]);
   await feed.said(/^note: no Kron runtime is running in .*; waiting for one\n$/);
   const runtime = await startRuntime(dataDir);

@@ -34,13 +34,13 @@ test("every command has at least one example, which is a command line of it", ()
 test("options that were renamed work by their former names, and help does not show these", () => {
   const renamed: readonly (readonly [line: string, option: string])[] = [
     ["import crontab --zone", "tz"],
-    ["job add --timezone", "tz"],
+    ["timer add --timezone", "tz"],
     ["sync --timezone", "tz"],
     ["audit tail -l", "limit"],
     ["events --number", "limit"],
     ["explain --next", "limit"],
     ["explain --id", "timer"],
-    ["job next --number", "limit"],
+    ["timer next --number", "limit"],
     ["logs --number", "limit"],
     ["runtime shutdown --timeout", "drain"],
     ["server shutdown --timeout", "drain"],
@@ -57,10 +57,10 @@ test("options that were renamed work by their former names, and help does not sh
 });
 
 test("a wrong example is found", () => {
-  assert.throws(() => parsedCommand(["job", "lst"]), /a command of kron job/);
-  assert.throws(() => parsedCommand(["job", "list", "--stat", "dead"]), /an option of/);
-  assert.throws(() => parsedCommand(["job", "status"]), /Missing required argument/);
-  assert.is(parsedCommand(["job", "rm", "a"]), "kron job cancel");
+  assert.throws(() => parsedCommand(["timer", "lst"]), /a command of kron timer/);
+  assert.throws(() => parsedCommand(["timer", "list", "--stat", "dead"]), /an option of/);
+  assert.throws(() => parsedCommand(["timer", "status"]), /Missing required argument/);
+  assert.is(parsedCommand(["timer", "rm", "a"]), "kron timer cancel");
   assert.equal(shellWords("a 'b c' | kron \"d\" > e"), [
     ["a", "b c"],
     ["kron", "d"],
@@ -119,13 +119,13 @@ test("commands are in groups, and come before the options", () => {
 });
 
 test("kron help shows the help of any command", () => {
-  const expected = kron(["job", "add", "--help"]).stdout;
-  assert.match(expected, /^Usage: kron job add \[options\] <timer> \[command\.\.\.\]\n/);
-  assert.equal(kron(["help", "job", "add"]), { exitCode: 0, stdout: expected, stderr: "" });
+  const expected = kron(["timer", "add", "--help"]).stdout;
+  assert.match(expected, /^Usage: kron timer add \[options\] <timer> \[command\.\.\.\]\n/);
+  assert.equal(kron(["help", "timer", "add"]), { exitCode: 0, stdout: expected, stderr: "" });
   assert.equal(kron(["job", "help", "add"]).stdout, expected);
   assert.equal(kron(["help"]).stdout, kron(["--help"]).stdout);
-  assert.match(kron(["help", "top"]).stdout, /^Usage: kron tui\|top /);
-  const { exitCode, stderr } = kron(["help", "job", "lst"]);
+  assert.match(kron(["help", "top"]).stdout, /^Usage: kron tui /);
+  const { exitCode, stderr } = kron(["help", "timer", "lst"]);
   assert.is(exitCode, 2);
   assert.match(stderr, /Did you mean list\?/);
 });

@@ -86,7 +86,7 @@ test("all errors are reported with line and column, and nothing is changed", () 
   assert.match(refused.stdout, /^line 3, column 8: Expected 5 fields/m);
   assert.match(refused.stdout, /^line 4, column 1: .*Did you mean @daily/m);
   assert.match(refused.stderr, /3 problems .*nothing was changed\nhint: .*--skip-invalid/);
-  assert.is(kron(["job", "list", "--data-dir", at.dataDir]).exitCode, 3, "no directory was made");
+  assert.is(kron(["timer", "list", "--data-dir", at.dataDir]).exitCode, 3, "no directory was made");
   const json = kronJson(asked(at, at.file), 2);
   assert.equal((json.problems as object[]).length, 3);
   const rest = kron(asked(at, at.file, "--skip-invalid"));

@@ -167,10 +167,10 @@ test("commands use the directory of the installed service, and say so", async ()
     return command.stderr;
   };
   const elsewhere = scratchDirectory();
-  const add = ["job", "add", "backup", "--every", "1d", "--", "true"];
+  const add = ["timer", "add", "backup", "--every", "1d", "--", "true"];
   assert.match(await run(elsewhere, ...add), `note: using ${dataDir}, the directory of the service kron\n`);
   await run(directory, "sync");
-  const { timers } = kronJson(["job", "list", "--data-dir", dataDir]) as { timers: { id: string }[] };
+  const { timers } = kronJson(["timer", "list", "--data-dir", dataDir]) as { timers: { id: string }[] };
   assert.equal([timers.map(({ id }) => id), existsSync(join(elsewhere, ".kron"))], [["a", "backup"], false]);
   mkdirSync(join(elsewhere, ".kron"), { mode: 0o700 });
   assert.match(await run(elsewhere, ...add), /^note: using \S+\.kron; add --data-dir .* for the service kron$/m);

@@ -17,13 +17,13 @@ test("--version prints the version of the package", () => {
 test("--help shows every command, the exit codes and examples", () => {
   const { exitCode, stdout, stderr } = kron(["--help"]);
   assert.equal([exitCode, stderr], [0, ""]);
-  for (const word of ["job", "log", "doctor", "explain", "Exit codes: 0 ok", "Examples:", "--data-dir"]) {
+  for (const word of ["timer, job", "journal", "doctor", "explain", "Exit codes: 0 ok", "Examples:", "--data-dir"]) {
     assert.ok(stdout.includes(word), word);
   }
-  const job = kron(["job", "--help"]).stdout;
-  for (const word of ["list", "status", "history", "next"]) assert.ok(job.includes(word), word);
+  const timer = kron(["timer", "--help"]).stdout;
+  for (const word of ["list", "status", "history", "next"]) assert.ok(timer.includes(word), word);
   assert.match(
-    kron(["job", "history", "--help"]).stdout,
+    kron(["timer", "history", "--help"]).stdout,
     /--since <when>(.|\n)*Options of all commands:(.|\n)*--tz <zone>/,
   );
 });
@@ -31,48 +31,50 @@ test("--help shows every command, the exit codes and examples", () => {
 test("usage errors lead to exit code 2, with a suggestion", () => {
   const cases: [string[], RegExp][] = [
     [["jbo"], /^kron: Expected a command of kron, got "jbo"\nhint: Did you mean job\?\n$/],
-    [["job", "lst"], /a command of kron job, got "lst"\nhint: Did you mean list\?/],
-    [["job", "tirgger", "a"], /Did you mean trigger\?/],
-    [["job", "show", "a"], /Did you mean status\?/],
+    [["timer", "lst"], /a command of kron timer, got "lst"\nhint: Did you mean list\?/],
+    [["timer", "tirgger", "a"], /Did you mean trigger\?/],
+    [["timer", "show", "a"], /Did you mean status\?/],
     [["token", "delete", "a"], /Did you mean revoke\?/],
     [
       ["show", "a"],
-      /Did you mean `kron job status`, `kron runtime status`, `kron server status` or `kron store status`\?/,
+      /Did you mean `kron timer status`, `kron runtime status`, `kron server status` or `kron store status`\?/,
     ],
-    [["list"], /hint: Did you mean `kron job list`, `kron run list`, `kron task list` or `kron token list`\?\n$/],
-    [["rm", "a"], /hint: Did you mean `kron job cancel`\?\n$/],
+    [["list"], /hint: Did you mean `kron timer list`, `kron run list`, `kron task list` or `kron token list`\?\n$/],
+    [["rm", "a"], /hint: Did you mean `kron timer cancel`\?\n$/],
     [["-v"], /got -v\nhint: Did you mean -V\?\n$/],
     [["explain", "5", "4", "*", "*", "*"], /got 5\nhint: Put what belongs together in quotes\n$/],
-    [["job", "list", "all"], /got 1\nhint: `kron help job list` shows what there is\n$/],
+    [["timer", "list", "all"], /got 1\nhint: `kron help timer list` shows what there is\n$/],
     [["frobnicate"], /hint: `kron help` shows what there is/],
-    [["job", "list", "--jsno"], /an option of kron job list, got --jsno\nhint: Did you mean --json\?/],
-    [["job", "list", "--sate", "dead"], /got --sate\nhint: Did you mean --state\?/],
-    [["job", "list", "--wide"], /hint: `kron help job list` shows what there is/],
+    [["timer", "list", "--jsno"], /an option of kron timer list, got --jsno\nhint: Did you mean --json\?/],
+    [["timer", "list", "--sate", "dead"], /got --sate\nhint: Did you mean --state\?/],
+    [["timer", "list", "--wide"], /hint: `kron help timer list` shows what there is/],
     [
-      ["job", "list", "--state", "dead,pausd"],
+      ["timer", "list", "--state", "dead,pausd"],
       /--state to be one of scheduled, .*, got "pausd"\nhint: Did you mean paused\?/,
     ],
     [["run", "list", "--state", "runing"], /Did you mean running\?/],
     [["events", "--type", "run_faled"], /Did you mean RUN_FAILED\?/],
-    [["job", "add", "x", "--overlap", "skp"], /--overlap to be one of delay, .*\nhint: Did you mean skip\?/],
+    [["timer", "add", "x", "--overlap", "skp"], /--overlap to be one of delay, .*\nhint: Did you mean skip\?/],
     [["import", "--on-conflict", "replce"], /Did you mean replace\?/],
     [["explain", "* * * * *", "--dst", "vixi"], /Did you mean vixie\?/],
     [["supervise", "a.js", "--restart", "on-fail"], /--restart to be one of always, on-failure, never/],
     [["supervise", "a.js", "--port", "8080"], /got --port\nhint: Write options of another program after --/],
     [["supervise", "a.js", "--max-memory-restart=1G"], /hint: Write --max-memory\n/],
     [["start", "a.js"], /Did you mean `kron supervise a.js`\?/],
-    [["job", "add", "a", "--every", "1h", "pg_dump", "-Fc"], /got -Fc\nhint: .* after --/],
-    [["help", "job", "lst"], /Did you mean list\?/],
+    [["timer", "add", "a", "--every", "1h", "pg_dump", "-Fc"], /got -Fc\nhint: .* after --/],
+    [["help", "timer", "lst"], /Did you mean list\?/],
     [["help", "--foo"], /`kron help help` shows what there is/],
     [
-      ["job", "status"],
-      /^kron: Missing required argument "timer"\nhint: `kron help job status` shows what there is\n$/,
+      ["timer", "status"],
+      /^kron: Missing required argument "timer"\nhint: `kron help timer status` shows what there is\n$/,
     ],
-    [["job", "status", "a", "b"], /Too many arguments/],
-    [["job", "history", "a", "--limit"], /argument missing/],
-    [["job"], /Usage: kron job/],
+    [["timer", "status", "a", "b"], /Too many arguments/],
+    [["timer", "history", "a", "--limit"], /argument missing/],
+    [["job"], /Usage: kron timer /],
+    [["log"], /Usage: kron journal /],
+    [["job", "logs", "a"], /Did you mean `kron run logs`\?/],
     [[], /Usage: kron/],
-    [["job", "list", "--now", "soon"], /Expected --now to be an instant/],
+    [["timer", "list", "--now", "soon"], /Expected --now to be an instant/],
   ];
   for (const [args, expected] of cases) {
     const { exitCode, stdout, stderr } = kron(args);
@@ -82,7 +84,7 @@ test("usage errors lead to exit code 2, with a suggestion", () => {
 });
 
 test("usage errors are JSON when that is asked for", () => {
-  for (const args of [["jbo"], ["job", "list", "--sate", "dead"], ["job"], ["run", "list", "--state", "x"]]) {
+  for (const args of [["jbo"], ["timer", "list", "--sate", "dead"], ["job"], ["run", "list", "--state", "x"]]) {
     const { exitCode, stdout, stderr } = kron([...args, "--json"]);
     assert.equal([exitCode, stdout], [2, ""], args.join(" "));
     const told = JSON.parse(stderr) as { exitCode: number; error: { message: string } };

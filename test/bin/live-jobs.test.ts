@@ -29,31 +29,31 @@ function json(...args: readonly string[]): Record<string, unknown> {
 }
 
 function timer(id: string): Record<string, unknown> {
-  return json("job", "status", id).timer as Record<string, unknown>;
+  return json("timer", "status", id).timer as Record<string, unknown>;
 }
 
 test("pause and resume are durable, and idempotent", () => {
-  const { runtime: seen, dataDir: given, ...paused } = json("job", "pause", "quick");
-  assert.equal(paused, { version: 1, command: "job pause", timerId: "quick", changed: true });
+  const { runtime: seen, dataDir: given, ...paused } = json("timer", "pause", "quick");
+  assert.equal(paused, { version: 1, command: "timer pause", timerId: "quick", changed: true });
   assert.is(given, dataDir);
   const { state, pid, via } = seen as Record<string, unknown>;
   assert.equal([state, pid, via], ["running", runtime.child.pid, "socket"]);
   assert.is(timer("quick").state, "paused");
-  const again = kron(["job", "pause", "quick", ...at]);
+  const again = kron(["timer", "pause", "quick", ...at]);
   assert.equal([again.exitCode, again.stdout, again.stderr], [0, "quick: was paused already\n", ""]);
-  assert.is(json("job", "resume", "quick").changed, true);
-  assert.is(json("job", "resume", "quick").changed, false);
+  assert.is(json("timer", "resume", "quick").changed, true);
+  assert.is(json("timer", "resume", "quick").changed, false);
   assert.is(timer("quick").state, "scheduled");
 });
 
 test("trigger starts a run, and with --wait prints its end", () => {
-  const begun = json("job", "trigger", "quick");
+  const begun = json("timer", "trigger", "quick");
   assert.match(String(begun.runId), /^run_[0-9a-z]{10}$/);
   assert.equal([begun.timerId, begun.end], ["quick", null]);
-  const { end } = json("job", "trigger", "quick", "--wait", "--payload", '{"n":{"$int64":"5"}}');
+  const { end } = json("timer", "trigger", "quick", "--wait", "--payload", '{"n":{"$int64":"5"}}');
   const { outcome, result, isManual } = end as Record<string, unknown>;
   assert.equal([outcome, result, isManual], ["SUCCEEDED", { payload: { n: "5" } }, true]);
-  const said = kron(["job", "trigger", "quick", "--wait", ...at]);
+  const said = kron(["timer", "trigger", "quick", "--wait", ...at]);
   assert.match(said.stdout, /^quick: run_\w+ SUCCEEDED in .*: \{"payload":\{"own":true\}\}\n$/);
 });
 
@@ -64,14 +64,14 @@ test("trigger refuses contradictory options before any change", () => {
     [["quick", "--wait", "--timeout", "soon"], 2],
     [["quikc"], 3],
   ] as const) {
-    const result = kron(["job", "trigger", ...args, ...at]);
+    const result = kron(["timer", "trigger", ...args, ...at]);
     assert.equal([result.exitCode, result.stdout], [exitCode, ""], args.join(" "));
   }
-  assert.match(kron(["job", "trigger", "quikc", ...at]).stderr, /Did you mean "quick"\?/);
+  assert.match(kron(["timer", "trigger", "quikc", ...at]).stderr, /Did you mean "quick"\?/);
 });
 
 test("a wait ends at its deadline, and the run continues", () => {
-  const { exitCode, stderr } = kron(["job", "trigger", "endless", "--wait", "--timeout", "50ms", ...at]);
+  const { exitCode, stderr } = kron(["timer", "trigger", "endless", "--wait", "--timeout", "50ms", ...at]);
   assert.is(exitCode, 1);
   assert.match(stderr, /Expected run_\w+ to end within 50ms, but it has not\nhint: It continues/);
   assert.is(timer("endless").state, "running");
@@ -81,10 +81,10 @@ test("--wait continues when the runtime was killed and started again", async () 
   const own = join(scratchDirectory(), "data");
   const first = await startRuntime(own);
   const waiting = new KronProcess(["enqueue", "nobody", "--id", "lonely", "--wait", "--data-dir", own]);
-  await until(() => kron(["job", "status", "lonely", "--data-dir", own]).exitCode === 0, "the job is made");
+  await until(() => kron(["timer", "status", "lonely", "--data-dir", own]).exitCode === 0, "the job is made");
   await first.kill();
   const second = await startRuntime(own);
-  assert.is(kronJson(["job", "cancel", "lonely", "--data-dir", own]).changed, true);
+  assert.is(kronJson(["timer", "cancel", "lonely", "--data-dir", own]).changed, true);
   assert.is((await waiting.ended()).exitCode, 1);
   assert.is(waiting.stdout, "lonely: CANCELLED (cancelled)\n");
   await second.kill();
@@ -126,14 +126,14 @@ test("task list shows the processes of each task, and enqueue warns if there is 
   assert.match(stdout, /^TASK +PROCESSES +WAITING +RUNNING +RETRYING +FAILED\n/);
   assert.match(stdout, new RegExp(`^fail +pid ${runtime.child.pid} +0 +0 +0 +\\d+$`, "m"));
   assert.match(stdout, /^duoble +none +2 +0 +0 +0$/m);
-  kron(["job", "add", "later", "--after", "1h", "--task", "duoble", "--overlap", "allow", ...at]);
+  kron(["timer", "add", "later", "--after", "1h", "--task", "duoble", "--overlap", "allow", ...at]);
   // For some seconds after its start, a runtime waits for processes with the task.
-  const status = (): string => kron(["job", "status", "later", ...at]).stdout;
+  const status = (): string => kron(["timer", "status", "later", ...at]).stdout;
   await until(() => /^status: +orphaned \(no process has its task\)$/m.test(status()), "it is orphaned");
-  assert.match(kron(["job", "trigger", "later", ...at]).stderr, `note: the job is held back: ${why}. Did you`);
-  assert.is(json("job", "trigger", "later").heldBackBy, why);
+  assert.match(kron(["timer", "trigger", "later", ...at]).stderr, `note: the job is held back: ${why}. Did you`);
+  assert.is(json("timer", "trigger", "later").heldBackBy, why);
   assert.match(kron(["doctor", ...at]).stdout, new RegExp(`^ {2}later .* run_\\w+ +${why}$`, "m"));
-  kron(["job", "cancel", "later", ...at]);
+  kron(["timer", "cancel", "later", ...at]);
 });
 
 test("trigger and enqueue succeed if the runtime stops right after the change", async () => {
@@ -149,7 +149,7 @@ test("trigger and enqueue succeed if the runtime stops right after the change", 
     "task.list": stopped,
   });
   for (const [words, line] of [
-    [["job", "trigger", "t"], "t: run_1 waits its turn"],
+    [["timer", "trigger", "t"], "t: run_1 waits its turn"],
     [["enqueue", "double", "--id", "t"], "t: created"],
   ] as const) {
     const result = await kronAside([...words, "--data-dir", directory]);
@@ -164,7 +164,7 @@ test("enqueue without a runtime writes the job to the files, but cannot wait for
   assert.equal([made.exitCode, made.stdout], [0, "four: created\n"]);
   assert.match(made.stderr, /no Kron runtime is running in \S+; the job begins when one starts/);
   assert.is(kron(["enqueue", "double", "5", "--id", "four", ...elsewhere]).stdout, "four: unchanged\n");
-  const { timer: job } = kronJson(["job", "status", "four", ...elsewhere]);
+  const { timer: job } = kronJson(["timer", "status", "four", ...elsewhere]);
   assert.is((job as { payload: unknown }).payload, 4);
   const waiting = kron(["enqueue", "double", "4", "--wait", ...elsewhere]);
   assert.equal([waiting.exitCode, waiting.stdout], [4, ""]);
@@ -187,7 +187,7 @@ test("run list shows unfinished runs, and run cancel ends them", async () => {
   assert.match(short.stderr, new RegExp(`hint: Did you mean ${runId}\\?`));
   const { state } = json("run", "cancel", runId);
   assert.is(state, "stopping");
-  const newest = (): unknown => (json("job", "history", "endless").entries as Record<string, unknown>[])[0];
+  const newest = (): unknown => (json("timer", "history", "endless").entries as Record<string, unknown>[])[0];
   const { runId: ended, outcome, reason } = (await until(newest, "it has stopped")) as Record<string, unknown>;
   assert.equal([ended, outcome, reason], [runId, "CANCELLED", "requested"]);
   const { exitCode, stderr } = kron(["run", "cancel", runId, ...at]);
@@ -196,37 +196,37 @@ test("run list shows unfinished runs, and run cancel ends them", async () => {
 });
 
 test("retry begins the next attempt of a failed run", async () => {
-  const failed = kron(["job", "trigger", "flaky", "--wait", "--timeout", "300ms", ...at]);
+  const failed = kron(["timer", "trigger", "flaky", "--wait", "--timeout", "300ms", ...at]);
   assert.is(failed.exitCode, 1, "it waits an hour for its second attempt");
   assert.is(timer("flaky").state, "retrying");
-  const { runId, isNewRun } = json("job", "retry", "flaky");
+  const { runId, isNewRun } = json("timer", "retry", "flaky");
   assert.is(isNewRun, false);
-  const newest = (): unknown => (json("job", "history", "flaky").entries as Record<string, unknown>[])[0];
+  const newest = (): unknown => (json("timer", "history", "flaky").entries as Record<string, unknown>[])[0];
   const { runId: ended, outcome, attempts } = (await until(newest, "it has ended")) as Record<string, unknown>;
   assert.equal([ended, outcome, attempts], [runId, "SUCCEEDED", 2]);
-  assert.is(kron(["job", "retry", "flaky", ...at]).exitCode, 1);
+  assert.is(kron(["timer", "retry", "flaky", ...at]).exitCode, 1);
 });
 
 test("add creates a timer that runs a command, leaves it alone, changes it; rm ends it", () => {
-  const add = (...words: string[]) => json("job", "add", "shell", ...words);
+  const add = (...words: string[]) => json("timer", "add", "shell", ...words);
   const script = ["--", process.execPath, "-e", "process.stdout.write('hello')"];
-  const created = kron(["job", "add", "shell", "--every", "1h", "--retry", "1", ...at, "--json", ...script]);
+  const created = kron(["timer", "add", "shell", "--every", "1h", "--retry", "1", ...at, "--json", ...script]);
   const { action, via, nextRunAtMs } = JSON.parse(created.stdout) as Record<string, unknown>;
   assert.equal([action, via, typeof nextRunAtMs], ["created", "socket", "number"]);
   // An earlier name of the default.
   const retry = ["--retry", "1", "--no-retry-jitter"];
-  const again = kron(["job", "add", "shell", "--every", "1h", ...retry, ...at, ...script]);
+  const again = kron(["timer", "add", "shell", "--every", "1h", ...retry, ...at, ...script]);
   assert.match(again.stdout, /^shell: unchanged, due /);
-  const { end } = json("job", "trigger", "shell", "--wait");
+  const { end } = json("timer", "trigger", "shell", "--wait");
   assert.is((end as { outcome: string }).outcome, "SUCCEEDED");
   assert.is(add("--every", "2h", "--http", "http://127.0.0.1:9/").action, "updated");
-  const removed = kron(["job", "rm", "shell", ...at]);
+  const removed = kron(["timer", "rm", "shell", ...at]);
   assert.is(removed.stdout, "shell: cancelled\n");
   assert.is(timer("shell").state, "cancelled");
 });
 
 test("add says that a time is too long ago, with and without a runtime", () => {
-  const once = ["job", "add", "late", "--at", "2020-01-01T00:00:00Z", "--misfire", "skip"];
+  const once = ["timer", "add", "late", "--at", "2020-01-01T00:00:00Z", "--misfire", "skip"];
   for (const where of [at, ["--data-dir", scratchDirectory()]]) {
     const { stdout, stderr } = kron([...once, ...where, "--", process.execPath]);
     assert.equal(
@@ -239,7 +239,7 @@ test("add says that a time is too long ago, with and without a runtime", () => {
 test("add knows that a missed time is skipped", () => {
   const hourAgo = new Date(Date.now() - 3_600_000).toISOString();
   const { stdout } = kron([
-    "job",
+    "timer",
     "add",
     "skipped",
     "--at",
@@ -267,7 +267,7 @@ test("add says which option is wrong", () => {
     [["x", "--every", "1h", "--cwd", "/", "--http", "http://a/"], /Expected --cwd only together with command/],
     [[" ", "--every", "1h", "--", "true"], /timer id/],
   ] as const) {
-    const { exitCode, stderr } = kron(["job", "add", ...at, ...args]);
+    const { exitCode, stderr } = kron(["timer", "add", ...at, ...args]);
     assert.is(exitCode, 2, `${args.join(" ")}: ${stderr}`);
     assert.match(stderr, message);
   }

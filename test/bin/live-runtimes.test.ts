@@ -30,7 +30,7 @@ function json(...args: readonly string[]): Record<string, unknown> {
 }
 
 function timer(id: string): Record<string, unknown> {
-  return json("job", "status", id).timer as Record<string, unknown>;
+  return json("timer", "status", id).timer as Record<string, unknown>;
 }
 
 test("runtime status and doctor show the figures of the runtime", () => {
@@ -50,48 +50,48 @@ test("runtime status and doctor show the figures of the runtime", () => {
 });
 
 test("doctor names a task without a process", () => {
-  json("job", "add", "waits", "--after", "0s", "--task", "remind");
+  json("timer", "add", "waits", "--after", "0s", "--task", "remind");
   assert.match(kron(["doctor", ...at]).stdout, /\n {2}waits .*no process has the task "remind"\n/);
-  json("job", "cancel", "waits");
+  json("timer", "cancel", "waits");
 });
 
 test("lists are the same from the runtime and from the files", () => {
-  for (const id of ["ticker", "endless", "quick"]) json("job", "pause", id);
-  const live = json("job", "list") as { timers: object[]; runtime: object };
-  const files = json("job", "list", "--offline") as { timers: object[]; runtime: object };
+  for (const id of ["ticker", "endless", "quick"]) json("timer", "pause", id);
+  const live = json("timer", "list") as { timers: object[]; runtime: object };
+  const files = json("timer", "list", "--offline") as { timers: object[]; runtime: object };
   assert.equal(live.timers, files.timers);
   assert.equal({ ...live.runtime, via: "files" }, files.runtime);
   for (const command of [
-    ["job", "status", "flaky"],
-    ["job", "history", "quick"],
-    ["job", "next", "quick"],
+    ["timer", "status", "flaky"],
+    ["timer", "history", "quick"],
+    ["timer", "next", "quick"],
     ["run", "list"],
   ]) {
     const { runtime: _live, ...fromRuntime } = json(...command);
     const { runtime: _files, ...fromFiles } = json(...command, "--offline");
     assert.equal(fromRuntime, fromFiles, command.join(" "));
   }
-  for (const id of ["ticker", "endless", "quick"]) json("job", "resume", id);
-  assert.is((json("job", "list", "--state", "paused").timers as unknown[]).length, 0);
+  for (const id of ["ticker", "endless", "quick"]) json("timer", "resume", id);
+  assert.is((json("timer", "list", "--state", "paused").timers as unknown[]).length, 0);
 });
 
 test("lists come from the files if the directory was moved away from its runtime", async () => {
   const [before, now] = [join(scratchDirectory(), "before"), join(scratchDirectory(), "now")];
   const moved = await startRuntime(before);
   renameSync(before, now);
-  const { exitCode, stdout, stderr } = kron(["job", "list", "--data-dir", now]);
+  const { exitCode, stdout, stderr } = kron(["timer", "list", "--data-dir", now]);
   assert.is(exitCode, 0, stderr);
   assert.match(stdout, "ticker");
   assert.match(stderr, `got that of ${before}`);
   await moved.kill();
 });
 
-test("log compact is done by the runtime", () => {
-  const { via, asOfEntry, before, after } = json("log", "compact") as Record<string, Record<string, number>>;
+test("journal compact is done by the runtime", () => {
+  const { via, asOfEntry, before, after } = json("journal", "compact") as Record<string, Record<string, number>>;
   assert.is(via as unknown, "socket");
   assert.ok(Number(asOfEntry) > 0);
   assert.ok((after?.snapshotBytes ?? 0) > (before?.snapshotBytes ?? 0));
-  const locked = kron(["log", "compact", "--offline", ...at]);
+  const locked = kron(["journal", "compact", "--offline", ...at]);
   assert.equal([locked.exitCode, locked.stdout], [5, ""]);
 });
 
@@ -102,7 +102,7 @@ test("events shows new events until it is interrupted", async () => {
   const told = feed.line(/RUN_SUCCEEDED/).finally(() => {
     isTold = true;
   });
-  while (!isTold) await kronAside(["job", "trigger", "quick", ...at]);
+  while (!isTold) await kronAside(["timer", "trigger", "quick", ...at]);
   const event = JSON.parse(await told) as Record<string, unknown>;
   assert.equal([event.version, event.type, event.timerId], [1, "RUN_SUCCEEDED", "quick"]);
   await feed.kill();
@@ -116,8 +116,8 @@ test("events shows new events until it is interrupted", async () => {
 
 test("several commands at once get their answers", async () => {
   const commands = [
-    ["job", "list"],
-    ["job", "trigger", "quick", "--wait"],
+    ["timer", "list"],
+    ["timer", "trigger", "quick", "--wait"],
     ["runtime", "status"],
     ["run", "list"],
   ];
@@ -129,7 +129,7 @@ test("several commands at once get their answers", async () => {
 });
 
 test("shutdown names the runs that it cut short, and the process ends by itself", async () => {
-  json("job", "trigger", "endless");
+  json("timer", "trigger", "endless");
   const { exitCode, stdout, stderr } = await kronAside(["runtime", "shutdown", "--drain", "100ms", ...at]);
   assert.is(exitCode, 7, stderr);
   assert.match(
@@ -161,9 +161,9 @@ test("a socket with a client does not keep an idle process running", async () =>
 
 test("without a runtime, commands that need one say so and exit with 4", () => {
   for (const args of [
-    ["job", "retry", "quick"],
+    ["timer", "retry", "quick"],
     ...[
-      ["job", "trigger", "quick"],
+      ["timer", "trigger", "quick"],
       ["run", "cancel", "run_0000000001"],
     ],
     ...[
@@ -175,32 +175,32 @@ test("without a runtime, commands that need one say so and exit with 4", () => {
     assert.equal([exitCode, stdout], [4, ""], args.join(" "));
     assert.match(stderr, /^kron: No Kron runtime is running in .*\nhint: Start the application/);
   }
-  assert.is(kron(["job", "trigger", "quick", "--offline", ...at]).exitCode, 2);
+  assert.is(kron(["timer", "trigger", "quick", "--offline", ...at]).exitCode, 2);
 });
 
 test("without a runtime, a job can be paused, resumed and cancelled before the next start", () => {
-  json("job", "add", "bad", "--every", "1h", "--http", "http://127.0.0.1:9/");
-  const { changed, runtime } = json("job", "pause", "bad") as { changed: boolean; runtime: Record<string, unknown> };
+  json("timer", "add", "bad", "--every", "1h", "--http", "http://127.0.0.1:9/");
+  const { changed, runtime } = json("timer", "pause", "bad") as { changed: boolean; runtime: Record<string, unknown> };
   assert.equal([changed, runtime.state, runtime.pid, runtime.via], [true, "stopped", null, "files"]);
   assert.is(timer("bad").state, "paused");
-  assert.is(json("job", "pause", "bad").changed, false);
-  assert.is(kron(["job", "resume", "bad", ...at]).stdout, "bad: resumed\n");
+  assert.is(json("timer", "pause", "bad").changed, false);
+  assert.is(kron(["timer", "resume", "bad", ...at]).stdout, "bad: resumed\n");
   assert.is(timer("bad").state, "scheduled");
-  assert.is(kron(["job", "cancel", "bad", ...at]).stdout, "bad: cancelled\n");
+  assert.is(kron(["timer", "cancel", "bad", ...at]).stdout, "bad: cancelled\n");
   assert.is(timer("bad").state, "cancelled");
-  assert.is(kron(["job", "pause", "none", ...at]).exitCode, 3);
+  assert.is(kron(["timer", "pause", "none", ...at]).exitCode, 3);
   assert.equal(json("doctor").problems, []);
 });
 
 test("without a runtime, add changes the directory under its lock", () => {
-  const added = json("job", "add", "later", "--after", "5m", "--http", "http://127.0.0.1:9/");
+  const added = json("timer", "add", "later", "--after", "5m", "--http", "http://127.0.0.1:9/");
   assert.equal([added.action, added.via], ["created", "files"]);
-  assert.is(json("job", "add", "later", "--after", "5m", "--http", "http://127.0.0.1:9/").action, "updated");
-  assert.is(json("job", "add", "later", "--after", "9m", "--http", "http://127.0.0.1:9/").action, "updated");
+  assert.is(json("timer", "add", "later", "--after", "5m", "--http", "http://127.0.0.1:9/").action, "updated");
+  assert.is(json("timer", "add", "later", "--after", "9m", "--http", "http://127.0.0.1:9/").action, "updated");
   assert.is(timer("later").state, "scheduled");
-  const said = kron(["job", "add", "other", "--every", "1h", ...at, "--", "true"]);
+  const said = kron(["timer", "add", "other", "--every", "1h", ...at, "--", "true"]);
   assert.match(said.stderr, /^note: no Kron runtime is running in /);
-  const missing = kron(["job", "add", "other", "--every", "1h", "--module", "/srv/none.js", ...at]);
+  const missing = kron(["timer", "add", "other", "--every", "1h", "--module", "/srv/none.js", ...at]);
   assert.match(missing.stderr, /\nnote: there is no module \/srv\/none.js; the timer fails until it is there\n$/);
   assert.equal(json("doctor").problems, []);
 });
@@ -214,7 +214,7 @@ test("add with another payload keeps the due time of every schedule but after, w
       ["--every", "1h", "--overlap", "skip"],
       ["--cron", "0 0 1 1 *"],
     ].map((schedule, number) => {
-      const command = ["job", "add", `timer-${number}`, ...schedule, "--http", "http://127.0.0.1:9/"];
+      const command = ["timer", "add", `timer-${number}`, ...schedule, "--http", "http://127.0.0.1:9/"];
       const added = kronJson([...command, "--payload", String(payload), "--data-dir", directory]);
       return [added.nextRunAtMs, added.action === (payload === 1 ? "created" : "updated")];
     });

@@ -62,8 +62,8 @@ test("30,000 timers arrive whole, in pages, while jobs continue", async () => {
   await Promise.all([lister.close(), watcher.close()]);
 });
 
-test("kron job list shows all of them, once and sorted", async () => {
-  const { exitCode, stdout, stderr } = await kronAside(["job", "list", "--json", ...at]);
+test("kron timer list shows all of them, once and sorted", async () => {
+  const { exitCode, stdout, stderr } = await kronAside(["timer", "list", "--json", ...at]);
   assert.equal([exitCode, stderr], [0, ""]);
   const { timers, runtime: seen } = JSON.parse(stdout) as { timers: { id: string }[]; runtime: { via: string } };
   assert.is(seen.via, "socket");
@@ -105,7 +105,7 @@ test("the runtime of another directory is not asked", () => {
   symlinkSync(join(dataDir, "kron.sock"), join(copy, "kron.sock"));
   const status = kron(["runtime", "status", "--data-dir", copy]);
   assert.equal([status.exitCode === 0, status.stdout], [false, ""], status.stderr);
-  const { runtime: seen } = kronJson(["job", "status", "quick", "--offline", "--data-dir", copy]);
+  const { runtime: seen } = kronJson(["timer", "status", "quick", "--offline", "--data-dir", copy]);
   assert.is((seen as { via: string }).via, "files");
 });
 
@@ -115,7 +115,7 @@ test("a runtime that hangs is distinguished from a stopped one, and its files ar
     const status = kron(["runtime", "status", ...at]);
     assert.is(status.exitCode, 4);
     assert.match(status.stderr, new RegExp(`Process ${runtime.child.pid} uses .*, but does not answer`));
-    const { runtime: seen } = kronJson(["job", "status", "quick", ...at]);
+    const { runtime: seen } = kronJson(["timer", "status", "quick", ...at]);
     assert.equal(seen, { ...(seen as object), state: "running", pid: runtime.child.pid, via: "files" });
     const report = kronJson(["doctor", ...at]) as { runtime: { own: object }; notes: { code: string }[] };
     assert.is((report.runtime.own as { reachable: boolean }).reachable, false);
@@ -138,7 +138,7 @@ test("a runtime that is killed in the midst of an answer is a clear error", asyn
   assert.ok(isKronError(error, "KRON_DISCONNECTED"), String(error));
   await feed.kill();
   await client.close();
-  const { runtime: seen } = kronJson(["job", "status", "quick", ...at]);
+  const { runtime: seen } = kronJson(["timer", "status", "quick", ...at]);
   assert.equal([(seen as { state: string }).state, (seen as { via: string }).via], ["ended", "files"]);
 });
 

@@ -32,11 +32,11 @@ test("every command that reads files works beside a runtime that keeps writing",
     if (lastIndex > entries) round++;
     entries = lastIndex;
     for (const args of [
-      ["job", "list"],
-      ["job", "history", "busy"],
-      ["job", "next", "busy"],
-      ["log", "verify"],
-      ["log", "dump"],
+      ["timer", "list"],
+      ["timer", "history", "busy"],
+      ["timer", "next", "busy"],
+      ["journal", "verify"],
+      ["journal", "dump"],
     ]) {
       const { exitCode, stdout, stderr } = kron([...args, "--offline", "--data-dir", dataDir]);
       assert.equal([exitCode, stderr], [0, ""], args.join(" "));
@@ -54,7 +54,7 @@ test("the runtime is found, with its state", () => {
   );
   assert.is(endless?.why, "attempt 1 is running");
   assert.match(
-    kron(["job", "status", "endless", "--data-dir", dataDir]).stdout,
+    kron(["timer", "status", "endless", "--data-dir", dataDir]).stdout,
     /\nstatus: {6}running\n.*(\n.*)*attempt 1 running\n/,
   );
 });
@@ -70,11 +70,11 @@ test("every command that reads files works beside a runtime that writes checkpoi
     for (let round = 0; round < 3 || firstIndex === 1; round++) {
       for (const args of [
         ["doctor"],
-        ["job", "list"],
-        ["job", "history", "busy", "--limit", "1000"],
-        ["job", "status", "endless"],
-        ["log", "verify"],
-        ["log", "dump"],
+        ["timer", "list"],
+        ["timer", "history", "busy", "--limit", "1000"],
+        ["timer", "status", "endless"],
+        ["journal", "verify"],
+        ["journal", "dump"],
       ]) {
         const { exitCode, stdout, stderr } = kron([...args, "--offline", "--data-dir", directory]);
         assert.is(exitCode, 0, `${args.join(" ")}: ${stderr}${args[1] === "dump" ? "" : stdout}`);
@@ -87,8 +87,8 @@ test("every command that reads files works beside a runtime that writes checkpoi
   }
 });
 
-test("log repair does not touch a directory that a runtime holds", () => {
-  const { exitCode, stdout, stderr } = kron(["log", "repair", "--accept-loss", "--data-dir", dataDir]);
+test("journal repair does not touch a directory that a runtime holds", () => {
+  const { exitCode, stdout, stderr } = kron(["journal", "repair", "--accept-loss", "--data-dir", dataDir]);
   assert.equal([exitCode, stdout], [5, ""]);
   assert.match(stderr, new RegExp(`^kron: .* is already in use by process ${runtime?.pid}\nhint: `));
 });

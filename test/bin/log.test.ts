@@ -36,7 +36,7 @@ function copy(): string {
 }
 
 function dump(directory: string, ...args: string[]): DumpedEntry[] {
-  const { stdout } = kron(["log", "dump", "--data-dir", directory, ...args]);
+  const { stdout } = kron(["journal", "dump", "--data-dir", directory, ...args]);
   return stdout
     .split("\n")
     .filter((line) => line !== "")
@@ -55,19 +55,19 @@ function damage(directory: string): { index: number; last: number } {
   return { index: entry.index, last: entries.length };
 }
 
-test("log verify counts and says that all is well", () => {
-  const { exitCode, stdout } = kron(["log", "verify", "--data-dir", example]);
+test("journal verify counts and says that all is well", () => {
+  const { exitCode, stdout } = kron(["journal", "verify", "--data-dir", example]);
   assert.is(exitCode, 0);
   assert.match(
     stdout,
     /^segments: {2}1 \(1\.0 MiB\)\nentries: {3}\d+ \(1 to \d+\), \d+ records\nsynced: {4}up to entry \d+ at least\nsnapshot: {2}kron\.snapshot\.pages: as of entry \d+, \d+ values \(.*\), every checksum is good\nverdict: {3}clean, all checksums are correct\n$/,
   );
-  const { verdict, entries, lastIndex, uuid } = kronJson(["log", "verify", "--data-dir", example]);
+  const { verdict, entries, lastIndex, uuid } = kronJson(["journal", "verify", "--data-dir", example]);
   assert.equal([verdict, entries], [{ kind: "clean" }, lastIndex]);
   assert.match(uuid as string, /^[0-9a-f]{32}$/);
 });
 
-test("log dump prints one line an entry, with named fields", () => {
+test("journal dump prints one line an entry, with named fields", () => {
   const entries = dump(example);
   assert.equal(
     entries.map(({ index }) => index),
@@ -83,21 +83,21 @@ test("log dump prints one line an entry, with named fields", () => {
   assert.is((created as { definition: { schedule: { zone: string } } }).definition.schedule.zone, "Europe/Riga");
   const failed = entries.flatMap(({ records }) => records).find(({ kind }) => kind === "RUN_FAILED");
   assert.equal(Object.keys(failed ?? {}), ["kind", "run", "token", "tookUs", "retryAtMs", "nextAtMs", "error"]);
-  const raw = kron(["log", "dump", "--data-dir", example]).stdout;
+  const raw = kron(["journal", "dump", "--data-dir", example]).stdout;
   assert.not.match(raw, /[\u202e\u009b]/);
   assert.not.ok(raw.includes("\u001b"));
 });
 
-test("log dump --from, --to and --limit choose entries", () => {
+test("journal dump --from, --to and --limit choose entries", () => {
   const indexes = (...args: string[]): number[] => dump(example, ...args).map(({ index }) => index);
   assert.equal(indexes("--from", "3", "--to", "5"), [3, 4, 5]);
   assert.equal(indexes("--from", "4", "--limit", "2"), [4, 5]);
   assert.equal(indexes("--limit", "0"), []);
-  assert.is(kron(["log", "dump", "--data-dir", example, "--from", "-1"]).exitCode, 2);
+  assert.is(kron(["journal", "dump", "--data-dir", example, "--from", "-1"]).exitCode, 2);
 });
 
-test("log dump ends quietly when its reader goes away", async () => {
-  const child = spawn(process.execPath, [programPath, "log", "dump", "--data-dir", example]);
+test("journal dump ends quietly when its reader goes away", async () => {
+  const child = spawn(process.execPath, [programPath, "journal", "dump", "--data-dir", example]);
   let stderr = "";
   child.stderr.on("data", (chunk) => {
     stderr += String(chunk);
@@ -113,14 +113,14 @@ test("a damaged journal is refused, and the entries before the damage are shown"
   const { index, last } = damage(directory);
   const before = fingerprint(directory);
   const range = `entries ${index} to ${last}`;
-  const verified = kron(["log", "verify", "--data-dir", directory]);
+  const verified = kron(["journal", "verify", "--data-dir", directory]);
   assert.is(verified.exitCode, 6);
   assert.match(verified.stdout, new RegExp(`verdict: {3}DAMAGED: acknowledged ${range} cannot be read`));
-  assert.is((kronJson(["log", "verify", "--data-dir", directory], 6).verdict as { kind: string }).kind, "corrupt");
-  const dumped = kron(["log", "dump", "--data-dir", directory]);
+  assert.is((kronJson(["journal", "verify", "--data-dir", directory], 6).verdict as { kind: string }).kind, "corrupt");
+  const dumped = kron(["journal", "dump", "--data-dir", directory]);
   assert.equal([dumped.exitCode, dumped.stdout.split("\n").length], [6, index]);
   assert.match(dumped.stderr, /the dump ends before them/);
-  const listed = kron(["job", "list", "--data-dir", directory]);
+  const listed = kron(["timer", "list", "--data-dir", directory]);
   assert.is(listed.exitCode, 6);
   assert.match(listed.stdout, /^TIMER.*\nfixed /);
   assert.match(
@@ -133,22 +133,22 @@ test("a damaged journal is refused, and the entries before the damage are shown"
   assert.equal(fingerprint(directory), before);
 });
 
-test("log repair requires --accept-loss, then moves the damaged bytes to a file", () => {
+test("journal repair requires --accept-loss, then moves the damaged bytes to a file", () => {
   const directory = copy();
   rmSync(join(directory, "kron.snapshot.pages"));
   const { index, last } = damage(directory);
-  const asked = kron(["log", "repair", "--data-dir", directory]);
+  const asked = kron(["journal", "repair", "--data-dir", directory]);
   assert.is(asked.exitCode, 6);
   assert.match(asked.stdout, new RegExp(`damage: {4}entries ${index} to ${last}, .*\n.*\nnothing was changed\n$`));
   assert.match(asked.stderr, /hint: .* --accept-loss/);
-  const { outcome, setAside, lastIndex } = kronJson(["log", "repair", "--accept-loss", "--data-dir", directory]);
+  const { outcome, setAside, lastIndex } = kronJson(["journal", "repair", "--accept-loss", "--data-dir", directory]);
   assert.equal([outcome, lastIndex], ["repaired", index - 1]);
   for (const path of setAside as string[]) assert.ok(existsSync(path), path);
   assert.ok((setAside as string[]).length > 0);
   const examined = kron(["doctor", "--data-dir", directory]);
   assert.is(examined.exitCode, 0, examined.stdout);
   assert.match(examined.stdout, /set-aside: kron\.aof\.torn-\d+ holds bytes/);
-  const again = kron(["log", "repair", "--data-dir", directory]);
+  const again = kron(["journal", "repair", "--data-dir", directory]);
   assert.equal([again.exitCode, again.stdout], [0, "nothing to do: no confirmed changes are missing\n"]);
 });
 
@@ -158,15 +158,15 @@ test("all commands and a start skip damaged entries that the snapshot has, and s
   const said = /the journal is damaged at kron\.aof:\d+ \(.*\), but nothing there is needed/;
   const file = join(scratchDirectory(), "backup");
   for (const args of [
-    ["log", "repair", "--accept-loss"],
-    ["job", "list"],
+    ["journal", "repair", "--accept-loss"],
+    ["timer", "list"],
     ["backup", file],
   ]) {
     const { exitCode, stderr } = kron([...args, "--data-dir", directory]);
     assert.is(exitCode, 0, stderr);
     assert.match(stderr, said);
   }
-  const verified = kron(["log", "verify", "--data-dir", directory]);
+  const verified = kron(["journal", "verify", "--data-dir", directory]);
   assert.is(verified.exitCode, 6);
   assert.match(verified.stdout, /start: +possible, and nothing is lost/);
   const { problems, start } = kronJson(["doctor", "--data-dir", directory], 6);
@@ -183,7 +183,7 @@ test("all commands and a start skip damaged entries that the snapshot has, and s
   await started.shutdown();
   assert.match(String(warnings[0]), /^Damaged bytes in the journal were skipped/);
   // The start has made a new older snapshot, and dropped the damaged segment.
-  assert.is(kron(["log", "verify", "--data-dir", directory]).exitCode, 0);
+  assert.is(kron(["journal", "verify", "--data-dir", directory]).exitCode, 0);
   assert.ok(existsSync(join(directory, "kron.snapshot.pages.1")));
 });
 
@@ -198,7 +198,7 @@ test("an unfinished write at the end is not damage", () => {
     Math.ceil((entry.offset + entry.bytes) / 512) * 512 + 9,
   );
   writeFileSync(path, bytes);
-  const verified = kron(["log", "verify", "--data-dir", directory]);
+  const verified = kron(["journal", "verify", "--data-dir", directory]);
   assert.is(verified.exitCode, 0);
   assert.match(verified.stdout, /verdict: {3}correct up to an unfinished write at kron\.aof:\d+/);
   const examined = kron(["doctor", "--data-dir", directory]);

@@ -50,7 +50,7 @@ type Purpose = keyof typeof purposes;
 
 /** Commands that always read or change a whole directory, or are a runtime. */
 const heavy: ReadonlySet<string> = new Set([
-  ...["backup", "restore", "export", "import", "doctor", "log", "log-compact"],
+  ...["backup", "restore", "export", "import", "doctor", "journal", "journal-compact"],
   ...["runtime-start", "server-start", "supervise", "store", "store-place"],
 ]);
 
@@ -65,8 +65,8 @@ const expected: Readonly<Record<string, readonly Purpose[]>> = {
   sync: ["config", "zone", "ask", "views", "disk", "sync"],
   timers: ["ask", "zone", "views"],
   changes: ["ask", "zone", "views", "waiting"],
-  "job-add": ["ask", "zone", "schedules"],
-  "job-logs": ["ask", "zone", "views", "disk", "outputOfRuns", "waiting"],
+  "timer-add": ["ask", "zone", "schedules"],
+  "run-logs": ["ask", "zone", "views", "disk", "outputOfRuns", "waiting"],
   processes: ["ask", "zone", "waiting", "memory"],
   audit: ["auditLog", "disk", "outputOfRuns", "ask"],
   token: ["tokens", "disk", "zone", "waiting"],

@@ -24,10 +24,10 @@ test("the directories of this test have both generations and lack entry 1", () =
   }
 });
 
-test("job list, status, history and next read the snapshot, and change nothing", () => {
+test("timer list, status, history and next read the snapshot, and change nothing", () => {
   for (const directory of directories) {
     const before = fingerprint(directory);
-    const { timers } = kronJson(look(directory, "job", "list"));
+    const { timers } = kronJson(look(directory, "timer", "list"));
     assert.equal(
       (timers as { id: string; succeededCount: number }[]).map((timer) => [timer.id, timer.succeededCount]),
       [
@@ -36,14 +36,17 @@ test("job list, status, history and next read the snapshot, and change nothing",
         ["own", 10],
       ],
     );
-    const status = kronJson(look(directory, "job", "status", "flaky")).timer as { payload: string; lastError: object };
+    const status = kronJson(look(directory, "timer", "status", "flaky")).timer as {
+      payload: string;
+      lastError: object;
+    };
     assert.is(status.payload, "p".repeat(1_000));
     assert.is((status.lastError as { message: string }).message, "boom");
     const rows = (id: string): number =>
-      (kronJson(look(directory, "job", "history", id, "--limit", "100000")).entries as unknown[]).length;
+      (kronJson(look(directory, "timer", "history", id, "--limit", "100000")).entries as unknown[]).length;
     // The runtime keeps more than the default, which only its options say; `own` says itself what it keeps.
     assert.equal([rows("busy"), rows("own"), rows("flaky")], [busyRuns, 5, 10]);
-    assert.is(kron(look(directory, "job", "next", "busy")).exitCode, 0);
+    assert.is(kron(look(directory, "timer", "next", "busy")).exitCode, 0);
     assert.equal(fingerprint(directory), before);
   }
 });
@@ -58,7 +61,7 @@ test("with a damaged newest snapshot the older one and the journal give the same
     assert.is(digest(rebuilt.state), digest(whole.state));
     for (const { snapshot } of [whole, rebuilt]) await snapshot.file?.store.close();
     const before = fingerprint(copy);
-    const { exitCode, stdout, stderr } = kron(look(copy, "job", "history", "busy", "--limit", "2000"));
+    const { exitCode, stdout, stderr } = kron(look(copy, "timer", "history", "busy", "--limit", "2000"));
     assert.is(exitCode, 0);
     assert.is(stdout.split("\n").length, busyRuns + 2);
     assert.match(stderr, /^kron: the newest snapshot cannot be used \(.*\); this comes from the older snapshot/);
@@ -70,9 +73,9 @@ test("without a usable snapshot the missing entries are named, and the exit code
   for (const directory of directories) {
     const copy = copyOf(directory);
     rmSync(join(copy, snapshotName(copy)));
-    assert.is(kron(look(copy, "job", "list")).exitCode, 0, "the older one does");
+    assert.is(kron(look(copy, "timer", "list")).exitCode, 0, "the older one does");
     damageFile(join(copy, `${snapshotName(directory)}.1`));
-    const { exitCode, stdout, stderr } = kron(look(copy, "job", "list"));
+    const { exitCode, stdout, stderr } = kron(look(copy, "timer", "list"));
     assert.equal([exitCode, stdout], [6, ""]);
     assert.match(
       stderr,
@@ -86,7 +89,7 @@ test("a snapshot of another journal is refused", () => {
   const copy = copyOf(lmdb);
   for (const name of ["kron.snapshot", "kron.snapshot.1"]) rmSync(join(copy, name));
   cpSync(join(file, "kron.snapshot.pages"), join(copy, "kron.snapshot.pages"));
-  const { exitCode, stderr } = kron(look(copy, "job", "list"));
+  const { exitCode, stderr } = kron(look(copy, "timer", "list"));
   assert.is(exitCode, 6);
   assert.match(stderr, /Expected a snapshot of the journal [0-9a-f]{32}, got one of [0-9a-f]{32}/);
 });
@@ -99,7 +102,7 @@ test("a snapshot with an empty journal is sufficient", async () => {
     const { uuid, lastIndex } = reading;
     for (const name of nodeDisk.list(copy)) if (/aof|sync/.test(name)) rmSync(join(copy, name));
     createJournal(copy, nodeDisk, { uuid: uuid ?? new Uint8Array(16), firstIndex: lastIndex + 1 });
-    assert.is((kronJson(look(copy, "job", "list")).timers as unknown[]).length, 3);
+    assert.is((kronJson(look(copy, "timer", "list")).timers as unknown[]).length, 3);
   }
 });
 
@@ -111,7 +114,7 @@ test("if the journal begins too late, the state of the snapshot is shown, with e
     const { uuid, lastIndex } = reading;
     for (const name of nodeDisk.list(copy)) if (/aof|sync/.test(name)) rmSync(join(copy, name));
     createJournal(copy, nodeDisk, { uuid: uuid ?? new Uint8Array(16), firstIndex: lastIndex + 5 });
-    const { exitCode, stdout, stderr } = kron(look(copy, "job", "list"));
+    const { exitCode, stdout, stderr } = kron(look(copy, "timer", "list"));
     assert.is(exitCode, 6);
     assert.match(stdout, /^busy /m);
     const missing = `acknowledged entries ${lastIndex + 1} to ${lastIndex + 4} cannot be read`;

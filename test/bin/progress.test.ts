@@ -137,7 +137,7 @@ if (hasTmux()) {
 test("a pipe gets no progress, and output as JSON never has any", async () => {
   const dataDir = await exampleDirectory();
   for (const more of [[], ["--json", "--progress"]]) {
-    assert.is(kron(["log", "verify", "--data-dir", dataDir, ...more]).stderr, "");
+    assert.is(kron(["journal", "verify", "--data-dir", dataDir, ...more]).stderr, "");
   }
 });
 

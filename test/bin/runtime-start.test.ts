@@ -185,7 +185,7 @@ test("timers of other configurations and of applications are kept, and reported"
   await run.said(ready);
   run.child.kill("SIGTERM");
   assert.is((await run.ended()).exitCode, 0);
-  const { timers } = kronJson(["job", "list", "--data-dir", at.dataDir]) as { timers: { id: string }[] };
+  const { timers } = kronJson(["timer", "list", "--data-dir", at.dataDir]) as { timers: { id: string }[] };
   assert.equal(
     timers.map(({ id }) => id),
     ["mine", "taken"],

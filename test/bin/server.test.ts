@@ -40,7 +40,7 @@ test("start says where it listens and where its token is; commands and clients r
   const timer = { name: "mail", task: "send", every: "1h" };
   assert.is((await ask(port, "POST", "/v1/timers", { token, body: timer })).status, 200);
 
-  const list = await kronBeside(["job", "list", "--data-dir", dataDir]);
+  const list = await kronBeside(["timer", "list", "--data-dir", dataDir]);
   assert.match(list.stdout, /mail/);
   const status = await kronBeside(["server", "status", "--data-dir", dataDir]);
   assert.match(status.stdout, /node: +n7, leader\nhttp: +http:\/\/127\.0\.0\.1:\d+\n/);

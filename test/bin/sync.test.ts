@@ -31,7 +31,7 @@ function sync({ dataDir, file }: Place, ...more: string[]): Result {
 }
 
 const states = ({ dataDir }: Place): string[] =>
-  (kronJson(["job", "list", "--data-dir", dataDir]).timers as { id: string; state: string }[]).map(
+  (kronJson(["timer", "list", "--data-dir", dataDir]).timers as { id: string; state: string }[]).map(
     ({ id, state }) => `${id} ${state}`,
   );
 
@@ -69,17 +69,17 @@ test("config print reports all errors, in words and as JSON", () => {
   );
 });
 
-test("job add asks for another run of a one-shot, and a sync does not", () => {
+test("timer add asks for another run of a one-shot, and a sync does not", () => {
   const once = { after: "1h", http: "https://example.org/" };
   const at = place({ timers: { once } });
   const dueMs = (): number =>
-    (kronJson(["job", "list", "--data-dir", at.dataDir]).timers as [{ nextRunAtMs: number }])[0].nextRunAtMs;
+    (kronJson(["timer", "list", "--data-dir", at.dataDir]).timers as [{ nextRunAtMs: number }])[0].nextRunAtMs;
   sync(at);
   const declaredMs = dueMs();
   writeFileSync(at.file, JSON.stringify({ timers: { once: { ...once, retry: false } } }));
   assert.match(sync(at).stdout, /done: 1 .*update/);
   assert.is(dueMs(), declaredMs);
-  const add = ["job", "add", "once", "--after", "1h", "--http", once.http, "--data-dir", at.dataDir];
+  const add = ["timer", "add", "once", "--after", "1h", "--http", once.http, "--data-dir", at.dataDir];
   for (let call = 0; call < 2; call++) assert.is(kronJson(add).action, "updated");
   assert.ok(dueMs() > declaredMs);
 });

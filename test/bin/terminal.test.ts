@@ -177,7 +177,7 @@ else {
     await until(() => existsSync(join(dataDir, httpFileName)), "the server listens");
     const worker = inStoppedTerminal(["worker", "start", "tasks.mjs"], folder);
     const { exitCode, stderr } = await kronBeside([
-      "job",
+      "timer",
       "add",
       "once",
       "--after",

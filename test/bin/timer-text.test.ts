@@ -1,4 +1,4 @@
-/** What `kron job status` and `kron top` say of a timer. */
+/** What `kron timer status` and `kron top` say of a timer. */
 
 import * as assert from "uvu/assert";
 import { policyText, scheduleText, targetText } from "../../bin/commands/timer-text.ts";

@@ -369,7 +369,7 @@ test("a hundred thousand timers are imported, paused ones as paused", () => {
   );
   const { exitCode, stderr } = importText(dataDir, [head({ timers: 100_000 }), ...lines].join("\n"));
   assert.is(exitCode, 0, stderr);
-  const paused = kronJson(["job", "list", "--state", "paused", "--data-dir", dataDir]).timers as { id: string }[];
+  const paused = kronJson(["timer", "list", "--state", "paused", "--data-dir", dataDir]).timers as { id: string }[];
   assert.is(paused.length, 10_000);
   assert.ok(paused.every(({ id }) => id.endsWith("0")));
   assert.ok(readdirSync(dataDir).includes("kron.aof"));
@@ -417,20 +417,20 @@ test("secrets are left out of an export, which says so, and an import refuses th
   assert.equal(options(exportOf(copy, "--secrets")), options(whole.stdout));
 
   for (const args of [
-    ["job", "status", "request"],
-    ["job", "status", "command"],
-    ["job", "list", "--json"],
-    ["log", "dump"],
+    ["timer", "status", "request"],
+    ["timer", "status", "command"],
+    ["timer", "list", "--json"],
+    ["journal", "dump"],
   ]) {
     const shown = kron([...args, "--data-dir", dataDir]);
     assert.is(shown.exitCode, 0, shown.stderr);
     assert.not.match(shown.stdout, "hunter2");
   }
   assert.match(
-    kron(["job", "status", "request", "--data-dir", dataDir]).stdout,
+    kron(["timer", "status", "request", "--data-dir", dataDir]).stdout,
     /\ntarget: {6}POST https:\/\/example\.com\/\?token=\[redacted\]\n/,
   );
-  assert.match(kron(["log", "dump", "--data-dir", dataDir]).stdout, /\[redacted\]/);
+  assert.match(kron(["journal", "dump", "--data-dir", dataDir]).stdout, /\[redacted\]/);
 });
 
 test.run();

@@ -194,7 +194,7 @@ function explain(lie: Call<unknown, unknown> | undefined, calls: readonly Call<u
 
 /** The state of a node as of a checkpoint that is made for it, as the doctor reads it. */
 async function digestOf(node: ServerProcess): Promise<{ readonly appliedIndex: number; readonly digest: string }> {
-  await node.command("log", "compact");
+  await node.command("journal", "compact");
   const { problems, snapshots } = (await node.command("doctor")) as {
     readonly problems: readonly unknown[];
     readonly snapshots: readonly { readonly appliedIndex: number; readonly digest: string }[];

@@ -17,7 +17,7 @@ interface NodeList {
 }
 
 async function timersAt(node: ServerProcess): Promise<readonly (readonly string[])[]> {
-  return ((await node.command("job", "list")) as TimerList).timers.map(({ id, state }) => [id, state]);
+  return ((await node.command("timer", "list")) as TimerList).timers.map(({ id, state }) => [id, state]);
 }
 
 let leader: ServerProcess;
@@ -35,28 +35,30 @@ test.after(async () => {
 });
 
 test("a follower passes changes on to the leader, and sees them at once", async () => {
-  await follower.command("job", "add", "report", "--every", "1h", "--http", "http://127.0.0.1:1/");
+  await follower.command("timer", "add", "report", "--every", "1h", "--http", "http://127.0.0.1:1/");
   equal(await timersAt(follower), [["report", "scheduled"]]);
-  await other.command("job", "pause", "report");
+  await other.command("timer", "pause", "report");
   equal(await timersAt(other), [["report", "paused"]]);
-  const refused = await kronBeside(["job", "trigger", "raport", "--data-dir", follower.dataDir]);
+  const refused = await kronBeside(["timer", "trigger", "raport", "--data-dir", follower.dataDir]);
   is(refused.exitCode, 3);
   match(refused.stderr, /"raport" is not known[\s\S]*hint: .*"report"/);
 });
 
 test("a command starts in a directory that every node has, unless one is named", async () => {
-  const add = ["job", "add", "backup", "--every", "1h", "--data-dir", follower.dataDir];
+  const add = ["timer", "add", "backup", "--every", "1h", "--data-dir", follower.dataDir];
   const here = await kronBeside([...add, "--", "./backup.sh"]);
   is(here.exitCode, 0, here.stderr);
   match(here.stderr, /note: it starts in the working directory of the server/);
   const cwdOf = async (): Promise<unknown> => {
-    const { timer } = (await other.command("job", "status", "backup")) as { timer: { definition: { target: object } } };
+    const { timer } = (await other.command("timer", "status", "backup")) as {
+      timer: { definition: { target: object } };
+    };
     return "cwd" in timer.definition.target ? timer.definition.target.cwd : undefined;
   };
   is(await cwdOf(), null);
   is((await kronBeside([...add, "--cwd", "/", "--", "./bin/sh"])).stderr, "");
   is(await cwdOf(), "/");
-  await other.command("job", "cancel", "backup");
+  await other.command("timer", "cancel", "backup");
 });
 
 test("a follower shows data that only the leader has", async () => {
@@ -82,7 +84,7 @@ else
 
 test("a command waits for a new leader", async () => {
   await leader.kill();
-  await follower.command("job", "cancel", "report");
+  await follower.command("timer", "cancel", "report");
   equal(await timersAt(follower), [
     ["backup", "cancelled"],
     ["report", "cancelled"],

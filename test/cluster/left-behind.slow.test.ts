@@ -74,7 +74,7 @@ async function moveOn(name: string, away: ServerProcess): Promise<void> {
   await until(async () => {
     return (await nodesSeenBy(leader)).some(({ health }) => health === "silent") || undefined;
   }, "it is missed");
-  for (const node of others) await node.command("log", "compact");
+  for (const node of others) await node.command("journal", "compact");
 }
 
 /** The codes with which a node refuses to answer, until `signal` ends. */

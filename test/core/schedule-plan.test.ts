@@ -12,7 +12,7 @@ import { suite } from "../support/suite.ts";
 const test = suite("schedule-plan");
 const recurrences = new Recurrences(new Zones({ canonicalName: (zone) => zone, offsetMs: () => 0 }));
 
-/** Schedules timers in a state, as a runtime and `kron job add` do. */
+/** Schedules timers in a state, as a runtime and `kron timer add` do. */
 class Lab extends StateLab {
   plan(definition: TimerDefinition, payload?: unknown, askedAtMs = this.atMs) {
     const atMs = definition.schedule.kind === "at" ? 90_000 : undefined;

@@ -11,7 +11,7 @@ export interface PrintedTypes {
   readonly line: string | undefined;
 }
 
-/** By the path of the command, what the tables of a page say: `kron job pause`, `resume` are two of them. */
+/** By the path of the command, what the tables of a page say: `kron timer pause`, `resume` are two of them. */
 export function typesOfCommands(path: string): Map<string, PrintedTypes> {
   const types = new Map<string, PrintedTypes>();
   for (const [commands = "", json = "", line = ""] of [...tablesOf(path).values()].flat()) {

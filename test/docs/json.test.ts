@@ -21,8 +21,8 @@ const path = "docs/json.md";
 const page = readPage(path, readFileSync(repositoryPath(path), "utf8"));
 const types = typesOfCommands(path);
 // Changes of a timer that follow from their operations print the same.
-const changeTypes = types.get("kron job pause");
-if (changeTypes !== undefined) for (const { verb } of timerChanges) types.set(`kron job ${verb}`, changeTypes);
+const changeTypes = types.get("kron timer pause");
+if (changeTypes !== undefined) for (const { verb } of timerChanges) types.set(`kron timer ${verb}`, changeTypes);
 const outputs = new JsonOutputs(types);
 
 /** What continues and is for people, or prints a string of its own. */

@@ -133,7 +133,7 @@ test("retry() makes no run if the payload that died cannot be read, and says wha
   const error = await rig.settle(commands.retry("t", slotOf(rig, "t")).then(String, (thrown: unknown) => thrown));
   assert.ok(isKronError(error, "KRON_SNAPSHOT_CORRUPT"), String(error));
   assert.is(error.cause, damaged);
-  assert.match(error.hint ?? "", /`kron job trigger --payload …`/);
+  assert.match(error.hint ?? "", /`kron timer trigger --payload …`/);
   assert.is(rig.engine.data.runs.size, 0);
 });
 

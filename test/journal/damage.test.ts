@@ -161,7 +161,7 @@ test("the error of a damaged journal says where, which entries, and what to do",
   } catch (error) {
     ok(isKronError(error, "KRON_JOURNAL_CORRUPT"));
     if (!isKronError(error)) return;
-    ok(error.hint?.includes("kron log repair --accept-loss"));
+    ok(error.hint?.includes("kron journal repair --accept-loss"));
     const { segment, offset, firstIndex, lastIndex } = error.details as Record<string, unknown>;
     is(segment, "kron.aof.0000000000000001");
     is(offset, 1024);

@@ -14,7 +14,7 @@ const test = suite("postgres commands");
 let server: PostgresServer;
 
 function idsAt(store: string, ...more: readonly string[]): unknown[] {
-  const { timers } = kronJson(["job", "list", "--store", store, ...more]) as { timers: { id: string }[] };
+  const { timers } = kronJson(["timer", "list", "--store", store, ...more]) as { timers: { id: string }[] };
   return timers.map(({ id }) => id);
 }
 
@@ -27,7 +27,7 @@ else {
 
   test("without an application, commands read the store and change it", async () => {
     const store = `${server.url}?schema=alone`;
-    const missing = kron(["job", "list", "--store", store]);
+    const missing = kron(["timer", "list", "--store", store]);
     is(missing.exitCode, 1);
     match(missing.stderr, /no tables of Kron in the schema alone/);
     const first = make({ dataDir: undefined, store });
@@ -35,13 +35,13 @@ else {
     await first.schedule("later", { after: "1h" }, () => undefined);
     await first.shutdown();
     equal(idsAt(store), ["later"]);
-    is(kron(["job", "add", "nightly", "--cron", "0 3 * * *", "--store", store, "--", "true"]).exitCode, 0);
+    is(kron(["timer", "add", "nightly", "--cron", "0 3 * * *", "--store", store, "--", "true"]).exitCode, 0);
     equal(idsAt(store), ["later", "nightly"]);
     const checked = kron(["doctor", "--store", store.replace("postgres@", "postgres:secret@")]);
     is(checked.exitCode, 0);
     match(checked.stdout, /^store +postgres:\/\/postgres:\[redacted\]@.*schema=alone\nruntime +stopped, /);
-    is(kron(["job", "pause", "later", "--store", store]).exitCode, 0);
-    const triggered = kron(["job", "trigger", "later", "--store", store]);
+    is(kron(["timer", "pause", "later", "--store", store]).exitCode, 0);
+    const triggered = kron(["timer", "trigger", "later", "--store", store]);
     equal([triggered.exitCode, triggered.stderr.split("\n")[0]], [4, "kron: No process runs the timers of the store"]);
     const second = make({ dataDir: undefined, store });
     await second.start();
@@ -63,21 +63,21 @@ else {
       equal([verdict, (tenants as { verdict: string }[]).map((one) => one.verdict)], ["ok", ["ok", "ok"]]);
     };
     check();
-    match(kron(["log", "dump", "--store", store]).stderr, /about timers without a tenant; .* space 10, 11/);
+    match(kron(["journal", "dump", "--store", store]).stderr, /about timers without a tenant; .* space 10, 11/);
     match(kron(["export", "--store", `${store}&space=11`]).stdout, /acme/);
     const file = `${freshDirectory()}.backup`;
     const refused = kron(["backup", file, "--store", store]);
     is(refused.exitCode, 2);
     match(refused.stderr, /in spaces 0, 10, 11: .*\n.*pg_dump/);
     is(kron(["backup", file, "--store", `${store}&space=11`]).exitCode, 0);
-    is(kron(["job", "pause", "acme\u241ftick", "--store", store]).exitCode, 0);
+    is(kron(["timer", "pause", "acme\u241ftick", "--store", store]).exitCode, 0);
     // A run that has begun continues. If the application were killed meanwhile, the run would stay open.
-    const status = ["job", "status", "acme\u241ftick", "--store", store];
+    const status = ["timer", "status", "acme\u241ftick", "--store", store];
     await until(() => (kronJson(status).timer as { state: string }).state === "paused", "the last run has ended");
     await end(application);
     check();
     for (const change of ["resume", "pause"]) {
-      const { exitCode, stderr } = kron(["job", change, "acme\u241ftick", "--store", store]);
+      const { exitCode, stderr } = kron(["timer", change, "acme\u241ftick", "--store", store]);
       is(exitCode, 0, stderr);
     }
     const next = make({ dataDir: undefined, store });
@@ -154,7 +154,7 @@ else {
     const application = await startApplication(server.url, "waits", "1h");
     const store = `${server.url}?schema=waits`;
     is(kron(["enqueue", "greet", "--id", "hello", "--store", store]).exitCode, 0);
-    const { heldBackBy } = kronJson(["job", "status", "hello", "--store", store]);
+    const { heldBackBy } = kronJson(["timer", "status", "hello", "--store", store]);
     is(heldBackBy, 'no process has the task "greet"');
     const { pending, runtime } = kronJson(["doctor", "--store", store]) as {
       pending: { due: { timerId: string; why: string }[] };

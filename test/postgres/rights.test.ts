@@ -59,7 +59,7 @@ else {
     await pool.end();
     await kron.shutdown();
     match(command(["store", "status", "--store", url]).stdout, /^schema +left$/m);
-    match(command(["job", "history", "--store", url, timerId]).stdout, /SUCCEEDED/);
+    match(command(["timer", "history", "--store", url, timerId]).stdout, /SUCCEEDED/);
     await admin.close();
     await server.remove();
   });

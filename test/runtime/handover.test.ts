@@ -343,7 +343,7 @@ test("a process can shut down while it connects to another runtime", async () =>
   const { timerId } = await worker.enqueue("long");
   await until(() => run.context !== undefined, "it is under way");
   // By another process, so that the worker finds out when it connects again.
-  const { stdout } = await kronBeside(["job", "rm", "cancelled", "--data-dir", dataDir]);
+  const { stdout } = await kronBeside(["timer", "rm", "cancelled", "--data-dir", dataDir]);
   is(stdout, "cancelled: cancelled\n");
   await owner.kill();
   const next = make({ dataDir });

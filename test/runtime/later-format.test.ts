@@ -77,7 +77,14 @@ test("the format is raised only when every attached process reads it, and then a
   await runtime.shutdown();
 
   const snapshot = "kron.snapshot.pages";
-  const commands = ["doctor", "log verify", "log repair --accept-loss", "log compact", "backup FILE", "job list"];
+  const commands = [
+    "doctor",
+    "journal verify",
+    "journal repair --accept-loss",
+    "journal compact",
+    "backup FILE",
+    "timer list",
+  ];
   await checkRefused(dataDir, commands);
   const restored = kron(["restore", join(dataDir, snapshot), "--data-dir", join(scratchDirectory(), "data")]);
   match(restored.stderr, /hint: A later version/);
@@ -86,7 +93,7 @@ test("the format is raised only when every attached process reads it, and then a
   await checkRefused(damaged, []);
   const journalOnly = copyOf(dataDir);
   rmSync(join(journalOnly, snapshot));
-  await checkRefused(journalOnly, [...commands, "log dump"]);
+  await checkRefused(journalOnly, [...commands, "journal dump"]);
 });
 
 test("an older version takes a directory back while its format is not raised", async () => {
@@ -106,7 +113,7 @@ test("a record with a field more is refused in the same way, and is no damage", 
   opened.journal.propose(looseEntry(1, [Kind.RUNTIME_STARTED, "boot", 0, "new"]));
   await opened.journal.drain();
   await opened.journal.close();
-  await checkRefused(dataDir, ["doctor", "log repair --accept-loss", "job list"]);
+  await checkRefused(dataDir, ["doctor", "journal repair --accept-loss", "timer list"]);
 });
 
 if (postgresMissing === undefined) {

@@ -17,7 +17,7 @@ test("between two runs: occurrences that become due in between run when the app 
     await supervised.next(/due run_\w+ attempt 1/);
   }
   await supervised.stop();
-  const { entries } = kronJson(["job", "history", "due", "--data-dir", supervised.dataDir]) as { entries: Entry[] };
+  const { entries } = kronJson(["timer", "history", "due", "--data-dir", supervised.dataDir]) as { entries: Entry[] };
   // What is due while a run that was lost waits for its next attempt overlaps with it.
   const outcomes = new Set(["SUCCEEDED", "MISSED", "SKIPPED_OVERLAP"]);
   assert.equal(

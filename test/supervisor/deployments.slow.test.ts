@@ -179,7 +179,7 @@ test("SIGTERM to all processes lets runs finish, and SIGTERM to the app alone en
   supervised.signal("SIGTERM");
   await (await supervised.kron()).shutdown();
   assert.equal(await supervised.exited, { code: 0, signal: null });
-  const { stdout } = await kronBeside(["job", "history", "job", "--data-dir", supervised.dataDir]);
+  const { stdout } = await kronBeside(["timer", "history", "job", "--data-dir", supervised.dataDir]);
   assert.match(stdout, /SUCCEEDED/);
   assert.is(supervised.appPids.length, 2);
 });

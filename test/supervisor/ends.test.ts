@@ -73,7 +73,7 @@ test("a second SIGINT ends all processes at once, with 130, and running attempts
   assert.equal(await supervised.exited, { code: 130, signal: null });
   supervised.assertAllGone();
   supervised.assertSound();
-  const { runs } = kronJson(["job", "status", "job", "--data-dir", supervised.dataDir]) as {
+  const { runs } = kronJson(["timer", "status", "job", "--data-dir", supervised.dataDir]) as {
     runs: { state: string }[];
   };
   assert.is(runs[0]?.state, "retrying");
@@ -103,7 +103,7 @@ test("a deployment that deletes the data directory ends neither the app nor its 
   const at = ["--data-dir", supervised.dataDir];
   rmSync(supervised.dataDir, { recursive: true });
   assert.is(kron(["reload", ...at]).exitCode, 0);
-  assert.is(kron(["job", "trigger", "job", "--wait", ...at]).exitCode, 0);
+  assert.is(kron(["timer", "trigger", "job", "--wait", ...at]).exitCode, 0);
   await supervised.line(/written anew/);
   await supervised.stop();
   supervised.assertSound();

@@ -53,7 +53,7 @@ test("findEntry() finds the file of a name without extension, and of a folder", 
     ["server.mjs", "a/dist/main.js", "b/index.js", "c"].map((name) => join(folder, name)),
   );
   assert.match(await hintOf(() => checkIsFile(join(folder, "c"))), "or kron supervise npm start");
-  assert.match(await hintOf(() => findEntry(join(folder, "job.py"))), "kron job add");
+  assert.match(await hintOf(() => findEntry(join(folder, "job.py"))), "kron timer add");
 });
 
 test("findEntry() refuses an ecosystem file, and gives the commands for its apps without their secrets", async () => {

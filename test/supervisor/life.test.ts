@@ -16,7 +16,7 @@ test("callbacks run in the app, and the command line is answered by the supervis
   const succeeded = nextEvent(attached, "RUN_SUCCEEDED");
   await attached.trigger("job");
   assert.is((await succeeded).result, supervised.appPid);
-  const listed = kronJson(["job", "list", "--data-dir", supervised.dataDir]) as { timers: { id: string }[] };
+  const listed = kronJson(["timer", "list", "--data-dir", supervised.dataDir]) as { timers: { id: string }[] };
   assert.equal(
     listed.timers.map(({ id }) => id),
     ["job", "short"],
@@ -150,7 +150,7 @@ interface Status {
 }
 
 function historyOf({ dataDir }: Supervised, timer: string): readonly { readonly outcome: string }[] {
-  const { entries } = kronJson(["job", "history", timer, "--data-dir", dataDir]) as {
+  const { entries } = kronJson(["timer", "history", timer, "--data-dir", dataDir]) as {
     entries?: readonly { readonly outcome: string }[];
   };
   return entries ?? [];

@@ -26,7 +26,7 @@ test("a reload under load loses no run and doubles none", async () => {
   const runIds = noted.map(([, runId]) => runId);
   assert.is(new Set(runIds).size, runIds.length, "no run began twice");
   assert.ok(noted.every(([, , attempt]) => attempt === "1"));
-  const args = ["job", "history", "busy", "--limit", "100000", "--data-dir", supervised.dataDir];
+  const args = ["timer", "history", "busy", "--limit", "100000", "--data-dir", supervised.dataDir];
   const { entries } = kronJson(args) as { entries: { outcome: string; runId?: string; attempts: number }[] };
   const ran = entries.filter(({ outcome }) => outcome === "SUCCEEDED").map(({ runId }) => runId);
   assert.equal(new Set(ran), new Set(runIds), "what ran is what is on record");

@@ -63,7 +63,7 @@ test("killed between the end of a run and its record: the run has one outcome af
 
 test("killed before it has recorded an end: the app leaves the end to the next supervisor", async () => {
   const supervised = await Supervised.ready("drain");
-  kronJson(["job", "trigger", "job", "--payload", '{"what":"pause"}', "--data-dir", supervised.dataDir]);
+  kronJson(["timer", "trigger", "job", "--payload", '{"what":"pause"}', "--data-dir", supervised.dataDir]);
   await supervised.line(/pause .* attempt 1/);
   supervised.signal("SIGSTOP");
   process.kill(supervised.appPid, "SIGUSR2");
@@ -97,7 +97,7 @@ async function accountFor(killed: Supervised, lostCount: number): Promise<void> 
   if (lostCount > 0) await again.line(/attempt 2/);
   await again.stop();
   again.assertSound();
-  const { entries } = kronJson(["job", "history", "job", "--data-dir", again.dataDir]) as { entries: Entry[] };
+  const { entries } = kronJson(["timer", "history", "job", "--data-dir", again.dataDir]) as { entries: Entry[] };
   assert.is(entries.length, lostCount);
   for (const { outcome, failures } of entries) assert.equal([outcome, failures[0]?.outcome], ["SUCCEEDED", "LOST"]);
 }

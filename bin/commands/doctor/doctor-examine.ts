@@ -234,7 +234,7 @@ function reportSkipped(skipped: Skipped | undefined, isSpareLost: boolean, repor
   else
     report.problem(
       "spare-damaged",
-      `${message}. Only the newest snapshot has these entries now; \`kron log compact\` makes a second copy`,
+      `${message}. Only the newest snapshot has these entries now; \`kron journal compact\` makes a second copy`,
     );
 }
 

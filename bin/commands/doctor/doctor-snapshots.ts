@@ -39,7 +39,7 @@ export async function reportSnapshots(findings: SnapshotFindings, report: Report
     }
     const isApart = snapshot.generation === "older" && snapshot.meta !== undefined && !connects(snapshot.meta, found);
     if (isApart && snapshot.error === undefined) {
-      const message = `${name} is as of entry ${snapshot.meta?.appliedIndex}, but the journal begins at ${found.firstIndex}; \`kron log compact\` creates it again`;
+      const message = `${name} is as of entry ${snapshot.meta?.appliedIndex}, but the journal begins at ${found.firstIndex}; \`kron journal compact\` creates it again`;
       report.note("older-snapshot-apart", message);
     }
   }
@@ -88,7 +88,7 @@ function reportUnusable({ path, generation, error }: ExaminedSnapshot, start: St
   const fault = isKronError(error, "KRON_SNAPSHOT_FOREIGN") ? "foreign" : "damaged";
   const what = `${basename(path)} cannot be used: ${messageOf(error)}`;
   const isOlder = generation === "older";
-  const wayOut = isOlder ? "`kron log compact` creates it again" : startText(start);
+  const wayOut = isOlder ? "`kron journal compact` creates it again" : startText(start);
   report.problem(`${isOlder ? "older-snapshot" : "snapshot"}-${fault}`, `${what}; ${wayOut}`);
 }
 
@@ -102,8 +102,8 @@ function startText(start: Start): string {
 }
 
 function historyWayOut({ generation }: ExaminedSnapshot): string {
-  if (generation === "older") return "`kron log compact` creates it again";
-  return "no timers are lost; stop the runtime and run `kron log compact`, which restores what the older snapshot and the journal still hold";
+  if (generation === "older") return "`kron journal compact` creates it again";
+  return "no timers are lost; stop the runtime and run `kron journal compact`, which restores what the older snapshot and the journal still hold";
 }
 
 function reportMissing({ found, snapshots, start }: SnapshotFindings, report: Report): void {

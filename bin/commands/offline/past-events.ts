@@ -61,7 +61,7 @@ export async function pastEvents(
 function tellMissing({ output }: CommandContext, firstIndex: number, lastIndex: number): void {
   if (output.options.isJson) output.jsonLine(eventJson({ type: "DROPPED", event: { firstIndex, lastIndex } }));
   output.message(
-    `note: the journal no longer holds entries ${firstIndex} to ${lastIndex}, so their events are missing; \`kron job history\` shows how runs ended`,
+    `note: the journal no longer holds entries ${firstIndex} to ${lastIndex}, so their events are missing; \`kron timer history\` shows how runs ended`,
   );
 }
 

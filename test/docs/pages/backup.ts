@@ -6,7 +6,7 @@ import type { PageSetup } from "../page-setup.ts";
 export const setup: PageSetup = {
   async setUp(scratch) {
     for (const path of ["/var/lib/app/.kron", "old"]) {
-      await scratch.run(`mkdir -p /backups/ && kron job add nightly --cron "30 3 * * *" --data-dir ${path} -- true`);
+      await scratch.run(`mkdir -p /backups/ && kron timer add nightly --cron "30 3 * * *" --data-dir ${path} -- true`);
     }
   },
   before: {

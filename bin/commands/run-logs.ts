@@ -1,5 +1,5 @@
 /**
- * `kron job logs <timer>`: prints the output of a run, from the files.
+ * `kron run logs <timer>`: prints the output of a run, from the files.
  *
  * With `-f` it continues until the run has ended. Without a runtime only the journal shows that. The longer it takes to read the journal,
  * the less often it is read.
@@ -33,7 +33,7 @@ const pauseShare = 20;
 const waitMs = 300;
 
 /** Prints the output of the requested run, otherwise of the newest one with output. */
-export async function jobLogs(
+export async function runLogs(
   context: CommandContext,
   id: string,
   { run, follow = false }: Options<"run", "follow">,

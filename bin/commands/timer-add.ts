@@ -1,4 +1,4 @@
-/** `kron job add <timer>`: creates or changes a timer. Its arguments become options of `schedule()`, which checks them. */
+/** `kron timer add <timer>`: creates or changes a timer. Its arguments become options of `schedule()`, which checks them. */
 
 import { resolve } from "node:path";
 import { pathToFileURL } from "node:url";
@@ -23,7 +23,7 @@ const clusterNote =
   "note: it starts in the working directory of the server that is the leader; use --cwd for a directory that all nodes have";
 
 /** Adds the timer. Rejects with errors in its options, and as the start of a runtime does. */
-export async function jobAdd(
+export async function timerAdd(
   context: CommandContext,
   id: string,
   words: readonly string[],
@@ -80,7 +80,7 @@ async function hasOtherNodes(client: Caller): Promise<boolean> {
   }
 }
 
-/** Options of `kron job add`, as commander returns them. */
+/** Options of `kron timer add`, as commander returns them. */
 export interface AddOptions extends Readonly<Partial<Record<TextOption, string>>> {
   readonly retryJitter?: boolean;
   readonly header?: readonly string[];
@@ -173,7 +173,7 @@ function targetOf(options: AddOptions, words: readonly string[]): RawOptions {
     throw new CommandError(
       ExitCode.USAGE,
       "Expected exactly one of --module, --http, --task and a command to say what is executed",
-      "Write the command last, after --: kron job add backup --every 1h -- ./backup.sh",
+      "Write the command last, after --: kron timer add backup --every 1h -- ./backup.sh",
     );
   }
   return {

@@ -1,4 +1,4 @@
-/** `kron log verify`, `dump` and `repair`: commands for the journal itself. */
+/** `kron journal verify`, `dump` and `repair`: commands for the journal itself. */
 
 import { basename } from "node:path";
 import { decodeDefinition } from "../../src/core/definition.ts";
@@ -28,7 +28,7 @@ import { checkDirectory, checkThere } from "./offline/directory-checks.ts";
 import { retriedBesideWriter } from "./offline/offline.ts";
 
 /** Checks every frame and value, and whether all acknowledged entries exist. */
-export async function logVerify(context: CommandContext): Promise<ExitCodeValue> {
+export async function journalVerify(context: CommandContext): Promise<ExitCodeValue> {
   const { dataDir, output } = context;
   checkDirectory(dataDir);
   const { reading, records, snapshots, start } = await retriedBesideWriter(() => verify(context), isStale);
@@ -88,7 +88,7 @@ const triesMax = 20;
 class Enough extends Error {}
 
 /** Prints the entries from `from` to `to` as lines of JSON, with the names of their fields. */
-export async function logDump(
+export async function journalDump(
   context: CommandContext,
   options: Options<"from" | "to" | "limit">,
 ): Promise<ExitCodeValue> {
@@ -175,7 +175,7 @@ interface Lost {
  * Cuts a damaged journal before the damage, with `--accept-loss`. Without it, prints what would be lost. Rejects with `KRON_DIR_LOCKED`, or
  * if the snapshot cannot be used either.
  */
-export async function logRepair(
+export async function journalRepair(
   context: CommandContext,
   { acceptLoss = false }: Options<never, "acceptLoss">,
 ): Promise<ExitCodeValue> {
@@ -192,7 +192,7 @@ export async function logRepair(
   const facts = { outcome, damage, skipped, lost: lost ?? null, snapshotIndex: base?.index ?? 0, lastIndex, setAside };
   answer(context, facts, () => printRepair(context, report, lost));
   if (outcome !== "loss not accepted") return ExitCode.OK;
-  output.message("hint: restore a backup, or delete the damaged entries with `kron log repair --accept-loss`");
+  output.message("hint: restore a backup, or delete the damaged entries with `kron journal repair --accept-loss`");
   return ExitCode.PROBLEMS;
 }
 

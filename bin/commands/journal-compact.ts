@@ -1,5 +1,5 @@
 /**
- * `kron log compact`: writes both generations of the snapshot, and drops the segments that they replace. The runtime does this. Without
+ * `kron journal compact`: writes both generations of the snapshot, and drops the segments that they replace. The runtime does this. Without
  * one, this process does it with the lock of the directory, and runs no timers.
  */
 
@@ -29,7 +29,7 @@ interface Compacted {
 }
 
 /** Prints the saved space. Rejects with `KRON_DIR_LOCKED`, and as the start of a runtime does. */
-export async function logCompact(context: CommandContext): Promise<void> {
+export async function journalCompact(context: CommandContext): Promise<void> {
   const { dataDir, output, progress } = context;
   checkDirectory(dataDir);
   const byRuntime = await askLive(context, ({ client }): Promise<Compacted> => {

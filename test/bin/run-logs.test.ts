@@ -1,4 +1,4 @@
-/** `kron job logs`, over directories that real runtimes have written, and beside one that is at work. */
+/** `kron run logs`, over directories that real runtimes have written, and beside one that is at work. */
 
 import { spawn } from "node:child_process";
 import { appendFileSync, mkdirSync, rmSync, writeFileSync } from "node:fs";
@@ -15,7 +15,7 @@ import { suite } from "../support/suite.ts";
 import { exampleDirectory, kron, programPath } from "./command-line.ts";
 import { plainOutput } from "./plain-output.ts";
 
-const test = suite("job logs");
+const test = suite("run logs");
 const attemptLine = /^--- run_[0-9a-z]{10}, attempt 1, 20\d\d-\d\d-\d\d \d\d:\d\d:\d\d UTC$/;
 
 test.after(removeDirectories);
@@ -38,19 +38,19 @@ async function commandDirectory(command: string): Promise<{ dataDir: string; run
 
 test("the newest run is shown, or the one asked for; output on one stream, the rest on the other", async () => {
   const { dataDir, runIds } = await commandDirectory('printf "%s\\000\\033[31mred" $KRON_RUN_ID');
-  const newest = kron(["job", "logs", "Sends:mail", "--data-dir", dataDir]);
+  const newest = kron(["run", "logs", "Sends:mail", "--data-dir", dataDir]);
   assert.is(newest.stdout, `${runIds[1]}\u0000\u001b[31mred`);
   assert.match(newest.stderr.trim(), attemptLine);
   assert.is(newest.exitCode, 0);
-  const first = kron(["job", "logs", "Sends:mail", "--run", runIds[0] ?? "", "--data-dir", dataDir]);
+  const first = kron(["run", "logs", "Sends:mail", "--run", runIds[0] ?? "", "--data-dir", dataDir]);
   assert.is(first.stdout, `${runIds[0]}\u0000\u001b[31mred`);
-  const followed = kron(["job", "logs", "Sends:mail", "-f", "--data-dir", dataDir]);
+  const followed = kron(["run", "logs", "Sends:mail", "-f", "--data-dir", dataDir]);
   assert.equal([followed.stdout, followed.exitCode], [newest.stdout, 0]);
 });
 
 test("lines of JSON name the run and the attempt", async () => {
   const { dataDir, runIds } = await commandDirectory("echo one; printf '\\033two'");
-  const { stdout } = kron(["job", "logs", "Sends:mail", "--json", "--data-dir", dataDir]);
+  const { stdout } = kron(["run", "logs", "Sends:mail", "--json", "--data-dir", dataDir]);
   const lines = stdout
     .trim()
     .split("\n")
@@ -67,28 +67,28 @@ test("lines of JSON name the run and the attempt", async () => {
 
 test("a timer without output, an unknown one, and an unknown run", async () => {
   const dataDir = await exampleDirectory();
-  const none = kron(["job", "logs", "fixed", "--data-dir", dataDir]);
+  const none = kron(["run", "logs", "fixed", "--data-dir", dataDir]);
   assert.equal(
     [none.exitCode, none.stdout],
     [0, "(there is no output; callbacks print to the output of the application, see `kron logs`)\n"],
   );
-  const unknown = kron(["job", "logs", "fixd", "--data-dir", dataDir]);
+  const unknown = kron(["run", "logs", "fixd", "--data-dir", dataDir]);
   assert.is(unknown.exitCode, 3);
   assert.match(unknown.stderr, /Did you mean "fixed"\?/);
-  assert.is(kron(["job", "logs", "fixd", "-f", "--data-dir", dataDir]).exitCode, 3);
-  const run = kron(["job", "logs", "fixed", "--run", "run_0000000001", "--data-dir", dataDir]);
+  assert.is(kron(["run", "logs", "fixd", "-f", "--data-dir", dataDir]).exitCode, 3);
+  const run = kron(["run", "logs", "fixed", "--run", "run_0000000001", "--data-dir", dataDir]);
   assert.is(run.exitCode, 3);
   assert.match(run.stderr, /There is no output of run_0000000001/);
-  const wrong = kron(["job", "logs", "fixed", "--run", "../../x", "--data-dir", dataDir]);
+  const wrong = kron(["run", "logs", "fixed", "--run", "../../x", "--data-dir", dataDir]);
   assert.is(wrong.exitCode, 2);
-  assert.is(kron(["job", "logs", "fixed", "--data-dir", join(dataDir, "nowhere")]).exitCode, 3);
+  assert.is(kron(["run", "logs", "fixed", "--data-dir", join(dataDir, "nowhere")]).exitCode, 3);
 });
 
 test("a command that prints nothing is not told about callbacks", async () => {
   const { dataDir } = await commandDirectory("true");
-  assert.is(kron(["job", "logs", "Sends:mail", "--data-dir", dataDir]).stdout, "(no run has printed anything)\n");
+  assert.is(kron(["run", "logs", "Sends:mail", "--data-dir", dataDir]).stdout, "(no run has printed anything)\n");
   // Someone who has imported a crontab types the name of the program.
-  assert.match(kron(["job", "logs", "mail", "--data-dir", dataDir]).stderr, /Did you mean "Sends:mail"\?/);
+  assert.match(kron(["run", "logs", "mail", "--data-dir", dataDir]).stderr, /Did you mean "Sends:mail"\?/);
 });
 
 test("output of a removed timer is still shown", async () => {
@@ -96,7 +96,7 @@ test("output of a removed timer is still shown", async () => {
   const path = runLogPath(dataDir, "forgotten", "run_0000000001");
   mkdirSync(dirname(path), { recursive: true });
   writeFileSync(path, "kept\n");
-  assert.is(kron(["job", "logs", "forgotten", "--data-dir", dataDir]).stdout, "kept\n");
+  assert.is(kron(["run", "logs", "forgotten", "--data-dir", dataDir]).stdout, "kept\n");
   rmSync(join(dataDir, "logs"), { recursive: true });
 });
 
@@ -107,7 +107,7 @@ test("-f shows new output, of all attempts, until the run is over", async () => 
   await runtime.start();
   const text = `echo "begun $KRON_ATTEMPT"; while [ ! -e "${gate}" ]; do sleep 0.05; done; echo over; exit $((2 - KRON_ATTEMPT))`;
   await runtime.schedule("t", { after: "1h", command: text, shell: true, retry: { base: 1 } });
-  const follower = spawn(process.execPath, [programPath, "job", "logs", "t", "-f", "--data-dir", dataDir], {
+  const follower = spawn(process.execPath, [programPath, "run", "logs", "t", "-f", "--data-dir", dataDir], {
     env: { ...process.env, TZ: "UTC" },
   });
   let [printed, told] = ["", ""];
@@ -233,7 +233,7 @@ test("a mark of a distant time is shown without it", async () => {
   mkdirSync(dirname(path), { recursive: true });
   writeFileSync(path, encodeMark({ kind: "attempt", attempt: 1, atMs: Number.MAX_SAFE_INTEGER }));
   appendFileSync(path, encodeMark({ kind: "cut", bytesMax: 9 }));
-  const { exitCode, stderr } = kron(["job", "logs", "strange", "--data-dir", dataDir]);
+  const { exitCode, stderr } = kron(["run", "logs", "strange", "--data-dir", dataDir]);
   assert.is(exitCode, 0);
   assert.is(stderr, "--- run_0000000001, attempt 1, ?\n--- output cut at 9 bytes\n");
   rmSync(join(dataDir, "logs"), { recursive: true });
