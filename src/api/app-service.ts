@@ -227,7 +227,7 @@ export class AppService {
   #noteProcesses(): void {
     const { engine, onProcesses } = this.#options;
     // When this process ends, it leaves their runs to the next one.
-    if (engine.state !== "running") return;
+    if (!engine.isInService) return;
     const working = [...this.#connections.values()].filter(({ isReady, remote }) => isReady || remote.activeCount > 0);
     const names = [...new Set([...working.map(({ request }) => request.name), ...engine.claimants])];
     onProcesses?.(names);

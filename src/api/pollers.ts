@@ -93,9 +93,9 @@ export class Pollers {
 
   #wait(poll: Poll): void {
     const leftMs = poll.endsMs - this.#engine.clock.monotonicMs();
-    const { state } = this.#engine;
+    const { state, isInService } = this.#engine;
     // Polls also wait during a shutdown. A worker would repeat an answered one at once.
-    if (leftMs <= 0 || (state !== "running" && state !== "draining")) {
+    if (leftMs <= 0 || (!isInService && state !== "draining")) {
       poll.resolve([]);
       return;
     }

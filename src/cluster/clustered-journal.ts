@@ -80,7 +80,7 @@ export class ClusteredJournal implements RuntimeJournal {
     return encodeMembers(this.membership?.members ?? genesis);
   }
 
-  async begin({ engine, boot, snapshot, snapshots }: Beginning): Promise<void> {
+  async begin({ engine, boot, lead, snapshot, snapshots }: Beginning): Promise<void> {
     const { clock, random, directory, disk } = this.#options;
     this.#fail = (error) => engine.ledger.failed(error);
     this.#control = new SnapshotOffers({ directory, disk, clock, snapshots, store: snapshot.store });
@@ -106,8 +106,8 @@ export class ClusteredJournal implements RuntimeJournal {
       members: membersOf(this.#replica, snapshot.index, known),
       format: () => engine.data.format,
       roles: {
-        leading: () => engine.lead(boot),
-        following: () => engine.yield(),
+        leading: lead,
+        following: () => engine.step("yield"),
         // Word of a snapshot never reaches the node, see `onBehind`.
         replaced: () => undefined,
       },
@@ -119,7 +119,7 @@ export class ClusteredJournal implements RuntimeJournal {
     });
     this.#log = log;
     engine.readerFormats.push(() => log.readableFormat());
-    engine.follow(log, () => log.notLeader());
+    engine.open({ log, boot, whyNotHere: () => log.notLeader() });
     log.start();
   }
 

@@ -13,6 +13,8 @@ export interface Beginning {
   readonly engine: Engine;
   /** Identifies this runtime. */
   readonly boot: string;
+  /** Makes the engine lead. Call it when all entries are applied. */
+  readonly lead: () => void;
   readonly snapshot: OpenedSnapshot;
   readonly snapshots: CheckpointKeeper;
 }
@@ -51,10 +53,11 @@ function mayLackEntries({ directory, disk, durability }: JournalOptions, { atMs,
 /** The log of a single process. */
 export const openOwnJournal: OpenRuntimeJournal = async (options, replay) => {
   const journal = await openJournal(options, replay);
-  const begin = async ({ engine, boot }: Beginning): Promise<void> => {
+  const begin = async ({ engine, boot, lead }: Beginning): Promise<void> => {
     const skipped = mayLackEntries(options, engine.data) ? skippedNumbersMax : 0;
     journal.start(engine.ledger);
-    engine.start(journal, boot, skipped);
+    engine.open({ log: journal, boot, skipped });
+    lead();
   };
   return Object.assign(journal, { begin });
 };

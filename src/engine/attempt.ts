@@ -17,6 +17,24 @@ export interface CutRun {
   readonly runId: string;
 }
 
+/** The phases of an attempt. It moves only down this list, and may skip some. */
+export type AttemptPhase =
+  /** Its target executes, also after it was asked to stop. */
+  | "executing"
+  /** It did not stop within its grace, so the runner was asked to end it by force. */
+  | "terminating"
+  /** It continues after its timeout and cannot be ended. It counts as running, because no other run of its timer may begin meanwhile. */
+  | "overdue"
+  /** Its end was proposed. Later results of the target are ignored. */
+  | "ended"
+  /** As `ended`, but its target did not stop and may still execute. */
+  | "abandoned";
+
+/** Whether the end of an attempt was proposed. */
+export function hasEnded({ phase }: Attempt): boolean {
+  return phase === "ended" || phase === "abandoned";
+}
+
 /** An attempt under way, until its end is durable or its run was ended by something else. */
 export interface Attempt {
   readonly run: Run;
@@ -30,14 +48,7 @@ export interface Attempt {
   deadline: number;
   /** How long it had waited before it began to execute; known when it times out. */
   waitedMs: number;
-  /** It did not stop within its grace, so the runner was asked to end it by force. */
-  isTerminated: boolean;
-  /** Its end was proposed. Later results of the target are ignored. */
-  isEnded: boolean;
-  /** It continues after its timeout and cannot be ended. It counts as running, because no other run of its timer may begin meanwhile. */
-  isOverdue: boolean;
-  /** It did not stop within its grace, so its end was recorded while it may still execute. */
-  isAbandoned: boolean;
+  phase: AttemptPhase;
   /** It continues in another process, and the next runtime records its end. */
   isReleased: boolean;
 }

@@ -20,7 +20,7 @@ import { isFunction } from "../core/target.ts";
 import { TimedSet } from "../core/timed-set.ts";
 import { isOneShot } from "../core/timer-kind.ts";
 import type { AttemptEnd, AttemptHandle, Clock, Logger, Runner } from "../ports.ts";
-import { type AbortReason, type Attempt, type CutRun, Order } from "./attempt.ts";
+import { type AbortReason, type Attempt, type CutRun, hasEnded, Order } from "./attempt.ts";
 import type { Ledger } from "./ledger.ts";
 import { Prefetch } from "./prefetch.ts";
 import { failureWeight, type RunEnds } from "./run-ends.ts";
@@ -101,12 +101,12 @@ export class Dispatcher {
 
   /** These attempts, the newest last. */
   get executing(): Attempt[] {
-    return [...this.#attempts.values()].filter(({ isEnded }) => !isEnded);
+    return [...this.#attempts.values()].filter((attempt) => !hasEnded(attempt));
   }
 
   /** Whether each attempt whose target has not ended has one of these fencing tokens. */
   executesOnly(tokens: ReadonlySet<number>): boolean {
-    for (const { isEnded, token } of this.#attempts.values()) if (!isEnded && !tokens.has(token)) return false;
+    for (const attempt of this.#attempts.values()) if (!hasEnded(attempt) && !tokens.has(attempt.token)) return false;
     return true;
   }
 
@@ -133,7 +133,7 @@ export class Dispatcher {
   holdsSlot(run: Run): boolean {
     const attempt = this.#attempts.get(run.id);
     if (attempt === undefined) return !this.prefetch.has(run);
-    return !(attempt.isEnded || attempt.isOverdue);
+    return attempt.phase === "executing" || attempt.phase === "terminating";
   }
 
   get abandonedCount(): number {
@@ -172,7 +172,7 @@ export class Dispatcher {
   /** Leaves attempts in other processes to the next runtime. Ends that are still reported are recorded. */
   release(tokens: ReadonlySet<number>): void {
     for (const attempt of [...this.#attempts.values()]) {
-      if (attempt.isEnded || !tokens.has(attempt.token)) continue;
+      if (hasEnded(attempt) || !tokens.has(attempt.token)) continue;
       attempt.isReleased = true;
       this.#dropDeadline(attempt);
       this.#attempts.delete(attempt.run.id);
@@ -205,7 +205,7 @@ export class Dispatcher {
   terminateAll(): string[] {
     const names: string[] = [];
     for (const attempt of this.#attempts.values()) {
-      if (attempt.isEnded || attempt.isTerminated) continue;
+      if (hasEnded(attempt) || attempt.phase === "terminating") continue;
       this.#dropDeadline(attempt);
       if (!this.#terminate(attempt)) names.push(this.#abandon(attempt));
     }
@@ -216,7 +216,7 @@ export class Dispatcher {
   abandonAll(): string[] {
     const names: string[] = [];
     for (const attempt of this.#attempts.values()) {
-      if (!attempt.isEnded) names.push(this.#abandon(attempt));
+      if (!hasEnded(attempt)) names.push(this.#abandon(attempt));
     }
     return names;
   }
@@ -227,7 +227,7 @@ export class Dispatcher {
     const untilMs = this.#reading.dueUntilMs(this.#deadlines.peekDueMs(), monotonicMs);
     for (let attempt = this.#deadlines.takeDue(untilMs); attempt !== undefined; ) {
       attempt.deadline = -1;
-      if (attempt.isEnded) attempt.handle?.terminate?.();
+      if (hasEnded(attempt)) attempt.handle?.terminate?.();
       else if (attempt.abortReason === undefined) this.#timeOut(attempt);
       else if (!this.#terminate(attempt)) this.#abandonUnlessOverlap(attempt);
       attempt = this.#deadlines.takeDue(untilMs);
@@ -256,10 +256,7 @@ export class Dispatcher {
       abortError: undefined,
       deadline: -1,
       waitedMs: 0,
-      isTerminated: false,
-      isEnded: false,
-      isOverdue: false,
-      isAbandoned: false,
+      phase: "executing",
       isReleased: false,
     };
     this.#attempts.set(run.id, attempt);
@@ -291,8 +288,8 @@ export class Dispatcher {
 
   #abort(attempt: Attempt, reason: AbortReason): void {
     // It already had its signal and grace, so a further request abandons it.
-    const isLast = attempt.isOverdue && reason !== "shutdown";
-    if (attempt.isEnded || (attempt.abortReason !== undefined && !isLast)) return;
+    const isLast = attempt.phase === "overdue" && reason !== "shutdown";
+    if (hasEnded(attempt) || (attempt.abortReason !== undefined && !isLast)) return;
     attempt.abortReason = reason;
     attempt.abortError = abortError(attempt, reason);
     if (isLast) {
@@ -306,8 +303,8 @@ export class Dispatcher {
 
   /** Ends the target by force. False if that is impossible, or was tried before. */
   #terminate(attempt: Attempt): boolean {
-    if (attempt.isTerminated || attempt.handle?.terminate === undefined) return false;
-    attempt.isTerminated = true;
+    if (attempt.phase !== "executing" || attempt.handle?.terminate === undefined) return false;
+    attempt.phase = "terminating";
     // Set before the call, because the attempt may end during it.
     attempt.deadline = this.#deadlines.add(attempt, this.#clock.monotonicMs() + killMsMax);
     attempt.handle.terminate();
@@ -321,7 +318,7 @@ export class Dispatcher {
       this.#abandon(attempt);
       return;
     }
-    attempt.isOverdue = true;
+    attempt.phase = "overdue";
     this.#overdueCount += 1;
     const timerId = this.#idOf(attempt.run);
     const runId = formatRunId(attempt.run.id);
@@ -334,22 +331,22 @@ export class Dispatcher {
   /** Records the end of an attempt whose target may still be executing. Returns the name of the run. */
   #abandon(attempt: Attempt): string {
     this.#abandonedCount += 1;
-    attempt.isAbandoned = true;
     const timerId = this.#idOf(attempt.run);
     const runId = formatRunId(attempt.run.id);
     this.#logger.warn({ timerId, runId, reason: attempt.abortReason }, "An attempt did not stop when asked; abandoned");
     const error = attempt.abortError ?? abortError(attempt, "shutdown");
     attempt.abortReason ??= "shutdown";
     this.#recordFailure(attempt, "lost", error, "given-up");
+    attempt.phase = "abandoned";
     return `${timerId}/${runId}`;
   }
 
   #ended(attempt: Attempt, end: AttemptEnd): void {
     // Only its connection was closed; it continues.
     if (attempt.isReleased && end.kind === "lost") return;
-    if (attempt.isEnded) {
+    if (hasEnded(attempt)) {
       this.#dropDeadline(attempt);
-      if (attempt.isAbandoned) this.#abandonedCount -= 1;
+      if (attempt.phase === "abandoned") this.#abandonedCount -= 1;
       attempt.handle?.recorded?.();
       // Its task may have a free place again, and no record reports that.
       this.#onLateEnd();
@@ -396,9 +393,9 @@ export class Dispatcher {
 
   /** Removes the deadline of the attempt. Returns its duration in microseconds. */
   #end(attempt: Attempt): number {
-    attempt.isEnded = true;
+    if (attempt.phase === "overdue") this.#overdueCount -= 1;
+    attempt.phase = "ended";
     if (!attempt.isReleased) this.#endingCount += 1;
-    if (attempt.isOverdue) this.#overdueCount -= 1;
     this.#dropDeadline(attempt);
     const tookUs = Math.max(0, Math.round((this.#clock.monotonicMs() - attempt.startedMonotonicMs) * 1_000));
     if (attempt.definition.target.kind === "task") this.prefetch.noteJob(Math.max(tookUs, 1) / 1_000);
@@ -407,17 +404,18 @@ export class Dispatcher {
 
   #forget(attempt: Attempt): void {
     this.#attempts.delete(attempt.run.id);
-    if (attempt.isEnded) {
+    if (hasEnded(attempt)) {
       this.#endingCount -= 1;
       attempt.handle?.recorded?.();
       return;
     }
     // Another process ended the run. The target is asked to stop, and its result is ignored.
-    attempt.isEnded = true;
-    if (attempt.isOverdue) this.#overdueCount -= 1;
+    const { phase } = attempt;
+    attempt.phase = "ended";
+    if (phase === "overdue") this.#overdueCount -= 1;
     attempt.handle?.freePlace?.();
     this.#dropDeadline(attempt);
-    if (attempt.handle?.terminate !== undefined && !attempt.isTerminated) {
+    if (attempt.handle?.terminate !== undefined && phase === "executing") {
       attempt.deadline = this.#deadlines.add(attempt, this.#clock.monotonicMs() + attempt.definition.graceMs);
     }
     if (attempt.abortReason === undefined) attempt.handle?.abort(abortError(attempt, "requested"));

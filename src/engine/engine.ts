@@ -2,10 +2,11 @@
  * The engine: ledger, scheduler and dispatcher around one state, with one wake-up.
  *
  * It acts when an entry was applied, when an attempt ended, and when a deadline has come. A start, a recovery and a change of leader are
- * the same: check every timer and run once, then only what changes.
+ * the same: check every timer and run once, then only what changes. `engine-table.ts` has the states of its life.
  */
 
 import type { Applied } from "../core/applied.ts";
+import { unreachable } from "../core/assert.ts";
 import type { KronError } from "../core/errors.ts";
 import { formatMax } from "../core/format.ts";
 import { type CancelReason, type Entry, Kind, type LoggedError, type LogRecord } from "../core/record.ts";
@@ -16,6 +17,7 @@ import type { CancelWait, Clock, Log, Logger, Runner } from "../ports.ts";
 import { Claims } from "./claims.ts";
 import { Dispatcher } from "./dispatcher.ts";
 import { EndedTimers } from "./ended-timers.ts";
+import { type EngineAction, type EngineEvent, type EngineState, engineTable, isInService } from "./engine-table.ts";
 import { type EventSink, emitRecord } from "./events.ts";
 import type { StopReason } from "./lease.ts";
 import { Ledger, type LedgerListener } from "./ledger.ts";
@@ -54,14 +56,20 @@ export interface EngineOptions {
   readonly historyAgeMs?: number;
   /** Whether waiting for the next due time keeps the process running. */
   readonly keepAlive: boolean;
-  /** Whether no run begins before `beginRuns`. */
-  readonly isHeld?: boolean;
   /** The names of the processes that may have runs of the previous runtime, see `claim`. Without any, these runs are lost at once. */
   readonly claimants?: readonly string[] | undefined;
 }
 
-/** The phase of an engine. */
-export type EngineState = "new" | "following" | "running" | "draining" | "stopped" | "failed";
+/** What an engine knows about its log. */
+export interface EngineLog {
+  readonly log: Log;
+  /** Identifies this runtime in the record of each start. */
+  readonly boot: string;
+  /** See `RuntimeStarted`; default 0. */
+  readonly skipped?: number;
+  /** The error for changes while another engine leads. */
+  readonly whyNotHere?: () => KronError;
+}
 
 /** Runs timers. */
 export class Engine implements LedgerListener {
@@ -78,7 +86,7 @@ export class Engine implements LedgerListener {
   readonly #options: EngineOptions;
   #scheduler: Scheduler;
   #workforce: Workforce;
-  #whyNotHere: () => KronError | undefined = () => undefined;
+  #log: Omit<EngineLog, "log"> = { boot: "" };
   readonly #wall: WallWatch;
   readonly #stops = new RunStops();
   readonly #ended: EndedTimers;
@@ -92,15 +100,12 @@ export class Engine implements LedgerListener {
   /** No grace ends before this time, on the monotonic clock. */
   #gracesEndFromMs = Number.NEGATIVE_INFINITY;
   #raiseFromMonotonicMs = 0;
-  #isHeld: boolean;
   #claims: Claims | undefined;
   #onIdle: (() => void) | undefined;
-  #isRetired = false;
   #onSettled: () => void = () => undefined;
 
   constructor(options: EngineOptions) {
     this.#options = options;
-    this.#isHeld = options.isHeld ?? false;
     this.recurrences = options.recurrences;
     this.taskDefaults = new TaskDefaults(options.recurrences);
     this.#forgetJumps = options.clock.onJump?.(() => this.wakeSoon());
@@ -115,8 +120,7 @@ export class Engine implements LedgerListener {
       ends: this.ends,
       concurrency: () => this.concurrency,
       // With limits or other processes, each job needs a place of its own.
-      mayPrefetch: () =>
-        this.#state === "running" && !this.#isHeld && !this.#isRetired && !this.scheduler.tasks.limits.isUsed,
+      mayPrefetch: () => this.#state === "running" && !this.scheduler.tasks.limits.isUsed,
       onLateEnd: () => this.wakeSoon(),
     });
     this.#workforce = new Workforce(this.ledger, options.clock, this.ends, this.signals);
@@ -155,9 +159,14 @@ export class Engine implements LedgerListener {
     return this.#state;
   }
 
+  /** Whether it leads, and does not drain yet. */
+  get isInService(): boolean {
+    return isInService(this.#state);
+  }
+
   /** Whether this process begins no more runs, after `drain` or `retire`. */
   get isEnding(): boolean {
-    return this.#state === "draining" || this.#isRetired;
+    return this.#state === "draining" || this.#state === "retiring";
   }
 
   get data(): State {
@@ -176,46 +185,72 @@ export class Engine implements LedgerListener {
     return this.#options.runner.concurrency ?? this.#options.concurrency;
   }
 
-  /** Starts with a log that only this engine writes; see `lead`. */
-  start(log: Log, boot: string, skipped = 0): void {
-    this.ledger.open(log, this);
-    this.lead(boot, skipped);
+  /** Gives the engine its log, which it follows until it leads. */
+  open(given: EngineLog): void {
+    this.ledger.open(given.log, this);
+    this.#log = given;
+    this.step("open");
   }
 
   /**
-   * Follows a log that others write: applies and reports entries, and decides nothing until `lead`. `whyNotHere`: the error for changes
-   * meanwhile.
+   * Changes the state as `engineTable` says. `whenIdle` is called once, when no attempt is left that the state waits for (see `#isIdle`). It
+   * replaces an earlier one.
    */
-  follow(log: Log, whyNotHere: () => KronError): void {
-    this.ledger.open(log, this);
-    this.#whyNotHere = whyNotHere;
-    this.#state = "following";
-  }
-
-  /**
-   * Stops leading. Attempts of this process are asked to stop, and the next leader records them as lost. Those in other processes continue.
-   * Call it when the log accepts no more proposals.
-   */
-  yield(): void {
-    if (this.#state !== "running" && this.#state !== "draining") return;
-    this.#state = "following";
-    this.scheduler.close();
-    this.dispatcher.close();
-    this.release();
-    this.dispatcher.abortAll();
-    this.signals.yielding();
+  step(event: EngineEvent, whenIdle?: () => void): void {
+    const [state, ...actions] = engineTable[this.#state][event];
+    this.#state = state;
+    for (const action of actions) this.#act(action);
+    this.#onIdle = whenIdle ?? this.#onIdle;
     this.#checkIdle();
     this.rearm();
   }
 
-  /**
-   * Begins to lead. All entries of the log must be applied. Ends runs of an earlier runtime as lost, and begins to start runs. `boot`
-   * identifies this runtime; `skipped` as in its record.
-   */
-  lead(boot: string, skipped = 0): void {
-    // A node takes part in elections until its log is closed, which comes after the engine.
-    if (this.#state === "stopped" || this.#state === "failed") return;
-    this.#state = "running";
+  #act(action: EngineAction): void {
+    switch (action) {
+      case "takeOver":
+        this.#takeOver();
+        break;
+      case "openScheduler":
+        this.scheduler.open();
+        this.wakeSoon();
+        break;
+      case "closeScheduler":
+        this.scheduler.close();
+        this.dispatcher.prefetch.giveAllBack();
+        break;
+      case "closeDispatcher":
+        this.dispatcher.close();
+        break;
+      case "dropOwnWork":
+        this.awaitProcess(true);
+        this.noteRunnerGone(Array(this.data.timers.slotCount).keys());
+        this.noteTasks();
+        break;
+      case "leaveToNext":
+        this.release();
+        this.signals.yielding();
+        break;
+      case "abortAttempts":
+        this.dispatcher.abortAll();
+        break;
+      case "recordStop":
+        this.ledger.propose([Kind.RUNTIME_STOPPED]);
+        break;
+      case "closeLedger":
+        this.ledger.close();
+        break;
+      case "cancelWakeUp":
+        this.#forgetJumps?.();
+        this.#cancelWake?.();
+        this.#cancelWake = undefined;
+        break;
+      default:
+        unreachable(action);
+    }
+  }
+
+  #takeOver(): void {
+    const { boot, skipped = 0 } = this.#log;
     this.#scheduler.freePlaces();
     this.#scheduler = this.#makeScheduler();
     this.#workforce = new Workforce(this.ledger, this.clock, this.ends, this.signals);
@@ -224,7 +259,6 @@ export class Engine implements LedgerListener {
     const { data } = this;
     this.#wall.begin(this.scheduler);
     this.#stalls.countFrom(this.clock.nowMs());
-    if (!this.#isHeld) this.scheduler.open();
     this.workforce.start();
     const claims = new Claims(this.clock.monotonicMs(), this.#options.claimants ?? []);
     for (const run of data.runs.values()) {
@@ -237,24 +271,6 @@ export class Engine implements LedgerListener {
     this.scheduler.armAll();
     this.#raiseFromMonotonicMs = this.clock.monotonicMs() + raiseAfterMs;
     this.#graceEndsMonotonicMs = this.clock.monotonicMs() + this.#options.orphanGraceMs;
-    this.wakeSoon();
-  }
-
-  /** Begins no further run until `beginRuns`, and calls `whenIdle` when only other processes execute attempts. */
-  holdRuns(whenIdle: () => void): void {
-    this.#isHeld = true;
-    this.scheduler.close();
-    this.dispatcher.prefetch.giveAllBack();
-    this.#onIdle = whenIdle;
-    this.#checkIdle();
-  }
-
-  /** Begins due runs, after `holdRuns`, or if `EngineOptions.isHeld` has delayed them until the first changes were made. */
-  beginRuns(): void {
-    if (!this.#isHeld) return;
-    this.#isHeld = false;
-    if (this.#state !== "running") return;
-    this.scheduler.open();
     this.wakeSoon();
   }
 
@@ -293,31 +309,10 @@ export class Engine implements LedgerListener {
     this.ledger.propose(failure, undefined, 512);
   }
 
-  /** Begins no more runs in this process, while other processes still get runs. Calls `whenIdle` when only these execute attempts. */
-  retire(whenIdle: () => void): void {
-    this.holdGraces();
-    this.noteRunnerGone(Array(this.data.timers.slotCount).keys());
-    this.noteTasks();
-    this.#isRetired = true;
-    this.#onIdle = whenIdle;
-    this.#checkIdle();
-  }
-
   /** Leaves the attempts of other processes to the next runtime. */
   release(): void {
     this.dispatcher.release(new Set(this.#options.runner.remoteTokens));
     this.#checkIdle();
-  }
-
-  /** Starts no more runs, and calls `whenIdle` when no attempt is running. */
-  drain(whenIdle: () => void): void {
-    this.#isRetired = false;
-    if (this.#state === "running") this.#state = "draining";
-    this.scheduler.close();
-    this.dispatcher.prefetch.giveAllBack();
-    this.#onIdle = whenIdle;
-    this.#checkIdle();
-    this.rearm();
   }
 
   /** Asks the attempt of a run to stop. */
@@ -332,18 +327,6 @@ export class Engine implements LedgerListener {
     else this.workforce.leases.stop(run, reason);
   }
 
-  /** Writes the last record. The log may be closed after it. */
-  stop(): void {
-    // While another engine leads, the log has no record of a stop.
-    if (this.#state !== "failed" && this.#state !== "following") this.ledger.propose([Kind.RUNTIME_STOPPED]);
-    if (this.#state !== "failed") this.#state = "stopped";
-    this.dispatcher.close();
-    this.ledger.close();
-    this.#forgetJumps?.();
-    this.#cancelWake?.();
-    this.#cancelWake = undefined;
-  }
-
   /** Whether something here can execute the target of the timer in this slot. */
   canRun(slot: number): boolean {
     return this.#options.runner.canRun(slot);
@@ -351,7 +334,7 @@ export class Engine implements LedgerListener {
 
   /** Why a change would be refused now; undefined if it would not. An engine that drains accepts changes. */
   whyNoChange(): KronError | undefined {
-    return this.#state === "following" ? this.#whyNotHere() : this.ledger.whyNot();
+    return this.#state === "following" ? this.#log.whyNotHere?.() : this.ledger.whyNot();
   }
 
   /** Throws the error of `whyNoChange`, if there is one. Call it before anything is proposed or reserved. */
@@ -378,23 +361,21 @@ export class Engine implements LedgerListener {
     this.rearm();
   }
 
-  /** Ends no grace until `releaseGraces`, while the process that will execute the timers is starting. */
-  holdGraces(): void {
-    this.#gracesEndFromMs = Number.POSITIVE_INFINITY;
-  }
-
-  /** Starts the grace of timers without a callback. */
-  releaseGraces(): void {
-    if (this.#gracesEndFromMs !== Number.POSITIVE_INFINITY) return;
-    this.#gracesEndFromMs = this.clock.monotonicMs() + this.#options.orphanGraceMs;
-    this.rearm();
+  /** While a process that will execute the timers is awaited, no grace ends. Afterwards timers without a callback get a whole grace. */
+  awaitProcess(isAwaited: boolean): void {
+    if (isAwaited) this.#gracesEndFromMs = Number.POSITIVE_INFINITY;
+    else if (this.#gracesEndFromMs === Number.POSITIVE_INFINITY) {
+      this.#gracesEndFromMs = this.clock.monotonicMs() + this.#options.orphanGraceMs;
+      this.rearm();
+    }
   }
 
   applied(entry: Entry, applied: Applied): void {
     const { events } = this.#options;
     const isFollowing = this.#state === "following";
-    // Must come first, because attempts whose end is durable no longer count as running.
+    // 1. Free the slots of attempts whose end is durable, so that step 4 can use them.
     for (const run of applied.runs) if (run.state !== "running" && run.worker === 0) this.dispatcher.reconcile(run);
+    // 2. Tell scheduler, workers and listeners what each record has done.
     for (let i = 0; i < applied.outcomes.length; i++) {
       const record = entry[i + 1] as LogRecord;
       const outcome = applied.outcomes[i];
@@ -407,8 +388,9 @@ export class Engine implements LedgerListener {
       if (!isFollowing) this.#stalls.applied(entry[0], record, outcome, this.scheduler.tasks);
       emitRecord(events, this.data, entry[0], record, outcome);
     }
-    // Must come first: its record must precede the ends of runs that begin now, see `TimersForgotten`.
-    this.#ended.applied(applied, this.#state === "running");
+    // 3. Forget old timers. This must be in the log before the ends of the runs that step 4 begins, see `TimersForgotten`.
+    this.#ended.applied(applied, this.isInService);
+    // 4. Begin and stop attempts.
     for (const run of applied.runs) {
       const reason = this.#stops.take(run);
       if (!isFollowing) {
@@ -421,6 +403,7 @@ export class Engine implements LedgerListener {
       else if (run.state === "running" && run.worker === 0) this.dispatcher.reconcile(run);
     }
     if (isFollowing) return;
+    // 5. Queue the timers that have changed.
     for (const slot of applied.slots) this.scheduler.arm(slot);
     this.#wall.applied();
   }
@@ -452,7 +435,7 @@ export class Engine implements LedgerListener {
 
   /** New runs take the slots of those that have just ended. So one entry, and one sync, has both the ends and the next starts. */
   gathered(): void {
-    if (this.#state === "running" && this.dispatcher.slotlessCount > 0) this.#pump();
+    if (this.isInService && this.dispatcher.slotlessCount > 0) this.#pump();
   }
 
   refused(entry: Entry): void {
@@ -469,14 +452,8 @@ export class Engine implements LedgerListener {
   }
 
   failed(error: KronError): void {
-    this.#state = "failed";
-    this.#forgetJumps?.();
-    this.scheduler.close();
-    this.#cancelWake?.();
-    this.#cancelWake = undefined;
-    this.dispatcher.abortAll();
+    this.step("fail");
     this.#options.events.emit("error", error);
-    this.#checkIdle();
   }
 
   /** Call it when the runner has received or lost a task, or when its limits have changed. */
@@ -488,7 +465,7 @@ export class Engine implements LedgerListener {
 
   /** Wakes up after the current work. Call it when a task is below its limit again. */
   wakeSoon(): void {
-    if (this.#state === "running") this.#wakeIn(0);
+    if (this.isInService) this.#wakeIn(0);
   }
 
   #wake(): void {
@@ -497,11 +474,11 @@ export class Engine implements LedgerListener {
     const monotonicMs = this.clock.monotonicMs();
     if (monotonicMs >= this.#gracesEndFromMs) this.#endGraces(monotonicMs);
     if (this.#claims?.expire(monotonicMs) === true) this.#endClaims();
-    if (this.data.format < formatMax && this.#state === "running") this.#raiseFormat(monotonicMs);
+    if (this.data.format < formatMax && this.isInService) this.#raiseFormat(monotonicMs);
     this.dispatcher.expire(monotonicMs);
     if (this.#state !== "following") this.workforce.expire(monotonicMs);
     this.#pump();
-    if (this.#state === "running") this.#stalls.check(this.scheduler, this.clock.nowMs());
+    if (this.isInService) this.#stalls.check(this.scheduler, this.clock.nowMs());
   }
 
   /** Raises the format of the log as far as all its readers can read. */
@@ -528,7 +505,7 @@ export class Engine implements LedgerListener {
   #pump(): void {
     if (this.#state !== "following" && this.#wall.check(this.scheduler)) this.#stalls.countFrom(this.clock.nowMs());
     this.scheduler.pump(this.clock.nowMs());
-    if (this.#state === "running") this.scheduler.tasks.remind(this.clock.monotonicMs());
+    if (this.isInService) this.scheduler.tasks.remind(this.clock.monotonicMs());
     this.rearm();
   }
 
@@ -540,7 +517,7 @@ export class Engine implements LedgerListener {
       if (endInMs !== Number.POSITIVE_INFINITY) this.#wakeIn(Math.max(0, Math.min(endInMs, this.#wakeMsMax)));
       return;
     }
-    if (this.#state !== "running" && this.#state !== "draining") return;
+    if (!this.isInService && this.#state !== "draining") return;
     const dueInMs = this.scheduler.nextWakeMs() - this.clock.nowMs();
     const firstGraceEndMs = Math.min(this.#graceEndsMonotonicMs, this.scheduler.nextGraceEndMs());
     const graceEndMs = Math.max(this.#gracesEndFromMs, firstGraceEndMs);
@@ -553,15 +530,13 @@ export class Engine implements LedgerListener {
 
   /** When work that waits must be reported. Only a clock that reports changes needs to know: with others, the engine wakes up often enough. */
   #reportInMs(): number {
-    if (this.#forgetJumps === undefined || this.#state !== "running") return Number.POSITIVE_INFINITY;
+    if (this.#forgetJumps === undefined || !this.isInService) return Number.POSITIVE_INFINITY;
     return this.#stalls.nextReportMs(this.scheduler) - this.clock.nowMs();
   }
 
   /** When a waiting task may begin another run by its rate, on the monotonic clock. */
   #taskFreeMs(): number {
-    return this.#state === "running"
-      ? this.scheduler.tasks.nextFreeMs(this.clock.monotonicMs())
-      : Number.POSITIVE_INFINITY;
+    return this.isInService ? this.scheduler.tasks.nextFreeMs(this.clock.monotonicMs()) : Number.POSITIVE_INFINITY;
   }
 
   #wakeIn(delayMs: number): void {
@@ -583,14 +558,12 @@ export class Engine implements LedgerListener {
   /** Whether nothing is executed, about to begin, or waiting for the disk. The last counts only while the log accepts entries. */
   #isIdle(): boolean {
     const { dispatcher } = this;
-    if (this.#isRetired) return this.#onlyOthersExecute();
+    if (this.#state === "retiring") return this.#onlyOthersExecute();
     if (this.ledger.failure !== undefined || this.#state === "following") return dispatcher.executingCount === 0;
     if (this.scheduler.startsProposed > 0) return false;
-    // After `holdRuns`, attempts of other processes may continue.
-    const isHeld = this.#isHeld && this.#state === "running";
-    return isHeld
-      ? dispatcher.activeCount === dispatcher.executingCount && this.#onlyOthersExecute()
-      : dispatcher.activeCount === 0;
+    if (this.#state !== "paused") return dispatcher.activeCount === 0;
+    // Attempts of other processes may continue.
+    return dispatcher.activeCount === dispatcher.executingCount && this.#onlyOthersExecute();
   }
 
   #onlyOthersExecute(): boolean {

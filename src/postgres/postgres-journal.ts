@@ -109,10 +109,10 @@ export class PostgresJournal implements RuntimeJournal {
     return this.#bytesBefore + this.writtenBytes;
   }
 
-  async begin({ engine, boot, snapshot }: Beginning): Promise<void> {
+  async begin({ engine, boot, lead, snapshot }: Beginning): Promise<void> {
     const { space, options, reading } = this.#opened;
     this.#store = snapshot.store;
-    this.lease.onLost(() => engine.yield());
+    this.lease.onLost(() => engine.step("yield"));
     const log = new PostgresLog({
       space,
       lease: this.lease,
@@ -122,8 +122,8 @@ export class PostgresJournal implements RuntimeJournal {
       table: reading.table,
     });
     this.#log = log;
-    engine.follow(log, notOwner);
-    if (this.lease.lost === undefined) engine.lead(boot);
+    engine.open({ log, boot, whyNotHere: notOwner });
+    if (this.lease.lost === undefined) lead();
   }
 
   /** Everything that is applied is in the database. */

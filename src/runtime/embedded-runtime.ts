@@ -79,7 +79,7 @@ export class EmbeddedRuntime extends EngineCalls implements Runtime {
       events,
       output,
       openJournal: store?.openJournal,
-      isHeld: true,
+      startsPaused: true,
       onReplay,
       claimants: store === undefined ? [...known, ...readAttached(dataDir)] : known,
       isResumable: store !== undefined,

@@ -62,7 +62,7 @@ export interface EmbeddedParts {
   /** Opens the log; default the journal of this process alone. */
   readonly openJournal?: OpenRuntimeJournal | undefined;
   /** Whether no run begins before `noteStarted`, as the application makes changes first. */
-  readonly isHeld?: boolean;
+  readonly startsPaused?: boolean;
   /** Receives the state of the snapshot. The result is called for each later entry of the log. */
   readonly onReplay?: OnReplay | undefined;
   /** See `EngineOptions`. */
@@ -158,6 +158,7 @@ export class Embedded {
         snapshots,
         snapshot: opened.snapshot,
         boot: randomId(settings.random, 8),
+        lead: () => engine.step(parts.startsPaused === true ? "leadPaused" : "lead"),
       });
     } catch (error) {
       await opened.runners.close();
@@ -221,7 +222,7 @@ export class Embedded {
 
   /** The application has started: runs begin. */
   noteStarted(): void {
-    this.engine.beginRuns();
+    this.engine.step("resume");
     this.#scheduled.endStart(this.engine.clock.monotonicMs());
   }
 
@@ -230,9 +231,9 @@ export class Embedded {
    * with false. Then other processes get the runs that they can execute for a while, so that a later call succeeds.
    */
   async rest(waitMs: number): Promise<boolean> {
-    const idle = new Promise<void>((whenIdle) => this.engine.holdRuns(whenIdle));
+    const idle = new Promise<void>((whenIdle) => this.engine.step("pause", whenIdle));
     if (await within(this.#clock, idle, waitMs)) return true;
-    this.engine.beginRuns();
+    this.engine.step("resume");
     if (waitMs > 0) {
       this.apps.isLeaving = true;
       const stay = (): void => {
@@ -245,7 +246,7 @@ export class Embedded {
 
   /** Leaves the log to another process, after `rest`. Runs of other processes continue. */
   async leave(): Promise<void> {
-    const drained = new Promise<void>((whenIdle) => this.engine.drain(whenIdle));
+    const drained = new Promise<void>((whenIdle) => this.engine.step("drain", whenIdle));
     this.engine.release();
     await within(this.#clock, Promise.all([drained, this.commands.settled()]), abortGraceMs);
     await this.closeNow();
@@ -298,7 +299,9 @@ export class Embedded {
     // Without a cluster no turn passes, so no run begins after this call.
     this.#leftLead ??= this.#opened.journal.retire?.();
     if (this.#leftLead !== undefined) await this.#leftLead;
-    await (this.apps.hasStandby ? this.#retire() : new Promise<void>((whenIdle) => this.engine.drain(whenIdle)));
+    await (this.apps.hasStandby
+      ? this.#retire()
+      : new Promise<void>((whenIdle) => this.engine.step("drain", whenIdle)));
   }
 
   /**
@@ -314,7 +317,7 @@ export class Embedded {
     if (this.#leftLead !== undefined) await this.#leftLead;
     const { apps } = this.#opened;
     if (apps.hasStandby) await within(this.#clock, this.#retire(), timeoutMs);
-    const drained = new Promise<void>((whenIdle) => this.engine.drain(whenIdle));
+    const drained = new Promise<void>((whenIdle) => this.engine.step("drain", whenIdle));
     // Changes that wait for others are still made.
     const idle = drained.then(() => this.commands.settled());
     // Time for short runs to end, and for other processes to report theirs.
@@ -340,7 +343,7 @@ export class Embedded {
     const { apps, runners } = this.#opened;
     apps.retire();
     runners.retire();
-    return new Promise((whenIdle) => this.engine.retire(whenIdle));
+    return new Promise((whenIdle) => this.engine.step("retire", whenIdle));
   }
 
   /**
@@ -364,7 +367,7 @@ export class Embedded {
     if (waiting.length > 0) await nextTurn();
     await attempt(this.#beforeClosing);
     engine.dispatcher.abortAll();
-    engine.stop();
+    engine.step("stop");
     await attempt(() => runners.close());
     await attempt(() => journal.drain());
     const isLastRead = engine.state !== "failed" && journal.isRemote !== true;
@@ -457,7 +460,6 @@ function makeEngine(
     concurrency,
     orphanGraceMs,
     keepAlive,
-    isHeld: parts.isHeld ?? false,
     claimants: parts.claimants,
   });
   return { engine, callbacks, apps, hostListener, runners, tools };

@@ -142,10 +142,7 @@ export class Supervisor {
       policy: app.policy,
       clock: runtime.clock,
       report: (instance, report, pid) => this.#report(instance, report, pid),
-      awaited: (isAwaited) => {
-        if (isAwaited) embedded.engine.holdGraces();
-        else embedded.engine.releaseGraces();
-      },
+      awaited: (isAwaited) => embedded.engine.awaitProcess(isAwaited),
     });
     this.#watching = new Watching(this.#instances, { ...parts, reload: () => this.#reloadByItself() });
   }
@@ -260,7 +257,7 @@ export class Supervisor {
     const isOver = (): boolean => this.#phase !== "running" || !hasOrphans(previousPid, "app");
     if (!isOver()) {
       this.#parts.print("waiting for the app of the previous supervisor to end");
-      this.#embedded.engine.holdGraces();
+      this.#embedded.engine.awaitProcess(true);
       await poll(this.#parts.runtime.clock, orphansMsMax, isOver);
     }
     // The watch comes first, so that it misses no change of a file that the app has read.
@@ -278,7 +275,7 @@ export class Supervisor {
     const hasFailed = engine.state === "failed";
     const { activeCount } = engine.dispatcher;
     if (activeCount > 0) print(`running attempts: ${activeCount}; they have ${timeoutMs} ms to end`);
-    const idle = new Promise<void>((whenIdle) => engine.drain(whenIdle));
+    const idle = new Promise<void>((whenIdle) => engine.step("drain", whenIdle));
     if (!(await within(engine.clock, idle, timeoutMs))) {
       print(`runs that did not end and are stopped now: ${engine.dispatcher.activeCount}`, "warn");
       this.#isCutShort = true;

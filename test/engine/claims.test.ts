@@ -123,7 +123,7 @@ test("a runtime is free to leave its log once only other processes execute runs"
   // Another process still executes an attempt that was abandoned.
   rig.callbacks.remoteTokens = [...tokens.slice(1), 999];
   let isFree = false;
-  rig.engine.holdRuns(() => {
+  rig.engine.step("pause", () => {
     isFree = true;
   });
   await rig.clock.settle();

@@ -41,7 +41,7 @@ test("lead() continues after the last leader, without lost or repeated runs", as
   await follower.clock.advance(130_000);
   const second = new Work(follower, 1_000);
   follower.runner.register(0, second.run);
-  follower.engine.lead("boot-2");
+  follower.engine.step("lead");
   await follower.clock.advance(60_000);
   assert.deepEqual(first.began, [60, 120]);
   // The attempt that the leader took with it is retried, and the next occurrence comes in its time.
@@ -57,14 +57,14 @@ test("yield() stops running attempts without records, and refuses changes", asyn
   assert.equal(work.executing, 1);
   const entries = rig.store.length;
   rig.log.obstacle = new KronError("KRON_NOT_LEADER", "Another node leads");
-  rig.engine.yield();
+  rig.engine.step("yield");
   await rig.clock.advance(300_000);
   assert.equal(work.executing, 0);
   assert.equal(work.contexts[0]?.signal.aborted, true);
   assert.equal(rig.store.length, entries);
   assert.deepEqual(rig.engine.dispatcher.cutRuns, [], "a later shutdown has not cut this run");
   rig.log.obstacle = undefined;
-  rig.engine.lead("boot-2");
+  rig.engine.step("lead");
   await rig.clock.advance(15_000);
   assert.equal(rig.engine.data.runs.size, 1, "the lost attempt is followed by another");
   assert.equal(work.began.length, 2);
@@ -72,8 +72,8 @@ test("yield() stops running attempts without records, and refuses changes", asyn
 
 test("lead() has no effect on a stopped engine, as its node may win an election before its log is closed", async () => {
   const rig = new EngineRig({ isFollower: true });
-  rig.engine.stop();
-  rig.engine.lead("boot-2");
+  rig.engine.step("stop");
+  rig.engine.step("lead");
   assert.equal(rig.engine.state, "stopped");
   assert.equal(rig.clock.pendingWaits, 0, "which would keep the process alive");
 });
@@ -84,7 +84,7 @@ test("a change is refused if another leader replaced its entry, and its end of a
   rig.log.isHeld = true;
   const change = rig.schedule("other", { every: "1m" });
   await rig.clock.advance(60_000);
-  rig.engine.yield();
+  rig.engine.step("yield");
   const entries: unknown[] = [];
   rig.log.obstacle = new KronError("KRON_NOT_LEADER", "Another node leads");
   rig.log.drop(rig.log.obstacle, entries);
@@ -106,7 +106,7 @@ test("lead() uses the current clock after a leader whose clock was a year ahead"
   await follower.clock.advance("5m20s");
   const work = new Work(follower, 0);
   for (const slot of [0, 1]) follower.runner.register(slot, work.run);
-  follower.engine.lead("boot-2");
+  follower.engine.step("lead");
   await follower.clock.advance("3m");
   assert.deepEqual(work.began, [40, 100, 160]);
 });

@@ -60,13 +60,13 @@ test("while graces are held none ends, and all that are left have theirs afterwa
   const work = new Work(rig, 0);
   await rig.add("back", { every: "10s", overlap: "skip" }, work.run);
   await rig.add("gone", { every: "10s", overlap: "skip" });
-  rig.engine.holdGraces();
+  rig.engine.awaitProcess(true);
   rig.leave("back");
   rig.leave("gone");
   await rig.clock.advance("10m");
   assert.equal([rig.view("back").state, rig.view("gone").state], ["scheduled", "scheduled"]);
-  rig.engine.releaseGraces();
-  rig.engine.releaseGraces();
+  rig.engine.awaitProcess(false);
+  rig.engine.awaitProcess(false);
   rig.comeBack("back");
   await rig.clock.advance("4999ms");
   assert.equal([work.began.length, rig.view("back").missedCount], [1, 59], "what was due meanwhile, by its policy");
@@ -247,7 +247,7 @@ test("noteRunnerGone() writes nothing, and works in a drained runtime", async ()
   rig.leave("t");
   await rig.clock.advance("10s");
   assert.is(rig.store.length, length);
-  rig.engine.drain(() => undefined);
+  rig.engine.step("drain");
   rig.comeBack("t");
   rig.leave("t");
   assert.is(rig.engine.state, "draining");

@@ -218,7 +218,7 @@ test("with a full disk a cancelled one never begins, either", async () => {
 test("a shutdown gives them back, and the next process does not count them as interrupted", async () => {
   const { rig } = await rigWithJobs(60_000);
   rig.log.release();
-  rig.engine.drain(() => undefined);
+  rig.engine.step("drain");
   rig.engine.dispatcher.abortAll();
   await rig.clock.settle();
   assert.equal(

@@ -201,7 +201,7 @@ test("retry() during a shutdown makes the next attempt due, and does not begin i
   await rig.clock.advance("1s");
   assert.is(rig.view("t").state, "retrying");
   let isIdle = false;
-  rig.engine.drain(() => {
+  rig.engine.step("drain", () => {
     isIdle = true;
   });
   const { runId, state } = await rig.settle(commandsOf(rig).retry("t", slotOf(rig, "t")));

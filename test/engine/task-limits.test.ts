@@ -88,7 +88,7 @@ test("another node that takes over continues counting the starts of a rate", asy
   assert.is(digest(follower.engine.data), digest(leader.engine.data));
   await follower.clock.advance("20s");
   follower.task("mail", second.run, { rate: "2/1m" });
-  follower.engine.lead("boot-2");
+  follower.engine.step("lead");
   await follower.clock.advance("39s");
   assert.equal([first.contexts.length, second.contexts.length], [2, 0]);
   await follower.clock.advance("2s");

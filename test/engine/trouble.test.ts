@@ -167,11 +167,11 @@ test("a failed log: all callers are rejected, the error is reported, and nothing
   assert.is(work.began.length, 1);
   assert.is(await codeOf(rig.commands.pause("t")), "KRON_JOURNAL_FAILED");
   let isIdle = false;
-  rig.engine.drain(() => {
+  rig.engine.step("drain", () => {
     isIdle = true;
   });
   assert.ok(isIdle, "what has ended need not become durable any more");
-  rig.engine.stop();
+  rig.engine.step("stop");
 });
 
 test("a failed log: drain waits only for running attempts", async () => {
@@ -180,7 +180,7 @@ test("a failed log: drain waits only for running attempts", async () => {
   await rig.clock.advance("1s");
   rig.log.fail();
   let isIdle = false;
-  rig.engine.drain(() => {
+  rig.engine.step("drain", () => {
     isIdle = true;
   });
   await rig.clock.advance("3900ms");
@@ -197,7 +197,7 @@ test("drain waits for a start that the log has not settled, and for its end", as
   const triggered = rig.commands.trigger("t", undefined, 0);
   await rig.clock.settle();
   let isIdle = false;
-  rig.engine.drain(() => {
+  rig.engine.step("drain", () => {
     isIdle = true;
   });
   assert.is(isIdle, false);
@@ -216,7 +216,7 @@ test("after stop no attempt starts, even if its start is still written; the next
   rig.log.isHeld = true;
   const triggered = rig.commands.trigger("t", undefined, 0);
   await rig.clock.settle();
-  rig.engine.stop();
+  rig.engine.step("stop");
   await rig.log.close();
   await rig.settle(triggered);
   assert.is(work.began.length, 0);
@@ -234,15 +234,15 @@ test("ends during a full disk are recorded at the stop, if there is space again"
   rig.log.isFull = true;
   await rig.clock.advance("200ms");
   rig.log.isFull = false;
-  rig.engine.drain(() => undefined);
-  rig.engine.stop();
+  rig.engine.step("drain");
+  rig.engine.step("stop");
   await rig.log.close();
   assert.is(rig.view("t").succeededCount, 1);
 });
 
 test("a proposal before the log is open is refused with a code", async () => {
   const rig = new EngineRig();
-  rig.engine.stop();
+  rig.engine.step("stop");
   assert.is(await codeOf(rig.schedule("t", { every: "1s" })), "KRON_STOPPED");
 });
 

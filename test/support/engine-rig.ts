@@ -53,6 +53,8 @@ export interface RigOptions {
   readonly events?: EventSink;
   /** The engine begins as one of several: it applies what `replicate` brings until the test lets it lead. */
   readonly isFollower?: boolean;
+  /** The engine is not given its log: the test opens it. */
+  readonly isNew?: boolean;
   /** Default true. */
   readonly wantsUsualRuns?: boolean;
 }
@@ -173,8 +175,8 @@ export class EngineRig {
     const log = new MemoryLog(this.store);
     log.start(engine.ledger);
     this.#boots += 1;
-    if (this.#options.isFollower === true) engine.follow(log, notLeader);
-    else engine.start(log, `boot-${this.#boots}`);
+    if (this.#options.isNew !== true) engine.open({ log, boot: `boot-${this.#boots}`, whyNotHere: notLeader });
+    if (this.#options.isFollower !== true) engine.step("lead");
     Object.assign(this, {
       engine,
       log,

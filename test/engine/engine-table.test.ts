@@ -1,0 +1,99 @@
+/** Every cell of the engine's table, on a real engine: what it does afterwards is what its state promises. */
+
+import assert from "node:assert/strict";
+import { KronError } from "../../src/core/errors.ts";
+import { Kind } from "../../src/core/record.ts";
+import { type EngineEvent, type EngineState, engineTable } from "../../src/engine/engine-table.ts";
+import { EngineRig, Work } from "../support/engine-rig.ts";
+import { suite } from "../support/suite.ts";
+
+const test = suite("the engine's table");
+
+const events: readonly EngineEvent[] = [
+  "open",
+  "lead",
+  "leadPaused",
+  "yield",
+  "pause",
+  "resume",
+  "retire",
+  "drain",
+  "stop",
+  "fail",
+];
+
+/** The state after each event, in the order of `events`; "-": it stays. */
+const expected: Readonly<Record<EngineState, string>> = {
+  new: "      following -       -      -         -      -       -        -        stopped failed",
+  following: "-         running paused -         -      -       -        -        stopped failed",
+  paused: "   -         -       -      following -      running retiring draining stopped failed",
+  running: "  -         -       -      following paused -       retiring draining stopped failed",
+  retiring: " -         -       -      following -      -       -        draining stopped failed",
+  draining: " -         -       -      following -      -       -        -        stopped failed",
+  stopped: "  -         -       -      -         -      -       -        -        -       failed",
+  failed: "   -         -       -      -         -      -       -        -        -       -",
+};
+
+/** The events that bring a new engine into each state. */
+const ways: Readonly<Record<EngineState, readonly EngineEvent[]>> = {
+  new: [],
+  following: ["open"],
+  paused: ["open", "leadPaused"],
+  running: ["open", "lead"],
+  retiring: ["open", "lead", "retire"],
+  draining: ["open", "lead", "drain"],
+  stopped: ["open", "lead", "stop"],
+  failed: ["open", "lead", "fail"],
+};
+
+const leading: ReadonlySet<string> = new Set(["paused", "running", "retiring", "draining"]);
+
+async function send(rig: EngineRig, event: EngineEvent): Promise<void> {
+  const whyNotHere = (): KronError => new KronError("KRON_NOT_LEADER", "Another node leads");
+  // As in a runtime, the process has no callbacks any more before its engine retires.
+  if (event === "retire") rig.callbacks.leave(0);
+  if (event === "open") rig.engine.open({ log: rig.log, boot: "boot", whyNotHere });
+  // The ledger of a new engine has nobody to tell.
+  else if (event === "fail" && rig.engine.state !== "new")
+    rig.engine.ledger.failed(new KronError("KRON_STORE_FAILED", "The log has failed"));
+  else rig.engine.step(event);
+  await rig.clock.settle();
+}
+
+function countOf(rig: EngineRig, kind: number): number {
+  return rig.store.entries().flatMap(([, ...records]) => records.filter(([found]) => found === kind)).length;
+}
+
+for (const state of Object.keys(engineTable) as EngineState[]) {
+  test(`step() in the state ${state} leads to the right state for each event, and the engine acts as it says`, async () => {
+    assert.deepEqual(Object.keys(engineTable[state]), events);
+    const first = new EngineRig();
+    await first.add("beat", { every: "1m" });
+    first.engine.step("stop");
+    await first.clock.settle();
+    for (const [column, event] of events.entries()) {
+      const cell = `${state} × ${event}`;
+      const rig = new EngineRig({ isNew: true, quietTurns: 1 });
+      rig.replicate(first);
+      const work = new Work(rig, 0);
+      rig.runner.register(0, work.run);
+      for (const earlier of ways[state]) await send(rig, earlier);
+      assert.equal(rig.engine.state, state, cell);
+      const stopCount = countOf(rig, Kind.RUNTIME_STOPPED);
+      const entryCount = rig.store.length;
+
+      await send(rig, event);
+      const next = expected[state].trim().split(/ +/)[column]?.replace("-", state) ?? "";
+      assert.equal(rig.engine.state, next, cell);
+      const isStopRecorded = event === "stop" && leading.has(state);
+      assert.equal(countOf(rig, Kind.RUNTIME_STOPPED) - stopCount, isStopRecorded ? 1 : 0, cell);
+      if (next === "stopped" || next === "failed") assert.equal(rig.clock.pendingWaits, 0, cell);
+      await rig.clock.advance("1m");
+      assert.equal(work.began.length, next === "running" ? 1 : 0, cell);
+      assert.equal(rig.engine.whyNoChange() === undefined, leading.has(next), cell);
+      if (!leading.has(next) && !isStopRecorded) assert.equal(rig.store.length, entryCount, cell);
+    }
+  });
+}
+
+test.run();
