@@ -1,6 +1,6 @@
 /** Reads the lines of an export, with the same checks as for the options of `schedule`. All errors are collected. */
 
-import { definitionKey, type TimerDefinition } from "../../src/core/definition.ts";
+import type { TimerDefinition } from "../../src/core/definition.ts";
 import { isKronError, KronError } from "../../src/core/errors.ts";
 import { parseExactJson } from "../../src/core/exact-json.ts";
 import {
@@ -11,7 +11,7 @@ import {
   readOptions,
 } from "../../src/core/options/option-reader.ts";
 import { parseScheduleOptions } from "../../src/core/options/options.ts";
-import { heldPayload } from "../../src/core/payload-copy.ts";
+import { nextOccurrence } from "../../src/core/recurrence.ts";
 import { refuseRedacted } from "../../src/core/redact.ts";
 import { parseScopedId, scopedId, splitScopedId } from "../../src/core/tenant.ts";
 import { instantMsMax } from "../../src/core/time/instant.ts";
@@ -23,15 +23,11 @@ import type { NumberedLine } from "./import-lines.ts";
 /** A timer to be created. */
 export interface ImportedTimer {
   readonly id: string;
-  readonly definition: TimerDefinition;
-  /** The definition's `definitionKey`. */
-  readonly key: string;
-  /** The instant from which `after` counts, or that of `at`; undefined if the line does not have it. */
-  readonly anchorMs: number | undefined;
-  /** The next due time; undefined if the line does not have one. */
-  readonly nextAtMs: number | undefined;
+  /** The options of `schedule`. */
+  readonly options: RawOptions;
+  /** The instant from which its schedule counts, so that its next due time is that of the export; undefined for now. */
+  readonly fromMs: number | undefined;
   readonly isPaused: boolean;
-  readonly payload: unknown;
   readonly payloadBytes: number;
 }
 
@@ -59,11 +55,12 @@ export class ImportReader {
   historyLines = 0;
   /** The number of timers that had ended, which are not created. */
   finishedTimers = 0;
+  /** The number of due times that differ by the time zone rules of this machine. */
+  moved = 0;
   /** The time of the last entry in the export; undefined if it is not given. */
-  asOfMs: number | undefined;
+  #asOfMs: number | undefined;
   readonly #recurrences: Recurrences;
   readonly #lineOfId = new Map<string, number>();
-  readonly #definitions = new Map<string, TimerDefinition>();
   #hasHead = false;
   #timersExpected: number | undefined;
 
@@ -116,17 +113,15 @@ export class ImportReader {
       });
     }
     if (timers !== undefined) this.#timersExpected = readCount(timers, "timers", 0, Number.MAX_SAFE_INTEGER);
-    this.asOfMs = readTime(asOfMs, "asOfMs");
+    this.#asOfMs = readTime(asOfMs, "asOfMs");
   }
 
   #takeTimer(line: RawOptions, number: number): void {
-    const { options, status, unfinishedRuns } = line;
-    if (!isPlainObject(options)) throw optionError("options", "Expected options to be an object");
-    const payload = untaggedPayload(options.payload);
+    const { status, unfinishedRuns } = line;
+    if (!isPlainObject(line.options)) throw optionError("options", "Expected options to be an object");
+    const options = { ...line.options, payload: untaggedPayload(line.options.payload) };
     const { tenant, name } = splitScopedId(parseScopedId(line.id));
-    const request = parseScheduleOptions(name, { ...options, payload }, (schedule) =>
-      this.#recurrences.compile(name, schedule),
-    );
+    const request = parseScheduleOptions(name, options, (schedule) => this.#recurrences.compile(name, schedule));
     const id = scopedId(tenant, name);
     const { definition, atMs, payloadBytes } = request;
     refuseRedacted(definition.target, "Fill it in, or export with --secrets");
@@ -142,19 +137,22 @@ export class ImportReader {
       this.finishedTimers += 1;
       return;
     }
-    const key = definitionKey(definition);
-    const shared = this.#definitions.get(key) ?? definition;
-    this.#definitions.set(key, shared);
-    this.timers.push({
-      id,
-      definition: shared,
-      key,
-      anchorMs: atMs ?? anchorMs,
-      nextAtMs,
-      isPaused: status === "paused",
-      payload: heldPayload(payload),
-      payloadBytes,
-    });
+    const fromMs = this.#countsFromMs(id, definition, anchorMs, nextAtMs);
+    this.timers.push({ id, options, fromMs, isPaused: status === "paused", payloadBytes });
+  }
+
+  #countsFromMs(id: string, definition: TimerDefinition, anchorMs?: number, nextAtMs?: number): number | undefined {
+    const { schedule } = definition;
+    if (schedule.kind === "after" && anchorMs !== undefined) return anchorMs;
+    if (nextAtMs === undefined || schedule.kind === "at") return undefined;
+    if (schedule.kind !== "cron") return nextAtMs - (schedule.kind === "every" ? schedule.everyMs : schedule.afterMs);
+    const foundMs = nextOccurrence(this.#recurrences.make(id, definition, nextAtMs - 1), nextAtMs - 1);
+    if (foundMs === nextAtMs) return nextAtMs - 1;
+    // A `@reboot` timer has no next due time.
+    if (foundMs === undefined) return undefined;
+    // The zone rules differ: the timer continues after the occurrences that the export knew.
+    this.moved += 1;
+    return Math.min(nextAtMs - 1, this.#asOfMs ?? nextAtMs);
   }
 }
 

@@ -21,7 +21,7 @@ import { printLabelled } from "../text/labelled-lines.ts";
 import { counted, printable } from "../text/printable.ts";
 import { fullTime } from "../text/times.ts";
 import { type OpenedBackup, openBackup } from "./offline/backup-check.ts";
-import { EntryWriter, withLockedDirectory } from "./offline/locked-directory.ts";
+import { withLockedDirectory } from "./offline/locked-directory.ts";
 import { displayZone } from "./zones.ts";
 
 /** Restores the backup in `file` to the data directory, which must be empty or missing. */
@@ -133,7 +133,7 @@ function metaOf(meta: SnapshotMeta, uuid: Uint8Array, writtenAtMs: number): Snap
 /** Opens the directory as a start does, which also creates the first segment, and checks that it has the same state. */
 async function checkOpens(context: CommandContext, { state: wanted }: OpenedBackup): Promise<void> {
   const notices: string[] = [];
-  const open = async (directory: OpenedDirectory): Promise<State> => new EntryWriter(directory).state;
+  const open = async (directory: OpenedDirectory): Promise<State> => directory.snapshot.state;
   const report = ({ kind }: { readonly kind: string }): void => void notices.push(kind);
   const state = await withLockedDirectory(context, open, { reportJournal: report, reportSnapshot: report });
   state.recordCount = wanted.recordCount;

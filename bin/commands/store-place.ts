@@ -9,7 +9,6 @@ import { readStore } from "../../src/config/store-options.ts";
 import { isKronError } from "../../src/core/errors.ts";
 import { tenantOf } from "../../src/core/tenant.ts";
 import { lockName } from "../../src/journal/files.ts";
-import { heldError } from "../../src/postgres/postgres-journal.ts";
 import { makeTenantSpace } from "../../src/postgres/schema.ts";
 import { Space } from "../../src/postgres/space.ts";
 import { appendFromFiles, type StoreCopy, writeFiles } from "../../src/postgres/store-files.ts";
@@ -70,7 +69,6 @@ export async function atStore<T>(
       const node = id === 0 ? main : main.beside(new Space(database, schema, leaseMs, id));
       nodes.set(id, node);
       const isLive = mayAsk && (await isReached(node));
-      if (isLive && isImport) throw heldError();
       if (!isLive || bothCommands.has(context.name)) copies.push(await copy(node));
       return node.directory;
     };

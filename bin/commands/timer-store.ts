@@ -1,4 +1,4 @@
-/** The timers for `kron sync` and `kron import crontab`: in the runtime, or without one in the files. */
+/** The timers for `kron sync` and `kron import`: in the runtime, or without one in the files. */
 
 import type { Caller } from "../../src/api/operations.ts";
 import { unpackTimer } from "../../src/api/wire-views.ts";
@@ -13,7 +13,7 @@ import type { ScheduleResult } from "../../src/engine/commands.ts";
 import type { CommandContext } from "../context.ts";
 import { askLive } from "./live.ts";
 
-/** The calls for one timer. */
+/** How to read and change timers. */
 export interface TimerCalls {
   /** Undefined if there is none that is not cancelled. */
   find(id: string): Promise<RecordedTimer | undefined>;
@@ -21,23 +21,36 @@ export interface TimerCalls {
   cancel(id: string): Promise<unknown>;
 }
 
+/** A store, with the means for other changes than it offers. */
+export interface OpenStore extends TimerStore {
+  readonly asked: Caller;
+  /** How many calls to make at a time. */
+  readonly atOnce: number;
+}
+
 /** The most requests to a runtime at a time, and the most changes of files that share a write. */
 const requestsMax = 64;
 const changesMax = 4_096;
 
-/** A store over `calls`, with `atOnce` of them at a time. Each change is durable by itself. After a failure, no more are made. */
+/** Calls `work` for `atOnce` items at a time. After a failure, no further group begins. */
+export async function inGroups<Item>(
+  items: readonly Item[],
+  atOnce: number,
+  work: (item: Item) => Promise<void>,
+): Promise<void> {
+  for (let from = 0; from < items.length; from += atOnce) {
+    const results = await Promise.allSettled(items.slice(from, from + atOnce).map(work));
+    const failed = results.find((result) => result.status === "rejected");
+    if (failed !== undefined) throw failed.reason;
+  }
+}
+
+/** A store over `calls`. Each change is durable by itself. */
 export function timerStore(calls: TimerCalls, atOnce = changesMax): TimerStore {
-  const forEach = async <Item>(items: readonly Item[], work: (item: Item) => Promise<void>): Promise<void> => {
-    for (let from = 0; from < items.length; from += atOnce) {
-      const results = await Promise.allSettled(items.slice(from, from + atOnce).map(work));
-      const failed = results.find((result) => result.status === "rejected");
-      if (failed !== undefined) throw failed.reason;
-    }
-  };
   return {
     async recorded(ids) {
       const found = new Map<string, RecordedTimer>();
-      await forEach([...ids], async (id) => {
+      await inGroups([...ids], atOnce, async (id) => {
         const timer = await calls.find(id);
         if (timer !== undefined) found.set(id, timer);
       });
@@ -45,7 +58,7 @@ export function timerStore(calls: TimerCalls, atOnce = changesMax): TimerStore {
     },
     async apply(changes) {
       const updated = new Set<string>();
-      await forEach(changes, async (change) => {
+      await inGroups(changes, atOnce, async (change) => {
         if (change.kind === "cancel") await calls.cancel(change.id);
         else if ((await calls.schedule(change.timer.id, change.options)).action === "updated")
           updated.add(change.timer.id);
@@ -55,32 +68,31 @@ export function timerStore(calls: TimerCalls, atOnce = changesMax): TimerStore {
   };
 }
 
-/** Calls `work` with a store. A dry run takes no lock and changes nothing. */
+/** Calls `work` with the store of the runtime or the files. A dry run takes no lock, and cannot change the files. */
 export async function withStore<Result extends object | number>(
   context: CommandContext,
   isDryRun: boolean,
-  work: (store: TimerStore) => Promise<Result>,
+  work: (store: OpenStore) => Promise<Result>,
 ): Promise<Result> {
-  const found = await askLive(context, ({ client }) => work(timerStore(callsOf(client, findBy(client)), requestsMax)));
+  const found = await askLive(context, ({ client }) => work(storeOf(client, findBy(client), requestsMax)));
   if (found !== undefined) return found;
   const { changeFiles, readPresent } = await import("./offline/files-client.ts");
-  const inFiles =
-    (state: State): TimerCalls["find"] =>
-    async (id) =>
-      findIn(state, id);
-  if (!isDryRun) {
-    return await changeFiles(context, (asked, state) => work(timerStore(callsOf(asked, inFiles(state)))));
-  }
-  const refuse = () => Promise.reject(new Error("Expected nothing to be changed in a dry run"));
-  return await work(timerStore({ find: inFiles(await readPresent(context)), schedule: refuse, cancel: refuse }));
+  const inFiles = (asked: Caller, state: State): Promise<Result> =>
+    work(storeOf(asked, async (id) => findIn(state, id), changesMax));
+  if (!isDryRun) return await changeFiles(context, inFiles);
+  const refuse = (): never => {
+    throw new Error("Expected nothing to be changed in a dry run");
+  };
+  return await inFiles({ call: refuse, stream: refuse }, await readPresent(context));
 }
 
-function callsOf(asked: Caller, find: TimerCalls["find"]): TimerCalls {
-  return {
+function storeOf(asked: Caller, find: TimerCalls["find"], atOnce: number): OpenStore {
+  const calls: TimerCalls = {
     find,
     schedule: (id, options) => asked.call("timer.schedule", { id, options, isDeclared: true }),
     cancel: (id) => asked.call("timer.cancel", { id }),
   };
+  return { ...timerStore(calls, atOnce), asked, atOnce };
 }
 
 function findBy(asked: Caller): TimerCalls["find"] {

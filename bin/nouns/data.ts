@@ -130,7 +130,7 @@ function addJournalCommands(program: KronCommand): void {
 function addImportCommands(program: KronCommand): void {
   const imports = program
     .command("import [file]")
-    .description("create the timers of an export, from a file or standard input; takes the lock of the directory")
+    .description("create the timers of an export, from a file or standard input")
     .choice("--on-conflict <choice>", "what to do about existing timers (default: fail)", [
       ...["fail", "skip", "replace"],
     ])

@@ -114,8 +114,14 @@ export const operations = {
       id,
       options: anything("The options of `schedule()`"),
       isDeclared: optional(flag("Keep an equal one-shot, as before `start()`")),
+      imported: optional(
+        object({
+          fromMs: optional(count("The instant from which the schedule counts; by default now")),
+          isPaused: flag("Create it paused"),
+        }),
+      ),
     }),
-    output: gives<ScheduleResult>("`{ timerId, action }`; callbacks are refused"),
+    output: gives<ScheduleResult>("`{ timerId, action }`; a timer without a target is refused, unless it is imported"),
   },
   "timer.create": {
     ...change,

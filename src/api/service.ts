@@ -5,6 +5,8 @@ import { KronError } from "../core/errors.ts";
 import { optionError } from "../core/options/option-reader.ts";
 import type { RunOutcome } from "../core/outcome.ts";
 import { formatRunId, parseRunId } from "../core/run.ts";
+import { scopedId, splitScopedId } from "../core/tenant.ts";
+import { parseTimerId } from "../core/timer-id.ts";
 import type { ScheduleResult } from "../engine/commands.ts";
 import { findTimer } from "../engine/find-timer.ts";
 import { heldBackBy } from "../engine/held-back.ts";
@@ -154,13 +156,16 @@ async function sendAll(pieces: Iterable<Uint8Array> | AsyncIterable<Uint8Array>,
 /** Maximum number of live runs that come with a timer; `run.list` has them all. */
 const runsShownMax = 100;
 
-/** Schedules a timer. One with a callback can only be scheduled by the application that has the callback. */
+/** Schedules a timer. One with a callback can only be imported, or scheduled by the application that has the callback. */
 function scheduleTimer(
   runtime: ServedRuntime,
-  { id, options, isDeclared }: InputOf<"timer.schedule">,
+  { id, options, isDeclared, imported }: InputOf<"timer.schedule">,
 ): Promise<ScheduleResult> {
   const { recurrences, clock } = runtime.engine;
-  const registration = readRegistration(id, options, recurrences, clock.nowMs(), isDeclared);
+  const { tenant, name } = splitScopedId(imported === undefined ? parseTimerId(id) : id);
+  const registration = readRegistration(name, options, recurrences, imported?.fromMs ?? clock.nowMs(), isDeclared);
+  if (imported !== undefined)
+    return runtime.commands.schedule({ ...registration, id: scopedId(tenant, name), imported });
   if (registration.definition.target.kind !== "callback") return runtime.commands.schedule(registration);
   const expected = "Expected the option task, module, command or http, got none";
   throw optionError("options", expected, "Only the application itself can schedule its callbacks");

@@ -39,6 +39,8 @@ export interface TimerRequest {
   readonly askedAtMs: number;
   /** Whether the call is a declaration; by default it is a request. */
   readonly isDeclared?: boolean | undefined;
+  /** For a timer from an export. Its schedule counts from `fromMs`, and a one-shot of any age is due. */
+  readonly imported?: { readonly fromMs?: number | undefined; readonly isPaused: boolean } | undefined;
 }
 
 /** The timers on record, and the time at which they are changed. */
@@ -81,9 +83,14 @@ export function planSchedule(
   const isSameDefinition =
     state.definitions.keyOf(timers.definition.get(slot)) === key ||
     isSameApartFromTask(state.definitionOf(slot), definition);
+  const { schedule } = definition;
+  const fixedMs = schedule.kind === "after" ? request.imported?.fromMs : atMs;
   const isSameSchedule =
     (isSameDefinition || isSameRule(state.definitionOf(slot), definition)) &&
-    (atMs === undefined || atMs === timers.anchorMs.get(slot));
+    (fixedMs === undefined || fixedMs === timers.anchorMs.get(slot));
+  const dueMs = fixedMs === undefined ? undefined : fixedMs + (schedule.kind === "after" ? schedule.afterMs : 0);
+  // An import never repeats a one-shot that has had its turn here.
+  if (request.imported !== undefined && dueMs === timers.lastScheduledAtMs.get(slot)) return undefined;
   // The run of a one-shot keeps its payload, so another payload needs another run.
   const isOtherWork = isOneShot(definition) && !isSamePayload;
   if (isSameSchedule && !(isOtherWork && timers.nextAtMs.get(slot) === 0) && !asksForRun(request)) {
@@ -127,6 +134,7 @@ function withLateness({ state, nowMs }: Planning, request: TimerRequest, plan: S
   // An application may declare a one-shot of last year. It must not run on each machine where the application is installed.
   const isOutdated =
     isDeclared === true &&
+    request.imported === undefined &&
     definition.misfire.withinMs === oneShotMisfire.withinMs &&
     atMs < state.lived.settledMs(state.atMs, nowMs) - defaultMisfire.withinMs;
   return isOverLimit || isOutdated
@@ -161,7 +169,7 @@ export function missedBefore(
 /** The instant from which a new schedule counts, and its first due time. `lastMs`: the latest due time that has had its turn. */
 function firstTimes(
   { recurrences, nowMs }: Planning,
-  { id, definition, atMs = 0, askedAtMs }: TimerRequest,
+  { id, definition, atMs = 0, askedAtMs, imported }: TimerRequest,
   lastMs: number,
   ahead?: Recurrence["ahead"],
 ): readonly [anchorMs: number, nextAtMs: number] {
@@ -171,9 +179,10 @@ function firstTimes(
     const dueMs = unusedMs(askedAtMs + schedule.afterMs, lastMs, nowMs);
     return [dueMs - schedule.afterMs, dueMs];
   }
-  const doneMs = Math.max(nowMs, lastMs);
-  const recurrence = { ...recurrences.make(id, definition, nowMs), ahead };
-  return [nowMs, nextOccurrence(recurrence, doneMs) ?? restartMs(definition, doneMs)];
+  const fromMs = imported?.fromMs ?? nowMs;
+  const doneMs = Math.max(fromMs, lastMs);
+  const recurrence = { ...recurrences.make(id, definition, fromMs), ahead };
+  return [fromMs, nextOccurrence(recurrence, doneMs) ?? restartMs(definition, doneMs)];
 }
 
 /** The due time for a one-shot of `wantedMs`: after `lastMs`. If the clock was set back, the one-shot does not wait until it has caught up. */

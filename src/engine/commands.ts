@@ -5,7 +5,7 @@ import { BusyMap } from "../core/busy-map.ts";
 import { encodeDefinition } from "../core/definition.ts";
 import { KronError } from "../core/errors.ts";
 import { isDone, Status } from "../core/outcome.ts";
-import { Kind, type LogRecord } from "../core/record.ts";
+import { Kind, type LogRecord, timerBefore } from "../core/record.ts";
 import { formatRunId } from "../core/run.ts";
 import { asksForRun, missedBefore, type Planning, planSchedule } from "../core/schedule-plan.ts";
 import { isReboot } from "../core/state/definition-table.ts";
@@ -194,11 +194,13 @@ export class Commands {
       }
     };
     const { ledger } = this.#engine;
+    const startsPaused = isNew && registration.imported?.isPaused === true;
     const propose = (): void => {
       ledger.propose(change, settle, weightOf(registration));
       if (late !== undefined) ledger.propose(late, goesWithChange);
+      if (startsPaused) ledger.propose([Kind.TIMER_PAUSED, timerBefore], goesWithChange);
     };
-    if (late === undefined && requestId === undefined) propose();
+    if (late === undefined && !startsPaused && requestId === undefined) propose();
     else ledger.together(requestId, propose);
     return true;
   }

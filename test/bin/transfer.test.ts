@@ -7,6 +7,7 @@ import { quiet } from "../support/quiet.ts";
 import { Kron, type ScheduleOptions } from "../support/shipped.ts";
 import { suite } from "../support/suite.ts";
 import { exampleDirectory, fingerprint, kron, kronJson, lookedAt, scratchDirectory } from "./command-line.ts";
+import { kronBeside } from "./kron-process.ts";
 
 const test = suite("transfer");
 
@@ -311,7 +312,7 @@ test("timers that are there already fail an import, are kept, or are replaced", 
   const skipped = importText(dataDir, more, "--on-conflict", "skip");
   assert.is(skipped.stdout, "imported: 1 created, 0 replaced, 3 skipped\n");
   const replaced = importText(dataDir, more, "--on-conflict", "replace");
-  assert.is(replaced.stdout, "imported: 0 created, 4 replaced, 0 skipped\n");
+  assert.is(replaced.stdout, "imported: 0 created, 3 replaced, 1 skipped\n");
   const [fixed, , , nightly, paused] = timersOf(exportOf(dataDir));
   assert.equal((fixed?.options as ScheduleOptions | undefined)?.cron, "0 0 * * *");
   assert.ok((fixed?.nextAtMs as number) > Date.now());
@@ -352,14 +353,39 @@ test("an occurrence that has run here does not run again because of an import", 
   assert.is(kronJson(["doctor", "--data-dir", dataDir]).verdict, "ok");
 });
 
-test("an import is refused while a runtime holds the directory", async () => {
+test("an import works beside a runtime, and a paused timer that is due does not run", async () => {
   const dataDir = fresh();
-  const holder = new Kron({ dataDir, logger: quiet });
-  await holder.start();
-  const { exitCode, stderr } = importText(dataDir, [head(), timer("a", { every: "1h" })].join("\n"));
-  assert.is(exitCode, 5, stderr);
-  assert.is(importText(dataDir, [head(), timer("a", { every: "1h" })].join("\n"), "--dry-run").exitCode, 0);
-  await holder.shutdown();
+  const runtime = new Kron({ dataDir, logger: quiet });
+  runtime.task("mail", noop);
+  await runtime.start();
+  const due = (id: string, status: string): string => timer(id, { after: "1m", task: "mail" }, { anchorMs: 1, status });
+  const importBeside = (...lines: string[]) =>
+    kronBeside(["import", fileOf([head(), ...lines].join("\n")), "--data-dir", dataDir, "--on-conflict", "replace"]);
+  const { exitCode, stderr } = await importBeside(due("a", "paused"), due("b", "active"));
+  assert.is(exitCode, 0, stderr);
+  assert.is((await runtime.finished("b")).outcome, "SUCCEEDED");
+  assert.equal([(await runtime.status("a"))?.state, await runtime.history("a")], ["paused", []]);
+  assert.is((await importBeside(due("a", "active"))).exitCode, 0);
+  assert.is((await runtime.finished("a")).outcome, "SUCCEEDED");
+  await runtime.shutdown();
+  assert.is(kronJson(["doctor", "--data-dir", dataDir]).verdict, "ok");
+});
+
+test("a schedule that replaces another continues after the occurrences that have run here", async () => {
+  const dataDir = fresh();
+  const runtime = new Kron({ dataDir, logger: quiet });
+  runtime.task("mail", noop);
+  await runtime.start();
+  const schedules = { delay: { every: "1h" }, rate: { every: "1h", overlap: "skip" }, cron: { cron: "0 * * * *" } };
+  const ids = Object.keys(schedules);
+  for (const id of ids) await runtime.schedule(id, { after: 1, task: "mail" });
+  for (const id of ids) await runtime.finished(id);
+  await runtime.shutdown();
+  const lines = Object.entries(schedules).map(([id, options]) => timer(id, options, { nextAtMs: 7_200_000 }));
+  const beforeMs = Date.now() - 60_000;
+  assert.is(importText(dataDir, [head(), ...lines].join("\n"), "--on-conflict", "replace").exitCode, 0);
+  for (const { id, nextAtMs } of timersOf(exportOf(dataDir))) assert.ok((nextAtMs as number) > beforeMs, id);
+  assert.is(kronJson(["doctor", "--data-dir", dataDir]).verdict, "ok");
 });
 
 test("a hundred thousand timers are imported, paused ones as paused", () => {

@@ -142,11 +142,13 @@ else {
     equal(rows, [{ id: 0 }]);
   });
 
-  test("an import beside an application is refused", async () => {
+  test("an import beside an application gives it the timers", async () => {
     const application = await startApplication(server.url, "running", "1h");
-    const refused = kron(["import", "--store", `${server.url}?schema=running`], {}, '{"kind":"export","format":1}\n');
-    equal([refused.exitCode, refused.stdout], [5, ""]);
-    match(refused.stderr, /Another process runs the timers.*\n.*Stop the applications/);
+    const store = `${server.url}?schema=running`;
+    const lines =
+      '{"kind":"export","format":1}\n{"kind":"timer","id":"new","options":{"every":"1h"},"status":"paused"}';
+    equal(kron(["import", "--store", store], {}, lines).stdout, "imported: 1 created, 0 replaced, 0 skipped\n");
+    match(kron(["timer", "status", "new", "--store", store]).stdout, /paused/);
     await end(application);
   });
 

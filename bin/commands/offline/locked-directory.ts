@@ -1,14 +1,10 @@
 /** Opens a directory for changes: locks and recovers it as a start does, but runs nothing. */
 
 import { checkKronOptions } from "../../../src/config/kron-options.ts";
-import type { Outcome } from "../../../src/core/applied.ts";
 import { apply } from "../../../src/core/apply.ts";
-import { type KronError, messageOf } from "../../../src/core/errors.ts";
-import type { Entry } from "../../../src/core/record.ts";
+import { messageOf } from "../../../src/core/errors.ts";
 import { checkEntry } from "../../../src/core/record-shape.ts";
-import type { State } from "../../../src/core/state/state.ts";
 import type { JournalNotice } from "../../../src/journal/notice.ts";
-import type { LogSink } from "../../../src/ports.ts";
 import { type DirectorySettings, type OpenedDirectory, openDirectory } from "../../../src/runtime/open-directory.ts";
 import type { SnapshotNotice } from "../../../src/snapshot/notice.ts";
 import type { CommandContext } from "../../context.ts";
@@ -66,45 +62,5 @@ function noticeText(notice: JournalNotice | SnapshotNotice): string {
       return `a checkpoint failed: ${why}`;
     default:
       return `the journal reports ${notice.kind}`;
-  }
-}
-
-/** Writes entries to a locked directory, one at a time. */
-export class EntryWriter implements LogSink {
-  readonly state: State;
-  readonly #journal: OpenedDirectory["journal"];
-  #resolve: (outcomes: readonly Outcome[]) => void = () => undefined;
-  #reject: (error: KronError) => void = () => undefined;
-
-  constructor({ journal, snapshot }: OpenedDirectory) {
-    this.state = snapshot.state;
-    this.#journal = journal;
-    journal.start(this);
-  }
-
-  /** Resolves when the entry is durable and applied, with the outcomes of its records. Rejects with the error if it was refused. */
-  write(entry: Entry): Promise<readonly Outcome[]> {
-    // The log must never get an entry that a later start would refuse.
-    checkEntry(entry, "the import", this.state.format);
-    return new Promise((resolve, reject) => {
-      [this.#resolve, this.#reject] = [resolve, reject];
-      this.#journal.propose(entry);
-    });
-  }
-
-  committed(index: number, term: number, entry: Entry): void {
-    this.#resolve(apply(this.state, index, term, entry).outcomes);
-  }
-
-  settled(): void {
-    // There is nothing to do after a batch.
-  }
-
-  refused(_entries: readonly Entry[], error: KronError): void {
-    this.#reject(error);
-  }
-
-  failed(error: KronError): void {
-    this.#reject(error);
   }
 }
