@@ -17,7 +17,7 @@ const timers = 1_000;
 const busyTimers = [5_000, 20_000];
 const inFlight = 4_096;
 const rateSeconds = 12;
-const never = { checkpoint: { records: 2 ** 40, bytes: 2 ** 40, every: "30d" } } as const;
+const never = { checkpoint: { records: 2 ** 40, size: 2 ** 40, every: "30d" } } as const;
 
 interface Work {
   readonly kron: Kron;
@@ -43,7 +43,7 @@ async function begin(timers: number, options: KronOptions): Promise<Work> {
     directory,
     done: () => count,
     async end() {
-      await kron.shutdown({ timeoutMs: 5_000 });
+      await kron.shutdown({ drain: 5_000 });
       rmSync(directory, { recursive: true });
     },
   };

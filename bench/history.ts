@@ -44,7 +44,7 @@ function commandMs(dataDir: string, id: string): number {
 
 const directory = mkdtempSync(join(tmpdir(), "kron-bench-"));
 const dataDir = join(directory, "data");
-const kron = new Kron({ dataDir, concurrency: inFlight, history: { bytes: 2 ** 33 } });
+const kron = new Kron({ dataDir, concurrency: inFlight, history: { size: 2 ** 33 } });
 await kron.start();
 const options = { every: "10d", overlap: "allow", history: { count: 2_000_000 } } as const;
 await kron.schedule("busy", options, () => undefined);

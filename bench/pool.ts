@@ -38,7 +38,7 @@ async function withKron<T>(concurrency: number, body: (kron: Kron) => Promise<T>
   try {
     return await body(kron);
   } finally {
-    await kron.shutdown({ timeoutMs: 2_000 });
+    await kron.shutdown({ drain: 2_000 });
     rmSync(dataDir, { recursive: true });
   }
 }

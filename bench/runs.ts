@@ -47,7 +47,7 @@ async function measure(inFlight: number): Promise<Result> {
   const runs = count - countBefore;
   const bytesPerRun = (written.bytes - bytesBefore) / runs;
   const cycles = inFlight === 1 ? await cycleUs(kron) : [];
-  await kron.shutdown({ timeoutMs: 1_000 });
+  await kron.shutdown({ drain: 1_000 });
   // A batch holds the starts of one half and the ends of the other half of what is in flight.
   const batchBytes = Math.max(64, Math.round((bytesPerRun / 2) * inFlight));
   const floor = await floorLatenciesUs(directory, batchBytes, 1_000);

@@ -25,7 +25,7 @@ const inFlight = 10_000;
 type Figures = Readonly<Record<string, number>>;
 
 /** No checkpoint comes by itself: those that are measured are asked for. */
-const byHand = { checkpoint: { records: 2 ** 40, bytes: 2 ** 40, every: "30d" } } as const;
+const byHand = { checkpoint: { records: 2 ** 40, size: 2 ** 40, every: "30d" } } as const;
 
 function idOf(index: number): string {
   return `timer-${String(index).padStart(14, "0")}`;

@@ -26,7 +26,7 @@ const wait = (ms: number): Promise<void> => new Promise((resolve) => setTimeout(
 /** A runtime in a process of its own that says how many runs it has done when it is asked. */
 async function runtime(directory: string, timers: number, everyMs: number, idle: number): Promise<void> {
   // A checkpoint every two seconds or so would fall into some slices and not into others.
-  const checkpoint = { records: 2 ** 40, bytes: 2 ** 40, every: "30d" } as const;
+  const checkpoint = { records: 2 ** 40, size: 2 ** 40, every: "30d" } as const;
   const kron = new Kron({ dataDir: directory, logger, concurrency: 4_096, durability: "everysec", checkpoint });
   let count = 0;
   const callback = (): void => {

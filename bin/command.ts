@@ -95,10 +95,10 @@ export class KronCommand extends Command {
     return this.#withWords(flags, description, words, (text, _option, before) => gathered(text, before));
   }
 
-  /** Accepts `former` as an earlier name of the option `present`. Help does not show it. */
-  former(former: string, present: string): this {
-    const option = new Option(`${former} <value>`, `the former name of ${present}`).hideHelp();
-    const name = new Option(present).attributeName();
+  /** Accepts `other` for the option `own`, as scripts for Kron for Python or for cron have it. Help does not show it. */
+  alsoAs(other: string, own: string): this {
+    const option = new Option(`${other} <value>`, `the same as ${own}`).hideHelp();
+    const name = new Option(own).attributeName();
     return this.addOption(option).on(`option:${option.name()}`, (value: string) => {
       this.setOptionValueWithSource(name, value, "cli");
     });

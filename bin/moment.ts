@@ -14,7 +14,8 @@ export function isDay(text: string): boolean {
 export function readMoment(text: string, option: string, nowMs: number): number {
   try {
     if (isDay(text)) return parseInstant(`${text}T00:00Z`, option);
-    return /^\d{4}-/.test(text) ? parseInstant(text, option) : nowMs - parseDuration(text, option);
+    // A number alone could be an instant as well as a duration.
+    return /^\d{4}-|^\d+$/.test(text) ? parseInstant(text, option) : nowMs - parseDuration(text, option);
   } catch {
     // The user may have meant either.
     const expected = `an instant such as "2026-11-24T07:00:00Z", or how long ago it was, such as "15m"`;

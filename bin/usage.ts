@@ -26,6 +26,24 @@ const otherNames: Readonly<Record<string, readonly string[]>> = {
   enable: ["resume"],
 };
 
+/** Flags that people try, with ours. The first one that the command has is suggested. */
+const otherFlags: Readonly<Record<string, readonly string[]>> = {
+  "--timezone": ["--tz"],
+  "--zone": ["--tz"],
+  "--number": ["--limit"],
+  "--next": ["--limit"],
+  "--id": ["--timer"],
+  "--until": ["--before", "--to"],
+  "--timeout": ["--wait-timeout", "--drain"],
+  "--stop-timeout": ["--drain"],
+  "--retry": ["--max-attempts"],
+  "--retries": ["--max-attempts"],
+  "--attempts": ["--max-attempts"],
+  "--backoff": ["--retry-backoff"],
+  "--retry-cap": ["--retry-max-delay"],
+  "--history-bytes": ["--history-size"],
+};
+
 /** What to write for options of pm2 and nodemon, in commands that take an app. */
 const otherOptions: Readonly<Record<string, string>> = {
   "--name": "An app is known by its data directory: write --data-dir .kron-api",
@@ -72,7 +90,7 @@ function usageError(error: CommanderError, command: KronCommand): CommanderError
     case "commander.unknownOption":
       return usage(
         `Expected an option of ${path}, got ${printable(name)}`,
-        otherOption(name, command) ?? didYouMean(name, optionNames(command)) ?? optionOfOther(command),
+        otherOption(name, command) ?? optionOfOther(command),
         path,
       );
     case "commander.excessArguments": {
@@ -93,7 +111,11 @@ function startOfApp({ parent, args: [name, app] }: KronCommand): string | undefi
 }
 
 function otherOption(name: string, command: KronCommand): string | undefined {
-  return optionNames(command).includes("--instances") ? otherOptions[name.replace(/=.*/s, "")] : undefined;
+  const flag = name.replace(/=.*/s, "");
+  const names = optionNames(command);
+  const ofApp = names.includes("--instances") ? otherOptions[flag] : undefined;
+  const meant = otherFlags[flag]?.find((one) => names.includes(one));
+  return ofApp ?? (meant === undefined ? didYouMean(flag, names) : `Did you mean ${meant}?`);
 }
 
 /** The hint for an option that may belong to the program that `command` starts. */

@@ -51,7 +51,7 @@ for (const signal of ["SIGINT", "SIGTERM"] as const) process.once(signal, () => 
 
 async function stop(): Promise<void> {
   print("dim", "·", "kron", "stops when the running jobs are done, in 5 seconds at most");
-  await kron.shutdown({ timeoutMs: 5_000 });
+  await kron.shutdown({ drain: "5s" });
   print("dim", "·", "kron", "has stopped; `npm start` continues from here");
 }
 

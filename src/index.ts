@@ -24,6 +24,7 @@ export type { HistoryOptions } from "./core/options/history-options.ts";
 export type { HttpOptions } from "./core/options/http-options.ts";
 export type { AttemptOptions, Job, JobOptions, TaskOptions, WorkerTaskOptions } from "./core/options/job-options.ts";
 export type { LogOptions } from "./core/options/log-options.ts";
+export type { SizeInput } from "./core/options/option-reader.ts";
 export type {
   InstantInput,
   JitterOptions,

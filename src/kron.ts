@@ -26,7 +26,7 @@ import { takeCallback, type WorkChoice, withZone } from "./config/schedule-call.
 import type { StoreSettings } from "./config/store-options.ts";
 import { isKronError, KronError } from "./core/errors.ts";
 import type { Job, JobOptions, TaskOptions } from "./core/options/job-options.ts";
-import { optionError } from "./core/options/option-reader.ts";
+import { defaultDrainMs, optionError } from "./core/options/option-reader.ts";
 import type { PlainData, ScheduleOptions } from "./core/options/options.ts";
 import type { SchemaInput, SchemaOutput, StandardSchema } from "./core/payload-schema.ts";
 import { ofTenant, splitScopedId, type Tenant } from "./core/tenant.ts";
@@ -46,13 +46,12 @@ import { BeforeStart, openFiles } from "./runtime/before-start.ts";
 import {
   checkCallback,
   readId,
+  readShutdown,
   readStart,
-  readTimeoutMs,
   readTrigger,
   type ShutdownOptions,
   type StartOptions,
   type StartSettings,
-  shutdownMs,
   stopped,
   stoppedEarly,
 } from "./runtime/call-arguments.ts";
@@ -137,7 +136,7 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
   #isStandby = false;
   /** Whether runs begin later than the start: see `startHeld`. All timers of such a runtime are declared by its configuration. */
   #isHeld = false;
-  #drainMs = (): number => shutdownMs;
+  #drainMs = (): number => defaultDrainMs;
   #notesListeners = false;
   #closing: Promise<void> | undefined;
   readonly #calls = new OpenCalls();
@@ -517,12 +516,12 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
 
   /**
    * Starts no more runs. Waits for running ones, and for the requests that HTTP servers of this process are answering. All
-   * calls work meanwhile. After `timeoutMs` it aborts the signals of runs, and after the grace it abandons them. Always
+   * calls work meanwhile. After `drain` it aborts the signals of runs, and after the grace it abandons them. Always
    * closes the directory. Rejects with `KRON_SHUTDOWN_TIMEOUT` when it had to abandon runs; the next start runs them
    * again. A callback or a request must not wait for it, as it waits for them.
    */
   async shutdown(options: ShutdownOptions = {}): Promise<void> {
-    const timeoutMs = readTimeoutMs(options);
+    const drainMs = readShutdown(options);
     this.#isLeftToApplication = undefined;
     // When the start fails, there is nothing to close.
     if (this.#phase === "starting") {
@@ -531,7 +530,7 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
     }
     if (this.#phase === "open") {
       this.#phase = "draining";
-      this.#closing = this.#close(timeoutMs);
+      this.#closing = this.#close(drainMs);
     }
     await this.#closing;
   }
@@ -631,11 +630,11 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
     return runtime;
   }
 
-  #shutdownFromOutside(timeoutMs: number): void {
+  #shutdownFromOutside(drainMs: number): void {
     if (this.#phase !== "open") return;
     const { clock, logger } = this.#settings;
-    this.#events.emit("shutdown", { atMs: clock.nowMs(), timeoutMs });
-    this.shutdown({ timeoutMs }).catch((error: unknown) => {
+    this.#events.emit("shutdown", { atMs: clock.nowMs(), drainMs });
+    this.shutdown({ drain: drainMs }).catch((error: unknown) => {
       logger.warn({ err: error }, "The requested shutdown failed");
     });
   }
@@ -653,9 +652,9 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
     this.#phase = "new";
   }
 
-  async #close(timeoutMs: number): Promise<void> {
+  async #close(drainMs: number): Promise<void> {
     try {
-      const leftMs = await drain(this.#open(), timeoutMs, {
+      const leftMs = await drain(this.#open(), drainMs, {
         ...this.#settings,
         calls: this.#calls,
         awaitsServers: () => this.#isLeftToApplication?.() === true,

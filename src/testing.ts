@@ -16,8 +16,8 @@
 
 import { assert } from "./core/assert.ts";
 import { KronError } from "./core/errors.ts";
-import { readCount } from "./core/options/option-reader.ts";
-import { parseDuration } from "./core/time/duration.ts";
+import { readCount, readOptions } from "./core/options/option-reader.ts";
+import { type DurationInput, parseDuration } from "./core/time/duration.ts";
 import { formatInstant, parseInstant } from "./core/time/instant.ts";
 import type { CancelWait, Clock } from "./ports.ts";
 import { RealWork } from "./system/real-work.ts";
@@ -33,10 +33,10 @@ export type IdleCheck = () => boolean | Promise<void>;
 export interface VirtualClockOptions {
   /** After this number of turns of the event loop without a new or cancelled wait, the program counts as idle; default 8. */
   readonly quietTurns?: number | undefined;
-  /** Real milliseconds after which `advance` rejects if the program still works; default 60,000. */
-  readonly timeoutMs?: number | undefined;
-  /** Real milliseconds that the clock waits for an attempt that is at work, such as a slow query; default 10,000. */
-  readonly workMs?: number | undefined;
+  /** Real time after which `advance` rejects if the program still works; default 1 minute. */
+  readonly timeout?: DurationInput | undefined;
+  /** Real time that the clock waits for an attempt that is at work, such as a slow query; default 10 s. */
+  readonly workTimeout?: DurationInput | undefined;
 }
 
 interface Wait {
@@ -48,6 +48,7 @@ interface Wait {
 const wakesPerInstantMax = 100_000;
 /** After this number of busy turns, the next checks are a millisecond apart, as the disk is slow. */
 const busyTurnsMax = 20;
+const optionNames: ReadonlySet<string> = new Set(["quietTurns", "timeout", "workTimeout"]);
 const defaultStart = "2026-01-01T00:00:00Z";
 
 /**
@@ -77,15 +78,14 @@ export class VirtualClock implements Clock {
   /** A clock that shows `start` (an instant as text, milliseconds or `Date`); default 2026-01-01T00:00Z. */
   constructor(start: string | number | { getTime(): number } = defaultStart, options: VirtualClockOptions = {}) {
     this.#wallAheadMs = parseInstant(start, "start");
-    this.#quietTurns = options.quietTurns ?? 8;
-    this.#timeoutMs = options.timeoutMs ?? 60_000;
-    assert(Number.isInteger(this.#quietTurns) && this.#quietTurns >= 1, "quietTurns is a whole number from 1");
-    assert(this.#timeoutMs >= 0 && this.#timeoutMs <= waitMsMax, "timeoutMs is between 0 and 2^31 - 1");
-    this.#workMs = readCount(options.workMs ?? 10_000, "workMs", 0, waitMsMax);
+    const { quietTurns, timeout, workTimeout } = readOptions(options, "the options of the clock", "", optionNames);
+    this.#quietTurns = readCount(quietTurns ?? 8, "quietTurns", 1, 1_000_000);
+    this.#timeoutMs = parseDuration(timeout ?? 60_000, "timeout", { maxMs: waitMsMax });
+    this.#workMs = parseDuration(workTimeout ?? 10_000, "workTimeout", { maxMs: waitMsMax });
     this.#realWork = new RealWork(this.#workMs);
   }
 
-  /** The value of the option `workMs`. */
+  /** The option `workTimeout` in milliseconds. */
   get workMs(): number {
     return this.#workMs;
   }
@@ -167,7 +167,7 @@ export class VirtualClock implements Clock {
   /**
    * Moves the clock on by `duration` (text such as `"1h30m"`, or milliseconds). All waits that end on the way wake at
    * their time. Resolves when the program has no more work. Rejects with an error that a `wake` threw, with
-   * `KRON_CONFLICT` during another `advance`, and with an `Error` when work does not end within `timeoutMs` or waits
+   * `KRON_CONFLICT` during another `advance`, and with an `Error` when work does not end within `timeout` or waits
    * of zero length never stop.
    */
   async advance(duration: string | number): Promise<void> {
@@ -219,7 +219,7 @@ export class VirtualClock implements Clock {
     this.set(this.nowMs() + parseDuration(duration, "duration"));
   }
 
-  /** Waits until the program has no more work, without moving the clock. Rejects with an `Error` after `timeoutMs`. */
+  /** Waits until the program has no more work, without moving the clock. Rejects with an `Error` after `timeout`. */
   async settle(): Promise<void> {
     const startedMs = this.#real.monotonicMs();
     do await this.#untilQuiet(startedMs);

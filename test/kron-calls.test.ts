@@ -65,7 +65,9 @@ test("a runtime has a time zone for cron timers that name none", async () => {
   await kron.schedule("none", { every: "1h" }, silent);
   assert.is(await codeOf(() => kron.schedule("t", null as never, silent)), "KRON_OPTION_INVALID");
   await kron.start();
-  const zones = (await kron.list()).map(({ definition: { schedule } }) => schedule.kind === "cron" && schedule.zone);
+  const zones = (await kron.list()).map(
+    ({ definition: { schedule } }) => schedule.kind === "cron" && schedule.timezone,
+  );
   assert.equal(zones, [false, "UTC", "Asia/Kolkata"]);
   await kron.shutdown();
   assert.is(await codeOf(async () => make({ timezone: "Europe/Rom" })), "KRON_ZONE_INVALID");

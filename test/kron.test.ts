@@ -140,9 +140,9 @@ test("wrong arguments are refused with a code, and leave the runtime unchanged",
     [() => kron.schedule("t", { cron: "* * * * *", timezone: "Mars/Olympus" }, silent), "KRON_ZONE_INVALID"],
     [() => kron.start(untyped({ dataDir: 7 })), "KRON_OPTION_INVALID"],
     [() => kron.start(untyped({ datadir: "x" })), "KRON_OPTION_INVALID"],
-    [() => kron.shutdown({ timeoutMs: -1 }), "KRON_OPTION_INVALID"],
-    [() => kron.shutdown({ timeoutMs: Number.NaN }), "KRON_OPTION_INVALID"],
-    [() => kron.shutdown(untyped({ timeout: 500 })), "KRON_OPTION_INVALID"],
+    [() => kron.shutdown({ drain: -1 }), "KRON_DURATION_INVALID"],
+    [() => kron.shutdown({ drain: Number.NaN }), "KRON_DURATION_INVALID"],
+    [() => kron.shutdown({ drain: 1, timeout: 5 }), "KRON_OPTION_INVALID"],
     [() => new Kron({ concurrency: 0 }), "KRON_OPTION_INVALID"],
     [() => new Kron({ durability: "sometimes" }), "KRON_OPTION_INVALID"],
     [() => new Kron(untyped({ dir: "x" })), "KRON_OPTION_INVALID"],
@@ -247,7 +247,7 @@ test("shutdown aborts attempts that take too long, and retries them at the next 
     ({ signal }) => new Promise((_, reject) => signal.addEventListener("abort", () => reject(signal.reason))),
   );
   await kron.trigger("t");
-  await kron.shutdown({ timeoutMs: 20 });
+  await kron.shutdown({ drain: 20 });
   const again = make({ dataDir });
   const done = nextRun(again, "RUN_SUCCEEDED");
   await again.schedule("t", options, silent);
@@ -267,7 +267,7 @@ test("shutdown abandons attempts that do not stop, names them, and still release
   await kron.schedule("stubborn", { every: "1h", retry: false }, () => new Promise(() => undefined));
   const { runId } = await kron.trigger("stubborn");
   try {
-    await kron.shutdown({ timeoutMs: 0 });
+    await kron.shutdown({ drain: 0 });
     assert.unreachable();
   } catch (error) {
     assert.ok(isKronError(error, "KRON_SHUTDOWN_TIMEOUT"));

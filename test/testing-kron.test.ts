@@ -99,7 +99,7 @@ test("virtual time waits for real work that takes long, also after a virtual wai
       return once(database, "data");
     },
   ];
-  const clock = new VirtualClock(0, { workMs: 50_000 });
+  const clock = new VirtualClock(0, { workTimeout: 50_000 });
   const kron = new Kron({ clock, dataDir: directory() });
   const tookMs: number[] = [];
   await kron.schedule("slow", { after: 0 }, async () => {
@@ -119,17 +119,17 @@ test("virtual time waits for real work that takes long, also after a virtual wai
   server.close();
 });
 
-test("virtual time moves on with a warning when real work lasts longer than workMs", async () => {
+test("virtual time moves on with a warning when real work lasts longer than workTimeout", async () => {
   const warned: unknown[] = [];
   const logger = { ...quiet, warn: ({ timerId }: { timerId?: string }) => warned.push(timerId) };
-  const clock = new VirtualClock(0, { workMs: 20 });
+  const clock = new VirtualClock(0, { workTimeout: 20 });
   const kron = new Kron({ clock, logger, dataDir: directory() });
   await kron.schedule("endless", { after: "1h", command: [process.execPath, "-e", "setInterval(() => {}, 1000)"] });
   await kron.start();
   await clock.advance("2h");
   assert.equal([warned, (await kron.status("endless"))?.state], [["endless"], "running"]);
-  await kron.shutdown({ timeoutMs: 0 });
-  assert.throws(() => new VirtualClock(0, { workMs: -1 }), /workMs/);
+  await kron.shutdown({ drain: 0 });
+  assert.throws(() => new VirtualClock(0, { workTimeout: -1 }), /workTimeout/);
 });
 
 test("shutdown() stops a callback that waits for virtual time, whichever clock moves", async () => {
@@ -143,7 +143,7 @@ test("shutdown() stops a callback that waits for virtual time, whichever clock m
     });
     await kron.start();
     await kron.trigger("waits");
-    await Promise.all([kron.shutdown({ timeoutMs: isMoved ? 3_600_000 : 10 }), isMoved && clock.advance("2h")]);
+    await Promise.all([kron.shutdown({ drain: isMoved ? 3_600_000 : 10 }), isMoved && clock.advance("2h")]);
     assert.is(reason, "KRON_STOPPED");
   }
 });

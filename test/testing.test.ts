@@ -137,7 +137,7 @@ test("an idle check may be a promise, and is waited for", async () => {
 });
 
 test("advance() gives up on work that does not end", async () => {
-  const patient = { timeoutMs: 20 };
+  const patient = { timeout: 20 };
   for (const check of [() => false, () => new Promise<void>(() => undefined)]) {
     const clock = new VirtualClock(undefined, patient);
     const forget = clock.onIdle(check);
@@ -231,12 +231,13 @@ test("suspend() moves the wall clock while waits stand still", async () => {
   assert.throws(() => clock.suspend(-1), /must not be negative/);
 });
 
-test("waits and options out of range are programming errors", () => {
+test("waits out of range are programming errors, and options out of range are refused", () => {
   const isAssertion = (error: unknown): boolean => error instanceof AssertionError;
   for (const delayMs of [-1, Number.NaN, 2 ** 31])
     assert.throws(() => new VirtualClock().wakeAfter(delayMs, () => undefined), isAssertion);
-  for (const quietTurns of [0, 1.5]) assert.throws(() => new VirtualClock(0, { quietTurns }), isAssertion);
-  for (const timeoutMs of [-1, 2 ** 31]) assert.throws(() => new VirtualClock(0, { timeoutMs }), isAssertion);
+  for (const quietTurns of [0, 1.5])
+    assert.throws(() => new VirtualClock(0, { quietTurns }), /quietTurns to be a whole number/);
+  for (const timeout of [-1, 2 ** 31]) assert.throws(() => new VirtualClock(0, { timeout }), /Expected timeout to be/);
 });
 
 test("any waits end in the order of their due times, then of their making", async () => {

@@ -64,7 +64,7 @@ export async function auditQuery(
   checkDirectory(dataDir);
   const sinceMs = since === undefined ? Number.NEGATIVE_INFINITY : readMoment(since, "--since", nowMs());
   let beforeMs = before === undefined ? Number.POSITIVE_INFINITY : readMoment(before, "--before", nowMs());
-  // The former `before`, which included the instant or day.
+  // `--to` of Kron for Python includes the instant or day.
   if (to !== undefined) beforeMs = readMoment(to, "--to", nowMs()) + (isDay(to) ? dayMs : 1);
   progress.begin("reading the audit log", "bytes", auditBytes(nodeDisk, dataDir));
   for (const record of readAudit(nodeDisk, dataDir, { progress })) {

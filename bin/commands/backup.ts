@@ -194,7 +194,7 @@ function tooFast(directory: string): CommandError {
   return new CommandError(
     ExitCode.FAILURE,
     `A runtime changed ${printable(directory)} each time while it was read`,
-    "Try again, or raise the runtime's options checkpoint and segmentBytes",
+    "Try again, or raise the runtime's options checkpoint and segmentSize",
   );
 }
 

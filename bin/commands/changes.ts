@@ -70,7 +70,7 @@ function begun({ state }: { readonly state: "running" | "waiting" }): string {
 }
 
 /** The options of commands that start a run. */
-export type WaitOptions = Options<"timeout", "wait">;
+export type WaitOptions = Options<"waitTimeout", "wait">;
 
 /** Runs a timer now. */
 export async function timerTrigger(
@@ -101,10 +101,10 @@ const textCharactersMax = 400;
 const againMs = 200;
 
 /** The longest wait; undefined without `--wait`. */
-export function readWaitMs({ wait = false, timeout }: WaitOptions): number | undefined {
-  if (wait) return parseDuration(timeout ?? "24h", "--timeout", { minMs: 1, maxMs: waitMsMax });
-  if (timeout === undefined) return undefined;
-  throw new CommandError(ExitCode.USAGE, "Expected --timeout only together with --wait");
+export function readWaitMs({ wait = false, waitTimeout }: WaitOptions): number | undefined {
+  if (wait) return parseDuration(waitTimeout ?? "24h", "--wait-timeout", { minMs: 1, maxMs: waitMsMax });
+  if (waitTimeout === undefined) return undefined;
+  throw new CommandError(ExitCode.USAGE, "Expected --wait-timeout only together with --wait");
 }
 
 /** The end of a run: `runId`, or the one that is due or running, or the latest. If the runtime stops, waits for its next start. */

@@ -22,7 +22,7 @@ const defaults: Readonly<Record<string, unknown>> = {
   durability: "always",
   profile: "standard",
   concurrency: 64,
-  queueMax: "as memory allows",
+  maxWaiting: "as memory allows",
   snapshot: "auto",
   timezone: "UTC",
   logLevel: "info",

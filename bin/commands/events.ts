@@ -17,7 +17,7 @@ import type { EventPlace, PastEvents } from "./offline/past-events.ts";
 import { displayZone } from "./zones.ts";
 
 /** A type may also be a name for `kron.on()`, which stands for several types. */
-type EventsOptions = Options<"limit" | "since" | "after" | "until" | "timer", "follow"> & {
+type EventsOptions = Options<"limit" | "since" | "after" | "to" | "timer", "follow"> & {
   readonly type?: readonly string[];
 };
 type Filter = Pick<PastEvents, "types" | "timerId">;
@@ -43,19 +43,19 @@ export async function events(context: CommandContext, options: EventsOptions): P
   if (context.isOffline) {
     throw new CommandError(ExitCode.USAGE, "-f needs a running runtime, so it does not work with --offline");
   }
-  if (options.until !== undefined) throw new CommandError(ExitCode.USAGE, "-f and --until cannot be used together");
+  if (options.to !== undefined) throw new CommandError(ExitCode.USAGE, "-f and --to cannot be used together");
   const isPastWanted = [options.limit, options.since, options.after].some((option) => option !== undefined);
   return await follow(context, filter, isPastWanted ? past : undefined, show);
 }
 
 /** Without options, the last twenty. */
-function pastOf({ limit, since, after, until }: EventsOptions, nowMs: number): Past {
+function pastOf({ limit, since, after, to }: EventsOptions, nowMs: number): Past {
   const index = (text: string | undefined, option: string, fallback: number): number =>
     text === undefined ? fallback : readCount(text, option, 0, 0, Number.MAX_SAFE_INTEGER);
   const isAll = limit === undefined && (since !== undefined || after !== undefined);
   return {
     after: { index: index(after, "--after", 0), shown: Number.POSITIVE_INFINITY },
-    untilIndex: index(until, "--until", Number.POSITIVE_INFINITY),
+    untilIndex: index(to, "--to", Number.POSITIVE_INFINITY),
     sinceMs: since === undefined ? Number.NEGATIVE_INFINITY : readMoment(since, "--since", nowMs),
     count: isAll ? undefined : readCount(limit, "--limit", 20, 1, 100_000),
   };

@@ -116,7 +116,7 @@ function settingsOf(options: ImportCrontabOptions, recurrences: Recurrences, nam
   const zone = named ?? localZoneName();
   // Reports a wrong zone once, not for each entry.
   try {
-    recurrences.compile("", { kind: "cron", expression: "@daily", zone, dst: "vixie", dayMatch: "or" });
+    recurrences.compile("", { kind: "cron", expression: "@daily", timezone: zone, dst: "vixie", dayMatch: "or" });
   } catch (error) {
     if (!isKronError(error, "KRON_ZONE_INVALID") || named !== undefined) throw error;
     const message = `Expected this machine to have an IANA time zone, got TZ=${process.env.TZ ?? zone}`;

@@ -1,7 +1,8 @@
 /** `kron runtime status` and `shutdown`, `kron ps`, `kron reload` and `kron restart`: commands about a runtime and its processes. */
 
 import { isKronError } from "../../src/core/errors.ts";
-import { formatDuration, parseDuration } from "../../src/core/time/duration.ts";
+import { readDrain } from "../../src/core/options/option-reader.ts";
+import { formatDuration } from "../../src/core/time/duration.ts";
 import { residentBytes } from "../../src/supervisor/memory-guard.ts";
 import { systemClock, waitMsMax } from "../../src/system/system.ts";
 import { until } from "../../src/system/waiting.ts";
@@ -125,25 +126,22 @@ async function readProcess(name: string, members: object) {
   };
 }
 
-const drainMsMax = waitMsMax - 60_000;
 /** Time for graces, the last checkpoint, and closing, in addition to the time for runs. */
 const closingMs = 30_000;
 
 /** Requests the shutdown, and waits until the directory is free. Names the runs that were cut short, and then exits with 7. */
 export function runtimeShutdown(context: CommandContext, { drain }: Options<"drain">): Promise<ExitCodeValue> {
   const { output } = context;
-  const givenMs = drain === undefined ? undefined : parseDuration(drain, "--drain", { minMs: 0, maxMs: drainMsMax });
+  const givenMs = drain === undefined ? undefined : readDrain(drain, "--drain");
   return withLive(context, async (live) => {
     const { pid, drainMs, state } = live.status;
-    const timeoutMs = givenMs ?? drainMs;
+    const askedMs = givenMs ?? drainMs;
     if (live.status.running > 0 && state === "running" && output.options.showsProgress) {
-      output.message(
-        `waiting up to ${formatDuration(timeoutMs)} for ${counted(live.status.running, "running attempt")}`,
-      );
+      output.message(`waiting up to ${formatDuration(askedMs)} for ${counted(live.status.running, "running attempt")}`);
     }
     // A shutdown that has begun before keeps its own time. A supervisor also gives that time to its app.
-    const deadlineMs = Math.min(waitMsMax, Math.max(timeoutMs, drainMs) + closingMs);
-    const { running, cutRuns } = await live.client.call("runtime.shutdown", { timeoutMs }, { deadlineMs });
+    const deadlineMs = Math.min(waitMsMax, Math.max(askedMs, drainMs) + closingMs);
+    const { running, cutRuns } = await live.client.call("runtime.shutdown", { drainMs: askedMs }, { deadlineMs });
     await waitForRelease(context, live, drainMs + closingMs);
     // `kron server shutdown` is the same command.
     answer({ ...context, name: "runtime shutdown" }, { pid, running, outcome: "stopped", cutRuns }, () => {

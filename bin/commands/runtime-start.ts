@@ -90,7 +90,7 @@ class RuntimeService {
     this.#parts = parts;
     // Modules must not be able to crash the runtime.
     const place = parts.store === undefined ? { dataDir } : { store: parts.store };
-    this.#kron = new Kron({ ...runtime, ...place, hostModules: true, baseDir, logger: parts.logger });
+    this.#kron = new Kron({ ...runtime, ...place, isolate: "process", baseDir, logger: parts.logger });
     this.#ending = new Promise((resolve) => {
       this.#end = (ending) => {
         this.#isEnding = true;
@@ -108,7 +108,7 @@ class RuntimeService {
       if (this.#isEnding && isStopped) this.#stoppedCount += 1;
     });
     this.#kron.on("error", (error) => this.#end({ kind: "failed", error }));
-    this.#kron.on("shutdown", ({ timeoutMs }) => this.#end({ kind: "asked", by: "a command", drainMs: timeoutMs }));
+    this.#kron.on("shutdown", ({ drainMs }) => this.#end({ kind: "asked", by: "a command", drainMs }));
     let cancelStatus = (): void => undefined;
     try {
       const started = this.#start();
@@ -135,7 +135,7 @@ class RuntimeService {
       return await this.#close(ending);
     } catch (error) {
       // The runtime was started, so it must be closed after any error.
-      await this.#kron.shutdown({ timeoutMs: 0 }).catch(() => undefined);
+      await this.#kron.shutdown({ drain: 0 }).catch(() => undefined);
       throw error;
     } finally {
       cancelStatus();
@@ -200,7 +200,7 @@ class RuntimeService {
     if (ending.kind === "failed") {
       const { code, message, hint } = ending.error;
       logger.error(present({ code, hint }), message);
-      await this.#kron.shutdown({ timeoutMs: 0 }).catch(() => undefined);
+      await this.#kron.shutdown({ drain: 0 }).catch(() => undefined);
       return ExitCode.FAILURE;
     }
     const { drainMs = this.#config.drainMs } = ending;
@@ -213,7 +213,7 @@ class RuntimeService {
     // The shutdown does not wait for this, as the process that runs the timers of a store may be away.
     this.#kron.runtime().then(tell, () => undefined);
     try {
-      await this.#kron.shutdown({ timeoutMs: drainMs });
+      await this.#kron.shutdown({ drain: drainMs });
     } catch (error) {
       if (!isKronError(error, "KRON_SHUTDOWN_TIMEOUT")) throw error;
       logger.warn({ ...error.details }, "Attempts did not end in time and were abandoned; they are retried as lost");

@@ -24,7 +24,7 @@ import { listenToCommandSignals } from "./terminal.ts";
 import { displayZone } from "./zones.ts";
 
 /** Why a server ends: at a request, which may include the time for runs, or because it has failed. */
-type Ending = { readonly by: string; readonly timeoutMs?: number } | "failed";
+type Ending = { readonly by: string; readonly drainMs?: number } | "failed";
 
 /** A server between two openings of its directory. */
 interface Life {
@@ -71,7 +71,7 @@ export async function serverStart(context: CommandContext, options: ConfigOption
     end("failed");
   });
   const readPast = pastReader({ dataDir });
-  const onAskedToStop = (timeoutMs: number): void => end({ by: "a command", timeoutMs });
+  const onAskedToStop = (drainMs: number): void => end({ by: "a command", drainMs });
   const open = async (unavailable?: UnavailableServer): Promise<Life> => {
     isOpen = false;
     const behind = new Promise<"behind">((resolve) => {
@@ -157,15 +157,15 @@ function announce({ output }: CommandContext, { url, tokenPath }: ServerNode): v
   output.flush();
 }
 
-async function stop(server: ServerNode, ending: Ending, drainMs: number, logger: Logger): Promise<ExitCodeValue> {
+async function stop(server: ServerNode, ending: Ending, ownDrainMs: number, logger: Logger): Promise<ExitCodeValue> {
   if (ending === "failed") {
     await server.stop(0).catch(() => undefined);
     return ExitCode.FAILURE;
   }
-  const { by, timeoutMs = drainMs } = ending;
-  logger.info({ by, ...server.figures, timeoutMs }, "The server stops; running attempts may finish");
+  const { by, drainMs = ownDrainMs } = ending;
+  logger.info({ by, ...server.figures, drainMs }, "The server stops; running attempts may finish");
   try {
-    await server.stop(timeoutMs);
+    await server.stop(drainMs);
     const runs = server.cutRuns.map(({ runId }) => runId);
     if (runs.length > 0) {
       logger.warn({ runs }, "The server has stopped. Some attempts took too long, and are retried as lost");

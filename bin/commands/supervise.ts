@@ -102,8 +102,7 @@ export async function readSupervised(
   for (const path of app.watchPaths ?? []) checkIsWatchable(path);
   const config = await commandConfig(context, options);
   // `KRON_DRAIN` and the configuration count as the flag does.
-  const stopTimeoutMs = config.layers.has("drain") ? config.drainMs : app.policy.stopTimeoutMs;
-  return { app: { ...app, policy: { ...app.policy, stopTimeoutMs } }, config };
+  return { app: { ...app, policy: { ...app.policy, stopTimeoutMs: config.drainMs } }, config };
 }
 
 function notify(notifier: ServiceNotifier, phase: SupervisorPhase, script: string): void {

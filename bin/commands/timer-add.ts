@@ -90,9 +90,9 @@ export interface AddOptions extends Readonly<Partial<Record<TextOption, string>>
 
 type TextOption =
   | ("cron" | "every" | "after" | "at" | "dst" | "dayMatch" | "overlap" | "timeout" | "grace")
-  | ("retry" | "backoff" | "retryBase" | "retryCap" | "misfire" | "misfireWithin" | "misfireMax")
-  | ("jitter" | "jitterMode" | "concurrency" | "historyCount" | "historyAge" | "historyBytes" | "payload")
-  | ("module" | "export" | "isolate" | "maxHeap" | "maxRunsPerWorker" | "maxMemory")
+  | ("maxAttempts" | "retryBackoff" | "retryBase" | "retryMaxDelay" | "misfire" | "misfireWithin" | "misfireMax")
+  | ("jitter" | "jitterMode" | "concurrency" | "historyCount" | "historyAge" | "historySize" | "payload")
+  | ("module" | "export" | "isolate" | "maxHeap" | "maxRunsPerThread" | "maxMemory")
   | ("http" | "method" | "body" | "success" | "cwd" | "task");
 
 /** The options for `schedule()`; `zoneName` is that of `--tz`. Throws a `CommandError` for arguments that cannot become options. */
@@ -121,11 +121,11 @@ export function addedOptions(options: AddOptions, words: readonly string[], zone
       within: options.misfireWithin,
       max: numberOf(options.misfireMax, "--misfire-max"),
     }),
-    jitter: present({ max: options.jitter, mode: options.jitterMode }),
+    jitter: present({ maxDelay: options.jitter, mode: options.jitterMode }),
     history: present({
       count: numberOf(options.historyCount, "--history-count"),
       age: options.historyAge,
-      bytes: numberOf(options.historyBytes, "--history-bytes"),
+      size: options.historySize,
     }),
     payload: readPayloadOption(options.payload),
     ...targetOf(options, words),
@@ -135,15 +135,14 @@ export function addedOptions(options: AddOptions, words: readonly string[], zone
 
 /** The options whose flags have other names. */
 const flagNames: Readonly<Record<string, string>> = {
-  "retry.maxAttempts": "--retry",
+  "retry.maxAttempts": "--max-attempts",
   "misfire.mode": "--misfire",
-  "jitter.max": "--jitter",
+  "jitter.maxDelay": "--jitter",
   "http.url": "--http",
   "http.headers": "--header",
   "http.method": "--method",
   "http.body": "--body",
   "http.success": "--success",
-  "resourceLimits.maxOldGenerationSizeMb": "--max-heap",
 };
 
 /** An error of `schedule()`, with the name of the flag instead of the option: `--retry-base`, not `retry.base`. */
@@ -157,17 +156,16 @@ export function namedAsTyped(error: unknown): unknown {
 
 function retryOf(options: AddOptions): RawOptions | undefined {
   return present({
-    maxAttempts: numberOf(options.retry, "--retry"),
-    backoff: options.backoff,
+    maxAttempts: numberOf(options.maxAttempts, "--max-attempts"),
+    backoff: options.retryBackoff,
     base: options.retryBase,
-    cap: options.retryCap,
+    maxDelay: options.retryMaxDelay,
     jitter: options.retryJitter,
   });
 }
 
 function targetOf(options: AddOptions, words: readonly string[]): RawOptions {
   const { module: path, http, shell, task } = options;
-  const heap = numberOf(options.maxHeap, "--max-heap");
   const isCommand = words.length > 0 || shell === true;
   if ([path !== undefined, http !== undefined, task !== undefined, isCommand].filter(Boolean).length !== 1) {
     throw new CommandError(
@@ -182,8 +180,8 @@ function targetOf(options: AddOptions, words: readonly string[]): RawOptions {
     export: options.export,
     isolate: options.isolate,
     maxMemory: options.maxMemory,
-    maxRunsPerWorker: numberOf(options.maxRunsPerWorker, "--max-runs-per-worker"),
-    resourceLimits: heap === undefined ? undefined : { maxOldGenerationSizeMb: heap },
+    maxRunsPerThread: numberOf(options.maxRunsPerThread, "--max-runs-per-thread"),
+    maxHeap: options.maxHeap,
     http: requestOf(options),
     command: isCommand ? (shell === true ? words.join(" ") : words) : undefined,
     shell,

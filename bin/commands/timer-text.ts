@@ -10,7 +10,9 @@ import { type DisplayZone, localTime } from "../text/times.ts";
 export function scheduleText({ schedule }: TimerDefinition, anchorMs: number, zone: DisplayZone): string {
   switch (schedule.kind) {
     case "cron":
-      return printable(schedule.zone === "UTC" ? schedule.expression : `${schedule.expression} ${schedule.zone}`);
+      return printable(
+        schedule.timezone === "UTC" ? schedule.expression : `${schedule.expression} ${schedule.timezone}`,
+      );
     case "every":
       return `every ${formatDuration(schedule.everyMs)}`;
     case "after":
@@ -44,7 +46,7 @@ function withinText(withinMs: number): string {
 export function targetText(target: TargetSpec): string | undefined {
   switch (target.kind) {
     case "module": {
-      const { path, exportName, isolate } = target;
+      const { path, export: exportName, isolate } = target;
       const more = [exportName === "default" ? "" : `export ${exportName}`, isolate === "thread" ? "" : isolate];
       const text = more.filter((part) => part !== "").join(", ");
       return printable(`module ${path}${text === "" ? "" : ` (${text})`}`);
@@ -63,8 +65,8 @@ export function targetText(target: TargetSpec): string | undefined {
 /** The command of a timer as its user typed it; for a shell only that text. Undefined for other targets. */
 export function commandText(target: TargetSpec): string | undefined {
   if (target.kind !== "command") return undefined;
-  const { argv, shell } = target;
-  return printable(shell || argv.at(-2) === "-c" ? (argv.at(-1) ?? "") : argv.map(word).join(" "));
+  const { command, shell } = target;
+  return printable(shell || command.at(-2) === "-c" ? (command.at(-1) ?? "") : command.map(word).join(" "));
 }
 
 /** Quoted if a shell would not read it as one word. */

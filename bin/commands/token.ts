@@ -187,5 +187,6 @@ export function readNewToken(name: string, options: TokenCreateOptions, nowMs: n
 }
 
 function readLater(text: string, option: string, nowMs: number): number {
-  return /^\d{4}-/.test(text) ? parseInstant(text, option) : nowMs + parseDuration(text, option);
+  // A number alone could be an instant as well as a duration.
+  return /^\d{4}-|^\d+$/.test(text) ? parseInstant(text, option) : nowMs + parseDuration(text, option);
 }

@@ -6,13 +6,12 @@ import { loadTasks } from "../../src/client/task-module.ts";
 import { Worker } from "../../src/client.ts";
 import { isKronError, KronError } from "../../src/core/errors.ts";
 import { logLevels } from "../../src/core/log-levels.ts";
-import { readChoice } from "../../src/core/options/option-reader.ts";
-import { parseDuration } from "../../src/core/time/duration.ts";
+import { readChoice, readDrain } from "../../src/core/options/option-reader.ts";
 import type { Clock, Logger } from "../../src/ports.ts";
 import type { Callback } from "../../src/runners/callback-context.ts";
 import { clusterTokenName, httpFileName } from "../../src/runtime/server-files.ts";
 import { ServiceNotifier } from "../../src/supervisor/service-notifier.ts";
-import { systemClock, waitMsMax } from "../../src/system/system.ts";
+import { systemClock } from "../../src/system/system.ts";
 import type { CommandContext, Options } from "../context.ts";
 import { CommandError, ExitCode, type ExitCodeValue } from "../exit-codes.ts";
 import { runtimeLogger } from "./runtime-log.ts";
@@ -33,7 +32,10 @@ export async function workerStart(
   const level = readChoice(options.logLevel ?? (process.env.KRON_LOG_LEVEL || "info"), "--log-level", logLevels);
   const zone = displayZone(context);
   const logger = runtimeLogger(level, zone);
-  const drainMs = parseDuration(options.drain ?? "30s", "--drain", { minMs: 0, maxMs: waitMsMax });
+  const drainMs =
+    options.drain === undefined
+      ? readDrain(process.env.KRON_DRAIN || undefined, "KRON_DRAIN")
+      : readDrain(options.drain, "--drain");
   const { server, token } = findServer(options, process.env, context.dataDir, clock);
   const worker = new Worker(server, {
     token,
@@ -51,7 +53,7 @@ export async function workerStart(
     stop: (signal) => {
       logger.info({ signal, drainMs }, "The worker stops; running attempts may finish");
       notifier.stopping("Stopping: waiting for runs");
-      stopped = worker.stop({ timeoutMs: drainMs });
+      stopped = worker.stop({ drain: drainMs });
       // The caller that waits for the end gets the error.
       stopped.catch(() => undefined);
     },

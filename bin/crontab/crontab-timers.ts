@@ -266,7 +266,7 @@ function exactKey(job: CrontabJob): string {
 function commandKey({ definition: { target }, payload }: CrontabJob): string {
   // A runtime does not return secrets, so they are left out on both sides.
   const shown = redactTarget(target);
-  return JSON.stringify([shown.kind === "command" ? shown.argv : shown, payload]);
+  return JSON.stringify([shown.kind === "command" ? shown.command : shown, payload]);
 }
 
 function placeKey(job: CrontabJob): string {

@@ -140,7 +140,7 @@ function addImportCommands(program: KronCommand): void {
     .does(() => import("../commands/import.ts"), "importLines");
   // This command has priority over `kron import [file]`, where a file with the name `crontab` is `./crontab`.
   withSync(imports.command("crontab [files...]"))
-    .former("--zone", "--tz")
+    .alsoAs("--zone", "--tz")
     .description(
       "make timers from the entries of crontabs: files, /etc/cron.d, standard input (-) or `crontab -l` (--user)",
     )

@@ -45,7 +45,6 @@ export function addRuntimeCommands(program: KronCommand): void {
     .does(() => import("../commands/tui.ts"), "tui", undefined);
   program
     .command("events")
-    .former("--number", "--limit")
     .description("show the latest events, or with -f new ones as they happen")
     .option("-f, --follow", "show new events as they happen, even across restarts of the runtime")
     .option("-n, --limit <count>", "how many of the last ones (default: 20, with -f none)")
@@ -54,7 +53,7 @@ export function addRuntimeCommands(program: KronCommand): void {
       "--after <index>",
       "events after this entry of the log, such as the index of the last event that you have handled",
     )
-    .option("--until <index>", "events up to this entry of the log")
+    .option("--to <index>", "events up to this entry of the log")
     .choices("--type <types>", "only these types, separated by commas; run means all events of runs", eventWords)
     .option("--timer <id>", "only those of one timer")
     .example("kron events -f --type RUN_FAILED,RUN_DEAD", "New failures")
@@ -68,7 +67,6 @@ export function addRuntimeCommands(program: KronCommand): void {
 /** Makes `command` shut a runtime down, or a server. */
 export function withDrain(command: KronCommand): KronCommand {
   return command
-    .former("--timeout", "--drain")
     .option("--drain <duration>", "how long runs may take before they are stopped (default: the drain of the runtime)")
     .note("It names the runs that were cut short, and then exits with 7.")
     .does(processes, "runtimeShutdown");
@@ -77,7 +75,6 @@ export function withDrain(command: KronCommand): KronCommand {
 function addSuperviseCommands(program: KronCommand): void {
   program
     .command("supervise <app> [args...]")
-    .former("--stop-timeout", "--drain")
     .description("run an application and keep it alive")
     .option(
       "-i, --instances <count>",
@@ -131,7 +128,6 @@ function addSuperviseCommands(program: KronCommand): void {
     .does(processes, "ps");
   program
     .command("logs")
-    .former("--number", "--limit")
     .description("show the last lines that a supervised app has printed")
     .option("-f, --follow", "also show new lines")
     .option("-n, --limit <count>", "how many of the last lines (default: 20)")
@@ -154,7 +150,10 @@ function addWorkerCommand(program: KronCommand): void {
     .option("--token-file <path>", "the file with the token, which may change (default: the variable KRON_TOKEN)")
     .option("--id <name>", "a name that no other worker has (default: host, process and a random part)")
     .option("--lease <duration>", "how long the worker keeps its runs without a heartbeat (default: 30s)")
-    .option("--drain <duration>", "how long running attempts may take to finish at a shutdown (default: 30s)")
+    .option(
+      "--drain <duration>",
+      "how long running attempts may take to finish at a shutdown (KRON_DRAIN; default: 10s)",
+    )
     .option("--tls-ca <path>", "the authorities that may sign the certificate of the server, in PEM")
     .option("--tls-cert <path>", "the certificate of this worker, in PEM")
     .option("--tls-key <path>", "its key, in PEM")

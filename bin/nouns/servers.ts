@@ -165,7 +165,7 @@ function addAuditCommands(program: KronCommand): void {
     .does(audits, "auditVerify");
   audit
     .command("tail")
-    .former("-l", "--limit")
+    .alsoAs("-l", "--limit")
     .description("print the last records, and new ones as they come")
     .option("-n, --limit <count>", "how many of the last records (default: 20)")
     .option("--no-follow", "print no new records")
@@ -174,7 +174,7 @@ function addAuditCommands(program: KronCommand): void {
     .does(audits, "auditTail");
   audit
     .command("query")
-    .former("--from", "--since")
+    .alsoAs("--from", "--since")
     .description("print the records that match, the oldest first")
     .option("--actor <name>", "the name of a token")
     .option("--action <name>", "an action, such as timer.create")
@@ -183,7 +183,7 @@ function addAuditCommands(program: KronCommand): void {
       "at or after an instant, a day (UTC), or a duration ago: 2026-11-24T00:00Z, 2026-11-24, 24h",
     )
     .option("--before <when>", "before an instant, a day, or a duration ago")
-    .addOption(new Option("--to <when>", "the former --before, which includes the day").hideHelp())
+    .addOption(new Option("--to <when>", "--before as in Kron for Python, where it includes the day").hideHelp())
     .example("kron audit query --actor ci --since 24h", "What one token was used for today")
     .example("kron audit query --action timer.create --since 2026-11-01", "Who has made timers since November")
     .does(audits, "auditQuery");

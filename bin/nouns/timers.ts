@@ -1,6 +1,5 @@
 /** The commands about timers, runs and tasks. */
 
-import { Option } from "commander";
 import { timerChanges } from "../../src/api/operations.ts";
 import { runStates } from "../../src/api/run-view.ts";
 import {
@@ -28,9 +27,7 @@ export function addTimerCommands(program: KronCommand): void {
   addRuns(program);
   withCronReading(program.command("explain <cron>"))
     .description("explain a cron expression: its meaning, its next due times, and clock changes")
-    .former("--next", "--limit")
     .option("-n, --limit <count>", "how many due times to show (default: 10)")
-    .former("--id", "--timer")
     .option("--timer <id>", "the timer whose id decides the value of H")
     .example('kron explain "0 2 * * *" --tz Europe/Riga', "With the clock changes of Riga")
     .example('kron explain "H/15 * * * *" --timer ping --limit 3', "With the value of H for one timer")
@@ -63,7 +60,6 @@ function addReads(timer: KronCommand): void {
     .does(timers, "timerHistory");
   timer
     .command("next <timer>")
-    .former("--number", "--limit")
     .description("show the next due times of a timer")
     .option("-n, --limit <count>", "how many due times to show (default: 10)")
     .example(
@@ -98,7 +94,7 @@ function addChanges(timer: KronCommand): void {
 function withWait(command: KronCommand, what: string): KronCommand {
   return command
     .option("--wait", `wait for the end of the ${what}; exits with 1 unless it succeeded`)
-    .option("--timeout <duration>", "how long to wait at most (default: 24h)");
+    .option("--wait-timeout <duration>", "how long to wait at most (default: 24h)");
 }
 
 function addRuns(program: KronCommand): void {
@@ -138,7 +134,7 @@ function addRuns(program: KronCommand): void {
     .note("The job waits until a process has the task.")
     .example(`kron enqueue remind '{"to":"ada"}'`, "Once, now")
     .example(`kron enqueue charge '{"order":42}' --id charge:42`, "The same command again makes no second job")
-    .example("kron enqueue report --wait --timeout 10m", "Print the outcome and the result")
+    .example("kron enqueue report --wait --wait-timeout 10m", "Print the outcome and the result")
     .does(() => import("../commands/enqueue.ts"), "enqueue");
 }
 
@@ -159,17 +155,15 @@ function addSchedule(timer: KronCommand): void {
     .option("--every <duration>", "at an interval")
     .option("--after <duration>", "once, after this time")
     .option("--at <instant>", "once, at an instant")
-    .optionsGroup("How --cron is read, besides --tz:")
-    .former("--timezone", "--tz");
+    .optionsGroup("How --cron is read, besides --tz:");
   withCronReading(add)
     .optionsGroup("Policies:")
     .choice("--overlap <policy>", "while a run has not ended (default: delay)", overlapPolicies)
-    .option("--retry <attempts>", "the number of attempts; 1 for no retries")
-    .choice("--backoff <kind>", "how delays grow", backoffs)
+    .option("--max-attempts <count>", "the number of attempts; 1 for no retries")
+    .choice("--retry-backoff <kind>", "how delays grow", backoffs)
     .option("--retry-base <duration>", "the delay before the second attempt")
-    .option("--retry-cap <duration>", "the longest delay")
+    .option("--retry-max-delay <duration>", "the longest delay")
     .option("--retry-jitter", "each delay is random, between 0 and its length")
-    .addOption(new Option("--no-retry-jitter", "the default").hideHelp())
     .choice("--misfire <mode>", "which missed due times to run", misfireModes)
     .option("--misfire-within <duration>", "the age up to which they run")
     .option("--misfire-max <count>", "with --misfire all: the most that run")
@@ -178,16 +172,16 @@ function addSchedule(timer: KronCommand): void {
     .option("--jitter <duration>", "spreads due times by up to this time")
     .choice("--jitter-mode <mode>", "stable: from the id; random: new for each due time (default: stable)", jitterModes)
     .option("--concurrency <count>", "with --overlap allow: runs at a time")
-    .option("--history-count <rows>", "how many finished occurrences to keep")
+    .option("--history-count <count>", "how many finished occurrences to keep")
     .option("--history-age <duration>", "how long to keep them")
-    .option("--history-bytes <bytes>", "how much disk space they may take")
+    .option("--history-size <size>", "how much disk space they may take, such as 10MB")
     .option("--payload <json>", "the payload of each run")
     .optionsGroup("What to execute instead of a command:")
     .option("--module <path>", "an export of a module")
     .option("--export <name>", "with --module: the export (default: default)")
     .choice("--isolate <kind>", "with --module: where it runs", isolations)
-    .option("--max-heap <mb>", "with --module: the heap of its thread, in MB")
-    .option("--max-runs-per-worker <count>", "with --module: attempts after which the thread is replaced")
+    .option("--max-heap <size>", "with --module: the heap of its thread, such as 256MB")
+    .option("--max-runs-per-thread <count>", "with --module: attempts after which the thread is replaced")
     .option("--max-memory <size>", "with --module: memory of the hosting process, such as 512MB")
     .option("--http <url>", "a request")
     .choice("--method <name>", "with --http: GET, or POST where there is a body", httpMethods)
@@ -203,6 +197,9 @@ function addSchedule(timer: KronCommand): void {
     .example("kron timer add report --every 15m --module ./jobs/report.js --export run", "Call an export of a module")
     .example("kron timer add ping --every 1m --timeout 10s --http https://example.org/health", "Send a request")
     .example("kron timer add digest --every 1d --task send-mail", "Call a task of an application or a worker")
-    .example("kron timer add deploy --after 10m --retry 5 --backoff exponential -- ./deploy.sh", "Once, with retries")
+    .example(
+      "kron timer add deploy --after 10m --max-attempts 5 --retry-backoff exponential -- ./deploy.sh",
+      "Once, with retries",
+    )
     .does(() => import("../commands/timer-add.ts"), "timerAdd");
 }

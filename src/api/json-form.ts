@@ -58,7 +58,7 @@ interface Codec {
 const codecs = new WeakMap<JsonSchema, Codec>();
 
 /** Members with options of Kron that have no schema, because the code that reads them has better error messages. */
-const optionMembers: ReadonlySet<string> = new Set(["options", "retry", "resourceLimits"]);
+const optionMembers: ReadonlySet<string> = new Set(["options", "retry", "jitter"]);
 const optionCodec: Codec = {
   write: (value) => renamed(value, snakeName),
   read: (json) => renamed(json ?? undefined, camelName),

@@ -380,7 +380,7 @@ export const operations = {
     scope: "server",
     byLeader: false,
     summary: "Shut the server down; not for tokens of a tenant",
-    input: object({ timeoutMs: optional(count("Default: the drain of the runtime", 0, 2 ** 31 - 1)) }),
+    input: object({ drainMs: optional(count("Default: the drain of the runtime", 0, 2 ** 31 - 1)) }),
     output: gives<{
       readonly pid: number;
       readonly running: number;

@@ -66,11 +66,11 @@ export function runtimeStatus(runtime: ServedRuntime): RuntimeStatus {
 /** Answers when all runs have ended or were stopped. The connection is closed after that. */
 export async function shutdown(
   runtime: ServedRuntime,
-  { timeoutMs = runtime.drainMs() }: InputOf<"runtime.shutdown">,
+  { drainMs = runtime.drainMs() }: InputOf<"runtime.shutdown">,
 ): Promise<OutputOf<"runtime.shutdown">> {
   const { dispatcher } = runtime.engine;
   const running = dispatcher.activeCount;
-  await runtime.shutdown(timeoutMs);
+  await runtime.shutdown(drainMs);
   return { pid: process.pid, running, cutRuns: dispatcher.cutRuns };
 }
 

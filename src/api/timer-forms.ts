@@ -27,6 +27,7 @@ const duration = either(
   count("Milliseconds"),
   "A duration: text, or milliseconds",
 );
+const size = either(text("Such as `512MB`", { max: 100 }), count("Bytes"), "A size: text, or bytes");
 // Clients of Kron 0.1 send null for missing values. In a PATCH, null removes an option.
 const maybe = <Value>(schema: Schema<Value>) => optional(nullable(schema));
 
@@ -44,7 +45,7 @@ const timerOptions = {
   retry: maybe(
     either(
       flag("`false`: one attempt"),
-      openObject("`max_attempts`, `backoff`, `base`, `cap`, `jitter`"),
+      openObject("`max_attempts`, `backoff`, `base`, `max_delay`, `jitter`"),
       "When to retry failed attempts",
     ),
   ),
@@ -57,9 +58,9 @@ const timerOptions = {
   ),
   timeout: maybe(duration),
   grace: maybe(duration),
-  jitter: maybe(either(duration, openObject("`max`, `mode`"))),
+  jitter: maybe(either(duration, openObject("`max_delay`, `mode`"))),
   concurrency: maybe(count("Runs at a time, with `overlap: allow`", 1)),
-  history: maybe(openObject("`count`, `age`, `bytes`")),
+  history: maybe(openObject("`count`, `age`, `size`")),
   payload: optional(anything("Passed to every run; any JSON of up to 256 KiB")),
 };
 
@@ -69,9 +70,9 @@ const targetOptions = {
   module: maybe(text("A module on the server. Needs an admin without a tenant, as do `command` and `http`")),
   export: maybe(text()),
   isolate: maybe(choice(isolations)),
-  resourceLimits: maybe(openObject("`max_old_generation_size_mb`")),
-  maxRunsPerWorker: maybe(count("", 1)),
-  maxMemory: maybe(either(count("Bytes"), text("Such as `512MB`"))),
+  maxHeap: maybe(size),
+  maxRunsPerThread: maybe(count("", 1)),
+  maxMemory: maybe(size),
   command: maybe(either(text("One string, with `shell`"), list(text()), "A program on the server")),
   cwd: maybe(text()),
   env: maybe(openObject()),

@@ -7,7 +7,7 @@ const policy: RetryPolicy = {
   maxAttempts: Number.MAX_SAFE_INTEGER,
   backoff: "exponential",
   baseMs: 200,
-  capMs: 15_000,
+  maxDelayMs: 15_000,
   jitter: true,
 };
 /** The shortest wait, as the jitter can be close to 0. */

@@ -211,14 +211,14 @@ export class TaskWorker {
   }
 
   /**
-   * Accepts no more work. Waits `timeoutMs` for runs to end, then aborts their signals, then abandons them; the server runs them again
+   * Accepts no more work. Waits `drainMs` for runs to end, then aborts their signals, then abandons them; the server runs them again
    * after their lease. Rejects with `KRON_SHUTDOWN_TIMEOUT` if it had to abandon runs.
    */
-  async stop(timeoutMs: number): Promise<void> {
+  async stop(drainMs: number): Promise<void> {
     const { clock, wire } = this.#parts;
     await this.#claims.stop();
     const done = this.whenDone();
-    let isDone = await within(clock, done, timeoutMs);
+    let isDone = await within(clock, done, drainMs);
     if (!isDone) {
       this.#abortAll(new KronError("KRON_STOPPED", "The worker shuts down"));
       isDone = await within(clock, done, lastMs);
@@ -232,7 +232,7 @@ export class TaskWorker {
     if (isDone) return;
     const message = `Expected all runs to stop; ${left.length} did not, and ${unsent} results were not sent. The server repeats these runs`;
     throw new KronError("KRON_SHUTDOWN_TIMEOUT", message, {
-      hint: "Pass context.signal on to what tasks wait for, or raise timeoutMs",
+      hint: "Pass context.signal on to what tasks wait for, or raise drain",
       details: { runs: left.slice(0, 20), unsent },
     });
   }

@@ -5,7 +5,14 @@ import type { Claim } from "../api/work-api.ts";
 import { KronError } from "../core/errors.ts";
 import { wellFormed } from "../core/logged-error.ts";
 import { readTaskArguments, readTaskOptions, type WorkerTaskOptions } from "../core/options/job-options.ts";
-import { isPlainObject, optionError, readCount, readOptions, readText } from "../core/options/option-reader.ts";
+import {
+  isPlainObject,
+  optionError,
+  readCount,
+  readDrain,
+  readOptions,
+  readText,
+} from "../core/options/option-reader.ts";
 import { heldPayload } from "../core/payload-copy.ts";
 import type { SchemaOutput, StandardSchema } from "../core/payload-schema.ts";
 import type { TaskLimit } from "../core/task-limit.ts";
@@ -132,19 +139,21 @@ export class Worker implements AsyncDisposable {
    * there was none. Rejects when the server refuses the worker or cannot be reached.
    */
   async runOnce(options: { readonly wait?: DurationInput | undefined } = {}): Promise<boolean> {
-    const waitMs = parseDuration(options.wait ?? 20_000, "wait", { minMs: 0, maxMs: waitMsMax });
+    const { wait = 20_000 } = readOptions(options, "the options of runOnce()", "", new Set(["wait"]));
+    const waitMs = parseDuration(wait, "wait", { maxMs: waitMsMax });
     const worker = await this.#open();
     await this.#register(worker);
     return worker.workOnce(waitMs);
   }
 
   /**
-   * Accepts no more runs and waits for running ones, then aborts their signals, then abandons them. `run()` resolves afterwards. Rejects
+   * Accepts no more runs and waits for running ones (`drain`, default 10 s), then aborts their signals, then abandons them. `run()` resolves afterwards. Rejects
    * with `KRON_SHUTDOWN_TIMEOUT` if it had to abandon runs; the server runs them again.
    */
-  async stop(options: { readonly timeoutMs?: number | undefined } = {}): Promise<void> {
-    const timeoutMs = readCount(options.timeoutMs ?? 10_000, "timeoutMs", 0, 2 ** 31 - 1);
-    this.#stopping ??= this.#stop(timeoutMs);
+  async stop(options: { readonly drain?: DurationInput | undefined } = {}): Promise<void> {
+    const { drain } = readOptions(options, "the options of stop()", "", new Set(["drain"]));
+    const drainMs = readDrain(drain, "drain");
+    this.#stopping ??= this.#stop(drainMs);
     await this.#stopping;
   }
 
@@ -162,10 +171,10 @@ export class Worker implements AsyncDisposable {
     });
   }
 
-  async #stop(timeoutMs: number): Promise<void> {
+  async #stop(drainMs: number): Promise<void> {
     try {
       const worker = await this.#opening;
-      await worker?.stop(timeoutMs);
+      await worker?.stop(drainMs);
     } finally {
       this.#isStopped = true;
       this.#onStopped();

@@ -17,13 +17,13 @@ export type RuntimeOptions = Pick<
   | "durability"
   | "profile"
   | "concurrency"
-  | "queueMax"
+  | "maxWaiting"
   | "checkpoint"
   | "history"
   | "logs"
   | "threads"
   | "snapshot"
-  | "segmentBytes"
+  | "segmentSize"
 >;
 
 /** A timer with a target in its definition: exactly one of `module`, `command`, `http` and `task`. */
@@ -37,7 +37,7 @@ export interface KronConfig extends RuntimeOptions {
   readonly timezone?: string | undefined;
   /** The lowest level that is logged; default `"info"` for `kron runtime start`. */
   readonly logLevel?: LogLevel | undefined;
-  /** How long running attempts may take to finish at a shutdown; default 30 s. */
+  /** How long running attempts may take to finish at a shutdown; default 10 s. */
   readonly drain?: DurationInput | undefined;
   /** Timers by their ids. */
   readonly timers?: Readonly<Record<string, DeclaredTimerOptions>> | undefined;

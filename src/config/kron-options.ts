@@ -6,13 +6,16 @@ import { describe } from "../core/describe.ts";
 import { type HistoryOptions, readHistory } from "../core/options/history-options.ts";
 import { type LogOptions, type LogSettings, readLogs } from "../core/options/log-options.ts";
 import {
+  mebi,
   optionError,
   type RawOptions,
   readChoice,
   readCount,
   readFlag,
   readOptions,
+  readSize,
   readText,
+  type SizeInput,
 } from "../core/options/option-reader.ts";
 import { defaultRetention, type Retention } from "../core/state/retention.ts";
 import type { DurationInput } from "../core/time/duration.ts";
@@ -61,7 +64,7 @@ export interface KronOptions {
    * How many runs of one timer may wait, from 0; default as many as memory allows. Then `trigger` rejects with
    * `KRON_QUEUE_FULL`.
    */
-  readonly queueMax?: number | undefined;
+  readonly maxWaiting?: number | undefined;
   /** How long Kron waits after the start for the callback of a timer; default 5 s. Then the timer is orphaned. */
   readonly orphanGrace?: DurationInput | undefined;
   /** Whether waiting for timers keeps the process running; default true. */
@@ -74,8 +77,8 @@ export interface KronOptions {
   readonly logs?: LogOptions | undefined;
   /** Threads in which modules run at a time, from 1 to 256; default the number of cores, at most 4. */
   readonly threads?: number | undefined;
-  /** Whether every module runs in a process of its own, so that its crash does not end this one; default false. */
-  readonly hostModules?: boolean | undefined;
+  /** With `"process"` no module runs in this process, so that its crash does not end it; default `"thread"`. */
+  readonly isolate?: "thread" | "process" | undefined;
   /** The directory from which relative paths of `module`, `command` and `cwd` start; default the working directory. */
   readonly baseDir?: string | undefined;
   /** The time zone of `cron` timers without their own; default `"UTC"`. */
@@ -85,8 +88,8 @@ export interface KronOptions {
    * works.
    */
   readonly snapshot?: "auto" | "lmdb" | "file" | undefined;
-  /** The largest segment of the journal in bytes, from 64 KiB to 1 GiB; default 64 MiB, with profile `"edge"` 8 MiB. */
-  readonly segmentBytes?: number | undefined;
+  /** The largest segment of the journal, from 64 KiB to 1 GiB; default 64 MiB, with profile `"edge"` 8 MiB. */
+  readonly segmentSize?: SizeInput | undefined;
   /**
    * Whether the `kron` command and other programs of the same user can connect to the runtime; default true, but false
    * with the option `disk`.
@@ -107,8 +110,8 @@ export interface KronOptions {
 export interface CheckpointOptions {
   /** Changes, from 1; default 3,000,000. */
   readonly records?: number | undefined;
-  /** Bytes of journal, from 64 KiB; default 64 MiB, with profile `"edge"` 8 MiB. */
-  readonly bytes?: number | undefined;
+  /** Growth of the journal, from 64 KiB; default 64 MiB, with profile `"edge"` 8 MiB. */
+  readonly size?: SizeInput | undefined;
   /** Time since the first change, from 1 ms; default 10 minutes. */
   readonly every?: DurationInput | undefined;
 }
@@ -122,7 +125,7 @@ export interface KronSettings {
   readonly durability: Durability;
   readonly profile: "standard" | "edge";
   readonly concurrency: number;
-  readonly queueMax: number;
+  readonly maxWaiting: number;
   readonly orphanGraceMs: number;
   readonly keepAlive: boolean;
   readonly checkpoint: CheckpointTriggers;
@@ -149,24 +152,24 @@ const names: ReadonlySet<string> = new Set([
   "durability",
   "profile",
   "concurrency",
-  "queueMax",
+  "maxWaiting",
   "orphanGrace",
   "keepAlive",
   "checkpoint",
   "history",
   "logs",
   "threads",
-  "hostModules",
+  "isolate",
   "baseDir",
   "timezone",
   "snapshot",
-  "segmentBytes",
+  "segmentSize",
   "ipc",
   "logger",
   "clock",
   "disk",
 ]);
-const checkpointNames: ReadonlySet<string> = new Set(["records", "bytes", "every"]);
+const checkpointNames: ReadonlySet<string> = new Set(["records", "size", "every"]);
 const loggerMethods = ["debug", "info", "warn", "error"] as const;
 const clockMethods = ["nowMs", "monotonicMs", "wakeAfter"] as const;
 /** The longest path of a data directory. */
@@ -177,7 +180,6 @@ const runsMax = 60_000;
 const waitingMax = 1_000_000_000;
 const threadsMax = 256;
 const threadsDefaultMax = 4;
-const mebi = 1024 * 1024;
 const journalBytesMin = 64 * 1024;
 const segmentBytesMax = 1024 * mebi;
 
@@ -193,22 +195,22 @@ export function checkKronOptions(options: KronOptions): KronSettings {
     durability: readDurability(raw.durability),
     profile,
     concurrency: readCount(raw.concurrency ?? 64, "concurrency", 1, runsMax),
-    queueMax:
-      raw.queueMax === undefined ? Number.POSITIVE_INFINITY : readCount(raw.queueMax, "queueMax", 0, waitingMax),
+    maxWaiting:
+      raw.maxWaiting === undefined ? Number.POSITIVE_INFINITY : readCount(raw.maxWaiting, "maxWaiting", 0, waitingMax),
     orphanGraceMs: parseDuration(options.orphanGrace ?? 5_000, "orphanGrace", { minMs: 0 }),
     keepAlive: readFlag(raw.keepAlive ?? true, "keepAlive"),
     checkpoint: readCheckpoint(raw.checkpoint ?? {}, profile),
     retention: { ...defaultRetention, ...(raw.history !== undefined && readHistory(raw.history)) },
     logs: readLogs(raw.logs ?? {}),
-    hostModules: readFlag(raw.hostModules ?? false, "hostModules"),
+    hostModules: readChoice(raw.isolate ?? "thread", "isolate", ["thread", "process"]) === "process",
     threads: readCount(raw.threads ?? Math.min(threadsDefaultMax, availableParallelism()), "threads", 1, threadsMax),
     baseDir: resolve(raw.baseDir === undefined ? "." : readText(raw.baseDir, "baseDir", pathCharsMax)),
     timezone: raw.timezone === undefined ? undefined : readZone(raw.timezone),
     snapshot: readChoice(raw.snapshot ?? "auto", "snapshot", ["auto", "lmdb", "file"]),
     segmentBytes:
-      raw.segmentBytes === undefined
+      raw.segmentSize === undefined
         ? undefined
-        : readCount(raw.segmentBytes, "segmentBytes", journalBytesMin, segmentBytesMax),
+        : readSize(raw.segmentSize, "segmentSize", journalBytesMin, segmentBytesMax),
     ipc: readFlag(raw.ipc ?? raw.disk === undefined, "ipc"),
     logger: unfailing(
       raw.logger === undefined ? defaultLogger() : readPort<Logger>(raw.logger, "logger", loggerMethods, "pino()"),
@@ -243,13 +245,12 @@ function readZone(value: unknown): string {
 }
 
 function readCheckpoint(value: unknown, profile: "standard" | "edge"): CheckpointTriggers {
-  const { records, bytes, every } = readOptions(value, "checkpoint", "checkpoint.", checkpointNames);
+  const { records, size, every } = readOptions(value, "checkpoint", "checkpoint.", checkpointNames);
   const bytesDefault = profile === "edge" ? 8 * mebi : 64 * mebi;
   return {
     records: readCount(records ?? 3_000_000, "checkpoint.records", 1, Number.MAX_SAFE_INTEGER),
-    bytes: readCount(bytes ?? bytesDefault, "checkpoint.bytes", journalBytesMin, Number.MAX_SAFE_INTEGER),
-    // `parseDuration` checks the type.
-    everyMs: parseDuration((every ?? 600_000) as string, "checkpoint.every", { minMs: 1 }),
+    bytes: readSize(size ?? bytesDefault, "checkpoint.size", journalBytesMin),
+    everyMs: parseDuration(every ?? 600_000, "checkpoint.every", { minMs: 1 }),
   };
 }
 

@@ -8,9 +8,14 @@ import { describe, quote } from "../core/describe.ts";
 import { isKronError, KronError, messageOf } from "../core/errors.ts";
 import { parseExactJson } from "../core/exact-json.ts";
 import { type LogLevel, logLevels } from "../core/log-levels.ts";
-import { isPlainObject, readChoice, readText } from "../core/options/option-reader.ts";
-import { didYouMean } from "../core/suggest.ts";
-import { parseDuration } from "../core/time/duration.ts";
+import {
+  defaultDrainMs,
+  isPlainObject,
+  optionHint,
+  readChoice,
+  readDrain,
+  readText,
+} from "../core/options/option-reader.ts";
 import type { Zones } from "../core/time/zone.ts";
 import { Recurrences } from "../engine/recurrences.ts";
 import { dataDirectory } from "../journal/ownership.ts";
@@ -85,15 +90,21 @@ export interface CheckedConfig {
 }
 
 const runtimeNames: readonly (keyof RuntimeOptions)[] = [
-  ...(["dataDir", "baseDir", "durability", "profile", "concurrency", "queueMax"] as const),
-  ...(["checkpoint", "history", "logs", "threads", "snapshot", "segmentBytes"] as const),
+  ...(["dataDir", "baseDir", "durability", "profile", "concurrency", "maxWaiting"] as const),
+  ...(["checkpoint", "history", "logs", "threads", "snapshot", "segmentSize"] as const),
 ];
 const ownNames = ["name", "timezone", "logLevel", "drain", "timers"] as const;
 const names: ReadonlySet<string> = new Set([...runtimeNames, ...ownNames]);
 /** Options of `new Kron()` that a file cannot give. */
-const codeOnly: ReadonlySet<string> = new Set(["logger", "clock", "disk", "keepAlive", "orphanGrace", "ipc"]);
-const drainMsDefault = 30_000;
-const drainMsMax = 24 * 3_600_000;
+const codeOnly: ReadonlySet<string> = new Set([
+  "logger",
+  "clock",
+  "disk",
+  "keepAlive",
+  "orphanGrace",
+  "ipc",
+  "isolate",
+]);
 const nameLengthMax = 4_096;
 
 /** Checks a configuration. Throws `KRON_CONFIG_INVALID` with `details: { file, problems: [{ path, message, hint? }] }`. */
@@ -135,7 +146,7 @@ export function checkConfig({ file, exported, flags, environment }: ConfigLayers
     timezone,
     name: read("name", (value) => readText(value, "name", nameLengthMax)),
     logLevel: read("logLevel", (value) => readChoice(lowerCase(value), "logLevel", logLevels)),
-    drainMs: read("drain", (value) => parseDuration(value as string, "drain", { maxMs: drainMsMax })) ?? drainMsDefault,
+    drainMs: read("drain", (value) => readDrain(value, "drain")) ?? defaultDrainMs,
   };
   const { timers, problems: wrongTimers } = readConfigTimers(given.timers, timezone, new Recurrences(zones));
   problems.push(...wrongTimers);
@@ -149,7 +160,7 @@ function unknownNames(given: Readonly<Record<string, unknown>>): ConfigProblem[]
     .map((name) => {
       const hint = codeOnly.has(name)
         ? "It is an option of new Kron(), not of a configuration file"
-        : (didYouMean(name, names) ?? `Options are ${[...names].join(", ")}`);
+        : optionHint(name, names);
       return { path: name, message: `Expected an option of a configuration, got ${quote(name)}`, hint };
     });
 }

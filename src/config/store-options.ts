@@ -63,7 +63,7 @@ export function readStore(value: unknown): StoreSettings {
   const { lease = "10s", listen, advertise, ...database } = readOptions(given, "store", "store.", names);
   return {
     ...readDatabase("store", database),
-    leaseMs: parseDuration(lease as DurationInput, "store.lease", { minMs: 1_000, maxMs: 3_600_000 }),
+    leaseMs: parseDuration(lease, "store.lease", { minMs: 1_000, maxMs: 3_600_000 }),
     listen: listen === undefined ? undefined : readAddress(listen, "store.listen"),
     advertise: advertise === undefined ? undefined : readAddress(advertise, "store.advertise"),
   };

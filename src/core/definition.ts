@@ -29,7 +29,7 @@ export type ScheduleSpec =
   | {
       readonly kind: "cron";
       readonly expression: string;
-      readonly zone: string;
+      readonly timezone: string;
       readonly dst: DstPolicy;
       readonly dayMatch: DayMatch;
     }
@@ -130,15 +130,17 @@ export function ownDefinition(definition: TimerDefinition): TimerDefinition {
 
 /** Defaults, which nearly all timers have, are left out: a key is built for every call of `schedule`. */
 function retryKey(retry: RetryPolicy): string {
-  const { maxAttempts, maxInterruptions, backoff, baseMs, capMs, jitter } = retry;
+  const { maxAttempts, maxInterruptions, backoff, baseMs, maxDelayMs, jitter } = retry;
   const isDefault =
     maxInterruptions === undefined &&
     maxAttempts === defaultRetry.maxAttempts &&
     backoff === defaultRetry.backoff &&
     baseMs === defaultRetry.baseMs &&
-    capMs === defaultRetry.capMs &&
+    maxDelayMs === defaultRetry.maxDelayMs &&
     jitter === defaultRetry.jitter;
-  return isDefault ? "" : `${maxAttempts} ${backoff} ${baseMs} ${capMs} ${jitter}${interruptionsKey(maxInterruptions)}`;
+  return isDefault
+    ? ""
+    : `${maxAttempts} ${backoff} ${baseMs} ${maxDelayMs} ${jitter}${interruptionsKey(maxInterruptions)}`;
 }
 
 function interruptionsKey(maxInterruptions: number | undefined): string {
@@ -157,7 +159,7 @@ function historyKey(history: HistoryPolicy | undefined): string {
 function scheduleKey(schedule: ScheduleSpec): string {
   switch (schedule.kind) {
     case "cron":
-      return `cron,${schedule.dst},${schedule.dayMatch},${schedule.zone},${schedule.expression}`;
+      return `cron,${schedule.dst},${schedule.dayMatch},${schedule.timezone},${schedule.expression}`;
     case "every":
       return `every,${schedule.everyMs}`;
     case "after":
@@ -168,11 +170,11 @@ function scheduleKey(schedule: ScheduleSpec): string {
 }
 
 /**
- * The definition for the log: `[layout, schedule, target, overlap, maxAttempts, backoff, baseMs, capMs, jittered (0 or
+ * The definition for the log: `[layout, schedule, target, overlap, maxAttempts, backoff, baseMs, maxDelayMs, jittered (0 or
  * 1), [misfire mode, withinMs, max], timeoutMs, graceMs, [jitterMs, jitterMode], concurrency]`.
  *
  * Later layouts add `[count, ageMs, bytes]` of the history, each null where the runtime decides, then
- * `maxInterruptions` and `taskDecides`. The schedule is `[0, expression, zone, dst, dayMatch]`, `[1, everyMs]`, `[2, afterMs]` or `[3]`;
+ * `maxInterruptions` and `taskDecides`. The schedule is `[0, expression, timezone, dst, dayMatch]`, `[1, everyMs]`, `[2, afterMs]` or `[3]`;
  * see also `encodeTarget`.
  */
 export function encodeDefinition(definition: TimerDefinition): unknown {
@@ -186,7 +188,7 @@ export function encodeDefinition(definition: TimerDefinition): unknown {
     retry.maxAttempts,
     backoffs.indexOf(retry.backoff),
     retry.baseMs,
-    retry.capMs,
+    retry.maxDelayMs,
     retry.jitter ? 1 : 0,
     [misfireModes.indexOf(misfire.mode), misfire.withinMs, misfire.max],
     definition.timeoutMs,
@@ -232,7 +234,7 @@ export function decodeDefinition(value: unknown): TimerDefinition {
       maxAttempts: asCount(fields[4], "maxAttempts", 1),
       backoff: asChoice(fields[5], backoffs, "backoff"),
       baseMs: asCount(fields[6], "baseMs"),
-      capMs: asCount(fields[7], "capMs"),
+      maxDelayMs: asCount(fields[7], "maxDelayMs"),
       jitter: asChoice(fields[8], [false, true], "retry jitter"),
       ...(hasInterruptions && { maxInterruptions: asCount(fields[15], "maxInterruptions") }),
     },
@@ -264,8 +266,8 @@ function encodeSchedule(schedule: ScheduleSpec): unknown[] {
   const kind = scheduleKinds.indexOf(schedule.kind);
   switch (schedule.kind) {
     case "cron": {
-      const { expression, zone, dst, dayMatch } = schedule;
-      return [kind, expression, zone, dstPolicies.indexOf(dst), dayMatches.indexOf(dayMatch)];
+      const { expression, timezone, dst, dayMatch } = schedule;
+      return [kind, expression, timezone, dstPolicies.indexOf(dst), dayMatches.indexOf(dayMatch)];
     }
     case "every":
       return [kind, schedule.everyMs];
@@ -287,7 +289,7 @@ function decodeSchedule(value: unknown): ScheduleSpec {
       return {
         kind,
         expression: asText(fields[1], "expression"),
-        zone: asText(fields[2], "zone"),
+        timezone: asText(fields[2], "timezone"),
         dst: asChoice(fields[3], dstPolicies, "dst"),
         dayMatch: asChoice(fields[4], dayMatches, "dayMatch"),
       };

@@ -56,11 +56,11 @@ function mapTexts(target: TargetSpec, change: Change): TargetSpec {
 }
 
 function mapCommand(target: CommandTarget, change: Change): CommandTarget {
-  const { argv, env, shell } = target;
+  const { command, env, shell } = target;
   const variables = Object.entries(env);
   return Object.freeze({
     ...target,
-    argv: Object.freeze(argv.map((text, index) => change(text, shell ? "command" : `command[${index}]`, false))),
+    command: Object.freeze(command.map((text, index) => change(text, shell ? "command" : `command[${index}]`, false))),
     env: Object.freeze(
       Object.fromEntries(variables.map(([name, text]) => [name, change(text, `env.${name}`, isSecretName(name))])),
     ),

@@ -16,7 +16,7 @@ export interface RetryPolicy {
   /** The delay before attempt 2, in milliseconds. */
   readonly baseMs: number;
   /** No delay is longer, in milliseconds. */
-  readonly capMs: number;
+  readonly maxDelayMs: number;
   /** Whether a delay is drawn between 0 and its length ("full jitter"), so that failures spread. */
   readonly jitter: boolean;
 }
@@ -26,7 +26,7 @@ export const defaultRetry: RetryPolicy = Object.freeze({
   maxAttempts: 3,
   backoff: "exponential",
   baseMs: 30_000,
-  capMs: 3_600_000,
+  maxDelayMs: 3_600_000,
   jitter: false,
 });
 
@@ -39,14 +39,14 @@ const interruptionsTrusted = 2;
 export const noRetry: RetryPolicy = Object.freeze({ ...defaultRetry, maxAttempts: 1 });
 
 /**
- * The delay before attempt `attempt`, from 0 to `policy.capMs` milliseconds.
+ * The delay before attempt `attempt`, from 0 to `policy.maxDelayMs` milliseconds.
  *
  * `attempt` counts from 2; 1 and less give 0. With jitter, a hash of `seed` (such as the number of the run) and
  * `attempt` selects the delay from 0 to its full length.
  */
 export function delayMs(policy: RetryPolicy, attempt: number, seed: number): number {
   if (attempt < 2) return 0;
-  const fullMs = Math.min(policy.capMs, backoffMs(policy, attempt));
+  const fullMs = Math.min(policy.maxDelayMs, backoffMs(policy, attempt));
   return policy.jitter ? Math.floor((fullMs + 1) * fractionOf(seed, attempt)) : fullMs;
 }
 
@@ -67,16 +67,16 @@ function backoffMs(policy: RetryPolicy, attempt: number): number {
     case "linear":
       return policy.baseMs * (attempt - 1);
     case "exponential":
-      return doubledMs(policy.baseMs, attempt - 2, policy.capMs);
+      return doubledMs(policy.baseMs, attempt - 2, policy.maxDelayMs);
     default:
       return unreachable(policy.backoff);
   }
 }
 
-/** The wait `baseMs`, doubled `times` times, but at most `capMs`. */
-export function doubledMs(baseMs: number, times: number, capMs: number): number {
+/** The wait `baseMs`, doubled `times` times, but at most `maxDelayMs`. */
+export function doubledMs(baseMs: number, times: number, maxDelayMs: number): number {
   // Higher powers are infinite, and 0 times infinity is no number.
-  return Math.min(capMs, baseMs * 2 ** Math.min(times, 1_023));
+  return Math.min(maxDelayMs, baseMs * 2 ** Math.min(times, 1_023));
 }
 
 /** A number from 0 (included) to 1 (not included) with 32 bits, from the 64 bits of `seed` and `attempt`. */

@@ -28,21 +28,21 @@ export interface ModuleTarget {
   /** A path (relative ones are resolved against the runtime's base directory) or a `file:` URL. */
   readonly path: string;
   /** The name of the export; `default` unless said otherwise. */
-  readonly exportName: string;
+  readonly export: string;
   readonly isolate: Isolation;
   /** V8's limit of the old generation of the thread, in MiB; 0 is Node's own. */
-  readonly heapMbMax: number;
+  readonly maxHeapMb: number;
   /** Attempts after which the thread is replaced; 0 is never. */
-  readonly runsPerWorkerMax: number;
+  readonly maxRunsPerThread: number;
   /** Resident bytes of the hosting process above which it is replaced; 0 is no limit. */
-  readonly memoryBytesMax: number;
+  readonly maxMemoryBytes: number;
 }
 
 /** A program with its arguments. */
 export interface CommandTarget {
   readonly kind: "command";
   /** The program, then its arguments; with `shell`, one string for the shell. */
-  readonly argv: readonly string[];
+  readonly command: readonly string[];
   /** Undefined: the runtime's base directory. */
   readonly cwd: string | undefined;
   /** Variables set besides those of the runtime. */
@@ -85,7 +85,7 @@ export function targetKey(target: TargetSpec): string {
 }
 
 /**
- * The target for the log: `[0]`, `[1, path, export, isolate, heapMbMax, runsPerWorkerMax, memoryBytesMax]`, `[2, argv,
+ * The target for the log: `[0]`, `[1, path, export, isolate, maxHeapMb, maxRunsPerThread, maxMemoryBytes]`, `[2, command,
  * cwd or null, [name, value, …], shell (0 or 1)]`, `[3, method, url, [name, value, …], body as JSON or null, [from, to,
  * …]]` or `[4, task]`.
  */
@@ -95,12 +95,12 @@ export function encodeTarget(target: TargetSpec): readonly unknown[] {
     case "callback":
       return [kind];
     case "module": {
-      const { path, exportName, isolate, heapMbMax, runsPerWorkerMax, memoryBytesMax } = target;
-      return [kind, path, exportName, isolations.indexOf(isolate), heapMbMax, runsPerWorkerMax, memoryBytesMax];
+      const { path, isolate, maxHeapMb, maxRunsPerThread, maxMemoryBytes } = target;
+      return [kind, path, target.export, isolations.indexOf(isolate), maxHeapMb, maxRunsPerThread, maxMemoryBytes];
     }
     case "command": {
-      const { argv, cwd, env, shell } = target;
-      return [kind, [...argv], cwd ?? null, Object.entries(env).flat(), shell ? 1 : 0];
+      const { command, cwd, env, shell } = target;
+      return [kind, [...command], cwd ?? null, Object.entries(env).flat(), shell ? 1 : 0];
     }
     case "http": {
       const { method, url, headers, body, success } = target;
@@ -140,20 +140,20 @@ function decodeModule(fields: readonly unknown[]): ModuleTarget {
   return {
     kind: "module",
     path: asText(fields[1], "module path"),
-    exportName: asText(fields[2], "module export"),
+    export: asText(fields[2], "module export"),
     isolate: asChoice(fields[3], isolations, "isolate"),
-    heapMbMax: asCount(fields[4], "heapMbMax"),
-    runsPerWorkerMax: asCount(fields[5], "runsPerWorkerMax"),
-    memoryBytesMax: asCount(fields[6], "memoryBytesMax"),
+    maxHeapMb: asCount(fields[4], "maxHeapMb"),
+    maxRunsPerThread: asCount(fields[5], "maxRunsPerThread"),
+    maxMemoryBytes: asCount(fields[6], "maxMemoryBytes"),
   };
 }
 
 function decodeCommand(fields: readonly unknown[]): CommandTarget {
-  const argv = asArray(fields[1], "command").map((part, index) => asString(part, `command[${index}]`));
-  if (argv.length === 0) throw corrupt("command", "at least one string", argv.length);
+  const command = asArray(fields[1], "command").map((part, index) => asString(part, `command[${index}]`));
+  if (command.length === 0) throw corrupt("command", "at least one string", command.length);
   return {
     kind: "command",
-    argv,
+    command,
     cwd: asOptional(fields[2], (cwd) => asText(cwd, "cwd")),
     env: Object.fromEntries(asPairs(fields[3], "env", asString)),
     shell: asChoice(fields[4], [false, true], "shell"),

@@ -22,7 +22,8 @@ export function readTaskLimit(task: string, { concurrency, rate }: RawOptions): 
 
 function parseRate(rate: unknown): readonly [count: number, withinMs: number] {
   const [, count, within] = (typeof rate === "string" && /^\s*(\d{1,9})\s*\/(.+)$/.exec(rate)) || [];
-  if (count === undefined || within === undefined) {
+  // "10/60" is refused, as few would mean 60 ms.
+  if (count === undefined || within === undefined || /^[\s\d]+$/.test(within)) {
     throw optionError("rate", `Expected rate to be a string such as "10/1m", got ${describe(rate)}`);
   }
   // A unit alone is one of it: "10/m".

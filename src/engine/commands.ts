@@ -60,7 +60,7 @@ const goesWithChange = (): void => undefined;
 /** Changes to timers. Each promise resolves when the change is durable. */
 export class Commands {
   readonly #engine: Engine;
-  readonly #queueMax: number;
+  readonly #maxWaiting: number;
   readonly #isHeapFull: () => boolean;
   #isFull = false;
   #triggerCount = 0;
@@ -71,10 +71,10 @@ export class Commands {
   /** Slots of scheduled timers that do not run yet, because another change of them comes first. */
   readonly #held = new Map<string, number>();
 
-  /** `queueMax`: how many runs of one timer may wait. `isHeapFull`: whether memory is nearly used up. */
-  constructor(engine: Engine, queueMax: number, isHeapFull = () => false) {
+  /** `maxWaiting`: how many runs of one timer may wait. `isHeapFull`: whether memory is nearly used up. */
+  constructor(engine: Engine, maxWaiting: number, isHeapFull = () => false) {
     this.#engine = engine;
-    this.#queueMax = queueMax;
+    this.#maxWaiting = maxWaiting;
     this.#isHeapFull = isHeapFull;
   }
 
@@ -311,9 +311,9 @@ export class Commands {
     if (data.definitionOf(slot).overlap === "skip" && this.#timers.liveRuns.get(slot) > 0) {
       throw new KronError("KRON_TIMER_STATE", `A run of timer "${id}" has not ended, and its overlap policy is skip`);
     }
-    if (this.#timers.liveRuns.get(slot) - this.#timers.runningRuns.get(slot) >= this.#queueMax) {
-      throw new KronError("KRON_QUEUE_FULL", `${this.#queueMax} runs of timer "${id}" are waiting already`, {
-        hint: "Raise queueMax or concurrency, or trigger fewer runs",
+    if (this.#timers.liveRuns.get(slot) - this.#timers.runningRuns.get(slot) >= this.#maxWaiting) {
+      throw new KronError("KRON_QUEUE_FULL", `${this.#maxWaiting} runs of timer "${id}" are waiting already`, {
+        hint: "Raise maxWaiting or concurrency, or trigger fewer runs",
       });
     }
     const waitingCount = data.runs.size - data.runningCount;

@@ -112,10 +112,10 @@ export interface ProgressEvent {
   readonly note?: string;
 }
 
-/** A request to shut down; running attempts have `timeoutMs` to finish. */
+/** A request to shut down; running attempts have `drainMs` to finish. */
 export interface ShutdownEvent {
   readonly atMs: number;
-  readonly timeoutMs: number;
+  readonly drainMs: number;
 }
 
 /** All events of a runtime, by name, with the arguments of their listeners. */

@@ -51,7 +51,7 @@ export class Recurrences {
   #compile(id: string, schedule: CronSpec): Cron {
     const { expression, dst, dayMatch } = schedule;
     return this.#crons.get(expression, {
-      zone: this.#zones.get(schedule.zone),
+      zone: this.#zones.get(schedule.timezone),
       dst,
       dayMatch,
       hashSeed: stableHash(id),

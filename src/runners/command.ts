@@ -157,7 +157,7 @@ class CommandAttempt implements AttemptHandle {
   }
 
   #spawn(env: Record<string, string>): ChildProcess {
-    const { argv, shell } = this.#target;
+    const { command: argv, shell } = this.#target;
     const [program = "", ...words] = argv;
     const input = plainBytes(this.#order.payload);
     const child = spawn(program, words, {
@@ -307,7 +307,7 @@ function attemptEnd(target: CommandTarget, end: CommandEnd): AttemptEnd {
 
 /** The failure of a command that could not be started. `isOpen`: whether its working directory can be entered. */
 function startFailure(target: CommandTarget, directory: string, isOpen: boolean, cause: unknown): KronError {
-  const name = quoteCommand(target.argv[0]);
+  const name = quoteCommand(target.command[0]);
   const { code } = cause as NodeJS.ErrnoException;
   const details = { exitCode: null, signal: null, directory, cause: code ?? null };
   if (!isOpen) {
@@ -326,7 +326,7 @@ function startFailure(target: CommandTarget, directory: string, isOpen: boolean,
   });
 }
 
-function hintFor(code: string | undefined, { argv, shell }: CommandTarget): string | undefined {
+function hintFor(code: string | undefined, { command: argv, shell }: CommandTarget): string | undefined {
   switch (code) {
     case "ENOENT":
       return !shell && argv.length === 1 && /\s/.test(argv[0] ?? "")
@@ -351,7 +351,7 @@ function endedBadly(target: CommandTarget, end: CommandEnd, details: Readonly<Re
   const what = signal === null ? `exit code ${exitCode}` : signal;
   const words = stderr.text().trimEnd().split("\n").at(-1)?.trim() ?? "";
   const said = words === "" ? "" : `: ${quote(words)}`;
-  const { argv } = target;
+  const { command: argv } = target;
   // Of a shell, the command that it was given says more.
   const isForShell = argv.at(-2) === "-c" && /^(?:.*\/)?(?:ba|da|z|k|a)?sh$/.test(argv[0] ?? "");
   const message = `Expected exit code 0 of ${quoteCommand(argv.at(isForShell ? -1 : 0))}, got ${what}${said}`;

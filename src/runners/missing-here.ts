@@ -22,10 +22,10 @@ export function missingHere(target: TargetSpec, here: Here): string | undefined 
   return existsSync(path) ? undefined : `there is no module ${path}`;
 }
 
-function missingForCommand({ argv, cwd, env, shell }: CommandTarget, { searchPath }: Here): string | undefined {
+function missingForCommand({ command, cwd, env, shell }: CommandTarget, { searchPath }: Here): string | undefined {
   if (cwd !== undefined && isAbsolute(cwd) && !existsSync(cwd)) return `there is no directory ${cwd}`;
-  const [program = ""] = argv;
-  const isLine = argv.length === 1 && program.includes(" ");
+  const [program = ""] = command;
+  const isLine = command.length === 1 && program.includes(" ");
   const hint = isLine ? "; for a command line, set the option shell" : "";
   // Windows has other rules for finding programs.
   if (shell || process.platform === "win32") return undefined;

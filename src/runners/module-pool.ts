@@ -139,12 +139,12 @@ export class ModulePool implements TargetRunner, JobOwner, ThreadListener {
   /** See `ThreadListener`. */
   over(thread: PoolThread, batch: ModuleBatch, report: BatchReport): void {
     const { queue } = batch;
-    const { isolate, runsPerWorkerMax } = queue.target;
+    const { isolate, maxRunsPerThread } = queue.target;
     batch.loadingOver();
     queue.batchCount -= 1;
     queue.batchSize.note(report.executed, report.tookMs);
     this.#putBack(queue, batch.takeBackAll());
-    const isWorn = runsPerWorkerMax > 0 && thread.runCount >= runsPerWorkerMax;
+    const isWorn = maxRunsPerThread > 0 && thread.runCount >= maxRunsPerThread;
     if (!report.isSound || isolate === "thread-per-run" || isWorn) thread.isRetiring = true;
     if (thread.isRetiring && thread.isIdle) this.#threads.retire(thread, undefined);
     this.#pump();
@@ -221,8 +221,8 @@ export class ModulePool implements TargetRunner, JobOwner, ThreadListener {
     }
     const thread = this.#threads.threadFor(queue, version);
     if (thread === undefined) return false;
-    const { runsPerWorkerMax, isolate } = queue.target;
-    const sizeMax = isolate === "thread-per-run" ? 1 : (runsPerWorkerMax || Number.POSITIVE_INFINITY) - thread.runCount;
+    const { maxRunsPerThread, isolate } = queue.target;
+    const sizeMax = isolate === "thread-per-run" ? 1 : (maxRunsPerThread || Number.POSITIVE_INFINITY) - thread.runCount;
     const share = Math.ceil(queue.waitingCount / (1 + this.#threads.idleCount));
     const jobs = queue.take(Math.max(1, Math.min(queue.batchSize.size, sizeMax, share)));
     const batch = new ModuleBatch(thread.nextSerial, queue, jobs, thread, nowMs);
@@ -382,7 +382,7 @@ function threadLost(error: unknown, exitCode: number | undefined): KronError {
   const { code } = (error ?? {}) as { readonly code?: unknown };
   if (code === "ERR_WORKER_OUT_OF_MEMORY") {
     return new KronError("KRON_RUNNER_LOST", "The thread ran out of memory: ERR_WORKER_OUT_OF_MEMORY", {
-      hint: "Raise resourceLimits.maxOldGenerationSizeMb, or keep less in memory at a time",
+      hint: "Raise maxHeap, or keep less in memory at a time",
       cause: error,
     });
   }
@@ -414,8 +414,8 @@ class ModuleQueues {
   of(target: ModuleTarget): ModuleQueue {
     const known = this.#byTarget.get(target);
     if (known !== undefined) return known;
-    const { path, exportName, isolate, heapMbMax, runsPerWorkerMax } = target;
-    const key = JSON.stringify([path, exportName, isolate, heapMbMax, runsPerWorkerMax]);
+    const { path, export: exportName, isolate, maxHeapMb, maxRunsPerThread } = target;
+    const key = JSON.stringify([path, exportName, isolate, maxHeapMb, maxRunsPerThread]);
     if (this.#byKey.size >= queuesKeptMax) this.#drop();
     const queue = this.#byKey.get(key) ?? new ModuleQueue(target, this.#baseDir);
     this.#byKey.set(key, queue);

@@ -42,7 +42,7 @@ export class ModuleQueue {
     this.target = target;
     this.url = urlOf(target.path, baseDir);
     this.path = pathOf(this.url);
-    this.key = `${this.url}\n${target.exportName}`;
+    this.key = `${this.url}\n${target.export}`;
   }
 
   get waitingCount(): number {

@@ -51,7 +51,7 @@ export class PoolHosts implements TargetRunner, HostRegistry {
         done({ kind: "failed", error: tooMany() });
         return { abort: () => undefined };
       }
-      host = this.#makeHost(target.memoryBytesMax);
+      host = this.#makeHost(target.maxMemoryBytes);
       this.#hosts.set(key, host);
     }
     return host.start(order, done);
@@ -61,10 +61,10 @@ export class PoolHosts implements TargetRunner, HostRegistry {
     await Promise.all([...this.#hosts.values(), ...this.#retired].map((host) => host.close()));
   }
 
-  #makeHost(memoryBytesMax: number): PoolHost {
+  #makeHost(maxMemoryBytes: number): PoolHost {
     return new PoolHost({
       ...this.#parts,
-      memoryBytesMax,
+      maxMemoryBytes,
       started: (process) => this.#processes.set(process.key, process),
       gone: (process) => this.#processes.delete(process.key),
     });
@@ -101,8 +101,8 @@ export class PoolHosts implements TargetRunner, HostRegistry {
 }
 
 /** Modules with the same key share a host. A module that asks for a process has a key of its own, by file. */
-function hostKeyOf({ path, isolate, memoryBytesMax }: ModuleTarget): string {
-  return isolate === "process" ? `${memoryBytesMax} ${path}` : String(memoryBytesMax);
+function hostKeyOf({ path, isolate, maxMemoryBytes }: ModuleTarget): string {
+  return isolate === "process" ? `${maxMemoryBytes} ${path}` : String(maxMemoryBytes);
 }
 
 function tooMany(): KronError {
@@ -129,7 +129,7 @@ const settledMsMin = 2_000;
 /** What a `PoolHost` needs besides the parts of its processes. */
 interface PoolHostParts extends HostParts {
   /** Resident bytes above which the process is replaced; 0 means no limit. */
-  readonly memoryBytesMax: number;
+  readonly maxMemoryBytes: number;
   /** Called with each process that is started, so that it is recognised when it connects. */
   readonly started: (process: HostProcess) => void;
   readonly gone: (process: HostProcess) => void;
@@ -260,8 +260,8 @@ class PoolHost implements TargetRunner {
   }
 
   #memory(process: HostProcess, bytes: number): void {
-    const { memoryBytesMax, clock } = this.#parts;
-    if (memoryBytesMax === 0 || bytes <= memoryBytesMax || process !== this.#current) return;
+    const { maxMemoryBytes, clock } = this.#parts;
+    if (maxMemoryBytes === 0 || bytes <= maxMemoryBytes || process !== this.#current) return;
     if (clock.monotonicMs() - this.#readyAtMs >= settledMsMin) void this.#driver.noteMemoryHigh(bytes);
   }
 

@@ -36,7 +36,7 @@ const endMsMax = 10_000;
 
 /** A thread and the batches it has. */
 export class PoolThread {
-  readonly heapMbMax: number;
+  readonly maxHeapMb: number;
   readonly cells = new Int32Array(new SharedArrayBuffer(cellCount * Int32Array.BYTES_PER_ELEMENT));
   readonly beganAtMs = new Float64Array(new SharedArrayBuffer(cellCount * Float64Array.BYTES_PER_ELEMENT));
   readonly batches: ModuleBatch[] = [];
@@ -63,8 +63,8 @@ export class PoolThread {
   #ending: Promise<void> | undefined;
   #cause: unknown;
 
-  constructor(entryPath: string, heapMbMax: number, clock: Clock, listener: ThreadListener) {
-    this.heapMbMax = heapMbMax;
+  constructor(entryPath: string, maxHeapMb: number, clock: Clock, listener: ThreadListener) {
+    this.maxHeapMb = maxHeapMb;
     this.#clock = clock;
     this.idleSinceMs = clock.monotonicMs();
     this.#listener = listener;
@@ -80,7 +80,7 @@ export class PoolThread {
       // another.
       atomics: "disabled",
       recordTiming: false,
-      ...(heapMbMax > 0 && { resourceLimits: { maxOldGenerationSizeMb: heapMbMax } }),
+      ...(maxHeapMb > 0 && { resourceLimits: { maxOldGenerationSizeMb: maxHeapMb } }),
     });
     this.#piscina.on("error", (error: unknown) => void this.end(error));
     this.#piscina.on("workerDestroy", () => void this.end(undefined));
@@ -107,7 +107,7 @@ export class PoolThread {
     this.#batchCount += 1;
     this.batches.push(batch);
     this.runCount += batch.jobs.length;
-    const task: BatchTask = { kind: "batch", serial, url: queue.url, exportName: queue.target.exportName, orders };
+    const task: BatchTask = { kind: "batch", serial, url: queue.url, exportName: queue.target.export, orders };
     this.#piscina.run(task).then(
       (report) => this.#over(batch, report),
       (error: unknown) => void this.end(error),

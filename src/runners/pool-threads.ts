@@ -87,7 +87,7 @@ export class PoolThreads {
       this.retire(replaceable, undefined);
     }
     const { clock, threadEntry } = this.#parts;
-    const thread = new PoolThread(threadEntry, queue.target.heapMbMax, clock, this.#listener);
+    const thread = new PoolThread(threadEntry, queue.target.maxHeapMb, clock, this.#listener);
     this.#threads.add(thread);
     return thread;
   }
@@ -136,9 +136,9 @@ export class PoolThreads {
 }
 
 function fits(thread: PoolThread, { target, url }: ModuleQueue, version: string): boolean {
-  if (thread.isRetiring || thread.heapMbMax !== target.heapMbMax) return false;
+  if (thread.isRetiring || thread.maxHeapMb !== target.maxHeapMb) return false;
   if (target.isolate === "thread-per-run" && thread.runCount > 0) return false;
-  if (target.runsPerWorkerMax > 0 && thread.runCount >= target.runsPerWorkerMax) return false;
+  if (target.maxRunsPerThread > 0 && thread.runCount >= target.maxRunsPerThread) return false;
   const loaded = thread.versions.get(url);
   return loaded === undefined || loaded === version;
 }
@@ -147,6 +147,6 @@ function fits(thread: PoolThread, { target, url }: ModuleQueue, version: string)
 function isNearlyFree(thread: PoolThread, queue: ModuleQueue): boolean {
   const [batch] = thread.batches;
   const isShort =
-    queue.batchSize.isQuick && queue.target.runsPerWorkerMax === 0 && queue.target.isolate !== "thread-per-run";
+    queue.batchSize.isQuick && queue.target.maxRunsPerThread === 0 && queue.target.isolate !== "thread-per-run";
   return isShort && thread.batches.length < batchesPerThread && batch?.queue === queue && !batch.isLoading;
 }

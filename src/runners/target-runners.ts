@@ -99,7 +99,7 @@ export class ModuleTargets implements TargetRunner {
     assert(target.kind === "module", "the runners of modules are given modules");
     // A memory limit on a process needs a process of its own.
     const { hostsAll, isVirtual } = this.#options;
-    const isHosted = hostsAll || target.isolate === "process" || target.memoryBytesMax > 0;
+    const isHosted = hostsAll || target.isolate === "process" || target.maxMemoryBytes > 0;
     const handle = (isHosted ? this.#hosts : this.#threads).start(order, done);
     return isVirtual ? timeless(handle) : handle;
   }

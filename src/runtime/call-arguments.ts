@@ -9,16 +9,23 @@ import {
 import { pathCharsMax } from "../config/kron-options.ts";
 import { describe } from "../core/describe.ts";
 import { KronError } from "../core/errors.ts";
-import { optionError, readFlag, readOptions, readText, readTriggerPayload } from "../core/options/option-reader.ts";
+import {
+  optionError,
+  readDrain,
+  readFlag,
+  readOptions,
+  readText,
+  readTriggerPayload,
+} from "../core/options/option-reader.ts";
 import { checkPayload } from "../core/payload.ts";
 import { heldPayload } from "../core/payload-copy.ts";
+import type { DurationInput } from "../core/time/duration.ts";
 import { parseTimerId } from "../core/timer-id.ts";
 import type { Registration } from "../engine/registration.ts";
 import { dataDirectory } from "../journal/ownership.ts";
 import type { Callback } from "../runners/callback-context.ts";
 import type { Supervision } from "../supervisor/supervision.ts";
 import type { TlsOptions } from "../system/http-connections.ts";
-import { waitMsMax } from "../system/system.ts";
 
 /** The options of `start`. */
 export interface StartOptions {
@@ -44,10 +51,10 @@ export interface StartOptions {
 
 /** The options of `shutdown`. */
 export interface ShutdownOptions {
-  /**
-   * Milliseconds that callbacks have to finish before their signal is aborted, from 0 to 2,147,483,647; default 10,000.
-   */
-  readonly timeoutMs?: number | undefined;
+  /** How long running attempts may take to finish before their signal is aborted; default 10 s. */
+  readonly drain?: DurationInput | undefined;
+  /** `drain` as Kron for Python writes it: here a number is seconds. */
+  readonly timeout?: DurationInput | undefined;
 }
 
 /** The checked options of a start. */
@@ -60,8 +67,7 @@ export interface StartSettings {
 }
 
 const startNames: ReadonlySet<string> = new Set(["dataDir", "attach", "token", "tls", "signals"]);
-const shutdownNames: ReadonlySet<string> = new Set(["timeoutMs"]);
-const otherShutdownNames: ReadonlyMap<string, string> = new Map([["timeout", "timeoutMs"]]);
+const shutdownNames: ReadonlySet<string> = new Set(["drain", "timeout"]);
 
 /** Accepts any text, as an invalid id is just not found. Throws `KRON_ID_INVALID`. */
 export function readId(id: unknown): string {
@@ -97,20 +103,14 @@ export function readStart(
   return { dataDir: dataDirectory(given), attaches, server: undefined, signals };
 }
 
-/** The time for running attempts at a shutdown that names none. */
-export const shutdownMs = 10_000;
-
-/** How long `shutdown` waits; default 10 s. Throws `KRON_OPTION_INVALID`. */
-export function readTimeoutMs(options: unknown): number {
-  const { timeoutMs = shutdownMs } = readOptions(
-    options,
-    "the options of shutdown()",
-    "",
-    shutdownNames,
-    otherShutdownNames,
-  );
-  if (typeof timeoutMs === "number" && timeoutMs >= 0 && timeoutMs <= waitMsMax) return timeoutMs;
-  throw optionError("timeoutMs", `Expected timeoutMs from 0 to ${waitMsMax}, got ${describe(timeoutMs)}`);
+/** The drain of `shutdown`, in milliseconds. Throws `KRON_OPTION_INVALID` and `KRON_DURATION_INVALID`. */
+export function readShutdown(options: unknown): number {
+  const { drain, timeout } = readOptions(options, "the options of shutdown()", "", shutdownNames);
+  if (timeout === undefined) return readDrain(drain, "drain");
+  if (drain !== undefined) throw optionError("timeout", "Expected drain or timeout, got both", "Leave out timeout");
+  // Digits as text, as from a variable of the environment, are seconds too.
+  const isSeconds = typeof timeout === "number" || (typeof timeout === "string" && /^\s*[\d.]+\s*$/.test(timeout));
+  return readDrain(isSeconds ? `${Math.round(Number(timeout) * 1_000) / 1_000}s` : timeout, "timeout");
 }
 
 /** Checks that there is a `callback` exactly when the timer needs one. Throws `KRON_OPTION_INVALID`. */
@@ -143,7 +143,7 @@ export function stoppedEarly(cause?: unknown): KronError {
 export function shutdownTimeout(runs: readonly string[]): KronError {
   const names = runs.slice(0, 5).join(", ") + (runs.length > 5 ? ` and ${runs.length - 5} more` : "");
   return new KronError("KRON_SHUTDOWN_TIMEOUT", `Expected all runs to stop, but had to abandon ${names}`, {
-    hint: "Pass context.signal on to what the callback waits for, or raise timeoutMs",
+    hint: "Pass context.signal on to what the callback waits for, or raise drain",
     details: { runs },
   });
 }

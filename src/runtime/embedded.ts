@@ -119,7 +119,7 @@ export class Embedded {
     const { clock, retention } = settings;
     this.#isResumable = isResumable;
     this.engine = engine;
-    this.commands = new Commands(engine, settings.queueMax, isHeapFull);
+    this.commands = new Commands(engine, settings.maxWaiting, isHeapFull);
     this.snapshots = snapshots;
     this.history = new HistoryReader(snapshot.state, snapshot.store, retention, clock);
     this.#directory = directory;

@@ -37,7 +37,7 @@ export class FilesEngine extends EngineCalls {
   readonly #store: SnapshotStore | undefined;
 
   private constructor(engine: Engine, store: SnapshotStore | undefined, settings: KronSettings) {
-    const commands = new Commands(engine, settings.queueMax);
+    const commands = new Commands(engine, settings.maxWaiting);
     const history = new HistoryReader(engine.data, store, settings.retention, settings.clock);
     super({ engine, commands, history });
     this.#commands = commands;

@@ -15,7 +15,7 @@ export interface CodePlace {
 }
 
 interface Closable {
-  shutdown(options: { readonly timeoutMs: number }): Promise<void>;
+  shutdown(options: { readonly drain: number }): Promise<void>;
 }
 
 interface Holder {
@@ -65,7 +65,7 @@ export async function openInPlace<Opened>(
   if (isReload(earlier?.place, place)) {
     const old = earlier?.runtime.deref();
     // Interrupted runs start again with the new code.
-    if (old !== runtime) await old?.shutdown({ timeoutMs: closeMsMax }).catch(() => undefined);
+    if (old !== runtime) await old?.shutdown({ drain: closeMsMax }).catch(() => undefined);
   }
   const opened = await open();
   if (place !== undefined) holders.set(dataDir, { place, runtime: new WeakRef(runtime) });

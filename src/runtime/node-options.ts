@@ -11,9 +11,9 @@ import {
   parseAddress,
   readChoice,
   readCount,
+  readSize,
   readText,
 } from "../core/options/option-reader.ts";
-import { readByteSize } from "../core/options/target-options.ts";
 import { parseDuration } from "../core/time/duration.ts";
 import { parseTimerId } from "../core/timer-id.ts";
 import { readPrivateFile, writePrivateFile } from "../ipc/private-files.ts";
@@ -114,7 +114,7 @@ export function readNodeFlags(
     targets: ["task", ...(flags.allow ?? []).map((name) => readChoice(name, "--allow", onServer))],
     leaseMs: parseDuration(lease, "--lease", { minMs: 1_000, maxMs: 86_400_000 }),
     connectionsPerAddressMax: readConnections(flags.connectionsPerAddress),
-    auditBytesMax: readByteSize(flags.auditSize ?? "1GB", "--audit-size"),
+    auditBytesMax: readSize(flags.auditSize ?? "1GB", "--audit-size"),
   };
 }
 

@@ -23,7 +23,7 @@ const readerPriority = 10;
 export function pastReader(log: LogPlace, types = "run,missed,timer,worker"): ReadPast {
   const { place, variables } = optionsOf(log);
   return async (firstIndex, lastIndex, tell, signal) => {
-    const range = ["--after", String(firstIndex - 1), "--until", String(lastIndex), "--type", types];
+    const range = ["--after", String(firstIndex - 1), "--to", String(lastIndex), "--type", types];
     const args = [programPath(), "events", "--jsonl", ...place, ...range];
     const child = spawn(process.execPath, args, {
       env: { ...visibleTo(process.env), ...variables },

@@ -42,7 +42,7 @@ export class ScheduleNotes {
   /** Warns about a missing file. It may still be deployed, so this is no error. */
   noteTarget({ id, definition: { target } }: Registration): void {
     if (target.kind !== "module" && target.kind !== "command") return;
-    const file = target.kind === "module" ? target.path : `${target.argv[0]}\n${target.cwd}`;
+    const file = target.kind === "module" ? target.path : `${target.command[0]}\n${target.cwd}`;
     if (this.#files.has(file) || this.#files.size >= filesMax) return;
     this.#files.add(file);
     this.#checkFile(id, target).catch((err: unknown) => {

@@ -62,7 +62,7 @@ export function workCheck(engine: Engine, callbacks: CallbackRunner): () => bool
       const fields = { timerId: engine.data.timers.idOf(run.slot), realMs: Math.round(workedMs) };
       engine.logger.warn(
         fields,
-        "Virtual time moves on while an attempt still works; raise workMs of the clock to wait for it",
+        "Virtual time moves on while an attempt still works; raise workTimeout of the clock to wait for it",
       );
     }
     passedOver.add(attempt);

@@ -3,6 +3,7 @@
  * time.
  */
 
+import { defaultDrainMs } from "../core/options/option-reader.ts";
 import { doubledMs } from "../core/retry.ts";
 import type { Child, ExitInfo } from "./child.ts";
 
@@ -35,7 +36,7 @@ export const defaultChildPolicy: ChildPolicy = {
   restart: "on-failure",
   readyTimeoutMs: 30_000,
   waitReady: true,
-  stopTimeoutMs: 10_000,
+  stopTimeoutMs: defaultDrainMs,
   backoffBaseMs: 1_000,
   backoffCapMs: 60_000,
   stableMs: 10_000,

@@ -3,8 +3,7 @@
 import { availableParallelism } from "node:os";
 import { basename, resolve } from "node:path";
 import { KronError } from "../core/errors.ts";
-import { optionError, readChoice, readCount, readText } from "../core/options/option-reader.ts";
-import { readByteSize } from "../core/options/target-options.ts";
+import { optionError, readChoice, readDrain, readSize, readText } from "../core/options/option-reader.ts";
 import { parseDuration } from "../core/time/duration.ts";
 import { type ChildPolicy, defaultChildPolicy, restartPolicies } from "./child-policy.ts";
 import { linkedDirectory, resolveLinked } from "./linked-directory.ts";
@@ -74,7 +73,8 @@ export function readSuperviseOptions(
     instances: options.instances === undefined ? 1 : readInstances(options.instances),
     watchPaths: isWatched ? readWatchPaths(isCommand ? workingDirectory : resolve(path, ".."), watchPaths) : undefined,
     watchIgnore: readWatchIgnore(options.watchIgnore ?? [], isWatched),
-    maxMemoryBytes: options.maxMemory === undefined ? undefined : readMemory(options.maxMemory),
+    maxMemoryBytes:
+      options.maxMemory === undefined ? undefined : readSize(options.maxMemory, "--max-memory", memoryBytesMin),
     policy: readPolicy(options),
   };
 }
@@ -92,7 +92,7 @@ function readPolicy(options: SuperviseOptions): ChildPolicy {
     backoffBaseMs: wait(restartDelay, "--restart-delay", standard.backoffBaseMs),
     readyTimeoutMs: wait(readyTimeout, "--ready-timeout", standard.readyTimeoutMs),
     waitReady: options.waitReady === true,
-    stopTimeoutMs: wait(drain, "--drain", standard.stopTimeoutMs),
+    stopTimeoutMs: readDrain(drain, "--drain"),
   };
 }
 
@@ -113,11 +113,6 @@ function readWatchIgnore(patterns: readonly string[], isWatched: boolean): reado
 function readInstances(text: string): number {
   if (!/^(max|0|-[1-9]\d?)$/.test(text)) return readWhole(text, "--instances", 1, instancesMax);
   return Math.max(1, Math.min(instancesMax, availableParallelism() + (Number(text) || 0)));
-}
-
-function readMemory(text: string): number {
-  const bytes = readByteSize(text, "--max-memory");
-  return readCount(bytes, "--max-memory", memoryBytesMin, Number.MAX_SAFE_INTEGER);
 }
 
 function readWhole(text: string, what: string, min: number, max: number): number {

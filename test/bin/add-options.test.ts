@@ -41,10 +41,10 @@ test("every option of the schedule and its policies finds its place", () => {
       dst: "skip",
       dayMatch: "and",
       overlap: "allow",
-      retry: "7",
-      backoff: "linear",
+      maxAttempts: "7",
+      retryBackoff: "linear",
       retryBase: "5s",
-      retryCap: "1m",
+      retryMaxDelay: "1m",
       retryJitter: true,
       misfire: "all",
       misfireWithin: "2h",
@@ -56,7 +56,7 @@ test("every option of the schedule and its policies finds its place", () => {
       concurrency: "3",
       historyCount: "10",
       historyAge: "2d",
-      historyBytes: "100000",
+      historySize: "100000",
       payload: '{"at":{"$int64":"5"}}',
     },
     "true",
@@ -64,11 +64,17 @@ test("every option of the schedule and its policies finds its place", () => {
   assert.equal(definition.schedule, {
     kind: "cron",
     expression: "0 9 * * *",
-    zone: "UTC",
+    timezone: "UTC",
     dst: "skip",
     dayMatch: "and",
   });
-  assert.equal(definition.retry, { maxAttempts: 7, backoff: "linear", baseMs: 5_000, capMs: 60_000, jitter: true });
+  assert.equal(definition.retry, {
+    maxAttempts: 7,
+    backoff: "linear",
+    baseMs: 5_000,
+    maxDelayMs: 60_000,
+    jitter: true,
+  });
   assert.equal(definition.misfire, { mode: "all", withinMs: 7_200_000, max: 9 });
   const { overlap, timeoutMs, graceMs, jitterMs, jitterMode, concurrency, history } = definition;
   assert.equal([overlap, timeoutMs, graceMs, jitterMs, jitterMode], ["allow", 60_000, 2_000, 30_000, "random"]);
@@ -81,26 +87,26 @@ test("a command keeps its words, and runs where it was added", () => {
   const { target } = read({ every: "1h", env: ["A=1", "B=x=y"] }, "sh", "-c", "echo  $A").definition;
   assert.equal(target, {
     kind: "command",
-    argv: ["sh", "-c", "echo  $A"],
+    command: ["sh", "-c", "echo  $A"],
     cwd: resolve("."),
     env: { A: "1", B: "x=y" },
     shell: false,
   });
   const shell = read({ every: "1h", shell: true, cwd: "sub" }, "echo", "a | b").definition.target;
-  assert.equal(shell, { kind: "command", argv: ["echo a | b"], cwd: resolve("sub"), env: {}, shell: true });
+  assert.equal(shell, { kind: "command", command: ["echo a | b"], cwd: resolve("sub"), env: {}, shell: true });
 });
 
 test("a module is found from where it was added", () => {
-  const options = { every: "1h", module: "./jobs/a.js", export: "run", isolate: "process", maxHeap: "64" };
-  const { target } = read({ ...options, maxRunsPerWorker: "5", maxMemory: "1GB" }).definition;
+  const options = { every: "1h", module: "./jobs/a.js", export: "run", isolate: "process", maxHeap: "64MB" };
+  const { target } = read({ ...options, maxRunsPerThread: "5", maxMemory: "1GB" }).definition;
   assert.equal(target, {
     kind: "module",
     path: pathToFileURL(resolve("jobs/a.js")).href,
-    exportName: "run",
+    export: "run",
     isolate: "process",
-    heapMbMax: 64,
-    runsPerWorkerMax: 5,
-    memoryBytesMax: 2 ** 30,
+    maxHeapMb: 64,
+    maxRunsPerThread: 5,
+    maxMemoryBytes: 2 ** 30,
   });
   const url = read({ every: "1h", module: "file:///jobs/a.js" }).definition.target;
   assert.is(url.kind === "module" && url.path, "file:///jobs/a.js");

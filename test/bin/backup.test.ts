@@ -132,7 +132,7 @@ test("payloads, retries and runs that wait are restored; an attempt under way is
   }[];
   assert.is(entry?.failures[0]?.outcome, "LOST");
   assert.is(kronJson(["doctor", "--data-dir", restored]).verdict, "ok");
-  await source.shutdown({ timeoutMs: 0 }).catch(noop);
+  await source.shutdown({ drain: 0 }).catch(noop);
 });
 
 test("a backup has the snapshot of either kind, and the later journal", async () => {

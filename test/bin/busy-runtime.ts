@@ -13,8 +13,8 @@ const timersMax = 5_000;
 const runtime = new Kron({
   dataDir,
   logger: quiet,
-  segmentBytes: 65_536,
-  checkpoint: { records: 500, bytes: 65_536 },
+  segmentSize: 65_536,
+  checkpoint: { records: 500, size: 65_536 },
   snapshot: snapshot === "lmdb" ? "lmdb" : "file",
 });
 process.stdin.on("end", () => process.exit(0)).resume();

@@ -29,8 +29,8 @@ const more = Array.from({ length: Number(count) }, (_, i) => {
   return runtime.schedule(`t-${String(i).padStart(6, "0")}`, { every: "5h", payload: { i } }, () => undefined);
 });
 await Promise.all(more);
-runtime.on("shutdown", ({ timeoutMs }) => {
-  process.stdout.write(`shutdown ${timeoutMs}\n`);
+runtime.on("shutdown", ({ drainMs }) => {
+  process.stdout.write(`shutdown ${drainMs}\n`);
   // Nothing else holds the process: it ends when the runtime has.
   process.stdin.destroy();
 });

@@ -224,7 +224,7 @@ test("an older snapshot without its following journal is no problem", () => {
 
 test("a journal that loses its beginning while the doctor reads is read again", async () => {
   const dataDir = join(scratchDirectory(), "data");
-  const files = { snapshot: "file", segmentBytes: 65_536, checkpoint: { bytes: 65_536 } } as const;
+  const files = { snapshot: "file", segmentSize: 65_536, checkpoint: { size: 65_536 } } as const;
   const runtime = new Kron({ dataDir, ...files, logger: quiet, keepAlive: false });
   await runtime.schedule("big", { every: "1d", overlap: "allow", concurrency: 64 }, () => undefined);
   await runtime.start();

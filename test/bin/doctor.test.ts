@@ -174,9 +174,9 @@ test("a timer that was paused during a run counts among those that were running 
 
 test("doctor notes what this machine could not run", async () => {
   const timer = (cwd: string): TimerDefinition =>
-    definitionOf({ target: { kind: "command", argv: ["x"], env: {}, shell: false, cwd } });
-  const module = { kind: "module", path: "/no/such/mail.js", exportName: "default", isolate: "thread" } as const;
-  const mail = definitionOf({ target: { ...module, heapMbMax: 0, runsPerWorkerMax: 0, memoryBytesMax: 0 } });
+    definitionOf({ target: { kind: "command", command: ["x"], env: {}, shell: false, cwd } });
+  const module = { kind: "module", path: "/no/such/mail.js", export: "default", isolate: "thread" } as const;
+  const mail = definitionOf({ target: { ...module, maxHeapMb: 0, maxRunsPerThread: 0, maxMemoryBytes: 0 } });
   const directory = await forged(
     [0, [Kind.RUNTIME_STARTED, "a"]],
     [0, [Kind.TIMER_CREATED, "here", encodeDefinition(timer("/")), 0, 1_000, null]],

@@ -54,7 +54,7 @@ test("events are chosen by type, by what kron.on() calls them, by timer, time an
     all.filter(({ type, timerId }) => timerId === "flaky" && /^TIMER_|RUN_DEAD/.test(type)),
   );
   assert.equal(
-    await chosen("--until", String(all[10]?.index)),
+    await chosen("--to", String(all[10]?.index)),
     all.filter(({ index }) => index <= (all[10]?.index ?? 0)),
   );
   const since = Date.parse(lookedAt) - 7_200_000;

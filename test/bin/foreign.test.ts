@@ -16,7 +16,7 @@ const names = { lmdb: "kron.snapshot", file: "kron.snapshot.pages" } as const;
 const directories = new Map<string, string>();
 
 function runtime(dataDir: string, options: KronOptions = {}): Kron {
-  return new Kron({ dataDir, logger: quiet, segmentBytes: 65_536, checkpoint: { bytes: 65_536 }, ...options });
+  return new Kron({ dataDir, logger: quiet, segmentSize: 65_536, checkpoint: { size: 65_536 }, ...options });
 }
 
 async function addTimers(kron_: Kron, prefix: string, count: number, mark = ""): Promise<void> {
@@ -41,7 +41,7 @@ async function fullDirectory(kind: SnapshotKind, name: string): Promise<string> 
   }
   await first.shutdown();
   // No more checkpoints of its own: the segments behind the last one stay.
-  const second = runtime(written, { snapshot: kind, checkpoint: { bytes: 2 ** 30 } });
+  const second = runtime(written, { snapshot: kind, checkpoint: { size: 2 ** 30 } });
   await second.start();
   await addTimers(second, `${name}-two`, 200);
   await second.checkpoint();

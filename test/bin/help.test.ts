@@ -31,31 +31,6 @@ test("every command has at least one example, which is a command line of it", ()
   }
 });
 
-test("options that were renamed work by their former names, and help does not show these", () => {
-  const renamed: readonly (readonly [line: string, option: string])[] = [
-    ["import crontab --zone", "tz"],
-    ["timer add --timezone", "tz"],
-    ["sync --timezone", "tz"],
-    ["audit tail -l", "limit"],
-    ["events --number", "limit"],
-    ["explain --next", "limit"],
-    ["explain --id", "timer"],
-    ["timer next --number", "limit"],
-    ["logs --number", "limit"],
-    ["runtime shutdown --timeout", "drain"],
-    ["server shutdown --timeout", "drain"],
-    ["supervise --stop-timeout", "drain"],
-  ];
-  for (const [line, option] of renamed) {
-    const [, path = "", former = ""] = /^(.*) (\S+)$/.exec(line) ?? [];
-    const command = allCommands().get(`kron ${path}`);
-    assert.ok(command, path);
-    assert.not.match(command.helpInformation(), new RegExp(`^  (-\\w, )?${former}\\b`, "m"));
-    command.parseOptions([former, "7"]);
-    assert.is(command.getOptionValue(option), "7", line);
-  }
-});
-
 test("a wrong example is found", () => {
   assert.throws(() => parsedCommand(["timer", "lst"]), /a command of kron timer/);
   assert.throws(() => parsedCommand(["timer", "list", "--stat", "dead"]), /an option of/);

@@ -60,8 +60,8 @@ test("trigger starts a run, and with --wait prints its end", () => {
 test("trigger refuses contradictory options before any change", () => {
   for (const [args, exitCode] of [
     [["quick", "--payload", "{"], 2],
-    [["quick", "--timeout", "5s"], 2],
-    [["quick", "--wait", "--timeout", "soon"], 2],
+    [["quick", "--wait-timeout", "5s"], 2],
+    [["quick", "--wait", "--wait-timeout", "soon"], 2],
     [["quikc"], 3],
   ] as const) {
     const result = kron(["timer", "trigger", ...args, ...at]);
@@ -71,7 +71,7 @@ test("trigger refuses contradictory options before any change", () => {
 });
 
 test("a wait ends at its deadline, and the run continues", () => {
-  const { exitCode, stderr } = kron(["timer", "trigger", "endless", "--wait", "--timeout", "50ms", ...at]);
+  const { exitCode, stderr } = kron(["timer", "trigger", "endless", "--wait", "--wait-timeout", "50ms", ...at]);
   assert.is(exitCode, 1);
   assert.match(stderr, /Expected run_\w+ to end within 50ms, but it has not\nhint: It continues/);
   assert.is(timer("endless").state, "running");
@@ -196,7 +196,7 @@ test("run list shows unfinished runs, and run cancel ends them", async () => {
 });
 
 test("retry begins the next attempt of a failed run", async () => {
-  const failed = kron(["timer", "trigger", "flaky", "--wait", "--timeout", "300ms", ...at]);
+  const failed = kron(["timer", "trigger", "flaky", "--wait", "--wait-timeout", "300ms", ...at]);
   assert.is(failed.exitCode, 1, "it waits an hour for its second attempt");
   assert.is(timer("flaky").state, "retrying");
   const { runId, isNewRun } = json("timer", "retry", "flaky");
@@ -210,11 +210,11 @@ test("retry begins the next attempt of a failed run", async () => {
 test("add creates a timer that runs a command, leaves it alone, changes it; rm ends it", () => {
   const add = (...words: string[]) => json("timer", "add", "shell", ...words);
   const script = ["--", process.execPath, "-e", "process.stdout.write('hello')"];
-  const created = kron(["timer", "add", "shell", "--every", "1h", "--retry", "1", ...at, "--json", ...script]);
+  const created = kron(["timer", "add", "shell", "--every", "1h", "--max-attempts", "1", ...at, "--json", ...script]);
   const { action, via, nextRunAtMs } = JSON.parse(created.stdout) as Record<string, unknown>;
   assert.equal([action, via, typeof nextRunAtMs], ["created", "socket", "number"]);
   // An earlier name of the default.
-  const retry = ["--retry", "1", "--no-retry-jitter"];
+  const retry = ["--max-attempts", "1"];
   const again = kron(["timer", "add", "shell", "--every", "1h", ...retry, ...at, ...script]);
   assert.match(again.stdout, /^shell: unchanged, due /);
   const { end } = json("timer", "trigger", "shell", "--wait");
@@ -257,7 +257,7 @@ test("add says which option is wrong", () => {
   for (const [args, message] of [
     [["x", "--every", "1h"], /exactly one of --module, --http, --task and a command/],
     [["x", "--", "true"], /exactly one of --cron, --every, --after and --at/],
-    [["x", "--every", "1h", "--retry", "many", "--", "true"], /--retry to be a whole number/],
+    [["x", "--every", "1h", "--max-attempts", "many", "--", "true"], /--max-attempts to be a whole number/],
     [["x", "--cron", "61 * * * *", "--", "true"], /minute/],
     [
       ["x", "--every", "1h", "--env", "SECRET", "--", "true"],

@@ -8,7 +8,7 @@ import { quiet } from "../support/quiet.ts";
 import { Kron } from "../support/shipped.ts";
 
 const [dataDir, how] = process.argv.slice(2);
-const often = { checkpoint: { records: 50, bytes: 65_536 }, segmentBytes: 65_536 };
+const often = { checkpoint: { records: 50, size: 65_536 }, segmentSize: 65_536 };
 const runtime = new Kron({ dataDir, logger: quiet, ...(how === "checkpoints" && often) });
 await runtime.schedule("busy", { every: "10ms", overlap: "allow", concurrency: 4 }, () => "x".repeat(2_000));
 const started = new Promise<void>((resolve) => {

@@ -80,7 +80,10 @@ test("journal dump prints one line an entry, with named fields", () => {
   const created = entries.flatMap(({ records }) => records).find(({ id }) => id === "nightly");
   assert.is(created?.kind, "TIMER_CREATED");
   assert.equal(created?.payload, { count: "1", bytes: { base64: "aGk=" }, text: "ü\u202e" });
-  assert.is((created as { definition: { schedule: { zone: string } } }).definition.schedule.zone, "Europe/Riga");
+  assert.is(
+    (created as { definition: { schedule: { timezone: string } } }).definition.schedule.timezone,
+    "Europe/Riga",
+  );
   const failed = entries.flatMap(({ records }) => records).find(({ kind }) => kind === "RUN_FAILED");
   assert.equal(Object.keys(failed ?? {}), ["kind", "run", "token", "tookUs", "retryAtMs", "nextAtMs", "error"]);
   const raw = kron(["journal", "dump", "--data-dir", example]).stdout;

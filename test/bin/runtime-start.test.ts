@@ -99,7 +99,7 @@ test("in the journal of systemd it writes short lines with priorities", async ()
 
 test("a run under way is finished, or given up when it takes too long", async () => {
   const at = place({
-    drain: "30s",
+    drain: "10s",
     timers: { slow: { after: "1ms", command: ["sh", "-c", "touch begun; while [ ! -e go ]; do sleep 0.02; done"] } },
   });
   const run = start(at, { KRON_LOG_LEVEL: "debug" });

@@ -22,9 +22,9 @@ export async function snapshotDirectory(snapshot: "lmdb" | "file"): Promise<stri
     logger: quiet,
     keepAlive: false,
     concurrency: 200,
-    queueMax: 10_000,
-    checkpoint: { records: 200, bytes: 65_536 },
-    segmentBytes: 65_536,
+    maxWaiting: 10_000,
+    checkpoint: { records: 200, size: 65_536 },
+    segmentSize: 65_536,
     history: { count: 100_000 },
   });
   await runtime.schedule("busy", { every: "1d", overlap: "allow", concurrency: 200 }, () => "done");

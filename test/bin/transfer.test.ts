@@ -91,7 +91,7 @@ test("export prints a head and the timers sorted by id, and leaves the directory
       dst: "vixie",
       dayMatch: "or",
       overlap: "delay",
-      retry: { maxAttempts: 3, backoff: "exponential", base: 30_000, cap: 3_600_000, jitter: false },
+      retry: { maxAttempts: 3, backoff: "exponential", base: 30_000, maxDelay: 3_600_000, jitter: false },
       misfire: { mode: "once", within: 86_400_000 },
       timeout: 0,
       grace: 5_000,
@@ -140,7 +140,7 @@ test("import takes standard input, and a runtime finds the timers unchanged", as
   const payload = { when: 2n ** 63n, bytes: new Uint8Array([0, 255]), text: "\u2028", $bytes: "no" };
   const timers: Record<string, ScheduleOptions> = {
     cron: { cron: "H 3 * * *", timezone: "Europe/Riga", payload },
-    rate: { every: "1h", overlap: "skip", jitter: { max: "1m", mode: "random" }, payload: { $int64: "7" } },
+    rate: { every: "1h", overlap: "skip", jitter: { maxDelay: "1m", mode: "random" }, payload: { $int64: "7" } },
     delay: { every: "2h", history: { count: 7, age: "1d" } },
     after: { after: "3h", payload: new Uint8Array(300) },
     at: { at: Date.now() + 86_400_000, misfire: { mode: "all", within: "1h", max: 3 } },

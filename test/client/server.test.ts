@@ -20,7 +20,7 @@ test.before(async () => {
   client = new Client(rig.address, { token: adminToken });
 });
 test.afterEach(async () => {
-  for (const worker of workers.splice(0)) await worker.stop({ timeoutMs: 2_000 });
+  for (const worker of workers.splice(0)) await worker.stop({ drain: 2_000 });
 });
 test.after(async () => {
   client.close();

@@ -51,7 +51,7 @@ async function serve(runs: unknown[], more: (asked: Asked) => Reply | undefined 
 
 function workerOf(double: HttpDouble, options: WorkerOptions = {}): Worker {
   const worker = new Worker(`http://${double.address}`, { token: "secret", id: "w1", ...options });
-  open.unshift(() => worker.stop({ timeoutMs: 100 }));
+  open.unshift(() => worker.stop({ drain: 100 }));
   return worker;
 }
 

@@ -41,13 +41,13 @@ test("checkConfig() takes every option of the runtime that a file can give", () 
     durability: "group:5ms",
     profile: "edge",
     concurrency: 2,
-    queueMax: 5,
+    maxWaiting: 5,
     checkpoint: { every: "5m" },
     history: { count: 5 },
     logs: { runs: 3 },
     threads: 2,
     snapshot: "file",
-    segmentBytes: 65_536,
+    segmentSize: 65_536,
     name: "main",
     timezone: "europe/riga",
     logLevel: "WARN",
@@ -57,7 +57,7 @@ test("checkConfig() takes every option of the runtime that a file can give", () 
   assert.is(Object.keys(runtime).length, 12);
   assert.equal([drainMs, logLevel, name, timezone], [5_000, "warn", "main", "Europe/Riga"]);
   const empty = check(undefined);
-  assert.equal([empty.drainMs, empty.logLevel, empty.timezone, empty.timers], [30_000, undefined, undefined, []]);
+  assert.equal([empty.drainMs, empty.logLevel, empty.timezone, empty.timers], [10_000, undefined, undefined, []]);
 });
 
 test("flags go before the environment, that before the file", () => {
@@ -106,7 +106,7 @@ test("all errors are reported at once, each with its path", () => {
         command: "pg_dump",
         timezone: "Mars",
         timeout: "5 parsecs",
-        retry: { cap: 0, base: 5 },
+        retry: { maxDelay: 0, base: 5 },
       },
       "a b": { every: "5s" },
       list: [],
@@ -120,7 +120,13 @@ test("all errors are reported at once, each with its path", () => {
   const told = new Set(found.map(({ path }) => path));
   for (const path of [
     ...["concurrensy", "logger", "checkpoint.every", "timers.backup.cron", "timers.backup.command"],
-    ...["timers.backup.timezone", "timers.backup.timeout", "timers.backup.retry.cap", 'timers["a b"]', "timers.list"],
+    ...[
+      "timers.backup.timezone",
+      "timers.backup.timeout",
+      "timers.backup.retry.maxDelay",
+      'timers["a b"]',
+      "timers.list",
+    ],
     ...["timers.typo.evry", "timers.both.cron", "timers.both.module", "timers.both.cwd", "timers.shell.shell"],
   ])
     assert.ok(told.has(path), `${path} of ${[...told].join(" ")}`);
@@ -154,7 +160,7 @@ test("cron timers without a zone of their own get that of the configuration", ()
       c: { every: "1h", command: ["x"] },
     },
   });
-  const zonesOf = timers.map(({ definition: { schedule } }) => schedule.kind === "cron" && schedule.zone);
+  const zonesOf = timers.map(({ definition: { schedule } }) => schedule.kind === "cron" && schedule.timezone);
   assert.equal(zonesOf, ["Europe/Riga", "UTC", false]);
 });
 

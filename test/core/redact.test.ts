@@ -11,7 +11,7 @@ const test = suite("redact");
 function command(parts: Partial<CommandTarget>): CommandTarget {
   return redactTarget({
     kind: "command",
-    argv: ["a"],
+    command: ["a"],
     cwd: undefined,
     env: {},
     shell: false,
@@ -56,8 +56,8 @@ test("user names and passwords in URLs are redacted, at any position", () => {
     ["me@example.com", "me@example.com"],
     ["http://host?x=a@b", "http://host?x=a@b"],
   ] as const) {
-    assert.equal(command({ argv: ["x", text] }).argv, ["x", shown]);
-    assert.equal(command({ argv: [text], shell: true }).argv, [shown]);
+    assert.equal(command({ command: ["x", text] }).command, ["x", shown]);
+    assert.equal(command({ command: [text], shell: true }).command, [shown]);
     assert.equal(command({ env: { URL: text } }).env, { URL: shown });
     assert.is(http({ url: text }).url, shown);
     assert.equal(http({ headers: [["referer", text]] }).headers, [["referer", shown]]);
@@ -73,11 +73,11 @@ test("parameters of a request's URL are redacted by their names", () => {
 });
 
 test("redactedPlaces() names where something was", () => {
-  assert.equal(redactedPlaces(command({ argv: ["a", "b://c@d"], env: { KEY: "x", A: "b" } })), [
+  assert.equal(redactedPlaces(command({ command: ["a", "b://c@d"], env: { KEY: "x", A: "b" } })), [
     "command[1]",
     "env.KEY",
   ]);
-  assert.equal(redactedPlaces(command({ argv: ["b://c@d"], shell: true })), ["command"]);
+  assert.equal(redactedPlaces(command({ command: ["b://c@d"], shell: true })), ["command"]);
   const headers = [
     ["accept", "b"],
     ["cookie", "x"],
@@ -106,11 +106,11 @@ test("what cannot hold a secret is given back as it is", () => {
   const module: TargetSpec = {
     kind: "module",
     path: "./token.js",
-    exportName: "key",
+    export: "key",
     isolate: "thread",
-    heapMbMax: 0,
-    runsPerWorkerMax: 0,
-    memoryBytesMax: 0,
+    maxHeapMb: 0,
+    maxRunsPerThread: 0,
+    maxMemoryBytes: 0,
   };
   const definition = definitionOf({ target: module });
   assert.is(redactDefinition(definition), definition);
@@ -128,7 +128,7 @@ test("long texts take no longer than their length", () => {
     `a://${"b".repeat(500_000)}`,
     "?&=".repeat(150_000),
   ]) {
-    assert.is(command({ argv: [text] }).argv[0], text);
+    assert.is(command({ command: [text] }).command[0], text);
     assert.is(http({ url: text }).url, text);
   }
 });

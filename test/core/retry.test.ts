@@ -17,12 +17,12 @@ function delays(policy: RetryPolicy, count: number): number[] {
 }
 
 test("delayMs() follows the backoff up to the cap", () => {
-  const policy = { ...defaultRetry, baseMs: 1_000, capMs: 5_000 };
+  const policy = { ...defaultRetry, baseMs: 1_000, maxDelayMs: 5_000 };
   assert.equal(delays({ ...policy, backoff: "fixed" }, 4), [1_000, 1_000, 1_000, 1_000]);
   assert.equal(delays({ ...policy, backoff: "linear" }, 6), [1_000, 2_000, 3_000, 4_000, 5_000, 5_000]);
   assert.equal(delays(policy, 5), [1_000, 2_000, 4_000, 5_000, 5_000]);
-  assert.equal(delays({ ...policy, backoff: "fixed", capMs: 10 }, 2), [10, 10]);
-  assert.equal(delays({ ...policy, capMs: 0 }, 2), [0, 0]);
+  assert.equal(delays({ ...policy, backoff: "fixed", maxDelayMs: 10 }, 2), [10, 10]);
+  assert.equal(delays({ ...policy, maxDelayMs: 0 }, 2), [0, 0]);
 });
 
 test("the default waits 30 s, doubling to an hour", () => {
@@ -50,8 +50,8 @@ test("the first attempt is never delayed", () => {
 
 test("a million attempts do not overflow", () => {
   for (const backoff of ["fixed", "linear", "exponential"] as const) {
-    const policy = { ...defaultRetry, backoff, capMs: 3_155_760_000_000 };
-    assert.ok(delayMs(policy, 1_000_000, 1) <= policy.capMs);
+    const policy = { ...defaultRetry, backoff, maxDelayMs: 3_155_760_000_000 };
+    assert.ok(delayMs(policy, 1_000_000, 1) <= policy.maxDelayMs);
     assert.is(delayMs({ ...policy, baseMs: 0 }, 1_000_000, 1), 0);
   }
 });
@@ -62,13 +62,13 @@ test("an unknown backoff cannot pass unseen", () => {
 });
 
 test("the jitter is the same for the same seed, in every version", () => {
-  const policy: RetryPolicy = { ...defaultRetry, jitter: true, backoff: "fixed", baseMs: 1e6, capMs: 1e6 };
+  const policy: RetryPolicy = { ...defaultRetry, jitter: true, backoff: "fixed", baseMs: 1e6, maxDelayMs: 1e6 };
   const drawn = [1, 2, 2 ** 32, 2 ** 32 + 1, Number.MAX_SAFE_INTEGER].map((seed) => delayMs(policy, 2, seed));
   assert.equal(drawn, [255_120, 341_370, 837_528, 975_635, 804_413]);
 });
 
 test("the jitter spreads evenly over the whole delay, both ends included", () => {
-  const policy: RetryPolicy = { ...defaultRetry, jitter: true, backoff: "fixed", baseMs: 9, capMs: 9 };
+  const policy: RetryPolicy = { ...defaultRetry, jitter: true, backoff: "fixed", baseMs: 9, maxDelayMs: 9 };
   for (const [seedStep, attemptStep] of [
     [1, 0],
     [0, 1],
@@ -90,14 +90,14 @@ test("delayMs() is a whole number between 0 and the full delay, with every polic
     maxAttempts: fc.integer({ min: 1, max: 1_000 }),
     backoff: fc.constantFrom("fixed" as const, "linear" as const, "exponential" as const),
     baseMs: fc.nat(3_155_760_000_000),
-    capMs: fc.nat(3_155_760_000_000),
+    maxDelayMs: fc.nat(3_155_760_000_000),
     jitter: fc.constant(true),
   });
   fc.assert(
     fc.property(policies, fc.integer({ min: 2, max: 2_000_000 }), fc.maxSafeNat(), (policy, attempt, seed) => {
       const delay = delayMs(policy, attempt, seed);
       const fullMs = delayMs({ ...policy, jitter: false }, attempt, seed);
-      assert.ok(Number.isInteger(delay) && delay >= 0 && delay <= fullMs && fullMs <= policy.capMs);
+      assert.ok(Number.isInteger(delay) && delay >= 0 && delay <= fullMs && fullMs <= policy.maxDelayMs);
       assert.is(delay, delayMs(policy, attempt, seed));
     }),
     { numRuns: 1_000 },

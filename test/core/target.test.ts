@@ -41,7 +41,7 @@ test("definitionKey() is equal exactly when targets are, with any strings", () =
 test("definitionKey() distinguishes strings that are equal when joined", () => {
   const command = (argv: string[], parts: object = {}): TargetSpec => ({
     kind: "command",
-    argv,
+    command: argv,
     cwd: undefined,
     env: {},
     shell: false,
@@ -90,15 +90,15 @@ test("encodeTarget() never changes", () => {
     encodeTarget({
       kind: "module",
       path: "./a.js",
-      exportName: "run",
+      export: "run",
       isolate: "process",
-      heapMbMax: 1,
-      runsPerWorkerMax: 2,
-      memoryBytesMax: 3,
+      maxHeapMb: 1,
+      maxRunsPerThread: 2,
+      maxMemoryBytes: 3,
     }),
     [1, "./a.js", "run", 2, 1, 2, 3],
   );
-  assert.equal(encodeTarget({ kind: "command", argv: ["a", ""], cwd: "/", env: { A: "1", B: "" }, shell: true }), [
+  assert.equal(encodeTarget({ kind: "command", command: ["a", ""], cwd: "/", env: { A: "1", B: "" }, shell: true }), [
     2,
     ["a", ""],
     "/",
@@ -135,9 +135,9 @@ test("decodeTarget() refuses data of another shape, and names the expected one",
     [withField(module, 1, ""), /module path .* a string, got ""/],
     [withField(module, 2, 1), /module export .* a string, got 1/],
     [withField(module, 3, 3), /isolate .* a number below 3, got 3/],
-    [withField(module, 4, -1), /heapMbMax/],
-    [withField(module, 5, 0.5), /runsPerWorkerMax/],
-    [withField(module, 6, "1"), /memoryBytesMax/],
+    [withField(module, 4, -1), /maxHeapMb/],
+    [withField(module, 5, 0.5), /maxRunsPerThread/],
+    [withField(module, 6, "1"), /maxMemoryBytes/],
     [command.slice(0, 4), /command target .* 5 fields, got 4/],
     [withField(command, 1, "a"), /command .* an array, got "a"/],
     [withField(command, 1, []), /command .* at least one string, got 0/],

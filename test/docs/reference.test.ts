@@ -19,7 +19,13 @@ const classes: ReadonlySet<string> = new Set(["Kron", "VirtualClock", "Client", 
 
 test("the declarations are read", () => {
   const found = declarations.find(({ name }) => name === "ShutdownOptions");
-  assert.equal([...(found?.members ?? [])], [["timeoutMs", "number"]]);
+  assert.equal(
+    [...(found?.members ?? [])],
+    [
+      ["drain", "DurationInput"],
+      ["timeout", "DurationInput"],
+    ],
+  );
   assert.ok(declarations.length > 60);
 });
 

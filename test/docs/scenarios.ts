@@ -68,7 +68,7 @@ async function day(): Promise<Scene> {
 
 /** Shuts down at once, and lets the virtual time pass that it takes to give up what does not stop. */
 async function closed(kron: Kron, clock: VirtualClock): Promise<void> {
-  const done = kron.shutdown({ timeoutMs: 0 }).catch(nothing);
+  const done = kron.shutdown({ drain: 0 }).catch(nothing);
   await clock.advance("1m");
   await done;
 }
@@ -96,7 +96,7 @@ async function live(options: KronOptions, callbacks: Readonly<Record<string, () 
   const started = nextRun(kron, "RUN_STARTED");
   await kron.start();
   await started;
-  return { folder, home, end: () => kron.shutdown({ timeoutMs: 0 }).catch(nothing) };
+  return { folder, home, end: () => kron.shutdown({ drain: 0 }).catch(nothing) };
 }
 
 /** A journal in which a byte of a synced entry has changed. */
@@ -143,7 +143,7 @@ async function full(): Promise<Scene> {
     home,
     end: () => {
       faults.isFull = false;
-      return kron.shutdown({ timeoutMs: 0 }).catch(nothing);
+      return kron.shutdown({ drain: 0 }).catch(nothing);
     },
   };
 }

@@ -19,13 +19,13 @@ import { VirtualClock } from "kron-scheduler/testing";
 
 declare const text: string | undefined, flag: boolean | undefined, count: number | undefined;
 export async function use(shared: typeof run, client: Client, options: TimerOptions): Promise<void> {
-  const kron = new Kron({ dataDir: text, clock: new VirtualClock(0, { timeoutMs: count }) });
+  const kron = new Kron({ dataDir: text, clock: new VirtualClock(0, { timeout: count }) });
   const job = await kron.enqueue("mail", { to: "ada", cc: text });
   await kron.schedule("a", { every: "1s", timezone: text, timeout: text }, (context: RunContext) => context.attempt);
   await kron.start({ dataDir: text, attach: flag, signals: flag });
   await kron.cancel(job.timerId, { abort: flag });
   await kron.resume("a", { catchUp: flag });
-  await shared.shutdown({ timeoutMs: count });
+  await shared.shutdown({ drain: count });
   await client.history("a", { limit: count });
 }
 `;

@@ -60,7 +60,7 @@ test("retries: backoff, numbers and the last error", async () => {
   const began: number[] = [];
   await rig.add(
     "t",
-    { after: "1s", retry: { maxAttempts: 4, base: "10s", cap: "25s" } },
+    { after: "1s", retry: { maxAttempts: 4, base: "10s", maxDelay: "25s" } },
     ({ attempt, maxAttempts }) => {
       began.push(rig.clock.monotonicMs() / 1_000);
       assert.is(maxAttempts, 4);

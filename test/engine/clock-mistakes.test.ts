@@ -102,7 +102,7 @@ test("timers that were made by a clock years ahead go on a minute after it was s
     ]),
   );
   for (const [id, { options, work }] of works) await rig.add(id, options, work.run);
-  const failing = { every: "1m", overlap: "allow", retry: { base: "20m", cap: "20m", jitter: false } } as const;
+  const failing = { every: "1m", overlap: "allow", retry: { base: "20m", maxDelay: "20m", jitter: false } } as const;
   let failures = 0;
   await rig.add("failing", failing, () => {
     failures += 1;

@@ -84,7 +84,7 @@ test("@reboot with a clock behind respects its overlap policy while a run waits 
       calls += 1;
       throw new Error("no");
     };
-    const options = { cron: "@reboot", overlap, retry: { base: "1d", cap: "1d" } };
+    const options = { cron: "@reboot", overlap, retry: { base: "1d", maxDelay: "1d" } };
     await rig.add("t", options, call);
     for (let start = 1; start <= 3; start++) {
       rig.crash();

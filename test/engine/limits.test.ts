@@ -138,7 +138,7 @@ test("a manual run waits for a slot when all are taken", async () => {
 });
 
 test("trigger is refused when the queue of the timer is full", async () => {
-  const rig = new EngineRig({ concurrency: 1, queueMax: 2 });
+  const rig = new EngineRig({ concurrency: 1, maxWaiting: 2 });
   await rig.add("t", { every: "1h", overlap: "allow" }, () => rig.sleep(1_000));
   await rig.add("other", { every: "1h", overlap: "allow" }, () => undefined);
   const outcomes: string[] = [];
@@ -158,7 +158,7 @@ test("trigger is refused when the queue of the timer is full", async () => {
 
 test("a long backlog is refused only when memory is short, and is worked off in its order", async () => {
   let isFull = false;
-  const rig = new EngineRig({ concurrency: 1, queueMax: Number.POSITIVE_INFINITY, isHeapFull: () => isFull });
+  const rig = new EngineRig({ concurrency: 1, maxWaiting: Number.POSITIVE_INFINITY, isHeapFull: () => isFull });
   const seen: number[] = [];
   await rig.add("t", { every: "100d", overlap: "allow" }, async ({ payload }) => {
     seen.push(payload as number);

@@ -288,7 +288,7 @@ test("jitter: stable keeps the pace, random spreads, both stay within", async ()
   for (const mode of ["stable", "random"] as const) {
     const rig = new EngineRig();
     const work = new Work(rig, 0);
-    await rig.add("t", { every: "1m", overlap: "skip", jitter: { max: "20s", mode } }, work.run);
+    await rig.add("t", { every: "1m", overlap: "skip", jitter: { maxDelay: "20s", mode } }, work.run);
     await rig.clock.advance("20m");
     const late = work.began.map((at, n) => Math.round((at - 60 * (n + 1)) * 1_000) / 1_000);
     assert.ok(late.length >= 19 && late.every((seconds) => seconds >= 0 && seconds <= 20), late.join());

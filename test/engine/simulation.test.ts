@@ -229,7 +229,7 @@ class Simulation implements WorkersHost {
       ...(random.chance(0.4) && { timeout: random.int(500, 3_000) }),
       grace: random.int(0, 2_000),
       ...("every" in schedule &&
-        random.chance(0.3) && { jitter: { max: 200, mode: random.pick(["stable", "random"]) } }),
+        random.chance(0.3) && { jitter: { maxDelay: 200, mode: random.pick(["stable", "random"]) } }),
     };
   }
 

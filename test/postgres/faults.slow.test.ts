@@ -95,7 +95,7 @@ else {
     await kron.start();
     await until(() => runs > 0, "a run");
     relay.link.cut();
-    await kron.shutdown({ timeoutMs: 100 }).catch(() => undefined);
+    await kron.shutdown({ drain: 100 }).catch(() => undefined);
     relay.close();
   });
 

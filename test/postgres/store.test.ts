@@ -187,7 +187,7 @@ else {
     const job = await second.enqueue("wait");
     const finished = job.finished();
     await until(async () => (await second.runs()).some(({ state }) => state === "running"), "it runs");
-    await first.shutdown({ timeoutMs: 0 });
+    await first.shutdown({ drain: 0 });
     isDone = true;
     is((await finished).result, "done");
     is((await second.trigger(job.timerId)).timerId, job.timerId);

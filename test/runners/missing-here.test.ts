@@ -12,7 +12,7 @@ test("missingHere() names a missing directory or program, if it can be known", (
   const cwd = scratchDirectory();
   writeFileSync(join(cwd, "run.sh"), "");
   const missing = (argv: string[], more: Partial<CommandTarget> = {}, searchPath: string | undefined = cwd) =>
-    missingHere({ kind: "command", argv, cwd, env: {}, shell: false, ...more }, { baseDir: cwd, searchPath });
+    missingHere({ kind: "command", command: argv, cwd, env: {}, shell: false, ...more }, { baseDir: cwd, searchPath });
   const none = join(cwd, "none");
   equal(missing(["./run.sh"]), undefined);
   equal(missing(["run.sh"]), undefined);
@@ -34,7 +34,7 @@ test("missingHere() names a missing directory or program, if it can be known", (
     missing(["none && true"], { shell: true }),
     missing(["./none"], { cwd: undefined }),
     missingHere(
-      { kind: "command", argv: ["none"], cwd, env: {}, shell: false },
+      { kind: "command", command: ["none"], cwd, env: {}, shell: false },
       { baseDir: cwd, searchPath: undefined },
     ),
     missingHere({ kind: "task", task: "mail" }, { baseDir: cwd, searchPath: cwd }),

@@ -67,7 +67,7 @@ test("named exports, CommonJS and file URLs are found", async () => {
   files.write("compiled.cjs", "exports.__esModule = true; exports.default = () => 'compiled';");
   const pool = files.pool();
   const run = async (path: string, exportName = "default") =>
-    show(await begin(pool, files.order(path, { exportName })).end);
+    show(await begin(pool, files.order(path, { export: exportName })).end);
   assert.is(await run("named.mjs", "job"), 'succeeded "named"');
   assert.is(await run("common.cjs"), 'succeeded "whole"');
   assert.is(await run("common.cjs", "part"), 'succeeded "part"');
@@ -265,14 +265,14 @@ test("a context that a module enters does not reach the next run of its thread",
 });
 
 test("a thread is replaced after as many runs as it may have, in batches too", async () => {
-  const pairs = await threadsOf(7, { runsPerWorkerMax: 3 });
+  const pairs = await threadsOf(7, { maxRunsPerThread: 3 });
   assert.equal(
     pairs.map(([, runs]) => runs),
     [1, 2, 3, 1, 2, 3, 1],
   );
   const pool = files.pool();
   const all = await Promise.all(
-    Array.from({ length: 60 }, () => begin(pool, files.order(thread, { runsPerWorkerMax: 20 })).end),
+    Array.from({ length: 60 }, () => begin(pool, files.order(thread, { maxRunsPerThread: 20 })).end),
   );
   const counts = all.map((end) => (end.kind === "succeeded" ? (end.result as [number, number])[1] : 0));
   assert.ok(Math.max(...counts) <= 20, String(Math.max(...counts)));
@@ -308,8 +308,8 @@ test("with thread-per-run each run has a new thread", async () => {
 
 test("modules with different limits have different threads, and one gives way to the other", async () => {
   const pool = files.pool();
-  const idOf = async (heapMbMax: number): Promise<unknown> => {
-    const end = await begin(pool, files.order(thread, { heapMbMax })).end;
+  const idOf = async (maxHeapMb: number): Promise<unknown> => {
+    const end = await begin(pool, files.order(thread, { maxHeapMb })).end;
     return end.kind === "succeeded" && (end.result as number[])[0];
   };
   const first = await idOf(0);

@@ -107,11 +107,11 @@ export class ModuleFiles {
       target: {
         kind: "module",
         path,
-        exportName: "default",
+        export: "default",
         isolate: "thread",
-        heapMbMax: 0,
-        runsPerWorkerMax: 0,
-        memoryBytesMax: 0,
+        maxHeapMb: 0,
+        maxRunsPerThread: 0,
+        maxMemoryBytes: 0,
         ...target,
       },
     };

@@ -80,7 +80,7 @@ test("process.exit() loses its attempt, with any exit code, and keeps earlier ou
 
 test("a thread that runs out of memory loses its attempt, and the error names that", async () => {
   const text = "export default () => { const all = []; for (;;) all.push(new Array(10_000).fill(all.length)); };";
-  const end = await runOnce(text, { heapMbMax: 24 });
+  const end = await runOnce(text, { maxHeapMb: 24 });
   assert.match(end, "lost KRON_RUNNER_LOST: The thread ran out of memory: ERR_WORKER_OUT_OF_MEMORY");
 });
 

@@ -223,14 +223,14 @@ else {
          return process.pid;
        };`,
     );
-    const memoryBytesMax = 200_000_000;
-    const first = await run(hosts, "grows.mjs", { memoryBytesMax });
-    const waiting = begin(hosts, files.order("grows.mjs", { isolate: "process", memoryBytesMax, payload: "wait" }));
+    const maxMemoryBytes = 200_000_000;
+    const first = await run(hosts, "grows.mjs", { maxMemoryBytes });
+    const waiting = begin(hosts, files.order("grows.mjs", { isolate: "process", maxMemoryBytes, payload: "wait" }));
     await files.heard("growing");
-    await run(hosts, "grows.mjs", { memoryBytesMax, payload: "grow" });
+    await run(hosts, "grows.mjs", { maxMemoryBytes, payload: "grow" });
     await files.heard("memory-high");
     await files.heard("reloaded");
-    assert.is.not(await run(hosts, "grows.mjs", { memoryBytesMax }), first);
+    assert.is.not(await run(hosts, "grows.mjs", { maxMemoryBytes }), first);
     files.write("enough", "");
     assert.is(show(await waiting.end), first);
   });

@@ -35,11 +35,11 @@ const order: AttemptOrder = {
 const moduleTarget: TargetSpec = {
   kind: "module",
   path: "x.js",
-  exportName: "default",
+  export: "default",
   isolate: "process",
-  heapMbMax: 64,
-  runsPerWorkerMax: 5,
-  memoryBytesMax: 1_000,
+  maxHeapMb: 64,
+  maxRunsPerThread: 5,
+  maxMemoryBytes: 1_000,
 };
 
 /** An executor in the test's hands. */

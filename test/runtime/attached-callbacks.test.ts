@@ -123,7 +123,7 @@ test("the last runs of a process that shuts down hold back no others", async () 
   await attached.schedule("long", { every: "1h", overlap: "allow" }, work);
   for (let n = 0; n < 2; n++) await attached.trigger("long");
   await until(() => ends.length === 2, "both have begun");
-  const closed = attached.shutdown({ timeoutMs: 3_600_000 });
+  const closed = attached.shutdown({ drain: 3_600_000 });
   await until(async () => (await holder.runtime()).concurrency < 9, "the process takes no more runs");
   const { finished } = await holder.trigger("other");
   let result: unknown;

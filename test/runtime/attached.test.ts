@@ -172,7 +172,7 @@ test("a run whose process ends is lost at once, and retried by another process w
   await started;
   const lost = next(holder, "RUN_LOST");
   await assertRejects(
-    attached.shutdown({ timeoutMs: 0 }).then(() => Promise.reject(new Error("in order"))),
+    attached.shutdown({ drain: 0 }).then(() => Promise.reject(new Error("in order"))),
     /in order/,
   );
   assert.ok(aborted, "it was told to stop, and did");
@@ -185,7 +185,7 @@ test("a run whose process ends is lost at once, and retried by another process w
   await begun;
   const gone = next(holder, "RUN_LOST");
   const again = next(holder, "RUN_SUCCEEDED");
-  await assertRejects(other.shutdown({ timeoutMs: 0 }), /t\/run_/);
+  await assertRejects(other.shutdown({ drain: 0 }), /t\/run_/);
   assert.match((await gone).error?.message ?? "", /closed its connection/);
   const third = await attach(dataDir);
   await third.schedule("t", options, () => "at last");

@@ -121,7 +121,7 @@ test("a job that is told to stop can still hand over the rest of its work", asyn
   });
   await kron.start();
   await kron.trigger("import");
-  await kron.shutdown({ timeoutMs: 0 });
+  await kron.shutdown({ drain: 0 });
   is((await make({ dataDir }).status("rest"))?.id, "rest");
 });
 
@@ -198,7 +198,7 @@ test("a shutdown without runs waits for open requests, but not for streams of ev
   await kron.start();
   const [open, stream] = [await openRequest(server), await openRequest(server)];
   stream.writeHead(200, { "Content-Type": "text/event-stream" });
-  const closed = kron.shutdown({ timeoutMs: 2 ** 31 - 1 });
+  const closed = kron.shutdown({ drain: "24d" });
   const later = await openRequest(server);
   is((await kron.enqueue("mail")).action, "created");
   is(kron.state, "draining");
@@ -214,7 +214,7 @@ test("a request that waits for a job which cannot begin is told so, and does not
   await kron.start();
   const proceed = await heldJob(kron, nextTurn);
   const response = await openRequest(server);
-  const closed = kron.shutdown({ timeoutMs: 2 ** 31 - 1 });
+  const closed = kron.shutdown({ drain: "24d" });
   const job = await kron.enqueue("pdf");
   const [held, refused] = [kron.finished("held"), codeOf(() => job.finished())];
   proceed();
@@ -234,7 +234,7 @@ test("a shutdown waits for a request over HTTPS whose server is already closed",
   https.get({ host: "127.0.0.1", port, agent: false, rejectUnauthorized: false }, (answer) => answer.resume());
   const [, response] = await once(server, "request");
   server.close();
-  const closed = kron.shutdown({ timeoutMs: 2 ** 31 - 1 });
+  const closed = kron.shutdown({ drain: "24d" });
   await nextTurn();
   is((await kron.enqueue("mail")).action, "created");
   response.end();
@@ -246,7 +246,7 @@ test("a request that outlasts the shutdown is reported, and its calls are refuse
   const [kron, server] = [make({ logger: { ...quiet, warn: (fields) => warned.push(fields) } }), await listen()];
   await kron.start();
   const response = await openRequest(server);
-  await kron.shutdown({ timeoutMs: 20 });
+  await kron.shutdown({ drain: 20 });
   equal(warned, [{ requests: 1 }]);
   is(await codeOf(() => kron.enqueue("mail")), "KRON_STOPPED");
   response.end();

@@ -220,7 +220,7 @@ test("a process that ends before there is another runtime leaves its results and
   await until(() => ends.length === 2, "both are under way");
   await owner.kill();
   for (const end of ends) end();
-  await worker.shutdown({ timeoutMs: 0 });
+  await worker.shutdown({ drain: 0 });
   await next.start();
   const [paid, declined] = [await next.finished("paid"), await next.finished("declined")];
   equal([paid.result, declined.outcome, declined.error?.message], [{ cents: 5n }, "DEAD", "declined"]);
@@ -257,7 +257,7 @@ test("a process that starts while the owner shuts down joins it once, and takes 
   await owner.start();
   await owner.enqueue("long");
   await until(() => run.context !== undefined, "it is under way");
-  const closed = owner.shutdown({ timeoutMs: 600_000 });
+  const closed = owner.shutdown({ drain: 600_000 });
   await next.schedule("mine", { after: 0 }, () => "ran");
   await join((options) => next.start(options));
   is(next.listenerCount("removeListener" as never), 1);

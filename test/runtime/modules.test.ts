@@ -161,7 +161,7 @@ test("a shutdown ends modules, in threads and in hosts, and leaves no process", 
   };
   await until(() => pidOf("in-thread") > 0 && pidOf("in-host") > 0, "both modules run");
   assert.is.not(pidOf("in-host"), process.pid);
-  await kron.shutdown({ timeoutMs: 0 }).catch(() => undefined);
+  await kron.shutdown({ drain: 0 }).catch(() => undefined);
   assert.is(isAlive(pidOf("in-host")), false);
 });
 

@@ -23,7 +23,7 @@ const methodKinds = Object.fromEntries(
 );
 
 test.after(async () => {
-  await Promise.all([...open].map((kron) => kron.shutdown({ timeoutMs: 0 }).catch(() => undefined)));
+  await Promise.all([...open].map((kron) => kron.shutdown({ drain: 0 }).catch(() => undefined)));
   removeDirectories();
 });
 
@@ -167,10 +167,10 @@ test("a client can request a shutdown: it gets an answer, the application an eve
     isFinished = true;
   });
   await kron.trigger("slow");
-  const told = new Promise<number>((resolve) => kron.on("shutdown", ({ timeoutMs }) => resolve(timeoutMs)));
+  const told = new Promise<number>((resolve) => kron.on("shutdown", ({ drainMs }) => resolve(drainMs)));
   const client = await connect(dataDir);
   const closed = new Promise<KronError | undefined>((resolve) => client.onClose(resolve));
-  const answer = client.call("runtime.shutdown", { timeoutMs: 60_000 });
+  const answer = client.call("runtime.shutdown", { drainMs: 60_000 });
   is(await told, 60_000);
   is(((await client.call("runtime.status")) as RuntimeStatus).state, "draining");
   finish();

@@ -89,7 +89,7 @@ test("a shutdown ends commands, and so does cancelling their timer", async () =>
   await kron.cancel("cancelled", { abort: true });
   await until(() => !isAlive(pidOf("cancelled.pid")), "the cancelled command is gone");
   assert.ok(isAlive(pidOf("stopped.pid")));
-  await kron.shutdown({ timeoutMs: 0 }).catch(() => undefined);
+  await kron.shutdown({ drain: 0 }).catch(() => undefined);
   assert.is(isAlive(pidOf("stopped.pid")), false);
 });
 
@@ -152,7 +152,7 @@ test("options of logs and baseDir are checked", async () => {
   for (const logs of [
     { runs: 0 },
     { runs: 1_001 },
-    { runBytes: 100 },
+    { runSize: 100 },
     { bytes: "1KB" },
     { bytes: -1 },
     { age: "x" },
@@ -163,7 +163,7 @@ test("options of logs and baseDir are checked", async () => {
     assert.is(code, "age" in Object(logs) ? "KRON_DURATION_INVALID" : "KRON_OPTION_INVALID", JSON.stringify(logs));
   }
   assert.is(await codeOf(() => new Kron({ baseDir: "" })), "KRON_OPTION_INVALID");
-  assert.is(await codeOf(() => new Kron({ logs: { runs: 1, runBytes: "4KB", bytes: "1GB", age: "1h" } })), "none");
+  assert.is(await codeOf(() => new Kron({ logs: { runs: 1, runSize: "4KB", size: "1GB", age: "1h" } })), "none");
 });
 
 test.run();

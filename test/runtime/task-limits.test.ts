@@ -95,7 +95,7 @@ test("each process has the concurrency that it declared, and all of them share t
   // The rate was that of the other process.
   await until(() => counts.holder > 0 && ends.length === 1, "the next one has begun");
   ends[0]?.();
-  await holder.shutdown({ timeoutMs: 0 }).catch(() => undefined);
+  await holder.shutdown({ drain: 0 }).catch(() => undefined);
 });
 
 test("each process adds its places, and they fill evenly", async () => {

@@ -43,7 +43,7 @@ export interface RigOptions {
   readonly concurrency?: number;
   readonly orphanGraceMs?: number;
   readonly claimants?: readonly string[];
-  readonly queueMax?: number;
+  readonly maxWaiting?: number;
   readonly isHeapFull?: () => boolean;
   readonly historyAgeMs?: number;
   readonly start?: string;
@@ -137,7 +137,7 @@ export class EngineRig {
 
   /** Another process over the same log. */
   start(): void {
-    const { concurrency = 64, orphanGraceMs = 5_000, queueMax = 10_000 } = this.#options;
+    const { concurrency = 64, orphanGraceMs = 5_000, maxWaiting = 10_000 } = this.#options;
     const clock = new ProcessClock(this.clock);
     const state = new State({ ...defaultStateLimits, ...this.#options.limits });
     const runner = new CallbackRunner(
@@ -185,7 +185,7 @@ export class EngineRig {
       callbacks,
       processClock: clock,
       scheduled: new GivenCallbacks(),
-      commands: new Commands(engine, queueMax, this.#options.isHeapFull),
+      commands: new Commands(engine, maxWaiting, this.#options.isHeapFull),
     });
     this.scheduled.endStart(engine.clock.monotonicMs());
   }

@@ -12,7 +12,7 @@ import { boom, boomWith, definitionOf } from "./state-lab.ts";
 
 // `FORMAT_RAISED` can have only one effect here, which is none.
 const kinds = Object.values(Kind).filter((kind) => kind !== Kind.FORMAT_RAISED);
-const cron = { kind: "cron", zone: "UTC", dst: "vixie", dayMatch: "or" } as const;
+const cron = { kind: "cron", timezone: "UTC", dst: "vixie", dayMatch: "or" } as const;
 const schedules: readonly ScheduleSpec[] = [
   { kind: "every", everyMs: 10 },
   { kind: "every", everyMs: 10 },

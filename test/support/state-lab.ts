@@ -39,7 +39,7 @@ export function definitionOf(parts: Partial<TimerDefinition> = {}): TimerDefinit
 
 /** A cron definition; what it says does not matter to `apply`, except for `@reboot`. */
 export function cronOf(expression: string, parts: Partial<TimerDefinition> = {}): TimerDefinition {
-  const schedule = { kind: "cron", expression, zone: "UTC", dst: "vixie", dayMatch: "or" } as const;
+  const schedule = { kind: "cron", expression, timezone: "UTC", dst: "vixie", dayMatch: "or" } as const;
   return definitionOf({ schedule, ...parts });
 }
 

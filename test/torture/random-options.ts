@@ -22,7 +22,7 @@ export function drawOptions(random: Seeded, mark: string, earliestMs: number): S
           maxAttempts: random.int(1, 4),
           backoff: random.pick(["fixed", "linear", "exponential"] as const),
           base: random.int(0, 20),
-          cap: random.int(20, 40),
+          maxDelay: random.int(20, 40),
           jitter: random.chance(0.3),
         },
     misfire: drawMisfire(random),

@@ -38,7 +38,7 @@ const kron = new Kron({
   logger,
   history: { count: 100_000 },
   // Small enough that owners often copy their state to the database.
-  checkpoint: { records: random.int(50, 500), bytes: 65_536 },
+  checkpoint: { records: random.int(50, 500), size: 65_536 },
 });
 const tenants = [null, "acme", "globex"] as const;
 type Tenant = (typeof tenants)[number];
@@ -55,7 +55,7 @@ const own = Array.from({ length: ownTimers }, nextMark);
 
 process.on("uncaughtException", trouble);
 process.on("unhandledRejection", trouble);
-const task = kron.task("work", { retry: { maxAttempts: 50, maxInterruptions: 1_000, base: 5, cap: 50 } }, work);
+const task = kron.task("work", { retry: { maxAttempts: 50, maxInterruptions: 1_000, base: 5, maxDelay: 50 } }, work);
 kron.task("once", { retry: false, rate: `${onceRate}/1s` }, work);
 for (const tenant of tenants) {
   const options = {

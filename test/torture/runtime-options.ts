@@ -28,10 +28,10 @@ export function runtimeOptions(random: Seeded, plan: DirectoryPlan): KronOptions
     durability: random.chance(0.8) ? "always" : random.pick(["group:2ms", "everysec"]),
     profile: random.pick(["standard", "edge"]),
     concurrency: random.int(1, 12),
-    queueMax: random.pick([5, 100]),
+    maxWaiting: random.pick([5, 100]),
     orphanGrace: random.int(0, 30),
-    segmentBytes: random.pick([65_536, 65_536, 262_144]),
-    checkpoint: { records: random.int(20, 500), bytes: 65_536, every: random.pick(["50ms", "1m"]) },
+    segmentSize: random.pick([65_536, 65_536, 262_144]),
+    checkpoint: { records: random.int(20, 500), size: 65_536, every: random.pick(["50ms", "1m"]) },
     history: { count: plan.historyRows },
     snapshot: plan.hasOwnDisk ? "file" : "auto",
   };

@@ -156,7 +156,7 @@ async function settle(): Promise<void> {
 async function close(): Promise<void> {
   tell({ kind: "closing" });
   try {
-    await kron.shutdown({ timeoutMs: random.int(0, 50) });
+    await kron.shutdown({ drain: random.int(0, 50) });
   } catch (error) {
     if (!isKronError(error)) throw error;
     // Runs that were given up are as good as lost; a disk that fails now has failed before.

@@ -256,7 +256,7 @@ interface Consumed {
 }
 
 function isZoneShift({ cron, definition }: Recurrence, ruleMs: number, recordedMs: number): boolean {
-  if (cron === undefined || definition.schedule.kind !== "cron" || definition.schedule.zone === "UTC") return false;
+  if (cron === undefined || definition.schedule.kind !== "cron" || definition.schedule.timezone === "UTC") return false;
   if (ruleMs === 0 || Math.abs(ruleMs - recordedMs) > zoneShiftMsMax) return false;
   return !cron.matches(recordedMs);
 }

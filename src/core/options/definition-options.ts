@@ -4,6 +4,7 @@ import { unreachable } from "../assert.ts";
 import { type TimerDefinition, taskDecides } from "../definition.ts";
 import type { TargetSpec } from "../target.ts";
 import { formatInstant } from "../time/instant.ts";
+import { mebi } from "./option-reader.ts";
 import type { MisfireOptions, ScheduleOptions } from "./options.ts";
 import type { TargetOptions } from "./target-options.ts";
 
@@ -13,7 +14,7 @@ import type { TargetOptions } from "./target-options.ts";
  */
 export function scheduleOptionsOf(definition: TimerDefinition, anchorMs: number): ScheduleOptions {
   const { overlap, retry, timeoutMs, graceMs, jitterMs, jitterMode, concurrency, history } = definition;
-  const { maxAttempts, maxInterruptions, backoff, baseMs, capMs, jitter } = retry;
+  const { maxAttempts, maxInterruptions, backoff, baseMs, maxDelayMs, jitter } = retry;
   const isOwn = (option: number): boolean => ((definition.taskDecides ?? 0) & option) === 0;
   return {
     ...ruleOf(definition, anchorMs),
@@ -24,7 +25,7 @@ export function scheduleOptionsOf(definition: TimerDefinition, anchorMs: number)
         maxAttempts,
         backoff,
         base: baseMs,
-        cap: capMs,
+        maxDelay: maxDelayMs,
         jitter,
         ...(maxInterruptions !== undefined && { maxInterruptions }),
       },
@@ -32,7 +33,7 @@ export function scheduleOptionsOf(definition: TimerDefinition, anchorMs: number)
     misfire: misfireOf(definition),
     ...(isOwn(taskDecides.timeout) && { timeout: timeoutMs }),
     ...(isOwn(taskDecides.grace) && { grace: graceMs }),
-    ...(jitterMs > 0 && { jitter: { max: jitterMs, mode: jitterMode } }),
+    ...(jitterMs > 0 && { jitter: { maxDelay: jitterMs, mode: jitterMode } }),
     ...(concurrency > 0 && { concurrency }),
     ...(history !== undefined && { history: historyOf(history) }),
   };
@@ -41,8 +42,8 @@ export function scheduleOptionsOf(definition: TimerDefinition, anchorMs: number)
 function ruleOf({ schedule }: TimerDefinition, anchorMs: number): ScheduleOptions {
   switch (schedule.kind) {
     case "cron": {
-      const { expression, zone, dst, dayMatch } = schedule;
-      return { cron: expression, timezone: zone, dst, dayMatch };
+      const { expression, timezone, dst, dayMatch } = schedule;
+      return { cron: expression, timezone, dst, dayMatch };
     }
     case "every":
       return { every: schedule.everyMs };
@@ -69,7 +70,7 @@ function historyOf({
   return {
     ...(count !== undefined && { count }),
     ...(ageMs !== undefined && { age: ageMs }),
-    ...(bytes !== undefined && { bytes }),
+    ...(bytes !== undefined && { size: bytes }),
   };
 }
 
@@ -78,19 +79,19 @@ function targetOptionsOf(target: TargetSpec): TargetOptions {
     case "callback":
       return {};
     case "module": {
-      const { path, exportName, isolate, heapMbMax, runsPerWorkerMax, memoryBytesMax } = target;
+      const { path, isolate, maxHeapMb, maxRunsPerThread, maxMemoryBytes } = target;
       return {
         module: path,
-        export: exportName,
+        export: target.export,
         isolate,
-        ...(heapMbMax > 0 && { resourceLimits: { maxOldGenerationSizeMb: heapMbMax } }),
-        ...(runsPerWorkerMax > 0 && { maxRunsPerWorker: runsPerWorkerMax }),
-        ...(memoryBytesMax > 0 && { maxMemory: memoryBytesMax }),
+        ...(maxHeapMb > 0 && { maxHeap: maxHeapMb * mebi }),
+        ...(maxRunsPerThread > 0 && { maxRunsPerThread }),
+        ...(maxMemoryBytes > 0 && { maxMemory: maxMemoryBytes }),
       };
     }
     case "command": {
-      const { argv, cwd, env, shell } = target;
-      const command = shell ? argv.join(" ") : argv;
+      const { cwd, env, shell } = target;
+      const command = shell ? target.command.join(" ") : target.command;
       return { command, ...(cwd !== undefined && { cwd }), ...(Object.keys(env).length > 0 && { env }), shell };
     }
     case "http": {

@@ -1,7 +1,7 @@
 import type { HistoryPolicy } from "../definition.ts";
 import type { DurationInput } from "../time/duration.ts";
 import { parseDuration } from "../time/duration.ts";
-import { readCount, readOptions } from "./option-reader.ts";
+import { readCount, readOptions, readSize, type SizeInput } from "./option-reader.ts";
 
 /** How much history is kept. A timer takes missing members from its runtime, a runtime from the defaults. */
 export interface HistoryOptions {
@@ -10,23 +10,22 @@ export interface HistoryOptions {
   /** Older ones are dropped; from 1 ms, default 30 days. */
   readonly age?: DurationInput | undefined;
   /**
-   * Bytes on the disk, from 4,096, for all timers together or for one. The oldest entries are dropped first. Default
+   * Space on the disk, from 4 KiB, for all timers together or for one. The oldest entries are dropped first. Default
    * 256 MiB; for one timer no limit.
    */
-  readonly bytes?: number | undefined;
+  readonly size?: SizeInput | undefined;
 }
 
-const names: ReadonlySet<string> = new Set(["count", "age", "bytes"]);
+const names: ReadonlySet<string> = new Set(["count", "age", "size"]);
 const countMax = 10_000_000;
 const bytesMin = 4_096;
 
 /** Checks the option. Throws `KRON_OPTION_INVALID` or `KRON_DURATION_INVALID` with the name of the wrong member. */
 export function readHistory(value: unknown): HistoryPolicy {
-  const { count, age, bytes } = readOptions(value, "history", "history.", names);
+  const { count, age, size } = readOptions(value, "history", "history.", names);
   return {
     ...(count !== undefined && { count: readCount(count, "history.count", 1, countMax) }),
-    // `parseDuration` checks the type.
-    ...(age !== undefined && { ageMs: parseDuration(age as string, "history.age", { minMs: 1 }) }),
-    ...(bytes !== undefined && { bytes: readCount(bytes, "history.bytes", bytesMin, Number.MAX_SAFE_INTEGER) }),
+    ...(age !== undefined && { ageMs: parseDuration(age, "history.age", { minMs: 1 }) }),
+    ...(size !== undefined && { bytes: readSize(size, "history.size", bytesMin) }),
   };
 }

@@ -56,14 +56,6 @@ const workerTaskNames: ReadonlySet<string> = new Set(["payload", "concurrency", 
 const taskNames: ReadonlySet<string> = new Set([...workerTaskNames, ...attemptNames]);
 const optionNames: ReadonlySet<string> = new Set(["id", ...attemptNames]);
 const jobNames: ReadonlySet<string> = new Set(["task", "payload", ...optionNames]);
-const otherNames: ReadonlyMap<string, string> = new Map([
-  ...["key", "jobid", "jobkey", "job_key", "singletonkey", "idempotencykey", "deduplication"].map(
-    (name) => [name, "id"] as const,
-  ),
-  ...(["attempts", "max_attempts"] as const).map((name) => [name, "maxAttempts"] as const),
-  ["data", "payload"],
-  ["name", "task"],
-]);
 const later = new Set(["after", "at", "cron", "every", "delay", "startafter", "runat", "run_at"]);
 const laterHint = 'enqueue() is for now; write schedule(id, { task: "remind", after: "2d", payload }) for later';
 /** The most jobs of one call. */
@@ -82,7 +74,7 @@ export interface TaskSettings {
 /** Reads the options of a task; with `isOfWorker` those of a `Worker`. Throws `KRON_OPTION_INVALID`. */
 export function readTaskOptions(task: string, options: unknown, isOfWorker = false): TaskSettings {
   const names = isOfWorker ? workerTaskNames : taskNames;
-  const raw = readOptions(options, "the options of a task", "", names, otherNames);
+  const raw = readOptions(options, "the options of a task", "", names);
   const { payload, concurrency, rate, ...attempts } = raw;
   return { schema: payload === undefined ? undefined : readSchema(payload), limit: readTaskLimit(task, raw), attempts };
 }
@@ -125,7 +117,7 @@ function readNow(options: unknown, what: string, names: ReadonlySet<string>): Ra
     const name = Object.keys(options).find((key) => later.has(key.toLowerCase()));
     if (name !== undefined) throw optionError(name, `Expected a job without ${name}, got one`, laterHint);
   }
-  return readOptions(options, what, "", names, otherNames);
+  return readOptions(options, what, "", names);
 }
 
 function requestOf({ id, ...options }: RawOptions, random: RandomBytes): JobRequest {

@@ -2,19 +2,18 @@
 
 import type { DurationInput } from "../time/duration.ts";
 import { parseDuration } from "../time/duration.ts";
-import { readCount, readOptions } from "./option-reader.ts";
-import { readByteSize } from "./target-options.ts";
+import { mebi, readCount, readOptions, readSize, type SizeInput } from "./option-reader.ts";
 
-/** How much output of modules and commands is kept. Each run has a file. Sizes are bytes or strings such as `"1MB"`. */
+/** How much output of modules and commands is kept. Each run has a file. */
 export interface LogOptions {
   /** Output of one run; the rest is dropped. From 4 KiB to 1 GiB; default 1 MiB. */
-  readonly runBytes?: number | string | undefined;
+  readonly runSize?: SizeInput | undefined;
   /** Runs of one timer whose output is kept, from 1 to 1,000; default 20. */
   readonly runs?: number | undefined;
   /** Older output is removed; default 7 days. */
   readonly age?: DurationInput | undefined;
   /** Output of all timers together, from 4 KiB; default 64 MiB. The oldest goes first. */
-  readonly bytes?: number | string | undefined;
+  readonly size?: SizeInput | undefined;
 }
 
 /** The option with its defaults. */
@@ -26,23 +25,17 @@ export interface LogSettings {
   readonly bytes: number;
 }
 
-const names: ReadonlySet<string> = new Set(["runBytes", "runs", "age", "bytes"]);
+const names: ReadonlySet<string> = new Set(["runSize", "runs", "age", "size"]);
 const runsMax = 1_000;
 const bytesMin = 4_096;
-const mebi = 1024 * 1024;
 
 /** Checks the option. Throws `KRON_OPTION_INVALID` or `KRON_DURATION_INVALID` with the name of the wrong member. */
 export function readLogs(value: unknown): LogSettings {
-  const { runBytes, runs, age, bytes } = readOptions(value, "logs", "logs.", names);
+  const { runSize, runs, age, size } = readOptions(value, "logs", "logs.", names);
   return {
-    runBytes: readSize(runBytes ?? mebi, "logs.runBytes", 1024 * mebi),
+    runBytes: readSize(runSize ?? mebi, "logs.runSize", bytesMin, 1024 * mebi),
     runs: readCount(runs ?? 20, "logs.runs", 1, runsMax),
-    // `parseDuration` checks the type.
-    ageMs: parseDuration((age ?? "7d") as string, "logs.age", { minMs: 1 }),
-    bytes: readSize(bytes ?? 64 * mebi, "logs.bytes", Number.MAX_SAFE_INTEGER),
+    ageMs: parseDuration(age ?? "7d", "logs.age", { minMs: 1 }),
+    bytes: readSize(size ?? 64 * mebi, "logs.size", bytesMin),
   };
-}
-
-function readSize(value: unknown, what: string, bytesMax: number): number {
-  return readCount(readByteSize(value, what), what, bytesMin, bytesMax);
 }

@@ -1,34 +1,72 @@
-/** Readers of options from outside. Each returns a checked value or throws with the name of the option. */
+/**
+ * Readers of options from outside. Each returns a checked value or throws with the name of the option.
+ *
+ * All options follow the same rules, in the API, in configurations and on the command line (`test/option-names.test.ts`):
+ * `parseDuration` reads each duration and `readSize` each size. So a name has no unit. A limit has `max` in front.
+ */
 
 import { describe, quote } from "../describe.ts";
 import { KronError } from "../errors.ts";
 import { didYouMean } from "../suggest.ts";
+import { parseDuration } from "../time/duration.ts";
 
 /** An object of options whose values were not checked yet. */
 export type RawOptions = Readonly<Record<string, unknown>>;
+
+/** A size: text such as `"512KB"` or `"1.5GB"`, in units of 1,024, or whole bytes. */
+export type SizeInput = string | number;
+
+/** The bytes of one MB. */
+export const mebi = 1024 * 1024;
+
+/** The time for running attempts at a shutdown. With the default grace it fits into the 30 s that Kubernetes waits. */
+export const defaultDrainMs = 10_000;
+
+/** Our names of options, with the names that people try in their place, in lower case. Most are from other schedulers. */
+const otherNames: Readonly<Record<string, readonly string[]>> = {
+  after: ["delay", "in"],
+  at: ["date", "when"],
+  base: ["delay"],
+  cron: ["pattern", "expression", "schedule"],
+  drain: ["timeout"],
+  every: ["interval"],
+  id: ["key", "jobid", "jobkey", "singletonkey", "idempotencykey", "deduplication"],
+  isolate: ["hostmodules"],
+  maxAttempts: ["attempts", "retries"],
+  maxDelay: ["cap", "max"],
+  maxHeap: ["resourcelimits"],
+  maxRunsPerThread: ["maxrunsperworker"],
+  maxWaiting: ["queuemax"],
+  payload: ["data", "args"],
+  retry: ["backoff"],
+  task: ["name"],
+  timezone: ["tz", "zone"],
+  workTimeout: ["work"],
+};
 
 /**
  * `value` as an object that only has members with these `names`. Undefined members count as absent.
  *
  * Messages call it `what`, and its members `prefix` and their name. Throws `KRON_OPTION_INVALID`, with a suggestion for
- * an unknown name; `others` maps names of other schedulers to ours.
+ * an unknown name.
  */
-export function readOptions(
-  value: unknown,
-  what: string,
-  prefix: string,
-  names: ReadonlySet<string>,
-  others: ReadonlyMap<string, string> = new Map(),
-): RawOptions {
+export function readOptions(value: unknown, what: string, prefix: string, names: ReadonlySet<string>): RawOptions {
   if (!isPlainObject(value)) throw optionError(what, `Expected ${what} to be a plain object, got ${describe(value)}`);
   for (const name of Object.keys(value)) {
     if (names.has(name)) continue;
-    const other = others.get(name.toLowerCase());
-    const meant = other === undefined ? didYouMean(name, names) : `Did you mean ${other}?`;
-    const hint = meant ?? `Options are ${[...names].join(", ")}`;
-    throw optionError(prefix + name, `Expected a known option, got ${quote(prefix + name)}`, hint);
+    throw optionError(prefix + name, `Expected a known option, got ${quote(prefix + name)}`, optionHint(name, names));
   }
   return value;
+}
+
+/** The hint for an unknown option: the one of `names` that was probably meant, or all of them. */
+export function optionHint(name: string, names: ReadonlySet<string>): string {
+  const withoutUnit = name.replace(/(Ms|Seconds|Mb|_ms|_seconds)$/, "").replace(/bytes$/i, "size");
+  const word = withoutUnit.replaceAll("_", "").toLowerCase();
+  const all = [...names];
+  const meant = all.find((one) => otherNames[one]?.includes(word)) ?? all.find((one) => one.toLowerCase() === word);
+  if (meant !== undefined) return `Did you mean ${meant}?`;
+  return didYouMean(name, names) ?? (all.length === 0 ? "There are no options" : `Options are ${all.join(", ")}`);
 }
 
 /** Whether `value` is an object literal or an object without a prototype, in this realm or another. */
@@ -54,6 +92,41 @@ export function readChoice<Choice extends string>(value: unknown, what: string, 
 export function readCount(value: unknown, what: string, min: number, max: number): number {
   if (typeof value === "number" && Number.isInteger(value) && value >= min && value <= max) return value;
   throw optionError(what, `Expected ${what} to be a whole number from ${min} to ${max}, got ${describe(value)}`);
+}
+
+/** The bytes of a `SizeInput`, from `bytesMin` to `bytesMax`, both included. */
+export function readSize(value: unknown, what: string, bytesMin = 1, bytesMax = Number.MAX_SAFE_INTEGER): number {
+  const bytes = typeof value === "string" ? bytesOf(value) : value;
+  const refuse = (expected: string): KronError =>
+    optionError(
+      what,
+      `Expected ${what} to be ${expected}, got ${describe(value)}`,
+      'Write a unit (KB, MB, GB, TB) as in "512MB", or a number of bytes',
+    );
+  if (typeof bytes !== "number" || !Number.isSafeInteger(bytes)) throw refuse('a size such as "512MB"');
+  if (bytes < bytesMin) throw refuse(`at least ${sizeText(bytesMin)}`);
+  if (bytes > bytesMax) throw refuse(`at most ${sizeText(bytesMax)}`);
+  return bytes;
+}
+
+const sizeUnits = ["", "K", "M", "G", "T"];
+
+function bytesOf(text: string): number | undefined {
+  const [, amount, unit = ""] = /^(\d{1,20}(?:\.\d{1,20})?)\s{0,9}(?:([KMGT])(?:I?B)?|B)?$/i.exec(text.trim()) ?? [];
+  return amount === undefined
+    ? undefined
+    : Math.round(Number(amount) * 2 ** (10 * sizeUnits.indexOf(unit.toUpperCase())));
+}
+
+/** A limit in the largest unit that gives a whole number: `64KB`. */
+function sizeText(bytes: number): string {
+  const power = sizeUnits.findLastIndex((_, at) => bytes % 2 ** (10 * at) === 0);
+  return `${bytes / 2 ** (10 * power)}${sizeUnits[power]}B`;
+}
+
+/** The milliseconds that running attempts have at a shutdown, up to 24 days, the longest timeout of Node. */
+export function readDrain(value: unknown, what: string): number {
+  return value === undefined ? defaultDrainMs : parseDuration(value, what, { maxMs: 24 * 86_400_000 });
 }
 
 /** True or false. */

@@ -61,10 +61,10 @@ export interface RetryOptions {
    * How delays grow: `"fixed"` not at all, `"linear"` by `base` each time, `"exponential"` (the default) by doubling.
    */
   readonly backoff?: RetryPolicy["backoff"] | undefined;
-  /** Delay before the second attempt; default 30 s, or the interval of the timer or `cap` if that is less. */
+  /** Delay before the second attempt; default 30 s, or the interval of the timer or `maxDelay` if that is less. */
   readonly base?: DurationInput | undefined;
   /** The longest delay; default one hour, or `base` if that is more. */
-  readonly cap?: DurationInput | undefined;
+  readonly maxDelay?: DurationInput | undefined;
   /** Whether each delay is random between 0 and its length; default false. */
   readonly jitter?: boolean | undefined;
   /** Judges each error, in the process that executes the function. Only with a callback, and as an option of a task. */
@@ -84,7 +84,7 @@ export interface MisfireOptions {
 /** How due times are delayed, so that timers do not start all at once. */
 export interface JitterOptions {
   /** The longest delay. */
-  readonly max: DurationInput;
+  readonly maxDelay: DurationInput;
   /** The same delay at every occurrence (the default), or a new one each time. */
   readonly mode?: JitterMode | undefined;
 }
@@ -198,35 +198,11 @@ const retryNames: ReadonlySet<string> = new Set([
   "maxInterruptions",
   "backoff",
   "base",
-  "cap",
+  "maxDelay",
   "jitter",
 ]);
-const otherRetryNames: ReadonlyMap<string, string> = new Map([
-  ["attempts", "maxAttempts"],
-  ["retries", "maxAttempts"],
-  ["delay", "base"],
-]);
 const misfireNames: ReadonlySet<string> = new Set(["mode", "within", "max"]);
-const jitterNames: ReadonlySet<string> = new Set(["max", "mode"]);
-/** Names of other schedulers, in lower case, with ours. */
-const otherNames: ReadonlyMap<string, string> = new Map([
-  ["tz", "timezone"],
-  ["zone", "timezone"],
-  ["interval", "every"],
-  ["delay", "after"],
-  ["in", "after"],
-  ["date", "at"],
-  ["when", "at"],
-  ["pattern", "cron"],
-  ["expression", "cron"],
-  ["schedule", "cron"],
-  ["attempts", "maxAttempts"],
-  ["max_attempts", "maxAttempts"],
-  ["backoff", "retry"],
-  ["data", "payload"],
-  ["args", "payload"],
-  ["retries", "retry"],
-]);
+const jitterNames: ReadonlySet<string> = new Set(["maxDelay", "mode"]);
 
 /**
  * Reads the options of `schedule`. `compile` checks the expression and zone of a cron schedule.
@@ -244,7 +220,7 @@ export function parseScheduleOptions(
     throw optionError("options", `Expected the options as second argument, got ${describe(options)}`, callHint);
   if (isPlainObject(options) && isPlainObject(options.schedule))
     throw optionError("schedule", "Expected options, got the definition of a timer", "Pass on its `options` instead");
-  const raw = readOptions(options, "the options", "", scheduleNames, otherNames);
+  const raw = readOptions(options, "the options", "", scheduleNames);
   const atMs = raw.at === undefined ? undefined : readInstant(raw.at);
   const schedule = readSchedule(raw);
   const overlap = raw.overlap === undefined ? "delay" : readChoice(raw.overlap, "overlap", overlapPolicies);
@@ -329,7 +305,7 @@ function readCron(raw: RawOptions): ScheduleSpec {
     kind: "cron",
     // Equal schedules should be equal texts, so that they are compiled and stored once.
     expression: readText(cron, "cron", cronLengthMax).replace(/\s+/g, " "),
-    zone: readText(timezone, "timezone", zoneLengthMax),
+    timezone: readText(timezone, "timezone", zoneLengthMax),
     dst: readChoice(dst, "dst", dstPolicies),
     dayMatch: readChoice(dayMatch, "dayMatch", dayMatches),
   };
@@ -380,15 +356,15 @@ function readRetryPolicy(value: unknown, longestMs: number): RetryPolicy {
       "Write retry: { maxAttempts: 5 }, or leave it out for the default",
     );
   refuseRetryWhen(value);
-  const given = readOptions(value, "retry", "retry.", retryNames, otherRetryNames);
-  const { maxAttempts = defaultRetry.maxAttempts, maxInterruptions, base, cap } = given;
+  const given = readOptions(value, "retry", "retry.", retryNames);
+  const { maxAttempts = defaultRetry.maxAttempts, maxInterruptions, base, maxDelay } = given;
   const { backoff = defaultRetry.backoff, jitter = defaultRetry.jitter } = given;
   const baseMs = readDuration(base, "retry.base", defaultBaseMs);
-  const capMs = readDuration(cap, "retry.cap", Math.max(defaultRetry.capMs, baseMs));
-  if (base !== undefined && baseMs > capMs)
+  const maxDelayMs = readDuration(maxDelay, "retry.maxDelay", Math.max(defaultRetry.maxDelayMs, baseMs));
+  if (base !== undefined && baseMs > maxDelayMs)
     throw optionError(
-      "retry.cap",
-      `Expected retry.cap to be at least retry.base, which is ${formatDuration(baseMs)}, got ${formatDuration(capMs)}`,
+      "retry.maxDelay",
+      `Expected retry.maxDelay to be at least retry.base, which is ${formatDuration(baseMs)}, got ${formatDuration(maxDelayMs)}`,
     );
   return {
     maxAttempts: readCount(maxAttempts, "retry.maxAttempts", 1, maxAttemptsMax),
@@ -396,8 +372,8 @@ function readRetryPolicy(value: unknown, longestMs: number): RetryPolicy {
       maxInterruptions: readCount(maxInterruptions, "retry.maxInterruptions", 0, maxAttemptsMax),
     }),
     backoff: readChoice(backoff, "retry.backoff", backoffs),
-    baseMs: Math.min(baseMs, capMs),
-    capMs,
+    baseMs: Math.min(baseMs, maxDelayMs),
+    maxDelayMs,
     jitter: readFlag(jitter, "retry.jitter"),
   };
 }
@@ -421,10 +397,10 @@ function readMisfire(value: unknown, usual: MisfirePolicy): MisfirePolicy {
 
 function readJitter(value: unknown, schedule: ScheduleSpec): { ms: number; mode: JitterMode } {
   const given = isPlainObject(value) ? readOptions(value, "jitter", "jitter.", jitterNames) : undefined;
-  if (given !== undefined && given.max === undefined)
-    throw optionError("jitter.max", "Expected jitter.max to be a duration, got undefined");
-  const what = given === undefined ? "jitter" : "jitter.max";
-  const ms = readDuration(given === undefined ? value : given.max, what, 0);
+  if (given !== undefined && given.maxDelay === undefined)
+    throw optionError("jitter.maxDelay", "Expected jitter.maxDelay to be a duration, got undefined");
+  const what = given === undefined ? "jitter" : "jitter.maxDelay";
+  const ms = readDuration(given === undefined ? value : given.maxDelay, what, 0);
   const { mode: asked = "stable" } = given ?? {};
   const mode = readChoice(asked, "jitter.mode", jitterModes);
   if (schedule.kind === "every" && ms > schedule.everyMs)
@@ -448,9 +424,8 @@ function readConcurrency(value: unknown, overlap: OverlapPolicy): number {
   return concurrency;
 }
 
-/** `parseDuration` checks the type of the value. */
 function readDuration(value: unknown, what: string, otherwiseMs: number, limits?: DurationLimits): number {
-  return value === undefined ? otherwiseMs : parseDuration(value as string, what, limits);
+  return value === undefined ? otherwiseMs : parseDuration(value, what, limits);
 }
 
 /** `parseInstant` checks the type of the value. */

@@ -9,14 +9,16 @@ import { utf8Length } from "../utf8.ts";
 import { type HttpOptions, readHttp } from "./http-options.ts";
 import {
   isPlainObject,
+  mebi,
   optionError,
   type RawOptions,
   readChoice,
   readCount,
   readFlag,
-  readOptions,
+  readSize,
   readString,
   readText,
+  type SizeInput,
 } from "./option-reader.ts";
 
 /** The part of `ScheduleOptions` that chooses what a timer executes. Without any of these, it is the callback given to `schedule`. */
@@ -27,12 +29,12 @@ export interface TargetOptions {
   readonly export?: string | undefined;
   /** Default `"thread"`: threads shared with other modules. Only with `module`. */
   readonly isolate?: Isolation | undefined;
-  /** Limits of the thread. Only with `module`. */
-  readonly resourceLimits?: { readonly maxOldGenerationSizeMb?: number | undefined } | undefined;
+  /** The heap of the thread, from 1 MiB; default that of Node. Only with `module`. */
+  readonly maxHeap?: SizeInput | undefined;
   /** Attempts after which the thread is replaced. Only with `module`. */
-  readonly maxRunsPerWorker?: number | undefined;
-  /** Resident memory of the hosting process above which it is replaced: bytes, or `"512MB"`. Only with `module`. */
-  readonly maxMemory?: number | string | undefined;
+  readonly maxRunsPerThread?: number | undefined;
+  /** Resident memory of the hosting process above which it is replaced. Only with `module`. */
+  readonly maxMemory?: SizeInput | undefined;
   /** A program and its arguments, or with `shell` one string. */
   readonly command?: readonly string[] | string | undefined;
   /** Default the runtime's base directory. Only with `command`. */
@@ -56,8 +58,8 @@ export const targetChoices = [...ownTargets, "task"] as const;
 const companions: ReadonlyMap<string, (typeof targetChoices)[number]> = new Map([
   ["export", "module"],
   ["isolate", "module"],
-  ["resourceLimits", "module"],
-  ["maxRunsPerWorker", "module"],
+  ["maxHeap", "module"],
+  ["maxRunsPerThread", "module"],
   ["maxMemory", "module"],
   ["cwd", "command"],
   ["env", "command"],
@@ -74,23 +76,9 @@ const textLengthMax = 4_096;
 const taskLengthMax = 200;
 const argumentsMax = 1_000;
 const variablesMax = 1_000;
-const heapMbMax = 1_048_576;
+const heapBytesMax = mebi * mebi;
 const runsMax = 1_000_000_000;
 const callbackTarget: TargetSpec = Object.freeze({ kind: "callback" });
-const limitNames: ReadonlySet<string> = new Set(["maxOldGenerationSizeMb"]);
-const byteUnits: ReadonlyMap<string, number> = new Map([
-  ["", 1],
-  ["B", 1],
-  ["K", 1024],
-  ["KB", 1024],
-  ["KIB", 1024],
-  ["M", 1024 ** 2],
-  ["MB", 1024 ** 2],
-  ["MIB", 1024 ** 2],
-  ["G", 1024 ** 3],
-  ["GB", 1024 ** 3],
-  ["GIB", 1024 ** 3],
-]);
 
 /** The target in the options, as a copy. Throws `KRON_OPTION_INVALID`, or `KRON_PAYLOAD_INVALID` for a wrong body. */
 export function readTarget(raw: RawOptions): TargetSpec {
@@ -140,17 +128,15 @@ function checkSize(target: TargetSpec, kind: string): void {
 }
 
 function readModule(raw: RawOptions): TargetSpec {
-  const { export: exported = "default", isolate = "thread", resourceLimits = {}, maxRunsPerWorker, maxMemory } = raw;
-  const limits = readOptions(resourceLimits, "resourceLimits", "resourceLimits.", limitNames);
-  const heap = limits.maxOldGenerationSizeMb;
+  const { export: exported = "default", isolate = "thread", maxHeap, maxRunsPerThread, maxMemory } = raw;
   return {
     kind: "module",
     path: readModulePath(raw.module),
-    exportName: readName(exported, "export"),
+    export: readName(exported, "export"),
     isolate: readChoice(isolate, "isolate", isolations),
-    heapMbMax: heap === undefined ? 0 : readCount(heap, "resourceLimits.maxOldGenerationSizeMb", 1, heapMbMax),
-    runsPerWorkerMax: maxRunsPerWorker === undefined ? 0 : readCount(maxRunsPerWorker, "maxRunsPerWorker", 1, runsMax),
-    memoryBytesMax: maxMemory === undefined ? 0 : readByteSize(maxMemory, "maxMemory"),
+    maxHeapMb: maxHeap === undefined ? 0 : Math.ceil(readSize(maxHeap, "maxHeap", mebi, heapBytesMax) / mebi),
+    maxRunsPerThread: maxRunsPerThread === undefined ? 0 : readCount(maxRunsPerThread, "maxRunsPerThread", 1, runsMax),
+    maxMemoryBytes: maxMemory === undefined ? 0 : readSize(maxMemory, "maxMemory"),
   };
 }
 
@@ -163,24 +149,11 @@ function readModulePath(value: unknown): string {
   throw optionError("module", `Expected module to be a path or a file: URL, got one of ${describe(`${scheme}:`)}`);
 }
 
-/** A number of bytes from 1 on, or a string such as `"512MB"` (units of 1,024). Throws `KRON_OPTION_INVALID`. */
-export function readByteSize(value: unknown, what: string): number {
-  const bytes = typeof value === "string" ? bytesOf(value) : value;
-  if (typeof bytes === "number" && Number.isSafeInteger(bytes) && bytes >= 1) return bytes;
-  throw optionError(what, `Expected ${what} to be bytes or a string such as "512MB", got ${describe(value)}`);
-}
-
-function bytesOf(text: string): number {
-  const [, amount = "", unit = ""] = /^(\d{1,20}(?:\.\d{1,20})?)\s{0,9}([A-Za-z]{0,3})$/.exec(text.trim()) ?? [];
-  const factor = byteUnits.get(unit.toUpperCase());
-  return amount === "" || factor === undefined ? Number.NaN : Math.round(Number(amount) * factor);
-}
-
 function readCommand({ command, cwd, env = {}, shell = false }: RawOptions): TargetSpec {
   const isShell = readFlag(shell, "shell");
   return {
     kind: "command",
-    argv: isShell ? [readShellText(command)] : readArguments(command),
+    command: isShell ? [readShellText(command)] : readArguments(command),
     cwd: cwd === undefined ? undefined : readName(cwd, "cwd"),
     env: readEnv(env),
     shell: isShell,

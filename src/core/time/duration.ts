@@ -1,7 +1,7 @@
 /**
  * Durations as people write them: numbers with units, each once, the largest first, a fraction only in the last part:
  * `500ms`, `1h30m`, `1.5h`, `2d 12h`, `1w`; or ISO 8601: `P1DT12H`, `PT1H30M`. Years and months are refused, as their
- * length varies.
+ * length varies. A number without a unit is milliseconds, also as text, as on the command line.
  */
 
 import { describe, quote } from "../describe.ts";
@@ -50,7 +50,7 @@ const fractionDigitsMax = 6;
  * Whole milliseconds of a duration (see the head of this file); `what` names the option. Throws `KRON_DURATION_INVALID`
  * if it cannot be read, is no whole number of milliseconds, or outside `limits`.
  */
-export function parseDuration(value: string | number, what: string, limits: DurationLimits = {}): number {
+export function parseDuration(value: unknown, what: string, limits: DurationLimits = {}): number {
   const ms = typeof value === "number" ? checkNumber(value, what) : parseText(value, what);
   const { minMs = 0, maxMs = durationMsMax } = limits;
   if (ms < minMs) throw outOfRange(value, what, `at least ${formatDuration(minMs)}`);
@@ -86,6 +86,7 @@ function parseText(value: unknown, what: string): number {
   const text = value.trim();
   if (text === "") throw invalid(value, what, "it is empty");
   if (text.startsWith("-")) throw invalid(value, what, "it must not be negative");
+  if (/^\d+$/.test(text)) return Number(text);
   return text.startsWith("P") ? parseIso(text, what) : sumParts(text, text, compactUnits, what).ms;
 }
 

@@ -98,9 +98,9 @@ function viewTarget({ id, definition: { target }, payload = null }: ServedTimer)
     case "http":
       return { kind: "http_target", url: target.url, payload };
     case "module":
-      return { kind: "module", module: target.path, export: target.exportName, payload };
+      return { kind: "module", module: target.path, export: target.export, payload };
     case "command":
-      return { kind: "command", command: target.argv, payload };
+      return { kind: "command", command: target.command, payload };
     case "callback":
       return { kind: "embedded_fn", name: splitScopedId(id).name, payload };
     default:

@@ -22,7 +22,7 @@ const crons = new Crons();
 const recurrenceOf: RecurrenceOf = (_id, definition, anchorMs) => {
   const { schedule } = definition;
   if (schedule.kind !== "cron") return { definition, anchorMs, cron: undefined };
-  return { definition, anchorMs, cron: crons.get(schedule.expression, { zone: zones.get(schedule.zone) }) };
+  return { definition, anchorMs, cron: crons.get(schedule.expression, { zone: zones.get(schedule.timezone) }) };
 };
 const minuteMs = 60_000;
 const hourMs = 3_600_000;
@@ -59,7 +59,7 @@ class Lab {
 const everyMinute = cronOf("* * * * *");
 const fixedDelay = definitionOf({ overlap: "delay" });
 const zoned = (expression: string): TimerDefinition =>
-  cronOf(expression, { schedule: { kind: "cron", expression, zone: "Europe/Riga", dst: "vixie", dayMatch: "or" } });
+  cronOf(expression, { schedule: { kind: "cron", expression, timezone: "Europe/Riga", dst: "vixie", dayMatch: "or" } });
 
 test("an instant that was executed under the old rule is not expected again", () => {
   const lab = new Lab().create("a", definitionOf(), 1_000);

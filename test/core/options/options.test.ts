@@ -46,7 +46,7 @@ test("parseScheduleOptions() fills in the defaults", () => {
       schedule: { kind: "every", everyMs: 60_000 },
       target: { kind: "callback" },
       overlap: "delay",
-      retry: { maxAttempts: 3, backoff: "exponential", baseMs: 30_000, capMs: 3_600_000, jitter: false },
+      retry: { maxAttempts: 3, backoff: "exponential", baseMs: 30_000, maxDelayMs: 3_600_000, jitter: false },
       misfire: { mode: "once", withinMs: 86_400_000, max: 1_000 },
       timeoutMs: 0,
       graceMs: 5_000,
@@ -62,11 +62,11 @@ test("parseScheduleOptions() fills in the defaults", () => {
 
 test("parseScheduleOptions() reads every kind of schedule", () => {
   const schedule = (options: ScheduleOptions): ScheduleSpec => parse(options).definition.schedule;
-  const cron = { kind: "cron", expression: "0 9 * * 1-5", zone: "UTC", dst: "vixie", dayMatch: "or" };
+  const cron = { kind: "cron", expression: "0 9 * * 1-5", timezone: "UTC", dst: "vixie", dayMatch: "or" };
   assert.equal(schedule({ cron: "  0 9\t*  * 1-5\n" }), cron);
   assert.equal(schedule({ cron: "0 9 * * 1-5", timezone: "Europe/Berlin", dst: "skip", dayMatch: "and" }), {
     ...cron,
-    zone: "Europe/Berlin",
+    timezone: "Europe/Berlin",
     dst: "skip",
     dayMatch: "and",
   });
@@ -83,11 +83,11 @@ test("parseScheduleOptions() reads every other option", () => {
   const request = parse({
     every: "1m",
     overlap: "allow",
-    retry: { maxAttempts: 5, backoff: "linear", base: "1s", cap: "10s", jitter: true },
+    retry: { maxAttempts: 5, backoff: "linear", base: "1s", maxDelay: "10s", jitter: true },
     misfire: { mode: "all", within: "1h", max: 10 },
     timeout: "30s",
     grace: 0,
-    jitter: { max: "5s", mode: "random" },
+    jitter: { maxDelay: "5s", mode: "random" },
     concurrency: 4,
     payload,
   });
@@ -95,7 +95,7 @@ test("parseScheduleOptions() reads every other option", () => {
     schedule: { kind: "every", everyMs: 60_000 },
     target: { kind: "callback" },
     overlap: "allow",
-    retry: { maxAttempts: 5, backoff: "linear", baseMs: 1_000, capMs: 10_000, jitter: true },
+    retry: { maxAttempts: 5, backoff: "linear", baseMs: 1_000, maxDelayMs: 10_000, jitter: true },
     misfire: { mode: "all", withinMs: 3_600_000, max: 10 },
     timeoutMs: 30_000,
     graceMs: 0,
@@ -111,21 +111,21 @@ test("short forms and partial objects take the rest from the defaults", () => {
   assert.is(read({ retry: false }).retry, noRetry);
   assert.is(read({}).retry, defaultRetry);
   assert.equal(read({ retry: {} }).retry, defaultRetry);
-  assert.equal(read({ maxAttempts: 5, retry: { cap: "2h" } }).retry, {
+  assert.equal(read({ maxAttempts: 5, retry: { maxDelay: "2h" } }).retry, {
     ...defaultRetry,
     maxAttempts: 5,
-    capMs: 7_200_000,
+    maxDelayMs: 7_200_000,
   });
-  assert.equal(read({ retry: { base: "2h" } }).retry, { ...defaultRetry, baseMs: 7_200_000, capMs: 7_200_000 });
-  assert.equal(read({ retry: { cap: "5s" } }).retry, { ...defaultRetry, baseMs: 5_000, capMs: 5_000 });
+  assert.equal(read({ retry: { base: "2h" } }).retry, { ...defaultRetry, baseMs: 7_200_000, maxDelayMs: 7_200_000 });
+  assert.equal(read({ retry: { maxDelay: "5s" } }).retry, { ...defaultRetry, baseMs: 5_000, maxDelayMs: 5_000 });
   assert.equal(read({ misfire: "skip" }).misfire, { ...defaultMisfire, mode: "skip" });
   assert.equal(read({ misfire: {} }).misfire, defaultMisfire);
   assert.equal(read({ misfire: { within: 0 } }).misfire, { ...defaultMisfire, withinMs: 0 });
   assert.equal(read({ misfire: { mode: "all" } }).misfire, { ...defaultMisfire, mode: "all" });
   assert.is(read({ jitter: 500 }).jitterMs, 500);
   assert.is(read({ jitter: "1m" }).jitterMs, 60_000);
-  assert.is(read({ jitter: { max: "1s" } }).jitterMode, "stable");
-  assert.is(read({ jitter: { max: 0, mode: "random" } }).jitterMode, "stable");
+  assert.is(read({ jitter: { maxDelay: "1s" } }).jitterMode, "stable");
+  assert.is(read({ jitter: { maxDelay: 0, mode: "random" } }).jitterMode, "stable");
   assert.is(read({ concurrency: 1 }).concurrency, 1);
   assert.is(parse({ cron: "* * * * *", jitter: "1h" }).definition.jitterMs, 3_600_000);
 });
@@ -141,7 +141,7 @@ test("members that are undefined count as absent", () => {
       every: "1m",
       retry: { base: undefined },
       misfire: { mode: undefined },
-      jitter: { max: 1, mode: undefined },
+      jitter: { maxDelay: 1, mode: undefined },
     }),
     parse({ every: "1m", retry: {}, misfire: {}, jitter: 1 }),
   );
@@ -226,9 +226,9 @@ const refusedOptions: readonly (readonly [unknown, string, RegExp])[] = [
   [{ every: "1s", retry: { backoff: "quadratic" } }, "KRON_OPTION_INVALID", /^Expected retry.backoff to be one of/],
   [{ every: "1s", retry: { base: "x" } }, "KRON_DURATION_INVALID", /^Expected retry.base to be a duration/],
   [
-    { every: "1s", retry: { base: "2h", cap: "1h" } },
+    { every: "1s", retry: { base: "2h", maxDelay: "1h" } },
     "KRON_OPTION_INVALID",
-    /^Expected retry.cap to be at least retry.base, which is 2h, got 1h$/,
+    /^Expected retry.maxDelay to be at least retry.base, which is 2h, got 1h$/,
   ],
   [{ every: "1s", retry: { jitter: 1 } }, "KRON_OPTION_INVALID", /^Expected retry.jitter to be true or false, got 1$/],
   [{ every: "1s", misfire: "never" }, "KRON_OPTION_INVALID", /^Expected misfire to be one of/],
@@ -255,9 +255,13 @@ const refusedOptions: readonly (readonly [unknown, string, RegExp])[] = [
   [{ every: "1s", timeout: false }, "KRON_DURATION_INVALID", /^Expected timeout/],
   [{ every: "1s", grace: Number.NaN }, "KRON_DURATION_INVALID", /^Expected grace/],
   [{ every: "1s", jitter: "2s" }, "KRON_OPTION_INVALID", /^Expected jitter to be at most every, which is 1s, got 2s$/],
-  [{ every: "1s", jitter: { max: 1_001 } }, "KRON_OPTION_INVALID", /^Expected jitter.max to be at most every/],
-  [{ every: "1s", jitter: {} }, "KRON_OPTION_INVALID", /^Expected jitter.max to be a duration, got undefined$/],
-  [{ every: "1s", jitter: { max: 1, mode: "wild" } }, "KRON_OPTION_INVALID", /^Expected jitter.mode to be one of/],
+  [
+    { every: "1s", jitter: { maxDelay: 1_001 } },
+    "KRON_OPTION_INVALID",
+    /^Expected jitter.maxDelay to be at most every/,
+  ],
+  [{ every: "1s", jitter: {} }, "KRON_OPTION_INVALID", /^Expected jitter.maxDelay to be a duration, got undefined$/],
+  [{ every: "1s", jitter: { maxDelay: 1, mode: "wild" } }, "KRON_OPTION_INVALID", /^Expected jitter.mode to be one of/],
   [{ every: "1s", jitter: true }, "KRON_DURATION_INVALID", /^Expected jitter to be a duration/],
   [{ every: "1s", concurrency: 0 }, "KRON_OPTION_INVALID", /^Expected concurrency to be a whole number from 1/],
   [
@@ -328,7 +332,7 @@ test("parseScheduleOptions() has cron expressions compiled, and passes on what t
   const note = (schedule: ScheduleSpec): undefined => void seen.push(schedule);
   parseScheduleOptions("timer", { every: "10s" }, note);
   parseScheduleOptions("timer", { cron: "* * * * *" }, note);
-  assert.equal(seen, [{ kind: "cron", expression: "* * * * *", zone: "UTC", dst: "vixie", dayMatch: "or" }]);
+  assert.equal(seen, [{ kind: "cron", expression: "* * * * *", timezone: "UTC", dst: "vixie", dayMatch: "or" }]);
   const trouble = new KronError("KRON_CRON_INVALID", "Expected minutes from 0 to 59, got 61");
   const check = (): undefined => {
     throw trouble;
@@ -344,7 +348,10 @@ test("parseScheduleOptions() gives a definition that survives the log, or a Kron
     fc.constantFrom("1s", "all", "allow", "or", 5, 100, "random", "* * * * *", false),
     fc.anything({ maxDepth: 1 }),
   );
-  const some = fc.dictionary(fc.constantFrom("maxAttempts", "base", "cap", "backoff", "mode", "within", "max"), value);
+  const some = fc.dictionary(
+    fc.constantFrom("maxAttempts", "base", "maxDelay", "backoff", "mode", "within", "max"),
+    value,
+  );
   const names = [
     "cron",
     "every",
@@ -376,14 +383,14 @@ test("parseScheduleOptions() gives a definition that survives the log, or a Kron
 test("history is read member by member, and each is refused by its name", () => {
   assert.is(parse({ every: "10s" }).definition.history, undefined);
   assert.equal(parse({ every: "10s", history: {} }).definition.history, {});
-  const { history } = parse({ every: "10s", history: { count: 1, age: "2d", bytes: 4_096 } }).definition;
+  const { history } = parse({ every: "10s", history: { count: 1, age: "2d", size: 4_096 } }).definition;
   assert.equal(history, { count: 1, ageMs: 172_800_000, bytes: 4_096 });
   const option = (value: unknown): unknown => refusal({ every: "10s", history: value }).details?.option;
   assert.is(option(5), "history");
   assert.is(option({ rows: 5 }), "history.rows");
   assert.is(option({ count: 0 }), "history.count");
   assert.is(option({ count: 10_000_001 }), "history.count");
-  assert.is(option({ bytes: 4_095 }), "history.bytes");
+  assert.is(option({ size: 4_095 }), "history.size");
   assert.is(refusal({ every: "10s", history: { age: "soon" } }).code, "KRON_DURATION_INVALID");
   assert.is(refusal({ every: "10s", history: { age: 0 } }).code, "KRON_DURATION_INVALID");
 });

@@ -1,12 +1,8 @@
 import * as assert from "uvu/assert";
 import { isKronError } from "../../../src/core/errors.ts";
+import { readSize } from "../../../src/core/options/option-reader.ts";
 import { parseScheduleOptions } from "../../../src/core/options/options.ts";
-import {
-  readByteSize,
-  readTarget,
-  targetBytesMax,
-  targetOptionNames,
-} from "../../../src/core/options/target-options.ts";
+import { readTarget, targetBytesMax, targetOptionNames } from "../../../src/core/options/target-options.ts";
 import { encodeTarget } from "../../../src/core/target.ts";
 import { suite } from "../../support/suite.ts";
 
@@ -49,21 +45,21 @@ test("module: defaults, every option, and a URL", () => {
   assert.equal(readTarget({ module: " ./a.js " }), {
     kind: "module",
     path: "./a.js",
-    exportName: "default",
+    export: "default",
     isolate: "thread",
-    heapMbMax: 0,
-    runsPerWorkerMax: 0,
-    memoryBytesMax: 0,
+    maxHeapMb: 0,
+    maxRunsPerThread: 0,
+    maxMemoryBytes: 0,
   });
-  const options = { export: "run", isolate: "process", resourceLimits: { maxOldGenerationSizeMb: 64 } };
-  assert.equal(readTarget({ module: "a", ...options, maxRunsPerWorker: 9, maxMemory: "512MB" }), {
+  const options = { export: "run", isolate: "process", maxHeap: "63.5MB" };
+  assert.equal(readTarget({ module: "a", ...options, maxRunsPerThread: 9, maxMemory: "512MB" }), {
     kind: "module",
     path: "a",
-    exportName: "run",
+    export: "run",
     isolate: "process",
-    heapMbMax: 64,
-    runsPerWorkerMax: 9,
-    memoryBytesMax: 512 * 1024 * 1024,
+    maxHeapMb: 64,
+    maxRunsPerThread: 9,
+    maxMemoryBytes: 512 * 1024 * 1024,
   });
   const path = (module: unknown): unknown => (readTarget({ module }) as { path?: string }).path;
   assert.is(path(new URL("file:///a%20b.js")), "file:///a%20b.js");
@@ -83,20 +79,13 @@ test("module: errors name the option", () => {
   refuses({ module: "a", export: "" }, "export", /empty/);
   refuses({ module: "a", export: null }, "export", /a string, got null/);
   refuses({ module: "a", isolate: "thraed" }, "isolate", /one of "thread", "thread-per-run", "process", got "thraed"/);
-  refuses({ module: "a", resourceLimits: null }, "resourceLimits", /a plain object, got null/);
-  refuses(
-    { module: "a", resourceLimits: { heap: 1 } },
-    "resourceLimits.heap",
-    /a known option, got "resourceLimits.heap"/,
-  );
-  const heap = "resourceLimits.maxOldGenerationSizeMb";
-  for (const maxOldGenerationSizeMb of [0, 1.5, "64", 1_048_577])
-    refuses({ module: "a", resourceLimits: { maxOldGenerationSizeMb } }, heap, /from 1 to 1048576/);
-  refuses({ module: "a", maxRunsPerWorker: 0 }, "maxRunsPerWorker", /from 1 to 1000000000, got 0/);
-  refuses({ module: "a", maxMemory: 0 }, "maxMemory", /to be bytes or a string such as "512MB", got 0/);
+  refuses({ module: "a", maxHeap: 64 }, "maxHeap", /at least 1MB, got 64$/);
+  refuses({ module: "a", maxHeap: 2 ** 40 + 1 }, "maxHeap", /at most 1TB/);
+  refuses({ module: "a", maxRunsPerThread: 0 }, "maxRunsPerThread", /from 1 to 1000000000, got 0/);
+  refuses({ module: "a", maxMemory: 0 }, "maxMemory", /to be (a size such as "512MB"|at least 1B), got 0/);
 });
 
-test("readByteSize() takes bytes and texts in units of 1,024", () => {
+test("readSize() takes bytes and texts in units of 1,024", () => {
   for (const [value, bytes] of [
     [1, 1],
     ["1", 1],
@@ -109,16 +98,16 @@ test("readByteSize() takes bytes and texts in units of 1,024", () => {
     ["3 GiB", 3 * 1024 ** 3],
     [Number.MAX_SAFE_INTEGER, Number.MAX_SAFE_INTEGER],
   ] as const)
-    assert.is(readByteSize(value, "x"), bytes);
-  const wrong = [0, -1, 0.5, Number.NaN, 2 ** 53, 5n, null, {}, "", "MB", "1TB", "1KiiB", "1e3", "-1", "0MB", "0.1B"];
+    assert.is(readSize(value, "x"), bytes);
+  const wrong = [0, -1, 0.5, Number.NaN, 2 ** 53, 5n, null, {}, "", "MB", "1PB", "1KiiB", "1e3", "-1", "0MB", "0.1B"];
   for (const value of [...wrong, "9".repeat(20), "9".repeat(400), "1 2", `1${" ".repeat(99)}B`])
-    assert.throws(() => readByteSize(value, "x"), /Expected x to be bytes or a string such as "512MB", got/);
+    assert.throws(() => readSize(value, "x"), /Expected x to be (a size such as "512MB"|at least 1B), got/);
 });
 
 test("command: a list, or a string for the shell", () => {
   assert.equal(readTarget({ command: ["pg_dump", ""] }), {
     kind: "command",
-    argv: ["pg_dump", ""],
+    command: ["pg_dump", ""],
     cwd: undefined,
     env: {},
     shell: false,
@@ -126,7 +115,7 @@ test("command: a list, or a string for the shell", () => {
   const env = { B: "2", A: "", a1_: "ü\n" };
   assert.equal(readTarget({ command: "a | b", shell: true, cwd: "/tmp", env }), {
     kind: "command",
-    argv: ["a | b"],
+    command: ["a | b"],
     cwd: "/tmp",
     env,
     shell: true,

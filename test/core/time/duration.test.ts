@@ -21,6 +21,7 @@ test("parseDuration() reads the compact form", () => {
     ["0ms", 0],
     ["0s", 0],
     ["500ms", 500],
+    ["500", 500],
     ["30s", 30_000],
     ["90m", 5_400_000],
     ["1h30m", 5_400_000],
@@ -64,7 +65,7 @@ test("parseDuration() refuses other values with a reason", () => {
   const cases: readonly (readonly [unknown, RegExp])[] = [
     ["", /is empty/],
     ["   ", /is empty/],
-    ["500", /no unit after "500"; units are w, d, h, m, s, ms/],
+    ["1h 500", /no unit after "500"; units are w, d, h, m, s, ms/],
     ["10x", /unknown unit "x"/],
     ["10S", /unknown unit "S"/],
     ["5min", /unknown unit "min"/],
