@@ -11,7 +11,7 @@ import { Kron } from "./kron.ts";
 import { checkNode } from "./system/version.ts";
 
 export type { EnqueuedJob, FinishedOptions, RunResult, TriggeredRun } from "./api/finished.ts";
-export type { RuntimeView } from "./api/served-runtime.ts";
+export type { RuntimeView } from "./api/results.ts";
 export { Client, type ClientOptions } from "./client/client.ts";
 export type { ConnectionOptions, TokenSource } from "./client/connection-options.ts";
 export { Worker, type WorkerOptions } from "./client/worker.ts";

@@ -19,7 +19,7 @@ import {
 } from "./api/finished.ts";
 import type { TimerChange } from "./api/operations.ts";
 import { readCall } from "./api/params.ts";
-import type { RuntimeView } from "./api/served-runtime.ts";
+import type { RuntimeView } from "./api/results.ts";
 import type { ConnectionSettings } from "./client/connection-options.ts";
 import { checkKronOptions, type KronOptions, type KronSettings } from "./config/kron-options.ts";
 import { takeCallback, type WorkChoice, withZone } from "./config/schedule-call.ts";

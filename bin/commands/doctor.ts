@@ -1,6 +1,6 @@
 /** `kron doctor`: checks from the files that no acknowledged change and no occurrence is lost. Writes nothing. */
 
-import type { TaskView } from "../../src/api/task-list.ts";
+import type { TaskView } from "../../src/api/results.ts";
 import { quote } from "../../src/core/describe.ts";
 import { isKronError } from "../../src/core/errors.ts";
 import type { DueOccurrences, Pending } from "../../src/core/pending.ts";

@@ -1,6 +1,6 @@
 /** `kron events`: prints the latest events from the journal, and with `-f` also new ones, even across restarts of the runtime. */
 
-import type { FeedItem } from "../../src/api/send-events.ts";
+import type { FeedItem } from "../../src/api/results.ts";
 import { isKronError } from "../../src/core/errors.ts";
 import { type EventType, eventTypes } from "../../src/engine/event-types.ts";
 import { systemClock } from "../../src/system/system.ts";

@@ -3,7 +3,8 @@
  * one, this process does it with the lock of the directory, and runs no timers.
  */
 
-import { type DirectorySizes, directorySizes } from "../../src/api/directory-sizes.ts";
+import { directorySizes } from "../../src/api/directory-sizes.ts";
+import type { DirectorySizes } from "../../src/api/results.ts";
 import { isKronError, KronError } from "../../src/core/errors.ts";
 import { everyRow } from "../../src/core/state/retention.ts";
 import { nodeDisk } from "../../src/journal/node-disk.ts";

@@ -3,7 +3,7 @@
 import { existsSync, realpathSync } from "node:fs";
 import { join } from "node:path";
 import type { RuntimeClient } from "../../src/api/operations.ts";
-import type { RuntimeStatus } from "../../src/api/runtime-methods.ts";
+import type { RuntimeStatus } from "../../src/api/results.ts";
 import { isKronError, KronError } from "../../src/core/errors.ts";
 import { portName, socketName } from "../../src/ipc/endpoint.ts";
 import { systemClock } from "../../src/system/system.ts";

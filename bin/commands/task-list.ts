@@ -1,6 +1,6 @@
 /** `kron task list`: prints which process has each task, and how many runs wait, run and have failed. */
 
-import type { TaskView } from "../../src/api/task-list.ts";
+import type { TaskView } from "../../src/api/results.ts";
 import { unpackTimer } from "../../src/api/wire-views.ts";
 import { quote } from "../../src/core/describe.ts";
 import { didYouMean } from "../../src/core/suggest.ts";

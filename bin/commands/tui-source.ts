@@ -1,10 +1,8 @@
 /** The data source of the live view: a runtime over its socket, or the files. All strings are safe to show. */
 
 import { closeSync, constants, fstatSync, openSync, readSync } from "node:fs";
-import type { DirectorySizes } from "../../src/api/directory-sizes.ts";
 import { type OutputOf, operations } from "../../src/api/operations.ts";
-import type { EventOrGap } from "../../src/api/send-events.ts";
-import type { RuntimeStats } from "../../src/api/stats-feed.ts";
+import type { DirectorySizes, EventOrGap, RuntimeStats } from "../../src/api/results.ts";
 import { type TimerRow, type Tuple, unpackHistory, unpackRun, unpackTimer } from "../../src/api/wire-views.ts";
 import { isPlainObject } from "../../src/core/options/option-reader.ts";
 import { isFixedDelay } from "../../src/core/recurrence.ts";

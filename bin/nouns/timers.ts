@@ -1,7 +1,6 @@
 /** The commands about timers, runs and tasks. */
 
 import { timerChanges } from "../../src/api/operations.ts";
-import { runStates } from "../../src/api/run-view.ts";
 import {
   backoffs,
   dayMatches,
@@ -11,7 +10,7 @@ import {
   overlapPolicies,
 } from "../../src/core/definition.ts";
 import { httpMethods, isolations } from "../../src/core/target.ts";
-import { timerStates } from "../../src/core/views.ts";
+import { runStates, timerStates } from "../../src/core/views.ts";
 import type { KronCommand } from "../command.ts";
 
 const timers = () => import("../commands/timers.ts");

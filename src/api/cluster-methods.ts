@@ -6,20 +6,8 @@ import { isDone } from "../core/outcome.ts";
 import { missingHere } from "../runners/missing-here.ts";
 import type { InputOf, OutputOf } from "./operations.ts";
 import { walkTimers } from "./page.ts";
+import type { MissingOnNode, MissingOnNodes } from "./results.ts";
 import type { ServedRuntime } from "./served-runtime.ts";
-
-/** Timers that a node could not run, because something is missing there. */
-export interface MissingOnNode {
-  readonly nodeId: number;
-  readonly count: number;
-  /** The first few. */
-  readonly timers: readonly { readonly timerId: string; readonly missing: string }[];
-}
-
-/** The answer of `cluster.missing`, with all nodes that could be asked. */
-export interface MissingOnNodes {
-  readonly nodes: readonly MissingOnNode[];
-}
 
 const listedMax = 10;
 

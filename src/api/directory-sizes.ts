@@ -4,13 +4,7 @@ import { join } from "node:path";
 import { activeName, findSealed } from "../journal/files.ts";
 import type { Disk } from "../ports.ts";
 import { olderSnapshotPath, snapshotPath, storeKinds } from "../snapshot/snapshot-files.ts";
-
-/** Bytes by purpose, without the prepared segment and files that were set aside. */
-export interface DirectorySizes {
-  readonly segments: number;
-  readonly journalBytes: number;
-  readonly snapshotBytes: number;
-}
+import type { DirectorySizes } from "./results.ts";
 
 /** Measures `directory`. */
 export function directorySizes(directory: string, disk: Disk): DirectorySizes {

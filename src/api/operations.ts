@@ -8,15 +8,22 @@
 import type { ClusterView } from "../cluster/cluster-control.ts";
 import { jobsMax } from "../core/options/job-options.ts";
 import type { InstantInput } from "../core/options/options.ts";
-import { timerStates } from "../core/views.ts";
+import { runStates, timerStates } from "../core/views.ts";
 import type { CutRun } from "../engine/attempt.ts";
 import type { ScheduleResult } from "../engine/commands.ts";
 import { type EventType, eventTypeNames } from "../engine/event-types.ts";
 import type { CallOptions, IpcClient, StreamOptions } from "../ipc/client.ts";
-import type { MissingOnNodes } from "./cluster-methods.ts";
-import type { DirectorySizes } from "./directory-sizes.ts";
-import { runStates } from "./run-view.ts";
-import type { RuntimeStatus } from "./runtime-methods.ts";
+import type {
+  DirectorySizes,
+  FeedItem,
+  MissingOnNodes,
+  Place,
+  RuntimeStats,
+  RuntimeStatus,
+  TaskView,
+  Timeline,
+  TimerWindow,
+} from "./results.ts";
 import {
   anything,
   choice,
@@ -33,11 +40,6 @@ import {
   text,
   type ValueOf,
 } from "./schema.ts";
-import type { FeedItem } from "./send-events.ts";
-import type { RuntimeStats } from "./stats-feed.ts";
-import type { TaskView } from "./task-list.ts";
-import type { Timeline } from "./timer-timeline.ts";
-import type { Place, TimerWindow } from "./timer-window.ts";
 import type { Tuple } from "./wire-views.ts";
 
 /** One operation. */

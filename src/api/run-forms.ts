@@ -1,7 +1,7 @@
 /** Requests and answers about runs and workers over HTTP. Names are those of Kron 0.1 where it had one. */
 
 import { taskLimitMax } from "../core/task-limit.ts";
-import { runStates } from "./run-view.ts";
+import { runStates } from "../core/views.ts";
 import {
   anything,
   choice,

@@ -5,28 +5,7 @@ import { jitterOf } from "../core/due-time.ts";
 import { Kind, type LogRecord } from "../core/record.ts";
 import type { Run } from "../core/run.ts";
 import type { State } from "../core/state/state.ts";
-
-/** Totals since counting began. Clients use the difference of two items. */
-export interface RunTotals {
-  /** Runs that started their first attempt. */
-  readonly started: number;
-  readonly succeeded: number;
-  /** Attempts that failed, timed out or were lost. */
-  readonly failed: number;
-  /** Dead runs. */
-  readonly dead: number;
-  readonly cancelled: number;
-  /** Occurrences that did not run. */
-  readonly missed: number;
-  readonly skipped: number;
-}
-
-/** Steps of the clock since the counting began. */
-export interface ClockSteps {
-  readonly count: number;
-  readonly lastAtMs: number | null;
-  readonly lastDeltaMs: number | null;
-}
+import type { ClockSteps } from "./results.ts";
 
 /** Receives the times of runs. */
 interface RunTimes {

@@ -4,9 +4,6 @@ import { formatRunId, lastAttemptOf, type Run } from "../core/run.ts";
 import type { State } from "../core/state/state.ts";
 import type { RunView } from "../core/views.ts";
 
-/** The states of a run that has not ended. */
-export const runStates: readonly RunView["state"][] = ["waiting", "running", "retrying"];
-
 /** All runs that have not ended, or those of the timer in `slot`, in the order in which they were made. */
 export function viewRuns(state: State, slot: number | undefined): RunView[] {
   const { runs } = state;

@@ -1,31 +1,11 @@
 /** The methods about the runtime itself. */
 
-import type { ClusterView } from "../cluster/cluster-control.ts";
 import type { Engine } from "../engine/engine.ts";
 import { packageVersion } from "../system/version.ts";
 import { directorySizes } from "./directory-sizes.ts";
 import type { InputOf, OutputOf } from "./operations.ts";
-import type { RuntimeView, ServedRuntime } from "./served-runtime.ts";
-
-/** The answer of `runtime.status`. Times are epoch milliseconds. */
-export interface RuntimeStatus extends RuntimeView {
-  readonly mode: ServedRuntime["mode"];
-  readonly dataDir: string;
-  readonly uuid: string;
-  readonly pid: number;
-  readonly version: string;
-  readonly startedAtMs: number;
-  /** The time for running attempts at a shutdown. */
-  readonly drainMs: number;
-  readonly rssBytes: number;
-  readonly apps: readonly object[];
-  readonly hosts: readonly object[];
-  /** Null without a cluster. */
-  readonly cluster: ClusterView | null;
-  /** The last entry that was applied, and when it was stamped. */
-  readonly lastIndex: number;
-  readonly lastAtMs: number;
-}
+import type { RuntimeStatus, RuntimeView } from "./results.ts";
+import type { ServedRuntime } from "./served-runtime.ts";
 
 /** The figures of the runtime with this engine. */
 export function engineFigures(engine: Engine): Omit<RuntimeView, "state" | "dataDir"> {

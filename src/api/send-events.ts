@@ -18,23 +18,9 @@ import { type EventType, eventTypeNames, eventTypes, typeOfEvent } from "../engi
 import type { KronEvents, OutputEvent, ProgressEvent } from "../engine/events.ts";
 import type { IpcStream } from "../ipc/methods.ts";
 import type { InputOf } from "./operations.ts";
+import type { FeedItem } from "./results.ts";
 import type { ServedRuntime } from "./served-runtime.ts";
 import { roughBytes } from "./wire-views.ts";
-
-/** An item of the stream. */
-export type FeedItem = { readonly kind: "begin"; readonly index: number } | EventOrGap;
-
-/** An event, or the number of events that were dropped. */
-export type EventOrGap =
-  | {
-      readonly kind: "event";
-      readonly name: EventName;
-      readonly type: EventType;
-      readonly event: unknown;
-      /** The log entry of the event; missing for events that are not in the log. */
-      readonly index?: number;
-    }
-  | { readonly kind: "dropped"; readonly count: number };
 
 const itemsMax = 4_096;
 const bytesMax = 1024 * 1024;

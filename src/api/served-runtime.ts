@@ -9,24 +9,7 @@ import type { Clock, Disk } from "../ports.ts";
 import type { HostListener } from "../runners/host-listener.ts";
 import type { CheckpointKeeper } from "../snapshot/keeper.ts";
 import type { AppService, AppServiceOptions, TaskHolder } from "./app-service.ts";
-
-/** An overview of the runtime. */
-export interface RuntimeView {
-  readonly state: "new" | "starting" | "running" | "draining" | "stopped" | "failed";
-  readonly dataDir: string | undefined;
-  readonly timers: number;
-  /** Running attempts, and their limit. */
-  readonly running: number;
-  readonly concurrency: number;
-  /** Runs that wait for a slot or for the run before them. */
-  readonly waiting: number;
-  /** Timers whose occurrence is due and has not become a run yet. */
-  readonly due: number;
-  /** Callbacks that did not stop after their signal was aborted, and may still run. */
-  readonly abandoned: number;
-  /** False while the disk is full. */
-  readonly isWritable: boolean;
-}
+import type { RuntimeStatus, RuntimeView } from "./results.ts";
 
 /** The state of a runtime, as in `kron.state`. */
 export type RuntimePhase = RuntimeView["state"];
@@ -45,7 +28,7 @@ export interface ServedRuntime {
   readonly dataDir: string;
   /** The id of the journal, in hexadecimal digits. */
   readonly uuid: string;
-  readonly mode: "embedded" | "supervised" | "server";
+  readonly mode: RuntimeStatus["mode"];
   readonly startedAtMs: number;
   readonly engine: Engine;
   readonly commands: Commands;

@@ -10,30 +10,12 @@ import { stateOf } from "../engine/views.ts";
 import type { IpcStream } from "../ipc/methods.ts";
 import type { CancelWait } from "../ports.ts";
 import { diskSpace } from "../system/disk-space.ts";
-import { type DirectorySizes, directorySizes } from "./directory-sizes.ts";
+import { directorySizes } from "./directory-sizes.ts";
 import { Slices } from "./page.ts";
-import { type ClockSteps, RunTally, type RunTotals } from "./run-tally.ts";
-import { type RuntimeStatus, runtimeStatus } from "./runtime-methods.ts";
+import type { DirectorySizes, Lateness, RuntimeStats } from "./results.ts";
+import { RunTally } from "./run-tally.ts";
+import { runtimeStatus } from "./runtime-methods.ts";
 import type { ServedRuntime } from "./served-runtime.ts";
-
-/** The figures at one time. Times are epoch milliseconds. */
-export interface RuntimeStats {
-  readonly atMs: number;
-  /** On the monotonic clock, to measure the time between two items. */
-  readonly monotonicMs: number;
-  readonly status: RuntimeStatus;
-  readonly states: Readonly<Record<TimerState, number>>;
-  readonly isWhole: boolean;
-  readonly totals: RunTotals;
-  readonly lateness: Lateness;
-  readonly clock: ClockSteps;
-  /** Runs that have not ended. */
-  readonly liveRuns: number;
-  /** The size of the directory. */
-  readonly sizes: DirectorySizes;
-  /** Free space on the disk of the directory; null if unknown. */
-  readonly freeBytes: number | null;
-}
 
 const everyMs = 1_000;
 const firstSweepMsMax = 10;
@@ -196,13 +178,6 @@ class StatsWatch {
 
 function emptyStates(): Record<TimerState, number> {
   return Object.fromEntries(timerStates.map((state) => [state, 0])) as Record<TimerState, number>;
-}
-
-/** How late runs began over the last minute. The percentiles are rounded up by at most a fifth; null without runs. */
-interface Lateness {
-  readonly count: number;
-  readonly p50Ms: number | null;
-  readonly p99Ms: number | null;
 }
 
 /** Up to this value each millisecond has a bucket; above it, each doubling has four. */

@@ -2,25 +2,8 @@
 
 import { splitScopedId } from "../core/tenant.ts";
 import { walkTimers } from "./page.ts";
+import type { TaskView } from "./results.ts";
 import type { ServedRuntime } from "./served-runtime.ts";
-
-/** A task that a process has, or that a timer on record uses. */
-export interface TaskView {
-  readonly task: string;
-  /** The process ids of applications that have it; null for an unknown one. */
-  readonly pids: readonly (number | null)[];
-  /** The ids of the workers that have it. */
-  readonly workers: readonly string[];
-  /** Runs that are due and have not begun. */
-  readonly waitingCount: number;
-  readonly runningCount: number;
-  /** Runs that wait for their next attempt. */
-  readonly retryingCount: number;
-  /** Dead runs of timers that are still on record. */
-  readonly deadCount: number;
-  /** The limit that the waiting runs have reached, such as `rate 10/1m` or `concurrency`; null for none. */
-  readonly heldBackBy: string | null;
-}
 
 /** All tasks, sorted by name. */
 export async function listTasks(

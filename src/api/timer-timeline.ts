@@ -11,26 +11,8 @@ import { nextOccurrence } from "../core/recurrence.ts";
 import { nextDueMs } from "../engine/views.ts";
 import type { InputOf } from "./operations.ts";
 import { walkTimers } from "./page.ts";
+import type { Peak, Timeline } from "./results.ts";
 import type { ServedRuntime } from "./served-runtime.ts";
-
-/** A second in which several timers are due. */
-export interface Peak {
-  readonly atMs: number;
-  readonly count: number;
-  /** The ids of some of them. */
-  readonly ids: readonly string[];
-}
-
-/** The answer. */
-export interface Timeline {
-  readonly fromMs: number;
-  readonly bucketMs: number;
-  readonly counts: readonly number[];
-  /** Timers that were due before `fromMs` and have not run. */
-  readonly overdue: number;
-  readonly peaks: readonly Peak[];
-  readonly walkMs: number;
-}
 
 const occurrencesMax = 2_000;
 /** Maximum number of occurrences of a timer that count for peaks. */

@@ -13,22 +13,8 @@ import type { TimerState } from "../core/views.ts";
 import { stateOf } from "../engine/views.ts";
 import type { InputOf } from "./operations.ts";
 import { addToFirst, timerTuple, walkTimers } from "./page.ts";
+import type { Place, TimerWindow } from "./results.ts";
 import type { ServedRuntime } from "./served-runtime.ts";
-import type { Tuple } from "./wire-views.ts";
-
-/** The place of a timer in the list, which is sorted by key and then by id. */
-export type Place = readonly [key: number, id: string];
-
-/** The answer. */
-export interface TimerWindow {
-  readonly rows: readonly Tuple[];
-  readonly places: readonly Place[];
-  /** The number of timers before the first row, and in the whole list. */
-  readonly position: number;
-  readonly total: number;
-  /** The time of the walk, so that clients can make pauses. */
-  readonly walkMs: number;
-}
 
 type Query = InputOf<"timer.window">;
 type Defaults = { readonly [Name in "sort" | "descending" | "shift" | "limit"]: NonNullable<Query[Name]> };

@@ -91,6 +91,9 @@ export interface RunView {
   readonly target: TargetSpec["kind"];
 }
 
+/** The states of a run that has not ended. */
+export const runStates: readonly RunView["state"][] = ["waiting", "running", "retrying"];
+
 /** One attempt that did not succeed. */
 export interface AttemptView {
   readonly attempt: number;

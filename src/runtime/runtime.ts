@@ -3,7 +3,7 @@
 import type { FinishedOptions, RunResult } from "../api/finished.ts";
 import type { ImplementedName } from "../api/implementations.ts";
 import type { InputOf, OutputOf } from "../api/operations.ts";
-import type { RuntimeView } from "../api/served-runtime.ts";
+import type { RuntimeView } from "../api/results.ts";
 import type { RawOptions } from "../core/options/option-reader.ts";
 import type { TaskLimit } from "../core/task-limit.ts";
 import type { Tenant } from "../core/tenant.ts";

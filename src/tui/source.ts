@@ -1,10 +1,7 @@
 /** The data source of the screen, which also runs actions. Types only. */
 
 import type { TimerChange } from "../api/operations.ts";
-import type { RuntimeStats } from "../api/stats-feed.ts";
-import type { TaskView } from "../api/task-list.ts";
-import type { Timeline } from "../api/timer-timeline.ts";
-import type { Place, TimerWindow } from "../api/timer-window.ts";
+import type { Place, RuntimeStats, TaskView, Timeline, TimerWindow } from "../api/results.ts";
 import type { RunView, TimerState } from "../core/views.ts";
 
 /** The actions of users, by the name of the operation. */

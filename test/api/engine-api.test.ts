@@ -1,8 +1,8 @@
 import * as assert from "uvu/assert";
 import type { EventFeed, EventsQuery } from "../../src/api/api-events.ts";
-import type { MissingOnNodes } from "../../src/api/cluster-methods.ts";
 import { openApi, type ServerApi } from "../../src/api/engine-api.ts";
 import type { JournalEvent, ReadPast } from "../../src/api/event-feeds.ts";
+import type { MissingOnNodes } from "../../src/api/results.ts";
 import { isKronError, type KronErrorCode } from "../../src/core/errors.ts";
 import { splitScopedId, type TenantName } from "../../src/core/tenant.ts";
 import { EventStream } from "../../src/server/http/event-stream.ts";

@@ -1,5 +1,5 @@
 import { equal, is, ok } from "uvu/assert";
-import type { FeedItem } from "../../src/api/send-events.ts";
+import type { FeedItem } from "../../src/api/results.ts";
 import { type Tuple, unpackHistory } from "../../src/api/wire-views.ts";
 import { isKronError } from "../../src/core/errors.ts";
 import { Kind } from "../../src/core/record.ts";

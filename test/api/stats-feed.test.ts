@@ -1,5 +1,6 @@
 import { equal, is } from "uvu/assert";
-import { type RuntimeStats, sendStats } from "../../src/api/stats-feed.ts";
+import type { RuntimeStats } from "../../src/api/results.ts";
+import { sendStats } from "../../src/api/stats-feed.ts";
 import { FakeStream, ServiceRig } from "../support/service-rig.ts";
 import { suite } from "../support/suite.ts";
 

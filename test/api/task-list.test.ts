@@ -1,5 +1,5 @@
 import { equal } from "uvu/assert";
-import type { TaskView } from "../../src/api/task-list.ts";
+import type { TaskView } from "../../src/api/results.ts";
 import { Kind } from "../../src/core/record.ts";
 import { NonRetriableError } from "../../src/core/retry-errors.ts";
 import { ServiceRig } from "../support/service-rig.ts";

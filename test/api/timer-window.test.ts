@@ -1,6 +1,5 @@
 import { equal, is, ok } from "uvu/assert";
-import type { Timeline } from "../../src/api/timer-timeline.ts";
-import type { Place, TimerWindow } from "../../src/api/timer-window.ts";
+import type { Place, Timeline, TimerWindow } from "../../src/api/results.ts";
 import { unpackTimer } from "../../src/api/wire-views.ts";
 import { isKronError } from "../../src/core/errors.ts";
 import { ServiceRig } from "../support/service-rig.ts";

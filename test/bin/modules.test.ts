@@ -135,7 +135,6 @@ test("kron --help loads only the descriptions of commands", () => {
   const devices = [...program].filter((path) => /^src\/(?!core\/)/.test(path));
   assert.equal(devices.sort(), [
     "src/api/operations.js",
-    "src/api/run-view.js",
     "src/api/schema.js",
     "src/engine/event-types.js",
     "src/journal/files.js",

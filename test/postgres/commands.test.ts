@@ -1,7 +1,7 @@
 /** The `kron` command with `--store`, beside an application and without one. */
 
 import { equal, is, match } from "uvu/assert";
-import type { TaskView } from "../../src/api/task-list.ts";
+import type { TaskView } from "../../src/api/results.ts";
 import { Database } from "../../src/postgres/database.ts";
 import { kron, kronJson } from "../bin/command-line.ts";
 import { until } from "../support/deadline.ts";

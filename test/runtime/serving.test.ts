@@ -4,7 +4,7 @@ import { existsSync, mkdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { equal, is, match, ok } from "uvu/assert";
 import { methodNames, operations } from "../../src/api/operations.ts";
-import type { RuntimeStatus } from "../../src/api/runtime-methods.ts";
+import type { RuntimeStatus } from "../../src/api/results.ts";
 import { isKronError, type KronError } from "../../src/core/errors.ts";
 import { Kron, type KronOptions } from "../../src/index.ts";
 import { IpcClient } from "../../src/ipc/client.ts";

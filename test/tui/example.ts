@@ -1,7 +1,6 @@
 /** Invented data of a runtime for the live view, the same for every test and every golden screen. */
 
-import type { RuntimeStats } from "../../src/api/stats-feed.ts";
-import type { Timeline } from "../../src/api/timer-timeline.ts";
+import type { RuntimeStats, Timeline } from "../../src/api/results.ts";
 import { systemZones } from "../../src/system/zone-source.ts";
 import type { TuiEvent } from "../../src/tui/model/event.ts";
 import { initialModel, type Model } from "../../src/tui/model/model.ts";

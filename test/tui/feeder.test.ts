@@ -1,5 +1,5 @@
 import { equal, is, ok } from "uvu/assert";
-import type { RuntimeStats } from "../../src/api/stats-feed.ts";
+import type { RuntimeStats } from "../../src/api/results.ts";
 import { VirtualClock } from "../../src/testing.ts";
 import { Feeder } from "../../src/tui/feeder.ts";
 import type { TuiEvent } from "../../src/tui/model/event.ts";

@@ -1,10 +1,11 @@
 /** Creates the handlers. */
 
 import type { ApiEventType } from "../../api/api-events.ts";
-import type { ApiStatus, ServerApi } from "../../api/engine-api.ts";
+import type { ServerApi } from "../../api/engine-api.ts";
 import { jsonSchemaOf } from "../../api/json-form.ts";
 import { type HttpName, querySchema, type Route, routes } from "../../api/routes.ts";
 import type { JsonSchema } from "../../api/schema.ts";
+import type { ApiStatus } from "../../api/server-figures.ts";
 import { refusal } from "../../api/server-forms.ts";
 import { KronError } from "../../core/errors.ts";
 import type { Clock } from "../../ports.ts";

@@ -1,7 +1,8 @@
 /** The metrics of a server in the text format of Prometheus, version 0.0.4. docs/http-api.md lists them. */
 
-import { type ApiMetrics, type ApiStatus, Buckets, type Histogram, type TenantFigures } from "../../api/engine-api.ts";
 import { routes } from "../../api/routes.ts";
+import type { ApiMetrics, ApiStatus, Histogram, TenantFigures } from "../../api/server-figures.ts";
+import { Buckets } from "../../api/server-figures.ts";
 
 /** Figures of the process and its HTTP server. */
 export interface ProcessFigures {

@@ -1,6 +1,6 @@
 /** The overview of the runtime. */
 
-import type { RuntimeStats } from "../../api/stats-feed.ts";
+import type { RuntimeStats } from "../../api/results.ts";
 import { displayWidth } from "../../core/display-width.ts";
 import { toneOf } from "../../core/palette.ts";
 import { timerStates } from "../../core/views.ts";

@@ -1,6 +1,6 @@
 /** Events of the screen. Types only. */
 
-import type { RuntimeStats } from "../../api/stats-feed.ts";
+import type { RuntimeStats } from "../../api/results.ts";
 import type { Answer, DataName, EventFacts, Query } from "../source.ts";
 import type { ViewName } from "./model.ts";
 

@@ -1,8 +1,6 @@
 /** The data behind the screen: one value, which `update` replaces and `layout` shows. */
 
-import type { RuntimeStats } from "../../api/stats-feed.ts";
-import type { Timeline } from "../../api/timer-timeline.ts";
-import type { Place } from "../../api/timer-window.ts";
+import type { Place, RuntimeStats, Timeline } from "../../api/results.ts";
 import type { Zone } from "../../core/time/zone.ts";
 import type { TimerState } from "../../core/views.ts";
 import type {

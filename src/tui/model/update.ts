@@ -3,7 +3,7 @@
  * terminal.
  */
 
-import type { RuntimeStats } from "../../api/stats-feed.ts";
+import type { RuntimeStats } from "../../api/results.ts";
 import { unreachable } from "../../core/assert.ts";
 import type { Answer, EventFacts, FailureFacts, TimersQuery, TimersWindow } from "../source.ts";
 import { noticed } from "./commands.ts";

@@ -1,0 +1,183 @@
+/**
+ * What the operations of `operations.ts` answer. Types only. Times are epoch milliseconds.
+ *
+ * Timers, runs and history are in `core/views.ts`, as the engine makes them.
+ */
+
+import type { ClusterView } from "../cluster/cluster-control.ts";
+import type { TimerState } from "../core/views.ts";
+import type { EventName } from "../engine/event-hub.ts";
+import type { EventType } from "../engine/event-types.ts";
+import type { Tuple } from "./wire-views.ts";
+
+/** The place of a timer in the list, which is sorted by key and then by id. */
+export type Place = readonly [key: number, id: string];
+
+/** The answer of `timer.window`. */
+export interface TimerWindow {
+  readonly rows: readonly Tuple[];
+  readonly places: readonly Place[];
+  /** The number of timers before the first row, and in the whole list. */
+  readonly position: number;
+  readonly total: number;
+  /** The time of the walk, so that clients can make pauses. */
+  readonly walkMs: number;
+}
+
+/** The answer of `timer.timeline`. */
+export interface Timeline {
+  readonly fromMs: number;
+  readonly bucketMs: number;
+  readonly counts: readonly number[];
+  /** Timers that were due before `fromMs` and have not run. */
+  readonly overdue: number;
+  readonly peaks: readonly Peak[];
+  readonly walkMs: number;
+}
+
+/** A second in which several timers are due. */
+export interface Peak {
+  readonly atMs: number;
+  readonly count: number;
+  /** The ids of some of them. */
+  readonly ids: readonly string[];
+}
+
+/** A task that a process has, or that a timer on record uses. */
+export interface TaskView {
+  readonly task: string;
+  /** The process ids of applications that have it; null for an unknown one. */
+  readonly pids: readonly (number | null)[];
+  /** The ids of the workers that have it. */
+  readonly workers: readonly string[];
+  /** Runs that are due and have not begun. */
+  readonly waitingCount: number;
+  readonly runningCount: number;
+  /** Runs that wait for their next attempt. */
+  readonly retryingCount: number;
+  /** Dead runs of timers that are still on record. */
+  readonly deadCount: number;
+  /** The limit that the waiting runs have reached, such as `rate 10/1m` or `concurrency`; null for none. */
+  readonly heldBackBy: string | null;
+}
+
+/** An item of `events`. */
+export type FeedItem = { readonly kind: "begin"; readonly index: number } | EventOrGap;
+
+/** An event, or the number of events that were dropped. */
+export type EventOrGap =
+  | {
+      readonly kind: "event";
+      readonly name: EventName;
+      readonly type: EventType;
+      readonly event: unknown;
+      /** The log entry of the event; missing for events that are not in the log. */
+      readonly index?: number;
+    }
+  | { readonly kind: "dropped"; readonly count: number };
+
+/** An overview of the runtime. */
+export interface RuntimeView {
+  readonly state: "new" | "starting" | "running" | "draining" | "stopped" | "failed";
+  readonly dataDir: string | undefined;
+  readonly timers: number;
+  /** Running attempts, and their limit. */
+  readonly running: number;
+  readonly concurrency: number;
+  /** Runs that wait for a slot or for the run before them. */
+  readonly waiting: number;
+  /** Timers whose occurrence is due and has not become a run yet. */
+  readonly due: number;
+  /** Callbacks that did not stop after their signal was aborted, and may still run. */
+  readonly abandoned: number;
+  /** False while the disk is full. */
+  readonly isWritable: boolean;
+}
+
+/** The answer of `runtime.status`. Times are epoch milliseconds. */
+export interface RuntimeStatus extends RuntimeView {
+  readonly mode: "embedded" | "supervised" | "server";
+  readonly dataDir: string;
+  readonly uuid: string;
+  readonly pid: number;
+  readonly version: string;
+  readonly startedAtMs: number;
+  /** The time for running attempts at a shutdown. */
+  readonly drainMs: number;
+  readonly rssBytes: number;
+  readonly apps: readonly object[];
+  readonly hosts: readonly object[];
+  /** Null without a cluster. */
+  readonly cluster: ClusterView | null;
+  /** The last entry that was applied, and when it was stamped. */
+  readonly lastIndex: number;
+  readonly lastAtMs: number;
+}
+
+/** An item of `stats`: the figures at one time. */
+export interface RuntimeStats {
+  readonly atMs: number;
+  /** On the monotonic clock, to measure the time between two items. */
+  readonly monotonicMs: number;
+  readonly status: RuntimeStatus;
+  readonly states: Readonly<Record<TimerState, number>>;
+  readonly isWhole: boolean;
+  readonly totals: RunTotals;
+  readonly lateness: Lateness;
+  readonly clock: ClockSteps;
+  /** Runs that have not ended. */
+  readonly liveRuns: number;
+  /** The size of the directory. */
+  readonly sizes: DirectorySizes;
+  /** Free space on the disk of the directory; null if unknown. */
+  readonly freeBytes: number | null;
+}
+
+/** Totals since counting began. Clients use the difference of two items. */
+export interface RunTotals {
+  /** Runs that started their first attempt. */
+  readonly started: number;
+  readonly succeeded: number;
+  /** Attempts that failed, timed out or were lost. */
+  readonly failed: number;
+  /** Dead runs. */
+  readonly dead: number;
+  readonly cancelled: number;
+  /** Occurrences that did not run. */
+  readonly missed: number;
+  readonly skipped: number;
+}
+
+/** How late runs began over the last minute. The percentiles are rounded up by at most a fifth; null without runs. */
+export interface Lateness {
+  readonly count: number;
+  readonly p50Ms: number | null;
+  readonly p99Ms: number | null;
+}
+
+/** Steps of the clock since the counting began. */
+export interface ClockSteps {
+  readonly count: number;
+  readonly lastAtMs: number | null;
+  readonly lastDeltaMs: number | null;
+}
+
+/** Bytes by purpose, without the prepared segment and files that were set aside. */
+export interface DirectorySizes {
+  readonly segments: number;
+  readonly journalBytes: number;
+  readonly snapshotBytes: number;
+}
+
+/** The answer of `cluster.missing`, with all nodes that could be asked. */
+export interface MissingOnNodes {
+  readonly nodes: readonly MissingOnNode[];
+}
+
+/** Timers that a node could not run, because something is missing there. */
+export interface MissingOnNode {
+  readonly nodeId: number;
+  readonly count: number;
+  /** The first few. */
+  readonly timers: readonly { readonly timerId: string; readonly missing: string }[];
+}
