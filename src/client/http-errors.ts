@@ -14,7 +14,7 @@ export interface Refusal {
   readonly required_role?: unknown;
 }
 
-/** Error codes for responses without one, as from proxies and older versions. */
+/** Error codes for responses without one, as from proxies. */
 const codesByStatus: ReadonlyMap<number, KronErrorCode> = new Map([
   [400, "KRON_OPTION_INVALID"],
   [401, "KRON_UNAUTHORIZED"],

@@ -198,7 +198,7 @@ export class ClusterLog implements Log, ClusterControl {
       const [, answer] = await this.#ask(id, "ask", [method, params]);
       answers.set(id, answer);
     };
-    // Nodes that do not answer, or have an earlier version, are left out.
+    // Nodes that do not answer are left out.
     await Promise.allSettled(this.view().nodes.map(({ id, isUp }) => (isUp ? ask(id) : undefined)));
     return answers;
   }

@@ -37,7 +37,7 @@ export function asChoice<Choice>(value: unknown, choices: readonly Choice[], wha
   return choice;
 }
 
-/** The error for a field that does not have the form of its layout. */
+/** The error for a field that has the wrong form. */
 export function corrupt(what: string, expected: string, got: unknown): KronError {
   return new KronError(
     "KRON_JOURNAL_CORRUPT",

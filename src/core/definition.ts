@@ -2,13 +2,13 @@
  * The definition of a timer: what is stored, compared and shared. Thousands of timers may have equal ones, so id, due
  * time of `at` and payload are not in it.
  *
- * In the log it is an array of numbers and short texts. The first field is the number of the layout. Choices are stored
+ * In the log it is an array of numbers and short texts. Choices are stored
  * by their position in the lists below, which can only grow at the end.
  */
 
 import { unreachable } from "./assert.ts";
 import { asArray, asChoice, asCount, asText, asTuple } from "./definition-fields.ts";
-import { laterVersionError } from "./format.ts";
+import { refuseUnreleased } from "./format.ts";
 import { defaultRetry, type RetryPolicy } from "./retry.ts";
 import { decodeTarget, encodeTarget, type TargetSpec, targetKey } from "./target.ts";
 import type { DayMatch, DstPolicy } from "./time/cron.ts";
@@ -95,11 +95,7 @@ export const misfireModes: readonly MisfirePolicy["mode"][] = ["skip", "once", "
 export const jitterModes: readonly JitterMode[] = ["stable", "random"];
 const scheduleKinds: readonly ScheduleSpec["kind"][] = ["cron", "every", "after", "at"];
 
-/**
- * Fields of layout 1. Layout 2 adds the history policy, layouts 3 and 4 (for tasks) have it or null, layout 5 adds
- * `maxInterruptions`, and layout 6 `taskDecides`, with null for `maxInterruptions` if there is none.
- */
-const fieldCount = 15;
+const fieldCount = 16;
 
 /** One run for all missed occurrences of the last day. */
 export const defaultMisfire: MisfirePolicy = Object.freeze({ mode: "once", withinMs: 86_400_000, max: 1_000 });
@@ -170,18 +166,15 @@ function scheduleKey(schedule: ScheduleSpec): string {
 }
 
 /**
- * The definition for the log: `[layout, schedule, target, overlap, maxAttempts, backoff, baseMs, maxDelayMs, jittered (0 or
- * 1), [misfire mode, withinMs, max], timeoutMs, graceMs, [jitterMs, jitterMode], concurrency]`.
+ * The definition for the log: `[schedule, target, overlap, maxAttempts, backoff, baseMs, maxDelayMs, jittered (0 or 1), [misfire mode,
+ * withinMs, max], timeoutMs, graceMs, [jitterMs, jitterMode], concurrency, [count, ageMs, bytes], maxInterruptions, taskDecides]`.
  *
- * Later layouts add `[count, ageMs, bytes]` of the history, each null where the runtime decides, then
- * `maxInterruptions` and `taskDecides`. The schedule is `[0, expression, timezone, dst, dayMatch]`, `[1, everyMs]`, `[2, afterMs]` or `[3]`;
- * see also `encodeTarget`.
+ * The last three fields, and each limit of the history, are null if they are not set. The schedule is `[0, expression, timezone, dst,
+ * dayMatch]`, `[1, everyMs]`, `[2, afterMs]` or `[3]`; see also `encodeTarget`.
  */
 export function encodeDefinition(definition: TimerDefinition): unknown {
   const { schedule, target, overlap, retry, misfire, history } = definition;
-  const layout = layoutOf(definition);
-  const fields: unknown[] = [
-    layout,
+  return [
     encodeSchedule(schedule),
     encodeTarget(target),
     overlapPolicies.indexOf(overlap),
@@ -195,61 +188,44 @@ export function encodeDefinition(definition: TimerDefinition): unknown {
     definition.graceMs,
     [definition.jitterMs, jitterModes.indexOf(definition.jitterMode)],
     definition.concurrency,
+    history === undefined ? null : [history.count ?? null, history.ageMs ?? null, history.bytes ?? null],
+    retry.maxInterruptions ?? null,
+    definition.taskDecides ?? null,
   ];
-  if (history !== undefined) fields.push([history.count ?? null, history.ageMs ?? null, history.bytes ?? null]);
-  else if (target.kind !== "callback" || retry.maxInterruptions !== undefined) fields.push(null);
-  if (layout >= 5) fields.push(retry.maxInterruptions ?? null);
-  if (layout === 6) fields.push(definition.taskDecides);
-  return fields;
 }
 
-/** The oldest possible layout, so that earlier versions can read it. */
-function layoutOf({ target, history, retry, taskDecides: decided }: TimerDefinition): number {
-  if (decided !== undefined) return 6;
-  if (retry.maxInterruptions !== undefined) return 5;
-  if (target.kind === "task") return 4;
-  if (target.kind !== "callback") return 3;
-  return history === undefined ? 1 : 2;
-}
-
-/**
- * Reverses `encodeDefinition`. Throws `KRON_DATA_VERSION` for a later layout, and `KRON_JOURNAL_CORRUPT` for a wrong
- * shape.
- */
+/** Reverses `encodeDefinition`. Throws `KRON_JOURNAL_CORRUPT` for a wrong shape, and as `refuseUnreleased` does. */
 export function decodeDefinition(value: unknown): TimerDefinition {
-  const fields = asArray(value, "definition");
-  const found = asCount(fields[0], "layout", 1);
-  if (found > 6) {
-    throw laterVersionError(`a timer definition of layout ${found}`);
-  }
-  asTuple(fields, fieldCount + (found === 1 ? -1 : Math.max(0, found - 4)), "definition");
-  const hasInterruptions = found === 5 || (found === 6 && fields[15] !== null);
-  const misfire = asTuple(fields[9], 3, "misfire");
-  const jitter = asTuple(fields[12], 2, "jitter");
+  refuseUnreleased(value);
+  const fields = asTuple(value, fieldCount, "definition");
+  const [schedule, target, overlap, maxAttempts, backoff, baseMs, maxDelayMs, jittered] = fields;
+  const [misfire, timeoutMs, graceMs, jitter, concurrency, history, maxInterruptions, decided] = fields.slice(8);
+  const [mode, withinMs, max] = asTuple(misfire, 3, "misfire");
+  const [jitterMs, jitterMode] = asTuple(jitter, 2, "jitter");
   return {
-    schedule: decodeSchedule(fields[1]),
-    target: decodeTarget(fields[2], found),
-    overlap: asChoice(fields[3], overlapPolicies, "overlap"),
+    schedule: decodeSchedule(schedule),
+    target: decodeTarget(target),
+    overlap: asChoice(overlap, overlapPolicies, "overlap"),
     retry: {
-      maxAttempts: asCount(fields[4], "maxAttempts", 1),
-      backoff: asChoice(fields[5], backoffs, "backoff"),
-      baseMs: asCount(fields[6], "baseMs"),
-      maxDelayMs: asCount(fields[7], "maxDelayMs"),
-      jitter: asChoice(fields[8], [false, true], "retry jitter"),
-      ...(hasInterruptions && { maxInterruptions: asCount(fields[15], "maxInterruptions") }),
+      maxAttempts: asCount(maxAttempts, "maxAttempts", 1),
+      backoff: asChoice(backoff, backoffs, "backoff"),
+      baseMs: asCount(baseMs, "baseMs"),
+      maxDelayMs: asCount(maxDelayMs, "maxDelayMs"),
+      jitter: asChoice(jittered, [false, true], "retry jitter"),
+      ...(maxInterruptions !== null && { maxInterruptions: asCount(maxInterruptions, "maxInterruptions") }),
     },
     misfire: {
-      mode: asChoice(misfire[0], misfireModes, "misfire mode"),
-      withinMs: asCount(misfire[1], "withinMs"),
-      max: asCount(misfire[2], "misfire max", 1),
+      mode: asChoice(mode, misfireModes, "misfire mode"),
+      withinMs: asCount(withinMs, "withinMs"),
+      max: asCount(max, "misfire max", 1),
     },
-    timeoutMs: asCount(fields[10], "timeoutMs"),
-    graceMs: asCount(fields[11], "graceMs"),
-    jitterMs: asCount(jitter[0], "jitterMs"),
-    jitterMode: asChoice(jitter[1], jitterModes, "jitter mode"),
-    concurrency: asCount(fields[13], "concurrency"),
-    ...(found > 1 && !(found > 2 && fields[14] === null) && { history: decodeHistory(fields[14]) }),
-    ...(found === 6 && { taskDecides: asCount(fields[16], "taskDecides", 1) }),
+    timeoutMs: asCount(timeoutMs, "timeoutMs"),
+    graceMs: asCount(graceMs, "graceMs"),
+    jitterMs: asCount(jitterMs, "jitterMs"),
+    jitterMode: asChoice(jitterMode, jitterModes, "jitter mode"),
+    concurrency: asCount(concurrency, "concurrency"),
+    ...(history !== null && { history: decodeHistory(history) }),
+    ...(decided !== null && { taskDecides: asCount(decided, "taskDecides", 1) }),
   };
 }
 

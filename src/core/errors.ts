@@ -12,7 +12,7 @@ export const ERROR_CODES = {
   KRON_CONFIG_INVALID: "a configuration file is missing, cannot be loaded, or has wrong values",
   KRON_CONFLICT: "the state changed before the change could be made",
   KRON_CRON_INVALID: "a cron expression does not follow the grammar, or can never match",
-  KRON_DATA_VERSION: "the data was written by a later version of Kron",
+  KRON_DATA_VERSION: "the data was written by another version of Kron",
   KRON_DEADLINE: "the answer did not come within the deadline of the request",
   KRON_DIR_CLUSTERED: "the data directory belongs to a node of a cluster, which alone may change it",
   KRON_DIR_LOCKED: "another process holds the data directory",

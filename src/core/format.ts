@@ -25,3 +25,18 @@ export const laterVersionHint =
 export function requireFormat(format: number, where: string): void {
   if (format > formatMax) throw laterVersionError(`format ${format} in ${where}`);
 }
+
+/**
+ * Throws `KRON_DATA_VERSION` for a definition or the meta value of a snapshot from before the first release. Only these begin with a
+ * number.
+ */
+export function refuseUnreleased(fields: unknown): void {
+  if (!Array.isArray(fields) || typeof fields[0] !== "number") return;
+  throw new KronError(
+    "KRON_DATA_VERSION",
+    "This data was written before the first release of Kron, and cannot be read",
+    {
+      hint: "Start with an empty directory. To keep the timers, run `kron export` with the old build, and `kron import` with this one",
+    },
+  );
+}

@@ -122,10 +122,7 @@ export type TimerRewound = readonly [
   nextAtMs: number,
   aheadFromMs: number,
 ];
-/**
- * These timers have ended and are forgotten. A log without such a record forgets the oldest when more than 10,000 have
- * ended.
- */
+/** These timers have ended and are forgotten. */
 export type TimersForgotten = readonly [kind: typeof Kind.TIMERS_FORGOTTEN, timers: readonly number[]];
 /**
  * An occurrence became a run. `nextAtMs` 0: the finish decides. `start`: attempt 1 begins now, 1 of any target but a task,
@@ -155,7 +152,7 @@ export type RunSucceeded = readonly [
 ];
 /**
  * An attempt failed; `retryAtMs` 0: the run is dead. `ending`: how it was ended by force. `interrupted` 1: it does not
- * count as failed, see `retry.ts`; in old logs a lost attempt does. All four kinds have this shape.
+ * count as failed, see `retry.ts`. All four kinds have this shape.
  */
 export type RunFailed = readonly [
   kind: typeof Kind.RUN_FAILED | typeof Kind.RUN_TIMED_OUT | typeof Kind.RUN_LOST | typeof Kind.RUN_LEASE_EXPIRED,

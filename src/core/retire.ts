@@ -4,21 +4,16 @@ import type { Applied } from "./applied.ts";
 import { isDone } from "./outcome.ts";
 import type { State } from "./state/state.ts";
 
-/**
- * Call it when a timer has become done or has lost a run. Once both hold, the timer joins the retired ones. In a log
- * without `TIMERS_FORGOTTEN`, too many of them push out the oldest.
- */
+/** Call it when a timer has become done or has lost a run. Once both hold, the timer joins the retired ones. */
 export function retireIfDone(state: State, slot: number, applied: Applied): void {
   const { timers, retired } = state;
   if (!isDone(timers.status.get(slot)) || timers.liveRuns.get(slot) > 0) return;
   retired.add(slot, state.recordCount);
   applied.retired.push(slot);
-  if (state.isForgetful && retired.size > state.limits.retiredMax) forget(state, retired.first() as number, applied);
 }
 
-/** Forgets those of these timers that are still retired. After the first call, `apply` forgets none by itself. */
+/** Forgets those of these timers that are still retired. */
 export function forgetRetired(state: State, references: readonly number[], applied: Applied): void {
-  state.isForgetful = false;
   for (const reference of references) {
     const slot = state.timers.resolve(reference);
     if (slot !== undefined && state.retired.has(slot)) forget(state, slot, applied);

@@ -74,10 +74,6 @@ export const isolations: readonly Isolation[] = ["thread", "thread-per-run", "pr
 /** Every method that a request may have. */
 export const httpMethods = ["GET", "HEAD", "POST", "PUT", "PATCH", "DELETE", "OPTIONS"] as const;
 const targetKinds: readonly TargetSpec["kind"][] = ["callback", "module", "command", "http", "task"];
-/** How many of them the layouts of definitions knew, by the number of the layout. */
-const kindsKnown = [0, 1, 1, 4, 5, 5, 5] as const;
-/** The layout of definitions that knows every kind of target. */
-export const targetLayout = 4;
 
 /** A text that is equal for equal targets; empty for callbacks, which nearly all timers have. */
 export function targetKey(target: TargetSpec): string {
@@ -114,10 +110,10 @@ export function encodeTarget(target: TargetSpec): readonly unknown[] {
   }
 }
 
-/** The target that `encodeTarget` wrote for a definition of this layout, 1 to 6. Throws `KRON_JOURNAL_CORRUPT`. */
-export function decodeTarget(value: unknown, layout: number): TargetSpec {
+/** The target that `encodeTarget` wrote. Throws `KRON_JOURNAL_CORRUPT`. */
+export function decodeTarget(value: unknown): TargetSpec {
   const fields = asArray(value, "target");
-  const kind = asChoice(fields[0], targetKinds.slice(0, kindsKnown[layout]), "target");
+  const kind = asChoice(fields[0], targetKinds, "target");
   switch (kind) {
     case "callback":
       asTuple(fields, 1, "target");

@@ -106,7 +106,7 @@ class RememberedTimers {
     this.#ledger = ledger;
     this.#clock = clock;
     this.#ageMs = ageMs;
-    this.#checkAt = Math.max(1, ledger.state.limits.retiredMax / 10);
+    this.#checkAt = Math.min(forgottenAtATime, ledger.state.limits.retiredMax + 1);
   }
 
   /** Takes note of an entry that was applied, and forgets timers if `isLeading`. */
@@ -120,12 +120,11 @@ class RememberedTimers {
     if (isLeading && this.#state.retired.size >= this.#checkAt && !this.#isProposed) this.#forget();
   }
 
-  /** Without a `TIMERS_FORGOTTEN` record, earlier versions can still read the log. */
   #forget(): void {
-    const { isForgetful, retired, limits } = this.#state;
-    const timers = isForgetful ? [] : this.#choose(retired.size - limits.retiredMax);
+    const { retired, limits } = this.#state;
+    const timers = this.#choose(retired.size - limits.retiredMax);
     this.#checkAt = retired.size - timers.length + forgottenAtATime;
-    if (!isForgetful && timers.length === 0) return;
+    if (timers.length === 0) return;
     this.#isProposed = true;
     const settle = (): void => {
       this.#isProposed = false;

@@ -7,7 +7,7 @@
 import { KronError } from "../core/errors.ts";
 import { fromLoggedError, toLoggedError } from "../core/logged-error.ts";
 import { keptResult } from "../core/payload-copy.ts";
-import { decodeTarget, type TargetSpec, targetLayout } from "../core/target.ts";
+import { decodeTarget, type TargetSpec } from "../core/target.ts";
 import { TimedSet } from "../core/timed-set.ts";
 import { protocolError } from "../ipc/protocol.ts";
 import type {
@@ -269,7 +269,7 @@ export function outputOfRemote(order: AttemptOrder): OutputFile | undefined {
 
 function readTarget(value: unknown): TargetSpec {
   try {
-    return decodeTarget(value, targetLayout);
+    return decodeTarget(value);
   } catch {
     // The original error says that a journal is damaged, which is wrong here.
     throw protocolError("Expected a target");

@@ -138,7 +138,6 @@ function freeze(context: CheckpointContext, cursor: CheckpointCursor, pages: Pag
     writtenAtMs: clock.nowMs(),
     workerCount: work.workers.length,
     requestCount: work.requests.length,
-    keepsEnded: !state.isForgetful,
     ...(context.members !== undefined && { members: context.members() }),
   };
   return { meta, changes, definitions: definitions.takeChanges(), forgotten: state.history.takeForgotten(), work };

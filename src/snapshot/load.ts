@@ -92,6 +92,5 @@ function takeMeta(state: State, meta: SnapshotMeta): void {
   state.atMs = meta.atMs;
   state.boot = meta.boot;
   state.isRunning = meta.isRunning;
-  state.isForgetful = !meta.keepsEnded;
   state.format = meta.format;
 }

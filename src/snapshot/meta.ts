@@ -1,13 +1,13 @@
 /** The meta value of a snapshot: its index and time, and the number of its parts. */
 
 import { KronError } from "../core/errors.ts";
-import { requireFormat } from "../core/format.ts";
+import { refuseUnreleased, requireFormat } from "../core/format.ts";
 import { isWhole } from "../core/whole.ts";
 import { packCopy, unpackValue, uuidBytes } from "../journal/codec.ts";
 
 /** The meta value of a snapshot. */
 export interface SnapshotMeta {
-  /** That of the state, see `format.ts`. It is the first field in every format. */
+  /** That of the state, see `format.ts`. It is the second field in every format. */
   readonly format: number;
   /** The journal it belongs to, 16 bytes. */
   readonly uuid: Uint8Array;
@@ -32,15 +32,13 @@ export interface SnapshotMeta {
   /** Workers, and requests that were carried out, under their one key. */
   readonly workerCount: number;
   readonly requestCount: number;
-  /** Whether only records remove ended timers. */
-  readonly keepsEnded: boolean;
   /** In a cluster: its members at that time, as `encodeMembers` packs them. */
   readonly members?: Uint8Array | undefined;
 }
 
 const names = [
-  "format",
   "uuid",
+  "format",
   "appliedIndex",
   "appliedTerm",
   "recordCount",
@@ -57,7 +55,6 @@ const names = [
   "writtenAtMs",
   "workerCount",
   "requestCount",
-  "keepsEnded",
 ] as const;
 
 /** The fields in the order of their declaration, the last one in clusters only. */
@@ -66,11 +63,12 @@ export function encodeMeta(meta: SnapshotMeta): Uint8Array {
   return packCopy([...names.map((name) => meta[name]), ...(members === undefined ? [] : [members])]);
 }
 
-/** Throws `KRON_DATA_VERSION` for a later format and `KRON_SNAPSHOT_CORRUPT` for an invalid value. */
+/** Throws `KRON_DATA_VERSION` for another format and `KRON_SNAPSHOT_CORRUPT` for an invalid value. */
 export function decodeMeta(bytes: Uint8Array): SnapshotMeta {
   const fields = unpackValue(bytes, 0, bytes.length);
-  if (!Array.isArray(fields) || !isWhole(fields[0]) || fields[0] === 0) throw corruptMeta();
-  requireFormat(fields[0], "a snapshot");
+  refuseUnreleased(fields);
+  if (!Array.isArray(fields) || !isWhole(fields[1]) || fields[1] === 0) throw corruptMeta();
+  requireFormat(fields[1], "a snapshot");
   const [members, ...others] = fields.slice(names.length) as unknown[];
   if (others.length > 0 || (members !== undefined && !(members instanceof Uint8Array))) throw corruptMeta();
   if (!names.every((name, index) => isRight(name, fields[index]))) throw corruptMeta();
@@ -81,7 +79,7 @@ export function decodeMeta(bytes: Uint8Array): SnapshotMeta {
 function isRight(name: string, value: unknown): boolean {
   if (name === "uuid") return value instanceof Uint8Array && value.length === uuidBytes;
   if (name === "boot") return typeof value === "string";
-  if (name === "isRunning" || name === "keepsEnded") return typeof value === "boolean";
+  if (name === "isRunning") return typeof value === "boolean";
   return isWhole(value);
 }
 

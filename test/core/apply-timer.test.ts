@@ -315,7 +315,7 @@ test("a cron rule that has come to its end stays active without a due time", () 
   assert.is(lab.nextAtMs("a"), 0);
 });
 
-test("beyond retiredMax the timer done longest is forgotten, with its history, and its reference is stale", () => {
+test("a timer is forgotten with its history, and its reference is stale", () => {
   const lab = new StateLab({ retiredMax: 2 });
   const timers = ["a", "b", "c"].map((id) => lab.create(id, onceOf(), 10_000));
   const slot = lab.slot("a");
@@ -336,10 +336,9 @@ test("beyond retiredMax the timer done longest is forgotten, with its history, a
   }
 });
 
-test("from the first TIMERS_FORGOTTEN on timers that have ended are forgotten by such records alone", () => {
-  const lab = new StateLab({ retiredMax: 1 });
+test("TIMERS_FORGOTTEN forgets only timers that have ended", () => {
+  const lab = new StateLab();
   const miss = (timer: number) => lab.do([Kind.RUN_MISSED, timer, 10_000, 10_000, 1, 0, "late"]);
-  lab.entry([Kind.TIMERS_FORGOTTEN, []]);
   const [a, b, c] = ["a", "b", "c"].map((id) => lab.create(id, onceOf(), 10_000)) as [number, number, number];
   for (const timer of [a, b]) miss(timer);
   assert.is(lab.state.retired.size, 2);
@@ -355,11 +354,14 @@ test("from the first TIMERS_FORGOTTEN on timers that have ended are forgotten by
 });
 
 test("apply reports forgotten slots, so that data by slot is removed with its timer", () => {
-  const lab = new StateLab({ retiredMax: 0 });
+  const lab = new StateLab();
   const timer = lab.create("a", onceOf(), 10_000);
   const slot = lab.slot("a");
   const run = lab.due(timer, 10_000, 0);
-  const applied = lab.entry([Kind.RUN_SUCCEEDED, run.id, run.token, 1, 0, null, null]);
+  const applied = lab.entry(
+    [Kind.RUN_SUCCEEDED, run.id, run.token, 1, 0, null, null],
+    [Kind.TIMERS_FORGOTTEN, [timer]],
+  );
   assert.equal(applied.forgotten, [slot]);
   assert.is(lab.state.timers.size, 0);
   assert.is(lab.state.definitions.size, 0);

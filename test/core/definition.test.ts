@@ -93,7 +93,24 @@ test("decodeDefinition() reads back what encodeDefinition() wrote, through msgpa
 });
 
 test("encodeDefinition() is compact and never changes", () => {
-  const plainFields = [1, [1, 10_000], [0], 0, 3, 2, 30_000, 3_600_000, 0, [1, 86_400_000, 1_000], 0, 5_000, [0, 0], 0];
+  const plainFields = [
+    [1, 10_000],
+    [0],
+    0,
+    3,
+    2,
+    30_000,
+    3_600_000,
+    0,
+    [1, 86_400_000, 1_000],
+    0,
+    5_000,
+    [0, 0],
+    0,
+    null,
+    null,
+    null,
+  ];
   assert.equal(encodeDefinition(plain), plainFields);
   assert.equal(
     encodeDefinition({
@@ -108,10 +125,10 @@ test("encodeDefinition() is compact and never changes", () => {
       jitterMode: "random",
       concurrency: 8,
     }),
-    [1, [0, "0 9 * * 1-5", "Europe/Berlin", 3, 1], [0], 4, 9, 0, 1, 2, 1, [2, 3, 4], 5, 6, [7, 1], 8],
+    [[0, "0 9 * * 1-5", "Europe/Berlin", 3, 1], [0], 4, 9, 0, 1, 2, 1, [2, 3, 4], 5, 6, [7, 1], 8, null, null, null],
   );
-  assert.equal((encodeDefinition({ ...plain, schedule: { kind: "after", afterMs: 5 } }) as unknown[])[1], [2, 5]);
-  assert.equal((encodeDefinition({ ...plain, schedule: { kind: "at" } }) as unknown[])[1], [3]);
+  assert.equal((encodeDefinition({ ...plain, schedule: { kind: "after", afterMs: 5 } }) as unknown[])[0], [2, 5]);
+  assert.equal((encodeDefinition({ ...plain, schedule: { kind: "at" } }) as unknown[])[0], [3]);
   assert.ok(new Packr().pack(encodeDefinition(plain)).length < 48);
 });
 
@@ -144,7 +161,7 @@ test("definitionKey() is equal exactly when definitions are equal", () => {
   );
 });
 
-test("decodeDefinition() refuses data that does not match its layout", () => {
+test("decodeDefinition() refuses data of the wrong shape", () => {
   const good = encodeDefinition({ ...plain, schedule: cron }) as unknown[];
   const withField = (index: number, value: unknown): unknown[] => good.map((old, at) => (at === index ? value : old));
   const wrong: readonly unknown[] = [
@@ -153,45 +170,41 @@ test("decodeDefinition() refuses data that does not match its layout", () => {
     {},
     "definition",
     [],
-    [0],
-    [1],
     good.slice(0, -1),
     [...good, 0],
-    withField(0, 0),
-    withField(0, "1"),
-    withField(1, null),
-    withField(1, [4]),
-    withField(1, [0, "* * * * *", "UTC", 0]),
-    withField(1, [0, "", "UTC", 0, 0]),
-    withField(1, [0, "* * * * *", 5, 0, 0]),
-    withField(1, [0, "* * * * *", "UTC", 4, 0]),
-    withField(1, [0, "* * * * *", "UTC", 0, 2]),
+    withField(0, null),
+    withField(0, [4]),
+    withField(0, [0, "* * * * *", "UTC", 0]),
+    withField(0, [0, "", "UTC", 0, 0]),
+    withField(0, [0, "* * * * *", 5, 0, 0]),
+    withField(0, [0, "* * * * *", "UTC", 4, 0]),
+    withField(0, [0, "* * * * *", "UTC", 0, 2]),
+    withField(0, [1]),
+    withField(0, [1, 0]),
+    withField(0, [1, 5, 5]),
+    withField(0, [2, -1]),
+    withField(0, [2, 1.5]),
+    withField(0, [3, 0]),
+    withField(1, 0),
     withField(1, [1]),
-    withField(1, [1, 0]),
-    withField(1, [1, 5, 5]),
-    withField(1, [2, -1]),
-    withField(1, [2, 1.5]),
-    withField(1, [3, 0]),
-    withField(2, 0),
-    withField(2, [1]),
-    withField(2, [0, 0]),
-    withField(3, 5),
-    withField(3, "delay"),
-    withField(4, 0),
-    withField(5, 3),
-    withField(6, -1),
-    withField(7, Number.NaN),
-    withField(8, 2),
-    withField(8, true),
-    withField(9, [1, 1]),
-    withField(9, [3, 1, 1]),
-    withField(9, [1, 1, 0]),
-    withField(10, 2 ** 53),
-    withField(10, 5n),
-    withField(11, null),
-    withField(12, [0]),
-    withField(12, [0, 2]),
-    withField(13, undefined),
+    withField(1, [0, 0]),
+    withField(2, 5),
+    withField(2, "delay"),
+    withField(3, 0),
+    withField(4, 3),
+    withField(5, -1),
+    withField(6, Number.NaN),
+    withField(7, 2),
+    withField(7, true),
+    withField(8, [1, 1]),
+    withField(8, [3, 1, 1]),
+    withField(8, [1, 1, 0]),
+    withField(9, 2 ** 53),
+    withField(9, 5n),
+    withField(10, null),
+    withField(11, [0]),
+    withField(11, [0, 2]),
+    withField(12, undefined),
   ];
   for (const value of wrong)
     assert.throws(
@@ -200,45 +213,39 @@ test("decodeDefinition() refuses data that does not match its layout", () => {
       `${value}`,
     );
   assert.throws(
-    () => decodeDefinition(withField(2, [7])),
-    /Expected target of a timer definition to be a number below 1, got 7/,
+    () => decodeDefinition(withField(1, [7])),
+    /Expected target of a timer definition to be a number below 5, got 7/,
   );
 });
 
-test("a history policy needs the second layout, with any of its parts", () => {
+test("a history policy is kept, with any of its parts", () => {
   const policies = [{}, { count: 5 }, { ageMs: 60_000 }, { bytes: 4_096 }, { count: 1, ageMs: 1, bytes: 1 }];
   const definitions = policies.map((history) => ({ ...plain, history }));
   for (const definition of definitions) {
-    const encoded = encodeDefinition(definition) as unknown[];
-    assert.is(encoded[0], 2);
-    assert.equal(decodeDefinition(encoded), definition);
+    assert.equal(decodeDefinition(encodeDefinition(definition)), definition);
   }
   assert.is(new Set([plain, ...definitions].map(definitionKey)).size, 6);
   const first = encodeDefinition(plain) as unknown[];
-  for (const history of [[1, 2], [0, null, null], [null, "1d", null], [null, null, -1], null])
+  for (const history of [[1, 2], [0, null, null], [null, "1d", null], [null, null, -1], 5])
     assert.throws(
-      () => decodeDefinition([2, ...first.slice(1), history]),
+      () => decodeDefinition(first.with(13, history)),
       (error: unknown) => isKronError(error, "KRON_JOURNAL_CORRUPT"),
     );
 });
 
-test("a limit for interruptions needs the fifth layout, with any target", () => {
+test("a limit for interruptions is kept, with any target", () => {
   const retry = { ...defaultRetry, maxInterruptions: 0 };
   for (const more of [{}, { target: { kind: "task", task: "mail" } as const }, { history: { count: 5 } }]) {
     const definition: TimerDefinition = { ...plain, ...more, retry };
-    const encoded = encodeDefinition(definition) as unknown[];
-    assert.is(encoded[0], 5);
-    assert.equal(decodeDefinition(encoded), definition);
+    assert.equal(decodeDefinition(encodeDefinition(definition)), definition);
   }
 });
 
-test("options left to a task need the sixth layout", () => {
+test("options left to a task are kept", () => {
   const target = { kind: "task", task: "mail" } as const;
   for (const retry of [defaultRetry, { ...defaultRetry, maxAttempts: 7, maxInterruptions: 0 }]) {
     const definition: TimerDefinition = { ...plain, target, retry, timeoutMs: 5, graceMs: 6, taskDecides: 7 };
-    const encoded = encodeDefinition(definition) as unknown[];
-    assert.is(encoded[0], 6);
-    assert.equal(decodeDefinition(encoded), definition);
+    assert.equal(decodeDefinition(encodeDefinition(definition)), definition);
     assert.not.equal(definitionKey(definition), definitionKey({ ...definition, taskDecides: 3 }));
     const { retry: own, timeoutMs, graceMs } = ownDefinition(definition);
     assert.equal([own, timeoutMs, graceMs], [defaultRetry, 0, 0]);
@@ -246,9 +253,9 @@ test("options left to a task need the sixth layout", () => {
   }
 });
 
-test("decodeDefinition() names a layout that it is too old to read", () => {
+test("decodeDefinition() refuses a definition from before the first release", () => {
   assert.throws(
-    () => decodeDefinition([7, "whatever"]),
+    () => decodeDefinition([1, [1, 1_000], [0]]),
     (error: unknown) => isKronError(error, "KRON_DATA_VERSION"),
   );
 });

@@ -107,7 +107,7 @@ test("an invalid field is named, with its value", () => {
       /bad nextAtMs: expected milliseconds from 1970 to 9999, got -1/,
     ],
     [[Kind.TIMER_CREATED, "a", definition, instantMsMax + 1, 0, null], /bad anchorMs/],
-    [[Kind.TIMER_CREATED, "a", [1, 2], 0, 0, null], /bad definition: expected a timer definition/],
+    [[Kind.TIMER_CREATED, "a", [[3], 2], 0, 0, null], /bad definition: expected a timer definition/],
     [[Kind.TIMER_CREATED, "a", null, 0, 0, null], /bad definition/],
     [[Kind.TIMER_CREATED, "a", -1, 0, 0, null], /bad definition/],
     [[Kind.TIMER_UPDATED, 1, definition, 0, -2, null], /bad nextAtMs: .* or -1/],
@@ -167,8 +167,8 @@ test("a later format asks for a newer version, in a check and in apply(), which 
   refuseLater(1, 0, [5, [Kind.FORMAT_RAISED, 0]]);
 });
 
-test("a definition of a later layout asks for a newer version", () => {
-  refuses([5, [Kind.TIMER_CREATED, "a", [7], 0, 0, null]], /layout 7/, "KRON_DATA_VERSION");
+test("a log from before the first release is refused", () => {
+  refuses([5, [Kind.TIMER_CREATED, "a", [1, [3], [0]], 0, 0, null]], /before the first release/, "KRON_DATA_VERSION");
 });
 
 test.run();

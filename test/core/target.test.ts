@@ -3,7 +3,7 @@ import { Packr } from "msgpackr";
 import * as assert from "uvu/assert";
 import { decodeDefinition, definitionKey, encodeDefinition } from "../../src/core/definition.ts";
 import { isKronError } from "../../src/core/errors.ts";
-import { decodeTarget, encodeTarget, type TargetSpec, targetKey, targetLayout } from "../../src/core/target.ts";
+import { decodeTarget, encodeTarget, type TargetSpec, targetKey } from "../../src/core/target.ts";
 import { targets } from "../support/random-targets.ts";
 import { definitionOf } from "../support/state-lab.ts";
 import { suite } from "../support/suite.ts";
@@ -14,7 +14,7 @@ test("decodeTarget() reads back what encodeTarget() wrote, through msgpack", () 
   const packr = new Packr({ useRecords: false, variableMapSize: true });
   fc.assert(
     fc.property(targets, (target) => {
-      assert.equal(decodeTarget(packr.unpack(packr.pack(encodeTarget(target))), targetLayout), target);
+      assert.equal(decodeTarget(packr.unpack(packr.pack(encodeTarget(target)))), target);
       const definition = definitionOf({ target });
       assert.equal(decodeDefinition(packr.unpack(packr.pack(encodeDefinition(definition)))), definition);
       const withHistory = { ...definition, history: { count: 5 } };
@@ -158,41 +158,15 @@ test("decodeTarget() refuses data of another shape, and names the expected one",
     [withField(http, 5, [200, "x"]), /http success/],
   ] as const) {
     assert.throws(
-      () => decodeTarget(value, targetLayout),
+      () => decodeTarget(value),
       (error: unknown) => isKronError(error, "KRON_JOURNAL_CORRUPT") && message.test(error.message),
       `${JSON.stringify(value)} ${String(message)}`,
     );
   }
 });
 
-test("layouts before 3 know only callbacks, layout 3 all but tasks, and later ones a callback as well", () => {
-  const [layout, schedule, , ...rest] = encodeDefinition(definitionOf()) as unknown[];
-  const module = [1, "./a.js", "run", 0, 0, 0, 0];
-  assert.is(layout, 1);
-  for (const definition of [
-    [1, schedule, module, ...rest],
-    [2, schedule, module, ...rest, [null, null, null]],
-    [3, schedule, module, ...rest],
-    [3, schedule, module, ...rest, 5],
-    [3, schedule, [4, "mail"], ...rest, null],
-    [4, schedule, [4, ""], ...rest, null],
-    [4, schedule, [5], ...rest, null],
-  ])
-    assert.throws(
-      () => decodeDefinition(definition),
-      (error: unknown) => isKronError(error, "KRON_JOURNAL_CORRUPT"),
-    );
-  assert.equal(decodeDefinition([3, schedule, [0], ...rest, null]), definitionOf());
-  const task = definitionOf({ target: { kind: "task", task: "mail" } });
-  assert.equal(encodeDefinition(task), [4, schedule, [4, "mail"], ...rest, null]);
-  assert.equal(
-    (encodeDefinition(definitionOf({ target: decodeTarget(module, targetLayout) })) as unknown[]).at(-1),
-    null,
-  );
-});
-
 test("names of the log that objects know too are names like any other", () => {
-  const target = decodeTarget([2, ["a"], null, ["__proto__", "x", "constructor", "y"], 0], targetLayout);
+  const target = decodeTarget([2, ["a"], null, ["__proto__", "x", "constructor", "y"], 0]);
   assert.ok(target.kind === "command");
   assert.equal(Object.keys(target.env), ["__proto__", "constructor"]);
   assert.is(Object.getPrototypeOf(target.env), Object.prototype);

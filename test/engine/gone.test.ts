@@ -228,11 +228,13 @@ test("noteRunnerGone() ignores timers that can still be executed, and ids withou
 });
 
 test("a slot whose timer is forgotten without its runner does not delay the next timer in it", async () => {
-  const rig = new EngineRig({ limits: { retiredMax: 0 } });
+  const rig = new EngineRig({ limits: { retiredMax: 0 }, historyAgeMs: 1 });
   await rig.add("old", { every: "1h" });
   const slot = rig.engine.data.timers.slotOf("old");
   rig.leave("old");
+  await rig.clock.advance("2ms");
   await rig.settle(rig.commands.cancel("old", false));
+  await rig.clock.advance("1ms");
   const work = new Work(rig, 0);
   await rig.add("new", { every: "1s", overlap: "skip" }, work.run);
   assert.is(rig.engine.data.timers.slotOf("new"), slot);

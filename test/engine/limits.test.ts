@@ -53,7 +53,7 @@ test("the run that has been due longest gets the next slot, retries included", a
 });
 
 test("a timer above the maximum is refused, and accepted after another was forgotten", async () => {
-  const rig = new EngineRig({ limits: { timersMax: 2, retiredMax: 0 } });
+  const rig = new EngineRig({ limits: { timersMax: 2, retiredMax: 0 }, historyAgeMs: 1 });
   await rig.add("a", { every: "1h" });
   await rig.add("b", { every: "1h" });
   const { length } = rig.store.entries();
@@ -63,7 +63,9 @@ test("a timer above the maximum is refused, and accepted after another was forgo
   );
   assert.is(error?.code, "KRON_TIMERS_FULL");
   assert.is(rig.store.entries().length, length + 1, "asked once");
+  await rig.clock.advance("2ms");
   await rig.settle(rig.commands.cancel("a", false));
+  await rig.clock.advance("1ms");
   assert.is((await rig.add("c", { every: "1h" })).action, "created");
 });
 

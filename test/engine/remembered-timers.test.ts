@@ -88,9 +88,6 @@ test("a log with few ended timers has no record about them", async () => {
   await end(rig, "t", 900);
   const kinds = rig.store.entries().flatMap(([, ...records]) => records.map(([kind]) => kind));
   assert.not(kinds.includes(Kind.TIMERS_FORGOTTEN));
-  assert.ok(rig.engine.data.isForgetful);
-  await end(rig, "u", 100);
-  assert.not(rig.engine.data.isForgetful);
 });
 
 test.run();

@@ -117,16 +117,6 @@ test("the history of the clock is restored, with timers that ran too early", asy
   assert.equal(loaded.timers.aheadOf(0), { fromMs: 5_000_000, toMs: 5_000_000 });
 });
 
-test("a state that forgets timers by records alone continues so", async () => {
-  const lab = new StateLab({ retiredMax: 1 });
-  lab.entry([Kind.TIMERS_FORGOTTEN, []]);
-  const timers = ["a", "b", "c"].map((id) => lab.create(id, definitionOf(), 11_000));
-  for (const timer of timers) lab.do([Kind.TIMER_CANCELLED, timer]);
-  const loaded = load(await storeOf(lab.state));
-  assert.is(digest(loaded), digest(lab.state));
-  assert.equal([loaded.isForgetful, loaded.retired.size], [false, 3]);
-});
-
 test("a store that was never written holds no snapshot", () => {
   assert.is(readMeta(new MemorySnapshots()), undefined);
 });
@@ -172,7 +162,6 @@ test("another format is distinguished from a file that is no snapshot", async ()
   const store = await storeOf(busyLab().state);
   const meta = readMeta(store);
   assert.ok(meta !== undefined);
-  const bytes = encodeMeta(meta);
   const refuses = (value: Uint8Array, code: "KRON_DATA_VERSION" | "KRON_SNAPSHOT_CORRUPT"): void => {
     store.values.set(Buffer.from(metaKey).toString("hex"), value);
     assert.throws(
@@ -180,12 +169,10 @@ test("another format is distinguished from a file that is no snapshot", async ()
       (error: unknown) => isKronError(error, code),
     );
   };
-  const other = new Uint8Array(bytes);
-  // The format follows the one byte that says how long the array is (0xdc and two bytes when it has 16 or more).
-  other[bytes[0] === 0xdc ? 3 : 1] = 9;
-  refuses(other, "KRON_DATA_VERSION");
+  refuses(encodeMeta({ ...meta, format: 9 }), "KRON_DATA_VERSION");
+  // Before the first release, the format came first.
+  refuses(Uint8Array.of(0x91, 0x01), "KRON_DATA_VERSION");
   refuses(Uint8Array.of(0x90), "KRON_SNAPSHOT_CORRUPT");
-  refuses(Uint8Array.of(0x91, 0x01), "KRON_SNAPSHOT_CORRUPT");
   refuses(encodeMeta({ ...meta, appliedIndex: -1 }), "KRON_SNAPSHOT_CORRUPT");
   refuses(encodeMeta({ ...meta, boot: 5 as never }), "KRON_SNAPSHOT_CORRUPT");
   refuses(encodeMeta({ ...meta, isRunning: 1 as never }), "KRON_SNAPSHOT_CORRUPT");

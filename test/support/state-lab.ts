@@ -48,6 +48,13 @@ export function onceOf(parts: Partial<TimerDefinition> = {}): TimerDefinition {
   return definitionOf({ schedule: { kind: "at" }, ...parts });
 }
 
+/** The record that forgets the oldest ended timers beyond `retiredMax`, if there are any. */
+export function forgetting({ retired, limits, timers }: State): LogRecord[] {
+  if (retired.size <= limits.retiredMax) return [];
+  const oldest = [...retired.keys()].slice(0, retired.size - limits.retiredMax);
+  return [[Kind.TIMERS_FORGOTTEN, oldest.map((slot) => timers.reference(slot))]];
+}
+
 /** A state with the log that leads to it. */
 export class StateLab {
   readonly state: State;
@@ -58,9 +65,10 @@ export class StateLab {
     this.state = new State(limits);
   }
 
-  /** Applies one entry and checks the invariants. */
+  /** Applies one entry and checks the invariants. A second entry forgets the oldest timers beyond `retiredMax`, as an engine would. */
   entry(...records: LogRecord[]): Applied {
     const applied = apply(this.state, this.state.appliedIndex + 1, 0, [this.atMs, ...records]);
+    for (const record of forgetting(this.state)) apply(this.state, this.state.appliedIndex + 1, 0, [this.atMs, record]);
     assert.equal(checkState(this.state), []);
     return applied;
   }

@@ -112,9 +112,7 @@ function checkRule(state: State, slot: number, name: string, problems: string[])
 }
 
 function checkRetired(state: State, problems: string[]): void {
-  const { retired, limits, timers } = state;
-  if (state.isForgetful && retired.size > limits.retiredMax)
-    problems.push(`${retired.size} timers are retired, at most ${limits.retiredMax}`);
+  const { retired, timers } = state;
   for (const slot of retired.keys())
     if (timers.idOf(slot) === undefined) problems.push(`the empty slot ${slot} is retired`);
 }

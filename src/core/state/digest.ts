@@ -23,9 +23,7 @@ export function digest(state: State): string {
   pourWork(lanes, state);
   // This order decides which timer is forgotten next and which slot is used next, so it is part of the state.
   lanes.value([...state.retired.keys()]);
-  // Older logs, which never forgot a timer by a record, keep their digest.
-  if (!state.isForgetful) lanes.number(1);
-  if (state.format > 1) lanes.number(state.format);
+  lanes.number(state.format);
   lanes.value(state.timers.freeSlots);
   return lanes.end();
 }
@@ -49,11 +47,7 @@ function pourTimers(lanes: Lanes, state: State): void {
     lanes.number(timers.reference(slot));
     if (id === undefined) continue;
     lanes.text(id);
-    const numbers = timers.numbers(slot);
-    // The last numbers are of corrected clocks and of workers. Without them, older logs keep their digest.
-    if (numbers.at(-1) === 0) numbers.length -= 2;
-    if (numbers.at(-1) === 0) numbers.pop();
-    for (const number of numbers) lanes.number(number);
+    for (const number of timers.numbers(slot)) lanes.number(number);
     lanes.value(timers.retryNumbers(slot));
     lanes.value(timers.payload(slot));
   }
@@ -66,11 +60,7 @@ function pourRuns(lanes: Lanes, state: State): void {
 }
 
 function pourWork(lanes: Lanes, { workers, requests, taskStarts }: State): void {
-  for (const { limits, ...worker } of workers.values()) {
-    lanes.value(worker);
-    // Without limits, older logs keep their digest.
-    if (limits !== undefined) lanes.value(limits);
-  }
+  for (const { limits, ...worker } of workers.values()) lanes.value([worker, limits]);
   for (const [id, request] of requests.entries()) lanes.value([id, request.atMs, request.runs]);
   for (const [task, { withinMs, timesMs }] of taskStarts.entries()) lanes.value([task, withinMs, timesMs]);
 }
@@ -81,9 +71,8 @@ function pourRun(lanes: Lanes, run: Run): void {
     lanes.number(number);
   }
   for (const number of [run.missedCount, run.attempt, run.token, run.startedAtMs, run.retryAtMs]) lanes.number(number);
-  if (run.worker !== 0) lanes.number(run.worker);
-  // A negative number, as a worker's is positive; runs without any have the digest of before there were interruptions.
-  if (run.interruptions !== 0) lanes.number(-run.interruptions);
+  lanes.number(run.worker);
+  lanes.number(run.interruptions);
   lanes.value(run.payload);
   pourFailures(lanes, run.failures);
 }
@@ -92,11 +81,7 @@ function pourFailures(lanes: Lanes, failures: readonly AttemptRecord[] | null | 
   lanes.number(failures?.length ?? 0);
   for (const { attempt, outcome, endedAtMs, tookUs, error, worker, ending } of failures ?? []) {
     lanes.text(outcome);
-    lanes.value([attempt, endedAtMs, tookUs, error]);
-    // Most failures have no ending. Then older logs keep their digest.
-    if (ending !== null) lanes.text(ending);
-    // Its token follows from the log, and snapshots of earlier versions do not have it.
-    if (worker !== null) lanes.text(worker);
+    lanes.value([attempt, endedAtMs, tookUs, error, ending, worker]);
   }
 }
 

@@ -58,9 +58,4 @@ export class RetiredTimers {
   *keys(): Generator<number, void> {
     for (let next = this.#first; next !== 0; next = this.#after.get(next - 1)) yield next - 1;
   }
-
-  /** The slot that ended first; undefined without any. */
-  first(): number | undefined {
-    return this.#first === 0 ? undefined : this.#first - 1;
-  }
 }

@@ -16,7 +16,7 @@ import { WorkerTable } from "./worker-table.ts";
 
 /** Limits that are part of how the log is read: every node of a cluster must use the same. */
 export interface StateLimits {
-  /** Finished one-shots and cancelled timers that are always remembered. */
+  /** Finished one-shots and cancelled timers that the engine always remembers. */
   readonly retiredMax: number;
   /** The most timers at a time, of any status; default and maximum 2^24. */
   readonly timersMax?: number;
@@ -40,8 +40,6 @@ export class State {
   readonly history: History;
   readonly changes = new Changes();
   readonly retired = new RetiredTimers();
-  /** Whether `apply` itself forgets the oldest retired timer when there are too many, see `TimersForgotten`. */
-  isForgetful = true;
   /** The latest format that records and snapshots may use, see `format.ts`. */
   format = 1;
   appliedIndex = 0;

@@ -158,7 +158,6 @@ test("impossible statuses and due times are found", () => {
   finds(/is done and has a due time/, ({ timers, lab }) => timers.nextAtMs.set(lab.slot("done"), 50_000));
   finds(/is done and not among the retired/, ({ state, lab }) => state.retired.delete(lab.slot("done")));
   finds(/is retired and not done/, ({ state, slot }) => state.retired.add(slot, 1));
-  finds(/2 timers are retired, at most 1/, ({ state, slot }) => state.retired.add(slot, 1));
   finds(/repeats and is completed or dead/, ({ timers, slot }) => timers.status.set(slot, Status.DEAD));
   finds(/repeats and is completed or dead/, ({ timers, slot }) => timers.status.set(slot, Status.COMPLETED));
   finds(/is due at 14000, which is not after 14000/, ({ timers, slot }) => timers.nextAtMs.set(slot, 14_000));

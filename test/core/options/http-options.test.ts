@@ -1,7 +1,7 @@
 import * as assert from "uvu/assert";
 import { isKronError } from "../../../src/core/errors.ts";
 import { readHttp } from "../../../src/core/options/http-options.ts";
-import { decodeTarget, encodeTarget, targetLayout } from "../../../src/core/target.ts";
+import { decodeTarget, encodeTarget } from "../../../src/core/target.ts";
 import { suite } from "../../support/suite.ts";
 
 const test = suite("http-options");
@@ -120,7 +120,7 @@ test("body: plain data that JSON carries, as a copy", () => {
   const target = readHttp({ url, body });
   body.a.push(5);
   assert.equal(target.body, { a: [1, "x", null, true, { b: 0 }], z: 1.5 });
-  assert.equal(decodeTarget(encodeTarget(target), targetLayout), target);
+  assert.equal(decodeTarget(encodeTarget(target)), target);
   assert.is(readHttp({ url, body: "text" }).body, "text");
   const tricky = Object.assign([1, 2], { toJSON: () => "other" });
   assert.equal(readHttp({ url, body: { tricky } }).body, { tricky: [1, 2] });

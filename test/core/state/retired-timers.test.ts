@@ -19,7 +19,6 @@ test("retired timers stay in the order in which they ended", () => {
           model.set(slot, at + 1);
         }
         assert.equal([timers.size, timers.has(slot), timers.get(slot)], [model.size, model.has(slot), model.get(slot)]);
-        assert.is(timers.first(), model.keys().next().value);
       }
       assert.equal([...timers.keys()], [...model.keys()]);
     }),
