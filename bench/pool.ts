@@ -1,6 +1,6 @@
 /**
- * Durable runs of a module that does nothing: in one thread of this process, in one thread of a host over the socket, beside
- * a bare echo of as many bytes over a socket of the same kind; and how soon a module begins when nothing else is
+ * Durable runs of a module that does nothing: in one thread of this process, in one thread of a host, beside
+ * a bare echo of as many bytes over a Unix socket, as a host has one; and how soon a module begins when nothing else is
  * going on. `node dist/bench/pool.js [seconds] [rounds]`
  */
 
@@ -18,8 +18,8 @@ const inFlight = 4_096;
 /** Timers that are always due. With many of them history asks for a checkpoint every few seconds. */
 const timerCounts = [5_000, 20_000];
 const tries = 200;
-/** Bytes of a run on the socket, both ways: the start and its share of the answer. */
-const bytesPerRun = 160;
+/** About the bytes of a run between runtime and host: its order and its end. */
+const bytesPerRun = 200;
 
 const directory = mkdtempSync(join(tmpdir(), "kron-bench-"));
 writeFileSync(join(directory, "none.mjs"), "export default () => undefined;\nexport const pid = () => process.pid;\n");
@@ -27,6 +27,9 @@ writeFileSync(join(directory, "clock.mjs"), "export default () => Number(process
 
 /** Where the module runs; undefined: a callback, for comparison. */
 type Isolate = "thread" | "process" | undefined;
+
+/** With a timeout, a thread reports before each attempt. */
+type Limit = { readonly timeout?: string };
 
 let directories = 0;
 
@@ -51,11 +54,11 @@ interface Rate {
 }
 
 /** With as many in flight as may be. */
-function rate(isolate: Isolate, timers: number): Promise<Rate> {
+function rate(isolate: Isolate, timers: number, limit: Limit): Promise<Rate> {
   return withKron(inFlight, async (kron) => {
     const work = isolate === undefined ? { fn: () => undefined } : { module: "none.mjs", isolate };
     const scheduled = [];
-    for (let n = 0; n < timers; n++) scheduled.push(kron.schedule(`timer-${n}`, { every: 10, ...work }));
+    for (let n = 0; n < timers; n++) scheduled.push(kron.schedule(`timer-${n}`, { every: 10, ...work, ...limit }));
     await Promise.all(scheduled);
     const host = isolate === "process" ? await hostPid(kron) : undefined;
     await wait(2_000);
@@ -163,9 +166,9 @@ function wait(ms: number): Promise<void> {
   return new Promise((resolve) => setTimeout(resolve, ms));
 }
 
-async function medianRow(name: string, isolate: Isolate, timers: number): Promise<string[]> {
+async function medianRow(name: string, isolate: Isolate, timers: number, limit: Limit = {}): Promise<string[]> {
   const figures: Rate[] = [];
-  for (let round = 0; round < rounds; round++) figures.push(await rate(isolate, timers));
+  for (let round = 0; round < rounds; round++) figures.push(await rate(isolate, timers, limit));
   const of = (field: keyof Rate): number => median(figures.map((figure) => figure[field]));
   const host = isolate === "process" ? show(of("hostUs"), 1) : "";
   return [name, show(timers), show(of("runsPerSecond")), show(of("ownUs"), 1), host];
@@ -177,9 +180,10 @@ const rateRows: string[][] = [];
 for (const timers of timerCounts) {
   rateRows.push(await medianRow("a callback", undefined, timers));
   rateRows.push(await medianRow("one thread of the process", "thread", timers));
-  rateRows.push(await medianRow("one thread of a host, over the socket", "process", timers));
+  rateRows.push(await medianRow("the same, with a timeout", "thread", timers, { timeout: "1m" }));
+  rateRows.push(await medianRow("one thread of a host", "process", timers));
 }
-rateRows.push([`echo of ${bytesPerRun} bytes a run over such a socket`, "", show(median(echoes)), "", ""]);
+rateRows.push([`echo of ${bytesPerRun} bytes a run over a Unix socket`, "", show(median(echoes)), "", ""]);
 printTable(
   `Durable runs of a module that does nothing, ${show(inFlight)} in flight`,
   ["executed in", "timers", "runs/s", "CPU here, µs a run", "CPU in the host, µs a run"],

@@ -279,6 +279,8 @@ export interface AttemptOrder {
   readonly missedCount: number;
   /** The longest the attempt may execute; 0 for no limit. The dispatcher enforces this, not the runner. */
   readonly timeoutMs: number;
+  /** False if the run is not repeated after an interruption. */
+  readonly isRepeatable?: boolean;
   readonly payload: unknown;
   /** The same for all attempts of an occurrence; unique to it. */
   readonly idempotencyKey: string;

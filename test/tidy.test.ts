@@ -28,7 +28,7 @@ const packageHomes: Readonly<Record<string, readonly string[]>> = {
   fastify: ["src/server/http/"],
   lmdb: ["src/snapshot/lmdb-thread.ts"],
   msgpackr: ["src/journal/codec.ts"],
-  piscina: ["src/runners/pool-thread.ts"],
+  piscina: ["src/runners/module-pool.ts"],
 };
 
 /** Ways to time and chance that are no globals, so that Biome cannot refuse them outside `src/system/system.ts`. */

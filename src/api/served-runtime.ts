@@ -6,7 +6,6 @@ import type { Commands } from "../engine/commands.ts";
 import type { Engine } from "../engine/engine.ts";
 import type { EventHub } from "../engine/event-hub.ts";
 import type { Clock, Disk } from "../ports.ts";
-import type { HostListener } from "../runners/host-listener.ts";
 import type { CheckpointKeeper } from "../snapshot/keeper.ts";
 import type { AppService, AppServiceOptions, TaskHolder } from "./app-service.ts";
 import type { RuntimeStatus, RuntimeView } from "./results.ts";
@@ -52,8 +51,6 @@ export interface ServedRuntime {
   hosts(): readonly object[];
   /** The cluster, if the runtime is one of its nodes. */
   readonly cluster?: () => ClusterControl | undefined;
-  /** Accepts the connections of processes that execute modules. */
-  readonly hostListener: HostListener;
   /** What attached applications need to run callbacks. Without it none can attach. */
   readonly attaching?: Attaching;
 }

@@ -4,6 +4,7 @@ import type { TimerDefinition } from "../core/definition.ts";
 import type { KronError } from "../core/errors.ts";
 import { idempotencyKeyOf } from "../core/idempotency-key.ts";
 import { payloadOfRun } from "../core/payload-copy.ts";
+import { interruptionsMaxOf } from "../core/retry.ts";
 import { formatRunId, lastAttemptOf, type Run } from "../core/run.ts";
 import type { TargetSpec } from "../core/target.ts";
 import type { AttemptHandle, AttemptOrder } from "../ports.ts";
@@ -82,6 +83,10 @@ export class Order implements AttemptOrder {
 
   get target(): TargetSpec {
     return this.#definition.target;
+  }
+
+  get isRepeatable(): boolean {
+    return this.#run.interruptions < interruptionsMaxOf(this.#definition.retry);
   }
 
   get runId(): string {

@@ -1,6 +1,5 @@
 /**
- * A client of the runtime that holds a data directory: used by the command line, by apps under a supervisor and by host
- * processes.
+ * A client of the runtime that holds a data directory: used by the command line and by apps under a supervisor.
  */
 
 import { realpathSync } from "node:fs";

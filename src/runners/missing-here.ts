@@ -4,7 +4,7 @@ import { existsSync } from "node:fs";
 import { delimiter, isAbsolute, join, resolve } from "node:path";
 import type { CommandTarget, TargetSpec } from "../core/target.ts";
 import { hasReference } from "./environment.ts";
-import { modulePath } from "./module-queue.ts";
+import { modulePath } from "./module-file.ts";
 
 /** The machine and its directories. */
 export interface Here {

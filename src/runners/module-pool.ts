@@ -1,449 +1,259 @@
-/**
- * Runs modules in threads of this process.
- *
- * Attempts wait in one queue per target. When a thread is free, the queues take turns to send it a batch: one attempt
- * while the module is new or slow, many while it is fast. Attempts that a thread has not begun after a few milliseconds
- * are taken back and go to another thread. When a thread ends, only the attempt that it had begun is lost.
- */
+/** Executes batches in threads of this process. A batch is one task of piscina, which has one pool for each heap limit. */
 
+import { EventEmitter } from "node:events";
+import { MessageChannel, type MessagePort, receiveMessageOnPort } from "node:worker_threads";
+import { Piscina } from "piscina";
 import { KronError } from "../core/errors.ts";
-import { fromLoggedError, toLoggedError } from "../core/logged-error.ts";
-import type { ModuleTarget } from "../core/target.ts";
-import type { AttemptEnd, AttemptHandle, AttemptOrder, Clock, Logger, OutputFile, TargetRunner } from "../ports.ts";
-import type { OutputSink } from "./callback-context.ts";
-import { ModuleBatch } from "./module-batch.ts";
-import { type JobOwner, ModuleJob } from "./module-job.ts";
-import { type BatchReport, FromThread, packOrder, type ThreadMessage, unreadCell } from "./module-protocol.ts";
-import { ModuleQueue, missingVersion } from "./module-queue.ts";
-import type { PoolThread, ThreadListener } from "./pool-thread.ts";
-import { PoolThreads } from "./pool-threads.ts";
-import { attemptStopped } from "./waiting-attempt.ts";
+import { toLoggedError } from "../core/logged-error.ts";
+import type { CancelWait, Clock } from "../ports.ts";
+import { pathOf } from "../system/file-path.ts";
+import { within } from "../system/waiting.ts";
+import {
+  type Answer,
+  type Batch,
+  type BatchPool,
+  type PoolMessage,
+  type PoolRequest,
+  type ThreadMessage,
+  unusable,
+} from "./module-protocol.ts";
 
 /** What `ModulePool` needs from its owner. */
 export interface PoolParts {
   /** The system's clock, even if timers follow a virtual one: threads run in real time. */
   readonly clock: Clock;
-  readonly logger: Logger;
-  readonly output: OutputSink;
-  /** The built file of `runners/module-thread-main.ts`, which a thread starts with. */
+  /** The built file of `module-thread-entry.cts`, which a thread starts with. */
   readonly threadEntry: string;
-  /** The directory that relative paths of modules start from. */
-  readonly baseDir: string;
-  /** Threads at a time, from 1. */
+  /** The most batches that the owner sends at a time. */
   readonly threads: number;
   /** How long a module may take to be loaded; default 10 s. */
   readonly loadTimeoutMs?: number;
-  /** Where the output of an attempt goes; undefined: nowhere. */
-  readonly outputOf: (order: AttemptOrder) => OutputFile | undefined;
 }
+
+/** Receives the messages of a pool. It must call `read` for output when it has passed that on. */
+export type PoolListener = (message: PoolMessage, read?: () => void) => void;
 
 const loadTimeoutMsDefault = 10_000;
 /** A thread starts only while this one answers it. So if this one is blocked, that counts as one part of the load timeout. */
 const loadParts = 10;
-/** After this time without progress, attempts that a thread has not begun are taken back. */
-const patrolMs = 5;
+/** Idle threads end after this time, except one of each pool. */
+const idleMsMax = 30_000;
+/**
+ * Time for a thread to end. A thread inside a system call ends when the call returns. Longer than the owner of its attempt waits before it
+ * gives the attempt up or kills the process: otherwise the attempt would count as ended while the call continues.
+ */
+const endMsMax = 10_000;
+/** How long `close` waits for a thread, from the time when it was told to end. */
+const closeMsMax = 2_000;
 
-/** Executes modules in threads. */
-export class ModulePool implements TargetRunner, JobOwner, ThreadListener {
+/** A batch that piscina has. */
+interface Task {
+  readonly batch: Batch;
+  readonly piscina: Piscina;
+  readonly port: MessagePort;
+  /** At its event `abort`, piscina ends the thread of the task. An `AbortController` costs much more time. */
+  readonly signal: EventEmitter;
+  state: "sent" | "loading" | "executing";
+  cancelLoadWait?: CancelWait;
+  /** The answer of a thread that ends after it. */
+  lastAnswer?: Answer;
+  /** Why this pool ended the thread, and the wait for that end. */
+  termination?: { readonly error: unknown; readonly exited: Promise<unknown> };
+}
+
+/** The threads for modules in one process. */
+export class ModulePool implements BatchPool {
+  readonly isReady = true;
   readonly #parts: PoolParts;
-  readonly #queues: ModuleQueues;
-  readonly #threads: PoolThreads;
-  #isPumpDue = false;
-  #cancelPatrol: (() => void) | undefined;
-  #isClosed = false;
+  readonly #listener: PoolListener;
+  readonly #piscinas = new Map<string, Piscina>();
+  readonly #tasks = new Map<number, Task>();
+  /** Threads that are ending, with the time until which `close` waits for each. */
+  readonly #endings = new Map<Promise<unknown>, number>();
 
-  constructor(parts: PoolParts) {
+  constructor(parts: PoolParts, listener: PoolListener) {
     this.#parts = parts;
-    this.#queues = new ModuleQueues(parts.baseDir, parts.clock);
-    this.#threads = new PoolThreads(parts, this);
+    this.#listener = listener;
   }
 
-  /** Number of threads. */
   get threadCount(): number {
-    return this.#threads.count;
+    return [...this.#piscinas.values()].reduce((sum, { threads }) => sum + threads.length, 0);
   }
 
-  start(order: AttemptOrder, done: (end: AttemptEnd) => void): AttemptHandle {
-    const queue = this.#queues.of(order.target as ModuleTarget);
-    const job = new ModuleJob(order, queue, this, done);
-    const refusal = this.#isClosed ? attemptStopped() : this.#refusalOf(queue);
-    if (refusal !== undefined) {
-      job.end({ kind: "failed", error: refusal });
-      return job;
-    }
-    queue.add(job);
-    this.#queues.waiting.add(queue);
-    this.#pumpSoon();
-    return job;
+  get isIdle(): boolean {
+    return this.#tasks.size === 0;
+  }
+
+  send(request: PoolRequest): void {
+    const task = this.#tasks.get(request.id);
+    if (request.kind === "batch") void this.#run(request).then((answer) => this.#listener(answer));
+    else if (request.kind === "abort") task?.port.postMessage(request);
+    else if (task !== undefined) this.#terminate(task, new Error("another attempt of its batch did not stop"));
+  }
+
+  /** Asks all attempts to stop. */
+  abortAll(reason: Error): void {
+    for (const id of this.#tasks.keys()) this.send({ kind: "abort", id, index: "all", reason: toLoggedError(reason) });
   }
 
   async close(): Promise<void> {
-    this.#isClosed = true;
-    this.#cancelPatrol?.();
-    for (const queue of this.#queues.waiting) this.#endWaiting(queue, { kind: "lost", error: attemptStopped() });
-    await this.#threads.close(attemptStopped());
+    for (const key of this.#piscinas.keys()) this.#destroy(key);
+    const { clock } = this.#parts;
+    const nowMs = clock.monotonicMs();
+    await Promise.all(
+      [...this.#endings].map(([ending, untilMs]) => within(clock, ending, Math.max(0, untilMs - nowMs))),
+    );
   }
 
-  /** See `JobOwner`. */
-  abortJob(job: ModuleJob): void {
-    const { batch, abortReason } = job;
-    if (this.#withdraw(job)) job.end({ kind: "failed", error: abortReason });
-    else if (batch !== undefined && abortReason !== undefined) this.#threads.of(batch)?.abort(batch, job, abortReason);
-  }
-
-  /** See `JobOwner`. */
-  terminateJob(job: ModuleJob): void {
-    const { batch } = job;
-    const error = job.abortReason ?? attemptStopped();
-    if (this.#withdraw(job)) job.end({ kind: "failed", error });
-    // Otherwise it has ended already, and the message about it will arrive.
-    else if (batch !== undefined && batch.current === job) {
-      const thread = this.#threads.of(batch);
-      if (thread === undefined) return;
-      thread.culprit = job;
-      this.#threads.retire(thread, error);
+  async #run(batch: Batch): Promise<Answer> {
+    let task: Task | undefined;
+    try {
+      const piscina = this.#piscinaFor(batch);
+      const { port1, port2: port } = new MessageChannel();
+      task = { batch, piscina, port: port1, signal: new EventEmitter(), state: "sent" };
+      this.#watch(task);
+      return await piscina.run({ batch, port }, { signal: task.signal, transferList: [port] });
+    } catch (error) {
+      // Node may be unable to create a thread.
+      return task === undefined ? threadLost(batch, error) : await this.#answerOfEnded(task, error);
+    } finally {
+      if (task !== undefined) this.#forget(task);
     }
   }
 
-  /** See `JobOwner`. */
-  executingMsOf(job: ModuleJob): number | undefined {
-    const beganAtMs = job.batch?.beganAtMs(job);
-    return beganAtMs === undefined ? undefined : this.#parts.clock.monotonicMs() - beganAtMs;
-  }
-
-  /** See `ThreadListener`. */
-  received(thread: PoolThread, message: ThreadMessage): void {
-    switch (message[0]) {
-      case FromThread.TURN:
-        batchOf(thread, message[1])?.settle(message[2], message[3]);
-        return;
-      case FromThread.LOADED:
-        this.#loaded(thread, batchOf(thread, message[1]));
-        return;
-      case FromThread.UNUSABLE: {
-        const [, serial, error, hint] = message;
-        const batch = batchOf(thread, serial);
-        if (batch !== undefined) this.#notUsable(batch, unusable(fromLoggedError(error).message, hint));
-        thread.isRetiring = true;
-        return;
-      }
-      case FromThread.EXITING:
-        thread.exitCode = message[1];
-        return;
-      default:
-        Atomics.sub(thread.cells, unreadCell, 1);
-        this.#report(thread, message);
+  /** Threads for one run have a pool of their own, so that they do not replace threads with loaded modules. */
+  #piscinaFor({ maxHeapMb, runsMax }: Batch): Piscina {
+    const key = `${maxHeapMb} ${runsMax === 1}`;
+    const piscina = this.#piscinas.get(key) ?? this.#makePiscina(maxHeapMb, runsMax === 1 ? 0 : 1);
+    this.#piscinas.set(key, piscina);
+    if (this.#piscinas.size === 1) return piscina;
+    // Pools without work end while there are too many threads.
+    const busy = [piscina, ...Array.from(this.#tasks.values(), (task) => task.piscina)];
+    for (const [otherKey, other] of this.#piscinas) {
+      if (!busy.includes(other) && this.threadCount > this.#parts.threads) this.#destroy(otherKey);
     }
+    return piscina;
   }
 
-  /** See `ThreadListener`. */
-  over(thread: PoolThread, batch: ModuleBatch, report: BatchReport): void {
-    const { queue } = batch;
-    const { isolate, maxRunsPerThread } = queue.target;
-    batch.loadingOver();
-    queue.batchCount -= 1;
-    queue.batchSize.note(report.executed, report.tookMs);
-    this.#putBack(queue, batch.takeBackAll());
-    const isWorn = maxRunsPerThread > 0 && thread.runCount >= maxRunsPerThread;
-    if (!report.isSound || isolate === "thread-per-run" || isWorn) thread.isRetiring = true;
-    if (thread.isRetiring && thread.isIdle) this.#threads.retire(thread, undefined);
-    this.#pump();
-    if (thread.isIdle) this.#threads.watchIdle();
-  }
-
-  /** See `ThreadListener`. */
-  died(thread: PoolThread, error: unknown): void {
-    this.#threads.forget(thread);
-    for (const batch of thread.batches.splice(0)) {
-      const { queue } = batch;
-      queue.batchCount -= 1;
-      if (batch.isLoading && !this.#isClosed) {
-        const timeout = thread.isLoadOverdue ? loadTimeout(queue.path, this.#loadTimeoutMs) : undefined;
-        this.#notUsable(batch, timeout ?? diedLoading(queue.path, error, thread.exitCode));
-      }
-      batch.loadingOver();
-      const left = batch.abandon((job) => endOf(thread, job, error));
-      if (!this.#isClosed) this.#putBack(queue, left);
-      else for (const job of left) job.end({ kind: "lost", error: attemptStopped() });
-    }
-    if (!this.#isClosed) this.#pump();
-  }
-
-  get #loadTimeoutMs(): number {
-    return this.#parts.loadTimeoutMs ?? loadTimeoutMsDefault;
-  }
-
-  /** Takes a job back if it has not begun. */
-  #withdraw(job: ModuleJob): boolean {
-    if (job.batch !== undefined) return job.batch.takeBack(job);
-    job.queue.forget();
-    return true;
-  }
-
-  #refusalOf(queue: ModuleQueue): KronError | undefined {
-    const nowMs = this.#parts.clock.monotonicMs();
-    return queue.quarantine.refusal(nowMs, () => queue.version(nowMs));
-  }
-
-  /** Waits for the end of the turn, so that attempts started together are sent together. */
-  #pumpSoon(): void {
-    if (this.#isPumpDue) return;
-    this.#isPumpDue = true;
-    queueMicrotask(() => {
-      this.#isPumpDue = false;
-      this.#pump();
+  #makePiscina(maxHeapMb: number, minThreads: number): Piscina {
+    const piscina = new Piscina({
+      filename: this.#parts.threadEntry,
+      name: "run",
+      minThreads,
+      maxThreads: this.#parts.threads,
+      idleTimeout: idleMsMax,
+      // With atomics, the thread would block between batches. Timers left by one attempt would then fire during another.
+      atomics: "disabled",
+      recordTiming: false,
+      ...(maxHeapMb > 0 && { resourceLimits: { maxOldGenerationSizeMb: maxHeapMb } }),
     });
-  }
-
-  /** Sends batches to threads, one of each queue in turn. */
-  #pump(): void {
-    for (let hasShipped = true; hasShipped && !this.#isClosed; ) {
-      hasShipped = false;
-      for (const queue of this.#queues.inTurn()) {
-        if (!this.#threads.hasRoom) break;
-        if (!this.#shipFrom(queue)) continue;
-        hasShipped = true;
-        this.#queues.hadTurn(queue);
+    piscina.on("message", (sent: { readonly kronMessage?: ThreadMessage } | null | undefined) => {
+      if (sent?.kronMessage !== undefined) this.#received(sent.kronMessage, undefined);
+    });
+    // A thread without a task has died. If it was starting, piscina starts no other for the task that waits for it.
+    piscina.on("error", (error: unknown) => {
+      for (const task of this.#tasks.values()) {
+        this.#drain(task);
+        if (task.piscina === piscina && task.state === "sent") this.#terminate(task, error);
       }
-    }
-    this.#patrolLater();
+    });
+    return piscina;
   }
 
-  /** Sends a batch of the queue, if a thread can take it. */
-  #shipFrom(queue: ModuleQueue): boolean {
-    // A new module is first loaded by one thread, not by all.
-    if (!queue.isProven && queue.loadingCount > 0) return false;
-    const nowMs = this.#parts.clock.monotonicMs();
-    const version = queue.version(nowMs);
-    if (version === missingVersion) {
-      this.#quarantine(queue, missing(queue.path, this.#parts.baseDir));
-      return false;
-    }
-    const thread = this.#threads.threadFor(queue, version);
-    if (thread === undefined) return false;
-    const { maxRunsPerThread, isolate } = queue.target;
-    const sizeMax = isolate === "thread-per-run" ? 1 : (maxRunsPerThread || Number.POSITIVE_INFINITY) - thread.runCount;
-    const share = Math.ceil(queue.waitingCount / (1 + this.#threads.idleCount));
-    const jobs = queue.take(Math.max(1, Math.min(queue.batchSize.size, sizeMax, share)));
-    const batch = new ModuleBatch(thread.nextSerial, queue, jobs, thread, nowMs);
-    if (!thread.loaded.has(queue.key)) this.#awaitLoad(thread, batch, version);
-    const orders: unknown[] = [];
-    for (const { order } of jobs) packOrder(orders, order, this.#parts.outputOf(order));
-    queue.batchCount += 1;
-    thread.ship(batch, orders);
-    return true;
+  #destroy(key: string): void {
+    const piscina = this.#piscinas.get(key) as Piscina;
+    this.#piscinas.delete(key);
+    // Otherwise piscina replaces threads that end later.
+    piscina.options.minThreads = 0;
+    this.#noteEnding(piscina.destroy());
   }
 
-  #awaitLoad(thread: PoolThread, batch: ModuleBatch, version: string): void {
-    batch.version = version;
-    batch.queue.loadingCount += 1;
-    let left = loadParts;
-    const wait = (): void => {
-      batch.cancelLoadWait = this.#parts.clock.wakeAfter(this.#loadTimeoutMs / loadParts, () => {
-        left -= 1;
-        if (left > 0) return wait();
-        thread.isLoadOverdue = true;
-        this.#threads.retire(thread, undefined);
+  #noteEnding(ending: Promise<unknown>): void {
+    this.#endings.set(ending, this.#parts.clock.monotonicMs() + closeMsMax);
+    void ending.then(() => this.#endings.delete(ending));
+  }
+
+  #watch(task: Task): void {
+    const { clock, loadTimeoutMs = loadTimeoutMsDefault } = this.#parts;
+    this.#tasks.set(task.batch.id, task);
+    task.port.on("message", (message: ThreadMessage) => this.#received(message, task)).unref();
+    const wait = (partsLeft: number): void => {
+      task.cancelLoadWait = clock.wakeAfter(loadTimeoutMs / loadParts, () => {
+        if (partsLeft > 1) return wait(partsLeft - 1);
+        this.#drain(task);
+        if (task.state === "sent") this.#terminate(task, new Error(`it did not answer within ${loadTimeoutMs} ms`));
+        if (task.state !== "loading") return;
+        const hint = "Its top level must end: check for an await that never settles, or an endless loop";
+        const error = unusable(`Loading ${pathOf(task.batch.url)} took longer than ${loadTimeoutMs} ms`, hint);
+        task.lastAnswer ??= notLoaded(task.batch, error);
+        this.#terminate(task, error);
       });
     };
-    wait();
+    wait(loadParts);
   }
 
-  #loaded(thread: PoolThread, batch: ModuleBatch | undefined): void {
-    if (batch === undefined) return;
-    const { queue, version } = batch;
-    batch.loadingOver();
-    thread.versions.set(queue.url, version);
-    thread.loaded.add(queue.key);
-    queue.quarantine.loaded();
-    queue.isProven = true;
-    this.#pumpSoon();
+  #forget(task: Task): void {
+    // Messages use another channel than the answer, and may arrive after it.
+    this.#drain(task);
+    task.port.close();
+    task.cancelLoadWait?.();
+    this.#tasks.delete(task.batch.id);
   }
 
-  /** The batch's module cannot be used: ends its attempts and those in the queue. */
-  #notUsable(batch: ModuleBatch, error: KronError): void {
-    batch.loadingOver();
-    for (const job of batch.takeBackAll()) job.end({ kind: "failed", error });
-    this.#quarantine(batch.queue, error);
+  /** Ends the thread of a task by force. Another thread may replace it at once. */
+  #terminate(task: Task, error: unknown): void {
+    if (task.termination !== undefined) return;
+    const before = task.piscina.threads;
+    task.signal.emit("abort");
+    const thread = before.find((one) => !task.piscina.threads.includes(one));
+    const exited = new Promise((resolve) => (thread === undefined ? resolve(undefined) : thread.once("exit", resolve)));
+    task.termination = { error, exited };
+    this.#noteEnding(exited);
   }
 
-  #quarantine(queue: ModuleQueue, error: KronError): void {
-    const nowMs = this.#parts.clock.monotonicMs();
-    queue.isProven = false;
-    queue.quarantine.failed(error, nowMs, queue.version(nowMs));
-    const waitMs = Math.round(queue.quarantine.waitMs(nowMs));
-    this.#parts.logger.warn({ module: queue.path, waitMs, reason: error.message }, "A module cannot be used");
-    this.#endWaiting(queue, { kind: "failed", error });
+  /** The answer for a task whose thread has ended, or was told to. */
+  async #answerOfEnded(task: Task, error: unknown): Promise<Answer> {
+    const { batch, termination } = task;
+    task.cancelLoadWait?.();
+    if (termination !== undefined && task.lastAnswer === undefined)
+      await within(this.#parts.clock, termination.exited, endMsMax);
+    this.#drain(task);
+    if (task.lastAnswer !== undefined) return task.lastAnswer;
+    if (termination !== undefined || task.state !== "loading") return threadLost(batch, termination?.error ?? error);
+    return notLoaded(batch, unusable(`Loading ${pathOf(batch.url)} ended its thread: ${toLoggedError(error)[1]}`));
   }
 
-  #endWaiting(queue: ModuleQueue, end: AttemptEnd): void {
-    for (const job of queue.take(Number.POSITIVE_INFINITY)) job.end(end);
-  }
-
-  #putBack(queue: ModuleQueue, jobs: readonly ModuleJob[]): void {
-    if (jobs.length === 0) return;
-    queue.addFirst(jobs);
-    this.#queues.waiting.add(queue);
-  }
-
-  #patrolLater(): void {
-    if (this.#cancelPatrol !== undefined || this.#isClosed) return;
-    for (const batch of this.#threads.batches()) {
-      if (!batch.hasWaiting) continue;
-      this.#cancelPatrol = this.#parts.clock.wakeAfter(patrolMs, () => this.#patrol(), false);
-      return;
+  #drain(task: Task): void {
+    for (let next = receiveMessageOnPort(task.port); next !== undefined; next = receiveMessageOnPort(task.port)) {
+      this.#received(next.message as ThreadMessage, task);
     }
   }
 
-  /** Takes back attempts that wait behind a long one, or in a thread that is slow to begin while another is free. */
-  #patrol(): void {
-    this.#cancelPatrol = undefined;
-    for (const batch of this.#threads.batches()) {
-      if (batch.hasMoved()) continue;
-      const isUnderWay = batch.current !== undefined;
-      const isElsewhereFree = batch.queue.isProven && this.#threads.idleCount > 0;
-      if (!isUnderWay && !isElsewhereFree) continue;
-      if (isUnderWay) batch.queue.batchSize.noteSlow(this.#parts.clock.monotonicMs() - batch.shippedAtMs);
-      this.#putBack(batch.queue, batch.takeBackAll());
-    }
-    this.#pump();
-  }
-
-  /** Passes on the output of an attempt, and output and errors that belong to none. */
-  #report(thread: PoolThread, message: ThreadMessage): void {
-    const { logger, output } = this.#parts;
-    switch (message[0]) {
-      case FromThread.LINE: {
-        const [, serial, index, level, text, fields, atMs] = message;
-        const order = batchOf(thread, serial)?.jobs[index]?.order;
-        if (order !== undefined) output.line(order, level, text, fields, atMs);
-        return;
-      }
-      case FromThread.PROGRESS: {
-        const [, serial, index, fraction, note, atMs] = message;
-        const order = batchOf(thread, serial)?.jobs[index]?.order;
-        if (order !== undefined) output.progress(order, fraction, note, atMs);
-        return;
-      }
-      case FromThread.OUTSIDE:
-        logger.info({ runId: message[1] ?? undefined, output: message[2] }, "Output of a thread outside of attempts");
-        return;
-      case FromThread.TROUBLE: {
-        const runId = message[1] ?? undefined;
-        logger.warn(
-          { runId, error: fromLoggedError(message[2]) },
-          "An attempt caused an error after its end, so its thread was replaced",
-        );
-        thread.isRetiring = true;
-        if (thread.isIdle) this.#threads.retire(thread, undefined);
-        return;
-      }
-      default:
+  #received(message: ThreadMessage, task: Task | undefined): void {
+    if (message.kind === "output") this.#listener(message.output, () => Atomics.sub(message.unread, 0, 1));
+    else if (message.kind === "trouble") this.#listener(message);
+    else if (task === undefined) return;
+    else if (message.kind === "loading") task.state = "loading";
+    else if (message.kind === "step") {
+      task.state = "executing";
+      task.cancelLoadWait?.();
+      this.#listener(message);
+    } else {
+      task.lastAnswer = message.answer;
+      if (!message.isExiting) this.#terminate(task, undefined);
     }
   }
 }
 
-function batchOf(thread: PoolThread, serial: number): ModuleBatch | undefined {
-  return thread.batches.find((batch) => batch.serial === serial);
+function notLoaded({ id }: Batch, error: KronError): Answer {
+  return { kind: "answer", id, ends: [], unusable: toLoggedError(error) };
 }
 
-function endOf(thread: PoolThread, job: ModuleJob, error: unknown): AttemptEnd {
-  if (thread.culprit === job) return { kind: "failed", error, ending: "thread-terminated" };
-  return { kind: "lost", error: threadLost(error, thread.exitCode) };
-}
-
-/** The error for a module that cannot be used. The hint is also in the message, as the history keeps no hints. */
-function unusable(message: string, hint: string | undefined, cause?: unknown): KronError {
-  return new KronError("KRON_MODULE_UNUSABLE", hint === undefined ? message : `${message} (${hint})`, { cause, hint });
-}
-
-/** Its file is not there. */
-function missing(path: string, baseDir: string): KronError {
-  const hint = `Relative paths begin at ${baseDir}; if the application has moved, start it in its folder, or set baseDir to that`;
-  return unusable(`Expected a module at ${path}, there is no such file`, hint);
-}
-
-/** It was not loaded in time. */
-function loadTimeout(path: string, timeoutMs: number): KronError {
-  return unusable(
-    `Loading ${path} took longer than ${timeoutMs} ms`,
-    "Its top level must end: check for an await that never settles, or an endless loop",
-  );
-}
-
-/** Its thread ended while it was being loaded. */
-function diedLoading(path: string, error: unknown, exitCode: number | undefined): KronError {
-  const why = exitCode === undefined ? toLoggedError(error)[1] : `it called process.exit(${exitCode})`;
-  return unusable(`Loading ${path} ended its thread: ${why}`, undefined, error);
-}
-
-/** The thread ended while it executed an attempt. */
-function threadLost(error: unknown, exitCode: number | undefined): KronError {
-  const { code } = (error ?? {}) as { readonly code?: unknown };
-  if (code === "ERR_WORKER_OUT_OF_MEMORY") {
-    return new KronError("KRON_RUNNER_LOST", "The thread ran out of memory: ERR_WORKER_OUT_OF_MEMORY", {
-      hint: "Raise maxHeap, or keep less in memory at a time",
-      cause: error,
-    });
-  }
-  if (exitCode !== undefined) {
-    return new KronError("KRON_RUNNER_LOST", `The attempt called process.exit(${exitCode}), which ended its thread`, {
-      hint: "Return from the function instead, or throw an error",
-    });
-  }
-  const why = error === undefined ? "for no known reason" : toLoggedError(error)[1];
-  return new KronError("KRON_RUNNER_LOST", `The thread ended during the attempt: ${why}`, { cause: error });
-}
-
-const queuesKeptMax = 1_000;
-
-/** Finds or makes the queue of a target. */
-class ModuleQueues {
-  /** Queues with waiting attempts, in the order of their turns. */
-  readonly waiting = new Set<ModuleQueue>();
-  readonly #baseDir: string;
-  readonly #clock: Clock;
-  readonly #byKey = new Map<string, ModuleQueue>();
-  readonly #byTarget = new WeakMap<ModuleTarget, ModuleQueue>();
-
-  constructor(baseDir: string, clock: Clock) {
-    this.#baseDir = baseDir;
-    this.#clock = clock;
-  }
-
-  of(target: ModuleTarget): ModuleQueue {
-    const known = this.#byTarget.get(target);
-    if (known !== undefined) return known;
-    const { path, export: exportName, isolate, maxHeapMb, maxRunsPerThread } = target;
-    const key = JSON.stringify([path, exportName, isolate, maxHeapMb, maxRunsPerThread]);
-    if (this.#byKey.size >= queuesKeptMax) this.#drop();
-    const queue = this.#byKey.get(key) ?? new ModuleQueue(target, this.#baseDir);
-    this.#byKey.set(key, queue);
-    this.#byTarget.set(target, queue);
-    return queue;
-  }
-
-  /** The queues that have waiting attempts at the time of the call. */
-  *inTurn(): Iterable<ModuleQueue> {
-    for (const queue of [...this.waiting]) {
-      if (queue.waitingCount > 0) yield queue;
-      else this.waiting.delete(queue);
-    }
-  }
-
-  /** Moves the queue behind the others, after its turn. */
-  hadTurn(queue: ModuleQueue): void {
-    this.waiting.delete(queue);
-    if (queue.waitingCount > 0) this.waiting.add(queue);
-  }
-
-  /** Drops unused queues, with their measurements. */
-  #drop(): void {
-    const nowMs = this.#clock.monotonicMs();
-    for (const [key, queue] of this.#byKey) {
-      if (queue.waitingCount === 0 && queue.batchCount === 0 && queue.quarantine.waitMs(nowMs) === 0) {
-        this.#byKey.delete(key);
-      }
-    }
-  }
+function threadLost({ id }: Batch, error: unknown): Answer {
+  const [, why, , code] = toLoggedError(error);
+  const message =
+    code === "ERR_WORKER_OUT_OF_MEMORY"
+      ? `The thread ran out of memory: ${code} (Raise maxHeap, or keep less in memory at a time)`
+      : `The thread ended during the attempt: ${why}`;
+  return { kind: "answer", id, ends: [], lost: toLoggedError(new KronError("KRON_RUNNER_LOST", message)) };
 }

@@ -1,221 +1,140 @@
 /**
- * Messages between the runtime and a thread that executes modules.
+ * What a `ModuleRunner` and a pool of threads send each other. The pool is in the same process or in a host; the messages are the same.
  *
- * The runtime sends attempts of one module to one thread in batches. A batch is one piscina task; the thread executes
- * its attempts one after another. Everything else goes over a message port and a shared array of cells:
- *
- * ```
- * runtime → thread   task   { kind: "open", port, cells, beganAtMs }            once, before anything else
- *                    task   { kind: "batch", serial, url, exportName, orders }  orders: `fieldCount` values each
- *                    port   [ToThread.ABORT, serial, index, error]         asks the current attempt to stop
- *
- * thread → runtime   task   a `BatchReport`                   the batch is over
- *                    port   [FromThread.LOADED, serial]             the module is loaded, attempts begin
- *                    port   [FromThread.UNUSABLE, serial, error]    it cannot be, none has begun
- *                    port   [FromThread.TURN, serial, upTo, ends]   attempts below `upTo` have ended as their cells say;
- *                                                                   ends: index, `End`, value, index, `End`, value …
- *                    port   [FromThread.LINE, serial, index, level, message, fields, atMs]
- *                    port   [FromThread.PROGRESS, serial, index, fraction, note, atMs]
- *                    port   [FromThread.OUTSIDE, runId or null, text]          output while no attempt is under way
- *                    port   [FromThread.TROUBLE, runId or null, error]         an error of an attempt that had ended
- *                    port   [FromThread.EXITING, code]                         process.exit() was called
- * ```
- *
- * A cell holds the state of an attempt. The thread claims an attempt before it begins it, and the runtime takes back
- * unclaimed ones. Both use compare-exchange on `Cell.WAITING`. So when a thread ends, only the attempt that it had
- * begun is lost. Before it claims an attempt, the thread writes the time to a second array, on
- * the clock that all threads share.
+ * A batch is a list of orders of one module. One thread executes them one after another, and answers with the list of their ends.
  */
 
-import type { MessagePort } from "node:worker_threads";
-import { idempotencyKeyOf } from "../core/idempotency-key.ts";
+import { KronError } from "../core/errors.ts";
 import type { LoggedError } from "../core/record.ts";
-import type { OutputFile } from "../ports.ts";
-import type { ContextOrder } from "./callback-context.ts";
+import type { LogLevel } from "./callback-context.ts";
 
-/** How far an attempt is, as its cell says. */
-export const Cell = {
-  /** Not begun. The side that changes this first owns the attempt. */
-  WAITING: 0,
-  /** Begun by the thread. */
-  CLAIMED: 1,
-  /** Succeeded without a result. */
-  DONE: 2,
-  /** Ended; a message says how. */
-  REPORTED: 3,
-  /** Taken back by the runtime. */
-  TAKEN: 4,
-} as const;
-
-/** How an attempt ended, if not simply as `Cell.DONE`. */
-export const End = { RESULT: 1, NOTE: 2, FAILED: 3 } as const;
-
-/** Kinds of messages from the runtime to a thread. */
-export const ToThread = { ABORT: 1 } as const;
-
-/** Kinds of messages from a thread to the runtime. */
-export const FromThread = {
-  LOADED: 1,
-  UNUSABLE: 2,
-  TURN: 3,
-  LINE: 4,
-  PROGRESS: 5,
-  OUTSIDE: 6,
-  TROUBLE: 7,
-  EXITING: 8,
-} as const;
-
-/** The most attempts in one batch. */
-export const batchMax = 256;
-/** Batches that a thread may have at a time: the current one and the next. */
-export const batchesPerThread = 2;
-/**
- * The cell that counts unread messages with lines, progress and output. Above `unreadMax`, further ones are dropped and
- * counted.
- */
-export const unreadCell = 0;
-/** Maximum number of unread messages. */
-export const unreadMax = 10_000;
-const firstCell = 8;
-/** Cells of one thread. */
-export const cellCount = firstCell + batchMax * batchesPerThread;
-/** Values per order in a batch. */
-export const fieldCount = 13;
-
-/** The first task of a thread. */
-export interface OpenTask {
-  readonly kind: "open";
-  readonly port: MessagePort;
-  readonly cells: Int32Array;
-  /** When attempts were claimed, in monotonic milliseconds, at the same indexes as their cells. */
-  readonly beganAtMs: Float64Array;
+/** Executes batches. It answers each `Batch` with exactly one `Answer`, and never during `send`. */
+export interface BatchPool {
+  /** Whether it takes batches. */
+  readonly isReady: boolean;
+  send(request: PoolRequest): void;
+  /** Ends all threads. Resolves when they have ended, or soon if one cannot be ended. */
+  close(): Promise<void>;
 }
 
-/** Attempts of one module, to be executed in order. */
-export interface BatchTask {
+/** A message to a pool. `terminate` ends the thread of a batch by force. */
+export type PoolRequest = Batch | Abort | { readonly kind: "terminate"; readonly id: number };
+
+/** A message of a pool. */
+export type PoolMessage = Step | Answer | Output | Trouble;
+
+/** What a host sends: the messages of its pool, and its resident memory. Its first report says that it is ready. */
+export interface HostReport {
+  readonly messages: readonly PoolMessage[];
+  readonly rssBytes: number;
+}
+
+/** Attempts of one module. */
+export interface Batch {
   readonly kind: "batch";
-  /** Counts the batches of a thread from 0. */
-  readonly serial: number;
+  readonly id: number;
   readonly url: string;
   readonly exportName: string;
-  readonly orders: readonly unknown[];
+  /** Changes with the file. A thread that has loaded another version executes nothing, and is replaced. */
+  readonly version: string;
+  readonly maxHeapMb: number;
+  /** Attempts after which the thread is replaced. */
+  readonly runsMax: number;
+  /** Whether the thread sends a `Step` before each attempt, and not only before the first. */
+  readonly isStepwise: boolean;
+  readonly orders: readonly BatchOrder[];
 }
 
-/** The report of a thread on a batch that has ended. */
-export interface BatchReport {
-  readonly executed: number;
-  /** How long its attempts took in total. */
-  readonly tookMs: number;
-  /** Whether the thread can continue. If not, the runtime takes back the rest of the batch. */
-  readonly isSound: boolean;
+/** An order and the file for its output. A list is copied faster than an object. */
+export type BatchOrder = readonly [
+  timerId: string,
+  runId: string,
+  attempt: number,
+  maxAttempts: number,
+  isManual: boolean,
+  scheduledAtMs: number,
+  dueAtMs: number,
+  startedAtMs: number,
+  missedCount: number,
+  fencingToken: number,
+  payload: unknown,
+  outputPath: string | undefined,
+  outputBytesMax: number,
+];
+
+/** Asks the attempt at `index` of a batch to stop, or not to begin. */
+export interface Abort {
+  readonly kind: "abort";
+  readonly id: number;
+  readonly index: number | "all";
+  readonly reason: LoggedError;
 }
 
-/** Index of the first cell of a batch. */
-export function cellsOf(serial: number): number {
-  return firstCell + (serial % batchesPerThread) * batchMax;
+/** The next attempts of a batch have ended, and the one after them has begun at `atMs` on the monotonic clock of the machine. */
+export interface Step {
+  readonly kind: "step";
+  readonly id: number;
+  readonly ends: readonly BatchEnd[];
+  readonly atMs: number;
+  /** Whether that attempt takes long. The thread then begins no further one. */
+  readonly isLast: boolean;
 }
 
-/** Appends an order to the orders of a batch. */
-export function packOrder(orders: unknown[], order: ContextOrder, file: OutputFile | undefined): void {
-  orders.push(order.timerId, order.runId, order.attempt, order.maxAttempts, order.isManual, order.scheduledAtMs);
-  orders.push(order.dueAtMs, order.startedAtMs, order.missedCount, order.payload, order.fencingToken);
-  orders.push(file?.path, file?.bytesMax);
+/** A batch is over. Attempts without an end have not begun, unless the thread was lost. */
+export interface Answer {
+  readonly kind: "answer";
+  readonly id: number;
+  /** The ends that no `Step` has reported. */
+  readonly ends: readonly BatchEnd[];
+  /** Mean duration of the attempts; absent if none was executed. */
+  readonly eachMs?: number | undefined;
+  /** Why the module could not be loaded. */
+  readonly unusable?: LoggedError | undefined;
+  /** Why the thread has ended without an answer. */
+  readonly lost?: LoggedError;
 }
 
-/** The order at `index` of a batch, and the file for its output. */
-export class ThreadOrder implements ContextOrder {
-  readonly #orders: readonly unknown[];
-  readonly #at: number;
+/** How an attempt ended. `undefined` is a success without a result. */
+export type BatchEnd =
+  | undefined
+  | { readonly kind: "succeeded"; readonly result: unknown; readonly note?: string }
+  | { readonly kind: "failed" | "lost"; readonly error: LoggedError };
 
-  constructor(orders: readonly unknown[], index: number) {
-    this.#orders = orders;
-    this.#at = index * fieldCount;
-  }
+/** What the attempt at `index` of a batch reports, and text that belongs to no attempt under way. */
+export type Output =
+  | (OfAttempt & {
+      readonly kind: "line";
+      readonly level: LogLevel;
+      readonly text: string;
+      readonly fields?: object | undefined;
+    })
+  | (OfAttempt & { readonly kind: "progress"; readonly fraction: number; readonly note: string | undefined })
+  | { readonly kind: "outside"; readonly runId: string | undefined; readonly text: string };
 
-  get timerId(): string {
-    return this.#field(0) as string;
-  }
-
-  get runId(): string {
-    return this.#field(1) as string;
-  }
-
-  get attempt(): number {
-    return this.#field(2) as number;
-  }
-
-  get maxAttempts(): number {
-    return this.#field(3) as number;
-  }
-
-  get isManual(): boolean {
-    return this.#field(4) as boolean;
-  }
-
-  get scheduledAtMs(): number {
-    return this.#field(5) as number;
-  }
-
-  get dueAtMs(): number {
-    return this.#field(6) as number;
-  }
-
-  get startedAtMs(): number {
-    return this.#field(7) as number;
-  }
-
-  get missedCount(): number {
-    return this.#field(8) as number;
-  }
-
-  get payload(): unknown {
-    return this.#field(9);
-  }
-
-  get fencingToken(): number {
-    return this.#field(10) as number;
-  }
-
-  get idempotencyKey(): string {
-    return idempotencyKeyOf(this);
-  }
-
-  get file(): OutputFile | undefined {
-    const path = this.#field(11) as string | undefined;
-    return path === undefined ? undefined : { path, bytesMax: this.#field(12) as number };
-  }
-
-  /** Reads a value that `packOrder` wrote in the same process, so the types are those of the order. */
-  #field(index: number): unknown {
-    return this.#orders[this.#at + index];
-  }
+interface OfAttempt {
+  readonly id: number;
+  readonly index: number;
+  readonly atMs: number;
 }
 
-/** A message of the thread. */
+/** An attempt caused an error after its end. */
+export interface Trouble {
+  readonly kind: "trouble";
+  readonly runId: string | undefined;
+  readonly error: LoggedError;
+}
+
+/** What a thread sends to its pool, over the port of its batch, or between batches over its `parentPort`. */
 export type ThreadMessage =
-  | readonly [kind: typeof FromThread.LOADED, serial: number]
-  | readonly [kind: typeof FromThread.UNUSABLE, serial: number, error: LoggedError, hint: string | undefined]
-  | readonly [kind: typeof FromThread.TURN, serial: number, upTo: number, ends: readonly unknown[]]
-  | readonly [
-      kind: typeof FromThread.LINE,
-      serial: number,
-      index: number,
-      level: "debug" | "info" | "warn" | "error",
-      message: string,
-      fields: object | undefined,
-      atMs: number,
-    ]
-  | readonly [
-      kind: typeof FromThread.PROGRESS,
-      serial: number,
-      index: number,
-      fraction: number,
-      note: string | undefined,
-      atMs: number,
-    ]
-  | readonly [kind: typeof FromThread.OUTSIDE, runId: string | null, text: string]
-  | readonly [kind: typeof FromThread.TROUBLE, runId: string | null, error: LoggedError]
-  | readonly [kind: typeof FromThread.EXITING, code: number];
+  | Step
+  | Trouble
+  | { readonly kind: "loading" }
+  /** The thread must be replaced. It does not finish its task, as piscina would then give it another. */
+  | { readonly kind: "last"; readonly answer: Answer; readonly isExiting: boolean }
+  /** `unread` counts such messages of the thread. The reader subtracts 1. */
+  | { readonly kind: "output"; readonly output: Output; readonly unread: Int32Array };
 
-/** A message to the thread. */
-export type RuntimeMessage = readonly [kind: typeof ToThread.ABORT, serial: number, index: number, error: LoggedError];
+/** The error for a module that cannot be used. The hint is also in the message, as the history keeps no hints. */
+export function unusable(message: string, hint?: string, cause?: unknown): KronError {
+  return new KronError("KRON_MODULE_UNUSABLE", hint === undefined ? message : `${message} (${hint})`, { cause, hint });
+}

@@ -1,9 +1,8 @@
 /**
- * The thread's side of the module pool; `module-protocol.ts` describes the messages.
+ * A thread of `ModulePool`. piscina calls `run` with one batch at a time.
  *
- * The thread executes one attempt at a time. Async context tells which attempt an uncaught error belongs to, even one
- * from a timer or promise that outlives the attempt. If the attempt's end was not reported yet, the attempt fails;
- * otherwise the error is reported alone. In both cases the thread takes no further attempt.
+ * Async context tells which attempt an uncaught error belongs to, even one from a timer or promise that outlives the attempt. If the
+ * attempt's end was not reported yet, the attempt fails; otherwise the error is reported alone. In both cases the thread is replaced.
  */
 
 import { AsyncLocalStorage } from "node:async_hooks";
@@ -11,15 +10,18 @@ import { spawnSync } from "node:child_process";
 import { createRequire } from "node:module";
 import { join } from "node:path";
 import { pathToFileURL } from "node:url";
-import type { MessagePort } from "node:worker_threads";
-import { assert } from "../core/assert.ts";
+import { type MessagePort, parentPort, receiveMessageOnPort } from "node:worker_threads";
 import { describe, quote } from "../core/describe.ts";
 import { KronError } from "../core/errors.ts";
+import { idempotencyKeyOf } from "../core/idempotency-key.ts";
 import { fromLoggedError, toLoggedError } from "../core/logged-error.ts";
 import { keptResult } from "../core/payload-copy.ts";
-import type { Clock, OutputFile, ToDate } from "../ports.ts";
+import type { LoggedError } from "../core/record.ts";
+import { RunLogWriter } from "../logs/run-log-writer.ts";
+import type { OutputFile } from "../ports.ts";
 import { pathOf } from "../system/file-path.ts";
 import { outsideRequests } from "../system/no-request.ts";
+import { nextTurn, systemClock, toDate } from "../system/system.ts";
 import { isThenable } from "../system/waiting.ts";
 import {
   type Callback,
@@ -30,319 +32,314 @@ import {
   type OutputSink,
 } from "./callback-context.ts";
 import {
-  type BatchReport,
-  type BatchTask,
-  Cell,
-  cellsOf,
-  End,
-  FromThread,
-  fieldCount,
-  type OpenTask,
-  type RuntimeMessage,
+  type Abort,
+  type Answer,
+  type Batch,
+  type BatchEnd,
+  type BatchOrder,
+  type Output,
   type ThreadMessage,
-  ThreadOrder,
-  unreadCell,
-  unreadMax,
+  unusable,
 } from "./module-protocol.ts";
 import { clonableFields } from "./portable.ts";
 
-/** What a thread needs from the system. */
-export interface ThreadParts {
-  readonly clock: Clock;
-  readonly toDate: ToDate;
-  readonly nextTurn: () => Promise<void>;
-  readonly openOutput: OpenOutput;
-}
-
-/** Time slice: after this the thread yields to read messages and report results. */
-const sliceMs = 2;
+/** A batch begins no further attempt after this time. The runner then gives the rest to any thread. */
+const batchMsMax = 20;
 const outsideCharsMax = 4_096;
+/** Output is dropped while this number of messages is unread. They would otherwise fill the runtime's memory. */
+const unreadMax = 10_000;
 
-/** Executes batches in the thread that made it. */
-export class ModuleThread {
-  readonly #parts: ThreadParts;
-  readonly #storage = new AsyncLocalStorage<ThreadAttempt>();
-  readonly #functions = new Map<string, Callback>();
-  #port: MessagePort | undefined;
-  #cells: Int32Array = new Int32Array(0);
-  #beganAtMs: Float64Array = new Float64Array(0);
-  /** Resolves when all batches so far have ended. Then the next one starts. */
-  #tail: Promise<unknown> = Promise.resolve();
-  #current: ThreadAttempt | undefined;
+const clock = systemClock();
+const storage = new AsyncLocalStorage<ThreadAttempt>();
+const functions = new Map<string, Callback>();
+/** The version that was loaded, by URL. Node cannot load a file a second time. */
+const versions = new Map<string, string>();
+const unread = new Int32Array(new SharedArrayBuffer(Int32Array.BYTES_PER_ELEMENT));
+let execution: Execution | undefined;
+let runCount = 0;
+let droppedCount = 0;
+/** False after an uncaught error or a failed load: the state of the thread is then unknown. */
+let isSound = true;
+
+captureOutput(takeOutput);
+process.on("uncaughtException", takeError).on("unhandledRejection", takeError);
+process.on("exit", (code) => execution?.exit(code));
+
+/** Executes a batch. `port` carries its aborts and all that the thread reports before the answer. */
+export function run({ batch, port }: { readonly batch: Batch; readonly port: MessagePort }): Promise<Answer> {
+  execution = new Execution(batch, port);
+  return execution.run();
+}
+
+/** The batch under way. */
+class Execution {
+  readonly port: MessagePort;
+  /** The attempts whose ends were not reported yet. */
+  readonly attempts: ThreadAttempt[] = [];
+  current: ThreadAttempt | undefined;
   /** Rejects the load under way. */
-  #failLoad: ((error: unknown) => void) | undefined;
-  /** Ended attempts of one batch that were not reported yet, and their results. */
-  #ended: ThreadAttempt[] = [];
-  #ends: unknown[] = [];
-  #telling: Promise<void> | undefined;
-  #droppedCount = 0;
-  /** False after an uncaught error: the state of the thread is then unknown. */
-  #isSound = true;
+  failLoad: ((error: unknown) => void) | undefined;
+  readonly #batch: Batch;
+  readonly #aborts = new Map<Abort["index"], LoggedError>();
+  #unusable: LoggedError | undefined;
+  #tookMs = 0;
+  #executedCount = 0;
+  #isCut = false;
 
-  constructor(parts: ThreadParts) {
-    this.#parts = parts;
+  constructor(batch: Batch, port: MessagePort) {
+    this.#batch = batch;
+    this.port = port.on("message", (abort: Abort) => this.#abort(abort));
   }
 
-  /** Executes a task of the runtime. */
-  run(task: OpenTask | BatchTask): Promise<BatchReport | undefined> {
-    if (task.kind === "open") {
-      this.#open(task);
-      return Promise.resolve(undefined);
+  async run(): Promise<Answer> {
+    const call = this.#isThreadFit ? await this.#load() : undefined;
+    if (call !== undefined) await this.#executeAll(call);
+    // The attempts may still cause errors in this turn.
+    await nextTurn();
+    const answer = this.#finish();
+    if (this.#isThreadFit) return answer;
+    this.port.postMessage({ kind: "last", answer, isExiting: false } satisfies ThreadMessage);
+    return new Promise(() => undefined);
+  }
+
+  /** Answers although `process.exit()` was called. */
+  exit(code: number): void {
+    const call = `process.exit(${code})`;
+    if (this.current !== undefined) {
+      const error = new KronError("KRON_RUNNER_LOST", `The attempt called ${call}, which ended its thread`);
+      this.current.end ??= { kind: "lost", error: toLoggedError(error) };
+      this.current = undefined;
+    } else if (this.failLoad !== undefined) {
+      this.#unusable = toLoggedError(
+        unusable(`Loading ${pathOf(this.#batch.url)} ended its thread: it called ${call}`),
+      );
     }
-    const report = this.#tail.then(() => this.#execute(task));
-    this.#tail = report.catch(() => undefined);
-    return report;
+    this.port.postMessage({ kind: "last", answer: this.#finish(), isExiting: true } satisfies ThreadMessage);
   }
 
-  #open({ port, cells, beganAtMs }: OpenTask): void {
-    this.#port = port;
-    this.#cells = cells;
-    this.#beganAtMs = beganAtMs;
-    port.on("message", (message: RuntimeMessage) => this.#abort(message));
-    captureOutput((bytes) => this.#output(bytes));
-    process.on("uncaughtException", (error) => this.#trouble(error));
-    process.on("unhandledRejection", (reason) => this.#trouble(reason));
-    process.on("exit", (code) => {
-      this.#tellEnds();
-      this.#say([FromThread.EXITING, code]);
-    });
+  get #isThreadFit(): boolean {
+    const { url, version, runsMax } = this.#batch;
+    return isSound && runCount < runsMax && (versions.get(url) ?? version) === version;
   }
 
-  async #execute(task: BatchTask): Promise<BatchReport> {
-    const { clock } = this.#parts;
-    const call = this.#isSound ? await this.#load(task) : undefined;
-    const startedMs = clock.monotonicMs();
-    const executed = call === undefined ? 0 : await this.#executeAll(task, call);
-    const tookMs = clock.monotonicMs() - startedMs;
-    await this.#telling;
-    return { executed, tookMs, isSound: this.#isSound };
-  }
-
-  async #executeAll(task: BatchTask, call: Callback): Promise<number> {
-    const { clock, toDate } = this.#parts;
-    const cells = this.#cells;
-    const first = cellsOf(task.serial);
-    const count = task.orders.length / fieldCount;
-    let executed = 0;
-    let pauseAtMs = clock.monotonicMs() + sliceMs;
-    for (let index = 0; index < count && this.#isSound; index++) {
-      // Written before the claim, so that a reader who sees the claim also sees the time.
-      this.#beganAtMs[first + index] = clock.monotonicMs();
-      if (Atomics.compareExchange(cells, first + index, Cell.WAITING, Cell.CLAIMED) !== Cell.WAITING) continue;
-      executed += 1;
-      const attempt = new ThreadAttempt(task, index, clock, toDate, this.#sayIfRead);
-      this.#current = attempt;
-      try {
-        const result = outsideRequests(() => this.#storage.run(attempt, call, forCallback(attempt.context)));
-        this.#succeed(attempt, isThenable(result) ? await result : result);
-      } catch (error) {
-        this.#fail(attempt, error);
-      }
-      if (clock.monotonicMs() >= pauseAtMs) {
-        await this.#telling;
-        pauseAtMs = clock.monotonicMs() + sliceMs;
-      }
-    }
-    return executed;
-  }
-
-  /** The function to call, or undefined after an error was reported to the runtime. */
-  async #load({ serial, url, exportName }: BatchTask): Promise<Callback | undefined> {
+  /** The function to call, or undefined if the module cannot be used. */
+  async #load(): Promise<Callback | undefined> {
+    const { url, exportName, version } = this.#batch;
     const key = `${url}\n${exportName}`;
-    const known = this.#functions.get(key);
-    if (known !== undefined) return known;
+    if (functions.has(key)) return functions.get(key);
+    say({ kind: "loading" });
+    const failed = new Promise<never>((_, reject) => {
+      this.failLoad = (cause) => reject(unusable(`Cannot load ${pathOf(url)}`, undefined, cause));
+    });
     try {
-      const failed = new Promise<never>((_, reject) => {
-        this.#failLoad = reject;
-      });
-      const call = await Promise.race([loadExport(url, exportName), failed]);
-      this.#functions.set(key, call);
-      this.#say([FromThread.LOADED, serial]);
-      return call;
+      functions.set(key, await Promise.race([loadExport(url, exportName), failed]));
+      versions.set(url, version);
     } catch (error) {
-      const { hint } = error as { readonly hint?: string };
-      this.#say([FromThread.UNUSABLE, serial, toLoggedError(error), hint]);
-      return undefined;
-    } finally {
-      this.#failLoad = undefined;
+      this.#unusable = toLoggedError(error);
+      isSound = false;
     }
+    this.failLoad = undefined;
+    return functions.get(key);
   }
 
-  #succeed(attempt: ThreadAttempt, result: unknown): void {
-    const kept = keptResult(result);
-    if (kept === undefined) {
-      this.#end(attempt, Cell.DONE);
-      return;
+  async #executeAll(call: Callback): Promise<void> {
+    const { id, orders, isStepwise } = this.#batch;
+    const cancelCut = orders.length > 1 ? clock.wakeAfter(batchMsMax, () => this.#cut()) : undefined;
+    for (const [index, order] of orders.entries()) {
+      if (isStepwise && index > 0) await nextTurn();
+      if (!this.#isThreadFit || this.#isCut || this.#tookMs > batchMsMax) break;
+      const attempt = new ThreadAttempt(id, index, order);
+      const reason = this.#abortOf(index);
+      this.attempts.push(attempt);
+      if (reason !== undefined) {
+        attempt.end = { kind: "failed", error: reason };
+        continue;
+      }
+      this.current = attempt;
+      if (isStepwise || this.#executedCount === 0) this.#step(attempt);
+      runCount += 1;
+      this.#executedCount += 1;
+      try {
+        const result = outsideRequests(() => storage.run(attempt, call, forCallback(attempt.context)));
+        attempt.end = succeeded(isThenable(result) ? await result : result);
+      } catch (error) {
+        attempt.end = { kind: "failed", error: toLoggedError(error) };
+      }
+      this.current = undefined;
+      this.#tookMs += clock.monotonicMs() - attempt.beganAtMs;
     }
-    if ("note" in kept) this.#ends.push(attempt.index, End.NOTE, kept.note);
-    else this.#ends.push(attempt.index, End.RESULT, kept.value);
-    this.#end(attempt, Cell.REPORTED);
+    cancelCut?.();
   }
 
-  #fail(attempt: ThreadAttempt, error: unknown): void {
-    this.#ends.push(attempt.index, End.FAILED, toLoggedError(error));
-    this.#end(attempt, Cell.REPORTED);
+  /** The batch takes long. If an attempt waits for something, the others do not wait for it. */
+  #cut(): void {
+    this.#isCut = true;
+    if (this.current !== undefined) this.#step(this.current);
   }
 
-  #end(attempt: ThreadAttempt, cell: number): void {
-    this.#current = undefined;
-    Atomics.store(this.#cells, cellsOf(attempt.serial) + attempt.index, cell);
-    this.#ended.push(attempt);
-    // Reported in the next turn, as the attempt may still cause errors in this one.
-    this.#telling ??= this.#parts.nextTurn().then(() => this.#tellEnds());
+  #step({ id, beganAtMs }: ThreadAttempt): void {
+    say({ kind: "step", id, ends: this.#takeEnds(), atMs: beganAtMs, isLast: this.#isCut });
   }
 
-  #tellEnds(): void {
-    this.#telling = undefined;
-    const last = this.#ended.at(-1);
-    if (last === undefined) return;
-    for (const attempt of this.#ended) attempt.reported();
-    this.#say([FromThread.TURN, last.serial, last.index + 1, this.#ends]);
-    this.#ended = [];
-    this.#ends = [];
+  /** Reads the port directly, as its listener is not called between attempts that never wait. */
+  #abortOf(index: number): LoggedError | undefined {
+    for (let next = receiveMessageOnPort(this.port); next !== undefined; next = receiveMessageOnPort(this.port)) {
+      this.#abort(next.message as Abort);
+    }
+    return this.#aborts.get(index) ?? this.#aborts.get("all");
   }
 
-  /** Handles an uncaught error. */
-  #trouble(error: unknown): void {
-    // An error without a context most likely comes from the attempt that ran last.
-    const owner = this.#storage.getStore() ?? this.#current ?? this.#ended.at(-1);
-    if (owner === undefined && this.#failLoad !== undefined) {
-      this.#failLoad(error);
-      return;
-    }
-    this.#isSound = false;
-    if (owner !== undefined && owner === this.#current) {
-      this.#fail(owner, error);
-      // The attempt may never return. The `exit` handler reports its end.
-      process.exit(1);
-    }
-    if (owner === undefined || owner.isReported) {
-      this.#say([FromThread.TROUBLE, owner?.runId ?? null, toLoggedError(error)]);
-      return;
-    }
-    Atomics.store(this.#cells, cellsOf(owner.serial) + owner.index, Cell.REPORTED);
-    // Placed before the attempt's result, if it has one: the runtime uses the first end.
-    this.#ends.unshift(owner.index, End.FAILED, toLoggedError(error));
+  #abort({ index, reason }: Abort): void {
+    this.#aborts.set(index, reason);
+    if (index === "all" || index === this.current?.index) this.current?.context.abort(fromLoggedError(reason));
   }
 
-  #abort([, serial, index, error]: RuntimeMessage): void {
-    const attempt = this.#current;
-    if (attempt?.serial === serial && attempt.index === index) attempt.context.abort(fromLoggedError(error));
+  #takeEnds(): BatchEnd[] {
+    const count = this.attempts.length - (this.current === undefined ? 0 : 1);
+    return this.attempts.splice(0, count).map((attempt) => attempt.report());
   }
 
-  /**
-   * Output belongs to the attempt in whose context it is written, otherwise to the current attempt, otherwise to none.
-   */
-  #output(bytes: Uint8Array): void {
-    const owner = this.#storage.getStore() ?? this.#current;
-    if (owner?.hasFile === true && !owner.isReported) {
-      owner.write(bytes, this.#parts.openOutput);
-      return;
-    }
-    const text = Buffer.from(bytes.buffer, bytes.byteOffset, Math.min(bytes.length, outsideCharsMax)).toString("utf8");
-    this.#sayIfRead([FromThread.OUTSIDE, owner?.runId ?? null, text]);
-  }
-
-  /** Sends a message that may be dropped: unread ones would otherwise fill the runtime's memory. */
-  readonly #sayIfRead = (message: ThreadMessage): void => {
-    if (Atomics.load(this.#cells, unreadCell) >= unreadMax) {
-      this.#droppedCount += 1;
-      return;
-    }
-    Atomics.add(this.#cells, unreadCell, 1);
-    if (this.#droppedCount > 0) {
-      Atomics.add(this.#cells, unreadCell, 1);
-      this.#say([FromThread.OUTSIDE, null, `${this.#droppedCount} lines were dropped, as they came too fast`]);
-      this.#droppedCount = 0;
-    }
-    this.#say(message);
-  };
-
-  #say(message: ThreadMessage): void {
-    assert(this.#port !== undefined, "a thread is opened first");
-    this.#port.postMessage(message);
+  #finish(): Answer {
+    execution = undefined;
+    const eachMs = this.#executedCount === 0 ? undefined : this.#tookMs / this.#executedCount;
+    return { kind: "answer", id: this.#batch.id, ends: this.#takeEnds(), eachMs, unusable: this.#unusable };
   }
 }
 
-/** Sends a message to the runtime. It is dropped when too many are unread. */
-type Say = (message: ThreadMessage) => void;
-
-/** An attempt after its claim; `index` is its position in the batch. */
+/** The attempt at `index` of the batch `id`. */
 class ThreadAttempt implements OutputSink {
-  readonly serial: number;
+  readonly id: number;
   readonly index: number;
   readonly context: CallbackContext;
-  readonly toDate: ToDate;
+  readonly toDate = toDate;
+  readonly beganAtMs = clock.monotonicMs();
+  end: BatchEnd;
   /** Whether its end was reported, and can no longer change. */
   isReported = false;
-  readonly #order: ThreadOrder;
-  readonly #say: Say;
-  #output: RunOutput | undefined;
+  readonly #file: OutputFile | undefined;
+  #writer: RunLogWriter | undefined;
 
-  constructor(task: BatchTask, index: number, clock: Clock, toDate: ToDate, say: Say) {
-    const order = new ThreadOrder(task.orders, index);
-    this.serial = task.serial;
+  constructor(id: number, index: number, given: BatchOrder) {
+    const [
+      timerId,
+      runId,
+      attempt,
+      maxAttempts,
+      isManual,
+      scheduledAtMs,
+      dueAtMs,
+      startedAtMs,
+      missedCount,
+      fencingToken,
+      payload,
+      path,
+      bytesMax,
+    ] = given;
+    const order: ContextOrder = {
+      timerId,
+      runId,
+      attempt,
+      maxAttempts,
+      isManual,
+      scheduledAtMs,
+      dueAtMs,
+      startedAtMs,
+      missedCount,
+      fencingToken,
+      payload,
+      get idempotencyKey() {
+        return idempotencyKeyOf(this);
+      },
+    };
+    this.id = id;
     this.index = index;
-    this.toDate = toDate;
     this.context = new CallbackContext(order, clock, this);
-    this.#order = order;
-    this.#say = say;
+    this.#file = path === undefined ? undefined : { path, bytesMax };
   }
 
   /** See `OutputSink`. */
-  line(_: ContextOrder, level: LogLevel, message: string, fields: object | undefined, atMs: number): void {
-    const text = String(message);
-    const more = fields === undefined ? undefined : clonableFields(fields);
-    if (this.isReported) this.#say([FromThread.OUTSIDE, this.runId, text]);
-    else this.#say([FromThread.LINE, this.serial, this.index, level, text, more, atMs]);
+  line({ runId }: ContextOrder, level: LogLevel, message: string, given: object | undefined, atMs: number): void {
+    const [text, fields] = [String(message), given === undefined ? undefined : clonableFields(given)];
+    if (this.isReported) sayIfRead({ kind: "outside", runId, text });
+    else sayIfRead({ kind: "line", id: this.id, index: this.index, level, text, fields, atMs });
   }
 
   /** See `OutputSink`. */
-  progress(_: ContextOrder, fraction: number, note: string | undefined, atMs: number): void {
-    if (this.isReported) return;
-    const text = note === undefined ? undefined : String(note);
-    this.#say([FromThread.PROGRESS, this.serial, this.index, fraction, text, atMs]);
+  progress(_: ContextOrder, fraction: number, given: string | undefined, atMs: number): void {
+    const note = given === undefined ? undefined : String(given);
+    if (!this.isReported) sayIfRead({ kind: "progress", id: this.id, index: this.index, fraction, note, atMs });
   }
 
-  /** Whether its output goes to a file. */
-  get hasFile(): boolean {
-    return this.#order.file !== undefined;
+  /** Writes to the run's file at once, so that output just before a crash is kept. False if it has no file, or no longer. */
+  write(bytes: Uint8Array): boolean {
+    if (this.#file === undefined || this.isReported) return false;
+    const { attempt, startedAtMs, log } = this.context;
+    const onTrouble = (error: Error): void =>
+      log.warn("Output of the run could not be written", { error: error.message });
+    this.#writer ??= new RunLogWriter(this.#file, { attempt, startedAtMs, onTrouble });
+    this.#writer.write(bytes);
+    return true;
   }
 
-  get runId(): string {
-    return this.#order.runId;
-  }
-
-  /** Writes to the run's file. If that fails, a line in the run's log says so. */
-  write(bytes: Uint8Array, open: OpenOutput): void {
-    const { file } = this.#order;
-    if (file === undefined) return;
-    this.#output ??= open(file, this.context, (error) => {
-      this.context.log.warn("Output of the run could not be written", { error: error.message });
-    });
-    this.#output.write(bytes);
-  }
-
-  /** Notes that its end was reported: it writes nothing more. */
-  reported(): void {
+  /** Its final end. It writes nothing more. */
+  report(): BatchEnd {
     this.isReported = true;
-    this.#output?.close();
+    this.#writer?.close();
+    return this.end;
   }
 }
 
-/** Receives the output of one attempt. Nothing here throws. */
-interface RunOutput {
-  /** Writes synchronously, so that output just before an exit or a crash is kept. */
-  write(bytes: Uint8Array): void;
-  close(): void;
+function succeeded(result: unknown): BatchEnd {
+  const kept = keptResult(result);
+  if (kept === undefined) return undefined;
+  return "note" in kept
+    ? { kind: "succeeded", result: undefined, note: kept.note }
+    : { kind: "succeeded", result: kept.value };
 }
 
-/** Opens the file of a run for one of its attempts. `onTrouble` is called when output cannot be written. */
-type OpenOutput = (
-  file: OutputFile,
-  attempt: { readonly attempt: number; readonly startedAtMs: number },
-  onTrouble: (error: Error) => void,
-) => RunOutput;
+/** Handles an uncaught error. */
+function takeError(thrown: unknown): void {
+  // An error without a context most likely comes from the attempt that ran last.
+  const owner = storage.getStore() ?? execution?.attempts.at(-1);
+  if (owner === undefined && execution?.failLoad !== undefined) {
+    execution.failLoad(thrown);
+    return;
+  }
+  isSound = false;
+  const error = toLoggedError(thrown);
+  if (owner === undefined || owner.isReported) say({ kind: "trouble", runId: owner?.context.runId, error });
+  else owner.end = { kind: "failed", error };
+  // The current attempt may never return. The handler of `exit` reports its end.
+  if (execution === undefined || (owner !== undefined && owner === execution.current)) process.exit(1);
+}
+
+/** Output belongs to the attempt in whose context it is written, otherwise to the current attempt, otherwise to none. */
+function takeOutput(bytes: Uint8Array): void {
+  const owner = storage.getStore() ?? execution?.current;
+  if (owner?.write(bytes) === true) return;
+  const text = Buffer.from(bytes.buffer, bytes.byteOffset, Math.min(bytes.length, outsideCharsMax)).toString("utf8");
+  sayIfRead({ kind: "outside", runId: owner?.context.runId, text });
+}
+
+function sayIfRead(output: Output): void {
+  if (Atomics.load(unread, 0) >= unreadMax) {
+    droppedCount += 1;
+    return;
+  }
+  Atomics.add(unread, 0, 1);
+  say({ kind: "output", output, unread });
+  if (droppedCount === 0) return;
+  const text = `${droppedCount} lines were dropped, as they came too fast`;
+  droppedCount = 0;
+  Atomics.add(unread, 0, 1);
+  say({ kind: "output", output: { kind: "outside", runId: undefined, text }, unread });
+}
+
+/** Modules may use `parentPort` too, so Kron's messages are marked there. */
+function say(message: ThreadMessage): void {
+  if (execution === undefined) parentPort?.postMessage({ kronMessage: message });
+  else execution.port.postMessage(message);
+}
 
 type Finish = (error?: Error | null) => void;
 
@@ -374,23 +371,26 @@ const checkMsMax = 8_000;
 
 /** The function that the module at `url` exports as `exportName`. Rejects with `KRON_MODULE_UNUSABLE`. */
 async function loadExport(url: string, exportName: string): Promise<Callback> {
+  const path = pathOf(url);
   let namespace: Readonly<Record<string, unknown>>;
   try {
-    if (/\.[cm]?tsx?$/.test(pathOf(url))) await useTsx();
+    if (/\.[cm]?tsx?$/.test(path)) await useTsx();
     namespace = (await import(url)) as Readonly<Record<string, unknown>>;
-  } catch (error) {
-    throw unusable(url, error);
+  } catch (cause) {
+    throw unusable(
+      toLoggedError(new Error(`Cannot load ${path}${lineOf(cause, path)}`, { cause }))[1],
+      hintFor(cause, path),
+    );
   }
   const found = exportOf(namespace, exportName);
   if (typeof found === "function") return found as Callback;
   const names = Object.keys(namespace).map((name) => quote(name));
-  const message = `Expected ${pathOf(url)} to export a function as ${quote(exportName)}, got ${describe(found)}`;
-  throw new KronError("KRON_MODULE_UNUSABLE", message, {
-    hint:
-      names.length === 0
-        ? "Write `export default async function (context) { … }`"
-        : `It exports ${names.slice(0, 10).join(", ")}; name one with the option export`,
-  });
+  throw unusable(
+    `Expected ${path} to export a function as ${quote(exportName)}, got ${describe(found)}`,
+    names.length === 0
+      ? "Write `export default async function (context) { … }`"
+      : `It exports ${names.slice(0, 10).join(", ")}; name one with the option export`,
+  );
 }
 
 interface TsxManifest {
@@ -421,13 +421,6 @@ async function installTsx(execArgv: readonly string[]): Promise<void> {
   ((await import(api.href)) as { readonly register: () => unknown }).register();
 }
 
-/** The `KRON_MODULE_UNUSABLE` for an error while loading the module at `url`. */
-function unusable(url: string, cause: unknown): KronError {
-  const path = pathOf(url);
-  const hint = hintFor(cause, path);
-  return new KronError("KRON_MODULE_UNUSABLE", `Cannot load ${path}${placeOf(cause, path)}`, { cause, hint });
-}
-
 /** CommonJS modules have all their exports under `default`. Compiled ones have a `default` of their own there. */
 function exportOf(namespace: Readonly<Record<string, unknown>>, exportName: string): unknown {
   const direct = Object.hasOwn(namespace, exportName) ? namespace[exportName] : undefined;
@@ -439,10 +432,10 @@ function exportOf(namespace: Readonly<Record<string, unknown>>, exportName: stri
 }
 
 /**
- * The position of a syntax error, as the error itself does not have it: `node --check` prints it. Empty when the fault
+ * The line of a syntax error, as the error itself does not have it: `node --check` prints it. Empty when the fault
  * is in another file that the module imports.
  */
-function placeOf(cause: unknown, path: string): string {
+function lineOf(cause: unknown, path: string): string {
   if (!(cause instanceof SyntaxError) || !/\.[cm]?js$/.test(path)) return "";
   const { stderr } = spawnSync(process.execPath, ["--check", path], { encoding: "utf8", timeout: checkMsMax });
   const [first = ""] = String(stderr).split("\n", 1);

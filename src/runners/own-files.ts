@@ -9,11 +9,11 @@ export function threadEntry(): string {
 }
 
 /**
- * Returns a function for the path of `pool-host-main.ts`, built. That throws `KRON_MODULE_UNUSABLE` when a bundler did not include the
+ * Returns a function for the path of `module-host-main.ts`, built. That throws `KRON_MODULE_UNUSABLE` when a bundler did not include the
  * file. While a deployment has deleted it, the path is the first one: the host then fails at its start, and is started again.
  */
 export function findHostEntry(): () => string {
-  const name = "./pool-host-main.js";
+  const name = "./module-host-main.js";
   const first = ownFile(name, () => import.meta.url);
   return () => pathOf(name, first);
 }

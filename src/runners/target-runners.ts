@@ -2,17 +2,52 @@
 
 import { assert } from "../core/assert.ts";
 import { isKronError } from "../core/errors.ts";
-import type { AttemptEnd, AttemptHandle, AttemptOrder, Clock, TargetRunner } from "../ports.ts";
+import type { LogSettings } from "../core/options/log-options.ts";
+import type { RunLogs } from "../logs/run-logs.ts";
+import type {
+  AttemptEnd,
+  AttemptHandle,
+  AttemptOrder,
+  Clock,
+  Logger,
+  OutputFiles,
+  Random,
+  TargetRunner,
+} from "../ports.ts";
+import type { Reaper } from "../supervisor/reaper.ts";
 import { lazily } from "../system/own-file.ts";
 import { systemClock } from "../system/system.ts";
+import type { OutputSink } from "./callback-context.ts";
+import type { ModuleHosts } from "./module-hosts.ts";
+import type { RunnerParts } from "./module-runner.ts";
 import { threadEntry } from "./own-files.ts";
 import type { TargetRunners } from "./runner-set.ts";
-import type { TargetParts, TargetTools } from "./target-tools.ts";
 import { WaitingAttempt } from "./waiting-attempt.ts";
 
 const commandCode = lazily(() => import("./command.ts"));
 const httpCode = lazily(() => import("./http.ts"));
-const hostsCode = lazily(() => import("./pool-hosts.ts"));
+const hostsCode = lazily(() => import("./module-hosts.ts"));
+const runLogsCode = lazily(() => import("../logs/run-logs.ts"));
+const reaperCode = lazily(() => import("../supervisor/reaper.ts"));
+
+/** What the target runners need. */
+export interface TargetParts {
+  readonly dataDir: string;
+  /** The directory that relative paths in targets start from. */
+  readonly baseDir: string;
+  readonly logs: LogSettings;
+  readonly clock: Clock;
+  /** As in `RunLogsParts`. */
+  readonly settledMs: () => number;
+  readonly random: Random;
+  readonly logger: Logger;
+  /** Receives lines and progress of modules. */
+  readonly output: OutputSink;
+  /** Maximum number of threads for modules, in this process and in each host. */
+  readonly threads: number;
+  /** Whether all modules run in host processes, whatever their definitions ask for. */
+  readonly hostModules: boolean;
+}
 
 /** The runners of a runtime. */
 export function makeTargetRunners(parts: TargetParts, tools: TargetTools): TargetRunners {
@@ -39,39 +74,82 @@ async function loadRequests(): Promise<TargetRunner> {
   return new HttpRunner({ environment: () => process.env });
 }
 
-async function loadThreads(parts: TargetParts, tools: TargetTools): Promise<TargetRunner> {
-  const { ModulePool } = await import("./module-pool.ts");
-  const { baseDir, logger, output, threads } = parts;
-  const files = await tools.output();
-  return new ModulePool({
-    baseDir,
-    logger,
-    output,
-    threads,
-    threadEntry: threadEntry(),
-    // Threads run in real time, even if timers follow a virtual clock.
-    clock: systemClock(),
-    outputOf: ({ timerId, runId }) => files.fileOf(timerId, runId),
+async function loadThreads(given: TargetParts, tools: TargetTools): Promise<TargetRunner> {
+  const [{ ModulePool }, { ModuleRunner }] = await Promise.all([
+    import("./module-pool.ts"),
+    import("./module-runner.ts"),
+  ]);
+  const parts = await moduleParts(given, tools);
+  const pool = new ModulePool({ ...parts, threadEntry: threadEntry() }, (message, read) => {
+    read?.();
+    runner.receive(message);
   });
+  const runner = new ModuleRunner(parts, pool);
+  return runner;
 }
 
-async function loadHosts(parts: TargetParts, tools: TargetTools): Promise<TargetRunner> {
-  const { PoolHosts } = await hostsCode();
-  const { dataDir, baseDir, logger, random, output, threads } = parts;
-  const [files, reaper] = await Promise.all([tools.output(), tools.reaper()]);
-  const hosts = new PoolHosts({
-    dataDir,
-    baseDir,
-    logger,
-    random,
-    output,
-    threads,
-    reaper,
-    clock: systemClock(),
-    outputOf: ({ timerId, runId }) => files.fileOf(timerId, runId),
-  });
-  await tools.acceptHosts(hosts);
-  return hosts;
+async function loadHosts(given: TargetParts, tools: TargetTools): Promise<TargetRunner> {
+  const { ModuleHosts } = await hostsCode();
+  const [parts, reaper] = await Promise.all([moduleParts(given, tools), tools.reaper()]);
+  tools.hosts = new ModuleHosts({ ...parts, reaper });
+  return tools.hosts;
+}
+
+async function moduleParts(
+  { baseDir, logger, output, threads }: TargetParts,
+  tools: TargetTools,
+): Promise<RunnerParts> {
+  const files = await tools.output();
+  const outputOf = ({ timerId, runId }: AttemptOrder) => files.fileOf(timerId, runId);
+  return { baseDir, logger, output, threads, outputOf, clock: systemClock() };
+}
+
+/** Shared parts of the target runners. Each is created with the first runner that needs it. */
+export class TargetTools {
+  /** Set when a module first needs a host. */
+  hosts: ModuleHosts | undefined;
+  readonly #parts: TargetParts;
+  #logs: Promise<RunLogs> | undefined;
+  #reaper: Promise<Reaper> | undefined;
+
+  constructor(parts: TargetParts) {
+    this.#parts = parts;
+  }
+
+  /** The files for output of attempts. */
+  output(): Promise<OutputFiles> {
+    this.#logs ??= this.#makeLogs();
+    return this.#logs;
+  }
+
+  /** Ends child processes when this process is killed. */
+  reaper(): Promise<Reaper> {
+    this.#reaper ??= this.#makeReaper();
+    return this.#reaper;
+  }
+
+  /** Closes the tools that were created. */
+  async close(): Promise<void> {
+    // A tool that could not be created has nothing to close.
+    const [logs, reaper] = await Promise.all([
+      this.#logs?.catch(() => undefined),
+      this.#reaper?.catch(() => undefined),
+    ]);
+    logs?.close();
+    reaper?.close();
+  }
+
+  async #makeLogs(): Promise<RunLogs> {
+    const { RunLogs } = await runLogsCode();
+    const { dataDir, logs, clock, settledMs, logger } = this.#parts;
+    return new RunLogs({ dataDir, limits: logs, clock, settledMs, logger });
+  }
+
+  async #makeReaper(): Promise<Reaper> {
+    const { Reaper } = await reaperCode();
+    const { clock, random, logger } = this.#parts;
+    return new Reaper({ clock, random, logger });
+  }
 }
 
 /** How a runtime executes its modules. */

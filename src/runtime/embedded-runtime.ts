@@ -85,7 +85,6 @@ export class EmbeddedRuntime extends EngineCalls implements Runtime {
       isResumable: store !== undefined,
     });
     if (!settings.ipc && store === undefined) {
-      embedded.hostListener.served(false);
       return new EmbeddedRuntime(embedded, undefined, events);
     }
     const onProcesses = (names: readonly string[]): void => noteAttached(dataDir, names);
@@ -243,7 +242,6 @@ async function listen(
       `Commands cannot connect to this process: ${error.message}`,
     );
     runtime.events.emit("warning", error);
-    runtime.hostListener.served(false);
     return undefined;
   }
 }

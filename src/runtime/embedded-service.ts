@@ -53,8 +53,7 @@ export function embeddedService(embedded: Embedded, owner: EmbeddedOwner): Requi
     },
     apps: owner.apps ?? (() => appService?.apps() ?? []),
     taskHolders: () => [{ pid: process.pid, tasks: embedded.tasks }, ...(appService?.taskHolders() ?? [])],
-    hosts: () => embedded.hostListener.hosts(),
-    hostListener: embedded.hostListener,
+    hosts: () => embedded.hosts?.views() ?? [],
     cluster: () => embedded.cluster,
     attaching: {
       runners: embedded.apps,

@@ -23,10 +23,9 @@ import { AppRunners } from "../runners/app-runners.ts";
 import { CallbackRunner } from "../runners/callback.ts";
 import type { Callback, OutputSink } from "../runners/callback-context.ts";
 import type { CallbackExecutor } from "../runners/callback-executor.ts";
-import { HostListener } from "../runners/host-listener.ts";
+import type { ModuleHosts } from "../runners/module-hosts.ts";
 import { RunnerSet } from "../runners/runner-set.ts";
-import { makeTargetRunners } from "../runners/target-runners.ts";
-import { TargetTools } from "../runners/target-tools.ts";
+import { makeTargetRunners, TargetTools } from "../runners/target-runners.ts";
 import { HistoryReader } from "../snapshot/history-reader.ts";
 import type { CheckpointKeeper } from "../snapshot/keeper.ts";
 import type { SnapshotNotice } from "../snapshot/notice.ts";
@@ -76,7 +75,6 @@ interface Opened extends OpenedDirectory<RuntimeJournal> {
   readonly engine: Engine;
   readonly callbacks: CallbackRunner;
   readonly apps: AppRunners;
-  readonly hostListener: HostListener;
   readonly runners: RunnerSet;
   readonly tools: TargetTools;
 }
@@ -177,9 +175,9 @@ export class Embedded {
     return this.#opened.apps;
   }
 
-  /** Accepts processes that execute modules, if the socket is served. */
-  get hostListener(): HostListener {
-    return this.#opened.hostListener;
+  /** The processes that execute modules; undefined until a module has needed one. */
+  get hosts(): ModuleHosts | undefined {
+    return this.#opened.tools.hosts;
   }
 
   /** Ends child processes when this process is killed. */
@@ -421,7 +419,7 @@ function makeEngine(
   dataDir: string,
   state: State,
   parts: EmbeddedParts,
-): Pick<Opened, "engine" | "callbacks" | "apps" | "hostListener" | "runners" | "tools"> {
+): Pick<Opened, "engine" | "callbacks" | "apps" | "runners" | "tools"> {
   const { settings, events, recurrences, output } = parts;
   const { clock, logger, concurrency, orphanGraceMs, keepAlive } = settings;
   const { timers } = state;
@@ -444,9 +442,8 @@ function makeEngine(
     onLost: (slots) => engine.noteRunnerGone(slots),
     onTasks: () => engine.noteTasks(),
   });
-  const hostListener = new HostListener();
   const settledMs = (): number => state.lived.settledMs(state.atMs, clock.nowMs());
-  const targetParts = { ...settings, dataDir, output, hostListener, settledMs };
+  const targetParts = { ...settings, dataDir, output, settledMs };
   const tools = new TargetTools(targetParts);
   const runners = new RunnerSet(apps, makeTargetRunners(targetParts, tools), targetOf, () => tools.close());
   const engine: Engine = new Engine({
@@ -462,7 +459,7 @@ function makeEngine(
     keepAlive,
     claimants: parts.claimants,
   });
-  return { engine, callbacks, apps, hostListener, runners, tools };
+  return { engine, callbacks, apps, runners, tools };
 }
 
 /** The message for each notice, whose members are logged with it. */

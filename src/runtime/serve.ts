@@ -21,22 +21,17 @@ export async function serveRuntime(
   random: Random,
   more: readonly (readonly [name: string, method: IpcMethod])[] = [],
 ): Promise<IpcServer> {
-  const { uuid, mode, realClock, hostListener } = runtime;
+  const { uuid, mode, realClock } = runtime;
   const methods = lazyMethods(runtime, logger);
   const cluster = runtime.cluster();
   const server = await IpcServer.listen(runtime.dataDir, {
-    methods: new Map([
-      ...(cluster === undefined ? methods : byLeader(cluster, methods)),
-      ...hostListener.methods(),
-      ...more,
-    ]),
+    methods: new Map([...(cluster === undefined ? methods : byLeader(cluster, methods)), ...more]),
     identity: { uuid, mode, version: packageVersion() },
     clock: realClock,
     random,
     logger,
     keepAlive: false,
   });
-  hostListener.served(true);
   return server;
 }
 

@@ -217,7 +217,7 @@ export class Supervisor {
     onPhase?.("reloading");
     try {
       await this.#instances.reload(mayRestart);
-      this.#embedded.hostListener.renew();
+      this.#embedded.hosts?.renew();
     } finally {
       // Ready with the new app, or with the old one.
       if (this.#phase === "running") onPhase?.("ready");
@@ -355,7 +355,7 @@ export class Supervisor {
     ];
     return [
       renew("supervisor.reload", () => this.reload()),
-      renew("supervisor.restart", () => this.#instances.restart().then(() => this.#embedded.hostListener.renew())),
+      renew("supervisor.restart", () => this.#instances.restart().then(() => this.#embedded.hosts?.renew())),
     ];
   }
 }

@@ -1,5 +1,5 @@
 import * as assert from "uvu/assert";
-import { hostArguments } from "../../src/runners/host-process.ts";
+import { hostArguments } from "../../src/runners/module-hosts.ts";
 import { suite } from "../support/suite.ts";
 
 const test = suite("runners/host-arguments");

@@ -2,14 +2,10 @@ import { join, relative } from "node:path";
 import { pathToFileURL } from "node:url";
 import * as assert from "uvu/assert";
 import type { ModuleTarget } from "../../src/core/target.ts";
-import { ModuleBatch } from "../../src/runners/module-batch.ts";
-import { ModuleJob } from "../../src/runners/module-job.ts";
-import { packOrder } from "../../src/runners/module-protocol.ts";
-import { ModuleQueue } from "../../src/runners/module-queue.ts";
-import { PoolThread } from "../../src/runners/pool-thread.ts";
+import { ModuleFile } from "../../src/runners/module-file.ts";
 import { systemClock } from "../../src/system/system.ts";
 import { suite } from "../support/suite.ts";
-import { begin, ModuleFiles, show, threadEntry, timeout } from "./module-rig.ts";
+import { begin, ModuleFiles, show, timeout } from "./module-rig.ts";
 
 const test = suite("runners/module-pool");
 const files = new ModuleFiles();
@@ -98,7 +94,7 @@ test("a thrown or rejected value arrives with name, message, stack and code, als
   assert.is(await run("getters.mjs"), "failed Error: The thrown value could not be read");
   assert.is(await run("circle.mjs"), "failed Error: round (cause: round)");
   assert.is(await run("odd.mjs"), "failed Error: The thrown value could not be read");
-  assert.is(pool.threadCount, 1, "none of this ends a thread");
+  assert.is(pool.threadCount(), 1, "none of this ends a thread");
 });
 
 test("a result that cannot be kept is said to be none, and the attempt has succeeded", async () => {
@@ -162,8 +158,8 @@ test("a module in a deleted release folder is read from the current release", ()
   for (const name of ["41/api/old.mjs", "42/api/jobs/mail.mjs", "42/api/old.mjs"]) files.write(`releases/${name}`, "");
   const releases = join(files.directory, "releases");
   const pathOf = (path: string, baseDir = join(releases, "42", "api")): string => {
-    const queue = new ModuleQueue(files.order(path).target as ModuleTarget, baseDir);
-    return relative(releases, queue.path);
+    const file = new ModuleFile(files.order(path).target as ModuleTarget, baseDir);
+    return relative(releases, file.path);
   };
   const mail = join(releases, "40", "api", "jobs", "mail.mjs");
   assert.is(pathOf(mail), join("42", "api", "jobs", "mail.mjs"));
@@ -174,24 +170,6 @@ test("a module in a deleted release folder is read from the current release", ()
   assert.is(pathOf(join(releases, "40", "api", "none.mjs")), join("40", "api", "none.mjs"));
   assert.is(pathOf(join(releases, "40", "web", "jobs", "mail.mjs")), join("40", "web", "jobs", "mail.mjs"));
   assert.is(pathOf(mail, releases), join("40", "api", "jobs", "mail.mjs"));
-});
-
-test("attempts that are abandoned while all threads are blocked leave nothing behind", () => {
-  const queue = new ModuleQueue(files.order(quick).target as ModuleTarget, files.directory);
-  const owner = { abortJob: () => undefined, terminateJob: () => undefined, executingMsOf: () => undefined };
-  const [kept, ...gone] = Array.from({ length: 10_000 }, () => {
-    const job = new ModuleJob(files.order(quick), queue, owner, () => undefined);
-    queue.add(job);
-    return job;
-  });
-  for (const job of gone) {
-    queue.forget();
-    job.end({ kind: "failed", error: timeout });
-  }
-  const last = new ModuleJob(files.order(quick), queue, owner, () => undefined);
-  queue.add(last);
-  assert.equal([queue.waitingCount, queue.queuedCount], [2, 2]);
-  assert.equal(queue.take(5), [kept, last]);
 });
 
 test("terminate() ends only the thread of an endless loop", async () => {
@@ -215,7 +193,7 @@ test("close() kills running attempts, and ends waiting ones", async () => {
   await files.heard("begun");
   const waiting = begin(pool, files.order(quick));
   await pool.close();
-  assert.match(show(await loop.end), "lost KRON_RUNNER_LOST");
+  assert.match(show(await loop.end), "lost KRON_STOPPED");
   assert.match(show(await waiting.end), "lost KRON_STOPPED");
   assert.match(show(await begin(pool, files.order(quick)).end), "failed KRON_STOPPED");
 });
@@ -279,27 +257,6 @@ test("a thread is replaced after as many runs as it may have, in batches too", a
   assert.is(counts.filter((count) => count === 1).length, 3);
 });
 
-test("runs that are taken back from a thread do not wear it", async () => {
-  const owner = { abortJob: () => undefined, terminateJob: () => undefined, executingMsOf: () => undefined };
-  const queue = new ModuleQueue(files.order(quick).target as ModuleTarget, files.directory);
-  const jobs = Array.from({ length: 4 }, () => new ModuleJob(files.order(quick), queue, owner, () => undefined));
-  let thread: PoolThread | undefined;
-  await new Promise<void>((resolve, reject) => {
-    thread = new PoolThread(threadEntry, 0, systemClock(), {
-      received: () => undefined,
-      over: () => resolve(),
-      died: reject,
-    });
-    const batch = new ModuleBatch(thread.nextSerial, queue, jobs, thread, 0);
-    const orders: unknown[] = [];
-    for (const { order } of jobs) packOrder(orders, order, undefined);
-    thread.ship(batch, orders);
-    for (const job of jobs.slice(1)) assert.ok(batch.takeBack(job));
-  });
-  assert.is(thread?.runCount, 1);
-  await thread?.end(undefined);
-});
-
 test("with thread-per-run each run has a new thread", async () => {
   const pairs = await threadsOf(3, { isolate: "thread-per-run" });
   assert.is(new Set(pairs.map(([id]) => id)).size, 3);
@@ -316,7 +273,36 @@ test("modules with different limits have different threads, and one gives way to
   const second = await idOf(64);
   assert.is.not(first, second);
   assert.is(await idOf(64), second);
-  assert.is(pool.threadCount, 1);
+  assert.is(pool.threadCount(), 1);
+});
+
+test("threads limits the attempts of all heap limits together", async () => {
+  const pool = files.pool();
+  files.said.length = 0;
+  const first = begin(pool, files.order(waits));
+  const second = begin(pool, files.order(quick, { maxHeapMb: 64 }));
+  await files.heard("waiting");
+  assert.equal([pool.threadCount(), second.handle.executingMs?.()], [1, undefined]);
+  first.handle.abort(timeout);
+  assert.is(show(await second.end), "succeeded null");
+});
+
+test("one thread loads a new module, and an attempt that is aborted meanwhile never begins", async () => {
+  files.write(
+    "gated.mjs",
+    `import { existsSync } from "node:fs";
+     console.log("at the gate");
+     while (!existsSync(new URL("gate", import.meta.url)));
+     export default () => "begun";`,
+  );
+  const pool = files.pool({ threads: 2 });
+  const [first, second] = [begin(pool, files.order("gated.mjs")), begin(pool, files.order("gated.mjs"))];
+  await files.heard("at the gate");
+  assert.is(pool.threadCount(), 1);
+  first.handle.abort(timeout);
+  files.write("gate", "");
+  assert.is(show(await first.end), "failed KRON_RUN_TIMEOUT: Took too long");
+  assert.is(show(await second.end), 'succeeded "begun"');
 });
 
 test("attempts that wait for a long one move to another thread", async () => {

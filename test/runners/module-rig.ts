@@ -10,6 +10,7 @@ import type { ModuleTarget } from "../../src/core/target.ts";
 import { markByte } from "../../src/logs/run-log-format.ts";
 import type { AttemptEnd, AttemptHandle, AttemptOrder, TargetRunner } from "../../src/ports.ts";
 import { ModulePool, type PoolParts } from "../../src/runners/module-pool.ts";
+import { ModuleRunner, type RunnerParts } from "../../src/runners/module-runner.ts";
 import { systemClock, toDate } from "../../src/system/system.ts";
 
 /** What is written by `log()`, `progress()` and the pool's logger. */
@@ -22,8 +23,13 @@ export interface Started {
   readonly runId: string;
 }
 
+type RigParts = PoolParts & RunnerParts;
+
+/** A runner with threads in this process. */
+export type RigPool = ModuleRunner & { threadCount(): number };
+
 /** The file that threads begin with. */
-export const threadEntry = fileURLToPath(new URL("../../src/runners/module-thread-main.js", import.meta.url));
+const threadEntry = fileURLToPath(new URL("../../src/runners/module-thread-entry.cjs", import.meta.url));
 
 /** The reason that the dispatcher gives at a timeout. */
 export const timeout = new KronError("KRON_RUN_TIMEOUT", "Took too long");
@@ -33,7 +39,7 @@ export class ModuleFiles {
   readonly directory = mkdtempSync(join(tmpdir(), "kron-module-"));
   readonly said: Said[] = [];
   readonly #listeners = new Set<() => void>();
-  readonly #pools: ModulePool[] = [];
+  readonly #pools: RigPool[] = [];
   #count = 0;
 
   /** Writes a file; returns its name. */
@@ -53,7 +59,7 @@ export class ModuleFiles {
     return lines.filter((line) => line.charCodeAt(0) !== markByte).join("\n");
   }
 
-  parts(options: Partial<PoolParts> = {}): PoolParts {
+  parts(options: Partial<RigParts> = {}): RigParts {
     const log =
       (level: string) =>
       (fields: object, message: string): void =>
@@ -76,8 +82,13 @@ export class ModuleFiles {
     };
   }
 
-  pool(options: Partial<PoolParts> = {}): ModulePool {
-    const pool = new ModulePool(this.parts(options));
+  pool(options: Partial<RigParts> = {}): RigPool {
+    const parts = this.parts(options);
+    const threads = new ModulePool(parts, (message, read) => {
+      read?.();
+      pool.receive(message);
+    });
+    const pool = Object.assign(new ModuleRunner(parts, threads), { threadCount: () => threads.threadCount });
     this.#pools.push(pool);
     return pool;
   }

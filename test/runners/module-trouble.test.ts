@@ -5,11 +5,10 @@ import { join } from "node:path";
 import * as assert from "uvu/assert";
 import { killMsMax } from "../../src/engine/dispatcher.ts";
 import type { AttemptEnd, Clock } from "../../src/ports.ts";
-import type { ModulePool } from "../../src/runners/module-pool.ts";
 import { systemClock } from "../../src/system/system.ts";
 import { until } from "../support/deadline.ts";
 import { suite } from "../support/suite.ts";
-import { begin, ModuleFiles, show, timeout } from "./module-rig.ts";
+import { begin, ModuleFiles, type RigPool, show, timeout } from "./module-rig.ts";
 
 const test = suite("runners/module-trouble");
 const files = new ModuleFiles();
@@ -84,7 +83,11 @@ test("a thread that runs out of memory loses its attempt, and the error names th
   assert.match(end, "lost KRON_RUNNER_LOST: The thread ran out of memory: ERR_WORKER_OUT_OF_MEMORY");
 });
 
-test("of a batch, only the attempt that was under way is lost with its thread", async () => {
+test("a heap in which no thread can start loses its attempts, and the error names that", async () => {
+  assert.match(await runOnce("export default () => 1;", { maxHeapMb: 1 }), "ERR_WORKER_OUT_OF_MEMORY");
+});
+
+test("process.exit() loses only its own attempt of a batch", async () => {
   const pool = files.pool();
   files.write(
     "picky.mjs",
@@ -101,7 +104,7 @@ test("of a batch, only the attempt that was under way is lost with its thread", 
   );
 });
 
-test("of a batch, only the attempt that was under way is ended with its thread", async () => {
+test("of a batch with timeouts, only the attempt that was under way is ended with its thread", async () => {
   const pool = files.pool();
   files.write(
     "stuck.mjs",
@@ -109,7 +112,7 @@ test("of a batch, only the attempt that was under way is ended with its thread",
   );
   await Promise.all(Array.from({ length: 200 }, () => begin(pool, files.order("stuck.mjs")).end));
   const orders = Array.from({ length: 50 }, (_, n) => files.order("stuck.mjs", { payload: n === 20 ? "loop" : n }));
-  const started = orders.map((order) => begin(pool, order));
+  const started = orders.map((order) => begin(pool, { ...order, timeoutMs: 1_000 }));
   await files.heard("looping");
   const loop = started[20];
   loop?.handle.abort(timeout);
@@ -144,7 +147,7 @@ test("a file that cannot be used fails its attempts, and says why", async () => 
 });
 
 /** A pool with a load timeout of 2 s, which continues with each call of `pass` and never by itself. */
-function makePoolWithTime(): { readonly pool: ModulePool; readonly pass: () => void } {
+function makePoolWithTime(): { readonly pool: RigPool; readonly pass: () => void } {
   const clock = systemClock();
   let last = (): void => undefined;
   const wakeAfter: Clock["wakeAfter"] = (ms, wake, keepsAlive) => {
@@ -178,7 +181,8 @@ test("a thread that cannot be ended leaves its owner the time to give the attemp
   waits.length = 0;
   passedMs += 500;
   const closed = pool.close();
-  assert.equal(waits, [1_500], "a shutdown waits for 2 s from when the thread was told to end");
+  // The second wait is for the thread that has replaced it.
+  assert.equal(waits, [1_500, 2_000], "a shutdown waits for 2 s from when a thread was told to end");
   process.kill(Number(readFileSync(asleep, "utf8")));
   assert.is(show(await stuck.end), "failed thread-terminated KRON_RUN_TIMEOUT: Took too long");
   await closed;
@@ -222,9 +226,7 @@ test("a module that cannot be used is left alone, until its file changes", async
   const pool = files.pool({ clock: { ...clock, monotonicMs: () => stoppedMs ?? clock.monotonicMs() } });
   const run = async () => show(await begin(pool, files.order("mended.mjs")).end);
   assert.match(await run(), "failed KRON_MODULE_UNUSABLE");
-  const threads = pool.threadCount;
   for (let n = 0; n < 1_000; n++) assert.match(await run(), "failed KRON_MODULE_UNUSABLE");
-  assert.is(pool.threadCount, threads);
   assert.is(files.said.filter((said) => said.includes("A module cannot be used")).length, 1);
   stoppedMs = undefined;
   files.write("mended.mjs", "export default () => 'mended';");

@@ -1,7 +1,7 @@
 /** When a process that speaks every second is taken for frozen. */
 
 import * as assert from "uvu/assert";
-import { Pulse } from "../../src/runners/host-process.ts";
+import { Pulse } from "../../src/runners/module-hosts.ts";
 import { VirtualClock } from "../../src/testing.ts";
 import { suite } from "../support/suite.ts";
 

@@ -8,7 +8,6 @@ import { EventHub } from "../../src/engine/event-hub.ts";
 import type { IpcCall, IpcMethod, IpcPeer, IpcStream } from "../../src/ipc/methods.ts";
 import { packCopy, unpackValue } from "../../src/journal/codec.ts";
 import { nodeDisk } from "../../src/journal/node-disk.ts";
-import { HostListener } from "../../src/runners/host-listener.ts";
 import { HistoryReader } from "../../src/snapshot/history-reader.ts";
 import { systemClock } from "../../src/system/system.ts";
 import { EngineRig, type RigOptions } from "./engine-rig.ts";
@@ -114,7 +113,6 @@ export class ServiceRig {
       apps: () => [],
       taskHolders: () => [{ pid: 5, tasks: rig.runner.tasks }],
       hosts: () => [],
-      hostListener: new HostListener(),
     };
     this.methods = serviceMethods(this.runtime);
   }

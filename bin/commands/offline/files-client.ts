@@ -11,7 +11,6 @@ import type { IpcClient } from "../../../src/ipc/client.ts";
 import type { IpcMethod, IpcPeer, IpcStream } from "../../../src/ipc/methods.ts";
 import type { OpenedJournal } from "../../../src/journal/journal.ts";
 import { nodeDisk } from "../../../src/journal/node-disk.ts";
-import { HostListener } from "../../../src/runners/host-listener.ts";
 import { idleEngine } from "../../../src/runtime/files-engine.ts";
 import { HistoryReader } from "../../../src/snapshot/history-reader.ts";
 import { systemClock } from "../../../src/system/system.ts";
@@ -112,7 +111,6 @@ function askOffline(context: CommandContext, files: Files, journal?: OpenedJourn
     commands,
     disk: nodeDisk,
     realClock: clock,
-    hostListener: new HostListener(),
     snapshots: { snapshotIndex: 0, compact: () => Promise.reject(notRunning(context)), onWritten: () => silent },
     phase: () => (runtime?.state === "never" ? "new" : "stopped"),
     drainMs: () => 0,

@@ -1,49 +1,40 @@
-/** Modules in processes of their own, over a real socket. */
+/** Modules in processes of their own. */
 
-import { existsSync, mkdirSync } from "node:fs";
+import { existsSync } from "node:fs";
 import { join } from "node:path";
 import * as assert from "uvu/assert";
-import { IpcClient } from "../../src/ipc/client.ts";
-import { IpcServer } from "../../src/ipc/server.ts";
 import type { TargetRunner } from "../../src/ports.ts";
-import { HostListener } from "../../src/runners/host-listener.ts";
-import { PoolHosts } from "../../src/runners/pool-hosts.ts";
+import { type HostParts, ModuleHosts } from "../../src/runners/module-hosts.ts";
 import { Reaper } from "../../src/supervisor/reaper.ts";
 import { systemClock, systemRandom } from "../../src/system/system.ts";
 import { until } from "../support/deadline.ts";
 import { suite } from "../support/suite.ts";
 import { begin, ModuleFiles, show, timeout } from "./module-rig.ts";
 
-const test = suite("runners/pool-hosts");
+const test = suite("runners/module-hosts");
 const files = new ModuleFiles();
 const clock = systemClock();
 const random = systemRandom();
-const dataDir = join(files.directory, "data");
 const opened: { close(): unknown }[] = [];
 
-async function makeHosts(threads = 1, silentMsMax = 30_000): Promise<PoolHosts> {
-  mkdirSync(dataDir, { recursive: true, mode: 0o700 });
-  const { logger, output, baseDir, outputOf } = files.parts();
-  const reaper = new Reaper({ clock, random, logger });
-  const hosts = new PoolHosts({
-    dataDir,
-    baseDir,
-    threads,
-    clock,
-    random,
-    logger,
-    output,
-    outputOf,
-    reaper,
-    silentMsMax,
-  });
-  const identity = { uuid: "u", mode: "embedded", version: "0" };
-  const listener = new HostListener();
-  listener.open(hosts);
-  const methods = new Map(listener.methods());
-  const server = await IpcServer.listen(dataDir, { methods, identity, clock, random, logger, keepAlive: false });
-  opened.push(hosts, server, reaper);
+function makeHosts(options: Partial<HostParts> = {}): ModuleHosts {
+  const parts = files.parts();
+  const reaper = new Reaper({ clock, random, logger: parts.logger });
+  const hosts = new ModuleHosts({ ...parts, reaper, ...options });
+  opened.push(hosts, reaper);
   return hosts;
+}
+
+function pidsOf(hosts: ModuleHosts): number[] {
+  return hosts.views().flatMap((view) => view.pid ?? []);
+}
+
+function isAlive(id: number): boolean {
+  try {
+    return process.kill(id, 0);
+  } catch {
+    return false;
+  }
 }
 
 const fine = files.write("fine.mjs", "export default ({ payload }) => payload ?? 'fine';");
@@ -65,21 +56,21 @@ test.afterEach(async () => {
 test.after(() => files.remove());
 
 test("a module runs in another process, with its context and its output", async () => {
-  const hosts = await makeHosts();
+  const hosts = makeHosts();
   files.write(
     "context.mjs",
     `export default async ({ payload, log, progress, idempotencyKey }) => {
        console.log("printed");
        log.info("said", { n: 1 });
        progress(0.5);
-       return [payload, process.pid, idempotencyKey, process.env.KRON_POOL_HOST ?? null];
+       return [payload, process.pid, idempotencyKey, typeof process.send];
      };`,
   );
   const order = files.order("context.mjs", { isolate: "process", payload: { a: 1 } });
   const { end, runId } = begin(hosts, order);
   const ended = await end;
-  const [host] = hosts.pids();
-  assert.equal(ended, { kind: "succeeded", result: [{ a: 1 }, host, order.idempotencyKey, null] });
+  const [host] = pidsOf(hosts);
+  assert.equal(ended, { kind: "succeeded", result: [{ a: 1 }, host, order.idempotencyKey, "undefined"] });
   assert.is.not(host, process.pid);
   assert.is(files.outputOf(runId), "printed\n");
   assert.equal(
@@ -92,7 +83,7 @@ test("a module runs in another process, with its context and its output", async 
 });
 
 test("modules with isolate process have a process each, others share one", async () => {
-  const hosts = await makeHosts();
+  const hosts = makeHosts();
   files.write("pid-2.mjs", "export default () => process.pid;");
   const [a, b, again] = [await run(hosts, pid), await run(hosts, "pid-2.mjs"), await run(hosts, pid)];
   assert.is.not(a, b);
@@ -106,51 +97,52 @@ test("modules with isolate process have a process each, others share one", async
 });
 
 test("a host that is killed loses its attempts at once, and the next attempt has another host", async () => {
-  const hosts = await makeHosts();
+  const hosts = makeHosts();
   const { end } = begin(hosts, files.order(waits, { isolate: "process" }));
   await files.heard("waiting");
-  const [host] = hosts.pids();
+  const [host] = pidsOf(hosts);
   process.kill(host as number, "SIGKILL");
   assert.match(show(await end), `lost KRON_RUNNER_LOST: The process that executed the attempt`);
   assert.match(await run(hosts, fine), "succeeded");
-  assert.is.not(hosts.pids()[0], host);
+  assert.is.not(pidsOf(hosts)[0], host);
 });
 
 test("a host stays when it gets SIGTERM, as all processes of a service may", async () => {
-  const hosts = await makeHosts();
+  const hosts = makeHosts();
   files.write("signals.mjs", "export default () => process.kill(process.pid, 'SIGTERM');");
   assert.match(await run(hosts, "signals.mjs", { isolate: "thread" }), "succeeded");
-  const [host] = hosts.pids();
+  const [host] = pidsOf(hosts);
   assert.match(await run(hosts, fine, { isolate: "thread" }), "succeeded");
-  assert.equal(hosts.pids(), [host]);
+  assert.equal(pidsOf(hosts), [host]);
 });
 
 test("a host that is killed while it starts, or idle, costs no more than the attempts it was given", async () => {
-  const hosts = await makeHosts();
+  const hosts = makeHosts();
   const { end } = begin(hosts, files.order(fine, { isolate: "process" }));
-  const [starting = 0] = hosts.pids();
+  await until(() => pidsOf(hosts).length > 0, "the host is started");
+  const [starting = 0] = pidsOf(hosts);
   process.kill(starting, "SIGKILL");
   assert.match(show(await end), "lost KRON_RUNNER_LOST: The process for the module ended before it was ready");
   assert.match(await run(hosts, fine), "succeeded");
-  const [idle = 0] = hosts.pids();
+  const [idle = 0] = pidsOf(hosts);
   assert.is.not(idle, starting);
   process.kill(idle, "SIGKILL");
-  await until(() => !hosts.pids().includes(idle), "the host is known to be gone");
+  await until(() => !pidsOf(hosts).includes(idle), "the host is known to be gone");
   assert.match(await run(hosts, fine), "succeeded");
 });
 
 test("a host that is frozen is killed, also when its attempt never began", async () => {
-  const hosts = await makeHosts(1, 3_000);
+  const hosts = makeHosts({ silentMsMax: 3_000 });
   assert.match(await run(hosts, fine), "succeeded");
-  const [host = 0] = hosts.pids();
+  const [host = 0] = pidsOf(hosts);
   process.kill(host, "SIGSTOP");
   assert.match(await run(hosts, fine), `lost KRON_RUNNER_LOST: The process of the attempt did not react (pid ${host})`);
   assert.match(await run(hosts, fine), "succeeded");
-  assert.is.not(hosts.pids()[0], host);
+  assert.is.not(pidsOf(hosts)[0], host);
 });
 
 test("a crash of native code in a module ends only its host", async () => {
-  const hosts = await makeHosts();
+  const hosts = makeHosts();
   files.write(
     "aborts.mjs",
     "export default ({ payload }) => { if (payload === 'die') process.kill(process.pid, 'SIGSEGV'); return 'lived'; };",
@@ -164,10 +156,10 @@ test("a crash of native code in a module ends only its host", async () => {
 });
 
 test("an endless loop is ended with its thread, the host continues", async () => {
-  const hosts = await makeHosts(2);
+  const hosts = makeHosts({ threads: 2 });
   const loop = begin(hosts, files.order(endless, { isolate: "thread" }));
   await files.heard("begun");
-  const [host] = hosts.pids();
+  const [host] = pidsOf(hosts);
   loop.handle.abort(timeout);
   loop.handle.terminate?.();
   assert.is(show(await loop.end), "failed thread-terminated KRON_RUN_TIMEOUT: Took too long");
@@ -175,7 +167,7 @@ test("an endless loop is ended with its thread, the host continues", async () =>
 });
 
 test("a thread that cannot be ended has its host killed, and the end says so", async () => {
-  const hosts = await makeHosts();
+  const hosts = makeHosts();
   const sleeps = "spawnSync('sh', ['-c', 'touch asleep; exec sleep 60'])";
   files.write("sleeps.mjs", `import { spawnSync } from 'node:child_process'; export default () => { ${sleeps}; };`);
   const stuck = begin(hosts, files.order("sleeps.mjs", { isolate: "process" }));
@@ -187,29 +179,28 @@ test("a thread that cannot be ended has its host killed, and the end says so", a
 });
 
 test("unusable modules have the same errors as in a thread", async () => {
-  const hosts = await makeHosts();
+  const hosts = makeHosts();
   assert.match(await run(hosts, "missing.mjs"), "failed KRON_MODULE_UNUSABLE: Expected a module at");
   await files.heard("A module cannot be used");
 });
 
-test("another process is not accepted as a host", async () => {
-  await makeHosts();
-  const client = await IpcClient.connect(dataDir, { clock, name: "host" });
-  for (const params of [{ key: "0".repeat(32) }, { key: 5 }, null, {}]) {
-    const error = await client.link("host.attach", params).then(
-      () => undefined,
-      (reason: unknown) => reason as { code?: string },
-    );
-    assert.is(error?.code, "KRON_UNAUTHORIZED");
-  }
-  await client.close();
+test("hosts that cannot start are tried again at once, then after ever longer waits", async () => {
+  const waits: number[] = [];
+  const wakeAfter: typeof clock.wakeAfter = (ms, wake) => {
+    if (ms > 30_000) return () => undefined;
+    waits.push(ms);
+    return clock.wakeAfter(0, wake);
+  };
+  const hosts = makeHosts({ baseDir: join(files.directory, "none"), clock: { ...clock, wakeAfter } });
+  for (let n = 0; n < 8; n++) assert.match(await run(hosts, fine), /^lost KRON_RUNNER_LOST: .* could not be started/);
+  assert.equal(waits, [0, 0, 1_000, 2_000, 4_000, 8_000, 16_000, 30_000]);
 });
 
 const memoryTitle = "a host whose memory exceeds its limit is replaced, after its attempts";
 if (process.memoryUsage.rss() === 0) test.skip(memoryTitle, "an emulator does not say how much memory a process has");
 else {
   test(memoryTitle, async () => {
-    const hosts = await makeHosts(2);
+    const hosts = makeHosts({ threads: 2 });
     files.write(
       "grows.mjs",
       `import { existsSync } from "node:fs";
@@ -228,19 +219,19 @@ else {
     const waiting = begin(hosts, files.order("grows.mjs", { isolate: "process", maxMemoryBytes, payload: "wait" }));
     await files.heard("growing");
     await run(hosts, "grows.mjs", { maxMemoryBytes, payload: "grow" });
-    await files.heard("memory-high");
-    await files.heard("reloaded");
+    await files.heard("takes too much memory");
     assert.is.not(await run(hosts, "grows.mjs", { maxMemoryBytes }), first);
     files.write("enough", "");
     assert.is(show(await waiting.end), first);
+    await until(() => !isAlive(Number(first.split(" ")[1])), "the old host has ended");
   });
 }
 
 test("close() ends hosts in any state", async () => {
-  const hosts = await makeHosts();
+  const hosts = makeHosts();
   const loop = begin(hosts, files.order(endless, { isolate: "process" }));
   await files.heard("begun");
-  const pids = hosts.pids();
+  const pids = pidsOf(hosts);
   await hosts.close();
   assert.match(show(await loop.end), "lost KRON_STOPPED");
   for (const one of pids) assert.throws(() => process.kill(one, 0), /ESRCH/);

@@ -1,0 +1,72 @@
+import * as assert from "uvu/assert";
+import type { ModuleTarget } from "../../src/core/target.ts";
+import { ModuleFile } from "../../src/runners/module-file.ts";
+import { suite } from "../support/suite.ts";
+import { ModuleFiles } from "./module-rig.ts";
+
+const test = suite("runners/module-file");
+const files = new ModuleFiles();
+const error = new Error("broken");
+
+test.after(() => files.remove());
+
+function makeFile(options: Partial<ModuleTarget> = {}): ModuleFile {
+  return new ModuleFile(files.order(files.write("a.mjs", ""), options).target as ModuleTarget, files.directory);
+}
+
+/** The sizes of ten full batches. */
+function sizesOf(file: ModuleFile, eachMs: number): number[] {
+  return Array.from({ length: 10 }, () => {
+    const size = file.batchSize;
+    file.noteSpeed(size, eachMs);
+    return size;
+  });
+}
+
+test("a new module is sent one attempt at a time, a quick one ever more, up to a limit", () => {
+  assert.equal(sizesOf(makeFile(), 0.01), [1, 2, 4, 8, 16, 32, 64, 128, 256, 256]);
+  assert.is(sizesOf(makeFile({ maxRunsPerThread: 20 }), 0.01).at(-1), 20);
+  assert.is(sizesOf(makeFile({ isolate: "thread-per-run" }), 0.01).at(-1), 1);
+});
+
+test("a batch is to take five milliseconds at most, and shrinks at once", () => {
+  const file = makeFile();
+  assert.is(sizesOf(file, 0.5).at(-1), 10);
+  assert.equal(sizesOf(file, 1).slice(0, 2), [10, 5]);
+  assert.equal(sizesOf(file, 1.01).slice(0, 2), [5, 1]);
+});
+
+test("single quick attempts do not make a large batch", () => {
+  const file = makeFile();
+  for (let n = 0; n < 20; n++) file.noteSpeed(1, 0.01);
+  assert.is(file.batchSize, 2);
+});
+
+test("a module that failed waits a second, twice as long with each failure, and five minutes at most", () => {
+  const file = makeFile();
+  let nowMs = 1_000;
+  const clock = { monotonicMs: () => nowMs };
+  const waits = Array.from({ length: 11 }, () => {
+    assert.is(file.refusal(clock), undefined);
+    const waitMs = file.noteFailure(error, file.version(nowMs), nowMs);
+    nowMs += waitMs - 1;
+    assert.is(file.refusal(clock), error);
+    nowMs += 1;
+    return waitMs / 1_000;
+  });
+  assert.equal(waits, [1, 2, 4, 8, 16, 32, 64, 128, 256, 300, 300]);
+});
+
+test("the wait ends when the file changes or is loaded, and begins again at a second", () => {
+  const file = makeFile();
+  const clock = { monotonicMs: () => 1_000 };
+  for (let n = 0; n < 3; n++) file.noteFailure(error, file.version(0), 0);
+  files.write("a.mjs", "changed");
+  assert.is(file.refusal(clock), undefined);
+  assert.is(file.noteFailure(error, file.version(1_000), 1_000), 1_000);
+  assert.is(file.refusal(clock), error);
+  file.noteLoaded(file.version(1_000));
+  assert.is(file.refusal(clock), undefined);
+});
+
+test.run();
