@@ -105,7 +105,7 @@ test("a run under way is finished, or given up when it takes too long", async ()
   const run = start(at, { KRON_LOG_LEVEL: "debug" });
   await run.said(/RUN_STARTED/);
   run.child.kill("SIGINT");
-  await run.said(/"running":1,"drainMs":30000/);
+  await run.said(/"running":1,"drainMs":10000/);
   writeFileSync(join(at.directory, "go"), "");
   assert.equal(await run.ended(), { exitCode: 0, signal: null });
   assert.match(run.stderr, /RUN_SUCCEEDED/);
