@@ -1,7 +1,6 @@
 /** A command of `kron`: its options, its help with examples, and its function, which is loaded when it is called. */
 
 import { Command, Option } from "commander";
-import { isKronError, KronError } from "../src/core/errors.ts";
 import { didYouMean } from "../src/core/suggest.ts";
 import { type CommandContext, makeContext, namesNoPlace, type SharedOptions } from "./context.ts";
 import { CommandError, ExitCode, type ExitCodeValue } from "./exit-codes.ts";
@@ -134,6 +133,12 @@ export class KronCommand extends Command {
     let context = makeContext(options, this.path.replace(/^kron /, ""));
     const { output, store } = context;
     try {
+      if (context.zoneName !== undefined) {
+        (await import("./commands/zones.ts")).checkZone(
+          context.zoneName,
+          options.tz === undefined ? "KRON_TZ" : "--tz",
+        );
+      }
       if (store === undefined) await (await import("./commands/runtime-presence.ts")).whileWrittenAnew(context.dataDir);
       if (this.#findsService && namesNoPlace(options)) {
         // The shell shows all that a completion prints.
@@ -147,7 +152,7 @@ export class KronCommand extends Command {
     } catch (error) {
       // The output before the error is still useful.
       if (!(error instanceof OutputClosed)) output.flush();
-      throw aboutZone(error, context);
+      throw error;
     } finally {
       output.progress.clear();
     }
@@ -160,11 +165,4 @@ function known({ long }: Option, text: string, words: readonly string[]): string
   if (word !== undefined) return word;
   const message = `Expected ${long} to be one of ${words.join(", ")}, got "${shortened(text, 60)}"`;
   throw new CommandError(ExitCode.USAGE, message, didYouMean(text, words));
-}
-
-/** An error about the zone of `--tz` names the option. All commands accept it, and each reads it itself. */
-function aboutZone(error: unknown, { zoneName }: CommandContext): unknown {
-  if (!isKronError(error, "KRON_ZONE_INVALID") || error.details?.zone !== zoneName) return error;
-  const { code, message, hint, details } = error;
-  return new KronError(code, message.replace("Expected an", "Expected --tz to be an"), { hint, details });
 }

@@ -44,7 +44,7 @@ export interface CommandContext {
   readonly output: Output;
   /** The current time, in epoch milliseconds. Call it after an answer has arrived, which can take seconds. */
   readonly nowMs: () => number;
-  /** The zone of `--tz` or `--utc`; undefined without them. */
+  /** The zone of `--tz`, `--utc` or `KRON_TZ`; undefined without them. */
   readonly zoneName: string | undefined;
   /** Whether to read only files, even if there is a runtime. */
   readonly isOffline: boolean;
@@ -85,7 +85,7 @@ function clockOf({ now }: SharedOptions): () => number {
 }
 
 function zoneNameOf({ tz, utc }: SharedOptions): string | undefined {
-  if (utc !== true) return tz;
+  if (utc !== true) return tz ?? (process.env.KRON_TZ || undefined);
   if (tz === undefined) return "UTC";
   throw new CommandError(ExitCode.USAGE, "--utc and --tz cannot be used together");
 }

@@ -23,7 +23,7 @@ export function makeProgram(): KronCommand {
     .option("--no-color", "use no colours, as NO_COLOR=1 does")
     .option(
       "--tz <zone>",
-      "the time zone for shown times and for cron expressions that you type (default: TZ or that of this machine, and UTC for cron expressions)",
+      "the time zone of shown times, and of days and cron expressions that you type (KRON_TZ; default: that of this machine, and UTC for cron expressions)",
     )
     .option("--utc", "the same as --tz UTC")
     .option("--progress", "report progress even without a terminal")

@@ -16,16 +16,14 @@ export { Client, type ClientOptions } from "./client/client.ts";
 export type { ConnectionOptions, TokenSource } from "./client/connection-options.ts";
 export { Worker, type WorkerOptions } from "./client/worker.ts";
 export { type DeclaredTimerOptions, defineConfig, type KronConfig, type RuntimeOptions } from "./config/config.ts";
-export type { CheckpointOptions, KronOptions } from "./config/kron-options.ts";
+export type { CheckpointOptions, KronOptions, LogOptions } from "./config/kron-options.ts";
 export type { OutboxOptions, StoreOptions } from "./config/store-options.ts";
 export type { HistoryPolicy, MisfirePolicy, OverlapPolicy, ScheduleSpec, TimerDefinition } from "./core/definition.ts";
 export { isKronError, KronError, type KronErrorCode } from "./core/errors.ts";
-export type { HistoryOptions } from "./core/options/history-options.ts";
-export type { HttpOptions } from "./core/options/http-options.ts";
 export type { AttemptOptions, Job, JobOptions, TaskOptions, WorkerTaskOptions } from "./core/options/job-options.ts";
-export type { LogOptions } from "./core/options/log-options.ts";
 export type { SizeInput } from "./core/options/option-reader.ts";
 export type {
+  HistoryOptions,
   InstantInput,
   JitterOptions,
   MisfireOptions,
@@ -34,7 +32,7 @@ export type {
   ScheduleOptions,
   TimerOptions,
 } from "./core/options/options.ts";
-export type { TargetOptions } from "./core/options/target-options.ts";
+export type { HttpOptions, TargetOptions } from "./core/options/target-options.ts";
 export type { AttemptOutcome, Ending, RunOutcome } from "./core/outcome.ts";
 export type { StandardSchema } from "./core/payload-schema.ts";
 export type { RetryPolicy } from "./core/retry.ts";

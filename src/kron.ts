@@ -188,6 +188,7 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
     try {
       const given = takeCallback(options, callback);
       const completed = withZone(given.options, this.#settings.timezone);
+      this.#notes.noteZone(id, completed);
       const isDeclared = this.#phase === "new" || this.#isHeld;
       const read = () => readRegistration(id, completed, this.#recurrences, this.#settings.clock.nowMs(), isDeclared);
       const registration = ofTenant(tenant, readArguments(read));

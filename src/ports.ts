@@ -255,6 +255,15 @@ export interface SnapshotStore {
  */
 export type SkipDamaged = (key: Uint8Array, error: Error) => boolean;
 
+/** How much output of runs is kept: the option `logs` with its defaults. */
+export interface LogSettings {
+  readonly runBytes: number;
+  readonly runs: number;
+  readonly ageMs: number;
+  /** Of all timers together, as the files take up space. */
+  readonly bytes: number;
+}
+
 /** Kron writes a checkpoint when the first of these limits is reached. */
 export interface CheckpointTriggers {
   readonly records: number;

@@ -58,6 +58,31 @@ test("a function is given once: as fn or after the options", async () => {
   assert.is(await named.catch(({ hint }) => hint), "Did you mean fn?");
 });
 
+test("a runtime warns once of a cron without a zone, if this machine is not in UTC", async () => {
+  const warned = async (machine: string, timezone?: string): Promise<string[]> => {
+    const lines: string[] = [];
+    const logger = {
+      debug: silent,
+      info: silent,
+      error: silent,
+      warn: (_: object, line: string) => void lines.push(line),
+    };
+    const kron = make({ logger, timezone });
+    process.env.TZ = machine;
+    try {
+      await kron.schedule("often", { cron: "*/5 * * * *" }, silent);
+      assert.equal(lines, []);
+      for (const id of ["a", "b"]) await kron.schedule(id, { cron: "0 9 * * *" }, silent);
+    } finally {
+      process.env.TZ = "UTC";
+    }
+    return lines;
+  };
+  const [line = "", ...others] = await warned("Europe/Riga");
+  assert.match(line, 'timezone: "Europe/Riga"');
+  assert.equal([others, await warned("Europe/Riga", "UTC"), await warned("UTC")], [[], [], []]);
+});
+
 test("a runtime has a time zone for cron timers that name none", async () => {
   const kron = make({ timezone: "Asia/Kolkata" });
   await kron.schedule("own", { cron: "0 9 * * *" }, silent);

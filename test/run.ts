@@ -52,6 +52,8 @@ async function main(): Promise<number> {
   const jobs = wholeNumber("--jobs", values.jobs);
   const silenceMs = wholeNumber("--silence-ms", values["silence-ms"]);
   const { files, unmatched } = findTestFiles(values.root, positionals, values.all);
+  // In another zone Kron warns of cron expressions without a zone.
+  process.env.TZ = "UTC";
   if (values.all) process.env.TEST_WHOLE = "1";
   const results: FileResult[] = [];
   const queue = [...files];

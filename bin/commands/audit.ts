@@ -13,13 +13,12 @@ import { systemClock } from "../../src/system/system.ts";
 import { answer } from "../answer.ts";
 import { type CommandContext, jsonVersion, type Options } from "../context.ts";
 import { CommandError, ExitCode } from "../exit-codes.ts";
-import { isDay, readMoment } from "../moment.ts";
+import { readMoment } from "../moment.ts";
 import type { Output } from "../output.ts";
 import { readCount } from "../text/numbers.ts";
 import { counted, printable, printableJson, shortened } from "../text/printable.ts";
 import { checkDirectory } from "./offline/directory-checks.ts";
 
-const dayMs = 86_400_000;
 const pollMs = 500;
 
 /** Checks that the log is unchanged, and prints its gaps. Rejects with `KRON_AUDIT_TAMPERED`. */
@@ -60,12 +59,12 @@ export async function auditQuery(
   context: CommandContext,
   { actor, action, since, before, to }: Options<"actor" | "action" | "since" | "before" | "to">,
 ): Promise<void> {
-  const { dataDir, output, nowMs, progress } = context;
+  const { dataDir, output, progress } = context;
   checkDirectory(dataDir);
-  const sinceMs = since === undefined ? Number.NEGATIVE_INFINITY : readMoment(since, "--since", nowMs());
-  let beforeMs = before === undefined ? Number.POSITIVE_INFINITY : readMoment(before, "--before", nowMs());
+  const sinceMs = since === undefined ? Number.NEGATIVE_INFINITY : readMoment(since, "--since", context);
+  let beforeMs = before === undefined ? Number.POSITIVE_INFINITY : readMoment(before, "--before", context);
   // `--to` of Kron for Python includes the instant or day.
-  if (to !== undefined) beforeMs = readMoment(to, "--to", nowMs()) + (isDay(to) ? dayMs : 1);
+  if (to !== undefined) beforeMs = readMoment(to, "--to", context, true);
   progress.begin("reading the audit log", "bytes", auditBytes(nodeDisk, dataDir));
   for (const record of readAudit(nodeDisk, dataDir, { progress })) {
     const isAsked = (actor ?? record.actor) === record.actor && (action ?? record.action) === record.action;

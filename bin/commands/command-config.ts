@@ -1,8 +1,7 @@
 /** Reads the configuration for commands, with their flags, and prints all problems line by line. */
 
-import { ambientOptions } from "../../src/config/config-layers.ts";
 import type { ConfigProblem } from "../../src/config/config-timers.ts";
-import { type Config, type ConfigRequest, readConfig } from "../../src/config/read-config.ts";
+import { ambientOptions, type Config, type ConfigRequest, readConfig } from "../../src/config/read-config.ts";
 import { isKronError } from "../../src/core/errors.ts";
 import { systemClock } from "../../src/system/system.ts";
 import type { CommandContext, Options } from "../context.ts";
@@ -34,7 +33,9 @@ export async function commandConfig({ output }: CommandContext, options: ConfigO
     const { file, problems } = error.details as { file?: string; problems: readonly ConfigProblem[] };
     const [first, ...others] = problems;
     if (others.length === 0 && first?.path === "") throw error;
-    if (others.length === 0 && first !== undefined && isAmbient(first.path)) throw ambientError(first);
+    if (others.length === 0 && first !== undefined && isAmbient(first.path)) {
+      throw new CommandError(ExitCode.USAGE, first.message, first.hint);
+    }
     for (const { path, message, hint } of problems.slice(0, problemsShown)) {
       output.message(`${printable(path)}: ${printable(message)}${hint === undefined ? "" : ` (${printable(hint)})`}`);
     }
@@ -47,10 +48,4 @@ export async function commandConfig({ output }: CommandContext, options: ConfigO
 /** Whether the error is in a flag or a variable, not in a file. */
 function isAmbient(path: string): boolean {
   return ambientOptions.some(({ flag, variable }) => path === flag || path === variable);
-}
-
-function ambientError({ path, message, hint }: ConfigProblem): CommandError {
-  // `Expected drain to be …`, or `Expected an IANA time zone`.
-  const named = message.replace(/^Expected (?:\S+ to be )?/, `Expected ${path} to be `);
-  return new CommandError(ExitCode.USAGE, named, hint);
 }

@@ -32,7 +32,7 @@ const window = 4_096;
 export async function events(context: CommandContext, options: EventsOptions): Promise<ExitCodeValue> {
   const { output } = context;
   checkDirectory(context.dataDir);
-  const past = pastOf(options, context.nowMs());
+  const past = pastOf(options, context);
   const filter = { types: typesOf(options.type), timerId: options.timer };
   const zone = displayZone(context);
   const show: Show = (event) => {
@@ -49,14 +49,14 @@ export async function events(context: CommandContext, options: EventsOptions): P
 }
 
 /** Without options, the last twenty. */
-function pastOf({ limit, since, after, to }: EventsOptions, nowMs: number): Past {
+function pastOf({ limit, since, after, to }: EventsOptions, context: CommandContext): Past {
   const index = (text: string | undefined, option: string, fallback: number): number =>
     text === undefined ? fallback : readCount(text, option, 0, 0, Number.MAX_SAFE_INTEGER);
   const isAll = limit === undefined && (since !== undefined || after !== undefined);
   return {
     after: { index: index(after, "--after", 0), shown: Number.POSITIVE_INFINITY },
     untilIndex: index(to, "--to", Number.POSITIVE_INFINITY),
-    sinceMs: since === undefined ? Number.NEGATIVE_INFINITY : readMoment(since, "--since", nowMs),
+    sinceMs: since === undefined ? Number.NEGATIVE_INFINITY : readMoment(since, "--since", context),
     count: isAll ? undefined : readCount(limit, "--limit", 20, 1, 100_000),
   };
 }

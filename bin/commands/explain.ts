@@ -14,7 +14,7 @@ import { type CommandContext, jsonVersion, type Options } from "../context.ts";
 import { readCount } from "../text/numbers.ts";
 import { printable } from "../text/printable.ts";
 import { type DisplayZone, fullTime, localTime, localTimeJson } from "../text/times.ts";
-import { labelledZone } from "./zones.ts";
+import { labelledZone, noteUtc } from "./zones.ts";
 
 /** `timer` is the id that decides the value of `H`. */
 type ExplainOptions = Options<"limit" | "timer"> & { readonly dst?: DstPolicy; readonly dayMatch?: DayMatch };
@@ -34,6 +34,7 @@ export async function explain(context: CommandContext, expression: string, optio
   const explained = explainWithPlace(context, expression, () => work(expression, zone, zones, asked, count, context));
   if (context.output.options.isJson) printJson(context, explained);
   else print(context, explained);
+  noteUtc(context, expression);
 }
 
 interface Asked {
@@ -145,7 +146,7 @@ function printJson({ output }: CommandContext, explained: Explained): void {
     version: jsonVersion,
     command: "explain",
     expression,
-    zone: zone.name,
+    timezone: zone.name,
     dst,
     dayMatch,
     description,

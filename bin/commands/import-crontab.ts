@@ -9,6 +9,7 @@ import { readConfigTimers } from "../../src/config/config-timers.ts";
 import { isKronError } from "../../src/core/errors.ts";
 import type { Recurrences } from "../../src/engine/recurrences.ts";
 import { readRegistration } from "../../src/engine/registration.ts";
+import { localZoneName } from "../../src/system/zone-source.ts";
 import { answer } from "../answer.ts";
 import type { CommandContext, Options } from "../context.ts";
 import { type CrontabDifference, crontabDifferences } from "../crontab/crontab-differences.ts";
@@ -25,7 +26,6 @@ import { counted, printable } from "../text/printable.ts";
 import { makeRecurrences } from "./recurrences.ts";
 import { type SyncOptions, syncConfig } from "./sync.ts";
 import { withStore } from "./timer-store.ts";
-import { localZoneName } from "./zones.ts";
 
 /** If a directory service does not answer in this time, the user counts as unknown. */
 const getentMsMax = 30_000;

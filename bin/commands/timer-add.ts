@@ -3,21 +3,21 @@
 import { resolve } from "node:path";
 import { pathToFileURL } from "node:url";
 import type { Caller } from "../../src/api/operations.ts";
-import { isKronError, KronError } from "../../src/core/errors.ts";
+import type { CronSpec } from "../../src/core/definition.ts";
+import { isKronError } from "../../src/core/errors.ts";
 import { parseExactJson } from "../../src/core/exact-json.ts";
 import { oldestToRunMs } from "../../src/core/misfire.ts";
-import type { RawOptions } from "../../src/core/options/option-reader.ts";
-import { readRegistration } from "../../src/engine/registration.ts";
-import { systemClock } from "../../src/system/system.ts";
+import { numberIn, type RawOptions } from "../../src/core/options/option-reader.ts";
+import { parseScheduleOptions } from "../../src/core/options/options.ts";
 import { answer } from "../answer.ts";
 import type { CommandContext } from "../context.ts";
 import { CommandError, ExitCode } from "../exit-codes.ts";
 import { readPayloadOption } from "../payload-json.ts";
-import { printable, shortened } from "../text/printable.ts";
+import { printable } from "../text/printable.ts";
 import { timeInText } from "../text/times.ts";
 import { change, sayNoRuntime } from "./look.ts";
 import { makeRecurrences } from "./recurrences.ts";
-import { displayZone } from "./zones.ts";
+import { displayZone, noteUtc } from "./zones.ts";
 
 const clusterNote =
   "note: it starts in the working directory of the server that is the leader; use --cwd for a directory that all nodes have";
@@ -32,7 +32,8 @@ export async function timerAdd(
   const given = addedOptions(options, words, context.zoneName);
   const { output } = context;
   // Checked here first, so that errors are the same with and without a runtime.
-  const { atMs = Number.POSITIVE_INFINITY, definition } = registrationOf(id, given);
+  const compile = (cron: CronSpec) => makeRecurrences().compile(id, cron);
+  const { atMs = Number.POSITIVE_INFINITY, definition } = parseScheduleOptions(id, given, compile, flagOf);
   const schedule = async (client: Caller, asked: RawOptions) => {
     const { action } = await client.call("timer.schedule", { id, options: asked });
     const [nextRunAtMs] = await client.call("timer.next", { id, count: 1 });
@@ -57,17 +58,10 @@ export async function timerAdd(
     }
   });
   if (output.options.isJson) return;
+  if (options.cron !== undefined) noteUtc(context, options.cron);
   const { missingHere } = await import("../../src/runners/missing-here.ts");
   const missing = missingHere(definition.target, { baseDir: ".", searchPath: process.env.PATH });
   if (missing !== undefined) output.message(`note: ${printable(missing)}; the timer fails until it is there`);
-}
-
-function registrationOf(id: string, options: RawOptions): ReturnType<typeof readRegistration> {
-  try {
-    return readRegistration(id, options, makeRecurrences(), systemClock().nowMs());
-  } catch (error) {
-    throw namedAsTyped(error);
-  }
 }
 
 /** Whether the runtime is a node of a cluster with other nodes. */
@@ -90,7 +84,16 @@ export interface AddOptions extends Readonly<Partial<Record<TextOption, string>>
 
 type TextOption =
   | ("cron" | "every" | "after" | "at" | "dst" | "dayMatch" | "overlap" | "timeout" | "grace")
-  | ("maxAttempts" | "retryBackoff" | "retryBase" | "retryMaxDelay" | "misfire" | "misfireWithin" | "misfireMax")
+  | (
+      | "maxAttempts"
+      | "maxInterruptions"
+      | "retryBackoff"
+      | "retryBase"
+      | "retryMaxDelay"
+      | "misfire"
+      | "misfireWithin"
+      | "misfireMax"
+    )
   | ("jitter" | "jitterMode" | "concurrency" | "historyCount" | "historyAge" | "historySize" | "payload")
   | ("module" | "export" | "isolate" | "maxHeap" | "maxRunsPerThread" | "maxMemory")
   | ("http" | "method" | "body" | "success" | "cwd" | "task");
@@ -114,16 +117,16 @@ export function addedOptions(options: AddOptions, words: readonly string[], zone
     overlap,
     timeout,
     grace,
-    concurrency: numberOf(options.concurrency, "--concurrency"),
+    concurrency: numberIn(options.concurrency),
     retry: retryOf(options),
     misfire: present({
       mode: options.misfire,
       within: options.misfireWithin,
-      max: numberOf(options.misfireMax, "--misfire-max"),
+      max: numberIn(options.misfireMax),
     }),
     jitter: present({ maxDelay: options.jitter, mode: options.jitterMode }),
     history: present({
-      count: numberOf(options.historyCount, "--history-count"),
+      count: numberIn(options.historyCount),
       age: options.historyAge,
       size: options.historySize,
     }),
@@ -135,7 +138,9 @@ export function addedOptions(options: AddOptions, words: readonly string[], zone
 
 /** The options whose flags have other names. */
 const flagNames: Readonly<Record<string, string>> = {
+  command: "a command",
   "retry.maxAttempts": "--max-attempts",
+  "retry.maxInterruptions": "--max-interruptions",
   "misfire.mode": "--misfire",
   "jitter.maxDelay": "--jitter",
   "http.url": "--http",
@@ -145,18 +150,15 @@ const flagNames: Readonly<Record<string, string>> = {
   "http.success": "--success",
 };
 
-/** An error of `schedule()`, with the name of the flag instead of the option: `--retry-base`, not `retry.base`. */
-export function namedAsTyped(error: unknown): unknown {
-  const name = isKronError(error) ? error.details?.option : undefined;
-  if (!isKronError(error) || typeof name !== "string") return error;
-  const flag = flagNames[name] ?? `--${name.replaceAll(".", "-").replaceAll(/[A-Z]/g, "-$&").toLowerCase()}`;
-  const { code, message, hint, details, cause } = error;
-  return new KronError(code, message.replace(`Expected ${name} `, `Expected ${flag} `), { hint, details, cause });
+/** The flag for an option of `schedule()`: `--retry-base` for `retry.base`. */
+export function flagOf(option: string): string {
+  return flagNames[option] ?? `--${option.replaceAll(".", "-").replaceAll(/[A-Z]/g, "-$&").toLowerCase()}`;
 }
 
 function retryOf(options: AddOptions): RawOptions | undefined {
   return present({
-    maxAttempts: numberOf(options.maxAttempts, "--max-attempts"),
+    maxAttempts: numberIn(options.maxAttempts),
+    maxInterruptions: numberIn(options.maxInterruptions),
     backoff: options.retryBackoff,
     base: options.retryBase,
     maxDelay: options.retryMaxDelay,
@@ -180,7 +182,7 @@ function targetOf(options: AddOptions, words: readonly string[]): RawOptions {
     export: options.export,
     isolate: options.isolate,
     maxMemory: options.maxMemory,
-    maxRunsPerThread: numberOf(options.maxRunsPerThread, "--max-runs-per-thread"),
+    maxRunsPerThread: numberIn(options.maxRunsPerThread),
     maxHeap: options.maxHeap,
     http: requestOf(options),
     command: isCommand ? (shell === true ? words.join(" ") : words) : undefined,
@@ -223,13 +225,6 @@ function pairOf(text: string, separator: string, option: string): [name: string,
   // The value may be a misplaced secret, so it is not repeated.
   const example = separator === ":" ? '"accept: text/plain"' : "PORT=8080";
   throw new CommandError(ExitCode.USAGE, `Expected ${option} to be a name and a value, such as ${option} ${example}`);
-}
-
-function numberOf(text: string | undefined, option: string): number | undefined {
-  if (text === undefined) return undefined;
-  if (/^\d{1,15}$/.test(text)) return Number(text);
-  const message = `Expected ${option} to be a whole number such as 3, got "${shortened(text, 60)}"`;
-  throw new CommandError(ExitCode.USAGE, message);
 }
 
 /** The members that are not undefined; undefined if there are none. */

@@ -163,12 +163,11 @@ export async function timerHistory(
   id: string,
   { limit, since, before }: Options<"limit" | "since" | "before">,
 ): Promise<ExitCodeValue> {
-  const nowMs = context.nowMs();
   const query = {
     id,
-    limit: readCount(limit, "--limit", 20, 1, 100_000),
-    ...(since !== undefined && { since: readMoment(since, "--since", nowMs) }),
-    ...(before !== undefined && { before: readMoment(before, "--before", nowMs) }),
+    limit: readCount(limit, "--limit", 100, 1, 100_000),
+    ...(since !== undefined && { since: readMoment(since, "--since", context) }),
+    ...(before !== undefined && { before: readMoment(before, "--before", context) }),
   };
   const { seen, entries } = await look(context, async (asked) => ({ entries: await askHistory(asked, query) }));
   const facts = { runtime: seen.runtime, timerId: id };
@@ -238,7 +237,14 @@ export async function timerNext(
   const { zone } = seen;
   const { output, dataDir, name, nowMs } = context;
   if (output.options.isJson) {
-    const head = { version: jsonVersion, command: name, dataDir, runtime: seen.runtime, timerId: id, zone: zone.name };
+    const head = {
+      version: jsonVersion,
+      command: name,
+      dataDir,
+      runtime: seen.runtime,
+      timerId: id,
+      timezone: zone.name,
+    };
     const next = runs.map((atMs) => ({ atMs, local: localTimeJson(atMs, zone, true) }));
     output.jsonList(head, "next", next);
   } else if (runs.length === 0) {

@@ -6,7 +6,7 @@ import { loadTasks } from "../../src/client/task-module.ts";
 import { Worker } from "../../src/client.ts";
 import { isKronError, KronError } from "../../src/core/errors.ts";
 import { logLevels } from "../../src/core/log-levels.ts";
-import { readChoice, readDrain } from "../../src/core/options/option-reader.ts";
+import { numberIn, readChoice, readCount, readDrain, readWorkerLease } from "../../src/core/options/option-reader.ts";
 import type { Clock, Logger } from "../../src/ports.ts";
 import type { Callback } from "../../src/runners/callback-context.ts";
 import { clusterTokenName, httpFileName } from "../../src/runtime/server-files.ts";
@@ -29,21 +29,20 @@ export async function workerStart(
   options: WorkerStartOptions,
 ): Promise<ExitCodeValue> {
   const clock = systemClock();
-  const level = readChoice(options.logLevel ?? (process.env.KRON_LOG_LEVEL || "info"), "--log-level", logLevels);
+  const level = readChoice(...flagOrVariable(options.logLevel, "--log-level", "KRON_LOG_LEVEL", "info"), logLevels);
   const zone = displayZone(context);
   const logger = runtimeLogger(level, zone);
-  const drainMs =
-    options.drain === undefined
-      ? readDrain(process.env.KRON_DRAIN || undefined, "KRON_DRAIN")
-      : readDrain(options.drain, "--drain");
+  const drainMs = readDrain(...flagOrVariable(options.drain, "--drain", "KRON_DRAIN"));
+  const lease = readWorkerLease(options.lease, "--lease");
+  const concurrency = readCount(numberIn(options.concurrency) ?? 16, "--concurrency", 1, 10_000);
   const { server, token } = findServer(options, process.env, context.dataDir, clock);
   const worker = new Worker(server, {
     token,
     logger,
     id: options.id,
-    lease: options.lease,
+    lease,
     tls: tlsOf(options),
-    concurrency: options.concurrency === undefined ? undefined : Number(options.concurrency),
+    concurrency,
   });
   const tasks = await loadTasks(path);
   for (const [name, task] of tasks) worker.task(name, logged(task, logger));
@@ -149,4 +148,14 @@ function readWords(path: string): string | undefined {
     if ((error as NodeJS.ErrnoException).code === "ENOENT") return undefined;
     throw error;
   }
+}
+
+/** The value of a flag, else of its variable, with the name of the one that counts. */
+function flagOrVariable(
+  text: string | undefined,
+  flag: string,
+  variable: string,
+  otherwise?: string,
+): [unknown, string] {
+  return text === undefined ? [process.env[variable] || otherwise, variable] : [text, flag];
 }

@@ -2,15 +2,21 @@
 
 import { KronError } from "../../src/core/errors.ts";
 import type { Zone, Zones } from "../../src/core/time/zone.ts";
-import { systemZones } from "../../src/system/zone-source.ts";
+import { dependsOnZone, localZoneName, systemZones } from "../../src/system/zone-source.ts";
 import type { CommandContext } from "../context.ts";
 import { type DisplayZone, offsetText } from "../text/times.ts";
 
-/** The time zone of this machine. */
-export function localZoneName(): string {
-  // Node returns none, or "Etc/Unknown", if TZ is empty or has an unknown name.
-  const { timeZone = "UTC" } = Intl.DateTimeFormat().resolvedOptions() as { readonly timeZone?: string };
-  return timeZone === "Etc/Unknown" ? "UTC" : timeZone;
+/** Throws `KRON_ZONE_INVALID`, with the name of the flag or variable `what`, unless there is a zone `name`. */
+export function checkZone(name: string, what: string): void {
+  systemZones().get(name, what);
+}
+
+/** Says that `expression` was read in UTC, if no zone was given and this machine has another one. */
+export function noteUtc({ zoneName, output }: CommandContext, expression: string): void {
+  if (zoneName !== undefined || output.options.isJson || !dependsOnZone(expression)) return;
+  const local = localZoneName();
+  if (local !== "UTC")
+    output.message(`note: the expression is read in UTC; for the time of this machine add --tz ${local}`);
 }
 
 /** ICU only knows the short name of a zone in the English of a country that uses it. The first locale with a name counts. */

@@ -48,7 +48,7 @@ export function addRuntimeCommands(program: KronCommand): void {
     .description("show the latest events, or with -f new ones as they happen")
     .option("-f, --follow", "show new events as they happen, even across restarts of the runtime")
     .option("-n, --limit <count>", "how many of the last ones (default: 20, with -f none)")
-    .option("--since <when>", "events since an instant, a day (UTC), or a duration ago: 15m")
+    .option("--since <when>", "events since an instant, a day, or a duration ago: 15m")
     .option(
       "--after <index>",
       "events after this entry of the log, such as the index of the last event that you have handled",
@@ -148,15 +148,15 @@ function addWorkerCommand(program: KronCommand): void {
     )
     .option("--concurrency <count>", "how many runs the worker executes at a time (default: 16)")
     .option("--token-file <path>", "the file with the token, which may change (default: the variable KRON_TOKEN)")
-    .option("--id <name>", "a name that no other worker has (default: host, process and a random part)")
+    .option("--id <id>", "a name that no other worker has (default: host, process and a random part)")
     .option("--lease <duration>", "how long the worker keeps its runs without a heartbeat (default: 30s)")
     .option(
       "--drain <duration>",
       "how long running attempts may take to finish at a shutdown (KRON_DRAIN; default: 10s)",
     )
-    .option("--tls-ca <path>", "the authorities that may sign the certificate of the server, in PEM")
-    .option("--tls-cert <path>", "the certificate of this worker, in PEM")
-    .option("--tls-key <path>", "its key, in PEM")
+    .option("--tls-ca <file>", "the authorities that may sign the certificate of the server, in PEM")
+    .option("--tls-cert <file>", "the certificate of this worker, in PEM")
+    .option("--tls-key <file>", "its key, in PEM")
     .hinted("--log-level <level>", "log this level and higher ones (KRON_LOG_LEVEL; default: info)", logLevels)
     .note(
       "The module exports its tasks by default, as { name: function }, or each function under its name. The token comes from KRON_TOKEN or --token-file, as other users can see the arguments of a command.",

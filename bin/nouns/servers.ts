@@ -178,10 +178,7 @@ function addAuditCommands(program: KronCommand): void {
     .description("print the records that match, the oldest first")
     .option("--actor <name>", "the name of a token")
     .option("--action <name>", "an action, such as timer.create")
-    .option(
-      "--since <when>",
-      "at or after an instant, a day (UTC), or a duration ago: 2026-11-24T00:00Z, 2026-11-24, 24h",
-    )
+    .option("--since <when>", "at or after an instant, a day, or a duration ago: 2026-11-24T00:00Z, 2026-11-24, 24h")
     .option("--before <when>", "before an instant, a day, or a duration ago")
     .addOption(new Option("--to <when>", "--before as in Kron for Python, where it includes the day").hideHelp())
     .example("kron audit query --actor ci --since 24h", "What one token was used for today")

@@ -51,8 +51,8 @@ function addReads(timer: KronCommand): void {
   timer
     .command("history <timer>")
     .description("show how the occurrences of a timer ended, the newest first")
-    .option("-n, --limit <count>", "how many at most (default: 20)")
-    .option("--since <when>", "finished at or after an instant, a day (UTC), or this long ago: 2026-11-24T00:00Z, 24h")
+    .option("-n, --limit <count>", "how many at most (default: 100)")
+    .option("--since <when>", "finished at or after an instant, a day, or this long ago: 2026-11-24T00:00Z, 24h")
     .option("--before <when>", "finished before an instant, a day, or this long ago")
     .example("kron timer history nightly-report --limit 5", "The last five")
     .example("kron timer history nightly-report --since 24h --json", "The last day, as JSON")
@@ -151,7 +151,7 @@ function addSchedule(timer: KronCommand): void {
     .description("create or change a timer")
     .optionsGroup("When it is due, one of:")
     .option("--cron <expression>", "at the times of a cron expression")
-    .option("--every <duration>", "at an interval")
+    .option("--every <duration>", "this long after the end of each run; with another --overlap, after each due time")
     .option("--after <duration>", "once, after this time")
     .option("--at <instant>", "once, at an instant")
     .optionsGroup("How --cron is read, besides --tz:");
@@ -159,6 +159,7 @@ function addSchedule(timer: KronCommand): void {
     .optionsGroup("Policies:")
     .choice("--overlap <policy>", "while a run has not ended (default: delay)", overlapPolicies)
     .option("--max-attempts <count>", "the number of attempts; 1 for no retries")
+    .option("--max-interruptions <count>", "how often a run is repeated after its process has ended (default: 10)")
     .choice("--retry-backoff <kind>", "how delays grow", backoffs)
     .option("--retry-base <duration>", "the delay before the second attempt")
     .option("--retry-max-delay <duration>", "the longest delay")

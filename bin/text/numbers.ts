@@ -1,9 +1,8 @@
 /** Reads and prints numbers on the command line. */
 
-import { CommandError, ExitCode } from "../exit-codes.ts";
-import { shortened } from "./printable.ts";
+import { numberIn, readCount as readWhole } from "../../src/core/options/option-reader.ts";
 
-/** A whole number from `min` to `max`, or `fallback` without the option. Throws a `CommandError`. */
+/** A whole number from `min` to `max`, or `fallback` without the option. Throws `KRON_OPTION_INVALID`. */
 export function readCount(
   text: string | undefined,
   option: string,
@@ -11,12 +10,7 @@ export function readCount(
   min: number,
   max: number,
 ): number {
-  if (text === undefined) return fallback;
-  const value = /^\d{1,16}$/.test(text) ? Number(text) : Number.NaN;
-  if (value >= min && value <= max) return value;
-  const range = max === Number.MAX_SAFE_INTEGER ? `, ${min} or more` : ` from ${min} to ${max}`;
-  const got = `"${shortened(text, 60)}"`;
-  throw new CommandError(ExitCode.USAGE, `Expected ${option} to be a whole number${range}, got ${got}`);
+  return text === undefined ? fallback : readWhole(numberIn(text), option, min, max);
 }
 
 /** `512 bytes`, `64.0 KiB`, `1.2 GiB`. */

@@ -12,6 +12,7 @@ import {
   readDrain,
   readOptions,
   readText,
+  readWorkerLease,
 } from "../core/options/option-reader.ts";
 import { heldPayload } from "../core/payload-copy.ts";
 import type { SchemaOutput, StandardSchema } from "../core/payload-schema.ts";
@@ -51,7 +52,6 @@ const idCharsMax = 200;
 const tasksMax = 1_000;
 const concurrencyMax = 10_000;
 const graceMs = 5_000;
-const dayMs = 86_400_000;
 const waitMsMax = 60_000;
 /** A server keeps 4 KiB of progress. */
 const noteCharsMax = 1_000;
@@ -85,7 +85,7 @@ export class Worker implements AsyncDisposable {
     this.#connection = readConnection(server, options);
     this.#id = raw.id === undefined ? newWorkerId() : readText(raw.id, "id", idCharsMax);
     this.#concurrency = readCount(raw.concurrency ?? 16, "concurrency", 1, concurrencyMax);
-    this.#leaseMs = parseDuration(options.lease ?? 30_000, "lease", { minMs: 1_000, maxMs: dayMs });
+    this.#leaseMs = readWorkerLease(raw.lease, "lease");
     this.#logger = options.logger ?? defaultLogger();
     this.#clock = options.clock ?? systemClock();
   }

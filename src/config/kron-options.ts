@@ -3,9 +3,8 @@
 import { availableParallelism } from "node:os";
 import { resolve } from "node:path";
 import { describe } from "../core/describe.ts";
-import { type HistoryOptions, readHistory } from "../core/options/history-options.ts";
-import { type LogOptions, type LogSettings, readLogs } from "../core/options/log-options.ts";
 import {
+  asInCode,
   mebi,
   optionError,
   type RawOptions,
@@ -17,10 +16,10 @@ import {
   readText,
   type SizeInput,
 } from "../core/options/option-reader.ts";
+import { type HistoryOptions, readHistory } from "../core/options/options.ts";
 import { defaultRetention, type Retention } from "../core/state/retention.ts";
-import type { DurationInput } from "../core/time/duration.ts";
-import { parseDuration } from "../core/time/duration.ts";
-import type { CheckpointTriggers, Clock, Disk, Durability, Logger, Random } from "../ports.ts";
+import { type DurationInput, parseDuration } from "../core/time/duration.ts";
+import type { CheckpointTriggers, Clock, Disk, Durability, Logger, LogSettings, Random } from "../ports.ts";
 import { defaultLogger, unfailing } from "../system/logger.ts";
 import { systemClock, systemRandom } from "../system/system.ts";
 import { systemZones } from "../system/zone-source.ts";
@@ -116,6 +115,18 @@ export interface CheckpointOptions {
   readonly every?: DurationInput | undefined;
 }
 
+/** How much output of modules and commands is kept. Each run has a file. */
+export interface LogOptions {
+  /** Output of one run; the rest is dropped. From 4 KiB to 1 GiB; default 1 MiB. */
+  readonly runSize?: SizeInput | undefined;
+  /** Runs of one timer whose output is kept, from 1 to 1,000; default 20. */
+  readonly runs?: number | undefined;
+  /** Older output is removed; default 7 days. */
+  readonly age?: DurationInput | undefined;
+  /** Output of all timers together, from 4 KiB; default 64 MiB. The oldest goes first. */
+  readonly size?: SizeInput | undefined;
+}
+
 /** The options of a runtime with all defaults. Without `disk` the real file system is loaded when the runtime opens. */
 export interface KronSettings {
   readonly dataDir: string | undefined;
@@ -145,7 +156,8 @@ export interface KronSettings {
   readonly disk: Disk | undefined;
 }
 
-const names: ReadonlySet<string> = new Set([
+/** The names of all options of a runtime. */
+export const kronOptionNames: ReadonlySet<string> = new Set([
   "dataDir",
   "store",
   "outbox",
@@ -170,31 +182,30 @@ const names: ReadonlySet<string> = new Set([
   "disk",
 ]);
 const checkpointNames: ReadonlySet<string> = new Set(["records", "size", "every"]);
+const logNames: ReadonlySet<string> = new Set(["runSize", "runs", "age", "size"]);
 const loggerMethods = ["debug", "info", "warn", "error"] as const;
 const clockMethods = ["nowMs", "monotonicMs", "wakeAfter"] as const;
-/** The longest path of a data directory. */
-export const pathCharsMax = 4_096;
-const zoneCharsMax = 100;
 const groupMsMax = 60_000;
 const runsMax = 60_000;
 const waitingMax = 1_000_000_000;
 const threadsMax = 256;
 const threadsDefaultMax = 4;
+const logBytesMin = 4_096;
 const journalBytesMin = 64 * 1024;
 const segmentBytesMax = 1024 * mebi;
 
 /** Checks the options. Throws `KRON_OPTION_INVALID` or `KRON_DURATION_INVALID` with the name of the wrong option. */
-export function checkKronOptions(options: KronOptions): KronSettings {
-  const raw: RawOptions = readOptions(options, "the runtime options", "", names);
-  const profile = readChoice(raw.profile ?? "standard", "profile", ["standard", "edge"]);
+export function checkKronOptions(options: KronOptions, named = asInCode): KronSettings {
+  const raw: RawOptions = readOptions(options, "the runtime options", "", kronOptionNames);
+  const profile = readChoice(raw.profile ?? "standard", named("profile"), ["standard", "edge"]);
   const store = "store" in raw ? readStoreAlone(raw) : undefined;
   return {
-    dataDir: raw.dataDir === undefined ? undefined : readText(raw.dataDir, "dataDir", pathCharsMax),
+    dataDir: raw.dataDir === undefined ? undefined : readText(raw.dataDir, named("dataDir")),
     store,
     outbox: raw.outbox === undefined ? store : readOutbox(raw.outbox),
-    durability: readDurability(raw.durability),
+    durability: readDurability(raw.durability, named("durability")),
     profile,
-    concurrency: readCount(raw.concurrency ?? 64, "concurrency", 1, runsMax),
+    concurrency: readCount(raw.concurrency ?? 64, named("concurrency"), 1, runsMax),
     maxWaiting:
       raw.maxWaiting === undefined ? Number.POSITIVE_INFINITY : readCount(raw.maxWaiting, "maxWaiting", 0, waitingMax),
     orphanGraceMs: parseDuration(options.orphanGrace ?? 5_000, "orphanGrace", { minMs: 0 }),
@@ -204,8 +215,8 @@ export function checkKronOptions(options: KronOptions): KronSettings {
     logs: readLogs(raw.logs ?? {}),
     hostModules: readChoice(raw.isolate ?? "thread", "isolate", ["thread", "process"]) === "process",
     threads: readCount(raw.threads ?? Math.min(threadsDefaultMax, availableParallelism()), "threads", 1, threadsMax),
-    baseDir: resolve(raw.baseDir === undefined ? "." : readText(raw.baseDir, "baseDir", pathCharsMax)),
-    timezone: raw.timezone === undefined ? undefined : readZone(raw.timezone),
+    baseDir: resolve(raw.baseDir === undefined ? "." : readText(raw.baseDir, "baseDir")),
+    timezone: raw.timezone === undefined ? undefined : systemZones().get(readText(raw.timezone, "timezone")).name,
     snapshot: readChoice(raw.snapshot ?? "auto", "snapshot", ["auto", "lmdb", "file"]),
     segmentBytes:
       raw.segmentSize === undefined
@@ -240,27 +251,33 @@ function readPort<Port>(value: unknown, what: string, methods: readonly (keyof P
   throw optionError(what, `Expected ${what} to have a method ${String(missing)}(), got none`, `Pass ${example}`);
 }
 
-function readZone(value: unknown): string {
-  return systemZones().get(readText(value, "timezone", zoneCharsMax)).name;
-}
-
 function readCheckpoint(value: unknown, profile: "standard" | "edge"): CheckpointTriggers {
   const { records, size, every } = readOptions(value, "checkpoint", "checkpoint.", checkpointNames);
   const bytesDefault = profile === "edge" ? 8 * mebi : 64 * mebi;
   return {
-    records: readCount(records ?? 3_000_000, "checkpoint.records", 1, Number.MAX_SAFE_INTEGER),
+    records: readCount(records ?? 3_000_000, "checkpoint.records", 1),
     bytes: readSize(size ?? bytesDefault, "checkpoint.size", journalBytesMin),
     everyMs: parseDuration(every ?? 600_000, "checkpoint.every", { minMs: 1 }),
   };
 }
 
-function readDurability(value: unknown): Durability {
+function readLogs(value: unknown): LogSettings {
+  const { runSize, runs, age, size } = readOptions(value, "logs", "logs.", logNames);
+  return {
+    runBytes: readSize(runSize ?? mebi, "logs.runSize", logBytesMin, 1024 * mebi),
+    runs: readCount(runs ?? 20, "logs.runs", 1, 1_000),
+    ageMs: parseDuration(age ?? "7d", "logs.age", { minMs: 1 }),
+    bytes: readSize(size ?? 64 * mebi, "logs.size", logBytesMin),
+  };
+}
+
+function readDurability(value: unknown, what: string): Durability {
   if (value === undefined || value === "always") return { kind: "always" };
   if (value === "everysec") return { kind: "everysec" };
   if (typeof value === "string" && value.startsWith("group:")) {
-    const ms = parseDuration(value.slice("group:".length), "durability", { minMs: 1, maxMs: groupMsMax });
+    const ms = parseDuration(value.slice("group:".length), what, { minMs: 1, maxMs: groupMsMax });
     return { kind: "group", ms };
   }
-  const expected = `Expected durability to be "always", "group:<duration>" or "everysec", got ${describe(value)}`;
-  throw optionError("durability", expected, 'Write durability: "group:5ms", for instance');
+  const expected = `Expected ${what} to be "always", "group:<duration>" or "everysec", got ${describe(value)}`;
+  throw optionError(what, expected, 'Write "group:5ms", for instance');
 }

@@ -11,6 +11,7 @@ import { type LogLevel, logLevels } from "../core/log-levels.ts";
 import {
   defaultDrainMs,
   isPlainObject,
+  numberIn,
   optionHint,
   readChoice,
   readDrain,
@@ -24,9 +25,41 @@ import type { Environment } from "../runners/environment.ts";
 import { installable } from "../system/version.ts";
 import { systemZones } from "../system/zone-source.ts";
 import type { RuntimeOptions } from "./config.ts";
-import { type ConfigFlags, type LayeredValue, layeredOptions } from "./config-layers.ts";
 import { type ConfigProblem, type ConfiguredTimer, readConfigTimers } from "./config-timers.ts";
-import { checkKronOptions, type KronOptions } from "./kron-options.ts";
+import { checkKronOptions, type KronOptions, kronOptionNames } from "./kron-options.ts";
+
+/** The source of a value. */
+type ConfigOrigin = "flag" | "environment" | "file" | "default";
+
+/** An option that also has a flag or a variable. */
+interface AmbientOption {
+  readonly option: string;
+  readonly flag: string;
+  readonly variable: string;
+  readonly isCount?: boolean;
+}
+
+/** The values of flags, by the names of their options. */
+export type ConfigFlags = Readonly<Record<string, string | undefined>>;
+
+/** Every option that has a flag and a variable. */
+export const ambientOptions: readonly AmbientOption[] = [
+  { option: "dataDir", flag: "--data-dir", variable: "KRON_HOME" },
+  { option: "timezone", flag: "--tz", variable: "KRON_TZ" },
+  { option: "logLevel", flag: "--log-level", variable: "KRON_LOG_LEVEL" },
+  { option: "concurrency", flag: "--concurrency", variable: "KRON_CONCURRENCY", isCount: true },
+  { option: "durability", flag: "--durability", variable: "KRON_DURABILITY" },
+  { option: "profile", flag: "--profile", variable: "KRON_PROFILE" },
+  { option: "drain", flag: "--drain", variable: "KRON_DRAIN" },
+];
+
+/** The value of an option, and where it was set. */
+export interface LayeredValue {
+  readonly value: unknown;
+  readonly origin: ConfigOrigin;
+  /** `--drain`, `KRON_DRAIN`, or the option's own name. */
+  readonly place: string;
+}
 
 /** The sources of a configuration. */
 export interface ConfigRequest {
@@ -95,17 +128,6 @@ const runtimeNames: readonly (keyof RuntimeOptions)[] = [
 ];
 const ownNames = ["name", "timezone", "logLevel", "drain", "timers"] as const;
 const names: ReadonlySet<string> = new Set([...runtimeNames, ...ownNames]);
-/** Options of `new Kron()` that a file cannot give. */
-const codeOnly: ReadonlySet<string> = new Set([
-  "logger",
-  "clock",
-  "disk",
-  "keepAlive",
-  "orphanGrace",
-  "ipc",
-  "isolate",
-]);
-const nameLengthMax = 4_096;
 
 /** Checks a configuration. Throws `KRON_CONFIG_INVALID` with `details: { file, problems: [{ path, message, hint? }] }`. */
 export function checkConfig({ file, exported, flags, environment }: ConfigLayers, zones: Zones): CheckedConfig {
@@ -132,21 +154,23 @@ export function checkConfig({ file, exported, flags, environment }: ConfigLayers
     const layer = layers.get(name);
     if (layer === undefined) continue;
     runtime[name] = layer.value;
-    attempt(layer.place, () => checkKronOptions({ [name]: layer.value } as KronOptions));
+    attempt(layer.place, () =>
+      checkKronOptions({ [name]: layer.value } as KronOptions, (option) => (option === name ? layer.place : option)),
+    );
   }
-  const read = <Value>(name: string, reader: (value: unknown) => Value): Value | undefined => {
+  const read = <Value>(name: string, reader: (value: unknown, what: string) => Value): Value | undefined => {
     const layer = layers.get(name);
-    return layer === undefined ? undefined : attempt(layer.place, () => reader(layer.value));
+    return layer === undefined ? undefined : attempt(layer.place, () => reader(layer.value, layer.place));
   };
-  const timezone = read("timezone", (value) => zones.get(readText(value, "timezone", 100)).name);
+  const timezone = read("timezone", (value, what) => zones.get(readText(value, what), what).name);
   const config = {
     file,
     layers,
     runtime,
     timezone,
-    name: read("name", (value) => readText(value, "name", nameLengthMax)),
-    logLevel: read("logLevel", (value) => readChoice(lowerCase(value), "logLevel", logLevels)),
-    drainMs: read("drain", (value) => readDrain(value, "drain")) ?? defaultDrainMs,
+    name: read("name", readText),
+    logLevel: read("logLevel", (value, what) => readChoice(lowerCase(value), what, logLevels)),
+    drainMs: read("drain", readDrain) ?? defaultDrainMs,
   };
   const { timers, problems: wrongTimers } = readConfigTimers(given.timers, timezone, new Recurrences(zones));
   problems.push(...wrongTimers);
@@ -154,11 +178,32 @@ export function checkConfig({ file, exported, flags, environment }: ConfigLayers
   return { ...config, layers: new Map([...layers].filter(([name]) => name !== "timers")), timers };
 }
 
+/** All options that are set: a flag overrides a variable, and that overrides the file. An empty variable counts as not set. */
+function layeredOptions(
+  flags: ConfigFlags,
+  environment: Environment,
+  file: Readonly<Record<string, unknown>>,
+): ReadonlyMap<string, LayeredValue> {
+  const options = new Map<string, LayeredValue>();
+  for (const [option, value] of Object.entries(file)) {
+    if (value !== undefined) options.set(option, { value, origin: "file", place: option });
+  }
+  for (const { option, flag, variable, isCount } of ambientOptions) {
+    const [text, origin, place] =
+      flags[option] !== undefined
+        ? [flags[option], "flag" as const, flag]
+        : [environment[variable], "environment" as const, variable];
+    if (text === undefined || (text === "" && origin === "environment")) continue;
+    options.set(option, { value: isCount === true ? numberIn(text) : text, origin, place });
+  }
+  return options;
+}
+
 function unknownNames(given: Readonly<Record<string, unknown>>): ConfigProblem[] {
   return Object.keys(given)
     .filter((name) => !names.has(name))
     .map((name) => {
-      const hint = codeOnly.has(name)
+      const hint = kronOptionNames.has(name)
         ? "It is an option of new Kron(), not of a configuration file"
         : optionHint(name, names);
       return { path: name, message: `Expected an option of a configuration, got ${quote(name)}`, hint };

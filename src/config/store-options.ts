@@ -54,7 +54,6 @@ export interface StoreSettings {
 export const ownSchemaHint = "Give Kron a schema of its own: add kron_schema=kron to the parameters of the URL";
 
 const names: ReadonlySet<string> = new Set(["url", "pool", "schema", "lease", "listen", "advertise"]);
-const textLengthMax = 4_096;
 const outboxNames: ReadonlySet<string> = new Set(["url", "pool", "schema"]);
 
 /** Reads the option. Throws `KRON_OPTION_INVALID` and `KRON_DURATION_INVALID`. */
@@ -114,5 +113,5 @@ function readSchema(option: string, value: unknown, hint?: string): string {
 }
 
 function readAddress(value: unknown, option: string): NetworkAddress {
-  return parseAddress(readText(value, option, textLengthMax), option, "Write 10.0.0.1:7381");
+  return parseAddress(readText(value, option), option, "Write 10.0.0.1:7381");
 }

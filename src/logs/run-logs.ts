@@ -7,8 +7,7 @@
 
 import { readdirSync, rmdirSync, statSync, unlinkSync } from "node:fs";
 import { join, sep } from "node:path";
-import type { LogSettings } from "../core/options/log-options.ts";
-import type { CancelWait, Clock, Logger, OutputFile, OutputFiles } from "../ports.ts";
+import type { CancelWait, Clock, Logger, LogSettings, OutputFile, OutputFiles } from "../ports.ts";
 import { isMissing, runLogFile, runLogsPath, runOfFile, timerFolder } from "./run-log-paths.ts";
 
 interface RunLogsParts {

@@ -2,7 +2,6 @@
 
 import { assert } from "../core/assert.ts";
 import { isKronError } from "../core/errors.ts";
-import type { LogSettings } from "../core/options/log-options.ts";
 import type { RunLogs } from "../logs/run-logs.ts";
 import type {
   AttemptEnd,
@@ -10,6 +9,7 @@ import type {
   AttemptOrder,
   Clock,
   Logger,
+  LogSettings,
   OutputFiles,
   Random,
   TargetRunner,

@@ -6,7 +6,6 @@ import {
   readConnection,
   type TokenSource,
 } from "../client/connection-options.ts";
-import { pathCharsMax } from "../config/kron-options.ts";
 import { describe } from "../core/describe.ts";
 import { KronError } from "../core/errors.ts";
 import {
@@ -89,7 +88,7 @@ export function readStart(
 ): StartSettings {
   const raw = readOptions(options, "the start options", "", startNames);
   const { dataDir, attach = false, signals: asked = false } = raw;
-  const given = dataDir === undefined ? ownDir : readText(dataDir, "dataDir", pathCharsMax);
+  const given = dataDir === undefined ? ownDir : readText(dataDir, "dataDir");
   const signals = readFlag(asked, "signals");
   if (typeof attach === "string" || Array.isArray(attach)) {
     const server = readConnection(attach, raw as ConnectionOptions);

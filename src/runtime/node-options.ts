@@ -7,14 +7,15 @@ import { KronError } from "../core/errors.ts";
 import {
   addressText,
   type NetworkAddress,
+  numberIn,
   optionError,
   parseAddress,
   readChoice,
   readCount,
   readSize,
   readText,
+  readWorkerLease,
 } from "../core/options/option-reader.ts";
-import { parseDuration } from "../core/time/duration.ts";
 import { parseTimerId } from "../core/timer-id.ts";
 import { readPrivateFile, writePrivateFile } from "../ipc/private-files.ts";
 import type { Random } from "../ports.ts";
@@ -81,7 +82,6 @@ export interface NodeSettings {
 }
 
 const onServer = ["http", "command", "module"] as const;
-const textLengthMax = 4_096;
 const tokenLengthMin = 16;
 const raftHint = "Write 10.0.0.1:7380, node-1.internal:7380 or [fd00::1]:7380";
 
@@ -92,7 +92,11 @@ export function readNodeFlags(
 ): NodeSettings {
   const { KRON_CLUSTER_TOKEN: variable = "", KRON_WORKER_LEASE_SECONDS: seconds = "" } = environment;
   const token = givenToken(flags) ?? (variable === "" ? undefined : variable);
-  const lease = flags.lease ?? (seconds === "" ? "30s" : `${seconds}s`);
+  const [lease, leaseName] =
+    flags.lease === undefined && seconds !== ""
+      ? [`${seconds}s`, "KRON_WORKER_LEASE_SECONDS"]
+      : [flags.lease, "--lease"];
+  const connections = numberIn(flags.connectionsPerAddress) ?? httpLimits.connectionsPerAddressMax;
   const { advertiseHttp: http, advertiseRaft: raft } = flags;
   const isClustered = flags.raft !== undefined || flags.join !== undefined;
   if (isClustered) checkIsReached(flags);
@@ -110,19 +114,12 @@ export function readNodeFlags(
     clusterToken: token === undefined ? undefined : readToken(token),
     credentialFiles: readFiles(flags),
     isInsecure: flags.insecure === true,
-    hostNames: (flags.hostName ?? []).map((name) => readText(name, "--host-name", textLengthMax).toLowerCase()),
+    hostNames: (flags.hostName ?? []).map((name) => readText(name, "--host-name").toLowerCase()),
     targets: ["task", ...(flags.allow ?? []).map((name) => readChoice(name, "--allow", onServer))],
-    leaseMs: parseDuration(lease, "--lease", { minMs: 1_000, maxMs: 86_400_000 }),
-    connectionsPerAddressMax: readConnections(flags.connectionsPerAddress),
+    leaseMs: readWorkerLease(lease, leaseName),
+    connectionsPerAddressMax: readCount(connections, "--connections-per-address", 1, httpLimits.connectionsMax),
     auditBytesMax: readSize(flags.auditSize ?? "1GB", "--audit-size"),
   };
-}
-
-function readConnections(text: string | undefined): number {
-  const { connectionsMax, connectionsPerAddressMax } = httpLimits;
-  return text === undefined
-    ? connectionsPerAddressMax
-    : readCount(Number(text), "--connections-per-address", 1, connectionsMax);
 }
 
 /** A node that joins needs an explicit address, which the others use. */

@@ -1,11 +1,13 @@
-/** Warns about timers that will not be able to run. */
+/** Warns about timers that will not be able to run, or not at the time that was meant. */
 
 import { resolve } from "node:path";
 import type { KronSettings } from "../config/kron-options.ts";
+import type { RawOptions } from "../core/options/option-reader.ts";
 import type { TargetSpec } from "../core/target.ts";
 import { formatDuration } from "../core/time/duration.ts";
 import type { Registration } from "../engine/registration.ts";
 import { lazily } from "../system/own-file.ts";
+import { dependsOnZone, localZoneName } from "../system/zone-source.ts";
 
 const missingHereCode = lazily(() => import("../runners/missing-here.ts"));
 
@@ -14,11 +16,12 @@ const waitMsMin = 60_000;
 /** Each file is checked once, up to this number. */
 const filesMax = 1_000;
 
-/** Logs a warning for a callback that may end before its one-shot is due, and for missing files. */
+/** Logs a warning for a callback that may end before its one-shot is due, for missing files, and for a `cron` without a zone. */
 export class ScheduleNotes {
   readonly #settings: KronSettings;
   readonly #files = new Set<string>();
   #hasNotedCallbacks = false;
+  #hasCheckedZone = false;
 
   constructor(settings: KronSettings) {
     this.#settings = settings;
@@ -36,6 +39,20 @@ export class ScheduleNotes {
       { timerId: id },
       "A callback ends with its process: after a restart this one-shot waits until it is scheduled again. Give the function a name " +
         `at each start, kron.task("${task}", …), and write schedule("${id}", { task: "${task}", ${when}, payload: … })`,
+    );
+  }
+
+  /** Warns once that `cron` is read in UTC, if it has no zone and this machine has another one. */
+  noteZone(timerId: string, options: unknown): void {
+    if (this.#hasCheckedZone) return;
+    const { cron, timezone } = (options ?? {}) as RawOptions;
+    if (typeof cron !== "string" || timezone !== undefined || !dependsOnZone(cron)) return;
+    this.#hasCheckedZone = true;
+    const local = localZoneName();
+    if (local === "UTC") return;
+    this.#settings.logger.warn(
+      { timerId },
+      `Kron reads cron expressions in UTC, but this machine is in ${local}. Give the timer or new Kron() timezone: "${local}", or "UTC"`,
     );
   }
 

@@ -3,7 +3,15 @@
 import { availableParallelism } from "node:os";
 import { basename, resolve } from "node:path";
 import { KronError } from "../core/errors.ts";
-import { optionError, readChoice, readDrain, readSize, readText } from "../core/options/option-reader.ts";
+import {
+  numberIn,
+  optionError,
+  readChoice,
+  readCount,
+  readDrain,
+  readSize,
+  readText,
+} from "../core/options/option-reader.ts";
 import { parseDuration } from "../core/time/duration.ts";
 import { type ChildPolicy, defaultChildPolicy, restartPolicies } from "./child-policy.ts";
 import { linkedDirectory, resolveLinked } from "./linked-directory.ts";
@@ -50,7 +58,6 @@ const instancesMax = 64;
 const timeoutMsMax = 86_400_000;
 const restartsMax = 1_000_000;
 const memoryBytesMin = 16 * 1024 * 1024;
-const pathCharsMax = 4_096;
 
 /** Reads the options. Throws `KRON_OPTION_INVALID` or `KRON_DURATION_INVALID` with the name of the wrong option. */
 export function readSuperviseOptions(
@@ -59,7 +66,7 @@ export function readSuperviseOptions(
   options: SuperviseOptions,
   node: { readonly version: string; readonly stripsTypes: boolean },
 ): SuperviseSettings {
-  const workingDirectory = linkedDirectory(readText(script, "the app", pathCharsMax));
+  const workingDirectory = linkedDirectory(readText(script, "the app"));
   const isCommand = commands.includes(basename(script));
   const path = isCommand ? script : resolveLinked(workingDirectory, script);
   const watchPaths = options.watchPath ?? [];
@@ -87,8 +94,7 @@ function readPolicy(options: SuperviseOptions): ChildPolicy {
   return {
     ...standard,
     restart: readChoice(restart ?? standard.restart, "--restart", restartPolicies),
-    restartsMax:
-      maxRestarts === undefined ? standard.restartsMax : readWhole(maxRestarts, "--max-restarts", 0, restartsMax),
+    restartsMax: readCount(numberIn(maxRestarts) ?? standard.restartsMax, "--max-restarts", 0, restartsMax),
     backoffBaseMs: wait(restartDelay, "--restart-delay", standard.backoffBaseMs),
     readyTimeoutMs: wait(readyTimeout, "--ready-timeout", standard.readyTimeoutMs),
     waitReady: options.waitReady === true,
@@ -98,27 +104,20 @@ function readPolicy(options: SuperviseOptions): ChildPolicy {
 
 function readWatchPaths(folder: string, paths: readonly string[]): readonly string[] {
   if (paths.length === 0) return [folder];
-  return paths.map((path) => resolve(readText(path, "--watch-path", pathCharsMax)));
+  return paths.map((path) => resolve(readText(path, "--watch-path")));
 }
 
 function readWatchIgnore(patterns: readonly string[], isWatched: boolean): readonly string[] {
   if (patterns.length > 0 && !isWatched) {
-    const more = { hint: "Add --watch", details: { option: "--watch-ignore" } };
-    throw new KronError("KRON_OPTION_INVALID", "Expected --watch-ignore with --watch or --watch-path", more);
+    throw optionError("--watch-ignore", "Expected --watch-ignore with --watch or --watch-path", "Add --watch");
   }
-  return patterns.map((pattern) => readText(pattern, "--watch-ignore", pathCharsMax));
+  return patterns.map((pattern) => readText(pattern, "--watch-ignore"));
 }
 
 /** As in pm2, `max` and 0 mean one for each processor, and -1 one less. */
 function readInstances(text: string): number {
-  if (!/^(max|0|-[1-9]\d?)$/.test(text)) return readWhole(text, "--instances", 1, instancesMax);
+  if (!/^(max|0|-[1-9]\d?)$/.test(text)) return readCount(numberIn(text), "--instances", 1, instancesMax);
   return Math.max(1, Math.min(instancesMax, availableParallelism() + (Number(text) || 0)));
-}
-
-function readWhole(text: string, what: string, min: number, max: number): number {
-  const value = /^\d{1,15}$/.test(text) ? Number(text) : Number.NaN;
-  if (value >= min && value <= max) return value;
-  throw optionError(what, `Expected ${what} to be a whole number from ${min} to ${max}, got "${text}"`);
 }
 
 /**

@@ -17,14 +17,26 @@ export function systemZones(): Zones {
   return new Zones(intlOffsetSource());
 }
 
+/** The time zone of this machine. */
+export function localZoneName(): string {
+  // Node returns none, or "Etc/Unknown", if TZ is empty or has an unknown name.
+  const { timeZone = "UTC" } = Intl.DateTimeFormat().resolvedOptions() as { readonly timeZone?: string };
+  return timeZone === "Etc/Unknown" ? "UTC" : timeZone;
+}
+
+/** Whether it matters in which zone a cron expression is read: it names hours or days. */
+export function dependsOnZone(expression: string): boolean {
+  return !/^\s*@(every|reboot|hourly)|(\s+[*?]){4}\s*$/.test(expression);
+}
+
 /** An offset source over `Intl`. The known zones depend on the ICU data of this Node. */
 export function intlOffsetSource(): OffsetSource {
   let latestName: string | undefined;
   let latest: Intl.DateTimeFormat | undefined;
 
-  const formatter = (zone: string): Intl.DateTimeFormat => {
+  const formatter = (zone: string, what = "timezone"): Intl.DateTimeFormat => {
     if (latest === undefined || latestName !== zone) {
-      latest = makeFormatter(zone);
+      latest = makeFormatter(zone, what);
       latestName = zone;
     }
     return latest;
@@ -32,11 +44,11 @@ export function intlOffsetSource(): OffsetSource {
 
   return {
     offsetMs: (zone, atMs) => readOffsetMs(formatter(zone).format(atMs)),
-    canonicalName: (zone) => formatter(zone).resolvedOptions().timeZone,
+    canonicalName: (zone, what) => formatter(zone, what).resolvedOptions().timeZone,
   };
 }
 
-function makeFormatter(zone: string): Intl.DateTimeFormat {
+function makeFormatter(zone: string, what: string): Intl.DateTimeFormat {
   // Only some versions of Node accept "+02:00", and a schedule must mean the same on all.
   const plausible = zone.length > 0 && zone.length <= zoneNameCharactersMax && !/^[+-]/.test(zone);
   if (plausible) {
@@ -47,7 +59,7 @@ function makeFormatter(zone: string): Intl.DateTimeFormat {
       // Not a zone: the error below is clearer than the RangeError.
     }
   }
-  throw new KronError("KRON_ZONE_INVALID", `Expected an IANA time zone, got ${quoted(zone)}`, {
+  throw new KronError("KRON_ZONE_INVALID", `Expected ${what} to be an IANA time zone, got ${quoted(zone)}`, {
     hint: hintFor(zone),
     details: { zone: zone.slice(0, zoneNameCharactersMax) },
   });

@@ -2,12 +2,12 @@ import { resolve } from "node:path";
 import { pathToFileURL } from "node:url";
 import * as assert from "uvu/assert";
 import { eventJson, eventLine } from "../../bin/commands/event-text.ts";
-import { type AddOptions, addedOptions, namedAsTyped } from "../../bin/commands/timer-add.ts";
-import { labelledZone, localZoneName } from "../../bin/commands/zones.ts";
+import { type AddOptions, addedOptions, flagOf } from "../../bin/commands/timer-add.ts";
+import { labelledZone } from "../../bin/commands/zones.ts";
 import { CommandError } from "../../bin/exit-codes.ts";
 import { Output } from "../../bin/output.ts";
 import { parseScheduleOptions } from "../../src/core/options/options.ts";
-import { systemZones } from "../../src/system/zone-source.ts";
+import { localZoneName, systemZones } from "../../src/system/zone-source.ts";
 import { suite } from "../support/suite.ts";
 import { plainOutput } from "./plain-output.ts";
 
@@ -15,7 +15,7 @@ const test = suite("add options");
 
 /** What `schedule()` makes of the words of a command line. */
 function read(options: AddOptions, ...words: readonly string[]) {
-  return parseScheduleOptions("t", addedOptions(options, words), () => undefined);
+  return parseScheduleOptions("t", addedOptions(options, words), () => undefined, flagOf);
 }
 
 function refusal(options: AddOptions, ...words: readonly string[]): string {
@@ -23,7 +23,7 @@ function refusal(options: AddOptions, ...words: readonly string[]): string {
     read(options, ...words);
   } catch (error) {
     assert.instance(error, Error);
-    return (namedAsTyped(error) as Error).message;
+    return (error as Error).message;
   }
   throw new Error("Expected a refusal");
 }
@@ -137,13 +137,13 @@ test("what cannot be is refused, and secrets are not repeated", () => {
     [{ every: "1h", http: "http://a/", module: "a" }, [], /exactly one/],
     [{ every: "1h", task: "send-mail" }, ["true"], /exactly one/],
     [{ every: "1h", body: "x" }, ["true"], /only together with --http/],
-    [{ every: "1h", concurrency: "1.5" }, ["true"], /--concurrency to be a whole number such as 3, got "1.5"/],
+    [{ every: "1h", concurrency: "1.5" }, ["true"], /--concurrency to be a whole number from 1 to 100000, got "1.5"/],
     [{ every: "1h", payload: "{" }, ["true"], /--payload to be JSON/],
     [{ every: "1h", jitterMode: "random" }, ["true"], /--jitter to be a duration/],
     [{ every: "1h", misfireMax: "3" }, ["true"], /--misfire-max only with mode/],
     [{ every: "1h", shell: true }, [], /string for the shell/],
     [{ every: "1h", retryBase: "soon" }, ["true"], /Expected --retry-base to be a duration such as "30s"/],
-    [{ every: "1h", maxMemory: "1GB" }, ["true"], /Expected --max-memory only together with module/],
+    [{ every: "1h", maxMemory: "1GB" }, ["true"], /Expected --max-memory only together with --module/],
     [{}, ["true"], /exactly one of --cron, --every, --after and --at/],
   ] as const) {
     assert.match(refusal(options, ...words), message);

@@ -77,7 +77,11 @@ test("query prints what matches all that is asked for, within a time", async () 
     ["--since 2026-06-10 --before 2026-06-11", [1, 2, 3, 4]],
     ["--before 2026-06-10", []],
     ["--since 1s --now 2026-06-10T10:00:02Z", [3, 4]],
-    // The former names, with their former meaning.
+    // A day is in the zone of shown times. In Kiritimati the 11th begins at 10:00 UTC.
+    ["--since 2026-06-11 --tz Pacific/Kiritimati", [1, 2, 3, 4]],
+    ["--since 2026-06-11 --tz Pacific/Auckland", []],
+    ["--before 2026-06-11 --tz Pacific/Kiritimati", []],
+    // The names of Kron for Python, with their meaning there.
     ["--from 2026-06-10T10:00:01.5Z", [3, 4]],
     ["--to 2026-06-10T12:00+02:00", [2]],
     ["--from 2026-06-10 --to 2026-06-10", [1, 2, 3, 4]],
@@ -89,6 +93,7 @@ test("query prints what matches all that is asked for, within a time", async () 
     assert.is(stdout, seqs.map((seq) => `${lines[seq - 1]}\n`).join(""), args);
   }
   assert.is((await batch.run(["audit", "query", "--since", "2026-13-01", "--data-dir", directory])).exitCode, 2);
+  assert.is((await batch.run(["audit", "query", "--since", "15", "--data-dir", directory])).exitCode, 2);
 });
 
 test("tail prints the last records, and new ones, also when a new file begins", async () => {

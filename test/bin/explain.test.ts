@@ -1,6 +1,6 @@
 import * as assert from "uvu/assert";
 import { suite } from "../support/suite.ts";
-import { kron, kronJson } from "./command-line.ts";
+import { kron, kronJson, scratchDirectory } from "./command-line.ts";
 
 const test = suite("explain");
 const now = ["--now", "2026-03-01T12:00:00Z"];
@@ -66,9 +66,22 @@ test("explain follows the policy for clock changes", () => {
 });
 
 test("explain --json has a version, a zone and the due times", () => {
-  const { command, zone, next, dayMatch } = kronJson(["explain", "0 9 * * MON", "-n", "1", ...now]);
-  assert.equal([command, zone, dayMatch], ["explain", "UTC", "or"]);
+  const { command, timezone, next, dayMatch } = kronJson(["explain", "0 9 * * MON", "-n", "1", ...now]);
+  assert.equal([command, timezone, dayMatch], ["explain", "UTC", "or"]);
   assert.equal(next, [{ atMs: Date.UTC(2026, 2, 2, 9), local: "2026-03-02 09:00:00 +00:00", inMs: 21 * 3_600_000 }]);
+});
+
+test("a command says that it read a cron expression in UTC, unless --tz or KRON_TZ names a zone", () => {
+  const riga = { TZ: "Europe/Riga" };
+  const note = "note: the expression is read in UTC; for the time of this machine add --tz Europe/Riga\n";
+  assert.is(kron(["explain", "0 9 * * *"], riga).stderr, note);
+  assert.is(kron(["explain", "*/5 * * * *"], riga).stderr, "");
+  const add = ["timer", "add", "t", "--cron", "0 9 * * *", "--task", "t", "--data-dir", scratchDirectory()];
+  assert.match(kron(add, riga).stderr, note);
+  const { stdout, stderr } = kron(add, { ...riga, KRON_TZ: "Asia/Kolkata" });
+  assert.match(stdout, /^t: updated, due \S+ 09:00:00 IST/);
+  assert.not.match(stderr, "UTC");
+  assert.match(kron(add, { KRON_TZ: "Mars" }).stderr, /^kron: Expected KRON_TZ to be an IANA time zone, got "Mars"/);
 });
 
 test("explain shows the special days", () => {

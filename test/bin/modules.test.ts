@@ -68,7 +68,7 @@ const expected: Readonly<Record<string, readonly Purpose[]>> = {
   "timer-add": ["ask", "zone", "schedules"],
   "run-logs": ["ask", "zone", "views", "disk", "outputOfRuns", "waiting"],
   processes: ["ask", "zone", "waiting", "memory"],
-  audit: ["auditLog", "disk", "outputOfRuns", "ask"],
+  audit: ["zone", "auditLog", "disk", "outputOfRuns", "ask"],
   token: ["tokens", "disk", "zone", "waiting"],
   tui: ["ask", "zone", "views", "outputOfRuns", "screen", "memory"],
 };

@@ -16,6 +16,12 @@ export type RawOptions = Readonly<Record<string, unknown>>;
 /** A size: text such as `"512KB"` or `"1.5GB"`, in units of 1,024, or whole bytes. */
 export type SizeInput = string | number;
 
+/** Gives the name by which the user knows an option: for `retry.base` that may be `--retry-base`. Messages use this name. */
+export type Named = (option: string) => string;
+
+/** The names of options in code and in configurations. */
+export const asInCode: Named = (option) => option;
+
 /** The bytes of one MB. */
 export const mebi = 1024 * 1024;
 
@@ -89,9 +95,15 @@ export function readChoice<Choice extends string>(value: unknown, what: string, 
 }
 
 /** A whole number from `min` to `max`, both included. */
-export function readCount(value: unknown, what: string, min: number, max: number): number {
+export function readCount(value: unknown, what: string, min: number, max = Number.MAX_SAFE_INTEGER): number {
   if (typeof value === "number" && Number.isInteger(value) && value >= min && value <= max) return value;
-  throw optionError(what, `Expected ${what} to be a whole number from ${min} to ${max}, got ${describe(value)}`);
+  const range = max === Number.MAX_SAFE_INTEGER ? `, ${min} or more` : ` from ${min} to ${max}`;
+  throw optionError(what, `Expected ${what} to be a whole number${range}, got ${describe(value)}`);
+}
+
+/** For `readCount`: the text of a flag or variable as a number. A text that is no number stays as it is, and is refused there. */
+export function numberIn(text: string | undefined): unknown {
+  return text !== undefined && /^\d{1,16}$/.test(text) ? Number(text) : text;
 }
 
 /** The bytes of a `SizeInput`, from `bytesMin` to `bytesMax`, both included. */
@@ -129,6 +141,11 @@ export function readDrain(value: unknown, what: string): number {
   return value === undefined ? defaultDrainMs : parseDuration(value, what, { maxMs: 24 * 86_400_000 });
 }
 
+/** The milliseconds for which a worker keeps its runs without a heartbeat, from 1 s to a day; default 30 s. */
+export function readWorkerLease(value: unknown, what: string): number {
+  return parseDuration(value ?? 30_000, what, { minMs: 1_000, maxMs: 86_400_000 });
+}
+
 /** True or false. */
 export function readFlag(value: unknown, what: string): boolean {
   if (typeof value === "boolean") return value;
@@ -142,7 +159,7 @@ export function readString(value: unknown, what: string): string {
 }
 
 /** A text of 1 to `lengthMax` UTF-16 units, without the white space around it. */
-export function readText(value: unknown, what: string, lengthMax: number): string {
+export function readText(value: unknown, what: string, lengthMax = 4_096): string {
   const given = readString(value, what);
   if (given.length > lengthMax)
     throw optionError(what, `Expected ${what} to have at most ${lengthMax} characters, got ${given.length}`);

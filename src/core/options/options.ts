@@ -7,6 +7,7 @@ import {
   dayMatches,
   defaultMisfire,
   dstPolicies,
+  type HistoryPolicy,
   type JitterMode,
   jitterModes,
   type MisfirePolicy,
@@ -22,20 +23,22 @@ import { describe } from "../describe.ts";
 import { checkPayload } from "../payload.ts";
 import { defaultRetry, noRetry, type RetryPolicy } from "../retry.ts";
 import type { Cron, DayMatch, DstPolicy } from "../time/cron.ts";
-import type { DurationInput } from "../time/duration.ts";
-import { type DurationLimits, formatDuration, parseDuration } from "../time/duration.ts";
+import { type DurationInput, formatDuration, parseDuration } from "../time/duration.ts";
 import { formatInstant, parseInstant } from "../time/instant.ts";
 import { parseTimerId } from "../timer-id.ts";
-import { type HistoryOptions, readHistory } from "./history-options.ts";
 import {
+  asInCode,
   isPlainObject,
+  type Named,
   optionError,
   type RawOptions,
   readChoice,
   readCount,
   readFlag,
   readOptions,
+  readSize,
   readText,
+  type SizeInput,
 } from "./option-reader.ts";
 import { readTarget, type TargetOptions, targetOptionNames } from "./target-options.ts";
 
@@ -87,6 +90,19 @@ export interface JitterOptions {
   readonly maxDelay: DurationInput;
   /** The same delay at every occurrence (the default), or a new one each time. */
   readonly mode?: JitterMode | undefined;
+}
+
+/** How much history is kept. A timer takes missing members from its runtime, a runtime from the defaults. */
+export interface HistoryOptions {
+  /** Finished occurrences of each timer, from 1 to 10,000,000; default 100. */
+  readonly count?: number | undefined;
+  /** Older ones are dropped; from 1 ms, default 30 days. */
+  readonly age?: DurationInput | undefined;
+  /**
+   * Space on the disk, from 4 KiB, for all timers together or for one. The oldest entries are dropped first. Default
+   * 256 MiB; for one timer no limit.
+   */
+  readonly size?: SizeInput | undefined;
 }
 
 /** The options of a timer. It executes the callback that is passed with them, or one of `module`, `command`, `http` and `task`. */
@@ -167,6 +183,8 @@ const maxAttemptsMax = 1_000_000;
 /** 2000-01-03T00:00Z, a Monday. */
 const measuredFromMs = 946_857_600_000;
 const concurrencyMax = 100_000;
+const historyCountMax = 10_000_000;
+const historyBytesMin = 4_096;
 const defaultGraceMs = 5_000;
 const cronLengthMax = 1_000;
 const zoneLengthMax = 100;
@@ -202,6 +220,7 @@ const retryNames: ReadonlySet<string> = new Set([
   "jitter",
 ]);
 const misfireNames: ReadonlySet<string> = new Set(["mode", "within", "max"]);
+const historyNames: ReadonlySet<string> = new Set(["count", "age", "size"]);
 const jitterNames: ReadonlySet<string> = new Set(["maxDelay", "mode"]);
 
 /**
@@ -214,6 +233,7 @@ export function parseScheduleOptions(
   id: unknown,
   options: unknown,
   compile: (schedule: CronSpec) => Cron | undefined,
+  named = asInCode,
 ): TimerRequest {
   const timerId = parseTimerId(id);
   if (typeof options === "string" || typeof options === "function")
@@ -221,28 +241,28 @@ export function parseScheduleOptions(
   if (isPlainObject(options) && isPlainObject(options.schedule))
     throw optionError("schedule", "Expected options, got the definition of a timer", "Pass on its `options` instead");
   const raw = readOptions(options, "the options", "", scheduleNames);
-  const atMs = raw.at === undefined ? undefined : readInstant(raw.at);
-  const schedule = readSchedule(raw);
+  const atMs = raw.at === undefined ? undefined : readInstant(raw.at, named("at"));
+  const schedule = readSchedule(raw, named);
   const overlap = raw.overlap === undefined ? "delay" : readChoice(raw.overlap, "overlap", overlapPolicies);
-  const jitter = readJitter(raw.jitter, schedule);
+  const jitter = readJitter(raw.jitter, schedule, named);
   const cron = schedule.kind === "cron" ? compile(schedule) : undefined;
   const isOnce = schedule.kind === "at" || schedule.kind === "after";
   const definition: TimerDefinition = {
     schedule,
-    target: readTarget(raw),
+    target: readTarget(raw, named),
     overlap,
-    retry: readRetry(raw, intervalMs(schedule, cron)),
-    misfire: readMisfire(raw.misfire, isOnce ? oneShotMisfire : defaultMisfire),
-    timeoutMs: readDuration(raw.timeout, "timeout", 0),
-    graceMs: readDuration(raw.grace, "grace", defaultGraceMs),
+    retry: readRetry(raw, intervalMs(schedule, cron), named),
+    misfire: readMisfire(raw.misfire, isOnce ? oneShotMisfire : defaultMisfire, named),
+    timeoutMs: readDuration(raw.timeout, named("timeout"), 0),
+    graceMs: readDuration(raw.grace, named("grace"), defaultGraceMs),
     jitterMs: jitter.ms,
     jitterMode: jitter.mode,
-    concurrency: readConcurrency(raw.concurrency, overlap),
-    ...(raw.history !== undefined && { history: readHistory(raw.history) }),
+    concurrency: readConcurrency(raw.concurrency, overlap, named),
+    ...(raw.history !== undefined && { history: readHistory(raw.history, named) }),
     ...(raw.task !== undefined && leftToTask(raw)),
   };
   const payload = raw.payload;
-  const payloadBytes = payload === undefined ? 0 : checkPayload(payload, "payload");
+  const payloadBytes = payload === undefined ? 0 : checkPayload(payload, named("payload"));
   return { id: timerId, definition, atMs, payload, payloadBytes };
 }
 
@@ -265,13 +285,13 @@ export function withTaskOptions(
   const cron = schedule.kind === "cron" ? compile(schedule) : undefined;
   return {
     ...definition,
-    ...((decided & taskDecides.retry) !== 0 && { retry: readRetry(options, intervalMs(schedule, cron)) }),
+    ...((decided & taskDecides.retry) !== 0 && { retry: readRetry(options, intervalMs(schedule, cron), asInCode) }),
     ...((decided & taskDecides.timeout) !== 0 && { timeoutMs: readDuration(options.timeout, "timeout", 0) }),
     ...((decided & taskDecides.grace) !== 0 && { graceMs: readDuration(options.grace, "grace", defaultGraceMs) }),
   };
 }
 
-function readSchedule(raw: RawOptions): ScheduleSpec {
+function readSchedule(raw: RawOptions, named: Named): ScheduleSpec {
   const given = scheduleChoices.filter((name) => raw[name] !== undefined);
   const [kind] = given;
   if (kind === undefined || given.length > 1) {
@@ -282,15 +302,18 @@ function readSchedule(raw: RawOptions): ScheduleSpec {
       'Write, for instance, every: "10m"',
     );
   }
-  if (kind === "cron") return readCron(raw);
+  if (kind === "cron") return readCron(raw, named);
   const misplaced = cronOnly.find((name) => raw[name] !== undefined);
   if (misplaced !== undefined)
-    throw optionError(misplaced, `Expected ${misplaced} only together with cron, got it with ${kind}`);
+    throw optionError(
+      misplaced,
+      `Expected ${named(misplaced)} only together with ${named("cron")}, got it with ${named(kind)}`,
+    );
   switch (kind) {
     case "every":
-      return { kind, everyMs: readDuration(raw.every, kind, 0, { minMs: everyMsMin }) };
+      return { kind, everyMs: parseDuration(raw.every, named(kind), { minMs: everyMsMin }) };
     case "after":
-      return { kind, afterMs: readDuration(raw.after, kind, 0) };
+      return { kind, afterMs: parseDuration(raw.after, named(kind)) };
     case "at":
       return atSchedule;
     /* c8 ignore next 2 */
@@ -299,13 +322,13 @@ function readSchedule(raw: RawOptions): ScheduleSpec {
   }
 }
 
-function readCron(raw: RawOptions): ScheduleSpec {
+function readCron(raw: RawOptions, named: Named): ScheduleSpec {
   const { cron, timezone = "UTC", dst = "vixie", dayMatch = "or" } = raw;
   return {
     kind: "cron",
     // Equal schedules should be equal texts, so that they are compiled and stored once.
-    expression: readText(cron, "cron", cronLengthMax).replace(/\s+/g, " "),
-    timezone: readText(timezone, "timezone", zoneLengthMax),
+    expression: readText(cron, named("cron"), cronLengthMax).replace(/\s+/g, " "),
+    timezone: readText(timezone, named("timezone"), zoneLengthMax),
     dst: readChoice(dst, "dst", dstPolicies),
     dayMatch: readChoice(dayMatch, "dayMatch", dayMatches),
   };
@@ -323,14 +346,14 @@ function intervalMs(schedule: ScheduleSpec, cron: Cron | undefined): number {
   return secondMs === undefined ? Number.POSITIVE_INFINITY : secondMs - firstMs;
 }
 
-function readRetry({ retry, maxAttempts }: RawOptions, longestMs: number): RetryPolicy {
-  const policy = readRetryPolicy(retry, longestMs);
+function readRetry({ retry, maxAttempts }: RawOptions, longestMs: number, named: Named): RetryPolicy {
+  const policy = readRetryPolicy(retry, longestMs, named);
   if (maxAttempts === undefined) return policy;
   if (retry === false || (isPlainObject(retry) && retry.maxAttempts !== undefined)) {
     const got = retry === false ? "retry: false" : "retry.maxAttempts";
     throw optionError("maxAttempts", `Expected maxAttempts or ${got}, got both`);
   }
-  return { ...policy, maxAttempts: readCount(maxAttempts, "maxAttempts", 1, maxAttemptsMax) };
+  return { ...policy, maxAttempts: readCount(maxAttempts, named("maxAttempts"), 1, maxAttemptsMax) };
 }
 
 /** Throws `KRON_OPTION_INVALID` for `retry.when` without a function: the log does not keep `when`. */
@@ -344,7 +367,7 @@ export function refuseRetryWhen(retry: unknown): void {
 }
 
 /** The default wait after a failure is at most the time until the next occurrence. */
-function readRetryPolicy(value: unknown, longestMs: number): RetryPolicy {
+function readRetryPolicy(value: unknown, longestMs: number, named: Named): RetryPolicy {
   const defaultBaseMs = Math.min(defaultRetry.baseMs, longestMs);
   if (value === undefined)
     return defaultBaseMs === defaultRetry.baseMs ? defaultRetry : { ...defaultRetry, baseMs: defaultBaseMs };
@@ -359,17 +382,17 @@ function readRetryPolicy(value: unknown, longestMs: number): RetryPolicy {
   const given = readOptions(value, "retry", "retry.", retryNames);
   const { maxAttempts = defaultRetry.maxAttempts, maxInterruptions, base, maxDelay } = given;
   const { backoff = defaultRetry.backoff, jitter = defaultRetry.jitter } = given;
-  const baseMs = readDuration(base, "retry.base", defaultBaseMs);
-  const maxDelayMs = readDuration(maxDelay, "retry.maxDelay", Math.max(defaultRetry.maxDelayMs, baseMs));
+  const baseMs = readDuration(base, named("retry.base"), defaultBaseMs);
+  const maxDelayMs = readDuration(maxDelay, named("retry.maxDelay"), Math.max(defaultRetry.maxDelayMs, baseMs));
   if (base !== undefined && baseMs > maxDelayMs)
     throw optionError(
       "retry.maxDelay",
-      `Expected retry.maxDelay to be at least retry.base, which is ${formatDuration(baseMs)}, got ${formatDuration(maxDelayMs)}`,
+      `Expected ${named("retry.maxDelay")} to be at least ${named("retry.base")}, which is ${formatDuration(baseMs)}, got ${formatDuration(maxDelayMs)}`,
     );
   return {
-    maxAttempts: readCount(maxAttempts, "retry.maxAttempts", 1, maxAttemptsMax),
+    maxAttempts: readCount(maxAttempts, named("retry.maxAttempts"), 1, maxAttemptsMax),
     ...(maxInterruptions !== undefined && {
-      maxInterruptions: readCount(maxInterruptions, "retry.maxInterruptions", 0, maxAttemptsMax),
+      maxInterruptions: readCount(maxInterruptions, named("retry.maxInterruptions"), 0, maxAttemptsMax),
     }),
     backoff: readChoice(backoff, "retry.backoff", backoffs),
     baseMs: Math.min(baseMs, maxDelayMs),
@@ -378,60 +401,73 @@ function readRetryPolicy(value: unknown, longestMs: number): RetryPolicy {
   };
 }
 
-function readMisfire(value: unknown, usual: MisfirePolicy): MisfirePolicy {
+function readMisfire(value: unknown, usual: MisfirePolicy, named: Named): MisfirePolicy {
   if (value === undefined) return usual;
   const given = isPlainObject(value) ? readOptions(value, "misfire", "misfire.", misfireNames) : undefined;
   if (given === undefined) return { ...usual, mode: readChoice(value, "misfire", misfireModes) };
   const { mode = usual.mode, within, max = usual.max } = given;
   const policy = readChoice(mode, "misfire.mode", misfireModes);
   if (within !== undefined && policy === "skip")
-    throw optionError("misfire.within", 'Expected misfire.within only with mode "once" or "all", got it with "skip"');
+    throw optionError(
+      "misfire.within",
+      `Expected ${named("misfire.within")} only with mode "once" or "all", got it with "skip"`,
+    );
   if (given.max !== undefined && policy !== "all")
-    throw optionError("misfire.max", `Expected misfire.max only with mode "all", got it with "${policy}"`);
+    throw optionError("misfire.max", `Expected ${named("misfire.max")} only with mode "all", got it with "${policy}"`);
   return {
     mode: policy,
-    withinMs: readDuration(within, "misfire.within", usual.withinMs),
-    max: readCount(max, "misfire.max", 1, usual.max),
+    withinMs: readDuration(within, named("misfire.within"), usual.withinMs),
+    max: readCount(max, named("misfire.max"), 1, usual.max),
   };
 }
 
-function readJitter(value: unknown, schedule: ScheduleSpec): { ms: number; mode: JitterMode } {
+function readJitter(value: unknown, schedule: ScheduleSpec, named: Named): { ms: number; mode: JitterMode } {
   const given = isPlainObject(value) ? readOptions(value, "jitter", "jitter.", jitterNames) : undefined;
   if (given !== undefined && given.maxDelay === undefined)
-    throw optionError("jitter.maxDelay", "Expected jitter.maxDelay to be a duration, got undefined");
-  const what = given === undefined ? "jitter" : "jitter.maxDelay";
+    throw optionError("jitter.maxDelay", `Expected ${named("jitter.maxDelay")} to be a duration, got undefined`);
+  const what = named(given === undefined ? "jitter" : "jitter.maxDelay");
   const ms = readDuration(given === undefined ? value : given.maxDelay, what, 0);
   const { mode: asked = "stable" } = given ?? {};
   const mode = readChoice(asked, "jitter.mode", jitterModes);
   if (schedule.kind === "every" && ms > schedule.everyMs)
     throw optionError(
       what,
-      `Expected ${what} to be at most every, which is ${formatDuration(schedule.everyMs)}, got ${formatDuration(ms)}`,
+      `Expected ${what} to be at most ${named("every")}, which is ${formatDuration(schedule.everyMs)}, got ${formatDuration(ms)}`,
       "Occurrences put off by more than the interval would overtake each other",
     );
   // Without jitter the mode has no effect, and equal behaviour should give equal definitions.
   return { ms, mode: ms === 0 ? "stable" : mode };
 }
 
-function readConcurrency(value: unknown, overlap: OverlapPolicy): number {
+function readConcurrency(value: unknown, overlap: OverlapPolicy, named: Named): number {
   if (value === undefined) return 0;
-  const concurrency = readCount(value, "concurrency", 1, concurrencyMax);
+  const concurrency = readCount(value, named("concurrency"), 1, concurrencyMax);
   if (concurrency > 1 && overlap !== "allow")
     throw optionError(
       "concurrency",
-      `Expected concurrency over 1 only with overlap "allow", got ${concurrency} with "${overlap}"`,
+      `Expected ${named("concurrency")} over 1 only with ${named("overlap")} "allow", got ${concurrency} with "${overlap}"`,
     );
   return concurrency;
 }
 
-function readDuration(value: unknown, what: string, otherwiseMs: number, limits?: DurationLimits): number {
-  return value === undefined ? otherwiseMs : parseDuration(value, what, limits);
+/** Reads the option `history`, of a timer or a runtime. Throws `KRON_OPTION_INVALID` or `KRON_DURATION_INVALID`. */
+export function readHistory(value: unknown, named = asInCode): HistoryPolicy {
+  const { count, age, size } = readOptions(value, "history", "history.", historyNames);
+  return {
+    ...(count !== undefined && { count: readCount(count, named("history.count"), 1, historyCountMax) }),
+    ...(age !== undefined && { ageMs: parseDuration(age, named("history.age"), { minMs: 1 }) }),
+    ...(size !== undefined && { bytes: readSize(size, named("history.size"), historyBytesMin) }),
+  };
+}
+
+function readDuration(value: unknown, what: string, otherwiseMs: number): number {
+  return value === undefined ? otherwiseMs : parseDuration(value, what);
 }
 
 /** `parseInstant` checks the type of the value. */
-function readInstant(value: unknown): number {
-  const atMs = parseInstant(value as string, "at");
+function readInstant(value: unknown, what: string): number {
+  const atMs = parseInstant(value as string, what);
   // The log keeps instants as whole numbers from 1, and 0 means "none".
   if (atMs > 0) return atMs;
-  throw optionError("at", `Expected at to be after 1970-01-01T00:00:00Z, got ${formatInstant(atMs)}`);
+  throw optionError(what, `Expected ${what} to be after 1970-01-01T00:00:00Z, got ${formatInstant(atMs)}`);
 }

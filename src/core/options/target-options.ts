@@ -2,19 +2,22 @@
  * The options for what a timer executes: `module`, `command`, `http` or `task`, and the options that belong to each.
  */
 
-import { describe, unsafeCharacterAt } from "../describe.ts";
+import { describe, quote, unsafeCharacterAt } from "../describe.ts";
+import { KronError } from "../errors.ts";
 import { checkPayload } from "../payload.ts";
-import { encodeTarget, type Isolation, isolations, type TargetSpec } from "../target.ts";
+import { encodeTarget, type HttpTarget, httpMethods, type Isolation, isolations, type TargetSpec } from "../target.ts";
 import { utf8Length } from "../utf8.ts";
-import { type HttpOptions, readHttp } from "./http-options.ts";
 import {
+  asInCode,
   isPlainObject,
   mebi,
+  type Named,
   optionError,
   type RawOptions,
   readChoice,
   readCount,
   readFlag,
+  readOptions,
   readSize,
   readString,
   readText,
@@ -51,6 +54,20 @@ export interface TargetOptions {
   readonly task?: string | undefined;
 }
 
+/** A request, as the option `http` takes it. */
+export interface HttpOptions {
+  /** `http:` or `https:`, without user name and password; those belong into the header `authorization`. */
+  readonly url: string;
+  /** GET, HEAD, POST, PUT, PATCH, DELETE or OPTIONS; default GET, or POST where there is a body. */
+  readonly method?: string | undefined;
+  /** Names in any case, each once. */
+  readonly headers?: Readonly<Record<string, string>> | undefined;
+  /** A string as it is, other plain data as JSON; default the payload, where the method has a body. */
+  readonly body?: unknown;
+  /** Which status codes are a success: `"2xx"` (the default), `"200-299"`, a number, or a list of these. */
+  readonly success?: number | string | readonly (number | string)[] | undefined;
+}
+
 /** The options for targets that the runtime itself executes. */
 export const ownTargets = ["module", "command", "http"] as const;
 /** The options that name what is executed. */
@@ -79,9 +96,16 @@ const variablesMax = 1_000;
 const heapBytesMax = mebi * mebi;
 const runsMax = 1_000_000_000;
 const callbackTarget: TargetSpec = Object.freeze({ kind: "callback" });
+const httpNames: ReadonlySet<string> = new Set(["url", "method", "headers", "body", "success"]);
+const methodsWithoutBody: ReadonlySet<string> = new Set(["GET", "HEAD"]);
+const headersMax = 100;
+const rangesMax = 100;
+/** Headers that are set by the request itself or name the run. */
+const ownHeaders =
+  /^(connection|content-length|expect|keep-alive|proxy-connection|te|trailer|transfer-encoding|upgrade|x-kron-.*)$/;
 
 /** The target in the options, as a copy. Throws `KRON_OPTION_INVALID`, or `KRON_PAYLOAD_INVALID` for a wrong body. */
-export function readTarget(raw: RawOptions): TargetSpec {
+export function readTarget(raw: RawOptions, named = asInCode): TargetSpec {
   const given = targetChoices.filter((name) => raw[name] !== undefined);
   if (given.length > 1) {
     throw optionError("module", `Expected at most one of module, command, http and task, got ${given.join(" and ")}`);
@@ -89,21 +113,21 @@ export function readTarget(raw: RawOptions): TargetSpec {
   const [kind] = given;
   for (const [name, owner] of companions) {
     if (raw[name] !== undefined && owner !== kind) {
-      const got = kind === undefined ? "alone" : `with ${kind}`;
-      throw optionError(name, `Expected ${name} only together with ${owner}, got it ${got}`);
+      const got = kind === undefined ? "alone" : `with ${named(kind)}`;
+      throw optionError(name, `Expected ${named(name)} only together with ${named(owner)}, got it ${got}`);
     }
   }
   if (kind === undefined) return callbackTarget;
-  const target = readers[kind](raw);
-  checkSize(target, kind);
+  const target = readers[kind](raw, named);
+  checkSize(target, named(kind));
   return target;
 }
 
-const readers: Readonly<Record<(typeof targetChoices)[number], (raw: RawOptions) => TargetSpec>> = {
+const readers: Readonly<Record<(typeof targetChoices)[number], (raw: RawOptions, named: Named) => TargetSpec>> = {
   module: readModule,
   command: readCommand,
-  http: ({ http }) => readHttp(http),
-  task: ({ task }) => ({ kind: "task", task: readTaskName(task, "task") }),
+  http: ({ http }, named) => readHttp(http, named),
+  task: ({ task }, named) => ({ kind: "task", task: readTaskName(task, named("task")) }),
 };
 
 /** The name of a task: a string of 1 to 200 characters without any that cannot be seen. Throws `KRON_OPTION_INVALID`. */
@@ -127,35 +151,36 @@ function checkSize(target: TargetSpec, kind: string): void {
   }
 }
 
-function readModule(raw: RawOptions): TargetSpec {
+function readModule(raw: RawOptions, named: Named): TargetSpec {
   const { export: exported = "default", isolate = "thread", maxHeap, maxRunsPerThread, maxMemory } = raw;
   return {
     kind: "module",
-    path: readModulePath(raw.module),
-    export: readName(exported, "export"),
-    isolate: readChoice(isolate, "isolate", isolations),
-    maxHeapMb: maxHeap === undefined ? 0 : Math.ceil(readSize(maxHeap, "maxHeap", mebi, heapBytesMax) / mebi),
-    maxRunsPerThread: maxRunsPerThread === undefined ? 0 : readCount(maxRunsPerThread, "maxRunsPerThread", 1, runsMax),
-    maxMemoryBytes: maxMemory === undefined ? 0 : readSize(maxMemory, "maxMemory"),
+    path: readModulePath(raw.module, named("module")),
+    export: readName(exported, named("export")),
+    isolate: readChoice(isolate, named("isolate"), isolations),
+    maxHeapMb: maxHeap === undefined ? 0 : Math.ceil(readSize(maxHeap, named("maxHeap"), mebi, heapBytesMax) / mebi),
+    maxRunsPerThread:
+      maxRunsPerThread === undefined ? 0 : readCount(maxRunsPerThread, named("maxRunsPerThread"), 1, runsMax),
+    maxMemoryBytes: maxMemory === undefined ? 0 : readSize(maxMemory, named("maxMemory")),
   };
 }
 
 /** A `URL`, or an object that looks like one, counts as its `href`. */
-function readModulePath(value: unknown): string {
+function readModulePath(value: unknown, what: string): string {
   const href = typeof value === "object" && value !== null ? (value as { readonly href?: unknown }).href : undefined;
-  const path = readName(href ?? value, "module");
+  const path = readName(href ?? value, what);
   const scheme = /^([a-z][a-z0-9+.-]+):/i.exec(path)?.[1]?.toLowerCase();
   if (scheme === undefined || scheme === "file") return path;
-  throw optionError("module", `Expected module to be a path or a file: URL, got one of ${describe(`${scheme}:`)}`);
+  throw optionError(what, `Expected ${what} to be a path or a file: URL, got one of ${describe(`${scheme}:`)}`);
 }
 
-function readCommand({ command, cwd, env = {}, shell = false }: RawOptions): TargetSpec {
+function readCommand({ command, cwd, env = {}, shell = false }: RawOptions, named: Named): TargetSpec {
   const isShell = readFlag(shell, "shell");
   return {
     kind: "command",
     command: isShell ? [readShellText(command)] : readArguments(command),
-    cwd: cwd === undefined ? undefined : readName(cwd, "cwd"),
-    env: readEnv(env),
+    cwd: cwd === undefined ? undefined : readName(cwd, named("cwd")),
+    env: readEnv(env, named("env")),
     shell: isShell,
   };
 }
@@ -193,19 +218,133 @@ function readArgument(value: unknown, what: string): string {
 }
 
 function readName(value: unknown, what: string): string {
-  return readArgument(readText(value, what, textLengthMax), what);
+  return readArgument(readText(value, what), what);
 }
 
 /** In the order of their names, so that the same variables make the same definition. */
-function readEnv(value: unknown): Record<string, string> {
-  if (!isPlainObject(value)) throw optionError("env", `Expected env to be a plain object, got ${describe(value)}`);
+function readEnv(value: unknown, what: string): Record<string, string> {
+  if (!isPlainObject(value)) throw optionError(what, `Expected ${what} to be a plain object, got ${describe(value)}`);
   const names = Object.keys(value).sort();
   if (names.length > variablesMax)
-    throw optionError("env", `Expected at most ${variablesMax} variables in env, got ${names.length}`);
+    throw optionError(what, `Expected at most ${variablesMax} variables in ${what}, got ${names.length}`);
   const variables = names.map((name): [string, string] => {
     if (!/^[A-Za-z_][A-Za-z0-9_]{0,255}$/.test(name) || name === "__proto__")
-      throw optionError("env", `Expected names of variables in env, got ${describe(name)}`);
-    return [name, readArgument(value[name], `env.${name}`)];
+      throw optionError(what, `Expected names of variables in ${what}, got ${describe(name)}`);
+    return [name, readArgument(value[name], `${what}.${name}`)];
   });
   return Object.fromEntries(variables);
+}
+
+/** Reads the option `http`; throws `KRON_OPTION_INVALID` naming what is wrong, or `KRON_PAYLOAD_INVALID` for the body. */
+export function readHttp(value: unknown, named = asInCode): HttpTarget {
+  const raw: RawOptions = typeof value === "string" ? { url: value } : readOptions(value, "http", "http.", httpNames);
+  const { headers = {}, success = "2xx" } = raw;
+  const body = raw.body === undefined ? undefined : readBody(raw.body, named("http.body"));
+  return {
+    kind: "http",
+    method: readMethod(raw.method, body, named),
+    url: readUrl(raw.url, named("http.url")),
+    headers: readHeaders(headers, named("http.headers")),
+    body,
+    success: readSuccess(success, named("http.success")),
+  };
+}
+
+function readMethod(value: unknown, body: unknown, named: Named): string {
+  if (value === undefined) return body === undefined ? "GET" : "POST";
+  const method = readChoice(value, named("http.method"), httpMethods);
+  if (body === undefined || !methodsWithoutBody.has(method)) return method;
+  const what = named("http.body");
+  throw optionError(what, `Expected ${what} only with a method that has a body, got it with ${method}`);
+}
+
+/**
+ * Accepts only URLs that all clients understand in the same way. Errors do not contain the URL, as it may hold a
+ * secret.
+ */
+function readUrl(value: unknown, what: string): string {
+  const text = readText(value, what);
+  const [, authority] = /^https?:\/\/([^/?#]*)/i.exec(text) ?? [];
+  if (authority === undefined || /[\s\\\p{Cc}]/u.test(text) || utf8Length(text) < 0)
+    throw optionError(what, `Expected ${what} to begin with http:// or https:// and to have no blanks`);
+  if (authority.includes("@"))
+    throw optionError(
+      what,
+      `Expected ${what} to be without user name and password`,
+      'Write headers: { authorization: "Basic …" }',
+    );
+  const [, host, port = ""] = /^(\[[\d.:A-Fa-f]+\]|[^:[\]<>^|%]+)(?::(\d{0,5}))?$/.exec(authority) ?? [];
+  if (host === undefined || Number(port) > 65_535)
+    throw optionError(what, `Expected ${what} to name a host, got ${describe(authority)}`);
+  return text;
+}
+
+function readHeaders(value: unknown, what: string): [string, string][] {
+  if (!isPlainObject(value)) throw optionError(what, `Expected ${what} to be a plain object, got ${describe(value)}`);
+  const given = Object.entries(value);
+  if (given.length > headersMax)
+    throw optionError(what, `Expected at most ${headersMax} members of ${what}, got ${given.length}`);
+  const headers = new Map<string, string>();
+  for (const [name, text] of given) {
+    const key = name.toLowerCase();
+    if (!/^[!#$%&'*+.^_`|~0-9a-z-]{1,200}$/.test(key) || key === "__proto__")
+      throw optionError(what, `Expected names of headers in ${what}, got ${describe(name)}`);
+    if (ownHeaders.test(key))
+      throw optionError(what, `Expected no header ${key} in ${what}, as it follows from the request`);
+    if (headers.has(key)) throw optionError(what, `Expected each header once, got ${key} twice`);
+    headers.set(key, readHeaderText(text, `${what}.${key}`));
+  }
+  return [...headers];
+}
+
+/** Errors do not contain the text, as it may be secret. */
+function readHeaderText(value: unknown, what: string): string {
+  const text = readString(value, what);
+  if (text.length <= textLengthMax && !/[^\t\x20-\x7e\x80-\xff]/.test(text)) return text;
+  throw optionError(
+    what,
+    `Expected ${what} to be a string on one line of at most ${textLengthMax} characters of Latin-1, got another one`,
+  );
+}
+
+/** A copy, as the caller's own may change later. */
+function readBody(value: unknown, what: string): unknown {
+  checkPayload(value, what);
+  return jsonCopy(value, what);
+}
+
+/** A copy of plain data as JSON represents it. It is not made from JSON text, as a `toJSON` could change that. */
+function jsonCopy(value: unknown, path: string): unknown {
+  if (value === null || typeof value === "string" || typeof value === "boolean") return value;
+  // JSON has no -0.
+  if (typeof value === "number") return value + 0;
+  if (typeof value !== "object" || value instanceof Uint8Array) throw notJson(value, path);
+  if (Array.isArray(value)) return value.map((element, index) => jsonCopy(element, `${path}[${index}]`));
+  const members = Object.entries(value).filter(([, member]) => member !== undefined);
+  return Object.fromEntries(members.map(([key, member]) => [key, jsonCopy(member, `${path}.${key}`)]));
+}
+
+function notJson(value: unknown, path: string): KronError {
+  return new KronError("KRON_PAYLOAD_INVALID", `Expected ${quote(path)} to be JSON data, got ${describe(value)}`, {
+    hint: "Write integers as text, and bytes as base64",
+    details: { path },
+  });
+}
+
+function readSuccess(value: unknown, what: string): [number, number][] {
+  const list: readonly unknown[] = Array.isArray(value) ? value : [value];
+  if (list.length === 0 || list.length > rangesMax)
+    throw optionError(what, `Expected 1 to ${rangesMax} codes in ${what}, got ${list.length}`);
+  // Not `map`, which passes over holes.
+  return Array.from(list, (one) => readRange(one, what));
+}
+
+function readRange(value: unknown, what: string): [number, number] {
+  const text = typeof value === "number" || typeof value === "string" ? String(value) : "";
+  const [, family] = /^([1-5])xx$/.exec(text) ?? [];
+  if (family !== undefined) return [Number(family) * 100, Number(family) * 100 + 99];
+  const [, from = "", to = from] = /^(\d{3})(?:-(\d{3}))?$/.exec(text) ?? [];
+  const [low, high] = [Number(from), Number(to)];
+  if (low >= 100 && low <= high && high <= 599) return [low, high];
+  throw optionError(what, `Expected ${what} to be codes such as 200, "2xx" or "200-204", got ${describe(value)}`);
 }

@@ -10,7 +10,7 @@ export interface OffsetSource {
   /** UTC offset of `zone` in milliseconds at an instant (east is positive); throws KRON_ZONE_INVALID for an unknown zone. */
   offsetMs(zone: string, atMs: number): number;
   /** The name under which the source keeps the rules of `zone`; throws KRON_ZONE_INVALID, with a hint, if it has none. */
-  canonicalName(zone: string): string;
+  canonicalName(zone: string, what: string): string;
 }
 
 /** One time zone. Two zones with the same name are the same object. */
@@ -36,11 +36,11 @@ export class Zones {
     this.#source = source;
   }
 
-  /** The zone of that name, in any case of letters; throws KRON_ZONE_INVALID, with a hint, for an unknown one. */
-  get(name: string): Zone {
+  /** The zone of that name, in any case of letters; throws KRON_ZONE_INVALID, with a hint, for an unknown one. `what` names the option. */
+  get(name: string, what = "timezone"): Zone {
     const known = this.#zones.get(name);
     if (known !== undefined) return known;
-    const canonical = this.#source.canonicalName(name);
+    const canonical = this.#source.canonicalName(name, what);
     // An alias keeps its name: users who write Asia/Kolkata do not see Asia/Calcutta.
     const shown = canonical.toLowerCase() === name.toLowerCase() ? canonical : name;
     const zone = this.#zones.get(shown) ?? zoneOf(shown, this.#table(canonical));

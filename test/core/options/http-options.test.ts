@@ -1,6 +1,6 @@
 import * as assert from "uvu/assert";
 import { isKronError } from "../../../src/core/errors.ts";
-import { readHttp } from "../../../src/core/options/http-options.ts";
+import { readHttp } from "../../../src/core/options/target-options.ts";
 import { decodeTarget, encodeTarget } from "../../../src/core/target.ts";
 import { suite } from "../../support/suite.ts";
 

@@ -1,0 +1,252 @@
+/**
+ * The rules for all options and flags: one reader of durations, one of sizes, no unit in a name, `max` in front, one name for each, and an
+ * error with a suggestion for an unknown one. The options come from the declarations of the package, the flags from the tree of commands.
+ */
+
+import { writeFileSync } from "node:fs";
+import { join } from "node:path";
+import * as assert from "uvu/assert";
+import { flagOf } from "../bin/commands/timer-add.ts";
+import { makeProgram } from "../bin/program.ts";
+import { checkConfig } from "../src/config/read-config.ts";
+import { KronError } from "../src/core/errors.ts";
+import { parseScheduleOptions } from "../src/core/options/options.ts";
+import { Client, Kron, Worker } from "../src/index.ts";
+import { readShutdown } from "../src/runtime/call-arguments.ts";
+import { systemZones } from "../src/system/zone-source.ts";
+import { VirtualClock } from "../src/testing.ts";
+import { scratchDirectory } from "./bin/command-line.ts";
+import { allCommands } from "./bin/command-tree.ts";
+import { exportsOf } from "./docs/declarations.ts";
+import { suite } from "./support/suite.ts";
+
+const test = suite("option names");
+const server = "http://127.0.0.1:1";
+const timer = (options: object) => parseScheduleOptions("t", options, () => undefined);
+const hourly = (options: object) => timer({ every: "1h", ...options });
+
+/** Reads options of each kind as Kron does. Each kind with a duration or a size must be here. */
+const readers: Readonly<Record<string, (options: never) => unknown>> = {
+  KronOptions: (options) => new Kron(options),
+  CheckpointOptions: (checkpoint) => new Kron({ checkpoint }),
+  HistoryOptions: (history) => [new Kron({ history }), hourly({ history })],
+  LogOptions: (logs) => new Kron({ logs }),
+  StoreOptions: (store: object) => new Kron({ store: { url: "postgres://localhost/x", ...store } }),
+  StartOptions: (options) => new Kron().start(options),
+  ShutdownOptions: (options) => new Kron().shutdown(options),
+  TimerOptions: (options: object) => ("after" in options ? timer(options) : hourly(options)),
+  TargetOptions: (options: object) => hourly({ module: "x.js", ...options }),
+  HttpOptions: (http) => hourly({ http }),
+  RetryOptions: (retry) => hourly({ retry }),
+  MisfireOptions: (misfire) => hourly({ misfire }),
+  JitterOptions: (jitter) => hourly({ jitter }),
+  TaskOptions: (options) => new Kron().task("t", options, () => undefined),
+  JobOptions: (options) => new Kron().enqueue("t", null, options),
+  KronConfig: (exported) => checkConfig({ file: "x.js", exported, flags: {}, environment: {} }, systemZones()),
+  ClientOptions: (options) => new Client(server, options),
+  WorkerOptions: (options) => new Worker(server, options),
+  VirtualClockOptions: (options) => new VirtualClock(0, options),
+  "Worker.stop": (options) => new Worker(server).stop(options),
+  // A worker without tasks refuses to begin, after it has read the options.
+  "Worker.runOnce": (options) =>
+    new Worker(server).runOnce(options).catch((error: KronError) => {
+      if (error.details?.option !== "task") throw error;
+    }),
+};
+
+/** The options that take a number, and are neither a duration nor a size. */
+const counts: ReadonlySet<string> = new Set([
+  ...["concurrency", "count", "limit", "max", "maxAttempts", "maxInterruptions", "maxRunsPerThread", "maxWaiting"],
+  ...["quietTurns", "records", "runs", "success", "threads"],
+]);
+
+/** All options: the members of interfaces for options, and of the objects that methods take. */
+function allOptions(): { readonly kind: string; readonly name: string; readonly type: string }[] {
+  const declarations = [...exportsOf("index"), ...exportsOf("client"), ...exportsOf("testing")];
+  const byName = new Map(declarations.map((one) => [one.name, one]));
+  return [...byName.values()].flatMap(({ kind, name: owner, members }) =>
+    [...members].flatMap(([member, type]) => {
+      if (/(Options|Query|Filter|Config)$/.test(owner)) return [{ kind: owner, name: member, type }];
+      const inline = kind === "class" ? [...type.matchAll(/readonly (\w+)\?: ([^;]+);/g)] : [];
+      return inline.map(([, name = "", own = ""]) => ({ kind: `${owner}.${member}`, name, type: own }));
+    }),
+  );
+}
+
+const options = allOptions();
+const flags = [...allCommands()].flatMap(([path, command]) =>
+  command.options.map(({ long, short, flags: text, hidden }) => {
+    return { path: path.slice("kron ".length), flag: long ?? short ?? "", value: /<(.*)>/.exec(text)?.[1], hidden };
+  }),
+);
+
+async function refusalOf(call: () => unknown): Promise<KronError> {
+  try {
+    await call();
+  } catch (error) {
+    return error as KronError;
+  }
+  throw new Error(`Expected a refusal of ${call}`);
+}
+
+const run = (words: readonly string[]) => makeProgram().parseAsync(words, { from: "user" });
+
+test("no option or flag has a unit in its name, and max stands in front", () => {
+  assert.ok(options.length > 100 && flags.length > 100, "the options were found");
+  const names = [
+    ...options.map(({ name }) => name.replaceAll(/[A-Z]/g, "-$&").toLowerCase()),
+    ...flags.map(({ flag }) => flag),
+  ];
+  assert.equal(
+    names.filter((name) => /(^|-)(ms|millis|secs?|seconds|minutes|bytes|[kmg]i?b)$/.test(name)),
+    [],
+  );
+  // `--misfire-max` is the member `max` of `misfire`.
+  assert.equal(
+    names.filter((name) => /-(max|min)$/.test(name)),
+    ["--misfire-max"],
+  );
+});
+
+test("an option that takes a number is a count, a DurationInput or a SizeInput", () => {
+  assert.equal(
+    options.filter(({ name, type }) => /\bnumber\b/.test(type) && !counts.has(name)),
+    [],
+  );
+});
+
+test("each duration and size of an option takes text and a number, and is refused by the one reader", async () => {
+  const forms = [
+    { type: "DurationInput", text: "2m", number: 120_000, refusal: 'to be a duration such as "30s"' },
+    { type: "SizeInput", text: "2MB", number: 2_097_152, refusal: 'to be a size such as "512MB"' },
+  ];
+  for (const { type, text, number, refusal } of forms) {
+    const found = options.filter((one) => one.type.includes(type));
+    assert.ok(found.length > 5, type);
+    for (const { kind, name } of found) {
+      const read = (value: unknown) => readers[kind]?.({ [name]: value } as never);
+      assert.ok(kind in readers, `${kind} has a reader in this test`);
+      for (const value of name === "wait" ? ["2s", 2_000, "2000"] : [text, number, String(number)]) await read(value);
+      assert.match((await refusalOf(() => read("much"))).message, `${name} ${refusal}`);
+    }
+  }
+});
+
+test("each duration and size of a flag is refused by the one reader, with the name of the flag", async () => {
+  const directory = scratchDirectory();
+  const app = join(directory, "app.js");
+  writeFileSync(app, "");
+  const needs: Readonly<Record<string, readonly string[]>> = {
+    "timer add": ["t", "--module", app],
+    "timer update": ["t"],
+    "timer trigger": ["t", "--wait"],
+    enqueue: ["t", "--wait"],
+    supervise: [app],
+    "install-service": ["--app", app, "--dry-run"],
+    "worker start": [app],
+    "server join": ["127.0.0.1:1", "--raft", "127.0.0.1:2"],
+    "token create": ["t", "--role", "admin"],
+  };
+  for (const { path, flag, value } of flags) {
+    if (value !== "duration" && value !== "size") continue;
+    const schedule = path === "timer add" && flag !== "--every" && flag !== "--after" ? ["--every", "1h"] : [];
+    const words = [...path.split(" "), ...(needs[path] ?? []), ...schedule, flag, "much", "--data-dir", directory];
+    const { message } = await refusalOf(() => run(words));
+    assert.match(message, `Expected ${flag} to be a ${value} such as`, `${words.join(" ")}: ${message}`);
+  }
+});
+
+test("a flag takes the same kind of value in all commands, and no value is named for a unit", () => {
+  const values = new Map<string, Set<string | undefined>>();
+  for (const { flag, value, hidden } of flags) {
+    if (!hidden) values.set(flag, (values.get(flag) ?? new Set()).add(value));
+    assert.not.match(value ?? "", /^(ms|seconds|time|bytes|mb)$/, flag);
+  }
+  const mixed = [...values].filter(([, kinds]) => kinds.size > 1).map(([flag]) => flag);
+  // `kron events --after` takes the index of an entry, and `kron server start --http` the address to listen at.
+  assert.equal(mixed, ["--after", "--http"]);
+});
+
+test("each option of a timer has the flag of the same name", () => {
+  const prefixes = { TimerOptions: "", TargetOptions: "", RetryOptions: "retry.", MisfireOptions: "misfire." };
+  const all = { ...prefixes, JitterOptions: "jitter.", HistoryOptions: "history.", HttpOptions: "http." };
+  const paths = Object.entries(all).flatMap(([owner, prefix]) =>
+    options.filter(({ kind }) => kind === owner).map(({ name }) => prefix + name),
+  );
+  const own = flags.filter(({ path }) => path === "timer add").map(({ flag }) => flag);
+  // These are no flags of the command: groups, functions, the words after `--`, and `--tz`, which all commands have.
+  const without = ["timezone", "retry", "history", "command", "retry.when"];
+  const wanted = new Set(paths.filter((path) => !without.includes(path)).map(flagOf));
+  assert.equal(own.sort(), [...wanted].sort());
+});
+
+test("only the spellings of Kron for Python and of crontabs are second names of flags", async () => {
+  const hidden = flags.filter((one) => one.hidden).map(({ path, flag }) => `${path} ${flag}`);
+  assert.equal(hidden.sort(), ["audit query --from", "audit query --to", "audit tail -l", "import crontab --zone"]);
+  const crontab = allCommands().get("kron import crontab");
+  crontab?.parseOptions(["--zone", "UTC"]);
+  assert.is(crontab?.getOptionValue("tz"), "UTC");
+});
+
+test("an unknown option is refused, whatever takes it", async () => {
+  for (const [kind, read] of Object.entries(readers)) {
+    const { code, message } = await refusalOf(() => read({ colour: "red" } as never));
+    assert.match(`${code} ${message}`, /^KRON_(OPTION|CONFIG)_INVALID .*got "(\w+\.)?colour"/, kind);
+  }
+});
+
+test("the error for another spelling has the right name", async () => {
+  for (const [kind, name, meant] of [
+    ["ShutdownOptions", "timeoutMs", "drain"],
+    ["Worker.stop", "timeoutMs", "drain"],
+    ["Worker.stop", "timeout", "drain"],
+    ["VirtualClockOptions", "timeoutMs", "timeout"],
+    ["VirtualClockOptions", "workMs", "workTimeout"],
+    ["KronOptions", "segmentBytes", "segmentSize"],
+    ["KronOptions", "hostModules", "isolate"],
+    ["KronOptions", "tz", "timezone"],
+    ["KronConfig", "queueMax", "maxWaiting"],
+    ["KronConfig", "drainMs", "drain"],
+    ["HistoryOptions", "bytes", "size"],
+    ["LogOptions", "runBytes", "runSize"],
+    ["RetryOptions", "cap", "maxDelay"],
+    ["JitterOptions", "max", "maxDelay"],
+    ["TimerOptions", "resourceLimits", "maxHeap"],
+    ["TimerOptions", "maxRunsPerWorker", "maxRunsPerThread"],
+    ["WorkerOptions", "lease_seconds", "lease"],
+  ] as const) {
+    const { hint } = await refusalOf(() => readers[kind]?.({ [name]: 1 } as never));
+    assert.is(hint, `Did you mean ${meant}?`, `${kind} ${name}`);
+  }
+  for (const [line, meant] of [
+    ["timer add t --retry 5", "--max-attempts"],
+    ["timer add t --timezone=UTC", "--tz"],
+    ["enqueue t --wait --timeout 1m", "--wait-timeout"],
+    ["runtime shutdown --timeout 1m", "--drain"],
+    ["events --until 5", "--to"],
+    ["timer history t --until 1h", "--before"],
+  ] as const) {
+    assert.is((await refusalOf(() => run(line.split(" ")))).hint, `Did you mean ${meant}?`, line);
+  }
+});
+
+test("shutdown() takes a number of timeout as seconds, and one of drain as milliseconds", () => {
+  const given = [
+    {},
+    { timeout: 5 },
+    { timeout: 0.25 },
+    { timeout: "5" },
+    { timeout: "1m" },
+    { timeout: 0 },
+    { drain: 5 },
+  ];
+  assert.equal(given.map(readShutdown), [10_000, 5_000, 250, 5_000, 60_000, 0, 5]);
+  for (const timeout of [-1, Number.NaN, Number.POSITIVE_INFINITY, 1e30, null])
+    assert.throws(
+      () => readShutdown({ timeout }),
+      (error: unknown) => error instanceof KronError,
+      String(timeout),
+    );
+});
+
+test.run();
