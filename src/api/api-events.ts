@@ -5,21 +5,10 @@
 import type { Ending } from "../core/outcome.ts";
 import type { Tenant } from "../core/tenant.ts";
 import type { ErrorInfo } from "../core/views.ts";
-import type { RunEventType } from "../engine/events.ts";
+import type { TypesOf } from "../engine/event-types.ts";
 
 /** The names of events, as they stand in docs/events.md. */
-export type ApiEventType =
-  | "TIMER_CREATED"
-  | "TIMER_UPDATED"
-  | "TIMER_PAUSED"
-  | "TIMER_RESUMED"
-  | "TIMER_CANCELLED"
-  | RunEventType
-  | "RUN_MISSED"
-  | "RUN_SKIPPED_OVERLAP"
-  | "WORKER_REGISTERED"
-  | "WORKER_HEARTBEAT"
-  | "WORKER_LOST";
+export type ApiEventType = TypesOf<"timer" | "run" | "missed" | "worker">;
 
 /** A durable event. */
 export interface ApiEvent {

@@ -8,12 +8,10 @@ import { isDone, outcomeCode, type RunOutcome, Status } from "./outcome.ts";
 import { noPayload } from "./payload-copy.ts";
 import {
   Kind,
+  type RecordsOf,
   type RunMissed,
   type RunSkippedOverlap,
-  type TimerCancelled,
   type TimerCreated,
-  type TimerPaused,
-  type TimerResumed,
   type TimerRewound,
   type TimerUpdated,
   timerBefore,
@@ -29,15 +27,7 @@ import { isOneShot } from "./timer-kind.ts";
 const aheadJoinMs = 3_600_000;
 
 /** Records this file applies. */
-export type TimerRecord =
-  | TimerCreated
-  | TimerUpdated
-  | TimerPaused
-  | TimerResumed
-  | TimerCancelled
-  | TimerRewound
-  | RunMissed
-  | RunSkippedOverlap;
+export type TimerRecord = RecordsOf<"TIMER_"> | RunMissed | RunSkippedOverlap;
 
 /** Applies one record about a timer; see `apply`. A refused record has changed nothing. */
 export function applyTimer(state: State, atMs: number, record: TimerRecord, applied: Applied): TimerChange | Refusal {

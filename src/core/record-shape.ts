@@ -10,7 +10,7 @@ import { isKronError, KronError } from "./errors.ts";
 import { formatMax, laterVersionError, requireFormat } from "./format.ts";
 import { isLoggedDetails } from "./logged-error.ts";
 import { isEnding } from "./outcome.ts";
-import { type Entry, Kind, kindName, type LogRecord, timerBefore } from "./record.ts";
+import { type Entry, Kind, type KindName, kindName, type LogRecord, type RecordOf, timerBefore } from "./record.ts";
 import { isTaskLimit } from "./task-limit.ts";
 import { instantMsMax } from "./time/instant.ts";
 import { isWhole } from "./whole.ts";
@@ -42,157 +42,70 @@ export type FieldType =
 /** One field of a record: its name, its type, and whether it may be absent. Optional fields come last. */
 export type Field = readonly [name: string, type: FieldType, isOptional?: true];
 
-const started: readonly Field[] = [
-  ["boot", "text"],
-  ["skipped", "count", true],
-];
-const timerOnly: readonly Field[] = [["timer", "count"]];
-const failure: readonly Field[] = [
-  ["run", "count"],
-  ["token", "count"],
-  ["tookUs", "count"],
-  ["retryAtMs", "time"],
-  ["nextAtMs", "time"],
-  ["error", "error"],
-  ["ending", "maybe-ending", true],
-  ["interrupted", "flag", true],
-];
-const workerOnly: readonly Field[] = [["worker", "count"]];
-const passedBy: readonly Field[] = [
-  ["firstAtMs", "time"],
-  ["lastAtMs", "time"],
-  ["count", "count"],
-  ["nextAtMs", "time"],
-];
+/** One text for each field of a record after its kind, so that the compiler counts them. */
+type FieldTexts<Tuple> = Tuple extends readonly [unknown, ...infer Fields]
+  ? { readonly [At in keyof Fields]-?: `${string}: ${FieldType}` }
+  : never;
+
+const failure = [
+  "run: count",
+  "token: count",
+  "tookUs: count",
+  "retryAtMs: time",
+  "nextAtMs: time",
+  "error: error",
+  "ending?: maybe-ending",
+  "interrupted?: flag",
+] as const;
+
+const firstShapes = readShapes({
+  RUNTIME_STARTED: ["boot: text", "skipped?: count"],
+  RUNTIME_STOPPED: [],
+  CLOCK_STEPPED: ["deltaMs: delta"],
+  FORMAT_RAISED: ["format: format"],
+  TIMER_CREATED: ["id: text", "definition: definition", "anchorMs: time", "nextAtMs: time", "payload: value"],
+  TIMER_UPDATED: [
+    "timer: count",
+    "definition: definition",
+    "anchorMs: time",
+    "nextAtMs: keepable",
+    "payload: value",
+    "another?: flag",
+  ],
+  TIMER_PAUSED: ["timer: timer"],
+  TIMER_RESUMED: ["timer: count"],
+  TIMER_CANCELLED: ["timer: count"],
+  TIMER_REWOUND: ["timer: count", "anchorMs: time", "nextAtMs: time", "aheadFromMs: time"],
+  TIMERS_FORGOTTEN: ["timers: counts"],
+  RUN_DUE: ["timer: count", "scheduledAtMs: time", "nextAtMs: time", "missedCount: count", "start: start"],
+  RUN_TRIGGERED: ["timer: count", "start: flag", "payload: value"],
+  RUN_STARTED: ["run: count", "attempt: count"],
+  RUN_SUCCEEDED: ["run: count", "token: count", "tookUs: count", "nextAtMs: time", "result: value", "resultNote: note"],
+  RUN_FAILED: failure,
+  RUN_TIMED_OUT: failure,
+  RUN_LOST: failure,
+  RUN_CANCELLED: ["run: count", "reason: text", "nextAtMs: time", "ending?: ending"],
+  RUN_MISSED: ["timer: timer", "firstAtMs: time", "lastAtMs: time", "count: count", "nextAtMs: time", "reason: text"],
+  RUN_SKIPPED_OVERLAP: ["timer: count", "firstAtMs: time", "lastAtMs: time", "count: count", "nextAtMs: time"],
+  RUN_CLAIMED: ["run: count", "attempt: count", "worker: count", "countsMs?: count"],
+  RUN_RELEASED: ["run: count", "token: count"],
+  RUN_LEASE_EXPIRED: failure,
+  RUN_HASTENED: ["run: count"],
+  WORKER_REGISTERED: ["id: text", "tasks: texts", "leaseMs: count", "limits?: limits"],
+  WORKER_HEARTBEAT: ["worker: count"],
+  WORKER_LOST: ["worker: count"],
+  REQUEST_NOTED: ["id: text", "count: count"],
+});
 
 type Shapes = ReadonlyMap<number, readonly Field[]>;
 
-const firstShapes: Shapes = new Map<number, readonly Field[]>([
-  [Kind.RUNTIME_STARTED, started],
-  [Kind.RUNTIME_STOPPED, []],
-  [Kind.CLOCK_STEPPED, [["deltaMs", "delta"]]],
-  [Kind.FORMAT_RAISED, [["format", "format"]]],
-  [
-    Kind.TIMER_CREATED,
-    [
-      ["id", "text"],
-      ["definition", "definition"],
-      ["anchorMs", "time"],
-      ["nextAtMs", "time"],
-      ["payload", "value"],
-    ],
-  ],
-  [
-    Kind.TIMER_UPDATED,
-    [
-      ["timer", "count"],
-      ["definition", "definition"],
-      ["anchorMs", "time"],
-      ["nextAtMs", "keepable"],
-      ["payload", "value"],
-      ["another", "flag", true],
-    ],
-  ],
-  [Kind.TIMER_PAUSED, [["timer", "timer"]]],
-  [Kind.TIMER_RESUMED, timerOnly],
-  [Kind.TIMER_CANCELLED, timerOnly],
-  [
-    Kind.TIMER_REWOUND,
-    [
-      ["timer", "count"],
-      ["anchorMs", "time"],
-      ["nextAtMs", "time"],
-      ["aheadFromMs", "time"],
-    ],
-  ],
-  [Kind.TIMERS_FORGOTTEN, [["timers", "counts"]]],
-  [
-    Kind.RUN_DUE,
-    [
-      ["timer", "count"],
-      ["scheduledAtMs", "time"],
-      ["nextAtMs", "time"],
-      ["missedCount", "count"],
-      ["start", "start"],
-    ],
-  ],
-  [
-    Kind.RUN_TRIGGERED,
-    [
-      ["timer", "count"],
-      ["start", "flag"],
-      ["payload", "value"],
-    ],
-  ],
-  [
-    Kind.RUN_STARTED,
-    [
-      ["run", "count"],
-      ["attempt", "count"],
-    ],
-  ],
-  [
-    Kind.RUN_SUCCEEDED,
-    [
-      ["run", "count"],
-      ["token", "count"],
-      ["tookUs", "count"],
-      ["nextAtMs", "time"],
-      ["result", "value"],
-      ["resultNote", "note"],
-    ],
-  ],
-  [Kind.RUN_FAILED, failure],
-  [Kind.RUN_TIMED_OUT, failure],
-  [Kind.RUN_LOST, failure],
-  [
-    Kind.RUN_CANCELLED,
-    [
-      ["run", "count"],
-      ["reason", "text"],
-      ["nextAtMs", "time"],
-      ["ending", "ending", true],
-    ],
-  ],
-  [Kind.RUN_MISSED, [["timer", "timer"], ...passedBy, ["reason", "text"]]],
-  [Kind.RUN_SKIPPED_OVERLAP, [...timerOnly, ...passedBy]],
-  [
-    Kind.RUN_CLAIMED,
-    [
-      ["run", "count"],
-      ["attempt", "count"],
-      ["worker", "count"],
-      ["countsMs", "count", true],
-    ],
-  ],
-  [
-    Kind.RUN_RELEASED,
-    [
-      ["run", "count"],
-      ["token", "count"],
-    ],
-  ],
-  [Kind.RUN_LEASE_EXPIRED, failure],
-  [Kind.RUN_HASTENED, [["run", "count"]]],
-  [
-    Kind.WORKER_REGISTERED,
-    [
-      ["id", "text"],
-      ["tasks", "texts"],
-      ["leaseMs", "count"],
-      ["limits", "limits", true],
-    ],
-  ],
-  [Kind.WORKER_HEARTBEAT, workerOnly],
-  [Kind.WORKER_LOST, workerOnly],
-  [
-    Kind.REQUEST_NOTED,
-    [
-      ["id", "text"],
-      ["count", "count"],
-    ],
-  ],
-]);
+function readShapes(table: { readonly [Name in KindName]: FieldTexts<RecordOf<Name>> }): Shapes {
+  const read = (text: string): Field => {
+    const [name = "", type] = text.split(": ") as [string, FieldType];
+    return name.endsWith("?") ? [name.slice(0, -1), type, true] : [name, type];
+  };
+  return new Map(Object.entries(table).map(([name, texts]) => [Kind[name as KindName], texts.map(read)]));
+}
 
 /** The records of each format, from 1. A released table never changes: a new format gets a changed copy. */
 const shapesOfFormats: readonly Shapes[] = [firstShapes];

@@ -7,6 +7,8 @@
  *
  * One record can make two events, which halves the bytes of a run: a RUN_DUE can also start attempt 1, and a failure
  * says whether the run is retried or dead.
+ *
+ * CONTRIBUTING.md lists the steps to add a kind.
  */
 
 import type { Ending } from "./outcome.ts";
@@ -258,14 +260,28 @@ export type LogRecord =
   | WorkerLost
   | RequestNoted;
 
+/** The records of some kinds, by their names. */
+export type RecordOf<Name extends KindName, Each extends LogRecord = LogRecord> = Each extends unknown
+  ? [(typeof Kind)[Name] & Each[0]] extends [never]
+    ? never
+    : Each
+  : never;
+
+/** The records whose names begin with `Prefix`, such as `RUN_`. */
+export type RecordsOf<Prefix extends string> = RecordOf<KindName & `${Prefix}${string}`>;
+
 /** One atomic group of changes: the leader's wall-clock stamp, then the records in order. */
 export type Entry = readonly [atMs: number, ...records: LogRecord[]];
+
+type NameOf<Value> = { [Name in KindName]: (typeof Kind)[Name] extends Value ? Name : never }[KindName];
 
 const kindNames = new Map<number, KindName>(
   (Object.keys(Kind) as KindName[]).map((name) => [Kind[name], name] as const),
 );
 
 /** The name of a kind number, or undefined for a number that is no kind. */
+export function kindName<Value extends (typeof Kind)[KindName]>(kind: Value): NameOf<Value>;
+export function kindName(kind: number): KindName | undefined;
 export function kindName(kind: number): KindName | undefined {
   return kindNames.get(kind);
 }

@@ -1,9 +1,10 @@
 /** Passes events to the owner of a runtime and to other listeners, such as clients. Events without a listener are not created. */
 
+import type { EventType, eventTypes } from "./event-types.ts";
 import type { EventSink, KronEvents, RecordTap } from "./events.ts";
 
 /** The name of an event. */
-export type EventName = keyof KronEvents;
+export type EventName = (typeof eventTypes)[EventType];
 
 /** Receives events; must not throw. */
 export type EventListener = <Name extends EventName>(name: Name, event: KronEvents[Name][0]) => void;
@@ -77,5 +78,20 @@ export class EventHub implements EventSink {
       for (const tap of taps) tap(...applied);
     };
     this.tap = taps.length < 2 ? taps[0] : tellAll;
+  }
+}
+
+/** The type of an event with this `name`. */
+export function typeOfEvent(name: keyof KronEvents, event: KronEvents[EventName][0]): EventType {
+  switch (name) {
+    case "run":
+    case "missed":
+    case "timer":
+    case "worker":
+      return (event as KronEvents[typeof name][0]).type;
+    case "clock":
+      return "CLOCK_STEPPED";
+    default:
+      return name.toUpperCase() as Uppercase<typeof name>;
   }
 }

@@ -1,9 +1,6 @@
 /** The types of events, which are in capitals, with the names for `kron.on()`. */
 
-import type { EventName } from "./event-hub.ts";
-import type { KronEvents } from "./events.ts";
-
-/** Every type of event, with its name for `kron.on()`. */
+/** Every type of event, with its name for `kron.on()`. CONTRIBUTING.md lists the steps to add one. */
 export const eventTypes = {
   RUN_DUE: "run",
   RUN_STARTED: "run",
@@ -34,25 +31,13 @@ export const eventTypes = {
   ERROR: "error",
   WARNING: "warning",
   SHUTDOWN: "shutdown",
-} as const satisfies Readonly<Record<string, EventName>>;
+} as const;
 
 /** The type of an event, in capitals. */
 export type EventType = keyof typeof eventTypes;
 
+/** The types of the events with these names. */
+export type TypesOf<Name> = { [Type in EventType]: (typeof eventTypes)[Type] extends Name ? Type : never }[EventType];
+
 /** All event types. */
 export const eventTypeNames = Object.keys(eventTypes) as EventType[];
-
-/** The type of an event with this `name`. */
-export function typeOfEvent(name: EventName, event: KronEvents[EventName][0]): EventType {
-  switch (name) {
-    case "run":
-    case "missed":
-    case "timer":
-    case "worker":
-      return (event as KronEvents["run" | "missed" | "timer" | "worker"][0]).type;
-    case "clock":
-      return "CLOCK_STEPPED";
-    default:
-      return name.toUpperCase() as EventType;
-  }
-}

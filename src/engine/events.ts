@@ -4,25 +4,22 @@ import type { Outcome } from "../core/applied.ts";
 import type { KronError } from "../core/errors.ts";
 import type { Ending } from "../core/outcome.ts";
 import { copyPayload, givenPayload } from "../core/payload-copy.ts";
-import { Kind, kindName, type LoggedDetails, type LoggedError, type LogRecord } from "../core/record.ts";
+import {
+  Kind,
+  kindName,
+  type LoggedDetails,
+  type LoggedError,
+  type LogRecord,
+  type RecordOf,
+  type RecordsOf,
+} from "../core/record.ts";
 import { formatRunId, type Run } from "../core/run.ts";
 import type { State } from "../core/state/state.ts";
 import type { ErrorInfo } from "../core/views.ts";
+import type { TypesOf } from "./event-types.ts";
 
 /** The types of run events in history, command line and documents. */
-export type RunEventType =
-  | "RUN_DUE"
-  | "RUN_STARTED"
-  | "RUN_CLAIMED"
-  | "RUN_RELEASED"
-  | "RUN_SUCCEEDED"
-  | "RUN_FAILED"
-  | "RUN_TIMED_OUT"
-  | "RUN_LOST"
-  | "RUN_LEASE_EXPIRED"
-  | "RUN_RETRYING"
-  | "RUN_DEAD"
-  | "RUN_CANCELLED";
+export type RunEventType = TypesOf<"run">;
 
 /** Something happened to a run. Times are epoch milliseconds. */
 export interface RunEvent {
@@ -54,7 +51,7 @@ export interface RunEvent {
 
 /** Occurrences that did not run: missed for `reason`, or skipped because the run before had not ended (`overlap`). */
 export interface MissedEvent {
-  readonly type: "RUN_MISSED" | "RUN_SKIPPED_OVERLAP";
+  readonly type: TypesOf<"missed">;
   readonly timerId: string;
   /** The tenant of the timer, if it has one. */
   readonly tenant?: string;
@@ -67,7 +64,7 @@ export interface MissedEvent {
 
 /** A timer was created, updated, paused, resumed or cancelled. */
 export interface TimerEvent {
-  readonly type: "TIMER_CREATED" | "TIMER_UPDATED" | "TIMER_PAUSED" | "TIMER_RESUMED" | "TIMER_CANCELLED";
+  readonly type: TypesOf<"timer">;
   readonly timerId: string;
   /** The tenant of the timer, if it has one. */
   readonly tenant?: string;
@@ -76,7 +73,7 @@ export interface TimerEvent {
 
 /** A worker registered, sent a heartbeat, or was lost. */
 export interface WorkerEvent {
-  readonly type: "WORKER_REGISTERED" | "WORKER_HEARTBEAT" | "WORKER_LOST";
+  readonly type: TypesOf<"worker">;
   readonly workerId: string;
   readonly atMs: number;
 }
@@ -161,44 +158,51 @@ const usualKinds: ReadonlySet<number> = new Set([
 /** Sends the events of one applied record to the sink. */
 export function emitRecord(sink: EventSink, state: State, atMs: number, record: LogRecord, outcome: Outcome): void {
   sink.tap?.(atMs, record, outcome);
-  if (outcome.kind === "run") {
-    if (sink.has("run", usualKinds.has(record[0]))) emitRun(sink, state, atMs, record, outcome);
-    return;
-  }
-  if (record[0] === Kind.CLOCK_STEPPED && record[1] !== 0) sink.emit("clock", { atMs, deltaMs: record[1] });
-  if (outcome.kind === "noted" && record[0] >= Kind.WORKER_REGISTERED) emitWorker(sink, state, atMs, record);
-  // A correction of the clock has its own event.
-  if (outcome.kind !== "timer" || record[0] === Kind.TIMER_REWOUND) return;
-  const isMissed = record[0] === Kind.RUN_MISSED || record[0] === Kind.RUN_SKIPPED_OVERLAP;
-  if (!sink.has(isMissed ? "missed" : "timer")) return;
-  const timerId = state.timers.idOf(outcome.slot) ?? "";
-  switch (record[0]) {
-    case Kind.RUN_MISSED:
-    case Kind.RUN_SKIPPED_OVERLAP: {
-      const type = record[0] === Kind.RUN_MISSED ? "RUN_MISSED" : "RUN_SKIPPED_OVERLAP";
-      const reason = record[0] === Kind.RUN_MISSED ? record[6] : "overlap";
-      const [, , firstAtMs, lastAtMs, count] = record;
-      sink.emit("missed", { type, timerId, atMs, firstAtMs, lastAtMs, count, reason });
-      break;
-    }
-    default:
-      sink.emit("timer", { type: kindName(record[0]) as TimerEvent["type"], timerId, atMs });
-  }
+  if (outcome.kind === "refused") return;
+  if (outcome.kind !== "run") emitOther(sink, state, atMs, record, outcome);
+  else if (sink.has("run", usualKinds.has(record[0]))) emitRun(sink, state, atMs, record, outcome);
 }
 
-function emitWorker(sink: EventSink, { workers }: State, atMs: number, record: LogRecord): void {
-  if (!sink.has("worker")) return;
+function emitOther(sink: EventSink, state: State, atMs: number, record: LogRecord, outcome: Outcome): void {
+  const timerId = (): string => (outcome.kind === "timer" && state.timers.idOf(outcome.slot)) || "";
   switch (record[0]) {
+    case Kind.TIMER_CREATED:
+    case Kind.TIMER_UPDATED:
+    case Kind.TIMER_PAUSED:
+    case Kind.TIMER_RESUMED:
+    case Kind.TIMER_CANCELLED:
+      if (sink.has("timer")) sink.emit("timer", { type: kindName(record[0]), timerId: timerId(), atMs });
+      break;
+    case Kind.RUN_MISSED:
+    case Kind.RUN_SKIPPED_OVERLAP: {
+      if (!sink.has("missed")) break;
+      const [kind, , firstAtMs, lastAtMs, count, , reason = "overlap"] = record;
+      sink.emit("missed", { type: kindName(kind), timerId: timerId(), atMs, firstAtMs, lastAtMs, count, reason });
+      break;
+    }
     case Kind.WORKER_REGISTERED:
     case Kind.WORKER_HEARTBEAT:
     case Kind.WORKER_LOST: {
-      const workerId = typeof record[1] === "string" ? record[1] : (workers.get(record[1])?.id ?? "");
-      sink.emit("worker", { type: kindName(record[0]) as WorkerEvent["type"], workerId, atMs });
+      if (!sink.has("worker")) break;
+      const [kind, worker] = record;
+      const workerId = typeof worker === "string" ? worker : (state.workers.get(worker)?.id ?? "");
+      sink.emit("worker", { type: kindName(kind), workerId, atMs });
+      break;
+    }
+    case Kind.CLOCK_STEPPED: {
+      const [, deltaMs] = record;
+      if (deltaMs !== 0) sink.emit("clock", { atMs, deltaMs });
       break;
     }
     default:
+      record satisfies RecordsOf<"RUN_"> | WithoutEvent;
   }
 }
+
+/** Records that cause no event. A correction of the clock, which rewinds timers, has its own. */
+type WithoutEvent =
+  | RecordsOf<"RUNTIME_">
+  | RecordOf<"FORMAT_RAISED" | "TIMER_REWOUND" | "TIMERS_FORGOTTEN" | "REQUEST_NOTED">;
 
 type Writable<Item> = { -readonly [Name in keyof Item]: Item[Name] };
 
@@ -224,7 +228,7 @@ function emitRun(sink: EventSink, state: State, atMs: number, record: LogRecord,
       break;
     case Kind.RUN_STARTED:
     case Kind.RUN_RELEASED:
-      emit(kindName(record[0]) as RunEventType, run.attempt);
+      emit(kindName(record[0]), run.attempt);
       break;
     case Kind.RUN_CLAIMED:
       emit(record[3] === 0 ? "RUN_STARTED" : "RUN_CLAIMED", run.attempt);
@@ -245,7 +249,7 @@ function emitRun(sink: EventSink, state: State, atMs: number, record: LogRecord,
     case Kind.RUN_LEASE_EXPIRED: {
       const error = errorInfo(record[6]);
       const { maxAttempts } = state.definitionOf(run.slot).retry;
-      emit(kindName(record[0]) as RunEventType, run.attempt, {
+      emit(kindName(record[0]), run.attempt, {
         durationMs: record[3] / 1_000,
         error,
         maxAttempts,
@@ -260,6 +264,7 @@ function emitRun(sink: EventSink, state: State, atMs: number, record: LogRecord,
       emit("RUN_CANCELLED", run.attempt, { reason: record[2], ...endingOf(record[4]) });
       break;
     default:
+      record satisfies Exclude<LogRecord, RecordsOf<"RUN_">> | RecordOf<MissedEvent["type"]>;
   }
 }
 

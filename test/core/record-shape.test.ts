@@ -1,3 +1,4 @@
+import { readFileSync } from "node:fs";
 import { inspect } from "node:util";
 import * as assert from "uvu/assert";
 import { apply } from "../../src/core/apply.ts";
@@ -169,6 +170,18 @@ test("a later format asks for a newer version, in a check and in apply(), which 
 
 test("a log from before the first release is refused", () => {
   refuses([5, [Kind.TIMER_CREATED, "a", [1, [3], [0]], 0, 0, null]], /before the first release/, "KRON_DATA_VERSION");
+});
+
+test("docs/journal-format.md has a row for each kind of record, with its fields", () => {
+  const page = readFileSync("docs/journal-format.md", "utf8").replaceAll(/ \([^)\n]*\)/g, "");
+  const fieldsOf = (kind: number): string | undefined =>
+    recordFields(kind)
+      ?.map(([name, , isOptional]) => `${name}${isOptional ? "?" : ""}`)
+      .join(", ");
+  for (const [name, kind] of Object.entries(Kind)) {
+    const row = new RegExp(`^\\| +${kind} \\| \`${name}\` +\\|(.*)\\|$`, "m").exec(page)?.[1]?.trim();
+    assert.is(row?.startsWith("as ") ? fieldsOf(Number(row.slice(3))) : row, fieldsOf(kind), name);
+  }
 });
 
 test.run();

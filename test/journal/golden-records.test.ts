@@ -281,7 +281,7 @@ test("every field of every record has an example", () => {
   for (const [name, kind] of Object.entries(Kind)) {
     const fields = recordFields(kind);
     ok(
-      records.some((record) => recordFields(record[0]) === fields && record.length - 1 === fields?.length),
+      records.some((record) => `${recordFields(record[0])}` === `${fields}` && record.length - 1 === fields?.length),
       name,
     );
   }

@@ -1,7 +1,8 @@
 /** Creates events from the journal: the same, in the same order, that a runtime emits. */
 
 import type { LogRecord } from "../../../src/core/record.ts";
-import { type EventType, typeOfEvent } from "../../../src/engine/event-types.ts";
+import { typeOfEvent } from "../../../src/engine/event-hub.ts";
+import type { EventType } from "../../../src/engine/event-types.ts";
 import { type EventSink, emitRecord, type KronEvents } from "../../../src/engine/events.ts";
 import { nodeDisk } from "../../../src/journal/node-disk.ts";
 import { type OnApplied, readByOlder, readDirectory } from "../../../src/runtime/read-directory.ts";

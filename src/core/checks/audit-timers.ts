@@ -11,7 +11,7 @@ import type { TimerDefinition } from "../definition.ts";
 import { isKronError } from "../errors.ts";
 import { restartMs } from "../misfire.ts";
 import { Status } from "../outcome.ts";
-import { Kind, type LogRecord } from "../record.ts";
+import { Kind, type LogRecord, type RecordOf, type RecordsOf } from "../record.ts";
 import { countOccurrences, isFixedDelay, nextOccurrence, type Recurrence } from "../recurrence.ts";
 import type { Run } from "../run.ts";
 import { floatColumn } from "../state/column.ts";
@@ -57,8 +57,6 @@ export class TimerAudit {
   take(index: number, atMs: number, record: LogRecord, outcome: Exclude<TimerChange | Run, Refusal>): void {
     const { slot } = outcome;
     this.#count(record);
-    // Too many finished timers were kept, so this one was removed at once.
-    if (this.#state.timers.idOf(slot) === undefined) return;
     switch (record[0]) {
       case Kind.TIMER_CREATED:
         this.#begin(index, slot, record[3], record[4]);
@@ -85,6 +83,8 @@ export class TimerAudit {
         this.#consume(index, slot, { firstMs: record[2], lastMs: record[3], count: record[4], nextMs: record[5] });
         break;
       default:
+        // A new record about a timer needs a case above, unless it never changes a due time.
+        record satisfies Exclude<LogRecord, RecordsOf<"TIMER_">> | RecordOf<"TIMER_PAUSED" | "TIMER_RESUMED">;
         // A fixed delay counts from the end of the run, so that record may already have set the next due time.
         if (this.#expectedMs.get(slot) === 0) this.#expect(slot, 0);
     }
