@@ -62,6 +62,8 @@ export interface Logger {
   info(fields: object, message: string): void;
   warn(fields: object, message: string): void;
   error(fields: object, message: string): void;
+  /** If it returns false, Kron does not make frequent lines of this level. */
+  isLevelEnabled?(level: "debug" | "info" | "warn" | "error"): boolean;
 }
 
 /** A file opened through a `Disk`; a small positive integer. */

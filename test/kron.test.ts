@@ -344,7 +344,7 @@ test("log lines and progress of a callback are events and log lines", async () =
     [0.5, "half"],
     [1, undefined],
   ]);
-  assert.equal(lines, ["hello", "bare"]);
+  assert.equal(lines, ["The engine has started", "hello", "bare"]);
   await kron.shutdown();
 });
 

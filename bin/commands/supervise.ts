@@ -15,7 +15,7 @@ import {
   type SuperviseOptions,
   type SuperviseSettings,
 } from "../../src/supervisor/supervise-options.ts";
-import { journalPriorities, logFormat } from "../../src/system/logger.ts";
+import { defaultLogger, journalPriorities, logFormat } from "../../src/system/logger.ts";
 import { outliveOwnFiles } from "../../src/system/own-file.ts";
 import { systemClock } from "../../src/system/system.ts";
 import type { CommandContext } from "../context.ts";
@@ -41,7 +41,8 @@ export async function supervise(
   const { dataDir } = config;
   // Commands and modules run in the current release, as the app does.
   const baseDir = resolveLinked(app.workingDirectory, config.baseDir);
-  const runtime = checkKronOptions({ ...config.runtime, dataDir, baseDir });
+  const logger = defaultLogger({ ...process.env, KRON_LOG_LEVEL: config.logLevel });
+  const runtime = checkKronOptions({ ...config.runtime, dataDir, baseDir, logger });
   const format = logFormat(process.env);
   const print: SupervisorParts["print"] = (line, level = "info") => {
     process.stderr.write(`${format === "journal" ? journalPriorities[level] : ""}kron: ${printable(line)}\n`);
@@ -49,7 +50,7 @@ export async function supervise(
   neverWaitForOutput((lines) =>
     print(`${lines} lines were not read in time; \`kron logs\` has those of the app`, "warn"),
   );
-  const { clock, logger } = runtime;
+  const { clock } = runtime;
   // Removed from the environment here, so that the app cannot send messages for the service.
   const notifier = new ServiceNotifier({ environment: process.env, pid: process.pid, clock, logger });
   const signals = new Signals(print);

@@ -1,8 +1,8 @@
 /** The log of a runtime in a cluster: the journal of its directory and, after `begin`, the other nodes. */
 
 import { KronError } from "../core/errors.ts";
-import type { JournalOptions, Replay } from "../journal/journal.ts";
-import { type OpenedReplica, openReplica } from "../journal/replica.ts";
+import type { JournalOptions, LockedFiles } from "../journal/journal.ts";
+import { lockReplica, type OpenedReplica } from "../journal/replica.ts";
 import type { NodeIdentity } from "../journal/vote-file.ts";
 import { decodeMembers, encodeMembers, founderId, genesis, membersOf } from "../raft/log/members.ts";
 import type { ClusterControl } from "./cluster-control.ts";
@@ -33,22 +33,28 @@ export class ClusteredJournal implements RuntimeJournal {
     this.#options = options;
   }
 
-  /**
-   * Opens the directory of a node, or founds a cluster. Rejects like `openReplica`. To join, call `prepareNode` first.
-   */
-  static async open(settings: ClusterSettings, options: JournalOptions, replay: Replay): Promise<ClusteredJournal> {
+  /** Locks the directory of a node, or founds a cluster. Throws as `lockReplica` does. To join, call `prepareNode` first. */
+  static lock(settings: ClusterSettings, options: JournalOptions): LockedFiles<ClusteredJournal> {
     const founder = { id: founderId, incarnation: options.random.bytes(incarnationBytes) };
-    let fail = (error: KronError): void => {
-      throw error;
+    let opened: ClusteredJournal | undefined;
+    const onFailed = (error: KronError): void => {
+      if (opened === undefined) throw error;
+      opened.#fail(error);
     };
-    const replica = await openReplica(
-      { ...options, founder, onFailed: (error) => fail(error) },
-      // Entries from before there was a cluster count as those of its first term.
-      (index, term, entry) => replay(index, Math.max(1, term), entry),
-    );
-    const opened = new ClusteredJournal(replica, settings, options);
-    fail = (error) => opened.#fail(error);
-    return opened;
+    const locked = lockReplica({ ...options, founder, onFailed });
+    return {
+      ...locked,
+      recover: (base, replay) => {
+        // Entries from before there was a cluster count as those of its first term.
+        const replica = locked.recover(base, (index, term, entry) => replay(index, Math.max(1, term), entry));
+        opened = new ClusteredJournal(replica, settings, options);
+        return opened;
+      },
+    };
+  }
+
+  get logFields(): object {
+    return { dataDir: this.#options.directory, node: this.#replica.identity.id };
   }
 
   get uuid(): Uint8Array {
@@ -106,8 +112,15 @@ export class ClusteredJournal implements RuntimeJournal {
       members: membersOf(this.#replica, snapshot.index, known),
       format: () => engine.data.format,
       roles: {
-        leading: lead,
-        following: () => engine.step("yield"),
+        leading: () => {
+          const fields = { ...this.logFields, term: engine.data.appliedTerm, interruptedRuns: engine.ownRunCount };
+          this.#settings.logger.info(fields, "This node leads the cluster, and runs the timers");
+          lead();
+        },
+        following: () => {
+          if (engine.isInService) this.#settings.logger.info(this.logFields, "This node no longer leads the cluster");
+          engine.step("yield");
+        },
         // Word of a snapshot never reaches the node, see `onBehind`.
         replaced: () => undefined,
       },

@@ -27,7 +27,7 @@ import {
   replaceState,
   whomToAsk,
 } from "./replace-state.ts";
-import type { OpenRuntimeJournal } from "./runtime-journal.ts";
+import type { LockRuntimeJournal } from "./runtime-journal.ts";
 
 /**
  * Opens the log with `open`, once the node has joined and has its state. Rejects with errors of the other nodes and of
@@ -37,13 +37,13 @@ export async function openNode<Opened>(
   directory: string,
   settings: ClusterSettings,
   context: ReplaceContext,
-  open: (openJournal: OpenRuntimeJournal) => Promise<Opened>,
+  open: (lockJournal: LockRuntimeJournal) => Promise<Opened>,
 ): Promise<Opened> {
   const { disk } = context;
-  const openJournal: OpenRuntimeJournal = (options, replay) => ClusteredJournal.open(settings, options, replay);
+  const lockJournal: LockRuntimeJournal = (options) => ClusteredJournal.lock(settings, options);
   await prepareNode(directory, settings, context);
   try {
-    return await open(openJournal);
+    return await open(lockJournal);
   } catch (error) {
     // The first node of a cluster has no other node to ask. The same holds for one that was damaged before there was a
     // cluster.
@@ -56,7 +56,7 @@ export async function openNode<Opened>(
     );
     await waitForState(directory, settings, context, vote.identity);
   }
-  return await open(openJournal);
+  return await open(lockJournal);
 }
 
 /** Wait after a request that no node could answer. */

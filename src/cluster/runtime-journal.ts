@@ -3,7 +3,7 @@
 import { skippedNumbersMax } from "../core/record.ts";
 import type { State } from "../core/state/state.ts";
 import type { Engine } from "../engine/engine.ts";
-import { type JournalOptions, openJournal, type Replay } from "../journal/journal.ts";
+import { type JournalOptions, type LockLog, lockJournal } from "../journal/journal.ts";
 import type { CheckpointedJournal, CheckpointKeeper } from "../snapshot/keeper.ts";
 import type { OpenedSnapshot } from "../snapshot/open-snapshot.ts";
 import type { ClusterControl } from "./cluster-control.ts";
@@ -25,6 +25,8 @@ export interface RuntimeJournal extends CheckpointedJournal {
   readonly pendingCount: number;
   /** Whether the log is in a database, and its directory is removed at the end; default no. */
   readonly isRemote?: boolean;
+  /** Names the log in the lines of the logger; default its directory. */
+  readonly logFields?: object;
   /** The members of the cluster, for snapshots; undefined without a cluster. */
   members?(): Uint8Array;
   /** The cluster, for its operations; undefined without one. */
@@ -41,8 +43,8 @@ export interface RuntimeJournal extends CheckpointedJournal {
   close(): Promise<void>;
 }
 
-/** Opens a journal; see `openJournal`. */
-export type OpenRuntimeJournal = (options: JournalOptions, replay: Replay) => Promise<RuntimeJournal>;
+/** Locks the log of a runtime. */
+export type LockRuntimeJournal = LockLog<RuntimeJournal>;
 
 /** Whether entries of runs that had begun may be lost: by a crash with `everysec`, or by a repair. */
 function mayLackEntries({ directory, disk, durability }: JournalOptions, { atMs, isRunning }: State): boolean {
@@ -51,13 +53,19 @@ function mayLackEntries({ directory, disk, durability }: JournalOptions, { atMs,
 }
 
 /** The log of a single process. */
-export const openOwnJournal: OpenRuntimeJournal = async (options, replay) => {
-  const journal = await openJournal(options, replay);
-  const begin = async ({ engine, boot, lead }: Beginning): Promise<void> => {
-    const skipped = mayLackEntries(options, engine.data) ? skippedNumbersMax : 0;
-    journal.start(engine.ledger);
-    engine.open({ log: journal, boot, skipped });
-    lead();
+export const lockOwnJournal: LockRuntimeJournal = (options) => {
+  const locked = lockJournal(options);
+  return {
+    ...locked,
+    recover: (base, replay) => {
+      const journal = locked.recover(base, replay);
+      const begin = async ({ engine, boot, lead }: Beginning): Promise<void> => {
+        const skipped = mayLackEntries(options, engine.data) ? skippedNumbersMax : 0;
+        journal.start(engine.ledger);
+        engine.open({ log: journal, boot, skipped });
+        lead();
+      };
+      return Object.assign(journal, { begin });
+    },
   };
-  return Object.assign(journal, { begin });
 };

@@ -5,12 +5,19 @@
  * the same: check every timer and run once, then only what changes. `engine-table.ts` has the states of its life.
  */
 
-import type { Applied } from "../core/applied.ts";
+import type { Applied, Outcome } from "../core/applied.ts";
 import { unreachable } from "../core/assert.ts";
 import type { KronError } from "../core/errors.ts";
 import { formatMax } from "../core/format.ts";
-import { type CancelReason, type Entry, Kind, type LoggedError, type LogRecord } from "../core/record.ts";
-import type { Run } from "../core/run.ts";
+import {
+  type CancelReason,
+  type Entry,
+  Kind,
+  type LoggedError,
+  type LogRecord,
+  type RunFailed,
+} from "../core/record.ts";
+import { formatRunId, type Run } from "../core/run.ts";
 import type { State } from "../core/state/state.ts";
 import { isFunction } from "../core/target.ts";
 import type { CancelWait, Clock, Log, Logger, Runner } from "../ports.ts";
@@ -167,6 +174,11 @@ export class Engine implements LedgerListener {
   /** Whether this process begins no more runs, after `drain` or `retire`. */
   get isEnding(): boolean {
     return this.#state === "draining" || this.#state === "retiring";
+  }
+
+  /** Running runs that no other process has under a lease. A start, or a change of leader, finds them interrupted. */
+  get ownRunCount(): number {
+    return this.data.runningCount - this.data.leasedCount;
   }
 
   get data(): State {
@@ -386,6 +398,7 @@ export class Engine implements LedgerListener {
         this.scheduler.tasks.limits.applied(record);
       }
       if (!isFollowing) this.#stalls.applied(entry[0], record, outcome, this.scheduler.tasks);
+      if (record[0] === Kind.RUN_LOST || record[0] === Kind.RUN_LEASE_EXPIRED) this.#logLost(record, outcome);
       emitRecord(events, this.data, entry[0], record, outcome);
     }
     // 3. Forget old timers. This must be in the log before the ends of the runs that step 4 begins, see `TimersForgotten`.
@@ -406,6 +419,12 @@ export class Engine implements LedgerListener {
     // 5. Queue the timers that have changed.
     for (const slot of applied.slots) this.scheduler.arm(slot);
     this.#wall.applied();
+  }
+
+  #logLost([, run, , , retryAtMs, , [, reason]]: RunFailed, outcome: Outcome): void {
+    if (outcome.kind !== "run") return;
+    const fields = { timerId: this.data.timers.idOf(outcome.slot), runId: formatRunId(run), attempt: outcome.attempt };
+    this.logger.debug({ ...fields, reason, isRepeated: retryAtMs !== 0 }, "An attempt was lost");
   }
 
   /** Begins a run whose task has a rate, and calls `confirm` with the time at which it has begun. */

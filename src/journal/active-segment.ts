@@ -2,7 +2,7 @@
 
 import { join } from "node:path";
 import { assert } from "../core/assert.ts";
-import type { Disk, FileHandle } from "../ports.ts";
+import type { Disk, FileHandle, Logger } from "../ports.ts";
 import { activeName, nextName, quietly, sealedName, writeFully } from "./files.ts";
 import { segmentHeadBytes } from "./segment-head.ts";
 import type { ReadySegment, SegmentMaker } from "./segment-maker.ts";
@@ -150,9 +150,11 @@ function stateOf({ file, salt, capacity }: ReadySegment, firstIndex: number): Ac
 /** The list of sealed segments. */
 export class SealedSegments {
   readonly #files: SealedFile[];
+  readonly #logger: Pick<Logger, "debug"> | undefined;
   #bytes = 0;
 
-  constructor(files: readonly SealedFile[]) {
+  constructor(files: readonly SealedFile[], logger?: Pick<Logger, "debug">) {
+    this.#logger = logger;
     this.#files = [...files];
     for (const { bytes } of files) this.#bytes += bytes;
   }
@@ -173,6 +175,7 @@ export class SealedSegments {
   add(file: SealedFile): void {
     this.#files.push(file);
     this.#bytes += file.bytes;
+    this.#log(file, "A segment of the journal is full, and the next one begins");
   }
 
   /** The oldest, `file`, was removed. */
@@ -180,6 +183,11 @@ export class SealedSegments {
     assert(this.#files[0] === file, "segments are removed oldest first");
     this.#files.shift();
     this.#bytes -= file.bytes;
+    this.#log(file, "A segment of the journal was removed, as the snapshots have its entries");
+  }
+
+  #log({ name, firstIndex, bytes }: SealedFile, message: string): void {
+    this.#logger?.debug({ segment: name, firstIndex, bytes }, message);
   }
 
   /**

@@ -34,9 +34,6 @@ export function emptyBase({ uuid }: FoundJournal): Base | undefined {
   return uuid === undefined ? undefined : { index: 0, term: 0, uuid };
 }
 
-/** Loads the snapshot to start from; undefined if there is none. An error ends the start. */
-export type LoadBase = (found: FoundJournal) => Promise<Base | undefined> | Base | undefined;
-
 /** The error for a snapshot of another journal. */
 export function foreignError(directory: string, base: Base, uuid: Uint8Array): KronError {
   return new KronError(

@@ -1,7 +1,7 @@
 /**
  * The journal: the durable, ordered log of one process, in a directory of files. Start reading here.
  *
- *     openJournal   lock, recover, replay                 opening.ts, recovery.ts, journal-files.ts, segment-scan.ts
+ *     lockJournal   lock, recover, replay                 opening.ts, recovery.ts, journal-files.ts, segment-scan.ts
  *     propose       pack into the current batch           batch.ts, plain-packer.ts, codec.ts, frame.ts
  *     flush         one write, one sync, then commit      group-commit.ts, active-segment.ts
  *     in between    the next segment, the sidecar         segment-maker.ts, sidecar-keeper.ts
@@ -15,10 +15,10 @@
 import { join } from "node:path";
 import { KronError } from "../core/errors.ts";
 import type { Entry } from "../core/record.ts";
-import type { Clock, Disk, Durability, Log, LogSink, Random } from "../ports.ts";
+import type { Clock, Disk, Durability, Log, Logger, LogSink, Random } from "../ports.ts";
 import { ActiveSegment, SealedSegments } from "./active-segment.ts";
 import { Backlog } from "./backlog.ts";
-import type { Base, LoadBase } from "./base.ts";
+import type { Base, FoundJournal } from "./base.ts";
 import { DurableWaiters } from "./durable-waiters.ts";
 import { quietly, sidecarName } from "./files.ts";
 import { GroupCommit } from "./group-commit.ts";
@@ -42,57 +42,77 @@ export interface JournalOptions {
   readonly profile: "standard" | "edge";
   /** Receives problems that were handled, such as a torn write at the end. Must not throw. */
   readonly report: Report;
+  /** Is told of segments, at the level `debug`. */
+  readonly logger?: Pick<Logger, "debug"> | undefined;
   /** Limits that differ from those of the profile. */
   readonly limits?: Partial<JournalLimits>;
   /** Locks the directory; default `acquireLock`. */
   readonly acquireLock?: AcquireLock;
-  /** Loads the snapshot to start from. Called once, under the lock, before entries are read. */
-  readonly loadBase?: LoadBase;
 }
 
 /** Receives the entries in the journal, in order. */
 export type Replay = (index: number, term: number, entry: Entry) => void;
 
 /**
- * Locks the directory, loads a snapshot with `options.loadBase`, recovers, and passes all entries after it to `replay`.
- *
- * Rejects with `KRON_DIR_UNUSABLE`, `KRON_DIR_LOCKED`, `KRON_DISK_FULL`, `KRON_DATA_VERSION`, and errors of
- * `loadBase` and `replay`; with `KRON_JOURNAL_CORRUPT` if an acknowledged entry is damaged or missing; with
- * `KRON_SNAPSHOT_FOREIGN` if the snapshot belongs to another journal; and with `KRON_SNAPSHOT_CORRUPT` if there is no
- * snapshot, but the journal no longer has its beginning.
+ * A log that this process has locked, and has not read yet. The caller loads a snapshot that fits `found`, and then calls `recover`. If
+ * either fails, it calls `abandon`.
  */
-export async function openJournal(options: JournalOptions, replay: Replay): Promise<OpenedJournal> {
-  const opening = new JournalOpening(options);
-  let base: Base | undefined;
-  try {
-    base = await options.loadBase?.(opening.found);
-  } catch (error) {
-    opening.abandon();
-    throw error;
-  }
-  return completeOpening(opening, options, base, replay);
+export interface LockedLog<Journal> {
+  readonly found: FoundJournal;
+  /** Passes all entries after `base` to `replay`, and gives the log for writing. */
+  recover(base: Base | undefined, replay: Replay): Journal | Promise<Journal>;
+  /** Releases the lock. Rejects if it finds the reason why the start has failed. */
+  abandon(): void | Promise<void>;
+}
+
+/** Locks a log of some kind; see `lockJournal`. */
+export type LockLog<Journal> = (options: JournalOptions) => LockedLog<Journal> | Promise<LockedLog<Journal>>;
+
+/** A `LockedLog` in files, whose steps are synchronous. */
+export interface LockedFiles<Journal> extends LockedLog<Journal> {
+  recover(base: Base | undefined, replay: Replay): Journal;
+  abandon(): void;
 }
 
 /**
- * The second half of `openJournal`, for callers that have loaded the base already. Throws what `openJournal` rejects
- * with.
+ * Locks the directory. Throws `KRON_DIR_UNUSABLE`, `KRON_DIR_LOCKED`, `KRON_DISK_FULL` and `KRON_DATA_VERSION`.
+ *
+ * `recover` throws errors of the disk and of `replay`; `KRON_JOURNAL_CORRUPT` if an acknowledged entry is damaged or missing;
+ * `KRON_SNAPSHOT_FOREIGN` if the snapshot belongs to another journal; and `KRON_SNAPSHOT_CORRUPT` if there is no snapshot, but the journal
+ * no longer has its beginning.
  */
-export function completeOpening(
-  opening: JournalOpening,
-  options: JournalOptions,
-  base: Base | undefined,
+export function lockJournal(options: JournalOptions): LockedFiles<OpenedJournal> {
+  const opening = new JournalOpening(options);
+  const recover = (base: Base | undefined, replay: Replay): OpenedJournal => {
+    const recovered = opening.recover(base, (_segment, index, term, entry) => replay(index, term, entry));
+    try {
+      return new OpenedJournal(options, recovered, opening.lock);
+    } catch (error) {
+      // There is no active segment to close: only the creation of the first one can fail.
+      quietly(() => recovered.sidecar.close());
+      throw error;
+    }
+  };
+  return { found: opening.found, recover, abandon: () => opening.abandon() };
+}
+
+/** Locks and recovers a journal, for callers that need no snapshot or have its `base` already. Rejects as these two steps do. */
+export async function openJournal(options: JournalOptions, replay: Replay, base?: Base): Promise<OpenedJournal> {
+  return recoverOrAbandon(lockJournal(options), options.directory, replay, base);
+}
+
+/** Recovers a journal in `directory`, and releases its lock if that fails. Errors of the disk become errors of Kron. */
+export function recoverOrAbandon<Journal>(
+  locked: LockedFiles<Journal>,
+  directory: string,
   replay: Replay,
-): OpenedJournal {
-  let recovered: Recovered | undefined;
+  base?: Base,
+): Journal {
   try {
-    recovered = opening.recover(base, (_segment, index, term, entry) => replay(index, term, entry));
-    return new OpenedJournal(options, recovered, opening.lock);
+    return locked.recover(base, replay);
   } catch (error) {
-    // There is no active segment to close: after `recover`, only the creation of the first one can fail.
-    const sidecar = recovered?.sidecar;
-    if (sidecar !== undefined) quietly(() => sidecar.close());
-    opening.abandon();
-    throw asOpenError(error, options.directory);
+    locked.abandon();
+    throw asOpenError(error, directory);
   }
 }
 
@@ -119,7 +139,7 @@ export class OpenedJournal implements Log {
     const onSyncFailed = (cause: Error): void => this.#commit?.fail(cause);
     this.#options = options;
     this.#limits = journalLimits(options.profile, options.limits);
-    this.#sealed = new SealedSegments(recovered.sealed);
+    this.#sealed = new SealedSegments(recovered.sealed, options.logger);
     this.#lock = lock;
     this.#recovered = recovered;
     this.replayedIndex = chain.index;

@@ -28,7 +28,7 @@ export class JournalOpening {
   readonly found: FoundJournal;
   readonly #context: OpeningContext;
 
-  /** Locks the directory and surveys it. Throws as `openJournal` does, with the lock released. */
+  /** Locks the directory and surveys it. Throws as `lockJournal` does, with the lock released. */
   constructor(context: OpeningContext) {
     const { directory, disk } = context;
     this.#context = context;

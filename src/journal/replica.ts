@@ -15,7 +15,7 @@ import { createJournal } from "./create.ts";
 import { EntryIndex } from "./entry-index.ts";
 import { EntryReader } from "./entry-reader.ts";
 import { quietly, sidecarName } from "./files.ts";
-import type { JournalOptions, Replay } from "./journal.ts";
+import { type JournalOptions, type LockedFiles, type Replay, recoverOrAbandon } from "./journal.ts";
 import { journalLimits } from "./limits.ts";
 import type { DirectoryLock } from "./lock.ts";
 import { asOpenError, JournalOpening } from "./opening.ts";
@@ -53,22 +53,30 @@ export function createReplica(
 }
 
 /**
- * Opens the journal of a node, as `openJournal` does. Only entries that are known to be committed are passed to
- * `replay`. Also rejects with `KRON_DIR_UNUSABLE` if the directory belongs to no node and there is no `founder`.
+ * Locks the journal of a node, as `lockJournal` does. Only entries that are known to be committed are passed to
+ * `replay`. Also throws `KRON_DIR_UNUSABLE` if the directory belongs to no node and there is no `founder`.
  */
-export async function openReplica(options: ReplicaOptions, replay: Replay): Promise<OpenedReplica> {
+export function lockReplica(options: ReplicaOptions): LockedFiles<OpenedReplica> {
   const opening = new JournalOpening({ ...options, isReplica: true });
   try {
     const vote = readVote(options.directory, options.disk);
     const node = vote ?? options.founder;
     if (node === undefined) throw nobody(options.directory);
     if (vote !== undefined && opening.found.uuid === undefined) throw lostError(options.directory, vote.identity.id);
-    const base = await options.loadBase?.(opening.found);
-    return completeReplica(opening, options, node, base, replay);
+    return {
+      found: opening.found,
+      recover: (base, replay) => completeReplica(opening, options, node, base, replay),
+      abandon: () => opening.abandon(),
+    };
   } catch (error) {
     opening.abandon();
     throw asOpenError(error, options.directory);
   }
+}
+
+/** As `openJournal`, for the journal of a node. */
+export async function openReplica(options: ReplicaOptions, replay: Replay, base?: Base): Promise<OpenedReplica> {
+  return recoverOrAbandon(lockReplica(options), options.directory, replay, base);
 }
 
 function completeReplica(
@@ -144,7 +152,7 @@ export class OpenedReplica implements ReplicaJournal {
     this.#index = index;
     this.identity = vote.identity;
     this.state = stateOf(vote, chain, base);
-    this.#sealed = new SealedSegments(recovered.sealed);
+    this.#sealed = new SealedSegments(recovered.sealed, options.logger);
     this.#maker = new SegmentMaker({ ...options, limits, uuid, onSyncFailed });
     this.#segment = ActiveSegment.open(disk, directory, this.#sealed, recovered.active, this.#maker, chain.index + 1);
     this.#vote = new VoteFile(directory, disk, vote);

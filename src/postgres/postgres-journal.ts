@@ -7,7 +7,7 @@ import type { Beginning, RuntimeJournal } from "../cluster/runtime-journal.ts";
 import { KronError } from "../core/errors.ts";
 import { prepareDirectory } from "../journal/directory.ts";
 import { removeIfThere } from "../journal/files.ts";
-import type { JournalOptions, Replay } from "../journal/journal.ts";
+import type { JournalOptions, LockedLog } from "../journal/journal.ts";
 import type { SnapshotStore } from "../ports.ts";
 import { olderSnapshotPath, snapshotPath, storeKinds } from "../snapshot/snapshot-files.ts";
 import { PostgresLog } from "./postgres-log.ts";
@@ -55,22 +55,30 @@ export class PostgresJournal implements RuntimeJournal {
   }
 
   /**
-   * Takes the space, and passes all entries after the newest copy of the state to `replay`. `ended` is the epoch of an
+   * Takes the space, and puts the newest copy of the state into the directory. `ended` is the epoch of an
    * owner that has certainly ended, so its lease does not count. Rejects with `KRON_STORE_HELD` while another node owns
-   * the space, with `KRON_STORE_FAILED`, and with errors of the state and `replay`. `address`: see `Space.take`.
+   * the space, with `KRON_STORE_FAILED`, and with errors of the state. `address`: see `Space.take`.
    */
-  static async open(
+  static async lock(
     space: Space,
     ended: number | undefined,
     options: JournalOptions,
-    replay: Replay,
     address?: string,
-  ): Promise<PostgresJournal> {
+  ): Promise<LockedLog<PostgresJournal> & { readonly lease: Lease }> {
     const { clock, disk, directory } = options;
     const takenMs = clock.monotonicMs();
     const holding = await space.take(ended, address);
     if (holding === undefined) throw heldError();
     const lease = new Lease(space, clock, holding.epoch, takenMs);
+    const abandon = async (): Promise<void> => {
+      // A process that was frozen meanwhile finds entries and copies of the next owner.
+      const isTaken = await space.head().then(
+        ({ epoch }) => epoch !== holding.epoch,
+        () => false,
+      );
+      await lease.close();
+      if (isTaken) throw heldError();
+    };
     try {
       prepareDirectory(directory, disk);
       // Snapshots of an earlier time as the owner may hold entries that the database has lost to a standby.
@@ -79,20 +87,25 @@ export class PostgresJournal implements RuntimeJournal {
       }
       const copy = await findCopy(space);
       if (copy !== undefined) await downloadCopy(space, copy, disk, snapshotPath(directory, copy.kind));
-      const beside = { uuid: holding.uuid, firstIndex: (copy?.seq ?? 0) + 1, hasSegments: true };
-      const base = await options.loadBase?.({ ...beside, durableIndex: holding.seq });
-      const reading = await readLog(space, base?.index ?? 0, replay);
-      if (reading.lastIndex !== holding.seq) throw incomplete(reading.lastIndex, holding.seq);
-      return new PostgresJournal({ space, lease, holding, options, reading, copy });
+      return {
+        found: { uuid: holding.uuid, firstIndex: (copy?.seq ?? 0) + 1, durableIndex: holding.seq, hasSegments: true },
+        recover: async (base, replay) => {
+          const reading = await readLog(space, base?.index ?? 0, replay);
+          if (reading.lastIndex !== holding.seq) throw incomplete(reading.lastIndex, holding.seq);
+          return new PostgresJournal({ space, lease, holding, options, reading, copy });
+        },
+        abandon,
+        lease,
+      };
     } catch (error) {
-      // A process that was frozen meanwhile finds entries and copies of the next owner.
-      const isTaken = await space.head().then(
-        ({ epoch }) => epoch !== holding.epoch,
-        () => false,
-      );
-      await lease.close();
-      throw isTaken ? heldError() : error;
+      await abandon();
+      throw error;
     }
+  }
+
+  get logFields(): object {
+    const { space, lease } = this.#opened;
+    return { schema: space.schema, space: space.id, epoch: lease.epoch };
   }
 
   readonly isRemote = true;

@@ -51,9 +51,9 @@ export async function writeFiles(space: Space, directory: string, tools: Tools):
       durability: { kind: "everysec" },
       profile: "standard",
       report: () => undefined,
-      loadBase: () => base,
     },
     () => undefined,
+    base,
   );
   try {
     journal.start(ignored);

@@ -14,7 +14,7 @@ import { mkdtempSync, readdirSync, rmSync } from "node:fs";
 import { connect } from "node:net";
 import { hostname, tmpdir } from "node:os";
 import { join } from "node:path";
-import type { OpenRuntimeJournal } from "../cluster/runtime-journal.ts";
+import type { LockRuntimeJournal } from "../cluster/runtime-journal.ts";
 import type { StoreSettings } from "../config/store-options.ts";
 import { codeOf, KronError } from "../core/errors.ts";
 import { portFileContent, portName } from "../ipc/endpoint.ts";
@@ -124,11 +124,11 @@ export class StoreNode {
     return typeof place === "string" ? { url: place, schema, space: this.space.id } : undefined;
   }
 
-  /** Opens the log if no other node owns it. Rejects as `PostgresJournal.open` does. */
-  readonly openJournal: OpenRuntimeJournal = async (options, replay) => {
+  /** Locks the log if no other node owns it. Rejects as `PostgresJournal.lock` does. */
+  readonly lockJournal: LockRuntimeJournal = async (options) => {
     this.#cancelWatch();
     quietly(() => rmSync(join(this.directory, portName), { force: true }));
-    const journal = await PostgresJournal.open(this.space, await this.endedOwner(), options, replay, startingOwner());
+    const journal = await PostgresJournal.lock(this.space, await this.endedOwner(), options, startingOwner());
     this.#lease = journal.lease;
     return journal;
   };

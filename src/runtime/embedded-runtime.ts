@@ -78,7 +78,7 @@ export class EmbeddedRuntime extends EngineCalls implements Runtime {
       recurrences,
       events,
       output,
-      openJournal: store?.openJournal,
+      lockJournal: store?.lockJournal,
       startsPaused: true,
       onReplay,
       claimants: store === undefined ? [...known, ...readAttached(dataDir)] : known,

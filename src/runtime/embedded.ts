@@ -4,9 +4,8 @@
  */
 
 import type { ClusterControl } from "../cluster/cluster-control.ts";
-import { type OpenRuntimeJournal, openOwnJournal, type RuntimeJournal } from "../cluster/runtime-journal.ts";
+import { type LockRuntimeJournal, lockOwnJournal, type RuntimeJournal } from "../cluster/runtime-journal.ts";
 import type { KronSettings } from "../config/kron-options.ts";
-import { assert } from "../core/assert.ts";
 import { Status } from "../core/outcome.ts";
 import type { HistorySource } from "../core/state/history.ts";
 import type { State } from "../core/state/state.ts";
@@ -16,6 +15,7 @@ import { Engine } from "../engine/engine.ts";
 import type { EventSink } from "../engine/events.ts";
 import type { Recurrences } from "../engine/recurrences.ts";
 import { GivenCallbacks, type Registration } from "../engine/registration.ts";
+import type { Replay } from "../journal/journal.ts";
 import type { JournalNotice } from "../journal/notice.ts";
 import { asOpenError } from "../journal/opening.ts";
 import type { Clock, Logger, Runner } from "../ports.ts";
@@ -30,12 +30,12 @@ import { HistoryReader } from "../snapshot/history-reader.ts";
 import type { CheckpointKeeper } from "../snapshot/keeper.ts";
 import type { SnapshotNotice } from "../snapshot/notice.ts";
 import type { Reaper } from "../supervisor/reaper.ts";
-import { nextTurn, randomId } from "../system/system.ts";
+import { nextTurn, randomId, systemClock } from "../system/system.ts";
 import { within, withRealTime } from "../system/waiting.ts";
 import { shutdownTimeout } from "./call-arguments.ts";
 import type { DirectoryNews } from "./guarded-directory.ts";
 import { leftEndsName, readLeftEnds, recordLeftEnds } from "./left-ends.ts";
-import { type DirectorySettings, keepSnapshots, type OpenedDirectory, openDirectoryWith } from "./open-directory.ts";
+import { DirectoryOpening, type DirectorySettings, keepSnapshots, type OpenedDirectory } from "./open-directory.ts";
 import type { OnApplied } from "./read-directory.ts";
 import type { NamedFunction } from "./runtime.ts";
 import { workCheck } from "./work-check.ts";
@@ -58,10 +58,12 @@ export interface EmbeddedParts {
   readonly recurrences: Recurrences;
   readonly events: EventSink;
   readonly output: OutputSink;
-  /** Opens the log; default the journal of this process alone. */
-  readonly openJournal?: OpenRuntimeJournal | undefined;
+  /** Locks the log; default the journal of this process alone. */
+  readonly lockJournal?: LockRuntimeJournal | undefined;
   /** Whether no run begins before `noteStarted`, as the application makes changes first. */
   readonly startsPaused?: boolean;
+  /** Writes the lines of the start and the end; default the logger, at the level `info`. */
+  readonly tell?: Logger["info"];
   /** Receives the state of the snapshot. The result is called for each later entry of the log. */
   readonly onReplay?: OnReplay | undefined;
   /** See `EngineOptions`. */
@@ -95,6 +97,8 @@ export class Embedded {
   readonly #directory: string;
   readonly #opened: Opened;
   readonly #clock: Clock;
+  /** Writes a line with the name of the log. */
+  readonly #log: Logger["info"];
   /** Timers that this process has scheduled; those of its clients are not included. */
   readonly #scheduled = new GivenCallbacks();
   readonly #stopWatching: (() => void) | undefined;
@@ -111,7 +115,7 @@ export class Embedded {
     directory: string,
     opened: Opened,
     snapshots: CheckpointKeeper,
-    { settings, isResumable = false }: EmbeddedParts,
+    { settings, tell = settings.logger.info, isResumable = false }: EmbeddedParts,
   ) {
     const { engine, journal, snapshot } = opened;
     const { clock, retention } = settings;
@@ -122,6 +126,7 @@ export class Embedded {
     this.history = new HistoryReader(snapshot.state, snapshot.store, retention, clock);
     this.#directory = directory;
     this.#opened = opened;
+    this.#log = (fields, message) => tell({ ...(journal.logFields ?? { dataDir: directory }), ...fields }, message);
     this.#clock = withRealTime(clock);
     const isWorking = workCheck(engine, opened.callbacks);
     this.#stopWatching = clock.onIdle?.(() => !isWorking() && journal.pendingCount === 0 && !snapshots.isBusy);
@@ -130,43 +135,48 @@ export class Embedded {
   /** Locks and recovers `directory`, and starts its engine. Throws what the journal and the snapshot throw. */
   static async open(directory: string, parts: EmbeddedParts): Promise<Embedded> {
     const { settings } = parts;
-    let makeRoom = (): void => undefined;
-    let onWrittenAnew = (): void => undefined;
-    const reportDirectory = (news: DirectoryNews): void => {
-      logDirectoryNews(settings.logger, directory, news);
-      // A call of the journal may be under way.
-      if (news.kind === "written-anew") queueMicrotask(() => onWrittenAnew());
-    };
-    const directorySettings = {
-      ...reportingTo(settings, () => makeRoom()),
-      // The other nodes of a cluster, or the database, have the log. A node without its files joins as a new member.
-      reportDirectory: parts.openJournal === undefined ? reportDirectory : undefined,
-    };
+    // A start takes real time, also with a virtual clock.
+    const realClock = systemClock();
+    const beganMs = realClock.monotonicMs();
     const leftEnds = readLeftEnds(directory);
     const claimants = [...(parts.claimants ?? []), ...(leftEnds.size > 0 ? [leftEndsName] : [])];
-    const opened = await openWithEngine(directory, { ...parts, claimants }, directorySettings);
-    const { engine, journal } = opened;
-    const members = journal.members === undefined ? undefined : () => journal.members?.() ?? new Uint8Array(0);
-    const snapshots = keepSnapshots(directory, opened, directorySettings, members);
-    engine.onSettled(() => snapshots.note());
-    makeRoom = () => snapshots.makeRoom();
+    const listeners: DirectoryListeners = {};
+    const directorySettings = reportingTo(directory, parts, listeners);
+    const opening = new DirectoryOpening<RuntimeJournal>(directory, directorySettings);
+    let opened: Opened;
     try {
-      await journal.begin({
-        engine,
-        snapshots,
-        snapshot: opened.snapshot,
-        boot: randomId(settings.random, 8),
-        lead: () => engine.step(parts.startsPaused === true ? "leadPaused" : "lead"),
-      });
+      // 1. Lock the log: the directory, or the space in a database.
+      const log = await opening.lock(parts.lockJournal ?? lockOwnJournal);
+      // 2. Load the state from the snapshot.
+      const snapshot = await opening.loadSnapshot(log);
+      // 3. Make an engine with this state, and its runners.
+      const made = makeEngine(directory, snapshot.state, { ...parts, claimants });
+      // 4. Apply the entries after the snapshot.
+      const replay = replayInto(made.engine, parts.onReplay?.(snapshot.state));
+      opened = { ...(await opening.recover(log, snapshot, replay)), ...made };
+    } catch (error) {
+      return await opening.abandon(error);
+    }
+    const { engine, journal, snapshot } = opened;
+    const found = foundAtStart(opened);
+    // 5. Write checkpoints from now on.
+    const snapshots = keepSnapshots(directory, opened, directorySettings, journal.members?.bind(journal));
+    engine.onSettled(() => snapshots.note());
+    listeners.shortage = () => snapshots.makeRoom();
+    // 6. Open the log for writing. The engine leads at once, or in a cluster when its node is elected.
+    const lead = (): void => engine.step(parts.startsPaused === true ? "leadPaused" : "lead");
+    try {
+      await journal.begin({ engine, snapshots, snapshot, boot: randomId(settings.random, 8), lead });
     } catch (error) {
       await opened.runners.close();
-      await opened.snapshot.store.close();
+      await snapshot.store.close();
       await journal.close();
       throw error;
     }
     if (leftEnds.size > 0) recordLeftEnds(directory, leftEnds, engine);
     const embedded = new Embedded(directory, opened, snapshots, parts);
-    onWrittenAnew = () => embedded.#onWrittenAnew();
+    listeners.writtenAnew = () => embedded.#onWrittenAnew();
+    embedded.#log({ ...found, tookMs: Math.round(realClock.monotonicMs() - beganMs) }, "The engine has started");
     return embedded;
   }
 
@@ -359,6 +369,7 @@ export class Embedded {
         failures.push(error);
       }
     };
+    const isFirst = this.#onDrained !== undefined;
     const waiting = this.#onDrained ?? [];
     this.#onDrained = undefined;
     for (const resolve of waiting) resolve();
@@ -373,21 +384,61 @@ export class Embedded {
     await attempt(() => snapshot.store.close());
     await attempt(() => journal.close());
     this.#stopWatching?.();
+    if (isFirst) {
+      const { appliedIndex } = engine.data;
+      const fields = { snapshotIndex: snapshots.snapshotIndex, entries: appliedIndex - snapshots.snapshotIndex };
+      const hasFailed = engine.state === "failed" || failures.length > 0;
+      const interruptedRuns = journal.cluster === undefined ? engine.ownRunCount : undefined;
+      this.#log(
+        { ...fields, interruptedRuns },
+        hasFailed ? "The engine has stopped after a failure" : "The engine has stopped",
+      );
+    }
     if (failures.length > 0) throw asOpenError(failures[0], this.#directory, "close");
   }
 }
 
-/** `onShortage` is called when the disk is full, or nearly. */
-function reportingTo(settings: KronSettings, onShortage: () => void): DirectorySettings {
-  const { logger } = settings;
+/** Who is told what happens to the directory. They are set when they exist. */
+interface DirectoryListeners {
+  /** The disk is full, or nearly. */
+  shortage?: () => void;
+  /** The directory was deleted, and has its journal and snapshot again. */
+  writtenAnew?: () => void;
+}
+
+function reportingTo(directory: string, parts: EmbeddedParts, listeners: DirectoryListeners): DirectorySettings {
+  const { logger } = parts.settings;
+  const reportDirectory = (news: DirectoryNews): void => {
+    logDirectoryNews(logger, directory, news);
+    // A call of the journal may be under way.
+    if (news.kind === "written-anew") queueMicrotask(() => listeners.writtenAnew?.());
+  };
   return {
-    ...settings,
+    ...parts.settings,
     reportJournal: (notice) => {
       logger.warn({ ...notice }, noticeMessages[notice.kind]);
-      if (shortages.has(notice.kind)) onShortage();
+      if (shortages.has(notice.kind)) listeners.shortage?.();
     },
     reportSnapshot: (notice) => logger.warn({ ...notice }, noticeMessages[notice.kind]),
+    // The other nodes of a cluster, or the database, have the log. A node without its files joins as a new member.
+    reportDirectory: parts.lockJournal === undefined ? reportDirectory : undefined,
   };
+}
+
+function replayInto({ ledger, data }: Engine, onApplied: OnApplied | undefined): Replay {
+  return (index, term, entry) => {
+    const applied = ledger.replay(index, term, entry);
+    onApplied?.(data, entry, applied);
+  };
+}
+
+/** What a start has read, for its line in the log. */
+function foundAtStart({ engine, journal, snapshot }: Opened): object {
+  const { appliedIndex, isRunning, timers } = engine.data;
+  const read = { snapshotIndex: snapshot.index, entries: appliedIndex - snapshot.index, timers: timers.size };
+  // In a cluster the runs belong to the leader, which may be alive.
+  if (journal.cluster !== undefined) return read;
+  return { ...read, afterCrash: isRunning, interruptedRuns: engine.ownRunCount };
 }
 
 function logDirectoryNews(logger: Logger, dataDir: string, news: DirectoryNews): void {
@@ -395,24 +446,6 @@ function logDirectoryNews(logger: Logger, dataDir: string, news: DirectoryNews):
     const hint = "Keep it outside the folders that deployments change: dataDir, --data-dir or KRON_HOME";
     logger.warn({ dataDir, hint }, "The data directory was deleted, and is written anew; no timer is lost");
   } else logger.error({ code: news.error.code, hint: news.error.hint }, `Timers stop. ${news.error.message}`);
-}
-
-/** Opens the directory, and a new engine with its state. */
-async function openWithEngine(directory: string, parts: EmbeddedParts, settings: DirectorySettings): Promise<Opened> {
-  let made: ReturnType<typeof makeEngine> | undefined;
-  const open = parts.openJournal ?? openOwnJournal;
-  const opened = await openDirectoryWith(open, directory, settings, (state) => {
-    const engineParts = makeEngine(directory, state, parts);
-    made = engineParts;
-    const { ledger } = engineParts.engine;
-    const onApplied = parts.onReplay?.(state);
-    return (index, term, entry) => {
-      const applied = ledger.replay(index, term, entry);
-      onApplied?.(state, entry, applied);
-    };
-  });
-  assert(made !== undefined, "the engine was made when the snapshot was there");
-  return { ...opened, ...made };
 }
 
 function makeEngine(

@@ -1,18 +1,17 @@
 /** Opens a data directory for writing: the lock, the snapshot, then the journal behind it. */
 
 import type { KronSettings } from "../config/kron-options.ts";
-import { assert } from "../core/assert.ts";
 import { KronError } from "../core/errors.ts";
-import { defaultStateLimits, type State } from "../core/state/state.ts";
+import { defaultStateLimits } from "../core/state/state.ts";
 import { beginJournal, countedDisk } from "../journal/counted-disk.ts";
-import { type JournalOptions, type OpenedJournal, openJournal, type Replay } from "../journal/journal.ts";
+import type { LockedLog, LockLog, OpenedJournal, Replay } from "../journal/journal.ts";
 import { nodeDisk } from "../journal/node-disk.ts";
 import type { JournalNotice } from "../journal/notice.ts";
 import { asOpenError } from "../journal/opening.ts";
-import type { Clock, Progress } from "../ports.ts";
+import type { Clock, Disk, Logger, Progress } from "../ports.ts";
 import { type CheckpointedJournal, CheckpointKeeper } from "../snapshot/keeper.ts";
 import type { SnapshotNotice } from "../snapshot/notice.ts";
-import { type OpenedSnapshot, openSnapshot } from "../snapshot/open-snapshot.ts";
+import { type OpenedSnapshot, openSnapshot, type SnapshotContext } from "../snapshot/open-snapshot.ts";
 import { olderSnapshotPath } from "../snapshot/snapshot-files.ts";
 import { systemClock } from "../system/system.ts";
 import { type DirectoryNews, GuardedDirectory } from "./guarded-directory.ts";
@@ -28,13 +27,15 @@ export interface DirectorySettings
   readonly reportSnapshot: (notice: SnapshotNotice) => void;
   /** If given, a directory that is deleted is written anew, and this is told. */
   readonly reportDirectory?: ((news: DirectoryNews) => void) | undefined;
+  /** Is told of segments and checkpoints, at the level `debug`. */
+  readonly logger?: Logger | undefined;
   /** Whether all history is checked first, which takes as long as reading it. */
   readonly isThorough?: boolean;
   /** Receives the progress of reading, and later of checkpoints. */
   readonly progress?: Progress;
 }
 
-/** A directory whose lock is held. Its journal is not started yet. */
+/** A directory that this process has locked and read. Its journal is not started yet. */
 export interface OpenedDirectory<Journal = OpenedJournal> {
   readonly journal: Journal;
   readonly snapshot: OpenedSnapshot;
@@ -42,83 +43,90 @@ export interface OpenedDirectory<Journal = OpenedJournal> {
   readonly isJournalDamaged: boolean;
 }
 
-/**
- * Opens `directory`. `begin` gets the state of the snapshot, and returns how to apply later entries. Rejects as journal
- * and snapshot do, and then releases the lock.
- */
-export function openDirectory(
-  directory: string,
-  settings: DirectorySettings,
-  begin: (state: State) => Replay,
-): Promise<OpenedDirectory> {
-  return openDirectoryWith(openJournal, directory, settings, begin);
-}
+/** The steps of opening a directory, in their order: `lock`, `loadSnapshot`, `recover`. Call `abandon` if one of them fails. */
+export class DirectoryOpening<Journal> {
+  readonly #directory: string;
+  readonly #settings: DirectorySettings;
+  readonly #clock: Clock;
+  readonly #guarded: GuardedDirectory;
+  readonly #disk: Disk;
+  #log: LockedLog<Journal> | undefined;
+  #snapshot: OpenedSnapshot | undefined;
+  #isJournalDamaged = false;
 
-/** As `openDirectory`, with a journal of another kind. */
-export async function openDirectoryWith<Journal>(
-  open: (options: JournalOptions, replay: Replay) => Promise<Journal>,
-  directory: string,
-  settings: DirectorySettings,
-  begin: (state: State) => Replay,
-): Promise<OpenedDirectory<Journal>> {
-  if (settings.disk === undefined && "permission" in process) {
-    throw new KronError(
-      "KRON_DIR_UNUSABLE",
-      `Expected Node without --permission, which forbids to sync files in ${directory}`,
-      {
-        hint: "Leave the option out, or join a process without it: start({ attach: true })",
-      },
+  /** Throws `KRON_DIR_UNUSABLE` if this process cannot sync files. */
+  constructor(directory: string, settings: DirectorySettings) {
+    if (settings.disk === undefined && "permission" in process) {
+      const message = `Expected Node without --permission, which forbids to sync files in ${directory}`;
+      const hint = "Leave the option out, or join a process without it: start({ attach: true })";
+      throw new KronError("KRON_DIR_UNUSABLE", message, { hint });
+    }
+    const { reportDirectory: report } = settings;
+    this.#directory = directory;
+    this.#settings = settings;
+    this.#clock = diskClock(settings.clock);
+    this.#guarded = new GuardedDirectory(
+      directory,
+      settings.disk ?? nodeDisk,
+      report && { clock: this.#clock, report },
     );
+    this.#disk = countedDisk(this.#guarded.disk, settings.progress);
   }
-  const { random, durability, profile, segmentBytes, retention, progress, reportDirectory: report } = settings;
-  const clock = diskClock(settings.clock);
-  const guarded = new GuardedDirectory(directory, settings.disk ?? nodeDisk, report && { clock, report });
-  const disk = countedDisk(guarded.disk, progress);
-  let snapshot: OpenedSnapshot | undefined;
-  let replay: Replay | undefined;
-  let isJournalDamaged = false;
-  try {
-    const journal = await open(
-      {
-        directory,
-        clock,
-        random,
-        durability,
-        profile,
-        disk,
-        acquireLock: () => guarded.acquireLock(),
-        ...(segmentBytes !== undefined && { limits: { segmentBytesMax: segmentBytes } }),
-        report: (notice) => {
-          isJournalDamaged ||= notice.kind === "damage-skipped";
-          settings.reportJournal(notice);
-        },
-        loadBase: async (found) => {
-          progress?.begin("reading the snapshot", "bytes");
-          snapshot = await openSnapshot(
-            {
-              directory,
-              disk,
-              clock,
-              // LMDB writes to the real disk, so it cannot be used with the option `disk`.
-              wish: settings.disk === undefined || settings.snapshot !== "auto" ? settings.snapshot : "file",
-              limits: { ...defaultStateLimits, history: { perTimerMax: retention.count } },
-              report: settings.reportSnapshot,
-              isThorough: settings.isThorough === true,
-            },
-            found,
-          );
-          replay = begin(snapshot.state);
-          beginJournal(progress, directory, disk, snapshot.base);
-          return snapshot.base;
-        },
+
+  /** Locks the log with `lockLog`, and rejects as that does. */
+  async lock(lockLog: LockLog<Journal>): Promise<LockedLog<Journal>> {
+    const { random, durability, profile, segmentBytes, logger, reportJournal } = this.#settings;
+    this.#log = await lockLog({
+      directory: this.#directory,
+      clock: this.#clock,
+      disk: this.#disk,
+      random,
+      durability,
+      profile,
+      logger,
+      acquireLock: () => this.#guarded.acquireLock(),
+      ...(segmentBytes !== undefined && { limits: { segmentBytesMax: segmentBytes } }),
+      report: (notice) => {
+        this.#isJournalDamaged ||= notice.kind === "damage-skipped";
+        reportJournal(notice);
       },
-      (index, term, entry) => replay?.(index, term, entry),
-    );
-    assert(snapshot !== undefined, "the snapshot was asked for");
-    return { journal, snapshot, isJournalDamaged };
-  } catch (error) {
-    await snapshot?.store.close();
-    throw asOpenError(error, directory);
+    });
+    return this.#log;
+  }
+
+  /** Loads the newest snapshot that fits the log. Rejects as `openSnapshot` does. */
+  async loadSnapshot({ found }: LockedLog<Journal>): Promise<OpenedSnapshot> {
+    const { disk, snapshot, retention, reportSnapshot, isThorough, progress } = this.#settings;
+    progress?.begin("reading the snapshot", "bytes");
+    const context: SnapshotContext = {
+      directory: this.#directory,
+      disk: this.#disk,
+      clock: this.#clock,
+      // LMDB writes to the real disk, so it cannot be used with the option `disk`.
+      wish: disk === undefined || snapshot !== "auto" ? snapshot : "file",
+      limits: { ...defaultStateLimits, history: { perTimerMax: retention.count } },
+      report: reportSnapshot,
+      isThorough: isThorough === true,
+    };
+    this.#snapshot = await openSnapshot(context, found);
+    return this.#snapshot;
+  }
+
+  /** Passes the entries after the snapshot to `replay`. Rejects as `LockedLog.recover` does. */
+  async recover(log: LockedLog<Journal>, snapshot: OpenedSnapshot, replay: Replay): Promise<OpenedDirectory<Journal>> {
+    beginJournal(this.#settings.progress, this.#directory, this.#disk, snapshot.base);
+    const journal = await log.recover(snapshot.base, replay);
+    return { journal, snapshot, isJournalDamaged: this.#isJournalDamaged };
+  }
+
+  /** Closes what the steps have opened, and rejects with `error` as an error of Kron. */
+  async abandon(error: unknown): Promise<never> {
+    try {
+      await this.#snapshot?.store.close();
+    } finally {
+      await this.#log?.abandon();
+    }
+    throw asOpenError(error, this.#directory);
   }
 }
 
@@ -131,7 +139,7 @@ function diskClock(clock: Clock): Clock {
 export function keepSnapshots(
   directory: string,
   { journal, snapshot, isJournalDamaged }: OpenedDirectory<CheckpointedJournal>,
-  { clock, retention, checkpoint, reportSnapshot, progress }: DirectorySettings,
+  { clock, retention, checkpoint, reportSnapshot, progress, logger }: DirectorySettings,
   members?: () => Uint8Array,
 ): CheckpointKeeper {
   return new CheckpointKeeper(
@@ -148,6 +156,7 @@ export function keepSnapshots(
       isJournalDamaged,
       members,
       progress,
+      logger,
     },
     snapshot,
   );

@@ -13,7 +13,7 @@ import type { ApiStatus } from "../api/server-figures.ts";
 import { type ClusterView, clusterOf } from "../cluster/cluster-control.ts";
 import type { ClusterSettings } from "../cluster/cluster-settings.ts";
 import { openNode } from "../cluster/open-node.ts";
-import type { OpenRuntimeJournal } from "../cluster/runtime-journal.ts";
+import type { LockRuntimeJournal } from "../cluster/runtime-journal.ts";
 import type { KronSettings } from "../config/kron-options.ts";
 import { KronError } from "../core/errors.ts";
 import { addressText, type NetworkAddress, optionError } from "../core/options/option-reader.ts";
@@ -113,7 +113,7 @@ export class ServerNode {
       runtime.logger.warn({}, "The cluster token is short enough to guess: use it only on this machine");
     const events = hubTo(parts.events, parts.wantsUsualRuns);
     const output = outputEvents(events, runtime.logger);
-    const open = (openJournal?: OpenRuntimeJournal): Promise<Embedded> =>
+    const open = (lockJournal?: LockRuntimeJournal): Promise<Embedded> =>
       Embedded.open(dataDir, {
         // Modules run in other processes, so that they cannot end the server.
         settings: { ...runtime, hostModules: true },
@@ -122,7 +122,7 @@ export class ServerNode {
         output,
         claimants: [unknownProcesses],
         isResumable: true,
-        openJournal,
+        lockJournal,
       });
     const cluster = nodeCluster(dataDir, settings, runtime);
     const { disk = nodeDisk } = runtime;

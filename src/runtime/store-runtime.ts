@@ -67,7 +67,7 @@ export class StoreRuntime implements Runtime {
 
   /**
    * Opens the space here, or joins the process that owns it. `holdInMs`: how long to leave a free space to other processes. Closes the node
-   * when it rejects: with `KRON_UNREACHABLE`, with `KRON_STOPPED` when `signal` is aborted, and as `StoreNode.openJournal` does.
+   * when it rejects: with `KRON_UNREACHABLE`, with `KRON_STOPPED` when `signal` is aborted, and as `StoreNode.lockJournal` does.
    */
   static async open(
     node: StoreNode,

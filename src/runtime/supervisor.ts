@@ -28,7 +28,7 @@ import { hasOrphans, orphansMsMax, poll } from "../supervisor/descendants.ts";
 import type { Reaper } from "../supervisor/reaper.ts";
 import type { SuperviseSettings } from "../supervisor/supervise-options.ts";
 import { Watching } from "../supervisor/watching.ts";
-import type { LogFormat } from "../system/logger.ts";
+import { fieldsText, type LogFormat } from "../system/logger.ts";
 import { within } from "../system/waiting.ts";
 import { systemZones } from "../system/zone-source.ts";
 import { noteAttached, readAttached } from "./attached-processes.ts";
@@ -170,6 +170,8 @@ export class Supervisor {
       recurrences,
       events,
       output,
+      tell: (fields, message) =>
+        parts.print(`${message.toLowerCase()}: ${fieldsText({ ...fields, dataDir: undefined })}`),
       claimants: readAttached(dataDir),
     });
     let supervisor: Supervisor | undefined;

@@ -14,7 +14,7 @@ import { isKronError, KronError } from "../core/errors.ts";
 import { doubledMs } from "../core/retry.ts";
 import type { Retention } from "../core/state/retention.ts";
 import type { State } from "../core/state/state.ts";
-import type { CancelWait, CheckpointTriggers, Clock, Progress, SnapshotStore } from "../ports.ts";
+import type { CancelWait, CheckpointTriggers, Clock, Logger, Progress, SnapshotStore } from "../ports.ts";
 import { lazily } from "../system/own-file.ts";
 import { waitMsMax } from "../system/system.ts";
 import type { CheckpointCursor } from "./checkpoint.ts";
@@ -48,6 +48,8 @@ export interface KeeperContext {
   /** As in `CheckpointContext`. */
   readonly members?: (() => Uint8Array) | undefined;
   readonly progress?: Progress | undefined;
+  /** Is told of checkpoints, at the level `debug`. */
+  readonly logger?: Pick<Logger, "debug"> | undefined;
   readonly damage?: HistoryDamage;
   /** Whether the start has skipped damage in the journal. The older generation may need those entries, so a new one is made. */
   readonly isJournalDamaged?: boolean;
@@ -219,7 +221,8 @@ export class CheckpointKeeper {
   }
 
   async #write(isCompacting: boolean): Promise<void> {
-    const { state, store, journal, clock, retention, triggers, progress } = this.#context;
+    const { state, store, journal, clock, retention, triggers, progress, logger } = this.#context;
+    const beganMs = clock.monotonicMs();
     const bytes = journal.writtenBytes;
     const context = {
       state,
@@ -235,6 +238,12 @@ export class CheckpointKeeper {
     // Loaded by the first checkpoint, as a start should not have to wait for it.
     const { writeCheckpoint } = await checkpointCode();
     const { meta, next } = await writeCheckpoint(context, this.#cursor);
+    const tookMs = Math.round(clock.monotonicMs() - beganMs);
+    const entries = meta.appliedIndex - this.#lastIndex;
+    logger?.debug(
+      { snapshotIndex: meta.appliedIndex, entries, bytes: store.bytes, tookMs },
+      "A checkpoint was written",
+    );
     this.#cursor = next;
     this.#lastIndex = meta.appliedIndex;
     this.#lastRecords = meta.recordCount;
@@ -254,6 +263,7 @@ export class CheckpointKeeper {
     }
     progress?.begin("copying the snapshot", "bytes");
     await store.copyTo(this.#context.olderPath(store.kind));
+    logger?.debug({ snapshotIndex: meta.appliedIndex }, "The snapshot was copied, so older entries can be removed");
     await journal.dropBefore(meta.appliedIndex + 1);
   }
 

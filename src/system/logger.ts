@@ -66,11 +66,12 @@ function givenFormat(name: string | undefined): LogFormat | undefined {
 /** A logger that writes lines of at least `level` to stderr. */
 export function stderrLogger(level: LogLevel, format: LineFormat): Logger {
   const clock = systemClock();
+  const isLevelEnabled = (lineLevel: LogLine["level"]): boolean => logRanks[lineLevel] >= logRanks[level];
   const log = (lineLevel: LogLine["level"]) => (fields: object, message: string) => {
-    if (logRanks[lineLevel] < logRanks[level]) return;
+    if (!isLevelEnabled(lineLevel)) return;
     writeNow(`${format({ level: lineLevel, fields, message, atMs: clock.nowMs() })}\n`);
   };
-  return { debug: log("debug"), info: log("info"), warn: log("warn"), error: log("error") };
+  return { debug: log("debug"), info: log("info"), warn: log("warn"), error: log("error"), isLevelEnabled };
 }
 
 /**
@@ -85,7 +86,15 @@ export function unfailing(logger: Logger): Logger {
       // The logger itself has failed, so the error cannot be logged.
     }
   };
-  return { debug: log("debug"), info: log("info"), warn: log("warn"), error: log("error") };
+  const isLevelEnabled = (level: LogLine["level"]): boolean => {
+    try {
+      return logger.isLevelEnabled?.(level) !== false;
+    } catch {
+      // As above.
+      return false;
+    }
+  };
+  return { debug: log("debug"), info: log("info"), warn: log("warn"), error: log("error"), isLevelEnabled };
 }
 
 function writeNow(text: string): void {
@@ -179,15 +188,21 @@ export function logText({ fields, message }: LogLine, places: LogPlaces): string
     frame.replace("file://", "").replace(`${places.directory}/`, ""),
   );
   const place = framePlace.exec(frames.find((frame) => framePattern.test(frame)) ?? "")?.[1];
-  const more = Object.entries(fields).filter(([name, value]) => !shownMembers.has(name) && value !== undefined);
+  const more = fieldsText(fields);
   const first = [
     timerId === undefined ? `kron: ${message}` : message,
     reason === "" ? "" : `: ${reason}`,
     place === undefined ? "" : ` (${place})`,
-    more.length === 0 ? "" : ` ${more.map(([name, value]) => `${name}=${valueText(value)}`).join(" ")}`,
+    more === "" ? "" : ` ${more}`,
   ].join("");
   const hints = typeof advice === "string" ? [`  hint: ${advice}`] : [];
   return [first, ...frames, ...hints].map((text) => text.replace(unsafeOnTerminal, "·"));
+}
+
+/** The fields of a line as `name=value`, without those that its message or error contains. */
+export function fieldsText(fields: object): string {
+  const shown = Object.entries(fields).filter(([name, value]) => !shownMembers.has(name) && value !== undefined);
+  return shown.map(([name, value]) => `${name}=${valueText(value)}`).join(" ");
 }
 
 function errorText(error: unknown): string {

@@ -75,9 +75,13 @@ class Node {
       recurrences: new Recurrences(systemZones()),
       events: { has: () => true, emit: (name, event) => void (name === "error" && this.failures.push(event)) },
       output: { toDate, line: () => undefined, progress: () => undefined },
-      openJournal: async (options, replay) => {
-        this.journal = await ClusteredJournal.open(this.settings, options, replay);
-        return this.journal;
+      lockJournal: (options) => {
+        const locked = ClusteredJournal.lock(this.settings, options);
+        const recover: typeof locked.recover = (base, replay) => {
+          this.journal = locked.recover(base, replay);
+          return this.journal;
+        };
+        return { ...locked, recover };
       },
     });
   }

@@ -2,14 +2,14 @@
 
 import { equal, instance, is, ok } from "uvu/assert";
 import { isKronError, KronError } from "../../src/core/errors.ts";
-import { type Base, emptyBase, type FoundJournal } from "../../src/journal/base.ts";
-import { openJournal } from "../../src/journal/journal.ts";
+import { type Base, emptyBase } from "../../src/journal/base.ts";
+import { lockJournal, openJournal } from "../../src/journal/journal.ts";
 import { readJournal } from "../../src/journal/reader.ts";
 import { createSidecar } from "../../src/journal/sidecar.ts";
 import { casesOf, roundsOf } from "../support/seeded.ts";
 import { SimDisk } from "../support/sim-disk.ts";
 import { suite } from "../support/suite.ts";
-import { commit, directory, numbersOf, type Opened, open, TestClock, testRandom, turns } from "./harness.ts";
+import { commit, directory, numbersOf, type Opened, open, TestClock, testRandom } from "./harness.ts";
 import {
   baseAt,
   harnessUuid,
@@ -56,10 +56,9 @@ async function dropped(disk: SimDisk, index: number): Promise<SimDisk> {
   return after.copy();
 }
 
-test("openJournal() asks for the base once, under the lock, before any entry, and replays what follows it", async () => {
+test("lockJournal() locks and reads no entry, and recover() replays what follows the base", async () => {
   const disk = await longDisk(count);
   const calls: string[] = [];
-  const found: FoundJournal[] = [];
   const options = {
     ...({ directory, disk, clock: new TestClock(), random: testRandom(), profile: "standard" } as const),
     ...({ durability: { kind: "always" }, report: () => undefined, limits: tinyLimits } as const),
@@ -67,32 +66,19 @@ test("openJournal() asks for the base once, under the lock, before any entry, an
       calls.push("lock");
       return { release: () => void calls.push("release") };
     },
-    loadBase: async (what: FoundJournal) => {
-      await turns(2);
-      found.push(what);
-      calls.push("load");
-      return baseAt(20);
-    },
   };
-  const journal = await openJournal(options, (index) => calls.push(`replay ${index}`));
-  equal(calls, ["lock", "load", "replay 21", "replay 22", "replay 23", "replay 24"]);
-  equal(found, [{ uuid: Buffer.from(journal.uuid), firstIndex: 1, durableIndex: count, hasSegments: true }]);
+  const locked = lockJournal(options);
+  equal(calls, ["lock"]);
+  const journal = locked.recover(baseAt(20), (index) => calls.push(`replay ${index}`));
+  equal(calls, ["lock", "replay 21", "replay 22", "replay 23", "replay 24"]);
+  equal(locked.found, { uuid: Buffer.from(journal.uuid), firstIndex: 1, durableIndex: count, hasSegments: true });
   is(journal.replayedIndex, count);
   await journal.close();
   is(calls.at(-1), "release");
-  // Whatever ends the loading ends the opening, as it is.
-  const mine = new RangeError("mine");
-  let thrown: unknown;
-  const loadBase = (): undefined => {
-    throw mine;
-  };
-  await openJournal({ ...options, loadBase }, () => undefined).catch((error: unknown) => {
-    thrown = error;
-  });
-  is(thrown, mine);
-  is(calls.at(-1), "release");
+  lockJournal(options).abandon();
+  equal(calls.slice(-2), ["lock", "release"]);
   is(disk.openCount, 0);
-  equal((await openJournal({ ...options, loadBase: () => undefined }, () => undefined)).replayedIndex, count);
+  equal((await openJournal(options, () => undefined)).replayedIndex, count);
 });
 
 test("with a base at any entry, exactly the later ones are replayed, and the journal continues", async () => {

@@ -4,9 +4,14 @@ import { Buffer } from "node:buffer";
 import type { KronError } from "../../src/core/errors.ts";
 import type { Entry } from "../../src/core/record.ts";
 import type { Base } from "../../src/journal/base.ts";
-import { completeOpening, type JournalOptions, type OpenedJournal } from "../../src/journal/journal.ts";
+import {
+  type JournalOptions,
+  lockJournal,
+  type OpenedJournal,
+  type Replay,
+  recoverOrAbandon,
+} from "../../src/journal/journal.ts";
 import type { JournalNotice } from "../../src/journal/notice.ts";
-import { JournalOpening } from "../../src/journal/opening.ts";
 import type { CancelWait, Clock, Disk, LogSink, Random } from "../../src/ports.ts";
 
 /** The directory of all tests on a simulated disk. */
@@ -127,10 +132,11 @@ export function open(disk: Disk, options: Partial<JournalOptions> = {}, base?: B
     ...options,
   };
   const before = base?.index ?? 0;
-  const journal = completeOpening(new JournalOpening(all), all, base, (index, _term, entry) => {
+  const replay: Replay = (index, _term, entry) => {
     replayed.push(entry);
     if (index !== before + replayed.length) throw new Error(`index ${index} at place ${replayed.length}`);
-  });
+  };
+  const journal = recoverOrAbandon(lockJournal(all), all.directory, replay, base);
   journal.start(sink);
   return { journal, sink, clock, notices, replayed };
 }

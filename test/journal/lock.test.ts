@@ -375,7 +375,7 @@ test("createJournal(), dropBefore() and a start from a base work on a real disk 
     ...({ durability: { kind: "always" }, report: () => undefined } as const),
   };
   const open = (index: number, found: number[]): Promise<OpenedJournal> => {
-    return openJournal({ ...options, loadBase: () => ({ index, term: 0, uuid }) }, (each) => found.push(each));
+    return openJournal(options, (each) => found.push(each), { index, term: 0, uuid });
   };
   const journal = await open(7, []);
   is(errorOf(() => createJournal(directory, nodeDisk, { uuid, firstIndex: 8 }))?.code, "KRON_DIR_LOCKED");

@@ -153,7 +153,7 @@ test("a node skips any damaged byte in entries of its snapshot, and never loses 
     { withUncommitted: true },
   );
   for (const index of [2, 4, 6, 7, 9]) {
-    const loadBase = () => ({ index, term: all[index - 1]?.term ?? 0, uuid });
+    const base = { index, term: all[index - 1]?.term ?? 0, uuid };
     for (const path of disk.paths().filter((one) => one.includes(".aof"))) {
       const bytes = disk.contents(path);
       for (const at of casesOf([...bytes.keys()].filter((one) => bytes[one] !== 0 || one % 64 === 0))) {
@@ -162,7 +162,7 @@ test("a node skips any damaged byte in entries of its snapshot, and never loses 
           [...frames].find(([, one]) => one.path === path && at >= one.offset && at < one.offset + one.bytes) ?? [];
         const damaged = disk.copy();
         damaged.put(path, Buffer.from(bytes).fill((bytes[at] ?? 0) ^ 4, at, at + 1));
-        const opened = await openNode(damaged, { loadBase }).catch((error: unknown) => {
+        const opened = await openNode(damaged, {}, base).catch((error: unknown) => {
           ok(isKronError(error, "KRON_JOURNAL_CORRUPT"), what);
           // Only the header of the last frame says that the write had no more entries.
           const isLastHeader = hit === 9 && at < (frame?.offset ?? 0) + frameHeaderBytes;
@@ -173,14 +173,14 @@ test("a node skips any damaged byte in entries of its snapshot, and never loses 
         const { journal, replayed } = opened;
         ok(journal.firstIndex <= index + 1 && journal.lastIndex === 9 && journal.state.term === 2, what);
         equal(journal.read(journal.firstIndex, 10, Number.POSITIVE_INFINITY), all.slice(journal.firstIndex - 1), what);
-        is(journal.term(index), loadBase().term, what);
+        is(journal.term(index), base.term, what);
         equal(
           replayed.map(([one]) => one),
           all.slice(index, 6).map((one) => one.index),
           what,
         );
         await write(opened, state(2, 9), replicaEntry(10, 2));
-        is((await openNode(damaged.copy(), { loadBase })).journal.lastIndex, 10, what);
+        is((await openNode(damaged.copy(), {}, base)).journal.lastIndex, 10, what);
       }
     }
   }

@@ -2,6 +2,7 @@
 
 import { equal, is } from "uvu/assert";
 import type { Entry } from "../../src/core/record.ts";
+import type { Base } from "../../src/journal/base.ts";
 import { packCopy } from "../../src/journal/codec.ts";
 import type { JournalNotice } from "../../src/journal/notice.ts";
 import { type OpenedReplica, openReplica, type ReplicaOptions } from "../../src/journal/replica.ts";
@@ -27,7 +28,7 @@ export interface OpenedNode {
 }
 
 /** Opens the directory as a node's; it becomes one if it is none. */
-export async function openNode(disk: Disk, options: Partial<ReplicaOptions> = {}): Promise<OpenedNode> {
+export async function openNode(disk: Disk, options: Partial<ReplicaOptions> = {}, base?: Base): Promise<OpenedNode> {
   const clock = new TestClock();
   const notices: JournalNotice[] = [];
   const failures: string[] = [];
@@ -47,6 +48,7 @@ export async function openNode(disk: Disk, options: Partial<ReplicaOptions> = {}
       ...options,
     },
     (...entry) => replayed.push(entry),
+    base,
   );
   return { journal, clock, notices, failures, replayed };
 }

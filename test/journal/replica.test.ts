@@ -198,12 +198,12 @@ test("a node that joins with a snapshot continues behind it", async () => {
   const disk = new SimDisk();
   const uuid = new Uint8Array(16).fill(3);
   createReplica(directory, { disk, acquireLock: () => ({ release: () => undefined }) }, { ...founder, uuid }, 13);
-  const loadBase = () => ({ index: 12, term: 3, uuid });
-  const node = await openNode(disk, { founder: undefined, loadBase });
+  const base = { index: 12, term: 3, uuid };
+  const node = await openNode(disk, { founder: undefined }, base);
   equal([node.journal.firstIndex, node.journal.lastIndex, node.journal.state.commit], [13, 12, 12]);
   await write(node, { term: 4, vote: 2, commit: 12 }, replicaEntry(13, 4));
   await node.journal.close();
-  const again = await openNode(disk, { founder: undefined, loadBase });
+  const again = await openNode(disk, { founder: undefined }, base);
   equal([again.journal.lastIndex, again.journal.term(12), again.journal.term(13)], [13, 3, 4]);
 });
 
@@ -229,7 +229,7 @@ test("indexes that go back across segments keep their order, and old segments ca
   is(node.journal.read(11, 12, 1)[0]?.term, 3);
   await node.journal.close();
   const base = { index: 12, term: 3, uuid: node.journal.uuid };
-  const again = await openNode(disk, { loadBase: () => base });
+  const again = await openNode(disk, {}, base);
   equal([again.journal.lastIndex, again.journal.term(13), again.journal.state.commit], [60, 4, 12]);
   is(again.journal.read(20, 21, 1)[0]?.data.length, model.entries[19]?.data.length);
 });

@@ -198,17 +198,17 @@ else {
 
   test("a log that another process took over while it was read is held, not damaged", async () => {
     const space = await freshSpace(server);
-    const loadBase = async (): Promise<undefined> => {
-      await space.database.query(`update ${space.schema}.space set expires = '-infinity'`);
-      const next = await own(space);
-      next.log.propose(entryOf(1));
-      await next.log.drain();
-      next.lease.lose("the test is over");
-    };
     const directory = mkdtempSync(join(tmpdir(), "kron-taken-"));
     const tools = { clock, random: systemRandom(), disk: nodeDisk, report: () => undefined };
-    const options = { ...tools, directory, profile: "standard", durability: { kind: "always" }, loadBase } as const;
-    is(await codeOf(() => PostgresJournal.open(space, undefined, options, () => undefined)), "KRON_STORE_HELD");
+    const options = { ...tools, directory, profile: "standard", durability: { kind: "always" } } as const;
+    const locked = await PostgresJournal.lock(space, undefined, options);
+    await space.database.query(`update ${space.schema}.space set expires = '-infinity'`);
+    const next = await own(space);
+    next.log.propose(entryOf(1));
+    await next.log.drain();
+    next.lease.lose("the test is over");
+    is(await codeOf(async () => locked.recover(undefined, () => undefined)), "KRON_JOURNAL_CORRUPT");
+    is(await codeOf(async () => locked.abandon()), "KRON_STORE_HELD");
     rmSync(directory, { recursive: true });
     await space.database.close();
   });

@@ -53,15 +53,15 @@ else {
 
   test("a runtime that has lost its lease before it is open takes the space again", async () => {
     const { node, parts } = await prepare("lost");
-    const { openJournal } = node;
+    const { lockJournal } = node;
     let opened = 0;
-    const openLate: typeof openJournal = async (...given) => {
-      const journal = (await openJournal(...given)) as PostgresJournal;
+    const openLate: typeof lockJournal = async (...given) => {
+      const journal = (await lockJournal(...given)) as Awaited<ReturnType<typeof PostgresJournal.lock>>;
       opened += 1;
       if (opened === 1) journal.lease.lose("The state took longer to read than the lease lasts");
       return journal;
     };
-    Object.assign(node, { openJournal: openLate });
+    Object.assign(node, { lockJournal: openLate });
     const runtime = await StoreRuntime.open(node, parts, new AbortController().signal);
     await until(() => opened === 2 && runtime.hasEngine, "the space is opened again");
     await runtime.closeNow();

@@ -5,8 +5,9 @@ import type { Entry } from "../../src/core/record.ts";
 import { digest } from "../../src/core/state/digest.ts";
 import { defaultRetention } from "../../src/core/state/retention.ts";
 import { State } from "../../src/core/state/state.ts";
-import { type OpenedJournal, openJournal } from "../../src/journal/journal.ts";
+import { lockJournal, type OpenedJournal } from "../../src/journal/journal.ts";
 import type { JournalNotice } from "../../src/journal/notice.ts";
+import { asOpenError } from "../../src/journal/opening.ts";
 import type { Clock, Disk, LogSink } from "../../src/ports.ts";
 import { HistoryReader } from "../../src/snapshot/history-reader.ts";
 import { CheckpointKeeper } from "../../src/snapshot/keeper.ts";
@@ -90,35 +91,30 @@ export class Machine implements LogSink {
     const report = (notice: JournalNotice | SnapshotNotice): void => {
       notices.push(notice);
     };
+    const locked = lockJournal({
+      directory,
+      disk,
+      clock,
+      report,
+      random: testRandom(seed),
+      limits: options.limits ?? tinySegments,
+      durability: { kind: "always" },
+      profile: "standard",
+      ...(isSimulated && { acquireLock: () => ({ release: () => undefined }) }),
+    });
     let snapshot: OpenedSnapshot | undefined;
     try {
-      const journal = await openJournal(
-        {
-          directory,
-          disk,
-          clock,
-          report,
-          random: testRandom(seed),
-          limits: options.limits ?? tinySegments,
-          durability: { kind: "always" },
-          profile: "standard",
-          ...(isSimulated && { acquireLock: () => ({ release: () => undefined }) }),
-          loadBase: async (found) => {
-            const limits = { retiredMax: 3 };
-            snapshot = await openSnapshot({ directory, disk, clock, wish, limits, report }, found);
-            return snapshot.base;
-          },
-        },
-        (index, term, entry) => {
-          replayed.set(index, entry);
-          if (snapshot !== undefined) apply(snapshot.state, index, term, entry);
-        },
-      );
-      if (snapshot === undefined) throw new Error("The snapshot was not asked for");
+      snapshot = await openSnapshot({ directory, disk, clock, wish, limits: { retiredMax: 3 }, report }, locked.found);
+      const { state, base } = snapshot;
+      const journal = locked.recover(base, (index, term, entry) => {
+        replayed.set(index, entry);
+        apply(state, index, term, entry);
+      });
       return new Machine(options, journal, snapshot, replayed, notices);
     } catch (error) {
+      locked.abandon();
       await snapshot?.store.close();
-      throw error;
+      throw asOpenError(error, directory);
     }
   }
 

@@ -4,8 +4,9 @@ import { checkKronOptions } from "../../../src/config/kron-options.ts";
 import { apply } from "../../../src/core/apply.ts";
 import { messageOf } from "../../../src/core/errors.ts";
 import { checkEntry } from "../../../src/core/record-shape.ts";
+import { lockJournal, type OpenedJournal } from "../../../src/journal/journal.ts";
 import type { JournalNotice } from "../../../src/journal/notice.ts";
-import { type DirectorySettings, type OpenedDirectory, openDirectory } from "../../../src/runtime/open-directory.ts";
+import { DirectoryOpening, type DirectorySettings, type OpenedDirectory } from "../../../src/runtime/open-directory.ts";
 import type { SnapshotNotice } from "../../../src/snapshot/notice.ts";
 import type { CommandContext } from "../../context.ts";
 import { bytesText } from "../../text/numbers.ts";
@@ -23,14 +24,25 @@ export async function withLockedDirectory<T>(
 ): Promise<T> {
   const report = (notice: JournalNotice | SnapshotNotice): void => output.message(`note: ${noticeText(notice)}`);
   const settings = { ...checkKronOptions({}), reportJournal: report, reportSnapshot: report, progress, ...more };
-  const directory = await openDirectory(dataDir, settings, (state) => (index, term, entry) => {
-    apply(state, index, term, checkEntry(entry, `index ${index}`));
-  });
+  const directory = await openDirectory(dataDir, settings);
   try {
     return await work(directory, settings);
   } finally {
     await directory.snapshot.store.close();
     await directory.journal.close();
+  }
+}
+
+async function openDirectory(dataDir: string, settings: DirectorySettings): Promise<OpenedDirectory> {
+  const opening = new DirectoryOpening<OpenedJournal>(dataDir, settings);
+  try {
+    const log = await opening.lock(lockJournal);
+    const snapshot = await opening.loadSnapshot(log);
+    return await opening.recover(log, snapshot, (index, term, entry) => {
+      apply(snapshot.state, index, term, checkEntry(entry, `index ${index}`));
+    });
+  } catch (error) {
+    return await opening.abandon(error);
   }
 }
 

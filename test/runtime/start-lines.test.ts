@@ -1,0 +1,90 @@
+/** What a runtime logs about its start, its end and its files. */
+
+import assert from "node:assert/strict";
+import { EventEmitter, once } from "node:events";
+import { cpSync } from "node:fs";
+import { freshDirectory, make, nextRun, removeDirectories } from "../support/runtimes.ts";
+import { suite } from "../support/suite.ts";
+
+const test = suite("the lines of a start and an end");
+
+test.after(removeDirectories);
+
+type Line = Record<string, unknown>;
+
+function listening(dataDir: string, options: Parameters<typeof make>[0] = {}) {
+  const lines: Line[] = [];
+  const at = (level: string) => (fields: object, message: string) => void lines.push({ level, message, ...fields });
+  const logger = { debug: at("debug"), info: at("info"), warn: at("warn"), error: at("error") };
+  const all = (pattern: RegExp): Line[] => lines.filter(({ message }) => pattern.test(String(message)));
+  return { kron: make({ dataDir, ipc: false, snapshot: "file", logger, ...options }), lines, all };
+}
+
+test("a start after a crash says what it has read and what was interrupted, and the end says what is left", async () => {
+  const [dataDir, crashed] = [freshDirectory(), freshDirectory()];
+  const first = listening(dataDir);
+  await first.kron.start();
+  await first.kron.schedule("idle", { every: "1h" }, () => undefined);
+  await first.kron.checkpoint();
+  const started = nextRun(first.kron, "RUN_STARTED");
+  const gate = new EventEmitter();
+  const opened = once(gate, "open");
+  await first.kron.schedule("busy", { after: 0 }, () => opened);
+  const { runId } = (await started) as { readonly runId: string };
+  cpSync(dataDir, crashed, { recursive: true });
+  gate.emit("open");
+  await first.kron.shutdown();
+  const [checkpoint] = first.all(/checkpoint was written/);
+  assert.equal(checkpoint?.level, "debug");
+  const snapshotIndex = checkpoint.snapshotIndex;
+  assert.ok(Number(snapshotIndex) > 0);
+
+  const second = listening(crashed);
+  await second.kron.start();
+  await second.kron.shutdown();
+  const [start, stop, ...more] = second.lines.filter(({ level }) => level === "info");
+  assert.deepEqual(more, []);
+  assert.equal(typeof start?.tookMs, "number");
+  assert.deepEqual(
+    { ...start, tookMs: 0 },
+    {
+      level: "info",
+      message: "The engine has started",
+      dataDir: crashed,
+      snapshotIndex,
+      entries: 2,
+      timers: 2,
+      afterCrash: true,
+      interruptedRuns: 1,
+      tookMs: 0,
+    },
+  );
+  assert.deepEqual([stop?.message, stop?.entries, stop?.interruptedRuns], ["The engine has stopped", 0, 0]);
+  assert.deepEqual(
+    second.all(/attempt was lost/).map((line) => [line.level, line.timerId, line.runId, line.isRepeated]),
+    [["debug", "busy", runId, true]],
+  );
+
+  const third = listening(crashed);
+  await third.kron.start();
+  await third.kron.shutdown();
+  assert.deepEqual(
+    third.all(/has started/).map((line) => [line.snapshotIndex, line.entries, line.afterCrash, line.interruptedRuns]),
+    [[stop?.snapshotIndex, 0, false, 0]],
+  );
+});
+
+test("a segment is logged when it is full, and when it is removed", async () => {
+  const { kron, all } = listening(freshDirectory(), { segmentSize: "64KiB", checkpoint: { size: "64KiB" } });
+  await kron.start();
+  for (let count = 0; count < 20; count++) {
+    await kron.schedule("large", { every: "1h", payload: String(count).repeat(20_000) }, () => undefined);
+  }
+  await kron.checkpoint();
+  await kron.shutdown();
+  const [[full], [removed]] = [all(/segment .* is full/), all(/segment .* was removed/)];
+  assert.deepEqual([full?.level, full?.firstIndex], ["debug", 1]);
+  assert.deepEqual([removed?.level, removed?.segment], ["debug", full?.segment]);
+});
+
+test.run();
