@@ -20,6 +20,7 @@ export const statusNames: readonly (readonly [number: number, name: string])[] =
   [Status.DEAD, "dead"],
   [Status.MISSED, "missed"],
   [Status.CANCELLED, "cancelled"],
+  [Status.RUN_CANCELLED, "run-cancelled"],
 ];
 
 /** The facts in the first line. */

@@ -322,13 +322,18 @@ function continueTimer(state: State, atMs: number, run: Run, end: Finish): void 
   if (timers.nextAtMs.get(slot) !== 0 || timers.status.get(slot) === Status.CANCELLED) return;
   const definition = state.definitionOf(slot);
   if (isOneShot(definition)) {
-    if (!run.isManual) timers.status.set(slot, end.outcome === "DEAD" ? Status.DEAD : Status.COMPLETED);
+    if (!run.isManual) timers.status.set(slot, statusAfter(end.outcome));
   } else if (definition.schedule.kind === "every" && !run.isManual && end.nextAtMs !== 0) {
     // After the clock was set back, the timer must continue, and no occurrence may come again.
     timers.nextAtMs.set(slot, Math.max(end.nextAtMs, timers.lastScheduledAtMs.get(slot) + 1));
   } else {
     keepGoing(state, slot, atMs);
   }
+}
+
+function statusAfter(outcome: RunOutcome): number {
+  if (outcome === "DEAD") return Status.DEAD;
+  return outcome === "CANCELLED" ? Status.RUN_CANCELLED : Status.COMPLETED;
 }
 
 /** The worker that has, or had, the latest attempt; null if forgotten, or if the runtime executed it. */

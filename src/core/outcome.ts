@@ -43,8 +43,19 @@ export function attemptOutcomeOf(code: number): AttemptOutcome | undefined {
   return attemptOutcomes[code - 1];
 }
 
-/** The status of a timer in the log. Whether it is orphaned, running or retrying follows from other data. */
-export const Status = { ACTIVE: 1, PAUSED: 2, COMPLETED: 3, DEAD: 4, CANCELLED: 5, MISSED: 6 } as const;
+/**
+ * The status of a timer in the log. Whether it is orphaned, running or retrying follows from other data. `RUN_CANCELLED`: a one-shot whose
+ * run was cancelled. Unlike a cancelled timer it keeps its id, so a declaration does not run it again.
+ */
+export const Status = {
+  ACTIVE: 1,
+  PAUSED: 2,
+  COMPLETED: 3,
+  DEAD: 4,
+  CANCELLED: 5,
+  MISSED: 6,
+  RUN_CANCELLED: 7,
+} as const;
 
 /** Whether a timer of this status will never run again by itself. */
 export function isDone(status: number): boolean {

@@ -8,7 +8,7 @@ import type { TargetSpec } from "./target.ts";
 
 /**
  * What a timer is doing. `paused`: also while a run continues. `orphaned`: on record, but nothing here can execute it. `missed`: it has ended,
- * and its last occurrence did not run.
+ * and its last occurrence did not run. `cancelled`: the timer was cancelled, or the run of a one-shot.
  */
 export type TimerState =
   | "scheduled"

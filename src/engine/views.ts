@@ -134,10 +134,11 @@ export function stateOf(state: State, slot: number, prospect: Prospect): TimerSt
   return waiting > 0 || prospect === "unclaimed" ? "waiting" : "scheduled";
 }
 
-/** The state of a timer that has ended. A run by hand that succeeds makes up for one that died or was missed. */
+/** The state of a timer that has ended. It is `completed` if a later run by hand succeeds. */
 function endOf(timers: TimerTable, slot: number): TimerState {
   if (hasDied(timers, slot)) return "dead";
   const outcome = outcomeOf(timers.lastOutcome.get(slot));
+  if (timers.status.get(slot) === Status.RUN_CANCELLED && outcome !== "SUCCEEDED") return "cancelled";
   const isMissed = timers.status.get(slot) === Status.MISSED ? outcome !== "SUCCEEDED" : outcome === "MISSED";
   return isMissed ? "missed" : "completed";
 }

@@ -344,6 +344,8 @@ test("a one-shot is completed or dead with its only run; a run by hand does not 
   lab.fail(lab.due(bad, 11_000, 0), 0);
   assert.is(lab.status("good"), Status.COMPLETED);
   assert.is(lab.status("bad"), Status.DEAD);
+  lab.run([Kind.RUN_CANCELLED, lab.due(lab.create("stopped", onceOf(), 11_000), 11_000, 0).id, "requested", 0]);
+  assert.is(lab.status("stopped"), Status.RUN_CANCELLED);
 });
 
 test("the run of a one-shot that has been given another time does not end it", () => {

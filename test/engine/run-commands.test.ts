@@ -1,5 +1,6 @@
 import * as assert from "uvu/assert";
 import { isKronError, KronError, type KronErrorCode } from "../../src/core/errors.ts";
+import { formatRunId } from "../../src/core/run.ts";
 import { RunCommands } from "../../src/engine/run-commands.ts";
 import { EngineRig, Work } from "../support/engine-rig.ts";
 import { suite } from "../support/suite.ts";
@@ -34,6 +35,23 @@ test("cancel() of an attempt that does not stop ends it by force, and history sa
   const [row] = rig.history("t");
   assert.equal([row?.outcome, row?.reason, row?.ending], ["CANCELLED", "requested", "process-killed"]);
   await refused(rig, commandsOf(rig).cancel(runId), "KRON_RUN_NOT_FOUND");
+});
+
+test("a one-shot whose run was cancelled is cancelled, not completed, until a run by hand succeeds", async () => {
+  const rig = new EngineRig();
+  let isDown = true;
+  const work = (): void => {
+    if (isDown) throw new Error("down");
+  };
+  await rig.add("t", { after: "1s" }, work);
+  await rig.clock.advance("2s");
+  const [run] = rig.engine.data.runs.ofSlot(slotOf(rig, "t"));
+  await rig.settle(commandsOf(rig).cancel(formatRunId(run?.id ?? 0)));
+  assert.is(rig.view("t").state, "cancelled");
+  isDown = false;
+  await rig.settle(rig.commands.trigger("t", undefined, 0));
+  await rig.clock.advance("1s");
+  assert.is(rig.view("t").state, "completed");
 });
 
 test("cancel() ends a run whose start is being written", async () => {

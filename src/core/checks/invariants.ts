@@ -84,7 +84,8 @@ function checkTimer(state: State, slot: number, tally: RunTally | undefined, pro
 function checkStatus(state: State, slot: number, name: string, problems: string[]): void {
   const { timers } = state;
   const status = timers.status.get(slot);
-  if (status < Status.ACTIVE || status > Status.MISSED) problems.push(`${name} has the unknown status ${status}`);
+  if (status < Status.ACTIVE || status > Status.RUN_CANCELLED)
+    problems.push(`${name} has the unknown status ${status}`);
   if (isDone(status) && timers.nextAtMs.get(slot) !== 0) problems.push(`${name} is done and has a due time`);
   const isRetired = isDone(status) && timers.liveRuns.get(slot) === 0;
   if (isRetired !== state.retired.has(slot)) {

@@ -152,7 +152,7 @@ test("remains of a forgotten timer are found", () => {
 
 test("impossible statuses and due times are found", () => {
   finds(/has the unknown status 0/, ({ timers, slot }) => timers.status.set(slot, 0));
-  finds(/has the unknown status 7/, ({ timers, slot }) => timers.status.set(slot, 7));
+  finds(/has the unknown status 8/, ({ timers, slot }) => timers.status.set(slot, 8));
   finds(/no known last outcome/, ({ timers, slot }) => timers.lastOutcome.set(slot, 6));
   finds(/defined by a record yet to come/, ({ timers, slot }) => timers.revision.set(slot, 1_000));
   finds(/is done and has a due time/, ({ timers, lab }) => timers.nextAtMs.set(lab.slot("done"), 50_000));
