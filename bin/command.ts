@@ -130,7 +130,8 @@ export class KronCommand extends Command {
   /** Runs `work`, writes its output in any case, and sets the exit code of the process. */
   async #run(work: (context: CommandContext) => Promise<unknown>): Promise<void> {
     const options: SharedOptions = this.optsWithGlobals();
-    let context = makeContext(options, this.path.replace(/^kron /, ""));
+    const isPython = this.parent?.parent?.args[0] === "job";
+    let context: CommandContext = { ...makeContext(options, this.path.replace(/^kron /, "")), isPython };
     const { output, store } = context;
     try {
       if (context.zoneName !== undefined) {

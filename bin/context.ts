@@ -31,6 +31,8 @@ export type Options<Text extends string, Flag extends string = never> = {
 export interface CommandContext {
   /** The command without the program: `timer add`. */
   readonly name: string;
+  /** Whether it was called as `kron job`. Then it prints the labels of Kron for Python. */
+  readonly isPython?: boolean;
   readonly dataDir: string;
   /** The URL of the database that `dataDir` represents. */
   readonly store?: string | undefined;

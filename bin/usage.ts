@@ -157,7 +157,7 @@ export function isJsonAsked(command: KronCommand): boolean {
 
 function usage(message: string, hint: string | undefined, path: string): CommandError {
   const help = path.replace(/^kron\b/, "kron help");
-  return new CommandError(ExitCode.USAGE, message, hint ?? `\`${help}\` shows what there is`);
+  return new CommandError(ExitCode.USAGE, message, hint ?? `\`${help}\` lists the commands and options`);
 }
 
 function commandNames(command: KronCommand): string[] {

@@ -56,7 +56,7 @@ export async function backup(
     );
   }
   const { asOfEntry, asOfMs, timers, unfinishedRuns, bytes } = written;
-  const history = isInPart ? "what history there is" : "all history";
+  const history = isInPart ? "all readable history" : "all history";
   answer(context, { file: path, ...written, sha256 }, () =>
     printLabelled(output, [
       ["written:", printable(path)],

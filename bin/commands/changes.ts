@@ -18,6 +18,7 @@ import { tookText } from "../text/times.ts";
 import { connectLive, isGone, type Live, withLive } from "./live.ts";
 import { change, sourceOf } from "./look.ts";
 import { findDelay } from "./task-list.ts";
+import { reasonText } from "./timer-text.ts";
 
 /** Makes a change from the table of operations, also without a runtime, and prints whether it had an effect. */
 export async function timerChange(
@@ -66,7 +67,7 @@ function print(context: CommandContext, live: Live, result: object, text: string
 }
 
 function begun({ state }: { readonly state: "running" | "waiting" }): string {
-  return state === "running" ? "has begun" : "waits its turn";
+  return state === "running" ? "has begun" : "is waiting to start";
 }
 
 /** The options of commands that start a run. */
@@ -149,7 +150,7 @@ export function endText({ outcome, attempts, durationMs, result, reason, failure
   const parts: string[] = [outcome];
   if (durationMs !== undefined && attempts > 0) parts.push(`in ${tookText(durationMs)}`);
   if (attempts > 1) parts.push(`at attempt ${attempts}`);
-  if (reason !== undefined) parts.push(`(${printable(reason)})`);
+  if (reason !== undefined) parts.push(`(${reasonText(reason)})`);
   const error = failures.at(-1)?.error;
   if (result !== undefined) return `${parts.join(" ")}: ${shortened(jsonText(result), textCharactersMax)}`;
   if (outcome === "SUCCEEDED" || error === undefined) return parts.join(" ");

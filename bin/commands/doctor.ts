@@ -78,7 +78,7 @@ function print({ dataDir, store, output, nowMs }: CommandContext, examined: Exam
   line("replayed", replayedText(examined));
   line(
     "occurrences",
-    `${tally.ran + tally.missed + tally.skipped} accounted for: ${tally.ran} became runs, ${tally.missed} missed, ${tally.skipped} skipped`,
+    `${tally.ran + tally.missed + tally.skipped} checked: ${tally.ran} became runs, ${tally.missed} missed, ${tally.skipped} skipped`,
   );
   line(
     "runs",
@@ -338,7 +338,7 @@ function whyRun(run: Run, looked: Looked, nowMs: number): string {
   }
   if (run.state === "waiting") return taskDelay(looked, run.slot) ?? "waits for a slot, or for an earlier run";
   if (runtime.state === "running") return `attempt ${run.attempt} is running`;
-  return `attempt ${run.attempt} was running when the process ended; the next start records it as lost`;
+  return `attempt ${run.attempt} was running when the process ended; the next start records it as interrupted`;
 }
 
 function whyDue(due: DueOccurrences, looked: Looked): string {

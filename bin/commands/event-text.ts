@@ -4,8 +4,9 @@ import { isPlainObject } from "../../src/core/options/option-reader.ts";
 import type { EventType } from "../../src/engine/event-types.ts";
 import { jsonVersion } from "../context.ts";
 import { jsonText, type Output } from "../output.ts";
-import { printable, shortened } from "../text/printable.ts";
+import { counted, printable, shortened } from "../text/printable.ts";
 import { type DisplayZone, localTime, tookText } from "../text/times.ts";
+import { reasonText } from "./timer-text.ts";
 
 /** An event to print. `DROPPED`: the number of events that were not read fast enough. */
 export interface ShownEvent {
@@ -27,7 +28,8 @@ export function eventJson({ type, event, index }: ShownEvent): object {
 
 /** `2026-11-24 07:00:00.250 UTC  RUN_FAILED  nightly  run_… attempt 1 in 25ms: Error: boom`. */
 export function eventLine({ type, event }: ShownEvent, zone: DisplayZone, output: Output): string {
-  const { atMs, timerId, ...members } = membersOf(event);
+  const members = membersOf(event);
+  const { atMs, timerId } = members;
   const time = typeof atMs === "number" ? localTime(atMs, zone, true) : "";
   const tone = /FAILED|DEAD|LOST|TIMED_OUT|ERROR|WARNING|DROPPED/.test(type) ? "bad" : "strong";
   const parts = [time.padEnd(timeWidth), output.toned(tone, type.padEnd(typeWidth))];
@@ -49,8 +51,8 @@ export function eventDetail(members: Readonly<Record<string, unknown>>): string 
   if (typeof attempt === "number" && attempt > 0) run.push(`attempt ${attempt}`);
   if (run.length > 0) parts.push(run.join(" "));
   if (typeof durationMs === "number" && durationMs > 0) parts.push(`in ${tookText(durationMs)}`);
-  if (typeof count === "number") parts.push(`${count} of them`);
-  if (typeof reason === "string") parts.push(`(${printable(reason)})`);
+  if (typeof count === "number") parts.push(counted(count, "timerId" in members ? "occurrence" : "event"));
+  if (typeof reason === "string") parts.push(`(${reasonText(reason)})`);
   if (typeof deltaMs === "number") parts.push(`by ${deltaMs} ms`);
   if (typeof fraction === "number") parts.push(`${Math.round(fraction * 100)} %`);
   for (const text of [message, note]) if (typeof text === "string") parts.push(shortened(text, detailCharactersMax));

@@ -131,7 +131,7 @@ function changeText(change: ClockChange, zone: DisplayZone): string {
   const happens = kind === "gap" ? "do not exist" : "come twice";
   const verb = count === 1 ? happens.replace("do not", "does not").replace("come", "comes") : happens;
   const effects = {
-    "made up": `${count === 1 ? "it is" : "they are"} made up by one run at ${localTime(atMs, zone).slice(11, 19)}`,
+    "made up": `there is one run at ${localTime(atMs, zone).slice(11, 19)} instead`,
     "left out": count === 1 ? "it is left out" : "they are left out",
     "run twice": count === 1 ? "it runs both times" : "they run both times",
     "run once": count === 1 ? "it runs the first time only" : "they run the first time only",

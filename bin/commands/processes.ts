@@ -36,7 +36,7 @@ export function runtimeStatus(context: CommandContext): Promise<void> {
         ["memory", bytesText(status.rssBytes)],
         ["journal", `entry ${status.lastIndex}, ${time(status.lastAtMs)}`],
         ...(abandoned > 0
-          ? [["abandoned", `${abandoned} attempts did not stop when asked, and may still be executing`] as const]
+          ? [["not stopped", `${counted(abandoned, "attempt")} did not stop when asked, and may still run`] as const]
           : []),
         ...[...appLines(status.apps), ...hostLines(status.hosts)],
       ];

@@ -38,7 +38,7 @@ export async function restore(context: CommandContext, file: string): Promise<vo
     const unfinishedRuns = state.runs.size;
     const facts = { file: path, source, uuid, snapshot: kind, asOfEntry, asOfMs, timers, unfinishedRuns };
     answer(context, facts, () => {
-      const lost = `${counted(unfinishedRuns, "run")}; running attempts count as lost`;
+      const lost = `${counted(unfinishedRuns, "run")}; running attempts run again after the next start`;
       printLabelled(output, [
         ["restored:", printable(dataDir)],
         ["as of:", `entry ${asOfEntry}, ${fullTime(asOfMs, displayZone(context), nowMs())}`],

@@ -46,7 +46,7 @@ export async function runLogs(
     const none = existsSync(join(dataDir, voteName))
       ? "(this node has no output of it: check the nodes that were leaders)"
       : kind === "callback" || kind === "task"
-        ? "(there is no output; callbacks print to the output of the application, see `kron logs`)"
+        ? "(Kron keeps no output of callbacks and tasks; look at the output of your application, or at `kron logs`)"
         : "(no run has printed anything)";
     if (!output.options.isJson) output.line(none);
     return;

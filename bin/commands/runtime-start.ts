@@ -40,7 +40,10 @@ export async function runtimeStart(context: CommandContext, options: ConfigOptio
   const silence = listenToCommandSignals({
     stop: (signal) => service.stop(signal),
     force: (signal) =>
-      logger.error({ signal }, "Second signal: the process ends at once, and running attempts are retried as lost"),
+      logger.error(
+        { signal },
+        "Second signal: the process ends at once, and running attempts run again after the next start",
+      ),
     reload: () => service.reload(),
   });
   const leaveHeap = ownHeap(clock);
@@ -189,8 +192,10 @@ class RuntimeService {
     const request = { dataDir, source, timers, prune: false, adopt: false, isDryRun: false } as const;
     const result = await syncTimers({ ...request, onRefused: "skip" }, storeOf(this.#kron));
     for (const step of result.steps) {
-      if (step.kind === "refuse") logger.error({ timerId: step.id, why: step.why }, "A declared timer cannot be had");
-      if (step.kind === "keep") logger.info({ timerId: step.id }, "A timer is no longer declared; `kron sync --prune`");
+      if (step.kind === "refuse")
+        logger.error({ timerId: step.id, why: step.why }, "A declared timer cannot be created, as its id is in use");
+      if (step.kind === "keep")
+        logger.info({ timerId: step.id }, "A timer is no longer declared; `kron sync --prune` cancels it");
     }
     return result;
   }
@@ -216,13 +221,13 @@ class RuntimeService {
       await this.#kron.shutdown({ drain: drainMs });
     } catch (error) {
       if (!isKronError(error, "KRON_SHUTDOWN_TIMEOUT")) throw error;
-      logger.warn({ ...error.details }, "Attempts did not end in time and were abandoned; they are retried as lost");
+      logger.warn({ ...error.details }, "Some attempts did not stop in time; they run again after the next start");
       return ExitCode.INCOMPLETE;
     }
     if (this.#stoppedCount > 0) {
       logger.warn(
         { attempts: this.#stoppedCount },
-        "The runtime has stopped. Some attempts took too long, and are retried as lost",
+        "The runtime has stopped. Some attempts took too long; they run again after the next start",
       );
       return ExitCode.INCOMPLETE;
     }

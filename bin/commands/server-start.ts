@@ -40,7 +40,7 @@ export async function serverStart(context: CommandContext, options: ConfigOption
   const zone = displayZone(context);
   const logger = runtimeLogger(logLevel, zone);
   if (options.clusterToken !== undefined)
-    logger.warn({}, "Lists of processes show the token of --cluster-token: use --cluster-token-file");
+    logger.warn({}, "Other users of this machine can see the token of --cluster-token: use --cluster-token-file");
   const runtime = checkKronOptions({ ...config.runtime, dataDir, baseDir, logger });
   const leaveHeap = ownHeap(runtime.clock);
   const notifier = new ServiceNotifier({ environment: process.env, pid: process.pid, clock: runtime.clock, logger });
@@ -168,14 +168,14 @@ async function stop(server: ServerNode, ending: Ending, ownDrainMs: number, logg
     await server.stop(drainMs);
     const runs = server.cutRuns.map(({ runId }) => runId);
     if (runs.length > 0) {
-      logger.warn({ runs }, "The server has stopped. Some attempts took too long, and are retried as lost");
+      logger.warn({ runs }, "The server has stopped. Some attempts took too long; they run again after the next start");
       return ExitCode.INCOMPLETE;
     }
     logger.info({}, "The server has stopped");
     return ExitCode.OK;
   } catch (error) {
     if (!isKronError(error, "KRON_SHUTDOWN_TIMEOUT")) throw error;
-    logger.warn({ ...error.details }, "Attempts did not end in time and were abandoned; they are retried as lost");
+    logger.warn({ ...error.details }, "Some attempts did not stop in time; they run again after the next start");
     return ExitCode.INCOMPLETE;
   }
 }

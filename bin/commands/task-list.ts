@@ -16,7 +16,7 @@ const columns: readonly Column[] = [
   { heading: "WAITING", align: "right" },
   { heading: "RUNNING", align: "right" },
   { heading: "RETRYING", align: "right", priority: 1 },
-  { heading: "FAILED", align: "right" },
+  { heading: "DEAD", align: "right" },
 ];
 
 /** Prints the tasks, sorted by name, with the work of all tenants. Exits with 4 if there is no runtime. */
@@ -27,7 +27,7 @@ export function taskList(context: CommandContext): Promise<void> {
     const ofTenants = await Promise.all(tenantDirs.map((dataDir) => askLive({ ...context, dataDir }, ask)));
     const tasks = merged([...(await ask(live)), ...ofTenants.flatMap((views) => views ?? [])]);
     const isHeldBack = tasks.some(({ heldBackBy }) => heldBackBy !== null);
-    const held: readonly Column[] = isHeldBack ? [{ heading: "HELD BACK BY" }] : [];
+    const held: readonly Column[] = isHeldBack ? [{ heading: "DELAYED BY" }] : [];
     const rows = tasks.map((task) => [...rowOf(task), ...held.map(() => task.heldBackBy ?? "-")]);
     answerList(context, { runtime: sourceOf(live) }, ["tasks", tasks], "(no tasks)", () => ({
       columns: [...columns, ...held],
@@ -72,7 +72,7 @@ export async function findDelay({ output }: CommandContext, { client }: Live, id
   if (reason === undefined || output.options.isJson) return reason;
   const held = tasks.filter(isHeld).map((view) => view.task);
   const hint = task === undefined || held.includes(task) ? undefined : didYouMean(task, held, quote);
-  output.message(`note: the job is held back: ${reason}${hint === undefined ? "" : `. ${hint}`}`);
+  output.message(`note: the run cannot start yet: ${reason}${hint === undefined ? "" : `. ${hint}`}`);
   return reason;
 }
 

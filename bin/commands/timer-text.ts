@@ -1,6 +1,7 @@
 /** Short texts for the schedule, policies and target of a timer, without secrets. */
 
 import { oneShotMisfire, type TimerDefinition } from "../../src/core/definition.ts";
+import type { CancelReason, MissReason } from "../../src/core/record.ts";
 import type { TargetSpec } from "../../src/core/target.ts";
 import { formatDuration } from "../../src/core/time/duration.ts";
 import { printable } from "../text/printable.ts";
@@ -39,7 +40,24 @@ export function policyText(definition: TimerDefinition): string {
 }
 
 function withinText(withinMs: number): string {
-  return withinMs < oneShotMisfire.withinMs ? ` within ${formatDuration(withinMs)}` : ", however late";
+  return withinMs < oneShotMisfire.withinMs ? ` within ${formatDuration(withinMs)}` : ", no time limit";
+}
+
+const reasons: Readonly<Record<string, string>> = {
+  late: "too late to run",
+  orphaned: "no process could execute it",
+  overlap: "the run before had not ended",
+  paused: "the timer was paused",
+  updated: "the timer was changed",
+  cancelled: "the timer was cancelled",
+  "timer-cancelled": "the timer was cancelled",
+  requested: "by a user",
+  replaced: "a later run replaced it",
+} satisfies Record<MissReason | CancelReason | "overlap", string>;
+
+/** Why an occurrence did not run, or a run was cancelled. */
+export function reasonText(reason: string): string {
+  return reasons[reason] ?? printable(reason);
 }
 
 /** `module ./report.js (export run, process)`, `command pg_dump "a b"`, `POST https://…`; undefined for a callback. */

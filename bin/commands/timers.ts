@@ -18,11 +18,12 @@ import { counted, printable, shortened } from "../text/printable.ts";
 import type { Cell, Column, Table } from "../text/table.ts";
 import { type DisplayZone, fullTime, localTime, localTimeJson, relativeTime, tookText } from "../text/times.ts";
 import { look, noteNoRuntime, type Seen, type With } from "./look.ts";
-import { commandText, policyText, scheduleText, targetText } from "./timer-text.ts";
+import { commandText, policyText, reasonText, scheduleText, targetText } from "./timer-text.ts";
 
 const detailCharactersMax = 120;
 const shownCharactersMax = 200;
-const labelWidth = 13;
+/** The labels that `kron job status` has in Kron for Python. */
+const pythonLabels: Readonly<Record<string, string>> = { "state:": "status:", "last_outcome:": "last_status:" };
 
 /** Lists the timers, sorted by id. */
 export async function timerList(
@@ -93,9 +94,16 @@ export async function timerStatus(context: CommandContext, id: string): Promise<
   });
   const { seen, row, runs, heldBackBy } = found;
   const words = context.output.options.isJson ? undefined : await scheduleWords(row);
-  answer(context, { runtime: seen.runtime, timer: row.timer, runs, heldBackBy }, () =>
-    printLabelled(context.output, statusLines(found, words, context.nowMs()), labelWidth),
-  );
+  answer(context, { runtime: seen.runtime, timer: row.timer, runs, heldBackBy }, () => {
+    const lines = statusLines(found, words, context.nowMs());
+    if (context.isPython)
+      printLabelled(
+        context.output,
+        lines.map(([label, text]) => [pythonLabels[label] ?? label, text]),
+        13,
+      );
+    else printLabelled(context.output, lines, 14);
+  });
   if (row.timer.nextRunAtMs !== undefined || runs.length > 0) noteNoRuntime(context, seen);
   return seen.report();
 }
@@ -110,7 +118,7 @@ function statusLines(
   const { timer, anchorMs } = row;
   const { definition, lastError, payload } = timer;
   const time = (ms: number): string => fullTime(ms, seen.zone, nowMs);
-  let note = heldBackBy === null ? "" : ` (held back: ${heldBackBy})`;
+  let note = heldBackBy === null ? "" : ` (delayed: ${heldBackBy})`;
   if (timer.runningCount > 0 && seen.runtime.state === "ended") {
     note = ` (${timer.state === "running" ? "" : "running "}when the process ended)`;
   }
@@ -121,7 +129,7 @@ function statusLines(
   const { succeededCount, deadCount, missedCount, skippedCount } = timer;
   const lines: readonly (readonly [label: string, text: string | undefined])[] = [
     ["timer:", printable(timer.id)],
-    ["status:", timer.state + note],
+    ["state:", timer.state + note],
     ["schedule:", scheduleText(definition, anchorMs, seen.zone)],
     ["", words],
     ["target:", target && shortened(target, shownCharactersMax)],
@@ -129,7 +137,7 @@ function statusLines(
     ["created:", time(timer.createdAtMs)],
     ["last_run:", timer.lastFinishedAtMs === undefined ? undefined : time(timer.lastFinishedAtMs)],
     ["duration:", timer.lastDurationMs === undefined ? undefined : tookText(timer.lastDurationMs)],
-    ["last_status:", timer.lastOutcome],
+    ["last_outcome:", timer.lastOutcome],
     ["last_error:", lastError && shortened(`${lastError.name}: ${lastError.message}`, shownCharactersMax) + errorNote],
     ["next_run:", isDue ? time(timer.nextRunAtMs) : "-"],
     ...runs.map((run) => ["run:", runText(run, time)] as const),
@@ -208,7 +216,7 @@ function entryDetail(entry: HistoryEntry): string {
   if (entry.isManual) parts.push("by hand");
   if (entry.count > 1) parts.push(`${entry.count} occurrences`);
   if (entry.missedCount > 0) parts.push(`after ${entry.missedCount} missed`);
-  if (entry.reason !== undefined) parts.push(printable(entry.reason));
+  if (entry.reason !== undefined) parts.push(reasonText(entry.reason));
   const failure = entry.failures.at(-1);
   if (failure !== undefined) {
     const { outcome, error } = failure;

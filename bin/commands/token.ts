@@ -90,7 +90,7 @@ export async function tokenList(context: CommandContext): Promise<void> {
     return { columns, rows: entries.map((entry) => rowOf(entry, zone, nowMs())) };
   });
   const plain = entries.filter(({ isPlain }) => isPlain).length;
-  const note = `note: the file holds ${counted(plain, "token")} in clear; new ones are kept as digests`;
+  const note = `note: the file holds ${counted(plain, "token")} as plain text; of new ones it keeps only a hash`;
   if (plain > 0) output.message(note);
 }
 

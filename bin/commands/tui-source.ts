@@ -32,7 +32,7 @@ import { TerminalText } from "../text/terminal-text.ts";
 import type { DisplayZone } from "../text/times.ts";
 import { eventDetail, resultText } from "./event-text.ts";
 import type { Asked } from "./offline/files-client.ts";
-import { policyText, scheduleText, targetText } from "./timer-text.ts";
+import { policyText, reasonText, scheduleText, targetText } from "./timer-text.ts";
 
 const nextRuns = 10;
 const historyEntries = 50;
@@ -76,7 +76,7 @@ export class LiveSource implements Source {
       }
       case "run.retry": {
         const { runId } = await client.call(action.kind, { id: action.timerId });
-        return `${printable(action.timerId)}: tries again as ${runId}`;
+        return `${printable(action.timerId)}: retries ${runId}`;
       }
       case "run.cancel": {
         const { state } = await client.call(action.kind, { runId: action.runId });
@@ -144,7 +144,7 @@ function asksOf(client: Asked, dataDir: string, zone: DisplayZone): Asks {
         timer: timerFacts(row, zone),
         nextRunsMs,
         isFixedDelay: isFixedDelay(row.timer.definition),
-        lines: [...(heldBackBy ? [["held back", heldBackBy] as const] : []), ...definitionLines(row, zone)],
+        lines: [...(heldBackBy ? [["delayed", heldBackBy] as const] : []), ...definitionLines(row, zone)],
         history: history.map((tuple) => historyFacts(unpackHistory(tuple))),
         runs: got.runs.map(unpackRun),
         output: lastOutput(dataDir, id),
@@ -313,7 +313,7 @@ function historyFacts(entry: HistoryEntry): HistoryFacts {
 }
 
 function noteOf({ outcome, reason, failures, result, resultNote }: HistoryEntry): string {
-  if (reason !== undefined) return printable(reason);
+  if (reason !== undefined) return reasonText(reason);
   const last = failures.at(-1);
   if (outcome === "DEAD" && last !== undefined) return errorText(last.error);
   if (result !== undefined) return resultText(result, noteLengthMax);

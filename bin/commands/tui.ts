@@ -1,4 +1,4 @@
-/** `kron tui`, or `kron top`, and `kron cluster`: the live view of a runtime. It always restores the terminal. */
+/** `kron top` and `kron cluster`: the live view of a runtime. It always restores the terminal. */
 
 import { existsSync } from "node:fs";
 import { setPriority } from "node:os";
@@ -25,11 +25,8 @@ export async function tui(context: CommandContext, view: ViewName | undefined): 
   const { stdin, stdout, env } = process;
   if (!stdin.isTTY || !stdout.isTTY) {
     const others =
-      view === "cluster"
-        ? "is `kron server nodes`"
-        : "are `kron runtime status`, `kron timer list` and `kron events -f`";
-    const hint = `Without one there ${others}`;
-    throw new CommandError(ExitCode.USAGE, "This command needs a terminal", hint);
+      view === "cluster" ? "`kron server nodes`" : "`kron runtime status`, `kron timer list` or `kron events -f`";
+    throw new CommandError(ExitCode.USAGE, "This command needs a terminal", `In a script, use ${others}`);
   }
   if (context.output.options.isJson) {
     throw new CommandError(ExitCode.USAGE, "This command is for terminals, and has no --json");

@@ -37,11 +37,11 @@ export function addRuntimeCommands(program: KronCommand): void {
     .description("shut the runtime down; running attempts may finish")
     .example("kron runtime shutdown --drain 30s", "Give running attempts half a minute to finish");
   program
-    .command("tui")
-    .alias("top")
+    .command("top")
+    .hiddenAlias("tui")
     .description("watch a runtime live, and control its timers and runs; ? shows the keys")
     .example("kron top", "The runtime of this directory")
-    .example("kron tui --data-dir /var/lib/app/.kron --tz Europe/Riga", "The runtime of another directory")
+    .example("kron top --data-dir /var/lib/app/.kron --tz Europe/Riga", "The runtime of another directory")
     .does(() => import("../commands/tui.ts"), "tui", undefined);
   program
     .command("events")
@@ -51,9 +51,9 @@ export function addRuntimeCommands(program: KronCommand): void {
     .option("--since <when>", "events since an instant, a day, or a duration ago: 15m")
     .option(
       "--after <index>",
-      "events after this entry of the log, such as the index of the last event that you have handled",
+      "events after this entry of the journal, such as the index of the last event that you have handled",
     )
-    .option("--to <index>", "events up to this entry of the log")
+    .option("--to <index>", "events up to this entry of the journal")
     .choices("--type <types>", "only these types, separated by commas; run means all events of runs", eventWords)
     .option("--timer <id>", "only those of one timer")
     .example("kron events -f --type RUN_FAILED,RUN_DEAD", "New failures")
@@ -104,7 +104,7 @@ function addSuperviseCommands(program: KronCommand): void {
       "Write arguments of the app that begin with a dash after --. At SIGTERM and SIGINT running attempts may finish, then app and supervisor end. A second signal ends them at once. SIGHUP reloads the app; in a terminal it ends them.",
     )
     .note(
-      "Exit codes: 0 stopped, 1 the app or the runtime failed for good, 2 usage, 5 another process holds the directory, 7 stopped, but attempts took too long, 130 and 143 a second signal.",
+      "Exit codes: 0 stopped, 1 the app or the runtime failed and is not started again, 2 usage, 5 another process holds the directory, 7 stopped, but attempts took too long, 130 and 143 a second signal.",
     )
     .example("kron supervise app.js", "Keep it alive")
     .example("kron supervise app.js -i 4 --max-memory 512MB -- --port 8080", "Four processes that share the work")

@@ -27,7 +27,7 @@ export function addServerCommands(program: KronCommand): void {
     .does(cluster, "serverNodes");
   server
     .command("transfer [node]")
-    .alias("step-down")
+    .hiddenAlias("step-down")
     .description("make another node the leader; without a number, the one with the most entries")
     .example("kron server transfer 2", "Before work on the machine of the leader")
     .does(cluster, "serverTransfer");
@@ -41,7 +41,7 @@ export function addServerCommands(program: KronCommand): void {
     .example("kron server shutdown --drain 30s", "Give running attempts half a minute to finish");
   program
     .command("cluster")
-    .description("watch the nodes of a cluster live; the same as the last tab of kron tui")
+    .description("watch the nodes of a cluster live; the same as the last tab of kron top")
     .example("kron cluster", "The leader, and the health of each node")
     .does(() => import("../commands/tui.ts"), "tui", "cluster");
   addTokenCommands(program);

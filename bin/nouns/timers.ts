@@ -75,11 +75,11 @@ function addChanges(timer: KronCommand): void {
     for (const option of options) command.option(...option);
     if (!needsMore) command.example(`kron timer ${verb} nightly-report`, summary);
     if (verb === "cancel")
-      command.alias("rm").example("kron timer rm nightly-report --abort", "Also ask its run to stop");
+      command.hiddenAlias("rm").example("kron timer cancel nightly-report --abort", "Also ask its run to stop");
   }
   timer
     .command("retry <timer>")
-    .description("start the next attempt of a failed run now, or a new run if the last one died")
+    .description("start the next attempt of a failed run now, or a new run if the last one is dead")
     .example("kron timer retry nightly-report", "Retry a failed run now")
     .does(changes, "timerRetry");
   withWait(timer.command("trigger <timer>"), "run")
@@ -124,7 +124,7 @@ function addRuns(program: KronCommand): void {
     .command("task")
     .description("named functions of applications and workers")
     .command("list")
-    .description("show which process has each task, and what waits, runs and has failed")
+    .description("show which process has each task, and how many of its runs wait, run or are dead")
     .example("kron task list", "All tasks, also those that no process has")
     .does(() => import("../commands/task-list.ts"), "taskList");
   withWait(program.command("enqueue <task> [payload]"), "job")

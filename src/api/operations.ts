@@ -313,7 +313,7 @@ export const operations = {
     summary: "What a run has printed",
     input: object({ timerId, runId, follow: optional(flag("Until the run is over")) }),
     output: gives<Uint8Array>(
-      "the bytes of the log of the run, in pieces of at most 64 KiB; with `follow: true` until the run is over",
+      "the output of the run, in pieces of at most 64 KiB; with `follow: true` until the run is over",
     ),
   },
   "worker.register": { ...work, summary: "Register a worker", http: "POST /v1/workers/register" },

@@ -82,7 +82,7 @@ export async function runEnd(runtime: AwaitedRuntime, awaited: AwaitedRun, signa
       return cancelledBefore(timerId, timers.anchorMs.get(slot), data.atMs);
     }
   }
-  throw new KronError("KRON_RUN_NOT_FOUND", `Timer "${timerId}" has no ${awaited.runId ?? "run"} on record`, {
+  throw new KronError("KRON_RUN_NOT_FOUND", `The history of timer "${timerId}" has no ${awaited.runId ?? "run"}`, {
     hint: "It may be older than the history that is kept",
   });
 }
@@ -110,7 +110,7 @@ async function find(
     if (timers.historyCount.get(slot) === 0 || !isTheirs(slot)) continue;
     if (rowOf(history, slot, run) !== undefined) return { slot, run };
   }
-  throw new KronError("KRON_RUN_NOT_FOUND", `Run "${name}" is not on record`, {
+  throw new KronError("KRON_RUN_NOT_FOUND", `Run "${name}" is not known`, {
     hint: "It may be older than the history that is kept",
   });
 }

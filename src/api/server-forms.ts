@@ -86,7 +86,7 @@ export const serverForms = {
       uptimeSeconds: number(),
       timers: count(),
       workers: count(),
-      lastLogIndex: nullable(count("Null for a token of a tenant, as the log belongs to all")),
+      lastLogIndex: nullable(count("Null for a token of a tenant, as the journal belongs to all")),
       lastApplied: nullable(openObject("`index` and `term` of the last entry that has taken effect")),
       term: nullable(count("Null for a server without a cluster")),
       nodes: list(clusterNode, "Empty for a server without a cluster, and for a token of a tenant"),

@@ -29,10 +29,10 @@ export function tasksOf(exports: object, path: string): ReadonlyMap<string, Call
   const tasks = new Map<string, Callback>();
   // A CommonJS module always has an object as default export.
   if (main !== undefined && !isPlainObject(main)) {
-    throw unusable(path, `its default export is ${describe(main)}, and no object of functions`);
+    throw unusable(path, `its default export is ${describe(main)}, not an object of functions`);
   }
   for (const [name, task] of Object.entries(main ?? {})) {
-    if (typeof task !== "function") throw unusable(path, `its task "${name}" is ${describe(task)}, and no function`);
+    if (typeof task !== "function") throw unusable(path, `its task "${name}" is ${describe(task)}, not a function`);
     tasks.set(name, task as Callback);
   }
   for (const [name, task] of Object.entries(named)) {

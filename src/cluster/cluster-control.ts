@@ -116,7 +116,7 @@ function roleOf(id: number, lead: number, { voters }: Members["confState"]): Nod
 export function clusterOf(runtime: { readonly cluster?: () => ClusterControl | undefined }): ClusterControl {
   const cluster = runtime.cluster?.();
   if (cluster !== undefined) return cluster;
-  throw new KronError("KRON_CONFLICT", "This runtime is no node of a cluster", {
+  throw new KronError("KRON_CONFLICT", "This runtime is not a node of a cluster", {
     hint: "Start it with `kron server join`, or begin a cluster with `kron server start --raft`",
   });
 }

@@ -54,7 +54,8 @@ function makeDue(state: State, atMs: number, record: RunDue): Run | Refusal {
   const { timers } = state;
   const slot = timers.resolve(timer);
   if (slot === undefined) return refused("KRON_TIMER_NOT_FOUND", "the timer has been forgotten");
-  if (timers.status.get(slot) !== Status.ACTIVE) return refused("KRON_TIMER_STATE", "the timer is not active");
+  if (timers.status.get(slot) !== Status.ACTIVE)
+    return refused("KRON_TIMER_STATE", "the timer is paused, or has ended");
   if (scheduledAtMs !== timers.nextAtMs.get(slot) || scheduledAtMs === 0) {
     return refused("KRON_CONFLICT", "the occurrence has an outcome already");
   }

@@ -179,10 +179,10 @@ function noDueTime(): Refusal {
 }
 
 function changeStatus(state: State, slot: number, from: number, to: number): TimerChange | Refusal {
-  if (state.timers.status.get(slot) !== from) {
-    const wanted = from === Status.ACTIVE ? "active" : "paused";
-    return refused("KRON_TIMER_STATE", `the timer is not ${wanted}`);
-  }
+  const status = state.timers.status.get(slot);
+  if (isDone(status)) return refused("KRON_TIMER_STATE", "the timer has ended");
+  if (status !== from)
+    return refused("KRON_TIMER_STATE", `the timer is ${from === Status.ACTIVE ? "already" : "not"} paused`);
   state.timers.status.set(slot, to);
   return { kind: "timer", slot };
 }

@@ -333,7 +333,10 @@ export class Dispatcher {
     this.#abandonedCount += 1;
     const timerId = this.#idOf(attempt.run);
     const runId = formatRunId(attempt.run.id);
-    this.#logger.warn({ timerId, runId, reason: attempt.abortReason }, "An attempt did not stop when asked; abandoned");
+    this.#logger.warn(
+      { timerId, runId, reason: attempt.abortReason },
+      "An attempt did not stop when asked; Kron no longer waits for it, but it may still run",
+    );
     const error = attempt.abortError ?? abortError(attempt, "shutdown");
     attempt.abortReason ??= "shutdown";
     this.#recordFailure(attempt, "lost", error, "given-up");

@@ -166,7 +166,7 @@ export class RunCommands {
     // Checked before a slot is reserved, as the slot would not be released.
     this.#engine.requireOpen();
     if (!this.#engine.canRun(run.slot)) {
-      throw new KronError("KRON_TIMER_STATE", `Nothing here can execute timer "${timerId}"`);
+      throw new KronError("KRON_TIMER_STATE", `No running process can execute timer "${timerId}"`);
     }
     if (!scheduler.hasSlotFor(run.slot) || !mayBegin(data, run, 0)) {
       throw new KronError("KRON_TIMER_STATE", `Run "${runId}" has to wait, as other runs use all slots`, {

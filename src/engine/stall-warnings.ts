@@ -71,9 +71,9 @@ export class StallWarnings {
     }
     for (const [task, timerCount] of tasks) this.#warnOfTask(task, timerCount, offers);
     if (count === 0) return;
-    const what = count === 1 ? "A timer has" : `${count} timers have`;
+    const what = count === 1 ? "A timer has no callback, so it" : `${count} timers have no callback, so they`;
     this.#warn(
-      new KronError("KRON_CALLBACK_MISSING", `${what} no callback, so nothing runs: ${listed(ids, count)}`, {
+      new KronError("KRON_CALLBACK_MISSING", `${what} cannot run: ${listed(ids, count)}`, {
         hint: "At each start, call schedule() for them; or use module, command or http, which need no callback; or cancel() them",
         details: { count, timers: ids },
       }),
@@ -116,8 +116,8 @@ export class StallWarnings {
     this.#missing.set(task, tenant);
     const whose =
       tenant === undefined ? "" : ` for ${tenant === null ? "timers without a tenant" : `the tenant "${tenant}"`}`;
-    const what = count === 1 ? "a timer waits" : `${count} timers wait`;
-    const message = `No process has the task "${task}"${whose}, so ${what} for it`;
+    const what = count === 1 ? "one timer" : `${count} timers`;
+    const message = `No process has the task "${task}"${whose}, so ${what} cannot run`;
     const similar = tenant === undefined ? didYouMean(task, offers.held(), (name) => `"${name}"`) : undefined;
     const hint = similar ?? `Call kron.task("${task}", …) at each start, or start a process that has the task`;
     this.#warn(new KronError("KRON_TASK_MISSING", message, { hint, details: { task, count } }));

@@ -350,7 +350,7 @@ export class ServerRequests implements LinkCarrier, StreamCarrier {
     try {
       this.#options.writer.frame(FRAME_KIND.response, seq, channel, [value], replyBytesMax);
     } catch (thrown) {
-      this.report(thrown, "The answer of a method could not be carried");
+      this.report(thrown, "The answer of a method could not be sent");
       if (channel === CHANNEL.link) this.#refuseLink(seq, toKronError(thrown));
       else this.#sendError(seq, channel, toKronError(thrown));
       return;

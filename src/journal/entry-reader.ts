@@ -146,7 +146,7 @@ function unreadable(segment: string, offset: number, index: number, fault: strin
     "KRON_JOURNAL_CORRUPT",
     `Expected entry ${index} at ${segment}:${offset}, found bad bytes (${fault})`,
     {
-      hint: "Have the node leave the cluster and join again with an empty directory",
+      hint: "Remove the node from the cluster, and join again with an empty directory",
       details: { segment, offset, index, fault },
     },
   );

@@ -201,7 +201,10 @@ class Executing implements AttemptHandle {
       return;
     }
     const { timerId, runId } = this.context;
-    this.#logger.warn({ timerId, runId }, "A callback did not stop when asked; abandoned");
+    this.#logger.warn(
+      { timerId, runId },
+      "A callback did not stop when asked; Kron no longer waits for it, but it may still run",
+    );
     const error = this.#abortReason ?? new KronError("KRON_STOPPED", `Run ${runId} was asked to stop and did not`);
     this.end({ kind: "lost", error });
   }

@@ -100,7 +100,7 @@ export class HttpRunner implements TargetRunner {
 }
 
 function giveUp(stop: AbortController): void {
-  stop.abort(new KronError("KRON_STOPPED", "The request was abandoned"));
+  stop.abort(new KronError("KRON_STOPPED", "Kron has stopped the request"));
 }
 
 /** Whether the timer counts this status as success. */

@@ -209,12 +209,12 @@ export class AttachedEvents {
     } catch (err) {
       if (signal.aborted) return;
       lostEntries = untilIndex - passedIndex;
-      this.#logger.debug({ err }, "The log could not be read for events");
+      this.#logger.debug({ err }, "The journal could not be read for events");
     }
     if (events > 0)
-      this.#logger.info({ events }, "Connected again: the events that were missed were read from the log");
+      this.#logger.info({ events }, "Connected again: the events that were missed were read from the journal");
     if (lostEntries > 0) {
-      this.#logger.warn({ entries: lostEntries }, "Connected again: the events of these log entries are missing");
+      this.#logger.warn({ entries: lostEntries }, "Connected again: the events of these journal entries are missing");
     }
   }
 

@@ -339,7 +339,7 @@ export function reportText(instance: number, report: ChildReport, pid: number | 
       return `${who} did not end when asked, and is killed`;
     case "failed":
       return report.reason === "too-often"
-        ? `app-${instance} has failed too often and is abandoned`
+        ? `app-${instance} has failed too often and is not started again`
         : `app-${instance} has failed and is not started again`;
     default:
       return `app-${instance} is stopped`;

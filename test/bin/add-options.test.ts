@@ -170,7 +170,7 @@ test("an event is one line, and one object", () => {
     "1970-01-01 00:00:01.500 UTC  RUN_FAILED           a  run_1 attempt 2 in 25ms Error: boom\\nsecond",
   );
   assert.equal(eventJson({ type: "RUN_FAILED", event }), { version: 1, ...event });
-  assert.match(eventLine({ type: "DROPPED", event: { count: 7 } }, zone, output), /^ {27} {2}DROPPED {14}7 of them$/);
+  assert.match(eventLine({ type: "DROPPED", event: { count: 7 } }, zone, output), /^ {27} {2}DROPPED {14}7 events$/);
   const line = { timerId: "a", runId: "run_1", attempt: 1, atMs: 0, level: "info", message: "hello" };
   assert.match(eventLine({ type: "LOG", event: line }, zone, output), /a {2}run_1 attempt 1 hello$/);
 });

@@ -99,7 +99,7 @@ test("doctor says of a restored directory only that its runtime was running", as
   const notes = kronJson(["doctor", "--data-dir", restored]).notes as { message: string }[];
   assert.equal(
     notes.map(({ message }) => message),
-    ["The runtime did not close the log, or this is a backup made while it was running; the next start recovers"],
+    ["The runtime did not close the journal, or this is a backup made while it was running; the next start recovers"],
   );
 });
 

@@ -41,7 +41,7 @@ test("doctor accounts for everything in a directory that is well", async () => {
   assert.match(stdout, /\nruntime {6}stopped, started once, 0 times after a crash\n/);
   assert.match(stdout, /\njournal {6}1 segment, \d+ entries, 1\.0 MiB: clean, all checksums are correct\n/);
   assert.match(stdout, /\ndisk {9}\d.* used here, \d.* of \d.* free\n/);
-  assert.match(stdout, /\noccurrences {2}\d+ accounted for: \d+ became runs, 0 missed, 0 skipped\n/);
+  assert.match(stdout, /\noccurrences {2}\d+ checked: \d+ became runs, 0 missed, 0 skipped\n/);
   assert.match(
     stdout,
     /\nwithout an outcome yet \(0 runs, 1 timer with due times\)\n {2}TIMER .*\n {2}paused .* {2}336 {2}- {4}the timer is paused\n/,
@@ -133,7 +133,7 @@ test("doctor says why occurrences have no outcome", async () => {
   assert.match(stdout, /without an outcome yet \(4 runs, 1 timer with due times\)/);
   assert.match(
     stdout,
-    /\n {2}running .* attempt 1 was running when the process ended; the next start records it as lost\n/,
+    /\n {2}running .* attempt 1 was running when the process ended; the next start records it as interrupted\n/,
   );
   assert.match(stdout, /\n {2}retrying .* attempt 1 failed, the next is due 1970-01-01 00:01:00 UTC \(1m ago\)\n/);
   assert.match(stdout, /\n {2}interrupted .* attempt 1 was interrupted, the next is due 1970-01-01 00:01:00 UTC /);
@@ -154,7 +154,7 @@ test("doctor says why occurrences have no outcome", async () => {
   assert.match(listed.stderr, /^note: no Kron runtime is running in \S+; 1 timer was running when it ended\n$/);
   assert.match(
     kron(["timer", "status", "running", "--data-dir", directory]).stdout,
-    /status: +running \(when the process ended\)/,
+    /state: +running \(when the process ended\)/,
   );
   assert.match(
     kron(["timer", "status", "retrying", "--data-dir", directory]).stdout,
@@ -169,7 +169,7 @@ test("a timer that was paused during a run counts among those that were running 
   );
   assert.match(kron(["timer", "list", "--data-dir", directory]).stderr, /; 1 timer was running when it ended\n$/);
   const { stdout } = kron(["timer", "status", "t", "--data-dir", directory]);
-  assert.match(stdout, /status: +paused \(running when the process ended\)\n/);
+  assert.match(stdout, /state: +paused \(running when the process ended\)\n/);
 });
 
 test("doctor notes what this machine could not run", async () => {

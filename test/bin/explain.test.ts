@@ -36,7 +36,7 @@ test("explain says when, lists fields and due times, and what clock changes do",
       "  2026-03-03 02:30:00 EET  in 1d 12h",
       "",
       "clock changes in the next year that affect it:",
-      "  2026-03-29  EET to EEST: 03:30:00 does not exist; it is made up by one run at 04:00:00",
+      "  2026-03-29  EET to EEST: 03:30:00 does not exist; there is one run at 04:00:00 instead",
       "  2026-10-25  EEST to EET: 03:30:00 comes twice; it runs the first time only",
     ),
   );

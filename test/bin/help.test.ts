@@ -99,7 +99,7 @@ test("kron help shows the help of any command", () => {
   assert.equal(kron(["help", "timer", "add"]), { exitCode: 0, stdout: expected, stderr: "" });
   assert.equal(kron(["job", "help", "add"]).stdout, expected);
   assert.equal(kron(["help"]).stdout, kron(["--help"]).stdout);
-  assert.match(kron(["help", "top"]).stdout, /^Usage: kron tui /);
+  assert.match(kron(["help", "tui"]).stdout, /^Usage: kron top /);
   const { exitCode, stderr } = kron(["help", "timer", "lst"]);
   assert.is(exitCode, 2);
   assert.match(stderr, /Did you mean list\?/);

@@ -83,24 +83,29 @@ test("timer status shows all fields, without escape codes from data", () => {
   assert.snapshot(
     stdout,
     text(
-      "timer:       flaky",
-      "status:      scheduled",
-      "schedule:    every 10h",
-      "policies:    overlap skip; misfire once within 1d; 2 attempts, exponential from 30s",
-      "created:     2026-03-29 00:00:00 EET  1d 4h ago",
-      "last_run:    2026-03-29 21:00:30 EEST  7h 59m ago",
-      "duration:    0.0ms",
-      "last_status: DEAD",
-      "last_error:  Error: boom \\u001b[31mred\\nsecond line",
-      "next_run:    2026-03-30 07:00:00 EEST  in 2h",
-      "counts:      0 succeeded, 2 dead, 0 missed, 0 skipped",
-      "retries_7d:  2",
+      "timer:        flaky",
+      "state:        scheduled",
+      "schedule:     every 10h",
+      "policies:     overlap skip; misfire once within 1d; 2 attempts, exponential from 30s",
+      "created:      2026-03-29 00:00:00 EET  1d 4h ago",
+      "last_run:     2026-03-29 21:00:30 EEST  7h 59m ago",
+      "duration:     0.0ms",
+      "last_outcome: DEAD",
+      "last_error:   Error: boom \\u001b[31mred\\nsecond line",
+      "next_run:     2026-03-30 07:00:00 EEST  in 2h",
+      "counts:       0 succeeded, 2 dead, 0 missed, 0 skipped",
+      "retries_7d:   2",
     ),
   );
   const nightly = kron(look("timer", "status", "nightly")).stdout;
-  assert.match(nightly, /\n {13}At 03:30 every day, in time zone Europe\/Riga\. /);
-  assert.match(nightly, /\npayload: {5}\{"count":"1","bytes":\{"base64":"aGk="\},"text":"ü\\u202e"\}\n/);
+  assert.match(nightly, /\n {14}At 03:30 every day, in time zone Europe\/Riga\. /);
+  assert.match(nightly, /\npayload: {6}\{"count":"1","bytes":\{"base64":"aGk="\},"text":"ü\\u202e"\}\n/);
   assert.equal(kronJson(look("timer", "status", "nightly")).runs, []);
+});
+
+test("kron job status has the labels of Kron for Python", () => {
+  const { stdout } = kron(look("job", "status", "flaky"));
+  assert.match(stdout, /^timer: {7}flaky\nstatus: {6}scheduled\n.*\nlast_status: DEAD\n/s);
 });
 
 test("timer history shows how occurrences ended, the newest first", () => {

@@ -86,7 +86,7 @@ test("--wait continues when the runtime was killed and started again", async () 
   const second = await startRuntime(own);
   assert.is(kronJson(["timer", "cancel", "lonely", "--data-dir", own]).changed, true);
   assert.is((await waiting.ended()).exitCode, 1);
-  assert.is(waiting.stdout, "lonely: CANCELLED (cancelled)\n");
+  assert.is(waiting.stdout, "lonely: CANCELLED (the timer was cancelled)\n");
   await second.kill();
 });
 
@@ -110,7 +110,7 @@ test("task list shows the processes of each task, and enqueue warns if there is 
   const made = kron(["enqueue", "duoble", "4", ...at]);
   assert.is(made.exitCode, 0);
   const why = 'no process has the task "duoble"';
-  assert.is(made.stderr, `note: the job is held back: ${why}. Did you mean "double"?\n`);
+  assert.is(made.stderr, `note: the run cannot start yet: ${why}. Did you mean "double"?\n`);
   assert.equal([json("enqueue", "duoble", "4").heldBackBy, json("enqueue", "double", "4").heldBackBy], [why, null]);
   const tasks = (): Record<string, unknown>[] => json("task", "list").tasks as Record<string, unknown>[];
   await until(() => tasks().some(({ task, waitingCount }) => task === "duoble" && waitingCount === 2), "they wait");
@@ -123,14 +123,14 @@ test("task list shows the processes of each task, and enqueue warns if there is 
     ],
   );
   const { stdout } = kron(["task", "list", ...at]);
-  assert.match(stdout, /^TASK +PROCESSES +WAITING +RUNNING +RETRYING +FAILED\n/);
+  assert.match(stdout, /^TASK +PROCESSES +WAITING +RUNNING +RETRYING +DEAD\n/);
   assert.match(stdout, new RegExp(`^fail +pid ${runtime.child.pid} +0 +0 +0 +\\d+$`, "m"));
   assert.match(stdout, /^duoble +none +2 +0 +0 +0$/m);
   kron(["timer", "add", "later", "--after", "1h", "--task", "duoble", "--overlap", "allow", ...at]);
   // For some seconds after its start, a runtime waits for processes with the task.
   const status = (): string => kron(["timer", "status", "later", ...at]).stdout;
-  await until(() => /^status: +orphaned \(no process has its task\)$/m.test(status()), "it is orphaned");
-  assert.match(kron(["timer", "trigger", "later", ...at]).stderr, `note: the job is held back: ${why}. Did you`);
+  await until(() => /^state: +orphaned \(no process has its task\)$/m.test(status()), "it is orphaned");
+  assert.match(kron(["timer", "trigger", "later", ...at]).stderr, `note: the run cannot start yet: ${why}. Did you`);
   assert.is(json("timer", "trigger", "later").heldBackBy, why);
   assert.match(kron(["doctor", ...at]).stdout, new RegExp(`^ {2}later .* run_\\w+ +${why}$`, "m"));
   kron(["timer", "cancel", "later", ...at]);
@@ -149,7 +149,7 @@ test("trigger and enqueue succeed if the runtime stops right after the change", 
     "task.list": stopped,
   });
   for (const [words, line] of [
-    [["timer", "trigger", "t"], "t: run_1 waits its turn"],
+    [["timer", "trigger", "t"], "t: run_1 is waiting to start"],
     [["enqueue", "double", "--id", "t"], "t: created"],
   ] as const) {
     const result = await kronAside([...words, "--data-dir", directory]);

@@ -55,7 +55,7 @@ test("the runtime is found, with its state", () => {
   assert.is(endless?.why, "attempt 1 is running");
   assert.match(
     kron(["timer", "status", "endless", "--data-dir", dataDir]).stdout,
-    /\nstatus: {6}running\n.*(\n.*)*attempt 1 running\n/,
+    /\nstate: {8}running\n.*(\n.*)*attempt 1 running\n/,
   );
 });
 

@@ -181,7 +181,7 @@ test("timers of other configurations and of applications are kept, and reported"
   await app.start();
   await app.shutdown();
   const run = start(at);
-  await run.said(/"timerId":"taken","why":"callback".*cannot be had/);
+  await run.said(/"timerId":"taken","why":"callback".*cannot be created/);
   await run.said(ready);
   run.child.kill("SIGTERM");
   assert.is((await run.ended()).exitCode, 0);

@@ -24,7 +24,7 @@ test("scheduleText() of a job says that it runs at once", () => {
 test("policyText() leaves out what has no effect", () => {
   const text = (options: object) =>
     policyText(parseScheduleOptions("t", { task: "remind", ...options }, () => undefined).definition);
-  assert.is(text({ after: "1h" }), "overlap delay; misfire once, however late; 3 attempts, exponential from 30s");
+  assert.is(text({ after: "1h" }), "overlap delay; misfire once, no time limit; 3 attempts, exponential from 30s");
   assert.is(text({ every: "1h" }), "overlap delay; misfire once within 1d; 3 attempts, exponential from 30s");
   assert.is(text({ every: "1h", misfire: "skip", retry: false }), "overlap delay; misfire skip; 1 attempt");
 });

@@ -220,13 +220,13 @@ test("pause and resume change an active timer and a paused one, and refuse any o
   lab.refused([Kind.TIMER_RESUMED, timer], "KRON_TIMER_STATE");
   lab.do([Kind.TIMER_PAUSED, timer]);
   assert.is(lab.status("a"), Status.PAUSED);
-  assert.match(lab.refused([Kind.TIMER_PAUSED, timer], "KRON_TIMER_STATE"), "not active");
+  assert.match(lab.refused([Kind.TIMER_PAUSED, timer], "KRON_TIMER_STATE"), "already paused");
   lab.refused([Kind.RUN_DUE, timer, 11_000, 12_000, 0, 1], "KRON_TIMER_STATE");
   lab.do([Kind.TIMER_RESUMED, timer]);
   assert.is(lab.status("a"), Status.ACTIVE);
   lab.do([Kind.TIMER_CANCELLED, timer]);
   lab.refused([Kind.TIMER_PAUSED, timer], "KRON_TIMER_STATE");
-  assert.match(lab.refused([Kind.TIMER_RESUMED, timer], "KRON_TIMER_STATE"), "not paused");
+  assert.match(lab.refused([Kind.TIMER_RESUMED, timer], "KRON_TIMER_STATE"), "has ended");
 });
 
 test("TIMER_CANCELLED ends a timer once, and only a new creation starts it again", () => {

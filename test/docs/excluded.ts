@@ -48,5 +48,5 @@ export const excluded: readonly Exclusion[] = [
     { what: "kron --store", why: "needs a database; test/postgres/commands.test.ts has one" },
   ].map((one) => ({ ...one, page: "docs/postgres.md" })),
   { page: "docs/tui.md", what: "kron top", why: "needs a terminal; test/tui/terminal.test.ts has one" },
-  { page: "docs/tui.md", what: "kron tui", why: "needs a terminal; test/tui/terminal.test.ts has one" },
+  { page: "docs/tui.md", what: "kron top", why: "needs a terminal; test/tui/terminal.test.ts has one" },
 ];

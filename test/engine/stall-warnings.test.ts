@@ -14,7 +14,7 @@ test("timers without a callback are reported soon after the start", async () => 
   await rig.clock.advance("1m");
   const [error, ...others] = rig.eventsOf("warning");
   assert.is(error?.code, "KRON_CALLBACK_MISSING");
-  assert.match(error?.message ?? "", /^6 timers have no callback, so nothing runs: remind:1, .*, remind:5, …$/);
+  assert.match(error?.message ?? "", /^6 timers have no callback, so they cannot run: remind:1, .*, remind:5, …$/);
   assert.is(rig.warnings.length, 1);
   assert.equal(others, []);
   assert.is(rig.view("remind:1").state, "orphaned");
@@ -38,15 +38,15 @@ test("a task without a process is reported: at the start, when a job has waited,
   assert.equal(told, [
     [
       "KRON_TASK_MISSING",
-      'No process has the task "digest", so a timer waits for it',
+      'No process has the task "digest", so one timer cannot run',
       'Call kron.task("digest", …) at each start, or start a process that has the task',
     ],
     [
       "KRON_TASK_MISSING",
-      'No process has the task "print", so 2 timers wait for it',
+      'No process has the task "print", so 2 timers cannot run',
       'Call kron.task("print", …) at each start, or start a process that has the task',
     ],
-    ["KRON_TASK_MISSING", 'No process has the task "remnid", so a timer waits for it', 'Did you mean "remind"?'],
+    ["KRON_TASK_MISSING", 'No process has the task "remnid", so one timer cannot run', 'Did you mean "remind"?'],
   ]);
   assert.equal(
     ["digest", "a", "c"].map((id) => rig.view(id).state),

@@ -167,7 +167,7 @@ test("reportText() has a line for everything", () => {
     "app-1 was not reloaded: the new one has ended, it was ended by SIGSEGV",
     "app-1 was not reloaded: the new one was not ready within 5s",
     "app-1 was not reloaded: it is not running",
-    "app-0 has failed too often and is abandoned",
+    "app-0 has failed too often and is not started again",
     "app-0 has failed and is not started again",
     "app-0 has ended: it could not be started: none",
   ]);

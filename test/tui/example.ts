@@ -233,7 +233,7 @@ export const events: readonly EventFacts[] = [
   event("RUN_STARTED", "charge-cards", "attempt 1", 20_000, "run_00000a1b2c"),
   event("RUN_FAILED", "rates-ecb", "attempt 2 in 10.0s: Error: 503 from the bank", 18_000, "run_00000a1b4k"),
   event("RUN_RETRYING", "rates-ecb", "attempt 3", 18_000, "run_00000a1b4k"),
-  event("RUN_SKIPPED_OVERLAP", "sync-crm", "1 of them (overlap)", 15_000),
+  event("RUN_SKIPPED_OVERLAP", "sync-crm", "1 occurrence (the run before had not ended)", 15_000),
   {
     type: "DROPPED",
     atMs: undefined,

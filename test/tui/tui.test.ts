@@ -6,7 +6,7 @@ import { Supervised } from "../supervisor/supervised.ts";
 import { suite } from "../support/suite.ts";
 import { hasTmux, Terminal } from "./tmux.ts";
 
-const test = suite("kron tui");
+const test = suite("kron top");
 
 const dataDir = join(scratchDirectory(), "data");
 let runtime: LiveProcess;
@@ -81,7 +81,7 @@ realTerminal("without a runtime it shows the files, and connects to one that com
 
 realTerminal("kron cluster says when the runtime is no node of one", async () => {
   terminal = new Terminal(["cluster", "--data-dir", dataDir]);
-  await terminal.shows(/no node of a cluster[\s\S]*ended with 1/);
+  await terminal.shows(/not a node of a cluster[\s\S]*ended with 1/);
 });
 
 realTerminal("it triggers, pauses and resumes, and shows what came of it", async () => {
@@ -145,7 +145,7 @@ realTerminal("it resizes, and every view is there", async () => {
   await terminal.shows(/p50 .* in a minute/);
   for (const [key, pattern] of [
     ["3", /Due in the next 1h 00m .* runs/],
-    ["4", /in flight/],
+    ["4", /unfinished/],
     ["5", /Runtime .* embedded[\s\S]*None is attached/],
     ["6", /Live[\s\S]*RUN_SUCCEEDED +ticker/],
     ["?", /Keys[\s\S]*compact the journal/],

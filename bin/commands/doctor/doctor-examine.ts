@@ -221,7 +221,7 @@ function reportJournal(reading: JournalReading, runtime: RuntimePresence, baseIn
   }
   if (runtime.state === "ended") {
     const message =
-      "The runtime did not close the log, or this is a backup made while it was running; the next start recovers";
+      "The runtime did not close the journal, or this is a backup made while it was running; the next start recovers";
     report.note("runtime-ended", message);
   }
 }

@@ -179,7 +179,7 @@ export class TimerAudit {
     const { firstMs, lastMs, nextMs } = consumed;
     const expectedMs = this.#expectedMs.get(slot);
     if (firstMs !== expectedMs || firstMs <= this.#lastMs.get(slot)) {
-      const message = `Expected the occurrence of ${time(expectedMs)} to be accounted for next, got ${time(firstMs)}`;
+      const message = `Expected the occurrence of ${time(expectedMs)} to have the next outcome, got ${time(firstMs)}`;
       this.#findings.problem("occurrence-out-of-turn", index, this.#state.timers.idOf(slot), message);
     }
     this.#expect(slot, nextMs);

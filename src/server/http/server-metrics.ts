@@ -18,7 +18,7 @@ export function tenantMetricsText(figures: TenantFigures, { state }: ApiStatus):
   const { timers, running, waiting, workersAlive, workersWaiting } = figures;
   return [
     metric("gauge", "kron_ready", "Whether the server accepts changes.", state === "ready" ? 1 : 0),
-    metric("gauge", "kron_timers", "Timers on record.", timers),
+    metric("gauge", "kron_timers", "Timers, also those that have ended.", timers),
     metric("gauge", "kron_attempts_running", "Running attempts.", running),
     metric("gauge", "kron_runs_waiting", "Due runs that wait for a worker or a slot.", waiting),
     metric("gauge", "kron_workers", "Workers that send heartbeats.", workersAlive),
@@ -39,7 +39,7 @@ export function metricsText(api: ApiMetrics, status: ApiStatus, own: ProcessFigu
     metric("gauge", "kron_info", "The version of Kron.", [{ labels: { version: own.version }, value: 1 }]),
     metric("gauge", "kron_ready", "Whether the server accepts changes.", flag(status.state === "ready")),
     metric("gauge", "kron_leader", "Whether this node is the leader.", flag(status.role === "leader")),
-    metric("gauge", "kron_timers", "Timers on record.", api.timers),
+    metric("gauge", "kron_timers", "Timers, also those that have ended.", api.timers),
     metric("gauge", "kron_attempts_running", "Running attempts.", running),
     metric("gauge", "kron_runs_waiting", "Due runs that wait for a worker or a slot.", api.waiting),
     metric("counter", "kron_events_total", "Events by type.", events),
@@ -48,7 +48,7 @@ export function metricsText(api: ApiMetrics, status: ApiStatus, own: ProcessFigu
     histogram("kron_attempt_seconds", "How long attempts took.", api.attemptSeconds),
     metric("gauge", "kron_workers", "Workers that send heartbeats.", api.workersAlive),
     metric("gauge", "kron_workers_waiting", "Workers that wait for work.", api.workersWaiting),
-    metric("counter", "kron_journal_entries_total", "Entries in the log.", journal.entries),
+    metric("counter", "kron_journal_entries_total", "Entries in the journal.", journal.entries),
     metric("gauge", "kron_journal_pending_entries", "Entries that wait for the disk.", journal.pendingEntries),
     metric("gauge", "kron_journal_pending_bytes", "Bytes that wait for the disk.", journal.pendingBytes),
     metric("gauge", "kron_journal_writable", "Whether the disk accepts writes.", flag(journal.isWritable)),

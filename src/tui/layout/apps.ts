@@ -49,10 +49,10 @@ export function appsRows(model: Model, columns: number): Row[] {
 function taskRows(tasks: readonly TaskFacts[], columns: number): Row[] {
   if (tasks.length === 0) return [];
   const nameWidth = Math.min(24, Math.max(10, columns - 62));
-  const heads = ["WAITING", "RUNNING", "RETRYING", "FAILED"].map((head) => cell(head, 8)).join(" ");
+  const heads = ["WAITING", "RUNNING", "RETRYING", "DEAD"].map((head) => cell(head, 8)).join(" ");
   return [
     heading("Tasks", columns, number(tasks.length)),
-    row([`  ${cell("TASK", nameWidth)} ${heads} HELD BACK BY   PROCESSES`, "dim"]),
+    row([`  ${cell("TASK", nameWidth)} ${heads} DELAYED BY     PROCESSES`, "dim"]),
     ...tasks.map(({ task, holders, waitingCount, runningCount, retryingCount, deadCount, heldBackBy }) =>
       row(
         `  ${cell(task, nameWidth)} ${cell(number(waitingCount), 8)} ${cell(number(runningCount), 8)} `,

@@ -13,7 +13,7 @@ export function eventsRows(model: Model, columns: number, height: number): Row[]
   const visible = Math.max(1, height - 1);
   const end = Math.max(Math.min(visible, items.length), items.length - back);
   const lines = items.slice(Math.max(0, end - visible), end).map((item) => eventRow(item, model.zone, columns));
-  if (items.length === 0) lines.push(row([isPaused ? "  Nothing was told" : "  No events yet…", "dim"]));
+  if (items.length === 0) lines.push(row([isPaused ? "  No events before the pause" : "  No events yet…", "dim"]));
   const more = unseen > 0 ? `, ${number(unseen)} more meanwhile` : "";
   const title = isPaused ? row([" Paused", "warn"], [`${more}; Space continues`, "dim"]) : row([" Live", "good"]);
   return [title, ...lines];

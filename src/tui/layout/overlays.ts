@@ -20,7 +20,7 @@ export function overlayRows(model: Model, body: readonly Row[], columns: number)
         body,
         [row([model.overlay.question, "strong"]), row(), row(["y", "accent"], " yes   ", ["n", "accent"], " no")],
         columns,
-        "Sure?",
+        "Confirm",
       );
     default:
       return [...body];

@@ -25,13 +25,13 @@ export function overviewRows(model: Model, columns: number, height: number): Row
     row(),
     ...failures,
     ...chart("runs/s", model.runsPerSecond, columns, chartRows, "good"),
-    ...chart("failures/s", model.failuresPerSecond, columns, chartRows, "bad"),
+    ...chart("failed attempts/s", model.failuresPerSecond, columns, chartRows, "bad"),
   ];
 }
 
 /** The timers that failed last, with their errors. */
 function failuresPart({ failures, nowMs }: Model, columns: number, room: number): Row[] {
-  const title = "Failed last";
+  const title = "Latest errors";
   if (failures === undefined) return [heading(title, columns), row()];
   const { items, cursor } = failures;
   if (items.length === 0) return [heading(title, columns), row(["  No timer shows an error", "good"])];
@@ -75,12 +75,12 @@ function figuresPart(model: Model, stats: RuntimeStats, width: number): Row[] {
   const inFlight = bar(status.running / Math.max(1, status.concurrency), Math.min(20, Math.max(4, width - 44)));
   return [
     heading("Runs", width, `${status.mode} ${status.version}`),
-    line("in flight", `${number(status.running)} of ${number(status.concurrency)}  `, [inFlight, "good"]),
+    line("running", `${number(status.running)} of ${number(status.concurrency)}  `, [inFlight, "good"]),
     line("queued", `${number(status.waiting)} waiting, ${number(status.due)} due`, ...abandoned(status.abandoned)),
     line(
       "rate",
       perSecond === undefined ? "-" : `${rate(perSecond)}/s`,
-      [`   ${number(totals.succeeded)} ok, `, "dim"],
+      [`   ${number(totals.succeeded)} succeeded, `, "dim"],
       [`${number(totals.dead)} dead`, totals.dead > 0 ? "bad" : "dim"],
     ),
     line("lateness", ...latenessSpans(lateness)),
@@ -97,7 +97,7 @@ function figuresPart(model: Model, stats: RuntimeStats, width: number): Row[] {
 }
 
 function abandoned(count: number): Span[] {
-  return count === 0 ? [] : [[`, ${number(count)} abandoned`, "warn"]];
+  return count === 0 ? [] : [[`, ${number(count)} did not stop`, "warn"]];
 }
 
 function latenessSpans({ count, p50Ms, p99Ms }: RuntimeStats["lateness"]): Span[] {

@@ -14,7 +14,7 @@ export function runsRows(model: Model, columns: number, height: number): Row[] {
   const top = Math.max(0, Math.min(cursor - Math.floor(visible / 2), items.length - visible));
   const widths = widthsFor(columns);
   const all = stats === undefined || !isPart ? items.length : Math.max(items.length, stats.liveRuns);
-  const title = ` ${number(items.length === 0 ? 0 : cursor + 1)} of ${number(all)} in flight`;
+  const title = ` ${number(items.length === 0 ? 0 : cursor + 1)} of ${number(all)} unfinished`;
   const note = isPart ? `, of which the first ${number(items.length)} are shown` : "";
   const lines = items.slice(top, top + visible).map((run, at) => runRow(model, run, top + at, widths));
   if (!isLoaded) lines.push(row(["  …", "dim"]));

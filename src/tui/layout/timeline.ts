@@ -63,7 +63,7 @@ function peakRows(model: Model, columns: number, room: number): Row[] {
   const { timeline, zone, nowMs } = model;
   const peaks = timeline?.peaks ?? [];
   const lines: Row[] = [heading("Most at once", columns)];
-  if (peaks.length === 0) return [...lines, row(["  No two timers are due in the same second", "dim"])];
+  if (peaks.length === 0) return [...lines, row(["  At most one timer is due in each second", "dim"])];
   const most = Math.max(...peaks.map(({ count }) => count));
   // If there are too many, those with the fewest timers are left out.
   const least = [...peaks].sort((a, b) => b.count - a.count)[Math.max(0, room - 1)]?.count ?? 0;

@@ -40,7 +40,7 @@ export const timerKeys: readonly (readonly [key: string, kind: TimerAction, hint
 /** Runs an action on the selected timer: at once if it can be undone, otherwise after a question. */
 export function actOnTimer(model: Model, kind: TimerAction): Step {
   const timer = selectedTimer(model);
-  if (timer === undefined) return noticed(model, "Select a timer first: 2 shows them", true);
+  if (timer === undefined) return noticed(model, "Select a timer first: the key 2 lists them", true);
   const { id: timerId, state } = timer;
   if (kind === "timer.pause" && state === "paused") return acting(model, { kind: "timer.resume", timerId });
   return (kind === "timer.pause" ? acting : asked)(model, { kind, timerId });
@@ -49,7 +49,7 @@ export function actOnTimer(model: Model, kind: TimerAction): Step {
 /** Cancels the selected run. */
 export function cancelRun(model: Model): Step {
   const runId = selectedRunId(model);
-  if (runId === undefined) return noticed(model, "Select a run first: 4 shows those in flight", true);
+  if (runId === undefined) return noticed(model, "Select a run first: the key 4 lists them", true);
   return asked(model, { kind: "run.cancel", runId });
 }
 
@@ -110,7 +110,7 @@ const palette: readonly PaletteEntry[] = [
   goTo("overview", "overview", "the state of the runtime"),
   goTo("timers", "timers", "all timers"),
   goTo("timeline", "timeline", "what is due when"),
-  goTo("runs", "runs", "runs in flight"),
+  goTo("runs", "runs", "unfinished runs"),
   goTo("apps", "apps", "applications and hosts"),
   goTo("events", "events", "what happens"),
   goTo("cluster", "cluster", "its nodes"),
