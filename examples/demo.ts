@@ -50,7 +50,7 @@ greet();
 for (const signal of ["SIGINT", "SIGTERM"] as const) process.once(signal, () => void stop());
 
 async function stop(): Promise<void> {
-  print("dim", "·", "kron", "stops when the running jobs are done, in 5 seconds at most");
+  print("dim", "·", "kron", "stops when the runs are done, in 5 seconds at most");
   await kron.shutdown({ drain: "5s" });
   print("dim", "·", "kron", "has stopped; `npm start` continues from here");
 }

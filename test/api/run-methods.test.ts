@@ -100,7 +100,7 @@ test("run.retry begins the next attempt before its time", async () => {
   is(service.rig.history("flaky")[0]?.outcome, "DEAD", "the second attempt was the last");
 });
 
-test("run.retry starts a new run only if the last one died", async () => {
+test("run.retry starts a new run only if the last one is dead", async () => {
   const service = new ServiceRig();
   let calls = 0;
   await service.rig.add("once", { after: "1m", retry: false }, () => {

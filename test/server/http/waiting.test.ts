@@ -254,5 +254,5 @@ test("events arrive as they happen, continue after the last one seen, and end wi
 test.run();
 
 function ignore(): void {
-  // The request was abandoned on purpose.
+  // Kron has stopped the request on purpose.
 }
