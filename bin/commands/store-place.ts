@@ -9,7 +9,6 @@ import { readStore } from "../../src/config/store-options.ts";
 import { isKronError } from "../../src/core/errors.ts";
 import { tenantOf } from "../../src/core/tenant.ts";
 import { lockName } from "../../src/journal/files.ts";
-import { makeTenantSpace } from "../../src/postgres/schema.ts";
 import { Space } from "../../src/postgres/space.ts";
 import { appendFromFiles, type StoreCopy, writeFiles } from "../../src/postgres/store-files.ts";
 import { StoreNode } from "../../src/postgres/store-node.ts";
@@ -77,7 +76,6 @@ export async function atStore<T>(
       const node = nodes.get(space);
       if (node !== undefined) return node.directory;
       if (isRead && !used.includes(space)) return join(main.directory, "none");
-      await makeTenantSpace(database, schema, space, tools);
       return open(space);
     };
     const directories: string[] = [];

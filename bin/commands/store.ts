@@ -2,14 +2,7 @@
 
 import { readStore, type StoreSettings } from "../../src/config/store-options.ts";
 import { Database } from "../../src/postgres/database.ts";
-import {
-  makeOutbox,
-  makeTenantSpace,
-  migrate,
-  readSecret,
-  schemaVersion,
-  tenantSpaceCount,
-} from "../../src/postgres/schema.ts";
+import { makeOutbox, migrate, readSecret, schemaVersion } from "../../src/postgres/schema.ts";
 import { findProblems, readStoreFacts } from "../../src/postgres/store-facts.ts";
 import { noTables } from "../../src/postgres/store-node.ts";
 import { systemClock, systemRandom } from "../../src/system/system.ts";
@@ -68,7 +61,6 @@ export function storeMigrate(context: CommandContext): Promise<void> {
     const tools = { clock: systemClock(), random: systemRandom() };
     await migrate(database, place, tools);
     await makeOutbox(database, place, tools.clock);
-    for (let space = 1; space <= tenantSpaceCount; space += 1) await makeTenantSpace(database, schema, space, tools);
     const text = `${schema}: the tables ${isNew ? "are made" : "were there"}`;
     print(context, { schema, tables: schemaVersion, isNew }, () => context.output.line(text));
   });

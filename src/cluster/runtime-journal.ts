@@ -1,6 +1,6 @@
 /** The log under an engine, with its files: a journal for one process, or a node of a cluster. */
 
-import { skippedNumbersMax } from "../core/record.ts";
+import { lostNumbersMax } from "../core/record.ts";
 import type { State } from "../core/state/state.ts";
 import type { Engine } from "../engine/engine.ts";
 import { type JournalOptions, type LockLog, lockJournal } from "../journal/journal.ts";
@@ -60,7 +60,7 @@ export const lockOwnJournal: LockRuntimeJournal = (options) => {
     recover: (base, replay) => {
       const journal = locked.recover(base, replay);
       const begin = async ({ engine, boot, lead }: Beginning): Promise<void> => {
-        const skipped = mayLackEntries(options, engine.data) ? skippedNumbersMax : 0;
+        const skipped = mayLackEntries(options, engine.data) ? lostNumbersMax : 0;
         journal.start(engine.ledger);
         engine.open({ log: journal, boot, skipped });
         lead();

@@ -19,7 +19,7 @@ import {
   type RunClaimed,
   type RunHastened,
   type RunReleased,
-  skippedNumbersMax,
+  skippedNumberMax,
   type WorkerHeartbeat,
   type WorkerLost,
   type WorkerRegistered,
@@ -143,7 +143,7 @@ function applyRecord(state: State, atMs: number, record: LogRecord, applied: App
       return noted;
     case Kind.RUNTIME_STARTED:
       state.boot = record[1];
-      state.recordCount += Math.min(record[2] ?? 0, skippedNumbersMax);
+      state.recordCount += Math.min(record[2] ?? 0, Math.max(0, skippedNumberMax - state.recordCount));
       state.isRunning = true;
       makeRebootTimersDue(state, atMs, applied);
       return noted;

@@ -8,6 +8,7 @@ export const ERROR_CODES = {
   KRON_BACKLOG_FULL: "too many changes wait for the disk",
   KRON_CALLBACK_MISSING: "timers wait for a callback that no process has",
   KRON_CANCELLED: "the caller cancelled the request before it was answered",
+  KRON_CHANGES_LOST: "the database has lost acknowledged changes, or may have",
   KRON_COMMAND_FAILED: "a command could not be started, ended with a code other than 0, or was ended by a signal",
   KRON_CONFIG_INVALID: "a configuration file is missing, cannot be loaded, or has wrong values",
   KRON_CONFLICT: "the state changed before the change could be made",

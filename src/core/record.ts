@@ -71,8 +71,11 @@ export type MissReason = "late" | "orphaned" | "cancelled" | "updated" | "paused
 /** Stands for the timer of the record before, in the same entry. A new timer has no reference until its record is applied. */
 export const timerBefore = -1;
 
-/** The most record numbers that a start may pass over: more than the entries can have had that a crash or a repair takes. */
-export const skippedNumbersMax = 2 ** 32;
+/** More record numbers than the entries can have had that a crash or a repair takes. */
+export const lostNumbersMax = 2 ** 32;
+
+/** A start skips no record numbers beyond this one, so that enough exact ones remain. */
+export const skippedNumberMax = 2 ** 52;
 
 /**
  * A runtime took over the log; `boot` identifies its process. `skipped` record numbers are not used: lost entries may

@@ -206,7 +206,7 @@ export function throwStoreError(cause: unknown): never {
 function hintFor(error: unknown): string {
   const code = codeOf(error);
   if (code === "42501") {
-    return "Grant the user usage on the schema, and select, insert, update, delete and truncate on all its tables";
+    return "Grant the user usage on the schema, select, insert, update and delete on all its tables, and select and update on all its sequences";
   }
   if (isAboutTls(error)) {
     return "Unlike Prisma and psql, the driver pg needs TLS and a valid certificate also with sslmode=prefer and require. In the URL, name the authority with sslrootcert=FILE, or write sslmode=no-verify or sslmode=disable";

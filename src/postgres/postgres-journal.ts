@@ -5,6 +5,7 @@
 
 import type { Beginning, RuntimeJournal } from "../cluster/runtime-journal.ts";
 import { KronError } from "../core/errors.ts";
+import { lostNumbersMax } from "../core/record.ts";
 import { prepareDirectory } from "../journal/directory.ts";
 import { removeIfThere } from "../journal/files.ts";
 import type { JournalOptions, LockedLog } from "../journal/journal.ts";
@@ -12,12 +13,8 @@ import type { SnapshotStore } from "../ports.ts";
 import { olderSnapshotPath, snapshotPath, storeKinds } from "../snapshot/snapshot-files.ts";
 import { PostgresLog } from "./postgres-log.ts";
 import { type LogReading, readLog } from "./read-log.ts";
-import type { SpaceTable } from "./schema.ts";
-import { type Holding, Lease, notOwner, type Space } from "./space.ts";
-import { downloadCopy, findCopy, type StateCopy, uploadCopy } from "./state-copies.ts";
-
-/** The longest wait for the lock of a table before it is emptied. Changes of timers wait as long. */
-const lockMsMax = 100;
+import { type Holding, incomplete, Lease, notOwner, type Space } from "./space.ts";
+import { deleteBefore, downloadCopy, findCopy, type StateCopy, uploadCopy } from "./state-copies.ts";
 
 /** The facts about a space after it was taken and read. */
 interface Opened {
@@ -35,13 +32,13 @@ export class PostgresJournal implements RuntimeJournal {
   readonly lease: Lease;
   readonly #opened: Opened;
   #log: PostgresLog | undefined;
-  #copy: StateCopy | undefined;
+  /** The last entry of the newest copy of the state. */
+  #copiedSeq: number;
+  #copyCount = 0;
   /** Its kind changes when it has become large. */
   #store: SnapshotStore | undefined;
   /** Size of the entries that are not in a copy of the state yet. */
   #bytesBefore: number;
-  /** The last entry that may be in the other table. */
-  #otherLast: number;
   #stopCopying = (): void => undefined;
   #isDrained = false;
 
@@ -49,9 +46,8 @@ export class PostgresJournal implements RuntimeJournal {
     this.#opened = opened;
     this.uuid = opened.holding.uuid;
     this.lease = opened.lease;
-    this.#copy = opened.copy;
+    this.#copiedSeq = opened.copy?.seq ?? 0;
     this.#bytesBefore = opened.reading.bytes;
-    this.#otherLast = opened.reading.lastIndex;
   }
 
   /**
@@ -89,9 +85,9 @@ export class PostgresJournal implements RuntimeJournal {
       if (copy !== undefined) await downloadCopy(space, copy, disk, snapshotPath(directory, copy.kind));
       return {
         found: { uuid: holding.uuid, firstIndex: (copy?.seq ?? 0) + 1, durableIndex: holding.seq, hasSegments: true },
-        recover: async (base, replay) => {
-          const reading = await readLog(space, base?.index ?? 0, replay);
-          if (reading.lastIndex !== holding.seq) throw incomplete(reading.lastIndex, holding.seq);
+        recover: async (_base, replay) => {
+          const reading = await readLog(space, replay, { copy });
+          if (reading.lastIndex !== holding.seq) throw incomplete(`entries up to ${holding.seq}`, reading.lastIndex);
           return new PostgresJournal({ space, lease, holding, options, reading, copy });
         },
         abandon,
@@ -122,8 +118,8 @@ export class PostgresJournal implements RuntimeJournal {
     return this.#bytesBefore + this.writtenBytes;
   }
 
-  async begin({ engine, boot, lead, snapshot }: Beginning): Promise<void> {
-    const { space, options, reading } = this.#opened;
+  async begin({ engine, boot, lead, snapshot, snapshots }: Beginning): Promise<void> {
+    const { space, options, reading, holding } = this.#opened;
     this.#store = snapshot.store;
     this.lease.onLost(() => engine.step("yield"));
     const log = new PostgresLog({
@@ -132,10 +128,12 @@ export class PostgresJournal implements RuntimeJournal {
       clock: options.clock,
       sink: engine.ledger,
       lastIndex: reading.lastIndex,
-      table: reading.table,
+      isSynced: options.durability.kind !== "everysec",
     });
     this.#log = log;
-    engine.open({ log, boot, whyNotHere: notOwner });
+    const skipped = numbersToSkip(holding, engine.data.recordCount);
+    snapshots.noteSkipped(skipped);
+    engine.open({ log, boot, skipped, whyNotHere: notOwner });
     if (this.lease.lost === undefined) lead();
   }
 
@@ -158,36 +156,17 @@ export class PostgresJournal implements RuntimeJournal {
 
   async #copyBefore(index: number): Promise<void> {
     const { space, options } = this.#opened;
-    const log = this.#log;
     const kind = this.#store?.kind;
-    if (log === undefined || kind === undefined || this.lease.lost !== undefined) return;
     const seq = index - 1;
-    const table = this.#copy?.table === 0 ? 1 : 0;
+    if (kind === undefined || this.lease.lost !== undefined || seq === this.#copiedSeq) return;
     const bytes = this.sealedBytes;
-    await this.#empty(`snapshot_${table}`);
-    const copy = { seq, epoch: this.lease.epoch, kind, table } as const;
+    this.#copyCount += 1;
+    const wanted = { epoch: this.lease.epoch, number: this.#copyCount, seq, kind };
     const isWanted = (): boolean => this.lease.lost === undefined;
-    await uploadCopy(space, copy, options.disk, olderSnapshotPath(options.directory, kind), isWanted);
-    const old = this.#copy;
-    this.#copy = { ...copy, parts: 0 };
-    if (old !== undefined) await this.#empty(`snapshot_${old.table}`);
+    const copy = await uploadCopy(space, wanted, options.disk, olderSnapshotPath(options.directory, kind), isWanted);
+    this.#copiedSeq = seq;
     this.#bytesBefore -= bytes;
-    if (this.#otherLast > seq) return;
-    // New entries go into the table that is emptied here.
-    await this.#empty(log.table === 0 ? "log_1" : "log_0");
-    this.#otherLast = log.changeTable();
-  }
-
-  /** Removes all rows of a table. Only the owner may do this, as another owner may use the table again. */
-  async #empty(table: SpaceTable): Promise<void> {
-    const { space } = this.#opened;
-    await space.database.transaction(async (query) => {
-      const text = `select 1 from "${space.schema}".space where id = ${space.id} and epoch = $1 for update`;
-      if ((await query(text, [this.lease.epoch])).rows.length === 0) throw notOwner();
-      // Some read for long, such as pg_dump. The next checkpoint tries again.
-      await query(`set local lock_timeout = ${lockMsMax}`);
-      await query(`truncate ${space.table(table)}`);
-    });
+    await deleteBefore(space, copy);
   }
 
   async drain(): Promise<void> {
@@ -201,15 +180,19 @@ export class PostgresJournal implements RuntimeJournal {
   }
 }
 
+/**
+ * Ids of runs, their idempotency keys and fencing tokens are record numbers. A database may have lost entries without any trace, and the
+ * same backup may be restored twice. So each owner continues with the time in microseconds, which no earlier owner has reached.
+ */
+function numbersToSkip({ epoch, mayLackEntries }: Holding, recordCount: number): number {
+  if (epoch > recordCount) return epoch - recordCount;
+  // The clock of the database was set back.
+  return mayLackEntries ? lostNumbersMax : 0;
+}
+
 /** The error for a process that needs the space for itself. */
 export function heldError(): KronError {
   return new KronError("KRON_STORE_HELD", "Another process runs the timers of this store", {
     hint: "Stop the applications that use the store",
-  });
-}
-
-function incomplete(found: number, expected: number): KronError {
-  return new KronError("KRON_JOURNAL_CORRUPT", `Expected entries up to ${expected} in the database, found ${found}`, {
-    hint: "Restore the database from a backup",
   });
 }

@@ -18,7 +18,7 @@ import { atEndOfTurn } from "../journal/turn.ts";
 import type { CancelWait, Clock, Log, LogSink } from "../ports.ts";
 import { pause, within } from "../system/waiting.ts";
 import { isPassing } from "./database.ts";
-import { type Lease, notOwner, type Space } from "./space.ts";
+import { type Lease, notOwner, type Space, termOf } from "./space.ts";
 
 /** The parts that `PostgresLog` needs. */
 export interface PostgresLogParts {
@@ -28,8 +28,8 @@ export interface PostgresLogParts {
   readonly sink: LogSink;
   /** The last entry of the log. It is applied already. */
   readonly lastIndex: number;
-  /** The table for the next batch. */
-  readonly table: 0 | 1;
+  /** Whether the server must have a batch on its disk before it confirms it, whatever its settings are; default yes. */
+  readonly isSynced?: boolean;
 }
 
 type Outcome =
@@ -50,7 +50,7 @@ const closeMsMax = 5_000;
 export class PostgresLog implements Log {
   readonly #parts: PostgresLogParts;
   readonly #backlog: Backlog;
-  #table: 0 | 1;
+  readonly #term: number;
   #writtenIndex: number;
   #writtenBytes = 0;
   #pendingCount = 0;
@@ -62,9 +62,9 @@ export class PostgresLog implements Log {
 
   constructor(parts: PostgresLogParts) {
     this.#parts = parts;
-    this.#table = parts.table;
+    this.#term = termOf(parts.lease.epoch);
     this.#writtenIndex = parts.lastIndex;
-    const stamp = { index: parts.lastIndex, prev: 0, term: parts.lease.epoch, durable: parts.lastIndex, salt: 0 };
+    const stamp = { index: parts.lastIndex, prev: 0, term: this.#term, durable: parts.lastIndex, salt: 0 };
     this.#backlog = new Backlog(stamp, batchBytesMax);
     parts.lease.onLost(() => this.#giveUp());
   }
@@ -80,16 +80,6 @@ export class PostgresLog implements Log {
   /** Bytes written since the opening. */
   get writtenBytes(): number {
     return this.#writtenBytes;
-  }
-
-  get table(): 0 | 1 {
-    return this.#table;
-  }
-
-  /** Writes later batches into the other table. Returns the last entry that may still go into this one. */
-  changeTable(): number {
-    this.#table = this.#table === 0 ? 1 : 0;
-    return this.#writing === undefined ? this.#writtenIndex : lastOf(this.#writing);
   }
 
   /** Throws `KRON_NOT_LEADER` when another node owns the log, `KRON_BACKLOG_FULL`, `KRON_PAYLOAD_INVALID` and `KRON_STOPPED`. */
@@ -140,8 +130,7 @@ export class PostgresLog implements Log {
   }
 
   async #write(batch: Batch): Promise<Outcome> {
-    const { space, lease, clock } = this.#parts;
-    const table = this.#table;
+    const { space, lease, clock, isSynced } = this.#parts;
     const seq = batch.firstIndex - 1;
     const last = lastOf(batch);
     const frames = batch.bytes.subarray(0, batch.frameBytes);
@@ -149,29 +138,27 @@ export class PostgresLog implements Log {
     let isOpen = false;
     for (let pauseMs = pauseMsMin; lease.lost === undefined; pauseMs = Math.min(pauseMsMax, pauseMs * 2)) {
       try {
-        const sentMs = clock.monotonicMs();
-        if (await space.append(table, seq, last, lease.epoch, frames)) {
-          lease.noteRenewed(sentMs);
-          return { kind: "written" };
-        }
-        const fate = await space.fateOf(last, lease.epoch);
-        if (fate === "written") return { kind: "written" };
-        lease.lose(fate === "open" ? "The database has lost entries that it had confirmed" : undefined);
-        return { kind: "lost", isUnknown: fate === "unknown" };
+        if (await space.append(seq, last, lease.epoch, frames, isSynced)) return { kind: "written" };
+        const end = await space.endOf(lease.epoch);
+        if (end.isKnown && end.seq >= last) return { kind: "written" };
+        lease.lose(end.isKnown && end.seq >= seq ? undefined : "The database has lost entries that it had confirmed");
+        return { kind: "lost", isUnknown: false };
       } catch (error) {
         if (!isOpen && !isPassing(error)) return { kind: "refused", error: refusal(frames.length, error) };
         isOpen = true;
         await pause(clock, pauseMs);
       }
     }
-    const fate = await space.fateOf(last, lease.epoch).catch(() => "unknown" as const);
-    return fate === "written" ? { kind: "written" } : { kind: "lost", isUnknown: fate !== "absent" };
+    const end = await space.endOf(lease.epoch).catch(() => undefined);
+    if (end?.isKnown === true && end.seq >= last) return { kind: "written" };
+    // While the owner is the same, the server may still execute an attempt whose connection was cut.
+    return { kind: "lost", isUnknown: end?.isOwner ?? true };
   }
 
   #settle(batch: Batch, outcome: Outcome): void {
     // `close` has given it up.
     if (this.#writing !== batch) return;
-    const { sink, clock } = this.#parts;
+    const { space, lease, sink, clock } = this.#parts;
     const { entries, firstIndex, frameBytes } = batch;
     const last = lastOf(batch);
     this.#writing = undefined;
@@ -181,13 +168,14 @@ export class PostgresLog implements Log {
     switch (outcome.kind) {
       case "written": {
         this.#writtenIndex = last;
+        space.noteConfirmed(lease.epoch, last);
         this.#writtenBytes += frameBytes;
         this.#backlog.stamp.durable = this.#writtenIndex;
         // Before the entries are applied, so that the next batch is written meanwhile.
         this.#flush();
         let index = firstIndex;
         for (const entry of entries) {
-          sink.committed(index, this.#parts.lease.epoch, entry);
+          sink.committed(index, this.#term, entry);
           index += 1;
         }
         sink.settled();

@@ -1,4 +1,4 @@
-/** Reads entries from the database, in order and without gaps. */
+/** Reads entries from the database, in order and without gaps. The log must not change meanwhile: own it, or read from one snapshot. */
 
 import { KronError } from "../core/errors.ts";
 import { laterVersionError } from "../core/format.ts";
@@ -13,18 +13,26 @@ import {
   frameHeaderBytes,
   readHeader,
 } from "../journal/frame.ts";
-import { throwStoreError } from "./database.ts";
-import type { Space } from "./space.ts";
+import { type Query, throwStoreError } from "./database.ts";
+import { incomplete, type Space } from "./space.ts";
 
 /** Called with each entry. */
 export type OnEntry = (index: number, term: number, entry: Entry) => void;
+
+/** How to read. */
+export interface LogReader {
+  /** The copy of the state after which the entries begin; default none. */
+  readonly copy?: { readonly seq: number; readonly position: number } | undefined;
+  /** Executes the statements; default a connection of the space. */
+  readonly query?: Query | undefined;
+  /** Awaited after about 8 MiB. */
+  readonly betweenAnswers?: () => Promise<void>;
+}
 
 /** The result of reading. */
 export interface LogReading {
   /** The last entry. */
   readonly lastIndex: number;
-  /** The table with the last entry. */
-  readonly table: 0 | 1;
   readonly bytes: number;
 }
 
@@ -33,40 +41,35 @@ const answerBytesMax = 8 << 20;
 const rowsMax = 5_000;
 
 /**
- * Reads all entries after `index`. Rejects with `KRON_STORE_FAILED`, with `KRON_JOURNAL_CORRUPT` if an entry is damaged
- * or missing (the owner may have removed it), and with errors of `onEntry`. `betweenAnswers` is awaited after about 8
- * MiB.
+ * Reads all entries after a copy of the state. Rejects with `KRON_STORE_FAILED`, with `KRON_JOURNAL_CORRUPT` if an entry is damaged or
+ * missing, and with errors of `onEntry`.
  */
-export async function readLog(
-  space: Space,
-  index: number,
-  onEntry: OnEntry,
-  betweenAnswers: () => Promise<void> = () => Promise.resolve(),
-): Promise<LogReading> {
-  const { database, id } = space;
-  const rowsOf = (table: 0 | 1): string =>
-    `(select ${table} as place, first, last, frames from ${space.table(`log_${table}`)}
-        where space = ${id} and last > $1 order by last limit ${rowsMax})`;
-  const text = `select place, first, last, frames from (
-      select *, sum(length(frames)) over (order by last) - length(frames) as before
-      from (${rowsOf(0)} union all ${rowsOf(1)} order by last limit ${rowsMax}) b
-    ) c where before < ${answerBytesMax} order by last`;
-  let lastIndex = index;
-  let table: 0 | 1 = 0;
+export async function readLog(space: Space, onEntry: OnEntry, reader: LogReader = {}): Promise<LogReading> {
+  const { copy, query = (text, values) => space.database.query(text, values), betweenAnswers } = reader;
+  const text = `select position, last, frames from (
+      select *, coalesce(sum(length(frames)) over (order by position rows between unbounded preceding and 1 preceding), 0) as before
+      from (select position, last, frames from "${space.schema}".log
+        where space = ${space.id} and position > $1 order by position limit ${rowsMax}) b
+    ) c where before < ${answerBytesMax} order by position`;
+  const expected = await space.lastSeq(query);
+  let { seq: lastIndex, position } = copy ?? { seq: 0, position: 0 };
   let bytes = 0;
-  for (;;) {
-    const { rows } = await database.query(text, [lastIndex]).catch(throwStoreError);
-    if (rows.length === 0) return { lastIndex, table, bytes };
+  while (lastIndex < expected) {
+    const { rows } = await query(text, [position]).catch(throwStoreError);
+    if (rows.length === 0) break;
     for (const row of rows) {
-      const frames = row.frames as Buffer;
-      if (Number(row.first) !== lastIndex + 1) throw damaged(lastIndex + 1, `the next batch begins at ${row.first}`);
+      position += 1;
+      if (Number(row.position) !== position) throw incomplete(`entries up to ${expected}`, `a gap after ${lastIndex}`);
+      // The row of a new owner has none.
+      const frames = (row.frames as Buffer | null) ?? Buffer.alloc(0);
       lastIndex = readFrames(frames, lastIndex, onEntry);
       if (lastIndex !== Number(row.last)) throw damaged(lastIndex + 1, "its batch ends before it");
-      table = row.place === 0 ? 0 : 1;
       bytes += frames.length;
     }
-    await betweenAnswers();
+    await betweenAnswers?.();
   }
+  if (lastIndex !== expected) throw incomplete(`entries up to ${expected}`, lastIndex);
+  return { lastIndex, bytes };
 }
 
 /** Reads a batch that follows entry `index`, and returns the index of its last entry. */

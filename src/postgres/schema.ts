@@ -1,16 +1,17 @@
 /**
  * The tables of a store. Their document is docs/postgres-format.md.
  *
- *     store                     one row: version of the tables, and the secret that nodes know each other by
- *     space                     one row for each log: where it ends, and which node may write to it
- *     log_0, log_1              entries. Written in turn, and emptied as a whole, so that no dead rows remain
- *     snapshot_0, snapshot_1    the state as of an entry, in parts; used in turn, too
+ *     store       one row: version of the tables, and the secret that nodes know each other by
+ *     space       one row for each log: which node may write to it
+ *     log         batches of entries, and a row for each new owner
+ *     snapshot    copies of the state, in parts
+ *     lease_0, …  a sequence for each space: when the lease of its owner ends
+ *     witness     shows whether the database has crashed or was replaced
+ *     node        the processes that share the spaces of tenants
+ *     outbox      jobs of the transactions of applications: see `outbox-table.ts`
  *
- * The timers of tenants are spread over further spaces. Each has a row in `space` and these four tables of its own, so that each can be
- * emptied by itself. They are made when the first of their tenants has a timer.
- *
- *     node                      the processes that share these spaces out among themselves
- *     outbox                    jobs of the transactions of applications: see `outbox-table.ts`
+ * No row is updated often, as its old versions would slow every reader while somebody's transaction is open. No table is truncated, as it
+ * would be empty for a dump that began earlier.
  */
 
 import { type OutboxSettings, ownSchemaHint } from "../config/store-options.ts";
@@ -26,20 +27,11 @@ export const schemaVersion = 1;
 /** Spaces of tenants, numbered from 1. It must not change, as a tenant would be looked for in another space. */
 export const tenantSpaceCount = 16;
 
-/** A table of one space. */
-export type SpaceTable = `log_${0 | 1}` | `snapshot_${0 | 1}`;
-
-const spaceTables: readonly SpaceTable[] = ["log_0", "log_1", "snapshot_0", "snapshot_1"];
-
-/** The name of a table of a space, without the schema. */
-export function tableOf(space: number, name: SpaceTable): string {
-  return space === 0 ? name : `space_${space}_${name}`;
-}
-
 /** The schema for Kron's tables. */
 export type SchemaPlace = Pick<OutboxSettings, "schema" | "mayShareSchema">;
 
-const ownTables = "^(store|space|node|outbox|(space_[0-9]+_)?(log|snapshot)_[01])$";
+const ownTables = "^(store|space|log|snapshot|witness|node|outbox)$";
+const spaceIds = Array.from({ length: 1 + tenantSpaceCount }, (_, id) => id);
 const outboxColumns = ["id", "made", "job", "error"];
 const secretBytes = 32;
 const uuidBytes = 16;
@@ -77,35 +69,17 @@ export async function migrate(
   const { schema } = place;
   const make = async (query: Query): Promise<void> => {
     await makeSchema(query, place);
-    for (const statement of [...storeStatements(schema), ...spaceStatements(schema, 0)]) await query(statement);
+    for (const statement of storeStatements(schema)) await query(statement);
     const secret = Buffer.from(random.bytes(secretBytes));
     await query(`insert into "${schema}".store (version, secret) values ($1, $2)`, [schemaVersion, secret]);
-    await query(`insert into "${schema}".space (id, uuid) values (0, $1)`, [Buffer.from(random.bytes(uuidBytes))]);
+    const uuids = spaceIds.map(() => Buffer.from(random.bytes(uuidBytes)));
+    await query(`insert into "${schema}".space (id, uuid) select * from unnest($1::int[], $2::bytea[])`, [
+      spaceIds,
+      uuids,
+    ]);
+    await query(`insert into "${schema}".log (space, position, last, epoch) select id, 0, 0, 0 from "${schema}".space`);
   };
   return untilMade(database, schema, clock, () => readSecret(database, schema), make);
-}
-
-/** Creates the tables of a space of tenants, unless they exist. Rejects with `KRON_STORE_FAILED` and `KRON_STORE_UNUSABLE`. */
-export async function makeTenantSpace(
-  database: Database,
-  schema: string,
-  space: number,
-  { clock, random }: { readonly clock: Clock; readonly random: Random },
-): Promise<void> {
-  const find = async (): Promise<true | undefined> => {
-    const { rows } = await database
-      .query(`select 1 from "${schema}".space where id = $1`, [space])
-      .catch(throwStoreError);
-    return rows.length > 0 || undefined;
-  };
-  const make = async (query: Query): Promise<void> => {
-    await query(`create table if not exists "${schema}".node
-      (id text primary key, spaces int not null, expires timestamptz not null)`);
-    for (const statement of spaceStatements(schema, space)) await query(statement);
-    const uuid = Buffer.from(random.bytes(uuidBytes));
-    await query(`insert into "${schema}".space (id, uuid) values ($1, $2)`, [space, uuid]);
-  };
-  await untilMade(database, schema, clock, find, make);
 }
 
 /** Creates the table of the outbox, unless it exists. Rejects with `KRON_STORE_FAILED` and `KRON_STORE_UNUSABLE`. */
@@ -176,26 +150,26 @@ function forbidden(schema: string, cause: unknown): KronError {
   });
 }
 
-function spaceStatements(schema: string, space: number): readonly string[] {
-  const log = `(space int not null, first bigint not null, last bigint not null, epoch bigint not null,
-    frames bytea not null, primary key (space, last))`;
-  const snapshot = `(space int not null, seq bigint not null, epoch bigint not null, part int not null,
-    bytes bytea not null, primary key (space, seq, epoch, part))`;
-  return spaceTables.flatMap((name) => {
-    const [columns, bytes] = name.startsWith("log") ? [log, "frames"] : [snapshot, "bytes"];
-    const table = `"${schema}".${tableOf(space, name)}`;
-    // Compression would cost the server more time than it saves.
-    return [`create table ${table} ${columns}`, `alter table ${table} alter column ${bytes} set storage external`];
-  });
-}
-
 function storeStatements(schema: string): readonly string[] {
+  // To shrink a file, vacuum takes a lock that ends dumps from a standby.
+  const unshrunk = "with (vacuum_truncate = false, toast.vacuum_truncate = false)";
   return [
     `create table "${schema}".store (version int not null, secret bytea not null)`,
     `create unique index on "${schema}".store ((true))`,
-    // This row is updated with each append. There is space for the new version on the same page, and no index changes.
-    `create table "${schema}".space (id int primary key, uuid bytea not null, seq bigint not null default 0,
-      epoch bigint not null default 0, address text, expires timestamptz not null default '-infinity'
-    ) with (fillfactor = 20)`,
+    `create table "${schema}".space (id int primary key, uuid bytea not null, epoch bigint not null default 0,
+      seq bigint not null default 0, address text)`,
+    `create table "${schema}".log (space int not null, position bigint not null, last bigint not null, epoch bigint not null,
+      made timestamptz not null default clock_timestamp(), frames bytea, primary key (space, position)) ${unshrunk}`,
+    `create index on "${schema}".log (space, epoch) where frames is null`,
+    `create table "${schema}".snapshot (space int not null, epoch bigint not null, number int not null, part int not null,
+      bytes bytea not null, primary key (space, epoch, number, part)) ${unshrunk}`,
+    // Compression would cost the server more time than it saves.
+    `alter table "${schema}".log alter column frames set storage external`,
+    `alter table "${schema}".snapshot alter column bytes set storage external`,
+    spaceIds.map((id) => `create sequence "${schema}".lease_${id} minvalue 0`).join("; "),
+    `create unlogged table "${schema}".witness (space int primary key, xact bigint not null default txid_current())`,
+    // New statistics would replace rows of the catalog, which ends dumps from a standby.
+    `create unlogged table "${schema}".node (made timestamptz not null, id text not null, spaces int, primary key (made, id))
+      with (vacuum_truncate = false, autovacuum_analyze_threshold = 2000000000)`,
   ];
 }

@@ -1,22 +1,30 @@
 /**
  * One log in the database, and the right to write to it.
  *
- * Each owner has an epoch, higher than all before. An append names the epoch and the position that it expects, and writes nothing if either
- * has changed. So a process that was frozen or cut off can do no harm. The lease only tells the others when to try to take over.
+ * The log is a chain of rows with consecutive positions, and each position can be taken once. A new owner appends a row without entries, which
+ * has its epoch. An owner appends only behind a row of its own. So a process that was frozen or cut off can do no harm. The lease only
+ * tells the others when to try to take over.
+ *
+ *     position   4        5        6        7        8
+ *     epoch      A        A        B        B        B
+ *     entries    10…12    13       none     14…20    21
+ *                                  ▲ B takes over, so A cannot write position 6
  */
 
-import { KronError } from "../core/errors.ts";
+import { codeOf, KronError } from "../core/errors.ts";
+import { formatInstant } from "../core/time/instant.ts";
 import type { Clock } from "../ports.ts";
 import { within } from "../system/waiting.ts";
-import { type Database, type Prepared, prepare, throwStoreError } from "./database.ts";
-import { type SpaceTable, tableOf } from "./schema.ts";
+import { type Database, type Prepared, prepare, type Query, throwStoreError } from "./database.ts";
 
 const releaseMsMax = 2_000;
+/** A plan that is made for a nearly empty table reads all of it, also when it has grown. So the first appends are planned one by one. */
+const unpreparedAppends = 100;
+const nowUs = "(extract(epoch from clock_timestamp()) * 1000000)::bigint";
 
-/** The end of the log, and its owner. */
+/** The owner of a log. */
 export interface Head {
   readonly uuid: Uint8Array;
-  readonly seq: number;
   readonly epoch: number;
   /** What the owner has published about itself. */
   readonly address: string | undefined;
@@ -26,9 +34,29 @@ export interface Head {
 
 /** A space that this process owns. */
 export interface Holding {
+  /** The last entry. */
   readonly seq: number;
+  /** The time of the database in microseconds, but greater than that of all owners before. */
   readonly epoch: number;
   readonly uuid: Uint8Array;
+  /** Whether the database has crashed or was replaced since the last owner had its lease. */
+  readonly mayLackEntries: boolean;
+}
+
+/** Where the entries of one owner end. */
+interface End {
+  readonly seq: number;
+  /** When the database got the last of them; undefined if that row was removed. */
+  readonly madeAtMs: number | undefined;
+  /** False if the database has lost the row by which this owner took over. */
+  readonly isKnown: boolean;
+  readonly isOwner: boolean;
+}
+
+/** The last entry that the database has confirmed to this process as an owner. */
+interface Confirmed {
+  readonly epoch: number;
+  seq: number;
 }
 
 /** The statements for one space. */
@@ -38,58 +66,100 @@ export class Space {
   readonly leaseMs: number;
   /** 0 for timers without a tenant. */
   readonly id: number;
-  readonly #append: readonly [Prepared, Prepared];
+  /** The last row of the log, as a subquery. */
+  readonly #tail: string;
+  readonly #lease: string;
+  /** Whether the row in `witness` is the one that an owner wrote. A crash empties that table, and a restored row has another `xmin`. */
+  readonly #isWitnessed: string;
+  readonly #append: Prepared;
+  #appendCount = 0;
+  /** The newest comes last. Earlier ones wait for `findLoss`. */
+  #confirmed: Confirmed[] = [];
+  #doubt: KronError | undefined;
 
   constructor(database: Database, schema: string, leaseMs: number, id = 0) {
     this.database = database;
     this.schema = schema;
     this.leaseMs = leaseMs;
     this.id = id;
-    const append = (table: SpaceTable): Prepared =>
-      prepare(`with head as (update "${schema}".space set seq = $2, expires = ${this.#expiry("$5")}
-         where id = ${id} and seq = $1 and epoch = $3 returning id)
-       insert into ${this.table(table)} (space, first, last, epoch, frames)
-         select id, $1::bigint + 1, $2::bigint, $3::bigint, $4 from head`);
-    this.#append = [append("log_0"), append("log_1")];
+    this.#tail = `(select position, last, epoch, made from "${schema}".log where space = ${id} order by position desc limit 1) tail`;
+    this.#lease = `"${schema}".lease_${id}`;
+    this.#isWitnessed = `exists (select from "${schema}".witness where space = ${id} and xmin::text::bigint = xact % 4294967296)`;
+    // The setting of the server may change at any time.
+    const synced = `case when $5 and current_setting('synchronous_commit') = 'off'
+      then set_config('synchronous_commit', 'on', true) = 'on' else true end`;
+    this.#append = prepare(`insert into "${schema}".log (space, position, last, epoch, frames)
+      select ${id}, position + 1, $2, epoch, $4 from ${this.#tail} where last = $1 and epoch = $3 and ${synced}
+      on conflict (space, position) do nothing`);
   }
 
-  /** The name of one of its tables, with the schema. */
-  table(name: SpaceTable): string {
-    return `"${this.schema}".${tableOf(this.id, name)}`;
+  /** The expression that begins a lease. A sequence changes in place, and leaves no dead rows. */
+  get #extend(): string {
+    return `setval('${this.#lease}', ${nowUs} / 1000 + ${Math.ceil(this.leaseMs)})`;
   }
 
-  #expiry(milliseconds: string): string {
-    return `clock_timestamp() + ${milliseconds}::int * interval '1 ms'`;
+  get #isHeld(): string {
+    return `(select last_value > ${nowUs} / 1000 from ${this.#lease})`;
   }
 
-  /** Rejects with `KRON_STORE_FAILED`. */
+  /** The statement that writes the row in `witness`, if `source` has a row. */
+  #witness(source: string): string {
+    return `insert into "${this.schema}".witness (space) select ${this.id} from ${source} where not ${this.#isWitnessed}
+      on conflict (space) do update set xact = excluded.xact`;
+  }
+
+  /** Rejects with `KRON_STORE_FAILED` and `KRON_JOURNAL_CORRUPT`. */
   async head(): Promise<Head> {
-    const text = `select uuid, seq, epoch, address, expires > clock_timestamp() as held from "${this.schema}".space where id = ${this.id}`;
-    const { rows } = await this.database.query(text).catch(throwStoreError);
-    const { uuid, seq, epoch, address, held } = rows[0] ?? {};
+    const text = `select uuid, epoch, address, ${this.#isHeld} as held from "${this.schema}".space where id = ${this.id}`;
+    const [row] = (await this.database.query(text).catch(throwStoreError)).rows;
+    if (row === undefined) throw incomplete(`a row for space ${this.id}`, "none");
     return {
-      uuid: new Uint8Array(uuid as Buffer),
-      seq: Number(seq),
-      epoch: Number(epoch),
-      address: typeof address === "string" ? address : undefined,
-      isHeld: held === true,
+      uuid: new Uint8Array(row.uuid as Buffer),
+      epoch: Number(row.epoch),
+      address: typeof row.address === "string" ? row.address : undefined,
+      isHeld: row.held === true,
     };
+  }
+
+  /** The last entry. Rejects with `KRON_STORE_FAILED`, and with `KRON_JOURNAL_CORRUPT` if the end of the log is missing. */
+  async lastSeq(query: Query = (text) => this.database.query(text)): Promise<number> {
+    const text = `select seq, last, tail.epoch = space.epoch and last >= seq as whole
+      from "${this.schema}".space left join ${this.#tail} on true where id = ${this.id}`;
+    const { seq = 0, last, whole } = (await query(text).catch(throwStoreError)).rows[0] ?? {};
+    if (whole !== true) throw incomplete(`entries up to ${seq} or later`, last ?? "none");
+    return Number(last);
   }
 
   /**
    * Takes the space, unless it is held by a node with another epoch than `ended`; then undefined. `address` is published until `publish` is
-   * called. Rejects with `KRON_STORE_FAILED`.
+   * called. Rejects as `lastSeq` does.
    */
   async take(ended = 0, address: string | null = null): Promise<Holding | undefined> {
-    // A standby that takes the place of the server may not know the last owner. So that no two get the same epoch, it
-    // follows from the time.
-    const epoch = "greatest(epoch + 1, extract(epoch from clock_timestamp())::bigint)";
-    const text = `update "${this.schema}".space set epoch = ${epoch}, address = $3, expires = ${this.#expiry("$1")}
-      where id = ${this.id} and (expires <= clock_timestamp() or epoch = $2) returning seq, epoch, uuid`;
-    const { rows } = await this.database.query(text, [this.leaseMs, ended, address]).catch(throwStoreError);
-    const [row] = rows;
-    if (row === undefined) return undefined;
-    return { seq: Number(row.seq), epoch: Number(row.epoch), uuid: new Uint8Array(row.uuid as Buffer) };
+    const { schema, id } = this;
+    // A standby that takes the place of the server may not know the last owner. So that no two get the same epoch, it follows from the time.
+    const text = `with before as (
+        select tail.*, tail.epoch > 0 and not ${this.#isWitnessed} as doubted from "${schema}".space, ${this.#tail}
+        where id = ${id} and tail.epoch = space.epoch and last >= seq and (space.epoch = $1 or not ${this.#isHeld})
+      ), mark as (
+        insert into "${schema}".log (space, position, last, epoch)
+        select ${id}, position + 1, last, greatest(epoch + 1, ${nowUs}) from before
+        on conflict (space, position) do nothing returning last, epoch
+      ), witnessed as (${this.#witness("mark")})
+      update "${schema}".space set epoch = mark.epoch, seq = mark.last, address = $2 from mark, before where id = ${id}
+      returning uuid, mark.epoch, mark.last, before.epoch as earlier, doubted, ${msOf("made")} as made, ${this.#extend}`;
+    // With the isolation `repeatable read`, the loser of two takers gets an error.
+    const lose = (error: unknown) => (codeOf(error) === "40001" ? { rows: [] } : throwStoreError(error));
+    const [row] = (await this.database.query(text, [ended, address]).catch(lose)).rows;
+    if (row === undefined) {
+      await this.lastSeq();
+      return undefined;
+    }
+    const [seq, epoch, mayLackEntries] = [Number(row.last), Number(row.epoch), row.doubted === true];
+    // The last owner knows whether anything is lost.
+    const wasOwner = this.#confirmed.at(-1)?.epoch === Number(row.earlier);
+    if (mayLackEntries && !wasOwner) this.#doubt = perhapsLost(id, seq, Number(row.made));
+    this.#confirmed.push({ epoch, seq });
+    return { seq, epoch, uuid: new Uint8Array(row.uuid as Buffer), mayLackEntries };
   }
 
   /** Publishes the address of the owner. */
@@ -98,51 +168,115 @@ export class Space {
     await this.database.query(text, [epoch, address]).catch(throwStoreError);
   }
 
-  /** Extends the lease. False when another node owns the space. Rejects with the error of the driver. */
-  async renew(epoch: number): Promise<boolean> {
-    const text = `update "${this.schema}".space set expires = ${this.#expiry("$2")} where id = ${this.id} and epoch = $1`;
-    return (await this.database.query(text, [epoch, this.leaseMs])).rowCount === 1;
+  /**
+   * Extends the lease. False when another node owns the space, or the database has lost the entry `seq`. Rejects with the error of the
+   * driver.
+   */
+  async renew(epoch: number, seq: number): Promise<boolean> {
+    const text = `with own as (select from ${this.#tail} where epoch = $1 and last >= $2), witnessed as (${this.#witness("own")})
+      select ${this.#extend} from own`;
+    return (await this.database.query(text, [epoch, seq])).rowCount === 1;
   }
 
   /** Releases the space, so that another node can take it at once. */
   async release(epoch: number): Promise<void> {
-    const text = `update "${this.schema}".space set expires = '-infinity', address = null where id = ${this.id} and epoch = $1`;
+    const text = `update "${this.schema}".space set address = null, seq = greatest(seq, last) from ${this.#tail}
+      where id = ${this.id} and space.epoch = $1 returning setval('${this.#lease}', 0)`;
     await this.database.query(text, [epoch]);
   }
 
   /**
-   * Writes the entries from `seq + 1` to `last` into one of the two tables. Returns false, and writes nothing, if the
-   * log has another end or another owner. Rejects with the error of the driver; then the outcome is unknown.
+   * Writes the entries from `seq + 1` to `last`. Returns false, and writes nothing, if the log has another end or another owner.
+   * `isSynced`: whether the server must have them on its disk, whatever its settings are. Rejects with the error of the driver; then the
+   * outcome is unknown.
    */
-  async append(table: 0 | 1, seq: number, last: number, epoch: number, frames: Uint8Array): Promise<boolean> {
-    const values = [seq, last, epoch, Buffer.from(frames.buffer, frames.byteOffset, frames.byteLength), this.leaseMs];
-    return (await this.database.execute(this.#append[table], values)).rowCount === 1;
+  async append(seq: number, last: number, epoch: number, frames: Uint8Array, isSynced = true): Promise<boolean> {
+    const values = [seq, last, epoch, Buffer.from(frames.buffer, frames.byteOffset, frames.byteLength), isSynced];
+    this.#appendCount += 1;
+    const { database } = this;
+    const isPrepared = this.#appendCount > unpreparedAppends;
+    const answer = isPrepared ? database.execute(this.#append, values) : database.query(this.#append.text, values);
+    return (await answer).rowCount === 1;
   }
 
-  /** The state of the batch that ends with entry `last`, of this epoch. Rejects with the error of the driver. */
-  async fateOf(last: number, epoch: number): Promise<Fate> {
-    const { schema, database, id } = this;
-    const table = (name: SpaceTable): string =>
-      `(select first, last, epoch from ${this.table(name)} where space = ${id} and last >= $1 order by last limit 1)`;
-    const { rows } = await database.query(
-      `select s.seq, s.epoch as owner, l.first, l.last, l.epoch from "${schema}".space s left join
-         (select * from (${table("log_0")} union all ${table("log_1")}) b order by last limit 1) l on true where s.id = ${id}`,
-      [last],
-    );
-    const row = rows[0] ?? {};
-    if (Number(row.last) === last && Number(row.epoch) === epoch) return "written";
-    const isReplaced = row.first !== null && Number(row.first) <= last;
-    if (!isReplaced && Number(row.seq) >= last) return "unknown";
-    // While the epoch is the same, the server may still execute an attempt whose connection was cut.
-    return Number(row.owner) === epoch ? "open" : "absent";
+  /** The last entry that the database has confirmed to this process as its owner. */
+  get confirmedSeq(): number {
+    return this.#confirmed.at(-1)?.seq ?? 0;
+  }
+
+  /** The database has confirmed the entries up to `seq`, to the owner of `epoch`. */
+  noteConfirmed(epoch: number, seq: number): void {
+    const confirmed = this.#confirmed.at(-1);
+    if (confirmed?.epoch === epoch) confirmed.seq = seq;
+  }
+
+  /** Where the entries of an owner end. Rows of new owners are never removed, so this is always known. Rejects with the error of the driver. */
+  async endOf(epoch: number): Promise<End> {
+    const { schema, id } = this;
+    const marks = `from "${schema}".log where space = ${id} and frames is null`;
+    const text = `select coalesce(next.last, tail.last) as last, tail.epoch = $1 as owner, exists (select ${marks} and epoch = $1) as known,
+        (select ${msOf("made")} from "${schema}".log where space = ${id} and position = coalesce(next.position - 1, tail.position)) as made
+      from ${this.#tail} left join (select position, last ${marks} and epoch > $1 order by epoch limit 1) next on true`;
+    const { last = 0, made, known, owner } = (await this.database.query(text, [epoch])).rows[0] ?? {};
+    return {
+      seq: Number(last),
+      madeAtMs: made ? Number(made) : undefined,
+      isKnown: known === true,
+      isOwner: owner === true,
+    };
+  }
+
+  /**
+   * Call it when this process has become the owner, or has joined one. Returns `KRON_CHANGES_LOST`, once, if the database has lost entries
+   * or may have. Rejects with the error of the driver; the next call tries again.
+   */
+  async findLoss(isOwner: boolean): Promise<KronError | undefined> {
+    let loss: KronError | undefined;
+    const earlier = this.#confirmed.slice(0, isOwner ? -1 : undefined);
+    for (const { epoch, seq } of earlier) {
+      const end = await this.endOf(epoch);
+      if (end.seq < seq) loss = lost(this.id, end, seq);
+    }
+    this.#confirmed = this.#confirmed.filter((one) => !earlier.includes(one));
+    loss ??= this.#doubt;
+    this.#doubt = undefined;
+    return loss;
   }
 }
 
-/**
- * `open`: not written yet. `absent`: it never will be. `unknown`: entries at its place were removed since, so it may
- * have been written.
- */
-export type Fate = "written" | "open" | "absent" | "unknown";
+/** The term of the entries of an owner. It has 32 bits. */
+export function termOf(epoch: number): number {
+  return Math.floor(epoch / 1_000_000);
+}
+
+/** The error for a log of which a part is missing. */
+export function incomplete(expected: string, found: unknown): KronError {
+  return new KronError("KRON_JOURNAL_CORRUPT", `Expected ${expected} in the database, found ${found}`, {
+    hint: "Restore the database from a backup that has all tables of the schema",
+  });
+}
+
+function msOf(time: string): string {
+  return `(extract(epoch from ${time}) * 1000)::bigint`;
+}
+
+const lossHint =
+  "Repeat the calls of that time. Its runs may run again, with the same idempotency keys; new runs get new keys and greater tokens";
+
+function lost(space: number, { seq, madeAtMs }: End, confirmedSeq: number): KronError {
+  const since = madeAtMs === undefined ? "" : `, the changes after ${formatInstant(madeAtMs)}`;
+  const message = `The database has lost entries that it had confirmed: ${seq + 1} to ${confirmedSeq}${since}`;
+  const details = { space, isCertain: true, keptIndex: seq, keptAtMs: madeAtMs, lostEntries: confirmedSeq - seq };
+  return new KronError("KRON_CHANGES_LOST", message, { hint: lossHint, details });
+}
+
+function perhapsLost(space: number, seq: number, madeAtMs: number): KronError {
+  const message = `The database may have lost the changes after ${formatInstant(madeAtMs)} (entry ${seq}): it was restored, a standby took over, or it crashed`;
+  return new KronError("KRON_CHANGES_LOST", message, {
+    hint: `A crash or a synchronous standby loses nothing, unless durability is "everysec". Otherwise: ${lossHint}`,
+    details: { space, isCertain: false, keptIndex: seq, keptAtMs: madeAtMs },
+  });
+}
 
 /** The error for changes by a process that does not own the space. */
 export function notOwner(why = "Another process runs the timers now"): KronError {
@@ -184,7 +318,7 @@ export class Lease {
   }
 
   /** A statement sent at `sentMs` has extended the lease. */
-  noteRenewed(sentMs: number): void {
+  #noteRenewed(sentMs: number): void {
     this.#renewedMs = Math.max(this.#renewedMs, sentMs);
     this.#hasFailed = false;
   }
@@ -232,7 +366,7 @@ export class Lease {
     this.#isAsking = true;
     const sentMs = this.#clock.monotonicMs();
     try {
-      if (await this.#space.renew(this.epoch)) this.noteRenewed(sentMs);
+      if (await this.#space.renew(this.epoch, this.#space.confirmedSeq)) this.#noteRenewed(sentMs);
       else this.lose();
     } catch {
       // The lease is lost unless a later attempt succeeds.

@@ -1,55 +1,70 @@
 /**
  * Copies of the state in the database. A new owner loads the newest copy, and reads only the entries after it.
  *
- * A copy is a snapshot file in parts. It is complete when its last row exists, which describes it. Only the owner writes and removes
- * parts: a former owner that was frozen might otherwise complete a copy whose first parts its successor has removed.
+ * A copy is a snapshot file in compressed parts. It is complete when its last row exists, which describes it. Only then are the entries
+ * and copies before it deleted. So every snapshot of the database has a copy and all entries after it, or all entries.
  */
 
+import { promisify } from "node:util";
+import { constants, deflateRaw, inflateRaw } from "node:zlib";
 import { KronError } from "../core/errors.ts";
 import { readFully, writeFully } from "../journal/files.ts";
 import type { Disk, SnapshotStore } from "../ports.ts";
-import { throwStoreError } from "./database.ts";
+import { type Query, throwStoreError } from "./database.ts";
 import { notOwner, type Space } from "./space.ts";
 
 /** The state as of the entry `seq`. */
 export interface StateCopy {
-  readonly seq: number;
+  /** Of the owner that made it. */
   readonly epoch: number;
+  /** Counts the attempts of that owner to make a copy. */
+  readonly number: number;
+  readonly seq: number;
+  /** Of the last row of the log that the copy replaces. */
+  readonly position: number;
   readonly kind: SnapshotStore["kind"];
   readonly parts: number;
-  readonly table: 0 | 1;
 }
 
 const partBytes = 1 << 20;
 /** The part that describes the copy; the others count from 0. */
 const headPart = -1;
+const partsPerAnswer = 8;
+/** Rows of the log that one statement deletes. */
+const deletedRowsMax = 10_000;
+/** One call of zlib handles a whole part. */
+const zlibOptions = { level: constants.Z_BEST_SPEED, chunkSize: partBytes };
 
 /** The newest complete copy; undefined if there is none. Rejects with `KRON_STORE_FAILED`. */
-export async function findCopy(space: Space): Promise<StateCopy | undefined> {
-  const heads = (table: 0 | 1): string =>
-    `select ${table} as place, seq, epoch, bytes from ${space.table(`snapshot_${table}`)}
-       where space = ${space.id} and part = ${headPart}`;
-  const text = `${heads(0)} union all ${heads(1)} order by seq desc limit 1`;
-  const { rows } = await space.database.query(text).catch(throwStoreError);
-  const [row] = rows;
-  if (row === undefined) return undefined;
-  const { kind, parts } = JSON.parse(String(row.bytes)) as { kind: StateCopy["kind"]; parts: number };
-  return { seq: Number(row.seq), epoch: Number(row.epoch), kind, parts, table: row.place === 0 ? 0 : 1 };
+export async function findCopy(space: Space, query = queryOf(space)): Promise<StateCopy | undefined> {
+  const text = `select bytes from "${space.schema}".snapshot
+    where space = ${space.id} and part = ${headPart} order by epoch desc, number desc limit 1`;
+  const [row] = (await query(text).catch(throwStoreError)).rows;
+  return row === undefined ? undefined : (JSON.parse(String(row.bytes)) as StateCopy);
 }
 
-/** Writes a copy to a file. Rejects with `KRON_STORE_FAILED`, and `KRON_SNAPSHOT_CORRUPT` when a part is missing. */
-export async function downloadCopy(space: Space, copy: StateCopy, disk: Disk, path: string): Promise<void> {
-  const text = `select bytes from ${space.table(`snapshot_${copy.table}`)}
-    where space = ${space.id} and seq = $1 and epoch = $2 and part = $3`;
+/** Writes a copy to a file. Rejects with `KRON_STORE_FAILED`, and `KRON_SNAPSHOT_CORRUPT` when a part is missing or damaged. */
+export async function downloadCopy(
+  space: Space,
+  copy: StateCopy,
+  disk: Disk,
+  path: string,
+  query = queryOf(space),
+): Promise<void> {
+  const text = `select part, bytes from "${space.schema}".snapshot
+    where space = ${space.id} and epoch = $1 and number = $2 and part >= $3 and part < $3 + ${partsPerAnswer}`;
   const file = disk.openWrite(path, { create: true });
   try {
-    let position = 0;
-    for (let part = 0; part < copy.parts; part += 1) {
-      const { rows } = await space.database.query(text, [copy.seq, copy.epoch, part]).catch(throwStoreError);
-      const bytes = rows[0]?.bytes;
-      if (!(bytes instanceof Uint8Array)) throw missing(copy, part);
-      writeFully(disk, file, bytes, position);
-      position += bytes.length;
+    for (let first = 0; first < copy.parts; first += partsPerAnswer) {
+      const { rows } = await query(text, [copy.epoch, copy.number, first]).catch(throwStoreError);
+      const read = async (part: number): Promise<Uint8Array> => {
+        const bytes = rows.find((row) => row.part === part)?.bytes;
+        if (!(bytes instanceof Uint8Array)) throw missing(copy, part);
+        return promisify(inflateRaw)(bytes, zlibOptions).catch((cause) => Promise.reject(missing(copy, part, cause)));
+      };
+      const length = Math.min(partsPerAnswer, copy.parts - first);
+      const parts = await Promise.all(Array.from({ length }, (_, at) => read(first + at)));
+      for (const [at, bytes] of parts.entries()) writeFully(disk, file, bytes, (first + at) * partBytes);
     }
   } finally {
     disk.close(file);
@@ -58,47 +73,76 @@ export async function downloadCopy(space: Space, copy: StateCopy, disk: Disk, pa
 
 /**
  * Uploads the file at `path`, which is the state as of `copy.seq`. Rejects with the error of the driver or the disk, and with
- * `KRON_NOT_LEADER` once the copy is no longer wanted or another process owns the space.
+ * `KRON_NOT_LEADER` once the copy is no longer wanted, another process owns the space, or the database has lost entries or parts.
  */
 export async function uploadCopy(
   space: Space,
-  copy: Omit<StateCopy, "parts">,
+  copy: Omit<StateCopy, "parts" | "position">,
   disk: Disk,
   path: string,
   isWanted: () => boolean,
-): Promise<void> {
-  const text = `insert into ${space.table(`snapshot_${copy.table}`)} (space, seq, epoch, part, bytes)
-    select id, $1::bigint, epoch, $3::int, $4::bytea from "${space.schema}".space where id = ${space.id} and epoch = $2`;
-  const insert = async (part: number, bytes: Uint8Array): Promise<void> => {
-    // The last row makes the copy valid, so no other process may become the owner meanwhile.
-    const lock = part === headPart ? " for update" : "";
-    if ((await space.database.query(text + lock, [seq, epoch, part, bytes])).rowCount !== 1) throw notOwner();
+): Promise<StateCopy> {
+  const { database, schema, id } = space;
+  const { epoch, number, seq } = copy;
+  const log = `from "${schema}".log where space = ${id}`;
+  const found = await database.query(`select position ${log} and last <= $1 order by position desc limit 1`, [seq]);
+  const position = Number(found.rows[0]?.position ?? 0);
+  const insert = async (part: number, bytes: Uint8Array, condition: string): Promise<void> => {
+    const text = `insert into "${schema}".snapshot (space, epoch, number, part, bytes)
+      select id, epoch, $2::int, $3::int, $4::bytea from "${schema}".space where id = ${id} and epoch = $1 ${condition}`;
+    if (!isWanted() || (await database.query(text, [epoch, number, part, bytes])).rowCount !== 1) throw notOwner();
   };
-  const { seq, epoch, kind } = copy;
   const file = disk.openRead(path);
   try {
     const bytes = disk.size(file);
     const parts = Math.ceil(bytes / partBytes);
     for (let part = 0; part < parts; part += 1) {
-      if (!isWanted()) throw notOwner();
       const chunk = Buffer.alloc(Math.min(partBytes, bytes - part * partBytes));
       if (readFully(disk, file, chunk, part * partBytes) < chunk.length) {
         throw new KronError("KRON_SNAPSHOT_FAILED", "The copy of the snapshot ended early");
       }
-      await insert(part, chunk);
+      await insert(part, await promisify(deflateRaw)(chunk, zlibOptions), "");
     }
-    await insert(headPart, Buffer.from(JSON.stringify({ kind, parts })));
+    const made = { ...copy, position, parts };
+    // A standby may have taken over since the first part.
+    const isWhole = `and exists (select ${log} and position = ${position} and last = ${seq})
+      and ${parts} = (select count(*) from "${schema}".snapshot where space = ${id} and epoch = $1 and number = $2)`;
+    await insert(headPart, Buffer.from(JSON.stringify(made)), `${isWhole} for share`);
+    return made;
   } finally {
     disk.close(file);
   }
 }
 
-function missing({ seq }: StateCopy, part: number): KronError {
-  return new KronError(
-    "KRON_SNAPSHOT_CORRUPT",
-    `Expected part ${part} of the state as of entry ${seq} in the database`,
-    {
-      hint: "Try again: the process that runs the timers may have replaced it; else restore the database from a backup",
-    },
-  );
+/**
+ * Deletes the copies and entries that `copy` replaces. Deletes nothing once another process owns
+ * the space, as that may be reading them. Rejects with the error of the driver.
+ */
+export async function deleteBefore({ database, schema, id }: Space, copy: StateCopy): Promise<void> {
+  const { epoch, number, position } = copy;
+  const isAllowed = `exists (select from "${schema}".space where id = ${id} and epoch = $1 for share)
+    and exists (select from "${schema}".snapshot where space = ${id} and epoch = $1 and number = $2 and part = ${headPart})`;
+  // The oldest copy says where an earlier call has ended, as it is deleted last. A search in the log would pass all its dead rows.
+  const oldest = `select bytes from "${schema}".snapshot where space = ${id} and part = ${headPart}
+    and (epoch, number) < ($1, $2) order by epoch, number limit 1`;
+  const before = JSON.parse(
+    String((await database.query(oldest, [epoch, number])).rows[0]?.bytes ?? "{}"),
+  ) as Partial<StateCopy>;
+  // The last row stays, as the next append looks for it. The rows of new owners stay, as they keep earlier owners out.
+  const entries = `delete from "${schema}".log
+    where space = ${id} and position >= $3 and position < $4 and frames is not null and ${isAllowed}`;
+  for (let first = before.position ?? 0; first < position; first += deletedRowsMax) {
+    await database.query(entries, [epoch, number, first, Math.min(first + deletedRowsMax, position)]);
+  }
+  const copies = `delete from "${schema}".snapshot where space = ${id} and (epoch, number) < ($1, $2) and ${isAllowed}`;
+  await database.query(copies, [epoch, number]);
+}
+
+function queryOf({ database }: Space): Query {
+  return (text, values) => database.query(text, values);
+}
+
+function missing({ seq }: StateCopy, part: number, cause?: unknown): KronError {
+  const message = `Expected part ${part} of the state as of entry ${seq} in the database`;
+  return new KronError("KRON_SNAPSHOT_CORRUPT", message, { cause, hint: "Restore the database from a backup" });
 }

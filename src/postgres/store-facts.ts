@@ -47,10 +47,16 @@ export async function readStoreFacts(database: Database, schema: string): Promis
 }
 
 async function readSpaceFacts(space: Space): Promise<SpaceFacts> {
-  const { seq, epoch, address, isHeld } = await space.head();
+  const { epoch, address, isHeld } = await space.head();
   const { host, port } = JSON.parse(address ?? "{}") as { host?: string; port?: number };
   const owner = isHeld && host !== undefined ? `${host}:${port}` : null;
-  return { space: space.id, owner, epoch, entries: seq, copiedEntries: (await findCopy(space))?.seq ?? 0 };
+  return {
+    space: space.id,
+    owner,
+    epoch,
+    entries: await space.lastSeq(),
+    copiedEntries: (await findCopy(space))?.seq ?? 0,
+  };
 }
 
 /** Checks the settings of the server that could lose confirmed changes. Rejects with `KRON_STORE_FAILED`. */

@@ -5,7 +5,7 @@
 
 import { join } from "node:path";
 import type { StoreSettings } from "../config/store-options.ts";
-import { KronError } from "../core/errors.ts";
+import { isKronError, KronError } from "../core/errors.ts";
 import type { Entry } from "../core/record.ts";
 import { createJournal } from "../journal/create.ts";
 import { openJournal } from "../journal/journal.ts";
@@ -14,9 +14,10 @@ import { readJournal } from "../journal/reader.ts";
 import type { Clock, LogSink, Random } from "../ports.ts";
 import { snapshotPath } from "../snapshot/snapshot-files.ts";
 import { systemClock } from "../system/system.ts";
+import { type Query, throwStoreError } from "./database.ts";
 import { PostgresLog, type PostgresLogParts } from "./postgres-log.ts";
 import { readLog } from "./read-log.ts";
-import { Lease, Space } from "./space.ts";
+import { Lease, Space, termOf } from "./space.ts";
 import { downloadCopy, findCopy } from "./state-copies.ts";
 import { StoreNode } from "./store-node.ts";
 import { findSpaces } from "./tenant-shares.ts";
@@ -39,9 +40,26 @@ const ignored: LogSink = {
  */
 export async function writeFiles(space: Space, directory: string, tools: Tools): Promise<number> {
   const { uuid } = await space.head();
-  const copy = await findCopy(space);
-  if (copy !== undefined) await downloadCopy(space, copy, nodeDisk, snapshotPath(directory, copy.kind));
-  const base = copy === undefined ? undefined : { index: copy.seq, term: copy.epoch, uuid };
+  // The owner may replace the copy and delete entries meanwhile.
+  const read = async (query: Query): Promise<number> => {
+    await query("set transaction isolation level repeatable read, read only");
+    return writeFrom(query, space, uuid, directory, tools);
+  };
+  return space.database
+    .transaction(read)
+    .catch((error) => (isKronError(error) ? Promise.reject(error) : throwStoreError(error)));
+}
+
+async function writeFrom(
+  query: Query,
+  space: Space,
+  uuid: Uint8Array,
+  directory: string,
+  tools: Tools,
+): Promise<number> {
+  const copy = await findCopy(space, query);
+  if (copy !== undefined) await downloadCopy(space, copy, nodeDisk, snapshotPath(directory, copy.kind), query);
+  const base = copy === undefined ? undefined : { index: copy.seq, term: termOf(copy.epoch), uuid };
   createJournal(directory, nodeDisk, { uuid, firstIndex: (copy?.seq ?? 0) + 1 });
   const journal = await openJournal(
     {
@@ -58,7 +76,7 @@ export async function writeFiles(space: Space, directory: string, tools: Tools):
   try {
     journal.start(ignored);
     const propose = (_index: number, _term: number, entry: Entry): void => journal.propose(entry);
-    return (await readLog(space, copy?.seq ?? 0, propose, () => journal.drain())).lastIndex;
+    return (await readLog(space, propose, { copy, query, betweenAnswers: () => journal.drain() })).lastIndex;
   } finally {
     await journal.close();
   }
@@ -123,12 +141,12 @@ export async function appendFromFiles(copies: readonly StoreCopy[], { clock }: T
   }
 }
 
-async function append(parts: Omit<PostgresLogParts, "sink" | "table">, entries: readonly Entry[]): Promise<void> {
+async function append(parts: Omit<PostgresLogParts, "sink">, entries: readonly Entry[]): Promise<void> {
   let failure: KronError | undefined;
   const refused = (_entries: readonly Entry[], error: KronError): void => {
     failure ??= error;
   };
-  const log = new PostgresLog({ ...parts, sink: { ...ignored, refused }, table: 0 });
+  const log = new PostgresLog({ ...parts, sink: { ...ignored, refused } });
   for (const entry of entries) log.propose(entry);
   await log.drain();
   await log.close();

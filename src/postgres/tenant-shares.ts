@@ -1,5 +1,5 @@
 /**
- * How nodes share the spaces of tenants. Each node writes the number of its spaces into a row that it renews.
+ * How nodes share the spaces of tenants. Each node writes the number of its spaces into a new row again and again.
  *
  * - The node with the fewest spaces takes a free one; the others wait a little for it.
  * - The node with the most hands one over while another has at least two fewer.
@@ -22,7 +22,7 @@ export interface Member {
 
 /** How long each further node waits before it takes a free space. */
 const turnMs = 250;
-/** Time after which a node that has not renewed its row does not count. */
+/** Time after which a node that has written no row does not count. */
 const presentMs = 8_000;
 
 /** The space with the timers of a tenant, or with those that have none. */
@@ -32,7 +32,7 @@ export function spaceOf(tenant: Tenant): number {
 
 /** The spaces that are in use, that of timers without a tenant first. Rejects with `KRON_STORE_FAILED`. */
 export async function findSpaces(database: Database, schema: string): Promise<readonly number[]> {
-  const text = `select id from "${schema}".space where id = 0 or seq > 0 order by id`;
+  const text = `select id from "${schema}".space where id = 0 or epoch > 0 order by id`;
   const { rows } = await database.query(text).catch(throwStoreError);
   return rows.map(({ id }) => Number(id));
 }
@@ -60,6 +60,7 @@ export class TenantShares {
   readonly #database: Database;
   readonly #schema: string;
   #others: readonly Member[] = [];
+  #hasMet = false;
 
   constructor(database: Database, schema: string, random: Random) {
     this.#database = database;
@@ -70,11 +71,14 @@ export class TenantShares {
   /** Writes how many spaces this node has, and reads the same of the others. Rejects with `KRON_STORE_FAILED`. */
   async meet(spaces: number): Promise<void> {
     const table = `"${this.#schema}".node`;
-    const text = `with gone as (delete from ${table} where expires < clock_timestamp() - interval '1 minute' and id <> $1),
-      own as (insert into ${table} (id, spaces, expires) values ($1, $2, clock_timestamp() + $3::int * interval '1 ms')
-        on conflict (id) do update set spaces = excluded.spaces, expires = excluded.expires)
-      select id, spaces from ${table} where id <> $1 and expires > clock_timestamp()`;
+    // Old rows stay while somebody's transaction is open. So only the first call looks at all of them.
+    const recent = this.#hasMet ? "and made > now() - interval '1 minute'" : "";
+    const text = `with gone as (delete from ${table} where made < now() - $3::int * interval '1 ms' ${recent}),
+      own as (insert into ${table} (made, id, spaces) values (now(), $1, $2))
+      select * from (select distinct on (id) id, spaces from ${table}
+        where id <> $1 and made > now() - $3::int * interval '1 ms' order by id, made desc) newest where spaces is not null`;
     const { rows } = await this.#database.query(text, [this.#id, spaces, presentMs]).catch(throwStoreError);
+    this.#hasMet = true;
     this.#others = rows.map((row) => ({ id: String(row.id), spaces: Number(row.spaces) }));
   }
 
@@ -97,6 +101,7 @@ export class TenantShares {
 
   /** Tells the others that this node takes no more spaces. */
   async leave(): Promise<void> {
-    await this.#database.query(`delete from "${this.#schema}".node where id = $1`, [this.#id]).catch(throwStoreError);
+    const text = `insert into "${this.#schema}".node (made, id) values (now(), $1)`;
+    await this.#database.query(text, [this.#id]).catch(throwStoreError);
   }
 }

@@ -14,7 +14,6 @@ import type { ScheduleResult } from "../engine/commands.ts";
 import type { Registration } from "../engine/registration.ts";
 import type { CancelWait, Clock } from "../ports.ts";
 import { Database } from "../postgres/database.ts";
-import { makeTenantSpace } from "../postgres/schema.ts";
 import { Space } from "../postgres/space.ts";
 import { findProblems } from "../postgres/store-facts.ts";
 import { StoreNode } from "../postgres/store-node.ts";
@@ -202,7 +201,6 @@ export class SpreadRuntime extends SpreadCalls<StoreRuntime> implements Runtime 
     const { place, schema, leaseMs } = this.#store;
     const { random } = this.#parts.settings;
     this.#database ??= Database.open(place, connectionsMax);
-    await makeTenantSpace(this.#database, schema, id, { clock: this.#clock, random });
     this.#shares ??= new TenantShares(this.#database, schema, random);
     const node = this.#node.beside(new Space(this.#database, schema, leaseMs, id));
     const parts = { ...this.#parts, events: this.#parts.events.beside() };

@@ -293,6 +293,7 @@ export class StoreRuntime implements Runtime {
   /** Answers calls with `runtime`, until this process loses the log. It may have lost it while it read the state. */
   #continueWith(runtime: EmbeddedRuntime | Attached): void {
     this.#current = runtime;
+    void this.#reportLoss();
     if (!(runtime instanceof EmbeddedRuntime)) return;
     this.#node.onDeposed((error) => {
       if (this.#current !== runtime || this.#isClosing) return;
@@ -300,6 +301,15 @@ export class StoreRuntime implements Runtime {
       logger.warn({ reason: error.message }, "This process no longer runs the timers, and joins the one that does");
       void this.#joinAgain(runtime, () => runtime.closeNow());
     });
+  }
+
+  async #reportLoss(): Promise<void> {
+    // If the database is away again, the next change of the owner asks again.
+    const loss = await this.#node.space.findLoss(this.hasEngine).catch(() => undefined);
+    if (loss === undefined) return;
+    const { code, hint, details, message } = loss;
+    this.#parts.settings.logger.warn({ code, hint, ...details }, message);
+    this.#parts.events.emit("warning", loss);
   }
 }
 

@@ -111,6 +111,11 @@ export class CheckpointKeeper {
     };
   }
 
+  /** A start skips `count` record numbers, which do not count as changes. */
+  noteSkipped(count: number): void {
+    this.#lastRecords += count;
+  }
+
   /** Call it after each batch of entries; it costs almost nothing. */
   note(): void {
     const { state, clock, triggers } = this.#context;

@@ -9,7 +9,7 @@ import * as assert from "uvu/assert";
 import type { Outcome } from "../../src/core/applied.ts";
 import { apply } from "../../src/core/apply.ts";
 import { checkState } from "../../src/core/checks/invariants.ts";
-import { type Entry, Kind, type LogRecord, skippedNumbersMax } from "../../src/core/record.ts";
+import { type Entry, Kind, type LogRecord, skippedNumberMax } from "../../src/core/record.ts";
 import { checkEntry } from "../../src/core/record-shape.ts";
 import type { Run } from "../../src/core/run.ts";
 import { digest } from "../../src/core/state/digest.ts";
@@ -68,7 +68,8 @@ class Model {
       const record = entry[index + 1] as LogRecord;
       sequence += 1;
       this.#account(record, outcome, sequence, isLast);
-      if (record[0] === Kind.RUNTIME_STARTED) sequence += Math.min(record[2] ?? 0, skippedNumbersMax);
+      if (record[0] === Kind.RUNTIME_STARTED)
+        sequence += Math.min(record[2] ?? 0, Math.max(0, skippedNumberMax - sequence));
     });
     const isRefused = applied.outcomes.every((outcome) => outcome.kind === "refused");
     if (isRefused && applied.outcomes.length > 0) this.#expectUnchanged(before);

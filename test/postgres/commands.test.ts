@@ -137,7 +137,7 @@ else {
     const lines = kron(["export", "--data-dir", dataDir]).stdout;
     match(kron(["import", "--store", store, "--dry-run"], {}, lines).stdout, /1 created/);
     const database = Database.open(server.url);
-    const { rows } = await database.query("select id from dry.space");
+    const { rows } = await database.query("select id from dry.space where epoch > 0");
     await database.close();
     equal(rows, [{ id: 0 }]);
   });

@@ -30,27 +30,27 @@ let server: PostgresServer;
 
 /** An owner of a space, whose statements fail as `faults.next` says. */
 interface Owner {
+  readonly space: Space;
   readonly log: PostgresLog;
   readonly sink: TestSink;
   readonly lease: Lease;
   readonly faults: { next: (text: string) => Fault };
 }
 
-async function own(space: Space): Promise<Owner> {
+async function own(direct: Space): Promise<Owner> {
+  const faults = { next: (_text: string): Fault => "none" };
+  const space = faultySpace(direct, (text) => faults.next(text));
   const takenMs = clock.monotonicMs();
   const holding = await space.take();
   ok(holding);
-  const faults = { next: (_text: string): Fault => "none" };
   const lease = new Lease(space, clock, holding.epoch, takenMs);
   const sink = new TestSink();
-  const { seq: lastIndex } = holding;
-  const parts = { space: faultySpace(space, (text) => faults.next(text)), lease, clock, sink, lastIndex };
-  return { log: new PostgresLog({ ...parts, table: 0 }), sink, lease, faults };
+  return { space, log: new PostgresLog({ space, lease, clock, sink, lastIndex: holding.seq }), sink, lease, faults };
 }
 
 async function entriesOf(space: Space): Promise<Entry[]> {
   const entries: Entry[] = [];
-  await readLog(space, 0, (_index, _term, entry) => entries.push(entry));
+  await readLog(space, (_index, _term, entry) => entries.push(entry));
   return entries;
 }
 
@@ -61,7 +61,7 @@ function ownWithout(query: PgPool["query"]) {
   const time = new VirtualClock();
   const lease = new Lease(space, time, 1, time.monotonicMs());
   const sink = new TestSink();
-  const log = new PostgresLog({ space, lease, clock: time, sink, lastIndex: 0, table: 0 });
+  const log = new PostgresLog({ space, lease, clock: time, sink, lastIndex: 0 });
   return { log, sink, lease, time };
 }
 
@@ -186,12 +186,12 @@ else {
     const second = await takeFrom(space, first.lease.epoch);
     // Any file.
     const path = fileURLToPath(import.meta.url);
-    const copy = { seq: 1, kind: "file", table: 0 } as const;
+    const copy = { seq: 0, kind: "file", number: 1 } as const;
     const upload = (epoch: number) => uploadCopy(space, { ...copy, epoch }, nodeDisk, path, () => true);
     is(await codeOf(() => upload(first.lease.epoch)), "KRON_NOT_LEADER");
     is(await findCopy(space), undefined);
     await upload(second);
-    equal(await findCopy(space), { ...copy, epoch: second, parts: 1 });
+    equal(await findCopy(space), { ...copy, epoch: second, parts: 1, position: 2 });
     await first.lease.close();
     await space.database.close();
   });
@@ -202,7 +202,7 @@ else {
     const tools = { clock, random: systemRandom(), disk: nodeDisk, report: () => undefined };
     const options = { ...tools, directory, profile: "standard", durability: { kind: "always" } } as const;
     const locked = await PostgresJournal.lock(space, undefined, options);
-    await space.database.query(`update ${space.schema}.space set expires = '-infinity'`);
+    await space.database.query(`select setval('${space.schema}.lease_0', 0)`);
     const next = await own(space);
     next.log.propose(entryOf(1));
     await next.log.drain();
@@ -224,16 +224,16 @@ else {
     equal([first.sink.refusedEntries, first.sink.refusals[0]?.code], [[entryOf(2)], "KRON_NOT_LEADER"]);
     is(first.lease.lost?.code, "KRON_NOT_LEADER");
     equal(await entriesOf(space), [entryOf(1)]);
-    is(await space.append(0, 1, 2, second + 1, new Uint8Array(0)), false, "a later epoch");
-    is(await space.append(0, 0, 1, second, new Uint8Array(0)), false, "a position before the end");
-    is(await space.append(0, 2, 3, second, new Uint8Array(0)), false, "a position behind the end");
+    is(await space.append(1, 2, second + 1, new Uint8Array(0)), false, "a later epoch");
+    is(await space.append(0, 1, second, new Uint8Array(0)), false, "a position before the end");
+    is(await space.append(2, 3, second, new Uint8Array(0)), false, "a position behind the end");
     await space.database.close();
   });
 
   test("the server parses and plans an append once", async () => {
     const space = await freshSpace(server);
     const epoch = (await space.take())?.epoch ?? 0;
-    for (const seq of [0, 1]) ok(await space.append(0, seq, seq + 1, epoch, new Uint8Array(8)));
+    for (let seq = 0; seq < 110; seq += 1) ok(await space.append(seq, seq + 1, epoch, new Uint8Array(8)));
     const { rows } = await space.database.query("select statement from pg_prepared_statements");
     is(rows.length, 1);
     match(String(rows[0]?.statement), "insert into");
@@ -242,8 +242,8 @@ else {
 
   test("an owner gets an epoch that follows from the time, as a standby may not know the last one", async () => {
     const space = await freshSpace(server);
-    const seconds = Math.floor(Date.now() / 1_000);
-    ok((await takeFrom(space, 0)) >= seconds);
+    const microseconds = Date.now() * 1_000;
+    ok((await takeFrom(space, 0)) >= microseconds);
     await space.database.close();
   });
 
@@ -252,7 +252,7 @@ else {
     const { log, sink, lease, faults } = await own(space);
     faults.next = (text) => (text.includes("insert into") ? "lost" : "none");
     log.propose(entryOf(1));
-    await until(async () => (await space.head()).seq === 1, "it is in the database");
+    await until(async () => (await space.lastSeq()) === 1, "it is in the database");
     await takeFrom(space, lease.epoch);
     lease.lose("another node has the space");
     await log.drain();
@@ -277,17 +277,20 @@ else {
   });
 
   test("a database that has lost confirmed entries, as a standby may, is noticed before more are written", async () => {
-    const space = await freshSpace(server);
-    const { log, sink, lease } = await own(space);
+    const direct = await freshSpace(server);
+    const { space, log, sink, lease } = await own(direct);
     log.propose(entryOf(1));
     await log.drain();
-    await space.database.query(`update ${space.schema}.space set seq = 0`);
-    await space.database.query(`truncate ${space.schema}.log_0`);
+    is(await space.renew(lease.epoch, space.confirmedSeq), true);
+    await space.database.query(`delete from ${space.schema}.log where last = 1`);
+    is(await space.renew(lease.epoch, space.confirmedSeq), false, "an idle owner notices it, too");
     log.propose(entryOf(2));
     await log.drain();
     equal([sink.refusedEntries, await entriesOf(space)], [[entryOf(2)], []]);
     match(String(lease.lost?.message), /lost entries/);
-    await space.database.close();
+    match(String((await space.findLoss(false))?.message), /had confirmed: 1 to 1, the changes after 20/);
+    is(await space.findLoss(false), undefined, "it is said once");
+    await direct.database.close();
   });
 
   test("a full disk refuses entries, and later ones take their place", async () => {

@@ -128,9 +128,7 @@ else {
       await Promise.all(made.map((job) => job.finished()));
       await first.checkpoint();
     }
-    const { rows } = await stores.pool.query(`select max(seq)::int as seq from ${stores.schema}.space`);
-    ok((await countOf("snapshot_0")) + (await countOf("snapshot_1")) > 1);
-    ok((await countOf("log_0")) + (await countOf("log_1")) < Number(rows[0]?.seq) / 2);
+    equal([await countOf("snapshot where part = -1"), await countOf("log where frames is not null")], [1, 1]);
     const before = await first.list();
     await first.shutdown();
     const second = make();
@@ -147,14 +145,10 @@ else {
     const add = async (): Promise<unknown> => (await (await kron.enqueue("add", 1)).finished()).result;
     await add();
     await kron.checkpoint();
-    const tables = ["log_0", "log_1", "snapshot_0", "snapshot_1"].map((name) => `${stores.schema}.${name}`);
     await stores.pool.transaction(async (query) => {
-      await query(`lock table ${tables.join(", ")} in access share mode`);
-      const isRefused = await kron.checkpoint().then(
-        () => false,
-        () => true,
-      );
-      ok(isRefused);
+      await query(`lock table ${stores.schema}.log, ${stores.schema}.snapshot in access share mode`);
+      await add();
+      await kron.checkpoint();
       is(await add(), 1);
     });
     await kron.checkpoint();
@@ -167,7 +161,7 @@ else {
     await kron.schedule("later", { after: "1h" }, () => undefined);
     await stores.pool.transaction(async (query) => {
       // This holds up the copy, and no changes of timers.
-      await query(`select 1 from ${stores.schema}.space for key share`);
+      await query(`lock table ${stores.schema}.snapshot`);
       const copied = codeOf(() => kron.checkpoint());
       await kron.shutdown();
       is(await copied, "KRON_STOPPED");

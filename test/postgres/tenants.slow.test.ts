@@ -18,7 +18,7 @@ const stores = new Stores(test);
 
 /** How many spaces of tenants each process has, the fewest first. */
 async function sharesOf(schema: string): Promise<number[]> {
-  const text = `select count(*)::int as count from ${schema}.space where id > 0 and seq > 0 and address is not null group by address`;
+  const text = `select count(*)::int as count from ${schema}.space where id > 0 and address is not null group by address`;
   return (await stores.pool.query(text)).rows.map(({ count }) => Number(count)).sort((a, b) => a - b);
 }
 

@@ -130,7 +130,7 @@ if (postgresMissing === undefined) {
     await older.shutdown();
     await until(() => wake().then(() => raised.length > 0), "the format is raised");
     await runtime.shutdown();
-    const end = async () => (await stores.pool.query(`select seq from "${stores.schema}".space`)).rows;
+    const end = async () => (await stores.pool.query(`select max(last) from "${stores.schema}".log`)).rows;
     const before = await end();
     await rejects(make().start(), refusal);
     deepEqual(await end(), before);
