@@ -69,7 +69,7 @@ export class Commands {
   readonly #next = new BusyMap<string, NextSchedule>();
 
   /** Slots of scheduled timers that do not run yet, because another change of them comes first. */
-  readonly #held = new Map<string, number>();
+  readonly #beforeChange = new Map<string, number>();
 
   /** `maxWaiting`: how many runs of one timer may wait. `isHeapFull`: whether memory is nearly used up. */
   constructor(engine: Engine, maxWaiting: number, isHeapFull = () => false) {
@@ -168,11 +168,11 @@ export class Commands {
     const { missed, change, late } = plan;
     this.#warnIfOver(registration, change[4]);
     if (!isNew) {
-      this.#proposeMissed(slot, missed);
-      this.#engine.scheduler.hold(slot);
+      this.#proposeMissed(missed);
+      this.#engine.scheduler.beginChange(slot);
     }
     const settle = (outcome: Outcome | undefined, error: KronError | undefined): void => {
-      if (!isNew) this.#engine.scheduler.release(slot);
+      if (!isNew) this.#engine.scheduler.endChange(slot);
       if (outcome === undefined) {
         // A due occurrence is still due.
         if (!isNew) this.#engine.noteCallback(slot);
@@ -182,9 +182,9 @@ export class Commands {
         // The timer itself is checked next in any case, but not the runs of an earlier process.
         if (this.#timers.liveRuns.get(outcome.slot) > 0) this.#engine.noteCallback(outcome.slot);
         // A pause that was requested right after this call must take effect before the first run.
-        if (this.#turns.hasNext(id) && !this.#held.has(id)) {
-          this.#held.set(id, outcome.slot);
-          this.#engine.scheduler.hold(outcome.slot);
+        if (this.#turns.hasNext(id) && !this.#beforeChange.has(id)) {
+          this.#beforeChange.set(id, outcome.slot);
+          this.#engine.scheduler.beginChange(outcome.slot);
         }
         resolve({ timerId: id, action: isNew ? "created" : "updated" });
       } else if (outcome.kind === "refused" && outcome.code === "KRON_TIMERS_FULL") {
@@ -251,7 +251,7 @@ export class Commands {
 
   #proposeCancellation(slot: number, reference: number): Promise<Outcome> {
     this.#engine.requireOpen();
-    this.#proposeMissed(slot, missedBefore(this.#planning(), slot, "cancelled"));
+    this.#proposeMissed(missedBefore(this.#planning(), slot, "cancelled"));
     const { ledger, data } = this.#engine;
     for (const run of data.runs.ofSlot(slot)) {
       if (run.state === "running") continue;
@@ -259,9 +259,9 @@ export class Commands {
     }
     const settled = ledger.ask([Kind.TIMER_CANCELLED, reference]);
     // Otherwise a timer with a backlog would always begin its next occurrence first.
-    this.#engine.scheduler.hold(slot);
+    this.#engine.scheduler.beginChange(slot);
     return settled.finally(() => {
-      this.#engine.scheduler.release(slot);
+      this.#engine.scheduler.endChange(slot);
       this.#engine.rearm();
     });
   }
@@ -343,7 +343,7 @@ export class Commands {
     this.#engine.requireOpen();
     const isOnce = isOneShot(this.#engine.data.definitionOf(slot));
     if (!catchUp && !isOnce && status === Status.PAUSED) {
-      this.#proposeMissed(slot, missedBefore(this.#planning(), slot, "paused"));
+      this.#proposeMissed(missedBefore(this.#planning(), slot, "paused"));
     }
     const settled = this.#engine.ledger.ask([kind, this.#timers.reference(slot)]);
     if (isOnce && kind === Kind.TIMER_RESUMED) this.#runOverdue(slot);
@@ -364,10 +364,10 @@ export class Commands {
     // Later changes must not overtake earlier ones.
     this.#next.delete(id);
     return this.#turns.take(id, () => {
-      const held = this.#held.get(id);
-      if (held !== undefined) {
-        this.#held.delete(id);
-        this.#engine.scheduler.release(held);
+      const slot = this.#beforeChange.get(id);
+      if (slot !== undefined) {
+        this.#beforeChange.delete(id);
+        this.#engine.scheduler.endChange(slot);
       }
       return change();
     });
@@ -377,8 +377,8 @@ export class Commands {
    * Records occurrences that are due before their schedule changes. If more become due meanwhile, the log refuses the change, and it is
    * tried again.
    */
-  #proposeMissed(slot: number, missed: LogRecord | undefined): void {
-    if (missed !== undefined && !this.#engine.scheduler.isHeld(slot)) this.#engine.ledger.propose(missed);
+  #proposeMissed(missed: LogRecord | undefined): void {
+    if (missed !== undefined) this.#engine.ledger.propose(missed);
   }
 
   /** Runs a one-shot whose time has passed, however long ago. A pause does not make it missed. */

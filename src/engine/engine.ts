@@ -26,6 +26,7 @@ import { Dispatcher } from "./dispatcher.ts";
 import { EndedTimers } from "./ended-timers.ts";
 import { type EngineAction, type EngineEvent, type EngineState, engineTable, isInService } from "./engine-table.ts";
 import { type EventSink, emitRecord } from "./events.ts";
+import { Graces } from "./graces.ts";
 import type { StopReason } from "./lease.ts";
 import { Ledger, type LedgerListener } from "./ledger.ts";
 import type { Recurrences } from "./recurrences.ts";
@@ -90,6 +91,7 @@ export class Engine implements LedgerListener {
   readonly taskDefaults: TaskDefaults;
   /** Creates the records that end attempts. */
   readonly ends: RunEnds;
+  readonly graces: Graces;
   readonly #options: EngineOptions;
   #scheduler: Scheduler;
   #workforce: Workforce;
@@ -103,9 +105,6 @@ export class Engine implements LedgerListener {
   readonly #forgetJumps: (() => void) | undefined;
   #cancelWake: CancelWait | undefined;
   #wakeAtMonotonicMs = Number.POSITIVE_INFINITY;
-  #graceEndsMonotonicMs = Number.POSITIVE_INFINITY;
-  /** No grace ends before this time, on the monotonic clock. */
-  #gracesEndFromMs = Number.NEGATIVE_INFINITY;
   #raiseFromMonotonicMs = 0;
   #claims: Claims | undefined;
   #onIdle: (() => void) | undefined;
@@ -118,6 +117,7 @@ export class Engine implements LedgerListener {
     this.#forgetJumps = options.clock.onJump?.(() => this.wakeSoon());
     this.#wakeMsMax = this.#forgetJumps === undefined ? wakeMsMax : jumpAwareWakeMsMax;
     this.ledger = new Ledger(options.state, options.clock);
+    this.graces = new Graces(options.clock, options.orphanGraceMs);
     this.#ended = new EndedTimers(this.ledger, options);
     this.#wall = new WallWatch(options.clock, this.ledger, options.recurrences);
     this.ends = new RunEnds(options.state, options.clock);
@@ -149,6 +149,8 @@ export class Engine implements LedgerListener {
       replace: (run) => this.#stop(run, "replaced"),
       slotlessCount: () => this.dispatcher.slotlessCount,
       prefetch: this.dispatcher.prefetch,
+      graces: this.graces,
+      logger: this.logger,
     });
   }
 
@@ -280,9 +282,9 @@ export class Engine implements LedgerListener {
       else this.#declareLost(run);
     }
     this.#claims = claims.isOver ? undefined : claims;
+    this.graces.beginAll();
     this.scheduler.armAll();
     this.#raiseFromMonotonicMs = this.clock.monotonicMs() + raiseAfterMs;
-    this.#graceEndsMonotonicMs = this.clock.monotonicMs() + this.#options.orphanGraceMs;
     this.wakeSoon();
   }
 
@@ -368,18 +370,14 @@ export class Engine implements LedgerListener {
    */
   noteRunnerGone(slots: Iterable<number>): void {
     if (this.#state === "following") return;
-    const endsMs = this.clock.monotonicMs() + this.#options.orphanGraceMs;
-    for (const slot of slots) this.scheduler.noteGone(slot, endsMs);
+    for (const slot of slots) this.scheduler.noteGone(slot);
     this.rearm();
   }
 
-  /** While a process that will execute the timers is awaited, no grace ends. Afterwards timers without a callback get a whole grace. */
+  /** As `Graces.awaitProcess`. */
   awaitProcess(isAwaited: boolean): void {
-    if (isAwaited) this.#gracesEndFromMs = Number.POSITIVE_INFINITY;
-    else if (this.#gracesEndFromMs === Number.POSITIVE_INFINITY) {
-      this.#gracesEndFromMs = this.clock.monotonicMs() + this.#options.orphanGraceMs;
-      this.rearm();
-    }
+    this.graces.awaitProcess(isAwaited);
+    this.rearm();
   }
 
   applied(entry: Entry, applied: Applied): void {
@@ -491,7 +489,7 @@ export class Engine implements LedgerListener {
     this.#cancelWake = undefined;
     this.#wakeAtMonotonicMs = Number.POSITIVE_INFINITY;
     const monotonicMs = this.clock.monotonicMs();
-    if (monotonicMs >= this.#gracesEndFromMs) this.#endGraces(monotonicMs);
+    if (this.scheduler.endGraces(monotonicMs)) this.#stalls.warnOfCallbacks(this.scheduler.tasks);
     if (this.#claims?.expire(monotonicMs) === true) this.#endClaims();
     if (this.data.format < formatMax && this.isInService) this.#raiseFormat(monotonicMs);
     this.dispatcher.expire(monotonicMs);
@@ -512,15 +510,6 @@ export class Engine implements LedgerListener {
     });
   }
 
-  #endGraces(monotonicMs: number): void {
-    const isStartOver = monotonicMs >= this.#graceEndsMonotonicMs;
-    if (isStartOver) {
-      this.#graceEndsMonotonicMs = Number.POSITIVE_INFINITY;
-      this.scheduler.endGrace();
-    }
-    if (this.scheduler.endGracesUntil(monotonicMs) || isStartOver) this.#stalls.warnOfCallbacks(this.scheduler.tasks);
-  }
-
   #pump(): void {
     if (this.#state !== "following" && this.#wall.check(this.scheduler)) this.#stalls.countFrom(this.clock.nowMs());
     this.scheduler.pump(this.clock.nowMs());
@@ -538,11 +527,9 @@ export class Engine implements LedgerListener {
     }
     if (!this.isInService && this.#state !== "draining") return;
     const dueInMs = this.scheduler.nextWakeMs() - this.clock.nowMs();
-    const firstGraceEndMs = Math.min(this.#graceEndsMonotonicMs, this.scheduler.nextGraceEndMs());
-    const graceEndMs = Math.max(this.#gracesEndFromMs, firstGraceEndMs);
     const expiryMs = Math.min(this.workforce.nextDeadlineMs(), this.#wall.nextDeadlineMs, this.#taskFreeMs());
     const claimsEndMs = this.#claims?.stepEndMs ?? Number.POSITIVE_INFINITY;
-    const deadlineMs = Math.min(this.dispatcher.nextDeadlineMs(), expiryMs, graceEndMs, claimsEndMs);
+    const deadlineMs = Math.min(this.dispatcher.nextDeadlineMs(), expiryMs, this.graces.nextEndMs(), claimsEndMs);
     const deadlineInMs = deadlineMs - this.clock.monotonicMs();
     this.#wakeIn(Math.max(0, Math.min(dueInMs, deadlineInMs, this.#reportInMs(), this.#wakeMsMax)));
   }

@@ -3,7 +3,7 @@
  * run of the timer prevents it, a run becomes ready and only needs a slot.
  */
 
-import { BusySet } from "../core/busy-map.ts";
+import { BusyMap, BusySet } from "../core/busy-map.ts";
 import type { Run } from "../core/run.ts";
 
 /** Receives ready runs that a worker will execute. */
@@ -12,17 +12,22 @@ export type TakeReady = (run: Run) => boolean;
 /** Whether the timer allows a run to begin while `startingCount` others of it are about to begin. */
 export type MayStart = (run: Run, startingCount: number) => boolean;
 
-/** Waiting runs by timer slot, and ready ones in order. */
+/** The runs of one timer that have not begun their next attempt. */
+interface Line {
+  /** Those that come first: their next attempt is due, or they were ready and could not begin. */
+  front: BusySet<Run> | undefined;
+  /** Those that wait for their first attempt. */
+  readonly rest: BusySet<Run>;
+  /** Those that are ready, or whose start is on its way to the log. */
+  readonly starting: Set<Run>;
+}
+
+/** A line of runs for each timer slot, and the ready ones in order. */
 export class RunLists {
   readonly #mayStart: MayStart;
   readonly #takeAway: TakeReady;
-  readonly #waiting = new Map<number, BusySet<Run>>();
-  readonly #parked = new Map<number, BusySet<Run>>();
+  readonly #lines = new BusyMap<number, Line>();
   readonly #ready = new BusySet<Run>();
-  /** Runs whose start has been proposed to the log. */
-  readonly #taken = new BusySet<Run>();
-  /** How many runs of a timer are ready or taken, by slot. */
-  readonly #starting = new Map<number, number>();
 
   constructor(mayStart: MayStart, takeAway: TakeReady) {
     this.#mayStart = mayStart;
@@ -32,26 +37,33 @@ export class RunLists {
   /** Takes a run that waits for its first attempt. */
   addWaiting(run: Run): void {
     this.drop(run);
-    add(this.#waiting, run);
+    this.#lineOf(run.slot).rest.add(run);
     this.promote(run.slot);
   }
 
-  /** Takes a run whose next attempt is due, or that was ready and found no place. */
+  /** Takes a run whose next attempt is due, or that was ready and could not begin. */
   addParked(run: Run): void {
-    this.#forgetStart(run);
-    add(this.#parked, run);
+    const line = this.#lineOf(run.slot);
+    if (line.starting.delete(run)) this.#ready.delete(run);
+    line.front ??= new BusySet();
+    line.front.add(run);
   }
 
   /** Removes a run that has begun, ended, or must wait for its next attempt. */
   drop(run: Run): void {
-    this.#forgetStart(run);
-    remove(this.#waiting, run);
-    remove(this.#parked, run);
+    const line = this.#lines.get(run.slot);
+    if (line === undefined) return;
+    const { front, rest, starting } = line;
+    if (starting.delete(run)) this.#ready.delete(run);
+    front?.delete(run);
+    rest.delete(run);
+    if (starting.size + rest.size + (front?.size ?? 0) === 0) this.#lines.delete(run.slot);
   }
 
   /** Makes the timer's first run that may start now ready; those between two attempts go first. */
   promote(slot: number): void {
-    if (!this.#promoteFirst(this.#parked, slot)) this.#promoteFirst(this.#waiting, slot);
+    const line = this.#lines.get(slot);
+    if (line !== undefined && !this.#promoteFirst(line, line.front)) this.#promoteFirst(line, line.rest);
   }
 
   get hasReady(): boolean {
@@ -61,10 +73,9 @@ export class RunLists {
   /** The first ready run that still may start, or undefined. */
   takeReady(): Run | undefined {
     for (let run = this.#ready.first(); run !== undefined; run = this.#ready.first()) {
-      const others = this.#startingOf(run.slot) - 1;
+      const others = this.#lineOf(run.slot).starting.size - 1;
       if (this.#mayStart(run, others)) {
         this.#ready.delete(run);
-        this.#taken.add(run);
         return run;
       }
       // Another run came first. This one is the first to become ready again.
@@ -73,35 +84,22 @@ export class RunLists {
     return undefined;
   }
 
-  #promoteFirst(lists: Map<number, BusySet<Run>>, slot: number): boolean {
-    const run = lists.get(slot)?.first();
-    if (run === undefined || !this.#mayStart(run, this.#startingOf(slot))) return false;
+  #promoteFirst({ starting }: Line, runs: BusySet<Run> | undefined): boolean {
+    const run = runs?.first();
+    if (run === undefined || !this.#mayStart(run, starting.size)) return false;
     if (this.#takeAway(run)) return true;
-    remove(lists, run);
+    runs?.delete(run);
+    starting.add(run);
     this.#ready.add(run);
-    this.#starting.set(slot, this.#startingOf(slot) + 1);
     return true;
   }
 
-  #startingOf(slot: number): number {
-    return this.#starting.get(slot) ?? 0;
+  #lineOf(slot: number): Line {
+    let line = this.#lines.get(slot);
+    if (line === undefined) {
+      line = { front: undefined, rest: new BusySet(), starting: new Set() };
+      this.#lines.set(slot, line);
+    }
+    return line;
   }
-
-  #forgetStart(run: Run): void {
-    if (!this.#ready.delete(run) && !this.#taken.delete(run)) return;
-    const left = this.#startingOf(run.slot) - 1;
-    if (left > 0) this.#starting.set(run.slot, left);
-    else this.#starting.delete(run.slot);
-  }
-}
-
-function add(lists: Map<number, BusySet<Run>>, run: Run): void {
-  const runs = lists.get(run.slot) ?? new BusySet<Run>();
-  runs.add(run);
-  lists.set(run.slot, runs);
-}
-
-function remove(lists: Map<number, BusySet<Run>>, run: Run): void {
-  const runs = lists.get(run.slot);
-  if (runs?.delete(run) && runs.size === 0) lists.delete(run.slot);
 }

@@ -1,9 +1,25 @@
 /**
  * The scheduler: decides when an occurrence becomes a run, and when an attempt may begin.
  *
- * Timers are in a queue by due time, runs between two attempts in another, and runs that wait for their first attempt in a list. While
- * there are free slots, `pump` takes from these and proposes records; it changes nothing itself. Due timers without a slot wait in a third
- * queue. So the backlog has at most one entry for each timer, and the misfire policy decides about it.
+ * `pump` takes from the queues below and proposes records; it changes nothing itself. A due timer without a slot stays a timer, and makes
+ * no run. So the backlog has at most one entry for each timer, and the misfire policy decides about it.
+ *
+ * Work that does not run waits in one of these:
+ *
+ *     where          what    what brings it there                            what takes it out
+ *     -------------  ------  ----------------------------------------------  ------------------------------------------------
+ *     #due           timer   `arm`, after each change of the timer           its time comes: `pump`
+ *     #starved       timer   it is due, and all slots are taken              a slot is free: `#startOne`
+ *     #crowded       timer   it is due, and its processes are full           one of them has room: `#startOne`
+ *     #unsettled     timer   a record about it is on its way to the log      the log has settled that record
+ *     no queue       timer   it has no callback, or its last run goes on     `noteCallback`, the end of its grace or its run
+ *     #retries       run     an attempt has failed (of a task: in `tasks`)   the time of the next attempt comes
+ *     #lists, line   run     other runs of its timer come first              one of them ends or begins: `promote`
+ *     #lists, ready  run     it needs only a slot                            a slot is free: `#startOne`
+ *     tasks.waiting  either  its target is a task, and it may begin          a worker asks, or this runtime has a slot
+ *     prefetch       run     its start was recorded before a slot was free   a slot is free, or it is given back after 100 ms
+ *
+ * At the level `debug`, the logger is told when a due timer begins to wait, and why.
  */
 
 import type { Outcome } from "../core/applied.ts";
@@ -20,6 +36,8 @@ import { isReboot } from "../core/state/definition-table.ts";
 import { leapLastsMs, type Span } from "../core/state/lived-time.ts";
 import type { State } from "../core/state/state.ts";
 import { isOneShot } from "../core/timer-kind.ts";
+import type { Logger } from "../ports.ts";
+import type { Graces } from "./graces.ts";
 import { type OccurrenceDeps, Occurrences, orphanSweepMs, type StartSlots } from "./occurrences.ts";
 import { hasOwnRoom, isHeldBack, mayBegin } from "./overlap.ts";
 import { type Prefetch, prefetchWaitMs } from "./prefetch.ts";
@@ -44,6 +62,14 @@ const thisRuntime: TaskTaker = { worker: 0 };
 /** The approximate size of the record of a changed definition, without its payload. */
 const updateBytes = 256;
 
+/** Why a timer is in `#unsettled`, as bits. */
+const Unsettled = {
+  /** A record about its due occurrences was proposed. */
+  OCCURRENCE: 1,
+  /** A change of the timer is pending. An occurrence would be recorded with the next due time of the old schedule. */
+  CHANGE: 2,
+} as const;
+
 /** The parts that `Scheduler` needs. */
 export interface SchedulerDeps extends OccurrenceDeps {
   /** The most attempts that run here at a time, over all timers. */
@@ -53,6 +79,8 @@ export interface SchedulerDeps extends OccurrenceDeps {
   /** Attempts that count as running but use no slot. */
   readonly slotlessCount: () => number;
   readonly prefetch: Prefetch;
+  readonly graces: Graces;
+  readonly logger: Logger;
 }
 
 /** Queues of timers and runs, and the rules by which they begin. */
@@ -72,10 +100,8 @@ export class Scheduler implements StartSlots {
     (run, startingCount) => this.#mayStart(run, startingCount),
     (run) => this.tasks.offerRun(run),
   );
-  /** 1 for timers with a pending proposal, by slot; they are checked again when it is settled. */
-  readonly #proposed = byteColumn();
-  /** Slots of timers whose schedule is about to change, with the number of pending changes. */
-  readonly #held = new Map<number, number>();
+  /** The bits of `Unsettled`, by slot. A timer with one of them is in no queue. */
+  readonly #unsettled = byteColumn();
   #startsProposed = 0;
   /** For how many due timers the current `pump` has started no attempt. */
   #notStartedCount = 0;
@@ -91,7 +117,6 @@ export class Scheduler implements StartSlots {
   #isOpen = false;
   /** The latest jump of the wall clock that may be a mistake. */
   #leap: Span | undefined;
-  readonly #graces = new Graces();
 
   constructor(deps: SchedulerDeps) {
     this.#deps = deps;
@@ -110,14 +135,6 @@ export class Scheduler implements StartSlots {
     this.#isOpen = false;
   }
 
-  /** From now on a timer without a callback is orphaned, and its occurrences are missed. */
-  endGrace(): void {
-    this.#graces.endStart();
-    for (let slot = 0; slot < this.#state.timers.slotCount; slot++) {
-      if (this.#state.timers.has(slot) && !this.#deps.runner.canRun(slot)) this.arm(slot);
-    }
-  }
-
   /**
    * The wall clock jumped from `beforeMs` to `nowMs`. One-shots that became due by this wait until the jump has lasted, as they could not
    * run again.
@@ -133,24 +150,24 @@ export class Scheduler implements StartSlots {
     }
   }
 
-  /** When the next grace of a single timer ends, on the monotonic clock; Infinity if there is none. */
-  nextGraceEndMs(): number {
-    return this.#graces.nextEndMs();
-  }
-
-  /** Ends expired graces; false if there were none. */
-  endGracesUntil(monotonicMs: number): boolean {
-    const hasEnded = this.#graces.nextEndMs() <= monotonicMs;
-    for (let slot = this.#graces.takeEnded(monotonicMs); slot !== -1; ) {
-      this.arm(slot);
-      slot = this.#graces.takeEnded(monotonicMs);
+  /** Ends expired graces: such a timer without a callback is orphaned, and its occurrences are missed. False if there were none. */
+  endGraces(monotonicMs: number): boolean {
+    const { graces, runner } = this.#deps;
+    const { timers } = this.#state;
+    const hasEnded = graces.nextEndMs() <= monotonicMs;
+    for (let ended = graces.takeEnded(monotonicMs); ended !== undefined; ended = graces.takeEnded(monotonicMs)) {
+      if (ended !== "all") this.arm(ended);
+      else
+        for (let slot = 0; slot < timers.slotCount; slot++)
+          if (timers.has(slot) && !runner.canRun(slot)) this.arm(slot);
     }
     return hasEnded;
   }
 
   /** Why the next run of the timer would not begin when it is due. */
   prospectOf(slot: number): Prospect {
-    if (!this.#graces.has(slot) && (!this.#deps.runner.canRun(slot) || this.tasks.isOrphaned(slot))) return "orphaned";
+    if (!this.#deps.graces.has(slot) && (!this.#deps.runner.canRun(slot) || this.tasks.isOrphaned(slot)))
+      return "orphaned";
     const isWaiting = this.tasks.waiting.hasTimer(slot) || this.#starved.has(slot) || this.#crowded.has(slot);
     return isWaiting ? "unclaimed" : undefined;
   }
@@ -233,11 +250,16 @@ export class Scheduler implements StartSlots {
 
   /** Updates the position of a timer in the queue; call it after each change of the timer. */
   arm(slot: number): void {
-    if (this.#proposed.get(slot) === 1 || this.#held.has(slot)) return;
+    if (this.#unsettled.get(slot) !== 0) return;
+    this.#dropDue(slot);
+    this.#queue(slot);
+  }
+
+  /** Removes a timer from the queues in which it waits when it is due. */
+  #dropDue(slot: number): void {
     this.#starved.remove(slot);
     this.#crowded.remove(slot);
     this.tasks.waiting.dropTimer(slot);
-    this.#queue(slot);
   }
 
   #queue(slot: number): void {
@@ -256,31 +278,16 @@ export class Scheduler implements StartSlots {
     for (let slot = 0; slot < slotCount; slot++) this.#queue(slot);
   }
 
-  /**
-   * Proposes nothing for a timer until `release`, as a change of its schedule is pending: an occurrence would be recorded with the next due
-   * time of the old schedule.
-   */
-  hold(slot: number): void {
-    this.#held.set(slot, (this.#held.get(slot) ?? 0) + 1);
+  /** Proposes nothing for a timer until `endChange`. The changes of one timer come one after another. */
+  beginChange(slot: number): void {
+    this.#unsettled.set(slot, this.#unsettled.get(slot) | Unsettled.CHANGE);
     this.#due.remove(slot);
-    this.#starved.remove(slot);
-    this.#crowded.remove(slot);
-    this.tasks.waiting.dropTimer(slot);
+    this.#dropDue(slot);
   }
 
-  /** Ends one `hold`. */
-  release(slot: number): void {
-    const holds = (this.#held.get(slot) ?? 1) - 1;
-    if (holds > 0) {
-      this.#held.set(slot, holds);
-      return;
-    }
-    this.#held.delete(slot);
+  endChange(slot: number): void {
+    this.#unsettled.set(slot, this.#unsettled.get(slot) & ~Unsettled.CHANGE);
     this.arm(slot);
-  }
-
-  isHeld(slot: number): boolean {
-    return this.#held.has(slot);
   }
 
   /** Updates the position of a run; call it after each change, and for every run at the start. */
@@ -297,22 +304,25 @@ export class Scheduler implements StartSlots {
     }
     this.#retries.drop(run);
     if (run.state !== "waiting") this.#lists.drop(run);
-    else if (!this.tasks.offerFree(run)) this.#lists.addWaiting(run);
+    else if (!this.tasks.offerFree(run)) {
+      this.#lists.addWaiting(run);
+      if (this.#state.timers.liveRuns.get(run.slot) > 1) this.#logWait(run.slot, "other runs of it come first");
+    }
   }
 
   /**
    * Handles a timer that no runner can execute any more. Its runs wait until `noteCallback`, and its occurrences are treated like those of
    * any timer without a callback.
    */
-  noteGone(slot: number, graceEndsMonotonicMs: number): void {
+  noteGone(slot: number): void {
     if (!this.#state.timers.has(slot) || this.#deps.runner.canRun(slot)) return;
-    this.#graces.begin(slot, graceEndsMonotonicMs);
+    this.#deps.graces.begin(slot);
     this.arm(slot);
   }
 
   /** Handles a timer that has a callback again, or soon will. */
   noteCallback(slot: number): void {
-    if (this.#deps.runner.canRun(slot)) this.#graces.end(slot);
+    if (this.#deps.runner.canRun(slot)) this.#deps.graces.end(slot);
     this.arm(slot);
     this.#noteRunsOf(slot);
   }
@@ -326,11 +336,11 @@ export class Scheduler implements StartSlots {
     switch (record[0]) {
       case Kind.RUN_DUE:
         if (record[5] !== 0) this.#noteStartSettled(record, outcome);
-        this.#release(record[1], outcome);
+        this.#noteOccurrenceSettled(record[1], outcome);
         break;
       case Kind.RUN_MISSED:
       case Kind.RUN_SKIPPED_OVERLAP:
-        this.#release(record[1], outcome);
+        this.#noteOccurrenceSettled(record[1], outcome);
         break;
       case Kind.TIMER_CANCELLED:
         // A run that was made after the request to cancel is cancelled together with its timer.
@@ -389,14 +399,26 @@ export class Scheduler implements StartSlots {
       if (this.hasFreeSlot && this.#isOwnJob(slot)) this.#beginHere({ slot, run: undefined }, thisRuntime, nowMs);
       else if (this.tasks.taskOf(slot) !== undefined && this.#needsSlot(slot)) {
         this.tasks.offerTimer(slot, dueMs);
-        this.#notStartedCount += 1;
+        this.#noteSetAside(slot, "no process has taken its task yet");
       } else if (this.hasSlotFor(slot) || !this.#needsSlot(slot)) this.#fire(slot, nowMs);
       else if (this.hasFreeSlot) this.#crowd(slot, dueMs);
       else {
         this.#starved.set(slot, dueMs, this.#rankOf(slot));
-        this.#notStartedCount += 1;
+        this.#noteSetAside(slot, "all slots are taken");
       }
     }
+  }
+
+  #noteSetAside(slot: number, reason: string): void {
+    this.#notStartedCount += 1;
+    this.#logWait(slot, reason);
+  }
+
+  #logWait(slot: number, reason: string): void {
+    const { logger } = this.#deps;
+    // Before the scheduler opens, every timer waits.
+    if (!this.#isOpen || logger.isLevelEnabled?.("debug") === false) return;
+    logger.debug({ timerId: this.#state.timers.idOf(slot), reason }, "A due timer waits");
   }
 
   /** Gives a slot to a ready run, otherwise to the retry, timer or task that has waited longest. */
@@ -462,7 +484,7 @@ export class Scheduler implements StartSlots {
 
   /** Sets a timer aside until a process with its callback has a place. */
   #crowd(slot: number, dueMs: number): void {
-    this.#notStartedCount += 1;
+    this.#noteSetAside(slot, "the processes with its callback are full");
     this.#crowded.add(slot, this.#deps.runner.holdersOf?.(slot) ?? "", dueMs, this.#rankOf(slot));
   }
 
@@ -572,7 +594,7 @@ export class Scheduler implements StartSlots {
   #fire(slot: number, nowMs: number, taker?: TaskTaker): boolean {
     const taken = this.#occurrences.take(slot, nowMs, taker);
     if (taken === "nothing") this.arm(slot);
-    else this.#proposed.set(slot, 1);
+    else this.#unsettled.set(slot, this.#unsettled.get(slot) | Unsettled.OCCURRENCE);
     if (taken !== "started") this.#notStartedCount += 1;
     return taken === "started";
   }
@@ -585,7 +607,7 @@ export class Scheduler implements StartSlots {
     const { timers } = this.#state;
     const definition = this.#state.definitionOf(slot);
     if (definition.overlap === "allow") return hasOwnRoom(this.#state, slot, definition);
-    return timers.liveRuns.get(slot) === 0 && this.#proposed.get(slot) === 0;
+    return timers.liveRuns.get(slot) === 0 && (this.#unsettled.get(slot) & Unsettled.OCCURRENCE) === 0;
   }
 
   /** Under `replace`, cancels the timer's waiting runs and asks the one under way to stop. */
@@ -598,13 +620,21 @@ export class Scheduler implements StartSlots {
     const nextAtMs = timers.nextAtMs.get(slot);
     if (nextAtMs === 0 || timers.status.get(slot) !== Status.ACTIVE) return undefined;
     const canRun = this.#deps.runner.canRun(slot);
-    if (!canRun && this.#graces.has(slot)) return undefined;
+    const isDue = nextAtMs <= this.#state.atMs;
+    if (!canRun && isDue) this.#logWait(slot, "no process has its callback");
+    if (!canRun && this.#deps.graces.has(slot)) return undefined;
     const definition = this.#state.definitionOf(slot);
     const dueMs = nextAtMs + jitterOf(this.#state, slot, nextAtMs);
     if (!canRun) return isOneShot(definition) ? undefined : dueMs + orphanSweepMs;
-    if (isHeldBack(this.#state, slot, definition, dueMs)) return undefined;
+    if (isHeldBack(this.#state, slot, definition, dueMs)) {
+      if (isDue) this.#logWait(slot, "other runs of it come first");
+      return undefined;
+    }
     const leap = isOneShot(definition) ? this.#leap : undefined;
-    if (leap !== undefined && dueMs > leap.fromMs && dueMs <= leap.toMs) return leap.toMs + leapLastsMs;
+    if (leap !== undefined && dueMs > leap.fromMs && dueMs <= leap.toMs) {
+      this.#logWait(slot, "the clock has jumped, which may be a mistake");
+      return leap.toMs + leapLastsMs;
+    }
     // A start is due when it happens. If the clock was set back, its nominal time is later.
     return isReboot(definition) ? Math.min(dueMs, this.#state.atMs + dueMs - nextAtMs) : dueMs;
   }
@@ -624,10 +654,10 @@ export class Scheduler implements StartSlots {
   }
 
   /** A timer that was changed is updated with its entry; otherwise it is updated here. */
-  #release(timer: number, outcome: Outcome | undefined): void {
+  #noteOccurrenceSettled(timer: number, outcome: Outcome | undefined): void {
     const slot = this.#state.timers.resolve(timer);
     if (slot === undefined) return;
-    this.#proposed.set(slot, 0);
+    this.#unsettled.set(slot, this.#unsettled.get(slot) & ~Unsettled.OCCURRENCE);
     if (outcome === undefined || outcome.kind === "refused") this.arm(slot);
   }
 }
@@ -680,42 +710,5 @@ class PlaceQueues {
       if (isOlder && isWanted(queue.peek())) oldest = queue;
     }
     return oldest;
-  }
-}
-
-/**
- * Graces: the time in which timers without a callback may still get one. All timers have one after the start, and a single timer when its
- * runner is gone. By slot, on the monotonic clock.
- */
-class Graces {
-  readonly #ends = new DueQueue();
-  #isStarting = true;
-
-  has(slot: number): boolean {
-    return this.#isStarting || this.#ends.has(slot);
-  }
-
-  /** Begins or renews the grace of one timer. */
-  begin(slot: number, endsMonotonicMs: number): void {
-    this.#ends.set(slot, endsMonotonicMs);
-  }
-
-  end(slot: number): void {
-    this.#ends.remove(slot);
-  }
-
-  /** Ends the grace that all timers have after the start. */
-  endStart(): void {
-    this.#isStarting = false;
-  }
-
-  /** When the next grace of a single timer ends; Infinity if there is none. */
-  nextEndMs(): number {
-    return this.#ends.peekDueMs();
-  }
-
-  /** Removes and returns a timer whose own grace has ended at `monotonicMs`; -1 if there is none. */
-  takeEnded(monotonicMs: number): number {
-    return this.#ends.peekDueMs() <= monotonicMs ? this.#ends.pop() : -1;
   }
 }

@@ -224,7 +224,7 @@ test("noteRunnerGone() ignores timers that can still be executed, and ids withou
   rig.engine.noteRunnerGone([rig.engine.data.timers.slotOf("t") ?? -1, 4_000]);
   await rig.clock.advance("10s");
   assert.is(work.began.length, 20);
-  assert.is(rig.engine.scheduler.nextGraceEndMs(), Number.POSITIVE_INFINITY);
+  assert.is(rig.engine.graces.nextEndMs(), Number.POSITIVE_INFINITY);
 });
 
 test("a slot whose timer is forgotten without its runner does not delay the next timer in it", async () => {

@@ -136,4 +136,26 @@ test("runs that fill the only process with a callback are reported, too", async 
   assert.equal(others, []);
 });
 
+test("at the level debug, a due timer that waits is logged with the reason; at other levels no line is made", async () => {
+  for (const isOn of [true, false]) {
+    const lines = new Set<string>();
+    const debug = (fields: object): void => void lines.add(Object.values(fields).join(": "));
+    const rig = new EngineRig({ concurrency: 1, logger: { debug, isLevelEnabled: () => isOn } });
+    await rig.add("busy", { after: "1s", overlap: "queue" }, () => rig.sleep(60_000));
+    await rig.add("second", { after: "2s" });
+    await rig.add("idle", { after: "1h" });
+    await rig.add("alone", { after: "3s" });
+    rig.leave("alone");
+    await rig.clock.advance("4s");
+    await rig.settle(rig.commands.trigger("busy", undefined, 0));
+    await rig.clock.advance("5s");
+    const expected = [
+      "second: all slots are taken",
+      "busy: other runs of it come first",
+      "alone: no process has its callback",
+    ];
+    assert.equal([...lines], isOn ? expected : []);
+  }
+});
+
 test.run();

@@ -44,6 +44,8 @@ export interface RigOptions {
   readonly orphanGraceMs?: number;
   readonly claimants?: readonly string[];
   readonly maxWaiting?: number;
+  /** Methods that replace those of the rig's logger. */
+  readonly logger?: Partial<Logger>;
   readonly isHeapFull?: () => boolean;
   readonly historyAgeMs?: number;
   readonly start?: string;
@@ -153,7 +155,7 @@ export class EngineRig {
     const targets = new RigTargets();
     const targetOf = (slot: number) => state.definitions.get(state.timers.definition.get(slot)).target;
     const warn: Logger["warn"] = (_fields, message) => this.warnings.push(message);
-    const logger: Logger = { debug: silent, info: silent, warn, error: warn };
+    const logger: Logger = { debug: silent, info: silent, warn, error: warn, ...this.#options.logger };
     const engine = new Engine({
       state,
       clock,
