@@ -1,49 +1,85 @@
-/** Sends requests to the leader of a cluster, through any of its nodes. */
+/**
+ * Sends a request to the leader of a cluster, over the connections between nodes. Every request for the leader goes this way: from a node that
+ * joins, and from a member that passes on a command or a request over HTTP.
+ */
 
 import { isKronError, KronError } from "../core/errors.ts";
+import type { Clock } from "../ports.ts";
 import { dial } from "../raft/transport/dial.ts";
 import { checkKey, type HandshakeContext } from "../raft/transport/handshake.ts";
 import { callNode } from "../raft/transport/transport.ts";
 import { pause } from "../system/waiting.ts";
 import { type ClusterSettings, credentialsOf } from "./cluster-settings.ts";
 
-const roundsMax = 20;
-const pauseMs = 500;
+/** How a node reaches the leader. */
+export interface WayToLeader {
+  readonly clock: Clock;
+  /** The wait before another try. */
+  readonly pauseMs: number;
+  /** The node to ask in a try, from 0 on. Undefined if none is known. */
+  readonly addressOf: (tries: number) => string | undefined;
+  /** Resolves with `["done", …]`, or with `["elsewhere", address]` if that node does not lead. */
+  readonly send: (address: string) => Promise<unknown>;
+  /** Whether to try again after `tries` tries. The last one has failed with `error`. */
+  readonly mayRepeat: (error: unknown, tries: number) => boolean;
+}
+
+/** Sends a request until the leader has carried it out, and resolves with its answer. Rejects with the last error. */
+export async function askLeader(way: WayToLeader): Promise<readonly unknown[]> {
+  let named: string | undefined;
+  for (let tries = 1; ; tries += 1) {
+    const wasNamed = named !== undefined;
+    const address = named ?? way.addressOf(tries - 1);
+    named = undefined;
+    try {
+      const answer = address === undefined ? [] : await way.send(address);
+      if (!Array.isArray(answer)) throw new KronError("KRON_FRAME_INVALID", "Expected an answer of a node");
+      if (answer[0] === "done") return answer;
+      if (typeof answer[1] === "string") named = answer[1];
+      throw new KronError("KRON_NOT_LEADER", "No node is known to lead now");
+    } catch (error) {
+      if (!way.mayRepeat(error, tries)) throw error;
+    }
+    // During an election two nodes may name each other.
+    if (named === undefined || wasNamed) await pause(way.clock, way.pauseMs);
+  }
+}
+
+const triesMax = 20;
 
 type Asking = Pick<ClusterSettings, "join" | "key" | "tls" | "logger">;
 
-/** Sends a request to the nodes in turn until the leader has carried it out. Rejects with the last error. */
-export async function askLeader(
+/** Asks the leader for a node that takes no part in the cluster now. It asks the nodes of `join` in turn. Rejects with the last error. */
+export async function askFromOutside(
   settings: Asking,
-  { clock, random, signal }: Omit<HandshakeContext, "credentials">,
+  context: Omit<HandshakeContext, "credentials">,
   method: string,
   params: unknown,
 ): Promise<readonly unknown[]> {
+  const { join, logger } = settings;
   checkKey(settings.key);
+  if (join.length === 0) throw new KronError("KRON_UNREACHABLE", "There is no node to ask");
   const credentials = credentialsOf(settings);
-  let last: unknown = new KronError("KRON_UNREACHABLE", "There is no node to ask");
-  let next: string | undefined;
-  for (let round = 0; round < roundsMax && signal?.aborted !== true; round += 1) {
-    const address = next ?? settings.join[round % Math.max(1, settings.join.length)];
-    if (address === undefined) break;
-    next = undefined;
-    try {
-      const value = await callNode(address, { clock, random, credentials, signal }, method, params);
-      if (!Array.isArray(value)) throw new KronError("KRON_FRAME_INVALID", "Expected an answer of a node");
-      if (value[0] === "done") return value;
-      if (typeof value[1] === "string") next = value[1];
-      last = new KronError("KRON_NOT_LEADER", "No node is known to lead now");
-    } catch (error) {
-      last = error;
-      if (isKronError(error, "KRON_UNAUTHORIZED") || isKronError(error, "KRON_DATA_VERSION")) throw error;
+  let isLogged = false;
+  const mayRepeat = (err: unknown, tries: number): boolean => {
+    if (isKronError(err, "KRON_UNAUTHORIZED") || isKronError(err, "KRON_DATA_VERSION")) return false;
+    context.signal?.throwIfAborted();
+    // The operator may know the reason before the last try. A follower that names the leader is no reason.
+    if (!isLogged && tries >= join.length + (isKronError(err, "KRON_NOT_LEADER") ? 1 : 0)) {
+      isLogged = true;
+      logger.warn({ addresses: join, err }, "No leader answers yet");
     }
-    if (next !== undefined) continue;
-    // Logged after all nodes were tried. The operator may know the reason before the attempt times out.
-    if (round + 1 === settings.join.length) settings.logger.warn({ address, err: last }, "No leader answers yet");
-    await pause(clock, pauseMs);
-  }
-  signal?.throwIfAborted();
-  throw isKronError(last, "KRON_UNREACHABLE") ? unanswered(settings.join, last) : last;
+    return tries < triesMax;
+  };
+  return askLeader({
+    clock: context.clock,
+    pauseMs: 500,
+    addressOf: (tries) => join[tries % join.length],
+    send: (address) => callNode(address, { ...context, credentials }, method, params),
+    mayRepeat,
+  }).catch((error: unknown) => {
+    throw isKronError(error, "KRON_UNREACHABLE") ? unanswered(join, error) : error;
+  });
 }
 
 /** The id of the cluster, from the first node that answers, in hexadecimal digits; undefined if none does. */
@@ -62,7 +98,6 @@ export async function clusterAt(
 }
 
 function unanswered(addresses: readonly string[], cause: KronError): KronError {
-  if (addresses.length === 0) return cause;
   const message = `No node of a cluster answers at ${addresses.join(", ")}: ${cause.message}`;
   return new KronError("KRON_UNREACHABLE", message, {
     cause,

@@ -50,18 +50,18 @@ export interface ClusterControl {
   /** Removes a node permanently. */
   remove(id: number): Promise<void>;
   /**
-   * Calls a method of the service on the leader, and waits for one to be elected if necessary. Rejects like the method, with
-   * `KRON_NOT_LEADER`, or, if the outcome is unknown, with `KRON_DISCONNECTED` or `KRON_DEADLINE`.
+   * Calls a method on the leader, and waits for one to be elected if necessary. `signal` ends the call there, too. Rejects like the method,
+   * with `KRON_NOT_LEADER` if no leader got the call, or with `KRON_OUTCOME_UNKNOWN`.
    */
-  request(method: string, params: unknown): Promise<unknown>;
-  /** Asks all reachable nodes a question that `byLeader` forwards; answers by node number. */
+  request(method: string, params: unknown, signal?: AbortSignal): Promise<unknown>;
+  /** Calls a method on all reachable nodes; answers by node number. */
   askNodes(method: string, params: unknown): Promise<ReadonlyMap<number, unknown>>;
-  /** Sets the function that handles requests of other nodes. */
-  answerRequests(answer: RequestAnswer): void;
+  /** Sets the function that answers other nodes when they call `method`. */
+  answerRequests(method: string, answer: RequestAnswer): void;
 }
 
-/** Calls a method of the service. */
-export type RequestAnswer = (method: string, params: unknown) => Promise<unknown>;
+/** Answers a call of another node. `signal` is aborted when that node no longer waits. */
+export type RequestAnswer = (params: unknown, signal: AbortSignal) => Promise<unknown>;
 
 /** A node that lacks more entries than this is behind. */
 const behindEntries = 1_000;

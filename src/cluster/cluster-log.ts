@@ -3,7 +3,7 @@
  * `Log`.
  */
 
-import { isKronError, KronError, type KronErrorCode } from "../core/errors.ts";
+import { isKronError, KronError, type KronErrorCode, messageOf } from "../core/errors.ts";
 import type { Entry } from "../core/record.ts";
 import { errorBody, readError, toKronError } from "../ipc/wire-error.ts";
 import type { OpenedReplica } from "../journal/replica.ts";
@@ -15,7 +15,8 @@ import type { ClusterNode } from "../raft/log/node.ts";
 import { ReplicatedLog, type Roles } from "../raft/log/replicated-log.ts";
 import { type Credentials, checkKey } from "../raft/transport/handshake.ts";
 import { callNode, Transport } from "../raft/transport/transport.ts";
-import { pause } from "../system/waiting.ts";
+import { askLeader } from "./ask-leader.ts";
+import type { NodeView } from "./cluster-control.ts";
 import { type ClusterControl, type ClusterView, clusterView, type RequestAnswer } from "./cluster-control.ts";
 import { type ClusterSettings, credentialsOf } from "./cluster-settings.ts";
 import { Membership } from "./membership.ts";
@@ -49,7 +50,12 @@ interface ClusterLogParts {
 const leaderWaitElections = 3;
 const pauseMs = 100;
 /** Errors after which a request was certainly not handled, so that it may be sent again. */
-const unheard: readonly KronErrorCode[] = ["KRON_NOT_LEADER", "KRON_UNREACHABLE", "KRON_UNAUTHORIZED"];
+const unheard: readonly KronErrorCode[] = [
+  "KRON_NOT_LEADER",
+  "KRON_NOT_STARTED",
+  "KRON_UNREACHABLE",
+  "KRON_UNAUTHORIZED",
+];
 
 /** The cluster's log on one node. */
 export class ClusterLog implements Log, ClusterControl {
@@ -58,8 +64,7 @@ export class ClusterLog implements Log, ClusterControl {
   readonly #log: ReplicatedLog;
   readonly #transport: Transport;
   readonly #credentials: Credentials;
-  #answerRequest: RequestAnswer = () =>
-    Promise.reject(new KronError("KRON_NOT_STARTED", "The node that leads is starting"));
+  readonly #answers = new Map<string, RequestAnswer>();
 
   private constructor(parts: ClusterLogParts, transport: Transport, credentials: Credentials) {
     const { settings, journal, clock, random, sink, roles, members } = parts;
@@ -115,9 +120,9 @@ export class ClusterLog implements Log, ClusterControl {
       onMessages: (messages) => log?.receive(messages),
       onUnreachable: (to) => node?.reportUnreachable(to),
       onGone: (id) => node?.reportGone(id),
-      onCall: (method, params) => {
+      onCall: (method, params, signal) => {
         if (log === undefined) return Promise.reject(new KronError("KRON_NOT_STARTED", "The node is starting"));
-        return log.#answer(method, params);
+        return log.#answer(method, params, signal);
       },
     });
     log = new ClusterLog(parts, transport, credentials);
@@ -165,7 +170,7 @@ export class ClusterLog implements Log, ClusterControl {
     const own = this.view();
     if (own.leaderId === null || own.leaderId === own.nodeId) return own;
     try {
-      const [, led] = await this.#askLeader("view", []);
+      const [, led] = await this.#askLeader("view", [], 0);
       return { ...(led as ClusterView), nodeId: own.nodeId, appliedIndex: own.appliedIndex };
     } catch {
       return own;
@@ -176,35 +181,32 @@ export class ClusterLog implements Log, ClusterControl {
     return this.#log.node.isLeading;
   }
 
-  async request(method: string, params: unknown): Promise<unknown> {
-    const { clock, settings } = this.#parts;
-    const endMs = clock.monotonicMs() + leaderWaitElections * settings.timing.electionMs;
-    for (;;) {
-      try {
-        const [, refusal, result] = await this.#askLeader("request", [method, params]);
-        if (Array.isArray(refusal)) throw readError(refusal);
-        return result;
-      } catch (error) {
-        const isUndone = isKronError(error) && unheard.includes(error.code);
-        if (!isUndone || clock.monotonicMs() > endMs) throw error;
-      }
-      await pause(clock, pauseMs);
-    }
+  async request(method: string, params: unknown, signal?: AbortSignal): Promise<unknown> {
+    const asked = this.#askLeader("request", [method, params], leaderWaitElections, signal);
+    const [, refusal, result] = await asked.catch((cause: unknown) => {
+      if (isUnheard(cause)) throw this.notLeader();
+      throw new KronError("KRON_OUTCOME_UNKNOWN", `Expected an answer from the leader: ${messageOf(cause)}`, {
+        cause,
+        hint: "The request may have been carried out: check before you repeat it",
+      });
+    });
+    if (Array.isArray(refusal)) throw readError(refusal);
+    return result;
   }
 
   async askNodes(method: string, params: unknown): Promise<ReadonlyMap<number, unknown>> {
     const answers = new Map<number, unknown>();
-    const ask = async (id: number): Promise<void> => {
-      const [, answer] = await this.#ask(id, "ask", [method, params]);
-      answers.set(id, answer);
+    const ask = async ({ id, isUp }: NodeView): Promise<void> => {
+      const address = isUp ? this.#addressOf(id) : undefined;
+      if (address !== undefined) answers.set(id, await this.#call(address, "ask", [method, params]));
     };
     // Nodes that do not answer are left out.
-    await Promise.allSettled(this.view().nodes.map(({ id, isUp }) => (isUp ? ask(id) : undefined)));
+    await Promise.allSettled(this.view().nodes.map(ask));
     return answers;
   }
 
-  answerRequests(answer: RequestAnswer): void {
-    this.#answerRequest = answer;
+  answerRequests(method: string, answer: RequestAnswer): void {
+    this.#answers.set(method, answer);
   }
 
   catchUp(timeoutMs: number): Promise<void> {
@@ -224,34 +226,50 @@ export class ClusterLog implements Log, ClusterControl {
   }
 
   /** Answers another node, or this one when it leads. */
-  async #answer(method: string, params: unknown): Promise<unknown> {
+  async #answer(method: string, params: unknown, signal: AbortSignal): Promise<unknown> {
     if (this.isLeading && method === "view") return ["done", this.view()];
     const [name, given] = Array.isArray(params) ? (params as unknown[]) : [];
-    if (method === "ask") return ["done", await this.#answerRequest(String(name), given)];
-    if (this.isLeading && method === "request") {
-      try {
-        return ["done", null, await this.#answerRequest(String(name), given)];
-      } catch (error) {
-        return ["done", errorBody(toKronError(error))];
-      }
+    if (method !== "ask" && !(this.isLeading && method === "request")) {
+      return this.membership.answer(method, params, this.#credentials.cluster);
     }
-    return this.membership.answer(method, params, this.#credentials.cluster);
+    const answer = this.#answers.get(String(name));
+    if (answer === undefined) throw new KronError("KRON_NOT_STARTED", "The node is starting");
+    if (method === "ask") return answer(given, signal);
+    try {
+      return ["done", null, await answer(given, signal)];
+    } catch (error) {
+      // The refusal of a connection would lose the hint and the details.
+      return isKronError(error, "KRON_NOT_LEADER") ? ["elsewhere", null] : ["done", errorBody(toKronError(error))];
+    }
   }
 
-  #askLeader(method: string, params: readonly unknown[]): Promise<readonly unknown[]> {
-    return this.#ask(this.membership.status.lead, method, params);
+  /** Waits for a leader for at most `elections` election timeouts. */
+  #askLeader(
+    method: string,
+    params: readonly unknown[],
+    elections = leaderWaitElections,
+    signal?: AbortSignal,
+  ): Promise<readonly unknown[]> {
+    const { clock, settings } = this.#parts;
+    const endMs = clock.monotonicMs() + elections * settings.timing.electionMs;
+    return askLeader({
+      clock,
+      pauseMs,
+      addressOf: () => this.#addressOf(this.membership.status.lead),
+      send: (address) => this.#call(address, method, params, signal),
+      mayRepeat: (error) => isUnheard(error) && clock.monotonicMs() < endMs,
+    });
+  }
+
+  #addressOf(id: number): string | undefined {
+    return id === this.#credentials.id ? this.address : this.#transport.addressOf(id);
   }
 
   /** Sends a request to a node, which may be this one. */
-  async #ask(id: number, method: string, params: readonly unknown[]): Promise<readonly unknown[]> {
+  #call(address: string, method: string, params: unknown, signal = new AbortController().signal): Promise<unknown> {
     const { clock, random } = this.#parts;
-    const address = this.#transport.addressOf(id);
-    let answer: unknown;
-    if (id === this.#credentials.id) answer = await this.#answer(method, params);
-    else if (address !== undefined)
-      answer = await callNode(address, { clock, random, credentials: this.#credentials }, method, params);
-    if (!Array.isArray(answer) || answer[0] !== "done") throw this.notLeader();
-    return answer;
+    if (address === this.address) return this.#answer(method, params, signal);
+    return callNode(address, { clock, random, credentials: this.#credentials, signal }, method, params);
   }
 
   propose(entry: Entry): void {
@@ -324,6 +342,10 @@ export class ClusterLog implements Log, ClusterControl {
     const term = Math.max(1, journal.term(index));
     return { data: new Uint8Array(0), metadata: { index, term, confState: this.#log.node.members.confState } };
   }
+}
+
+function isUnheard(error: unknown): boolean {
+  return isKronError(error) && unheard.includes(error.code);
 }
 
 function fractionOf(random: Random): number {

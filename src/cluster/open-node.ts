@@ -13,7 +13,7 @@ import { type NodeIdentity, readVote } from "../journal/vote-file.ts";
 import type { Disk } from "../ports.ts";
 import { isFinal } from "../raft/transport/handshake.ts";
 import { pause } from "../system/waiting.ts";
-import { askLeader, clusterAt } from "./ask-leader.ts";
+import { askFromOutside, clusterAt } from "./ask-leader.ts";
 import { type ClusterSettings, hex } from "./cluster-settings.ts";
 import { ClusteredJournal } from "./clustered-journal.ts";
 import {
@@ -137,7 +137,7 @@ async function joinCluster(directory: string, settings: ClusterSettings, context
   const { disk } = context;
   const incarnation = joiningAs(directory, context);
   const own = [hex(incarnation), settings.address ?? settings.listen, settings.http];
-  const [, id, cluster] = await askLeader(settings, context, "join", own);
+  const [, id, cluster] = await askFromOutside(settings, context, "join", own);
   if (typeof id !== "number" || typeof cluster !== "string") throw noAnswer();
   const identity = { id, uuid: Buffer.from(cluster, "hex"), incarnation };
   const fetched = await fetchState(directory, settings, context, identity, 0);

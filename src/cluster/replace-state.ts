@@ -24,7 +24,7 @@ import { readMeta } from "../snapshot/load.ts";
 import type { SnapshotMeta } from "../snapshot/meta.ts";
 import { openKind } from "../snapshot/open-store.ts";
 import { olderSnapshotPath, snapshotPath, storeKinds } from "../snapshot/snapshot-files.ts";
-import { askLeader } from "./ask-leader.ts";
+import { askFromOutside } from "./ask-leader.ts";
 import { type ClusterSettings, credentialsOf } from "./cluster-settings.ts";
 
 /** The parts that the replacement needs. */
@@ -66,7 +66,7 @@ export async function replaceState(
   let kind = storeKinds.find((one) => one === readSmallFile(disk, behindPath)?.toString());
   if (kind === undefined) {
     try {
-      const [, end] = await askLeader(settings, context, "end", []);
+      const [, end] = await askFromOutside(settings, context, "end", []);
       if (typeof end !== "number") throw noAnswer();
       kind = (await fetchState(directory, settings, context, identity, end))?.kind;
       if (kind === undefined) throw noAnswer();
@@ -109,7 +109,7 @@ export async function fetchState(
   identity: NodeIdentity,
   leastIndex: number,
 ): Promise<FetchedState | undefined> {
-  const answer = await askLeader(settings, context, "snapshot", [leastIndex]);
+  const answer = await askFromOutside(settings, context, "snapshot", [leastIndex]);
   const [, from, address, name, bytes, sha256, store] = answer;
   if (from === undefined) return undefined;
   const isGood = typeof from === "number" && typeof address === "string" && typeof name === "string";

@@ -3,7 +3,7 @@
 import { methodNames, operations } from "../api/operations.ts";
 import type { ServedRuntime } from "../api/served-runtime.ts";
 import type { ClusterControl } from "../cluster/cluster-control.ts";
-import type { IpcCall, IpcMethod } from "../ipc/methods.ts";
+import type { IpcMethod } from "../ipc/methods.ts";
 import { IpcServer } from "../ipc/server.ts";
 import type { Logger, Random } from "../ports.ts";
 import { lazily } from "../system/own-file.ts";
@@ -35,9 +35,6 @@ export async function serveRuntime(
   return server;
 }
 
-type Unary = Extract<IpcMethod, { kind: "unary" }>;
-
-const changes: ReadonlySet<string> = new Set(methodNames.filter((name) => operations[name].byLeader));
 /** How long the asked node may take to receive a change that the leader has made. */
 const caughtUpMs = 5_000;
 
@@ -45,36 +42,25 @@ const caughtUpMs = 5_000;
  * The `methods` of a node. The leader of the cluster makes changes of timers and runs. The node answers once it has the change itself, so
  * that the next read there shows it.
  */
-function byLeader(cluster: ClusterControl, methods: ReadonlyMap<string, IpcMethod>): Map<string, IpcMethod> {
-  const own = new Map<string, Unary>();
-  for (const [name, method] of methods) {
-    if (method.kind === "unary" && changes.has(name)) own.set(name, method);
+function byLeader(cluster: ClusterControl, methods: Methods): Methods {
+  const served = new Map(methods);
+  // The leader does not learn who asked.
+  const peer = { id: 0, pid: undefined, close: () => undefined };
+  for (const name of methodNames) {
+    const method = methods.get(name);
+    if (method?.kind !== "unary") continue;
+    cluster.answerRequests(name, async (params, signal) => method.call(params, { peer, signal }));
+    if (!operations[name].byLeader) continue;
+    const call: typeof method.call = async (params, about) => {
+      if (cluster.isLeading) return method.call(params, about);
+      const answer = await cluster.request(name, params);
+      // The change was made, even if this node cannot see it yet.
+      await cluster.catchUp(caughtUpMs).catch(() => undefined);
+      return answer;
+    };
+    served.set(name, { kind: "unary", call });
   }
-  const missing = methods.get("cluster.missing");
-  cluster.answerRequests(async (name, params) => {
-    const method = name === "cluster.missing" && missing?.kind === "unary" ? missing : own.get(name);
-    return method?.call(params, callOfNode());
-  });
-  const sent = [...own].map(([name, method]): [string, IpcMethod] => [
-    name,
-    {
-      kind: "unary",
-      call: (params, call) => (cluster.isLeading ? method.call(params, call) : askLeader(cluster, name, params)),
-    },
-  ]);
-  return new Map([...methods, ...sent]);
-}
-
-async function askLeader(cluster: ClusterControl, name: string, params: unknown): Promise<unknown> {
-  const answer = await cluster.request(name, params);
-  // The change was made, even if this node cannot see it yet.
-  await cluster.catchUp(caughtUpMs).catch(() => undefined);
-  return answer;
-}
-
-/** Changes cannot be aborted, and the leader does not learn who asked. */
-function callOfNode(): IpcCall {
-  return { peer: { id: 0, pid: undefined, close: () => undefined }, signal: new AbortController().signal };
+  return served;
 }
 
 type Methods = ReadonlyMap<string, IpcMethod>;

@@ -284,6 +284,7 @@ export class ServerNode {
         attach,
         httpAddress: addressText(advertised),
         limits: { ...httpLimits, connectionsPerAddressMax: node.connectionsPerAddressMax },
+        cluster: service.cluster(),
         removeNode: (id) => clusterOf(service).remove(id),
         gate: {
           authenticator: new TokenFile({ ...tools, path, random, clusterToken: this.#token.token }),

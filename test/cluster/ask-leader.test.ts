@@ -4,7 +4,7 @@ import { rejects } from "node:assert/strict";
 import { createServer } from "node:http";
 import type { AddressInfo } from "node:net";
 import { equal, is } from "uvu/assert";
-import { askLeader, clusterAt } from "../../src/cluster/ask-leader.ts";
+import { askFromOutside, clusterAt } from "../../src/cluster/ask-leader.ts";
 import type { Clock } from "../../src/ports.ts";
 import { systemClock, systemRandom } from "../../src/system/system.ts";
 import { freePort } from "../support/free-port.ts";
@@ -18,24 +18,24 @@ const clock: Clock = { ...system, wakeAfter: (ms, wake, keeps) => system.wakeAft
 const context = { clock, random: systemRandom() };
 const asking = (join: readonly string[]) => ({ join, key: testKey, tls: undefined, logger: silent });
 
-test("askLeader() takes the first node that answers, and clusterAt() too", async () => {
+test("askFromOutside() takes the first node that answers, and clusterAt() too", async () => {
   const node = await TcpNode.start();
   const nobody = `127.0.0.1:${await freePort()}`;
   const settings = asking([nobody, node.log.address]);
-  equal((await askLeader(settings, context, "end", []))[0], "done");
+  equal((await askFromOutside(settings, context, "end", []))[0], "done");
   is(await clusterAt(settings, context), Buffer.from(node.journal.uuid).toString("hex"));
   is(await clusterAt(asking([nobody]), context), undefined);
   await node.remove();
 });
 
-test("askLeader() names all addresses if none answers, or another program does", async () => {
+test("askFromOutside() names all addresses if none answers, or another program does", async () => {
   const web = createServer();
   await new Promise<void>((resolve) => web.listen(0, "127.0.0.1", resolve));
   const other = `127.0.0.1:${(web.address() as AddressInfo).port}`;
   const nobody = `127.0.0.1:${await freePort()}`;
   const warnings: string[] = [];
   const logger = { ...silent, warn: (_: object, line: string) => void warnings.push(line) };
-  await rejects(askLeader({ ...asking([nobody, other]), logger }, context, "join", []), {
+  await rejects(askFromOutside({ ...asking([nobody, other]), logger }, context, "join", []), {
     code: "KRON_UNREACHABLE",
     message: new RegExp(`^No node of a cluster answers at ${nobody}, ${other}: .*another program listens there`),
     hint: /by its --raft/,

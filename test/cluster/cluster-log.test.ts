@@ -48,12 +48,12 @@ test("followers reach each other before the leader that they have in common is l
     log.view().nodes.length === 3 && log.view().nodes.every(({ isUp }) => isUp);
   await until(() => nodes.every(isReached), "each node has a connection to each other one");
   for (const { log, journal } of nodes)
-    log.answerRequests(async (method, params) => [method, params, journal.identity.id]);
+    log.answerRequests("cluster.missing", async (params) => [params, journal.identity.id]);
   const answers = await until(async () => {
     const found = await nodes[1]?.log.askNodes("cluster.missing", "here");
     return found?.size === 3 ? found : undefined;
   }, "each node answers any other");
-  for (const id of [1, 2, 3]) equal(answers.get(id), ["cluster.missing", "here", id]);
+  for (const id of [1, 2, 3]) equal(answers.get(id), ["here", id]);
   for (const node of nodes) await node.remove();
 });
 

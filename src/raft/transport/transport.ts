@@ -51,8 +51,8 @@ export interface TransportOptions extends HandshakeContext {
   readonly onGone: (id: number) => void;
   /** Called when the other nodes report that this one is no member any more, or cannot read the log. */
   readonly onReplaced: (error: KronError) => void;
-  /** Answers requests of other nodes. An error is sent to them. */
-  readonly onCall: (method: string, params: unknown) => Promise<unknown>;
+  /** Answers requests of other nodes. An error is sent to them. `signal` is aborted when the connection ends. */
+  readonly onCall: (method: string, params: unknown, signal: AbortSignal) => Promise<unknown>;
   readonly snapshots: SnapshotSource;
 }
 
@@ -210,7 +210,9 @@ export class Transport {
       if (frame.kind !== FRAME_KIND.nodeCall || typeof method !== "string") {
         throw new KronError("KRON_FRAME_INVALID", "Expected a request");
       }
-      link.send(FRAME_KIND.nodeAnswer, packCopy([await this.#options.onCall(method, params)]));
+      const gone = new AbortController();
+      link.socket.once("close", () => gone.abort());
+      link.send(FRAME_KIND.nodeAnswer, packCopy([await this.#options.onCall(method, params, gone.signal)]));
     } catch (error) {
       refuse(link, error instanceof KronError ? error : new KronError("KRON_INTERNAL", "The request failed"));
     }

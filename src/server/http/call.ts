@@ -17,8 +17,6 @@ export interface Caller {
   readonly pass: Pass;
   /** The header `Last-Event-ID`. */
   readonly lastEventId: string | undefined;
-  /** Whether it may be a client of Kron 0.1. They close the connection, and send no `User-Agent`. */
-  readonly isAnonymousProgram: boolean;
   /** Calls `undo`, once, if the answer cannot be sent completely. */
   onUndelivered(undo: () => void): void;
 }
@@ -31,6 +29,8 @@ export interface Call<Name extends HttpName> {
   readonly input: RouteInput<Name>;
   /** The names of members that are null in the body. */
   readonly nulls: readonly string[];
+  /** Whether it comes from Kron for Python, which closes the connection, and sends no `User-Agent`. */
+  readonly isPython: boolean;
   readonly caller: Caller;
 }
 
@@ -71,20 +71,15 @@ export class WaitingCallers {
 interface CallerFacts {
   readonly pass: Pass;
   readonly lastEventId: string | undefined;
-  readonly isAnonymousProgram: boolean;
   readonly waiting: WaitingCallers;
 }
 
 /** The caller of `response`. It is only watched if the handler uses its signal. */
-export function waitingCaller(
-  response: ServerResponse,
-  { pass, lastEventId, isAnonymousProgram, waiting }: CallerFacts,
-): Caller {
+export function waitingCaller(response: ServerResponse, { pass, lastEventId, waiting }: CallerFacts): Caller {
   let controller: AbortController | undefined;
   return {
     pass,
     lastEventId,
-    isAnonymousProgram,
     get signal() {
       controller ??= watched(response, pass, waiting);
       return controller.signal;

@@ -14,7 +14,6 @@ import type { AuditLog } from "../audit/audit-event.ts";
 import { AttachedSockets, type AttachParts } from "./attach.ts";
 import { WaitingCallers } from "./call.ts";
 import { admit, arrivalOf, type GateParts } from "./gate.ts";
-import { LeaderLink } from "./leader-link.ts";
 import {
   type Credentials,
   type HttpLimits,
@@ -43,6 +42,8 @@ export interface HttpServerParts {
   /** Its address for other machines, as `host:port`. */
   readonly httpAddress?: string;
   readonly version: string;
+  /** The way to the leader, for requests with `forward=true`. Undefined without a cluster. */
+  readonly cluster?: RouteParts["cluster"];
   /** Removes a node from the cluster for good. */
   readonly removeNode: (id: number) => Promise<void>;
   /** Serves the connection of an application that has attached. */
@@ -60,17 +61,14 @@ export class HttpServer {
   readonly #clock: Clock;
   readonly #waiting: WaitingCallers;
   readonly #connections: ReadonlySet<Socket>;
-  readonly #leader: LeaderLink;
 
   private constructor(
     app: ReturnType<typeof makeApp>,
-    leader: LeaderLink,
     clock: Clock,
     waiting: WaitingCallers,
     connections: ReadonlySet<Socket>,
   ) {
     this.#connections = connections;
-    this.#leader = leader;
     this.#app = app;
     this.#clock = clock;
     this.#waiting = waiting;
@@ -90,7 +88,6 @@ export class HttpServer {
       cpuSeconds: cpuSeconds(),
     });
     const facts = { ...parts, httpAddress: parts.httpAddress, figures };
-    const leader = new LeaderLink(credentials, clock);
     const passes = new Passes(gate.authenticator, clock);
     const app = makeApp({
       gate,
@@ -99,7 +96,7 @@ export class HttpServer {
       tally,
       logger,
       waiting,
-      leader,
+      cluster: parts.cluster,
       caughtUp: () => api.caughtUp(),
       handlers: { ...timerHandlers(api), ...workHandlers(api), ...serverHandlers(facts) },
       makeServer: (handle) => {
@@ -135,7 +132,7 @@ export class HttpServer {
       await app.close();
       throw listenFailed(address, cause);
     }
-    return new HttpServer(app, leader, clock, waiting, connections);
+    return new HttpServer(app, clock, waiting, connections);
   }
 
   /** The address on which it listens. */
@@ -148,7 +145,6 @@ export class HttpServer {
   renew(credentials: Credentials): void {
     const server = this.#app.server as unknown as { setSecureContext(options: object): void };
     server.setSecureContext(tlsOptions(credentials));
-    this.#leader.renew(credentials);
   }
 
   /**

@@ -6,13 +6,14 @@ import type { Page } from "../../api/api-views.ts";
 import { fromJson, jsonSchemaOf, toJson } from "../../api/json-form.ts";
 import { type HttpName, paramName, querySchema, type Route, routes } from "../../api/routes.ts";
 import type { Schema } from "../../api/schema.ts";
+import type { ClusterControl } from "../../cluster/cluster-control.ts";
+import { isKronError } from "../../core/errors.ts";
 import type { Tenant } from "../../core/tenant.ts";
 import type { Logger } from "../../ports.ts";
 import type { AuditLog } from "../audit/audit-event.ts";
 import type { Identity } from "../auth/identity.ts";
 import { type Call, type Handlers, type WaitingCallers, waitingCaller } from "./call.ts";
 import { admit, arrivalOf, type GateParts } from "./gate.ts";
-import type { LeaderLink } from "./leader-link.ts";
 import { confirm, type Pass, type Passes } from "./passes.ts";
 import { otherTenant, Refusal, refusalOf } from "./refusal.ts";
 import type { RequestTally } from "./server-metrics.ts";
@@ -25,7 +26,8 @@ export interface RouteParts {
   readonly handlers: Handlers<HttpName>;
   /** Resolves when this node has every change that was acknowledged before. */
   readonly caughtUp: () => Promise<void>;
-  readonly leader: LeaderLink;
+  /** Undefined without a cluster. */
+  readonly cluster: Pick<ClusterControl, "request" | "answerRequests"> | undefined;
   readonly audit: AuditLog;
   readonly tally: RequestTally;
   readonly logger: Logger;
@@ -38,7 +40,17 @@ interface Query {
   readonly forward?: boolean;
 }
 
+type AnyCall = Omit<Call<HttpName>, "input"> & { readonly input: object };
+
+/** The leader's answer to a forwarded request. */
+interface Forwarded {
+  readonly answer?: unknown;
+  readonly refusal?: ConstructorParameters<typeof Refusal>;
+}
+
 const json = "application/json; charset=utf-8";
+/** How long a forwarded poll waits for work. A call between nodes fails after 30 s. */
+const forwardedMsMax = 20_000;
 
 /** A route of the app. */
 export class ServedRoute {
@@ -60,13 +72,14 @@ export class ServedRoute {
 
   /** Adds the route to `app`. */
   serve(app: FastifyInstance): void {
-    const { method, path, mediaType } = this.#route;
+    const { id, method, path, mediaType, byLeader } = this.#route;
+    if (byLeader) this.#parts.cluster?.answerRequests(id, (text, signal) => this.#answerNode(text, signal));
     app.route({
       method,
       url: path,
       exposeHeadRoute: method === "GET" && mediaType !== "text/event-stream",
       onRequest: (request, _reply, done) => done(this.#letIn(request)),
-      handler: (request, reply) => this.#answerOrForward(request, reply),
+      handler: (request, reply) => this.#answer(request, reply),
       errorHandler: (error, request, reply) => this.#refuse(error, request, reply),
       onResponse: (_request, reply, done) => {
         this.#parts.tally.add(this.#route.id, reply.statusCode, reply.elapsedTime);
@@ -84,29 +97,16 @@ export class ServedRoute {
     return refusal;
   }
 
-  async #answerOrForward(request: FastifyRequest, reply: FastifyReply): Promise<FastifyReply> {
-    try {
-      return await this.#answer(request, reply);
-    } catch (error) {
-      const answer = await this.#parts.leader.ask(request, error);
-      if (answer === undefined) throw error;
-      return send(reply.headers(answer.headers), answer.status, answer.body, answer.headers["content-type"]);
-    }
-  }
-
   async #answer(request: FastifyRequest, reply: FastifyReply): Promise<FastifyReply> {
-    const { handlers } = this.#parts;
     if (Object.values(request.params as object).includes("")) throw new Refusal(404, { error: "not found" });
     this.#checkQuery(request.query);
     this.#checkBody(request.body);
-    const { consistency } = (request.query ?? {}) as Query;
+    const { consistency, forward = false } = (request.query ?? {}) as Query;
     if (this.#route.isFresh && consistency !== "stale") await this.#parts.caughtUp();
-    // The type follows from the name, but the compiler cannot follow it for a name that is a parameter.
-    const handle = handlers[this.#name] as (call: unknown) => unknown;
     const pass = this.#admitted.get(request) as Pass;
     // The body may have come long after the headers.
     confirm(pass);
-    const answer = (await handle(this.#call(request, reply, pass))) ?? null;
+    const answer = (await this.#handleOrForward(this.#call(request, reply, pass), forward)) ?? null;
     // A change that was made is answered, and a stream checks the pass itself.
     const hasEffect = this.#route.kind === "change" && !(this.#route.audit === "work" && isNoWork(answer));
     if (!hasEffect && !(answer instanceof Readable)) confirm(pass);
@@ -118,18 +118,56 @@ export class ServedRoute {
     return send(reply, 200, payload, this.#route.mediaType);
   }
 
-  #call(
-    request: FastifyRequest,
-    reply: FastifyReply,
-    pass: Pass,
-  ): Omit<Call<HttpName>, "input"> & { readonly input: object } {
+  #handle(call: AnyCall): unknown {
+    // The type follows from the name, but the compiler cannot follow it for a name that is a parameter.
+    return (this.#parts.handlers[this.#name] as (call: AnyCall) => unknown)(call);
+  }
+
+  /** With `forward=true`, the handler runs on the leader. This node still checks the token, writes the audit log and answers. */
+  async #handleOrForward(call: AnyCall, isForwarded: boolean): Promise<unknown> {
+    const { cluster } = this.#parts;
+    try {
+      return await this.#handle(call);
+    } catch (error) {
+      if (!isForwarded || cluster === undefined || !isKronError(error, "KRON_NOT_LEADER")) throw error;
+    }
+    const { caller, input, ...asked } = call;
+    const { waitMs } = input as { readonly waitMs?: number };
+    const text = JSON.stringify({ ...asked, input: { ...input, waitMs: waitMs && Math.min(waitMs, forwardedMsMax) } });
+    // A caller that has left, or has lost its token, gets no work.
+    const signal = this.#route.audit === "work" ? caller.signal : undefined;
+    const led = await cluster.request(this.#route.id, text, signal).catch((error: unknown) => {
+      if (signal?.aborted !== true) throw error;
+      throw caller.pass.refusal() ?? new Refusal(503, { error: "the request was given up" }, {}, null);
+    });
+    if (signal !== undefined) confirm(caller.pass);
+    const { answer, refusal } = JSON.parse(led as string) as Forwarded;
+    if (refusal !== undefined) throw new Refusal(...refusal);
+    return answer;
+  }
+
+  /** Runs the handler for another node, which has checked the request. Both ways it is JSON, as over HTTP. */
+  async #answerNode(text: unknown, signal: AbortSignal): Promise<string> {
+    const asked = JSON.parse(text as string) as Omit<AnyCall, "caller">;
+    const nothing = (): undefined => undefined;
+    const pass = { identity: asked.identity, refusal: nothing, watch: () => nothing };
+    const caller = { signal, pass, lastEventId: undefined, onUndelivered: nothing };
+    try {
+      return JSON.stringify({ answer: await this.#handle({ ...asked, caller }) });
+    } catch (error) {
+      if (isKronError(error, "KRON_NOT_LEADER")) throw error;
+      const { status, body, headers, audited } = this.#refusalOf(error);
+      return JSON.stringify({ refusal: [status, body, headers, audited] });
+    }
+  }
+
+  #call(request: FastifyRequest, reply: FastifyReply, pass: Pass): AnyCall {
     const { identity } = pass;
     const { tenant_id: named } = (request.query ?? {}) as Query;
     const lastEventId = request.headers["last-event-id"];
     const caller = waitingCaller(reply.raw, {
       pass,
       lastEventId: typeof lastEventId === "string" ? lastEventId : undefined,
-      isAnonymousProgram: request.headers.connection === "close" && request.headers["user-agent"] === undefined,
       waiting: this.#parts.waiting,
     });
     const body = (request.body ?? {}) as object;
@@ -141,7 +179,8 @@ export class ServedRoute {
       ...Object.fromEntries(params),
     };
     const nulls = Object.entries(body).flatMap(([name, value]) => (value === null ? [name] : []));
-    return { identity, tenant: tenantOf(identity, named), input, nulls, caller };
+    const isPython = request.headers.connection === "close" && request.headers["user-agent"] === undefined;
+    return { identity, tenant: tenantOf(identity, named), input, nulls, isPython, caller };
   }
 
   /** Records the request in the audit log. For changes it resolves when the record is on disk, or the disk has refused it. */
@@ -153,10 +192,16 @@ export class ServedRoute {
     if (kind === "change") await audit.flushed();
   }
 
-  #refuse(error: unknown, request: FastifyRequest, reply: FastifyReply): void {
+  /** Logs errors that are faults of the server. */
+  #refusalOf(error: unknown): Refusal {
     const refusal = refusalOf(error);
     if (refusal.status >= 500 && !(error instanceof Refusal))
       this.#parts.logger.error({ err: error, route: this.#route.id }, "A request failed");
+    return refusal;
+  }
+
+  #refuse(error: unknown, request: FastifyRequest, reply: FastifyReply): void {
+    const refusal = this.#refusalOf(error);
     if (refusal.audited !== null && this.#route.role !== "anyone")
       this.#record(request, refusal.status, refusal.audited);
     refuse(reply, refusal);

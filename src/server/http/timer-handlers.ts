@@ -59,8 +59,8 @@ export function timerHandlers(api: ServerApi): Handlers<TimerRoute | OneOperatio
       const made = await api.enqueue(tenantFor(tenant, input), input.jobs.map(optionsOf));
       return made.map(({ timerId, action }) => ({ id: timerId, change: action === "created" ? action : "unchanged" }));
     },
-    async "timer.list"({ tenant, input, caller }) {
-      const { phase: state, limit, payloads = limit === undefined && caller.isAnonymousProgram } = input;
+    async "timer.list"({ tenant, input, isPython }) {
+      const { phase: state, limit, payloads = limit === undefined && isPython } = input;
       const query: TimersQuery = { ...input, tenant, state, payloads, limit: limit ?? pageItemsMax };
       const { items, next } = await api.timers(query);
       const first = { items: items.map(viewTimer), next };

@@ -43,7 +43,8 @@ export interface HttpRig {
 }
 
 /** What may be different. */
-export interface RigOptions extends Partial<Pick<HttpServerParts, "credentials" | "clock" | "api" | "limits">> {
+export interface RigOptions
+  extends Partial<Pick<HttpServerParts, "credentials" | "clock" | "api" | "limits" | "cluster">> {
   /** Default `byName`. */
   readonly authenticator?: Authenticator;
   readonly limit?: RateLimit;
@@ -72,6 +73,7 @@ export async function startRig(options: RigOptions = {}): Promise<HttpRig> {
     {
       api,
       clock,
+      cluster: options.cluster,
       nodeId: "n1",
       version: "1.2.3",
       removeNode: async (id) => void removed.push(id),

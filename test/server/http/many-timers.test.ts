@@ -61,7 +61,7 @@ test("two simultaneous changes of different options both take effect", async () 
 test("a change of one option undoes no other change that is being made", async () => {
   await put("operator", "both", { payload: 1 });
   const identity = { actor: "test", role: "operator", tenant: null } as const;
-  const call = { identity, caller: {} as Caller, tenant: undefined, nulls: [] };
+  const call = { identity, caller: {} as Caller, tenant: undefined, nulls: [], isPython: false };
   const handlers = timerHandlers(rig.api);
   const define = handlers["timer.define"]({ ...call, input: { id: "both", task: "work", every: "1h", payload: 2 } });
   const update = handlers["timer.update"]({ ...call, input: { id: "both", timeout: "1m" } });

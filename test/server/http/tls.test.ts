@@ -1,18 +1,14 @@
 /** Encryption: which versions and certificates are taken, and how certificates are renewed while the server runs. */
 
-import { once } from "node:events";
 import { copyFileSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { request } from "node:https";
-import { type AddressInfo, createServer, type Socket } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import type { TLSSocket } from "node:tls";
 import * as assert from "uvu/assert";
-import { isKronError, KronError } from "../../../src/core/errors.ts";
-import type { Clock } from "../../../src/ports.ts";
+import { isKronError } from "../../../src/core/errors.ts";
 import { currentCredentials, readCredentials, watchCredentials } from "../../../src/server/http/credential-files.ts";
 import type { Credentials } from "../../../src/server/http/node-server.ts";
-import { systemClock } from "../../../src/system/system.ts";
 import { VirtualClock } from "../../../src/testing.ts";
 import { suite } from "../../support/suite.ts";
 import { repositoryPath } from "../../tooling/source-files.ts";
@@ -79,39 +75,6 @@ test("where clients need a certificate, it has to be of our authority", () =>
     assert.is((await askSecurely(rig, known)).status, 200);
     assert.ok(await isRefused(askSecurely(rig)), "without one");
     assert.ok(await isRefused(askSecurely(rig, { cert: pem("stranger"), key: pem("stranger.key") })), "of another");
-  }));
-
-/** The status with which a node answers that has `api`, and takes `leaderHttp` for the address of the leader. */
-async function pauseAtFollower(api: HttpRig["api"], leaderHttp: string, query = "", clock = systemClock()) {
-  const ask = () =>
-    Promise.reject(new KronError("KRON_NOT_LEADER", "Expected the leader", { details: { leaderHttp } }));
-  const follower = await startRig({ credentials: readCredentials(filesOf("server")), clock, api: { ...api, ask } });
-  const headers = { authorization: "Bearer operator" };
-  try {
-    return (await askSecurely(follower, { method: "POST", headers, path: `/v1/timers/none/pause${query}` })).status;
-  } finally {
-    await follower.close();
-  }
-}
-
-test("a request is passed on to a leader with a certificate of our authority", () =>
-  withRig(readCredentials(filesOf("server")), async ({ api, port }) => {
-    assert.is(await pauseAtFollower(api, `localhost:${port}`), 409, "the follower's");
-    assert.is(await pauseAtFollower(api, `localhost:${port}`, "?forward=true"), 404, "the leader's");
-  }));
-
-test("an unreachable leader is not waited for", () =>
-  withRig(readCredentials(filesOf("server")), async ({ api }) => {
-    // As good as one without power: it never speaks TLS.
-    const sockets: Socket[] = [];
-    const mute = createServer((socket) => void sockets.push(socket)).listen(0, "127.0.0.1");
-    await once(mute, "listening");
-    const address = `127.0.0.1:${(mute.address() as AddressInfo).port}`;
-    const system = systemClock();
-    const clock: Clock = { ...system, wakeAfter: (ms, wake, keeps) => system.wakeAfter(ms / 50, wake, keeps) };
-    assert.is(await pauseAtFollower(api, address, "?forward=true", clock), 409);
-    for (const socket of sockets) socket.destroy();
-    mute.close();
   }));
 
 test("new files are taken while the server runs, and broken ones are not", async () => {
