@@ -135,7 +135,7 @@ export class KronCommand extends Command {
     const { output, store } = context;
     try {
       if (context.zoneName !== undefined) {
-        (await import("./commands/zones.ts")).checkZone(
+        (await import("./commands/times.ts")).checkZone(
           context.zoneName,
           options.tz === undefined ? "KRON_TZ" : "--tz",
         );

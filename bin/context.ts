@@ -1,5 +1,6 @@
 /** The context of every command: its directory, its output, and the time. */
 
+import { numberIn, readCount as readWhole } from "../src/core/options/option-reader.ts";
 import { type ColourDepth, colourDepth, hasUnicode } from "../src/core/palette.ts";
 import { parseInstant } from "../src/core/time/instant.ts";
 import { dataDirectory } from "../src/journal/ownership.ts";
@@ -108,4 +109,15 @@ export function makeOutput(options: SharedOptions): Output {
     showsProgress: !isJson && (stderr.isTTY === true || options.progress === true),
     isUnicode: hasUnicode(env),
   });
+}
+
+/** A whole number from `min` to `max`, or `fallback` without the option. Throws `KRON_OPTION_INVALID`. */
+export function readCount(
+  text: string | undefined,
+  option: string,
+  fallback: number,
+  min: number,
+  max: number,
+): number {
+  return text === undefined ? fallback : readWhole(numberIn(text), option, min, max);
 }

@@ -2,7 +2,7 @@
 
 import { packageVersion } from "../src/system/version.ts";
 import { KronCommand } from "./command.ts";
-import { helpLayout } from "./help/layout.ts";
+import { helpLayout } from "./help.ts";
 import { addConfigCommands, addDataCommands } from "./nouns/data.ts";
 import { addRuntimeCommands } from "./nouns/runtimes.ts";
 import { addServerCommands } from "./nouns/servers.ts";

@@ -6,10 +6,8 @@
  */
 
 import { displayWidth, fitted } from "../src/core/display-width.ts";
-import { groupedNumber } from "../src/core/grouped-number.ts";
+import { bytesText, durationText, groupedNumber } from "../src/core/figures.ts";
 import type { CancelWait, Clock, Progress } from "../src/ports.ts";
-import { bytesText } from "./text/numbers.ts";
-import { duration } from "./text/times.ts";
 
 /** The place where progress is shown. */
 export interface ProgressScreen {
@@ -181,9 +179,9 @@ function rateText({ done, unit, elapsedMs }: WorkDone): string {
 
 function leftText(work: WorkDone): string {
   const fraction = fractionOf(work);
-  if (fraction === undefined) return duration(work.elapsedMs);
+  if (fraction === undefined) return durationText(work.elapsedMs);
   if (fraction === 0) return "";
-  return `${duration(Math.max(1_000, (work.elapsedMs * (1 - fraction)) / fraction))} left`;
+  return `${durationText(Math.max(1_000, (work.elapsedMs * (1 - fraction)) / fraction))} left`;
 }
 
 function bar(fraction: number, width: number, isUnicode: boolean): string {

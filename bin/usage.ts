@@ -5,7 +5,7 @@ import { didYouMean } from "../src/core/suggest.ts";
 import type { KronCommand } from "./command.ts";
 import type { SharedOptions } from "./context.ts";
 import { CommandError, ExitCode } from "./exit-codes.ts";
-import { orList } from "./help/layout.ts";
+import { orList } from "./help.ts";
 import { printable } from "./text/printable.ts";
 
 /** The names of these commands in other programs. */

@@ -2,11 +2,10 @@
 
 import { closeSync, fstatSync, openSync, readSync, statSync } from "node:fs";
 import { join } from "node:path";
-import { waitForChange } from "../../src/logs/file-change.ts";
+import { waitForChange } from "../../src/logs/run-log-reader.ts";
 import { systemClock } from "../../src/system/system.ts";
-import type { CommandContext, Options } from "../context.ts";
+import { type CommandContext, type Options, readCount } from "../context.ts";
 import { CommandError, ExitCode } from "../exit-codes.ts";
-import { readCount } from "../text/numbers.ts";
 import { printable } from "../text/printable.ts";
 import { logRenderer } from "./log-renderers.ts";
 import { checkDirectory } from "./offline/directory-checks.ts";

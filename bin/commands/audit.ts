@@ -4,20 +4,19 @@ import { join } from "node:path";
 import { isKronError } from "../../src/core/errors.ts";
 import { parseInstant } from "../../src/core/time/instant.ts";
 import { nodeDisk } from "../../src/journal/node-disk.ts";
-import { waitForChange } from "../../src/logs/file-change.ts";
+import { waitForChange } from "../../src/logs/run-log-reader.ts";
 import type { Disk } from "../../src/ports.ts";
 import { auditBytes, auditFileName } from "../../src/server/audit/audit-files.ts";
 import { type AuditRecord, auditLine, type ChainEnd } from "../../src/server/audit/audit-record.ts";
 import { readAudit, verifyAudit } from "../../src/server/audit/read-audit.ts";
 import { systemClock } from "../../src/system/system.ts";
 import { answer } from "../answer.ts";
-import { type CommandContext, jsonVersion, type Options } from "../context.ts";
+import { type CommandContext, jsonVersion, type Options, readCount } from "../context.ts";
 import { CommandError, ExitCode } from "../exit-codes.ts";
-import { readMoment } from "../moment.ts";
 import type { Output } from "../output.ts";
-import { readCount } from "../text/numbers.ts";
 import { counted, printable, printableJson, shortened } from "../text/printable.ts";
 import { checkDirectory } from "./offline/directory-checks.ts";
+import { readMoment } from "./times.ts";
 
 const pollMs = 500;
 

@@ -23,13 +23,12 @@ import { systemClock } from "../../src/system/system.ts";
 import { answer } from "../answer.ts";
 import type { CommandContext, Options } from "../context.ts";
 import { CommandError, ExitCode } from "../exit-codes.ts";
-import { printLabelled } from "../text/labelled-lines.ts";
 import { printable } from "../text/printable.ts";
-import { fullTime } from "../text/times.ts";
+import { printLabelled } from "../text/table.ts";
 import { skippedText } from "./doctor/doctor-start.ts";
 import { openBackup } from "./offline/backup-check.ts";
 import { checkDirectory, checkThere } from "./offline/directory-checks.ts";
-import { displayZone } from "./zones.ts";
+import { displayZone, fullTime } from "./times.ts";
 
 /** Writes the backup and prints its contents. */
 export async function backup(

@@ -3,6 +3,7 @@
 import { type InputOf, operations, type RuntimeClient, type TimerChange } from "../../src/api/operations.ts";
 import { unpackHistory } from "../../src/api/wire-views.ts";
 import { isKronError } from "../../src/core/errors.ts";
+import { tookText } from "../../src/core/figures.ts";
 import { heldPayload } from "../../src/core/payload-copy.ts";
 import { formatDuration, parseDuration } from "../../src/core/time/duration.ts";
 import type { HistoryEntry } from "../../src/core/views.ts";
@@ -14,9 +15,7 @@ import { CommandError, ExitCode, type ExitCodeValue } from "../exit-codes.ts";
 import { jsonText } from "../output.ts";
 import { readPayloadOption } from "../payload-json.ts";
 import { printable, shortened } from "../text/printable.ts";
-import { tookText } from "../text/times.ts";
-import { connectLive, isGone, type Live, withLive } from "./live.ts";
-import { change, sourceOf } from "./look.ts";
+import { change, connectLive, isGone, type Live, sourceOf, withLive } from "./live.ts";
 import { findDelay } from "./task-list.ts";
 import { reasonText } from "./timer-text.ts";
 

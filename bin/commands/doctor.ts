@@ -3,6 +3,7 @@
 import type { TaskView } from "../../src/api/results.ts";
 import { quote } from "../../src/core/describe.ts";
 import { isKronError } from "../../src/core/errors.ts";
+import { bytesText, tookText } from "../../src/core/figures.ts";
 import type { DueOccurrences, Pending } from "../../src/core/pending.ts";
 import { formatRunId, type Run } from "../../src/core/run.ts";
 import { redacted } from "../../src/core/secrets.ts";
@@ -12,11 +13,8 @@ import { answer } from "../answer.ts";
 import type { CommandContext } from "../context.ts";
 import { CommandError, ExitCode, type ExitCodeValue } from "../exit-codes.ts";
 import type { Output } from "../output.ts";
-import { printHanging } from "../text/labelled-lines.ts";
-import { bytesText } from "../text/numbers.ts";
 import { counted, printable, shortened } from "../text/printable.ts";
-import { type Column, printTable, type Table } from "../text/table.ts";
-import { localTime, relativeTime, timeInText, tookText } from "../text/times.ts";
+import { type Column, printHanging, printTable, type Table } from "../text/table.ts";
 import { type Examined, examine } from "./doctor/doctor-examine.ts";
 import type { Report, ReportLine } from "./doctor/doctor-report.ts";
 import { snapshotsJson, snapshotsText } from "./doctor/doctor-snapshots.ts";
@@ -25,6 +23,7 @@ import { hasEndpoint, type Live, withLive } from "./live.ts";
 import { type Offline, sourceOfFiles } from "./offline/offline.ts";
 import { findLockHolder, type RuntimePresence } from "./runtime-presence.ts";
 import { delayOf } from "./task-list.ts";
+import { localTime, relativeTime, timeInText } from "./times.ts";
 
 /** The beginning of a message is the most useful part. */
 const messageCharactersMax = 400;

@@ -10,8 +10,7 @@ import type { ExitCodeValue } from "../exit-codes.ts";
 import { readPayloadOption } from "../payload-json.ts";
 import { printable } from "../text/printable.ts";
 import { endText, exitCodeOfEnd, readWaitMs, type WaitOptions, waitForEnd } from "./changes.ts";
-import { type Live, withLive } from "./live.ts";
-import { change, sayNoRuntime } from "./look.ts";
+import { change, type Live, sayNoRuntime, withLive } from "./live.ts";
 import { makeRecurrences } from "./recurrences.ts";
 import { findDelay } from "./task-list.ts";
 

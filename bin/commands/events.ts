@@ -5,16 +5,14 @@ import { isKronError } from "../../src/core/errors.ts";
 import { type EventType, eventTypes } from "../../src/engine/event-types.ts";
 import { systemClock } from "../../src/system/system.ts";
 import { pause } from "../../src/system/waiting.ts";
-import type { CommandContext, Options } from "../context.ts";
+import { type CommandContext, type Options, readCount } from "../context.ts";
 import { CommandError, ExitCode, type ExitCodeValue } from "../exit-codes.ts";
-import { readMoment } from "../moment.ts";
-import { readCount } from "../text/numbers.ts";
 import { printable } from "../text/printable.ts";
-import { eventJson, eventLine, type ShownEvent } from "./event-text.ts";
 import { connectLive, hasEndpoint, isGone, type Live } from "./live.ts";
 import { checkDirectory } from "./offline/directory-checks.ts";
 import type { EventPlace, PastEvents } from "./offline/past-events.ts";
-import { displayZone } from "./zones.ts";
+import { eventJson, eventLine, type ShownEvent } from "./timer-text.ts";
+import { displayZone, readMoment } from "./times.ts";
 
 /** A type may also be a name for `kron.on()`, which stands for several types. */
 type EventsOptions = Options<"limit" | "since" | "after" | "to" | "timer", "follow"> & {

@@ -10,11 +10,9 @@ import { formatDuration, parseDuration } from "../../src/core/time/duration.ts";
 import { formatInstant } from "../../src/core/time/instant.ts";
 import type { Zone, Zones } from "../../src/core/time/zone.ts";
 import { systemZones } from "../../src/system/zone-source.ts";
-import { type CommandContext, jsonVersion, type Options } from "../context.ts";
-import { readCount } from "../text/numbers.ts";
+import { type CommandContext, jsonVersion, type Options, readCount } from "../context.ts";
 import { printable } from "../text/printable.ts";
-import { type DisplayZone, fullTime, localTime, localTimeJson } from "../text/times.ts";
-import { labelledZone, noteUtc } from "./zones.ts";
+import { type DisplayZone, fullTime, labelledZone, localTime, localTimeJson, noteUtc } from "./times.ts";
 
 /** `timer` is the id that decides the value of `H`. */
 type ExplainOptions = Options<"limit" | "timer"> & { readonly dst?: DstPolicy; readonly dayMatch?: DayMatch };

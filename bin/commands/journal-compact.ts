@@ -6,6 +6,7 @@
 import { directorySizes } from "../../src/api/directory-sizes.ts";
 import type { DirectorySizes } from "../../src/api/results.ts";
 import { isKronError, KronError } from "../../src/core/errors.ts";
+import { bytesText } from "../../src/core/figures.ts";
 import { everyRow } from "../../src/core/state/retention.ts";
 import { nodeDisk } from "../../src/journal/node-disk.ts";
 import { readJournal } from "../../src/journal/reader.ts";
@@ -13,9 +14,8 @@ import { keepSnapshots } from "../../src/runtime/open-directory.ts";
 import { olderSnapshotPath, snapshotPath, storeKinds } from "../../src/snapshot/snapshot-files.ts";
 import { answer } from "../answer.ts";
 import type { CommandContext } from "../context.ts";
-import { printLabelled } from "../text/labelled-lines.ts";
-import { bytesText } from "../text/numbers.ts";
 import { counted } from "../text/printable.ts";
+import { printLabelled } from "../text/table.ts";
 import { askLive } from "./live.ts";
 import { checkDirectory, checkThere } from "./offline/directory-checks.ts";
 import { withLockedDirectory } from "./offline/locked-directory.ts";

@@ -1,8 +1,12 @@
-/** Connects to the runtime of a directory, over its socket. */
+/**
+ * The ways from a command to the timers of a directory. `withLive` needs a runtime. `look` reads and `change` changes: by the runtime or,
+ * without one, in the files. The code for files is loaded only then. With `--store`, the directory stands for the database
+ * (`store-place.ts`).
+ */
 
 import { existsSync, realpathSync } from "node:fs";
 import { join } from "node:path";
-import type { RuntimeClient } from "../../src/api/operations.ts";
+import type { Caller, RuntimeClient } from "../../src/api/operations.ts";
 import type { RuntimeStatus } from "../../src/api/results.ts";
 import { isKronError, KronError } from "../../src/core/errors.ts";
 import { portName, socketName } from "../../src/ipc/endpoint.ts";
@@ -11,7 +15,7 @@ import { packageVersion } from "../../src/system/version.ts";
 import type { CommandContext } from "../context.ts";
 import { CommandError, ExitCode } from "../exit-codes.ts";
 import { printable } from "../text/printable.ts";
-import { findLockHolder } from "./runtime-presence.ts";
+import { findLockHolder, type Seen, type Source, type With } from "./runtime-presence.ts";
 
 /** A connection to a runtime. */
 export interface Live {
@@ -125,4 +129,50 @@ export function isGone(error: unknown): error is KronError {
   return (
     isKronError(error, "KRON_DISCONNECTED") || isKronError(error, "KRON_STOPPED") || isKronError(error, "KRON_DEADLINE")
   );
+}
+
+/** The answer of `ask`, which reads from the runtime or from the files. Rejects with errors of `ask`. */
+export async function look<T extends object>(
+  context: CommandContext,
+  ask: (asked: Caller) => Promise<T>,
+): Promise<With<T>> {
+  const found = await askLive(context, async (live) => ({
+    seen: { runtime: sourceOf(live), report: () => ExitCode.OK },
+    ...(await ask(live.client)),
+  }));
+  return found ?? (await (await import("./offline/files-client.ts")).readFiles(context, ask));
+}
+
+/** The runtime as a source. */
+export function sourceOf({ status }: Pick<Live, "status">): Source {
+  const { state, pid, lastIndex, lastAtMs } = status;
+  return { state, pid, asOfEntry: lastIndex, asOfMs: lastAtMs, via: "socket" };
+}
+
+/** Prints a note that no runtime executes the shown due times. `more` is about the last runtime. */
+export function noteNoRuntime(context: CommandContext, { runtime }: Seen, more = "timers run when one starts"): void {
+  if (context.output.options.isJson || runtime.via === "socket" || runtime.state === "running") return;
+  sayNoRuntime(context, more);
+}
+
+/** Prints that no runtime is running, with the directory: the user may have meant another one. */
+export function sayNoRuntime({ output, dataDir, store }: CommandContext, more: string): void {
+  output.message(
+    `note: no Kron runtime is running ${store === undefined ? `in ${printable(dataDir)}` : "on this store"}; ${more}`,
+  );
+}
+
+/**
+ * Makes a change: by the runtime or, without one, in the files, with their lock and without running any timers. Rejects with errors of
+ * `byRuntime` and `inFiles`, and as the start of a runtime does.
+ */
+export async function change<T extends object>(
+  context: CommandContext,
+  byRuntime: (live: Live) => Promise<T>,
+  inFiles: (asked: Caller) => Promise<T>,
+): Promise<T & { readonly via: "socket" | "files" }> {
+  const made = await askLive(context, byRuntime);
+  if (made !== undefined) return { ...made, via: "socket" };
+  const { changeFiles } = await import("./offline/files-client.ts");
+  return { ...(await changeFiles(context, inFiles)), via: "files" };
 }

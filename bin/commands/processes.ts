@@ -1,6 +1,7 @@
 /** `kron runtime status` and `shutdown`, `kron ps`, `kron reload` and `kron restart`: commands about a runtime and its processes. */
 
 import { isKronError } from "../../src/core/errors.ts";
+import { bytesText, durationText } from "../../src/core/figures.ts";
 import { readDrain } from "../../src/core/options/option-reader.ts";
 import { formatDuration } from "../../src/core/time/duration.ts";
 import { residentBytes } from "../../src/supervisor/memory-guard.ts";
@@ -9,14 +10,11 @@ import { until } from "../../src/system/waiting.ts";
 import { answer, answerList } from "../answer.ts";
 import type { CommandContext, Options } from "../context.ts";
 import { CommandError, ExitCode, type ExitCodeValue } from "../exit-codes.ts";
-import { type LabelledText, printLabelled } from "../text/labelled-lines.ts";
-import { bytesText } from "../text/numbers.ts";
 import { counted, printable } from "../text/printable.ts";
-import type { Cell, Column } from "../text/table.ts";
-import { duration, fullTime } from "../text/times.ts";
+import { type Cell, type Column, type LabelledText, printLabelled } from "../text/table.ts";
 import { type Live, withLive } from "./live.ts";
 import { findLockHolder } from "./runtime-presence.ts";
-import { displayZone } from "./zones.ts";
+import { displayZone, fullTime } from "./times.ts";
 
 /** Prints the state of the runtime. Exits with 4 if there is none. */
 export function runtimeStatus(context: CommandContext): Promise<void> {
@@ -102,7 +100,7 @@ export function ps(context: CommandContext): Promise<void> {
       name,
       pid === null ? "-" : String(pid),
       state,
-      startedAtMs === null ? "-" : duration(nowMs - startedAtMs),
+      startedAtMs === null ? "-" : durationText(nowMs - startedAtMs),
       rssBytes === null ? "-" : bytesText(rssBytes),
       String(running),
       String(restarts),

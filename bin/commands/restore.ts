@@ -17,12 +17,11 @@ import { systemClock, systemRandom } from "../../src/system/system.ts";
 import { answer } from "../answer.ts";
 import type { CommandContext } from "../context.ts";
 import { CommandError, ExitCode } from "../exit-codes.ts";
-import { printLabelled } from "../text/labelled-lines.ts";
 import { counted, printable } from "../text/printable.ts";
-import { fullTime } from "../text/times.ts";
+import { printLabelled } from "../text/table.ts";
 import { type OpenedBackup, openBackup } from "./offline/backup-check.ts";
 import { withLockedDirectory } from "./offline/locked-directory.ts";
-import { displayZone } from "./zones.ts";
+import { displayZone, fullTime } from "./times.ts";
 
 /** Restores the backup in `file` to the data directory, which must be empty or missing. */
 export async function restore(context: CommandContext, file: string): Promise<void> {

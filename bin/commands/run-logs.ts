@@ -20,12 +20,11 @@ import { pause } from "../../src/system/waiting.ts";
 import type { CommandContext, Options } from "../context.ts";
 import { CommandError, ExitCode } from "../exit-codes.ts";
 import { printable } from "../text/printable.ts";
-import { localTime } from "../text/times.ts";
+import { look } from "./live.ts";
 import { logRenderer } from "./log-renderers.ts";
-import { look } from "./look.ts";
 import { checkDirectory } from "./offline/directory-checks.ts";
 import { readRuns } from "./timers.ts";
-import { displayZone } from "./zones.ts";
+import { displayZone, localTime } from "./times.ts";
 
 const quietMs = 1_000;
 /** After reading the journal, the pause is this many times as long as the reading. */

@@ -8,9 +8,8 @@ import type { Logger } from "../../src/ports.ts";
 import { defaultLogger, journalPriorities, type LogLine, logFormat, stderrLogger } from "../../src/system/logger.ts";
 import { jsonText } from "../output.ts";
 import { printable } from "../text/printable.ts";
-import type { DisplayZone } from "../text/times.ts";
-import { localTime } from "../text/times.ts";
 import { neverWaitForOutput } from "./terminal.ts";
+import { type DisplayZone, localTime } from "./times.ts";
 
 const fieldCharactersMax = 300;
 /** The format of `formatInstant`. */

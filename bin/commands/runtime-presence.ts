@@ -1,12 +1,17 @@
-/** Finds out whether a runtime holds a directory, without taking the lock: that could prevent a runtime from starting. */
+/**
+ * Where an answer comes from: whether a runtime holds the directory. This never takes the lock, as that could prevent a runtime from
+ * starting.
+ */
 
 import { existsSync, readdirSync, readFileSync, realpathSync, statSync } from "node:fs";
 import { basename, dirname, join } from "node:path";
+import type { RuntimeStatus } from "../../src/api/results.ts";
 import type { State } from "../../src/core/state/state.ts";
 import { firstSocketPath, socketName } from "../../src/ipc/endpoint.ts";
 import { lockName } from "../../src/journal/files.ts";
 import { isAlive, readHolder } from "../../src/journal/lock.ts";
 import { systemClock } from "../../src/system/system.ts";
+import type { ExitCodeValue } from "../exit-codes.ts";
 
 /** The runtime that wrote last. `ended`: it ended without closing the log. */
 export interface RuntimePresence {
@@ -14,6 +19,26 @@ export interface RuntimePresence {
   /** The process, if it still exists. */
   readonly pid: number | undefined;
 }
+
+/** The source of an answer. */
+export interface Source {
+  /** The state of the runtime: its own answer, or the one in the log. */
+  readonly state: RuntimePresence["state"] | RuntimeStatus["state"];
+  readonly pid: number | undefined;
+  readonly asOfEntry: number;
+  readonly asOfMs: number;
+  readonly via: "socket" | "files";
+}
+
+/** Facts about an answer. */
+export interface Seen {
+  readonly runtime: Source;
+  /** Call it at the end. Prints what is missing from the answer, and returns the exit code. */
+  report(): ExitCodeValue;
+}
+
+/** An answer with its source. */
+export type With<T> = T & { readonly seen: Seen };
 
 /** Uses the end of the log, and the process in the lock file. */
 export function findRuntime(directory: string, state: State): RuntimePresence {

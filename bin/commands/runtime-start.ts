@@ -21,7 +21,7 @@ import { type ConfigOptions, commandConfig, configRequest } from "./command-conf
 import { logEvents, present, runtimeLogger } from "./runtime-log.ts";
 import { listenToCommandSignals } from "./terminal.ts";
 import { timerStore } from "./timer-store.ts";
-import { displayZone } from "./zones.ts";
+import { displayZone } from "./times.ts";
 
 /** Runs until it is stopped. */
 export async function runtimeStart(context: CommandContext, options: ConfigOptions): Promise<ExitCodeValue> {

@@ -8,12 +8,10 @@ import type { NodeStatus } from "../../src/runtime/server-node.ts";
 import { answer } from "../answer.ts";
 import type { CommandContext } from "../context.ts";
 import { CommandError, ExitCode } from "../exit-codes.ts";
-import { printLabelled } from "../text/labelled-lines.ts";
 import { counted, printable } from "../text/printable.ts";
-import { printTable } from "../text/table.ts";
-import { fullTime } from "../text/times.ts";
+import { printLabelled, printTable } from "../text/table.ts";
 import { withLive } from "./live.ts";
-import { displayZone } from "./zones.ts";
+import { displayZone, fullTime } from "./times.ts";
 
 /** Prints the state of the server in the directory. Exits with 4 if there is none. */
 export function serverStatus(context: CommandContext): Promise<void> {

@@ -21,7 +21,7 @@ import { printable } from "../text/printable.ts";
 import { type ConfigOptions, commandConfig } from "./command-config.ts";
 import { logEvents, present, runtimeLogger } from "./runtime-log.ts";
 import { listenToCommandSignals } from "./terminal.ts";
-import { displayZone } from "./zones.ts";
+import { displayZone } from "./times.ts";
 
 /** Why a server ends: at a request, which may include the time for runs, or because it has failed. */
 type Ending = { readonly by: string; readonly drainMs?: number } | "failed";

@@ -1,6 +1,7 @@
 /** `kron store status`, `check` and `migrate`: commands about a database with timers. */
 
 import { readStore, type StoreSettings } from "../../src/config/store-options.ts";
+import { bytesText } from "../../src/core/figures.ts";
 import { Database } from "../../src/postgres/database.ts";
 import { makeOutbox, migrate, readSecret, schemaVersion } from "../../src/postgres/schema.ts";
 import { findProblems, readStoreFacts } from "../../src/postgres/store-facts.ts";
@@ -8,9 +9,7 @@ import { noTables } from "../../src/postgres/store-node.ts";
 import { systemClock, systemRandom } from "../../src/system/system.ts";
 import { type CommandContext, jsonVersion } from "../context.ts";
 import { CommandError, ExitCode, type ExitCodeValue } from "../exit-codes.ts";
-import { printLabelled } from "../text/labelled-lines.ts";
-import { bytesText } from "../text/numbers.ts";
-import { type Column, printTable } from "../text/table.ts";
+import { type Column, printLabelled, printTable } from "../text/table.ts";
 
 const spaceColumns: readonly Column[] = [
   { heading: "SPACE", align: "right" },

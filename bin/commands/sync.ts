@@ -12,12 +12,11 @@ import { CommandError, ExitCode, type ExitCodeValue } from "../exit-codes.ts";
 import { jsonText } from "../output.ts";
 import { printable } from "../text/printable.ts";
 import { type Column, printTable, type Table } from "../text/table.ts";
-import type { DisplayZone } from "../text/times.ts";
 import { type ConfigOptions, commandConfig } from "./command-config.ts";
 import { atService } from "./installed-services.ts";
 import { withStore } from "./timer-store.ts";
 import { scheduleText } from "./timer-text.ts";
-import { displayZone } from "./zones.ts";
+import { type DisplayZone, displayZone } from "./times.ts";
 
 /** The options of all commands that sync. */
 export type SyncOptions = Options<never, "dryRun" | "prune" | "adopt">;

@@ -7,8 +7,7 @@ import { didYouMean } from "../../src/core/suggest.ts";
 import { answerList } from "../answer.ts";
 import type { CommandContext } from "../context.ts";
 import type { Cell, Column } from "../text/table.ts";
-import { askLive, type Live, withLive } from "./live.ts";
-import { sourceOf } from "./look.ts";
+import { askLive, type Live, sourceOf, withLive } from "./live.ts";
 
 const columns: readonly Column[] = [
   { heading: "TASK", widthMin: 16, isId: true },

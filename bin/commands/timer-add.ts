@@ -14,10 +14,9 @@ import type { CommandContext } from "../context.ts";
 import { CommandError, ExitCode } from "../exit-codes.ts";
 import { readPayloadOption } from "../payload-json.ts";
 import { printable } from "../text/printable.ts";
-import { timeInText } from "../text/times.ts";
-import { change, sayNoRuntime } from "./look.ts";
+import { change, sayNoRuntime } from "./live.ts";
 import { makeRecurrences } from "./recurrences.ts";
-import { displayZone, noteUtc } from "./zones.ts";
+import { displayZone, noteUtc, timeInText } from "./times.ts";
 
 const clusterNote =
   "note: it starts in the working directory of the server that is the leader; use --cwd for a directory that all nodes have";

@@ -4,21 +4,28 @@ import { askHistory, askRuns, askTimers } from "../../src/api/answers.ts";
 import { type TimerRow, unpackRun, unpackTimer } from "../../src/api/wire-views.ts";
 import { assert } from "../../src/core/assert.ts";
 import { isKronError } from "../../src/core/errors.ts";
+import { tookText } from "../../src/core/figures.ts";
 import { toneOf } from "../../src/core/palette.ts";
 import { isFixedDelay } from "../../src/core/recurrence.ts";
 import type { HistoryEntry, RunView, TimerState } from "../../src/core/views.ts";
 import { answer, answerList } from "../answer.ts";
-import { type CommandContext, jsonVersion, type Options } from "../context.ts";
+import { type CommandContext, jsonVersion, type Options, readCount } from "../context.ts";
 import type { ExitCodeValue } from "../exit-codes.ts";
-import { readMoment } from "../moment.ts";
 import { jsonText } from "../output.ts";
-import { type LabelledText, printLabelled } from "../text/labelled-lines.ts";
-import { readCount } from "../text/numbers.ts";
 import { counted, printable, shortened } from "../text/printable.ts";
-import type { Cell, Column, Table } from "../text/table.ts";
-import { type DisplayZone, fullTime, localTime, localTimeJson, relativeTime, tookText } from "../text/times.ts";
-import { look, noteNoRuntime, type Seen, type With } from "./look.ts";
+import { type Cell, type Column, type LabelledText, printLabelled, type Table } from "../text/table.ts";
+import { look, noteNoRuntime } from "./live.ts";
+import type { Seen, With } from "./runtime-presence.ts";
 import { commandText, policyText, reasonText, scheduleText, targetText } from "./timer-text.ts";
+import {
+  type DisplayZone,
+  displayZone,
+  fullTime,
+  localTime,
+  localTimeJson,
+  readMoment,
+  relativeTime,
+} from "./times.ts";
 
 const detailCharactersMax = 120;
 const shownCharactersMax = 200;
@@ -43,7 +50,7 @@ export async function timerList(
   const timers = rows.map(({ timer }) => timer);
   const none = state === undefined ? "(no timers registered)" : "(no timers in that state)";
   answerList(context, { runtime: seen.runtime }, ["timers", timers], none, () =>
-    timersTable(rows, seen.zone, context.nowMs()),
+    timersTable(rows, displayZone(context), context.nowMs()),
   );
   const cut = seen.runtime.state === "ended" ? timers.filter((timer) => timer.runningCount > 0).length : 0;
   const what = cut === 0 ? undefined : `${counted(cut, "timer")} ${cut === 1 ? "was" : "were"} running when it ended`;
@@ -95,7 +102,7 @@ export async function timerStatus(context: CommandContext, id: string): Promise<
   const { seen, row, runs, heldBackBy } = found;
   const words = context.output.options.isJson ? undefined : await scheduleWords(row);
   answer(context, { runtime: seen.runtime, timer: row.timer, runs, heldBackBy }, () => {
-    const lines = statusLines(found, words, context.nowMs());
+    const lines = statusLines(found, words, displayZone(context), context.nowMs());
     if (context.isPython)
       printLabelled(
         context.output,
@@ -113,11 +120,12 @@ type TimerStatus = { readonly row: TimerRow; readonly runs: readonly RunView[]; 
 function statusLines(
   { row, runs, heldBackBy, seen }: With<TimerStatus>,
   words: string | undefined,
+  zone: DisplayZone,
   nowMs: number,
 ): LabelledText[] {
   const { timer, anchorMs } = row;
   const { definition, lastError, payload } = timer;
-  const time = (ms: number): string => fullTime(ms, seen.zone, nowMs);
+  const time = (ms: number): string => fullTime(ms, zone, nowMs);
   let note = heldBackBy === null ? "" : ` (delayed: ${heldBackBy})`;
   if (timer.runningCount > 0 && seen.runtime.state === "ended") {
     note = ` (${timer.state === "running" ? "" : "running "}when the process ended)`;
@@ -130,7 +138,7 @@ function statusLines(
   const lines: readonly (readonly [label: string, text: string | undefined])[] = [
     ["timer:", printable(timer.id)],
     ["state:", timer.state + note],
-    ["schedule:", scheduleText(definition, anchorMs, seen.zone)],
+    ["schedule:", scheduleText(definition, anchorMs, zone)],
     ["", words],
     ["target:", target && shortened(target, shownCharactersMax)],
     ["policies:", policyText(definition)],
@@ -180,7 +188,7 @@ export async function timerHistory(
   const { seen, entries } = await look(context, async (asked) => ({ entries: await askHistory(asked, query) }));
   const facts = { runtime: seen.runtime, timerId: id };
   answerList(context, facts, ["entries", entries], "(no finished occurrences)", () =>
-    historyTable(entries, seen.zone, context.nowMs()),
+    historyTable(entries, displayZone(context), context.nowMs()),
   );
   return seen.report();
 }
@@ -242,7 +250,7 @@ export async function timerNext(
     runs: await asked.call("timer.next", { id, count }),
     timer: unpackTimer((await asked.call("timer.get", { id })).timer).timer,
   }));
-  const { zone } = seen;
+  const zone = displayZone(context);
   const { output, dataDir, name, nowMs } = context;
   if (output.options.isJson) {
     const head = {
@@ -274,7 +282,7 @@ export async function runList(
 ): Promise<ExitCodeValue> {
   const { seen, runs } = await readRuns(context, timer, state && new Set(state));
   answerList(context, { runtime: seen.runtime }, ["runs", runs], "(no unfinished runs)", () =>
-    runsTable(runs, seen.zone, context.nowMs()),
+    runsTable(runs, displayZone(context), context.nowMs()),
   );
   if (runs.length > 0) noteNoRuntime(context, seen);
   return seen.report();

@@ -27,9 +27,8 @@ import type { CommandContext, Options } from "../context.ts";
 import { CommandError, ExitCode } from "../exit-codes.ts";
 import { counted, printable } from "../text/printable.ts";
 import type { Cell, Column } from "../text/table.ts";
-import { type DisplayZone, localTime } from "../text/times.ts";
 import { checkDirectory } from "./offline/directory-checks.ts";
-import { displayZone } from "./zones.ts";
+import { type DisplayZone, displayZone, localTime } from "./times.ts";
 
 const columns: readonly Column[] = [
   { heading: "NAME", widthMin: 24, isId: true },

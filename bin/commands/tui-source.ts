@@ -4,6 +4,7 @@ import { closeSync, constants, fstatSync, openSync, readSync } from "node:fs";
 import { type OutputOf, operations } from "../../src/api/operations.ts";
 import type { DirectorySizes, EventOrGap, RuntimeStats } from "../../src/api/results.ts";
 import { type TimerRow, type Tuple, unpackHistory, unpackRun, unpackTimer } from "../../src/api/wire-views.ts";
+import { bytesText } from "../../src/core/figures.ts";
 import { isPlainObject } from "../../src/core/options/option-reader.ts";
 import { isFixedDelay } from "../../src/core/recurrence.ts";
 import type { ErrorInfo, HistoryEntry } from "../../src/core/views.ts";
@@ -26,13 +27,11 @@ import type {
   TimerFacts,
 } from "../../src/tui/source.ts";
 import { jsonText } from "../output.ts";
-import { bytesText } from "../text/numbers.ts";
 import { printable, shortened } from "../text/printable.ts";
 import { TerminalText } from "../text/terminal-text.ts";
-import type { DisplayZone } from "../text/times.ts";
-import { eventDetail, resultText } from "./event-text.ts";
 import type { Asked } from "./offline/files-client.ts";
-import { policyText, reasonText, scheduleText, targetText } from "./timer-text.ts";
+import { eventDetail, policyText, reasonText, resultText, scheduleText, targetText } from "./timer-text.ts";
+import type { DisplayZone } from "./times.ts";
 
 const nextRuns = 10;
 const historyEntries = 50;

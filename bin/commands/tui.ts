@@ -10,8 +10,8 @@ import type { CommandContext } from "../context.ts";
 import { CommandError, ExitCode, type ExitCodeValue } from "../exit-codes.ts";
 import { connectLive, withLive } from "./live.ts";
 import { findLockHolder } from "./runtime-presence.ts";
+import { displayZone } from "./times.ts";
 import { LiveSource } from "./tui-source.ts";
-import { displayZone } from "./zones.ts";
 
 const signals = ["SIGINT", "SIGTERM", "SIGHUP"] as const;
 /** On a busy machine, the runtime should come before the live view: nice(2). */

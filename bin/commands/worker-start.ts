@@ -16,7 +16,7 @@ import type { CommandContext, Options } from "../context.ts";
 import { CommandError, ExitCode, type ExitCodeValue } from "../exit-codes.ts";
 import { runtimeLogger } from "./runtime-log.ts";
 import { listenToCommandSignals } from "./terminal.ts";
-import { displayZone } from "./zones.ts";
+import { displayZone } from "./times.ts";
 
 type WorkerStartOptions = ServerOptions &
   Options<"concurrency" | "id" | "lease" | "drain" | "tlsCa" | "tlsCert" | "tlsKey" | "logLevel">;

@@ -1,7 +1,7 @@
 /** The commands about configurations, data directories and databases. */
 
 import { KronCommand } from "../command.ts";
-import { withConfig } from "./config-options.ts";
+import { withConfig } from "./runtimes.ts";
 
 const journal = () => import("../commands/journal.ts");
 const stores = () => import("../commands/store.ts");

@@ -2,9 +2,8 @@
 
 import { logLevels } from "../../src/core/log-levels.ts";
 import { eventTypeNames, eventTypes } from "../../src/engine/event-types.ts";
-import { restartPolicies } from "../../src/supervisor/child-policy.ts";
+import { restartPolicies } from "../../src/supervisor/child.ts";
 import type { KronCommand } from "../command.ts";
-import { durabilityWords, withConfig } from "./config-options.ts";
 
 const processes = () => import("../commands/processes.ts");
 
@@ -171,4 +170,21 @@ function addWorkerCommand(program: KronCommand): void {
     .example("kron worker start tasks.js --server https://kron.example.org:7379 --concurrency 50", "50 runs at a time")
     .withoutService()
     .does(() => import("../commands/worker-start.ts"), "workerStart");
+}
+
+/** The values of `--durability` besides `group:<duration>`. */
+const durabilityWords = ["always", "everysec"] as const;
+
+/** Adds the options of every command that reads a configuration. */
+export function withConfig(command: KronCommand): KronCommand {
+  return command
+    .option("--config <file>", "the configuration (default: kron.config.{ts,js,mjs,json} in the working directory)")
+    .hinted("--log-level <level>", "log this level and higher ones (KRON_LOG_LEVEL)", logLevels)
+    .option("--concurrency <count>", "how many attempts run at a time (KRON_CONCURRENCY)")
+    .hinted("--durability <how>", "always, group:<duration> or everysec (KRON_DURABILITY)", durabilityWords)
+    .hinted("--profile <name>", "standard, or edge for small boards with SD cards (KRON_PROFILE)", ["standard", "edge"])
+    .option(
+      "--drain <duration>",
+      "how long running attempts may take to finish at a shutdown (KRON_DRAIN; default: 10s)",
+    );
 }

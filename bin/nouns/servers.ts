@@ -3,8 +3,7 @@
 import { Option } from "commander";
 import { roles } from "../../src/server/auth/identity.ts";
 import type { KronCommand } from "../command.ts";
-import { withConfig } from "./config-options.ts";
-import { withDrain } from "./runtimes.ts";
+import { withConfig, withDrain } from "./runtimes.ts";
 
 const cluster = () => import("../commands/server-cluster.ts");
 const starting = () => import("../commands/server-start.ts");

@@ -1,10 +1,10 @@
 /**
- * Tables of text. On a terminal, columns shrink, then the least important are left out; elsewhere everything is printed.
+ * Tables, and lists with labels. On a terminal, columns shrink, then the least important are left out; elsewhere everything is printed.
  *
  * Ids are never cut, as users copy them: after a long id the row continues on the next line.
  */
 
-import { displayWidth, fitted } from "../../src/core/display-width.ts";
+import { displayWidth, fitted, wrapped } from "../../src/core/display-width.ts";
 import type { Tone } from "../../src/core/palette.ts";
 import type { Output } from "../output.ts";
 import { printable } from "./printable.ts";
@@ -155,4 +155,25 @@ function readCell(cell: Cell = ""): ReadCell {
 
 function plain(_tone: Tone, text: string): string {
   return text;
+}
+
+/** A label and its text, which must be printable. */
+export type LabelledText = readonly [label: string, text: string];
+
+/** The column of texts after labels of up to ten letters. */
+const labelWidth = 11;
+/** With less space beside the labels, the terminal breaks the lines. */
+const textWidthMin = 16;
+
+/** Prints the list, its texts in column `column`. Throws `OutputClosed`. */
+export function printLabelled(output: Output, list: readonly LabelledText[], column = labelWidth): void {
+  for (const [label, text] of list) printHanging(output, label.padEnd(column), text);
+}
+
+/** Prints `start` and then `text`, whose further lines are aligned with its beginning. Throws `OutputClosed`. */
+export function printHanging(output: Output, start: string, text: string): void {
+  const { width } = output.options;
+  const indent = displayWidth(start);
+  const lines = width === undefined || width - indent < textWidthMin ? [text] : wrapped(text, width - indent);
+  for (const [at, line] of lines.entries()) output.line((at === 0 ? start : " ".repeat(indent)) + line);
 }

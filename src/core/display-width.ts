@@ -23,6 +23,29 @@ export function fitted(text: string, width: number): string {
 }
 
 /**
+ * `text` in lines of at most `width` columns, broken at spaces. A longer word (a path, a checksum) has its own line, or with `breaksWords`
+ * several. Spaces within a line and at the start of the text stay.
+ */
+export function wrapped(text: string, width: number, breaksWords = false): string[] {
+  const lines: string[] = [];
+  let line = "";
+  for (const [, spaces, word] of text.matchAll(/( *)([^ ]+)/g)) {
+    if (line === "" || displayWidth(`${line}${spaces}${word}`) <= width) line += `${spaces}${word}`;
+    else {
+      lines.push(line);
+      line = `${word}`;
+    }
+    while (breaksWords && width > 1 && displayWidth(line) > width) {
+      // The space makes sure that the text is cut, and so ends in an ellipsis.
+      const start = fitted(`${line} `, width + 1).slice(0, -1);
+      lines.push(start);
+      line = line.slice(start.length);
+    }
+  }
+  return [...lines, line];
+}
+
+/**
  * 0 for combining marks, 2 for East Asian wide letters and emoji, else 1. Terminals show a soft hyphen (U+00AD) as a
  * hyphen.
  */

@@ -1,9 +1,18 @@
-/** Reads logs of runs, also while they are written. */
+/** Reads logs of runs and other files of output, also while they are written. */
 
-import { closeSync, constants, fstatSync, openSync, readdirSync, readSync, statSync } from "node:fs";
+import {
+  closeSync,
+  constants,
+  type FSWatcher,
+  fstatSync,
+  openSync,
+  readdirSync,
+  readSync,
+  statSync,
+  watch,
+} from "node:fs";
 import { join } from "node:path";
 import type { Clock } from "../ports.ts";
-import { waitForChange } from "./file-change.ts";
 import { isMissing, runLogsPath, runOfFile, timerFolder } from "./run-log-paths.ts";
 
 interface RunLogInfo {
@@ -99,4 +108,25 @@ function namesIn(folder: string): string[] {
     if (isMissing(error)) return [];
     throw error;
   }
+}
+
+/** Resolves when the file at `path` has changed, or after `pollMs`; only the latter without a path. */
+export function waitForChange(path: string | undefined, clock: Clock, pollMs: number): Promise<void> {
+  return new Promise((resolve) => {
+    let watcher: FSWatcher | undefined;
+    const finish = (): void => {
+      cancelWait();
+      watcher?.close();
+      resolve();
+    };
+    const cancelWait = clock.wakeAfter(pollMs, finish);
+    if (path === undefined) return;
+    try {
+      watcher = watch(path, finish);
+      // Some file systems send no notifications, and the number of watches is limited. Polling is enough.
+      watcher.on("error", () => undefined);
+    } catch {
+      // As above.
+    }
+  });
 }

@@ -4,9 +4,8 @@
 
 import { isKronError } from "../core/errors.ts";
 import type { Clock } from "../ports.ts";
-import type { ChildReport, ChildState } from "./child.ts";
+import type { ChildPolicy, ChildReport, ChildState } from "./child.ts";
 import { ChildDriver, type ChildProcesses } from "./child-driver.ts";
-import type { ChildPolicy } from "./child-policy.ts";
 
 /** What `AppInstances` needs. */
 export interface AppInstancesOptions {

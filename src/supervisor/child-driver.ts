@@ -11,13 +11,13 @@ import {
   type Child,
   type ChildAction,
   type ChildEvent,
+  type ChildPolicy,
   type ChildReport,
   type ChildState,
   type ExitInfo,
   newChild,
   type ReloadFailure,
 } from "./child.ts";
-import type { ChildPolicy } from "./child-policy.ts";
 import { stepChild } from "./child-table.ts";
 
 /** A process that was started. */

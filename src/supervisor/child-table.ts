@@ -18,17 +18,19 @@
  * Each state with a process changes to `stopping` first, until the process has exited.
  */
 
-import type {
-  Child,
-  ChildAction,
-  ChildEvent,
-  ChildReport,
-  ChildState,
-  ChildStep,
-  ExitInfo,
-  ReloadFailure,
+import {
+  type Child,
+  type ChildAction,
+  type ChildEvent,
+  type ChildPolicy,
+  type ChildReport,
+  type ChildState,
+  type ChildStep,
+  type ExitInfo,
+  noteRestart,
+  type ReloadFailure,
+  restartVerdict,
 } from "./child.ts";
-import { type ChildPolicy, noteRestart, restartVerdict } from "./child-policy.ts";
 
 /** The new state and the actions that follow from `event` at `nowMs` on the monotonic clock. */
 export function stepChild(child: Child, event: ChildEvent, policy: ChildPolicy, nowMs: number): ChildStep {

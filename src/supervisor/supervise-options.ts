@@ -13,7 +13,7 @@ import {
   readText,
 } from "../core/options/option-reader.ts";
 import { parseDuration } from "../core/time/duration.ts";
-import { type ChildPolicy, defaultChildPolicy, restartPolicies } from "./child-policy.ts";
+import { type ChildPolicy, defaultChildPolicy, restartPolicies } from "./child.ts";
 import { linkedDirectory, resolveLinked } from "./linked-directory.ts";
 
 /** The options as given; all except flags are texts. */

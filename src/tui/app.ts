@@ -2,14 +2,13 @@
 
 import type { Zone } from "../core/time/zone.ts";
 import type { CancelWait, Clock } from "../ports.ts";
+import type { Input, Screen } from "./blessed-screen.ts";
 import { Feeder } from "./feeder.ts";
 import { layout } from "./layout/layout.ts";
 import type { Row } from "./layout/row.ts";
-import type { TuiEvent } from "./model/event.ts";
-import { type Effect, initialModel, type Model, type ViewName } from "./model/model.ts";
+import { type Effect, initialModel, type Model, type TuiEvent, type ViewName } from "./model/model.ts";
 import { update } from "./model/update.ts";
 import { wantsOf } from "./model/wants.ts";
-import type { Input, Screen } from "./screen.ts";
 import type { Source } from "./source.ts";
 
 /** The parts that `Tui` needs. */

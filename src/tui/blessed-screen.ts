@@ -3,7 +3,7 @@
  * also after an error.
  *
  * blessed is from 2015, so it needs some help. It does not read the terminal descriptions of the system, whose format has changed. It gets
- * keys one at a time (`typed-pieces.ts`). Its colours are replaced by ours in the output.
+ * keys one at a time (`TypedPieces`). Its colours are replaced by ours in the output.
  */
 
 import { EventEmitter } from "node:events";
@@ -11,10 +11,25 @@ import type { ReadStream, WriteStream } from "node:tty";
 import blessed, { type Cell, type Key, type Line, type MouseEvent, type Screen as Window } from "blessed";
 import { displayWidth } from "../core/display-width.ts";
 import { type ColourDepth, hasUnicode, type TerminalEnvironment, toneCode } from "../core/palette.ts";
-import type { Clock } from "../ports.ts";
+import type { CancelWait, Clock } from "../ports.ts";
 import type { Row } from "./layout/row.ts";
-import type { Input, Screen } from "./screen.ts";
-import { TypedPieces } from "./typed-pieces.ts";
+
+/** One action of the user. Columns and rows count from 0. */
+export type Input =
+  | { readonly kind: "key"; readonly key: string }
+  | { readonly kind: "click"; readonly column: number; readonly row: number }
+  | { readonly kind: "paste"; readonly text: string };
+
+/** A terminal that the app can take over and restore. */
+export interface Screen {
+  readonly columns: number;
+  readonly rows: number;
+  /** Takes over the terminal. Keys and clicks go to `input`. */
+  enter(input: (input: Input) => void, resized: () => void): void;
+  show(rows: readonly Row[]): void;
+  /** Restores the terminal. Has no effect after the first call. */
+  leave(): void;
+}
 
 const columnsDefault = 80;
 const rowsDefault = 24;
@@ -201,4 +216,88 @@ function keyOf(letter: string | undefined, { name, ctrl, shift }: Key): string {
   if (name === "tab" && shift === true) return "shift-tab";
   // Enter comes twice, also as "return".
   return name === "linefeed" ? "enter" : name === "return" ? "" : (name ?? "");
+}
+
+/** Escape counts as a key if nothing follows it in this time. */
+const escapeMs = 60;
+const pasteLengthMax = 10_000;
+/** An incomplete sequence. */
+const beginning = new RegExp(`${ESC}(?:\\[[<?]?[\\d;]*|O)?$`);
+const pieces = new RegExp(`${ESC}(?:\\[[<?]?[\\d;]*[@-~]|O[@-~])?|[^${ESC}]`, "gu");
+const known = new RegExp(
+  `^(?:[^${ESC}\\0]|${ESC}(?:\\[\\d*(?:;\\d+)?[A-Za-z~^$]|\\[<\\d+;\\d+;\\d+[Mm]|O[A-Za-z])?)$`,
+  "u",
+);
+
+/**
+ * A stream of keys and clicks, one in each `data` event. Of several clicks that arrive together, blessed reads only one, and it takes
+ * unknown or split sequences for letters. Pastes and emoji, which it does not know, go to `input`. References: ECMA-48, and the control
+ * sequences of xterm (SGR mouse mode 1006, bracketed paste 2004).
+ */
+class TypedPieces extends EventEmitter {
+  readonly #stdin: ReadStream;
+  readonly #clock: Clock;
+  readonly #input: (input: Input) => void;
+  readonly #push = (text: string): void => this.#take(text);
+  /** The possible beginning of a sequence. */
+  #begun = "";
+  #paste: string | undefined;
+  #cancelWait: CancelWait | undefined;
+
+  constructor(stdin: ReadStream, clock: Clock, input: (input: Input) => void) {
+    super();
+    this.#stdin = stdin;
+    this.#clock = clock;
+    this.#input = input;
+  }
+
+  get isRaw(): boolean {
+    return this.#stdin.isRaw;
+  }
+
+  setRawMode(isRaw: boolean): void {
+    try {
+      this.#stdin.setRawMode(isRaw);
+    } catch {
+      // The terminal no longer exists.
+    }
+  }
+
+  resume(): void {
+    this.#stdin.setEncoding("utf8").on("data", this.#push).resume();
+  }
+
+  pause(): void {
+    this.#cancelWait?.();
+    this.#stdin.off("data", this.#push).pause();
+  }
+
+  #take(text: string): void {
+    this.#cancelWait?.();
+    const all = this.#begun + text;
+    this.#begun = beginning.exec(all)?.[0] ?? "";
+    for (const [piece] of all.slice(0, all.length - this.#begun.length).matchAll(pieces)) this.#emit(piece);
+    if (this.#begun !== "") this.#cancelWait = this.#clock.wakeAfter(escapeMs, () => this.#end());
+  }
+
+  /** The sequence is not continued. */
+  #end(): void {
+    const isEscape = this.#begun === ESC;
+    this.#begun = "";
+    if (isEscape) this.#emit(ESC);
+  }
+
+  #emit(piece: string): void {
+    if (piece === `${ESC}[200~`) {
+      this.#paste = "";
+    } else if (this.#paste === undefined) {
+      if (piece.length === 2 && piece[0] !== ESC) this.#input({ kind: "key", key: piece });
+      else if (known.test(piece)) this.emit("data", piece);
+    } else if (piece === `${ESC}[201~`) {
+      this.#input({ kind: "paste", text: this.#paste });
+      this.#paste = undefined;
+    } else if (this.#paste.length < pasteLengthMax && piece[0] !== ESC) {
+      this.#paste += piece;
+    }
+  }
 }

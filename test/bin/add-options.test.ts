@@ -1,9 +1,9 @@
 import { resolve } from "node:path";
 import { pathToFileURL } from "node:url";
 import * as assert from "uvu/assert";
-import { eventJson, eventLine } from "../../bin/commands/event-text.ts";
 import { type AddOptions, addedOptions, flagOf } from "../../bin/commands/timer-add.ts";
-import { labelledZone } from "../../bin/commands/zones.ts";
+import { eventJson, eventLine } from "../../bin/commands/timer-text.ts";
+import { labelledZone } from "../../bin/commands/times.ts";
 import { CommandError } from "../../bin/exit-codes.ts";
 import { Output } from "../../bin/output.ts";
 import { parseScheduleOptions } from "../../src/core/options/options.ts";

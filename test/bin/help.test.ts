@@ -1,5 +1,5 @@
 import * as assert from "uvu/assert";
-import { wrappedCommand } from "../../bin/help/layout.ts";
+import { wrappedCommand } from "../../bin/help.ts";
 import { makeProgram } from "../../bin/program.ts";
 import { suite } from "../support/suite.ts";
 import { kron } from "./command-line.ts";

@@ -140,7 +140,7 @@ test("kron --help loads only the descriptions of commands", () => {
     "src/journal/files.js",
     "src/journal/ownership.js",
     "src/server/auth/identity.js",
-    "src/supervisor/child-policy.js",
+    "src/supervisor/child.js",
     "src/system/standard-streams.js",
     "src/system/version.js",
   ]);

@@ -1,9 +1,8 @@
 import { readdirSync, readFileSync } from "node:fs";
 import * as assert from "uvu/assert";
-import { wrapped } from "../../bin/text/labelled-lines.ts";
 import { printable } from "../../bin/text/printable.ts";
 import { type Column, tableLines } from "../../bin/text/table.ts";
-import { displayWidth } from "../../src/core/display-width.ts";
+import { displayWidth, wrapped } from "../../src/core/display-width.ts";
 import { suite } from "../support/suite.ts";
 import { repositoryPath } from "../tooling/source-files.ts";
 import { goldenPath, goldenText, tables } from "./tables.ts";

@@ -4,7 +4,7 @@ import { optionsTable, type ShownOption } from "../../bin/commands/config-print.
 import { pendingTable } from "../../bin/commands/doctor.ts";
 import { stepsTable } from "../../bin/commands/sync.ts";
 import { historyTable, runsTable, timersTable } from "../../bin/commands/timers.ts";
-import { labelledZone } from "../../bin/commands/zones.ts";
+import { labelledZone } from "../../bin/commands/times.ts";
 import { type Table, tableLines } from "../../bin/text/table.ts";
 import type { TimerRow } from "../../src/api/wire-views.ts";
 import type { ScheduleOptions } from "../../src/core/options/options.ts";

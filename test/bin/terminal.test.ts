@@ -4,7 +4,7 @@ import { spawn, spawnSync } from "node:child_process";
 import { existsSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import * as assert from "uvu/assert";
-import { OutputQueue, queueBytesMax } from "../../bin/commands/output-queue.ts";
+import { OutputQueue, queueBytesMax } from "../../bin/commands/terminal.ts";
 import { httpFileName } from "../../src/runtime/server-files.ts";
 import { VirtualClock } from "../../src/testing.ts";
 import { until } from "../support/deadline.ts";

@@ -1,19 +1,17 @@
 import * as assert from "uvu/assert";
-import { eventDetail } from "../../bin/commands/event-text.ts";
-import { labelledZone } from "../../bin/commands/zones.ts";
-import { makeContext } from "../../bin/context.ts";
-import { bytesText } from "../../bin/text/numbers.ts";
-import { counted, printable, printableJson, shortened } from "../../bin/text/printable.ts";
+import { eventDetail } from "../../bin/commands/timer-text.ts";
 import {
-  duration,
   fullTime,
+  labelledZone,
   localTime,
   localTimeJson,
   offsetText,
   relativeTime,
   timeInText,
-  tookText,
-} from "../../bin/text/times.ts";
+} from "../../bin/commands/times.ts";
+import { makeContext } from "../../bin/context.ts";
+import { counted, printable, printableJson, shortened } from "../../bin/text/printable.ts";
+import { bytesText, durationText, tookText } from "../../src/core/figures.ts";
 import { systemZones } from "../../src/system/zone-source.ts";
 import { suite } from "../support/suite.ts";
 
@@ -86,12 +84,12 @@ test("times are shown as of the answer, not of the start of the command", () => 
   assert.is(makeContext({ now: "1970-01-01T00:00:05Z" }).nowMs(), 5_000);
 });
 
-test("relativeTime() and duration() use the two largest units", () => {
+test("relativeTime() and durationText() use the two largest units", () => {
   assert.is(relativeTime(0, 999), "now");
   assert.is(relativeTime(0, 1_000), "1s ago");
   assert.is(relativeTime(3 * 86_400_000 + 59_000, 0), "in 3d");
-  assert.is(duration(90_061_000), "1d 1h");
-  assert.is(duration(3_600_000), "1h");
+  assert.is(durationText(90_061_000), "1d 1h");
+  assert.is(durationText(3_600_000), "1h");
 });
 
 test("tookText(), bytesText() and counted() are short", () => {

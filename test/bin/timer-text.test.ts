@@ -2,7 +2,7 @@
 
 import * as assert from "uvu/assert";
 import { policyText, scheduleText, targetText } from "../../bin/commands/timer-text.ts";
-import { labelledZone } from "../../bin/commands/zones.ts";
+import { labelledZone } from "../../bin/commands/times.ts";
 import { parseScheduleOptions } from "../../src/core/options/options.ts";
 import { systemZones } from "../../src/system/zone-source.ts";
 import { suite } from "../support/suite.ts";

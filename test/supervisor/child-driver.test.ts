@@ -1,13 +1,12 @@
 import * as assert from "uvu/assert";
 import { isKronError } from "../../src/core/errors.ts";
-import type { ChildReport, ExitInfo } from "../../src/supervisor/child.ts";
+import { type ChildPolicy, type ChildReport, defaultChildPolicy, type ExitInfo } from "../../src/supervisor/child.ts";
 import {
   ChildDriver,
   type ChildProcesses,
   type ChildProcessHandle,
   type ChildProcessListener,
 } from "../../src/supervisor/child-driver.ts";
-import { type ChildPolicy, defaultChildPolicy } from "../../src/supervisor/child-policy.ts";
 import { VirtualClock } from "../../src/testing.ts";
 import { suite } from "../support/suite.ts";
 

@@ -1,13 +1,14 @@
 import * as assert from "uvu/assert";
-import type { ExitInfo } from "../../src/supervisor/child.ts";
 import {
   type Child,
   type ChildAction,
   type ChildEvent,
+  type ChildPolicy,
   type ChildState,
+  defaultChildPolicy,
+  type ExitInfo,
   newChild,
 } from "../../src/supervisor/child.ts";
-import { type ChildPolicy, defaultChildPolicy } from "../../src/supervisor/child-policy.ts";
 import { stepChild } from "../../src/supervisor/child-table.ts";
 import { suite } from "../support/suite.ts";
 

@@ -3,7 +3,7 @@ import { availableParallelism } from "node:os";
 import { join, resolve } from "node:path";
 import * as assert from "uvu/assert";
 import { isKronError } from "../../src/core/errors.ts";
-import { defaultChildPolicy } from "../../src/supervisor/child-policy.ts";
+import { defaultChildPolicy } from "../../src/supervisor/child.ts";
 import { linkedDirectory } from "../../src/supervisor/linked-directory.ts";
 import { readSuperviseOptions, type SuperviseOptions } from "../../src/supervisor/supervise-options.ts";
 import { scratchDirectory } from "../bin/command-line.ts";

@@ -3,9 +3,8 @@ import type { ReadStream, WriteStream } from "node:tty";
 import { equal, is, match, not, ok } from "uvu/assert";
 import type { ColourDepth, TerminalEnvironment } from "../../src/core/palette.ts";
 import { VirtualClock } from "../../src/testing.ts";
-import { BlessedScreen } from "../../src/tui/blessed-screen.ts";
+import { BlessedScreen, type Input } from "../../src/tui/blessed-screen.ts";
 import { type Row, row } from "../../src/tui/layout/row.ts";
-import type { Input } from "../../src/tui/screen.ts";
 import { suite } from "../support/suite.ts";
 
 const test = suite("blessed screen");

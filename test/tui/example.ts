@@ -2,8 +2,7 @@
 
 import type { RuntimeStats, Timeline } from "../../src/api/results.ts";
 import { systemZones } from "../../src/system/zone-source.ts";
-import type { TuiEvent } from "../../src/tui/model/event.ts";
-import { initialModel, type Model } from "../../src/tui/model/model.ts";
+import { initialModel, type Model, type TuiEvent } from "../../src/tui/model/model.ts";
 import { timersQuery } from "../../src/tui/model/timers-pane.ts";
 import { update } from "../../src/tui/model/update.ts";
 import type {

@@ -2,7 +2,7 @@ import { equal, is, ok } from "uvu/assert";
 import type { RuntimeStats } from "../../src/api/results.ts";
 import { VirtualClock } from "../../src/testing.ts";
 import { Feeder } from "../../src/tui/feeder.ts";
-import type { TuiEvent } from "../../src/tui/model/event.ts";
+import type { TuiEvent } from "../../src/tui/model/model.ts";
 import type { Answer, DataName, EventFacts, EventsQuery, Query, Source, TimersQuery } from "../../src/tui/source.ts";
 import { suite } from "../support/suite.ts";
 import { statsAt } from "./example.ts";

@@ -2,8 +2,7 @@
 
 import { layout } from "../../src/tui/layout/layout.ts";
 import { type Row, textOf } from "../../src/tui/layout/row.ts";
-import type { TuiEvent } from "../../src/tui/model/event.ts";
-import type { Model } from "../../src/tui/model/model.ts";
+import type { Model, TuiEvent } from "../../src/tui/model/model.ts";
 import { timelineBuckets } from "../../src/tui/model/wants.ts";
 import { repositoryPath } from "../tooling/source-files.ts";
 import {

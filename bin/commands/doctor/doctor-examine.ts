@@ -5,6 +5,7 @@ import { join } from "node:path";
 import { LogAudit } from "../../../src/core/checks/audit.ts";
 import { checkState } from "../../../src/core/checks/invariants.ts";
 import { isKronError, messageOf } from "../../../src/core/errors.ts";
+import { bytesText } from "../../../src/core/figures.ts";
 import { isDone } from "../../../src/core/outcome.ts";
 import { findPending, type Pending } from "../../../src/core/pending.ts";
 import { refuseLater } from "../../../src/core/record-shape.ts";
@@ -13,7 +14,8 @@ import { defaultStateLimits, State } from "../../../src/core/state/state.ts";
 import { Recurrences } from "../../../src/engine/recurrences.ts";
 import { type Base, emptyBase, type FoundJournal, type Skipped } from "../../../src/journal/base.ts";
 import { beginJournal, countedDisk } from "../../../src/journal/counted-disk.ts";
-import { nextName, sidecarName } from "../../../src/journal/files.ts";
+import { activeName, nextName, sidecarName } from "../../../src/journal/files.ts";
+import { profileLimits } from "../../../src/journal/limits.ts";
 import { nodeDisk } from "../../../src/journal/node-disk.ts";
 import { exposure, keepsModes, userOfProcess } from "../../../src/journal/ownership.ts";
 import { type JournalReading, readJournal } from "../../../src/journal/reader.ts";
@@ -31,20 +33,18 @@ import {
 } from "../../../src/snapshot/examine-snapshots.ts";
 import type { SnapshotMeta } from "../../../src/snapshot/meta.ts";
 import type { ReadingContext } from "../../../src/snapshot/read-snapshot.ts";
+import { type DiskSpace, diskSpace } from "../../../src/system/disk-space.ts";
 import { systemClock } from "../../../src/system/system.ts";
 import { systemZones } from "../../../src/system/zone-source.ts";
 import type { CommandContext } from "../../context.ts";
-import { bytesText } from "../../text/numbers.ts";
 import { printable } from "../../text/printable.ts";
-import type { DisplayZone } from "../../text/times.ts";
 import { besideWriter } from "../audit.ts";
 import { checkDirectory, checkThere } from "../offline/directory-checks.ts";
 import { retriedBesideWriter } from "../offline/offline.ts";
 import { findRuntime, type RuntimePresence } from "../runtime-presence.ts";
-import { displayZone } from "../zones.ts";
+import { type DisplayZone, displayZone } from "../times.ts";
 import { Report } from "./doctor-report.ts";
 import { reportSnapshots } from "./doctor-snapshots.ts";
-import { checkSpace, type DirectorySpace } from "./doctor-space.ts";
 import { isStale, judgeStart, type Start, skippedText, verdictText } from "./doctor-start.ts";
 
 /** The most pending occurrences in the list; the others are only counted. */
@@ -353,4 +353,35 @@ function checkSidecar(directory: string, report: Report): void {
 
 function octal(mode: number): string {
   return (mode & 0o7777).toString(8).padStart(4, "0");
+}
+
+/** The space on the disk of a data directory. */
+export interface DirectorySpace extends DiskSpace {
+  /** What Kron's files take. */
+  readonly usedBytes: number;
+}
+
+/** With less, Kron refuses changes, or soon will. */
+const fullBytes = 1024 * 1024;
+
+/** Measures the disk of `directory`, which has these files, and reports if there is little space. Undefined if it is unknown. */
+function checkSpace(
+  directory: string,
+  files: readonly { readonly name: string; readonly bytes: number }[],
+  report: Report,
+): DirectorySpace | undefined {
+  const space = diskSpace(directory);
+  if (space === undefined) return undefined;
+  const usedBytes = files.reduce((sum, { bytes }) => sum + bytes, 0);
+  const segmentBytes = files.find(({ name }) => name === activeName)?.bytes ?? 0;
+  // Each segment of the journal has up to twice the size of the one before.
+  const nextBytes = Math.min(2 * segmentBytes, profileLimits.standard.segmentBytesMax);
+  if (space.freeBytes < fullBytes) {
+    report.problem("disk-full", "The disk is full: Kron starts no runs and refuses changes until there is space");
+  } else if (space.freeBytes < usedBytes + nextBytes) {
+    // A checkpoint writes a new snapshot and a copy of the last one before it deletes anything.
+    const message = `The disk has only ${bytesText(space.freeBytes)} left, which may not be enough for the next checkpoint`;
+    report.note("disk-nearly-full", message);
+  }
+  return { usedBytes, ...space };
 }

@@ -16,8 +16,8 @@ import { HistoryReader } from "../../../src/snapshot/history-reader.ts";
 import { systemClock } from "../../../src/system/system.ts";
 import type { CommandContext } from "../../context.ts";
 import type { ExitCodeValue } from "../../exit-codes.ts";
-import type { With } from "../look.ts";
 import { makeRecurrences } from "../recurrences.ts";
+import type { With } from "../runtime-presence.ts";
 import { withLockedDirectory } from "./locked-directory.ts";
 import { type Offline, openOffline, reportReading, retriedBesideWriter, sourceOfFiles } from "./offline.ts";
 
@@ -73,7 +73,7 @@ export async function readFiles<T extends object>(
       const offline = await openOffline(context, isThorough);
       try {
         const report = (): ExitCodeValue => reportReading(context, offline);
-        const seen = { runtime: sourceOfFiles(offline), zone: offline.zone, report };
+        const seen = { runtime: sourceOfFiles(offline), report };
         return { seen, ...(await ask(askOffline(context, offline))) };
       } finally {
         await offline.close();

@@ -3,13 +3,13 @@
 import { checkKronOptions } from "../../../src/config/kron-options.ts";
 import { apply } from "../../../src/core/apply.ts";
 import { messageOf } from "../../../src/core/errors.ts";
+import { bytesText } from "../../../src/core/figures.ts";
 import { checkEntry } from "../../../src/core/record-shape.ts";
 import { lockJournal, type OpenedJournal } from "../../../src/journal/journal.ts";
 import type { JournalNotice } from "../../../src/journal/notice.ts";
 import { DirectoryOpening, type DirectorySettings, type OpenedDirectory } from "../../../src/runtime/open-directory.ts";
 import type { SnapshotNotice } from "../../../src/snapshot/notice.ts";
 import type { CommandContext } from "../../context.ts";
-import { bytesText } from "../../text/numbers.ts";
 import { printable } from "../../text/printable.ts";
 import { skippedText } from "../doctor/doctor-start.ts";
 

@@ -11,12 +11,10 @@ import { systemClock } from "../../../src/system/system.ts";
 import type { CommandContext } from "../../context.ts";
 import { ExitCode, type ExitCodeValue } from "../../exit-codes.ts";
 import { printable } from "../../text/printable.ts";
-import type { DisplayZone } from "../../text/times.ts";
 import { skippedText } from "../doctor/doctor-start.ts";
-import type { Source } from "../look.ts";
 import { makeRecurrences } from "../recurrences.ts";
-import { findRuntime, type RuntimePresence } from "../runtime-presence.ts";
-import { displayZone } from "../zones.ts";
+import { findRuntime, type RuntimePresence, type Source } from "../runtime-presence.ts";
+import { type DisplayZone, displayZone } from "../times.ts";
 import { checkDirectory, checkThere } from "./directory-checks.ts";
 
 /** The content of a directory: its state, the snapshot, and the later entries of the journal. */

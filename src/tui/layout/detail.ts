@@ -1,13 +1,15 @@
-/** The view of one timer: its definition, next due times, history with each failed attempt, and the output of its runs. */
+/** The view of one timer, with its definition, history, output and events, and the view of all events. */
 
-import { toneOf } from "../../core/palette.ts";
+import { wrapped } from "../../core/display-width.ts";
+import { groupedNumber, tookText } from "../../core/figures.ts";
+import { type Tone, toneOf } from "../../core/palette.ts";
+import type { Zone } from "../../core/time/zone.ts";
 import type { Model } from "../model/model.ts";
 import type { DetailFacts, EventFacts, HistoryFacts } from "../source.ts";
-import { eventRow } from "./events.ts";
-import { beside, cell, heading, type Row, row, type Span, wrapped } from "./row.ts";
-import { countdown, dayTime, number, took } from "./words.ts";
+import { beside, cell, heading, type Row, row, type Span } from "./row.ts";
+import { clockTime, countdown, dayTime } from "./words.ts";
 
-/** The view. */
+/** The view of one timer. */
 export function detailRows(model: Model, columns: number, height: number): Row[] {
   const { detail } = model;
   if (detail === undefined) return [];
@@ -45,7 +47,7 @@ function logPart({ zone }: Model, log: readonly EventFacts[], columns: number, h
 function definitionPart({ runs: { progress } }: Model, { timer, lines, runs }: DetailFacts, width: number): Row[] {
   const state: Row = row([cell("state", 11), "dim"], [timer.state, toneOf(timer.state)], ...liveSpans(runs, progress));
   const rest = lines.flatMap(([name, value]) =>
-    wrapped(value, width - 11).map((part, at) => row([cell(at === 0 ? name : "", 11), "dim"], part)),
+    wrapped(value, width - 11, true).map((part, at) => row([cell(at === 0 ? name : "", 11), "dim"], part)),
   );
   return [heading(timer.id, width), state, ...rest];
 }
@@ -55,7 +57,7 @@ function liveSpans(runs: DetailFacts["runs"], progress: ReadonlyMap<string, numb
   if (first === undefined) return [];
   const fraction = progress.get(first.runId);
   const far = fraction === undefined ? "" : `, ${Math.round(fraction * 100)} %`;
-  const others = runs.length > 1 ? `, ${number(runs.length - 1)} more` : "";
+  const others = runs.length > 1 ? `, ${groupedNumber(runs.length - 1)} more` : "";
   return [[`  ${first.runId} attempt ${first.attempt} of ${first.maxAttempts}${far}${others}`, "dim"]];
 }
 
@@ -70,18 +72,18 @@ function nextPart({ zone, nowMs }: Model, { nextRunsMs, isFixedDelay, timer }: D
 function historyPart(model: Model, { history }: DetailFacts, columns: number, room: number): Row[] {
   const lines = history.flatMap((entry) => entryRows(model, entry));
   const scroll = Math.min(model.detail?.scroll ?? 0, Math.max(0, lines.length - room + 1));
-  const more = lines.length > room - 1 ? `line ${number(scroll + 1)} of ${number(lines.length)}` : "";
+  const more = lines.length > room - 1 ? `line ${groupedNumber(scroll + 1)} of ${groupedNumber(lines.length)}` : "";
   if (lines.length === 0) lines.push(row(["  It has not run yet", "dim"]));
   return [heading("History", columns, more), ...lines.slice(scroll, scroll + room - 1)];
 }
 
 function entryRows({ zone }: Model, entry: HistoryFacts): Row[] {
   const { outcome, finishedAtMs, tookMs, attempts, failures, note, isManual, count } = entry;
-  const many = count > 1 ? `${number(count)} times` : attempts > 1 ? `${attempts} attempts` : "";
+  const many = count > 1 ? `${groupedNumber(count)} times` : attempts > 1 ? `${attempts} attempts` : "";
   const first = row(
     [`  ${dayTime(finishedAtMs, zone)} `, "dim"],
     [cell(outcome, 16), toneOf(outcome)],
-    cell(tookMs === undefined ? "" : took(tookMs), 8, "right"),
+    cell(tookMs === undefined ? "" : tookText(tookMs), 8, "right"),
     [` ${cell(isManual ? "by hand" : "", 7)} ${cell(many, 11)} `, "dim"],
     [note, outcome === "DEAD" ? "bad" : "dim"],
   );
@@ -89,8 +91,48 @@ function entryRows({ zone }: Model, entry: HistoryFacts): Row[] {
     row(
       [`${" ".repeat(17)}└ ${cell(`attempt ${failure.attempt}`, 11)}`, "dim"],
       [cell(failure.outcome, 10), toneOf(failure.outcome)],
-      [`${cell(took(failure.tookMs), 8, "right")}  ${failure.error}`, "dim"],
+      [`${cell(tookText(failure.tookMs), 8, "right")}  ${failure.error}`, "dim"],
     ),
   );
   return [first, ...others];
+}
+
+/** The view of events. The newest event is at the bottom. */
+export function eventsRows(model: Model, columns: number, height: number): Row[] {
+  const { items, isPaused, unseen, back } = model.events;
+  const visible = Math.max(1, height - 1);
+  const end = Math.max(Math.min(visible, items.length), items.length - back);
+  const lines = items.slice(Math.max(0, end - visible), end).map((item) => eventRow(item, model.zone, columns));
+  if (items.length === 0) lines.push(row([isPaused ? "  No events before the pause" : "  No events yet…", "dim"]));
+  const more = unseen > 0 ? `, ${groupedNumber(unseen)} more meanwhile` : "";
+  const title = isPaused ? row([" Paused", "warn"], [`${more}; Space continues`, "dim"]) : row([" Live", "good"]);
+  return [title, ...lines];
+}
+
+/** With fewer columns, there is no place for the run. */
+const columnsWithRun = 110;
+
+/** One event as a line. It names the run if there is space, unless the view is about that run. */
+function eventRow(
+  { type, atMs, timerId, runId, text }: EventFacts,
+  zone: Zone,
+  columns: number,
+  isRunShown = columns >= columnsWithRun,
+): Row {
+  if (type === "DROPPED") return row([`  … ${text}`, "dim"]);
+  const idWidth = Math.max(10, Math.min(30, Math.floor(columns * 0.22)));
+  return row(
+    [` ${cell(atMs === undefined ? "" : clockTime(atMs, zone), 8)} `, "dim"],
+    [cell(type, 20), eventTone(type)],
+    ` ${cell(timerId ?? "", idWidth)} `,
+    isRunShown ? `${cell(runId ?? "", 14)} ` : "",
+    [text, "dim"],
+  );
+}
+
+function eventTone(type: string): Tone {
+  if (/FAILED|DEAD|LOST|TIMED_OUT|ERROR/.test(type)) return "bad";
+  if (/RETRYING|MISSED|SKIPPED|WARNING|CLOCK/.test(type)) return "warn";
+  if (type === "RUN_SUCCEEDED") return "good";
+  return type.startsWith("TIMER") ? "accent" : "info";
 }

@@ -2,16 +2,11 @@
 
 import { unreachable } from "../../core/assert.ts";
 import { displayWidth } from "../../core/display-width.ts";
-import type { Hit } from "../model/event.ts";
-import { frameRows, type Model } from "../model/model.ts";
-import { tabsOf } from "../model/views.ts";
-import { appsRows } from "./apps.ts";
-import { clusterRows } from "./cluster.ts";
-import { detailRows } from "./detail.ts";
-import { eventsRows } from "./events.ts";
-import { keysOf } from "./keys.ts";
-import { overlayRows } from "./overlays.ts";
+import { frameRows, type Hit, type Model, tabsOf } from "../model/model.ts";
+import { detailRows, eventsRows } from "./detail.ts";
+import { keysOf, overlayRows } from "./overlays.ts";
 import { overviewRows } from "./overview.ts";
+import { appsRows, clusterRows } from "./processes.ts";
 import { filled, type Row, row, type Span, textOf } from "./row.ts";
 import { runsRows } from "./runs.ts";
 import { timelineRows } from "./timeline.ts";

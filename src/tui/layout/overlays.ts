@@ -1,10 +1,114 @@
-/** Overlays: help, the command palette, a question, an error. */
+/** The keys in the last line, and overlays: help, the command palette, a question, an error. */
 
-import { displayWidth } from "../../core/display-width.ts";
-import { paletteMatches } from "../model/commands.ts";
+import { displayWidth, wrapped } from "../../core/display-width.ts";
+import { paletteMatches, timerKeys } from "../model/commands.ts";
 import type { Model } from "../model/model.ts";
-import { allKeys } from "./keys.ts";
-import { cell, filled, type Row, row, type Span, textOf, wrapped } from "./row.ts";
+import { cell, filled, type Row, row, type Span, textOf } from "./row.ts";
+
+type KeyHint = readonly [key: string, what: string];
+
+const timerHints = timerKeys.map(([key, , hint]) => [key, hint] as const);
+const everywhere: readonly KeyHint[] = [
+  [":", "more"],
+  ["?", "help"],
+  ["q", "quit"],
+];
+
+/** The keys in the last line, the most useful first. */
+export function keysOf({ view, overlay, events }: Model): readonly KeyHint[] {
+  switch (overlay.kind) {
+    case "confirm":
+      return [
+        ["y", "yes"],
+        ["n", "no"],
+      ];
+    case "filter":
+      return [
+        ["↵", "keep"],
+        ["Esc", "back to all"],
+      ];
+    case "palette":
+      return [
+        ["↵", "do it"],
+        ["Esc", "close"],
+      ];
+    case "help":
+      return [["Esc", "close"]];
+    case "error":
+      return [...(view === "detail" ? [] : [["↵", "timer"] as const]), ["Esc", "close"]];
+    default:
+      return [...viewKeys(view, events.isPaused), ...everywhere];
+  }
+}
+
+function viewKeys(view: Model["view"], isPaused: boolean): readonly KeyHint[] {
+  switch (view) {
+    case "timers":
+      return [
+        ["↵", "open"] as const,
+        ["/", "filter"] as const,
+        ["s", "sort"] as const,
+        ["f", "state"] as const,
+        ...timerHints.slice(0, 2),
+      ];
+    case "detail":
+      return [["Esc", "back"] as const, ["↵", "error"] as const, ...timerHints.slice(0, 3), ["x", "cancel"]];
+    case "timeline":
+      return [
+        ["+", "nearer"],
+        ["-", "further"],
+      ];
+    case "runs":
+      return [
+        ["↵", "timer"],
+        ["x", "cancel run"],
+      ];
+    case "apps":
+      return [["L", "reload app"]];
+    case "events":
+      return [["Space", isPaused ? "continue" : "pause"]];
+    case "overview":
+      return [
+        ["↵", "whole error"],
+        ["2", "timers"],
+        ["/", "find"],
+      ];
+    default:
+      return [
+        ["2", "timers"],
+        ["/", "find"],
+      ];
+  }
+}
+
+/** All keys, by topic. */
+const allKeys: readonly (readonly [about: string, keys: readonly KeyHint[]])[] = [
+  [
+    "Anywhere",
+    [
+      ["1-7  Tab  ← →", "views"],
+      ["↑ ↓  j k", "one line"],
+      ["PgUp PgDn", "one page"],
+      ["g G  Home End", "first, last"],
+      ["/", "find a timer"],
+      [":", "commands"],
+      ["C", "compact the journal"],
+      ["L", "reload the app"],
+      ["q  Ctrl-C", "quit"],
+    ],
+  ],
+  [
+    "Timers",
+    [
+      ["↵", "open"],
+      ["s S", "order, reverse order"],
+      ["f", "only one state"],
+      ["Esc", "all again"],
+      ...timerKeys.map(([key, , , help]) => [key, help] as const),
+      ["x", "cancel a run"],
+    ],
+  ],
+];
 
 /** The rows of the view with the overlay. */
 export function overlayRows(model: Model, body: readonly Row[], columns: number): Row[] {
@@ -32,7 +136,7 @@ function errorRows({ overlay }: Model, room: number, width: number): Row[] {
   if (overlay.kind !== "error") return [];
   const lines = overlay.lines.slice(overlay.scroll).flatMap((line, at) => {
     const isFirst = overlay.scroll + at === 0;
-    return wrapped(line, width).map((part) => row([part, isFirst ? "bad" : "plain"]));
+    return wrapped(line, width, true).map((part) => row([part, isFirst ? "bad" : "plain"]));
   });
   return lines.slice(0, Math.max(1, room));
 }

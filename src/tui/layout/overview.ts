@@ -2,11 +2,12 @@
 
 import type { RuntimeStats } from "../../api/results.ts";
 import { displayWidth } from "../../core/display-width.ts";
+import { bytesText, groupedNumber, tookText } from "../../core/figures.ts";
 import { toneOf } from "../../core/palette.ts";
 import { timerStates } from "../../core/views.ts";
 import type { Model } from "../model/model.ts";
-import { beside, cell, heading, type Row, row, type Span } from "./row.ts";
-import { bar, bytes, clockTime, gathered, gist, number, rate, span, sparkline, took } from "./words.ts";
+import { beside, cell, heading, listRow, type Row, row, type Span } from "./row.ts";
+import { bar, chartLines, clockTime, gathered, gist, rate, span } from "./words.ts";
 
 const labelWidth = 12;
 
@@ -38,17 +39,9 @@ function failuresPart({ failures, nowMs }: Model, columns: number, room: number)
   const top = Math.max(0, Math.min(cursor, items.length - 1) - room + 1);
   const idWidth = Math.min(Math.floor(columns * 0.4), Math.max(...items.map(({ timer }) => displayWidth(timer.id))));
   const lines = items.slice(top, top + room).map(({ timer, atMs, error }, at): Row => {
-    const index = top + at;
-    const line: Row = {
-      ...row(
-        [index === cursor ? "› " : "  ", "accent"],
-        cell(timer.id, idWidth),
-        [` ${cell(`${gist(nowMs - atMs)} ago`, 8, "right")}  `, "dim"],
-        [error, timer.lastOutcome === "SUCCEEDED" && timer.state !== "retrying" ? "warn" : "bad"],
-      ),
-      hits: [[0, Number.POSITIVE_INFINITY, { kind: "row", index }]],
-    };
-    return index === cursor ? { ...line, look: "selected" } : line;
+    const tone = timer.lastOutcome === "SUCCEEDED" && timer.state !== "retrying" ? "warn" : "bad";
+    const ago = cell(`${gist(nowMs - atMs)} ago`, 8, "right");
+    return listRow(top + at, top + at === cursor, cell(timer.id, idWidth), [` ${ago}  `, "dim"], [error, tone]);
   });
   return [heading(title, columns), ...lines];
 }
@@ -59,12 +52,14 @@ function statesPart({ states, status, isWhole }: RuntimeStats, width: number): R
     const count = states[name];
     const barWidth = Math.max(0, width - labelWidth - 11);
     const shown = count === 0 ? "" : bar(count / total, barWidth).replaceAll("░", " ");
-    return row([cell(name, labelWidth), count === 0 ? "dim" : toneOf(name)], cell(number(count), 9, "right"), "  ", [
-      shown,
-      toneOf(name),
-    ]);
+    return row(
+      [cell(name, labelWidth), count === 0 ? "dim" : toneOf(name)],
+      cell(groupedNumber(count), 9, "right"),
+      "  ",
+      [shown, toneOf(name)],
+    );
   });
-  return [heading(isWhole ? "Timers" : "Timers, being counted", width, number(status.timers)), ...lines];
+  return [heading(isWhole ? "Timers" : "Timers, being counted", width, groupedNumber(status.timers)), ...lines];
 }
 
 function figuresPart(model: Model, stats: RuntimeStats, width: number): Row[] {
@@ -75,21 +70,25 @@ function figuresPart(model: Model, stats: RuntimeStats, width: number): Row[] {
   const inFlight = bar(status.running / Math.max(1, status.concurrency), Math.min(20, Math.max(4, width - 44)));
   return [
     heading("Runs", width, `${status.mode} ${status.version}`),
-    line("running", `${number(status.running)} of ${number(status.concurrency)}  `, [inFlight, "good"]),
-    line("queued", `${number(status.waiting)} waiting, ${number(status.due)} due`, ...abandoned(status.abandoned)),
+    line("running", `${groupedNumber(status.running)} of ${groupedNumber(status.concurrency)}  `, [inFlight, "good"]),
+    line(
+      "queued",
+      `${groupedNumber(status.waiting)} waiting, ${groupedNumber(status.due)} due`,
+      ...abandoned(status.abandoned),
+    ),
     line(
       "rate",
       perSecond === undefined ? "-" : `${rate(perSecond)}/s`,
-      [`   ${number(totals.succeeded)} succeeded, `, "dim"],
-      [`${number(totals.dead)} dead`, totals.dead > 0 ? "bad" : "dim"],
+      [`   ${groupedNumber(totals.succeeded)} succeeded, `, "dim"],
+      [`${groupedNumber(totals.dead)} dead`, totals.dead > 0 ? "bad" : "dim"],
     ),
     line("lateness", ...latenessSpans(lateness)),
-    line("missed", `${number(totals.missed)} missed, ${number(totals.skipped)} skipped`),
-    line("journal", `${bytes(sizes.journalBytes)}, entry ${number(status.lastIndex)}`),
-    line("snapshot", bytes(sizes.snapshotBytes), ...freeSpans(freeBytes)),
+    line("missed", `${groupedNumber(totals.missed)} missed, ${groupedNumber(totals.skipped)} skipped`),
+    line("journal", `${bytesText(sizes.journalBytes)}, entry ${groupedNumber(status.lastIndex)}`),
+    line("snapshot", bytesText(sizes.snapshotBytes), ...freeSpans(freeBytes)),
     line(
       "memory",
-      model.link.kind === "files" ? "-" : bytes(status.rssBytes),
+      model.link.kind === "files" ? "-" : bytesText(status.rssBytes),
       ...(status.isWritable ? [] : [["   the disk is full", "bad"] as const]),
     ),
     line("clock", ...clockSpans(model, clock)),
@@ -97,7 +96,7 @@ function figuresPart(model: Model, stats: RuntimeStats, width: number): Row[] {
 }
 
 function abandoned(count: number): Span[] {
-  return count === 0 ? [] : [[`, ${number(count)} did not stop`, "warn"]];
+  return count === 0 ? [] : [[`, ${groupedNumber(count)} did not stop`, "warn"]];
 }
 
 function latenessSpans({ count, p50Ms, p99Ms }: RuntimeStats["lateness"]): Span[] {
@@ -106,17 +105,17 @@ function latenessSpans({ count, p50Ms, p99Ms }: RuntimeStats["lateness"]): Span[
   return [
     [`p50 ${ms(p50Ms)}  p99 `, "plain"],
     [ms(p99Ms), tone],
-    [`  ${number(count)} in a minute`, "dim"],
+    [`  ${groupedNumber(count)} in a minute`, "dim"],
   ];
 }
 
 function ms(value: number): string {
-  return value < 1_000 ? `${value}ms` : took(value);
+  return value < 1_000 ? `${value}ms` : tookText(value);
 }
 
 function freeSpans(freeBytes: number | null): Span[] {
   if (freeBytes === null) return [];
-  return [[`, ${bytes(freeBytes)} free on the disk`, freeBytes < 256 * 1024 * 1024 ? "bad" : "dim"]];
+  return [[`, ${bytesText(freeBytes)} free on the disk`, freeBytes < 256 * 1024 * 1024 ? "bad" : "dim"]];
 }
 
 function clockSpans({ zone }: Model, { count, lastAtMs, lastDeltaMs }: RuntimeStats["clock"]): Span[] {
@@ -124,7 +123,7 @@ function clockSpans({ zone }: Model, { count, lastAtMs, lastDeltaMs }: RuntimeSt
   const by = `${lastDeltaMs < 0 ? "-" : "+"}${ms(Math.abs(lastDeltaMs))}`;
   return [
     [`stepped ${by} at ${clockTime(lastAtMs, zone)}`, "warn"],
-    [`, ${number(count)} in all`, "dim"],
+    [`, ${groupedNumber(count)} in all`, "dim"],
   ];
 }
 
@@ -135,11 +134,6 @@ function chart(title: string, values: readonly number[], columns: number, rows: 
   const points = gathered(values, secondsEach);
   const max = Math.max(0, ...points);
   const over = `${span(values.length * 1_000)}, at most ${rate(max)}`;
-  const lines = Array.from({ length: rows }, (_, at) => {
-    // Each line shows the part of a value above the lines below it.
-    const floor = ((rows - 1 - at) / rows) * max;
-    const part = points.map((value) => Math.min(max / rows, value - floor));
-    return row(" ", [sparkline(part, width, max / rows), tone]);
-  });
+  const lines = chartLines(points, width, rows, max).map((bars) => row(" ", [bars, tone]));
   return [heading(title, columns, over), ...lines];
 }

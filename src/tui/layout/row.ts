@@ -3,7 +3,7 @@
 import { unsafeOnTerminal } from "../../core/describe.ts";
 import { displayWidth, fitted } from "../../core/display-width.ts";
 import type { Tone } from "../../core/palette.ts";
-import type { Hit } from "../model/event.ts";
+import type { Hit } from "../model/model.ts";
 
 /** A piece of text. */
 export type Span = readonly [text: string, tone: Tone];
@@ -75,17 +75,9 @@ export function beside(left: readonly Row[], width: number, right: readonly Row[
   });
 }
 
-/** `text` in lines of at most `width` columns, broken at spaces if possible. */
-export function wrapped(text: string, width: number): string[] {
-  const lines: string[] = [];
-  let rest = text;
-  while (width > 0 && displayWidth(rest) > width) {
-    const start = covered(rest, width);
-    const space = rest[start.length] === " " ? start.length : start.lastIndexOf(" ");
-    // Spaces at the start are indentation.
-    const end = start.slice(0, Math.max(0, space)).trim() === "" ? Math.max(1, start.trimEnd().length) : space;
-    lines.push(rest.slice(0, end));
-    rest = rest.slice(end).trimStart();
-  }
-  return [...lines, rest];
+/** A row of a list that a click selects. `index` is its place in the list. */
+export function listRow(index: number, isSelected: boolean, ...spans: readonly (Span | string)[]): Row {
+  const line = row([isSelected ? "› " : "  ", "accent"], ...spans);
+  const hits = [[0, Number.POSITIVE_INFINITY, { kind: "row", index }]] as const;
+  return { ...line, hits, ...(isSelected && { look: "selected" }) };
 }

@@ -1,10 +1,11 @@
 /** The runs that have not ended. */
 
+import { groupedNumber } from "../../core/figures.ts";
 import { toneOf } from "../../core/palette.ts";
 import type { Model } from "../model/model.ts";
 import type { RunFacts } from "../source.ts";
-import { cell, type Row, row, type Span } from "./row.ts";
-import { bar, countdown, number, span } from "./words.ts";
+import { cell, listRow, type Row, row, type Span } from "./row.ts";
+import { bar, countdown, span } from "./words.ts";
 
 /** The view. */
 export function runsRows(model: Model, columns: number, height: number): Row[] {
@@ -14,8 +15,8 @@ export function runsRows(model: Model, columns: number, height: number): Row[] {
   const top = Math.max(0, Math.min(cursor - Math.floor(visible / 2), items.length - visible));
   const widths = widthsFor(columns);
   const all = stats === undefined || !isPart ? items.length : Math.max(items.length, stats.liveRuns);
-  const title = ` ${number(items.length === 0 ? 0 : cursor + 1)} of ${number(all)} unfinished`;
-  const note = isPart ? `, of which the first ${number(items.length)} are shown` : "";
+  const title = ` ${groupedNumber(items.length === 0 ? 0 : cursor + 1)} of ${groupedNumber(all)} unfinished`;
+  const note = isPart ? `, of which the first ${groupedNumber(items.length)} are shown` : "";
   const lines = items.slice(top, top + visible).map((run, at) => runRow(model, run, top + at, widths));
   if (!isLoaded) lines.push(row(["  …", "dim"]));
   else if (items.length === 0) lines.push(row(["  No run is active or waiting", "dim"]));
@@ -49,7 +50,6 @@ function runRow(model: Model, run: RunFacts, index: number, widths: Widths): Row
   const fraction = runs.progress.get(run.runId);
   const percent = fraction === undefined ? "" : `${Math.round(fraction * 100)} %`;
   const spans: Span[] = [
-    [isSelected ? "› " : "  ", "accent"],
     [cell(run.timerId, widths.timer), "plain"],
     [widths.runId === 0 ? "" : ` ${cell(run.runId, widths.runId)}`, "dim"],
     [` ${cell(run.state, 9)}`, toneOf(run.state)],
@@ -59,8 +59,7 @@ function runRow(model: Model, run: RunFacts, index: number, widths: Widths): Row
     [fraction === undefined ? "" : bar(fraction, widths.progress - 6), "good"],
     [cell(percent, 6, "right"), "plain"],
   ];
-  const line: Row = { spans, hits: [[0, Number.POSITIVE_INFINITY, { kind: "row", index }]] };
-  return isSelected ? { ...line, look: "selected" } : line;
+  return listRow(index, isSelected, ...spans);
 }
 
 /** How long the attempt has been running, or when the next one begins. */

@@ -1,9 +1,10 @@
 /** The view of due times: a chart of the time ahead, and the seconds in which most timers are due. */
 
 import { displayWidth } from "../../core/display-width.ts";
+import { groupedNumber } from "../../core/figures.ts";
 import { horizonsMs, type Model } from "../model/model.ts";
 import { cell, heading, type Row, row, type Span } from "./row.ts";
-import { clockTime, countdown, dayTime, number, span, sparkline } from "./words.ts";
+import { chartLines, clockTime, countdown, dayTime, span } from "./words.ts";
 
 const axisWidth = 8;
 /** From this number of timers in one second on, the view warns. */
@@ -16,7 +17,7 @@ export function timelineRows(model: Model, columns: number, height: number): Row
   if (timeline === undefined) return [heading(title, columns), row(["  …", "dim"])];
   const { counts, overdue, bucketMs } = timeline;
   const total = counts.reduce((sum, count) => sum + count, 0);
-  const more = `${number(total)} runs${overdue > 0 ? `, ${number(overdue)} overdue` : ""}, ${bucketMs < 1_000 ? `${Math.round(bucketMs)}ms` : span(bucketMs)} a column`;
+  const more = `${groupedNumber(total)} runs${overdue > 0 ? `, ${groupedNumber(overdue)} overdue` : ""}, ${bucketMs < 1_000 ? `${Math.round(bucketMs)}ms` : span(bucketMs)} a column`;
   const chartRows = Math.max(3, Math.min(12, Math.floor(height * 0.4)));
   return [
     heading(title, columns, more),
@@ -30,14 +31,9 @@ export function timelineRows(model: Model, columns: number, height: number): Row
 function chartOf({ timeline }: Model, rows: number): Row[] {
   const counts = timeline?.counts ?? [];
   const max = Math.max(1, ...counts);
-  return Array.from({ length: rows }, (_, at) => {
-    const floor = ((rows - 1 - at) / rows) * max;
-    const part = counts.map((count) => Math.min(max / rows, count - floor));
-    const label = at === 0 ? number(max) : at === rows - 1 ? "0" : "";
-    return row(
-      [`${cell(label, axisWidth - 2, "right")} │`, "dim"],
-      [sparkline(part, counts.length, max / rows), "info"],
-    );
+  return chartLines(counts, counts.length, rows, max).map((bars, at) => {
+    const label = at === 0 ? groupedNumber(max) : at === rows - 1 ? "0" : "";
+    return row([`${cell(label, axisWidth - 2, "right")} │`, "dim"], [bars, "info"]);
   });
 }
 
@@ -77,7 +73,7 @@ function peakRows(model: Model, columns: number, room: number): Row[] {
       row(
         `  ${dayTime(atMs, zone)}  `,
         [cell(countdown(atMs, nowMs), 12), "dim"],
-        [cell(number(count), 8, "right"), tone],
+        [cell(groupedNumber(count), 8, "right"), tone],
         [` ${cell(bar, barWidth)}  `, tone === "bad" ? "bad" : "info"],
         [idsText(ids, count, idsWidth), "dim"],
       ),
@@ -89,7 +85,7 @@ function peakRows(model: Model, columns: number, room: number): Row[] {
 /** As many whole ids as fit, and the number of the others. */
 function idsText(ids: readonly string[], count: number, width: number): string {
   const textOf = (shown: number): string => {
-    const more = shown < count ? ` and ${number(count - shown)} more` : "";
+    const more = shown < count ? ` and ${groupedNumber(count - shown)} more` : "";
     return ids.slice(0, shown).join(", ") + more;
   };
   let shown = ids.length;

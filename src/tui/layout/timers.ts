@@ -1,12 +1,13 @@
 /** The list of timers. */
 
 import { displayWidth } from "../../core/display-width.ts";
+import { groupedNumber, tookText } from "../../core/figures.ts";
 import { toneOf } from "../../core/palette.ts";
 import { type Model, timerRows } from "../model/model.ts";
 import { outcomesMax } from "../model/wants.ts";
 import type { TimerFacts } from "../source.ts";
-import { cell, type Row, row, type Span, textOf } from "./row.ts";
-import { clockTime, countdown, number, outcomeSign, span, took } from "./words.ts";
+import { cell, listRow, type Row, row, type Span, textOf } from "./row.ts";
+import { clockTime, countdown, outcomeSign, span } from "./words.ts";
 
 interface Widths {
   readonly id: number;
@@ -48,8 +49,8 @@ function titleRow({ timers, stats }: Model, columns: number): Row {
   const { filter, state, sort, descending, position, top, cursor, total, rows } = timers;
   const all = stats?.status.timers ?? total;
   const at = rows.length === 0 ? 0 : position + cursor + 1;
-  const left: Span[] = [[` ${number(at)} of ${number(total)}`, "strong"]];
-  if (total !== all) left.push([` (${number(all)} in all)`, "dim"]);
+  const left: Span[] = [[` ${groupedNumber(at)} of ${groupedNumber(total)}`, "strong"]];
+  if (total !== all) left.push([` (${groupedNumber(all)} in all)`, "dim"]);
   left.push([`  ${sortTitles[sort]} ${arrowOf(descending)}`, "dim"]);
   if (filter !== "") left.push(["  /", "dim"], [filter, "accent"]);
   if (state !== undefined) left.push(["  only ", "dim"], [state, toneOf(state)]);
@@ -95,10 +96,7 @@ function headings({ timers: { sort, descending } }: Model, widths: Widths): Row 
 }
 
 function timerRow(model: Model, timer: TimerFacts, index: number, widths: Widths, isSelected: boolean): Row {
-  const spans: Span[] = [
-    [isSelected ? "› " : "  ", "accent"],
-    [cell(timer.id, widths.id), "plain"],
-  ];
+  const spans: Span[] = [[cell(timer.id, widths.id), "plain"]];
   const add = (text: string, width: number, tone: Span[1], align: "left" | "right" = "left"): void => {
     if (width > 0) spans.push([` ${cell(text, width, align)}`, tone]);
   };
@@ -107,14 +105,13 @@ function timerRow(model: Model, timer: TimerFacts, index: number, widths: Widths
   add(nextText(model, timer, widths.next), widths.next, timer.retryAtMs === undefined ? "plain" : "warn");
   add(lastText(model, timer), widths.last, toneOf(timer.lastOutcome ?? ""));
   add(
-    timer.lastTookMs === undefined ? "" : took(timer.lastTookMs),
+    timer.lastTookMs === undefined ? "" : tookText(timer.lastTookMs),
     widths.took,
     widths.last > 0 ? "plain" : toneOf(timer.lastOutcome ?? ""),
     "right",
   );
   spans.push(...outcomeSpans(model.timers.outcomes.get(timer.id) ?? "", widths.outcomes));
-  const line: Row = { spans, hits: [[0, Number.POSITIVE_INFINITY, { kind: "row", index }]] };
-  return isSelected ? { ...line, look: "selected" } : line;
+  return listRow(index, isSelected, ...spans);
 }
 
 function nextText({ zone, nowMs }: Model, { nextAtMs, retryAtMs, state }: TimerFacts, width: number): string {

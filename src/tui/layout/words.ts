@@ -1,15 +1,8 @@
 /** Short forms of figures and times for the screen. */
 
-import { groupedNumber } from "../../core/grouped-number.ts";
+import { durationText, groupedNumber } from "../../core/figures.ts";
 import { formatInstant } from "../../core/time/instant.ts";
 import type { Zone } from "../../core/time/zone.ts";
-
-const units: readonly (readonly [name: string, ms: number])[] = [
-  ["d", 86_400_000],
-  ["h", 3_600_000],
-  ["m", 60_000],
-  ["s", 1_000],
-];
 
 /** The wall-clock time in a zone: `12:03:04`. */
 export function clockTime(ms: number, zone: Zone): string {
@@ -28,15 +21,7 @@ function local(ms: number, zone: Zone): string {
 
 /** The two largest units of a duration: `2d 4h`, `3m 02s`, `45s`. */
 export function span(ms: number): string {
-  let rest = Math.max(0, Math.floor(ms / 1_000)) * 1_000;
-  const first = units.findIndex(([, unitMs]) => rest >= unitMs);
-  if (first < 0) return "0s";
-  const parts = units.slice(first, first + 2).map(([name, unitMs], at) => {
-    const count = Math.floor(rest / unitMs);
-    rest -= count * unitMs;
-    return `${at === 1 ? String(count).padStart(2, "0") : count}${name}`;
-  });
-  return parts.join(" ");
+  return durationText(ms, true);
 }
 
 /** The largest unit of a duration: `2d`, `3m`. */
@@ -51,43 +36,22 @@ export function countdown(ms: number, nowMs: number): string {
   return left > -2_000 ? "now" : `${span(-left)} late`;
 }
 
-/** A duration: `0.8ms`, `25ms`, `3.2s`, `2m 05s`. */
-export function took(ms: number): string {
-  if (ms < 10) return `${ms.toFixed(1)}ms`;
-  if (ms < 1_000) return `${Math.round(ms)}ms`;
-  return ms < 60_000 ? `${(ms / 1_000).toFixed(1)}s` : span(ms);
-}
-
-/** `512 B`, `3.4 MiB`. */
-export function bytes(count: number): string {
-  let value = count;
-  for (const unit of ["B", "KiB", "MiB", "GiB"]) {
-    if (value < 1_024)
-      return unit === "B" || value >= 100 ? `${Math.round(value)} ${unit}` : `${value.toFixed(1)} ${unit}`;
-    value /= 1_024;
-  }
-  return `${value.toFixed(1)} TiB`;
-}
-
-/** `12,345`. */
-export function number(count: number): string {
-  return groupedNumber(Math.round(count));
-}
-
 /** A rate in few digits: `0`, `0.4`, `12.3`, `9,876`. */
 export function rate(perSecond: number): string {
-  return perSecond === 0 || perSecond >= 100 ? number(perSecond) : perSecond.toFixed(1);
+  return perSecond === 0 || perSecond >= 100 ? groupedNumber(perSecond) : perSecond.toFixed(1);
 }
 
 const bars = "▁▂▃▄▅▆▇█";
 
-/** A row of small bars for the last `width` values. Zero is a space, and any other value has a bar. */
-export function sparkline(values: readonly number[], width: number, max = Math.max(...values.slice(-width))): string {
-  const shown = values.slice(-width).map((value) => {
-    if (!(value > 0) || !(max > 0)) return " ";
-    return bars[Math.min(bars.length - 1, Math.floor((value / max) * (bars.length - 0.01)))] ?? " ";
+/** The lines of a chart of the last `width` values, from the top. Zero is a space, and any other value has a bar. */
+export function chartLines(values: readonly number[], width: number, rows: number, max: number): string[] {
+  const step = max / rows;
+  return Array.from({ length: rows }, (_, at) => {
+    // Each line shows the part of a value above the lines below it.
+    const parts = values.slice(-width).map((value) => Math.min(step, value - ((rows - 1 - at) / rows) * max));
+    const shown = parts.map((part) => (part > 0 ? bars[Math.floor((part / step) * (bars.length - 0.01))] : " "));
+    return shown.join("").padStart(width);
   });
-  return shown.join("").padStart(width, " ");
 }
 
 /** A bar of `width` columns, filled to `fraction`. */

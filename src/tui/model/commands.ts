@@ -2,9 +2,8 @@
 
 import { timerChanges } from "../../api/operations.ts";
 import type { Action, TimerAction, TimerFacts, TimerSort } from "../source.ts";
-import type { Effect, Model, Step, ViewName } from "./model.ts";
+import { type Effect, type Model, opened, type Step, type ViewName, viewChanged } from "./model.ts";
 import { reordered, timerSorts } from "./timers-pane.ts";
-import { opened, viewChanged } from "./views.ts";
 
 /** An entry of the command palette. */
 export interface PaletteEntry {

@@ -1,13 +1,16 @@
-/** The data behind the screen: one value, which `update` replaces and `layout` shows. */
+/** The data behind the screen: one value, which `update` replaces after each event and `layout` shows. */
 
 import type { Place, RuntimeStats, Timeline } from "../../api/results.ts";
 import type { Zone } from "../../core/time/zone.ts";
 import type { TimerState } from "../../core/views.ts";
 import type {
   Action,
+  Answer,
+  DataName,
   DetailFacts,
   EventFacts,
   FailureFacts,
+  Query,
   RunFacts,
   TaskFacts,
   TimerFacts,
@@ -190,4 +193,80 @@ export function bodyRows({ rows }: Pick<Model, "rows">): number {
 /** The number of timers that fit on the screen. */
 export function timerRows(model: Pick<Model, "rows">): number {
   return Math.max(1, bodyRows(model) - 2);
+}
+
+/** The meaning of a click on a place of the screen. */
+export type Hit =
+  | { readonly kind: "view"; readonly view: ViewName }
+  | { readonly kind: "row"; readonly index: number }
+  | { readonly kind: "key"; readonly key: string };
+
+/** An event. Keys are the character they type, or a name such as `up`, `pagedown`, `enter`, `escape`, `ctrl-c`. */
+export type TuiEvent =
+  | { readonly kind: "key"; readonly key: string }
+  | { readonly kind: "hit"; readonly hit: Hit }
+  | { readonly kind: "resize"; readonly columns: number; readonly rows: number }
+  | { readonly kind: "tick"; readonly nowMs: number }
+  | { readonly kind: "connected" }
+  | { readonly kind: "files"; readonly holder: number | undefined }
+  | { readonly kind: "lost"; readonly why: string }
+  | { readonly kind: "stats"; readonly stats: RuntimeStats }
+  | Answered
+  | { readonly kind: "noDetail"; readonly id: string; readonly why: string }
+  | { readonly kind: "events"; readonly timerId: string | undefined; readonly items: readonly EventFacts[] }
+  | { readonly kind: "done"; readonly text: string }
+  | { readonly kind: "failed"; readonly text: string };
+
+/** Requested data that has arrived. */
+export type Answered = {
+  [Name in DataName]: { readonly kind: Name; readonly query: Query<Name>; readonly answer: Answer<Name> };
+}[DataName];
+
+type Tab = readonly [view: ViewName, title: string];
+
+const everywhere: readonly Tab[] = [
+  ["overview", "Overview"],
+  ["timers", "Timers"],
+  ["timeline", "Timeline"],
+  ["runs", "Runs"],
+  ["apps", "Apps"],
+  ["events", "Events"],
+];
+const inClusters: readonly Tab[] = [...everywhere, ["cluster", "Cluster"]];
+
+/** The views with a tab, in order. The cluster has one if the runtime is a node. */
+export function tabsOf({ stats }: Pick<Model, "stats">): readonly Tab[] {
+  return (stats?.status.cluster ?? null) === null ? everywhere : inClusters;
+}
+
+/** The model with another view. */
+export function viewChanged(model: Model, view: ViewName): Model {
+  return { ...model, view, overlay: { kind: "none" } };
+}
+
+/** The model with the detail of a timer. */
+export function opened(model: Model, id: string): Model {
+  const from = model.view === "detail" ? (model.detail?.from ?? "timers") : model.view;
+  const detail = { id, facts: undefined, trouble: undefined, log: [], scroll: 0, from };
+  return { ...viewChanged(model, "detail"), detail };
+}
+
+/** The tab `by` steps further, around the end. */
+export function tabAfter(model: Model, by: number): ViewName {
+  const { view } = model;
+  const tabs = tabsOf(model);
+  const at = Math.max(
+    0,
+    tabs.findIndex(([name]) => name === (view === "detail" ? "timers" : view)),
+  );
+  return tabs[(at + by + tabs.length) % tabs.length]?.[0] ?? "overview";
+}
+
+/** The model with the whole error of the selected or open timer; unchanged without an error. */
+export function errorShown(model: Model): Model {
+  const { view, failures, detail } = model;
+  const failure = view === "overview" ? failures?.items[failures.cursor] : undefined;
+  const timerId = failure?.timer.id ?? detail?.id ?? "";
+  const lines = failure?.lines ?? (view === "detail" ? detail?.facts?.errorLines : undefined) ?? [];
+  return lines.length === 0 ? model : { ...model, overlay: { kind: "error", timerId, lines, scroll: 0 } };
 }

@@ -1,9 +1,19 @@
 /** The effects of keys. */
 
 import { acting, actOnTimer, asked, cancelRun, noticed, paletteMatches, selectedTimer, timerKeys } from "./commands.ts";
-import { bodyRows, eventsKept, horizonsMs, type Model, type Step } from "./model.ts";
+import {
+  bodyRows,
+  errorShown,
+  eventsKept,
+  horizonsMs,
+  type Model,
+  opened,
+  type Step,
+  tabAfter,
+  tabsOf,
+  viewChanged,
+} from "./model.ts";
 import { filterStates, jumped, moved, reordered, timerSorts } from "./timers-pane.ts";
-import { errorShown, opened, tabAfter, tabsOf, viewChanged } from "./views.ts";
 
 const filterLengthMax = 100;
 

@@ -7,11 +7,20 @@ import type { RuntimeStats } from "../../api/results.ts";
 import { unreachable } from "../../core/assert.ts";
 import type { Answer, EventFacts, FailureFacts, TimersQuery, TimersWindow } from "../source.ts";
 import { noticed } from "./commands.ts";
-import type { Hit, TuiEvent } from "./event.ts";
-import { eventsKept, type Model, type RunsPane, type Step, secondsKept } from "./model.ts";
+import {
+  errorShown,
+  eventsKept,
+  type Hit,
+  type Model,
+  opened,
+  type RunsPane,
+  type Step,
+  secondsKept,
+  type TuiEvent,
+  viewChanged,
+} from "./model.ts";
 import { pressed } from "./press.ts";
 import { isSameQuery, timersQuery, withWindow } from "./timers-pane.ts";
-import { errorShown, opened, viewChanged } from "./views.ts";
 
 const logKept = 200;
 const progressKept = 1_000;

@@ -1,8 +1,8 @@
 /** The layout of help: as wide as the terminal, at most a hundred columns, with examples at the end. */
 
 import { type Command, Help, type HelpConfiguration, type Option } from "commander";
-import type { Example, KronCommand } from "../command.ts";
-import { wrapped } from "../text/labelled-lines.ts";
+import { wrapped } from "../src/core/display-width.ts";
+import type { Example, KronCommand } from "./command.ts";
 
 const widthDefault = 80;
 const widthMax = 100;

@@ -1,0 +1,147 @@
+/** Times on the command line: the zone in which they are shown, their text, and times that users type. */
+
+import { KronError } from "../../src/core/errors.ts";
+import { durationText } from "../../src/core/figures.ts";
+import { parseDuration } from "../../src/core/time/duration.ts";
+import { formatInstant, parseInstant } from "../../src/core/time/instant.ts";
+import type { Zone, Zones } from "../../src/core/time/zone.ts";
+import { dependsOnZone, localZoneName, systemZones } from "../../src/system/zone-source.ts";
+import type { CommandContext } from "../context.ts";
+import { CommandError, ExitCode } from "../exit-codes.ts";
+import { shortened } from "../text/printable.ts";
+
+/** A zone with the usual names of its times. */
+export interface DisplayZone extends Zone {
+  /** `CET`, `CEST`, `UTC`, or the offset if there is no usual name: `+09:00`. It may change when clocks change. */
+  label(ms: number): string;
+}
+
+/** `2026-11-24 07:00:00 CET`, with milliseconds if there are any and `precise` is set. */
+export function localTime(ms: number, zone: DisplayZone, precise = false): string {
+  return `${clockTime(ms, zone, precise)} ${zone.label(ms)}`;
+}
+
+/** `2026-11-24 07:00:00 +01:00`: the same for programs, with the offset. */
+export function localTimeJson(ms: number, zone: Zone, precise = false): string {
+  return `${clockTime(ms, zone, precise)} ${offsetText(zone.offsetMs(ms))}`;
+}
+
+function clockTime(ms: number, zone: Zone, precise: boolean): string {
+  const text = formatInstant(ms + zone.offsetMs(ms));
+  const fraction = precise && ms % 1_000 !== 0 ? text.slice(19, 23) : "";
+  return `${text.slice(0, 10)} ${text.slice(11, 19)}${fraction}`;
+}
+
+/** `+01:00`; with seconds only for historical offsets that have some. */
+export function offsetText(offsetMs: number): string {
+  const seconds = Math.round(Math.abs(offsetMs) / 1_000);
+  const parts = [Math.floor(seconds / 3_600), Math.floor(seconds / 60) % 60];
+  if (seconds % 60 !== 0) parts.push(seconds % 60);
+  return (offsetMs < 0 ? "-" : "+") + parts.map((part) => String(part).padStart(2, "0")).join(":");
+}
+
+/** The distance between two instants, in its two largest units: `in 3h 12m`, `5m ago`, `now`. */
+export function relativeTime(ms: number, nowMs: number): string {
+  const distance = durationText(Math.abs(ms - nowMs));
+  if (distance === "0s") return "now";
+  return ms > nowMs ? `in ${distance}` : `${distance} ago`;
+}
+
+/** Local time and distance together: `2026-11-24 07:00:00 CET  in 3h 12m`. */
+export function fullTime(ms: number, zone: DisplayZone, nowMs: number, precise = false): string {
+  return `${localTime(ms, zone, precise)}  ${relativeTime(ms, nowMs)}`;
+}
+
+/** The same within a sentence: `2026-11-24 07:00:00 CET (in 3h 12m)`. */
+export function timeInText(ms: number, zone: DisplayZone, nowMs: number): string {
+  return `${localTime(ms, zone)} (${relativeTime(ms, nowMs)})`;
+}
+
+/** Throws `KRON_ZONE_INVALID`, with the name of the flag or variable `what`, unless there is a zone `name`. */
+export function checkZone(name: string, what: string): void {
+  systemZones().get(name, what);
+}
+
+/** Says that `expression` was read in UTC, if no zone was given and this machine has another one. */
+export function noteUtc({ zoneName, output }: CommandContext, expression: string): void {
+  if (zoneName !== undefined || output.options.isJson || !dependsOnZone(expression)) return;
+  const local = localZoneName();
+  if (local !== "UTC")
+    output.message(`note: the expression is read in UTC; for the time of this machine add --tz ${local}`);
+}
+
+/** ICU only knows the short name of a zone in the English of a country that uses it. The first locale with a name counts. */
+const locales = ["en-US", "en-GB", "en-AU", "en-IN", "en-ZA"] as const;
+const namePattern = /^[A-Z]{3,5}$/;
+
+/** The zone for shown times: the requested one, or that of this machine. Throws `KRON_ZONE_INVALID`. */
+export function displayZone(context: CommandContext, zones = systemZones()): DisplayZone {
+  return labelledZone(zoneOf(context, zones));
+}
+
+function zoneOf({ zoneName }: CommandContext, zones: Zones): Zone {
+  if (zoneName !== undefined) return zones.get(zoneName);
+  try {
+    return zones.get(localZoneName());
+  } catch (error) {
+    // The machine may have a zone that Node does not know. Then UTC is used.
+    if (error instanceof KronError) return zones.get("UTC");
+    throw error;
+  }
+}
+
+/** `zone` with its names, which are looked up once for each span of time. */
+export function labelledZone(zone: Zone): DisplayZone {
+  const labels = new Map<number, string>();
+  return {
+    name: zone.name,
+    offsetMs: (atMs) => zone.offsetMs(atMs),
+    spanAt: (second) => zone.spanAt(second),
+    label(ms) {
+      const { start } = zone.spanAt(Math.floor(ms / 1_000));
+      const known = labels.get(start);
+      if (known !== undefined) return known;
+      const label = labelOf(zone, ms);
+      labels.set(start, label);
+      return label;
+    },
+  };
+}
+
+function labelOf(zone: Zone, ms: number): string {
+  const offsetMs = zone.offsetMs(ms);
+  if (zone.name === "UTC") return "UTC";
+  for (const locale of locales) {
+    const format = new Intl.DateTimeFormat(locale, { timeZone: zone.name, timeZoneName: "short" });
+    const name = format.formatToParts(ms).find(({ type }) => type === "timeZoneName")?.value ?? "";
+    if (namePattern.test(name)) return name;
+  }
+  return offsetText(offsetMs);
+}
+
+const dayMs = 86_400_000;
+
+/**
+ * An instant, a day, or how long ago: `2026-11-24T07:00:00Z`, `2026-11-24`, `15m`. A day begins at midnight in the zone of shown times.
+ * With `isAfter` the result is the first instant after it. Throws a `CommandError`.
+ */
+export function readMoment(text: string, option: string, context: CommandContext, isAfter = false): number {
+  try {
+    if (/^\d{4}-\d{2}-\d{2}$/.test(text))
+      return startOfDay(parseInstant(`${text}T00:00Z`, option) + (isAfter ? dayMs : 0), context);
+    // A number alone is refused, as it could be an instant as well as a duration.
+    const ms = /^\d{4}-|^\d+$/.test(text) ? parseInstant(text, option) : context.nowMs() - parseDuration(text, option);
+    return isAfter ? ms + 1 : ms;
+  } catch {
+    // The user may have meant either.
+    const expected = `an instant such as "2026-11-24T07:00:00Z", or how long ago it was, such as "15m"`;
+    throw new CommandError(ExitCode.USAGE, `Expected ${option} to be ${expected}, got "${shortened(text, 60)}"`);
+  }
+}
+
+/** The first instant at which the clocks show that day. They may change at its midnight, so both offsets are tried. */
+function startOfDay(localMs: number, context: CommandContext): number {
+  const zone = displayZone(context);
+  const instants = [localMs - dayMs, localMs + dayMs].map((nearMs) => localMs - zone.offsetMs(nearMs));
+  return Math.min(...instants.filter((ms) => ms + zone.offsetMs(ms) >= localMs));
+}

@@ -1,0 +1,175 @@
+/** The views of processes: the runtime itself, applications, hosts of modules, and the nodes of a cluster. */
+
+import { bytesText, groupedNumber } from "../../core/figures.ts";
+import { toneOf } from "../../core/palette.ts";
+import type { Model } from "../model/model.ts";
+import type { NodeFacts, TaskFacts } from "../source.ts";
+import { cell, heading, type Row, row, type Span } from "./row.ts";
+import { span } from "./words.ts";
+
+/** The view of this runtime and its processes. */
+export function appsRows(model: Model, columns: number): Row[] {
+  const status = model.stats?.status;
+  if (status === undefined) return [row(), row(["  No data yet.", "dim"])];
+  const { nowMs } = model;
+  return [
+    heading("Runtime", columns, `${status.mode}, Kron ${status.version}`),
+    row(
+      ["  pid ", "dim"],
+      String(status.pid),
+      ["  state ", "dim"],
+      [status.state, toneOf(status.state)],
+      ["  memory ", "dim"],
+      bytesText(status.rssBytes),
+      ["  up ", "dim"],
+      span(nowMs - status.startedAtMs),
+      ["  runs ", "dim"],
+      `${groupedNumber(status.running)} of ${groupedNumber(status.concurrency)}`,
+    ),
+    row(),
+    ...processes(
+      "Applications",
+      status.apps,
+      columns,
+      nowMs,
+      "  None is attached: callbacks run in the runtime itself",
+    ),
+    row(),
+    ...taskRows(model.tasks, columns),
+    ...processes(
+      "Hosts of modules",
+      status.hosts,
+      columns,
+      nowMs,
+      "  None is running; they are started when one is needed",
+    ),
+  ];
+}
+
+/** The tasks: which processes have them, and how many runs wait. */
+function taskRows(tasks: readonly TaskFacts[], columns: number): Row[] {
+  if (tasks.length === 0) return [];
+  const nameWidth = Math.min(24, Math.max(10, columns - 62));
+  const heads = ["WAITING", "RUNNING", "RETRYING", "DEAD"].map((head) => cell(head, 8)).join(" ");
+  return [
+    heading("Tasks", columns, groupedNumber(tasks.length)),
+    row([`  ${cell("TASK", nameWidth)} ${heads} DELAYED BY     PROCESSES`, "dim"]),
+    ...tasks.map(({ task, holders, waitingCount, runningCount, retryingCount, deadCount, heldBackBy }) =>
+      row(
+        `  ${cell(task, nameWidth)} ${cell(groupedNumber(waitingCount), 8)} ${cell(groupedNumber(runningCount), 8)} `,
+        [`${cell(groupedNumber(retryingCount), 8)} `, retryingCount > 0 ? "warn" : "plain"],
+        [`${cell(groupedNumber(deadCount), 8)} `, deadCount > 0 ? "bad" : "plain"],
+        [`${cell(heldBackBy ?? "-", 14)} `, heldBackBy === null ? "plain" : "warn"],
+        holders.length > 0 ? holders.join(", ") : ["none", "bad"],
+      ),
+    ),
+    row(),
+  ];
+}
+
+const names: readonly (readonly [member: string, heading: string, width: number])[] = [
+  ["name", "NAME", 10],
+  ["pid", "PID", 8],
+  ["state", "STATE", 9],
+  ["restarts", "RESTARTS", 8],
+  ["callbacks", "CALLBACKS", 9],
+  ["running", "RUNNING", 7],
+  ["rssBytes", "MEMORY", 10],
+  ["age", "ATTACHED", 9],
+];
+
+/** A table with all members that occur in the list. */
+function processes(title: string, list: readonly object[], columns: number, nowMs: number, none: string): Row[] {
+  const rows = list.map((one, at) => membersOf(one as Record<string, unknown>, at, nowMs));
+  if (rows.length === 0) return [heading(title, columns), row([none, "dim"])];
+  const used = names.filter(([member]) => rows.some((values) => values.has(member)));
+  const heads = row(["  ", "dim"], [used.map(([, head, width]) => cell(head, width)).join(" "), "dim"]);
+  const lines = rows.map((values) =>
+    row(
+      "  ",
+      ...used.map(
+        ([member, , width]) =>
+          [`${cell(values.get(member) ?? "-", width)} `, toneOf(values.get(member) ?? "")] as const,
+      ),
+    ),
+  );
+  return [heading(title, columns, groupedNumber(list.length)), heads, ...lines];
+}
+
+function membersOf(one: Readonly<Record<string, unknown>>, at: number, nowMs: number): ReadonlyMap<string, string> {
+  const { instance, key, pid, state, restarts, callbacks, running, rssBytes, attachedAtMs } = one;
+  const values = new Map<string, string>();
+  values.set("name", typeof instance === "number" ? `app-${instance}` : typeof key === "string" ? key : `${at + 1}`);
+  const word = typeof state === "object" && state !== null ? (state as { kind?: unknown }).kind : state;
+  if (typeof word === "string") values.set("state", word);
+  for (const [name, value] of Object.entries({ pid, restarts, callbacks, running })) {
+    if (typeof value === "number") values.set(name, String(value));
+  }
+  if (typeof rssBytes === "number") values.set("rssBytes", bytesText(rssBytes));
+  if (typeof attachedAtMs === "number") values.set("age", span(nowMs - attachedAtMs));
+  return values;
+}
+
+/** The view of the nodes, as the asked node knows them. */
+export function clusterRows({ stats }: Model, columns: number): Row[] {
+  if (stats === undefined) return [row(), row(["  No data yet.", "dim"])];
+  const { cluster } = stats.status;
+  if (cluster === null) return [row(), row(["  This runtime is not part of a cluster.", "dim"])];
+  const { nodeId, leaderId, term, commitIndex, appliedIndex, nodes } = cluster;
+  const leader: Span = leaderId === null ? ["nobody leads", "bad"] : [`node ${leaderId} leads`, "good"];
+  const hint = "  Only the leader knows the missing values: watch it to see them.";
+  return [
+    heading("Cluster", columns, `${groupedNumber(nodes.length)} nodes`),
+    row(
+      "  ",
+      leader,
+      ["  term ", "dim"],
+      groupedNumber(term),
+      ["  committed ", "dim"],
+      groupedNumber(commitIndex),
+      ["  applied here ", "dim"],
+      groupedNumber(appliedIndex),
+    ),
+    row(),
+    row([`  ${columnsOf.map(([head, width]) => cell(head, width)).join(" ")} ADDRESS`, "dim"]),
+    ...nodes.map((node) => nodeRow(node, nodeId, columns)),
+    ...(nodeId === leaderId ? [] : [row(), row([hint, "dim"])]),
+  ];
+}
+
+const columnsOf: readonly (readonly [heading: string, width: number])[] = [
+  ["NODE", 8],
+  ["ROLE", 7],
+  ["HEALTH", 6],
+  ["TERM", 5],
+  ["MATCH", 11],
+  ["LAG", 9],
+  ["CLOCK", 8],
+];
+
+function nodeRow(node: NodeFacts, ownId: number, columns: number): Row {
+  const { id, role, health, term, match, lag, clockOffsetMs, address, http } = node;
+  const values: readonly Span[] = [
+    [id === ownId ? `${id} (here)` : String(id), "strong"],
+    [role, role === "leader" ? "good" : role === "voter" ? "plain" : "info"],
+    [health ?? "", health === "ok" ? "good" : health === "behind" ? "warn" : "bad"],
+    [countText(term), "plain"],
+    [countText(match), "plain"],
+    [countText(lag), lag !== null && lag > 0 ? "warn" : "plain"],
+    [clockText(clockOffsetMs), Math.abs(clockOffsetMs ?? 0) >= 1_000 ? "warn" : "plain"],
+  ];
+  const spans = values.map(([text, tone], at): Span => [`${cell(text, columnsOf[at]?.[1] ?? 0)} `, tone]);
+  const where = columns >= 110 && http !== "" ? `${address}  http ${http}` : address;
+  return row("  ", ...spans, [where, "dim"]);
+}
+
+function countText(count: number | null): string {
+  return count === null ? "" : groupedNumber(count);
+}
+
+function clockText(offsetMs: number | null): string {
+  if (offsetMs === null) return "";
+  const sign = offsetMs < 0 ? "-" : offsetMs > 0 ? "+" : "";
+  const sizeMs = Math.abs(offsetMs);
+  return sizeMs < 10_000 ? `${sign}${sizeMs}ms` : `${sign}${groupedNumber(sizeMs / 1_000)}s`;
+}
