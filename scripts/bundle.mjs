@@ -15,6 +15,7 @@ import { basename, dirname, resolve, sep } from "node:path";
 import { fileURLToPath } from "node:url";
 import { build, transform } from "esbuild";
 import { rollup } from "rollup";
+import { parseAst } from "rollup/parseAst";
 import { dts } from "rollup-plugin-dts";
 
 const dist = fileURLToPath(new URL("../dist", import.meta.url));
@@ -81,8 +82,9 @@ const joinedPackages = {
 };
 
 /**
- * Writes code shorter. Names of functions and classes stay, so that stack traces can be read: esbuild leaves the outer names of
- * a script alone, so it gets what stands between imports and exports. Lines end early, as Node shows the one that threw.
+ * Writes code shorter, but so that errors can be read. Names of functions, classes and private methods stay, for stack traces: esbuild
+ * leaves the outer names of a script alone, so it gets what stands between imports and exports. What throws or makes an error
+ * has a line of its own, as Node prints that line for an uncaught error.
  */
 const smaller = {
   name: "smaller",
@@ -90,12 +92,14 @@ const smaller = {
     const [, head, body, exports] =
       /^((?:#!.*\n|import .*;\n|export .* from .*;\n|\n)*)([\s\S]*?)((?:\nexport .*;|\n)*)$/.exec(`${code}\n`);
     const script = `"use strict";${body.replaceAll("import.meta.url", importMetaUrl)}`;
-    const shorter = (await transform(script, shortLines)).code.replaceAll(importMetaUrl, "import.meta.url");
+    const { code: minified } = await transform(hidePrivateMethods(script), shortLines);
+    const shorter = withErrorLines(minified.replaceAll(privateMark, "#")).replaceAll(importMetaUrl, "import.meta.url");
     return { code: `${head.trim()}\n${shorter.replace('"use strict";', "")}${exports.trim()}\n`, map: null };
   },
 };
 const shortLines = { target: "node20", minify: true, lineLimit: 160, legalComments: "none" };
 const importMetaUrl = "IMPORT_META_URL";
+const privateMark = "PRIVATE_METHOD_";
 
 const besidePackages = {
   name: "beside-packages",
@@ -131,6 +135,53 @@ async function joinCode() {
     experimentalMinChunkSize: pieceBytesMin,
     hoistTransitiveImports: false,
   });
+}
+
+/** esbuild shortens all private names and no public ones. So private methods have a public name while it works. */
+function hidePrivateMethods(script) {
+  const nodes = nodesOf(script, ({ type }) => type === "MethodDefinition" || type === "PrivateIdentifier");
+  const methods = new Set(nodes.filter(({ key }) => key?.type === "PrivateIdentifier").map(({ key }) => key.name));
+  const uses = nodes.filter(({ type, name }) => type === "PrivateIdentifier" && methods.has(name));
+  return edited(
+    script,
+    uses.map(({ start }) => ({ from: start, to: start + 1, text: privateMark })),
+  );
+}
+
+/** Puts each `throw`, and each `new` of an error, on a line of its own. */
+function withErrorLines(script) {
+  const isError = ({ type, callee }) =>
+    type === "ThrowStatement" || (type === "NewExpression" && /Error$/.test(callee.name ?? ""));
+  const breaks = nodesOf(script, isError).flatMap(({ start, end }) => {
+    // A line must not end after these words.
+    const [word = ""] = /\b(?:return|throw|yield)[ (]*$/.exec(script.slice(start - 12, start)) ?? [];
+    return [start - word.length, script[end] === ";" ? end + 1 : end];
+  });
+  return edited(
+    script,
+    [...new Set(breaks)].map((at) => ({ from: at, to: at, text: "\n" })),
+  );
+}
+
+function nodesOf(script, isWanted) {
+  const found = [];
+  const visit = (node) => {
+    if (isWanted(node)) found.push(node);
+    for (const key in node) if (typeof node[key] === "object" && node[key] !== null) visit(node[key]);
+  };
+  visit(parseAst(script));
+  return found;
+}
+
+/** `script` with each range replaced by its text. */
+function edited(script, edits) {
+  let result = "";
+  let at = 0;
+  for (const { from, to, text } of edits.sort((one, other) => one.from - other.from)) {
+    result += script.slice(at, from) + text;
+    at = to;
+  }
+  return result + script.slice(at);
 }
 
 /** The modules of each piece, some also in pieces before it. What the library loads later is a piece for each `import()`. */

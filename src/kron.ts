@@ -69,6 +69,7 @@ import { type Task, Tasks } from "./runtime/tasks.ts";
 import { TenantCalls } from "./runtime/tenant-calls.ts";
 import type { Transaction } from "./runtime/transactions.ts";
 import { joinSupervision } from "./supervisor/supervision.ts";
+import { withCallerStacks, withStackOfNew } from "./system/caller-stack.ts";
 import { outsideRequests } from "./system/no-request.ts";
 import { endBySignals } from "./system/stop-signals.ts";
 import { systemZones } from "./system/zone-source.ts";
@@ -108,6 +109,7 @@ export let startHeld: (kron: Kron, drainMs: () => number) => Promise<() => Promi
 /** A runtime: timers over one data directory, in this process. */
 export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
   static {
+    withCallerStacks(Kron.prototype);
     startHeld = async (kron, drainMs) => {
       kron.#isHeld = true;
       kron.#drainMs = drainMs;
@@ -154,7 +156,11 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
   constructor(options: KronOptions = {}) {
     super();
     EventEmitter.prototype.on.call(this, "newListener", checkEventName);
-    this.#settings = checkKronOptions(options);
+    try {
+      this.#settings = checkKronOptions(options);
+    } catch (error) {
+      throw withStackOfNew(error, Kron);
+    }
     this.#tasks = new Tasks(this.#settings, this.#recurrences);
     this.#outbox = this.#openOutbox();
     this.#failures = new FailureLog(this.#settings.logger);
@@ -190,8 +196,8 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
       const completed = withZone(given.options, this.#settings.timezone);
       this.#notes.noteZone(id, completed);
       const isDeclared = this.#phase === "new" || this.#isHeld;
-      const read = () => readRegistration(id, completed, this.#recurrences, this.#settings.clock.nowMs(), isDeclared);
-      const registration = ofTenant(tenant, readArguments(read));
+      const read = readRegistration(id, completed, this.#recurrences, this.#settings.clock.nowMs(), isDeclared);
+      const registration = ofTenant(tenant, read);
       const checked = checkCallback(registration, given.callback);
       const checking = this.#tasks.check(registration);
       return checking === undefined
@@ -235,12 +241,12 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
   ): Task<Payload, Awaited<Result>>;
   task(name: string, ...given: readonly unknown[]): Task {
     const task = this.#tasks.add(name, given, this.#runtime);
-    return {
+    return withCallerStacks<Task>({
       name: task,
       enqueue: (payload, options) => this.enqueue(task, payload, options),
       schedule: (id, options) => this.schedule(id, { ...options, task }),
       finished: (id, options) => this.finished(id, options),
-    };
+    });
   }
 
   /**
@@ -262,7 +268,7 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
     first: string | readonly Job[],
     more: readonly unknown[],
   ): Promise<EnqueuedJob | readonly EnqueuedJob[]> {
-    const jobs = readArguments(() => this.#tasks.readJobs(first, more)).map((job) => ofTenant(tenant, job));
+    const jobs = this.#tasks.readJobs(first, more).map((job) => ofTenant(tenant, job));
     for (const job of jobs) {
       const checking = this.#tasks.check(job);
       if (checking !== undefined) await checking;
@@ -296,7 +302,7 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
   }
 
   #withinOf(tenant: Tenant, transaction: Transaction): WithinTransaction {
-    if (this.#outbox !== undefined) return this.#outbox.within(transaction, tenant);
+    if (this.#outbox !== undefined) return withCallerStacks(this.#outbox.within(transaction, tenant));
     const hint = "Write new Kron({ outbox: process.env.DATABASE_URL }), with the database of the transaction";
     throw optionError("outbox", "Expected the option outbox or store for within(), got neither", hint);
   }
@@ -719,16 +725,6 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
       // An error of a listener must not reach the journal's callback, as the runtime depends on it.
       this.#settings.logger.error({ err: error, event: name }, "A listener threw");
     }
-  }
-}
-
-/** Calls `read`. The stack of an error begins with the caller: behind all frames of Kron, that of the application would be cut off. */
-function readArguments<Result>(read: () => Result): Result {
-  try {
-    return read();
-  } catch (error) {
-    if (isKronError(error)) Error.captureStackTrace(error, readArguments);
-    throw error;
   }
 }
 

@@ -21,6 +21,7 @@ import { readCount, readOptions } from "./core/options/option-reader.ts";
 import { type DurationInput, parseDuration } from "./core/time/duration.ts";
 import { formatInstant, parseInstant } from "./core/time/instant.ts";
 import type { CancelWait, Clock } from "./ports.ts";
+import { withCallerStacks, withStackOfNew } from "./system/caller-stack.ts";
 import { openSockets } from "./system/open-handles.ts";
 import { nextTurn, systemClock, waitMsMax } from "./system/system.ts";
 
@@ -59,6 +60,10 @@ const defaultStart = "2026-01-01T00:00:00Z";
  * As on Linux, waits count monotonic time, which stands still while the machine is suspended.
  */
 export class VirtualClock implements Clock {
+  static {
+    withCallerStacks(VirtualClock.prototype, ["advance", "advanceTo", "set", "jumpWall", "suspend", "settle"]);
+  }
+
   readonly #workMs: number;
   readonly #quietTurns: number;
   readonly #realWork: RealWork;
@@ -78,12 +83,16 @@ export class VirtualClock implements Clock {
 
   /** A clock that shows `start` (an instant as text, milliseconds or `Date`); default 2026-01-01T00:00Z. */
   constructor(start: string | number | { getTime(): number } = defaultStart, options: VirtualClockOptions = {}) {
-    this.#wallAheadMs = parseInstant(start, "start");
-    const { quietTurns, timeout, workTimeout } = readOptions(options, "the options of the clock", "", optionNames);
-    this.#quietTurns = readCount(quietTurns ?? 8, "quietTurns", 1, 1_000_000);
-    this.#timeoutMs = parseDuration(timeout ?? 60_000, "timeout", { maxMs: waitMsMax });
-    this.#workMs = parseDuration(workTimeout ?? 10_000, "workTimeout", { maxMs: waitMsMax });
-    this.#realWork = new RealWork(this.#workMs);
+    try {
+      this.#wallAheadMs = parseInstant(start, "start");
+      const { quietTurns, timeout, workTimeout } = readOptions(options, "the options of the clock", "", optionNames);
+      this.#quietTurns = readCount(quietTurns ?? 8, "quietTurns", 1, 1_000_000);
+      this.#timeoutMs = parseDuration(timeout ?? 60_000, "timeout", { maxMs: waitMsMax });
+      this.#workMs = parseDuration(workTimeout ?? 10_000, "workTimeout", { maxMs: waitMsMax });
+      this.#realWork = new RealWork(this.#workMs);
+    } catch (error) {
+      throw withStackOfNew(error, VirtualClock);
+    }
   }
 
   /** The option `workTimeout` in milliseconds. */

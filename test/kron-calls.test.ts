@@ -32,18 +32,7 @@ test("calls made right after start() wait for it", async () => {
   assert.is(other.state, "stopped");
 });
 
-test("an error about an argument shows the line of the application", async () => {
-  const kron = make();
-  const payload = { a: { b: { c: { d: { e: new Date() } } } } } as object;
-  for (const call of [
-    () => kron.schedule("t", { every: "5 parsecs" }, silent),
-    () => kron.schedule("t", { cron: "0 25 * * *" }, silent),
-    () => kron.tenant("acme").schedule("t", { every: "1h", payload }, silent),
-    () => kron.enqueue("mail", payload),
-  ]) {
-    const error = await call().then(undefined, (reason: Error) => reason);
-    assert.match(`${(error as Error).stack}`, /kron-calls\.test/);
-  }
+test("a logger and a clock are checked", async () => {
   assert.is(await codeOf(async () => make({ logger: {} as never })), "KRON_OPTION_INVALID");
   assert.is(await codeOf(async () => make({ clock: Date as never })), "KRON_OPTION_INVALID");
 });

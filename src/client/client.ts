@@ -25,6 +25,7 @@ import { formatInstant, parseInstant } from "../core/time/instant.ts";
 import type { HistoryEntry, TimerState } from "../core/views.ts";
 import type { ChangeResult } from "../engine/commands.ts";
 import type { RetryResult, RunCancelResult } from "../engine/run-commands.ts";
+import { withCallerStacks, withStackOfNew } from "../system/caller-stack.ts";
 import { randomId, systemClock, systemRandom } from "../system/system.ts";
 import { pause } from "../system/waiting.ts";
 import { Backoff } from "./backoff.ts";
@@ -97,6 +98,10 @@ const waitMs = 20_000;
  *     await client.schedule("digest", { cron: "0 8 * * MON", task: "send-digest" });
  */
 export class Client implements Disposable {
+  static {
+    withCallerStacks(Client.prototype);
+  }
+
   readonly #connection: ConnectionSettings;
   readonly #clock = systemClock();
   readonly #random = systemRandom();
@@ -107,10 +112,14 @@ export class Client implements Disposable {
 
   /** `server` is an address such as `https://host:7379`, or several of one cluster. Nothing is connected before the first call. */
   constructor(server: string | readonly string[], options: ClientOptions = {}) {
-    const { tenant } = readOptions(options, "the options of a client", "", names);
-    this.#connection = readConnection(server, options);
-    this.#deadlineMs = parseDuration(options.deadline ?? 30_000, "deadline", { minMs: 1 });
-    this.#tenant = tenant === undefined ? undefined : readText(tenant, "tenant", tenantCharsMax);
+    try {
+      const { tenant } = readOptions(options, "the options of a client", "", names);
+      this.#connection = readConnection(server, options);
+      this.#deadlineMs = parseDuration(options.deadline ?? 30_000, "deadline", { minMs: 1 });
+      this.#tenant = tenant === undefined ? undefined : readText(tenant, "tenant", tenantCharsMax);
+    } catch (error) {
+      throw withStackOfNew(error, Client);
+    }
   }
 
   /**

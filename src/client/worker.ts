@@ -25,6 +25,7 @@ import { executeCallback } from "../runners/callback.ts";
 import { type Callback, CallbackContext, type ContextOrder, type OutputSink } from "../runners/callback-context.ts";
 import { withSchema } from "../runners/checked-callback.ts";
 import { takeRetryWhen } from "../runners/retry-when.ts";
+import { withCallerStacks, withStackOfNew } from "../system/caller-stack.ts";
 import { defaultLogger } from "../system/logger.ts";
 import { randomId, systemClock, systemRandom, toDate } from "../system/system.ts";
 import { type ConnectionOptions, type ConnectionSettings, readConnection } from "./connection-options.ts";
@@ -64,6 +65,10 @@ const noteCharsMax = 1_000;
  *     await worker.run();
  */
 export class Worker implements AsyncDisposable {
+  static {
+    withCallerStacks(Worker.prototype);
+  }
+
   readonly #id: string;
   readonly #connection: ConnectionSettings;
   readonly #concurrency: number;
@@ -81,13 +86,17 @@ export class Worker implements AsyncDisposable {
 
   /** `server` is an address such as `https://host:7379`, or several of one cluster. */
   constructor(server: string | readonly string[], options: WorkerOptions = {}) {
-    const raw = readOptions(options, "the options of a worker", "", names);
-    this.#connection = readConnection(server, options);
-    this.#id = raw.id === undefined ? newWorkerId() : readText(raw.id, "id", idCharsMax);
-    this.#concurrency = readCount(raw.concurrency ?? 16, "concurrency", 1, concurrencyMax);
-    this.#leaseMs = readWorkerLease(raw.lease, "lease");
-    this.#logger = options.logger ?? defaultLogger();
-    this.#clock = options.clock ?? systemClock();
+    try {
+      const raw = readOptions(options, "the options of a worker", "", names);
+      this.#connection = readConnection(server, options);
+      this.#id = raw.id === undefined ? newWorkerId() : readText(raw.id, "id", idCharsMax);
+      this.#concurrency = readCount(raw.concurrency ?? 16, "concurrency", 1, concurrencyMax);
+      this.#leaseMs = readWorkerLease(raw.lease, "lease");
+      this.#logger = options.logger ?? defaultLogger();
+      this.#clock = options.clock ?? systemClock();
+    } catch (error) {
+      throw withStackOfNew(error, Worker);
+    }
   }
 
   /** The name of the worker on the server. */

@@ -105,7 +105,15 @@ export class KronError extends Error {
     this.code = code;
     this.hint = options.hint;
     this.details = options.details;
+    onNewError?.(this);
   }
+}
+
+let onNewError: ((error: KronError) => void) | undefined;
+
+/** Calls `listener` with each error when it is made, see `system/caller-stack.ts`. */
+export function watchNewErrors(listener: (error: KronError) => void): void {
+  onNewError = listener;
 }
 
 /** The `code` of an error. Not by `instanceof Error`: under Jest, errors of Node come from another realm. */

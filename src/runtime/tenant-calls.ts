@@ -16,6 +16,7 @@ import type { ChangeResult, ScheduleResult } from "../engine/commands.ts";
 import type { RetryResult, RunCancelResult } from "../engine/run-commands.ts";
 import type { HistoryQuery } from "../engine/views.ts";
 import type { Callback } from "../runners/callback-context.ts";
+import { withCallerStacks } from "../system/caller-stack.ts";
 import { readId } from "./call-arguments.ts";
 import type { WithinTransaction } from "./outbox.ts";
 import type { Runtime } from "./runtime.ts";
@@ -45,6 +46,10 @@ interface TenantParts {
 
 /** Adds the tenant to arguments, and removes it from results. */
 export class TenantCalls {
+  static {
+    withCallerStacks(TenantCalls.prototype);
+  }
+
   readonly #tenant: string;
   readonly #all: AnyTimers;
   readonly #parts: TenantParts;

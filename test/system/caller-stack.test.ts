@@ -1,0 +1,91 @@
+/** Stack traces of the package as it ships. */
+
+import assert from "node:assert/strict";
+import { spawnSync } from "node:child_process";
+import { writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { fileURLToPath } from "node:url";
+import type * as Package from "../../src/index.ts";
+import { scratchDirectory } from "../bin/command-line.ts";
+import { libraryPath } from "../support/library-path.ts";
+import { suite } from "../support/suite.ts";
+import { repositoryPath } from "../tooling/source-files.ts";
+
+const test = suite("stack traces");
+const { Client, Kron, Worker } = (await import(libraryPath)) as typeof Package;
+const thisFile = fileURLToPath(import.meta.url);
+const nothing = (): void => undefined;
+
+async function stackOf(call: () => unknown): Promise<string[]> {
+  try {
+    await call();
+  } catch (error) {
+    return `${(error as Error).stack}`.split("\n").filter((line) => line.startsWith("    at "));
+  }
+  return assert.fail(`${call} has not thrown`);
+}
+
+test("an error begins with the line of the application, whether it is made during the call or later", async () => {
+  const dataDir = scratchDirectory();
+  const kron = new Kron({ dataDir, ipc: false, snapshot: "file" });
+  const task = kron.task("mail", nothing);
+  await kron.start();
+  const payload = { a: { b: { c: { d: { e: new Date() } } } } } as object;
+  const client = new Client("http://127.0.0.1:1");
+  for (const call of [
+    () => new Kron({ concurrency: -1 }),
+    () => new Client("no address at all"),
+    () => new Worker("http://127.0.0.1:1", { concurrency: -1 }),
+    () => kron.task("", nothing),
+    () => kron.schedule("t", { cron: "0 25 * * *" }, nothing),
+    () => kron.tenant("acme").schedule("t", { every: "1h", payload }, nothing),
+    () => kron.enqueue("mail", payload),
+    () => task.enqueue(payload),
+    () => client.pause(""),
+    () => kron.pause("unknown"),
+    () => kron.tenant("acme").trigger("unknown"),
+    () => task.finished("unknown"),
+    () => new Kron({ dataDir }).start(),
+  ]) {
+    const [first = ""] = await stackOf(call);
+    assert.ok(first.includes(thisFile), `${call}: ${first}`);
+  }
+  await kron.shutdown();
+});
+
+test("stack traces have the names of private methods", async () => {
+  const shipped = (await import(repositoryPath("dist/lib/index.js"))) as typeof Package;
+  const kron = new shipped.Kron({ dataDir: scratchDirectory(), ipc: false, snapshot: "file" });
+  await kron.start();
+  const { stackTraceLimit } = Error;
+  Error.stackTraceLimit = 50;
+  const stack = await new Promise<string>((resolve) => {
+    kron.on("timer", () => resolve(`${new Error("here").stack}`));
+    void kron.schedule("t", { every: "1h" }, nothing);
+  });
+  Error.stackTraceLimit = stackTraceLimit;
+  await kron.shutdown();
+  assert.match(stack, /at (Kron\.)?#emit /);
+  assert.doesNotMatch(stack, /#\w\w? /);
+});
+
+test("an uncaught error shows a line of the application, or only the line of Kron that made it", () => {
+  const folder = scratchDirectory();
+  const printed = (name: string, line: string): string => {
+    const path = JSON.stringify(repositoryPath("dist/lib/index.js"));
+    const head = name.endsWith(".mjs") ? `import { Kron } from ${path};` : `const { Kron } = require(${path});`;
+    writeFileSync(join(folder, name), `${head}\nconst kron = new Kron({ dataDir: "data", ipc: false });\n${line}\n`);
+    const { stderr } = spawnSync(process.execPath, ["--no-warnings", name], { cwd: folder, encoding: "utf8" });
+    return stderr.split("\n")[1] ?? stderr;
+  };
+  for (const line of [
+    'kron.schedule("t", { every: "5 parsecs" }, () => {});',
+    'await kron.start(); await kron.pause("t");',
+  ]) {
+    assert.equal(printed("app.mjs", line), line);
+  }
+  assert.match(printed("sync.cjs", "new Kron({ concurrency: -1 });"), /^throw withStackOfNew\(\w+,\w+\);?$/);
+  assert.match(printed("late.cjs", 'void kron.start(); void kron.pause("t");'), /^((throw|return) )?new KronError\(/);
+});
+
+test.run();
