@@ -1,11 +1,13 @@
 /** The log of a runtime on standard error: lines of JSON for programs, and short lines for a terminal or the journal of systemd. */
 
 import type { EventEmitter } from "node:events";
+import { isKronError } from "../../src/core/errors.ts";
 import type { LogLevel } from "../../src/core/log-levels.ts";
 import { formatInstant, parseInstant } from "../../src/core/time/instant.ts";
 import type { KronEvents, RunEventType } from "../../src/engine/events.ts";
 import type { Logger } from "../../src/ports.ts";
 import { defaultLogger, journalPriorities, type LogLine, logFormat, stderrLogger } from "../../src/system/logger.ts";
+import { ExitCode, type ExitCodeValue } from "../exit-codes.ts";
 import { jsonText } from "../output.ts";
 import { printable } from "../text/printable.ts";
 import { neverWaitForOutput } from "./terminal.ts";
@@ -72,6 +74,21 @@ export function logEvents(kron: EventEmitter<KronEvents>, logger: Logger): void 
     if (isWritable) logger.info({}, "The disk accepts changes again");
     else logger.error({}, "The disk is full or refuses changes; new work is refused meanwhile");
   });
+}
+
+/** Waits for the shutdown of `what`, which gives the number of attempts that it had to stop. Logs the result, and returns the exit code. */
+export async function logShutdown(logger: Logger, what: string, shutdown: Promise<number>): Promise<ExitCodeValue> {
+  const again = "they run again after the next start";
+  try {
+    const attempts = await shutdown;
+    if (attempts === 0) logger.info({}, `The ${what} has stopped`);
+    else logger.warn({ attempts }, `The ${what} has stopped. Some attempts took too long; ${again}`);
+    return attempts === 0 ? ExitCode.OK : ExitCode.INCOMPLETE;
+  } catch (error) {
+    if (!isKronError(error, "KRON_SHUTDOWN_TIMEOUT")) throw error;
+    logger.warn({ ...error.details }, `Some attempts did not stop in time; ${again}`);
+    return ExitCode.INCOMPLETE;
+  }
 }
 
 /** The `fields` that are not undefined. */

@@ -18,7 +18,7 @@ import type { CommandContext } from "../context.ts";
 import { ExitCode, type ExitCodeValue } from "../exit-codes.ts";
 import { counted } from "../text/printable.ts";
 import { type ConfigOptions, commandConfig, configRequest } from "./command-config.ts";
-import { logEvents, present, runtimeLogger } from "./runtime-log.ts";
+import { logEvents, logShutdown, present, runtimeLogger } from "./runtime-log.ts";
 import { listenToCommandSignals } from "./terminal.ts";
 import { timerStore } from "./timer-store.ts";
 import { displayZone } from "./times.ts";
@@ -217,22 +217,8 @@ class RuntimeService {
     };
     // The shutdown does not wait for this, as the process that runs the timers of a store may be away.
     this.#kron.runtime().then(tell, () => undefined);
-    try {
-      await this.#kron.shutdown({ drain: drainMs });
-    } catch (error) {
-      if (!isKronError(error, "KRON_SHUTDOWN_TIMEOUT")) throw error;
-      logger.warn({ ...error.details }, "Some attempts did not stop in time; they run again after the next start");
-      return ExitCode.INCOMPLETE;
-    }
-    if (this.#stoppedCount > 0) {
-      logger.warn(
-        { attempts: this.#stoppedCount },
-        "The runtime has stopped. Some attempts took too long; they run again after the next start",
-      );
-      return ExitCode.INCOMPLETE;
-    }
-    logger.info({}, "The runtime has stopped");
-    return ExitCode.OK;
+    const stopped = this.#kron.shutdown({ drain: drainMs }).then(() => this.#stoppedCount);
+    return await logShutdown(logger, "runtime", stopped);
   }
 
   async #tellStatus(): Promise<void> {

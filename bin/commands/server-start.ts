@@ -2,7 +2,7 @@
 
 import { EventEmitter } from "node:events";
 import { checkKronOptions } from "../../src/config/kron-options.ts";
-import { isKronError, KronError } from "../../src/core/errors.ts";
+import { KronError } from "../../src/core/errors.ts";
 import { logRanks } from "../../src/core/log-levels.ts";
 import type { KronEvents } from "../../src/engine/events.ts";
 import type { Logger } from "../../src/ports.ts";
@@ -19,7 +19,7 @@ import type { CommandContext } from "../context.ts";
 import { ExitCode, type ExitCodeValue } from "../exit-codes.ts";
 import { printable } from "../text/printable.ts";
 import { type ConfigOptions, commandConfig } from "./command-config.ts";
-import { logEvents, present, runtimeLogger } from "./runtime-log.ts";
+import { logEvents, logShutdown, present, runtimeLogger } from "./runtime-log.ts";
 import { listenToCommandSignals } from "./terminal.ts";
 import { displayZone } from "./times.ts";
 
@@ -164,18 +164,6 @@ async function stop(server: ServerNode, ending: Ending, ownDrainMs: number, logg
   }
   const { by, drainMs = ownDrainMs } = ending;
   logger.info({ by, ...server.figures, drainMs }, "The server stops; running attempts may finish");
-  try {
-    await server.stop(drainMs);
-    const runs = server.cutRuns.map(({ runId }) => runId);
-    if (runs.length > 0) {
-      logger.warn({ runs }, "The server has stopped. Some attempts took too long; they run again after the next start");
-      return ExitCode.INCOMPLETE;
-    }
-    logger.info({}, "The server has stopped");
-    return ExitCode.OK;
-  } catch (error) {
-    if (!isKronError(error, "KRON_SHUTDOWN_TIMEOUT")) throw error;
-    logger.warn({ ...error.details }, "Some attempts did not stop in time; they run again after the next start");
-    return ExitCode.INCOMPLETE;
-  }
+  const stopped = server.stop(drainMs).then(() => server.cutRuns.length);
+  return await logShutdown(logger, "server", stopped);
 }
