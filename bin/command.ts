@@ -16,6 +16,20 @@ export interface Example {
 /** The function of a command. It gets the arguments, and then the options. Without an exit code it has succeeded. */
 export type Work = (context: CommandContext, ...given: never[]) => Promise<ExitCodeValue> | Promise<void>;
 
+/** How a command works with `--store`. */
+export interface StoreUse {
+  /**
+   * `asks`: it asks the runtime, or without one uses a copy of the store in files. `copy`: it reads a copy in any case. `both`: it reads a
+   * copy, and also asks the runtime. `itself`: it opens the database itself. `never`: it refuses the option.
+   */
+  readonly way: "asks" | "copy" | "both" | "itself" | "never";
+  /**
+   * Its spaces, unless the URL names one. `named`: that of the timer that it is given. `all`: all, if it is given no timer.
+   * `one`: the only one that has timers. `each`: that of each timer that it makes.
+   */
+  readonly spaces: "named" | "all" | "one" | "each";
+}
+
 type Words = readonly string[];
 type Parse = (text: string, option: Option, before?: Words) => string | Words;
 
@@ -28,6 +42,7 @@ export class KronCommand extends Command {
   readonly #examples: Example[] = [];
   readonly #hiddenAliases: string[] = [];
   #findsService = true;
+  #storeUse: StoreUse | undefined;
 
   override createCommand(name?: string): KronCommand {
     return new KronCommand(name);
@@ -68,6 +83,12 @@ export class KronCommand extends Command {
   /** Keeps the default data directory, even if a service is installed: the command starts a runtime, or uses no directory. */
   withoutService(): this {
     this.#findsService = false;
+    return this;
+  }
+
+  /** Says how the command, or each command of the group, works with `--store`. Without this it asks the runtime of the named timer. */
+  onStore(way: StoreUse["way"], spaces: StoreUse["spaces"] = "named"): this {
+    this.#storeUse = { way, spaces };
     return this;
   }
 
@@ -145,9 +166,14 @@ export class KronCommand extends Command {
         // The shell shows all that a completion prints.
         context = (await import("./commands/installed-services.ts")).atService(context, this.name() === "__complete");
       }
-      const exitCode = await (store === undefined
+      const use = this.#storeUse ?? (this.parent as KronCommand).#storeUse ?? { way: "asks", spaces: "named" };
+      if (store !== undefined && use.way === "never") {
+        throw new CommandError(ExitCode.USAGE, `${this.path} does not work with --store`);
+      }
+      const given = [...this.args, this.opts<{ timer?: string }>().timer ?? []].flat();
+      const exitCode = await (store === undefined || use.way === "itself"
         ? work(context)
-        : (await import("./commands/store-place.ts")).atStore(store, context, this.args, work));
+        : (await import("./commands/store-place.ts")).atStore(store, use, context, given, work));
       process.exitCode = typeof exitCode === "number" ? exitCode : ExitCode.OK;
       output.flush();
     } catch (error) {

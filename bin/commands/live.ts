@@ -143,6 +143,16 @@ export async function look<T extends object>(
   return found ?? (await (await import("./offline/files-client.ts")).readFiles(context, ask));
 }
 
+/** As `look`, for a list: with the items of all tenants of a store after those of the directory itself. */
+export async function lookAll<Item>(
+  context: CommandContext,
+  ask: (asked: Caller) => Promise<readonly Item[]>,
+): Promise<With<{ readonly items: Item[] }>> {
+  const lookIn = (dataDir: string) => look({ ...context, dataDir }, async (asked) => ({ items: await ask(asked) }));
+  const all = await Promise.all([lookIn(context.dataDir), ...(context.tenantDirs ?? []).map(lookIn)]);
+  return { seen: all[0].seen, items: all.flatMap(({ items }) => items) };
+}
+
 /** The runtime as a source. */
 export function sourceOf({ status }: Pick<Live, "status">): Source {
   const { state, pid, lastIndex, lastAtMs } = status;

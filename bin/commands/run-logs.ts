@@ -1,5 +1,5 @@
 /**
- * `kron run logs <timer>`: prints the output of a run, from the files.
+ * `kron run logs <timer>`, or with the id of a run: prints the output of a run, from the files.
  *
  * With `-f` it continues until the run has ended. Without a runtime only the journal shows that. The longer it takes to read the journal,
  * the less often it is read.
@@ -7,6 +7,7 @@
 
 import { existsSync } from "node:fs";
 import { join } from "node:path";
+import { askRuns, askTimers } from "../../src/api/answers.ts";
 import { unpackTimer } from "../../src/api/wire-views.ts";
 import { isKronError } from "../../src/core/errors.ts";
 import { didYouMeanRun } from "../../src/core/suggest.ts";
@@ -14,7 +15,7 @@ import type { TargetSpec } from "../../src/core/target.ts";
 import { voteName } from "../../src/journal/files.ts";
 import { RunLogSplitter } from "../../src/logs/run-log-format.ts";
 import { runLogPath } from "../../src/logs/run-log-paths.ts";
-import { followRunLog, listRunLogs, readRunLog } from "../../src/logs/run-log-reader.ts";
+import { followLog, listRunLogs, readRunLog } from "../../src/logs/run-log-reader.ts";
 import { systemClock } from "../../src/system/system.ts";
 import { pause } from "../../src/system/waiting.ts";
 import type { CommandContext, Options } from "../context.ts";
@@ -23,9 +24,9 @@ import { printable } from "../text/printable.ts";
 import { look } from "./live.ts";
 import { logRenderer } from "./log-renderers.ts";
 import { checkDirectory } from "./offline/directory-checks.ts";
-import { readRuns } from "./timers.ts";
 import { displayZone, localTime } from "./times.ts";
 
+const runPattern = /^run_[0-9a-z]{1,20}$/;
 const quietMs = 1_000;
 /** After reading the journal, the pause is this many times as long as the reading. */
 const pauseShare = 20;
@@ -34,11 +35,13 @@ const waitMs = 300;
 /** Prints the output of the requested run, otherwise of the newest one with output. */
 export async function runLogs(
   context: CommandContext,
-  id: string,
-  { run, follow = false }: Options<"run", "follow">,
+  given: string,
+  { follow = false, ...options }: Options<"run", "follow">,
 ): Promise<void> {
   const { dataDir, output } = context;
   checkDirectory(dataDir);
+  const ofRun = options.run === undefined && runPattern.test(given) ? await timerOfRun(context, given) : undefined;
+  const [id, run] = ofRun === undefined ? [given, options.run] : [ofRun, given];
   const runId = run === undefined ? await newestRun(context, id, follow) : readRun(dataDir, id, run);
   if (runId === undefined) {
     const { kind } = await targetOf(context, id);
@@ -55,6 +58,21 @@ export async function runLogs(
   await targetOf(context, id);
   const hint = didYouMeanRun(runId, runsWithOutput(dataDir, id));
   throw new CommandError(ExitCode.NOT_FOUND, `There is no output of ${runId} of timer "${printable(id)}"`, hint);
+}
+
+/** The timer of a run that has output or has not ended. Undefined if `runId` is the id of a timer. */
+async function timerOfRun(context: CommandContext, runId: string): Promise<string | undefined> {
+  const { ids, runs } = await look(context, async (asked) => ({
+    ids: (await askTimers(asked, undefined)).map(({ timer }) => timer.id),
+    runs: await askRuns(asked, undefined, undefined),
+  }));
+  if (ids.includes(runId)) return undefined;
+  const id =
+    runs.find((run) => run.runId === runId)?.timerId ??
+    ids.find((one) => existsSync(runLogPath(context.dataDir, one, runId)));
+  if (id !== undefined) return id;
+  const hint = "`kron timer history <timer>` shows the runs of a timer";
+  throw new CommandError(ExitCode.NOT_FOUND, `There is no output of ${runId}`, hint);
 }
 
 /** Prints the log of a run, and returns its size. */
@@ -75,7 +93,7 @@ async function print(context: CommandContext, timerId: string, runId: string, is
   const splitter = new RunLogSplitter();
   const path = runLogPath(dataDir, timerId, runId);
   let shown = 0;
-  for await (const bytes of isFollowing ? followRunLog(path, { clock, isOver }) : readRunLog(path)) {
+  for await (const bytes of isFollowing ? followLog(path, { clock, isOver }) : readRunLog(path)) {
     for (const piece of splitter.push(bytes)) renderer.show(piece);
     output.flush();
     shown += bytes.length;
@@ -102,7 +120,7 @@ async function newestRun(context: CommandContext, id: string, isFollowing: boole
 /** The unfinished runs of a timer; none without a runtime. Throws if the answer is needed and unknown. */
 async function liveRuns(context: CommandContext, id: string, mayBeGone: boolean): Promise<string[]> {
   try {
-    const { seen, runs } = await readRuns(context, id);
+    const { seen, runs } = await look(context, async (asked) => ({ runs: await askRuns(asked, id, undefined) }));
     const isAtWork = seen.runtime.state === "running" || seen.runtime.state === "draining";
     return isAtWork ? runs.map(({ runId }) => runId) : [];
   } catch (error) {
@@ -116,7 +134,7 @@ function runsWithOutput(dataDir: string, id: string): string[] {
 }
 
 function readRun(dataDir: string, id: string, text: string): string {
-  if (/^run_[0-9a-z]{1,20}$/.test(text)) return text;
+  if (runPattern.test(text)) return text;
   const message = `Expected --run to be an id such as run_00000000a1, got ${printable(text)}`;
   throw new CommandError(ExitCode.USAGE, message, didYouMeanRun(text, runsWithOutput(dataDir, id)));
 }

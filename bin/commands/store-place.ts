@@ -14,34 +14,20 @@ import { appendFromFiles, type StoreCopy, writeFiles } from "../../src/postgres/
 import { StoreNode } from "../../src/postgres/store-node.ts";
 import { findSpaces, spaceOf } from "../../src/postgres/tenant-shares.ts";
 import { systemClock, systemRandom } from "../../src/system/system.ts";
+import type { StoreUse } from "../command.ts";
 import type { CommandContext } from "../context.ts";
 import { CommandError, ExitCode } from "../exit-codes.ts";
 
 const tools = { clock: systemClock(), random: systemRandom() };
-/** Commands that read only files, even if there is a runtime. */
-const fileCommands: ReadonlySet<string> = new Set(["backup", "export", "journal"]);
-/** Commands that read files, and also ask the runtime. */
-const bothCommands: ReadonlySet<string> = new Set(["doctor", "events"]);
-/** Commands that are not for a store, or open it in another way. */
-const others: ReadonlySet<string> = new Set([
-  ...["supervise", "server", "cluster", "worker", "token", "audit", "install-service", "restore", "compact", "repair"],
-]);
 
-/** Commands about the timers of all tenants. Others are about the space of the timer that they name. */
-const overall: ReadonlySet<string> = new Set(["timer list", "task list", "doctor", "export"]);
-
-/** Does `work` with directories that stand for the store at `url`. `given`: the arguments of the command. */
+/** Does `work` with directories that stand for the store at `url`. `given`: the arguments of the command, and `--timer`. */
 export async function atStore<T>(
   url: string,
+  { way, spaces }: StoreUse,
   context: CommandContext,
   given: readonly string[],
   work: (context: CommandContext) => Promise<T>,
 ): Promise<T> {
-  const names = context.name.split(" ");
-  // These open the store themselves.
-  if (context.name === "runtime start" || names[0] === "store") return await work(context);
-  const other = names.find((name) => others.has(name));
-  if (other !== undefined) throw new CommandError(ExitCode.USAGE, `kron ${other} does not work with --store`);
   const main = await StoreNode.open(readStore(url), { ...tools, isNewRefused: true });
   const nodes = new Map<number, StoreNode>();
   const copies: Copy[] = [];
@@ -49,26 +35,25 @@ export async function atStore<T>(
     const { database, schema, leaseMs } = main.space;
     const used = await findSpaces(database, schema);
     const named = spaceIn(url) ?? spaceOf(given.map(tenantOf).find((tenant) => tenant !== null) ?? null);
-    const isOverall = overall.has(context.name) && spaceIn(url) === undefined;
-    if (context.name === "backup" && used.length > 1 && spaceIn(url) === undefined) {
+    const isOverall = spaces === "all" && given.length === 0 && spaceIn(url) === undefined;
+    if (spaces === "one" && used.length > 1 && spaceIn(url) === undefined) {
       const message = `A backup holds one space, but the timers are in spaces ${used.join(", ")}: name one in the URL`;
       const hint =
         "Back up the whole database instead, for example with pg_dump; or add ?space=0 for timers without a tenant";
       throw new CommandError(ExitCode.USAGE, message, hint);
     }
-    if (!isOverall && named === 0 && used.length > 1 && fileCommands.has(names[0] ?? "")) {
+    if (!isOverall && named === 0 && used.length > 1 && way === "copy") {
       const others = used.filter((id) => id > 0).join(", ");
       context.output.message(
         `note: this is about timers without a tenant; add ?space=… to the URL for those of space ${others}`,
       );
     }
-    const isImport = context.name === "import";
-    const mayAsk = !context.isOffline && !names.some((name) => fileCommands.has(name));
+    const mayAsk = !context.isOffline && way !== "copy";
     const open = async (id: number): Promise<string> => {
       const node = id === 0 ? main : main.beside(new Space(database, schema, leaseMs, id));
       nodes.set(id, node);
       const isLive = mayAsk && (await isReached(node));
-      if (!isLive || bothCommands.has(context.name)) copies.push(await copy(node));
+      if (!isLive || way === "both") copies.push(await copy(node));
       return node.directory;
     };
     const dirOfTimer = async (id: string, isRead: boolean): Promise<string> => {
@@ -81,7 +66,7 @@ export async function atStore<T>(
     const directories: string[] = [];
     for (const id of isOverall ? used : [used.includes(named) ? named : 0]) directories.push(await open(id));
     const [dataDir = main.directory, ...tenantDirs] = directories;
-    const result = await work({ ...context, dataDir, tenantDirs, ...(isImport && { dirOfTimer }) });
+    const result = await work({ ...context, dataDir, tenantDirs, ...(spaces === "each" && { dirOfTimer }) });
     for (const { lock } of copies) if (lock !== undefined) closeSync(lock);
     await appendFromFiles(copies, tools);
     return result;

@@ -2,7 +2,6 @@
 
 import { askHistory, askRuns, askTimers } from "../../src/api/answers.ts";
 import { type TimerRow, unpackRun, unpackTimer } from "../../src/api/wire-views.ts";
-import { assert } from "../../src/core/assert.ts";
 import { isKronError } from "../../src/core/errors.ts";
 import { tookText } from "../../src/core/figures.ts";
 import { toneOf } from "../../src/core/palette.ts";
@@ -14,8 +13,8 @@ import type { ExitCodeValue } from "../exit-codes.ts";
 import { jsonText } from "../output.ts";
 import { counted, printable, shortened } from "../text/printable.ts";
 import { type Cell, type Column, type LabelledText, printLabelled, type Table } from "../text/table.ts";
-import { look, noteNoRuntime } from "./live.ts";
-import type { Seen, With } from "./runtime-presence.ts";
+import { look, lookAll, noteNoRuntime } from "./live.ts";
+import type { With } from "./runtime-presence.ts";
 import { commandText, policyText, reasonText, scheduleText, targetText } from "./timer-text.ts";
 import {
   type DisplayZone,
@@ -37,16 +36,8 @@ export async function timerList(
   context: CommandContext,
   { state }: { readonly state?: readonly TimerState[] },
 ): Promise<ExitCodeValue> {
-  const { tenantDirs = [] } = context;
-  const [found, ...ofTenants] = await Promise.all(
-    [context.dataDir, ...tenantDirs].map((dataDir) =>
-      look({ ...context, dataDir }, async (asked) => ({ rows: await askTimers(asked, state && new Set(state)) })),
-    ),
-  );
-  assert(found !== undefined, "one directory at least is looked at");
-  const { seen } = found;
-  const rows = [found, ...ofTenants].flatMap((one) => one.rows);
-  if (ofTenants.length > 0) rows.sort((one, other) => (one.timer.id < other.timer.id ? -1 : 1));
+  const { seen, items: rows } = await lookAll(context, (asked) => askTimers(asked, state && new Set(state)));
+  if (context.tenantDirs?.length) rows.sort((one, other) => (one.timer.id < other.timer.id ? -1 : 1));
   const timers = rows.map(({ timer }) => timer);
   const none = state === undefined ? "(no timers registered)" : "(no timers in that state)";
   answerList(context, { runtime: seen.runtime }, ["timers", timers], none, () =>
@@ -280,21 +271,12 @@ export async function runList(
   context: CommandContext,
   { state, timer }: Options<"timer"> & { readonly state?: readonly RunView["state"][] },
 ): Promise<ExitCodeValue> {
-  const { seen, runs } = await readRuns(context, timer, state && new Set(state));
+  const { seen, items: runs } = await lookAll(context, (asked) => askRuns(asked, timer, state && new Set(state)));
   answerList(context, { runtime: seen.runtime }, ["runs", runs], "(no unfinished runs)", () =>
     runsTable(runs, displayZone(context), context.nowMs()),
   );
   if (runs.length > 0) noteNoRuntime(context, seen);
   return seen.report();
-}
-
-/** The runs of a timer, or of all, that have not ended. */
-export function readRuns(
-  context: CommandContext,
-  timerId: string | undefined,
-  states?: ReadonlySet<RunView["state"]>,
-): Promise<{ readonly seen: Seen; readonly runs: readonly RunView[] }> {
-  return look(context, async (asked) => ({ runs: await askRuns(asked, timerId, states) }));
 }
 
 const runColumns: readonly Column[] = [

@@ -16,6 +16,7 @@ const eventWords = [...eventTypeNames, ...new Set(Object.values(eventTypes))].fi
 export function addRuntimeCommands(program: KronCommand): void {
   const runtime = program.command("runtime").description("the process that runs the timers of a directory");
   withConfig(runtime.command("start"))
+    .onStore("itself")
     .description("run timers that need no application: modules, commands, requests")
     .note(
       "At SIGTERM and SIGINT running attempts may finish (--drain), then the runtime ends. A second signal ends it at once. At SIGHUP it reads the configuration again; in a terminal it ends.",
@@ -44,6 +45,7 @@ export function addRuntimeCommands(program: KronCommand): void {
     .does(() => import("../commands/tui.ts"), "tui", undefined);
   program
     .command("events")
+    .onStore("both")
     .description("show the latest events, or with -f new ones as they happen")
     .option("-f, --follow", "show new events as they happen, even across restarts of the runtime")
     .option("-n, --limit <count>", "how many of the last ones (default: 20, with -f none)")
@@ -74,6 +76,7 @@ export function withDrain(command: KronCommand): KronCommand {
 function addSuperviseCommands(program: KronCommand): void {
   program
     .command("supervise <app> [args...]")
+    .onStore("never")
     .description("run an application and keep it alive")
     .option(
       "-i, --instances <count>",
@@ -138,6 +141,7 @@ function addSuperviseCommands(program: KronCommand): void {
 function addWorkerCommand(program: KronCommand): void {
   program
     .command("worker")
+    .onStore("never")
     .description("a process that executes tasks for a server")
     .command("start <tasks>")
     .description("execute the tasks that a module exports")

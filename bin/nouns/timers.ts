@@ -37,6 +37,7 @@ export function addTimerCommands(program: KronCommand): void {
 function addReads(timer: KronCommand): void {
   timer
     .command("list")
+    .onStore("asks", "all")
     .description("list all timers, sorted by id")
     .choices("--state <states>", "only those in these states, separated by commas", timerStates)
     .example("kron timer list", "All timers of .kron, or of KRON_HOME")
@@ -100,6 +101,7 @@ function addRuns(program: KronCommand): void {
   const run = program.command("run").description("runs, and their output");
   run
     .command("list")
+    .onStore("asks", "all")
     .description("list the runs that have not ended")
     .choices("--state <states>", "only those in these states, separated by commas", runStates)
     .option("--timer <id>", "only those of one timer")
@@ -108,12 +110,12 @@ function addRuns(program: KronCommand): void {
     .does(timers, "runList");
   run
     .command("logs <timer>")
-    .description("show the output of a timer's newest run")
+    .description("show the output of a timer's newest run, or of the run with this id")
     .option("--run <id>", "the output of another run")
     .option("-f, --follow", "follow the output until the run has ended")
     .example("kron run logs backup", "The output of its newest run")
     .example("kron run logs backup -f", "Follow the output of its newest run")
-    .example("kron run logs backup --run run_00000000a1", "The output of another run")
+    .example("kron run logs run_00000000a1", "The output of one run")
     .does(() => import("../commands/run-logs.ts"), "runLogs");
   run
     .command("cancel <run>")
@@ -124,6 +126,7 @@ function addRuns(program: KronCommand): void {
     .command("task")
     .description("named functions of applications and workers")
     .command("list")
+    .onStore("asks", "all")
     .description("show which process has each task, and how many of its runs wait, run or are dead")
     .example("kron task list", "All tasks, also those that no process has")
     .does(() => import("../commands/task-list.ts"), "taskList");

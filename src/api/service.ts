@@ -14,7 +14,7 @@ import { readRegistration } from "../engine/registration.ts";
 import { stateOf } from "../engine/views.ts";
 import type { IpcMethod, IpcStream } from "../ipc/methods.ts";
 import { runLogPath } from "../logs/run-log-paths.ts";
-import { followRunLog, readRunLog } from "../logs/run-log-reader.ts";
+import { followLog, readRunLog } from "../logs/run-log-reader.ts";
 import { clusterStatus, missingOnNodes, removeNode, transferLead } from "./cluster-methods.ts";
 import { sendHistory } from "./history-pages.ts";
 import { carryOut, type ImplementedName, implementations } from "./implementations.ts";
@@ -133,7 +133,7 @@ async function sendRunLog(
   const path = runLogPath(runtime.dataDir, timerId, formatRunId(run));
   // The output of an attempt is in the file before its end is on record.
   const isOver = (): boolean => stream.signal.aborted || runtime.engine.data.runs.get(run) === undefined;
-  const pieces = follow ? followRunLog(path, { clock: runtime.realClock, isOver }) : readRunLog(path);
+  const pieces = follow ? followLog(path, { clock: runtime.realClock, isOver }) : readRunLog(path);
   if (await sendAll(pieces, stream)) stream.end();
 }
 

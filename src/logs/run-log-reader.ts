@@ -26,11 +26,14 @@ interface FollowOptions {
   readonly clock: Clock;
   /** Whether the log is complete. Called each time the end of the file is reached. */
   readonly isOver: () => boolean | Promise<boolean>;
+  /** Begins with this number of the last lines, in place of the whole log. */
+  readonly lines?: number;
   /** How often the file is checked if the system sends no notifications; default 500 ms. */
   readonly pollMs?: number;
 }
 
 const chunkBytes = 64 * 1024;
+const lineFeed = 0x0a;
 const pollMsDefault = 500;
 const flags = constants.O_RDONLY | constants.O_NOFOLLOW;
 
@@ -62,16 +65,23 @@ export function* readRunLog(path: string): Generator<Uint8Array> {
 
 /**
  * The bytes of a log, then what is added to it, until `isOver`. The log may not exist yet. If the file becomes shorter,
- * it is read from its start again.
+ * it is read from its start again. If another file gets its name, that one follows.
  */
-export async function* followRunLog(path: string, options: FollowOptions): AsyncGenerator<Uint8Array> {
-  const { clock, isOver, pollMs = pollMsDefault } = options;
-  let file: number | undefined;
-  const place = { position: 0 };
+export async function* followLog(path: string, options: FollowOptions): AsyncGenerator<Uint8Array> {
+  const { clock, isOver, lines, pollMs = pollMsDefault } = options;
+  let file = openLog(path);
   try {
+    const place = { position: file === undefined || lines === undefined ? 0 : startOfLast(file, lines) };
     for (let isLast = false; ; ) {
       file ??= openLog(path);
+      // Checked before the read, so that the rest of the old file comes first.
+      const isOld = file !== undefined && isReplaced(file, path);
       if (file !== undefined) yield* readOn(file, place);
+      if (file !== undefined && isOld) {
+        closeSync(file);
+        [file, place.position] = [undefined, 0];
+        continue;
+      }
       if (isLast) return;
       isLast = await isOver();
       if (!isLast) await waitForChange(file === undefined ? undefined : path, clock, pollMs);
@@ -90,6 +100,30 @@ function* readOn(file: number, place: { position: number }): Generator<Uint8Arra
     place.position += bytes;
     yield chunk.subarray(0, bytes);
   }
+}
+
+/** The position of the last `lines` lines. */
+function startOfLast(file: number, lines: number): number {
+  const chunk = Buffer.allocUnsafe(chunkBytes);
+  const { size } = fstatSync(file);
+  // The line feed at the end of the last line begins no other.
+  let left = lines + 1;
+  for (let end = size; end > 0; ) {
+    const start = Math.max(0, end - chunkBytes);
+    const length = readSync(file, chunk, 0, end - start, start);
+    for (let at = length - 1; at >= 0; at--) {
+      if (chunk[at] !== lineFeed && start + at !== size - 1) continue;
+      left -= 1;
+      if (left === 0) return start + at + 1;
+    }
+    end = start;
+  }
+  return 0;
+}
+
+function isReplaced(file: number, path: string): boolean {
+  const now = statSync(path, { throwIfNoEntry: false });
+  return now !== undefined && now.ino !== fstatSync(file).ino;
 }
 
 function openLog(path: string): number | undefined {

@@ -44,6 +44,8 @@ test("the newest run is shown, or the one asked for; output on one stream, the r
   assert.is(newest.exitCode, 0);
   const first = kron(["run", "logs", "Sends:mail", "--run", runIds[0] ?? "", "--data-dir", dataDir]);
   assert.is(first.stdout, `${runIds[0]}\u0000\u001b[31mred`);
+  assert.is(kron(["run", "logs", runIds[0] ?? "", "--data-dir", dataDir]).stdout, first.stdout);
+  assert.is(kron(["run", "logs", "run_zzzzzzzzzz", "--data-dir", dataDir]).exitCode, 3);
   const followed = kron(["run", "logs", "Sends:mail", "-f", "--data-dir", dataDir]);
   assert.equal([followed.stdout, followed.exitCode], [newest.stdout, 0]);
 });

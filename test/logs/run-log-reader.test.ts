@@ -1,4 +1,4 @@
-import { appendFileSync, mkdirSync, rmSync, truncateSync, writeFileSync } from "node:fs";
+import { appendFileSync, mkdirSync, renameSync, rmSync, truncateSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import * as assert from "uvu/assert";
 import {
@@ -9,7 +9,7 @@ import {
   type RunLogPiece,
   RunLogSplitter,
 } from "../../src/logs/run-log-format.ts";
-import { followRunLog, listRunLogs, readRunLog } from "../../src/logs/run-log-reader.ts";
+import { followLog, listRunLogs, readRunLog } from "../../src/logs/run-log-reader.ts";
 import { RunLogWriter } from "../../src/logs/run-log-writer.ts";
 import { systemClock } from "../../src/system/system.ts";
 import { suite } from "../support/suite.ts";
@@ -114,13 +114,13 @@ async function follow(path: string, steps: readonly (() => void)[]): Promise<str
     return queue.length === 0;
   };
   let text = "";
-  for await (const bytes of followRunLog(path, { clock: systemClock(), isOver, pollMs: 5 })) {
+  for await (const bytes of followLog(path, { clock: systemClock(), isOver, pollMs: 5 })) {
     text += Buffer.from(bytes).toString("latin1");
   }
   return text;
 }
 
-test("followRunLog() waits for a missing file, and gives new output to the end", async () => {
+test("followLog() waits for a missing file, and gives new output to the end", async () => {
   const path = join(directory, "logs", "late", "run_1.log");
   const writer = new RunLogWriter({ path, bytesMax: 1_000 }, { attempt: 1, startedAtMs: 5 });
   const add = (text: string) => () => writer.write(Buffer.from(text));
@@ -129,7 +129,7 @@ test("followRunLog() waits for a missing file, and gives new output to the end",
   assert.is(text, '\u001e{"attempt":1,"at":5}\none\ntwo\nlast words\n');
 });
 
-test("followRunLog() starts again when the file was truncated, and ends when it was removed", async () => {
+test("followLog() starts again when the file was truncated, and ends when it was removed", async () => {
   const path = join(directory, "logs", "cut", "run_1.log");
   mkdirSync(dirname(path), { recursive: true });
   writeFileSync(path, "a long beginning\n");
@@ -145,11 +145,22 @@ test("followRunLog() starts again when the file was truncated, and ends when it 
   assert.is(text, "a long beginning\nanew\n");
 });
 
-test("followRunLog() of a run that never printed ends empty", async () => {
+test("followLog() continues with a new file of the same name, after the rest of the old one", async () => {
+  const path = join(directory, "rotated.log");
+  writeFileSync(path, "one\n");
+  const rotate = (): void => {
+    appendFileSync(path, "two\n");
+    renameSync(path, `${path}.1`);
+    writeFileSync(path, "three\n");
+  };
+  assert.is(await follow(path, [rotate]), "one\ntwo\nthree\n");
+});
+
+test("followLog() of a run that never printed ends empty", async () => {
   assert.is(await follow(join(directory, "never"), [() => undefined]), "");
 });
 
-test("followRunLog() notices changes through the system, long before its next check", async () => {
+test("followLog() notices changes through the system, long before its next check", async () => {
   const path = join(directory, "watched.log");
   writeFileSync(path, "a");
   let asked = 0;
@@ -159,7 +170,7 @@ test("followRunLog() notices changes through the system, long before its next ch
     return asked > 1;
   };
   let text = "";
-  for await (const bytes of followRunLog(path, { clock: systemClock(), isOver, pollMs: 20_000 })) {
+  for await (const bytes of followLog(path, { clock: systemClock(), isOver, pollMs: 20_000 })) {
     text += Buffer.from(bytes).toString("latin1");
   }
   assert.is(text, "ab");

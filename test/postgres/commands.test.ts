@@ -84,7 +84,7 @@ else {
     is((await next.tenant("acme").status("tick"))?.state, "paused");
     equal(await next.tenant("nobody").list(), []);
     await next.start();
-    for (const tenant of ["acme", "globex"]) await next.tenant(tenant).enqueue("mail");
+    for (const tenant of ["acme", "globex"]) await next.tenant(tenant).enqueue("mail", undefined, { id: "mail" });
     await next.shutdown();
     const last = await startApplication(server.url, "tenants", "2s", ["acme", "globex"]);
     const { tasks } = kronJson(["task", "list", "--store", store]) as { tasks: TaskView[] };
@@ -92,6 +92,10 @@ else {
       tasks.map(({ task, waitingCount }) => [task, waitingCount]),
       [["mail", 2]],
     );
+    const { runId } = kronJson(["timer", "trigger", "acme\u241fmail", "--store", store]);
+    for (const filter of [[], ["--timer", "acme\u241fmail"]]) {
+      match(kron(["run", "list", ...filter, "--store", store]).stdout, String(runId));
+    }
     await end(last);
   });
 
