@@ -16,6 +16,8 @@ const graceMs = 1_000;
 /** Time to close the threads; then the process is killed. */
 const closeMsMax = 1_000;
 const reportEveryMs = 1_000;
+/** Steps wait for this time, so that those of quick attempts are sent together. */
+const stepsMs = 2;
 
 const clock = systemClock();
 const unsent: PoolMessage[] = [];
@@ -30,7 +32,8 @@ const pool = new ModulePool(
   (message, read) => {
     unsent.push(plain(message));
     if (read !== undefined) whenSent.push(read);
-    sendSoon();
+    if (message.kind !== "step") sendSoon();
+    else if (unsent.length === 1) clock.wakeAfter(stepsMs, () => unsent.length > 0 && sendSoon());
   },
 );
 process.title = "kron host";

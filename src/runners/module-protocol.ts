@@ -47,6 +47,8 @@ export interface Batch {
 
 /** An order and the file for its output. A list is copied faster than an object. */
 export type BatchOrder = readonly [
+  outputPath: string | undefined,
+  outputBytesMax: number,
   timerId: string,
   runId: string,
   attempt: number,
@@ -58,8 +60,6 @@ export type BatchOrder = readonly [
   missedCount: number,
   fencingToken: number,
   payload: unknown,
-  outputPath: string | undefined,
-  outputBytesMax: number,
 ];
 
 /** Asks the attempt at `index` of a batch to stop, or not to begin. */

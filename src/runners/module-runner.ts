@@ -369,6 +369,8 @@ function mayExecute({ isStepwise, attempts, endedCount }: SentBatch, attempt: At
 
 function toBatchOrder(order: AttemptOrder, file: OutputFile | undefined): BatchOrder {
   return [
+    file?.path,
+    file?.bytesMax ?? 0,
     order.timerId,
     order.runId,
     order.attempt,
@@ -380,7 +382,5 @@ function toBatchOrder(order: AttemptOrder, file: OutputFile | undefined): BatchO
     order.missedCount,
     order.fencingToken,
     order.payload,
-    file?.path,
-    file?.bytesMax ?? 0,
   ];
 }

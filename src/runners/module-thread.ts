@@ -220,41 +220,11 @@ class ThreadAttempt implements OutputSink {
   #writer: RunLogWriter | undefined;
 
   constructor(id: number, index: number, given: BatchOrder) {
-    const [
-      timerId,
-      runId,
-      attempt,
-      maxAttempts,
-      isManual,
-      scheduledAtMs,
-      dueAtMs,
-      startedAtMs,
-      missedCount,
-      fencingToken,
-      payload,
-      path,
-      bytesMax,
-    ] = given;
-    const order: ContextOrder = {
-      timerId,
-      runId,
-      attempt,
-      maxAttempts,
-      isManual,
-      scheduledAtMs,
-      dueAtMs,
-      startedAtMs,
-      missedCount,
-      fencingToken,
-      payload,
-      get idempotencyKey() {
-        return idempotencyKeyOf(this);
-      },
-    };
+    const order = new ThreadOrder(given);
     this.id = id;
     this.index = index;
     this.context = new CallbackContext(order, clock, this);
-    this.#file = path === undefined ? undefined : { path, bytesMax };
+    this.#file = order.file;
   }
 
   /** See `OutputSink`. */
@@ -286,6 +256,43 @@ class ThreadAttempt implements OutputSink {
     this.isReported = true;
     this.#writer?.close();
     return this.end;
+  }
+}
+
+/** A `BatchOrder` with names. */
+class ThreadOrder implements ContextOrder {
+  readonly timerId: string;
+  readonly runId: string;
+  readonly attempt: number;
+  readonly maxAttempts: number;
+  readonly isManual: boolean;
+  readonly scheduledAtMs: number;
+  readonly dueAtMs: number;
+  readonly startedAtMs: number;
+  readonly missedCount: number;
+  readonly fencingToken: number;
+  readonly payload: unknown;
+  readonly file: OutputFile | undefined;
+
+  constructor([path, bytesMax, ...order]: BatchOrder) {
+    this.file = path === undefined ? undefined : { path, bytesMax };
+    [
+      this.timerId,
+      this.runId,
+      this.attempt,
+      this.maxAttempts,
+      this.isManual,
+      this.scheduledAtMs,
+      this.dueAtMs,
+      this.startedAtMs,
+      this.missedCount,
+      this.fencingToken,
+      this.payload,
+    ] = order;
+  }
+
+  get idempotencyKey(): string {
+    return idempotencyKeyOf(this);
   }
 }
 

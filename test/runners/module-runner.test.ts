@@ -40,7 +40,7 @@ async function batchOfFour(change: Partial<AttemptOrder> = {}) {
     }),
   );
   await Promise.resolve();
-  const payloads = (): unknown[] => last().orders.map((order) => order[10]);
+  const payloads = (): unknown[] => last().orders.map((order) => order.at(-1));
   assert.equal(payloads(), [0, 1, 2, 3]);
   const terminations = (): number => requests.filter(({ kind }) => kind === "terminate").length;
   return { clock, ends, handles, last, step, answer, payloads, terminations };
