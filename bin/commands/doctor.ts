@@ -1,5 +1,6 @@
 /** `kron doctor`: checks from the files that no acknowledged change and no occurrence is lost. Writes nothing. */
 
+import { basename } from "node:path";
 import type { TaskView } from "../../src/api/results.ts";
 import { quote } from "../../src/core/describe.ts";
 import { isKronError } from "../../src/core/errors.ts";
@@ -8,6 +9,7 @@ import type { DueOccurrences, Pending } from "../../src/core/pending.ts";
 import { formatRunId, type Run } from "../../src/core/run.ts";
 import { redacted } from "../../src/core/secrets.ts";
 import type { State } from "../../src/core/state/state.ts";
+import type { ExaminedSnapshot } from "../../src/snapshot/examine-snapshots.ts";
 import { systemClock } from "../../src/system/system.ts";
 import { answer } from "../answer.ts";
 import type { CommandContext } from "../context.ts";
@@ -15,15 +17,13 @@ import { CommandError, ExitCode, type ExitCodeValue } from "../exit-codes.ts";
 import type { Output } from "../output.ts";
 import { counted, printable, shortened } from "../text/printable.ts";
 import { type Column, printHanging, printTable, type Table } from "../text/table.ts";
-import { type Examined, examine } from "./doctor/doctor-examine.ts";
-import type { Report, ReportLine } from "./doctor/doctor-report.ts";
-import { snapshotsJson, snapshotsText } from "./doctor/doctor-snapshots.ts";
-import { readingJson, type Start, verdictText } from "./doctor/doctor-start.ts";
+import { type Examined, examine, type Report, type ReportLine } from "./doctor/doctor-examine.ts";
+import { readingJson, type Start, snapshotsJson, verdictText } from "./doctor/doctor-start.ts";
 import { hasEndpoint, type Live, withLive } from "./live.ts";
 import { type Offline, sourceOfFiles } from "./offline/offline.ts";
 import { findLockHolder, type RuntimePresence } from "./runtime-presence.ts";
 import { delayOf } from "./task-list.ts";
-import { localTime, relativeTime, timeInText } from "./times.ts";
+import { type DisplayZone, localTime, relativeTime, timeInText } from "./times.ts";
 
 /** The beginning of a message is the most useful part. */
 const messageCharactersMax = 400;
@@ -109,6 +109,17 @@ function section(output: Output, title: string, lines: readonly string[] | undef
   output.line();
   output.line(title);
   for (const text of lines ?? []) printHanging(output, indent, text);
+}
+
+function snapshotsText(snapshots: readonly ExaminedSnapshot[], zone: DisplayZone, nowMs: number): string {
+  if (snapshots.length === 0) return "none";
+  return snapshots
+    .map(({ path, meta, fileBytes, error }) => {
+      if (error !== undefined || meta === undefined) return `${basename(path)} cannot be used`;
+      const when = timeInText(meta.writtenAtMs, zone, nowMs);
+      return `${basename(path)} as of entry ${meta.appliedIndex}, ${bytesText(fileBytes)}, written ${when}`;
+    })
+    .join("; ");
 }
 
 function startText(start: Start): string {

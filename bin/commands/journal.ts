@@ -22,8 +22,7 @@ import { type CommandContext, jsonVersion, type Options, readCount } from "../co
 import { ExitCode, type ExitCodeValue } from "../exit-codes.ts";
 import { counted, printable } from "../text/printable.ts";
 import { type LabelledText, printLabelled } from "../text/table.ts";
-import { snapshotsJson } from "./doctor/doctor-snapshots.ts";
-import { isStale, judgeStart, readingJson, skippedText, verdictText } from "./doctor/doctor-start.ts";
+import { isStale, judgeStart, readingJson, skippedText, snapshotsJson, verdictText } from "./doctor/doctor-start.ts";
 import { checkDirectory, checkThere } from "./offline/directory-checks.ts";
 import { retriedBesideWriter } from "./offline/offline.ts";
 

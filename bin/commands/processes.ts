@@ -1,5 +1,6 @@
 /** `kron runtime status` and `shutdown`, `kron ps`, `kron reload` and `kron restart`: commands about a runtime and its processes. */
 
+import type { ProcessView, RuntimeStatus } from "../../src/api/results.ts";
 import { isKronError } from "../../src/core/errors.ts";
 import { bytesText, durationText } from "../../src/core/figures.ts";
 import { readDrain } from "../../src/core/options/option-reader.ts";
@@ -36,7 +37,7 @@ export function runtimeStatus(context: CommandContext): Promise<void> {
         ...(abandoned > 0
           ? [["not stopped", `${counted(abandoned, "attempt")} did not stop when asked, and may still run`] as const]
           : []),
-        ...[...appLines(status.apps), ...hostLines(status.hosts)],
+        ...namedProcesses(status).map(([name, one]) => [name, processText(one)] as const),
       ];
       const shown = lines.map(([label, text]) => [`${label}:`, text] as const);
       printLabelled(context.output, shown, 13);
@@ -44,36 +45,21 @@ export function runtimeStatus(context: CommandContext): Promise<void> {
   });
 }
 
-/** A line for each app: its label, and its facts. */
-export function appLines(apps: readonly object[]): LabelledText[] {
-  return apps.map((app) => [appName(app), processText(app)]);
+/** The apps and the hosts of modules, each with its name. */
+function namedProcesses({ apps, hosts }: RuntimeStatus): (readonly [name: string, process: ProcessView])[] {
+  return [
+    ...apps.map((app) => [typeof app.instance === "number" ? `app-${app.instance}` : "app", app] as const),
+    ...hosts.map((host) => ["host", host] as const),
+  ];
 }
 
-/** A line for each host of modules. */
-export function hostLines(hosts: readonly object[]): LabelledText[] {
-  return hosts.map((host) => ["host", processText(host)]);
-}
-
-type Members = Readonly<Record<string, unknown>>;
-
-function appName(app: object): string {
-  const { instance } = app as Members;
-  return typeof instance === "number" ? `app-${instance}` : "app";
-}
-
-/** `ready, process 4711, 2 callbacks, 1 running attempt, restarted once`. A newer runtime may have other members. */
-function processText(one: object): string {
-  const { state, pid, callbacks, running, restarts, rssBytes } = one as Members;
-  const word = typeof state === "object" && state !== null ? (state as Members).kind : state;
-  const parts: string[] = [];
-  if (typeof word === "string") parts.push(printable(word));
-  if (typeof pid === "number") parts.push(`process ${pid}`);
-  if (typeof callbacks === "number") parts.push(counted(callbacks, "callback"));
-  if (typeof running === "number") parts.push(`${counted(running, "running attempt")}`);
-  if (typeof rssBytes === "number") parts.push(bytesText(rssBytes));
-  if (typeof restarts === "number" && restarts > 0) {
-    parts.push(`started again ${restarts === 1 ? "once" : `${restarts} times`}`);
-  }
+/** `ready, process 4711, 2 callbacks, 1 running attempt, started again once`. */
+export function processText({ state, pid, callbacks, running, restarts = 0 }: ProcessView): string {
+  const parts = [printable(state)];
+  if (pid !== null) parts.push(`process ${pid}`);
+  if (callbacks !== undefined) parts.push(counted(callbacks, "callback"));
+  if (running !== undefined) parts.push(counted(running, "running attempt"));
+  if (restarts > 0) parts.push(`started again ${restarts === 1 ? "once" : `${restarts} times`}`);
   return parts.join(", ");
 }
 
@@ -90,11 +76,8 @@ const columns: readonly Column[] = [
 /** Lists the processes of a runtime, its own first. Exits with 4 if there is no runtime. */
 export function ps(context: CommandContext): Promise<void> {
   return withLive(context, async ({ status }) => {
-    const processes = await Promise.all([
-      readProcess(status.mode === "supervised" ? "supervisor" : "runtime", status),
-      ...status.apps.map((app) => readProcess(appName(app), app)),
-      ...status.hosts.map((host) => readProcess("host", host)),
-    ]);
+    const own = readProcess(status.mode === "supervised" ? "supervisor" : "runtime", status);
+    const processes = await Promise.all([own, ...namedProcesses(status).map((one) => readProcess(...one))]);
     const nowMs = systemClock().nowMs();
     const rows = processes.map(({ name, pid, state, startedAtMs, rssBytes, running, restarts }): Cell[] => [
       name,
@@ -109,19 +92,10 @@ export function ps(context: CommandContext): Promise<void> {
   });
 }
 
-async function readProcess(name: string, members: object) {
-  const { pid, state, startedAtMs, attachedAtMs, running, restarts } = members as Members;
-  const number = (value: unknown): number | null => (typeof value === "number" ? value : null);
-  const processId = number(pid);
-  return {
-    name,
-    pid: processId,
-    state: String(state),
-    startedAtMs: number(startedAtMs ?? attachedAtMs),
-    rssBytes: (processId === null ? undefined : await residentBytes(processId)) ?? null,
-    running: number(running) ?? 0,
-    restarts: number(restarts) ?? 0,
-  };
+async function readProcess(name: string, view: ProcessView) {
+  const { pid, state, running = 0, restarts = 0 } = view;
+  const rssBytes = (pid === null ? undefined : await residentBytes(pid)) ?? null;
+  return { name, pid, state, startedAtMs: view.startedAtMs ?? view.attachedAtMs ?? null, rssBytes, running, restarts };
 }
 
 /** Time for graces, the last checkpoint, and closing, in addition to the time for runs. */

@@ -2,7 +2,7 @@
 
 import { closeSync, constants, fstatSync, openSync, readSync } from "node:fs";
 import { type OutputOf, operations } from "../../src/api/operations.ts";
-import type { DirectorySizes, EventOrGap, RuntimeStats } from "../../src/api/results.ts";
+import type { DirectorySizes, EventOrGap, ProcessView, RuntimeStats } from "../../src/api/results.ts";
 import { type TimerRow, type Tuple, unpackHistory, unpackRun, unpackTimer } from "../../src/api/wire-views.ts";
 import { bytesText } from "../../src/core/figures.ts";
 import { isPlainObject } from "../../src/core/options/option-reader.ts";
@@ -229,9 +229,8 @@ async function statsFacts(stats: RuntimeStats): Promise<RuntimeStats> {
   return { ...stats, status: { ...status, ...texts, apps: apps ?? [], hosts: hosts ?? [] } };
 }
 
-async function withMemory(one: object): Promise<object> {
-  const { pid } = one as { readonly pid?: unknown };
-  const rssBytes = typeof pid === "number" ? await residentBytes(pid) : undefined;
+async function withMemory(one: ProcessView): Promise<ProcessView> {
+  const rssBytes = one.pid === null ? undefined : await residentBytes(one.pid);
   return rssBytes === undefined ? one : { ...one, rssBytes };
 }
 

@@ -94,6 +94,22 @@ export interface RuntimeView {
   readonly isWritable: boolean;
 }
 
+/** A process beside a runtime: an application, or a host of modules. It has the members that are known of its kind. */
+export interface ProcessView {
+  readonly pid: number | null;
+  readonly state: string;
+  /** Of a supervised application: its number. Of a host: what it executes. */
+  readonly instance?: number | null;
+  readonly key?: string;
+  readonly restarts?: number;
+  readonly callbacks?: number;
+  readonly running?: number;
+  readonly startedAtMs?: number | null;
+  readonly attachedAtMs?: number;
+  /** Only commands add it, as looking it up would cost the runtime time. */
+  readonly rssBytes?: number;
+}
+
 /** The answer of `runtime.status`. Times are epoch milliseconds. */
 export interface RuntimeStatus extends RuntimeView {
   readonly mode: "embedded" | "supervised" | "server";
@@ -105,8 +121,8 @@ export interface RuntimeStatus extends RuntimeView {
   /** The time for running attempts at a shutdown. */
   readonly drainMs: number;
   readonly rssBytes: number;
-  readonly apps: readonly object[];
-  readonly hosts: readonly object[];
+  readonly apps: readonly ProcessView[];
+  readonly hosts: readonly ProcessView[];
   /** Null without a cluster. */
   readonly cluster: ClusterView | null;
   /** The last entry that was applied, and when it was stamped. */

@@ -8,7 +8,7 @@ import type { EventHub } from "../engine/event-hub.ts";
 import type { Clock, Disk } from "../ports.ts";
 import type { CheckpointKeeper } from "../snapshot/keeper.ts";
 import type { AppService, AppServiceOptions, TaskHolder } from "./app-service.ts";
-import type { RuntimeStatus, RuntimeView } from "./results.ts";
+import type { ProcessView, RuntimeStatus, RuntimeView } from "./results.ts";
 
 /** The state of a runtime, as in `kron.state`. */
 export type RuntimePhase = RuntimeView["state"];
@@ -44,11 +44,11 @@ export interface ServedRuntime {
   /** Starts a shutdown. Resolves when all runs have ended or were stopped, before connections are closed. Never rejects. */
   shutdown(timeoutMs: number): Promise<void>;
   /** The attached applications, as plain data. */
-  apps(): readonly object[];
+  apps(): readonly ProcessView[];
   /** The tasks of this process and of each attached application. */
   taskHolders(): readonly TaskHolder[];
   /** The processes that execute attempts, as plain data. */
-  hosts(): readonly object[];
+  hosts(): readonly ProcessView[];
   /** The cluster, if the runtime is one of its nodes. */
   readonly cluster?: () => ClusterControl | undefined;
   /** What attached applications need to run callbacks. Without it none can attach. */

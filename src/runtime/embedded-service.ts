@@ -1,6 +1,7 @@
 /** Offers an engine of this process to the service of its socket. */
 
 import type { AppService } from "../api/app-service.ts";
+import type { ProcessView } from "../api/results.ts";
 import type { AppListener, Attaching, RuntimePhase, ServedRuntime } from "../api/served-runtime.ts";
 import type { EventHub } from "../engine/event-hub.ts";
 import type { EventSink } from "../engine/events.ts";
@@ -22,7 +23,7 @@ export interface EmbeddedOwner extends Pick<Attaching, AppListener> {
   /** Shuts down at the request of a client. */
   shutdown(timeoutMs: number): void;
   /** The attached applications, if the owner knows more about them. */
-  readonly apps?: () => readonly object[];
+  readonly apps?: () => readonly ProcessView[];
   /** Receives the service for attached applications. */
   readonly onServing?: (apps: AppService) => void;
 }

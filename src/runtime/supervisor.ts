@@ -6,6 +6,7 @@
 import { join } from "node:path";
 import type { Writable } from "node:stream";
 import type { AppService } from "../api/app-service.ts";
+import type { ProcessView } from "../api/results.ts";
 import type { KronSettings } from "../config/kron-options.ts";
 import { messageOf } from "../core/errors.ts";
 import type { ColourDepth } from "../core/palette.ts";
@@ -338,7 +339,7 @@ export class Supervisor {
   }
 
   /** The instances with their connections, then other attached applications. */
-  #apps(): object[] {
+  #apps(): ProcessView[] {
     const attached = this.#service?.apps() ?? [];
     const pids = new Set<number | undefined>();
     const instances = this.#instances.views().map((view) => {

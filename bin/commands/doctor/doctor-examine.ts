@@ -1,8 +1,10 @@
 /** Examines all snapshots, and audits the journal from the oldest usable one on. The newest snapshot must agree with the result. */
 
-import { lstatSync } from "node:fs";
-import { join } from "node:path";
+import { lstatSync, mkdtempSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { basename, join } from "node:path";
 import { LogAudit } from "../../../src/core/checks/audit.ts";
+import { type Finding, findingsKept } from "../../../src/core/checks/audit-timers.ts";
 import { checkState } from "../../../src/core/checks/invariants.ts";
 import { isKronError, messageOf } from "../../../src/core/errors.ts";
 import { bytesText } from "../../../src/core/figures.ts";
@@ -24,6 +26,7 @@ import { findJournal } from "../../../src/journal/survey.ts";
 import type { Disk } from "../../../src/ports.ts";
 import { missingHere } from "../../../src/runners/missing-here.ts";
 import { verifyAudit } from "../../../src/server/audit/read-audit.ts";
+import { connects } from "../../../src/snapshot/choose-snapshot.ts";
 import {
   type ExaminedSnapshot,
   examineSnapshots,
@@ -31,7 +34,9 @@ import {
   newestOf,
   olderOf,
 } from "../../../src/snapshot/examine-snapshots.ts";
+import { probeLmdb } from "../../../src/snapshot/lmdb-probe.ts";
 import type { SnapshotMeta } from "../../../src/snapshot/meta.ts";
+import { plainBytesMax } from "../../../src/snapshot/open-store.ts";
 import type { ReadingContext } from "../../../src/snapshot/read-snapshot.ts";
 import { type DiskSpace, diskSpace } from "../../../src/system/disk-space.ts";
 import { systemClock } from "../../../src/system/system.ts";
@@ -43,8 +48,6 @@ import { checkDirectory, checkThere } from "../offline/directory-checks.ts";
 import { retriedBesideWriter } from "../offline/offline.ts";
 import { findRuntime, type RuntimePresence } from "../runtime-presence.ts";
 import { type DisplayZone, displayZone } from "../times.ts";
-import { Report } from "./doctor-report.ts";
-import { reportSnapshots } from "./doctor-snapshots.ts";
 import { isStale, judgeStart, type Start, skippedText, verdictText } from "./doctor-start.ts";
 
 /** The most pending occurrences in the list; the others are only counted. */
@@ -384,4 +387,143 @@ function checkSpace(
     report.note("disk-nearly-full", message);
   }
   return { usedBytes, ...space };
+}
+
+interface SnapshotFindings {
+  readonly directory: string;
+  readonly found: FoundJournal;
+  readonly snapshots: readonly ExaminedSnapshot[];
+  readonly reading: JournalReading;
+  readonly runtime: RuntimePresence;
+  readonly start: Start;
+}
+
+/** Reports each snapshot. */
+async function reportSnapshots(findings: SnapshotFindings, report: Report): Promise<void> {
+  const { found, snapshots, start } = findings;
+  for (const snapshot of snapshots) {
+    const name = basename(snapshot.path);
+    if (snapshot.error !== undefined) reportUnusable(snapshot, start, report);
+    for (const problem of snapshot.verified?.problems ?? []) {
+      report.problem("history-damaged", `${name}: ${problem}; ${historyWayOut(snapshot)}`);
+    }
+    const isApart = snapshot.generation === "older" && snapshot.meta !== undefined && !connects(snapshot.meta, found);
+    if (isApart && snapshot.error === undefined) {
+      const message = `${name} is as of entry ${snapshot.meta?.appliedIndex}, but the journal begins at ${found.firstIndex}; \`kron journal compact\` creates it again`;
+      report.note("older-snapshot-apart", message);
+    }
+  }
+  const newest = newestOf(snapshots);
+  if (newest === undefined) reportMissing(findings, report);
+  else reportNewest(newest, findings, report);
+  if (newest?.kind === "file" && newest.error === undefined && newest.fileBytes >= plainBytesMax) {
+    const trouble = await lmdbTrouble();
+    if (trouble !== undefined) {
+      report.note("snapshot-in-plain-file", `${basename(newest.path)} keeps the snapshot, as ${trouble}`);
+    }
+  }
+}
+
+function reportUnusable({ path, generation, error }: ExaminedSnapshot, start: Start, report: Report): void {
+  const fault = isKronError(error, "KRON_SNAPSHOT_FOREIGN") ? "foreign" : "damaged";
+  const what = `${basename(path)} cannot be used: ${messageOf(error)}`;
+  const isOlder = generation === "older";
+  const wayOut = isOlder ? "`kron journal compact` creates it again" : startText(start);
+  report.problem(`${isOlder ? "older-snapshot" : "snapshot"}-${fault}`, `${what}; ${wayOut}`);
+}
+
+/** The effect of the next start on an unusable newest snapshot. */
+function startText(start: Start): string {
+  if (!start.isPossible)
+    return "the runtime cannot start without it: put it back, or restore a backup with `kron restore`";
+  if (start.from === "snapshot") return "the next start uses the rest of it; a backup may have the lost history";
+  const source = start.from === "older-snapshot" ? "the older snapshot and the journal" : "the journal";
+  return `nothing is lost: the next start uses ${source}, and renames the damaged file`;
+}
+
+function historyWayOut({ generation }: ExaminedSnapshot): string {
+  if (generation === "older") return "`kron journal compact` creates it again";
+  return "no timers are lost; stop the runtime and run `kron journal compact`, which restores what the older snapshot and the journal still hold";
+}
+
+function reportMissing({ found, snapshots, start }: SnapshotFindings, report: Report): void {
+  if (snapshots.length === 0) return;
+  if (found.firstIndex > 1) report.problem("snapshot-missing", `There is no newest snapshot; ${startText(start)}`);
+  else report.note("snapshot-missing", "There is no newest snapshot; the journal holds everything");
+}
+
+function reportNewest(newest: ExaminedSnapshot, { snapshots, reading }: SnapshotFindings, report: Report): void {
+  for (const other of snapshots) {
+    if (other.generation !== "newest" || other === newest || other.error !== undefined) continue;
+    report.note(
+      "leftover",
+      `${basename(other.path)} is older than ${basename(newest.path)}; the next checkpoint removes it`,
+    );
+  }
+  const { verdict, lastIndex } = reading;
+  const appliedIndex = newest.digest === undefined ? 0 : (newest.meta?.appliedIndex ?? 0);
+  if (appliedIndex <= lastIndex || verdict.kind === "corrupt" || verdict.kind === "dropped") return;
+  report.problem(
+    "journal-behind-snapshot",
+    `The journal ends at entry ${lastIndex}, the snapshot is as of ${appliedIndex}: put the journal back that belongs to it, or restore a backup`,
+  );
+}
+
+/** Why LMDB cannot be used here, if so. Tries it in another directory, as `doctor` writes nothing to the examined one. */
+async function lmdbTrouble(): Promise<string | undefined> {
+  try {
+    const trouble = await tryLmdbElsewhere();
+    return trouble === undefined ? undefined : `LMDB does not work on this machine (${trouble})`;
+  } catch (error) {
+    // This says nothing about the directory, which may be fine.
+    return `LMDB could not be tried on this machine (${messageOf(error)})`;
+  }
+}
+
+async function tryLmdbElsewhere(): Promise<string | undefined> {
+  const elsewhere = mkdtempSync(join(tmpdir(), "kron-probe-"));
+  try {
+    return await probeLmdb(elsewhere, nodeDisk);
+  } finally {
+    rmSync(elsewhere, { recursive: true, force: true });
+  }
+}
+
+/** A problem or note; `code` is stable. */
+export interface ReportLine {
+  readonly code: string;
+  readonly index?: number;
+  readonly timerId?: string;
+  readonly message: string;
+}
+
+/** Problems lead to exit code 6, notes do not. The first ones of each are kept, and all are counted. */
+export class Report {
+  readonly problems: ReportLine[] = [];
+  readonly notes: ReportLine[] = [];
+  problemCount = 0;
+  noteCount = 0;
+
+  problem(code: string, message: string): void {
+    this.#add("problems", { code, message });
+    this.problemCount += 1;
+  }
+
+  note(code: string, message: string): void {
+    this.#add("notes", { code, message });
+    this.noteCount += 1;
+  }
+
+  /** Adds the findings of the log's audit, of which there were `count`. */
+  addFindings(kind: "problems" | "notes", findings: readonly Finding[], count: number): void {
+    for (const { code, index, timerId, message } of findings) {
+      this.#add(kind, { code, message, ...(index > 0 && { index }), ...(timerId !== undefined && { timerId }) });
+    }
+    if (kind === "problems") this.problemCount += count;
+    else this.noteCount += count;
+  }
+
+  #add(kind: "problems" | "notes", line: ReportLine): void {
+    if (this[kind].length < findingsKept) this[kind].push(line);
+  }
 }

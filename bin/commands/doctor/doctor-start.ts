@@ -1,9 +1,11 @@
-/** Finds out whether the next start is possible, and from which files. */
+/** Finds out whether the next start is possible, and from which files, and describes the journal and the snapshots. */
 
+import { basename } from "node:path";
 import { isKronError } from "../../../src/core/errors.ts";
 import { refuseLater } from "../../../src/core/record-shape.ts";
 import type { FoundJournal, Skipped } from "../../../src/journal/base.ts";
 import { type JournalReading, readJournal } from "../../../src/journal/reader.ts";
+import type { ExaminedSnapshot } from "../../../src/snapshot/examine-snapshots.ts";
 import { baseOf, type ReadingContext, readSnapshot } from "../../../src/snapshot/read-snapshot.ts";
 
 /** The next start, according to the files. */
@@ -87,4 +89,22 @@ export function skippedText({ segment, offset, fault }: Skipped): string {
 /** A reading as JSON; the journal's id as hexadecimal digits. */
 export function readingJson({ uuid, skipped, ...reading }: JournalReading): object {
   return { ...reading, skipped: skipped ?? null, uuid: uuid === undefined ? null : Buffer.from(uuid).toString("hex") };
+}
+
+/** The snapshots for `--json`. */
+export function snapshotsJson(snapshots: readonly ExaminedSnapshot[]): object[] {
+  return snapshots.map(({ path, kind, generation, fileBytes, error, meta, digest, verified }) => ({
+    name: basename(path),
+    kind,
+    generation,
+    bytes: fileBytes,
+    usable: digest !== undefined,
+    error: isKronError(error) ? { code: error.code, message: error.message } : null,
+    appliedIndex: meta?.appliedIndex ?? null,
+    writtenAtMs: meta?.writtenAtMs ?? null,
+    digest: digest ?? null,
+    values: verified?.values ?? null,
+    historyRows: verified?.historyRows ?? null,
+    historyBytes: verified?.historyBytes ?? null,
+  }));
 }

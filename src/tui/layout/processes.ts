@@ -1,5 +1,6 @@
 /** The views of processes: the runtime itself, applications, hosts of modules, and the nodes of a cluster. */
 
+import type { ProcessView } from "../../api/results.ts";
 import { bytesText, groupedNumber } from "../../core/figures.ts";
 import { toneOf } from "../../core/palette.ts";
 import type { Model } from "../model/model.ts";
@@ -27,13 +28,7 @@ export function appsRows(model: Model, columns: number): Row[] {
       `${groupedNumber(status.running)} of ${groupedNumber(status.concurrency)}`,
     ),
     row(),
-    ...processes(
-      "Applications",
-      status.apps,
-      columns,
-      nowMs,
-      "  None is attached: callbacks run in the runtime itself",
-    ),
+    ...processes("Applications", status.apps, columns, nowMs, "None is attached: callbacks run in the runtime itself"),
     row(),
     ...taskRows(model.tasks, columns),
     ...processes(
@@ -41,7 +36,7 @@ export function appsRows(model: Model, columns: number): Row[] {
       status.hosts,
       columns,
       nowMs,
-      "  None is running; they are started when one is needed",
+      "None is running; they are started when one is needed",
     ),
   ];
 }
@@ -67,47 +62,36 @@ function taskRows(tasks: readonly TaskFacts[], columns: number): Row[] {
   ];
 }
 
-const names: readonly (readonly [member: string, heading: string, width: number])[] = [
-  ["name", "NAME", 10],
-  ["pid", "PID", 8],
-  ["state", "STATE", 9],
-  ["restarts", "RESTARTS", 8],
-  ["callbacks", "CALLBACKS", 9],
-  ["running", "RUNNING", 7],
-  ["rssBytes", "MEMORY", 10],
-  ["age", "ATTACHED", 9],
+type ProcessColumn = readonly [
+  heading: string,
+  width: number,
+  value: (one: ProcessView, at: number, nowMs: number) => string | number | null | undefined,
 ];
 
-/** A table with all members that occur in the list. */
-function processes(title: string, list: readonly object[], columns: number, nowMs: number, none: string): Row[] {
-  const rows = list.map((one, at) => membersOf(one as Record<string, unknown>, at, nowMs));
-  if (rows.length === 0) return [heading(title, columns), row([none, "dim"])];
-  const used = names.filter(([member]) => rows.some((values) => values.has(member)));
-  const heads = row(["  ", "dim"], [used.map(([, head, width]) => cell(head, width)).join(" "), "dim"]);
-  const lines = rows.map((values) =>
-    row(
-      "  ",
-      ...used.map(
-        ([member, , width]) =>
-          [`${cell(values.get(member) ?? "-", width)} `, toneOf(values.get(member) ?? "")] as const,
-      ),
-    ),
-  );
-  return [heading(title, columns, groupedNumber(list.length)), heads, ...lines];
-}
+const processColumns: readonly ProcessColumn[] = [
+  ["NAME", 10, ({ instance, key }, at) => (typeof instance === "number" ? `app-${instance}` : (key ?? at + 1))],
+  ["PID", 8, ({ pid }) => pid],
+  ["STATE", 9, ({ state }) => state],
+  ["RESTARTS", 8, ({ restarts }) => restarts],
+  ["CALLBACKS", 9, ({ callbacks }) => callbacks],
+  ["RUNNING", 7, ({ running }) => running],
+  ["MEMORY", 10, ({ rssBytes }) => rssBytes && bytesText(rssBytes)],
+  ["ATTACHED", 9, ({ attachedAtMs }, _at, nowMs) => attachedAtMs && span(nowMs - attachedAtMs)],
+];
 
-function membersOf(one: Readonly<Record<string, unknown>>, at: number, nowMs: number): ReadonlyMap<string, string> {
-  const { instance, key, pid, state, restarts, callbacks, running, rssBytes, attachedAtMs } = one;
-  const values = new Map<string, string>();
-  values.set("name", typeof instance === "number" ? `app-${instance}` : typeof key === "string" ? key : `${at + 1}`);
-  const word = typeof state === "object" && state !== null ? (state as { kind?: unknown }).kind : state;
-  if (typeof word === "string") values.set("state", word);
-  for (const [name, value] of Object.entries({ pid, restarts, callbacks, running })) {
-    if (typeof value === "number") values.set(name, String(value));
-  }
-  if (typeof rssBytes === "number") values.set("rssBytes", bytesText(rssBytes));
-  if (typeof attachedAtMs === "number") values.set("age", span(nowMs - attachedAtMs));
-  return values;
+/** A table with the columns in which some process has a value. */
+function processes(title: string, list: readonly ProcessView[], columns: number, nowMs: number, none: string): Row[] {
+  if (list.length === 0) return [heading(title, columns), row([`  ${none}`, "dim"])];
+  const used = processColumns.filter(([, , value]) => list.some((one, at) => (value(one, at, nowMs) ?? null) !== null));
+  const lines = list.map((one, at) => {
+    const spans = used.map(([, width, value]): Span => {
+      const text = String(value(one, at, nowMs) ?? "-");
+      return [`${cell(text, width)} `, toneOf(text)];
+    });
+    return row("  ", ...spans);
+  });
+  const heads = row([`  ${used.map(([head, width]) => cell(head, width)).join(" ")}`, "dim"]);
+  return [heading(title, columns, groupedNumber(list.length)), heads, ...lines];
 }
 
 /** The view of the nodes, as the asked node knows them. */
