@@ -148,6 +148,15 @@ export class KronCommand extends Command {
     );
   }
 
+  /** Notes for durations such as `--every 60`. They are milliseconds, as in the API, but the user may mean seconds. */
+  #unitNotes(): string[] {
+    return this.options.flatMap((option) => {
+      const text = String(this.getOptionValue(option.attributeName()));
+      if (!option.flags.endsWith("<duration>") || !/^[1-9]\d{0,2}$/.test(text)) return [];
+      return [`note: ${option.long} ${text} is ${text} milliseconds; for seconds write ${text}s`];
+    });
+  }
+
   /** Runs `work`, writes its output in any case, and sets the exit code of the process. */
   async #run(work: (context: CommandContext) => Promise<unknown>): Promise<void> {
     const options: SharedOptions = this.optsWithGlobals();
@@ -155,12 +164,10 @@ export class KronCommand extends Command {
     let context: CommandContext = { ...makeContext(options, this.path.replace(/^kron /, "")), isPython };
     const { output, store } = context;
     try {
-      if (context.zoneName !== undefined) {
-        (await import("./commands/times.ts")).checkZone(
-          context.zoneName,
-          options.tz === undefined ? "KRON_TZ" : "--tz",
-        );
-      }
+      const { zoneName } = context;
+      const zoneOption = options.tz === undefined ? "KRON_TZ" : "--tz";
+      if (zoneName !== undefined) (await import("./commands/times.ts")).checkZone(zoneName, zoneOption);
+      if (!output.options.isJson) for (const note of this.#unitNotes()) output.message(note);
       if (store === undefined) await (await import("./commands/runtime-presence.ts")).whileWrittenAnew(context.dataDir);
       if (this.#findsService && namesNoPlace(options)) {
         // The shell shows all that a completion prints.

@@ -10,12 +10,13 @@ import { flagOf } from "../bin/commands/timer-add.ts";
 import { makeProgram } from "../bin/program.ts";
 import { checkConfig } from "../src/config/read-config.ts";
 import { KronError } from "../src/core/errors.ts";
+import { optionHint } from "../src/core/options/option-reader.ts";
 import { parseScheduleOptions } from "../src/core/options/options.ts";
 import { Client, Kron, Worker } from "../src/index.ts";
 import { readShutdown } from "../src/runtime/call-arguments.ts";
 import { systemZones } from "../src/system/zone-source.ts";
 import { VirtualClock } from "../src/testing.ts";
-import { scratchDirectory } from "./bin/command-line.ts";
+import { kron, scratchDirectory } from "./bin/command-line.ts";
 import { allCommands } from "./bin/command-tree.ts";
 import { exportsOf } from "./docs/declarations.ts";
 import { suite } from "./support/suite.ts";
@@ -156,6 +157,13 @@ test("each duration and size of a flag is refused by the one reader, with the na
   }
 });
 
+test("a flag takes milliseconds, and the command says so if the number is small", () => {
+  const words = ["timer", "add", "t", "--every", "60000", "--timeout", "30", "--task", "t"];
+  const { stderr, exitCode } = kron([...words, "--data-dir", scratchDirectory()]);
+  assert.is(exitCode, 0);
+  assert.equal(stderr.match(/^note: --.*/gm), ["note: --timeout 30 is 30 milliseconds; for seconds write 30s"]);
+});
+
 test("a flag takes the same kind of value in all commands, and no value is named for a unit", () => {
   const values = new Map<string, Set<string | undefined>>();
   for (const { flag, value, hidden } of flags) {
@@ -218,6 +226,7 @@ test("the error for another spelling has the right name", async () => {
     const { hint } = await refusalOf(() => readers[kind]?.({ [name]: 1 } as never));
     assert.is(hint, `Did you mean ${meant}?`, `${kind} ${name}`);
   }
+  assert.is(optionHint("resource_limits", new Set(["max_memory", "max_heap"])), "Did you mean max_heap?");
   for (const [line, meant] of [
     ["timer add t --retry 5", "--max-attempts"],
     ["timer add t --timezone=UTC", "--tz"],

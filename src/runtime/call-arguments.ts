@@ -108,8 +108,9 @@ export function readShutdown(options: unknown): number {
   if (timeout === undefined) return readDrain(drain, "drain");
   if (drain !== undefined) throw optionError("timeout", "Expected drain or timeout, got both", "Leave out timeout");
   // Digits as text, as from a variable of the environment, are seconds too.
-  const isSeconds = typeof timeout === "number" || (typeof timeout === "string" && /^\s*[\d.]+\s*$/.test(timeout));
-  return readDrain(isSeconds ? `${Math.round(Number(timeout) * 1_000) / 1_000}s` : timeout, "timeout");
+  const seconds = typeof timeout === "string" && /^[\d.]+$/.test(timeout.trim()) ? Number(timeout) : timeout;
+  const isSeconds = typeof seconds === "number" && Number.isFinite(seconds);
+  return readDrain(isSeconds ? `${Math.round(seconds * 1_000) / 1_000}s` : seconds, "timeout");
 }
 
 /** Checks that there is a `callback` exactly when the timer needs one. Throws `KRON_OPTION_INVALID`. */

@@ -28,7 +28,7 @@ export const mebi = 1024 * 1024;
 /** The time for running attempts at a shutdown. With the default grace it fits into the 30 s that Kubernetes waits. */
 export const defaultDrainMs = 10_000;
 
-/** Our names of options, with the names that people try in their place, in lower case. Most are from other schedulers. */
+/** Our names of options, with the names that people try in their place, all in lower case. Most are from other schedulers. */
 const otherNames: Readonly<Record<string, readonly string[]>> = {
   after: ["delay", "in"],
   at: ["date", "when"],
@@ -38,16 +38,16 @@ const otherNames: Readonly<Record<string, readonly string[]>> = {
   every: ["interval"],
   id: ["key", "jobid", "jobkey", "singletonkey", "idempotencykey", "deduplication"],
   isolate: ["hostmodules"],
-  maxAttempts: ["attempts", "retries"],
-  maxDelay: ["cap", "max"],
-  maxHeap: ["resourcelimits"],
-  maxRunsPerThread: ["maxrunsperworker"],
-  maxWaiting: ["queuemax"],
+  maxattempts: ["attempts", "retries"],
+  maxdelay: ["cap", "max"],
+  maxheap: ["resourcelimits"],
+  maxrunsperthread: ["maxrunsperworker"],
+  maxwaiting: ["queuemax"],
   payload: ["data", "args"],
   retry: ["backoff"],
   task: ["name"],
   timezone: ["tz", "zone"],
-  workTimeout: ["work"],
+  worktimeout: ["work"],
 };
 
 /**
@@ -67,10 +67,11 @@ export function readOptions(value: unknown, what: string, prefix: string, names:
 
 /** The hint for an unknown option: the one of `names` that was probably meant, or all of them. */
 export function optionHint(name: string, names: ReadonlySet<string>): string {
-  const withoutUnit = name.replace(/(Ms|Seconds|Mb|_ms|_seconds)$/, "").replace(/bytes$/i, "size");
-  const word = withoutUnit.replaceAll("_", "").toLowerCase();
+  // HTTP has the names in snake case.
+  const plain = (text: string): string => text.replaceAll("_", "").toLowerCase();
+  const word = plain(name.replace(/(Ms|Seconds|Mb|_ms|_seconds)$/, "")).replace(/bytes$/, "size");
   const all = [...names];
-  const meant = all.find((one) => otherNames[one]?.includes(word)) ?? all.find((one) => one.toLowerCase() === word);
+  const meant = all.find((one) => otherNames[plain(one)]?.includes(word)) ?? all.find((one) => plain(one) === word);
   if (meant !== undefined) return `Did you mean ${meant}?`;
   return didYouMean(name, names) ?? (all.length === 0 ? "There are no options" : `Options are ${all.join(", ")}`);
 }

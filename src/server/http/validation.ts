@@ -2,7 +2,7 @@
 
 import { Ajv, type ErrorObject, type ValidateFunction } from "ajv";
 import type { JsonSchema } from "../../api/schema.ts";
-import { didYouMean } from "../../core/suggest.ts";
+import { optionHint } from "../../core/options/option-reader.ts";
 import { Refusal } from "./refusal.ts";
 
 /** Throws a `Refusal` with the first error. In a query, it also converts numbers and flags. */
@@ -51,7 +51,7 @@ function wrong(
   if (typeof unknown !== "string") {
     return new Refusal(status, { error: `${where} ${first?.message ?? "is not valid"}`, code: "KRON_OPTION_INVALID" });
   }
-  const hint = place === "" ? didYouMean(unknown, Object.keys(schema.properties as JsonSchema)) : undefined;
+  const hint = place === "" ? optionHint(unknown, new Set(Object.keys(schema.properties as JsonSchema))) : undefined;
   const error = `${where} has a member that is not known: ${JSON.stringify(unknown.slice(0, 60))}`;
   return new Refusal(status, { error, code: "KRON_OPTION_INVALID", ...(hint !== undefined && { hint }) });
 }
