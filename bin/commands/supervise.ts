@@ -102,7 +102,7 @@ export async function readSupervised(
   if (!app.isCommand) checkIsFile(app.script);
   for (const path of app.watchPaths ?? []) checkIsWatchable(path);
   const config = await commandConfig(context, options);
-  // `KRON_DRAIN` and the configuration count as the flag does.
+  // The configuration has read `--drain` and `KRON_DRAIN` too.
   return { app: { ...app, policy: { ...app.policy, stopTimeoutMs: config.drainMs } }, config };
 }
 

@@ -3,15 +3,7 @@
 import { availableParallelism } from "node:os";
 import { basename, resolve } from "node:path";
 import { KronError } from "../core/errors.ts";
-import {
-  numberIn,
-  optionError,
-  readChoice,
-  readCount,
-  readDrain,
-  readSize,
-  readText,
-} from "../core/options/option-reader.ts";
+import { numberIn, optionError, readChoice, readCount, readSize, readText } from "../core/options/option-reader.ts";
 import { parseDuration } from "../core/time/duration.ts";
 import { type ChildPolicy, defaultChildPolicy, restartPolicies } from "./child.ts";
 import { linkedDirectory, resolveLinked } from "./linked-directory.ts";
@@ -25,7 +17,6 @@ export interface SuperviseOptions {
   readonly maxMemory?: string | undefined;
   readonly waitReady?: boolean | undefined;
   readonly readyTimeout?: string | undefined;
-  readonly drain?: string | undefined;
   readonly restart?: string | undefined;
   readonly maxRestarts?: string | undefined;
   readonly restartDelay?: string | undefined;
@@ -87,7 +78,7 @@ export function readSuperviseOptions(
 }
 
 function readPolicy(options: SuperviseOptions): ChildPolicy {
-  const { restart, maxRestarts, restartDelay, readyTimeout, drain } = options;
+  const { restart, maxRestarts, restartDelay, readyTimeout } = options;
   const wait = (value: string | undefined, what: string, otherwiseMs: number): number =>
     value === undefined ? otherwiseMs : parseDuration(value, what, { minMs: 1, maxMs: timeoutMsMax });
   const standard = defaultChildPolicy;
@@ -98,7 +89,6 @@ function readPolicy(options: SuperviseOptions): ChildPolicy {
     backoffBaseMs: wait(restartDelay, "--restart-delay", standard.backoffBaseMs),
     readyTimeoutMs: wait(readyTimeout, "--ready-timeout", standard.readyTimeoutMs),
     waitReady: options.waitReady === true,
-    stopTimeoutMs: readDrain(drain, "--drain"),
   };
 }
 

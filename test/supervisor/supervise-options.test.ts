@@ -48,7 +48,6 @@ test("readSuperviseOptions() reads each option", () => {
     maxMemory: "512MB",
     waitReady: true,
     readyTimeout: "5s",
-    drain: "2s",
     restart: "always",
     maxRestarts: "0",
     restartDelay: "10ms",
@@ -58,7 +57,6 @@ test("readSuperviseOptions() reads each option", () => {
   assert.equal(settings.policy, {
     ...defaultChildPolicy,
     readyTimeoutMs: 5_000,
-    stopTimeoutMs: 2_000,
     restart: "always",
     restartsMax: 0,
     backoffBaseMs: 10,
@@ -89,7 +87,6 @@ test("an option that makes no sense is refused by its name", () => {
     [{ instances: "x" }, "--instances"],
     [{ maxMemory: "1KB" }, "--max-memory"],
     [{ readyTimeout: "0s" }, "--ready-timeout"],
-    [{ drain: "soon" }, "--drain"],
     [{ restart: "sometimes" }, "--restart"],
     [{ maxRestarts: "-1" }, "--max-restarts"],
     [{ restartDelay: "2d" }, "--restart-delay"],
