@@ -8,8 +8,7 @@
 
 import { CronExpressionParser } from "cron-parser";
 import { Cron as Croner } from "croner";
-import { compileCron } from "../src/core/time/cron.ts";
-import { Crons } from "../src/core/time/crons.ts";
+import { Crons, compileCron } from "../src/core/time/cron.ts";
 import { Zones } from "../src/core/time/zone.ts";
 import { intlOffsetSource, systemZones } from "../src/system/zone-source.ts";
 

@@ -34,7 +34,7 @@ import { parseTimerId } from "./core/timer-id.ts";
 import type { HistoryEntry, RunView, TimerView } from "./core/views.ts";
 import type { ChangeResult, ScheduleResult } from "./engine/commands.ts";
 import { EventHub } from "./engine/event-hub.ts";
-import { checkEventName } from "./engine/event-names.ts";
+import { checkEventName } from "./engine/event-types.ts";
 import type { KronEvents } from "./engine/events.ts";
 import { Recurrences } from "./engine/recurrences.ts";
 import { type Registration, readRegistration } from "./engine/registration.ts";

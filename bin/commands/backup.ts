@@ -9,17 +9,20 @@ import { digest } from "../../src/core/state/digest.ts";
 import { everyRow } from "../../src/core/state/retention.ts";
 import type { Skipped } from "../../src/journal/base.ts";
 import { nodeDisk } from "../../src/journal/node-disk.ts";
-import type { Progress } from "../../src/ports.ts";
+import type { Clock, Disk, Progress, SnapshotStore } from "../../src/ports.ts";
 import {
   type DirectoryReading,
   type ReadingWatch,
   readByOlder,
   readDirectory,
 } from "../../src/runtime/read-directory.ts";
-import { backupStore } from "../../src/snapshot/backup-store.ts";
 import { type CheckpointCursor, writeCheckpoint } from "../../src/snapshot/checkpoint.ts";
+import { everything } from "../../src/snapshot/keys.ts";
+import { textOfKey } from "../../src/snapshot/pages-format.ts";
+import { PagesWriter, placeFile } from "../../src/snapshot/pages-writer.ts";
 import { nextPath } from "../../src/snapshot/snapshot-files.ts";
 import { systemClock } from "../../src/system/system.ts";
+import { TimeSlice } from "../../src/system/time-slice.ts";
 import { answer } from "../answer.ts";
 import type { CommandContext, Options } from "../context.ts";
 import { CommandError, ExitCode } from "../exit-codes.ts";
@@ -251,4 +254,45 @@ async function readBack(path: string, source: Source, progress: Progress): Promi
   } finally {
     await store.close();
   }
+}
+
+// A store for backups. It reads from one store, and a checkpoint into it writes a plain file with everything from
+// there, including the new changes. The source is not changed.
+
+interface BackupStoreOptions {
+  readonly disk: Disk;
+  readonly clock: Clock;
+  /** The store to back up; undefined if nothing was ever written. The caller closes it. */
+  readonly source: SnapshotStore | undefined;
+  /** Reports the bytes read from `source`. */
+  readonly progress: Progress;
+}
+
+/** Reads from `source`, and writes everything to a plain file at `path`, once. */
+function backupStore(path: string, { disk, clock, source, progress }: BackupStoreOptions): SnapshotStore {
+  return {
+    kind: "file",
+    bytes: 0,
+    get: (key) => source?.get(key),
+    visit: (range, visit) => source?.visit(range, visit),
+    write: async (fill) => {
+      const writer = new PagesWriter(disk, path);
+      try {
+        await fill(writer);
+        // Not in slices, as a concurrent writer soon reuses the pages of these values.
+        progress.begin("copying the snapshot", "bytes", source?.bytes);
+        source?.visit(everything, (key, value) => {
+          if (!writer.decides(textOfKey(key))) writer.put(key, value);
+          return true;
+        });
+        (await writer.finish(new TimeSlice(clock))).close();
+        placeFile(disk, path);
+      } catch (error) {
+        writer.discard();
+        throw error;
+      }
+    },
+    copyTo: () => Promise.reject(new Error("A backup is not copied")),
+    close: () => Promise.resolve(),
+  };
 }

@@ -12,7 +12,7 @@ import type { RecurrenceOf } from "./checks/audit-timers.ts";
 import { defaultMisfire, definitionKey, oneShotMisfire, ownDefinition, type TimerDefinition } from "./definition.ts";
 import { oldestToRunMs, passedRecord, restartMs } from "./misfire.ts";
 import { Status } from "./outcome.ts";
-import { isEqualPayload } from "./payload-equal.ts";
+import { isEqualPayload } from "./payload-copy.ts";
 import {
   Kind,
   type LogRecord,

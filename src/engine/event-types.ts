@@ -1,5 +1,8 @@
 /** The types of events, which are in capitals, with the names for `kron.on()`. */
 
+import { describe } from "../core/describe.ts";
+import { KronError } from "../core/errors.ts";
+import { didYouMean } from "../core/suggest.ts";
 /** Every type of event, with its name for `kron.on()`. CONTRIBUTING.md lists the steps to add one. */
 export const eventTypes = {
   RUN_DUE: "run",
@@ -41,3 +44,22 @@ export type TypesOf<Name> = { [Type in EventType]: (typeof eventTypes)[Type] ext
 
 /** All event types. */
 export const eventTypeNames = Object.keys(eventTypes) as EventType[];
+
+// Checks names of events for `kron.on()`. Node accepts any name, and the listener would never be called.
+
+const names: readonly string[] = [...new Set(Object.values(eventTypes))];
+/** Events of Node itself, which every emitter has. */
+const ownNames: ReadonlySet<string> = new Set(["newListener", "removeListener"]);
+
+/** Throws `KRON_OPTION_INVALID` for an unknown name, and suggests the right one. */
+export function checkEventName(name: string | symbol): void {
+  // A symbol is only known to the code that emits it.
+  if (typeof name === "symbol" || names.includes(name) || ownNames.has(name)) return;
+  const group = Object.entries(eventTypes).find(([type]) => type === name.toUpperCase())?.[1];
+  throw new KronError("KRON_OPTION_INVALID", `Expected one of the events ${names.join(", ")}, got ${describe(name)}`, {
+    hint:
+      group === undefined
+        ? (didYouMean(name, names) ?? "docs/events.md describes them")
+        : `Listen to "${group}" and check the type of each event`,
+  });
+}

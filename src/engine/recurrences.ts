@@ -5,8 +5,8 @@ import { stableHash } from "../core/hash.ts";
 import type { Recurrence } from "../core/recurrence.ts";
 import type { State } from "../core/state/state.ts";
 import type { Cron } from "../core/time/cron.ts";
+import { Crons, mayHoldHash } from "../core/time/cron.ts";
 import { refuseOpenWeek } from "../core/time/cron-parse.ts";
-import { Crons, mayHoldHash } from "../core/time/crons.ts";
 import type { Zones } from "../core/time/zone.ts";
 
 /** Recurrences by timer. */

@@ -1,6 +1,6 @@
 /**
  * The due times of a cron expression on a wall clock that is never changed, in local seconds (see `civil.ts`);
- * `cron-search.ts` adds time zones. The last month is remembered, as most questions are about the same one.
+ * `cron.ts` adds time zones. The last month is remembered, as most questions are about the same one.
  */
 
 import { bitCount, lowestBit } from "../bit-set.ts";

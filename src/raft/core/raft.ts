@@ -9,8 +9,8 @@ import { Reads } from "./reads.ts";
 import type { RaftState, ReadState } from "./ready.ts";
 
 /**
- * The state of a node, and its outgoing messages. Its behaviour is in the files of its roles (`follower.ts`,
- * `election.ts`, `leader.ts`) and in `step.ts`, which passes each message to the current role.
+ * The state of a node, and its outgoing messages. Its behaviour is in `step.ts`, which handles each message by the current role, and in
+ * `election.ts`.
  */
 export class Raft {
   readonly config: Required<Config>;

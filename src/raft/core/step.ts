@@ -1,15 +1,30 @@
 /** Handles every incoming message. Its term decides whether it is accepted at all (5.1). */
 
 import { assert } from "../../core/assert.ts";
+import { isKronError } from "../../core/errors.ts";
+import { decodeConfChange } from "./conf-change.ts";
 import { mayLead } from "./conf-changes-ahead.ts";
-import { answerVoteRequest, campaign, isLeaderProtected, learnCommitted, TRANSFER_CONTEXT } from "./election.ts";
-import { stepCandidate, stepFollower } from "./follower.ts";
-import { stepLeader } from "./leader.ts";
-import { commitByQuorum } from "./leader-responses.ts";
-import { checkedMembers } from "./membership.ts";
+import {
+  answerVoteRequest,
+  campaign,
+  countVote,
+  isLeaderProtected,
+  learnCommitted,
+  TRANSFER_CONTEXT,
+} from "./election.ts";
+import type { Entry } from "./entry.ts";
+import { askRead, commitByQuorum, hearAppendResponse, hearHeartbeatResponse } from "./leader-responses.ts";
+import { changedMembers, checkedMembers } from "./membership.ts";
 import type { Message } from "./message.ts";
 import type { Raft } from "./raft.ts";
-import { broadcastAppend, releaseOwn } from "./replication.ts";
+import {
+  appendOwn,
+  broadcastAppend,
+  broadcastHeartbeat,
+  type Proposal,
+  releaseOwn,
+  sendAppend,
+} from "./replication.ts";
 import { becomeFollower } from "./roles.ts";
 
 /** Handles a message. Returns whether a proposal was dropped. */
@@ -104,4 +119,200 @@ function noteSnapshotStable(raft: Raft, { snapshot }: Message): void {
 
 function isTransfer(context: Uint8Array): boolean {
   return context.length === TRANSFER_CONTEXT.length && context.every((byte, index) => byte === TRANSFER_CONTEXT[index]);
+}
+
+// How a leader handles messages of its own term.
+
+/** Returns whether a proposal was dropped. */
+function stepLeader(raft: Raft, message: Message): boolean {
+  const progress = raft.group.progressOf(message.from);
+  switch (message.type) {
+    case "MsgBeat":
+      broadcastHeartbeat(raft);
+      return false;
+    case "MsgCheckQuorum":
+      if (!raft.group.checkActive(raft.id)) becomeFollower(raft, raft.term, 0);
+      return false;
+    case "MsgProp":
+      return !propose(raft, message);
+    case "MsgReadIndex":
+      askRead(raft, message);
+      return false;
+    case "MsgAppResp":
+      if (progress !== undefined) hearAppendResponse(raft, progress, message);
+      return false;
+    case "MsgHeartbeatResp":
+      if (progress !== undefined) hearHeartbeatResponse(raft, progress, message);
+      return false;
+    case "MsgSnapStatus":
+      if (progress?.state === "snapshot") {
+        if (message.reject) progress.pendingSnapshot = 0;
+        progress.becomeProbe();
+        // It was told to begin with the snapshot, and will answer. Otherwise some time passes until the next attempt.
+        progress.pause();
+      }
+      return false;
+    case "MsgUnreachable":
+      if (progress?.state === "replicate") progress.becomeProbe();
+      return false;
+    case "MsgTransferLeader":
+      beginTransfer(raft, message.from);
+      return false;
+    default:
+      return false;
+  }
+}
+
+/** Starts to transfer the leadership (dissertation, 3.10). Gives up if `to` does not lead within an election timeout. */
+function beginTransfer(raft: Raft, to: number): void {
+  const progress = raft.group.progressOf(to);
+  if (progress === undefined || !raft.group.isVoter(to) || raft.transferee === to) return;
+  raft.transferee = 0;
+  if (to === raft.id) return;
+  raft.transferee = to;
+  raft.electionElapsed = 0;
+  if (progress.match === raft.log.lastIndex) raft.send({ type: "MsgTimeoutNow", to });
+  else sendAppend(raft, to, true);
+}
+
+function propose(raft: Raft, message: Message): boolean {
+  if (message.entries.length === 0) return false;
+  // A leader that was removed, or that hands over the leadership, accepts no proposals (bug 36).
+  if (raft.group.progressOf(raft.id) === undefined || raft.transferee !== 0) return false;
+  const { pendingConfIndex } = raft;
+  if (!appendOwn(raft, proposalsOf(raft, message.entries))) {
+    // No change of membership is pending that was not accepted.
+    raft.pendingConfIndex = pendingConfIndex;
+    return false;
+  }
+  broadcastAppend(raft);
+  return true;
+}
+
+const refused: Proposal = { type: "EntryNormal", data: new Uint8Array(0) };
+
+/**
+ * What a leader may append of `entries`. A change of membership that must not come now is replaced by an empty entry,
+ * because the entries of one message belong together.
+ */
+function proposalsOf(raft: Raft, entries: readonly Entry[]): readonly Proposal[] {
+  const first = raft.log.lastIndex + 1;
+  let isUsual = true;
+  for (const { type } of entries) if (type !== "EntryNormal") isUsual = false;
+  if (isUsual) return entries;
+  return entries.map((entry, position) => {
+    if (entry.type !== "EntryConfChange") return entry;
+    if (!mayChangeMembers(raft, entry.data)) return refused;
+    raft.pendingConfIndex = first + position;
+    return entry;
+  });
+}
+
+/**
+ * One change at a time, and none before an entry of this term is applied. Otherwise two leaders could each have a
+ * majority of the members that they know (Ongaro's bug of single-server changes, bugs 47 and 48).
+ */
+function mayChangeMembers(raft: Raft, data: Uint8Array): boolean {
+  if (raft.applying.applied < raft.pendingConfIndex) return false;
+  try {
+    changedMembers(raft.group.members, decodeConfChange(data));
+    return true;
+  } catch (error) {
+    if (isKronError(error)) return false;
+    throw error;
+  }
+}
+
+// How followers and candidates handle messages of their own term.
+
+/** Returns whether a proposal was dropped. */
+function stepFollower(raft: Raft, message: Message): boolean {
+  switch (message.type) {
+    case "MsgProp":
+      return true;
+    case "MsgReadIndex":
+    case "MsgTransferLeader":
+      sendOn(raft, message);
+      return false;
+    case "MsgReadIndexResp":
+      raft.readStates.push({ index: message.index, requestCtx: message.context });
+      return false;
+    case "MsgForgetLeader":
+      raft.lead = 0;
+      return false;
+    case "MsgTimeoutNow":
+      campaign(raft, true);
+      return false;
+    default:
+      hearLeader(raft, message);
+      return false;
+  }
+}
+
+/** Returns whether a proposal was dropped because there is no leader. */
+function stepCandidate(raft: Raft, message: Message): boolean {
+  if (message.type === "MsgProp") return true;
+  if (isAnswer(raft, message)) countVote(raft, message);
+  else hearLeader(raft, message);
+  return false;
+}
+
+/** Whether `message` answers the current request of a candidate, and not an earlier one (bug 5). */
+function isAnswer({ state, term }: Raft, message: Message): boolean {
+  if (state === "candidate") return message.type === "MsgVoteResp";
+  return message.type === "MsgPreVoteResp" && message.term === (message.reject ? term : term + 1);
+}
+
+function hearLeader(raft: Raft, message: Message): void {
+  const { type, from } = message;
+  if (type !== "MsgApp" && type !== "MsgHeartbeat" && type !== "MsgSnap") return;
+  if (raft.state !== "follower") becomeFollower(raft, raft.term, from);
+  raft.lead = from;
+  raft.electionElapsed = 0;
+  if (type === "MsgApp") hearAppend(raft, message);
+  else if (type === "MsgHeartbeat") hearHeartbeat(raft, message);
+  else hearSnapshot(raft, message);
+}
+
+/** Forwards a request to the leader, if there is one, with the original sender. */
+function sendOn(raft: Raft, message: Message): void {
+  if (raft.lead !== 0) raft.send({ ...message, to: raft.lead, term: 0 });
+}
+
+/** Accepts entries, or reports where the logs may still agree. */
+function hearAppend(raft: Raft, message: Message): void {
+  const { log } = raft;
+  const { from, index, logTerm, entries, commit } = message;
+  if (index < log.committed) {
+    raft.promise({ type: "MsgAppResp", to: from, index: log.committed });
+    return;
+  }
+  // A snapshot and entries never leave in one `Ready`. The leader sends again what gets no answer.
+  if (log.unstable.nextSnapshot !== undefined) return;
+  const last = log.accept(index, logTerm, entries);
+  if (last === undefined) {
+    const hint = log.lastNotAbove(Math.min(index, log.lastIndex), logTerm);
+    raft.promise({ type: "MsgAppResp", to: from, index, reject: true, rejectHint: hint.index, logTerm: hint.term });
+    return;
+  }
+  // Entries after `last` may come from another leader (bug 30).
+  log.commitTo(Math.min(commit, last));
+  raft.promise({ type: "MsgAppResp", to: from, index: last });
+}
+
+/** Updates the commit index, and answers. */
+function hearHeartbeat(raft: Raft, { from, index, commit }: Message): void {
+  raft.log.commitTo(commit);
+  raft.send({ type: "MsgHeartbeatResp", to: from, index });
+}
+
+/** Replaces the log by a snapshot, unless the log reaches as far. */
+function hearSnapshot(raft: Raft, { from, snapshot }: Message): void {
+  const { log } = raft;
+  if (snapshot !== undefined && snapshot.metadata.index > log.committed) {
+    const { index, term } = snapshot.metadata;
+    if (log.matches(index, term)) log.commitTo(index);
+    else log.restore(snapshot);
+  }
+  raft.promise({ type: "MsgAppResp", to: from, index: log.committed });
 }

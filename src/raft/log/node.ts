@@ -14,13 +14,11 @@ import { type ConfChange, decodeConfChange } from "../core/conf-change.ts";
 import type { Entry, Snapshot } from "../core/entry.ts";
 import { LOCAL_APPEND_THREAD, LOCAL_APPLY_THREAD, type Message } from "../core/message.ts";
 import { RawNode, type SnapshotStatus } from "../core/raw-node.ts";
-import type { SoftState } from "../core/ready.ts";
+import type { ReadState, SoftState } from "../core/ready.ts";
 import type { Status } from "../core/status.ts";
 import { type Members, membersAfter } from "./members.ts";
 import { Peers } from "./peers.ts";
-import { Reads } from "./reads.ts";
 import { StableLog } from "./stable-log.ts";
-import { Succession } from "./succession.ts";
 import type { Timing } from "./timing.ts";
 
 /** Receives events one after another, in index order. */
@@ -517,5 +515,146 @@ export function readCommitted<Value>({ index, data }: Entry, read: (data: Uint8A
       cause,
       hint: "Run `kron doctor`",
     });
+  }
+}
+
+// Linearizable reads: the leader reports the commit index, and the read continues when it is applied here.
+
+interface Read {
+  readonly context: Uint8Array;
+  readonly resolve: () => void;
+  readonly reject: (error: KronError) => void;
+  readonly cancelDeadline: CancelWait;
+  /** Unknown until the leader has answered. */
+  index: number | undefined;
+}
+
+/** Waiting reads. Those of one turn share one request. */
+class Reads {
+  readonly #ask: (context: Uint8Array) => void;
+  readonly #reads = new Map<number, Read>();
+  #lastNumber = 0;
+
+  constructor(ask: (context: Uint8Array) => void) {
+    this.#ask = ask;
+  }
+
+  /** Resolves when the state is at least as new as the call. Rejects with `KRON_DEADLINE`. */
+  ask(clock: Clock, timeoutMs: number): Promise<void> {
+    this.#lastNumber += 1;
+    const number = this.#lastNumber;
+    const context = contextOf(number);
+    return new Promise((resolve, reject) => {
+      const cancelDeadline = clock.wakeAfter(timeoutMs, () => {
+        this.#reads.delete(number);
+        const hint =
+          "Too few nodes can be reached to confirm the latest state; over HTTP, ?consistency=stale reads the state of this node";
+        reject(new KronError("KRON_DEADLINE", `No leader confirmed a read within ${timeoutMs} ms`, { hint }));
+      });
+      this.#reads.set(number, { context, resolve, reject, cancelDeadline, index: undefined });
+      this.#ask(context);
+    });
+  }
+
+  /** Repeats unanswered requests, as they may get lost. */
+  repeat(): void {
+    for (const read of this.#reads.values()) if (read.index === undefined) this.#ask(read.context);
+  }
+
+  /** Handles answers, and ends the reads whose index is applied. */
+  answer(states: readonly ReadState[], appliedIndex: number): void {
+    for (const { index, requestCtx } of states) {
+      const read = this.#reads.get(numberOf(requestCtx));
+      if (read !== undefined) read.index ??= index;
+    }
+    if (this.#reads.size === 0) return;
+    for (const [number, read] of this.#reads) {
+      if (read.index === undefined || read.index > appliedIndex) continue;
+      this.#reads.delete(number);
+      read.cancelDeadline();
+      read.resolve();
+    }
+  }
+
+  /** No more answers will come. */
+  end(error: KronError): void {
+    for (const read of this.#reads.values()) {
+      read.cancelDeadline();
+      read.reject(error);
+    }
+    this.#reads.clear();
+  }
+}
+
+function contextOf(number: number): Uint8Array {
+  const bytes = new Uint8Array(8);
+  new DataView(bytes.buffer).setFloat64(0, number);
+  return bytes;
+}
+
+function numberOf(context: Uint8Array): number {
+  if (context.length !== 8) return 0;
+  return new DataView(context.buffer, context.byteOffset, 8).getFloat64(0);
+}
+
+// Starts an election early when the process of the leader has ended, instead of after an election timeout. The end
+// shows when nothing listens at the leader's address. If the leader still exists, its next message ends the attempt,
+// and nodes that hear from it do not vote against it.
+
+const bidsMax = 3;
+
+interface SuccessionParts {
+  readonly raw: RawNode;
+  readonly clock: Clock;
+  readonly random: () => number;
+  readonly timing: Timing;
+  /** Processes the pending work of the core. */
+  readonly goOn: () => void;
+  /** Whether a vote may still be being written. */
+  readonly isVoting: () => boolean;
+}
+
+/** The attempt of a follower to replace a leader that is gone. */
+class Succession {
+  readonly #parts: SuccessionParts;
+  #cancelBid: CancelWait | undefined;
+
+  constructor(parts: SuccessionParts) {
+    this.#parts = parts;
+  }
+
+  /** The process of node `id` has ended. */
+  gone(id: number): void {
+    const { raw, goOn } = this.#parts;
+    const { lead, state } = raw.status();
+    if (lead !== id || state !== "follower") return;
+    raw.forgetLeader();
+    goOn();
+    this.#bidLater(0);
+  }
+
+  /**
+   * The other nodes must notice it too before they vote, and not all should campaign at once, as votes would be split.
+   * If that still happens, they try again with growing waits, before the election timeout does.
+   */
+  #bidLater(earlier: number): void {
+    const { raw, clock, random, timing, goOn, isVoting } = this.#parts;
+    const waitMs = Math.round(timing.heartbeatMs * (0.5 + 2 * random()) * 2 ** earlier);
+    this.#cancelBid?.();
+    this.#cancelBid = clock.wakeAfter(waitMs, () => {
+      if (raw.status().lead !== 0) return;
+      if (isVoting()) {
+        this.#bidLater(earlier);
+        return;
+      }
+      raw.campaign();
+      goOn();
+      if (earlier + 1 < bidsMax) this.#bidLater(earlier + 1);
+    });
+  }
+
+  /** Ends the attempt. */
+  stop(): void {
+    this.#cancelBid?.();
   }
 }

@@ -9,7 +9,7 @@ import { checkEntry } from "../../../src/core/record-shape.ts";
 import { defaultRetry } from "../../../src/core/retry.ts";
 import type { Run } from "../../../src/core/run.ts";
 import { State, type StateLimits } from "../../../src/core/state/state.ts";
-import { Crons } from "../../../src/core/time/crons.ts";
+import { Crons } from "../../../src/core/time/cron.ts";
 import { systemZones } from "../../../src/system/zone-source.ts";
 import { Draw, RandomRecords } from "../../support/random-records.ts";
 import { boom, cronOf, definitionOf, onceOf, StateLab } from "../../support/state-lab.ts";

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { isKronError } from "../../../src/core/errors.ts";
-import { Crons } from "../../../src/core/time/crons.ts";
+import { Crons } from "../../../src/core/time/cron.ts";
 import { Zones } from "../../../src/core/time/zone.ts";
 import { suite } from "../../support/suite.ts";
 

@@ -40,7 +40,7 @@ export const mutants: readonly Mutant[] = [
   ),
   mutant(
     "a follower commits entries that another leader left behind",
-    "follower.ts",
+    "step.ts",
     "Math.min(commit, last)",
     "Math.min(commit, log.lastIndex)",
   ),
@@ -64,7 +64,7 @@ export const mutants: readonly Mutant[] = [
   ),
   mutant(
     "a second change of membership is taken before the first is applied",
-    "leader.ts",
+    "step.ts",
     "if (raft.applying.applied < raft.pendingConfIndex) return false;",
     "",
   ),
@@ -83,7 +83,7 @@ export const mutants: readonly Mutant[] = [
   ),
   mutant(
     "a snapshot older than the log is restored",
-    "follower.ts",
+    "step.ts",
     "snapshot !== undefined && snapshot.metadata.index > log.committed",
     "snapshot !== undefined",
   ),
@@ -101,7 +101,7 @@ export const mutants: readonly Mutant[] = [
   ),
   mutant(
     "entries are confirmed before they are stored",
-    "follower.ts",
+    "step.ts",
     `raft.promise({ type: "MsgAppResp", to: from, index: last });`,
     `raft.send({ type: "MsgAppResp", to: from, index: last });`,
   ),
@@ -148,10 +148,10 @@ export const mutants: readonly Mutant[] = [
     "return this.#hasLeft;",
     "return this.#round === 0;",
   ),
-  mutant("a leader without followers leads on", "leader.ts", "!raft.group.checkActive(raft.id)", "false"),
+  mutant("a leader without followers leads on", "step.ts", "!raft.group.checkActive(raft.id)", "false"),
   mutant(
     "a snapshot's members are taken over before it is restored",
-    "follower.ts",
+    "step.ts",
     "else log.restore(snapshot);",
     "else { log.restore(snapshot); raft.group.change(snapshot.metadata.confState, 1); }",
   ),
@@ -161,7 +161,7 @@ export const mutants: readonly Mutant[] = [
     "raft.pendingConfIndex = raft.log.lastIndex;",
     "",
   ),
-  mutant("writes are taken while the leadership is handed over", "leader.ts", " || raft.transferee !== 0", ""),
+  mutant("writes are taken while the leadership is handed over", "step.ts", " || raft.transferee !== 0", ""),
   mutant(
     "what a candidate knows to be committed is believed of other entries too",
     "election.ts",
@@ -182,7 +182,7 @@ export const mutants: readonly Mutant[] = [
   ),
   mutant(
     "an answer to an earlier pre-vote counts",
-    "follower.ts",
+    "step.ts",
     "message.term === (message.reject ? term : term + 1)",
     "true",
   ),
