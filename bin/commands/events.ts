@@ -10,7 +10,7 @@ import { CommandError, ExitCode, type ExitCodeValue } from "../exit-codes.ts";
 import { printable } from "../text/printable.ts";
 import { connectLive, hasEndpoint, isGone, type Live } from "./live.ts";
 import { checkDirectory } from "./offline/directory-checks.ts";
-import type { EventPlace, PastEvents } from "./offline/past-events.ts";
+import type { EventPosition, PastEvents } from "./offline/past-events.ts";
 import { eventJson, eventLine, type ShownEvent } from "./timer-text.ts";
 import { displayZone, readMoment } from "./times.ts";
 
@@ -88,7 +88,7 @@ async function follow(context: CommandContext, filter: Filter, past: Past | unde
   const { output } = context;
   const asked = { types: filter.types && [...filter.types], timerId: filter.timerId, begin: true };
   let missed = past;
-  let place: EventPlace = { index: 0, shown: 0 };
+  let position: EventPosition = { index: 0, shown: 0 };
   const take = async (item: FeedItem): Promise<void> => {
     if (item.kind === "dropped") {
       show({ type: "DROPPED", event: { atMs: systemClock().nowMs(), count: item.count } });
@@ -96,11 +96,11 @@ async function follow(context: CommandContext, filter: Filter, past: Past | unde
       const { pastEvents } = await import("./offline/past-events.ts");
       if (missed !== undefined) await pastEvents(context, { ...filter, ...missed, untilIndex: item.index }, show);
       missed = undefined;
-      place = { index: item.index, shown: Number.POSITIVE_INFINITY };
+      position = { index: item.index, shown: Number.POSITIVE_INFINITY };
     } else {
       show(item);
       const { index } = item;
-      if (index !== undefined) place = { index, shown: index === place.index ? place.shown + 1 : 1 };
+      if (index !== undefined) position = { index, shown: index === position.index ? position.shown + 1 : 1 };
     }
   };
   for (let isTold = false; ; isTold = true) {
@@ -118,7 +118,7 @@ async function follow(context: CommandContext, filter: Filter, past: Past | unde
       await client.close();
     }
     const untilIndex = Number.POSITIVE_INFINITY;
-    missed = { after: place, untilIndex, sinceMs: Number.NEGATIVE_INFINITY, count: undefined };
+    missed = { after: position, untilIndex, sinceMs: Number.NEGATIVE_INFINITY, count: undefined };
   }
 }
 

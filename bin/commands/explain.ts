@@ -35,13 +35,13 @@ export async function explain(context: CommandContext, expression: string, optio
   noteUtc(context, expression);
 }
 
-interface Asked {
+interface CronSettings {
   readonly dst: DstPolicy;
   readonly dayMatch: DayMatch;
   readonly hashSeed: number;
 }
 
-interface Explained extends Asked {
+interface Explained extends CronSettings {
   readonly expression: string;
   readonly zone: Zone;
   readonly description: string;
@@ -56,7 +56,7 @@ function work(
   expression: string,
   zone: Zone,
   zones: Zones,
-  asked: Asked,
+  asked: CronSettings,
   count: number,
   { nowMs: now }: CommandContext,
 ): Explained {

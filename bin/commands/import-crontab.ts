@@ -4,8 +4,8 @@ import { execFileSync } from "node:child_process";
 import { existsSync, readdirSync, readFileSync, statSync } from "node:fs";
 import { homedir, userInfo } from "node:os";
 import { basename, dirname, join, resolve } from "node:path";
-import { readClaims } from "../../src/config/claims.ts";
 import { readConfigTimers } from "../../src/config/config-timers.ts";
+import { readMarks } from "../../src/config/marks.ts";
 import { isKronError } from "../../src/core/errors.ts";
 import type { Recurrences } from "../../src/engine/recurrences.ts";
 import { readRegistration } from "../../src/engine/registration.ts";
@@ -85,12 +85,12 @@ async function convert(
   settings: CrontabSettings,
   recurrences: Recurrences,
 ): Promise<Reading[]> {
-  const claims = readClaims(context.dataDir);
-  const taken = new Set([...claims.values()].flatMap((ids) => [...ids.keys()]));
+  const marks = readMarks(context.dataDir);
+  const taken = new Set([...marks.values()].flatMap((ids) => [...ids.keys()]));
   const check: CheckTimer = (id, own) => readRegistration(id, own, recurrences, 0);
   const readings: Reading[] = [];
-  for (const source of crontabSources(files, settings.user, isSystem, [...claims.keys()])) {
-    const own = new Set(claims.get(source.name)?.keys());
+  for (const source of crontabSources(files, settings.user, isSystem, [...marks.keys()])) {
+    const own = new Set(marks.get(source.name)?.keys());
     const known = own.size === 0 ? undefined : await withStore(context, true, (store) => store.recorded(own));
     const crontab = readCrontab(source.text, source.isSystem);
     const made = crontabTimers(
@@ -221,7 +221,7 @@ function printNotes({ output }: CommandContext, { problems, differences }: Readi
   if (isOneOfMany) output.line();
 }
 
-/** The text of a crontab, and the name under which its timers are claimed. */
+/** The text of a crontab, and the name under which its timers are marked. */
 interface CrontabSource {
   readonly text: string;
   readonly name: string;
@@ -235,12 +235,12 @@ const bytesMax = 1024 * 1024;
 const crontabMsMax = 30_000;
 const standardInput = 0;
 
-/** Reads the crontabs; without `files` that of the user. Missing files in `claimed` count as empty. Throws `CommandError`. */
+/** Reads the crontabs; without `files` that of the user. Missing files in `marked` count as empty. Throws `CommandError`. */
 function crontabSources(
   files: readonly string[],
   user: string,
   isSystem: boolean,
-  claimed: readonly string[],
+  marked: readonly string[],
 ): CrontabSource[] {
   if (files.length === 0) {
     return [{ text: decoded(listed(), "crontab -l"), name: `crontab of ${user}`, isSystem, isLasting: true }];
@@ -256,7 +256,7 @@ function crontabSources(
     if (statSync(path, { throwIfNoEntry: false })?.isDirectory() !== true) return [crontabFile(path, isSystem)];
     // As in cron: a file with a dot in its name is a backup, or from a package manager.
     const present = readdirSync(path).filter((name) => /^[\w-]+$/.test(name));
-    const gone = claimed.filter((name) => dirname(name) === `crontab ${path}` && !present.includes(basename(name)));
+    const gone = marked.filter((name) => dirname(name) === `crontab ${path}` && !present.includes(basename(name)));
     return [
       ...present.sort().map((name) => crontabFile(join(path, name), isSystem)),
       ...gone.map((name) => ({ text: "", name, isSystem, isLasting: true })),

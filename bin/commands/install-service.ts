@@ -5,7 +5,7 @@ import { existsSync, lstatSync, mkdirSync, realpathSync, statSync, writeFileSync
 import { homedir } from "node:os";
 import { delimiter, dirname, isAbsolute, join, sep } from "node:path";
 import type { Option } from "commander";
-import { readClaims } from "../../src/config/claims.ts";
+import { readMarks } from "../../src/config/marks.ts";
 import { KronError } from "../../src/core/errors.ts";
 import { sidecarName } from "../../src/journal/files.ts";
 import { linkedDirectory, resolveLinked } from "../../src/supervisor/linked-directory.ts";
@@ -102,7 +102,7 @@ async function runtimeWork(context: CommandContext, options: InstallServiceOptio
   const isGiven = layers.get("dataDir") !== undefined;
   // Timers made from a crontab, or a configuration that was printed from one.
   const { name = "kron", user: isUser = false } = options;
-  const sources = [source, ...readClaims(dataDirOf({ dataDir: isGiven ? dataDir : undefined, isUser, name })).keys()];
+  const sources = [source, ...readMarks(dataDirOf({ dataDir: isGiven ? dataDir : undefined, isUser, name })).keys()];
   const hasCrontab = sources.some((one) => one.startsWith("crontab "));
   return { command, workingDirectory, drainMs, dataDir: isGiven ? dataDir : undefined, hasCrontab };
 }

@@ -17,7 +17,7 @@ import { displayZone, fullTime } from "./times.ts";
 export function serverStatus(context: CommandContext): Promise<void> {
   return withLive(context, async ({ client, status }) => {
     if (status.mode !== "server") {
-      const found = `Expected a server, but the directory is held by process ${status.pid}, ${status.mode}`;
+      const found = `Expected a server, but the directory is locked by process ${status.pid}, ${status.mode}`;
       throw new CommandError(ExitCode.UNREACHABLE, found, "`kron runtime status` shows its state");
     }
     const server = (await client.call("server.status")) as NodeStatus;

@@ -48,12 +48,12 @@ export class KnownWorkers {
     const isDefault = leaseMs === undefined || leaseMs === defaultLeaseMs;
     const lease = isDefault ? this.#leaseMs : readCount(leaseMs, "leaseMs", leaseMsMin, leaseMsMax);
     const known = readTasks(tasks);
-    const held = this.find(id, tenant);
-    const isLimited = (limit: TaskLimit, at: number): boolean => isSame(limit, held?.limits?.[at] ?? []);
-    const hasSameLimits = limits.length === (held?.limits?.length ?? 0) && limits.every(isLimited);
-    if (held !== undefined && held.leaseMs === lease && isSame(held.tasks, known) && hasSameLimits) {
-      this.#engine.workforce.hear(held.number);
-      return held;
+    const existing = this.find(id, tenant);
+    const isLimited = (limit: TaskLimit, at: number): boolean => isSame(limit, existing?.limits?.[at] ?? []);
+    const hasSameLimits = limits.length === (existing?.limits?.length ?? 0) && limits.every(isLimited);
+    if (existing !== undefined && existing.leaseMs === lease && isSame(existing.tasks, known) && hasSameLimits) {
+      this.#engine.workforce.hear(existing.number);
+      return existing;
     }
     const record = [Kind.WORKER_REGISTERED, name, known, lease] as const;
     this.#engine.requireOpen();

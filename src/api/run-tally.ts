@@ -2,7 +2,7 @@
 
 import type { Outcome } from "../core/applied.ts";
 import { jitterOf } from "../core/due-time.ts";
-import { Kind, type LogRecord } from "../core/record.ts";
+import { beginsAttempt, countOf, Kind, type LogRecord, tookUsOf } from "../core/record.ts";
 import type { Run } from "../core/run.ts";
 import type { State } from "../core/state/state.ts";
 import type { ClockSteps } from "./results.ts";
@@ -32,19 +32,19 @@ export class RunTally {
     const { totals } = this;
     switch (record[0]) {
       case Kind.RUN_DUE:
-        if (outcome.kind === "run" && record[5] !== 0) this.#began(outcome, atMs);
+        if (outcome.kind === "run" && beginsAttempt(record)) this.#began(outcome, atMs);
         break;
       case Kind.RUN_STARTED:
       case Kind.RUN_CLAIMED:
         if (outcome.kind === "run" && outcome.attempt === 1) this.#began(outcome, atMs);
         break;
       case Kind.RUN_TRIGGERED:
-        if (outcome.kind === "run" && record[2] === 1) totals.started += 1;
+        if (outcome.kind === "run" && beginsAttempt(record)) totals.started += 1;
         break;
       case Kind.RUN_SUCCEEDED:
         if (outcome.kind !== "run") break;
         totals.succeeded += 1;
-        this.#times.onEnd?.(record[3]);
+        this.#times.onEnd?.(tookUsOf(record));
         break;
       case Kind.RUN_FAILED:
       case Kind.RUN_TIMED_OUT:
@@ -53,22 +53,22 @@ export class RunTally {
         if (outcome.kind !== "run") break;
         totals.failed += 1;
         if (outcome.state === "finished") totals.dead += 1;
-        this.#times.onEnd?.(record[3]);
+        this.#times.onEnd?.(tookUsOf(record));
         break;
       case Kind.RUN_CANCELLED:
         if (outcome.kind === "run") totals.cancelled += 1;
         break;
       case Kind.RUN_MISSED:
-        if (outcome.kind === "timer") totals.missed += record[4];
+        if (outcome.kind === "timer") totals.missed += countOf(record);
         break;
       case Kind.RUN_SKIPPED_OVERLAP:
-        if (outcome.kind === "timer") totals.skipped += record[4];
+        if (outcome.kind === "timer") totals.skipped += countOf(record);
         break;
-      case Kind.CLOCK_STEPPED:
-        if (record[1] !== 0) {
-          this.clockSteps = { count: this.clockSteps.count + 1, lastAtMs: atMs, lastDeltaMs: record[1] };
-        }
+      case Kind.CLOCK_STEPPED: {
+        const [, deltaMs] = record;
+        if (deltaMs !== 0) this.clockSteps = { count: this.clockSteps.count + 1, lastAtMs: atMs, lastDeltaMs: deltaMs };
         break;
+      }
       default:
     }
   }

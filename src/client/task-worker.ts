@@ -25,7 +25,7 @@ import type { AttemptEnd, Clock, Logger, Random } from "../ports.ts";
 import { randomId } from "../system/system.ts";
 import { pause, within } from "../system/waiting.ts";
 import { Backoff } from "./backoff.ts";
-import { Lease } from "./lease.ts";
+import { Heartbeats } from "./heartbeats.ts";
 import { ReportQueue } from "./report-queue.ts";
 import { type Execute, TaskRun, type TaskRunParts } from "./task-run.ts";
 
@@ -80,7 +80,7 @@ const claimWaitMs = 5_000;
 /** Unconfirmed reports per slot. With more, the worker requests no work. */
 const reportsPerPlace = 4;
 /** Maximum number of runs that a heartbeat names. Overdue runs can raise the count above the concurrency. */
-const heldMax = 10_000;
+const renewedMax = 10_000;
 /** Progress is sent with a heartbeat, at the latest after this time. */
 const progressMs = 1_000;
 /** At a shutdown, runs have this time after their signal was aborted, and then their reports. */
@@ -95,9 +95,9 @@ export class TaskWorker {
   readonly #runs = new BusyMap<number, TaskRun>();
   readonly #progress = new Map<number, unknown>();
   readonly #over = new AbortController();
-  readonly #claims: Claims;
+  readonly #requests: WorkRequests;
   readonly #reports: ReportQueue;
-  readonly #lease: Lease;
+  readonly #heartbeats: Heartbeats;
   /** Shared by all runs. */
   readonly #runParts: TaskRunParts;
   readonly #whenIdle: (() => void)[] = [];
@@ -115,7 +115,7 @@ export class TaskWorker {
       onEnd: (run, end) => this.#ended(run, end),
       onOverdue: (run) => this.#overdue(run),
     };
-    this.#claims = new Claims({
+    this.#requests = new WorkRequests({
       clock,
       random,
       onFailure,
@@ -130,14 +130,14 @@ export class TaskWorker {
       signal: this.#over.signal,
       send: (reports, requestId) => wire.report(id, reports, requestId),
       onRefused: ({ runId }, reason) => logger.warn({ runId, reason }, "The server refused the report of a run"),
-      onSent: () => this.#claims.askForMore(),
+      onSent: () => this.#requests.askForMore(),
     });
-    this.#lease = new Lease({
+    this.#heartbeats = new Heartbeats({
       clock,
       leaseMs,
       onFailure,
       isNeeded: () => this.#runs.size > 0,
-      beat: () => wire.heartbeat(id, this.#takeProgress(), this.#held()),
+      beat: () => wire.heartbeat(id, this.#takeProgress(), this.#runIds()),
       onAnswer: (answer) => this.#heard(answer),
       onLost: () => this.#abortAll(new KronError("KRON_LEASE_LOST", `The server did not answer for ${leaseMs} ms`)),
     });
@@ -162,7 +162,7 @@ export class TaskWorker {
 
   /** Requests work from now on. */
   work(): void {
-    this.#claims.askForMore();
+    this.#requests.askForMore();
   }
 
   /** Claims one run, if one is due within `waitMs`. Resolves when the server has confirmed its report. */
@@ -186,22 +186,22 @@ export class TaskWorker {
   /** Starts the runs of a request that was sent at `sentAtMs` of monotonic time. */
   take(claims: readonly Claim[], sentAtMs: number): void {
     this.#succeeded();
-    if (this.#lease.isStale(sentAtMs)) {
+    if (this.#heartbeats.isStale(sentAtMs)) {
       // The lease ended before the answer was read, as this process was frozen. Other workers may have these runs, so they are released.
       for (const { runId, fencingToken } of claims) this.#reports.add({ runId, fencingToken, outcome: "released" }, 0);
       return;
     }
     // A claim does not renew the leases of earlier runs.
-    if (this.#runs.size === 0) this.#lease.renewed(sentAtMs);
+    if (this.#runs.size === 0) this.#heartbeats.renewed(sentAtMs);
     for (const claim of claims) if (!this.#runs.has(claim.fencingToken)) this.#begin(claim);
-    if (this.#runs.size > 0) this.#lease.keep();
+    if (this.#runs.size > 0) this.#heartbeats.keep();
   }
 
   /** Sends the progress of a run with the next heartbeat. */
   note(fencingToken: number, progress: unknown): void {
     if (!this.#runs.has(fencingToken)) return;
     this.#progress.set(fencingToken, progress);
-    this.#lease.hurry(progressMs);
+    this.#heartbeats.hurry(progressMs);
   }
 
   /** Resolves when no run is active and the server has confirmed all reports. */
@@ -216,7 +216,7 @@ export class TaskWorker {
    */
   async stop(drainMs: number): Promise<void> {
     const { clock, wire } = this.#parts;
-    await this.#claims.stop();
+    await this.#requests.stop();
     const done = this.whenDone();
     let isDone = await within(clock, done, drainMs);
     if (!isDone) {
@@ -227,7 +227,7 @@ export class TaskWorker {
     for (const run of this.#runs.values()) run.giveUp();
     const unsent = this.#reports.count;
     this.#over.abort();
-    this.#lease.stop();
+    this.#heartbeats.stop();
     await wire.close();
     if (isDone) return;
     const message = `Expected all runs to stop; ${left.length} did not, and ${unsent} results were not sent. The server repeats these runs`;
@@ -252,7 +252,7 @@ export class TaskWorker {
   #overdue({ claim: { runId, task } }: TaskRun): void {
     this.#parts.logger.warn({ runId, task }, "A run was asked to stop but continues; its slot is free for another one");
     this.#overdueCount += 1;
-    this.#claims.askForMore();
+    this.#requests.askForMore();
   }
 
   #ended(run: TaskRun, end: AttemptEnd): void {
@@ -265,12 +265,12 @@ export class TaskWorker {
     this.#progress.delete(claim.fencingToken);
     if (run.isOverdue) this.#overdueCount -= 1;
     this.#reports.add(report, bytes);
-    this.#claims.askForMore();
+    this.#requests.askForMore();
     if (this.#runs.size === 0) for (const resolve of this.#whenIdle.splice(0)) resolve();
   }
 
-  #held(): string[] {
-    return Array.from(this.#runs.values(), ({ claim }) => claim.runId).slice(0, heldMax);
+  #runIds(): string[] {
+    return Array.from(this.#runs.values(), ({ claim }) => claim.runId).slice(0, renewedMax);
   }
 
   #takeProgress(): { readonly runId: string; readonly fencingToken: number; readonly progress: unknown }[] {
@@ -367,7 +367,7 @@ function reportOf(
   return { report: { ...report, result: kept.value }, bytes: baseBytes + kept.bytes };
 }
 
-interface ClaimsParts {
+interface WorkRequestParts {
   readonly clock: Clock;
   readonly random: Random;
   /** Number of runs that could begin now. */
@@ -389,8 +389,8 @@ const emptyMs = 1_000;
  * Requests work when the worker has free slots. The server holds a request until a run is due, so an idle worker costs one open request.
  * While tasks end fast, a second request asks for the slots that became free meanwhile.
  */
-class Claims {
-  readonly #parts: ClaimsParts;
+class WorkRequests {
+  readonly #parts: WorkRequestParts;
   readonly #backoff: Backoff;
   readonly #stopping = new AbortController();
   /** Number of runs that the open requests ask for. */
@@ -398,7 +398,7 @@ class Claims {
   #open = 0;
   readonly #whenOver: (() => void)[] = [];
 
-  constructor(parts: ClaimsParts) {
+  constructor(parts: WorkRequestParts) {
     this.#parts = parts;
     this.#backoff = new Backoff(parts.random);
   }

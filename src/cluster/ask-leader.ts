@@ -34,8 +34,9 @@ export async function askLeader(way: WayToLeader): Promise<readonly unknown[]> {
     try {
       const answer = address === undefined ? [] : await way.send(address);
       if (!Array.isArray(answer)) throw new KronError("KRON_FRAME_INVALID", "Expected an answer of a node");
-      if (answer[0] === "done") return answer;
-      if (typeof answer[1] === "string") named = answer[1];
+      const [verdict, leader] = answer;
+      if (verdict === "done") return answer;
+      if (typeof leader === "string") named = leader;
       throw new KronError("KRON_NOT_LEADER", "No node is known to lead now");
     } catch (error) {
       if (!way.mayRepeat(error, tries)) throw error;

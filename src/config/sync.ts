@@ -1,10 +1,10 @@
-/** Makes the recorded timers match a configuration: read the claims, make a plan, make the changes, write the claims. */
+/** Makes the recorded timers match a configuration: read the marks, make a plan, make the changes, write the marks. */
 
 import { redactedText } from "../core/redact.ts";
-import { type Claim, fingerprint, planSync, type RecordedTimer, type SyncStep } from "../core/sync-plan.ts";
-import { type Claims, readClaims, writeClaims } from "./claims.ts";
+import { fingerprint, type Mark, planSync, type RecordedTimer, type SyncStep } from "../core/sync-plan.ts";
 import type { DeclaredTimerOptions } from "./config.ts";
 import type { ConfiguredTimer } from "./config-timers.ts";
+import { type Marks, readMarks, writeMarks } from "./marks.ts";
 
 /** A place with timers that can be read and changed: a runtime in this or another process, or a directory without a runtime. */
 export interface TimerStore {
@@ -42,17 +42,17 @@ export interface SyncResult {
 /** Makes the plan and carries it out. Rejects with errors of `store`; earlier changes stay. */
 export async function syncTimers(request: SyncRequest, store: TimerStore): Promise<SyncResult> {
   const { dataDir, source, timers, prune, adopt } = request;
-  const all = readClaims(dataDir);
-  const claims = all.get(source) ?? new Map<string, Claim>();
-  const otherClaims = othersOf(all, source);
-  const recorded = await store.recorded(new Set([...timers.map(({ id }) => id), ...claims.keys()]));
-  const steps = planSync({ declared: timers, recorded, claims, otherClaims, prune, adopt });
+  const all = readMarks(dataDir);
+  const marks = all.get(source) ?? new Map<string, Mark>();
+  const otherMarks = othersOf(all, source);
+  const recorded = await store.recorded(new Set([...timers.map(({ id }) => id), ...marks.keys()]));
+  const steps = planSync({ declared: timers, recorded, marks, otherMarks, prune, adopt });
   const isRefused = steps.some(({ kind }) => kind === "refuse");
   if (request.isDryRun || (isRefused && request.onRefused === "stop")) return { steps, isDone: false };
   const changes = changesOf(steps, timers);
-  if (changes.length > 0) keepClaims(dataDir, all, withClaims(all, source, pendingClaims(steps, claims)));
+  if (changes.length > 0) keepMarks(dataDir, all, withMarks(all, source, pendingMarks(steps, marks)));
   const updated = await store.apply(changes);
-  keepClaims(dataDir, readClaims(dataDir), withClaims(readClaims(dataDir), source, settledClaims(steps, claims)));
+  keepMarks(dataDir, readMarks(dataDir), withMarks(readMarks(dataDir), source, settledMarks(steps, marks)));
   return { steps: steps.map((step) => afterwards(step, updated)), isDone: true };
 }
 
@@ -76,45 +76,45 @@ function changesOf(steps: readonly SyncStep[], timers: readonly ConfiguredTimer[
   });
 }
 
-function othersOf(all: Claims, source: string): ReadonlyMap<string, string> {
+function othersOf(all: Marks, source: string): ReadonlyMap<string, string> {
   return new Map(
     [...all].filter(([name]) => name !== source).flatMap(([name, ids]) => [...ids.keys()].map((id) => [id, name])),
   );
 }
 
-/** The claims that may be true if the changes are interrupted. */
-function pendingClaims(steps: readonly SyncStep[], before: ReadonlyMap<string, Claim>): Map<string, Claim> {
-  const claims = new Map(before);
+/** The marks that may be true if the changes are interrupted. */
+function pendingMarks(steps: readonly SyncStep[], before: ReadonlyMap<string, Mark>): Map<string, Mark> {
+  const marks = new Map(before);
   for (const step of steps) {
     if (step.kind !== "create" && step.kind !== "update") continue;
     const pending = fingerprint(step.declared.definition, step.declared.atMs);
-    claims.set(step.id, { ...before.get(step.id), pending });
+    marks.set(step.id, { ...before.get(step.id), pending });
   }
-  return claims;
+  return marks;
 }
 
-/** The claims after the changes. Timers that somebody else has changed are no longer claimed. */
-function settledClaims(steps: readonly SyncStep[], before: ReadonlyMap<string, Claim>): Map<string, Claim> {
-  const claims = new Map<string, Claim>();
+/** The marks after the changes. Timers that somebody else has changed are no longer marked. */
+function settledMarks(steps: readonly SyncStep[], before: ReadonlyMap<string, Mark>): Map<string, Mark> {
+  const marks = new Map<string, Mark>();
   for (const step of steps) {
-    const claim = before.get(step.id);
-    if ("declared" in step) claims.set(step.id, { settled: fingerprint(step.declared.definition, step.declared.atMs) });
-    else if (step.kind === "keep" && step.why === "not-asked" && claim !== undefined) claims.set(step.id, claim);
+    const mark = before.get(step.id);
+    if ("declared" in step) marks.set(step.id, { settled: fingerprint(step.declared.definition, step.declared.atMs) });
+    else if (step.kind === "keep" && step.why === "not-asked" && mark !== undefined) marks.set(step.id, mark);
   }
-  return claims;
+  return marks;
 }
 
-/** All claims, with those of `source` replaced. A timer is claimed by one source only. */
-function withClaims(all: Claims, source: string, own: ReadonlyMap<string, Claim>): Claims {
-  const claims = new Map([...all].map(([name, ids]) => [name, new Map([...ids].filter(([id]) => !own.has(id)))]));
-  claims.set(source, new Map(own));
-  return new Map([...claims].filter(([, ids]) => ids.size > 0));
+/** All marks, with those of `source` replaced. A timer is marked by one source only. */
+function withMarks(all: Marks, source: string, own: ReadonlyMap<string, Mark>): Marks {
+  const marks = new Map([...all].map(([name, ids]) => [name, new Map([...ids].filter(([id]) => !own.has(id)))]));
+  marks.set(source, new Map(own));
+  return new Map([...marks].filter(([, ids]) => ids.size > 0));
 }
 
-function keepClaims(dataDir: string, before: Claims, after: Claims): void {
-  if (textOf(before) !== textOf(after)) writeClaims(dataDir, after);
+function keepMarks(dataDir: string, before: Marks, after: Marks): void {
+  if (textOf(before) !== textOf(after)) writeMarks(dataDir, after);
 }
 
-function textOf(claims: Claims): string {
-  return JSON.stringify([...claims].map(([source, ids]) => [source, [...ids]]));
+function textOf(marks: Marks): string {
+  return JSON.stringify([...marks].map(([source, ids]) => [source, [...ids]]));
 }

@@ -15,6 +15,7 @@ import {
   type TimerRewound,
   type TimerUpdated,
   timerBefore,
+  timerOf,
 } from "./record.ts";
 import { isSameRule } from "./recurrence.ts";
 import { retireIfDone } from "./retire.ts";
@@ -32,7 +33,8 @@ export type TimerRecord = RecordsOf<"TIMER_"> | RunMissed | RunSkippedOverlap;
 /** Applies one record about a timer; see `apply`. A refused record has changed nothing. */
 export function applyTimer(state: State, atMs: number, record: TimerRecord, applied: Applied): TimerChange | Refusal {
   if (record[0] === Kind.TIMER_CREATED) return create(state, atMs, record);
-  const slot = record[1] === timerBefore ? slotBefore(applied) : state.timers.resolve(record[1]);
+  const timer = timerOf(record);
+  const slot = timer === timerBefore ? slotBefore(applied) : state.timers.resolve(timer);
   if (slot === undefined) return refused("KRON_TIMER_NOT_FOUND", "the timer has been forgotten");
   state.changes.touch(slot);
   switch (record[0]) {
@@ -245,7 +247,7 @@ function passBy(
   record: RunMissed | RunSkippedOverlap,
   applied: Applied,
 ): TimerChange | Refusal {
-  const [kind, , firstAtMs, lastAtMs, count, nextAtMs] = record;
+  const [kind, , firstAtMs, lastAtMs, count, nextAtMs, reason] = record;
   const { timers } = state;
   if (firstAtMs !== timers.nextAtMs.get(slot) || firstAtMs === 0) {
     return refused("KRON_CONFLICT", "the occurrence has an outcome already");
@@ -275,7 +277,7 @@ function passBy(
     tookUs: 0,
     count,
     missedCount: 0,
-    detail: record[0] === Kind.RUN_MISSED ? { reason: record[6] } : undefined,
+    detail: reason === undefined ? undefined : { reason },
   });
   if (isOnce) timers.status.set(slot, Status.MISSED);
   else keepGoing(state, slot, atMs);

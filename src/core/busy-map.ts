@@ -11,7 +11,7 @@ export class BusyMap<Key, Value> {
   #map = new Map<Key, Value>();
   #deleted = 0;
   #first: Key | undefined;
-  /** Kept between calls: a map keeps the places of deleted keys, and a new iterator would pass all of them. */
+  /** Kept between calls: a map keeps the cells of deleted keys, and a new iterator would pass all of them. */
   #order: IterableIterator<Key> | undefined;
 
   get size(): number {

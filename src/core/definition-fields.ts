@@ -29,7 +29,7 @@ export function asCount(value: unknown, what: string, min = 0): number {
   return value;
 }
 
-/** One of `choices`, stored by its place among them. */
+/** One of `choices`, stored by its position among them. */
 export function asChoice<Choice>(value: unknown, choices: readonly Choice[], what: string): Choice {
   const index = asCount(value, what);
   const choice = choices[index];

@@ -46,7 +46,7 @@ export class DueQueue {
 
   /**
    * Puts `item` into the queue, or moves it, so that it is due at `dueMs` (finite). `rank`: its order among those due at the same time, a
-   * whole number. These ranks should differ by less than 2^31, because only 32 bits are held.
+   * whole number. These ranks should differ by less than 2^31, because only 32 bits are kept.
    */
   set(item: number, dueMs: number, rank = 0): void {
     assert(item >= 0 && item < dueQueueItemMax && Number.isInteger(item), "item is a slot number");
@@ -58,7 +58,7 @@ export class DueQueue {
       this.#end += 1;
       this.#rise(this.#end - 1, item, dueMs, rank);
     } else {
-      this.#place(position, item, dueMs, rank);
+      this.#settle(position, item, dueMs, rank);
     }
   }
 
@@ -71,7 +71,7 @@ export class DueQueue {
     const end = this.#end;
     // The last item fills the hole; it may belong above or below it.
     if (position < end) {
-      this.#place(position, this.#itemAt(end), msAt(this.#dueMs, end), this.#rankAt(end));
+      this.#settle(position, this.#itemAt(end), msAt(this.#dueMs, end), this.#rankAt(end));
     } else if (end === root && this.#dueMs.length > keptLengthMax) {
       this.#giveBack();
     }
@@ -123,13 +123,13 @@ export class DueQueue {
     return item;
   }
 
-  #place(position: number, item: number, dueMs: number, rank: number): void {
+  #settle(position: number, item: number, dueMs: number, rank: number): void {
     const isEarlier = position > root && this.#isBefore(dueMs, rank, item, parentOf(position));
     if (isEarlier) this.#rise(position, item, dueMs, rank);
     else this.#sink(position, item, dueMs, rank);
   }
 
-  /** Writes the item at `position` or at the place of an ancestor that is due after it. */
+  /** Writes the item at `position` or at that of an ancestor that is due after it. */
   #rise(from: number, item: number, dueMs: number, rank: number): void {
     let position = from;
     for (let parent = parentOf(position); position > root; parent = parentOf(position)) {
@@ -140,7 +140,7 @@ export class DueQueue {
     this.#write(position, item, dueMs, rank);
   }
 
-  /** Writes the item at `position` or at the place of a descendant that is due before it. */
+  /** Writes the item at `position` or at that of a descendant that is due before it. */
   #sink(from: number, item: number, dueMs: number, rank: number): void {
     const end = this.#end;
     let position = from;

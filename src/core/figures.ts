@@ -33,11 +33,13 @@ export function durationText(ms: number, isSteady = false): string {
   const at = units.findIndex(([, unitMs]) => ms >= unitMs);
   const [large, small] = at < 0 ? [] : units.slice(at);
   if (large === undefined) return "0s";
-  const text = `${Math.floor(ms / large[1])}${large[0]}`;
+  const [largeName, largeMs] = large;
+  const text = `${Math.floor(ms / largeMs)}${largeName}`;
   if (small === undefined) return text;
-  const count = Math.floor((ms % large[1]) / small[1]);
-  if (isSteady) return `${text} ${String(count).padStart(2, "0")}${small[0]}`;
-  return count === 0 ? text : `${text} ${count}${small[0]}`;
+  const [smallName, smallMs] = small;
+  const count = Math.floor((ms % largeMs) / smallMs);
+  if (isSteady) return `${text} ${String(count).padStart(2, "0")}${smallName}`;
+  return count === 0 ? text : `${text} ${count}${smallName}`;
 }
 
 /** The duration of an attempt: `0.8ms`, `25ms`, `3.2s`, `2m 5s`. */

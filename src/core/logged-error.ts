@@ -12,7 +12,7 @@ const nameCharsMax = 200;
 const messageCharsMax = 4_096;
 const stackCharsMax = 16_384;
 const detailsMembersMax = 64;
-const heldErrorsMax = 8;
+const innerErrorsMax = 8;
 
 /** The member in which an error says whether and when to retry. A subclass cannot replace it by accident, unlike `name` and `details`. */
 export const retryInstruction = Symbol.for("kron.retryInstruction");
@@ -114,8 +114,8 @@ function withCause(error: Error): string {
 function messageOf(error: Error): string {
   const { message, errors } = error as { message: unknown; errors?: unknown };
   if (!Array.isArray(errors)) return String(message);
-  const held = errors.slice(0, heldErrorsMax).filter(isError);
-  return [message, ...held.map((one) => one.message)].filter((text) => text !== "").join("; ");
+  const inner = errors.slice(0, innerErrorsMax).filter(isError);
+  return [message, ...inner.map((one) => one.message)].filter((text) => text !== "").join("; ");
 }
 
 function describe(thrown: unknown): string {

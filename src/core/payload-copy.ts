@@ -12,7 +12,7 @@ export function copyPayload(value: unknown): unknown {
 }
 
 /**
- * A payload or result as the log holds it. There, null means none. So null is held as NaN, which no payload can be. `givenPayload` reverses
+ * A payload or result as the log holds it. There, null means none. So null is logged as NaN, which no payload can be. `givenPayload` reverses
  * this.
  */
 export function heldPayload(payload: unknown): unknown {
@@ -22,21 +22,21 @@ export function heldPayload(payload: unknown): unknown {
 /** The own payload of a run that has none, although its timer has one now. No payload can be this. */
 export const noPayload = Number.POSITIVE_INFINITY;
 
-/** The payload of a run as it is held, from its own and that of its timer; undefined for none. */
+/** The payload of a run in its logged form, from its own and that of its timer; undefined for none. */
 export function payloadOfRun(own: unknown, ofTimer: unknown): unknown {
   return own === noPayload ? undefined : (own ?? ofTimer);
 }
 
 /** A copy of a payload as its user gave it. */
-export function givenPayload(held: unknown): unknown {
-  return Number.isNaN(held) ? null : copyPayload(held);
+export function givenPayload(logged: unknown): unknown {
+  return Number.isNaN(logged) ? null : copyPayload(logged);
 }
 
-/** The bytes of a payload as it is held, 0 for none. Throws as `checkPayload` does. */
-export function heldBytes(held: unknown, bytesMax?: number): number {
-  return held === null || held === undefined || held === noPayload || Number.isNaN(held)
+/** The bytes of a payload in its logged form, 0 for none. Throws as `checkPayload` does. */
+export function heldBytes(logged: unknown, bytesMax?: number): number {
+  return logged === null || logged === undefined || logged === noPayload || Number.isNaN(logged)
     ? 0
-    : checkPayload(held, "payload", bytesMax);
+    : checkPayload(logged, "payload", bytesMax);
 }
 
 /** A copy of a result with its size in bytes, or why the history cannot keep it. */

@@ -288,3 +288,44 @@ export function kindName(kind: number): KindName | undefined;
 export function kindName(kind: number): KindName | undefined {
   return kindNames.get(kind);
 }
+
+// Names for fields that several kinds of records have in the same position. Other fields get their names where a record is taken apart.
+
+/** The reference of the timer that a record is about; may be `timerBefore`. */
+export function timerOf(
+  record: Exclude<RecordsOf<"TIMER_">, TimerCreated> | RunDue | RunTriggered | RunMissed | RunSkippedOverlap,
+): number {
+  return record[1];
+}
+
+/** The id of the run that a record is about. */
+export function runOf(
+  record: Exclude<RecordsOf<"RUN_">, RunDue | RunTriggered | RunMissed | RunSkippedOverlap>,
+): number {
+  return record[1];
+}
+
+/** Whether the first attempt begins with the record that makes its run. */
+export function beginsAttempt(record: RunDue | RunTriggered): boolean {
+  return (record[0] === Kind.RUN_DUE ? record[5] : record[2]) !== 0;
+}
+
+/** The fencing token of the attempt that a record ends. */
+export function tokenOf(record: RunSucceeded | RunFailed | RunReleased): number {
+  return record[2];
+}
+
+/** How long an attempt took, in microseconds. */
+export function tookUsOf(record: RunSucceeded | RunFailed): number {
+  return record[3];
+}
+
+/** How many occurrences did not run. */
+export function countOf(record: RunMissed | RunSkippedOverlap): number {
+  return record[4];
+}
+
+/** The first due time of a timer that is defined; -1 if an update keeps the due time. */
+export function nextAtMsOf(record: TimerCreated | TimerUpdated): number {
+  return record[4];
+}

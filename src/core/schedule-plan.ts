@@ -16,6 +16,7 @@ import { isEqualPayload } from "./payload-copy.ts";
 import {
   Kind,
   type LogRecord,
+  nextAtMsOf,
   type RunMissed,
   type RunSkippedOverlap,
   type TimerCreated,
@@ -129,7 +130,7 @@ function latestBefore({ state, nowMs }: Planning, slot: number | undefined): num
 function withLateness({ state, nowMs }: Planning, request: TimerRequest, plan: SchedulePlan): SchedulePlan {
   const { definition, atMs, isDeclared } = request;
   if (atMs === undefined) return plan;
-  const dueMs = plan.change[4];
+  const dueMs = nextAtMsOf(plan.change);
   const isOverLimit = dueMs !== atMs && atMs < oldestToRunMs(definition, nowMs);
   // An application may declare a one-shot of last year. It must not run on each machine where the application is installed.
   const isOutdated =
@@ -143,9 +144,9 @@ function withLateness({ state, nowMs }: Planning, request: TimerRequest, plan: S
 }
 
 /** The options that the task decides are looked up when an attempt begins. */
-function isSameApartFromTask(held: TimerDefinition, asked: TimerDefinition): boolean {
-  if (asked.taskDecides === undefined || held.taskDecides !== asked.taskDecides) return false;
-  return definitionKey(ownDefinition(held)) === definitionKey(ownDefinition(asked));
+function isSameApartFromTask(existing: TimerDefinition, asked: TimerDefinition): boolean {
+  if (asked.taskDecides === undefined || existing.taskDecides !== asked.taskDecides) return false;
+  return definitionKey(ownDefinition(existing)) === definitionKey(ownDefinition(asked));
 }
 
 /** Gives an outcome to occurrences that are due but have no run, before their schedule changes; undefined if there are none. */

@@ -1,8 +1,8 @@
 /**
  * Decides how to make the timers on record equal to those of a configuration.
  *
- * A timer is only pruned if this configuration declared it before (it has a claim), and it is unchanged since: its
- * fingerprint must be one of the claim.
+ * A timer is only pruned if this configuration declared it before (it has a mark), and it is unchanged since: its
+ * fingerprint must be one of the mark.
  */
 
 import { definitionKey, encodeDefinition, ownDefinition, type TimerDefinition } from "./definition.ts";
@@ -35,7 +35,7 @@ export interface RecordedTimer {
  * Notes that a configuration declared a timer: fingerprints of the timer that it made, and of the one that it was about
  * to make.
  */
-export interface Claim {
+export interface Mark {
   readonly settled?: string;
   readonly pending?: string;
 }
@@ -85,21 +85,21 @@ export type SyncStep =
 /** The input of a plan. */
 export interface SyncInput {
   readonly declared: readonly DeclaredTimer[];
-  /** Timers on record that are not cancelled, by id; those declared or claimed are enough. */
+  /** Timers on record that are not cancelled, by id; those declared or marked are enough. */
   readonly recorded: ReadonlyMap<string, RecordedTimer>;
   /** The timers that this configuration declared before. */
-  readonly claims: ReadonlyMap<string, Claim>;
+  readonly marks: ReadonlyMap<string, Mark>;
   /** The timers that other configurations declared, with the names of these. */
-  readonly otherClaims: ReadonlyMap<string, string>;
+  readonly otherMarks: ReadonlyMap<string, string>;
   readonly prune: boolean;
   /** Whether timers of other configurations are taken over. */
   readonly adopt: boolean;
 }
 
-/** The steps, one for each timer that is declared or claimed, sorted by id. */
+/** The steps, one for each timer that is declared or marked, sorted by id. */
 export function planSync(input: SyncInput): SyncStep[] {
   const declared = new Map(input.declared.map((timer) => [timer.id, timer]));
-  const gone = [...input.claims.keys()].filter((id) => !declared.has(id));
+  const gone = [...input.marks.keys()].filter((id) => !declared.has(id));
   const steps = [
     ...[...declared.values()].map((timer) => stepFor(timer, input)),
     ...gone.map((id) => stepForGone(id, input)),
@@ -120,15 +120,15 @@ export function fingerprint(definition: TimerDefinition, anchorMs: number | unde
   return [stableHash(text), stableHash(text, 1)].map((half) => half.toString(16).padStart(8, "0")).join("");
 }
 
-function stepFor(declared: DeclaredTimer, { recorded, claims, otherClaims, adopt }: SyncInput): SyncStep {
+function stepFor(declared: DeclaredTimer, { recorded, marks, otherMarks, adopt }: SyncInput): SyncStep {
   const { id } = declared;
-  const source = otherClaims.get(id);
+  const source = otherMarks.get(id);
   if (source !== undefined && !adopt) return { kind: "refuse", id, why: "other-source", source };
   const there = recorded.get(id);
-  const claim = claims.get(id);
-  if (there === undefined) return { kind: hasFinished(declared, claim) ? "finished" : "create", id, declared };
+  const mark = marks.get(id);
+  if (there === undefined) return { kind: hasFinished(declared, mark) ? "finished" : "create", id, declared };
   if (there.definition.target.kind === "callback") return { kind: "refuse", id, why: "callback", source: "" };
-  const adopts = !isClaimed(claim, there);
+  const adopts = !isMarked(mark, there);
   const hides = there.hidesSecrets === true;
   const shown = hides ? { ...declared, definition: redactDefinition(declared.definition) } : declared;
   if (!isSame(shown, there)) return { kind: "update", id, declared, changes: optionChanges(there, shown), adopts };
@@ -136,24 +136,24 @@ function stepFor(declared: DeclaredTimer, { recorded, claims, otherClaims, adopt
   return { kind: "unchanged", id, declared, adopts, isUnsure };
 }
 
-function stepForGone(id: string, { recorded, claims, prune }: SyncInput): SyncStep {
+function stepForGone(id: string, { recorded, marks, prune }: SyncInput): SyncStep {
   const there = recorded.get(id);
   if (there === undefined) return { kind: "forget", id };
-  if (!isClaimed(claims.get(id), there)) return { kind: "keep", id, why: "changed-since" };
+  if (!isMarked(marks.get(id), there)) return { kind: "keep", id, why: "changed-since" };
   return prune ? { kind: "prune", id } : { kind: "keep", id, why: "not-asked" };
 }
 
-/** If there are many timers, ended ones are forgotten; the claim remembers that this one was made. */
-function hasFinished({ definition, atMs }: DeclaredTimer, claim: Claim | undefined): boolean {
+/** If there are many timers, ended ones are forgotten; the mark remembers that this one was made. */
+function hasFinished({ definition, atMs }: DeclaredTimer, mark: Mark | undefined): boolean {
   const { kind } = definition.schedule;
   const isOnce = kind === "at" || kind === "after";
-  return isOnce && claim?.settled === fingerprint(definition, atMs);
+  return isOnce && mark?.settled === fingerprint(definition, atMs);
 }
 
-function isClaimed(claim: Claim | undefined, { definition, anchorMs }: RecordedTimer): boolean {
-  if (claim === undefined) return false;
+function isMarked(mark: Mark | undefined, { definition, anchorMs }: RecordedTimer): boolean {
+  if (mark === undefined) return false;
   const found = fingerprint(definition, anchorMs);
-  return claim.settled === found || claim.pending === found;
+  return mark.settled === found || mark.pending === found;
 }
 
 /** Whether `schedule` would change nothing. */

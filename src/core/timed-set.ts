@@ -10,12 +10,12 @@ export class TimedSet<T> {
     return this.#queue.size;
   }
 
-  /** The earliest due time; Infinity when nothing is held. */
+  /** The earliest due time; Infinity when it is empty. */
   peekDueMs(): number {
     return this.#queue.peekDueMs();
   }
 
-  /** The earliest item, or undefined when nothing is held. */
+  /** The earliest item, or undefined when it is empty. */
   peek(): T | undefined {
     return this.#items[this.#queue.peek()];
   }

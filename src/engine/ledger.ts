@@ -41,6 +41,8 @@ const plainWeight = 64;
 /** The largest record of an attempt's end, with its error or result. */
 const owedWeight = 64 << 10;
 const backlogBytesMax = 64 << 20;
+/** The position of `count` in `RequestNoted`. */
+const countAt = 2;
 const retryWriteMs = 1_000;
 
 type Batch = [atMs: number, ...records: LogRecord[]];
@@ -137,7 +139,7 @@ export class Ledger implements LogSink {
   together(requestId: string | undefined, propose: () => void): void {
     assert(!this.#isTogether, "what belongs together is proposed by one");
     if (this.#batch.length > recordsPerEntryMax / 2 || this.#weight > entryWeightMax / 2) this.#flush();
-    const request: [typeof Kind.REQUEST_NOTED, string, number] | undefined =
+    const request: [kind: typeof Kind.REQUEST_NOTED, id: string, count: number] | undefined =
       requestId === undefined ? undefined : [Kind.REQUEST_NOTED, requestId, 0];
     if (request !== undefined) this.propose(request);
     const before = this.#batch.length;
@@ -146,7 +148,7 @@ export class Ledger implements LogSink {
       propose();
     } finally {
       this.#isTogether = false;
-      if (request !== undefined) request[2] = this.#batch.length - before;
+      if (request !== undefined) request[countAt] = this.#batch.length - before;
     }
   }
 

@@ -59,8 +59,8 @@ export class Recurrences {
   }
 
   #shared(id: string, definition: TimerDefinition, schedule: CronSpec): Cron {
-    const held = this.#byDefinition.get(definition);
-    if (held !== undefined) return held;
+    const cached = this.#byDefinition.get(definition);
+    if (cached !== undefined) return cached;
     const cron = this.#compile(id, schedule);
     if (!mayHoldHash(schedule.expression)) this.#byDefinition.set(definition, cron);
     return cron;

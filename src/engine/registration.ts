@@ -24,13 +24,17 @@ export interface Registration extends TimerRequest {
 }
 
 /**
- * `KRON_FORBIDDEN` if a row of the outbox may not give the timer `id` the definition `asked`, as it has `held`. A row may change only a
+ * `KRON_FORBIDDEN` if a row of the outbox may not give the timer `id` the definition `asked`, as it has `existing`. A row may change only a
  * one-shot of the task that it names, because other programs than the application can write rows.
  */
-export function whyRowMayNotChange(id: string, held: TimerDefinition, asked: TimerDefinition): KronError | undefined {
-  const { target } = held;
+export function whyRowMayNotChange(
+  id: string,
+  existing: TimerDefinition,
+  asked: TimerDefinition,
+): KronError | undefined {
+  const { target } = existing;
   const isSameTask = target.kind === "task" && asked.target.kind === "task" && target.task === asked.target.task;
-  if (isSameTask && isOneShot(held)) return undefined;
+  if (isSameTask && isOneShot(existing)) return undefined;
   const message = `Timer "${splitScopedId(id).name}" exists and is no one-shot of this task, so a transaction cannot change it`;
   return new KronError("KRON_FORBIDDEN", message, { hint: "Use another id, or call kron.schedule() after the commit" });
 }

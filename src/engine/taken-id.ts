@@ -12,38 +12,39 @@ export function taskOf({ target }: TimerDefinition): string | undefined {
 }
 
 /**
- * The error `KRON_ID_TAKEN` if `call` cannot have the id of a timer with the definition `held`; undefined if it can.
+ * The error `KRON_ID_TAKEN` if `call` cannot have the id of a timer with the definition `existing`; undefined if it can.
  *
  * `enqueue` changes no timer, so the timer must be a job of the same task. `schedule` may change a recurring timer, or what an application
  * declares, or give a task to a timer that had none.
  */
 export function whyTaken(
-  held: TimerDefinition,
+  existing: TimerDefinition,
   { id, definition, isDeclared }: Registration,
   call: "enqueue" | "schedule",
 ): KronError | undefined {
-  const heldTask = taskOf(held);
+  const existingTask = taskOf(existing);
   const task = taskOf(definition);
-  if (task === undefined || (heldTask === task && (call === "schedule" || isOneShot(held)))) return undefined;
-  const mayChange = isDeclared === true || heldTask === undefined || !(isOneShot(held) || isOneShot(definition));
+  if (task === undefined || (existingTask === task && (call === "schedule" || isOneShot(existing)))) return undefined;
+  const mayChange =
+    isDeclared === true || existingTask === undefined || !(isOneShot(existing) || isOneShot(definition));
   if (call === "schedule" && mayChange) return undefined;
   const { name } = splitScopedId(id);
-  const kind = isOneShot(held) ? "a one-shot" : "a recurring timer";
-  const whose = heldTask === undefined ? "without a task" : `of the task "${heldTask}"`;
+  const kind = isOneShot(existing) ? "a one-shot" : "a recurring timer";
+  const whose = existingTask === undefined ? "without a task" : `of the task "${existingTask}"`;
   return new KronError("KRON_ID_TAKEN", `The id "${name}" belongs to ${kind} ${whose}, so "${task}" cannot have it`, {
     hint: `Give the job another id, such as "${task}:${name}", or cancel the timer first`,
   });
 }
 
-/** Throws `KRON_ID_TAKEN` for a job whose id belongs to another timer, or to an earlier job of the list. `heldOf` finds the timer of an id. */
+/** Throws `KRON_ID_TAKEN` for a job whose id belongs to another timer, or to an earlier job of the list. `definitionOf` finds the timer of an id. */
 export function refuseTakenIds(
   jobs: readonly Registration[],
-  heldOf: (id: string) => TimerDefinition | undefined,
+  definitionOf: (id: string) => TimerDefinition | undefined,
 ): void {
   const earlier = new Map<string, TimerDefinition>();
   for (const job of jobs) {
-    const held = earlier.get(job.id) ?? heldOf(job.id);
-    const taken = held === undefined ? undefined : whyTaken(held, job, "enqueue");
+    const existing = earlier.get(job.id) ?? definitionOf(job.id);
+    const taken = existing === undefined ? undefined : whyTaken(existing, job, "enqueue");
     if (taken !== undefined) throw taken;
     earlier.set(job.id, job.definition);
   }

@@ -43,8 +43,8 @@ export class TaskDefaults {
     if (definition.taskDecides === undefined || target.kind !== "task") return asked;
     const defaults = this.#byTask.get(target.task);
     if (defaults === undefined) return asked;
-    const held = defaults.made.get(key);
-    if (held !== undefined) return held;
+    const cached = defaults.made.get(key);
+    if (cached !== undefined) return cached;
     const filled = withTaskOptions(definition, defaults.options, (schedule) =>
       this.#recurrences.compile(target.task, schedule),
     );

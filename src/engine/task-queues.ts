@@ -40,7 +40,7 @@ interface Queue {
   /** The number of the queue, from 1. */
   readonly number: number;
   /** Its position among the queues of its task, and the due time that gives it this position. */
-  place: number;
+  handle: number;
   firstDueMs: number;
 }
 
@@ -50,8 +50,8 @@ interface TaskQueue {
   readonly byDueTime: TimedSet<Queue>;
 }
 
-/** The place of a waiting item. */
-interface Place {
+/** Where a run waits. */
+interface Queued {
   readonly queue: Queue;
   readonly handle: number;
 }
@@ -67,7 +67,7 @@ export class TaskQueues {
   readonly #queueOfSlot = wordColumn();
   readonly #handleOfSlot = wordColumn();
   #timerCount = 0;
-  readonly #runs = new BusyMap<Run, Place>();
+  readonly #runs = new BusyMap<Run, Queued>();
   readonly #whenWaiting: (waiting: WaitingTask) => void;
 
   /** `whenWaiting` is called with each item that starts to wait. */
@@ -124,10 +124,10 @@ export class TaskQueues {
 
   dropRun(run: Run): void {
     if (this.#runs.size === 0) return;
-    const place = this.#runs.get(run);
-    if (place === undefined) return;
+    const queued = this.#runs.get(run);
+    if (queued === undefined) return;
     this.#runs.delete(run);
-    this.#remove(place.queue, place.handle);
+    this.#remove(queued.queue, queued.handle);
   }
 
   /** How many items wait for a task of a tenant. */
@@ -231,7 +231,7 @@ export class TaskQueues {
     const task = this.#tasks.get(name) ?? { byTenant: new Map(), byDueTime: new TimedSet() };
     const number = this.#freeNumbers.pop() ?? this.#queues.length;
     const firstDueMs = Number.POSITIVE_INFINITY;
-    const queue: Queue = { task: name, tenant, items: new TimedSet(), number, place: 0, firstDueMs };
+    const queue: Queue = { task: name, tenant, items: new TimedSet(), number, handle: 0, firstDueMs };
     this.#queues[number] = queue;
     this.#tasks.set(name, task);
     task.byTenant.set(tenant, queue);
@@ -243,8 +243,8 @@ export class TaskQueues {
     const dueMs = queue.items.peekDueMs();
     if (dueMs === queue.firstDueMs) return;
     const byDueTime = this.#tasks.get(queue.task)?.byDueTime;
-    if (queue.firstDueMs !== Number.POSITIVE_INFINITY) byDueTime?.remove(queue.place);
-    if (dueMs !== Number.POSITIVE_INFINITY) queue.place = byDueTime?.add(queue, dueMs) ?? 0;
+    if (queue.firstDueMs !== Number.POSITIVE_INFINITY) byDueTime?.remove(queue.handle);
+    if (dueMs !== Number.POSITIVE_INFINITY) queue.handle = byDueTime?.add(queue, dueMs) ?? 0;
     queue.firstDueMs = dueMs;
   }
 }

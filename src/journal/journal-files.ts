@@ -112,7 +112,7 @@ export const foreignSidecar = "sidecar of another journal";
 class Reading {
   readonly #directory: string;
   readonly #disk: Disk;
-  readonly #held: HeldEntries;
+  readonly #uncommitted: UncommittedEntries;
   readonly #index: EntryIndex | undefined;
   readonly #base: Base | undefined;
   readonly #again: number;
@@ -125,7 +125,7 @@ class Reading {
   constructor(directory: string, disk: Disk, onEntry: OnPlacedEntry, options: ReadingOptions, survey: Survey) {
     this.#directory = directory;
     this.#disk = disk;
-    this.#held = new HeldEntries(onEntry);
+    this.#uncommitted = new UncommittedEntries(onEntry);
     this.#index = options.index;
     this.#base = options.base;
     this.#again = options.again ?? 0;
@@ -137,7 +137,7 @@ class Reading {
   run(): JournalFiles {
     const { sidecar, firstIndex, sealed, leftovers, activeFile } = this.#survey;
     const { chain, active, damage, isTorn } = this.#readSegments();
-    if (this.#withUncommitted) this.#held.commit(chain.index);
+    if (this.#withUncommitted) this.#uncommitted.commit(chain.index);
     const droppedTo = damage === undefined ? undefined : this.#droppedTo(damage);
     let bytes = this.#activeBytes;
     for (const segment of sealed) bytes += segment.bytes;
@@ -172,7 +172,7 @@ class Reading {
 
   #readFrom(position: number, chain: Chain): Ending {
     const { sealed, activeFile } = this.#survey;
-    // The bad end of the last sealed segment. It held nothing that is needed if the next segment continues the entries.
+    // The bad end of the last sealed segment. It had nothing that is needed if the next segment continues the entries.
     let badEnd: Damage | undefined;
     for (const segment of sealed.slice(position)) {
       const gap = gapBefore(segment, chain);
@@ -263,7 +263,7 @@ class Reading {
       },
     });
     const onEntry: OnEntry = (index, term, entry, place) => {
-      this.#held.add(hasWrites(chain), name, index, term, entry, place);
+      this.#uncommitted.add(hasWrites(chain), name, index, term, entry, place);
     };
     let end = scan.run(onEntry);
     for (let times = 0; end.kind === "bad"; times += 1) {
@@ -290,10 +290,10 @@ class Reading {
     const index = this.#index;
     return (header, offset) => {
       if (header.kind === FRAME_KIND.truncate) {
-        this.#held.truncate(header.seq);
+        this.#uncommitted.truncate(header.seq);
         index?.truncate(header.seq);
       } else if (header.kind !== FRAME_KIND.hardState) index?.add(segment, offset, header);
-      else if (chain.state !== undefined) this.#held.commit(chain.state.commit);
+      else if (chain.state !== undefined) this.#uncommitted.commit(chain.state.commit);
     };
   }
 
@@ -301,15 +301,15 @@ class Reading {
   #judge(chain: Chain, active: ActiveReading | undefined, badEnd: Damage | undefined): Ending {
     const { sidecar } = this.#survey;
     const base = this.#base;
-    const held = Math.max(chain.index, base?.index ?? 0);
-    const known = Math.max(held, chain.durable, sidecar?.durable ?? 0);
+    const reached = Math.max(chain.index, base?.index ?? 0);
+    const known = Math.max(reached, chain.durable, sidecar?.durable ?? 0);
     const lostWrites = judgeWrites(chain, active, sidecar?.writes ?? 0);
     const isBad = active !== undefined && (active.end.kind === "bad" || active.isBatchOpen);
     const isShort = base !== undefined && chain.index < base.index;
     // The sidecar of a node says nothing about entries that the node has confirmed, but that are not committed.
-    const isSame = sidecar?.durable === held && !((isShort || badEnd !== undefined) && this.#isReplica());
+    const isSame = sidecar?.durable === reached && !((isShort || badEnd !== undefined) && this.#isReplica());
     const decision = decide(endTable, {
-      synced: known > held || lostWrites !== undefined ? "more" : isSame ? "same" : "unknown",
+      synced: known > reached || lostWrites !== undefined ? "more" : isSame ? "same" : "unknown",
       reach: isShort ? "short" : "snapshot",
       rest: badEnd !== undefined ? "sealed" : isBad ? "active" : "zeros",
     });
@@ -374,7 +374,7 @@ function judgeWrites(chain: Chain, active: ActiveReading | undefined, ofSidecar:
 /** Called with each entry and the name of its segment. */
 export type OnPlacedEntry = (segment: string, ...entry: Parameters<OnEntry>) => void;
 
-interface Held {
+interface Uncommitted {
   readonly segment: string;
   readonly index: number;
   readonly term: number;
@@ -383,9 +383,9 @@ interface Held {
 }
 
 /** Passes entries on in index order, when they are final. */
-class HeldEntries {
+class UncommittedEntries {
   readonly #onEntry: OnPlacedEntry;
-  #held: Held[] = [];
+  #entries: Uncommitted[] = [];
   #commit = 0;
 
   constructor(onEntry: OnPlacedEntry) {
@@ -395,21 +395,21 @@ class HeldEntries {
   /** Adds the next entry. An entry that cannot be replaced is passed on at once. */
   add(isReplaceable: boolean, segment: string, index: number, term: number, entry: Entry, place: EntryPlace): void {
     if (!isReplaceable || index <= this.#commit) this.#onEntry(segment, index, term, entry, place);
-    else this.#held.push({ segment, index, term, entry, place: { ...place } });
+    else this.#entries.push({ segment, index, term, entry, place: { ...place } });
   }
 
   /** Everything up to `index` is committed. */
   commit(index: number): void {
     if (index <= this.#commit) return;
     this.#commit = index;
-    const count = this.#held.findIndex((held) => held.index > index);
-    const ready = this.#held.splice(0, count < 0 ? this.#held.length : count);
+    const count = this.#entries.findIndex((one) => one.index > index);
+    const ready = this.#entries.splice(0, count < 0 ? this.#entries.length : count);
     for (const { segment, index: at, term, entry, place } of ready) this.#onEntry(segment, at, term, entry, place);
   }
 
   /** The entries after `lastIndex` were replaced. */
   truncate(lastIndex: number): void {
-    const count = this.#held.findIndex((held) => held.index > lastIndex);
-    if (count >= 0) this.#held.length = count;
+    const count = this.#entries.findIndex((one) => one.index > lastIndex);
+    if (count >= 0) this.#entries.length = count;
   }
 }

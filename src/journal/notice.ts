@@ -19,7 +19,7 @@ export type JournalNotice =
       /** The first missing index. */
       readonly firstIndex: number;
     }
-  /** Damaged bytes were skipped. The snapshot has their entries, or they held none. */
+  /** Damaged bytes were skipped. The snapshot has their entries, or they had none. */
   | ({ readonly kind: "damage-skipped" } & Skipped)
   /**
    * The sidecar was missing or unreadable, and was created again. Until then it could not prove that the journal is

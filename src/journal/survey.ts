@@ -172,7 +172,9 @@ function firstIndexOf(bytes: Uint8Array, header: FrameHeader): number | undefine
   const bodyAt = segmentHeadBytes + frameHeaderBytes;
   if (bodyChecksum(bytes, bodyAt, header.bodyBytes) !== header.bodyCrc) return undefined;
   const body = unpackHardState(bytes, bodyAt, bodyAt + header.bodyBytes);
-  return body === undefined ? undefined : body[2] + 1;
+  if (body === undefined) return undefined;
+  const [, , lastIndex] = body;
+  return lastIndex + 1;
 }
 
 /** Where a reading begins. */

@@ -23,7 +23,7 @@ interface Subscription {
 }
 
 /** A position between two events: after `passed` events of an entry. Infinity: after all of them. */
-interface Place {
+interface Position {
   readonly index: number;
   readonly passed: number;
 }
@@ -40,7 +40,7 @@ export class AttachedEvents {
   #client: IpcClient | undefined;
   #subscription: Subscription | undefined;
   /** The position after the last event; undefined before the first connection. */
-  #place: Place | undefined;
+  #place: Position | undefined;
   /** Whether the log may have events after `#place` that the feed does not send. */
   #isBehind = false;
   #whenBegun: (() => void)[] = [];
@@ -187,7 +187,7 @@ export class AttachedEvents {
 
   async #catchUp(
     { types, ending: { signal } }: Omit<Subscription, "stream">,
-    place: Place,
+    place: Position,
     untilIndex: number,
   ): Promise<void> {
     const passNew = this.#passer(place);
@@ -219,7 +219,7 @@ export class AttachedEvents {
   }
 
   /** Passes on the events of the log after `place`. The result says whether an event was passed on. */
-  #passer({ index: firstIndex, passed }: Place): (index: number, name: EventName, event: unknown) => boolean {
+  #passer({ index: firstIndex, passed }: Position): (index: number, name: EventName, event: unknown) => boolean {
     let passedBefore = passed;
     return (index, name, event) => {
       if (index < firstIndex) return false;

@@ -53,7 +53,7 @@ const unchangedMsMax = 10_000;
 /** Writes are still accepted for this time if the directory cannot be written, as a deployment may be making its folder. */
 const refuseAfterMs = 2_000;
 
-interface Held {
+interface Locked {
   readonly lock: DirectoryLock;
   readonly descriptor: number;
   readonly file: Stats;
@@ -79,7 +79,7 @@ export class GuardedDirectory {
   readonly #directory: string;
   readonly #lockPath: string;
   readonly #renewal: (Renewal & { readonly files: KeptFiles }) | undefined;
-  #held: Held | undefined;
+  #locked: Locked | undefined;
   #absence: Absence | undefined;
   #lost: KronError | undefined;
   #cancelLook: CancelWait | undefined;
@@ -156,27 +156,27 @@ export class GuardedDirectory {
         watcher = watch(this.#lockPath, { persistent: false }, () => this.#check()).on("error", () => undefined);
       });
     }
-    this.#held = { lock, descriptor, file: fstatSync(descriptor), folder, watcher };
+    this.#locked = { lock, descriptor, file: fstatSync(descriptor), folder, watcher };
   }
 
   #unlock(): void {
-    const held = this.#held;
-    this.#held = undefined;
-    held?.watcher?.close();
-    if (held?.folder !== undefined) closeSync(held.folder);
-    held?.lock.release();
+    const locked = this.#locked;
+    this.#locked = undefined;
+    locked?.watcher?.close();
+    if (locked?.folder !== undefined) closeSync(locked.folder);
+    locked?.lock.release();
   }
 
   /** The error if the directory is lost for good. It costs one system call, as it comes before each sync. */
   #check(): KronError | undefined {
-    if (this.#held === undefined || this.#lost !== undefined || this.#hasLock(this.#held)) return this.#lost;
+    if (this.#locked === undefined || this.#lost !== undefined || this.#hasLock(this.#locked)) return this.#lost;
     if (this.#renewal === undefined) this.#lost = lostError(this.#directory);
-    else if (nodeDisk.exists(this.#lockPath) && !this.#hasLock(this.#held)) this.#lose();
+    else if (nodeDisk.exists(this.#lockPath) && !this.#hasLock(this.#locked)) this.#lose();
     else this.#noteAbsence();
     return this.#lost;
   }
 
-  #hasLock({ file }: Held): boolean {
+  #hasLock({ file }: Locked): boolean {
     try {
       return isAt(this.#lockPath, file);
     } catch {
@@ -194,9 +194,9 @@ export class GuardedDirectory {
   }
 
   #isWhole(): boolean {
-    if (this.#held === undefined || this.#renewal === undefined) return true;
+    if (this.#locked === undefined || this.#renewal === undefined) return true;
     try {
-      return this.#hasLock(this.#held) && this.#renewal.files.isComplete();
+      return this.#hasLock(this.#locked) && this.#renewal.files.isComplete();
     } catch {
       // As in `#hasLock`.
       return false;
@@ -224,7 +224,7 @@ export class GuardedDirectory {
       // It may have been moved back.
       this.#absence = undefined;
       quietly(() => files.keepSpares());
-      this.#lookAfter(this.#held?.watcher === undefined ? lookMs : idleLookMs);
+      this.#lookAfter(this.#locked?.watcher === undefined ? lookMs : idleLookMs);
       return;
     }
     const absence = this.#noteAbsence();
@@ -256,19 +256,19 @@ export class GuardedDirectory {
 
   /** Returns the error if that is not possible. */
   #writeAnew(): KronError | undefined {
-    const [directory, held, renewal] = [this.#directory, this.#held, this.#renewal];
-    if (held === undefined || renewal === undefined) return undefined;
+    const [directory, locked, renewal] = [this.#directory, this.#locked, this.#renewal];
+    if (locked === undefined || renewal === undefined) return undefined;
     this.#noteAbsence();
     try {
       if (renewal.files.hasForeign()) return this.#lose();
-      if (this.#isElsewhere(held))
+      if (this.#isElsewhere(locked))
         return awayError(directory, "it was moved, or its disk is not mounted", "Put it back");
       if (!nodeDisk.exists(dirname(directory))) {
         return awayError(directory, "the folder above it is gone", `Create ${dirname(directory)}`);
       }
       if (renewal.files.isBusy) return awayError(directory, "a snapshot is being written", "Wait");
       prepareDirectory(directory, nodeDisk);
-      if (!this.#hasLock(held)) this.#lock();
+      if (!this.#hasLock(locked)) this.#lock();
       // Another process may have made a journal before the lock was taken.
       if (renewal.files.hasForeign()) return this.#lose();
       renewal.files.putBack();
@@ -282,7 +282,7 @@ export class GuardedDirectory {
   }
 
   /** Whether the directory still exists, but not at its path. */
-  #isElsewhere({ descriptor, folder }: Held): boolean {
+  #isElsewhere({ descriptor, folder }: Locked): boolean {
     // A backup may have another link to the lock file, but not to a directory.
     const isLinked = fstatSync(descriptor).nlink > 0;
     if (folder === undefined || !isLinked) return isLinked;
@@ -292,12 +292,12 @@ export class GuardedDirectory {
 
   /** Gives the path up, and saves the files if they have no other name. */
   #lose(): KronError {
-    const [held, renewal] = [this.#held, this.#renewal];
+    const [locked, renewal] = [this.#locked, this.#renewal];
     let savedIn: string | undefined;
     for (const folder of [dirname(this.#directory), tmpdir()]) {
       // The error says whether they were saved.
       quietly(() => {
-        if (held === undefined || renewal === undefined || savedIn !== undefined || this.#isElsewhere(held)) return;
+        if (locked === undefined || renewal === undefined || savedIn !== undefined || this.#isElsewhere(locked)) return;
         if (renewal.files.isComplete()) return;
         const copy = mkdtempSync(join(folder, `${basename(this.#directory)}-saved-`));
         prepareDirectory(copy, nodeDisk);

@@ -18,12 +18,12 @@ const shutdownMsMax = 30_000;
  * Tries both in turn for up to `waitMsMax`, and at least once. Rejects with the error of `join`, or that of a reserved directory, and with `KRON_STOPPED` when `signal` is
  * aborted.
  */
-export async function joinOrHold<Joined extends Runtime, Held extends Runtime>(
-  ways: { readonly join: () => Promise<Joined>; readonly hold: () => Promise<Held> },
+export async function joinOrHold<Joined extends Runtime, Owning extends Runtime>(
+  ways: { readonly join: () => Promise<Joined>; readonly hold: () => Promise<Owning> },
   signal: AbortSignal,
   waitMsMax = shutdownMsMax,
   clock: Clock = systemClock(),
-): Promise<Joined | Held> {
+): Promise<Joined | Owning> {
   const endMs = clock.monotonicMs() + waitMsMax;
   for (;;) {
     if (signal.aborted) throw stoppedEarly();

@@ -186,13 +186,13 @@ async function writePages(
 }
 
 /** Removes written rows from memory, unless their timer was forgotten meanwhile. */
-async function dropWritten(state: State, { written, places }: HistoryWriter, slice: TimeSlice): Promise<void> {
+async function dropWritten(state: State, { written, positions }: HistoryWriter, slice: TimeSlice): Promise<void> {
   const { timers, history } = state;
-  for (const { slot, reference, lastRow, placesEnd } of written) {
+  for (const { slot, reference, lastRow, positionsEnd } of written) {
     if (timers.reference(slot) === reference) {
       // Newer rows may have replaced some written ones. They replace the oldest, so the last ones are left.
       const firstHeld = timers.historyCount.get(slot) - history.lengthOf(slot) + 1;
-      history.dropOldest(slot, places, placesEnd - Math.max(0, lastRow - firstHeld + 1), placesEnd);
+      history.dropOldest(slot, positions, positionsEnd - Math.max(0, lastRow - firstHeld + 1), positionsEnd);
     }
     if (slice.spend(rowBytes)) await slice.next();
   }

@@ -139,7 +139,7 @@ class FileStore implements SnapshotStore {
         rename();
       } catch (error) {
         // Windows does not replace a file that is open.
-        if (old === undefined || !isHeldOpen(error)) throw error;
+        if (old === undefined || !isOpenElsewhere(error)) throw error;
         old.whileClosed(rename);
         isOldClosed = true;
       }
@@ -169,7 +169,7 @@ class FileStore implements SnapshotStore {
   }
 }
 
-function isHeldOpen(error: unknown): boolean {
+function isOpenElsewhere(error: unknown): boolean {
   const code = codeOf(error);
   return code === "EPERM" || code === "EACCES" || code === "EBUSY";
 }

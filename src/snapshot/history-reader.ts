@@ -70,8 +70,8 @@ export class HistoryReader implements HistorySource {
   row(slot: number, number: number): HistoryRow | undefined {
     const { timers, history } = this.#state;
     let found: HistoryRow | undefined;
-    const firstHeld = timers.historyCount.get(slot) - history.lengthOf(slot) + 1;
-    if (number >= firstHeld) {
+    const firstInMemory = timers.historyCount.get(slot) - history.lengthOf(slot) + 1;
+    if (number >= firstInMemory) {
       let at = timers.historyCount.get(slot);
       history.visit(slot, (row) => {
         if (at === number) found = row;

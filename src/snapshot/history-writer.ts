@@ -28,16 +28,16 @@ interface WrittenRows {
   readonly slot: number;
   readonly reference: number;
   readonly lastRow: number;
-  /** The end of its rows in `places`. */
-  readonly placesEnd: number;
+  /** The end of its rows in `positions`. */
+  readonly positionsEnd: number;
 }
 
 /** Writes and drops chunks of history. */
 export class HistoryWriter {
   readonly written: WrittenRows[] = [];
-  /** Places of the written rows in the table of history, timer by timer, the oldest first. */
-  readonly places: Uint32Array;
-  #placeCount = 0;
+  /** Positions of the written rows in the table of history, timer by timer, the oldest first. */
+  readonly positions: Uint32Array;
+  #positionCount = 0;
   readonly #state: State;
   readonly #store: SnapshotStore;
   readonly #batch: SnapshotBatch;
@@ -64,7 +64,7 @@ export class HistoryWriter {
     this.#retention = retention;
     this.#nowMs = nowMs;
     this.#bytes = bytes;
-    this.places = new Uint32Array(state.history.rowCount);
+    this.positions = new Uint32Array(state.history.rowCount);
   }
 
   get bytes(): number {
@@ -84,17 +84,17 @@ export class HistoryWriter {
       this.#put({ reference, lastRow: number, finishedAtMs, bytes: 0 }, count);
       count = 0;
     };
-    history.visitPlaces(slot, (row, place) => {
+    history.visitPositions(slot, (row, position) => {
       // A chunk has the age of its last row. If the clock was set back, earlier rows start another chunk.
       if (count > 0 && row.finishedAtMs < finishedAtMs) endChunk();
-      this.places[this.#placeCount++] = place;
+      this.positions[this.#positionCount++] = position;
       encodeRow(this.#rows, row);
       number += 1;
       count += 1;
       finishedAtMs = row.finishedAtMs;
       if (number === lastRow || count >= chunkRowsMax || this.#rows.length >= chunkBytesMax) endChunk();
     });
-    this.written.push({ slot, reference, lastRow, placesEnd: this.#placeCount });
+    this.written.push({ slot, reference, lastRow, positionsEnd: this.#positionCount });
     this.#dropOfTimer(slot, reference);
   }
 

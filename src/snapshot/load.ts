@@ -47,7 +47,7 @@ export function loadSnapshot(store: SnapshotStore, meta: SnapshotMeta, state: St
   if (!state.timers.linkRestored()) throw missing("each id once");
   if (state.definitions.size !== meta.definitionCount) throw missing("a definition");
   for (const slot of large) loadPayload(store, state, slot);
-  for (const [slot, retiredBy] of retired.sort((a, b) => a[1] - b[1])) state.retired.add(slot, retiredBy);
+  for (const [slot, retiredBy] of retired.sort(([, one], [, other]) => one - other)) state.retired.add(slot, retiredBy);
   restoreWork(state, meta, store.get(workKey));
   for (const run of runs.sort((a, b) => a.id - b.id)) addRun(state, run);
   countUsers(state);
@@ -83,7 +83,7 @@ function takeMeta(state: State, meta: SnapshotMeta): void {
   const { timers, runs, definitions } = state;
   if (timers.slotCount !== meta.slotCount || timers.size !== meta.timerCount) throw missing("a page");
   if (runs.size !== meta.runCount) throw missing("a run");
-  // A place that no page has filled is undefined.
+  // A position that no page has filled is undefined.
   if (timers.freeSlots.includes(undefined as unknown as number)) throw missing("a free slot");
   definitions.restoreLastNumber(meta.lastDefinitionNumber);
   state.appliedIndex = meta.appliedIndex;

@@ -67,8 +67,10 @@ export function encodeMeta(meta: SnapshotMeta): Uint8Array {
 export function decodeMeta(bytes: Uint8Array): SnapshotMeta {
   const fields = unpackValue(bytes, 0, bytes.length);
   refuseUnreleased(fields);
-  if (!Array.isArray(fields) || !isWhole(fields[1]) || fields[1] === 0) throw corruptMeta();
-  requireFormat(fields[1], "a snapshot");
+  if (!Array.isArray(fields)) throw corruptMeta();
+  const { 1: written } = fields as unknown[];
+  if (!isWhole(written) || written === 0) throw corruptMeta();
+  requireFormat(written, "a snapshot");
   const [members, ...others] = fields.slice(names.length) as unknown[];
   if (others.length > 0 || (members !== undefined && !(members instanceof Uint8Array))) throw corruptMeta();
   if (!names.every((name, index) => isRight(name, fields[index]))) throw corruptMeta();

@@ -2,7 +2,7 @@
  * A page: the timers of 32 neighbouring slots as one value. docs/snapshot-format.md has the bytes.
  *
  *     page   version, then a row per slot up to the last one in use
- *     row    0, generation, place in the free list                        an empty slot
+ *     row    0, generation, position in the free list                     an empty slot
  *            1, bits:4, id, a number per bit set, [retiredBy], [extras]   a timer
  *     extras [payload or null, retries or null], count of live runs, each run as a block
  *
@@ -68,7 +68,7 @@ export class PageEncoder {
     timers.copyNumbers(slot, this.#numbers);
     this.#writer.byte(0);
     this.#writer.number(this.#numbers[0] as number);
-    this.#writer.number(timers.freePlace(slot));
+    this.#writer.number(timers.freePosition(slot));
   }
 
   #encodeTimer(slot: number, onLargePayload: (slot: number, bytes: Uint8Array) => void): void {

@@ -137,14 +137,14 @@ const mayBeMain = isMainThread && (settings.parentPid === null || settings.paren
 /** The primary of `node:cluster` binds for its workers. */
 const isClusterWorker = (): boolean => (require("node:cluster") as { isWorker: boolean }).isWorker;
 let stateConnection: Connection | undefined;
-let sigterm: HeldSigterm | undefined;
+let sigterm: DelayedSigterm | undefined;
 if (settings.key !== undefined) {
   shareServers();
   shareUdp();
 }
 if (mayBeMain) {
   if (settings.whenIdle && settings.managerParentPid !== process.ppid) tellWhenIdle();
-  sigterm = holdSigterm();
+  sigterm = delaySigterm();
   passTermAsInt();
   // Under a command, the first process has the pipes to the supervisor.
   if (settings.parentPid !== null || process.env[outputVariable] === undefined)
@@ -221,7 +221,7 @@ function tellWhenIdle(): void {
   }, checkMs).unref();
 }
 
-interface HeldSigterm {
+interface DelayedSigterm {
   hold(): void;
   /** Keeps the process running until the signal. Without its servers it would end before its listeners are called. */
   expect(): void;
@@ -231,7 +231,7 @@ interface HeldSigterm {
  * systemd sends SIGTERM to all processes of a service, but the app must first finish its runs. So the supervisor decides when the app gets
  * the signal. This begins when the app loads Kron, or with `hold`.
  */
-function holdSigterm(): HeldSigterm {
+function delaySigterm(): DelayedSigterm {
   let phase: "before" | "holding" | "signalled" | "after" = "before";
   const keep = (): void => undefined;
   const pass = (): void => {
@@ -245,8 +245,8 @@ function holdSigterm(): HeldSigterm {
   const { emit } = process;
   process.emit = function (this: NodeJS.Process, ...args: unknown[]): boolean {
     // The app's own call of `emit` has no number of a signal.
-    const isHeld = args[0] === "SIGTERM" && args.length === 3 && (phase === "holding" || phase === "signalled");
-    if (!isHeld) return Reflect.apply(emit, this, args);
+    const isDelayed = args[0] === "SIGTERM" && args.length === 3 && (phase === "holding" || phase === "signalled");
+    if (!isDelayed) return Reflect.apply(emit, this, args);
     phase = "signalled";
     state().send({ kron: "signalled" });
     if (state().socket.destroyed) pass();
@@ -360,16 +360,16 @@ interface ConnectRequest {
 function holdConnects(): () => void {
   const { prototype } = net.Socket;
   const { connect: before } = prototype;
-  let held: (() => void)[] | undefined = [];
+  let postponed: (() => void)[] | undefined = [];
   const holding = function (this: Socket, ...args: unknown[]): Socket {
     Reflect.apply(before, this, args);
     // Node calls these functions of a TCP handle in a later tick.
-    const handle = held && Reflect.get(this, "_handle");
+    const handle = postponed && Reflect.get(this, "_handle");
     for (const name of handle?.connect6 === undefined ? [] : ["connect", "connect6"]) {
       const begin = handle[name].bind(handle);
       handle[name] = (request: ConnectRequest, ...place: unknown[]): number => {
-        if (held === undefined) return begin(request, ...place);
-        held.push(() => {
+        if (postponed === undefined) return begin(request, ...place);
+        postponed.push(() => {
           const status = this.destroyed ? 0 : begin(request, ...place);
           if (status !== 0) request.oncomplete(status, handle, request);
         });
@@ -381,8 +381,8 @@ function holdConnects(): () => void {
   prototype.connect = holding;
   return () => {
     if (prototype.connect === holding) prototype.connect = before;
-    const waiting = held ?? [];
-    held = undefined;
+    const waiting = postponed ?? [];
+    postponed = undefined;
     for (const begin of waiting) begin();
   };
 }

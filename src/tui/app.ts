@@ -142,8 +142,8 @@ export class Tui {
 
   #clicked(column: number, row: number): void {
     const hits = this.#shown[row]?.hits ?? [];
-    const found = hits.find(([from, to]) => column >= from && column < to);
-    if (found !== undefined) this.dispatch({ kind: "hit", hit: found[2] }, typedMs);
+    const [, , hit] = hits.find(([from, to]) => column >= from && column < to) ?? [];
+    if (hit !== undefined) this.dispatch({ kind: "hit", hit }, typedMs);
   }
 
   #showWithin(delayMs: number): void {

@@ -1,11 +1,11 @@
-/** Claims and changes of a sync, against a store in memory. */
+/** Marks and changes of a sync, against a store in memory. */
 
 import { mkdtempSync, readFileSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import * as assert from "uvu/assert";
-import { claimsName, readClaims } from "../../src/config/claims.ts";
 import { type ConfiguredTimer, readConfigTimers } from "../../src/config/config-timers.ts";
+import { marksName, readMarks } from "../../src/config/marks.ts";
 import { type SyncRequest, type SyncResult, syncTimers, type TimerStore } from "../../src/config/sync.ts";
 import type { ScheduleOptions } from "../../src/core/options/options.ts";
 import { redactDefinition } from "../../src/core/redact.ts";
@@ -58,17 +58,17 @@ function run(
 }
 
 const kinds = ({ steps }: SyncResult): string[] => steps.map(({ kind, id }) => `${kind} ${id}`);
-const claimed = (source = "main"): string[] => [...(readClaims(dataDir).get(source)?.keys() ?? [])].sort();
+const marked = (source = "main"): string[] => [...(readMarks(dataDir).get(source)?.keys() ?? [])].sort();
 
-test("timers are made, claimed, and left alone the next time, without a write", async () => {
+test("timers are made, marked, and left alone the next time, without a write", async () => {
   assert.equal(kinds(await run({ a: every, b: every })), ["create a", "create b"]);
-  assert.equal(claimed(), ["a", "b"]);
-  const { mtimeMs, ino, mode } = statSync(join(dataDir, claimsName));
+  assert.equal(marked(), ["a", "b"]);
+  const { mtimeMs, ino, mode } = statSync(join(dataDir, marksName));
   assert.is(mode & 0o777, 0o600);
   const again = store();
   assert.equal(kinds(await run({ a: every, b: every }, {}, again)), ["unchanged a", "unchanged b"]);
   assert.equal(again.applied, []);
-  const after = statSync(join(dataDir, claimsName));
+  const after = statSync(join(dataDir, marksName));
   assert.equal([after.mtimeMs, after.ino], [mtimeMs, ino]);
 });
 
@@ -77,17 +77,17 @@ test("a dry run changes nothing", async () => {
   const result = await run({ a: every }, { isDryRun: true }, at);
   assert.is(result.isDone, false);
   assert.equal(at.applied, []);
-  assert.equal(claimed(), []);
+  assert.equal(marked(), []);
 });
 
-test("only claimed timers are pruned, and only on request", async () => {
+test("only marked timers are pruned, and only on request", async () => {
   await run({ a: every, b: every });
   timers.set("by-hand", { ...(configured({ x: every })[0] as ConfiguredTimer), id: "by-hand", anchorMs: 0 });
   assert.equal(kinds(await run({ a: every })), ["unchanged a", "keep b"]);
-  assert.equal(claimed(), ["a", "b"], "it can still be pruned later");
+  assert.equal(marked(), ["a", "b"], "it can still be pruned later");
   assert.equal(kinds(await run({ a: every }, { prune: true })), ["unchanged a", "prune b"]);
   assert.equal([...timers.keys()].sort(), ["a", "by-hand"]);
-  assert.equal(claimed(), ["a"]);
+  assert.equal(marked(), ["a"]);
 });
 
 test("an interrupted sync can be continued, and can prune its timers", async () => {
@@ -96,7 +96,7 @@ test("an interrupted sync can be continued, and can prune its timers", async () 
     (error: Error) => assert.is(error.message, "killed"),
   );
   assert.equal([...timers.keys()], ["a", "b"]);
-  assert.equal(claimed(), ["a", "b", "c"], "claims come first");
+  assert.equal(marked(), ["a", "b", "c"], "marks come first");
   assert.equal(kinds(await run({}, { prune: true })), ["prune a", "prune b", "forget c"]);
   assert.is(timers.size, 0);
 });
@@ -115,7 +115,7 @@ test("timers that were created again in another way are not pruned", async () =>
   timers.set("a", { ...(configured({ a: { ...every, every: "3h" } })[0] as ConfiguredTimer), anchorMs: 0 });
   assert.equal(kinds(await run({}, { prune: true })), ["keep a"]);
   assert.is(timers.size, 1);
-  assert.equal(claimed(), []);
+  assert.equal(marked(), []);
 });
 
 test("two configurations keep out of each other's way, unless one adopts", async () => {
@@ -126,9 +126,9 @@ test("two configurations keep out of each other's way, unless one adopts", async
   assert.is(refused.isDone, false);
   assert.is(timers.size, 1, "one that cannot be had stops all");
   assert.is((await run({ a: every, b: every }, { ...other, onRefused: "skip" })).isDone, true);
-  assert.equal([claimed(), claimed("other")], [["a"], ["b"]]);
+  assert.equal([marked(), marked("other")], [["a"], ["b"]]);
   await run({ a: every, b: every }, { ...other, adopt: true });
-  assert.equal([claimed(), claimed("other")], [[], ["a", "b"]]);
+  assert.equal([marked(), marked("other")], [[], ["a", "b"]]);
 });
 
 test("a one-shot that ran and was forgotten is not made again", async () => {
@@ -161,7 +161,7 @@ test("secrets that are never shown are compared when they are set", async () => 
   assert.equal(kinds(done), ["update has-secret", "unchanged other"], "the store says which was not the same");
 });
 
-test("claims that cannot be read stop a sync with a way out", async () => {
+test("marks that cannot be read stop a sync with a way out", async () => {
   for (const text of [
     "{",
     "[]",
@@ -169,8 +169,8 @@ test("claims that cannot be read stop a sync with a way out", async () => {
     '{"version":1,"sources":{"m":[]}}',
     '{"version":1,"sources":{"m":{"a":1}}}',
   ]) {
-    writeFileSync(join(dataDir, claimsName), text);
-    const before = readFileSync(join(dataDir, claimsName), "utf8");
+    writeFileSync(join(dataDir, marksName), text);
+    const before = readFileSync(join(dataDir, marksName), "utf8");
     await run({ a: every }).then(
       () => assert.unreachable(text),
       (error: { code?: string; hint?: string }) => {
@@ -178,7 +178,7 @@ test("claims that cannot be read stop a sync with a way out", async () => {
         assert.match(error.hint ?? "", /Remove the file/);
       },
     );
-    assert.is(readFileSync(join(dataDir, claimsName), "utf8"), before);
+    assert.is(readFileSync(join(dataDir, marksName), "utf8"), before);
   }
 });
 

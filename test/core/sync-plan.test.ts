@@ -6,9 +6,9 @@ import type { TimerDefinition } from "../../src/core/definition.ts";
 import { parseScheduleOptions, type ScheduleOptions } from "../../src/core/options/options.ts";
 import { redactDefinition } from "../../src/core/redact.ts";
 import {
-  type Claim,
   type DeclaredTimer,
   fingerprint,
+  type Mark,
   optionChanges,
   planSync,
   type RecordedTimer,
@@ -29,15 +29,15 @@ function recorded(id: string, options: ScheduleOptions, anchorMs = 0): RecordedT
   return { id, definition, anchorMs: atMs ?? anchorMs, payload };
 }
 
-function claimed(timer: RecordedTimer | DeclaredTimer): Claim {
+function marked(timer: RecordedTimer | DeclaredTimer): Mark {
   return { settled: fingerprint(timer.definition, "anchorMs" in timer ? timer.anchorMs : timer.atMs) };
 }
 
 function plan(input: Partial<SyncInput> & { readonly there?: readonly RecordedTimer[] }): SyncStep[] {
   return planSync({
     declared: [],
-    claims: new Map(),
-    otherClaims: new Map(),
+    marks: new Map(),
+    otherMarks: new Map(),
     prune: false,
     adopt: false,
     ...input,
@@ -52,7 +52,7 @@ test("missing timers are created, and equal ones unchanged, sorted by id", () =>
   const steps = plan({
     declared,
     there: [recorded("a", every)],
-    claims: new Map([["a", claimed(recorded("a", every))]]),
+    marks: new Map([["a", marked(recorded("a", every))]]),
   });
   assert.equal(
     steps.map(({ kind, id }) => [kind, id]),
@@ -103,17 +103,17 @@ test("another instant of at, and another payload, are changes; a body is one opt
   ]);
 });
 
-test("undeclared timers are pruned only on request, if claimed and unchanged", () => {
+test("undeclared timers are pruned only on request, if marked and unchanged", () => {
   const mine = recorded("a", every);
   const other = recorded("a", { every: "2h" });
-  const claims = new Map([["a", claimed(mine)]]);
-  assert.equal(plan({ there: [mine], claims }), [{ kind: "keep", id: "a", why: "not-asked" }]);
-  assert.equal(plan({ there: [mine], claims, prune: true }), [{ kind: "prune", id: "a" }]);
-  assert.equal(plan({ there: [other], claims, prune: true }), [{ kind: "keep", id: "a", why: "changed-since" }]);
-  assert.equal(plan({ there: [], claims, prune: true }), [{ kind: "forget", id: "a" }]);
-  assert.equal(plan({ there: [mine], prune: true }), [], "nobody claimed it");
-  const pending = new Map([["a", { pending: claimed(mine).settled ?? "" }]]);
-  assert.equal(plan({ there: [mine], claims: pending, prune: true }), [{ kind: "prune", id: "a" }]);
+  const marks = new Map([["a", marked(mine)]]);
+  assert.equal(plan({ there: [mine], marks }), [{ kind: "keep", id: "a", why: "not-asked" }]);
+  assert.equal(plan({ there: [mine], marks, prune: true }), [{ kind: "prune", id: "a" }]);
+  assert.equal(plan({ there: [other], marks, prune: true }), [{ kind: "keep", id: "a", why: "changed-since" }]);
+  assert.equal(plan({ there: [], marks, prune: true }), [{ kind: "forget", id: "a" }]);
+  assert.equal(plan({ there: [mine], prune: true }), [], "nobody marked it");
+  const pending = new Map([["a", { pending: marked(mine).settled ?? "" }]]);
+  assert.equal(plan({ there: [mine], marks: pending, prune: true }), [{ kind: "prune", id: "a" }]);
 });
 
 test("a timer with a callback, or of another configuration, is refused", () => {
@@ -121,36 +121,36 @@ test("a timer with a callback, or of another configuration, is refused", () => {
   assert.equal(plan({ declared: [declare("a", every)], there: [code] }), [
     { kind: "refuse", id: "a", why: "callback", source: "" },
   ]);
-  const otherClaims = new Map([["a", "/etc/other"]]);
-  assert.equal(plan({ declared: [declare("a", every)], otherClaims }), [
+  const otherMarks = new Map([["a", "/etc/other"]]);
+  assert.equal(plan({ declared: [declare("a", every)], otherMarks }), [
     { kind: "refuse", id: "a", why: "other-source", source: "/etc/other" },
   ]);
-  assert.is(plan({ declared: [declare("a", every)], otherClaims, adopt: true })[0]?.kind, "create");
+  assert.is(plan({ declared: [declare("a", every)], otherMarks, adopt: true })[0]?.kind, "create");
 });
 
 test("a one-shot that was made and is forgotten does not run again", () => {
   const once = declare("a", { after: "1h" });
-  const settled = new Map([["a", claimed(once)]]);
-  assert.is(plan({ declared: [once], claims: settled })[0]?.kind, "finished");
-  assert.is(plan({ declared: [declare("a", { after: "2h" })], claims: settled })[0]?.kind, "create", "another one");
+  const settled = new Map([["a", marked(once)]]);
+  assert.is(plan({ declared: [once], marks: settled })[0]?.kind, "finished");
+  assert.is(plan({ declared: [declare("a", { after: "2h" })], marks: settled })[0]?.kind, "create", "another one");
   const pending = new Map([["a", { pending: settled.get("a")?.settled ?? "" }]]);
-  assert.is(plan({ declared: [once], claims: pending })[0]?.kind, "create", "it may never have been made");
+  assert.is(plan({ declared: [once], marks: pending })[0]?.kind, "create", "it may never have been made");
   const repeating = declare("a", every);
-  assert.is(plan({ declared: [repeating], claims: new Map([["a", claimed(repeating)]]) })[0]?.kind, "create");
+  assert.is(plan({ declared: [repeating], marks: new Map([["a", marked(repeating)]]) })[0]?.kind, "create");
 });
 
 test("beside a runtime that hides secrets, the rest is compared, and it is said that they may differ", () => {
   const options = { ...every, env: { TOKEN: "old", A: "1" } };
   const { definition } = recorded("a", options);
   const there = { ...recorded("a", options), definition: redactDefinition(definition), hidesSecrets: true };
-  const claims = new Map([["a", claimed(recorded("a", options))]]);
+  const marks = new Map([["a", marked(recorded("a", options))]]);
   const of = (env: Record<string, string>): SyncStep | undefined =>
-    plan({ declared: [declare("a", { ...every, env })], there: [there], claims })[0];
+    plan({ declared: [declare("a", { ...every, env })], there: [there], marks })[0];
   const unsure = of({ TOKEN: "new", A: "1" });
   assert.equal([unsure?.kind, unsure?.kind === "unchanged" && unsure.isUnsure], ["unchanged", true]);
   const changed = of({ TOKEN: "new", A: "2" });
   assert.equal(changed?.kind === "update" && changed.changes, [{ option: "env.A", before: "1", after: "2" }]);
-  assert.is(changed?.kind === "update" && changed.adopts, false, "claims know nothing of secrets");
+  assert.is(changed?.kind === "update" && changed.adopts, false, "marks know nothing of secrets");
   const open = { ...recorded("b", every), hidesSecrets: true };
   const [sure] = plan({ declared: [declare("b", every)], there: [open] });
   assert.is(sure?.kind === "unchanged" && sure.isUnsure, false);
@@ -158,7 +158,7 @@ test("beside a runtime that hides secrets, the rest is compared, and it is said 
 
 test("fingerprints distinguish definitions and instants, and are stable", () => {
   const { definition } = declare("a", every);
-  // A change of these texts makes every claim on disk void.
+  // A change of these texts makes every mark on disk void.
   assert.is(fingerprint(definition, 5), fingerprint(definition, undefined));
   assert.is(fingerprint(definition, undefined), "872de2e89782ed51");
   const at: TimerDefinition = { ...definition, schedule: { kind: "at" } };
@@ -170,36 +170,36 @@ const choices: readonly ScheduleOptions[] = [every, { every: "2h" }, { cron: "@d
 const worlds = fc.record({
   wanted: fc.subarray([...ids]),
   there: fc.subarray([...ids]),
-  claimedIds: fc.subarray([...ids]),
+  markedIds: fc.subarray([...ids]),
   options: fc.array(fc.constantFrom(...choices), { minLength: 12, maxLength: 12 }),
   prune: fc.boolean(),
 });
 
 test("after a plan the declared timers exist, and a second plan is empty", () => {
   fc.assert(
-    fc.property(worlds, ({ wanted, there, claimedIds, options, prune }) => {
+    fc.property(worlds, ({ wanted, there, markedIds, options, prune }) => {
       const option = (at: number): ScheduleOptions => options[at] ?? every;
       const declared = wanted.map((id) => declare(id, option(ids.indexOf(id))));
       const before = there.map((id) => recorded(id, option(4 + ids.indexOf(id))));
-      const claims = new Map(claimedIds.map((id) => [id, claimed(recorded(id, option(8 + ids.indexOf(id))))]));
-      const input = { declared, there: before, claims, prune };
+      const marks = new Map(markedIds.map((id) => [id, marked(recorded(id, option(8 + ids.indexOf(id))))]));
+      const input = { declared, there: before, marks, prune };
       const steps = plan(input);
       const state = new Map(before.map((timer) => [timer.id, timer]));
-      const after = new Map<string, Claim>();
+      const after = new Map<string, Mark>();
       for (const step of steps) {
         if (step.kind === "create" || step.kind === "update")
           state.set(step.id, { ...step.declared, anchorMs: step.declared.atMs ?? 0 });
         if (step.kind === "prune") {
           assert.ok(prune && !wanted.includes(step.id));
-          assert.ok(claims.has(step.id), "only what was claimed is pruned");
+          assert.ok(marks.has(step.id), "only what was marked is pruned");
           state.delete(step.id);
         }
-        if ("declared" in step) after.set(step.id, claimed(step.declared));
-        if (step.kind === "keep") after.set(step.id, claims.get(step.id) ?? {});
+        if ("declared" in step) after.set(step.id, marked(step.declared));
+        if (step.kind === "keep") after.set(step.id, marks.get(step.id) ?? {});
       }
       for (const timer of declared) assert.equal(state.get(timer.id)?.definition, timer.definition);
-      for (const { id } of before) if (!claims.has(id)) assert.ok(state.has(id), "what nobody declared stays");
-      const again = plan({ declared, there: [...state.values()], claims: after, prune });
+      for (const { id } of before) if (!marks.has(id)) assert.ok(state.has(id), "what nobody declared stays");
+      const again = plan({ declared, there: [...state.values()], marks: after, prune });
       for (const step of again) assert.ok(["unchanged", "keep"].includes(step.kind), step.kind);
     }),
     { numRuns: 1_000 },

@@ -14,7 +14,7 @@ import { checkDirectory } from "./directory-checks.ts";
 import { type Offline, offlineOf } from "./offline.ts";
 
 /** A position between two events: after `shown` events of an entry (infinity for all of them). */
-export interface EventPlace {
+export interface EventPosition {
   readonly index: number;
   readonly shown: number;
 }
@@ -24,7 +24,7 @@ export interface PastEvents {
   readonly types: ReadonlySet<EventType> | undefined;
   readonly timerId: string | undefined;
   /** Only events after this position. */
-  readonly after: EventPlace;
+  readonly after: EventPosition;
   /** Only events up to this entry. */
   readonly untilIndex: number;
   readonly sinceMs: number;
@@ -72,7 +72,7 @@ class Gathering implements EventSink {
   readonly #wanted: PastEvents;
   readonly #show: (event: ShownEvent) => void;
   #last: ShownEvent[] = [];
-  #after: EventPlace;
+  #after: EventPosition;
   #index = 0;
   /** The number of selected events in the current entry. */
   #selected = 0;

@@ -11,7 +11,7 @@ import type { TimerDefinition } from "../definition.ts";
 import { isKronError } from "../errors.ts";
 import { restartMs } from "../misfire.ts";
 import { Status } from "../outcome.ts";
-import { Kind, type LogRecord, type RecordOf, type RecordsOf } from "../record.ts";
+import { countOf, Kind, type LogRecord, type RecordOf, type RecordsOf } from "../record.ts";
 import { countOccurrences, isFixedDelay, nextOccurrence, type Recurrence } from "../recurrence.ts";
 import type { Run } from "../run.ts";
 import { floatColumn } from "../state/column.ts";
@@ -59,29 +59,35 @@ export class TimerAudit {
     this.#count(record);
     switch (record[0]) {
       case Kind.TIMER_CREATED:
-        this.#begin(index, slot, record[3], record[4]);
+      case Kind.TIMER_UPDATED: {
+        const [kind, , , anchorMs, nextAtMs] = record;
+        if (nextAtMs === -1) break;
+        if (kind === Kind.TIMER_UPDATED) this.#checkDropped(index, atMs, slot, "update");
+        this.#begin(index, slot, anchorMs, nextAtMs);
         break;
-      case Kind.TIMER_UPDATED:
-        if (record[4] === -1) break;
-        this.#checkDropped(index, atMs, slot, "update");
-        this.#begin(index, slot, record[3], record[4]);
-        break;
-      case Kind.TIMER_REWOUND:
+      }
+      case Kind.TIMER_REWOUND: {
+        const [, , , nextAtMs, aheadFromMs] = record;
         this.#lastMs.set(slot, 0);
-        this.#expectedMs.set(slot, record[3]);
-        if (record[4] !== 0) this.#checkNext(index, slot, record[3] - 1, record[3]);
+        this.#expectedMs.set(slot, nextAtMs);
+        if (aheadFromMs !== 0) this.#checkNext(index, slot, nextAtMs - 1, nextAtMs);
         break;
+      }
       case Kind.TIMER_CANCELLED:
         this.#checkDropped(index, atMs, slot, "cancellation");
         this.#expectedMs.set(slot, 0);
         break;
-      case Kind.RUN_DUE:
-        this.#consume(index, slot, { firstMs: record[2], lastMs: record[2], count: 1, nextMs: record[3] });
+      case Kind.RUN_DUE: {
+        const [, , scheduledAtMs, nextMs] = record;
+        this.#consume(index, slot, { firstMs: scheduledAtMs, lastMs: scheduledAtMs, count: 1, nextMs });
         break;
+      }
       case Kind.RUN_MISSED:
-      case Kind.RUN_SKIPPED_OVERLAP:
-        this.#consume(index, slot, { firstMs: record[2], lastMs: record[3], count: record[4], nextMs: record[5] });
+      case Kind.RUN_SKIPPED_OVERLAP: {
+        const [, , firstMs, lastMs, count, nextMs] = record;
+        this.#consume(index, slot, { firstMs, lastMs, count, nextMs });
         break;
+      }
       default:
         // A new record about a timer needs a case above, unless it never changes a due time.
         record satisfies Exclude<LogRecord, RecordsOf<"TIMER_">> | RecordOf<"TIMER_PAUSED" | "TIMER_RESUMED">;
@@ -102,8 +108,8 @@ export class TimerAudit {
 
   #count(record: LogRecord): void {
     if (record[0] === Kind.RUN_DUE) this.tally.ran += 1;
-    else if (record[0] === Kind.RUN_MISSED) this.tally.missed += record[4];
-    else if (record[0] === Kind.RUN_SKIPPED_OVERLAP) this.tally.skipped += record[4];
+    else if (record[0] === Kind.RUN_MISSED) this.tally.missed += countOf(record);
+    else if (record[0] === Kind.RUN_SKIPPED_OVERLAP) this.tally.skipped += countOf(record);
   }
 
   /** A runtime has started, so `@reboot` timers are due. */

@@ -5,7 +5,7 @@
 
 import type { Outcome } from "../applied.ts";
 import { apply } from "../apply.ts";
-import { type Entry, Kind, type KindName, kindName, type LogRecord } from "../record.ts";
+import { beginsAttempt, type Entry, Kind, type KindName, kindName, type LogRecord, tokenOf } from "../record.ts";
 import { formatRunId, lastAttemptOf, type Run } from "../run.ts";
 import type { State } from "../state/state.ts";
 import { Findings, type RecurrenceOf, TimerAudit } from "./audit-timers.ts";
@@ -137,38 +137,42 @@ export class RunAudit {
     switch (record[0]) {
       case Kind.RUN_DUE:
         this.tally.scheduled += 1;
-        this.#begin(index, run, record[5] !== 0);
+        this.#begin(index, run, beginsAttempt(record));
         break;
       case Kind.RUN_TRIGGERED:
         this.tally.manual += 1;
-        this.#begin(index, run, record[2] === 1);
+        this.#begin(index, run, beginsAttempt(record));
         break;
       case Kind.RUN_STARTED:
-      case Kind.RUN_CLAIMED:
-        this.#start(index, run, record[2]);
+      case Kind.RUN_CLAIMED: {
+        const [, , attempt] = record;
+        this.#start(index, run, attempt);
         break;
+      }
       case Kind.RUN_SUCCEEDED:
         this.tally.succeeded += 1;
-        this.#endAttempt(index, run, record[2]);
+        this.#endAttempt(index, run, tokenOf(record));
         break;
       case Kind.RUN_FAILED:
         this.tally.failed += 1;
-        this.#failAttempt(index, run, record[2]);
+        this.#failAttempt(index, run, tokenOf(record));
         break;
       case Kind.RUN_TIMED_OUT:
         this.tally.timedOut += 1;
-        this.#failAttempt(index, run, record[2]);
+        this.#failAttempt(index, run, tokenOf(record));
         break;
       case Kind.RUN_RELEASED:
         this.tally.released += 1;
-        this.#giveBack(index, run, record[2]);
+        this.#giveBack(index, run, tokenOf(record));
         break;
       case Kind.RUN_LOST:
-      case Kind.RUN_LEASE_EXPIRED:
+      case Kind.RUN_LEASE_EXPIRED: {
+        const { 8: interrupted } = record;
         this.tally.lost += 1;
-        this.#failAttempt(index, run, record[2]);
-        if (record[8] === 1) this.#allowAgain(run);
+        this.#failAttempt(index, run, tokenOf(record));
+        if (interrupted === 1) this.#allowAgain(run);
         break;
+      }
       case Kind.RUN_CANCELLED:
         this.tally.cancelled += 1;
         this.#live.delete(run.id);

@@ -49,19 +49,19 @@ export class Column<T extends Cells> {
     const first = slot & chunkMask;
     const last = first + to - from - 1;
     assert(last < chunkLength, "the cells are in one chunk");
-    const held = at < this.#chunks.length ? (this.#chunks[at] as T) : this.#empty;
-    const chunk = last < held.length ? held : this.#extend(at, last);
+    const old = at < this.#chunks.length ? (this.#chunks[at] as T) : this.#empty;
+    const chunk = last < old.length ? old : this.#extend(at, last);
     for (let i = from; i < to; i++) chunk[first + i - from] = values[i] as number;
   }
 
   /** Makes the chunk `at`, or makes the first one longer, so that it has the cell. */
   #extend(at: number, cell: number): T {
     while (this.#chunks.length <= at) this.#chunks.push(this.#empty);
-    const held = this.#chunks[at] as T;
-    const doubled = Math.max(firstLength, held.length * 2);
+    const old = this.#chunks[at] as T;
+    const doubled = Math.max(firstLength, old.length * 2);
     const isFirst = at === 0 && cell < chunkLength / 2;
     const chunk = new this.#make(isFirst ? lengthFor(cell, doubled) : chunkLength);
-    chunk.set(held);
+    chunk.set(old);
     this.#chunks[at] = chunk;
     return chunk;
   }

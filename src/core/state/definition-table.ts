@@ -16,7 +16,7 @@ interface Shared {
 /** The definitions that a checkpoint has to write. */
 export interface DefinitionChanges {
   readonly fresh: readonly (readonly [number: number, definition: TimerDefinition])[];
-  /** Numbers that are no longer held and had been written. */
+  /** Numbers that are no longer kept and had been written. */
   readonly gone: readonly number[];
 }
 
@@ -35,20 +35,20 @@ export class DefinitionTable {
   #rebootCount = 0;
   #taskCount = 0;
 
-  /** The number under which an equal definition is held, or 0. */
+  /** The number under which an equal definition is kept, or 0. */
   numberOf(key: string): number {
     return this.#byKey.get(key)?.number ?? 0;
   }
 
   get(number: number): TimerDefinition {
     const shared = this.#sharedOf(number);
-    assert(shared !== undefined, "the definition is held");
+    assert(shared !== undefined, "the definition is kept");
     return shared.definition;
   }
 
   keyOf(number: number): string {
     const shared = this.#sharedOf(number);
-    assert(shared !== undefined, "the definition is held");
+    assert(shared !== undefined, "the definition is kept");
     return shared.key;
   }
 
@@ -58,14 +58,14 @@ export class DefinitionTable {
   }
 
   /**
-   * The definition of a record, encoded or by number; undefined if the number is no longer held. Throws like
+   * The definition of a record, encoded or by number; undefined if the number is no longer kept. Throws like
    * `decodeDefinition`.
    */
   read(field: unknown): TimerDefinition | undefined {
     return typeof field === "number" ? this.#byNumber.get(field)?.definition : decodeDefinition(field);
   }
 
-  /** Counts one more user of a definition, keeping it if none equal is held; returns its number. */
+  /** Counts one more user of a definition, keeping it if none equal is kept; returns its number. */
   addUser(definition: TimerDefinition): number {
     const shared = this.#byDefinition.get(definition) ?? this.#share(definition);
     shared.users += 1;
@@ -74,8 +74,8 @@ export class DefinitionTable {
 
   #share(definition: TimerDefinition): Shared {
     const key = definitionKey(definition);
-    const held = this.#byKey.get(key);
-    if (held !== undefined) return held;
+    const known = this.#byKey.get(key);
+    if (known !== undefined) return known;
     this.#lastNumber += 1;
     this.#fresh.add(this.#lastNumber);
     return this.#hold({ number: this.#lastNumber, definition, key, users: 0 });
@@ -124,7 +124,7 @@ export class DefinitionTable {
     this.#hold({ number, definition, key: definitionKey(definition), users: 0 });
   }
 
-  /** Counts one more user of a definition that was put back; false when it is not held. */
+  /** Counts one more user of a definition that was put back; false when it is not kept. */
   restoreUser(number: number): boolean {
     const shared = this.#sharedOf(number);
     if (shared === undefined) return false;
@@ -147,12 +147,12 @@ export class DefinitionTable {
     return this.#taskCount > 0;
   }
 
-  /** How many timers share a definition; 0 when it is not held. */
+  /** How many timers share a definition; 0 when it is not kept. */
   usersOf(number: number): number {
     return this.#byNumber.get(number)?.users ?? 0;
   }
 
-  /** The numbers of all definitions held, in growing order. */
+  /** The numbers of all definitions kept, in growing order. */
   numbers(): number[] {
     return [...this.#byNumber.keys()].sort((a, b) => a - b);
   }

@@ -19,7 +19,7 @@ import type { HistoryDetail, HistoryRow } from "./history-row.ts";
 
 const rowFloats = 8;
 const rowWords = 16;
-/** Rows are held in chunks of 1 MiB, so that growing copies nothing; only the first one grows by doubling. */
+/** Rows are kept in chunks of 1 MiB, so that growing copies nothing; only the first one grows by doubling. */
 const chunkShift = 14;
 const chunkRows = 2 ** chunkShift;
 const chunkMask = chunkRows - 1;
@@ -176,8 +176,8 @@ export class HistoryRows {
     let rows = chunkRows;
     if (chunk === 0) for (rows = firstRows; rows <= row; ) rows *= 2;
     const floats = new Float64Array(rows * rowFloats);
-    const held = this.#floats[chunk];
-    if (held !== undefined) floats.set(held);
+    const old = this.#floats[chunk];
+    if (old !== undefined) floats.set(old);
     this.#floats[chunk] = floats;
     this.#words[chunk] = new Uint32Array(floats.buffer);
   }

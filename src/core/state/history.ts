@@ -79,10 +79,10 @@ export class History {
   }
 
   /**
-   * Calls `visit` with all rows, oldest first, and their places. `row` is the same object each time; `visit` must not
+   * Calls `visit` with all rows, oldest first, and their positions. `row` is the same object each time; `visit` must not
    * change the history.
    */
-  visitPlaces(slot: number, visit: (row: HistoryRow, place: number) => void): void {
+  visitPositions(slot: number, visit: (row: HistoryRow, position: number) => void): void {
     const row = this.#reused;
     for (let at = this.#oldest.get(slot); at !== 0; at = this.#rows.newerThan(at)) {
       this.#rows.readInto(at, row);
@@ -91,12 +91,12 @@ export class History {
     row.detail = undefined;
   }
 
-  /** Drops the oldest rows after a checkpoint has written them: those at `places[from, to)`, oldest first. */
-  dropOldest(slot: number, places: Uint32Array, from: number, to: number): void {
+  /** Drops the oldest rows after a checkpoint has written them: those at `positions[from, to)`, oldest first. */
+  dropOldest(slot: number, positions: Uint32Array, from: number, to: number): void {
     if (from >= to) return;
-    assert(this.#oldest.get(slot) === places[from], "the oldest rows are dropped");
-    const rest = this.#rows.newerThan(places[to - 1] as number);
-    for (let i = from; i < to; i++) this.#release(places[i] as number);
+    assert(this.#oldest.get(slot) === positions[from], "the oldest rows are dropped");
+    const rest = this.#rows.newerThan(positions[to - 1] as number);
+    for (let i = from; i < to; i++) this.#release(positions[i] as number);
     this.#cutBefore(slot, rest, to - from);
   }
 

@@ -78,14 +78,14 @@ export class IdTable {
 
   /** The id in a slot: mostly a new string, 0.1 µs. */
   idOf(slot: number): string | undefined {
-    const place = slot % latestCount;
-    if (this.#latestSlots[place] === slot + 1) return this.#latestIds[place];
+    const cell = slot % latestCount;
+    if (this.#latestSlots[cell] === slot + 1) return this.#latestIds[cell];
     const position = this.#positionOf(slot);
     if (position === 0) return undefined;
     const offset = this.#slab.offsetAt(position);
     const id = readUtf8(this.#slab.bytesAt(position), offset, offset + this.#slab.lengthAt(position));
-    this.#latestSlots[place] = slot + 1;
-    this.#latestIds[place] = id;
+    this.#latestSlots[cell] = slot + 1;
+    this.#latestIds[cell] = id;
     return id;
   }
 
@@ -125,7 +125,7 @@ export class IdTable {
 
   /** The same for an id in UTF-8, from `from` to before `to`, of a table that is being restored. It is found after `linkRestored`. */
   restore(slot: number, bytes: DataView, from: number, to: number): void {
-    this.#place(slot, bytes, from, to);
+    this.#enter(slot, bytes, from, to);
     this.#next.set(slot, idHash(bytes, from, to));
   }
 
@@ -174,13 +174,13 @@ export class IdTable {
   }
 
   #put(slot: number, bytes: DataView, from: number, to: number, hash: number): void {
-    this.#place(slot, bytes, from, to);
+    this.#enter(slot, bytes, from, to);
     this.#link(slot, hash);
     if (this.#size > this.#bucketCount) this.#splitNext();
     this.#compact();
   }
 
-  #place(slot: number, bytes: DataView, from: number, to: number): void {
+  #enter(slot: number, bytes: DataView, from: number, to: number): void {
     assert(Number.isInteger(slot) && slot >= 0 && slot < slotsMax, "a slot is below 2^24");
     assert(!this.has(slot), "the slot is empty");
     this.#missing = undefined;

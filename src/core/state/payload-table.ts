@@ -1,6 +1,6 @@
 /**
- * Payloads by timer slot. A million jobs may wait, so small payloads are held as bytes among those of others, and not as objects:
- * a third of the memory, and nothing for the garbage collector to visit. Others are held as they are.
+ * Payloads by timer slot. A million jobs may wait, so small payloads are kept as bytes among those of others, and not as objects:
+ * a third of the memory, and nothing for the garbage collector to visit. Others are kept as they are.
  *
  *     entry   slot:24, payload     msgpack, with numbers in place of the names of members that many payloads have
  *
@@ -70,7 +70,7 @@ export class PayloadTable {
     return this.#positions.get(slot) !== 0 || this.#others.has(slot);
   }
 
-  /** A payload, made anew at each call where it is held as bytes; undefined without one. */
+  /** A payload, made anew at each call where it is kept as bytes; undefined without one. */
   get(slot: number): unknown {
     const position = this.#positions.get(slot);
     if (position === 0) return this.#others.get(slot);
@@ -78,7 +78,7 @@ export class PayloadTable {
     return new Reader(this.#slab.bytesAt(position), from, this.#names).value();
   }
 
-  /** Whether the slot has a payload that is not held as bytes. */
+  /** Whether the slot has a payload that is not kept as bytes. */
   hasLarge(slot: number): boolean {
     return this.#others.size > 0 && this.#others.has(slot);
   }
@@ -174,9 +174,9 @@ export class PayloadTable {
   }
 
   #numberOf(name: string): number | undefined {
-    const held = this.#numbers.get(name);
+    const known = this.#numbers.get(name);
     // The decoder of snapshots renames members that would change the prototype.
-    if (held !== undefined || this.#names.length === namesMax || name === "__proto__") return held;
+    if (known !== undefined || this.#names.length === namesMax || name === "__proto__") return known;
     const end = packText(name, slabEntryBytesMax);
     if (end < 0) return undefined;
     this.#nameBytes.push(new DataView(packed.buffer.slice(slabEntryBytesMax, end)));
@@ -241,8 +241,8 @@ export class PayloadTable {
   }
 
   #isNameAt(name: number, bytes: DataView, at: number, to: number): boolean {
-    const held = this.#nameBytes[name];
-    return held !== undefined && at + held.byteLength <= to && sameBytes(held, 0, bytes, at, held.byteLength);
+    const known = this.#nameBytes[name];
+    return known !== undefined && at + known.byteLength <= to && sameBytes(known, 0, bytes, at, known.byteLength);
   }
 }
 

@@ -77,7 +77,7 @@ export class TimerTable {
   #slotCount = 0;
   readonly #generation = wordColumn();
   readonly #free: number[] = [];
-  readonly #freePlace = wordColumn();
+  readonly #freePosition = wordColumn();
   readonly #payloads = new PayloadTable();
   readonly #retries = new Map<number, RetryWindow>();
   readonly #timersMax: number;
@@ -145,7 +145,7 @@ export class TimerTable {
     this.#ids.insert(slot, id);
     if (slot === this.#slotCount) this.#slotCount += 1;
     else this.#free.pop();
-    this.#freePlace.set(slot, 0);
+    this.#freePosition.set(slot, 0);
     return slot;
   }
 
@@ -159,7 +159,7 @@ export class TimerTable {
     if (this.#generation.get(slot) >= this.#generationMax) return;
     this.#generation.add(slot, 1);
     this.#free.push(slot);
-    this.#freePlace.set(slot, this.#free.length);
+    this.#freePosition.set(slot, this.#free.length);
   }
 
   /** Occurrences that ran while the wall clock was ahead, and whose time has not come yet. */
@@ -237,9 +237,9 @@ export class TimerTable {
     for (let i = 0; i < this.#columns.length; i++) into[i + 1] = (this.#columns[i] as AnyColumn).get(slot);
   }
 
-  /** The place of an empty slot among `freeSlots`, from 1; 0 when it is never given out again. */
-  freePlace(slot: number): number {
-    return this.#freePlace.get(slot);
+  /** The position of an empty slot among `freeSlots`, from 1; 0 when it is never given out again. */
+  freePosition(slot: number): number {
+    return this.#freePosition.get(slot);
   }
 
   /** Bytes of UTF-8 of the id in a slot. */
@@ -269,20 +269,20 @@ export class TimerTable {
   }
 
   /**
-   * Restores one of the numbers (`place` as in `copyNumbers`) of neighbouring slots from `slot` on, from `numbers[from,
+   * Restores one of the numbers (`position` as in `copyNumbers`) of neighbouring slots from `slot` on, from `numbers[from,
    * to)`.
    */
-  restoreNumbers(place: number, slot: number, numbers: Float64Array, from: number, to: number): void {
-    (this.#columns[place - 1] as AnyColumn).setAll(slot, numbers, from, to);
+  restoreNumbers(position: number, slot: number, numbers: Float64Array, from: number, to: number): void {
+    (this.#columns[position - 1] as AnyColumn).setAll(slot, numbers, from, to);
   }
 
-  restoreEmpty(slot: number, generation: number, freePlace: number): void {
+  restoreEmpty(slot: number, generation: number, freePosition: number): void {
     assert(slot === this.#slotCount, "slots are restored in order");
     this.#slotCount += 1;
     this.#generation.set(slot, generation);
-    if (freePlace === 0) return;
-    this.#freePlace.set(slot, freePlace);
-    this.#free[freePlace - 1] = slot;
+    if (freePosition === 0) return;
+    this.#freePosition.set(slot, freePosition);
+    this.#free[freePosition - 1] = slot;
   }
 
   /** Restores the result of `retryNumbers`. */

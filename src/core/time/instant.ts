@@ -84,12 +84,13 @@ function parseText(text: string, what: string): number {
   if (hour > 23) throw invalid(text, what, "hours go from 00 to 23");
   if (minute > 59) throw invalid(text, what, "minutes go from 00 to 59");
   if (second > 59) throw invalid(text, what, "seconds go from 00 to 59; leap seconds have no place on this scale");
-  if (match[8] === undefined && match[9] === undefined) throw invalid(text, what, "it has no offset");
+  const { 7: fraction = "", 8: utc, 9: sign } = match;
+  if (utc === undefined && sign === undefined) throw invalid(text, what, "it has no offset");
   const offsetHour = field(10);
   const offsetMinute = field(11);
   if (offsetHour > 23 || offsetMinute > 59) throw invalid(text, what, "offsets go from -23:59 to +23:59");
-  const offsetMinutes = (match[9] === "-" ? -1 : 1) * (offsetHour * 60 + offsetMinute);
-  const milliseconds = Number((match[7] ?? "").slice(0, 3).padEnd(3, "0"));
+  const offsetMinutes = (sign === "-" ? -1 : 1) * (offsetHour * 60 + offsetMinute);
+  const milliseconds = Number(fraction.slice(0, 3).padEnd(3, "0"));
   const minutes = hour * 60 + minute - offsetMinutes;
   return dayOfDate(year, month, day) * dayMs + minutes * 60_000 + second * 1_000 + milliseconds;
 }

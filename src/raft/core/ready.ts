@@ -22,7 +22,7 @@ export interface ReadState {
  * order. It then delivers their `responses`, those for this node with `step`. So the node continues while its disk works.
  *
  * - `LOCAL_APPEND_THREAD` writes the hard state, unless `term` is 0, then `snapshot` or `entries`. A snapshot replaces
- *   the whole log and state; entries replace what the log held from the first of them on. If the term, the vote, entries
+ *   the whole log and state; entries replace what the log had from the first of them on. If the term, the vote, entries
  *   or a snapshot are new, all of it must survive a loss of power before the responses are delivered.
  * - `LOCAL_APPLY_THREAD` applies committed `entries`, and calls `applyConfChange` for each change of membership.
  */

@@ -59,7 +59,7 @@ function sendSnapshot(raft: Raft, to: number, progress: Progress): boolean {
   return true;
 }
 
-/** A proposal without a place in the log. */
+/** A proposal without an index in the log. */
 export type Proposal = Pick<Entry, "type" | "data">;
 
 /**

@@ -464,16 +464,16 @@ function mergeAppends(appends: readonly Message[], written: ReplicaState): Pendi
  * The delay of messages that only have the commit index. Reads do not wait for it, as heartbeats have the index too.
  * Longer than a usual commit, so that the next entries can include it.
  */
-export const heldMs = 5;
+export const noteDelayMs = 5;
 
 /**
  * Delays messages that only have the commit index, as the next entries include it. One change after another then
- * costs each follower one message and one answer, not two of each. Only the latest message for each follower is held.
+ * costs each follower one message and one answer, not two of each. Only the latest message for each follower is delayed.
  */
 export class CommitNews {
   readonly #clock: Clock;
   readonly #send: (messages: readonly Message[]) => void;
-  readonly #held = new BusyMap<number, Message>();
+  readonly #delayed = new BusyMap<number, Message>();
   #cancel: CancelWait | undefined;
 
   constructor(clock: Clock, send: (messages: readonly Message[]) => void) {
@@ -481,24 +481,24 @@ export class CommitNews {
     this.#send = send;
   }
 
-  /** Whether `message` is held. It is sent later, unless entries for the same node are sent first. */
+  /** Whether `message` is delayed. It is sent later, unless entries for the same node are sent first. */
   holds(message: Message): boolean {
     if (message.type !== "MsgApp") return false;
     if (message.entries.length > 0) {
-      this.#held.delete(message.to);
+      this.#delayed.delete(message.to);
       return false;
     }
-    this.#held.set(message.to, message);
-    this.#cancel ??= this.#clock.wakeAfter(heldMs, () => this.flush(), false);
+    this.#delayed.set(message.to, message);
+    this.#cancel ??= this.#clock.wakeAfter(noteDelayMs, () => this.flush(), false);
     return true;
   }
 
-  /** Sends the held messages. */
+  /** Sends the delayed messages. */
   flush(): void {
     this.#cancel?.();
     this.#cancel = undefined;
-    const messages = [...this.#held.values()];
-    this.#held.clear();
+    const messages = [...this.#delayed.values()];
+    this.#delayed.clear();
     if (messages.length > 0) this.#send(messages);
   }
 }

@@ -134,9 +134,9 @@ export class Peers {
       errorMs: Math.ceil(halfMs) + 1,
       atMs,
     };
-    const held = this.#offsets.get(from);
-    const hasStepped = held !== undefined && Math.abs(next.offsetMs - held.offsetMs) > next.errorMs + held.errorMs;
-    const isBetter = held === undefined || next.errorMs <= held.errorMs || atMs - held.atMs > freshMs;
+    const known = this.#offsets.get(from);
+    const hasStepped = known !== undefined && Math.abs(next.offsetMs - known.offsetMs) > next.errorMs + known.errorMs;
+    const isBetter = known === undefined || next.errorMs <= known.errorMs || atMs - known.atMs > freshMs;
     if (isBetter || hasStepped) this.#offsets.set(from, next);
   }
 }

@@ -85,7 +85,7 @@ export class ReplicatedLog implements Log, NodeListener {
   }
 
   appended(entries: readonly RaftEntry[]): void {
-    if (this.#proposals.count > 0) this.#proposals.place(entries);
+    if (this.#proposals.count > 0) this.#proposals.append(entries);
   }
 
   committed(entries: readonly RaftEntry[]): void {
@@ -127,7 +127,7 @@ export class ReplicatedLog implements Log, NodeListener {
   following(leader: number): void {
     const { roles, sink, clock } = this.#options;
     roles.following(this.node.members.nodes.get(leader));
-    const refused = [...this.#takeQueue().map(({ entry }) => entry), ...this.#proposals.takeUnplaced()];
+    const refused = [...this.#takeQueue().map(({ entry }) => entry), ...this.#proposals.takeUnappended()];
     if (refused.length > 0) sink.refused(refused, this.notLeader());
     if (this.#proposals.count > 0) this.#cancelUnknown ??= clock.wakeAfter(unknownMs, () => this.#giveUp());
   }
@@ -224,19 +224,19 @@ interface Proposal {
   readonly data: Uint8Array;
 }
 
-interface Placed extends Proposal {
+interface Appended extends Proposal {
   readonly term: number;
 }
 
 /** Proposals of this node without an outcome, in order, with the indexes of their entries. */
 class Proposals {
   /** Proposals whose index is not known yet. */
-  #unplaced: Proposal[] = [];
-  readonly #placed = new BusyMap<number, Placed>();
+  #unappended: Proposal[] = [];
+  readonly #appended = new BusyMap<number, Appended>();
   #bytes = 0;
 
   get count(): number {
-    return this.#unplaced.length + this.#placed.size;
+    return this.#unappended.length + this.#appended.size;
   }
 
   get bytes(): number {
@@ -245,45 +245,45 @@ class Proposals {
 
   add(proposals: readonly Proposal[]): void {
     for (const proposal of proposals) {
-      this.#unplaced.push(proposal);
+      this.#unappended.push(proposal);
       this.#bytes += proposal.data.length;
     }
   }
 
   /** Records the indexes of new entries in the log. */
-  place(entries: readonly RaftEntry[]): void {
+  append(entries: readonly RaftEntry[]): void {
     let next = 0;
     for (const { index, term, data } of entries) {
-      const proposal = this.#unplaced[next];
+      const proposal = this.#unappended[next];
       if (proposal === undefined) break;
       if (proposal.data !== data) continue;
-      this.#placed.set(index, { ...proposal, term });
+      this.#appended.set(index, { ...proposal, term });
       next += 1;
     }
-    if (next > 0) this.#unplaced = this.#unplaced.slice(next);
+    if (next > 0) this.#unappended = this.#unappended.slice(next);
   }
 
   /** The entry that was proposed here and is committed at `index`; undefined when another one is. */
   take(index: number, term: number, lost: Entry[]): Entry | undefined {
-    const placed = this.#placed.get(index);
-    if (placed === undefined) return undefined;
-    this.#placed.delete(index);
-    this.#bytes -= placed.data.length;
-    if (placed.term === term) return placed.entry;
-    lost.push(placed.entry);
+    const appended = this.#appended.get(index);
+    if (appended === undefined) return undefined;
+    this.#appended.delete(index);
+    this.#bytes -= appended.data.length;
+    if (appended.term === term) return appended.entry;
+    lost.push(appended.entry);
     return undefined;
   }
 
   /** Removes and returns the proposals without an index: the leadership was lost before. */
-  takeUnplaced(): Entry[] {
-    return this.#empty(this.#unplaced.splice(0));
+  takeUnappended(): Entry[] {
+    return this.#empty(this.#unappended.splice(0));
   }
 
   /** Removes and returns all proposals. */
   takeAll(): Entry[] {
-    const all = [...this.#placed.values(), ...this.#unplaced];
-    this.#placed.clear();
-    this.#unplaced = [];
+    const all = [...this.#appended.values(), ...this.#unappended];
+    this.#appended.clear();
+    this.#unappended = [];
     return this.#empty(all);
   }
 

@@ -70,10 +70,10 @@ export class StableLog implements Storage {
       this.#tail = [];
       this.#tailBytes = 0;
     }
-    while ((this.#tail.at(-1)?.index ?? 0) >= from) this.#tailBytes -= heldBytes(this.#tail.pop() as Entry);
+    while ((this.#tail.at(-1)?.index ?? 0) >= from) this.#tailBytes -= memoryBytes(this.#tail.pop() as Entry);
     for (const entry of entries) {
       this.#tail.push(entry);
-      this.#tailBytes += heldBytes(entry);
+      this.#tailBytes += memoryBytes(entry);
     }
     if (this.#tailBytes > this.#tailBytesMax) this.#forgetHalf();
   }
@@ -82,14 +82,14 @@ export class StableLog implements Storage {
   #forgetHalf(): void {
     let count = 0;
     while (count < this.#tail.length - 1 && this.#tailBytes > this.#tailBytesMax / 2) {
-      this.#tailBytes -= heldBytes(this.#tail[count] as Entry);
+      this.#tailBytes -= memoryBytes(this.#tail[count] as Entry);
       count += 1;
     }
     this.#tail = this.#tail.slice(count);
   }
 }
 
-function heldBytes({ data }: Entry): number {
+function memoryBytes({ data }: Entry): number {
   return bytesAnEntry + data.length;
 }
 

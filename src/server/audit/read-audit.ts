@@ -33,7 +33,7 @@ export interface AuditReadOptions {
 
 const gapActions: ReadonlySet<string> = new Set(["audit.lost", "audit.recover", "audit.changed"]);
 
-interface Place {
+interface RecordPlace {
   readonly path: string;
   readonly offset: number;
 }
@@ -93,7 +93,7 @@ export function verifyAudit(disk: Disk, directory: string, options: AuditReadOpt
 }
 
 /** The files to read, and the offset in each. */
-function* placesOf(disk: Disk, directory: string, last: number | undefined): Generator<Place> {
+function* placesOf(disk: Disk, directory: string, last: number | undefined): Generator<RecordPlace> {
   if (last !== undefined) {
     yield* lastPlaces(disk, directory, last);
     return;
@@ -108,9 +108,9 @@ function* placesOf(disk: Disk, directory: string, last: number | undefined): Gen
   }
 }
 
-function lastPlaces(disk: Disk, directory: string, last: number): Place[] {
+function lastPlaces(disk: Disk, directory: string, last: number): RecordPlace[] {
   const paths = auditPaths(disk, directory);
-  const places: Place[] = [];
+  const places: RecordPlace[] = [];
   for (let wanted = last; wanted > 0; ) {
     const path = paths.pop();
     if (path === undefined) break;

@@ -103,18 +103,18 @@ export function limitEachAddress(server: NetServer, max: number, onRefused: (add
     const { remoteAddress } = socket;
     if (remoteAddress === undefined || isLoopback(remoteAddress)) return;
     const address = addressKey(remoteAddress);
-    const held = open.get(address) ?? { count: 0, isReported: false };
-    if (held.count >= max) {
+    const counted = open.get(address) ?? { count: 0, isReported: false };
+    if (counted.count >= max) {
       socket.destroy();
-      if (!held.isReported) onRefused(address);
-      held.isReported = true;
+      if (!counted.isReported) onRefused(address);
+      counted.isReported = true;
       return;
     }
-    held.count += 1;
-    open.set(address, held);
+    counted.count += 1;
+    open.set(address, counted);
     socket.once("close", () => {
-      held.count -= 1;
-      if (held.count === 0) open.delete(address);
+      counted.count -= 1;
+      if (counted.count === 0) open.delete(address);
     });
   });
 }

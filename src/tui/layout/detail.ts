@@ -109,7 +109,7 @@ export function eventsRows(model: Model, columns: number, height: number): Row[]
   return [title, ...lines];
 }
 
-/** With fewer columns, there is no place for the run. */
+/** With fewer columns, there is no room for the run. */
 const columnsWithRun = 110;
 
 /** One event as a line. It names the run if there is space, unless the view is about that run. */

@@ -75,7 +75,7 @@ export function beside(left: readonly Row[], width: number, right: readonly Row[
   });
 }
 
-/** A row of a list that a click selects. `index` is its place in the list. */
+/** A row of a list that a click selects. `index` is its position in the list. */
 export function listRow(index: number, isSelected: boolean, ...spans: readonly (Span | string)[]): Row {
   const line = row([isSelected ? "› " : "  ", "accent"], ...spans);
   const hits = [[0, Number.POSITIVE_INFINITY, { kind: "row", index }]] as const;

@@ -220,8 +220,8 @@ function inTimers(model: Model, key: string, by: number): Step {
 }
 
 function onTimer(model: Model, pressedKey: string): Step {
-  const found = timerKeys.find(([key]) => key === pressedKey);
-  return found === undefined ? only(model) : actOnTimer(model, found[1]);
+  const [, action] = timerKeys.find(([key]) => key === pressedKey) ?? [];
+  return action === undefined ? only(model) : actOnTimer(model, action);
 }
 
 function inDetail(model: Model, key: string, by: number): Step {

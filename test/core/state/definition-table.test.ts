@@ -37,10 +37,10 @@ test("read() returns the definition of a record, and does not keep it", () => {
   assert.is(table.size, 1);
 });
 
-test("a definition that is not held cannot be asked for", () => {
+test("a definition that is not kept cannot be asked for", () => {
   const table = new DefinitionTable();
-  assert.throws(() => table.get(1), /the definition is held/);
-  assert.throws(() => table.keyOf(1), /the definition is held/);
+  assert.throws(() => table.get(1), /the definition is kept/);
+  assert.throws(() => table.keyOf(1), /the definition is kept/);
   assert.throws(() => table.dropUser(1), /the definition has a user/);
 });
 

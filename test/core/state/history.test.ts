@@ -131,11 +131,11 @@ test("a timer may keep more or fewer rows than others", () => {
 
 function placesOf(history: History, slot: number): Uint32Array {
   const places: number[] = [];
-  history.visitPlaces(slot, (_row, place) => places.push(place));
+  history.visitPositions(slot, (_row, place) => places.push(place));
   return Uint32Array.from(places);
 }
 
-test("visitPlaces() gives all rows of a timer, oldest first, in one object", () => {
+test("visitPositions() gives all rows of a timer, oldest first, in one object", () => {
   const history = new History();
   const rows = [
     rowOf(1, { outcome: "DEAD", attempts: 3, detail: { reason: "late" } }),
@@ -145,7 +145,7 @@ test("visitPlaces() gives all rows of a timer, oldest first, in one object", () 
   for (const row of rows) history.add(5, row);
   history.add(6, rowOf(4));
   const seen: [HistoryRow, HistoryRow][] = [];
-  history.visitPlaces(5, (row) => seen.push([row, { ...row }]));
+  history.visitPositions(5, (row) => seen.push([row, { ...row }]));
   assert.equal(
     seen.map(([, copy]) => copy),
     rows,

@@ -128,7 +128,7 @@ test("a table put back slot by slot is the one it was copied from", () => {
       for (let place = 1; place < numbers.length; place++) {
         again.restoreNumbers(place, slot, numbers, place, place + 1);
       }
-    } else again.restoreEmpty(slot, numbers[0] ?? 0, table.freePlace(slot));
+    } else again.restoreEmpty(slot, numbers[0] ?? 0, table.freePosition(slot));
   }
   assert.ok(again.linkRestored());
   again.restoreRetries(0, table.retryNumbers(0));

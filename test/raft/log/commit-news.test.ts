@@ -2,7 +2,7 @@
 
 import { equal, is, ok } from "uvu/assert";
 import { type Message, messageOf } from "../../../src/raft/core/message.ts";
-import { CommitNews, heldMs } from "../../../src/raft/log/node.ts";
+import { CommitNews, noteDelayMs } from "../../../src/raft/log/node.ts";
 import { VirtualClock } from "../../../src/testing.ts";
 import { suite } from "../../support/suite.ts";
 
@@ -21,7 +21,7 @@ test("news alone leave a moment later, the latest of them for each node", async 
   );
   ok([append(2, 5), append(3, 5), append(2, 6)].every((message) => news.holds(message)));
   equal(sent, []);
-  await clock.advance(heldMs);
+  await clock.advance(noteDelayMs);
   equal(sent, [
     [2, 6],
     [3, 5],

@@ -9,8 +9,8 @@
 import type { HeartbeatAnswer } from "../api/work-api.ts";
 import type { CancelWait, Clock } from "../ports.ts";
 
-/** What `Lease` needs. */
-export interface LeaseParts {
+/** What `Heartbeats` needs. */
+export interface HeartbeatParts {
   readonly clock: Clock;
   readonly leaseMs: number;
   /** Whether runs are active. */
@@ -31,8 +31,8 @@ const beatsPerLease = 3;
 const triesPerBeat = 5;
 
 /** Renews a lease while runs are active. */
-export class Lease {
-  readonly #parts: LeaseParts;
+export class Heartbeats {
+  readonly #parts: HeartbeatParts;
   readonly #beatMs: number;
   #signAtMs = Number.NEGATIVE_INFINITY;
   #isBeating = false;
@@ -41,7 +41,7 @@ export class Lease {
   #cancelBeat: CancelWait = () => undefined;
   #cancelEnd: CancelWait | undefined;
 
-  constructor(parts: LeaseParts) {
+  constructor(parts: HeartbeatParts) {
     this.#parts = parts;
     this.#beatMs = Math.min(beatMsMax, parts.leaseMs / beatsPerLease);
   }
