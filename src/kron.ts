@@ -620,12 +620,12 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
 
   async #takeOver(runtime: EmbeddedRuntime, successor: Successor): Promise<Runtime> {
     if (this.#phase !== "open" && this.#phase !== "draining") {
-      await runtime.recordAndLeave(successor);
+      // This process shuts down, and has opened the directory only to record its last ends.
+      await runtime.leave();
       return runtime;
     }
     await runtime.register(successor.callbacks);
     this.#tasks.giveTo(runtime);
-    runtime.resume(successor);
     this.#runtime = runtime;
     this.#settings.logger.warn(
       { dataDir: this.#dataDir },

@@ -304,8 +304,8 @@ export type AttemptEnd =
   /** `note`: why there is no result although there was one. */
   | { readonly kind: "succeeded"; readonly result: unknown; readonly note?: string }
   | { readonly kind: "failed"; readonly error: unknown; readonly ending?: Ending }
-  /** The process, thread or connection of the attempt ended. How much was done is unknown, unless `hasNotBegun` is true. */
-  | { readonly kind: "lost"; readonly error: unknown; readonly ending?: Ending; readonly hasNotBegun?: boolean };
+  /** The process, thread or connection of the attempt ended. How much was done is unknown. */
+  | { readonly kind: "lost"; readonly error: unknown; readonly ending?: Ending };
 
 /** Controls a running attempt. */
 export interface AttemptHandle {
@@ -315,14 +315,6 @@ export interface AttemptHandle {
    * Ends the attempt by force after its grace; its end follows, with `ending`. Absent if it cannot be ended, as a callback in this process.
    */
   terminate?(): void;
-  /** Set after `terminate` if the attempt could not be ended and is still executing. */
-  readonly stillRuns?: boolean;
-  /** The attempt may continue, but no longer counts towards the concurrency of its process. */
-  freePlace?(): void;
-  /** The log has the end of the attempt. Until then another process keeps the end that it has reported. */
-  recorded?(): void;
-  /** Calls `listener` once, when another process has begun the attempt, or is gone. Absent if the attempt begins during `start`. */
-  whenBegun?(listener: () => void): void;
   /**
    * How long it has been executing, in milliseconds; undefined while it waits, for instance for a thread; Infinity if it has never waited.
    * Absent for runners whose attempts never wait. Called when the timeout has passed since the start. The value from another process may be
@@ -331,39 +323,19 @@ export interface AttemptHandle {
   executingMs?(): number | undefined;
 }
 
-/** Some of the processes that execute attempts for a runtime. */
-export interface Processes {
-  readonly pids: readonly number[];
-  /** Whether one of them executes the attempt with this fencing token. */
-  readonly executes: (token: number) => boolean;
-}
-
 /** Executes attempts. */
 export interface Runner {
   /**
    * Whether it can execute the target of the timer in this slot. After a change, the engine must be informed in the same turn
-   * (`noteCallback`, `noteRunnerGone`).
+   * (`noteCallback`, `noteRunners`).
    */
   canRun(slot: number): boolean;
-  /** How many attempts it takes at a time, if attached processes also take some. */
-  readonly concurrency?: number | undefined;
-  /** The fencing tokens of attempts that other processes execute. These can continue without this runtime. */
-  readonly remoteTokens?: readonly number[];
   /** The tasks that it can execute now, if any. When there is a new one, the engine must be informed (`wakeSoon`). */
   readonly tasks?: readonly string[];
-  /** The limits of tasks, from each process that has declared some. After a change, the engine must be informed (`noteTasks`). */
+  /** The limits of its tasks. After a change, the engine must be informed (`noteTasks`). */
   taskLimits?(): readonly TaskLimit[];
-  /** How many more runs it can execute of a task, or of the timer in a slot; Infinity without a limit. */
-  roomFor?(wanted: string | number): number;
-  /**
-   * Keeps a place for a run of a task, or of the timer in a slot, whose start is not in the log yet. Call what it returns when the log has
-   * settled the start, and before `start`.
-   */
-  reserve?(wanted: string | number): ((hasBegun: boolean) => void) | undefined;
-  /** Identifies the set of processes that can execute the timer in a slot. */
-  holdersOf?(slot: number): string;
-  /** These processes, for a message. */
-  processesOf?(slot: number): Processes | undefined;
+  /** How many more runs of a task it can execute; Infinity without a limit. */
+  roomFor?(task: string): number;
   /**
    * Begins an attempt, whose start is already in the log. Calls `done` once, during `start` or later. An attempt that can no longer begin,
    * because its process or thread is gone, also needs an end: `lost`.

@@ -5,16 +5,21 @@ import { isKronError, KronError } from "../core/errors.ts";
 import { isPlainObject, type RawOptions } from "../core/options/option-reader.ts";
 import { parseScheduleOptions } from "../core/options/options.ts";
 import { copyPayload, heldBytes } from "../core/payload-copy.ts";
+import { isAppId } from "../core/state/worker-table.ts";
 import { isTaskLimit, type TaskLimit } from "../core/task-limit.ts";
 import { parseScopedId } from "../core/tenant.ts";
+import { isHoldableId } from "../core/timer-id.ts";
 import { isWhole } from "../core/whole.ts";
+import { FromApp, type Message, readChoice, readOptionalText, readText, readWhole } from "../engine/app-protocol.ts";
 import type { Registration } from "../engine/registration.ts";
-import type { AppOffer } from "../runners/app-runners.ts";
+import type { ContextOrder, LogLevel, OutputSink } from "../runners/callback-context.ts";
 
 /** The application that attaches. `key` and `instance` are set if the runtime has started its process. */
 export interface AppRequest {
-  /** The same for all its connections, also to later runtimes. */
-  readonly name: string;
+  /** Its id in the log: the same for all its connections, also to later runtimes. */
+  readonly id: string;
+  /** The fencing tokens of the attempts that it executes, or whose ends it keeps. */
+  readonly tokens: readonly number[];
   /** The latest format of the log that it can read, if it takes over. */
   readonly format: number;
   readonly key: string | undefined;
@@ -71,19 +76,40 @@ export function readJobs(params: unknown): readonly Registration[] {
 /** Reads the parameters of `app.attach`. Throws `KRON_IPC_PROTOCOL`. */
 export function readAttach(params: unknown): AppRequest {
   if (!isPlainObject(params)) throw refusal();
-  const { name, format = 1, key, instance } = params;
-  if (typeof name !== "string" || name.length > 400 || !isWhole(format)) throw refusal();
-  if (key === undefined && instance === undefined) return { name, format, key, instance };
+  const { tokens, format, key, instance } = params;
+  const id = readId(params);
+  if (!isWhole(format) || !Array.isArray(tokens) || !tokens.every(isWhole)) throw refusal();
+  if (key === undefined && instance === undefined) return { id, tokens, format, key, instance };
   if (typeof key !== "string" || key.length > 100 || typeof instance !== "number") throw refusal();
-  return { name, format, key, instance };
+  return { id, tokens, format, key, instance };
 }
 
-/** Reads what an application offers; earlier versions do not say it. Throws `KRON_IPC_PROTOCOL`. */
-export function readOffer(params: unknown): AppOffer {
-  const { concurrency, isStandby } = isPlainObject(params) ? params : { concurrency: 0, isStandby: false };
-  if (typeof concurrency !== "number" || !Number.isSafeInteger(concurrency) || concurrency < 0) throw refusal();
-  if (typeof isStandby !== "boolean") throw refusal();
-  return { concurrency, isStandby };
+/** Reads the id of an application. Throws `KRON_IPC_PROTOCOL`. */
+export function readId(params: unknown): string {
+  const id = isPlainObject(params) ? params.id : undefined;
+  if (typeof id !== "string" || !isAppId(id) || !isHoldableId(id)) throw refusal();
+  return id;
+}
+
+/** Reads how many runs an application takes at a time. Throws `KRON_IPC_PROTOCOL`. */
+export function readConcurrency(params: unknown): number {
+  const concurrency = isPlainObject(params) ? params.concurrency : undefined;
+  if (!isWhole(concurrency)) throw refusal();
+  return concurrency;
+}
+
+const levels: readonly LogLevel[] = ["debug", "info", "warn", "error"];
+
+/** Gives the line or progress in a message about `order` to `output`. Throws `KRON_IPC_PROTOCOL`. */
+export function passOutput(output: OutputSink, order: ContextOrder, message: Message): void {
+  const [kind, , , atMs, first, text, fields] = message;
+  if (kind === FromApp.PROGRESS) {
+    if (typeof first !== "number" || !(first >= 0 && first <= 1)) throw refusal();
+    output.progress(order, first, readOptionalText(text), readWhole(atMs));
+    return;
+  }
+  if (fields !== null && !isPlainObject(fields)) throw refusal();
+  output.line(order, readChoice(first, levels), readText(text), fields ?? undefined, readWhole(atMs));
 }
 
 /** Reads the ids of timers, or the names of tasks. Throws `KRON_IPC_PROTOCOL`. */
@@ -91,13 +117,6 @@ export function readNames(params: unknown, member: "ids" | "tasks"): readonly st
   const names = isPlainObject(params) ? params[member] : undefined;
   if (!Array.isArray(names) || names.length > idsMax || !names.every((id) => typeof id === "string")) throw refusal();
   return names as readonly string[];
-}
-
-/** Reads fencing tokens. Throws `KRON_IPC_PROTOCOL`. */
-export function readTokens(value: unknown): readonly number[] {
-  const tokens = isPlainObject(value) ? value.tokens : undefined;
-  if (!Array.isArray(tokens) || !tokens.every((token) => Number.isSafeInteger(token))) throw refusal();
-  return tokens as readonly number[];
 }
 
 /** Reads the limits of tasks; earlier versions send none. Throws `KRON_IPC_PROTOCOL`. */

@@ -4,46 +4,43 @@
  *
  * | method         | parameters                   | effect                                                       |
  * | -------------- | ---------------------------- | ------------------------------------------------------------ |
- * | `app.attach`   | `{ name, format, key, … }`   | opens the link for attempts (see `remote-protocol.ts`)       |
+ * | `app.attach`   | `{ id, tokens, format, … }`  | opens the link for attempts (see `engine/app-protocol.ts`)   |
  * | `app.schedule` | a registration, as a tuple   | schedules a timer whose callback this application has        |
  * | `app.register` | `{ ids }`                    | adds callbacks of this application to existing timers        |
  * | `app.tasks`    | `{ tasks, limits, options }` | adds tasks that this application can execute                 |
- * | `app.resume`   | `{ tokens }`                 | continues attempts that it began for an earlier runtime      |
  * | `app.enqueue`  | `{ jobs }`, as registrations | creates jobs as one change                                   |
- * | `app.ready`    | an `AppOffer`, or null       | sends it runs from now on                                    |
+ * | `app.ready`    | `{ concurrency }`            | sends it runs from now on                                    |
  * | `app.drain`    | null                         | sends it no more runs                                        |
+ * | `app.alive`    | `{ id }`, from its thread    | renews its lease while it computes; needs no `app.attach`    |
  */
 
 import { KronError } from "../core/errors.ts";
 import { Status } from "../core/outcome.ts";
+import type { App } from "../engine/apps.ts";
 import type { Commands, ScheduleResult } from "../engine/commands.ts";
 import type { Engine } from "../engine/engine.ts";
 import { Jobs } from "../engine/jobs.ts";
 import { GivenCallbacks } from "../engine/registration.ts";
 import type { IpcCall, IpcMethod, IpcPeer } from "../ipc/methods.ts";
-import type { Clock, Link, Logger, Runner } from "../ports.ts";
-import type { AppRunners, AttachedApp } from "../runners/app-runners.ts";
+import type { Link, Logger } from "../ports.ts";
 import type { OutputSink } from "../runners/callback-context.ts";
-import { RemoteRunner } from "../runners/remote-runner.ts";
-import { TaskPlaces } from "../runners/task-places.ts";
 import {
   type AppRequest,
+  passOutput,
   readAttach,
+  readConcurrency,
+  readId,
   readJobs,
   readLimits,
   readNames,
-  readOffer,
   readOptionsOf,
   readRegistration,
-  readTokens,
 } from "./app-requests.ts";
 
 /** What the service needs. */
 export interface AppServiceOptions {
   readonly engine: Engine;
   readonly commands: Commands;
-  readonly runners: AppRunners;
-  readonly clock: Clock;
   readonly output: OutputSink;
   readonly logger: Logger;
   /** Whether this runtime has started the application with this key. That of an earlier supervisor ends soon, so it gets no new runs. */
@@ -52,11 +49,10 @@ export interface AppServiceOptions {
   readonly onReady?: ((key: string) => void) | undefined;
   /** Called when such an application no longer reacts. Connections of other applications are just closed. */
   readonly onBlocked?: ((key: string) => void) | undefined;
-  /** Called with the names of the applications that may have attempts, when these may have changed. */
-  readonly onProcesses?: ((names: readonly string[]) => void) | undefined;
 }
 
-interface Connection extends AttachedApp {
+interface Connection {
+  readonly app: App;
   readonly peer: IpcPeer;
   readonly request: AppRequest;
   readonly sinceMs: number;
@@ -92,7 +88,6 @@ export class AppService {
     options.engine.readerFormats.push(() =>
       Math.min(...[...this.#connections.values()].map(({ request }) => request.format)),
     );
-    options.engine.signals.claimsEnded = () => queueMicrotask(() => this.#noteProcesses());
   }
 
   /** The methods, by name. */
@@ -105,43 +100,31 @@ export class AppService {
       unary("app.schedule", (params, connection) => this.#schedule(params, connection)),
       unary("app.register", (params, connection) => this.#register(readNames(params, "ids"), connection)),
       unary("app.tasks", (params, connection) => {
-        const { engine, runners } = this.#options;
+        const { engine } = this.#options;
         const tasks = readNames(params, "tasks");
         for (const [task, options] of readOptionsOf(tasks, params)) engine.taskDefaults.set(task, options);
-        runners.registerTasks(connection, tasks, readLimits(params));
+        engine.apps.addTasks(connection.app, tasks, readLimits(params));
         return null;
-      }),
-      unary("app.resume", (params, connection) => {
-        const { engine, runners } = this.#options;
-        const start: Runner["start"] = (order, done) => runners.startIn(connection, order, done);
-        return { tokens: engine.claim(connection.request.name, readTokens(params), { start }) };
       }),
       unary("app.enqueue", (params) => this.#jobs.enqueue(readJobs(params))),
-      unary("app.ready", (params, connection) => {
-        const { key } = connection.request;
-        if (key !== undefined && this.#options.isOwn?.(key) === false) return null;
-        this.#options.runners.ready(connection, readOffer(params));
-        connection.scheduled.endStart(this.#options.engine.clock.monotonicMs());
-        this.#noteProcesses();
-        if (key !== undefined) this.#options.onReady?.(key);
-        return null;
-      }),
-      unary("app.drain", (_params, connection) => {
+      unary("app.ready", (params, connection) => this.#ready(readConcurrency(params), connection)),
+      unary("app.drain", (_params, { app }) => {
         // The application itself waits for its attempts to end.
-        void this.#options.runners.drain(connection);
+        void this.#options.engine.apps.drain(app);
         return null;
       }),
+      ["app.alive", { kind: "unary", call: (params) => this.#alive(readId(params)) }],
     ];
   }
 
   /** The applications, as plain data. */
   apps(): AppView[] {
-    return [...this.#connections.values()].map(({ peer, request, remote, slots, isReady, isDraining, sinceMs }) => ({
+    return [...this.#connections.values()].map(({ peer, request, app, sinceMs }) => ({
       pid: peer.pid ?? null,
       instance: request.instance ?? null,
-      state: isDraining ? "draining" : isReady ? "ready" : "starting",
-      callbacks: slots.size,
-      running: remote.activeCount,
+      state: app.state === "absent" ? "draining" : app.state,
+      callbacks: this.#options.engine.apps.callbackCountOf(app),
+      running: app.runCount,
       attachedAtMs: sinceMs,
     }));
   }
@@ -149,22 +132,18 @@ export class AppService {
   /** The applications that accept runs, with their tasks. */
   taskHolders(): TaskHolder[] {
     return [...this.#connections.values()]
-      .filter(({ offer }) => offer !== undefined)
-      .map(({ peer, tasks }) => ({ pid: peer.pid ?? null, tasks: [...tasks] }));
+      .filter(({ app }) => app.state === "ready")
+      .map(({ peer, app }) => ({ pid: peer.pid ?? null, tasks: [...app.tasks.keys()] }));
   }
 
   /** Gives no more runs to the processes of this key. Resolves when their current runs have ended. */
   async drain(key: string): Promise<void> {
-    const connections = this.#withKey(key);
-    await Promise.all(connections.map((connection) => this.#options.runners.drain(connection)));
+    await Promise.all(this.#withKey(key).map(({ app }) => this.#options.engine.apps.drain(app)));
   }
 
   /** The process of this key has ended, so its runs are lost, even if its connection is still open. */
   gone(key: string): void {
-    for (const connection of this.#withKey(key)) {
-      this.#detach(connection);
-      connection.peer.close();
-    }
+    for (const { app } of this.#withKey(key)) this.#options.engine.apps.lose(app, "ended before the attempt did");
   }
 
   #withKey(key: string): Connection[] {
@@ -181,95 +160,78 @@ export class AppService {
     if (this.#connections.has(peer.id)) {
       throw new KronError("KRON_IPC_PROTOCOL", "Expected one app.attach of a connection, got another");
     }
-    const { clock, output, engine } = this.#options;
-    const remote = new RemoteRunner(link, {
-      clock,
-      output,
-      outputOf: () => undefined,
-      keepsEnds: true,
-      onStuck: () => this.#blocked(connection),
-    });
-    const connection: Connection = {
-      id: peer.id,
+    const { output, engine, isOwn } = this.#options;
+    const { id, tokens, key } = request;
+    const app = engine.apps.connect(id, tokens, {
+      link,
       pid: peer.pid,
+      isOwn: key !== undefined && isOwn?.(key) === true,
       isAllowed: peer.isAllowed,
+      output: (order, message) => passOutput(output, order, message),
+      close: (error, isBlocked) => {
+        this.#connections.delete(peer.id);
+        peer.close(error);
+        if (isBlocked) this.#noteBlocked(request, peer);
+      },
+    });
+    this.#connections.set(peer.id, {
+      app,
       peer,
       request,
-      remote,
       sinceMs: engine.clock.nowMs(),
       scheduled: new GivenCallbacks(),
-      slots: new Map(),
-      tasks: new Set(),
-      places: new TaskPlaces(),
-      startingCount: 0,
-      offer: undefined,
-      isReady: false,
-      isDraining: false,
-      whenIdle: [],
-    };
-    this.#connections.set(peer.id, connection);
-    link.onClose(() => this.#detach(connection));
-    return {};
+    });
+    link.onClose(() => this.#connections.delete(peer.id));
+    return { isRemote: engine.apps.isRemote(app) };
   }
 
-  #detach(connection: Connection): void {
-    if (!this.#connections.delete(connection.peer.id)) return;
-    const { pid } = connection.peer;
-    const what = pid === undefined ? "The app" : `The app (pid ${pid})`;
-    this.#options.runners.remove(
-      connection,
-      new KronError("KRON_RUNNER_LOST", `${what} disconnected before the attempt ended`),
-    );
-    this.#noteProcesses();
+  async #ready(concurrency: number, { app, request: { key }, scheduled }: Connection): Promise<null> {
+    const { engine, onReady } = this.#options;
+    if (key !== undefined && !app.isOwn) return null;
+    scheduled.endStart(engine.clock.monotonicMs());
+    await engine.apps.makeReady(app, concurrency);
+    if (key !== undefined) onReady?.(key);
+    return null;
   }
 
-  /** The next runtime waits for these processes to claim their runs. */
-  #noteProcesses(): void {
-    const { engine, onProcesses } = this.#options;
-    // When this process ends, it leaves their runs to the next one.
-    if (!engine.isInService) return;
-    const working = [...this.#connections.values()].filter(({ isReady, remote }) => isReady || remote.activeCount > 0);
-    const names = [...new Set([...working.map(({ request }) => request.name), ...engine.claimants])];
-    onProcesses?.(names);
-    for (const { offer, remote } of working) if (offer?.isStandby) remote.tellOthers(names);
+  #alive(id: string): null {
+    this.#options.engine.apps.noteComputing(id);
+    return null;
   }
 
   /** It is blocked in a callback that should have ended, so none of its runs will end by itself. */
-  #blocked(connection: Connection): void {
+  #noteBlocked({ instance, key }: AppRequest, { pid }: IpcPeer): void {
     const { logger, onBlocked } = this.#options;
-    const { peer, request } = connection;
-    logger.error({ pid: peer.pid, instance: request.instance }, "An app does not react, so its runs count as lost");
-    this.#detach(connection);
-    peer.close(new KronError("KRON_RUNNER_LOST", "This process did not react, so the runtime closed its connection"));
-    if (request.key !== undefined) onBlocked?.(request.key);
+    logger.error({ pid, instance }, "An app does not react, so its runs count as lost");
+    if (key !== undefined) onBlocked?.(key);
   }
 
   #schedule(params: unknown, connection: Connection): Promise<ScheduleResult> {
-    const { engine, commands, runners } = this.#options;
+    const { engine, commands } = this.#options;
     const registration = readRegistration(params);
     const { id, definition } = registration;
     // Compiled here first, so that an invalid definition is refused before it is in the log.
     if (definition.schedule.kind === "cron") engine.recurrences.compile(id, definition.schedule);
     const attach = (slot: number): void => {
-      if (definition.target.kind === "callback") runners.register(connection, slot);
+      if (definition.target.kind === "callback") engine.apps.addCallback(connection.app, slot);
     };
     return commands.schedule(registration, attach, connection.scheduled);
   }
 
   /** Returns the ids that no longer exist. */
   #register(ids: readonly string[], connection: Connection): object {
-    const { engine, runners } = this.#options;
+    const { engine } = this.#options;
     const { timers } = engine.data;
     const unknown: string[] = [];
     for (const id of ids) {
       const slot = timers.slotOf(id);
       if (slot === undefined || timers.status.get(slot) === Status.CANCELLED) unknown.push(id);
       else {
-        runners.register(connection, slot);
+        engine.apps.addCallback(connection.app, slot);
         // It had scheduled them before its connection broke.
         connection.scheduled.add(slot, timers.reference(slot));
+        if (engine.canRun(slot)) engine.noteCallback(slot);
       }
-      if (slot !== undefined && runners.canRun(slot)) engine.noteCallback(slot);
     }
     return { unknown };
   }

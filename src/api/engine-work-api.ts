@@ -12,10 +12,10 @@ import { formatRunId, parseRunId } from "../core/run.ts";
 import type { Worker } from "../core/state/worker-table.ts";
 import { splitScopedId, type Tenant } from "../core/tenant.ts";
 import type { Engine } from "../engine/engine.ts";
-import type { Lease } from "../engine/lease.ts";
 import type { Settle } from "../engine/ledger.ts";
 import { failureWeight, type RunEnds } from "../engine/run-ends.ts";
 import type { TenantScope } from "../engine/task-queues.ts";
+import type { Lease } from "../engine/workforce.ts";
 import { requestKey } from "./implementations.ts";
 import { KnownWorkers, readTasks } from "./known-workers.ts";
 import { Pollers } from "./pollers.ts";
@@ -140,7 +140,8 @@ export class EngineWorkApi {
   }
 
   async workers(tenant?: Tenant): Promise<readonly WorkerInfo[]> {
-    const infos = Array.from(this.#engine.data.workers.values(), (worker) => this.#view(worker));
+    const { workers } = this.#engine.data;
+    const infos = [...workers.values()].filter(({ number }) => !workers.isApp(number)).map((one) => this.#view(one));
     return tenant === undefined ? infos : infos.filter((info) => info.tenant === tenant);
   }
 

@@ -6,9 +6,9 @@
 import { KronError } from "../core/errors.ts";
 import { isPlainObject } from "../core/options/option-reader.ts";
 import { ownTargets } from "../core/options/target-options.ts";
+import { FromApp, ToApp } from "../engine/app-protocol.ts";
 import type { IpcMethod } from "../ipc/methods.ts";
 import type { Link } from "../ports.ts";
-import { Answer, Order } from "../runners/remote-protocol.ts";
 import { isThenable } from "../system/waiting.ts";
 import { readJobs, readRegistration } from "./app-requests.ts";
 import type { AllowedTarget } from "./engine-timer-api.ts";
@@ -102,14 +102,14 @@ function audited(method: string, served: IpcMethod, audit: CallAudit): IpcMethod
   return { kind: "unary", call };
 }
 
-const ends: ReadonlySet<unknown> = new Set([Answer.DONE, Answer.RESULT, Answer.NOTE, Answer.FAILED, Answer.LOST]);
+const ends: ReadonlySet<unknown> = new Set([FromApp.SUCCEEDED, FromApp.FAILED]);
 
 /** The link, with a record for the runs that the application gets together, and one for those that it ends together, as for a worker. */
 function auditedLink(link: Link, audit: CallAudit): Link {
   let isRecorded = false;
   return {
     send(message) {
-      if (message[0] === Order.START && !isRecorded) {
+      if (message[0] === ToApp.START && !isRecorded) {
         isRecorded = true;
         queueMicrotask(() => {
           isRecorded = false;

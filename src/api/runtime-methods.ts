@@ -12,11 +12,11 @@ export function engineFigures(engine: Engine): Omit<RuntimeView, "state" | "data
   const { data, dispatcher, scheduler, ledger, clock, concurrency } = engine;
   return {
     timers: data.timers.size,
-    running: dispatcher.activeCount,
+    running: engine.runningCount,
     concurrency,
     waiting: scheduler.waitingCount,
     due: scheduler.dueCount(clock.nowMs()),
-    abandoned: dispatcher.abandonedCount,
+    abandoned: dispatcher.abandonedCount + engine.apps.abandonedCount,
     isWritable: ledger.isWritable,
   };
 }
@@ -48,10 +48,10 @@ export async function shutdown(
   runtime: ServedRuntime,
   { drainMs = runtime.drainMs() }: InputOf<"runtime.shutdown">,
 ): Promise<OutputOf<"runtime.shutdown">> {
-  const { dispatcher } = runtime.engine;
-  const running = dispatcher.activeCount;
+  const { engine } = runtime;
+  const running = engine.runningCount;
   await runtime.shutdown(drainMs);
-  return { pid: process.pid, running, cutRuns: dispatcher.cutRuns };
+  return { pid: process.pid, running, cutRuns: engine.cutRuns };
 }
 
 /** Writes a snapshot, and removes segments that the journal no longer needs. */

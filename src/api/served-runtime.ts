@@ -14,10 +14,10 @@ import type { ProcessView, RuntimeStatus, RuntimeView } from "./results.ts";
 export type RuntimePhase = RuntimeView["state"];
 
 /** The listeners for attached applications that the owner of a runtime may set. */
-export type AppListener = "isOwn" | "onReady" | "onBlocked" | "onProcesses";
+export type AppListener = "isOwn" | "onReady" | "onBlocked";
 
 /** What is needed to run callbacks in other processes. */
-export interface Attaching extends Pick<AppServiceOptions, "runners" | "output" | AppListener> {
+export interface Attaching extends Pick<AppServiceOptions, "output" | AppListener> {
   /** Called with the service for those applications, before one can attach. */
   readonly begin: (apps: AppService) => void;
 }

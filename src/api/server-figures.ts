@@ -3,7 +3,7 @@
 import type { ClusterView } from "../cluster/cluster-control.ts";
 import type { Outcome } from "../core/applied.ts";
 import { Status } from "../core/outcome.ts";
-import { type KindName, kindName, type LogRecord } from "../core/record.ts";
+import { Kind, type KindName, kindName, type LogRecord } from "../core/record.ts";
 import type { Tenant } from "../core/tenant.ts";
 import { walkTimers } from "./page.ts";
 import { RunTally } from "./run-tally.ts";
@@ -140,8 +140,8 @@ export class Figures {
     });
     return {
       timers: data.timers.size,
-      runningHere: data.runningCount - data.leasedCount,
-      runningWithWorkers: data.leasedCount,
+      runningHere: data.runningCount - data.workers.runningCount,
+      runningWithWorkers: data.workers.runningCount,
       waiting: scheduler.waitingCount + scheduler.dueCount(clock.nowMs()),
       workersAlive: data.workers.aliveCount,
       workersWaiting: workforce.watch.waitingCount,
@@ -161,6 +161,11 @@ export class Figures {
   #take(atMs: number, record: LogRecord, outcome: Outcome): void {
     if (outcome.kind === "refused") return;
     this.#records[record[0]] = (this.#records[record[0]] ?? 0) + 1;
+    // A worker's first attempt may begin with the record that makes the run.
+    const isDue = record[0] === Kind.RUN_DUE && outcome.kind === "run" && outcome.worker !== 0;
+    if (isDue && !this.#runtime.engine.data.workers.isApp(outcome.worker)) {
+      this.#records[Kind.RUN_CLAIMED] = (this.#records[Kind.RUN_CLAIMED] ?? 0) + 1;
+    }
     this.#tally.take(atMs, record, outcome);
   }
 }

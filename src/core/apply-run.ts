@@ -20,7 +20,6 @@ import { failuresMax, firstFailuresKept, lastAttemptOf, type Run } from "./run.t
 import { addHistory } from "./state/add-history.ts";
 import type { HistoryDetail } from "./state/history-row.ts";
 import type { State } from "./state/state.ts";
-import type { Worker } from "./state/worker-table.ts";
 import { isOneShot } from "./timer-kind.ts";
 
 /** Records this file applies. */
@@ -50,7 +49,7 @@ export function applyRun(state: State, atMs: number, record: RunRecord, applied:
 }
 
 function makeDue(state: State, atMs: number, record: RunDue): Run | Refusal {
-  const [, timer, scheduledAtMs, nextAtMs, missedCount, start] = record;
+  const [, timer, scheduledAtMs, nextAtMs, missedCount, start, worker = 0] = record;
   const { timers } = state;
   const slot = timers.resolve(timer);
   if (slot === undefined) return refused("KRON_TIMER_NOT_FOUND", "the timer has been forgotten");
@@ -63,43 +62,46 @@ function makeDue(state: State, atMs: number, record: RunDue): Run | Refusal {
   if (nextAtMs !== 0 && isOneShot(state.definitionOf(slot))) {
     return refused("KRON_CONFLICT", "a one-shot has one occurrence");
   }
-  const obstacle = whyNotNow(state, slot, start);
+  const obstacle = whyNotNow(state, slot, start, worker);
   if (obstacle !== undefined) return obstacle;
   state.changes.touch(slot);
   timers.nextAtMs.set(slot, nextAtMs);
   timers.lastScheduledAtMs.set(slot, Math.max(scheduledAtMs, timers.lastScheduledAtMs.get(slot)));
   timers.lastDueAtMs.set(slot, atMs);
-  return make(state, atMs, slot, { isManual: false, scheduledAtMs, missedCount, start, payload: null });
+  return make(state, atMs, slot, { isManual: false, scheduledAtMs, missedCount, start, worker, payload: null });
 }
 
 function makeTriggered(state: State, atMs: number, record: RunTriggered): Run | Refusal {
-  const [, timer, start, payload] = record;
+  const [, timer, start, payload, worker = 0] = record;
   const slot = state.timers.resolve(timer);
   if (slot === undefined) return refused("KRON_TIMER_NOT_FOUND", "the timer has been forgotten");
   if (state.timers.status.get(slot) === Status.CANCELLED) return refused("KRON_TIMER_STATE", "the timer is cancelled");
-  const obstacle = whyNotNow(state, slot, start);
+  const obstacle = whyNotNow(state, slot, start, worker);
   if (obstacle !== undefined) return obstacle;
-  return make(state, atMs, slot, { isManual: true, scheduledAtMs: atMs, missedCount: 0, start, payload });
+  return make(state, atMs, slot, { isManual: true, scheduledAtMs: atMs, missedCount: 0, start, worker, payload });
 }
 
 /** The overlap rule for all proposals: one attempt at a time and one run that waits, unless the policy is `allow`. */
-function whyNotNow(state: State, slot: number, start: RunDue[5]): Refusal | undefined {
+function whyNotNow(state: State, slot: number, start: RunDue[5], worker: number): Refusal | undefined {
   const { timers } = state;
   const definition = state.definitionOf(slot);
   if (definition.overlap !== "allow") {
     if (start !== 0 && timers.liveRuns.get(slot) > 0) return refused("KRON_CONFLICT", "a run is under way");
     if (start === 0 && timers.waitingRuns.get(slot) > 0) return refused("KRON_QUEUE_FULL", "a run is waiting already");
   }
-  return start === 0 ? undefined : whyNotBegin(state, slot, definition, start === 2);
+  if (start === 0) return undefined;
+  if ((start === 2) !== (definition.target.kind === "task")) return wrongStart();
+  return whyNotBegin(state, slot, definition, worker);
 }
 
-/** Runs of tasks are claimed, all others are started. The timer may also limit how many run at a time. */
-function whyNotBegin(state: State, slot: number, definition: TimerDefinition, isClaimed: boolean): Refusal | undefined {
-  if (isClaimed !== (definition.target.kind === "task")) {
-    return refused(
-      "KRON_CONFLICT",
-      isClaimed ? "workers cannot execute this run" : "only workers can execute this run",
-    );
+/** A worker can execute tasks, and an application also callbacks. The timer may also limit how many attempts run at a time. */
+function whyNotBegin(state: State, slot: number, definition: TimerDefinition, worker: number): Refusal | undefined {
+  if (worker !== 0) {
+    if (state.workers.get(worker)?.isLost !== false) return unknownWorker();
+    const { kind } = definition.target;
+    if (kind !== "task" && (kind !== "callback" || !state.workers.isApp(worker))) {
+      return refused("KRON_CONFLICT", "workers cannot execute this run");
+    }
   }
   const runningMax = definition.overlap === "allow" ? definition.concurrency : 1;
   if (runningMax === 0 || state.timers.runningRuns.get(slot) < runningMax) return undefined;
@@ -111,6 +113,7 @@ interface Making {
   readonly scheduledAtMs: number;
   readonly missedCount: number;
   readonly start: RunDue[5];
+  readonly worker: number;
   readonly payload: unknown;
 }
 
@@ -144,6 +147,7 @@ function make(state: State, atMs: number, slot: number, making: Making): Run {
   timers.liveRuns.add(slot, 1);
   if (startsNow) addRunning(state, slot, 1);
   else timers.waitingRuns.add(slot, 1);
+  if (startsNow && making.worker !== 0) giveToWorker(state, run, making.worker);
   return run;
 }
 
@@ -151,24 +155,17 @@ function start(state: State, atMs: number, record: RunStarted): Run | Refusal {
   const [, id, attempt] = record;
   const run = state.runs.get(id);
   if (run === undefined) return refused("KRON_CONFLICT", "the run is finished");
-  return beginAttempt(state, atMs, run, { attempt, isClaimed: false, worker: undefined });
+  if (state.definitionOf(run.slot).target.kind === "task") return wrongStart();
+  return beginAttempt(state, atMs, run, attempt, 0);
 }
 
-/** How an attempt begins: its number, whether it was claimed, and the worker that has it under a lease, if one has. */
-export interface Beginning {
-  readonly attempt: number;
-  readonly isClaimed: boolean;
-  readonly worker: Worker | undefined;
-}
-
-/** Begins an attempt of a run that waits for one. */
-export function beginAttempt(state: State, atMs: number, run: Run, beginning: Beginning): Run | Refusal {
-  const { attempt, isClaimed, worker } = beginning;
+/** Begins an attempt of a run that waits for one: under a lease of the `worker` with this number, or in the runtime (0). */
+export function beginAttempt(state: State, atMs: number, run: Run, attempt: number, worker: number): Run | Refusal {
   if (run.state === "running" || attempt !== run.attempt + 1) {
     return refused("KRON_CONFLICT", "the attempt has been started already");
   }
   // The failure before has decided whether there is another attempt.
-  const obstacle = whyNotBegin(state, run.slot, state.definitionOf(run.slot), isClaimed);
+  const obstacle = whyNotBegin(state, run.slot, state.definitionOf(run.slot), worker);
   if (obstacle !== undefined) return obstacle;
   state.changes.touch(run.slot, run);
   if (run.state === "waiting") state.timers.waitingRuns.add(run.slot, -1);
@@ -178,13 +175,19 @@ export function beginAttempt(state: State, atMs: number, run: Run, beginning: Be
   run.token = state.recordCount;
   run.startedAtMs = atMs;
   run.retryAtMs = 0;
-  run.worker = worker?.number ?? 0;
-  if (worker !== undefined) {
-    worker.runningCount += 1;
-    state.leasedCount += 1;
-    state.timers.lastToken.set(run.slot, run.token);
-  }
+  run.worker = 0;
+  if (worker !== 0) giveToWorker(state, run, worker);
   return run;
+}
+
+/** Puts the current attempt of a run under a lease of the worker with this number. */
+export function giveToWorker(state: State, run: Run, number: number): void {
+  const worker = state.workers.get(number);
+  assert(worker !== undefined, "only a known worker gets an attempt");
+  run.worker = number;
+  worker.runningCount += 1;
+  state.leasedCount += 1;
+  state.timers.lastToken.set(run.slot, Math.max(run.token, state.timers.lastToken.get(run.slot)));
 }
 
 /** Counts the attempt of a run no longer as under way. */
@@ -337,14 +340,23 @@ function statusAfter(outcome: RunOutcome): number {
   return outcome === "CANCELLED" ? Status.RUN_CANCELLED : Status.COMPLETED;
 }
 
-/** The worker that has, or had, the latest attempt; null if forgotten, or if the runtime executed it. */
+/** The worker that has, or had, the latest attempt; null if forgotten, or if the runtime or an application executed it. */
 function workerIdOf(state: State, run: Run): string | null {
-  return state.workers.get(run.worker)?.id ?? null;
+  return run.worker === 0 ? null : (state.workers.shownIdOf(run.worker) ?? null);
 }
 
 function addRunning(state: State, slot: number, delta: 1 | -1): void {
   state.timers.runningRuns.add(slot, delta);
   state.runningCount += delta;
+}
+
+/** The refusal of a record that names a worker which is not alive. */
+export function unknownWorker(): Refusal {
+  return refused("KRON_CONFLICT", "the worker is not known, or was lost");
+}
+
+function wrongStart(): Refusal {
+  return refused("KRON_CONFLICT", "tasks and other targets begin with different records");
 }
 
 function staleToken(): Refusal {

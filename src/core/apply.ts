@@ -6,7 +6,7 @@
  */
 
 import { type Applied, type Noted, type Outcome, type Refusal, refused } from "./applied.ts";
-import { applyRun, beginAttempt, endAttempt } from "./apply-run.ts";
+import { applyRun, beginAttempt, endAttempt, giveToWorker, unknownWorker } from "./apply-run.ts";
 import { applyTimer } from "./apply-timer.ts";
 import { assert, unreachable } from "./assert.ts";
 import { requireFormat } from "./format.ts";
@@ -28,6 +28,8 @@ import { forgetRetired } from "./retire.ts";
 import type { Run } from "./run.ts";
 import { isReboot } from "./state/definition-table.ts";
 import type { State } from "./state/state.ts";
+import { appLeaseMs, isAppId } from "./state/worker-table.ts";
+import { isFunction } from "./target.ts";
 import { countedAs } from "./task-limit.ts";
 import { isHoldableId } from "./timer-id.ts";
 
@@ -89,7 +91,8 @@ function applyRequest(state: State, entry: Entry, at: number, applied: Applied, 
     // A run that was made and claimed at once is one.
     if (runs.at(-2) === outcome.id) runs.pop();
     else runs.push(outcome.id);
-    runs.push(outcome.token);
+    // A run that was hastened has no new attempt, and its last one may have the number of the run.
+    runs.push(record[0] === Kind.RUN_HASTENED ? state.recordCount : outcome.token);
   }
   if (hasChanged) state.requests.note(id, { atMs, runs });
   return last;
@@ -142,6 +145,7 @@ function applyRecord(state: State, atMs: number, record: LogRecord, applied: App
       forgetRetired(state, record[1], applied);
       return noted;
     case Kind.RUNTIME_STARTED:
+      keepAttemptsOfFormer(state, atMs);
       state.boot = record[1];
       state.recordCount += Math.min(record[2] ?? 0, Math.max(0, skippedNumberMax - state.recordCount));
       state.isRunning = true;
@@ -172,6 +176,24 @@ function touch(applied: Applied, outcome: Outcome): Outcome {
     applied.slots.push(outcome.slot);
   }
   return outcome;
+}
+
+/** Whether a run continues in the process of the previous runtime when another one starts, see `RuntimeStarted`. */
+export function outlivesRuntime(state: State, run: Run): boolean {
+  const isOwn = run.state === "running" && run.worker === 0;
+  return isOwn && state.isRunning && isAppId(state.boot) && isFunction(state.definitionOf(run.slot).target);
+}
+
+function keepAttemptsOfFormer(state: State, atMs: number): void {
+  const runs = [...state.runs.values()].filter((run) => outlivesRuntime(state, run));
+  if (runs.length === 0) return;
+  register(state, atMs, [Kind.WORKER_REGISTERED, state.boot, [], appLeaseMs]);
+  const worker = state.workers.withId(state.boot);
+  if (worker === undefined) return;
+  for (const run of runs) {
+    state.changes.touch(run.slot, run);
+    giveToWorker(state, run, worker.number);
+  }
 }
 
 /** `@reboot` timers are due when the runtime starts. An occurrence that still waits stays the same one. */
@@ -227,8 +249,8 @@ function claim(state: State, atMs: number, record: RunClaimed): Run | Refusal {
   // A run is named by the record that made it, so the record before this one made the run of its number.
   const run = state.runs.get(id === 0 ? state.recordCount - 1 : id);
   if (run === undefined) return refused("KRON_CONFLICT", "the run is finished");
-  const outcome = beginAttempt(state, atMs, run, { attempt, isClaimed: true, worker });
   const { target } = state.definitionOf(run.slot);
+  const outcome = beginAttempt(state, atMs, run, attempt, number);
   if (countsMs !== undefined && outcome === run && target.kind === "task") {
     state.taskStarts.note(countedAs(target.task, worker), atMs, countsMs);
   }
@@ -262,8 +284,4 @@ function hasten(state: State, atMs: number, record: RunHastened): Run | Refusal 
   state.changes.touch(run.slot, run);
   run.retryAtMs = Math.max(1, Math.min(atMs, run.retryAtMs));
   return run;
-}
-
-function unknownWorker(): Refusal {
-  return refused("KRON_CONFLICT", "the worker is not known, or was lost");
 }

@@ -79,7 +79,8 @@ export const skippedNumberMax = 2 ** 52;
 
 /**
  * A runtime took over the log; `boot` identifies its process. `skipped` record numbers are not used: lost entries may
- * have given them out as run ids and tokens.
+ * have given them out as run ids and tokens. If the previous runtime did not stop and its `boot` is the id of an application, its process
+ * may live on: its attempts of callbacks and tasks become those of the worker with that id.
  */
 export type RuntimeStarted = readonly [kind: typeof Kind.RUNTIME_STARTED, boot: string, skipped?: number];
 /** A runtime gave the log back in good order. */
@@ -131,7 +132,7 @@ export type TimerRewound = readonly [
 export type TimersForgotten = readonly [kind: typeof Kind.TIMERS_FORGOTTEN, timers: readonly number[]];
 /**
  * An occurrence became a run. `nextAtMs` 0: the finish decides. `start`: attempt 1 begins now, 1 of any target but a task,
- * 2 of a task that this runtime executes.
+ * 2 of a task. `worker` has the attempt under a lease; without it, the runtime executes it.
  */
 export type RunDue = readonly [
   kind: typeof Kind.RUN_DUE,
@@ -140,9 +141,16 @@ export type RunDue = readonly [
   nextAtMs: number,
   missedCount: number,
   start: 0 | 1 | 2,
+  worker?: number,
 ];
-/** A run that was triggered by hand; it uses no occurrence. `payload` null: that of the timer. */
-export type RunTriggered = readonly [kind: typeof Kind.RUN_TRIGGERED, timer: number, start: 0 | 1, payload: unknown];
+/** A run that was triggered by hand; it uses no occurrence. `payload` null: that of the timer. `worker` as in `RunDue`. */
+export type RunTriggered = readonly [
+  kind: typeof Kind.RUN_TRIGGERED,
+  timer: number,
+  start: 0 | 1,
+  payload: unknown,
+  worker?: number,
+];
 /** A waiting or retrying run begins the attempt of this number. */
 export type RunStarted = readonly [kind: typeof Kind.RUN_STARTED, run: number, attempt: number];
 /** `tookUs`: microseconds the attempt took. `nextAtMs`: the fixed delay's next due time, else 0. `result`: see `heldPayload`. */
@@ -308,6 +316,12 @@ export function runOf(
 /** Whether the first attempt begins with the record that makes its run. */
 export function beginsAttempt(record: RunDue | RunTriggered): boolean {
   return (record[0] === Kind.RUN_DUE ? record[5] : record[2]) !== 0;
+}
+
+/** The number of the worker that gets the attempt which a record begins; 0 for the runtime itself. */
+export function workerOf(record: RunDue | RunTriggered | RunStarted | RunClaimed): number {
+  if (record[0] === Kind.RUN_STARTED) return 0;
+  return (record[0] === Kind.RUN_DUE ? record[6] : record[0] === Kind.RUN_TRIGGERED ? record[4] : record[3]) ?? 0;
 }
 
 /** The fencing token of the attempt that a record ends. */

@@ -46,5 +46,6 @@ export function formatRate(count: number, withinMs: number): string {
 /** Under which name starts are counted that a worker, or this runtime (undefined), makes. Workers of a tenant count for themselves. */
 export function countedAs(task: string, worker: Pick<Worker, "id"> | undefined): string {
   const tenant = worker === undefined ? null : tenantOf(worker.id);
-  return tenant === null ? task : `${tenant}${tenantSeparator}${task}`;
+  // The id of an application has an empty tenant.
+  return tenant === null || tenant === "" ? task : `${tenant}${tenantSeparator}${task}`;
 }

@@ -282,10 +282,12 @@ export class Commands {
       const slot = findTimer(this.#engine.data, id);
       this.#engine.requireOpen();
       this.#refuseTrigger(id, slot);
-      const startsNow = this.#engine.scheduler.mayStartNow(slot);
+      const worker = this.#engine.scheduler.takerOfNewRun(slot)?.worker;
+      const startsNow = worker !== undefined;
       const timer = this.#timers.reference(slot);
-      const record: LogRecord = [Kind.RUN_TRIGGERED, timer, startsNow ? 1 : 0, payload ?? null];
-      if (startsNow) this.#engine.scheduler.noteStartProposed(slot, record);
+      const trigger = [Kind.RUN_TRIGGERED, timer, startsNow ? 1 : 0, payload ?? null] as const;
+      const record: LogRecord = startsNow && worker !== 0 ? [...trigger, worker] : trigger;
+      if (startsNow) this.#engine.scheduler.noteStartProposed(worker);
       else if (this.#engine.data.definitionOf(slot).overlap === "replace") this.#engine.scheduler.makeRoom(slot);
       const outcome = await this.#engine.ledger.ask(record, 64 + payloadBytes, requestId);
       if (outcome.kind === "refused" && outcome.earlier?.[0] !== undefined) {

@@ -9,7 +9,7 @@ import { floatColumn, wordColumn } from "../core/state/column.ts";
 import { defaultRetention } from "../core/state/retention.ts";
 import type { State } from "../core/state/state.ts";
 import type { Tenant } from "../core/tenant.ts";
-import type { Clock, Runner } from "../ports.ts";
+import type { Clock } from "../ports.ts";
 import type { Ledger } from "./ledger.ts";
 
 const keptMax = 1_000;
@@ -23,22 +23,23 @@ interface Ended {
 
 interface EndedOptions {
   readonly clock: Clock;
-  readonly runner: Runner;
+  /** Frees the callbacks of a timer, in all processes. */
+  readonly free: (slot: number, reference: number) => void;
   readonly historyAgeMs?: number;
 }
 
 /** Timers that have ended. */
 export class EndedTimers {
   readonly #state: State;
-  readonly #runner: Runner;
+  readonly #freeCallbacks: EndedOptions["free"];
   readonly #remembered: RememberedTimers;
   /** The latest, whose callbacks are kept. */
   readonly #latest: Ended[] = [];
   #next = 0;
 
-  constructor(ledger: Ledger, { clock, runner, historyAgeMs = defaultRetention.ageMs }: EndedOptions) {
+  constructor(ledger: Ledger, { clock, free, historyAgeMs = defaultRetention.ageMs }: EndedOptions) {
     this.#state = ledger.state;
-    this.#runner = runner;
+    this.#freeCallbacks = free;
     this.#remembered = new RememberedTimers(ledger, clock, historyAgeMs);
   }
 
@@ -55,7 +56,7 @@ export class EndedTimers {
     if (record === undefined) return;
     const reference = timers.reference(slot);
     if (this.#state.definitionOf(slot).target.kind !== "callback") {
-      this.#runner.free?.(slot, reference);
+      this.#freeCallbacks(slot, reference);
       return;
     }
     const oldest = this.#latest[this.#next];
@@ -67,7 +68,7 @@ export class EndedTimers {
   #free({ slot, reference, record }: Ended): void {
     const { timers, retired } = this.#state;
     const isKnown = timers.resolve(reference) !== undefined;
-    if (!isKnown || retired.get(slot) === record) this.#runner.free?.(slot, reference);
+    if (!isKnown || retired.get(slot) === record) this.#freeCallbacks(slot, reference);
   }
 }
 

@@ -24,7 +24,7 @@ export type EngineState =
   | "paused"
   /** It leads, and runs begin. */
   | "running"
-  /** It leads, and runs begin only in other processes, one of which will take over. */
+  /** It leads, and runs begin only in applications and workers. */
   | "retiring"
   /** It shuts down: no run begins, and changes are still made. */
   | "draining"
@@ -60,9 +60,11 @@ export type EngineAction =
   | "closeScheduler"
   /** No attempt begins, even if the state says that its run is running. */
   | "closeDispatcher"
+  /** Disconnects applications. Their attempts continue under the next engine. */
+  | "closeApps"
   /** Treats all timers as if this process could not execute them. */
   | "dropOwnWork"
-  /** Attempts in other processes continue under the next engine. */
+  /** Workers ask the next engine, and `EngineOptions.heir` gets the attempts of functions. */
   | "leaveToNext"
   | "abortAttempts"
   | "recordStop"
@@ -75,12 +77,19 @@ export type EngineStep = readonly [state: EngineState, ...actions: EngineAction[
 type Row = Readonly<Record<EngineEvent, EngineStep>>;
 
 /** The dispatcher closes first, so that it proposes nothing for the jobs that were started ahead. */
-const follow: EngineStep = ["following", "closeDispatcher", "closeScheduler", "leaveToNext", "abortAttempts"];
+const follow: EngineStep = [
+  "following",
+  "closeDispatcher",
+  "closeScheduler",
+  "closeApps",
+  "leaveToNext",
+  "abortAttempts",
+];
 const retire: EngineStep = ["retiring", "dropOwnWork"];
 const drain: EngineStep = ["draining", "closeScheduler"];
-const stop: EngineStep = ["stopped", "recordStop", "closeDispatcher", "closeLedger", "cancelWakeUp"];
+const stop: EngineStep = ["stopped", "recordStop", "closeDispatcher", "closeApps", "closeLedger", "cancelWakeUp"];
 /** Only an engine that leads may write a record. */
-const stopSilently: EngineStep = ["stopped", "closeDispatcher", "closeLedger", "cancelWakeUp"];
+const stopSilently: EngineStep = ["stopped", "closeDispatcher", "closeApps", "closeLedger", "cancelWakeUp"];
 const fail: EngineStep = ["failed", "closeScheduler", "cancelWakeUp", "abortAttempts"];
 
 /** What each event does in each state. */
@@ -180,7 +189,7 @@ export const engineTable: Readonly<Record<EngineState, Row>> = {
     resume: ["failed"],
     retire: ["failed"],
     drain: ["failed"],
-    stop: ["failed", "closeDispatcher", "closeLedger"],
+    stop: ["failed", "closeDispatcher", "closeApps", "closeLedger"],
     fail: ["failed"],
   },
 };

@@ -6,6 +6,7 @@
  */
 
 import type { Applied, Outcome } from "../core/applied.ts";
+import { outlivesRuntime } from "../core/apply.ts";
 import { unreachable } from "../core/assert.ts";
 import type { KronError } from "../core/errors.ts";
 import { formatMax } from "../core/format.ts";
@@ -19,15 +20,14 @@ import {
 } from "../core/record.ts";
 import { formatRunId, type Run } from "../core/run.ts";
 import type { State } from "../core/state/state.ts";
-import { isFunction } from "../core/target.ts";
 import type { CancelWait, Clock, Log, Logger, Runner } from "../ports.ts";
-import { Claims } from "./claims.ts";
+import { type AppSurroundings, Apps } from "./apps.ts";
+import type { Attempt, CutRun } from "./attempt.ts";
 import { Dispatcher } from "./dispatcher.ts";
 import { EndedTimers } from "./ended-timers.ts";
 import { type EngineAction, type EngineEvent, type EngineState, engineTable, isInService } from "./engine-table.ts";
 import { type EventSink, emitRecord } from "./events.ts";
 import { Graces } from "./graces.ts";
-import type { StopReason } from "./lease.ts";
 import { Ledger, type LedgerListener } from "./ledger.ts";
 import type { Recurrences } from "./recurrences.ts";
 import { RunEnds } from "./run-ends.ts";
@@ -38,7 +38,7 @@ import { TaskLimits } from "./task-limits.ts";
 import { TaskOffers } from "./task-offers.ts";
 import { TaskSignals } from "./task-signals.ts";
 import { WallWatch } from "./wall-watch.ts";
-import { Workforce } from "./workforce.ts";
+import { type StopReason, Workforce } from "./workforce.ts";
 
 /** The longest wait, so that a changed clock is noticed within this time. */
 export const wakeMsMax = 30_000;
@@ -56,7 +56,7 @@ export interface EngineOptions {
   readonly runner: Runner;
   readonly events: EventSink;
   readonly logger: Logger;
-  /** The most attempts at a time, unless the runner has a limit of its own. */
+  /** The most attempts at a time in this process, and in the applications that it has started. */
   readonly concurrency: number;
   /** How long a timer may be without a callback before it is orphaned. */
   readonly orphanGraceMs: number;
@@ -64,8 +64,10 @@ export interface EngineOptions {
   readonly historyAgeMs?: number;
   /** Whether waiting for the next due time keeps the process running. */
   readonly keepAlive: boolean;
-  /** The names of the processes that may have runs of the previous runtime, see `claim`. Without any, these runs are lost at once. */
-  readonly claimants?: readonly string[] | undefined;
+  /** By default nothing is known of applications without a connection. */
+  readonly surroundings?: AppSurroundings;
+  /** Continues the attempts of callbacks and tasks when another engine leads, see `RuntimeStarted`. Without it they are stopped. */
+  readonly heir?: ((attempts: readonly Attempt[]) => void) | undefined;
 }
 
 /** What an engine knows about its log. */
@@ -83,6 +85,7 @@ export interface EngineLog {
 export class Engine implements LedgerListener {
   readonly ledger: Ledger;
   readonly dispatcher: Dispatcher;
+  readonly apps: Apps;
   /** Receives events about workers. */
   readonly signals = new TaskSignals();
   /** Each gives the latest format that some other readers of the log can read; 0 while that is unknown. */
@@ -106,7 +109,7 @@ export class Engine implements LedgerListener {
   #cancelWake: CancelWait | undefined;
   #wakeAtMonotonicMs = Number.POSITIVE_INFINITY;
   #raiseFromMonotonicMs = 0;
-  #claims: Claims | undefined;
+  readonly #cutRuns = new Map<number, CutRun>();
   #onIdle: (() => void) | undefined;
   #onSettled: () => void = () => undefined;
 
@@ -118,33 +121,54 @@ export class Engine implements LedgerListener {
     this.#wakeMsMax = this.#forgetJumps === undefined ? wakeMsMax : jumpAwareWakeMsMax;
     this.ledger = new Ledger(options.state, options.clock);
     this.graces = new Graces(options.clock, options.orphanGraceMs);
-    this.#ended = new EndedTimers(this.ledger, options);
+    this.#ended = new EndedTimers(this.ledger, {
+      ...options,
+      free: (slot, reference) => {
+        options.runner.free?.(slot, reference);
+        this.apps.free(slot, reference);
+      },
+    });
     this.#wall = new WallWatch(options.clock, this.ledger, options.recurrences);
     this.ends = new RunEnds(options.state, options.clock);
+    this.apps = new Apps({
+      ...(options.surroundings ?? { realClock: options.clock, conditionOf: () => "unknown", leftBy: () => [] }),
+      ledger: this.ledger,
+      ends: this.ends,
+      clock: options.clock,
+      onCallbacks: (slots) => this.noteRunners(slots),
+      onTasks: () => this.noteTasks(),
+      onRoom: () => this.wakeSoon(),
+    });
     this.dispatcher = new Dispatcher({
       ...options,
       ledger: this.ledger,
       ends: this.ends,
-      concurrency: () => this.concurrency,
       // With limits or other processes, each job needs a place of its own.
-      mayPrefetch: () => this.#state === "running" && !this.scheduler.tasks.limits.isUsed,
+      mayPrefetch: () => this.#state === "running" && !this.scheduler.tasks.limits.isUsed && !this.apps.isUsed,
       onLateEnd: () => this.wakeSoon(),
     });
     this.#workforce = new Workforce(this.ledger, options.clock, this.ends, this.signals);
     this.#scheduler = this.#makeScheduler();
-    this.#stalls = new StallWarnings({ ...options, holdsSlot: (run) => this.dispatcher.holdsSlot(run) });
+    this.#stalls = new StallWarnings({
+      ...options,
+      apps: this.apps,
+      canRun: (slot) => this.canRun(slot),
+      holdsSlot: (run) => this.dispatcher.holdsSlot(run),
+    });
   }
 
   #makeScheduler(): Scheduler {
-    const { state, clock, recurrences, runner } = this.#options;
+    const { state, clock, recurrences, runner, concurrency } = this.#options;
+    const { apps } = this;
     const leasesOf = (worker: number) => this.workforce.leases.ofWorker(worker);
-    const limits = new TaskLimits({ state, clock, runner, leasesOf });
+    const limits = new TaskLimits({ state, clock, runner, apps, leasesOf });
     return new Scheduler({
       ledger: this.ledger,
       recurrences,
-      runner,
-      tasks: new TaskOffers(state, this.signals, runner, limits),
-      concurrency: () => this.concurrency,
+      apps,
+      canRun: (slot) => this.canRun(slot),
+      tasks: new TaskOffers(state, this.signals, runner, limits, apps),
+      concurrency,
       defaults: this.taskDefaults,
       replace: (run) => this.#stop(run, "replaced"),
       slotlessCount: () => this.dispatcher.slotlessCount,
@@ -195,8 +219,14 @@ export class Engine implements LedgerListener {
     return this.#options.clock;
   }
 
+  /** The slots of this process and of its applications. */
   get concurrency(): number {
-    return this.#options.runner.concurrency ?? this.#options.concurrency;
+    return this.#options.concurrency + this.apps.concurrency;
+  }
+
+  /** The attempts there, including those whose end is not durable yet. */
+  get runningCount(): number {
+    return this.dispatcher.activeCount + this.apps.runCount;
   }
 
   /** Gives the engine its log, which it follows until it leads. */
@@ -237,15 +267,18 @@ export class Engine implements LedgerListener {
         break;
       case "dropOwnWork":
         this.awaitProcess(true);
-        this.noteRunnerGone(Array(this.data.timers.slotCount).keys());
+        this.noteRunners(Array(this.data.timers.slotCount).keys());
         this.noteTasks();
         break;
+      case "closeApps":
+        this.apps.close();
+        break;
       case "leaveToNext":
-        this.release();
+        this.#options.heir?.(this.dispatcher.takeFunctions());
         this.signals.yielding();
         break;
       case "abortAttempts":
-        this.dispatcher.abortAll();
+        this.abortAll();
         break;
       case "recordStop":
         this.ledger.propose([Kind.RUNTIME_STOPPED]);
@@ -265,7 +298,6 @@ export class Engine implements LedgerListener {
 
   #takeOver(): void {
     const { boot, skipped = 0 } = this.#log;
-    this.#scheduler.freePlaces();
     this.#scheduler = this.#makeScheduler();
     this.#workforce = new Workforce(this.ledger, this.clock, this.ends, this.signals);
     this.dispatcher.open();
@@ -274,47 +306,15 @@ export class Engine implements LedgerListener {
     this.#wall.begin(this.scheduler);
     this.#stalls.countFrom(this.clock.nowMs());
     this.workforce.start();
-    const claims = new Claims(this.clock.monotonicMs(), this.#options.claimants ?? []);
+    this.apps.lead();
     for (const run of data.runs.values()) {
       if (run.state !== "running") this.scheduler.noteRun(run);
-      else if (run.worker !== 0) continue;
-      else if (claims.missing.size > 0 && isFunction(data.definitionOf(run.slot).target)) claims.add(run);
-      else this.#declareLost(run);
+      else if (run.worker === 0 && !outlivesRuntime(data, run)) this.#declareLost(run);
     }
-    this.#claims = claims.isOver ? undefined : claims;
     this.graces.beginAll();
     this.scheduler.armAll();
     this.#raiseFromMonotonicMs = this.clock.monotonicMs() + raiseAfterMs;
     this.wakeSoon();
-  }
-
-  /** The names of the processes for which runs of the previous runtime still wait. */
-  get claimants(): readonly string[] {
-    return [...(this.#claims?.missing ?? [])];
-  }
-
-  /**
-   * Takes back attempts that began under the previous runtime in the process `name`, and have no recorded end. `runner` receives the order
-   * of each again. Returns the tokens of those that continue; the others were abandoned. After the last process, unclaimed runs are lost.
-   */
-  claim(name: string, tokens: readonly number[], runner: Pick<Runner, "start">): readonly number[] {
-    const taken = tokens.filter((token) => {
-      const run = this.#claims?.take(token);
-      if (run === undefined) return false;
-      this.dispatcher.resume(run, runner);
-      const reason = this.#stops.reasonOf(run);
-      if (reason !== undefined) this.dispatcher.abort(run, reason);
-      return true;
-    });
-    this.#claims?.missing.delete(name);
-    if (this.#claims?.isOver === true) this.#endClaims();
-    return taken;
-  }
-
-  #endClaims(): void {
-    for (const run of this.#claims?.takeAll() ?? []) this.#declareLost(run);
-    this.#claims = undefined;
-    this.signals.claimsEnded();
   }
 
   #declareLost(run: Run): void {
@@ -323,10 +323,31 @@ export class Engine implements LedgerListener {
     this.ledger.propose(failure, undefined, 512);
   }
 
-  /** Leaves the attempts of other processes to the next runtime. */
-  release(): void {
-    this.dispatcher.release(new Set(this.#options.runner.remoteTokens));
-    this.#checkIdle();
+  /** Asks the attempts of this process and of its own applications to stop, as the runtime shuts down. */
+  abortAll(): void {
+    this.dispatcher.abortAll();
+    for (const { run } of this.apps.ownOrders) this.apps.abort(run, "shutdown");
+  }
+
+  /** The same when the time of a shutdown is over. It notes the runs for `cutRuns`. */
+  cutAll(): void {
+    for (const { runNumber, timerId, runId } of [
+      ...this.dispatcher.executing.map(({ order }) => order),
+      ...this.apps.ownOrders,
+    ]) {
+      this.#cutRuns.set(runNumber, { timerId, runId });
+    }
+    this.abortAll();
+  }
+
+  /** The runs that `cutAll` has found executing. */
+  get cutRuns(): CutRun[] {
+    return [...this.#cutRuns.values()];
+  }
+
+  /** Ends the remaining attempts by force after `cutAll`, or abandons them. Returns the names of the abandoned runs. */
+  terminateAll(): string[] {
+    return [...this.dispatcher.terminateAll(), ...this.apps.abandonOwn()];
   }
 
   /** Asks the attempt of a run to stop. */
@@ -337,13 +358,14 @@ export class Engine implements LedgerListener {
 
   #stop(run: Run, reason: StopReason): void {
     this.#stops.note(run, reason);
-    if (run.worker === 0) this.dispatcher.abort(run, reason);
+    if (this.apps.has(run)) this.apps.abort(run, reason);
+    else if (run.worker === 0) this.dispatcher.abort(run, reason);
     else this.workforce.leases.stop(run, reason);
   }
 
-  /** Whether something here can execute the target of the timer in this slot. */
+  /** Whether this process or an application can execute the target of the timer in this slot. */
   canRun(slot: number): boolean {
-    return this.#options.runner.canRun(slot);
+    return this.#options.runner.canRun(slot) || this.apps.groupOf(slot) !== undefined;
   }
 
   /** Why a change would be refused now; undefined if it would not. An engine that drains accepts changes. */
@@ -364,13 +386,10 @@ export class Engine implements LedgerListener {
     this.wakeSoon();
   }
 
-  /**
-   * Call it when the runner can no longer execute these timers (`canRun` is false), and `noteCallback` when it can again. The runner
-   * reports the ends of their attempts.
-   */
-  noteRunnerGone(slots: Iterable<number>): void {
+  /** Call it when processes have gained or lost the callbacks of these timers. Those that none has get a grace. */
+  noteRunners(slots: Iterable<number>): void {
     if (this.#state === "following") return;
-    for (const slot of slots) this.scheduler.noteGone(slot);
+    for (const slot of slots) this.scheduler.noteRunners(slot);
     this.rearm();
   }
 
@@ -408,6 +427,7 @@ export class Engine implements LedgerListener {
         if (reason === undefined) this.scheduler.noteRun(run);
         else this.ledger.propose(this.ends.cancellation(run, reason));
         this.workforce.reconcile(run);
+        this.apps.reconcile(run);
       }
       const confirm = this.scheduler.tasks.limits.takeUnconfirmed(run);
       if (confirm !== undefined) this.#beginCounted(run, confirm);
@@ -429,10 +449,9 @@ export class Engine implements LedgerListener {
   #beginCounted(run: Run, confirm: (atMs: number) => void): void {
     const atMs = this.clock.monotonicMs();
     if (run.state === "running" && run.worker === 0) this.dispatcher.reconcile(run);
-    const handle = this.dispatcher.handleOf(run);
-    if (handle?.whenBegun === undefined) confirm(atMs);
+    if (!this.apps.has(run)) confirm(atMs);
     else {
-      handle.whenBegun(() => {
+      this.apps.whenBegun(run, () => {
         confirm(this.clock.monotonicMs());
         this.wakeSoon();
       });
@@ -446,13 +465,14 @@ export class Engine implements LedgerListener {
 
   settled(): void {
     this.#pump();
+    this.apps.settled();
     this.#onSettled();
     this.#checkIdle();
   }
 
   /** New runs take the slots of those that have just ended. So one entry, and one sync, has both the ends and the next starts. */
   gathered(): void {
-    if (this.isInService && this.dispatcher.slotlessCount > 0) this.#pump();
+    if (this.isInService && this.dispatcher.slotlessCount + this.apps.endingCount > 0) this.#pump();
   }
 
   refused(entry: Entry): void {
@@ -490,7 +510,6 @@ export class Engine implements LedgerListener {
     this.#wakeAtMonotonicMs = Number.POSITIVE_INFINITY;
     const monotonicMs = this.clock.monotonicMs();
     if (this.scheduler.endGraces(monotonicMs)) this.#stalls.warnOfCallbacks(this.scheduler.tasks);
-    if (this.#claims?.expire(monotonicMs) === true) this.#endClaims();
     if (this.data.format < formatMax && this.isInService) this.#raiseFormat(monotonicMs);
     this.dispatcher.expire(monotonicMs);
     if (this.#state !== "following") this.workforce.expire(monotonicMs);
@@ -528,8 +547,7 @@ export class Engine implements LedgerListener {
     if (!this.isInService && this.#state !== "draining") return;
     const dueInMs = this.scheduler.nextWakeMs() - this.clock.nowMs();
     const expiryMs = Math.min(this.workforce.nextDeadlineMs(), this.#wall.nextDeadlineMs, this.#taskFreeMs());
-    const claimsEndMs = this.#claims?.stepEndMs ?? Number.POSITIVE_INFINITY;
-    const deadlineMs = Math.min(this.dispatcher.nextDeadlineMs(), expiryMs, this.graces.nextEndMs(), claimsEndMs);
+    const deadlineMs = Math.min(this.dispatcher.nextDeadlineMs(), expiryMs, this.graces.nextEndMs());
     const deadlineInMs = deadlineMs - this.clock.monotonicMs();
     this.#wakeIn(Math.max(0, Math.min(dueInMs, deadlineInMs, this.#reportInMs(), this.#wakeMsMax)));
   }
@@ -561,19 +579,12 @@ export class Engine implements LedgerListener {
     onIdle();
   }
 
-  /** Whether nothing is executed, about to begin, or waiting for the disk. The last counts only while the log accepts entries. */
+  /** Whether nothing is executed here, about to begin, or waiting for the disk. The last counts only while the log accepts entries. */
   #isIdle(): boolean {
     const { dispatcher } = this;
-    if (this.#state === "retiring") return this.#onlyOthersExecute();
-    if (this.ledger.failure !== undefined || this.#state === "following") return dispatcher.executingCount === 0;
-    if (this.scheduler.startsProposed > 0) return false;
-    if (this.#state !== "paused") return dispatcher.activeCount === 0;
-    // Attempts of other processes may continue.
-    return dispatcher.activeCount === dispatcher.executingCount && this.#onlyOthersExecute();
-  }
-
-  #onlyOthersExecute(): boolean {
-    return this.dispatcher.executesOnly(new Set(this.#options.runner.remoteTokens));
+    const isWriting = this.ledger.failure === undefined && this.#state !== "following";
+    if (!isWriting || this.#state === "retiring") return dispatcher.executingCount === 0;
+    return this.scheduler.startsProposed === 0 && dispatcher.activeCount === 0;
   }
 }
 
@@ -586,10 +597,6 @@ class RunStops {
   /** Notes that the attempt of a run was asked to stop. After a timeout, the run may be tried again. */
   note(run: Run, reason: StopReason): void {
     if (reason !== "timeout") this.#reasons.set(run.id, reason);
-  }
-
-  reasonOf(run: Run): CancelReason | undefined {
-    return this.#reasons.get(run.id);
   }
 
   /** Why a run must be cancelled after a change; undefined if it must not. Call it after each change of a run. */

@@ -15,6 +15,7 @@ import {
 } from "../core/record.ts";
 import { formatRunId, type Run } from "../core/run.ts";
 import type { State } from "../core/state/state.ts";
+import { isAppId } from "../core/state/worker-table.ts";
 import type { ErrorInfo } from "../core/views.ts";
 import type { TypesOf } from "./event-types.ts";
 
@@ -185,8 +186,8 @@ function emitOther(sink: EventSink, state: State, atMs: number, record: LogRecor
     case Kind.WORKER_LOST: {
       if (!sink.has("worker")) break;
       const [kind, worker] = record;
-      const workerId = typeof worker === "string" ? worker : (state.workers.get(worker)?.id ?? "");
-      sink.emit("worker", { type: kindName(kind), workerId, atMs });
+      const workerId = typeof worker === "string" ? worker : state.workers.get(worker)?.id;
+      if (workerId !== undefined && !isAppId(workerId)) sink.emit("worker", { type: kindName(kind), workerId, atMs });
       break;
     }
     case Kind.CLOCK_STEPPED: {
@@ -210,11 +211,12 @@ function emitRun(sink: EventSink, state: State, atMs: number, record: LogRecord,
   const timerId = state.timers.idOf(run.slot) ?? "";
   const runId = formatRunId(run.id);
   const { scheduledAtMs, missedCount } = run;
+  const workerId = run.worker === 0 ? undefined : state.workers.shownIdOf(run.worker);
+  const started = workerId === undefined ? "RUN_STARTED" : "RUN_CLAIMED";
   // Built in one literal, as there are three for each run, and joining objects takes several times as long.
   const create = (type: RunEventType, attempt: number): Writable<RunEvent> => {
     const event = { type, timerId, runId, attempt, atMs, scheduledAtMs, missedCount };
-    if (run.worker === 0) return event;
-    return Object.assign(event, { workerId: state.workers.get(run.worker)?.id ?? "", fencingToken: run.token });
+    return workerId === undefined ? event : Object.assign(event, { workerId, fencingToken: run.token });
   };
   const emit = (type: RunEventType, attempt: number, more?: Partial<RunEvent>): void => {
     sink.emit("run", Object.assign(create(type, attempt), more));
@@ -223,15 +225,14 @@ function emitRun(sink: EventSink, state: State, atMs: number, record: LogRecord,
     case Kind.RUN_DUE:
     case Kind.RUN_TRIGGERED:
       emit("RUN_DUE", 0);
-      // A claimed attempt has its own record, which causes this event.
-      if ((record[0] === Kind.RUN_DUE ? record[5] : record[2]) !== 0) emit("RUN_STARTED", run.attempt);
+      if ((record[0] === Kind.RUN_DUE ? record[5] : record[2]) !== 0) emit(started, run.attempt);
       break;
     case Kind.RUN_STARTED:
     case Kind.RUN_RELEASED:
       emit(kindName(record[0]), run.attempt);
       break;
     case Kind.RUN_CLAIMED:
-      emit(record[3] === 0 ? "RUN_STARTED" : "RUN_CLAIMED", run.attempt);
+      emit(started, run.attempt);
       break;
     case Kind.RUN_HASTENED:
       emit("RUN_RETRYING", run.attempt + 1, { retryAtMs: run.retryAtMs });

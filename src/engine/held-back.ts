@@ -15,8 +15,8 @@ export function heldBackBy({ data, scheduler, clock }: Engine, slot: number): st
     const limit = tasks.limits.heldBackBy(task, tenant);
     if (limit !== undefined) return limit;
   }
-  const isForWorkers = task !== undefined && !tasks.ownTasks.includes(task);
-  if (isForWorkers || scheduler.hasSlotFor(slot)) return undefined;
+  const isForWorkers = task !== undefined && !tasks.hasFunction(task);
+  if (isForWorkers || scheduler.takerOf(slot) !== undefined) return undefined;
   const nowMs = clock.nowMs();
   const isDue =
     scheduler.prospectOf(slot) === "unclaimed" ||

@@ -3,11 +3,10 @@
 import type { TimerDefinition } from "../core/definition.ts";
 import { jitterOf } from "../core/due-time.ts";
 import { type DueSpan, passedRecord, planMisfires, restartMs } from "../core/misfire.ts";
-import { Kind, type LogRecord, type RunDue } from "../core/record.ts";
+import { Kind, type RunDue } from "../core/record.ts";
 import type { Recurrence } from "../core/recurrence.ts";
 import type { Run } from "../core/run.ts";
 import type { State } from "../core/state/state.ts";
-import type { Runner } from "../ports.ts";
 import type { Ledger } from "./ledger.ts";
 import { coveredUntilMs } from "./overlap.ts";
 import type { Recurrences } from "./recurrences.ts";
@@ -20,7 +19,8 @@ export const orphanSweepMs = 60_000;
 export interface OccurrenceDeps {
   readonly ledger: Ledger;
   readonly recurrences: Recurrences;
-  readonly runner: Runner;
+  /** Whether this process or an application can execute the timer in a slot. */
+  readonly canRun: (slot: number) => boolean;
   /** Asks the attempt of a run to stop, because a newer occurrence replaces it. */
   readonly replace: (run: Run) => void;
 }
@@ -28,8 +28,8 @@ export interface OccurrenceDeps {
 /** The slots for attempts: whether one is free, those reserved for proposed starts, and tasks, which need none. */
 export interface StartSlots {
   readonly tasks: TaskOffers;
-  hasSlotFor(slot: number): boolean;
-  noteStartProposed(slot: number, record: LogRecord): void;
+  readonly hasFreeSlot: boolean;
+  noteStartProposed(worker: number): void;
 }
 
 /** Nothing to do yet; something was proposed; or it was proposed, and an attempt begins with it. */
@@ -47,14 +47,14 @@ export class Occurrences {
     this.#slots = slots;
   }
 
-  /** Decides about occurrences of one timer that are due at `atMs`. `taker` gets the run, if it is one of a task. */
+  /** Decides about occurrences of one timer that are due at `atMs`. `taker` gets the run, if it was in a queue of `TaskOffers`. */
   take(slot: number, atMs: number, taker: TaskTaker | undefined): Taken {
     const recurrence = this.#deps.recurrences.of(this.#state, slot);
     const firstMs = this.#state.timers.nextAtMs.get(slot);
     const delayMs = jitterOf(this.#state, slot, firstMs);
     // After the clock was set back, a due occurrence may have a later time. It counts as if that time had come.
     const nowMs = Math.max(atMs, firstMs + delayMs);
-    const isRunnable = this.#deps.runner.canRun(slot);
+    const isRunnable = this.#deps.canRun(slot);
     const untilMs = isRunnable
       ? coveredUntilMs(this.#state, slot, recurrence.definition, firstMs + delayMs, nowMs) - delayMs
       : nowMs - delayMs - orphanSweepMs;
@@ -97,23 +97,28 @@ export class Occurrences {
     }
     if (runAtMs === undefined) return "proposed";
     const start = this.#startOf(slot, definition, taker);
-    const record: RunDue = [Kind.RUN_DUE, timer, runAtMs, nextAtMs, missed?.count ?? 0, start];
-    if (start === 1) this.#slots.noteStartProposed(slot, record);
-    ledger.propose(record, start === 2 ? taker?.settle : undefined);
-    if (taker === undefined) return start === 0 ? "proposed" : "started";
+    const worker = start === 0 ? 0 : (taker?.worker ?? 0);
+    const missedCount = missed?.count ?? 0;
+    const record: RunDue =
+      worker === 0
+        ? [Kind.RUN_DUE, timer, runAtMs, nextAtMs, missedCount, start]
+        : [Kind.RUN_DUE, timer, runAtMs, nextAtMs, missedCount, start, worker];
+    ledger.propose(record, start === 0 ? undefined : taker?.settle);
+    if (start === 0 && taker === undefined) return "proposed";
+    this.#slots.noteStartProposed(taker?.worker ?? 0);
     // 0 stands for the run of the record before, which has no number yet.
-    if (start === 0) this.#slots.tasks.propose(ledger, slot, 0, 1, taker);
+    if (start === 0 && taker !== undefined) this.#slots.tasks.propose(ledger, slot, 0, 1, taker);
     return "started";
   }
 
-  /** Whether attempt 1 begins with the run, see `RunDue`. For a task it begins when a worker claims it. */
+  /** Whether attempt 1 begins with the run, see `RunDue`. A start that may count for a limit of its task has a record of its own. */
   #startOf(slot: number, definition: TimerDefinition, taker: TaskTaker | undefined): RunDue[5] {
-    const isTask = definition.target.kind === "task";
+    const { tasks } = this.#slots;
     if (definition.overlap === "allow" || this.#state.timers.liveRuns.get(slot) === 0) {
-      if (!isTask) return 1;
-      return taker !== undefined && this.#slots.tasks.needsNoClaim(taker) ? 2 : 0;
+      if (definition.target.kind !== "task") return 1;
+      return taker !== undefined && !tasks.limits.isUsed ? 2 : 0;
     }
-    const hasRoom = definition.overlap === "replace" && this.makeRoom(slot) && this.#slots.hasSlotFor(slot);
-    return hasRoom && !isTask ? 1 : 0;
+    const hasRoom = definition.overlap === "replace" && this.makeRoom(slot) && this.#slots.hasFreeSlot;
+    return hasRoom && tasks.queueOf(slot) === undefined ? 1 : 0;
   }
 }

@@ -168,13 +168,16 @@ export class RunCommands {
     if (!this.#engine.canRun(run.slot)) {
       throw new KronError("KRON_TIMER_STATE", `No running process can execute timer "${timerId}"`);
     }
-    if (!scheduler.hasSlotFor(run.slot) || !mayBegin(data, run, 0)) {
+    const worker = scheduler.takerOf(run.slot)?.worker;
+    if (worker === undefined || !mayBegin(data, run, 0)) {
       throw new KronError("KRON_TIMER_STATE", `Run "${runId}" has to wait, as other runs use all slots`, {
         hint: "It starts when it is due and a slot is free",
       });
     }
-    const record: LogRecord = [Kind.RUN_STARTED, run.id, run.attempt + 1];
-    scheduler.noteStartProposed(run.slot, record);
+    const attempt = run.attempt + 1;
+    const record: LogRecord =
+      worker === 0 ? [Kind.RUN_STARTED, run.id, attempt] : [Kind.RUN_CLAIMED, run.id, attempt, worker];
+    scheduler.noteStartProposed(worker);
     const outcome = await this.#propose(record, requestId);
     if (outcome.kind === "refused" && outcome.earlier === undefined)
       throw new KronError(outcome.code, `Run "${runId}" was not started: ${outcome.reason}`);

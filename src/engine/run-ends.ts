@@ -7,6 +7,7 @@ import {
   type CancelReason,
   Kind,
   type LoggedError,
+  type LogRecord,
   type RunCancelled,
   type RunFailed,
   type RunSucceeded,
@@ -17,6 +18,21 @@ import { isNonRetriable, retryDelayMs } from "../core/retry-errors.ts";
 import { lastAttemptOf, type Run } from "../core/run.ts";
 import type { State } from "../core/state/state.ts";
 import type { Clock } from "../ports.ts";
+
+/** Why an attempt was asked to stop. `lost`: its process has no engine, or the engine counts the attempt as lost. */
+export type AbortReason = "timeout" | CancelReason | "shutdown" | "lost";
+
+/** How an attempt has ended, in any process. `lost`: what executed it has died, or it was abandoned. */
+export type EndReport =
+  /** `note`: why there is no result although there was one. */
+  | { readonly kind: "succeeded"; readonly tookUs: number; readonly result: unknown; readonly note: string | undefined }
+  | {
+      readonly kind: "failed" | "lost";
+      readonly tookUs: number;
+      readonly error: LoggedError;
+      readonly ending?: Ending | undefined;
+      readonly abortReason: AbortReason | undefined;
+    };
 
 /** Why an attempt did not succeed. */
 export interface Failure {
@@ -39,6 +55,19 @@ export class RunEnds {
   constructor(state: State, clock: Clock) {
     this.#state = state;
     this.#clock = clock;
+  }
+
+  /** The record for the end of the attempt with this fencing token, and its approximate size. */
+  of(run: Run, token: number, report: EndReport): { record: LogRecord; weight: number } {
+    if (report.kind === "succeeded") return this.success(run, token, report.tookUs, report.result, report.note);
+    const { tookUs, error, ending, abortReason } = report;
+    if (abortReason === "replaced" || abortReason === "requested" || abortReason === "timer-cancelled") {
+      return { record: this.cancellation(run, abortReason, ending), weight: 64 };
+    }
+    const isLost = report.kind === "lost" || abortReason !== undefined;
+    const kind = abortReason === "timeout" ? Kind.RUN_TIMED_OUT : isLost ? Kind.RUN_LOST : Kind.RUN_FAILED;
+    const record = this.failure(run, { kind, token, tookUs, error, ending, wasStopped: abortReason === "shutdown" });
+    return { record, weight: failureWeight(record) };
   }
 
   /** `noteOfRunner`: why there is no result although there was one. Also returns the approximate size. */

@@ -10,13 +10,12 @@
  *     -------------  ------  ----------------------------------------------  ------------------------------------------------
  *     #due           timer   `arm`, after each change of the timer           its time comes: `pump`
  *     #starved       timer   it is due, and all slots are taken              a slot is free: `#startOne`
- *     #crowded       timer   it is due, and its processes are full           one of them has room: `#startOne`
  *     #unsettled     timer   a record about it is on its way to the log      the log has settled that record
  *     no queue       timer   it has no callback, or its last run goes on     `noteCallback`, the end of its grace or its run
  *     #retries       run     an attempt has failed (of a task: in `tasks`)   the time of the next attempt comes
  *     #lists, line   run     other runs of its timer come first              one of them ends or begins: `promote`
  *     #lists, ready  run     it needs only a slot                            a slot is free: `#startOne`
- *     tasks.waiting  either  its target is a task, and it may begin          a worker asks, or this runtime has a slot
+ *     tasks.waiting  either  a task, or a callback of applications, is due   a worker asks, or a process has a slot
  *     prefetch       run     its start was recorded before a slot was free   a slot is free, or it is given back after 100 ms
  *
  * At the level `debug`, the logger is told when a due timer begins to wait, and why.
@@ -28,7 +27,7 @@ import { DueQueue } from "../core/due-queue.ts";
 import { jitterOf } from "../core/due-time.ts";
 import { Status } from "../core/outcome.ts";
 import { heldBytes } from "../core/payload-copy.ts";
-import { Kind, type LogRecord } from "../core/record.ts";
+import { beginsAttempt, Kind, type LogRecord, runOf, timerOf, workerOf } from "../core/record.ts";
 import { interruptionsMaxOf } from "../core/retry.ts";
 import type { Run } from "../core/run.ts";
 import { byteColumn } from "../core/state/column.ts";
@@ -37,6 +36,7 @@ import { leapLastsMs, type Span } from "../core/state/lived-time.ts";
 import type { State } from "../core/state/state.ts";
 import { isOneShot } from "../core/timer-kind.ts";
 import type { Logger } from "../ports.ts";
+import type { App, Apps } from "./apps.ts";
 import type { Graces } from "./graces.ts";
 import { type OccurrenceDeps, Occurrences, orphanSweepMs, type StartSlots } from "./occurrences.ts";
 import { hasOwnRoom, isHeldBack, mayBegin } from "./overlap.ts";
@@ -73,7 +73,8 @@ const Unsettled = {
 /** The parts that `Scheduler` needs. */
 export interface SchedulerDeps extends OccurrenceDeps {
   /** The most attempts that run here at a time, over all timers. */
-  readonly concurrency: () => number;
+  readonly concurrency: number;
+  readonly apps: Apps;
   readonly tasks: TaskOffers;
   readonly defaults: TaskDefaults;
   /** Attempts that count as running but use no slot. */
@@ -91,10 +92,8 @@ export class Scheduler implements StartSlots {
   #due = new DueQueue();
   /** Timers whose occurrence is due and has no slot, by due time. */
   readonly #starved = new DueQueue();
-  /** Timers with due work for which there are slots, but only in processes that do not have their callback. */
-  readonly #crowded = new PlaceQueues();
   readonly #retries = new RunRetries();
-  /** Work that waits for a process with its task: a worker, which needs no slot here, or this runtime. */
+  /** Work that waits for a process with its task, or for an application with its callback. */
   readonly tasks: TaskOffers;
   readonly #lists = new RunLists(
     (run, startingCount) => this.#mayStart(run, startingCount),
@@ -105,8 +104,6 @@ export class Scheduler implements StartSlots {
   #startsProposed = 0;
   /** For how many due timers the current `pump` has started no attempt. */
   #notStartedCount = 0;
-  /** Frees the places that processes keep for proposed starts, by record. */
-  readonly #places = new Map<LogRecord, (hasBegun: boolean) => void>();
   /** This runtime, for jobs that are started ahead. */
   readonly #ahead: TaskTaker = {
     worker: 0,
@@ -152,23 +149,20 @@ export class Scheduler implements StartSlots {
 
   /** Ends expired graces: such a timer without a callback is orphaned, and its occurrences are missed. False if there were none. */
   endGraces(monotonicMs: number): boolean {
-    const { graces, runner } = this.#deps;
+    const { graces, canRun } = this.#deps;
     const { timers } = this.#state;
     const hasEnded = graces.nextEndMs() <= monotonicMs;
     for (let ended = graces.takeEnded(monotonicMs); ended !== undefined; ended = graces.takeEnded(monotonicMs)) {
       if (ended !== "all") this.arm(ended);
-      else
-        for (let slot = 0; slot < timers.slotCount; slot++)
-          if (timers.has(slot) && !runner.canRun(slot)) this.arm(slot);
+      else for (let slot = 0; slot < timers.slotCount; slot++) if (timers.has(slot) && !canRun(slot)) this.arm(slot);
     }
     return hasEnded;
   }
 
   /** Why the next run of the timer would not begin when it is due. */
   prospectOf(slot: number): Prospect {
-    if (!this.#deps.graces.has(slot) && (!this.#deps.runner.canRun(slot) || this.tasks.isOrphaned(slot)))
-      return "orphaned";
-    const isWaiting = this.tasks.waiting.hasTimer(slot) || this.#starved.has(slot) || this.#crowded.has(slot);
+    if (!this.#deps.graces.has(slot) && (!this.#deps.canRun(slot) || this.tasks.isOrphaned(slot))) return "orphaned";
+    const isWaiting = this.tasks.waiting.hasTimer(slot) || this.#starved.has(slot);
     return isWaiting ? "unclaimed" : undefined;
   }
 
@@ -181,48 +175,77 @@ export class Scheduler implements StartSlots {
 
   /** Timers whose occurrence is due at `nowMs` and has not become a run. */
   dueCount(nowMs: number): number {
-    const { nextAtMs } = this.#state.timers;
-    // The others are there for a run, which exists already.
-    const isDue = (slot: number): boolean => {
-      const atMs = nextAtMs.get(slot);
-      return atMs !== 0 && atMs <= nowMs && !this.#due.has(slot);
-    };
-    const starvedCount = this.#starved.countUntil(nowMs) + this.#crowded.count(isDue);
-    return this.#due.countUntil(nowMs) + starvedCount + this.tasks.waiting.timerCount;
+    return this.#due.countUntil(nowMs) + this.#starved.countUntil(nowMs) + this.tasks.waiting.timerCount;
   }
 
+  /** Whether this runtime has a free slot. */
   get hasFreeSlot(): boolean {
-    return this.#usedCount < this.#deps.concurrency();
+    return this.#usedCount < this.#deps.concurrency;
   }
 
   /** Slots that have an attempt, or will when the log has its start. */
   get #usedCount(): number {
     const { runningCount, leasedCount } = this.#state;
-    return this.#startsProposed + runningCount - leasedCount - this.#deps.slotlessCount();
+    const { slotlessCount, apps } = this.#deps;
+    return this.#startsProposed + runningCount - leasedCount - slotlessCount() + apps.ownBusyCount;
   }
 
-  /** Whether a run of the timer could begin now in a process that has its callback. */
-  hasSlotFor(slot: number): boolean {
-    return this.hasFreeSlot && !this.#isFull(slot);
+  /**
+   * The process in which a run of the timer could begin now: of those with its function the one with the most free slots, and this process
+   * among equals. Undefined if all are full. Workers do not count, as they ask for work themselves.
+   */
+  takerOf(slot: number): TaskTaker | undefined {
+    const { apps } = this.#deps;
+    const queue = apps.isUsed ? this.tasks.queueOf(slot) : undefined;
+    if (queue === undefined) return this.hasFreeSlot ? thisRuntime : undefined;
+    const { limits } = this.tasks;
+    const app = this.#freestApp(
+      ({ queues, worker }) => queues.includes(queue) && limits.obstacleOf(queue, worker) === undefined,
+    );
+    return this.#comesFirst(queue, app) ? thisRuntime : app;
   }
 
-  /** Whether all processes with the callback of the timer are full. */
-  #isFull(slot: number): boolean {
-    return this.#deps.runner.roomFor?.(slot) === 0;
+  /** Of the applications that have room and are wanted, the one with the most free slots. */
+  #freestApp(isWanted: (app: App) => boolean): App | undefined {
+    const { apps } = this.#deps;
+    const { hasFreeSlot } = this;
+    let freest: App | undefined;
+    for (const app of apps.ready) {
+      const isFreer = freest === undefined || app.freeCount > freest.freeCount;
+      if (isFreer && apps.hasRoom(app, hasFreeSlot) && isWanted(app)) freest = app;
+    }
+    return freest;
+  }
+
+  /** Whether this process takes work of a queue, rather than `app`. */
+  #comesFirst(queue: string, app: App | undefined): boolean {
+    const { concurrency, apps } = this.#deps;
+    const freeCount = concurrency - this.#usedCount;
+    if (freeCount <= 0 || (app !== undefined && (apps.arePreferred || app.freeCount > freeCount))) return false;
+    return this.tasks.ownQueues.includes(queue) && this.tasks.limits.obstacleOf(queue, 0) === undefined;
   }
 
   /** When the oldest run that waits for a slot was due; Infinity if none waits, or if it can have a free one. */
   slotWantedFromMs(): number {
-    const crowdedMs = this.#crowded.peekDueMs();
-    if (this.hasFreeSlot) return crowdedMs;
-    const taskMs = this.tasks.ownDueMs(Number.POSITIVE_INFINITY);
-    return Math.min(crowdedMs, this.#starved.peekDueMs(), this.#retries.peekDueMs(), taskMs);
+    const appsMs = Math.min(...this.#deps.apps.ready.map((app) => this.#dueMsOf(app)));
+    return this.hasFreeSlot ? appsMs : Math.min(appsMs, this.#ownDueMs(Number.POSITIVE_INFINITY));
   }
 
-  /** The timers that have waited longest although there are free slots: one of them, and their number. Only their processes are full. */
-  oldestCrowd(): { readonly slot: number; readonly count: number } | undefined {
-    const queue = this.hasFreeSlot ? this.#crowded.oldest() : undefined;
-    return queue && { slot: queue.peek(), count: queue.size };
+  /** The queue that has waited longest for applications, although this runtime has a free slot. */
+  queueOfFullApps(): string | undefined {
+    const dueMs = this.slotWantedFromMs();
+    const app = this.hasFreeSlot ? this.#deps.apps.ready.find((one) => this.#dueMsOf(one) === dueMs) : undefined;
+    return app && this.tasks.waiting.peek(this.tasks.filterOf(app))?.task;
+  }
+
+  /** Since when work waits that an application may begin; Infinity if there is none. */
+  #dueMsOf(app: App): number {
+    return this.tasks.waiting.firstDueMs(this.tasks.filterOf(app).tasks);
+  }
+
+  /** The same for this process. */
+  #ownDueMs(nowMs: number): number {
+    return Math.min(this.#starved.peekDueMs(), this.#retries.peekDueMs(), this.tasks.ownDueMs(nowMs));
   }
 
   /** Starts that the log has not settled yet. */
@@ -244,7 +267,7 @@ export class Scheduler implements StartSlots {
    */
   get #nextLookMs(): number {
     const dueMs = this.#due.peekDueMs();
-    const isAhead = this.#usedCount > this.#deps.concurrency() && this.#state.workers.aliveCount === 0;
+    const isAhead = this.#usedCount > this.#deps.concurrency && this.#state.workers.aliveCount === 0;
     return isAhead && this.#due.size > 0 && this.#isOwnJob(this.#due.peek()) ? dueMs + prefetchWaitMs : dueMs;
   }
 
@@ -258,7 +281,6 @@ export class Scheduler implements StartSlots {
   /** Removes a timer from the queues in which it waits when it is due. */
   #dropDue(slot: number): void {
     this.#starved.remove(slot);
-    this.#crowded.remove(slot);
     this.tasks.waiting.dropTimer(slot);
   }
 
@@ -311,18 +333,18 @@ export class Scheduler implements StartSlots {
   }
 
   /**
-   * Handles a timer that no runner can execute any more. Its runs wait until `noteCallback`, and its occurrences are treated like those of
-   * any timer without a callback.
+   * Handles a timer whose callback other processes have now. If none has it, its runs wait until `noteCallback`, and its occurrences are
+   * treated like those of any timer without a callback.
    */
-  noteGone(slot: number): void {
-    if (!this.#state.timers.has(slot) || this.#deps.runner.canRun(slot)) return;
-    this.#deps.graces.begin(slot);
-    this.arm(slot);
+  noteRunners(slot: number): void {
+    if (!this.#state.timers.has(slot)) return;
+    if (!this.#deps.canRun(slot)) this.#deps.graces.begin(slot);
+    this.noteCallback(slot);
   }
 
   /** Handles a timer that has a callback again, or soon will. */
   noteCallback(slot: number): void {
-    if (this.#deps.runner.canRun(slot)) this.#deps.graces.end(slot);
+    if (this.#deps.canRun(slot)) this.#deps.graces.end(slot);
     this.arm(slot);
     this.#noteRunsOf(slot);
   }
@@ -335,24 +357,24 @@ export class Scheduler implements StartSlots {
   noteSettled(record: LogRecord, outcome: Outcome | undefined): void {
     switch (record[0]) {
       case Kind.RUN_DUE:
-        if (record[5] !== 0) this.#noteStartSettled(record, outcome);
-        this.#noteOccurrenceSettled(record[1], outcome);
+        if (beginsAttempt(record)) this.#countStart(workerOf(record), -1);
+        this.#noteOccurrenceSettled(timerOf(record), outcome);
         break;
       case Kind.RUN_MISSED:
       case Kind.RUN_SKIPPED_OVERLAP:
-        this.#noteOccurrenceSettled(record[1], outcome);
+        this.#noteOccurrenceSettled(timerOf(record), outcome);
         break;
       case Kind.TIMER_CANCELLED:
         // A run that was made after the request to cancel is cancelled together with its timer.
         if (outcome?.kind === "timer") this.#noteRunsOf(outcome.slot);
         break;
       case Kind.RUN_TRIGGERED:
-        if (record[2] === 1) this.#noteStartSettled(record, outcome);
+        if (beginsAttempt(record)) this.#countStart(workerOf(record), -1);
         break;
       case Kind.RUN_STARTED:
       case Kind.RUN_CLAIMED: {
-        if (record[0] === Kind.RUN_STARTED || record[3] === 0) this.#noteStartSettled(record, outcome);
-        const run = this.#state.runs.get(record[1]);
+        this.#countStart(workerOf(record), -1);
+        const run = this.#state.runs.get(runOf(record));
         if (run !== undefined && (outcome === undefined || outcome.kind === "refused")) this.noteRun(run);
         break;
       }
@@ -360,25 +382,14 @@ export class Scheduler implements StartSlots {
     }
   }
 
-  /** Reserves a slot, and a place in a process with the callback, for the start that `record` proposes. */
-  noteStartProposed(slot: number, record: LogRecord): void {
-    const free = this.#deps.runner.reserve?.(slot);
-    if (free !== undefined) this.#places.set(record, free);
-    this.#startsProposed += 1;
+  /** Reserves a slot for a proposed start: in the application with this number as a worker, or in this runtime (0). */
+  noteStartProposed(worker: number): void {
+    this.#countStart(worker, 1);
   }
 
-  #noteStartSettled(record: LogRecord, outcome: Outcome | undefined): void {
-    this.#startsProposed -= 1;
-    // Only a runtime with attached processes keeps places, and this is called for each run.
-    if (this.#places.size === 0) return;
-    this.#places.get(record)?.(outcome?.kind === "run");
-    this.#places.delete(record);
-  }
-
-  /** Call it when this scheduler will not learn how its proposed starts are settled. */
-  freePlaces(): void {
-    for (const free of this.#places.values()) free(false);
-    this.#places.clear();
+  #countStart(worker: number, by: 1 | -1): void {
+    if (worker === 0) this.#startsProposed += by;
+    else this.#deps.apps.noteStart(worker, by);
   }
 
   /**
@@ -392,16 +403,14 @@ export class Scheduler implements StartSlots {
     }
     this.#notStartedCount = 0;
     while (this.#notStartedCount < notStartedMax && this.#isOpen && this.#deps.ledger.isWritable) {
+      if (this.#deps.apps.isUsed && this.#startInApp(nowMs)) continue;
       if (this.hasFreeSlot ? this.#startOne(nowMs) : this.#startAhead(nowMs)) continue;
       if (this.#nextLookMs > nowMs) return;
       const dueMs = this.#due.peekDueMs();
       const slot = this.#due.pop();
-      if (this.hasFreeSlot && this.#isOwnJob(slot)) this.#beginHere({ slot, run: undefined }, thisRuntime, nowMs);
-      else if (this.tasks.taskOf(slot) !== undefined && this.#needsSlot(slot)) {
-        this.tasks.offerTimer(slot, dueMs);
-        this.#noteSetAside(slot, "no process has taken its task yet");
-      } else if (this.hasSlotFor(slot) || !this.#needsSlot(slot)) this.#fire(slot, nowMs);
-      else if (this.hasFreeSlot) this.#crowd(slot, dueMs);
+      if (this.hasFreeSlot && this.#isOwnJob(slot)) this.#beginIn({ slot, run: undefined }, thisRuntime, nowMs);
+      else if (this.tasks.queueOf(slot) !== undefined && this.#needsSlot(slot)) this.#offer(slot, dueMs, nowMs);
+      else if (this.hasFreeSlot || !this.#needsSlot(slot)) this.#fire(slot, nowMs);
       else {
         this.#starved.set(slot, dueMs, this.#rankOf(slot));
         this.#noteSetAside(slot, "all slots are taken");
@@ -421,6 +430,35 @@ export class Scheduler implements StartSlots {
     logger.debug({ timerId: this.#state.timers.idOf(slot), reason }, "A due timer waits");
   }
 
+  /** Gives an occurrence to a process that has room. Otherwise it waits in its queue. */
+  #offer(slot: number, dueMs: number, nowMs: number): void {
+    const taker = this.#deps.apps.isUsed ? this.takerOf(slot) : undefined;
+    if (taker !== undefined) this.#beginIn({ slot, run: undefined }, taker, nowMs);
+    else {
+      this.tasks.offerTimer(slot, dueMs);
+      const isTask = this.tasks.taskOf(slot) !== undefined;
+      this.#noteSetAside(
+        slot,
+        isTask ? "no process has taken its task yet" : "the processes with its callback are full",
+      );
+    }
+  }
+
+  /** Gives the freest application the oldest work that waits for it. Returns false if there is none. */
+  #startInApp(nowMs: number): boolean {
+    const { tasks } = this;
+    if (tasks.waiting.size === 0) return false;
+    const app = this.#freestApp((one) => tasks.waiting.has(tasks.filterOf(one)));
+    const job = app && tasks.waiting.peek(tasks.filterOf(app));
+    if (app === undefined || job === undefined) return false;
+    // An application that uses the slots of this runtime waits in line with all other work for them.
+    const isOlderHere = app.isOwn && (this.#lists.hasReady || this.#ownDueMs(nowMs) < this.#dueMsOf(app));
+    if ((isOlderHere || this.#comesFirst(job.task, app)) && this.#startOne(nowMs)) return true;
+    tasks.waiting.drop(job);
+    this.#beginIn(job, app, nowMs);
+    return true;
+  }
+
   /** Gives a slot to a ready run, otherwise to the retry, timer or task that has waited longest. */
   #startOne(nowMs: number): boolean {
     if (this.#startReady()) return true;
@@ -428,20 +466,17 @@ export class Scheduler implements StartSlots {
     const starvedMs = this.#starved.peekDueMs();
     const taskMs = this.tasks.ownDueMs(nowMs);
     const firstMs = Math.min(retryMs, starvedMs, taskMs);
-    const crowded = this.#crowded.takeBefore(Math.min(firstMs, this.#due.peekDueMs()), (slot) => !this.#isFull(slot));
-    if (crowded !== undefined) this.arm(crowded);
-    else if (firstMs > Math.min(nowMs, this.#due.peekDueMs())) return false;
-    else if (taskMs < Math.min(retryMs, starvedMs)) this.#claimOwn(nowMs);
+    if (firstMs > Math.min(nowMs, this.#due.peekDueMs())) return false;
+    if (taskMs < Math.min(retryMs, starvedMs)) this.#claimOwn(nowMs);
     else if (retryMs <= starvedMs) this.#startRetry(nowMs);
-    else this.#startStarved(nowMs, starvedMs);
+    else this.#fire(this.#starved.pop(), nowMs);
     return true;
   }
 
   /** Starts jobs in the log before they have a slot, as long as they are the next in line for one; see `Prefetch`. */
   #startAhead(nowMs: number): boolean {
-    const { concurrency, prefetch } = this.#deps;
-    if (this.#lists.hasReady || this.tasks.limits.isUsed) return false;
-    const slots = concurrency();
+    const { concurrency: slots, prefetch } = this.#deps;
+    if (this.#lists.hasReady || this.tasks.limits.isUsed || this.#deps.apps.isUsed) return false;
     const room = slots + prefetch.room(slots) - this.#usedCount;
     const othersMs = Math.min(this.#retries.peekDueMs(), this.#starved.peekDueMs());
     for (let count = 0; count < room; count++) {
@@ -449,7 +484,7 @@ export class Scheduler implements StartSlots {
       if (next === undefined || !this.#outlivesCrash(next)) return count > 0;
       this.tasks.waiting.drop(next);
       if (next.run === undefined) this.#due.remove(next.slot);
-      this.#beginHere(next, this.#ahead, nowMs);
+      this.#beginIn(next, this.#ahead, nowMs);
     }
     return room > 0;
   }
@@ -460,7 +495,7 @@ export class Scheduler implements StartSlots {
     const asideMs = tasks.ownDueMs(nowMs);
     const dueMs = this.#due.peekDueMs();
     if (Math.min(asideMs, dueMs) >= beforeMs) return undefined;
-    if (asideMs <= dueMs) return tasks.waiting.peek({ tasks: tasks.ownTasks, scope: undefined });
+    if (asideMs <= dueMs) return tasks.waiting.peek({ tasks: tasks.ownQueues, scope: undefined });
     const slot = this.#due.peek();
     return dueMs <= nowMs && this.#isOwnJob(slot) ? { slot, run: undefined } : undefined;
   }
@@ -476,35 +511,21 @@ export class Scheduler implements StartSlots {
     return (run?.interruptions ?? 0) < interruptionsMaxOf(retry);
   }
 
-  #startStarved(nowMs: number, dueMs: number): void {
-    const slot = this.#starved.pop();
-    if (this.#isFull(slot) && this.#needsSlot(slot)) this.#crowd(slot, dueMs);
-    else this.#fire(slot, nowMs);
-  }
-
-  /** Sets a timer aside until a process with its callback has a place. */
-  #crowd(slot: number, dueMs: number): void {
-    this.#noteSetAside(slot, "the processes with its callback are full");
-    this.#crowded.add(slot, this.#deps.runner.holdersOf?.(slot) ?? "", dueMs, this.#rankOf(slot));
-  }
-
   #claimOwn(nowMs: number): void {
-    const { waiting, limits, ownTasks } = this.tasks;
-    const job = waiting.take({ tasks: limits.open(ownTasks, 0), scope: undefined });
-    if (job !== undefined) this.#beginHere(job, thisRuntime, nowMs);
+    const { waiting, limits, ownQueues } = this.tasks;
+    const job = waiting.take({ tasks: limits.open(ownQueues, 0), scope: undefined });
+    if (job !== undefined) this.#beginIn(job, thisRuntime, nowMs);
   }
 
-  /** Begins a job in this runtime. */
-  #beginHere(job: Job, taker: TaskTaker, nowMs: number): void {
-    this.#deps.ledger.together(undefined, () => {
-      if (this.#begin(job, taker, nowMs)) this.#startsProposed += 1;
-    });
+  /** Begins a job in this runtime, or in an application. */
+  #beginIn(job: Job, taker: TaskTaker, nowMs: number): void {
+    this.#deps.ledger.together(undefined, () => this.#begin(job, taker, nowMs));
   }
 
   /** Whether the occurrence would begin at once. One that overlaps is first skipped, queued, or replaces a run. */
   #needsSlot(slot: number): boolean {
     const { timers } = this.#state;
-    if (!this.#deps.runner.canRun(slot)) return false;
+    if (!this.#deps.canRun(slot)) return false;
     return timers.liveRuns.get(slot) === 0 || this.#state.definitionOf(slot).overlap === "allow";
   }
 
@@ -517,20 +538,14 @@ export class Scheduler implements StartSlots {
   #startRetry(nowMs: number): void {
     const run = this.#retries.takeDue(nowMs);
     if (run === undefined) return;
-    if (run.state !== "retrying" || !this.#deps.runner.canRun(run.slot)) return;
+    if (run.state !== "retrying" || !this.#deps.canRun(run.slot)) return;
     if (this.#mayStart(run)) this.#startRun(run);
     else this.#lists.addParked(run);
   }
 
   #startRun(run: Run): void {
-    if (this.#isFull(run.slot)) {
-      this.#lists.addParked(run);
-      this.#crowd(run.slot, run.retryAtMs || run.dueAtMs);
-      return;
-    }
-    const record: LogRecord = [Kind.RUN_STARTED, run.id, run.attempt + 1];
-    this.noteStartProposed(run.slot, record);
-    this.#deps.ledger.propose(record);
+    this.noteStartProposed(0);
+    this.#deps.ledger.propose([Kind.RUN_STARTED, run.id, run.attempt + 1]);
   }
 
   /**
@@ -583,11 +598,14 @@ export class Scheduler implements StartSlots {
   }
 
   #claimRun(run: Run, taker: TaskTaker): boolean {
-    const mayStart = this.#mayStart(run);
-    if (mayStart) this.tasks.propose(this.#deps.ledger, run.slot, run.id, run.attempt + 1, taker);
-    // It is offered again when it may begin.
-    else this.#lists.addParked(run);
-    return mayStart;
+    if (!this.#mayStart(run)) {
+      // It is offered again when it may begin.
+      this.#lists.addParked(run);
+      return false;
+    }
+    this.noteStartProposed(taker.worker);
+    this.tasks.propose(this.#deps.ledger, run.slot, run.id, run.attempt + 1, taker);
+    return true;
   }
 
   /** Decides about the due occurrences of a timer. Returns whether an attempt begins. */
@@ -599,15 +617,15 @@ export class Scheduler implements StartSlots {
     return taken === "started";
   }
 
-  /** Whether a new run of the timer may begin its first attempt at once. */
-  mayStartNow(slot: number): boolean {
-    if (!this.#isOpen) return false;
-    if (!this.hasSlotFor(slot) || !this.#deps.runner.canRun(slot) || this.tasks.taskOf(slot) !== undefined)
-      return false;
-    const { timers } = this.#state;
+  /** The process in which a new run of the timer may begin its first attempt at once; undefined if it has to wait. */
+  takerOfNewRun(slot: number): TaskTaker | undefined {
+    if (!this.#isOpen || !this.#deps.canRun(slot) || this.tasks.taskOf(slot) !== undefined) return undefined;
     const definition = this.#state.definitionOf(slot);
-    if (definition.overlap === "allow") return hasOwnRoom(this.#state, slot, definition);
-    return timers.liveRuns.get(slot) === 0 && (this.#unsettled.get(slot) & Unsettled.OCCURRENCE) === 0;
+    const mayStart =
+      definition.overlap === "allow"
+        ? hasOwnRoom(this.#state, slot, definition)
+        : this.#state.timers.liveRuns.get(slot) === 0 && (this.#unsettled.get(slot) & Unsettled.OCCURRENCE) === 0;
+    return mayStart ? this.takerOf(slot) : undefined;
   }
 
   /** Under `replace`, cancels the timer's waiting runs and asks the one under way to stop. */
@@ -619,7 +637,7 @@ export class Scheduler implements StartSlots {
     const { timers } = this.#state;
     const nextAtMs = timers.nextAtMs.get(slot);
     if (nextAtMs === 0 || timers.status.get(slot) !== Status.ACTIVE) return undefined;
-    const canRun = this.#deps.runner.canRun(slot);
+    const canRun = this.#deps.canRun(slot);
     const isDue = nextAtMs <= this.#state.atMs;
     if (!canRun && isDue) this.#logWait(slot, "no process has its callback");
     if (!canRun && this.#deps.graces.has(slot)) return undefined;
@@ -641,7 +659,7 @@ export class Scheduler implements StartSlots {
 
   #mayStart(run: Run, startingCount = 0): boolean {
     if (run.state !== "waiting" && run.state !== "retrying") return false;
-    return this.#deps.runner.canRun(run.slot) && mayBegin(this.#state, run, startingCount);
+    return this.#deps.canRun(run.slot) && mayBegin(this.#state, run, startingCount);
   }
 
   /** Of timers that are due at the same time, the one that was defined first comes first. Their slots do not tell, as they are used again. */
@@ -659,56 +677,5 @@ export class Scheduler implements StartSlots {
     if (slot === undefined) return;
     this.#unsettled.set(slot, this.#unsettled.get(slot) & ~Unsettled.OCCURRENCE);
     if (outcome === undefined || outcome.kind === "refused") this.arm(slot);
-  }
-}
-
-/** Timers that wait for a place in one of the processes that have their callback. There is a queue for each set of processes. */
-class PlaceQueues {
-  readonly #queues = new Map<string, DueQueue>();
-
-  count(isCounted: (slot: number) => boolean): number {
-    let count = 0;
-    for (const queue of this.#queues.values()) for (const slot of queue.items()) if (isCounted(slot)) count += 1;
-    return count;
-  }
-
-  has(slot: number): boolean {
-    return [...this.#queues.values()].some((queue) => queue.has(slot));
-  }
-
-  peekDueMs(): number {
-    return this.oldest()?.peekDueMs() ?? Number.POSITIVE_INFINITY;
-  }
-
-  add(slot: number, processes: string, dueMs: number, rank: number): void {
-    this.remove(slot);
-    const queue = this.#queues.get(processes) ?? new DueQueue();
-    this.#queues.set(processes, queue);
-    queue.set(slot, dueMs, rank);
-  }
-
-  remove(slot: number): void {
-    if (this.#queues.size === 0) return;
-    for (const [processes, queue] of this.#queues) {
-      if (queue.remove(slot) && queue.size === 0) this.#queues.delete(processes);
-    }
-  }
-
-  /** Removes and returns the timer that has waited longest of those for which there is a place, if it was due before `beforeMs`. */
-  takeBefore(beforeMs: number, hasPlace: (slot: number) => boolean): number | undefined {
-    if (this.#queues.size === 0) return undefined;
-    const slot = this.oldest(beforeMs, hasPlace)?.peek();
-    if (slot !== undefined) this.remove(slot);
-    return slot;
-  }
-
-  /** The queue whose first timer has waited longest, of those whose first timer is wanted and was due before `beforeMs`. */
-  oldest(beforeMs = Number.POSITIVE_INFINITY, isWanted = (_slot: number): boolean => true): DueQueue | undefined {
-    let oldest: DueQueue | undefined;
-    for (const queue of this.#queues.values()) {
-      const isOlder = queue.peekDueMs() < (oldest?.peekDueMs() ?? beforeMs);
-      if (isOlder && isWanted(queue.peek())) oldest = queue;
-    }
-    return oldest;
   }
 }

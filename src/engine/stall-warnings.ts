@@ -10,7 +10,9 @@ import { didYouMean } from "../core/suggest.ts";
 import type { Tenant } from "../core/tenant.ts";
 import { formatInstant } from "../core/time/instant.ts";
 import { isOneShot } from "../core/timer-kind.ts";
-import type { Logger, Runner } from "../ports.ts";
+import type { Logger } from "../ports.ts";
+import type { Apps } from "./apps.ts";
+import { isGroupQueue } from "./callback-groups.ts";
 import type { EventSink } from "./events.ts";
 import type { Scheduler } from "./scheduler.ts";
 import type { TaskOffers } from "./task-offers.ts";
@@ -29,7 +31,9 @@ export interface StallWarningsDeps {
   readonly state: State;
   readonly events: EventSink;
   readonly logger: Logger;
-  readonly runner: Runner;
+  readonly apps: Apps;
+  /** Whether this process or an application can execute the timer in a slot. */
+  readonly canRun: (slot: number) => boolean;
   /** Whether a running run of this process uses a slot. */
   readonly holdsSlot: (run: Run) => boolean;
 }
@@ -56,7 +60,7 @@ export class StallWarnings {
 
   /** Call it when timers and processes have had time to get their callbacks and tasks. */
   warnOfCallbacks(offers: TaskOffers): void {
-    const { state, runner } = this.#deps;
+    const { state, canRun } = this.#deps;
     const { timers } = state;
     const ids: string[] = [];
     const tasks = new Map<string, number>();
@@ -65,7 +69,7 @@ export class StallWarnings {
       const isWanted = timers.status.get(slot) === Status.ACTIVE && timers.has(slot);
       const task = isWanted ? offers.taskOf(slot) : undefined;
       if (task !== undefined) tasks.set(task, (tasks.get(task) ?? 0) + 1);
-      if (!isWanted || runner.canRun(slot)) continue;
+      if (!isWanted || canRun(slot)) continue;
       count += 1;
       if (ids.length < namedMax) ids.push(timers.idOf(slot) ?? "");
     }
@@ -137,7 +141,7 @@ export class StallWarnings {
   ): Generator<readonly [task: string, count: number, sinceMs: number, tenant?: Tenant]> {
     for (const [task, count, sinceMs] of offers.waiting.byTask()) {
       // What has the task for timers without a tenant has it for all.
-      if (this.#missing.has(task) || offers.isHeld(task, null)) continue;
+      if (isGroupQueue(task) || this.#missing.has(task) || offers.isHeld(task, null)) continue;
       if (!offers.isHeld(task)) {
         yield [task, count, sinceMs];
         continue;
@@ -173,27 +177,30 @@ export class StallWarnings {
   }
 
   #warnOfSlots(scheduler: Scheduler, nowMs: number): void {
-    const { state, runner, holdsSlot } = this.#deps;
-    const crowd = scheduler.oldestCrowd();
-    const full = crowd && runner.processesOf?.(crowd.slot);
-    const waiting = crowd?.count ?? scheduler.dueCount(nowMs);
+    const { state, apps, holdsSlot } = this.#deps;
+    const queue = scheduler.queueOfFullApps();
+    const full = apps.ready.filter(({ queues }) => queue !== undefined && queues.includes(queue));
+    const pids = full.flatMap(({ session }) => session?.connection.pid ?? []);
+    const waiting =
+      [...scheduler.tasks.waiting.byTask()].find(([name]) => name === queue)?.[1] ?? scheduler.dueCount(nowMs);
     const names: string[] = [];
     let count = 0;
     // Runs are in the order in which they were made, so the first ones have usually run longest.
     for (const run of state.runs.values()) {
-      if (run.state !== "running" || run.worker !== 0 || !holdsSlot(run)) continue;
-      if (full?.executes(run.token) === false) continue;
+      const app = apps.executorOf(run);
+      const isHere = app?.isOwn ?? (run.state === "running" && run.worker === 0 && holdsSlot(run));
+      if (queue === undefined ? !isHere : app === undefined || !full.includes(app)) continue;
       count += 1;
       if (names.length < namedMax) names.push(`${state.timers.idOf(run.slot)}/${formatRunId(run.id)}`);
     }
     const what =
-      full === undefined
+      queue === undefined
         ? `hold all slots, and ${waiting} timers wait for one`
-        : `fill process ${full.pids.join(", ")}, and ${waiting} timers wait for a slot there`;
+        : `fill process ${pids.join(", ")}, and ${waiting} timers wait for a slot there`;
     this.#warn(
       new KronError("KRON_SLOTS_TAKEN", `${count} runs ${what}: ${listed(names, count)}`, {
         hint: "Cancel runs that hang, give their timers a timeout and pass context.signal on, or raise concurrency",
-        details: { count, runs: names, waiting, ...(full && { processes: full.pids }) },
+        details: { count, runs: names, waiting, ...(queue !== undefined && { processes: pids }) },
       }),
     );
   }

@@ -15,6 +15,7 @@ import type { State } from "../core/state/state.ts";
 import { countedAs, formatRate, type TaskLimit } from "../core/task-limit.ts";
 import { splitScopedId, type Tenant } from "../core/tenant.ts";
 import type { Clock, Runner } from "../ports.ts";
+import type { Apps } from "./apps.ts";
 
 /** The option of a task that delays a run. */
 type LimitName = "rate" | "concurrency";
@@ -24,6 +25,7 @@ export interface TaskLimitsDeps {
   readonly state: State;
   readonly clock: Clock;
   readonly runner: Runner;
+  readonly apps: Apps;
   /** The attempts that a worker has. */
   readonly leasesOf: (worker: number) => Iterable<{ readonly run: Run }>;
 }
@@ -53,7 +55,7 @@ export class TaskLimits {
   readonly #startsMs = new Map<string, number[]>();
   /** Starts that are in the log and are counted with a time in the future, by run. Each function sets the real time. */
   readonly #unconfirmed = new Map<number, (atMs: number) => void>();
-  /** Proposed starts of workers, by worker and task. */
+  /** Proposed starts, by worker and task. */
   readonly #starting = new Map<string, number>();
 
   constructor(deps: TaskLimitsDeps) {
@@ -94,8 +96,9 @@ export class TaskLimits {
   /** The limit that prevents all processes with the task from beginning its waiting runs: `rate 10/1m`, or `concurrency`. */
   heldBackBy(task: string, tenant: Tenant): string | undefined {
     if (!this.isUsed) return undefined;
-    const { state, runner } = this.#deps;
+    const { state, runner, apps } = this.#deps;
     const holders = runner.tasks?.includes(task) === true ? [0] : [];
+    for (const { tasks, worker } of apps.ready) if (tasks.has(task)) holders.push(worker);
     for (const { number } of state.workers.withTask(task, tenant)) holders.push(number);
     const obstacles = holders.map((worker) => this.obstacleOf(task, worker));
     if (obstacles.includes(undefined) || obstacles[0] === undefined) return undefined;
@@ -114,12 +117,12 @@ export class TaskLimits {
     const name = this.#nameOf(task, worker);
     const rates = this.#limited.get(name);
     if (rates === undefined) return undefined;
-    const free = worker === 0 ? this.#deps.runner.reserve?.(task) : this.#reserve(`${worker} ${task}`);
+    const free = this.#reserve(`${worker} ${task}`);
     const startsMs = this.#startsOf(name);
     const nowMs = this.#deps.clock.monotonicMs();
     const countsMs = Math.max(0, ...rates.map(({ withinMs }) => withinMs));
     while (startsMs.length > 0 && (startsMs[0] as number) <= nowMs - countsMs) startsMs.shift();
-    if (countsMs === 0) return { countsMs, settled: (run) => free?.(run !== undefined) };
+    if (countsMs === 0) return { countsMs, settled: free };
     const latestMs = nowMs + unconfirmedMs;
     startsMs.push(latestMs);
     const remove = (): void => {
@@ -133,7 +136,7 @@ export class TaskLimits {
     return {
       countsMs,
       settled: (run) => {
-        free?.(run !== undefined);
+        free();
         if (run === undefined) remove();
         else this.#unconfirmed.set(run.id, confirm);
       },
@@ -159,7 +162,7 @@ export class TaskLimits {
 
   get #limited(): ReadonlyMap<string, readonly Rate[]> {
     if (this.#rates !== undefined) return this.#rates;
-    const { state, runner } = this.#deps;
+    const { state, runner, apps } = this.#deps;
     const rates = new Map<string, Rate[]>();
     const add = (name: string, [, , count, withinMs]: TaskLimit): void => {
       const known = rates.get(name) ?? [];
@@ -168,6 +171,8 @@ export class TaskLimits {
       if (count > 0 && !isKnown) known.push({ count, withinMs });
     };
     for (const limit of runner.taskLimits?.() ?? []) add(limit[0], limit);
+    for (const { tasks } of apps.ready)
+      for (const limit of tasks.values()) if (limit !== undefined) add(limit[0], limit);
     for (const worker of state.workers.values()) {
       if (!worker.isLost) for (const limit of worker.limits ?? []) add(countedAs(limit[0], worker), limit);
     }
@@ -201,11 +206,15 @@ export class TaskLimits {
 
   /** How many more runs of the task a worker, or this runtime, can execute besides those that are starting. */
   #roomOf(task: string, number: number): number {
-    const { state, runner, leasesOf } = this.#deps;
-    if (number === 0) return runner.roomFor?.(task) ?? Number.POSITIVE_INFINITY;
-    const concurrency = state.workers.get(number)?.limits?.find(([name]) => name === task)?.[1] ?? 0;
-    if (concurrency === 0) return Number.POSITIVE_INFINITY;
-    let room = concurrency - (this.#starting.get(`${number} ${task}`) ?? 0);
+    const { state, runner, apps, leasesOf } = this.#deps;
+    const startingCount = this.#starting.get(`${number} ${task}`) ?? 0;
+    if (number === 0) {
+      return (runner.roomFor?.(task) ?? Number.POSITIVE_INFINITY) - startingCount - apps.ownExecutingCount(task);
+    }
+    const app = apps.withWorker(number);
+    const limit = app?.tasks.get(task) ?? state.workers.get(number)?.limits?.find(([name]) => name === task);
+    if (limit === undefined || limit[1] === 0) return Number.POSITIVE_INFINITY;
+    let room = limit[1] - startingCount - (app?.executing.get(task) ?? 0);
     for (const { run } of leasesOf(number)) {
       const { target } = state.definitionOf(run.slot);
       if (target.kind === "task" && target.task === task) room -= 1;

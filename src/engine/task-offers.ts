@@ -1,10 +1,14 @@
-/** Offers due work of tasks to workers, which use no slots of this runtime. */
+/**
+ * Offers due work to the processes that can execute it: that of tasks to this runtime, applications and workers, and that of callbacks which
+ * applications have. A group of such callbacks has a queue as a task does, see `callback-groups.ts`.
+ */
 
 import { Kind } from "../core/record.ts";
 import type { Run } from "../core/run.ts";
 import type { State } from "../core/state/state.ts";
 import type { Tenant } from "../core/tenant.ts";
 import type { Runner } from "../ports.ts";
+import type { App, Apps } from "./apps.ts";
 import type { Ledger, Settle } from "./ledger.ts";
 import { RunRetries } from "./run-retries.ts";
 import type { TaskLimits } from "./task-limits.ts";
@@ -21,7 +25,7 @@ export interface TaskTaker {
 /** A request for one attempt. */
 export interface TaskRequest extends TaskFilter, TaskTaker {}
 
-/** Timers and runs whose target is a task. */
+/** Timers and runs that a worker or an application may execute. */
 export class TaskOffers {
   /** The work that waits for a worker. */
   readonly waiting: TaskQueues;
@@ -29,9 +33,11 @@ export class TaskOffers {
   readonly #state: State;
   readonly #signals: TaskSignals;
   readonly #runner: Runner;
+  readonly #apps: Apps;
   readonly #retries = new RunRetries();
 
-  constructor(state: State, signals: TaskSignals, runner: Runner, limits: TaskLimits) {
+  constructor(state: State, signals: TaskSignals, runner: Runner, limits: TaskLimits, apps: Apps) {
+    this.#apps = apps;
     this.limits = limits;
     this.#state = state;
     this.#signals = signals;
@@ -39,9 +45,27 @@ export class TaskOffers {
     this.waiting = new TaskQueues((waiting) => signals.waiting(waiting));
   }
 
-  /** The tasks that this runtime can execute now, itself or in an attached application. */
-  get ownTasks(): readonly string[] {
-    return this.#runner.tasks ?? [];
+  /** The queues from which this process takes work: its tasks, and the groups of callbacks that it shares with applications. */
+  get ownQueues(): readonly string[] {
+    const tasks = this.#runner.tasks ?? [];
+    return this.#apps.sharedQueues.length === 0 ? tasks : [...tasks, ...this.#apps.sharedQueues];
+  }
+
+  /** The queue in which due work of the timer in a slot waits; undefined if only this process can execute it. */
+  queueOf(slot: number): string | undefined {
+    const group = this.#apps.groupOf(slot);
+    if (group === undefined) return this.taskOf(slot);
+    return this.#runner.canRun(slot) ? group.sharedQueue : group.queue;
+  }
+
+  /** Whether this process or an application has the task. */
+  hasFunction(task: string): boolean {
+    return this.#runner.tasks?.includes(task) === true || this.#apps.ready.some(({ tasks }) => tasks.has(task));
+  }
+
+  /** The waiting work that an application may begin. */
+  filterOf({ queues, worker }: App): TaskFilter {
+    return { tasks: this.limits.open(queues, worker), scope: undefined };
   }
 
   /** The task of the timer in a slot; undefined for any other target. */
@@ -52,38 +76,41 @@ export class TaskOffers {
     return target.kind === "task" ? target.task : undefined;
   }
 
-  /** Whether this runtime can begin runs of the timer in a slot, and no limit may delay them. */
+  /** Whether this runtime can begin runs of the timer in a slot, and no limit or application has a say. */
   isOwn(slot: number): boolean {
     const task = this.taskOf(slot);
-    return task !== undefined && !this.limits.isUsed && this.ownTasks.includes(task);
+    return task !== undefined && !this.limits.isUsed && !this.#apps.isUsed && this.hasFunction(task);
   }
 
-  /** The tasks of this runtime and of workers that are alive. */
+  /** The tasks of this runtime, of applications, and of workers that are alive. */
   held(): ReadonlySet<string> {
-    const held = new Set(this.ownTasks);
+    const held = new Set([
+      ...(this.#runner.tasks ?? []),
+      ...this.#apps.ready.flatMap(({ tasks }) => [...tasks.keys()]),
+    ]);
     for (const { isLost, tasks } of this.#state.workers.values()) {
       if (!isLost) for (const task of tasks) held.add(task);
     }
     return held;
   }
 
-  /** Whether this runtime or a worker that is alive has the task. With `tenant`, workers of other tenants do not count. */
+  /** Whether this runtime, an application or a worker that is alive has the task. With `tenant`, workers of other tenants do not count. */
   isHeld(task: string, tenant?: Tenant): boolean {
-    return this.ownTasks.includes(task) || this.#state.workers.withTask(task, tenant).next().done === false;
+    return this.hasFunction(task) || this.#state.workers.withTask(task, tenant).next().done === false;
   }
 
   /** Whether no process has the timer's task, and none can bring it because workers are not accepted. */
   isOrphaned(slot: number): boolean {
     if (this.#signals.hasWorkers) return false;
     const task = this.taskOf(slot);
-    return task !== undefined && !this.ownTasks.includes(task);
+    return task !== undefined && !this.hasFunction(task);
   }
 
   /** Since when work waits that this runtime may begin, at most `nowMs`; Infinity if there is none. */
   ownDueMs(nowMs: number): number {
     // This is called for each run, and most runtimes have no tasks.
     if (this.waiting.size === 0) return Number.POSITIVE_INFINITY;
-    const dueMs = this.waiting.firstDueMs(this.limits.open(this.ownTasks, 0));
+    const dueMs = this.waiting.firstDueMs(this.limits.open(this.ownQueues, 0));
     // All of it was due once, also if the clock has been set back since.
     return dueMs === Number.POSITIVE_INFINITY ? dueMs : Math.min(dueMs, nowMs);
   }
@@ -91,11 +118,6 @@ export class TaskOffers {
   /** Whether there is waiting work that a worker may begin. */
   hasFor({ tasks, scope, worker }: TaskRequest): boolean {
     return this.waiting.has({ tasks: this.limits.open(tasks, worker), scope });
-  }
-
-  /** Whether an attempt can begin without a record of its own. Only leases and rates need one. */
-  needsNoClaim({ worker }: TaskTaker): boolean {
-    return worker === 0 && !this.limits.isUsed;
   }
 
   /** Proposes the start of an attempt for the timer in a slot. `run` 0: the run that the record before makes. */
@@ -138,14 +160,14 @@ export class TaskOffers {
 
   /** Offers the due occurrence of a timer. */
   offerTimer(slot: number, dueMs: number): void {
-    const task = this.taskOf(slot);
+    const task = this.queueOf(slot);
     const { timers } = this.#state;
     if (task !== undefined) this.waiting.addTimer(slot, task, timers.tenantOf(slot), dueMs, timers.revision.get(slot));
   }
 
   /** Offers the next attempt of a run, which may begin; false if it is not for workers. */
   offerRun(run: Run): boolean {
-    const task = this.taskOf(run.slot);
+    const task = this.queueOf(run.slot);
     if (task === undefined) return false;
     const { timers } = this.#state;
     const dueMs = run.retryAtMs || run.scheduledAtMs;
@@ -156,14 +178,14 @@ export class TaskOffers {
 
   /** Offers a run at once that waits for its first attempt, if no other run of its timer can delay it. */
   offerFree(run: Run): boolean {
-    if (!this.#state.definitions.hasTasks) return false;
+    if (!this.#state.definitions.hasTasks && !this.#apps.isUsed) return false;
     const definition = this.#state.definitionOf(run.slot);
     return definition.overlap === "allow" && definition.concurrency === 0 && this.offerRun(run);
   }
 
   /** Takes a run between two attempts; false if it is not for workers. */
   addRetry(run: Run): boolean {
-    if (this.taskOf(run.slot) === undefined) return false;
+    if (this.queueOf(run.slot) === undefined) return false;
     this.#retries.add(run);
     return true;
   }

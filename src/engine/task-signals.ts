@@ -18,6 +18,4 @@ export class TaskSignals {
   silent: (worker: number) => void = nobody;
   /** Another engine leads now. */
   yielding: () => void = nobody;
-  /** No run of the previous runtime waits for its process any longer. */
-  claimsEnded: () => void = nobody;
 }

@@ -1,4 +1,4 @@
-/** The workers of an engine with their leases: changes, deadlines and messages. */
+/** The workers of an engine with their leases: changes, deadlines and messages. `apps.ts` has those of attached applications. */
 
 import { BusyMap, BusySet } from "../core/busy-map.ts";
 import { KronError } from "../core/errors.ts";
@@ -7,14 +7,35 @@ import { Kind, type LogRecord, type RunCancelled, type RunFailed } from "../core
 import { formatRunId, type Run } from "../core/run.ts";
 import { ReadingTime } from "../core/standstill.ts";
 import type { State } from "../core/state/state.ts";
-import type { Worker } from "../core/state/worker-table.ts";
+import { isAppId, type Worker } from "../core/state/worker-table.ts";
 import { splitScopedId } from "../core/tenant.ts";
 import { TimedSet } from "../core/timed-set.ts";
 import type { Clock } from "../ports.ts";
-import type { Lease, StopReason } from "./lease.ts";
 import type { Ledger } from "./ledger.ts";
-import type { RunEnds } from "./run-ends.ts";
+import type { AbortReason, RunEnds } from "./run-ends.ts";
 import type { TaskSignals } from "./task-signals.ts";
+
+/** Why a worker must stop an attempt. */
+export type StopReason = Exclude<AbortReason, "shutdown" | "lost">;
+
+/** The lease of an attempt that a worker executes. Times are monotonic. */
+export interface Lease {
+  readonly run: Run;
+  readonly token: number;
+  readonly worker: number;
+  readonly startedMs: number;
+  renewedMs: number;
+  /** Set when the worker must stop the attempt. */
+  stopReason: StopReason | undefined;
+  /** When the attempt is ended without its worker; Infinity until it must stop. */
+  endsByMs: number;
+  /** The latest progress that the worker has reported. */
+  progress: unknown;
+  /** Its end was proposed and is not in the log yet. */
+  isEnding: boolean;
+  /** The handle in the set of deadlines; -1 without a deadline. */
+  deadline: number;
+}
 
 /** The workers of an engine. */
 export class Workforce {
@@ -32,13 +53,14 @@ export class Workforce {
   /** Begins to watch all workers that the log says are alive, and gives each lease its full length. */
   start(): void {
     const { workers, runs } = this.#ledger.state;
-    for (const worker of workers.values()) if (!worker.isLost) this.watch.begin(worker);
+    for (const worker of workers.values())
+      if (!worker.isLost && !workers.isApp(worker.number)) this.watch.begin(worker);
     for (const run of runs.values()) this.leases.reconcile(run);
   }
 
   /** Handles an applied record about a worker. */
   applied(record: LogRecord): void {
-    if (record[0] !== Kind.WORKER_REGISTERED) return;
+    if (record[0] !== Kind.WORKER_REGISTERED || isAppId(record[1])) return;
     const worker = this.#ledger.state.workers.withId(record[1]);
     if (worker === undefined) return;
     this.watch.begin(worker);
@@ -224,7 +246,7 @@ class Leases {
   /** Call it for each run that has changed, and for all runs at the start. */
   reconcile(run: Run): void {
     const held = this.#byRun.get(run.id);
-    const isLeased = run.state === "running" && run.worker !== 0;
+    const isLeased = run.state === "running" && run.worker !== 0 && !this.#state.workers.isApp(run.worker);
     if (isLeased && held?.token === run.token) return;
     if (held !== undefined) this.#drop(held);
     if (isLeased) this.#begin(run);

@@ -187,11 +187,6 @@ export class StoreNode {
     return (await isRefused({ host, port, timeout: probeMs })) ? epoch : undefined;
   }
 
-  /** Whether this process was connected to the last owner. */
-  async hasJoinedLastOwner(): Promise<boolean> {
-    return (await this.space.head()).epoch === this.#joinedEpoch;
-  }
-
   #watch(epoch: number, onGone: () => void): void {
     const check = async (): Promise<void> => {
       // If the database is away, the owner may still be there.

@@ -83,9 +83,9 @@ const inspected = Symbol.for("nodejs.util.inspect.custom");
 export class CallbackContext implements RunContext, AttemptHandle {
   readonly timerId: string;
   readonly attempt: number;
-  #order: ContextOrder;
+  readonly #order: ContextOrder;
   readonly #clock: Clock;
-  #output: OutputSink;
+  readonly #output: OutputSink;
   #controller: AbortController | undefined;
   #abortReason: Error | undefined;
   #log: RunLog | undefined;
@@ -152,12 +152,6 @@ export class CallbackContext implements RunContext, AttemptHandle {
   get payload(): unknown {
     if (this.#payload === unread) this.#payload = givenPayload(this.#order.payload);
     return this.#payload;
-  }
-
-  /** Another runtime has taken over the attempt: its output is sent there. */
-  continueAs(order: ContextOrder, output: OutputSink): void {
-    this.#order = order;
-    this.#output = output;
   }
 
   get idempotencyKey(): string {

@@ -10,8 +10,6 @@ import type { AttemptEnd, AttemptHandle, AttemptOrder, Clock, Runner } from "../
 import { outsideRequests } from "../system/no-request.ts";
 import { isThenable } from "../system/waiting.ts";
 import { type Callback, CallbackContext, forCallback, type OutputSink } from "./callback-context.ts";
-import type { CallbackExecutor } from "./callback-executor.ts";
-import { TaskPlaces } from "./task-places.ts";
 
 /** Callbacks by timer slot, and tasks by name. A slot that now belongs to another timer has no callback. */
 export class CallbackRunner implements Runner {
@@ -20,7 +18,9 @@ export class CallbackRunner implements Runner {
   readonly #references = floatColumn();
   readonly #tasks = new Map<string, Callback>();
   #taskNames: readonly string[] = [];
-  readonly #places = new TaskPlaces();
+  readonly #limits = new Map<string, TaskLimit>();
+  /** The functions that execute, by task with a limit. One that continues after its timeout counts until it ends. */
+  readonly #executing = new Map<string, number>();
   readonly #watched = new WeakMap<AttemptHandle, () => boolean>();
   readonly #referenceOf: (slot: number) => number;
   readonly #clock: Clock;
@@ -53,7 +53,8 @@ export class CallbackRunner implements Runner {
   /** Has `callback` execute runs of all timers with this task, within `limit`. */
   registerTask(name: string, callback: Callback, limit?: TaskLimit): void {
     this.#tasks.set(name, callback);
-    this.#places.set(name, limit);
+    if (limit === undefined) this.#limits.delete(name);
+    else this.#limits.set(name, limit);
     this.#taskNames = [...this.#tasks.keys()];
   }
 
@@ -62,15 +63,12 @@ export class CallbackRunner implements Runner {
   }
 
   taskLimits(): readonly TaskLimit[] {
-    return this.#places.limits;
+    return [...this.#limits.values()];
   }
 
-  roomFor(task: string | number): number {
-    return this.#places.roomFor(task);
-  }
-
-  reserve(task: string | number): () => void {
-    return this.#places.reserve(task);
+  roomFor(task: string): number {
+    const concurrency = this.#limits.get(task)?.[1] ?? 0;
+    return concurrency === 0 ? Number.POSITIVE_INFINITY : concurrency - (this.#executing.get(task) ?? 0);
   }
 
   canRun(slot: number): boolean {
@@ -80,7 +78,7 @@ export class CallbackRunner implements Runner {
   start(order: AttemptOrder, done: (end: AttemptEnd) => void): AttemptHandle {
     const context = new CallbackContext(order, this.#clock, this.#output);
     const { target } = order;
-    const ended = target.kind === "task" ? this.#places.take(target.task, done) : done;
+    const ended = target.kind === "task" && this.#limits.has(target.task) ? this.#counted(target.task, done) : done;
     const callback = this.#callbackOf(order);
     if (this.#clock.watch === undefined) executeCallback(callback, context, ended);
     else
@@ -96,10 +94,13 @@ export class CallbackRunner implements Runner {
     return handle !== undefined && this.#watched.get(handle)?.() === true;
   }
 
-  /** Continues an attempt that `executor` has begun in this process for another runtime. */
-  resume(executor: CallbackExecutor, order: AttemptOrder, done: (end: AttemptEnd) => void): AttemptHandle {
-    const { target } = order;
-    return executor.start(order, target.kind === "task" ? this.#places.take(target.task, done) : done);
+  /** Counts an attempt of the task until the result is called in place of `done`. */
+  #counted(task: string, done: (end: AttemptEnd) => void): (end: AttemptEnd) => void {
+    this.#executing.set(task, (this.#executing.get(task) ?? 0) + 1);
+    return (end) => {
+      this.#executing.set(task, (this.#executing.get(task) ?? 1) - 1);
+      done(end);
+    };
   }
 
   #callbackOf({ slot, target }: AttemptOrder): Callback | undefined {

@@ -2,7 +2,7 @@
 
 import { isFunction, type TargetSpec } from "../core/target.ts";
 import type { TaskLimit } from "../core/task-limit.ts";
-import type { AttemptEnd, AttemptHandle, AttemptOrder, Processes, Runner, TargetRunner } from "../ports.ts";
+import type { AttemptEnd, AttemptHandle, AttemptOrder, Runner, TargetRunner } from "../ports.ts";
 
 /** Runners of targets that are part of definitions, by kind. */
 export type TargetRunners = Readonly<Record<Exclude<TargetSpec["kind"], "callback" | "task">, TargetRunner>>;
@@ -32,44 +32,24 @@ export class RunnerSet implements Runner {
   }
 
   get tasks(): readonly string[] {
-    return this.#functions.tasks ?? [];
-  }
-
-  get concurrency(): number | undefined {
-    return this.#functions.concurrency;
-  }
-
-  get remoteTokens(): readonly number[] {
-    return this.#functions.remoteTokens ?? [];
+    return this.#isRetired ? [] : (this.#functions.tasks ?? []);
   }
 
   taskLimits(): readonly TaskLimit[] {
     return this.#functions.taskLimits?.() ?? [];
   }
 
-  roomFor(wanted: string | number): number {
-    return this.#functions.roomFor?.(wanted) ?? Number.POSITIVE_INFINITY;
-  }
-
-  reserve(wanted: string | number): ((hasBegun: boolean) => void) | undefined {
-    return this.#functions.reserve?.(wanted);
-  }
-
-  holdersOf(slot: number): string {
-    return this.#functions.holdersOf?.(slot) ?? "";
-  }
-
-  processesOf(slot: number): Processes | undefined {
-    return this.#functions.processesOf?.(slot);
+  roomFor(task: string): number {
+    return this.#functions.roomFor?.(task) ?? Number.POSITIVE_INFINITY;
   }
 
   /** Runs of a task wait until a process can execute it. */
   canRun(slot: number): boolean {
     const { kind } = this.#targetOf(slot);
-    return kind === "callback" ? this.#functions.canRun(slot) : kind === "task" || !this.#isRetired;
+    return kind === "task" || (!this.#isRetired && (kind !== "callback" || this.#functions.canRun(slot)));
   }
 
-  /** Accepts no more modules, commands and requests. */
+  /** Accepts no more runs. A start that was decided before still happens. */
   retire(): void {
     this.#isRetired = true;
   }

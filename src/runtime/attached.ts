@@ -20,38 +20,33 @@ import type { KronSettings } from "../config/kron-options.ts";
 import { BusyMap } from "../core/busy-map.ts";
 import { isKronError, KronError } from "../core/errors.ts";
 import { asksForRun } from "../core/schedule-plan.ts";
+import { appLeaseMs } from "../core/state/worker-table.ts";
 import { type Tenant, tenantOf } from "../core/tenant.ts";
 import type { HistoryEntry, RunView, TimerView } from "../core/views.ts";
-import { claimMs, unknownProcesses } from "../engine/claims.ts";
+import { FromApp } from "../engine/app-protocol.ts";
 import type { ScheduleResult } from "../engine/commands.ts";
 import type { EventHub } from "../engine/event-hub.ts";
 import type { Registration } from "../engine/registration.ts";
 import { type HistoryQuery, readHistoryQuery, withOptions } from "../engine/views.ts";
 import type { CancelWait, Clock, Logger, Random } from "../ports.ts";
 import type { Callback } from "../runners/callback-context.ts";
-import { CallbackExecutor } from "../runners/callback-executor.ts";
-import { RemoteOutput } from "../runners/remote-host.ts";
 import type { Supervision } from "../supervisor/supervision.ts";
-import { randomId, systemClock, systemRandom, toDate } from "../system/system.ts";
+import { randomId, systemClock, systemRandom } from "../system/system.ts";
 import { within } from "../system/waiting.ts";
+import { AppAttempts, type AttemptSource, abortGraceMs } from "./app-attempts.ts";
 import { AppConnection } from "./app-connection.ts";
+import { leaveEnds } from "./app-processes.ts";
 import type { AttachedEvents } from "./attached-events.ts";
-import { attachedName } from "./attached-processes.ts";
 import { shutdownTimeout } from "./call-arguments.ts";
-import { leaveEnds } from "./left-ends.ts";
 import type { NamedFunction, Runtime, RuntimeFigures } from "./runtime.ts";
 
 /** The state of a process that takes over from another. */
 export interface Successor {
   readonly callbacks: ReadonlyMap<string, Callback>;
   /** Has the runs that this process executes. */
-  readonly executor: CallbackExecutor;
+  readonly attempts: AppAttempts;
   /** The id of the journal that the previous runtime had, in hexadecimal digits. */
   readonly journal: string;
-  /** The name under which this process was attached. */
-  readonly name: string;
-  /** The names of the processes that may have attempts, including this one. */
-  readonly processes: readonly string[];
 }
 
 /** The parts that an attached runtime gets from its `Kron`. */
@@ -71,12 +66,12 @@ export interface AttachedParts {
    * call when connected. `onGone` drops the connection.
    */
   readonly locate?: ((onGone: () => void) => Promise<() => void>) | undefined;
+  /** The attempts of this process, if they are older than this runtime and may outlast it. */
+  readonly attempts?: AppAttempts | undefined;
   /** Whether other processes regularly take over the runtime, so that a lost connection needs no warning. */
   readonly isMoved?: boolean | undefined;
 }
 
-/** Time for a callback to end after its signal was aborted at shutdown. Then it is abandoned. */
-const abortGraceMs = 2_000;
 /** How long calls wait for a new connection, from the loss of the last one. */
 const againMsMax = 10_000;
 /** How often a call is sent if its answer is lost each time. */
@@ -102,8 +97,15 @@ export class Attached implements Runtime {
   readonly #callbacks = new BusyMap<string, Held>();
   readonly #tasks = new Map<string, NamedFunction>();
   readonly #events: AttachedEvents;
-  readonly #output = new RemoteOutput(toDate);
-  readonly #executor: CallbackExecutor;
+  readonly #attempts: AppAttempts;
+  readonly #source: AttemptSource = {
+    callbackOf: ({ timerId, target }) =>
+      target.kind === "task" ? this.#tasks.get(target.task)?.callback : this.#callbacks.get(timerId)?.callback,
+    free: (ids) => {
+      // A timer that is being scheduled again keeps its callback.
+      for (const id of ids) if (this.#callbacks.get(id)?.isAsked === false) this.#callbacks.delete(id);
+    },
+  };
   #cancelDrop: CancelWait = () => undefined;
   #connection: AppConnection | undefined;
   #reconnecting: Reconnecting | undefined;
@@ -124,9 +126,6 @@ export class Attached implements Runtime {
   #journal = "";
   /** The code of the last error that prevented a take-over. */
   #obstacle: string | undefined;
-  readonly #name = attachedName();
-  /** The processes that may have attempts. Known while this process accepts runs, and shortly after the connection is lost. */
-  #others: readonly string[] = [unknownProcesses];
   #takingOver: Promise<Runtime> | undefined;
   /** The runtime of this process that has taken over. Calls that wait for an answer ask it. */
   #next: Runtime | undefined;
@@ -135,18 +134,10 @@ export class Attached implements Runtime {
     this.#dataDir = dataDir;
     this.#parts = parts;
     this.#events = parts.remoteEvents;
-    this.#executor = new CallbackExecutor(this.#output, {
-      clock: parts.settings.clock,
-      logger: parts.settings.logger,
-      callbackOf: ({ timerId, target }) =>
-        target.kind === "task" ? this.#tasks.get(target.task)?.callback : this.#callbacks.get(timerId)?.callback,
-      // A process of a supervisor may be ended at any instant after it has lost its connection.
-      ...(parts.supervision && { onWaiting: (ends) => leaveEnds(dataDir, ends) }),
-      free: (ids) => {
-        // A timer that is being scheduled again keeps its callback.
-        for (const id of ids) if (this.#callbacks.get(id)?.isAsked === false) this.#callbacks.delete(id);
-      },
-    });
+    this.#attempts = parts.attempts ?? new AppAttempts(parts.settings);
+    // A process of a supervisor may be ended at any instant after it has lost its connection.
+    if (parts.supervision !== undefined)
+      this.#attempts.onWaiting = (ends) => leaveEnds(dataDir, this.#attempts.id, ends);
   }
 
   /** Connects to the process that holds `dataDir`. Rejects with `KRON_UNREACHABLE`, or as `IpcClient.connect` does. */
@@ -311,47 +302,49 @@ export class Attached implements Runtime {
   /** A lost connection is still replaced, as runs and requests may make calls. */
   async drain(): Promise<void> {
     await this.#refuseRuns();
-    await this.#executor.whenIdle();
+    await this.#attempts.whenIdle();
     // The events of the last runs come when their ends are recorded, and listeners may make calls.
-    if (this.#connection !== undefined) await within(this.#clock, this.#executor.whenRecorded(), abortGraceMs);
+    if (this.#connection !== undefined) await within(this.#clock, this.#attempts.whenRecorded(), abortGraceMs);
   }
 
   async close(timeoutMs: number): Promise<void> {
     this.#isClosing = true;
     const endMs = this.#clock.monotonicMs() + timeoutMs;
-    const abandoned = await this.#endRuns(timeoutMs);
+    await this.#refuseRuns();
+    const abandoned = await this.#attempts.end(timeoutMs);
     // Work whose end is not recorded would be done again.
-    const waitMs = Math.min(Math.max(endMs - this.#clock.monotonicMs(), abortGraceMs), claimMs);
+    const waitMs = Math.min(Math.max(endMs - this.#clock.monotonicMs(), abortGraceMs), againMsMax);
     const isInVain = this.#connection === undefined && (this.#parts.supervision ?? this.#refusal) !== undefined;
-    if (!isInVain) await within(this.#clock, this.#executor.whenRecorded(), waitMs);
-    await this.closeNow();
+    if (!isInVain) await within(this.#clock, this.#attempts.whenRecorded(), waitMs);
+    await this.#close(true);
     if (abandoned.length > 0) throw shutdownTimeout(abandoned);
   }
 
-  async closeNow(): Promise<void> {
+  closeNow(): Promise<void> {
+    return this.#close(this.#parts.attempts === undefined);
+  }
+
+  /** `isLast`: whether the attempts of this process end with this runtime. */
+  async #close(isLast: boolean): Promise<void> {
     this.#isClosed = true;
     this.#reconnecting?.stop();
     for (const resolve of this.#whenConnected.splice(0)) resolve();
     await this.#takingOver?.catch(() => undefined);
+    this.#cancelDrop();
+    const attempts = this.#attempts;
+    if (isLast) attempts.leave();
+    const { dial, locate } = this.#parts;
+    // A server or a store has no directory here.
+    const isLeftHere = (dial ?? locate ?? this.#refusal ?? this.#next) === undefined;
+    if (isLeftHere && (this.#connection === undefined || attempts.ends.length > 0)) {
+      leaveEnds(this.#dataDir, attempts.id, [...attempts.ends, [FromApp.LEAVE]]);
+    }
     await this.#connection?.close();
-    const { supervision, dial, locate } = this.#parts;
-    // Those of a supervised process are there already. A server or a store has no directory here.
-    if ((supervision ?? dial ?? locate ?? this.#refusal) === undefined) leaveEnds(this.#dataDir, this.#executor.ends);
-    this.#dropRuns();
   }
 
   #refuseRuns(): Promise<void> {
     this.#draining ??= this.#connection?.drain() ?? Promise.resolve();
     return this.#draining;
-  }
-
-  /** Accepts no more runs and waits for running ones. Returns the names of those that do not end. */
-  async #endRuns(timeoutMs: number): Promise<readonly string[]> {
-    const callbacks = this.#executor;
-    await this.#refuseRuns();
-    if (await within(this.#clock, callbacks.whenIdle(), timeoutMs)) return [];
-    callbacks.abortAll(new KronError("KRON_STOPPED", "The runtime of this process shuts down"));
-    return (await within(this.#clock, callbacks.whenIdle(), abortGraceMs)) ? [] : callbacks.activeNames;
   }
 
   async #connect(): Promise<AppConnection> {
@@ -364,16 +357,12 @@ export class Attached implements Runtime {
     });
     connection = await AppConnection.open({
       dataDir: this.#dataDir,
-      name: this.#name,
       dial,
       supervision,
       logger: settings.logger,
       keepAlive: settings.keepAlive,
-      callbacks: this.#executor,
-      output: this.#output,
-      onOthers: (names) => {
-        this.#others = names;
-      },
+      attempts: this.#attempts,
+      source: this.#source,
     });
     connected?.();
     if (isGone) void connection.close();
@@ -382,14 +371,13 @@ export class Attached implements Runtime {
     this.#mode = mode;
     this.#journal = uuid;
     this.#obstacle = undefined;
-    this.#others = [unknownProcesses];
     return connection;
   }
 
   /** The runtime has other timers than the last one. This process continues with them, as they already run. */
   #noteOtherJournal(): void {
     // The same fencing tokens mean other attempts there.
-    this.#dropRuns();
+    this.#attempts.dropAll();
     const message = `The runtime of ${this.#dataDir} has another journal now, without the earlier timers`;
     const hint = "If that was not intended, stop all processes, and put the directory back or restore a backup";
     this.#report(new KronError("KRON_DIR_LOST", message, { hint }));
@@ -417,13 +405,12 @@ export class Attached implements Runtime {
     this.#lostAtMs = this.#clock.monotonicMs();
     this.#events.disconnect();
     if (this.#isClosed) return;
-    const { events, settings, supervision, isMoved } = this.#parts;
-    const giveUp = (): void => {
-      this.#executor.abortDetached();
-      this.#others = [unknownProcesses];
-    };
-    // A process of a supervisor ends in a few seconds, so its attempts must stop now.
-    this.#cancelDrop = this.#clock.wakeAfter(supervision === undefined ? claimMs : 0, giveUp, false);
+    const { events, settings, supervision, isMoved, dial, takeOver } = this.#parts;
+    // A process of a supervisor ends in a few seconds. A server that cannot be reached may give the runs to others when the lease ends.
+    const stopInMs =
+      supervision !== undefined ? 0 : dial !== undefined && takeOver === undefined ? appLeaseMs : undefined;
+    if (stopInMs !== undefined)
+      this.#cancelDrop = this.#clock.wakeAfter(stopInMs, () => this.#attempts.abortAll("lost"), false);
     if (isMoved !== true && !this.#isClosing) {
       settings.logger.warn(
         { dataDir: this.#dataDir },
@@ -449,9 +436,7 @@ export class Attached implements Runtime {
     });
     if (connection === undefined) return;
     try {
-      // The limits of tasks come first, as the claimed runs count for them. Many callbacks may take longer than the runs wait.
       await connection.registerTasks([...this.#tasks]);
-      await connection.resume();
       const unknown = await connection.register([...this.#callbacks.keys()]);
       for (const id of unknown) this.#callbacks.delete(id);
       if (unknown.length > 0) {
@@ -467,7 +452,6 @@ export class Attached implements Runtime {
     }
     if (!this.#isClosed) return this.#take(connection);
     await connection.close();
-    this.#dropRuns();
   }
 
   /** The token may have been revoked. Kron goes on trying, as the token file of the server may only be wrong for a while. */
@@ -478,20 +462,12 @@ export class Attached implements Runtime {
     this.#parts.settings.logger.error({ err: error }, "The token is no longer accepted, so this process gets no runs");
     this.#parts.events.emit("warning", error);
     // The server has given them to other processes.
-    this.#executor.abortDetached();
+    this.#attempts.abortAll("lost");
     for (const resolve of this.#whenConnected.splice(0)) resolve();
   }
 
   #begin(connection: AppConnection): Promise<void> {
-    const { settings, supervision, takeOver } = this.#parts;
-    const concurrency = supervision === undefined ? settings.concurrency : 0;
-    return connection.ready({ concurrency, isStandby: takeOver !== undefined });
-  }
-
-  /** Tells those runs to stop that no runtime has taken back. */
-  #dropRuns(): void {
-    this.#cancelDrop();
-    this.#executor.dropDetached();
+    return connection.ready(this.#parts.settings.concurrency);
   }
 
   /** After a connection failed with `error`: opens the directory here, or throws. */
@@ -499,11 +475,9 @@ export class Attached implements Runtime {
     const { takeOver } = this.#parts;
     if (takeOver === undefined || this.#mode !== "embedded" || !isKronError(error, "KRON_UNREACHABLE")) throw error;
     // A process that shuts down begins no runs, so it opens the directory only to record its last ends.
-    if (this.#isClosed || (this.#isClosing && this.#executor.activeNames.length > 0)) throw error;
+    if (this.#isClosed || (this.#isClosing && this.#attempts.isExecuting)) throw error;
     const callbacks = new Map(Array.from(this.#callbacks, ([id, { callback }]) => [id, callback]));
-    const processes = [this.#name, ...this.#others];
-    const journal = this.#journal;
-    this.#takingOver = takeOver({ callbacks, executor: this.#executor, journal, name: this.#name, processes });
+    this.#takingOver = takeOver({ callbacks, attempts: this.#attempts, journal: this.#journal });
     this.#next = await this.#takingOver.catch((failure: unknown) => this.#noteObstacle(failure));
     for (const resolve of this.#whenConnected.splice(0)) resolve();
   }

@@ -7,7 +7,6 @@ import { engineFigures } from "../api/runtime-methods.ts";
 import type { RuntimePhase, ServedRuntime } from "../api/served-runtime.ts";
 import type { KronSettings } from "../config/kron-options.ts";
 import { isKronError, KronError, messageOf } from "../core/errors.ts";
-import { unknownProcesses } from "../engine/claims.ts";
 import type { ScheduleResult } from "../engine/commands.ts";
 import type { EventHub } from "../engine/event-hub.ts";
 import type { Recurrences } from "../engine/recurrences.ts";
@@ -17,8 +16,8 @@ import { findJournal } from "../journal/survey.ts";
 import type { Logger, Random } from "../ports.ts";
 import type { StoreNode } from "../postgres/store-node.ts";
 import type { Callback } from "../runners/callback-context.ts";
+import type { AppAttempts } from "./app-attempts.ts";
 import type { Successor } from "./attached.ts";
-import { mayBeThere, noteAttached, readAttached } from "./attached-processes.ts";
 import { Embedded, type OnReplay } from "./embedded.ts";
 import { embeddedService, outputEvents } from "./embedded-service.ts";
 import { EngineCalls } from "./engine-calls.ts";
@@ -38,6 +37,8 @@ export interface EmbeddedRuntimeParts {
   readonly onReplay?: OnReplay | undefined;
   /** Set if this process was attached to the previous runtime. */
   readonly successor?: Successor | undefined;
+  /** With a store: the attempts that this process executes while another one owns the log. */
+  readonly attempts?: AppAttempts | undefined;
 }
 
 /** An engine in this process. */
@@ -68,11 +69,9 @@ export class EmbeddedRuntime extends EngineCalls implements Runtime {
 
   /** Opens `dataDir`, and begins to serve it. Rejects as `Embedded.open` does. */
   static async open(dataDir: string, parts: EmbeddedRuntimeParts): Promise<EmbeddedRuntime> {
-    const { settings, recurrences, events, store, onReplay, successor } = parts;
+    const { settings, recurrences, events, store, onReplay, successor, attempts } = parts;
     const output = outputEvents(events, settings.logger);
     if (successor !== undefined) await requireJournal(successor.journal, dataDir, parts);
-    // A store has no list of its processes, which may be on any machine.
-    const known = successor?.processes.filter(mayBeThere) ?? (store === undefined ? [] : [unknownProcesses]);
     const embedded = await Embedded.open(dataDir, {
       settings,
       recurrences,
@@ -81,14 +80,14 @@ export class EmbeddedRuntime extends EngineCalls implements Runtime {
       lockJournal: store?.lockJournal,
       startsPaused: true,
       onReplay,
-      claimants: store === undefined ? [...known, ...readAttached(dataDir)] : known,
-      isResumable: store !== undefined,
+      hasNetwork: store !== undefined,
+      heir: attempts,
     });
+    (attempts ?? successor?.attempts)?.connectHere(embedded.engine.apps, output);
     if (!settings.ipc && store === undefined) {
       return new EmbeddedRuntime(embedded, undefined, events);
     }
-    const onProcesses = (names: readonly string[]): void => noteAttached(dataDir, names);
-    const owner = { ...parts, dataDir, output, disk: settings.disk, mode: "embedded", onProcesses } as const;
+    const owner = { ...parts, dataDir, output, disk: settings.disk, mode: "embedded" } as const;
     const serving = listen(embeddedService(embedded, owner), settings.logger, settings.random, store);
     embedded.onWrittenAnew(() => void serving.then((server) => server?.listenAgain()));
     embedded.beforeClosing(async () => {
@@ -117,18 +116,6 @@ export class EmbeddedRuntime extends EngineCalls implements Runtime {
 
   async register(byTimer: ReadonlyMap<string, Callback>): Promise<void> {
     this.#embedded.register(byTimer);
-  }
-
-  /** Continues the runs that this process began for the previous runtime. */
-  resume({ name, executor }: Successor): void {
-    executor.output = outputEvents(this.#events, this.#embedded.engine.logger);
-    this.#embedded.resume(name, executor);
-  }
-
-  /** For a process that shuts down: records the ends that it has kept, and leaves the log without beginning a run. */
-  recordAndLeave(successor: Successor): Promise<void> {
-    this.resume(successor);
-    return this.leave();
   }
 
   /** The callbacks of this process, by timer. */
@@ -176,8 +163,8 @@ export class EmbeddedRuntime extends EngineCalls implements Runtime {
     // A process that loses the log closes the runtime meanwhile.
     await Promise.race([this.#embedded.drain(), once(this.#closed.signal, "abort")]);
     // No run can end any more. A request that waits for one would delay the shutdown in vain.
-    const { state, claimants } = this.#embedded.engine;
-    if (state === "draining" && claimants.length === 0) this.#stopWaiting();
+    const { state, apps } = this.#embedded.engine;
+    if (state === "draining" && apps.runCount === 0) this.#stopWaiting();
   }
 
   close(timeoutMs: number): Promise<void> {

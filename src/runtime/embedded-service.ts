@@ -31,7 +31,7 @@ export interface EmbeddedOwner extends Pick<Attaching, AppListener> {
 /** The service for `embedded`. */
 export function embeddedService(embedded: Embedded, owner: EmbeddedOwner): Required<ServedRuntime> {
   const { engine, commands, history, snapshots, uuid } = embedded;
-  const { dataDir, mode, events, output, isOwn, onReady, onBlocked, onProcesses } = owner;
+  const { dataDir, mode, events, output, isOwn, onReady, onBlocked } = owner;
   let appService: AppService | undefined;
   return {
     dataDir,
@@ -57,12 +57,10 @@ export function embeddedService(embedded: Embedded, owner: EmbeddedOwner): Requi
     hosts: () => embedded.hosts?.views() ?? [],
     cluster: () => embedded.cluster,
     attaching: {
-      runners: embedded.apps,
       output,
       isOwn,
       onReady,
       onBlocked,
-      onProcesses,
       begin: (apps) => {
         appService = apps;
         owner.onServing?.(apps);

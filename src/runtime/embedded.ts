@@ -9,8 +9,9 @@ import type { KronSettings } from "../config/kron-options.ts";
 import { Status } from "../core/outcome.ts";
 import type { HistorySource } from "../core/state/history.ts";
 import type { State } from "../core/state/state.ts";
+import type { App } from "../engine/apps.ts";
+import { killMsMax } from "../engine/attempt.ts";
 import { Commands, type ScheduleResult } from "../engine/commands.ts";
-import { killMsMax } from "../engine/dispatcher.ts";
 import { Engine } from "../engine/engine.ts";
 import type { EventSink } from "../engine/events.ts";
 import type { Recurrences } from "../engine/recurrences.ts";
@@ -18,11 +19,9 @@ import { GivenCallbacks, type Registration } from "../engine/registration.ts";
 import type { Replay } from "../journal/journal.ts";
 import type { JournalNotice } from "../journal/notice.ts";
 import { asOpenError } from "../journal/opening.ts";
-import type { Clock, Logger, Runner } from "../ports.ts";
-import { AppRunners } from "../runners/app-runners.ts";
+import type { Clock, Logger } from "../ports.ts";
 import { CallbackRunner } from "../runners/callback.ts";
 import type { Callback, OutputSink } from "../runners/callback-context.ts";
-import type { CallbackExecutor } from "../runners/callback-executor.ts";
 import type { ModuleHosts } from "../runners/module-hosts.ts";
 import { RunnerSet } from "../runners/runner-set.ts";
 import { makeTargetRunners, TargetTools } from "../runners/target-runners.ts";
@@ -32,9 +31,10 @@ import type { SnapshotNotice } from "../snapshot/notice.ts";
 import type { Reaper } from "../supervisor/reaper.ts";
 import { nextTurn, randomId, systemClock } from "../system/system.ts";
 import { within, withRealTime } from "../system/waiting.ts";
+import type { AppAttempts } from "./app-attempts.ts";
+import { appSurroundings, removeEnds } from "./app-processes.ts";
 import { shutdownTimeout } from "./call-arguments.ts";
 import type { DirectoryNews } from "./guarded-directory.ts";
-import { leftEndsName, readLeftEnds, recordLeftEnds } from "./left-ends.ts";
 import { DirectoryOpening, type DirectorySettings, keepSnapshots, type OpenedDirectory } from "./open-directory.ts";
 import type { OnApplied } from "./read-directory.ts";
 import type { NamedFunction } from "./runtime.ts";
@@ -43,7 +43,7 @@ import { workCheck } from "./work-check.ts";
 /** Time for an attempt to end after its signal was aborted at shutdown. */
 const abortGraceMs = 2_000;
 
-/** Time without new runs before another process takes over. */
+/** Time for the short runs of applications to end before this runtime does. */
 const handOverMs = 500;
 
 /** How long other processes get all runs that they can execute, before this one tries again to leave the log. */
@@ -66,17 +66,21 @@ export interface EmbeddedParts {
   readonly tell?: Logger["info"];
   /** Receives the state of the snapshot. The result is called for each later entry of the log. */
   readonly onReplay?: OnReplay | undefined;
-  /** See `EngineOptions`. */
-  readonly claimants?: readonly string[] | undefined;
-  /** Whether runs in other processes that outlast a shutdown continue with the next start. By default they are asked to stop. */
-  readonly isResumable?: boolean;
+  /** Whether applications on other machines can attach. */
+  readonly hasNetwork?: boolean;
+  /**
+   * Whether a shutdown waits for the runs of all applications, as none of them takes over. By default it waits only for those that shut down
+   * too, and the others get runs until this process has ended its own.
+   */
+  readonly waitsForApps?: boolean;
+  /** Continues the attempts of callbacks and tasks if this process loses the log. By default they are stopped. */
+  readonly heir?: AppAttempts | undefined;
 }
 
 /** An opened directory with the parts that run its timers. */
 interface Opened extends OpenedDirectory<RuntimeJournal> {
   readonly engine: Engine;
   readonly callbacks: CallbackRunner;
-  readonly apps: AppRunners;
   readonly runners: RunnerSet;
   readonly tools: TargetTools;
 }
@@ -102,8 +106,7 @@ export class Embedded {
   /** Timers that this process has scheduled; those of its clients are not included. */
   readonly #scheduled = new GivenCallbacks();
   readonly #stopWatching: (() => void) | undefined;
-  /** Whether runs in other processes continue with the next start. */
-  readonly #isResumable: boolean;
+  readonly #waitsForApps: boolean;
   /** In a cluster, resolves when this node has tried to leave the lead to another one. */
   #leftLead: Promise<void> | undefined;
   #beforeClosing: () => Promise<void> = () => Promise.resolve();
@@ -115,11 +118,11 @@ export class Embedded {
     directory: string,
     opened: Opened,
     snapshots: CheckpointKeeper,
-    { settings, tell = settings.logger.info, isResumable = false }: EmbeddedParts,
+    { settings, tell = settings.logger.info, waitsForApps = false }: EmbeddedParts,
   ) {
     const { engine, journal, snapshot } = opened;
     const { clock, retention } = settings;
-    this.#isResumable = isResumable;
+    this.#waitsForApps = waitsForApps;
     this.engine = engine;
     this.commands = new Commands(engine, settings.maxWaiting, isHeapFull);
     this.snapshots = snapshots;
@@ -138,8 +141,6 @@ export class Embedded {
     // A start takes real time, also with a virtual clock.
     const realClock = systemClock();
     const beganMs = realClock.monotonicMs();
-    const leftEnds = readLeftEnds(directory);
-    const claimants = [...(parts.claimants ?? []), ...(leftEnds.size > 0 ? [leftEndsName] : [])];
     const listeners: DirectoryListeners = {};
     const directorySettings = reportingTo(directory, parts, listeners);
     const opening = new DirectoryOpening<RuntimeJournal>(directory, directorySettings);
@@ -150,7 +151,7 @@ export class Embedded {
       // 2. Load the state from the snapshot.
       const snapshot = await opening.loadSnapshot(log);
       // 3. Make an engine with this state, and its runners.
-      const made = makeEngine(directory, snapshot.state, { ...parts, claimants });
+      const made = makeEngine(directory, snapshot.state, parts);
       // 4. Apply the entries after the snapshot.
       const replay = replayInto(made.engine, parts.onReplay?.(snapshot.state));
       opened = { ...(await opening.recover(log, snapshot, replay)), ...made };
@@ -166,23 +167,18 @@ export class Embedded {
     // 6. Open the log for writing. The engine leads at once, or in a cluster when its node is elected.
     const lead = (): void => engine.step(parts.startsPaused === true ? "leadPaused" : "lead");
     try {
-      await journal.begin({ engine, snapshots, snapshot, boot: randomId(settings.random, 8), lead });
+      await journal.begin({ engine, snapshots, snapshot, boot: parts.heir?.id ?? randomId(settings.random, 8), lead });
     } catch (error) {
       await opened.runners.close();
       await snapshot.store.close();
       await journal.close();
       throw error;
     }
-    if (leftEnds.size > 0) recordLeftEnds(directory, leftEnds, engine);
+    removeEnds(directory, engine.data);
     const embedded = new Embedded(directory, opened, snapshots, parts);
     listeners.writtenAnew = () => embedded.#onWrittenAnew();
     embedded.#log({ ...found, tookMs: Math.round(realClock.monotonicMs() - beganMs) }, "The engine has started");
     return embedded;
-  }
-
-  /** The applications in other processes that have callbacks. */
-  get apps(): AppRunners {
-    return this.#opened.apps;
   }
 
   /** The processes that execute modules; undefined until a module has needed one. */
@@ -239,13 +235,13 @@ export class Embedded {
    * with false. Then other processes get the runs that they can execute for a while, so that a later call succeeds.
    */
   async rest(waitMs: number): Promise<boolean> {
-    const idle = new Promise<void>((whenIdle) => this.engine.step("pause", whenIdle));
-    if (await within(this.#clock, idle, waitMs)) return true;
+    const { apps } = this.engine;
+    if (await within(this.#clock, this.#step("pause"), waitMs)) return true;
     this.engine.step("resume");
     if (waitMs > 0) {
-      this.apps.isLeaving = true;
+      apps.arePreferred = true;
       const stay = (): void => {
-        this.apps.isLeaving = false;
+        apps.arePreferred = false;
       };
       this.#clock.wakeAfter(leavingMs, stay, false);
     }
@@ -254,9 +250,7 @@ export class Embedded {
 
   /** Leaves the log to another process, after `rest`. Runs of other processes continue. */
   async leave(): Promise<void> {
-    const drained = new Promise<void>((whenIdle) => this.engine.step("drain", whenIdle));
-    this.engine.release();
-    await within(this.#clock, Promise.all([drained, this.commands.settled()]), abortGraceMs);
+    await within(this.#clock, Promise.all([this.#step("drain"), this.commands.settled()]), abortGraceMs);
     await this.closeNow();
   }
 
@@ -271,12 +265,6 @@ export class Embedded {
       this.#scheduled.add(slot, data.timers.reference(slot));
       this.engine.noteCallback(slot);
     }
-  }
-
-  /** Continues the runs that `executor` began in this process for the previous runtime. */
-  resume(name: string, executor: CallbackExecutor): void {
-    const start: Runner["start"] = (order, done) => this.#opened.callbacks.resume(executor, order, done);
-    executor.dropDetached(this.engine.claim(name, executor.detachedTokens, { start }));
   }
 
   /** The callbacks of this process, by timer. */
@@ -302,41 +290,48 @@ export class Embedded {
     return this.#opened.callbacks.tasks;
   }
 
-  /** As `Runtime.drain`. If another process will take over, other processes still get runs. */
+  /** As `Runtime.drain`. Applications may still get runs, see `waitsForApps`. */
   async drain(): Promise<void> {
     // Without a cluster no turn passes, so no run begins after this call.
     this.#leftLead ??= this.#opened.journal.retire?.();
     if (this.#leftLead !== undefined) await this.#leftLead;
-    await (this.apps.hasStandby
-      ? this.#retire()
-      : new Promise<void>((whenIdle) => this.engine.step("drain", whenIdle)));
+    if (this.#mayRetire) await this.#retire();
+    else await Promise.all([this.#step("drain"), this.engine.apps.whenIdle((app) => this.#waitsFor(app))]);
   }
 
   /**
    * Starts no more runs, waits `timeoutMs`, then stops the others, by force or by abandoning them. Closes the directory in any case.
    * Rejects with `KRON_SHUTDOWN_TIMEOUT` if it had to abandon runs.
    *
-   * If another process takes over, this only waits for the runs of this process. Others can begin meanwhile.
+   * The runs of other applications than its own are never stopped: they continue under the next runtime.
    */
   async close(timeoutMs: number): Promise<void> {
-    const { dispatcher } = this.engine;
+    const { engine } = this;
+    const { dispatcher, apps } = engine;
     const endMs = this.#clock.monotonicMs() + timeoutMs;
     this.#leftLead ??= this.#opened.journal.retire?.();
     if (this.#leftLead !== undefined) await this.#leftLead;
-    const { apps } = this.#opened;
-    if (apps.hasStandby) await within(this.#clock, this.#retire(), timeoutMs);
-    const drained = new Promise<void>((whenIdle) => this.engine.step("drain", whenIdle));
+    const leftMs = (): number => Math.max(0, endMs - this.#clock.monotonicMs());
+    if (this.#mayRetire) await within(this.#clock, this.#retire(), timeoutMs);
     // Changes that wait for others are still made.
-    const idle = drained.then(() => this.commands.settled());
-    // Time for short runs to end, and for other processes to report theirs.
-    if (apps.hasStandby) await within(this.#clock, idle, handOverMs);
-    if (apps.hasStandby) this.engine.release();
+    const idle = this.#step("drain").then(() => this.commands.settled());
+    if (apps.isBusy(() => true)) {
+      await within(
+        this.#clock,
+        apps.whenIdle(() => true),
+        Math.min(handOverMs, leftMs()),
+      );
+      await within(
+        this.#clock,
+        apps.whenIdle((app) => this.#waitsFor(app)),
+        leftMs(),
+      );
+    }
     let abandoned: string[] = [];
-    if (!(await within(this.#clock, idle, Math.max(0, endMs - this.#clock.monotonicMs())))) {
-      if (this.#isResumable) this.engine.release();
-      dispatcher.cutAll();
+    if (!(await within(this.#clock, idle, leftMs()))) {
+      engine.cutAll();
       if (!(await within(this.#clock, idle, abortGraceMs))) {
-        abandoned = dispatcher.terminateAll();
+        abandoned = engine.terminateAll();
         const isTerminating = dispatcher.executingCount > 0;
         if (isTerminating && !(await within(this.#clock, idle, killMsMax))) abandoned.push(...dispatcher.abandonAll());
         await within(this.#clock, idle, abortGraceMs);
@@ -346,12 +341,25 @@ export class Embedded {
     if (abandoned.length > 0) throw shutdownTimeout(abandoned);
   }
 
+  get #mayRetire(): boolean {
+    return !this.#waitsForApps && this.engine.apps.isUsed;
+  }
+
+  #waitsFor({ state }: App): boolean {
+    return this.#waitsForApps || state === "draining";
+  }
+
   /** Leaves new runs to other processes. Resolves when the runs of this one have ended. */
   #retire(): Promise<void> {
-    const { apps, runners } = this.#opened;
-    apps.retire();
-    runners.retire();
-    return new Promise((whenIdle) => this.engine.step("retire", whenIdle));
+    this.#opened.runners.retire();
+    return this.#step("retire");
+  }
+
+  /** Changes the state of the engine. Resolves when the attempts of this process and of its own applications have ended. */
+  async #step(event: "pause" | "retire" | "drain"): Promise<void> {
+    const { engine } = this;
+    await new Promise<void>((whenIdle) => engine.step(event, whenIdle));
+    await engine.apps.whenIdle(({ isOwn }) => isOwn);
   }
 
   /**
@@ -375,7 +383,7 @@ export class Embedded {
     for (const resolve of waiting) resolve();
     if (waiting.length > 0) await nextTurn();
     await attempt(this.#beforeClosing);
-    engine.dispatcher.abortAll();
+    engine.abortAll();
     engine.step("stop");
     await attempt(() => runners.close());
     await attempt(() => journal.drain());
@@ -452,34 +460,19 @@ function makeEngine(
   dataDir: string,
   state: State,
   parts: EmbeddedParts,
-): Pick<Opened, "engine" | "callbacks" | "apps" | "runners" | "tools"> {
+): Pick<Opened, "engine" | "callbacks" | "runners" | "tools"> {
   const { settings, events, recurrences, output } = parts;
   const { clock, logger, concurrency, orphanGraceMs, keepAlive } = settings;
   const { timers } = state;
   const referenceOf = (slot: number): number => timers.reference(slot);
   const targetOf = (slot: number) => state.definitionOf(slot).target;
   const callbacks = new CallbackRunner(clock, output, referenceOf);
-  const apps = new AppRunners({
-    own: callbacks,
-    concurrency,
-    busyCount: () => {
-      const { dispatcher, scheduler } = engine;
-      return dispatcher.activeCount - dispatcher.slotlessCount + scheduler.startsProposed;
-    },
-    isCallback: (slot) => targetOf(slot).kind === "callback",
-    referenceOf,
-    idOf: (slot) => timers.idOf(slot),
-    onGained: (slots) => {
-      for (const slot of slots) engine.noteCallback(slot);
-    },
-    onLost: (slots) => engine.noteRunnerGone(slots),
-    onTasks: () => engine.noteTasks(),
-  });
   const settledMs = (): number => state.lived.settledMs(state.atMs, clock.nowMs());
   const targetParts = { ...settings, dataDir, output, settledMs };
   const tools = new TargetTools(targetParts);
-  const runners = new RunnerSet(apps, makeTargetRunners(targetParts, tools), targetOf, () => tools.close());
-  const engine: Engine = new Engine({
+  const runners = new RunnerSet(callbacks, makeTargetRunners(targetParts, tools), targetOf, () => tools.close());
+  const { heir, hasNetwork = false } = parts;
+  const engine = new Engine({
     historyAgeMs: settings.retention.ageMs,
     state,
     clock,
@@ -490,9 +483,10 @@ function makeEngine(
     concurrency,
     orphanGraceMs,
     keepAlive,
-    claimants: parts.claimants,
+    surroundings: appSurroundings(dataDir, hasNetwork),
+    heir: heir && ((attempts) => heir.adopt(attempts)),
   });
-  return { engine, callbacks, apps, runners, tools };
+  return { engine, callbacks, runners, tools };
 }
 
 /** The message for each notice, whose members are logged with it. */

@@ -68,7 +68,7 @@ type MethodOf<Kind extends IpcMethod["kind"]> = Extract<IpcMethod, { kind: Kind 
 
 /** The methods of `AppService`, besides `app.attach`. */
 const appNames = [
-  ...(["app.schedule", "app.register", "app.tasks", "app.resume"] as const),
+  ...(["app.schedule", "app.register", "app.tasks", "app.alive"] as const),
   ...(["app.enqueue", "app.ready", "app.drain"] as const),
 ];
 
@@ -79,8 +79,8 @@ export function lazyMethods(runtime: Required<ServedRuntime>, logger: Logger): M
     const [{ serviceMethods }, { AppService }] = await Promise.all([serviceCode(), appServiceCode()]);
     // Another call may have created them while this one waited.
     if (methods === undefined) {
-      const { attaching, engine, commands, realClock } = runtime;
-      const apps = new AppService({ ...attaching, engine, commands, clock: realClock, logger });
+      const { attaching, engine, commands } = runtime;
+      const apps = new AppService({ ...attaching, engine, commands, logger });
       attaching.begin(apps);
       methods = new Map([...serviceMethods(runtime), ...apps.methods()]);
     }

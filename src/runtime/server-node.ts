@@ -18,7 +18,6 @@ import type { KronSettings } from "../config/kron-options.ts";
 import { KronError } from "../core/errors.ts";
 import { addressText, type NetworkAddress, optionError } from "../core/options/option-reader.ts";
 import type { CutRun } from "../engine/attempt.ts";
-import { unknownProcesses } from "../engine/claims.ts";
 import { EventHub } from "../engine/event-hub.ts";
 import type { KronEvents } from "../engine/events.ts";
 import { Recurrences } from "../engine/recurrences.ts";
@@ -120,8 +119,8 @@ export class ServerNode {
         recurrences: new Recurrences(systemZones()),
         events,
         output,
-        claimants: [unknownProcesses],
-        isResumable: true,
+        hasNetwork: true,
+        waitsForApps: true,
         lockJournal,
       });
     const cluster = nodeCluster(dataDir, settings, runtime);
@@ -168,15 +167,15 @@ export class ServerNode {
     return this.#embedded.engine.state === "failed" ? "failed" : this.#phase;
   }
 
-  /** Timers on record, and attempts under way in this process. */
+  /** Timers on record, and attempts under way in this process and its applications. */
   get figures(): { readonly timers: number; readonly running: number } {
-    const { data, dispatcher } = this.#embedded.engine;
-    return { timers: data.timers.size, running: dispatcher.activeCount };
+    const { data, runningCount } = this.#embedded.engine;
+    return { timers: data.timers.size, running: runningCount };
   }
 
   /** The runs that `stop` had to stop. */
   get cutRuns(): readonly CutRun[] {
-    return this.#embedded.engine.dispatcher.cutRuns;
+    return this.#embedded.engine.cutRuns;
   }
 
   /**

@@ -1,12 +1,12 @@
 /**
  * The runtime of a process that shares a store with others. It has an engine while this process owns the log, and otherwise a connection to
- * the owner. When the owner changes, callbacks and tasks are registered again, and calls wait.
+ * the owner. When the owner changes, callbacks and tasks are registered again, and calls wait. Their attempts continue meanwhile, also those
+ * of an owner that has lost the log, and also while the database is away.
  */
 
 import type { ImplementedName } from "../api/implementations.ts";
 import { type InputOf, type OutputOf, takesRequestId } from "../api/operations.ts";
 import { isKronError, KronError } from "../core/errors.ts";
-import { unknownProcesses } from "../engine/claims.ts";
 import type { ScheduleResult } from "../engine/commands.ts";
 import type { Registration } from "../engine/registration.ts";
 import type { Clock } from "../ports.ts";
@@ -14,9 +14,10 @@ import type { StoreNode } from "../postgres/store-node.ts";
 import type { Callback } from "../runners/callback-context.ts";
 import { randomId, systemClock } from "../system/system.ts";
 import { pause } from "../system/waiting.ts";
+import { AppAttempts } from "./app-attempts.ts";
 import { Attached, type Successor, withRequestId } from "./attached.ts";
 import { AttachedEvents } from "./attached-events.ts";
-import { stoppedEarly } from "./call-arguments.ts";
+import { shutdownTimeout, stoppedEarly } from "./call-arguments.ts";
 import { EmbeddedRuntime, type EmbeddedRuntimeParts } from "./embedded-runtime.ts";
 import { joinOrHold } from "./join-or-hold.ts";
 import type { NamedFunction, Runtime } from "./runtime.ts";
@@ -36,6 +37,7 @@ export class StoreRuntime implements Runtime {
   readonly #clock: Clock = systemClock();
   readonly #tasks = new Map<string, NamedFunction>();
   readonly #remoteEvents: AttachedEvents;
+  readonly #attempts: AppAttempts;
   #current: EmbeddedRuntime | Attached | undefined;
   #isReady = false;
   #isDraining = false;
@@ -60,7 +62,8 @@ export class StoreRuntime implements Runtime {
   private constructor(node: StoreNode, parts: EmbeddedRuntimeParts, signal: AbortSignal, holdInMs: () => number) {
     this.#end = AbortSignal.any([signal, this.#closing.signal]);
     this.#node = node;
-    this.#parts = { ...parts, store: node };
+    this.#attempts = new AppAttempts(parts.settings);
+    this.#parts = { ...parts, store: node, attempts: this.#attempts };
     this.#holdInMs = holdInMs;
     this.#remoteEvents = AttachedEvents.withLog(parts.events, parts.settings.logger, node.log);
   }
@@ -128,22 +131,26 @@ export class StoreRuntime implements Runtime {
   async drain(): Promise<void> {
     this.#isDraining = true;
     await this.#current?.drain();
+    await this.#attempts.whenIdle();
   }
 
-  close(timeoutMs: number): Promise<void> {
-    return this.#close((runtime) => runtime.close(timeoutMs));
+  async close(timeoutMs: number): Promise<void> {
+    await this.#close((runtime) => runtime.close(timeoutMs), timeoutMs);
   }
 
   closeNow(): Promise<void> {
-    return this.#close((runtime) => runtime.closeNow());
+    return this.#close((runtime) => runtime.closeNow(), undefined);
   }
 
-  async #close(end: (runtime: Runtime) => Promise<void>): Promise<void> {
+  async #close(end: (runtime: Runtime) => Promise<void>, timeoutMs: number | undefined): Promise<void> {
     this.#closing.abort();
     await this.#moving;
     try {
-      if (this.#current !== undefined) await end(this.#current);
+      if (this.#current !== undefined) return await end(this.#current);
+      const abandoned = timeoutMs === undefined ? [] : await this.#attempts.end(timeoutMs);
+      if (abandoned.length > 0) throw shutdownTimeout(abandoned);
     } finally {
+      this.#attempts.leave();
       await this.#node.close();
     }
   }
@@ -189,7 +196,7 @@ export class StoreRuntime implements Runtime {
     }
     const waitMs = this.#holdInMs();
     if (waitMs > 0) await pause(this.#clock, waitMs, this.#end);
-    if (this.#isClosing && successor?.executor.hasEnds !== true) throw stoppedEarly();
+    if (this.#isClosing && this.#attempts.ends.length === 0) throw stoppedEarly();
     const { onReplay } = this.#remoteEvents;
     return EmbeddedRuntime.open(this.#node.directory, { ...this.#parts, successor, onReplay });
   }
@@ -201,14 +208,13 @@ export class StoreRuntime implements Runtime {
       events,
       remoteEvents: this.#remoteEvents,
       supervision: undefined,
+      attempts: this.#attempts,
       locate: (onGone) => this.#node.locate(onGone),
       isMoved: this.#node.space.id > 0,
       takeOver: async (successor) => {
-        // An owner that this process has not joined had processes that it does not know.
-        const isNext = await this.#node.hasJoinedLastOwner();
-        const runtime = await this.#hold(isNext ? successor : { ...successor, processes: [unknownProcesses] });
-        if (this.#isClosing) await runtime.recordAndLeave(successor);
-        else await this.#move(runtime, successor.callbacks, successor);
+        const runtime = await this.#hold(successor);
+        // A process that shuts down takes the log only to record its last ends.
+        await (this.#isClosing ? runtime.leave() : this.#move(runtime, successor.callbacks));
         return runtime;
       },
     });
@@ -256,14 +262,10 @@ export class StoreRuntime implements Runtime {
   }
 
   /** Continues with another runtime, which is closed if that fails. */
-  async #move(
-    runtime: EmbeddedRuntime | Attached,
-    callbacks: ReadonlyMap<string, Callback>,
-    successor?: Successor,
-  ): Promise<void> {
+  async #move(runtime: EmbeddedRuntime | Attached, callbacks: ReadonlyMap<string, Callback>): Promise<void> {
     if (this.#isClosing) return runtime.closeNow();
     try {
-      await this.#begin(runtime, callbacks, successor);
+      await this.#begin(runtime, callbacks);
     } catch (error) {
       this.#current = undefined;
       await runtime.closeNow().catch(() => undefined);
@@ -271,11 +273,7 @@ export class StoreRuntime implements Runtime {
     }
   }
 
-  async #begin(
-    runtime: EmbeddedRuntime | Attached,
-    callbacks: ReadonlyMap<string, Callback>,
-    successor: Successor | undefined,
-  ): Promise<void> {
+  async #begin(runtime: EmbeddedRuntime | Attached, callbacks: ReadonlyMap<string, Callback>): Promise<void> {
     const { logger } = this.#parts.settings;
     const { id } = this.#node.space;
     if (runtime instanceof EmbeddedRuntime) {
@@ -283,7 +281,6 @@ export class StoreRuntime implements Runtime {
     }
     await runtime.register(callbacks);
     for (const [name, task] of this.#tasks) runtime.task(name, task);
-    if (successor !== undefined && runtime instanceof EmbeddedRuntime) runtime.resume(successor);
     this.#continueWith(runtime);
     // The caller of `drain` already waits for the runs, which began before this runtime.
     if (this.#isDraining) void runtime.drain();

@@ -32,7 +32,6 @@ import { Watching } from "../supervisor/watching.ts";
 import { fieldsText, type LogFormat } from "../system/logger.ts";
 import { within } from "../system/waiting.ts";
 import { systemZones } from "../system/zone-source.ts";
-import { noteAttached, readAttached } from "./attached-processes.ts";
 import { Embedded } from "./embedded.ts";
 import { embeddedService, outputEvents } from "./embedded-service.ts";
 import { FailureLog } from "./failure-log.ts";
@@ -173,7 +172,7 @@ export class Supervisor {
       output,
       tell: (fields, message) =>
         parts.print(`${message.toLowerCase()}: ${fieldsText({ ...fields, dataDir: undefined })}`),
-      claimants: readAttached(dataDir),
+      waitsForApps: true,
     });
     let supervisor: Supervisor | undefined;
     try {
@@ -191,7 +190,6 @@ export class Supervisor {
         isOwn: (key) => started.#processOf(key) !== undefined,
         onReady: (key) => started.#processOf(key)?.ready(),
         onBlocked: (key) => started.#processOf(key)?.signal("kill"),
-        onProcesses: (names) => noteAttached(dataDir, names),
         onServing: (apps) => {
           started.#service = apps;
         },
@@ -235,13 +233,13 @@ export class Supervisor {
 
   /** Ends the app and all runs at once; they are recorded as lost. */
   force(): void {
-    const { dispatcher } = this.#embedded.engine;
+    const { engine } = this.#embedded;
     this.#isCutShort = true;
     void this.stop(0);
     this.#instances.force();
     for (const processes of this.#processes) processes.force();
-    dispatcher.cutAll();
-    dispatcher.terminateAll();
+    engine.cutAll();
+    engine.terminateAll();
   }
 
   /** Handles events of the engine. */
@@ -276,11 +274,10 @@ export class Supervisor {
     this.#instances.prepareStop();
     const { engine } = this.#embedded;
     const hasFailed = engine.state === "failed";
-    const { activeCount } = engine.dispatcher;
-    if (activeCount > 0) print(`running attempts: ${activeCount}; they have ${timeoutMs} ms to end`);
-    const idle = new Promise<void>((whenIdle) => engine.step("drain", whenIdle));
-    if (!(await within(engine.clock, idle, timeoutMs))) {
-      print(`runs that did not end and are stopped now: ${engine.dispatcher.activeCount}`, "warn");
+    const { runningCount } = engine;
+    if (runningCount > 0) print(`running attempts: ${runningCount}; they have ${timeoutMs} ms to end`);
+    if (!(await within(engine.clock, this.#embedded.drain(), timeoutMs))) {
+      print(`runs that did not end and are stopped now: ${engine.runningCount}`, "warn");
       this.#isCutShort = true;
     }
     try {
@@ -290,8 +287,7 @@ export class Supervisor {
       this.#isCutShort = true;
     }
     await this.#output.close();
-    for (const { timerId, runId } of engine.dispatcher.cutRuns)
-      print(`run ${runId} of ${timerId} was cut short`, "warn");
+    for (const { timerId, runId } of engine.cutRuns) print(`run ${runId} of ${timerId} was cut short`, "warn");
     this.#log.close();
     this.#phase = "stopped";
     const end = this.#instances.hasFailed || hasFailed ? "failed" : this.#isCutShort ? "cut-short" : "clean";

@@ -11,13 +11,15 @@
 import type { TimerDefinition } from "../core/definition.ts";
 import { isFunction } from "../core/target.ts";
 import { isOneShot } from "../core/timer-kind.ts";
-import type { Attempt } from "../engine/attempt.ts";
+import type { Attempt as AnyAttempt, Order } from "../engine/attempt.ts";
 import type { Engine } from "../engine/engine.ts";
 import type { CallbackRunner } from "../runners/callback.ts";
 import { systemClock } from "../system/system.ts";
 
 /** After the first ones, these are about a millisecond apart. */
 const checksMax = 500;
+
+type Attempt = AnyAttempt<Order>;
 
 /** What is left of both limits. */
 interface Limits {
@@ -36,7 +38,7 @@ export function workCheck(engine: Engine, callbacks: CallbackRunner): () => bool
   /** By the slot of the timer. One-shots with equal options share one, by their definition. */
   const limitsByTimer = new Map<number | TimerDefinition, Limits>();
 
-  const limitsOf = ({ definition, run }: Attempt): Limits => {
+  const limitsOf = ({ order: { definition, run } }: Attempt): Limits => {
     const timer = isOneShot(definition) ? definition : run.slot;
     const limits = limitsByTimer.get(timer) ?? { checks: checksMax, workMs: engine.clock.workMs ?? 0 };
     limitsByTimer.set(timer, limits);
@@ -44,7 +46,8 @@ export function workCheck(engine: Engine, callbacks: CallbackRunner): () => bool
   };
 
   const hasVisibleWork = (attempt: Attempt): boolean => {
-    const { definition, handle, run } = attempt;
+    const { handle, order } = attempt;
+    const { definition, run } = order;
     const nowMs = real.monotonicMs();
     const sinceMs = workingSince.get(attempt);
     if (sinceMs === null) return false;

@@ -10,6 +10,7 @@ import { Kron } from "../../src/index.ts";
 import { IpcClient, type IpcClientOptions } from "../../src/ipc/client.ts";
 import type { IpcPeer } from "../../src/ipc/methods.ts";
 import type { Link } from "../../src/ports.ts";
+import { newAppId } from "../../src/runtime/app-processes.ts";
 import { lazyMethods } from "../../src/runtime/serve.ts";
 import { systemClock } from "../../src/system/system.ts";
 import { systemZones } from "../../src/system/zone-source.ts";
@@ -36,8 +37,8 @@ test("app.attach must come before other requests about callbacks, and only once"
   for (const method of ["app.schedule", "app.register", "app.ready", "app.drain"]) {
     assert.is(await codeOf(() => client.call(method, null)), "KRON_IPC_PROTOCOL", method);
   }
-  await client.link("app.attach", { name: "test" });
-  assert.is(await codeOf(() => client.link("app.attach", { name: "test" })), "KRON_IPC_PROTOCOL");
+  await client.link("app.attach", request());
+  assert.is(await codeOf(() => client.link("app.attach", request())), "KRON_IPC_PROTOCOL");
   // The code is loaded now. It checks whether this connection has attached.
   const other = await connect();
   assert.is(await codeOf(() => other.call("app.ready")), "KRON_IPC_PROTOCOL");
@@ -64,10 +65,12 @@ test("the parameters of app.attach are checked", async () => {
     "x",
     [],
     {},
-    { name: "n".repeat(401) },
-    { name: "test", key: 1, instance: 0 },
-    { name: "test", key: "k", instance: "0" },
-    { name: "test", key: "k".repeat(101), instance: 0 },
+    { ...request(), id: "worker" },
+    { ...request(), id: newAppId() + "n".repeat(200) },
+    { ...request(), tokens: ["1"] },
+    { ...request(), key: 1, instance: 0 },
+    { ...request(), key: "k", instance: "0" },
+    { ...request(), key: "k".repeat(101), instance: 0 },
   ]) {
     assert.is(await codeOf(() => client.link("app.attach", params)), "KRON_IPC_PROTOCOL", JSON.stringify(params));
   }
@@ -84,7 +87,7 @@ test("a registration from an app is checked as one in this process", async () =>
     [changed(0, ""), "KRON_ID_INVALID"],
     [changed(0, 5), "KRON_ID_INVALID"],
     [changed(1, [99]), "KRON_IPC_PROTOCOL"],
-    [changed(1, [1, [0, "* * * * 99", "UTC", 0, 0], ...(tuple[1] as unknown[]).slice(2)]), "KRON_CRON_INVALID"],
+    [changed(1, [[0, "* * * * 99", "UTC", 0, 0], ...(tuple[1] as unknown[]).slice(1)]), "KRON_CRON_INVALID"],
     [changed(2, "soon"), "KRON_IPC_PROTOCOL"],
     [changed(3, "x".repeat(300_000)), "KRON_PAYLOAD_INVALID"],
     [changed(4, 0), "KRON_IPC_PROTOCOL"],
@@ -108,7 +111,7 @@ test("app.register takes timers that are on record, and names those that are not
 test("an application that disconnects removes only its own callbacks", async () => {
   const client = await attach();
   await client.call("app.schedule", packRegistration(read("away", { every: "1h" })));
-  await client.call("app.ready");
+  await client.call("app.ready", { concurrency: 1 });
   const lost = new Promise((resolve) =>
     holder.on("run", ({ type, timerId }) => {
       if (type === "RUN_LOST" && timerId === "away") resolve(undefined);
@@ -126,6 +129,11 @@ test("an application that disconnects removes only its own callbacks", async () 
 
 test.run();
 
+/** A process of this machine that has ended. */
+function request(): object {
+  return { id: newAppId().replace(`/${process.pid}/`, `/${2 ** 22 + 1}/`), tokens: [], format: 1 };
+}
+
 function read(id: string, options: object) {
   return readRegistration(id, options, new Recurrences(systemZones()), 1_700_000_000_000);
 }
@@ -139,6 +147,6 @@ async function connect(): Promise<IpcClient> {
 
 async function attach(): Promise<IpcClient> {
   const client = await connect();
-  await client.link("app.attach", { name: "test" });
+  await client.link("app.attach", request());
   return client;
 }

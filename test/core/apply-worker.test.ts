@@ -1,5 +1,6 @@
 import * as assert from "uvu/assert";
 import { apply } from "../../src/core/apply.ts";
+import { checkState } from "../../src/core/checks/invariants.ts";
 import { encodeDefinition } from "../../src/core/definition.ts";
 import { type Entry, Kind } from "../../src/core/record.ts";
 import { defaultWorkerLimits } from "../../src/core/state/worker-table.ts";
@@ -8,6 +9,7 @@ import { suite } from "../support/suite.ts";
 
 const test = suite("apply-worker");
 const task = definitionOf({ target: { kind: "task", task: "mail" } });
+const commandTarget = { kind: "command", command: ["true"], cwd: undefined, env: {}, shell: false } as const;
 
 /** A state with a timer for workers that is due, and worker `w`. */
 function labWithWorker(parts: Parameters<typeof definitionOf>[0] = {}): {
@@ -45,15 +47,54 @@ test("RUN_CLAIMED by worker 0 is an attempt of the runtime itself, under no leas
   assert.is(lab.history("a")[0]?.detail, undefined);
 });
 
-test("RUN_DUE with start 2 starts only a task in the runtime itself", () => {
-  const { lab, timer } = labWithWorker();
+test("RUN_DUE with start 2 starts only a task, in the runtime itself or under a lease", () => {
+  const { lab, timer, worker } = labWithWorker();
   const local = lab.create("b", definitionOf(), 10_000);
-  assert.match(lab.refused([Kind.RUN_DUE, local, 10_000, 11_000, 0, 2], "KRON_CONFLICT"), /workers cannot execute/);
-  assert.match(lab.refused([Kind.RUN_DUE, timer, 10_000, 11_000, 0, 1], "KRON_CONFLICT"), /only workers can/);
+  assert.match(lab.refused([Kind.RUN_DUE, local, 10_000, 11_000, 0, 2], "KRON_CONFLICT"), /different records/);
+  assert.match(lab.refused([Kind.RUN_DUE, timer, 10_000, 11_000, 0, 1], "KRON_CONFLICT"), /different records/);
   const run = lab.run([Kind.RUN_DUE, timer, 10_000, 11_000, 0, 2]);
   assert.equal([run.state, run.attempt, run.token, run.worker], ["running", 1, run.id, 0]);
   assert.equal([lab.state.runningCount, lab.state.leasedCount], [1, 0]);
+  lab.succeed(run);
+  const leased = lab.run([Kind.RUN_DUE, timer, 11_000, 12_000, 0, 2, worker]);
+  assert.equal([leased.worker, lab.state.leasedCount, lab.state.workers.runningCount], [worker, 1, 1]);
 });
+
+test("an application may begin callbacks and tasks, counts as no worker, and is forgotten when it is lost without a run", () => {
+  const { lab, worker } = labWithWorker();
+  const { workers } = lab.state;
+  const local = lab.create("b", definitionOf(), 10_000);
+  const command = lab.create("c", definitionOf({ target: commandTarget }), 10_000);
+  for (const id of ["␟one", "␟other"]) lab.do([Kind.WORKER_REGISTERED, id, [], 10_000]);
+  const [one = 0, other = 0] = ["␟one", "␟other"].map((id) => workers.withId(id)?.number);
+  assert.match(lab.refused([Kind.RUN_TRIGGERED, local, 1, null, worker], "KRON_CONFLICT"), /workers cannot execute/);
+  assert.match(lab.refused([Kind.RUN_TRIGGERED, command, 1, null, one], "KRON_CONFLICT"), /workers cannot execute/);
+  const run = lab.run([Kind.RUN_TRIGGERED, local, 1, null, one]);
+  assert.equal([run.worker, workers.aliveCount, workers.runningCount], [one, 1, 0]);
+  for (const number of [one, other]) lab.do([Kind.WORKER_LOST, number]);
+  assert.equal([workers.get(one)?.isLost, workers.get(other), workers.aliveCount], [true, undefined, 1]);
+  lab.succeed(run);
+  assert.is(lab.history("b")[0]?.detail, undefined);
+});
+
+for (const [boot, hasStopped, isKept] of [
+  ["␟app", false, true],
+  ["␟app", true, false],
+  ["other", false, false],
+  [`␟${"x".repeat(200)}`, false, false],
+] as const) {
+  const whose = `${boot.slice(0, 6)}, which has ${hasStopped ? "" : "not "}stopped`;
+  test(`RUNTIME_STARTED gives ${isKept ? "the" : "no"} functions to the process of the runtime ${whose}`, () => {
+    const lab = new StateLab();
+    lab.do([Kind.RUNTIME_STARTED, boot]);
+    const targets = [{}, { target: commandTarget }];
+    const runs = targets.map((parts, at) => lab.due(lab.create(`t${at}`, definitionOf(parts), 10_000), 10_000, 11_000));
+    if (hasStopped) lab.do([Kind.RUNTIME_STOPPED]);
+    lab.do([Kind.RUNTIME_STARTED, "next"]);
+    const owners = runs.map(({ worker }) => lab.state.workers.get(worker)?.id);
+    assert.equal([owners, checkState(lab.state)], [[isKept ? boot : undefined, undefined], []]);
+  });
+}
 
 test("WORKER_REGISTERED is refused above the maximum number of workers", () => {
   const { lab } = labWithWorker();
@@ -74,7 +115,7 @@ test("RUN_CLAIMED is refused for runs without a task, and for unknown workers", 
   assert.match(lab.refused([Kind.RUN_CLAIMED, other.id, 1, worker], "KRON_CONFLICT"), /workers cannot execute/);
   assert.match(lab.refused([Kind.RUN_CLAIMED, 0, 1, worker], "KRON_CONFLICT"), /finished/);
   assert.match(lab.refused([Kind.RUN_CLAIMED, waiting.id, 2, worker], "KRON_CONFLICT"), /started already/);
-  assert.match(lab.refused([Kind.RUN_STARTED, waiting.id, 1], "KRON_CONFLICT"), /only workers can/);
+  assert.match(lab.refused([Kind.RUN_STARTED, waiting.id, 1], "KRON_CONFLICT"), /different records/);
   lab.run([Kind.RUN_CLAIMED, waiting.id, 1, worker]);
   assert.match(lab.refused([Kind.RUN_CLAIMED, waiting.id, 2, worker], "KRON_CONFLICT"), /started already/);
   lab.do([Kind.WORKER_LOST, worker]);

@@ -1,7 +1,7 @@
 import * as assert from "uvu/assert";
 import type { ScheduleOptions } from "../../src/core/options/options.ts";
 import { Kind } from "../../src/core/record.ts";
-import { killMsMax } from "../../src/engine/dispatcher.ts";
+import { killMsMax } from "../../src/engine/attempt.ts";
 import { EngineRig } from "../support/engine-rig.ts";
 import type { RigAttempt } from "../support/rig-targets.ts";
 import { suite } from "../support/suite.ts";

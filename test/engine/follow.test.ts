@@ -62,7 +62,7 @@ test("yield() stops running attempts without records, and refuses changes", asyn
   assert.equal(work.executing, 0);
   assert.equal(work.contexts[0]?.signal.aborted, true);
   assert.equal(rig.store.length, entries);
-  assert.deepEqual(rig.engine.dispatcher.cutRuns, [], "a later shutdown has not cut this run");
+  assert.deepEqual(rig.engine.cutRuns, [], "a later shutdown has not cut this run");
   rig.log.obstacle = undefined;
   rig.engine.step("lead");
   await rig.clock.advance(15_000);

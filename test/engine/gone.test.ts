@@ -216,12 +216,12 @@ test("a runner that disappears silently causes no occurrence to be missed too ea
   assert.equal(rig.account("t"), ["MISSED(orphaned) @10"]);
 });
 
-test("noteRunnerGone() ignores timers that can still be executed, and ids without a timer", async () => {
+test("noteRunners() ignores timers that can still be executed, and ids without a timer", async () => {
   const rig = new EngineRig();
   const work = new Work(rig, 0);
   await rig.add("t", { every: "1s", overlap: "skip" }, work.run);
   await rig.clock.advance("10s");
-  rig.engine.noteRunnerGone([rig.engine.data.timers.slotOf("t") ?? -1, 4_000]);
+  rig.engine.noteRunners([rig.engine.data.timers.slotOf("t") ?? -1, 4_000]);
   await rig.clock.advance("10s");
   assert.is(work.began.length, 20);
   assert.is(rig.engine.graces.nextEndMs(), Number.POSITIVE_INFINITY);
@@ -242,7 +242,7 @@ test("a slot whose timer is forgotten without its runner does not delay the next
   assert.equal(work.began, [1]);
 });
 
-test("noteRunnerGone() writes nothing, and works in a drained runtime", async () => {
+test("noteRunners() writes nothing, and works in a drained runtime", async () => {
   const rig = new EngineRig();
   await rig.add("t", { every: "1h" });
   const { length } = rig.store;

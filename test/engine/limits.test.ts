@@ -1,8 +1,8 @@
 import * as assert from "uvu/assert";
 import { Kind } from "../../src/core/record.ts";
-import { findTimer } from "../../src/engine/find-timer.ts";
 import type { Callback } from "../../src/runners/callback-context.ts";
 import { EngineRig, Work } from "../support/engine-rig.ts";
+import { RigApp } from "../support/rig-app.ts";
 import { suite } from "../support/suite.ts";
 
 const test = suite("engine/limits");
@@ -72,7 +72,7 @@ test("a timer above the maximum is refused, and accepted after another was forgo
 test("callbacks of a full process wait in their order, retries included, and hold back no others", async () => {
   const rig = new EngineRig();
   const order: string[] = [];
-  const ids = ["failing", "hog", "later", "sooner", "often"];
+  const app = await RigApp.start(rig, { concurrency: 1 });
   const note =
     (id: string, ms: number): Callback =>
     ({ attempt }) => {
@@ -80,15 +80,11 @@ test("callbacks of a full process wait in their order, retries included, and hol
       if (id === "failing" && attempt === 1) throw new Error("no");
       return rig.sleep(ms);
     };
-  await rig.add("failing", { after: "1s", retry: { base: "3s", jitter: false } }, note("failing", 0));
-  await rig.add("hog", { after: "2s" }, note("hog", 10_000));
-  await rig.add("later", { after: "5s" }, note("later", 100));
-  await rig.add("sooner", { after: "3s" }, note("sooner", 100));
-  await rig.add("often", { every: "100d", overlap: "allow" }, note("often", 100));
-  rig.callbacks.limit(
-    1,
-    ids.map((id) => findTimer(rig.engine.data, id)),
-  );
+  await app.add("failing", { after: "1s", retry: { base: "3s", jitter: false } }, note("failing", 0));
+  await app.add("hog", { after: "2s" }, note("hog", 10_000));
+  await app.add("later", { after: "5s" }, note("later", 100));
+  await app.add("sooner", { after: "3s" }, note("sooner", 100));
+  await app.add("often", { every: "100d", overlap: "allow" }, note("often", 100));
   const free = new Work(rig, 0);
   await rig.add("free", { every: "1s" }, free.run);
   await rig.clock.advance("6s");
@@ -96,33 +92,31 @@ test("callbacks of a full process wait in their order, retries included, and hol
   await rig.clock.advance("5s");
   assert.equal(order, ["failing", "hog"]);
   assert.is(free.began.length, 11);
-  assert.is(rig.callbacks.crowdRoom, 0);
+  assert.is(app.app.freeCount, 0);
   await rig.clock.advance("9s");
   assert.equal(order.slice(2), ["sooner", "failing", "later", "often", "often", "often"]);
-  assert.is(rig.callbacks.crowdRoom, 1);
+  assert.is(app.app.freeCount, 1);
 });
 
-test("many timers and runs of a full process are set aside in parts", async () => {
-  const rig = new EngineRig({ concurrency: 1 });
+test("many timers of a full process are set aside in parts", async () => {
+  const rig = new EngineRig();
+  const app = await RigApp.start(rig, { concurrency: 1 });
   const work = new Work(rig, 0);
-  await rig.add("hog", { after: 0 }, () => rig.sleep(10_000));
-  const ids = Array.from({ length: 4_000 }, (_, n) => `t${n}`);
-  await rig.settle(Promise.all(ids.map((id) => rig.schedule(id, { every: "1d" }, work.run))));
-  await rig.settle(Promise.all(ids.slice(2_000).map((id) => rig.commands.trigger(id, undefined, 0))));
-  await rig.settle(Promise.all(ids.slice(0, 2_000).map((id) => rig.schedule(id, { every: "1s" }, work.run))));
-  await rig.clock.advance("5s");
-  const slots = ids.map((id) => findTimer(rig.engine.data, id));
-  rig.callbacks.limit(0, slots);
+  await app.add("hog", { after: 0 }, () => rig.sleep(10_000));
+  await rig.settle(
+    Promise.all(Array.from({ length: 2_000 }, (_, n) => app.schedule(`t${n}`, { after: "1s" }, work.run))),
+  );
   const { scheduler } = rig.engine;
+  const { waiting } = scheduler.tasks;
   const pump = scheduler.pump.bind(scheduler);
   let most = 0;
   scheduler.pump = (nowMs) => {
-    const before = rig.callbacks.setAsideCount;
+    const before = waiting.size;
     pump(nowMs);
-    most = Math.max(most, rig.callbacks.setAsideCount - before);
+    most = Math.max(most, waiting.size - before);
   };
-  await rig.clock.advance("10s");
-  assert.equal([most, rig.callbacks.setAsideCount, work.began.length], [500, 4_000, 0]);
+  await rig.clock.advance("5s");
+  assert.equal([most, waiting.size, work.began.length], [500, 2_000, 0]);
 });
 
 test("a manual run waits for a slot when all are taken", async () => {

@@ -1,15 +1,19 @@
 import * as assert from "uvu/assert";
 import type { OverlapPolicy } from "../../src/core/definition.ts";
-import { findTimer } from "../../src/engine/find-timer.ts";
 import { EngineRig } from "../support/engine-rig.ts";
+import { RigApp } from "../support/rig-app.ts";
 import { suite } from "../support/suite.ts";
 
 const test = suite("engine/overdue");
 
 /** A timer that is due each minute, with a callback that takes ten and does not heed its signal. */
-async function deaf(overlap: OverlapPolicy, rig = new EngineRig({ concurrency: 1 })) {
+async function deaf(
+  overlap: OverlapPolicy,
+  rig = new EngineRig({ concurrency: 1 }),
+  process: EngineRig | RigApp = rig,
+) {
   const seen = { now: 0, most: 0, count: 0 };
-  await rig.add("sync", { cron: "* * * * *", overlap, timeout: "30s" }, async () => {
+  await process.add("sync", { cron: "* * * * *", overlap, timeout: "30s" }, async () => {
     seen.now += 1;
     seen.count += 1;
     seen.most = Math.max(seen.most, seen.now);
@@ -49,17 +53,18 @@ test("others do not wait for it, and cancelling its run gives it up", async () =
 });
 
 test("others of the same process do not wait for it either", async () => {
-  const { rig, seen } = await deaf("skip", new EngineRig());
+  const rig = new EngineRig();
+  const app = await RigApp.start(rig, { concurrency: 1 });
+  const { seen } = await deaf("skip", rig, app);
   let others = 0;
-  await rig.add("other", { cron: "* * * * *" }, () => {
+  await app.add("other", { cron: "* * * * *" }, () => {
     others += 1;
   });
-  rig.callbacks.limit(1, [findTimer(rig.engine.data, "sync"), findTimer(rig.engine.data, "other")]);
   await rig.clock.advance("5m30s");
   assert.ok(others >= 4, `${others}`);
   assert.is(seen.now, 1);
   await rig.clock.advance("6m");
-  assert.is(rig.callbacks.crowdRoom, 0, "the next one has the place of the first, which has ended");
+  assert.is(app.app.freeCount, 0, "the next one has the slot of the first, which has ended");
 });
 
 test.run();

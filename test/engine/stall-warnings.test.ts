@@ -1,6 +1,6 @@
 import * as assert from "uvu/assert";
-import { findTimer } from "../../src/engine/find-timer.ts";
 import { EngineRig } from "../support/engine-rig.ts";
+import { RigApp } from "../support/rig-app.ts";
 import { suite } from "../support/suite.ts";
 
 const test = suite("engine/stall-warnings");
@@ -119,12 +119,9 @@ test("runs that fill the only process with a callback are reported, too", async 
   const rig = new EngineRig();
   const hang = () => new Promise(() => undefined);
   await rig.add("elsewhere", { after: 0 }, hang);
-  for (const id of ["hook", "backup"]) await rig.add(id, { after: "1s" }, hang);
-  await rig.add("manual", { every: "1d" }, hang);
-  rig.callbacks.limit(
-    1,
-    ["hook", "backup", "manual"].map((id) => findTimer(rig.engine.data, id)),
-  );
+  const app = await RigApp.start(rig, { concurrency: 1 });
+  for (const id of ["hook", "backup"]) await app.add(id, { after: "1s" }, hang);
+  await app.add("manual", { every: "1d" }, hang);
   await rig.clock.advance("2s");
   await rig.settle(rig.commands.trigger("manual", undefined, 0));
   const { scheduler } = rig.engine;

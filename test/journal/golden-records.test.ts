@@ -140,10 +140,12 @@ const entries: Entry[] = [
     [Kind.RUN_TRIGGERED, 7, 0, null],
     [Kind.RUN_CLAIMED, 0, 1, 31, 60_000],
   ],
-  // The runtime begins the run of a task by one record.
-  [2_022, [Kind.RUN_CANCELLED, 52, "requested", 0], [Kind.RUN_DUE, 7, 62_016, 0, 0, 2]],
+  // A worker begins the run of a task by one record.
+  [2_022, [Kind.RUN_CANCELLED, 52, "requested", 0], [Kind.RUN_DUE, 7, 62_016, 0, 0, 2, 31]],
   [2_100, [Kind.FORMAT_RAISED, 1], [Kind.RUNTIME_STARTED, "again", 1_000]],
   [2_101, [Kind.TIMER_CREATED, "decided", [[3], [4, "send-mail"], ...policies, null, null, 7], 3_000, 3_000, null]],
+  // An application begins the run of a callback, and the next runtime finds it there.
+  [2_102, [Kind.WORKER_REGISTERED, "␟app", [], 10_000], [Kind.RUN_TRIGGERED, 0, 1, null, 1_059]],
 ];
 
 async function write(): Promise<SimDisk> {

@@ -3,7 +3,7 @@
 import { existsSync, readFileSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import * as assert from "uvu/assert";
-import { killMsMax } from "../../src/engine/dispatcher.ts";
+import { killMsMax } from "../../src/engine/attempt.ts";
 import type { AttemptEnd, Clock } from "../../src/ports.ts";
 import { systemClock } from "../../src/system/system.ts";
 import { until } from "../support/deadline.ts";

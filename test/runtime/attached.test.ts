@@ -186,7 +186,7 @@ test("a run whose process ends is lost at once, and retried by another process w
   const gone = next(holder, "RUN_LOST");
   const again = next(holder, "RUN_SUCCEEDED");
   await assertRejects(other.shutdown({ drain: 0 }), /t\/run_/);
-  assert.match((await gone).error?.message ?? "", /closed its connection/);
+  assert.equal([(await gone).error?.code, (await gone).ending], ["KRON_STOPPED", "given-up"]);
   const third = await attach(dataDir);
   await third.schedule("t", options, () => "at last");
   assert.is((await again).result, "at last");

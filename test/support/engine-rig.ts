@@ -13,6 +13,8 @@ import { defaultRetention } from "../../src/core/state/retention.ts";
 import { defaultStateLimits, State, type StateLimits } from "../../src/core/state/state.ts";
 import { readTaskLimit } from "../../src/core/task-limit.ts";
 import type { HistoryEntry, TimerFields } from "../../src/core/views.ts";
+import type { Message } from "../../src/engine/app-protocol.ts";
+import type { ProcessCondition } from "../../src/engine/apps.ts";
 import { Commands, type ScheduleResult } from "../../src/engine/commands.ts";
 import { Engine } from "../../src/engine/engine.ts";
 import type { EventSink, KronEvents, RunEvent } from "../../src/engine/events.ts";
@@ -22,8 +24,9 @@ import { GivenCallbacks, type Registration } from "../../src/engine/registration
 import { viewHistory, viewTimer } from "../../src/engine/views.ts";
 import type { CancelWait, Clock, Logger } from "../../src/ports.ts";
 import { CallbackRunner } from "../../src/runners/callback.ts";
-import type { Callback, RunContext } from "../../src/runners/callback-context.ts";
+import type { Callback, OutputSink, RunContext } from "../../src/runners/callback-context.ts";
 import { RunnerSet } from "../../src/runners/runner-set.ts";
+import type { AppAttempts } from "../../src/runtime/app-attempts.ts";
 import { HistoryReader } from "../../src/snapshot/history-reader.ts";
 import { toDate } from "../../src/system/system.ts";
 import { systemZones } from "../../src/system/zone-source.ts";
@@ -42,7 +45,6 @@ export interface Told {
 export interface RigOptions {
   readonly concurrency?: number;
   readonly orphanGraceMs?: number;
-  readonly claimants?: readonly string[];
   readonly maxWaiting?: number;
   /** Methods that replace those of the rig's logger. */
   readonly logger?: Partial<Logger>;
@@ -71,7 +73,7 @@ const silent = (): void => undefined;
 class ProcessClock implements Clock {
   readonly #clock: Clock;
   readonly #cancels = new Set<CancelWait>();
-  #isDead = false;
+  isDead = false;
   /** The longest wait that was asked for. */
   longestWaitMs = 0;
 
@@ -88,7 +90,7 @@ class ProcessClock implements Clock {
   }
 
   wakeAfter(delayMs: number, wake: () => void): CancelWait {
-    if (this.#isDead) return silent;
+    if (this.isDead) return silent;
     this.longestWaitMs = Math.max(this.longestWaitMs, delayMs);
     const cancel = this.#clock.wakeAfter(delayMs, () => {
       this.#cancels.delete(cancel);
@@ -102,7 +104,7 @@ class ProcessClock implements Clock {
   }
 
   kill(): void {
-    this.#isDead = true;
+    this.isDead = true;
     for (const cancel of this.#cancels) cancel();
     this.#cancels.clear();
   }
@@ -116,6 +118,15 @@ export class EngineRig {
   readonly store = new MemoryStore();
   readonly told: Told[] = [];
   readonly warnings: string[] = [];
+  readonly output: OutputSink = {
+    toDate,
+    line: (_order, level, message) => this.told.push({ name: "log", event: { level, message } }),
+    progress: (_order, fraction) => this.told.push({ name: "progress", event: { fraction } }),
+  };
+  /** The applications that a test has made, by id. */
+  readonly apps = new Map<string, { readonly condition: ProcessCondition; readonly left: readonly Message[] }>();
+  /** Continues the attempts of the next engine if it yields. */
+  heir: AppAttempts | undefined;
   engine!: Engine;
   log!: MemoryLog;
   runner!: CallbackRunner;
@@ -142,15 +153,8 @@ export class EngineRig {
     const { concurrency = 64, orphanGraceMs = 5_000, maxWaiting = 10_000 } = this.#options;
     const clock = new ProcessClock(this.clock);
     const state = new State({ ...defaultStateLimits, ...this.#options.limits });
-    const runner = new CallbackRunner(
-      clock,
-      {
-        toDate,
-        line: (_order, level, message) => this.told.push({ name: "log", event: { level, message } }),
-        progress: (_order, fraction) => this.told.push({ name: "progress", event: { fraction } }),
-      },
-      (slot) => state.timers.reference(slot),
-    );
+    const { heir } = this;
+    const runner = new CallbackRunner(clock, this.output, (slot) => state.timers.reference(slot));
     const callbacks = new RigCallbacks(runner);
     const targets = new RigTargets();
     const targetOf = (slot: number) => state.definitions.get(state.timers.definition.get(slot)).target;
@@ -163,7 +167,12 @@ export class EngineRig {
       concurrency,
       orphanGraceMs,
       ...(this.#options.historyAgeMs !== undefined && { historyAgeMs: this.#options.historyAgeMs }),
-      claimants: this.#options.claimants,
+      surroundings: {
+        realClock: clock,
+        conditionOf: (id) => this.apps.get(id)?.condition ?? "gone",
+        leftBy: (id) => this.apps.get(id)?.left ?? [],
+      },
+      heir: heir && ((attempts) => heir.adopt(attempts)),
       runner: new RunnerSet(callbacks, { module: targets, command: targets, http: targets }, targetOf),
       recurrences: new Recurrences(zones),
       keepAlive: true,
@@ -177,7 +186,8 @@ export class EngineRig {
     const log = new MemoryLog(this.store);
     log.start(engine.ledger);
     this.#boots += 1;
-    if (this.#options.isNew !== true) engine.open({ log, boot: `boot-${this.#boots}`, whyNotHere: notLeader });
+    if (this.#options.isNew !== true)
+      engine.open({ log, boot: heir?.id ?? `boot-${this.#boots}`, whyNotHere: notLeader });
     if (this.#options.isFollower !== true) engine.step("lead");
     Object.assign(this, {
       engine,
@@ -224,19 +234,19 @@ export class EngineRig {
     callback: Callback = silent,
     terms: Pick<Registration, "isDeclared" | "requestId"> = {},
   ): Promise<ScheduleResult> {
-    const request = parseScheduleOptions(id, options, (schedule) => this.engine.recurrences.compile(id, schedule));
-    const registration = {
-      ...request,
-      key: definitionKey(request.definition),
-      payload: heldPayload(request.payload),
-      askedAtMs: this.clock.nowMs(),
-      ...terms,
-    };
+    const registration = { ...this.registrationOf(id, options), ...terms };
     const attach = (slot: number): void => {
       this.callbacks.comeBack(slot);
       this.runner.register(slot, callback);
     };
     return this.commands.schedule(registration, attach, this.scheduled);
+  }
+
+  /** What a call of `schedule` asks for now. */
+  registrationOf(id: string, options: ScheduleOptions): Registration {
+    const request = parseScheduleOptions(id, options, (schedule) => this.engine.recurrences.compile(id, schedule));
+    const key = definitionKey(request.definition);
+    return { ...request, key, payload: heldPayload(request.payload), askedAtMs: this.clock.nowMs() };
   }
 
   /** Gives the process of now a function with a name. */
@@ -250,7 +260,7 @@ export class EngineRig {
     const slots = ids.map((id) => findTimer(this.engine.data, id));
     for (const slot of slots) this.callbacks.leave(slot);
     for (const slot of slots) this.callbacks.lose(slot);
-    this.engine.noteRunnerGone(slots);
+    this.engine.noteRunners(slots);
   }
 
   /** It is there again. */

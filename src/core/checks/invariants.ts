@@ -131,7 +131,9 @@ function checkWorkers(state: State, problems: string[]): void {
     leased += 1;
     counts.set(run.worker, (counts.get(run.worker) ?? 0) + 1);
     if (state.workers.get(run.worker) === undefined) problems.push(`run ${run.id} is with a worker that nobody knows`);
-    if (run.token <= run.worker) problems.push(`run ${run.id} was claimed by a worker before it was known`);
+    // An application may have taken the attempt over from the runtime in its process.
+    if (run.token <= run.worker && !state.workers.isApp(run.worker))
+      problems.push(`run ${run.id} was claimed by a worker before it was known`);
     const lastToken = state.timers.lastToken.get(run.slot);
     if (run.token > lastToken) problems.push(`run ${run.id} has token ${run.token}, its timer knows of ${lastToken}`);
   }

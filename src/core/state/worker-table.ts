@@ -1,10 +1,22 @@
 /**
- * Workers: other programs that execute tasks. A lost worker is remembered until its place is needed for one that was lost later, or longer
- * while it has runs.
+ * Workers: other programs that execute tasks, and attached applications. A lost worker is remembered until its place is needed for one that
+ * was lost later, or longer while it has runs. Users never see an application as a worker.
  */
 
 import type { TaskLimit } from "../task-limit.ts";
 import { type Tenant, tenantOf } from "../tenant.ts";
+import { tenantSeparator } from "../timer-id.ts";
+
+/** The id of an attached application begins with this. No other worker can have such an id, as the name of a tenant is never empty. */
+export const appIdPrefix = tenantSeparator;
+
+/** An application that is silent for longer loses its attempts, unless it is known to compute. */
+export const appLeaseMs = 10_000;
+
+/** Whether a worker with this id is an attached application. */
+export function isAppId(id: string): boolean {
+  return id.startsWith(appIdPrefix);
+}
 
 /** A worker. Only `apply` changes it. */
 export interface Worker {
@@ -41,6 +53,7 @@ export class WorkerTable {
   readonly #byId = new Map<string, Worker>();
   /** In the order in which they were lost; the first is forgotten first. */
   readonly #lost = new Set<Worker>();
+  readonly #apps = new Set<number>();
 
   constructor(limits: WorkerLimits = defaultWorkerLimits) {
     this.#limits = limits;
@@ -51,8 +64,28 @@ export class WorkerTable {
     return this.#byNumber.size;
   }
 
+  /** Without applications. */
   get aliveCount(): number {
-    return this.#byNumber.size - this.#lost.size;
+    let count = this.#byNumber.size - this.#lost.size;
+    for (const number of this.#apps) if (this.#byNumber.get(number)?.isLost === false) count -= 1;
+    return count;
+  }
+
+  /** The attempts of workers, without those of applications. */
+  get runningCount(): number {
+    let count = 0;
+    for (const { number, runningCount } of this.#byNumber.values()) if (!this.#apps.has(number)) count += runningCount;
+    return count;
+  }
+
+  /** Whether the worker of this number is an application. */
+  isApp(number: number): boolean {
+    return this.#apps.has(number);
+  }
+
+  /** The id of a worker for users; undefined for an application, for the runtime itself (0), and for a forgotten worker. */
+  shownIdOf(number: number): string | undefined {
+    return this.#apps.has(number) ? undefined : this.#byNumber.get(number)?.id;
   }
 
   get(number: number): Worker | undefined {
@@ -81,7 +114,8 @@ export class WorkerTable {
   /** Makes a worker known, or known anew; undefined when there are too many. */
   register(worker: Omit<Worker, "isLost" | "runningCount">): Worker | undefined {
     const held = this.#byId.get(worker.id);
-    if ((held === undefined || held.isLost) && this.aliveCount >= this.#limits.aliveMax) return undefined;
+    const isNew = held === undefined || held.isLost;
+    if (isNew && !isAppId(worker.id) && this.aliveCount >= this.#limits.aliveMax) return undefined;
     if (held === undefined) return this.#hold({ ...worker, isLost: false, runningCount: 0 });
     held.tasks = worker.tasks;
     held.limits = worker.limits;
@@ -95,6 +129,7 @@ export class WorkerTable {
   lose(worker: Worker): void {
     worker.isLost = true;
     this.#lost.add(worker);
+    if (this.#apps.has(worker.number) && worker.runningCount === 0) this.#forget(worker);
     if (this.#lost.size <= this.#limits.lostMax) return;
     for (const oldest of this.#lost) {
       if (oldest.runningCount > 0) continue;
@@ -113,6 +148,7 @@ export class WorkerTable {
   #hold(worker: Worker): Worker {
     this.#byNumber.set(worker.number, worker);
     this.#byId.set(worker.id, worker);
+    if (isAppId(worker.id)) this.#apps.add(worker.number);
     return worker;
   }
 
@@ -120,5 +156,6 @@ export class WorkerTable {
     this.#lost.delete(worker);
     this.#byNumber.delete(worker.number);
     this.#byId.delete(worker.id);
+    this.#apps.delete(worker.number);
   }
 }

@@ -1,0 +1,776 @@
+/**
+ * Attached applications: other processes that execute callbacks and tasks for this engine. Each is a worker in the log, and the start of an
+ * attempt names it. So a new engine finds in its state who has which run. What an application can execute is known in memory only.
+ *
+ * ```
+ *              connect               ready             drain
+ *   absent ─────────────▶ starting ─────────▶ ready ─────────▶ draining
+ *     │ ▲                     └─────────────────┴──────────────────┘ the connection ends
+ *     │ └───────────────────────────────────────┘
+ *     ▼ it has ended, or its lease has: its attempts are lost
+ * ```
+ *
+ * An application watches timeouts and graces itself, and keeps each end until it is told that the log has it (`app-protocol.ts`). Each
+ * message renews its lease. The lease is counted in checks, one a second, so the time in which the engine is frozen or busy does not count.
+ * An application that does not answer gets no new runs. It keeps its attempts beyond the lease only while it is known to compute.
+ */
+
+import { outlivesRuntime } from "../core/apply.ts";
+import { BusyMap } from "../core/busy-map.ts";
+import { KronError } from "../core/errors.ts";
+import { toLoggedError } from "../core/logged-error.ts";
+import { Kind } from "../core/record.ts";
+import type { Run } from "../core/run.ts";
+import type { State } from "../core/state/state.ts";
+import { appLeaseMs, isAppId } from "../core/state/worker-table.ts";
+import type { TaskLimit } from "../core/task-limit.ts";
+import type { CancelWait, Clock, Link } from "../ports.ts";
+import {
+  FromApp,
+  faultyMessage,
+  type Message,
+  MessageSender,
+  readEnd,
+  readOptionalText,
+  readWhole,
+  startMessage,
+  ToApp,
+} from "./app-protocol.ts";
+import { abortError, nameOf, Order } from "./attempt.ts";
+import { type CallbackGroup, CallbackGroups } from "./callback-groups.ts";
+import type { Ledger } from "./ledger.ts";
+import type { AbortReason, EndReport, RunEnds } from "./run-ends.ts";
+
+const checkMs = 1_000;
+/** After this many checks without a message, a ping has had no answer for a second. The application gets no new runs. */
+const silentChecksMin = 2;
+const leaseChecks = appLeaseMs / checkMs;
+/** A process of this machine that lives, does not compute and does not connect may have shut its runtime down. */
+const absentChecksMax = 30;
+/** Time after the grace of an attempt in which its application must react. */
+const reactMsMax = 2_000;
+/** The kernel closes the sockets of a process shortly before the process is gone. */
+const goneAfterMs = [0, 5, 20, 100, 300];
+const freedAtATime = 100;
+
+/** What the system says about the process of an application. `unknown`: it is on another machine, or in another container. */
+export type ProcessCondition = "gone" | "stopped" | "computing" | "sleeping" | "unknown";
+
+/** What an engine can learn about applications without a connection. */
+export interface AppSurroundings {
+  /** Real time, even if the engine has a virtual clock. */
+  readonly realClock: Clock;
+  conditionOf(id: string): ProcessCondition;
+  /** The last messages of an application that found no engine for them. */
+  leftBy(id: string): readonly Message[];
+}
+
+/** The parts that `Apps` needs. */
+export interface AppsParts extends AppSurroundings {
+  readonly ledger: Ledger;
+  readonly ends: RunEnds;
+  readonly clock: Clock;
+  /** Called with timers for which the first application takes runs, or the last one no longer does. */
+  readonly onCallbacks: (slots: Iterable<number>) => void;
+  /** Called when applications have other tasks or limits. */
+  readonly onTasks: () => void;
+  /** Called when an application may take more runs, and no record reports that. */
+  readonly onRoom: () => void;
+}
+
+/** One connection of an application. */
+export interface AppConnection {
+  readonly link: Link;
+  readonly pid: number | undefined;
+  /** Whether its attempts use the slots of this runtime, and are stopped by its shutdown: the runtime has started it, or is in its process. */
+  readonly isOwn: boolean;
+  /** Whether its token is still valid; undefined if it needs none. */
+  readonly isAllowed?: (() => boolean) | undefined;
+  /** Receives lines and progress. */
+  output(order: Order, message: Message): void;
+  /** Closes the connection. `isBlocked`: the process is in a callback that should have ended. */
+  close(error: KronError | undefined, isBlocked: boolean): void;
+}
+
+/** A connection with what waits to be sent or answered. */
+interface Session {
+  readonly connection: AppConnection;
+  readonly sender: MessageSender;
+  /** The listeners of unanswered pings, the oldest first. */
+  readonly pings: (() => void)[];
+  readonly overTokens: number[];
+  readonly freedIds: string[];
+  /** The tasks of abandoned functions that have not returned; undefined for a callback. */
+  readonly abandoned: (string | undefined)[];
+}
+
+/** An application. Only `Apps` changes it. */
+export class App {
+  /** Its id in the log, the same for all its connections. */
+  readonly id: string;
+  /** Its number as a worker; 0 until the log has it. */
+  worker = 0;
+  state: "absent" | "starting" | "ready" | "draining" = "absent";
+  session: Session | undefined;
+  isOwn = false;
+  /** How many slots it has of its own. */
+  concurrency = 0;
+  /** Its tasks with their limits. */
+  readonly tasks = new Map<string, TaskLimit | undefined>();
+  /** The queues from which it takes work: its tasks, and its groups of callbacks. */
+  queues: readonly string[] = [];
+  /** Its attempts in the log. */
+  runCount = 0;
+  /** Its starts that are on the way to the log. */
+  startingCount = 0;
+  /** These starts, and the attempts that need a slot. */
+  busyCount = 0;
+  /** The functions that it executes, by task. */
+  readonly executing = new Map<string, number>();
+  /** Checks since its last message. */
+  silentChecks = 0;
+  /** Whether the next check looks at it. An idle process of this machine is not woken by pings. */
+  isWatched = false;
+  isRegistering = false;
+
+  constructor(id: string) {
+    this.id = id;
+  }
+
+  /** Its free slots; 0 or less for one that uses those of the runtime. */
+  get freeCount(): number {
+    return this.concurrency - this.busyCount;
+  }
+}
+
+/** An attempt that an application has. */
+interface AppAttempt {
+  readonly app: App;
+  readonly order: Order;
+  /** `ending`: its end is on the way to the log. */
+  phase: "executing" | "overdue" | "ending";
+  abortReason: AbortReason | undefined;
+  /** When its timeout and grace are over, on the real monotonic clock; Infinity if it has none. */
+  overMs: number;
+}
+
+/** The applications of an engine, with their attempts and leases. */
+export class Apps {
+  /** Whether applications get all runs that they can execute, as this process wants to leave the log to one of them. */
+  arePreferred = false;
+  readonly #parts: AppsParts;
+  readonly #state: State;
+  readonly #byId = new Map<string, App>();
+  readonly #byWorker = new Map<number, App>();
+  readonly #attempts = new BusyMap<number, AppAttempt>();
+  readonly #groups: CallbackGroups<App>;
+  #ready: readonly App[] = [];
+  #sharedQueues: readonly string[] = [];
+  #ownBusyCount = 0;
+  #endingCount = 0;
+  #isLeading = false;
+  #cancelCheck: CancelWait | undefined;
+  #whenIdle: { readonly isAwaited: (app: App) => boolean; readonly resolve: () => void }[] = [];
+
+  constructor(parts: AppsParts) {
+    this.#parts = parts;
+    this.#state = parts.ledger.state;
+    this.#groups = new CallbackGroups(this.#state.timers, () => this.#update());
+  }
+
+  /** The applications that take runs. */
+  get ready(): readonly App[] {
+    return this.#ready;
+  }
+
+  /** Whether any application takes runs. Most runtimes have none, and this is asked for each run. */
+  get isUsed(): boolean {
+    return this.#ready.length > 0;
+  }
+
+  /** Their attempts, including those whose end is not durable yet. */
+  get runCount(): number {
+    return this.#attempts.size;
+  }
+
+  /** Of these, the attempts whose end is on the way to the log. */
+  get endingCount(): number {
+    return this.#endingCount;
+  }
+
+  /** The slots of this runtime that applications use. */
+  get ownBusyCount(): number {
+    return this.#ownBusyCount;
+  }
+
+  /** The slots that applications add to those of this runtime. */
+  get concurrency(): number {
+    let sum = 0;
+    for (const { isOwn, state, queues, concurrency, busyCount } of this.#byId.values()) {
+      if (!isOwn) sum += state === "ready" && queues.length > 0 ? concurrency : busyCount;
+    }
+    return sum;
+  }
+
+  /** Abandoned functions that may still execute. */
+  get abandonedCount(): number {
+    return [...this.#byId.values()].reduce((sum, { session }) => sum + (session?.abandoned.length ?? 0), 0);
+  }
+
+  /** The queues of the groups from which this process may take work too. */
+  get sharedQueues(): readonly string[] {
+    return this.#sharedQueues;
+  }
+
+  /** The group of the timer in a slot, if an application with its callback takes runs. */
+  groupOf(slot: number): CallbackGroup<App> | undefined {
+    if (!this.isUsed) return undefined;
+    const group = this.#groups.of(slot);
+    return group?.isServed === true && this.#state.definitionOf(slot).target.kind === "callback" ? group : undefined;
+  }
+
+  /** The number of timers whose callback an application has. */
+  callbackCountOf(app: App): number {
+    return [...this.#groups.values()].reduce(
+      (sum, group) => sum + (group.apps.includes(app) ? group.timerCount : 0),
+      0,
+    );
+  }
+
+  withWorker(worker: number): App | undefined {
+    return this.#byWorker.get(worker);
+  }
+
+  /** The application in which the attempt of a run uses a slot. */
+  executorOf(run: Run): App | undefined {
+    const attempt = this.#attempts.get(run.id);
+    return attempt?.phase === "executing" ? attempt.app : undefined;
+  }
+
+  /** Whether an application has the current attempt of a run. */
+  has(run: Run): boolean {
+    return this.#attempts.size > 0 && this.#attempts.has(run.id);
+  }
+
+  /** The runs of a task that use a slot of this runtime in an application that takes no more. */
+  ownExecutingCount(task: string): number {
+    if (this.#ownBusyCount === 0) return 0;
+    let sum = 0;
+    for (const { isOwn, executing } of this.#byId.values()) if (isOwn) sum += executing.get(task) ?? 0;
+    return sum;
+  }
+
+  /** Whether an application may get another run now. `hasOwnSlot`: whether this runtime has a free slot. */
+  hasRoom(app: App, hasOwnSlot: boolean): boolean {
+    if (app.state !== "ready" || app.worker === 0 || !(app.isOwn ? hasOwnSlot : app.freeCount > 0)) return false;
+    if (!app.isWatched) {
+      this.#watch(app);
+      if (this.#parts.conditionOf(app.id) === "stopped") app.silentChecks = silentChecksMin;
+    }
+    return app.silentChecks < silentChecksMin;
+  }
+
+  /** Takes over the attempts that the log says applications have. Call it after `RUNTIME_STARTED` was proposed. */
+  lead(): void {
+    // Those that connected meanwhile connect again, and say which attempts they have.
+    this.close();
+    this.#isLeading = true;
+    const { runs, workers } = this.#state;
+    for (const run of runs.values()) {
+      if (run.state !== "running") continue;
+      const id = outlivesRuntime(this.#state, run) ? this.#state.boot : workers.get(run.worker)?.id;
+      if (id !== undefined && isAppId(id)) this.#add(this.#appOf(id), run, this.#parts.clock.nowMs() - run.startedAtMs);
+    }
+    for (const { id, number, isLost } of workers.values()) {
+      if (!isLost && isAppId(id) && !this.#byId.has(id)) this.#parts.ledger.propose([Kind.WORKER_LOST, number]);
+    }
+    for (const app of [...this.#byId.values()]) this.#lookFor(app);
+  }
+
+  /** Closes all connections, and decides nothing more. The attempts continue under the next engine. */
+  close(): void {
+    this.#isLeading = false;
+    for (const app of [...this.#byId.values()]) this.#disconnect(app)?.close(undefined, false);
+    this.#byId.clear();
+    this.#byWorker.clear();
+    this.#attempts.clear();
+    this.#ownBusyCount = 0;
+    this.#endingCount = 0;
+    this.#cancelCheck?.();
+    this.#cancelCheck = undefined;
+    this.#noteIdle();
+  }
+
+  /** An application has connected. It executes the attempts with these fencing tokens, or keeps their ends. */
+  connect(id: string, tokens: readonly number[], connection: AppConnection): App {
+    const app = this.#appOf(id);
+    // Its earlier connection is broken, although this side may not have noticed.
+    this.#disconnect(app)?.close(undefined, false);
+    const { link } = connection;
+    const sender = new MessageSender(link, this.#parts.realClock);
+    const session: Session = { connection, sender, pings: [], overTokens: [], freedIds: [], abandoned: [] };
+    app.session = session;
+    app.state = "starting";
+    app.silentChecks = 0;
+    this.#ownBusyCount += (Number(connection.isOwn) - Number(app.isOwn)) * app.busyCount;
+    app.isOwn = connection.isOwn;
+    if (this.#isLeading) this.#compare(app, session, new Set(tokens));
+    link.onMessages((messages) => {
+      if (app.session !== session) return;
+      if (app.silentChecks >= silentChecksMin) this.#parts.onRoom();
+      app.silentChecks = 0;
+      for (const message of messages) if (app.session === session) this.#receive(app, session, message);
+      this.#noteIdle();
+    });
+    link.onClose(() => {
+      if (app.session !== session) return;
+      this.#disconnect(app);
+      if (connection.isAllowed?.() === false) this.lose(app, "lost its token");
+      else this.#lookFor(app);
+    });
+    return app;
+  }
+
+  /** Gives back the attempts that have never arrived, and tells the application about those that have ended or must stop. */
+  #compare(app: App, session: Session, tokens: Set<number>): void {
+    for (const attempt of this.#attemptsOf(app)) {
+      const { fencingToken } = attempt.order;
+      if (!tokens.delete(fencingToken)) this.#giveBack(attempt);
+      else if (attempt.abortReason !== undefined) session.sender.send([ToApp.STOP, fencingToken, attempt.abortReason]);
+    }
+    if (tokens.size > 0) session.sender.send([ToApp.OVER, ...tokens]);
+    this.#watch(app);
+  }
+
+  /** The application has the callback of the timer in a slot. The caller informs the engine. */
+  addCallback(app: App, slot: number): void {
+    if (app.state !== "absent") this.#groups.add(slot, app);
+  }
+
+  /** Frees the callbacks of a timer that has ended. */
+  free(slot: number, reference: number): void {
+    if (this.#byId.size === 0) return;
+    const { timers } = this.#state;
+    for (const { session } of this.#groups.free(slot, reference)) {
+      const id = timers.reference(slot) === reference ? timers.idOf(slot) : undefined;
+      if (id === undefined || session === undefined || session.freedIds.push(id) < freedAtATime) continue;
+      session.sender.send([ToApp.FREE, ...session.freedIds.splice(0)]);
+    }
+  }
+
+  /** The application can execute these tasks, within `limits`. */
+  addTasks(app: App, tasks: readonly string[], limits: readonly TaskLimit[]): void {
+    for (const task of tasks) {
+      app.tasks.set(
+        task,
+        limits.find(([name]) => name === task),
+      );
+    }
+    this.#update();
+    this.#parts.onTasks();
+  }
+
+  /** The application takes runs from now on. Resolves when the log knows it, or has refused that for now. */
+  async makeReady(app: App, concurrency: number): Promise<void> {
+    if (app.state !== "starting") return;
+    app.concurrency = app.isOwn ? 0 : concurrency;
+    await this.#register(app);
+    if (app.state === "starting") this.#enter(app, "ready");
+    this.#watch(app);
+  }
+
+  /** The application takes no more runs. Resolves when those that it has have ended. */
+  drain(app: App): Promise<void> {
+    if (app.state !== "absent") this.#enter(app, "draining");
+    return this.whenIdle((other) => other === app);
+  }
+
+  /** Whether one of the connected applications for which `isAwaited` is true has an attempt, or is about to get one. */
+  isBusy(isAwaited: (app: App) => boolean): boolean {
+    for (const app of this.#byId.values()) {
+      // A log that has failed records no more ends.
+      const count = this.#parts.ledger.failure === undefined ? app.runCount + app.startingCount : app.busyCount;
+      if (app.state !== "absent" && count > 0 && isAwaited(app)) return true;
+    }
+    return false;
+  }
+
+  /** Resolves when `isBusy` is false. */
+  whenIdle(isAwaited: (app: App) => boolean): Promise<void> {
+    if (!this.isBusy(isAwaited)) return Promise.resolve();
+    return new Promise((resolve) => this.#whenIdle.push({ isAwaited, resolve }));
+  }
+
+  /** Whether the system cannot say what the process of an application does. Then a thread of it must speak while it computes. */
+  isRemote(app: App): boolean {
+    return this.#parts.conditionOf(app.id) === "unknown";
+  }
+
+  /** That thread has spoken. This renews the lease, but the application cannot begin runs now. */
+  noteComputing(id: string): void {
+    const app = this.#byId.get(id);
+    if (app !== undefined) app.silentChecks = Math.min(app.silentChecks, silentChecksMin);
+  }
+
+  /** A start for this worker was proposed (`by` 1), or was settled (-1). */
+  noteStart(worker: number, by: 1 | -1): void {
+    const app = this.#byWorker.get(worker);
+    // The proposal may be from before the application was lost.
+    if (app === undefined || app.startingCount + by < 0) return;
+    app.startingCount += by;
+    this.#countBusy(app, by);
+  }
+
+  /** Call it for each run that has changed. Sends a new attempt to its application. */
+  reconcile(run: Run): void {
+    if (run.worker === 0 && this.#attempts.size === 0) return;
+    const known = this.#attempts.get(run.id);
+    if (known !== undefined) {
+      if (run.state === "running" && known.order.fencingToken === run.token) return;
+      this.#remove(known);
+    }
+    if (run.state !== "running" || !this.#isLeading || !this.#state.workers.isApp(run.worker)) return;
+    const app = this.#byWorker.get(run.worker);
+    const session = app?.state === "ready" ? app.session : undefined;
+    // It began to shut down, disconnected or lost its token while the start was on the way to the log.
+    if (app === undefined || session === undefined || session.connection.isAllowed?.() === false) {
+      this.#parts.ledger.propose([Kind.RUN_RELEASED, run.id, run.token]);
+    } else session.sender.send(startMessage(this.#add(app, run, 0).order));
+  }
+
+  /** Call it after each batch of entries. */
+  settled(): void {
+    if (this.#byId.size === 0) return;
+    for (const { session } of this.#byId.values()) {
+      if (session?.overTokens[0] !== undefined) session.sender.send([ToApp.OVER, ...session.overTokens.splice(0)]);
+    }
+    this.#noteIdle();
+  }
+
+  /** Calls `listener` once, when the application has begun the attempt of a run, or is gone. */
+  whenBegun(run: Run, listener: () => void): void {
+    const session = this.#attempts.get(run.id)?.app.session;
+    if (session === undefined) listener();
+    else ping(session, listener);
+  }
+
+  /** Asks the attempt of a run to stop. */
+  abort(run: Run, reason: AbortReason): void {
+    const attempt = this.#attempts.get(run.id);
+    if (attempt === undefined || attempt.phase === "ending") return;
+    attempt.abortReason ??= reason;
+    attempt.overMs = Math.min(attempt.overMs, this.#parts.realClock.monotonicMs() + attempt.order.graceMs);
+    attempt.app.session?.sender.send([ToApp.STOP, run.token, reason]);
+  }
+
+  /** The orders of the attempts that a shutdown of this runtime stops: those of its own applications. */
+  get ownOrders(): Order[] {
+    const own = [...this.#attempts.values()].filter(({ app, phase }) => app.isOwn && phase !== "ending");
+    return own.map(({ order }) => order);
+  }
+
+  /** Records these attempts as lost. Returns the names of their runs. */
+  abandonOwn(): string[] {
+    return this.ownOrders.map((order) => {
+      const attempt = this.#attempts.get(order.runNumber) as AppAttempt;
+      this.#interrupt(attempt, abortError(order, "shutdown"), "given-up");
+      return nameOf(attempt);
+    });
+  }
+
+  /** Records the attempts of an application as lost, and closes its connection. `why` completes "The app …". */
+  lose(app: App, why: string, isBlocked = false): void {
+    if (this.#byId.get(app.id) !== app) return;
+    const pid = app.session?.connection.pid;
+    const what = pid === undefined ? "The app" : `The app (pid ${pid})`;
+    const error = new KronError("KRON_RUNNER_LOST", `${what} ${why}`);
+    this.#disconnect(app)?.close(error, isBlocked);
+    this.#readLeft(app);
+    for (const attempt of this.#attemptsOf(app)) {
+      if (!isBlocked || !this.#isOver(attempt)) this.#interrupt(attempt, error);
+      else {
+        attempt.abortReason ??= "timeout";
+        this.#interrupt(attempt, abortError(attempt.order, attempt.abortReason), "process-killed");
+      }
+    }
+    this.#countBusy(app, -app.busyCount);
+    this.#byId.delete(app.id);
+    this.#byWorker.delete(app.worker);
+    const worker = this.#state.workers.withId(app.id);
+    if (worker !== undefined && this.#isLeading) this.#parts.ledger.propose([Kind.WORKER_LOST, worker.number]);
+  }
+
+  #receive(app: App, session: Session, message: Message): void {
+    switch (message[0]) {
+      case FromApp.SUCCEEDED:
+      case FromApp.FAILED:
+        this.#receiveEnd(app, message);
+        break;
+      case FromApp.OVERDUE: {
+        const attempt = this.#find(app, message);
+        if (attempt?.phase !== "executing") break;
+        attempt.phase = "overdue";
+        this.#countBusy(app, -1);
+        this.#parts.onRoom();
+        break;
+      }
+      case FromApp.ABANDONED: {
+        const task = readOptionalText(message[1]);
+        const at = session.abandoned.indexOf(task);
+        if (message[2] === true) session.abandoned.push(task);
+        else if (at === -1) break;
+        else session.abandoned.splice(at, 1);
+        countTask(app, task, message[2] === true ? 1 : -1);
+        this.#parts.onRoom();
+        break;
+      }
+      case FromApp.LINE:
+      case FromApp.PROGRESS: {
+        const attempt = this.#find(app, message);
+        if (attempt !== undefined) session.connection.output(attempt.order, message);
+        break;
+      }
+      case FromApp.PONG:
+        session.pings.shift()?.();
+        break;
+      case FromApp.CONFIRM:
+        session.sender.send([ToApp.CONFIRMED]);
+        break;
+      case FromApp.LEAVE:
+        // The application closes the connection itself, when its last calls have their answers.
+        this.#disconnect(app);
+        this.#leave(app);
+        break;
+      default:
+        throw faultyMessage("a known kind");
+    }
+  }
+
+  #receiveEnd(app: App, message: Message): void {
+    const attempt = this.#find(app, message);
+    if (attempt !== undefined) this.#end(attempt, readEnd(message));
+  }
+
+  /** The attempt that a message names, unless it has ended. */
+  #find(app: App, message: Message): AppAttempt | undefined {
+    const [attempt, token] = [this.#attempts.get(readWhole(message[1])), readWhole(message[2])];
+    return attempt?.app === app && attempt.order.fencingToken === token && attempt.phase !== "ending"
+      ? attempt
+      : undefined;
+  }
+
+  /** The application has reported all attempts that it has begun. */
+  #leave(app: App): void {
+    for (const attempt of this.#attemptsOf(app)) this.#giveBack(attempt);
+    this.lose(app, "left");
+  }
+
+  /** Records the ends that an application has left. Returns whether it has left for good. */
+  #readLeft(app: App): boolean {
+    const messages = app.runCount === 0 ? [] : this.#parts.leftBy(app.id);
+    for (const message of messages) if (message[0] !== FromApp.LEAVE) this.#receiveEnd(app, message);
+    return messages.at(-1)?.[0] === FromApp.LEAVE;
+  }
+
+  /** Finds out soon whether the process of an application without a connection has ended. */
+  #lookFor(app: App, tries = 0): void {
+    if (app.session !== undefined || this.#byId.get(app.id) !== app) return;
+    const condition = this.#parts.conditionOf(app.id);
+    if (this.#loseIfEnded(app, condition)) return;
+    this.#watch(app);
+    const waitMs = condition === "unknown" ? undefined : goneAfterMs[tries];
+    if (waitMs !== undefined) this.#parts.realClock.wakeAfter(waitMs, () => this.#lookFor(app, tries + 1), false);
+  }
+
+  #loseIfEnded(app: App, condition: ProcessCondition): boolean {
+    if (this.#readLeft(app)) this.#leave(app);
+    else if (condition === "gone" || app.runCount === 0) this.lose(app, "ended before the attempt did");
+    return this.#byId.get(app.id) !== app;
+  }
+
+  #watch(app: App): void {
+    app.isWatched = true;
+    if (this.#isLeading) this.#cancelCheck ??= this.#parts.realClock.wakeAfter(checkMs, () => this.#checkAll(), false);
+  }
+
+  #checkAll(): void {
+    this.#cancelCheck = undefined;
+    for (const app of [...this.#byId.values()]) if (app.isWatched) this.#check(app);
+  }
+
+  #check(app: App): void {
+    const { session } = app;
+    const condition = this.#parts.conditionOf(app.id);
+    if (session === undefined && this.#loseIfEnded(app, condition)) return;
+    if (app.state === "ready" && app.worker === 0) void this.#register(app);
+    else if (app.runCount + app.startingCount + app.silentChecks === 0 && condition !== "unknown") {
+      app.isWatched = false;
+      return;
+    }
+    app.silentChecks += 1;
+    if (this.#isBlocked(app)) this.lose(app, "did not react", true);
+    else if (hasLeaseEnded(app, condition)) this.lose(app, `was silent for ${app.silentChecks - 1} s`);
+    else {
+      if (session?.pings.length === 0) ping(session, () => undefined);
+      this.#watch(app);
+    }
+  }
+
+  /** Whether it does not answer, although an attempt should have ended. One without a connection may still bring the end. */
+  #isBlocked(app: App): boolean {
+    const checksMin = app.session === undefined ? leaseChecks + 1 : silentChecksMin;
+    return app.silentChecks >= checksMin && this.#attemptsOf(app).some((attempt) => this.#isOver(attempt));
+  }
+
+  #isOver({ phase, overMs }: AppAttempt): boolean {
+    return phase === "executing" && overMs + reactMsMax <= this.#parts.realClock.monotonicMs();
+  }
+
+  async #register(app: App): Promise<void> {
+    if (!this.#isLeading || app.isRegistering) return;
+    app.isRegistering = true;
+    // Also if the state has it: the record that it was lost may be on the way to the log.
+    const outcome = await this.#parts.ledger.ask([Kind.WORKER_REGISTERED, app.id, [], appLeaseMs]).catch(() => {
+      // The disk is full. The next check tries again.
+    });
+    app.isRegistering = false;
+    const worker = this.#state.workers.withId(app.id);
+    if (outcome?.kind !== "noted" || worker === undefined || this.#byId.get(app.id) !== app) return;
+    app.worker = worker.number;
+    this.#byWorker.set(worker.number, app);
+    this.#parts.onRoom();
+  }
+
+  #appOf(id: string): App {
+    const app = this.#byId.get(id) ?? new App(id);
+    this.#byId.set(id, app);
+    return app;
+  }
+
+  /** Forgets what the application can execute; it keeps its attempts. Returns the connection that it had. */
+  #disconnect(app: App): AppConnection | undefined {
+    const { session } = app;
+    if (session === undefined) return undefined;
+    app.session = undefined;
+    app.tasks.clear();
+    for (const task of session.abandoned) countTask(app, task, -1);
+    this.#enter(app, "absent");
+    this.#groups.drop(app);
+    for (const listener of session.pings) listener();
+    this.#noteIdle();
+    return session.connection;
+  }
+
+  #enter(app: App, state: App["state"]): void {
+    app.state = state;
+    const changed = this.#update();
+    this.#parts.onTasks();
+    if (changed.size > 0) this.#parts.onCallbacks(this.#groups.slotsOf(changed));
+  }
+
+  /** Computes who takes work from which queue. Returns the numbers of the groups that are served now and were not, or the reverse. */
+  #update(): Set<number> {
+    const groups = [...this.#groups.values()];
+    const changed = new Set<number>();
+    for (const group of groups) {
+      const isServed = group.apps.some(({ state }) => state === "ready");
+      if (isServed !== group.isServed) changed.add(group.number);
+      group.isServed = isServed;
+    }
+    this.#ready = [...this.#byId.values()].filter(({ state }) => state === "ready");
+    this.#sharedQueues = groups.filter(({ isServed }) => isServed).map(({ sharedQueue }) => sharedQueue);
+    for (const app of this.#ready) {
+      const own = groups.filter(({ apps }) => apps.includes(app));
+      app.queues = [...app.tasks.keys(), ...own.flatMap(({ queue, sharedQueue }) => [queue, sharedQueue])];
+    }
+    return changed;
+  }
+
+  #attemptsOf(app: App): AppAttempt[] {
+    return app.runCount === 0 ? [] : [...this.#attempts.values()].filter((attempt) => attempt.app === app);
+  }
+
+  /** `sinceMs`: how long ago it began. */
+  #add(app: App, run: Run, sinceMs: number): AppAttempt {
+    const order = new Order(this.#state, run, run.startedAtMs);
+    const { timeoutMs, graceMs } = order;
+    const leftMs = Math.max(0, timeoutMs - Math.max(0, sinceMs)) + graceMs;
+    const overMs = timeoutMs === 0 ? Number.POSITIVE_INFINITY : this.#parts.realClock.monotonicMs() + leftMs;
+    const attempt: AppAttempt = { app, order, phase: "executing", abortReason: undefined, overMs };
+    this.#attempts.set(run.id, attempt);
+    app.runCount += 1;
+    this.#countBusy(app, 1);
+    countTask(app, taskOf(order), 1);
+    return attempt;
+  }
+
+  #remove(attempt: AppAttempt): void {
+    const { app, order } = attempt;
+    this.#beginToEnd(attempt);
+    this.#endingCount -= 1;
+    this.#attempts.delete(order.runNumber);
+    app.runCount -= 1;
+    app.session?.overTokens.push(order.fencingToken);
+  }
+
+  /** Frees the slot of an attempt. False if its end was proposed before. */
+  #beginToEnd(attempt: AppAttempt): boolean {
+    const { app, order, phase } = attempt;
+    if (phase === "ending") return false;
+    if (phase === "executing") this.#countBusy(app, -1);
+    countTask(app, taskOf(order), -1);
+    attempt.phase = "ending";
+    this.#endingCount += 1;
+    return true;
+  }
+
+  #end(attempt: AppAttempt, report: EndReport): void {
+    if (!this.#beginToEnd(attempt)) return;
+    const { record, weight } = this.#parts.ends.of(attempt.order.run, attempt.order.fencingToken, report);
+    this.#parts.ledger.propose(record, undefined, weight);
+  }
+
+  /** Ends an attempt without its application. */
+  #interrupt(attempt: AppAttempt, error: KronError, ending?: "given-up" | "process-killed"): void {
+    const { order, abortReason } = attempt;
+    const tookUs = Math.max(0, this.#parts.clock.nowMs() - order.startedAtMs) * 1_000;
+    this.#end(attempt, { kind: "lost", tookUs, error: toLoggedError(error), abortReason, ending });
+  }
+
+  /** An attempt that was never begun does not count, so its run waits again even with `retry: false`. */
+  #giveBack(attempt: AppAttempt): void {
+    const { runNumber, fencingToken } = attempt.order;
+    if (this.#beginToEnd(attempt)) this.#parts.ledger.propose([Kind.RUN_RELEASED, runNumber, fencingToken]);
+  }
+
+  #countBusy(app: App, by: number): void {
+    app.busyCount += by;
+    if (app.isOwn) this.#ownBusyCount += by;
+  }
+
+  #noteIdle(): void {
+    if (this.#whenIdle.length === 0) return;
+    const waiting = this.#whenIdle;
+    this.#whenIdle = waiting.filter(({ isAwaited }) => this.isBusy(isAwaited));
+    for (const one of waiting) if (!this.#whenIdle.includes(one)) one.resolve();
+  }
+}
+
+function hasLeaseEnded({ silentChecks, session }: App, condition: ProcessCondition): boolean {
+  if (silentChecks <= leaseChecks || condition === "computing") return false;
+  // A callback that waits for a child process or a lock blocks its process too.
+  return condition !== "sleeping" || (session === undefined && silentChecks > absentChecksMax);
+}
+
+function ping({ pings, sender }: Session, listener: () => void): void {
+  pings.push(listener);
+  sender.send([ToApp.PING]);
+}
+
+function taskOf({ target }: Order): string | undefined {
+  return target.kind === "task" ? target.task : undefined;
+}
+
+function countTask({ executing }: App, task: string | undefined, by: 1 | -1): void {
+  if (task !== undefined) executing.set(task, (executing.get(task) ?? 0) + by);
+}
