@@ -4,6 +4,8 @@
  * Temporary failures do not end it. Failed requests are repeated with growing waits, and each result is reported until the server has
  * confirmed it. A worker keeps its runs only as long as its lease. If it cannot reach the server for that time, or its process was frozen,
  * it aborts the signals of its runs. It still reports how they end; the server checks the fencing token.
+ *
+ * `TaskWorker` has four parts, which follow it in this file and call its methods: `WorkRequests`, `TaskRun`, `Heartbeats`, `ReportQueue`.
  */
 
 import type {
@@ -21,13 +23,10 @@ import { isKronError, KronError } from "../core/errors.ts";
 import { toLoggedError } from "../core/logged-error.ts";
 import { keptResult } from "../core/payload-copy.ts";
 import type { TaskLimit } from "../core/task-limit.ts";
-import type { AttemptEnd, Clock, Logger, Random } from "../ports.ts";
+import type { AttemptEnd, AttemptHandle, CancelWait, Clock, Logger, Random } from "../ports.ts";
 import { randomId } from "../system/system.ts";
 import { pause, within } from "../system/waiting.ts";
 import { Backoff } from "./backoff.ts";
-import { Heartbeats } from "./heartbeats.ts";
-import { ReportQueue } from "./report-queue.ts";
-import { type Execute, TaskRun, type TaskRunParts } from "./task-run.ts";
 
 /** A request for work. The server knows the tenant by the token. */
 export type WorkRequest = Omit<ClaimRequest, "tenant" | "signal"> & { readonly requestId: string };
@@ -56,6 +55,9 @@ export interface WorkerWire {
   close(): Promise<void>;
 }
 
+/** Executes the task of a claim. `done` is called once, synchronously or later. */
+type Execute = (claim: Claim, done: (end: AttemptEnd) => void) => AttemptHandle;
+
 /** What `TaskWorker` needs. */
 export interface TaskWorkerParts {
   readonly id: string;
@@ -78,7 +80,7 @@ export interface TaskWorkerParts {
 /** How long the server may hold a request for work. Even an empty answer shows an idle worker that the server is still there. */
 const claimWaitMs = 5_000;
 /** Unconfirmed reports per slot. With more, the worker requests no work. */
-const reportsPerPlace = 4;
+const reportsPerSlot = 4;
 /** Maximum number of runs that a heartbeat names. Overdue runs can raise the count above the concurrency. */
 const renewedMax = 10_000;
 /** Progress is sent with a heartbeat, at the latest after this time. */
@@ -90,7 +92,7 @@ const finalCodes = ["KRON_UNAUTHORIZED", "KRON_FORBIDDEN", "KRON_OPTION_INVALID"
 
 /** A worker of one server. */
 export class TaskWorker {
-  readonly #parts: TaskWorkerParts;
+  readonly parts: TaskWorkerParts;
   /** Active runs by fencing token. A run may have two attempts here, if the first does not stop. */
   readonly #runs = new BusyMap<number, TaskRun>();
   readonly #progress = new Map<number, unknown>();
@@ -98,54 +100,29 @@ export class TaskWorker {
   readonly #requests: WorkRequests;
   readonly #reports: ReportQueue;
   readonly #heartbeats: Heartbeats;
-  /** Shared by all runs. */
-  readonly #runParts: TaskRunParts;
   readonly #whenIdle: (() => void)[] = [];
   #overdueCount = 0;
   #isFailing = false;
 
   constructor(parts: TaskWorkerParts) {
-    this.#parts = parts;
-    const { id, tasks, wire, clock, random, logger, leaseMs } = parts;
-    const onFailure = (error: unknown): void => this.#failed(error);
-    this.#runParts = {
-      clock,
-      execute: parts.execute,
-      graceMs: parts.graceMs,
-      onEnd: (run, end) => this.#ended(run, end),
-      onOverdue: (run) => this.#overdue(run),
-    };
-    this.#requests = new WorkRequests({
-      clock,
-      random,
-      onFailure,
-      room: () => this.#room,
-      ask: (max, requestId, signal) => wire.claim({ workerId: id, tasks, max, waitMs: claimWaitMs, requestId }, signal),
-      take: (claims, sentAtMs) => this.take(claims, sentAtMs),
-    });
-    this.#reports = new ReportQueue({
-      clock,
-      random,
-      onFailure,
-      signal: this.#over.signal,
-      send: (reports, requestId) => wire.report(id, reports, requestId),
-      onRefused: ({ runId }, reason) => logger.warn({ runId, reason }, "The server refused the report of a run"),
-      onSent: () => this.#requests.askForMore(),
-    });
-    this.#heartbeats = new Heartbeats({
-      clock,
-      leaseMs,
-      onFailure,
-      isNeeded: () => this.#runs.size > 0,
-      beat: () => wire.heartbeat(id, this.#takeProgress(), this.#runIds()),
-      onAnswer: (answer) => this.#heard(answer),
-      onLost: () => this.#abortAll(new KronError("KRON_LEASE_LOST", `The server did not answer for ${leaseMs} ms`)),
-    });
+    this.parts = parts;
+    this.#requests = new WorkRequests(this);
+    this.#reports = new ReportQueue(this);
+    this.#heartbeats = new Heartbeats(this);
+  }
+
+  /** Aborted when the worker has stopped. */
+  get signal(): AbortSignal {
+    return this.#over.signal;
+  }
+
+  get hasRuns(): boolean {
+    return this.#runs.size > 0;
   }
 
   /** Registers the worker. Repeats this until it succeeds, or the server refuses the worker for good. */
   async register(): Promise<void> {
-    const { id, tasks, limits = [], leaseMs, wire, clock, random } = this.#parts;
+    const { id, tasks, limits = [], leaseMs, wire, clock, random } = this.parts;
     const backoff = new Backoff(random);
     while (!this.#over.signal.aborted) {
       try {
@@ -154,20 +131,20 @@ export class TaskWorker {
         return;
       } catch (error) {
         if (finalCodes.some((code) => isKronError(error, code))) throw error;
-        this.#failed(error);
+        this.noteFailure(error);
         await pause(clock, backoff.failed(), this.#over.signal);
       }
     }
   }
 
-  /** Requests work from now on. */
+  /** Requests work from now on. Call it again when slots may be free. */
   work(): void {
     this.#requests.askForMore();
   }
 
   /** Claims one run, if one is due within `waitMs`. Resolves when the server has confirmed its report. */
   async workOnce(waitMs: number): Promise<boolean> {
-    const { id, tasks, wire, clock, random } = this.#parts;
+    const { id, tasks, wire, clock, random } = this.parts;
     const { signal } = this.#over;
     const sentAtMs = clock.monotonicMs();
     const request = { workerId: id, tasks, max: 1, waitMs, requestId: randomId(random) };
@@ -215,12 +192,12 @@ export class TaskWorker {
    * after their lease. Rejects with `KRON_SHUTDOWN_TIMEOUT` if it had to abandon runs.
    */
   async stop(drainMs: number): Promise<void> {
-    const { clock, wire } = this.#parts;
+    const { clock, wire } = this.parts;
     await this.#requests.stop();
     const done = this.whenDone();
     let isDone = await within(clock, done, drainMs);
     if (!isDone) {
-      this.#abortAll(new KronError("KRON_STOPPED", "The worker shuts down"));
+      this.abortAll(new KronError("KRON_STOPPED", "The worker shuts down"));
       isDone = await within(clock, done, lastMs);
     }
     const left = [...this.#runs.values()].map(({ claim }) => claim.runId);
@@ -237,29 +214,31 @@ export class TaskWorker {
     });
   }
 
-  get #room(): number {
-    const { concurrency } = this.#parts;
-    if (this.#reports.count >= concurrency * reportsPerPlace) return 0;
+  /** Number of runs that could begin now. */
+  get room(): number {
+    const { concurrency } = this.parts;
+    if (this.#reports.count >= concurrency * reportsPerSlot) return 0;
     return concurrency - this.#runs.size + this.#overdueCount;
   }
 
   #begin(claim: Claim): void {
-    const run = new TaskRun(claim, this.#runParts);
+    const run = new TaskRun(claim, this);
     this.#runs.set(claim.fencingToken, run);
     run.start();
   }
 
-  #overdue({ claim: { runId, task } }: TaskRun): void {
-    this.#parts.logger.warn({ runId, task }, "A run was asked to stop but continues; its slot is free for another one");
+  /** An attempt did not stop in its grace. */
+  noteOverdue({ claim: { runId, task } }: TaskRun): void {
+    this.parts.logger.warn({ runId, task }, "A run was asked to stop but continues; its slot is free for another one");
     this.#overdueCount += 1;
     this.#requests.askForMore();
   }
 
-  #ended(run: TaskRun, end: AttemptEnd): void {
+  noteEnd(run: TaskRun, end: AttemptEnd): void {
     const { claim } = run;
-    const { report, bytes, resultNote } = reportOf(run, end, (result) => this.#parts.wire.carries(result));
+    const { report, bytes, resultNote } = reportOf(run, end, (result) => this.parts.wire.carries(result));
     if (resultNote !== undefined) {
-      this.#parts.logger.warn({ runId: claim.runId, task: claim.task }, `A result was not sent: ${resultNote}`);
+      this.parts.logger.warn({ runId: claim.runId, task: claim.task }, `A result was not sent: ${resultNote}`);
     }
     this.#runs.delete(claim.fencingToken);
     this.#progress.delete(claim.fencingToken);
@@ -269,8 +248,10 @@ export class TaskWorker {
     if (this.#runs.size === 0) for (const resolve of this.#whenIdle.splice(0)) resolve();
   }
 
-  #runIds(): string[] {
-    return Array.from(this.#runs.values(), ({ claim }) => claim.runId).slice(0, renewedMax);
+  /** Sends a heartbeat with the ids of all runs and their progress. */
+  sendHeartbeat(): Promise<HeartbeatAnswer> {
+    const runIds = Array.from(this.#runs.values(), ({ claim }) => claim.runId).slice(0, renewedMax);
+    return this.parts.wire.heartbeat(this.parts.id, this.#takeProgress(), runIds);
   }
 
   #takeProgress(): { readonly runId: string; readonly fencingToken: number; readonly progress: unknown }[] {
@@ -283,21 +264,22 @@ export class TaskWorker {
     return reports;
   }
 
-  #heard({ known, stop }: HeartbeatAnswer): void {
+  /** Handles the answer to a heartbeat. */
+  noteHeartbeat({ known, stop }: HeartbeatAnswer): void {
     this.#succeeded();
     for (const order of stop) this.#runs.get(order.fencingToken)?.abort(stopReason(order));
-    if (!known) this.register().catch((error: unknown) => this.#failed(error));
+    if (!known) this.register().catch((error: unknown) => this.noteFailure(error));
   }
 
-  #abortAll(reason: Error): void {
+  abortAll(reason: Error): void {
     for (const run of [...this.#runs.values()]) run.abort(reason);
   }
 
   /** Logs a failure once, not for each repetition. */
-  #failed(error: unknown): void {
+  noteFailure(error: unknown): void {
     if (this.#isFailing) return;
     this.#isFailing = true;
-    this.#parts.logger.warn(
+    this.parts.logger.warn(
       { err: error },
       "The server does not answer as expected; the worker tries again until it does",
     );
@@ -306,7 +288,7 @@ export class TaskWorker {
   #succeeded(): void {
     if (!this.#isFailing) return;
     this.#isFailing = false;
-    this.#parts.logger.warn({}, "The server answers again");
+    this.parts.logger.warn({}, "The server answers again");
   }
 }
 
@@ -367,18 +349,6 @@ function reportOf(
   return { report: { ...report, result: kept.value }, bytes: baseBytes + kept.bytes };
 }
 
-interface WorkRequestParts {
-  readonly clock: Clock;
-  readonly random: Random;
-  /** Number of runs that could begin now. */
-  readonly room: () => number;
-  /** Requests up to `max` runs. A repeated `requestId` gives the same answer, in case the first one was lost. */
-  readonly ask: (max: number, requestId: string, signal: AbortSignal) => Promise<readonly Claim[]>;
-  /** Receives the runs from a request that was sent at `sentAtMs` of monotonic time. */
-  readonly take: (claims: readonly Claim[], sentAtMs: number) => void;
-  readonly onFailure: (error: unknown) => void;
-}
-
 /** Maximum number of runs per request. */
 const claimsMax = 1_000;
 const openMax = 2;
@@ -390,7 +360,7 @@ const emptyMs = 1_000;
  * While tasks end fast, a second request asks for the slots that became free meanwhile.
  */
 class WorkRequests {
-  readonly #parts: WorkRequestParts;
+  readonly #worker: TaskWorker;
   readonly #backoff: Backoff;
   readonly #stopping = new AbortController();
   /** Number of runs that the open requests ask for. */
@@ -398,15 +368,15 @@ class WorkRequests {
   #open = 0;
   readonly #whenOver: (() => void)[] = [];
 
-  constructor(parts: WorkRequestParts) {
-    this.#parts = parts;
-    this.#backoff = new Backoff(parts.random);
+  constructor(worker: TaskWorker) {
+    this.#worker = worker;
+    this.#backoff = new Backoff(worker.parts.random);
   }
 
   /** Call it when slots may be free. Sends a request if it can bring more runs. */
   askForMore(): void {
     if (this.#stopping.signal.aborted || this.#open >= openMax) return;
-    const max = Math.min(claimsMax, this.#parts.room() - this.#askedFor);
+    const max = Math.min(claimsMax, this.#worker.room - this.#askedFor);
     // A second request must ask for more runs than the first. Otherwise each run that ends would cause a request.
     if (max > this.#askedFor) void this.#request(max);
   }
@@ -429,23 +399,307 @@ class WorkRequests {
 
   /** Repeats a request until it is answered, even with no runs. */
   async #ask(max: number): Promise<void> {
-    const { clock, random, ask, take, onFailure } = this.#parts;
+    const { id: workerId, tasks, wire, clock, random } = this.#worker.parts;
     const { signal } = this.#stopping;
     const requestId = randomId(random);
     while (!signal.aborted) {
       const sentAtMs = clock.monotonicMs();
       try {
-        const claims = await ask(max, requestId, signal);
+        const claims = await wire.claim({ workerId, tasks, max, waitMs: claimWaitMs, requestId }, signal);
         this.#backoff.succeeded();
-        take(claims, sentAtMs);
+        this.#worker.take(claims, sentAtMs);
         const tookMs = clock.monotonicMs() - sentAtMs;
         if (claims.length === 0 && tookMs < emptyMs) await pause(clock, emptyMs, signal);
         return;
       } catch (error) {
         if (signal.aborted) return;
-        onFailure(error);
+        this.#worker.noteFailure(error);
         await pause(clock, this.#backoff.failed(), signal);
       }
     }
   }
+}
+
+// One attempt of a task in this process. Its end is reported once.
+
+/** A running attempt. */
+class TaskRun {
+  readonly claim: Claim;
+  readonly #worker: TaskWorker;
+  #handle: AttemptHandle | undefined;
+  #reason: Error | undefined;
+  #isOver = false;
+  #isOverdue = false;
+  #cancelWait: CancelWait | undefined;
+
+  constructor(claim: Claim, worker: TaskWorker) {
+    this.claim = claim;
+    this.#worker = worker;
+  }
+
+  /** Whether it did not stop in its grace. Its slot is then free. */
+  get isOverdue(): boolean {
+    return this.#isOverdue;
+  }
+
+  /** Whether it was asked to stop because its run is cancelled. */
+  get isCancelled(): boolean {
+    return isKronError(this.#reason, "KRON_CANCELLED");
+  }
+
+  /** Starts the task, which may have ended when this returns. */
+  start(): void {
+    const { claim } = this;
+    const { clock, execute } = this.#worker.parts;
+    const handle = execute(claim, (end) => this.#end(end));
+    // A synchronous task has already ended.
+    if (this.#isOver) return;
+    this.#handle = handle;
+    if (claim.timeoutMs > 0) this.#cancelWait = clock.wakeAfter(claim.timeoutMs, () => this.#timeOut());
+  }
+
+  /** Aborts the signal of its context, once. */
+  abort(reason: Error): void {
+    if (this.#isOver || this.#reason !== undefined) return;
+    this.#reason = reason;
+    this.#cancelWait?.();
+    this.#cancelWait = this.#worker.parts.clock.wakeAfter(this.#worker.parts.graceMs, () => {
+      this.#isOverdue = true;
+      this.#worker.noteOverdue(this);
+    });
+    this.#handle?.abort(reason);
+  }
+
+  /** Abandons the attempt: its end is ignored. */
+  giveUp(): void {
+    this.#isOver = true;
+    this.#cancelWait?.();
+  }
+
+  #timeOut(): void {
+    const { task, timeoutMs } = this.claim;
+    this.abort(new KronError("KRON_RUN_TIMEOUT", `Expected the task "${task}" to end within ${timeoutMs} ms`));
+  }
+
+  #end(end: AttemptEnd): void {
+    if (this.#isOver) return;
+    this.#isOver = true;
+    this.#cancelWait?.();
+    this.#worker.noteEnd(this, end);
+  }
+}
+
+// The lease of a worker, as the worker must see it.
+//
+// The server renews the lease with each request. The worker cannot know when the request arrived, so it counts from the time at which the
+// last answered request was sent. Heartbeats renew the lease while runs are active. If it still ends, because the server cannot be reached
+// or this process was frozen, other workers may have the runs.
+
+/** Longest time between heartbeats: their answers also report cancelled runs. */
+const beatMsMax = 5_000;
+const beatsPerLease = 3;
+/** A failed heartbeat is repeated after this fraction of the interval. */
+const triesPerBeat = 5;
+
+/** Renews a lease while runs are active. */
+class Heartbeats {
+  readonly #worker: TaskWorker;
+  readonly #beatMs: number;
+  #signAtMs = Number.NEGATIVE_INFINITY;
+  #isBeating = false;
+  #isStopped = false;
+  #beatDueMs = Number.POSITIVE_INFINITY;
+  #cancelBeat: CancelWait = () => undefined;
+  #cancelEnd: CancelWait | undefined;
+
+  constructor(worker: TaskWorker) {
+    this.#worker = worker;
+    this.#beatMs = Math.min(beatMsMax, worker.parts.leaseMs / beatsPerLease);
+  }
+
+  /** Notes that the server answered a request that was sent at `sentAtMs` of monotonic time. */
+  renewed(sentAtMs: number): void {
+    this.#signAtMs = Math.max(this.#signAtMs, sentAtMs);
+  }
+
+  /** Whether a lease granted by a request that was sent at `sentAtMs` may have ended already. */
+  isStale(sentAtMs: number): boolean {
+    return this.#worker.parts.clock.monotonicMs() - sentAtMs >= this.#worker.parts.leaseMs;
+  }
+
+  /** Renews the lease from now on, until no run is active. */
+  keep(): void {
+    if (this.#isStopped) return;
+    this.hurry(Math.max(0, this.#signAtMs + this.#beatMs - this.#worker.parts.clock.monotonicMs()));
+    if (this.#cancelEnd === undefined) this.#watch();
+  }
+
+  /** Sends the next heartbeat within `withinMs`, as it has news. */
+  hurry(withinMs: number): void {
+    const dueMs = this.#worker.parts.clock.monotonicMs() + withinMs;
+    if (this.#isStopped || this.#isBeating || dueMs >= this.#beatDueMs) return;
+    this.#cancelBeat();
+    this.#beatDueMs = dueMs;
+    this.#cancelBeat = this.#worker.parts.clock.wakeAfter(withinMs, () => void this.#beat());
+  }
+
+  stop(): void {
+    this.#isStopped = true;
+    this.#cancelBeat();
+    this.#cancelEnd?.();
+  }
+
+  async #beat(): Promise<void> {
+    const { clock } = this.#worker.parts;
+    this.#beatDueMs = Number.POSITIVE_INFINITY;
+    if (!this.#worker.hasRuns) return;
+    const sentAtMs = clock.monotonicMs();
+    let nextMs = this.#beatMs;
+    this.#isBeating = true;
+    try {
+      const answer = await this.#worker.sendHeartbeat();
+      this.renewed(sentAtMs);
+      this.#worker.noteHeartbeat(answer);
+    } catch (error) {
+      nextMs /= triesPerBeat;
+      this.#worker.noteFailure(error);
+    }
+    this.#isBeating = false;
+    if (this.#worker.hasRuns) this.hurry(nextMs);
+  }
+
+  /** Checks the lease at its end. By then it has been renewed, unless the server did not answer. */
+  #watch(): void {
+    const { clock, leaseMs } = this.#worker.parts;
+    const leftMs = (): number => this.#signAtMs + leaseMs - clock.monotonicMs();
+    this.#cancelEnd = clock.wakeAfter(Math.max(0, leftMs()), () => {
+      this.#cancelEnd = undefined;
+      if (!this.#worker.hasRuns) return;
+      // Node's timers may fire a millisecond early.
+      if (leftMs() > 1) this.#watch();
+      else this.#worker.abortAll(new KronError("KRON_LEASE_LOST", `The server did not answer for ${leaseMs} ms`));
+    });
+  }
+}
+
+// The queue of reports on how attempts ended. Reports that arrive while a request is open are sent together with the next one. Each is
+// repeated until the server has answered, so that no result is lost. The server checks each report by its fencing token.
+
+interface Queued {
+  readonly report: Report;
+  readonly bytes: number;
+}
+
+const batchMax = 1_000;
+const batchBytesMax = 256 * 1024;
+/** Maximum number of open requests. With two, the server has the next batch when it has written one. */
+const sendingMax = 2;
+
+/** Reports that the server has not confirmed. */
+class ReportQueue {
+  readonly #worker: TaskWorker;
+  #waiting: Queued[] = [];
+  #sending = 0;
+  #sentCount = 0;
+  readonly #whenEmpty: (() => void)[] = [];
+  #isScheduled = false;
+
+  constructor(worker: TaskWorker) {
+    this.#worker = worker;
+  }
+
+  /** Number of unconfirmed reports. */
+  get count(): number {
+    return this.#waiting.length + this.#sentCount;
+  }
+
+  /** Queues a report of about `bytes` bytes. */
+  add(report: Report, bytes: number): void {
+    this.#waiting.push({ report, bytes });
+    if (this.#isScheduled || this.#sending >= sendingMax) return;
+    this.#isScheduled = true;
+    // Reports from the same turn share a request.
+    queueMicrotask(() => {
+      this.#isScheduled = false;
+      this.#sendNext();
+    });
+  }
+
+  /** Resolves when the server has confirmed all reports. */
+  whenEmpty(): Promise<void> {
+    if (this.count === 0) return Promise.resolve();
+    return new Promise((resolve) => this.#whenEmpty.push(resolve));
+  }
+
+  #sendNext(): void {
+    while (this.#sending < sendingMax && this.#waiting.length > 0) void this.#deliver(this.#takeBatch());
+  }
+
+  #takeBatch(): readonly Report[] {
+    let bytes = 0;
+    let count = 0;
+    for (const queued of this.#waiting) {
+      if (count === batchMax || (count > 0 && bytes + queued.bytes > batchBytesMax)) break;
+      bytes += queued.bytes;
+      count += 1;
+    }
+    return this.#waiting.splice(0, count).map(({ report }) => report);
+  }
+
+  async #deliver(reports: readonly Report[]): Promise<void> {
+    this.#sending += 1;
+    this.#sentCount += reports.length;
+    await this.#send(reports);
+    this.#sentCount -= reports.length;
+    this.#sending -= 1;
+    this.#sendNext();
+    this.#worker.work();
+    if (this.count === 0) for (const resolve of this.#whenEmpty.splice(0)) resolve();
+  }
+
+  /** Repeats a request until the server has answered or the queue is closed. */
+  async #send(reports: readonly Report[]): Promise<void> {
+    const { id, wire, clock, random } = this.#worker.parts;
+    const { signal } = this.#worker;
+    const backoff = new Backoff(random);
+    const requestId = randomId(random);
+    while (!signal.aborted) {
+      try {
+        const results = await wire.report(id, reports, requestId);
+        for (const [index, result] of results.entries()) {
+          const report = reports[index];
+          if (!result.ok && report !== undefined) this.#logRefusal(report, result.reason ?? "not-active");
+        }
+        return;
+      } catch (error) {
+        if (isNoGood(error)) {
+          await this.#sendHalves(reports, error);
+          return;
+        }
+        this.#worker.noteFailure(error);
+        await pause(clock, backoff.failed(), signal);
+      }
+    }
+  }
+
+  /** The server has refused a report, because of its fencing token or its content. */
+  #logRefusal({ runId }: Report, reason: string): void {
+    this.#worker.parts.logger.warn({ runId, reason }, "The server refused the report of a run");
+  }
+
+  /** Splits a refused request in two, until the invalid report is found. It is dropped, and its run is tried again when the lease ends. */
+  async #sendHalves(reports: readonly Report[], error: KronError): Promise<void> {
+    const [first] = reports;
+    if (reports.length === 1 && first !== undefined) this.#logRefusal(first, `${error.code}: ${error.message}`);
+    else {
+      const half = Math.ceil(reports.length / 2);
+      await this.#send(reports.slice(0, half));
+      await this.#send(reports.slice(half));
+    }
+  }
+}
+
+/** Whether repeating a request cannot help. */
+function isNoGood(error: unknown): error is KronError {
+  return isKronError(error, "KRON_PAYLOAD_INVALID") || isKronError(error, "KRON_OPTION_INVALID");
 }

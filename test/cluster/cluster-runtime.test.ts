@@ -33,6 +33,13 @@ const context = { disk: nodeDisk, clock: systemClock(), random: systemRandom() }
 const thisVersion = { prepareNode, Embedded, ClusteredJournal };
 const { clock: engineClock, leap } = leapingClock();
 
+/** What all nodes have logged at the level `info`, each line with the number of its node. */
+const told: string[] = [];
+const logger = {
+  ...silent,
+  info: ({ node }: { node?: number }, message: string) => void told.push(`${node}: ${message}`),
+};
+
 class Node {
   version = thisVersion;
   readonly directory: string;
@@ -59,7 +66,7 @@ class Node {
       join: contacts,
       tls: undefined,
       timing,
-      logger: silent,
+      logger,
     };
     const node = new Node(directory ?? mkdtempSync(join(tmpdir(), "kron-clustered-")), settings);
     node.version = version;
@@ -71,7 +78,7 @@ class Node {
     const { prepareNode, Embedded, ClusteredJournal } = this.version;
     await prepareNode(this.directory, this.settings, context);
     this.embedded = await Embedded.open(this.directory, {
-      settings: checkKronOptions({ orphanGrace: "1h", snapshot: "file", logger: silent, clock: engineClock }),
+      settings: checkKronOptions({ orphanGrace: "1h", snapshot: "file", logger, clock: engineClock }),
       recurrences: new Recurrences(systemZones()),
       events: { has: () => true, emit: (name, event) => void (name === "error" && this.failures.push(event)) },
       output: { toDate, line: () => undefined, progress: () => undefined },
@@ -122,6 +129,12 @@ test("an embedded directory can start a cluster; other nodes get its state, and 
   const third = await Node.make([second]);
   await until(() => first.journal.membership?.members.confState.voters.length === 3, "all have a vote");
   await rejects(second.schedule("refused", { every: "1h" }), { code: "KRON_NOT_LEADER" });
+  equal(told.filter((line) => /started|leads/.test(line)).sort(), [
+    "1: The engine has started",
+    "1: This node leads the cluster, and runs the timers",
+    "2: The engine has started",
+    "3: The engine has started",
+  ]);
   const nodes = [first, second, third];
   await until(() => new Set(nodes.map((node) => node.digest)).size === 1, "all have the same state");
   ok(second.embedded.engine.data.timers.slotOf("old") !== undefined);

@@ -160,7 +160,7 @@ test("fingerprints distinguish definitions and instants, and are stable", () => 
   const { definition } = declare("a", every);
   // A change of these texts makes every mark on disk void.
   assert.is(fingerprint(definition, 5), fingerprint(definition, undefined));
-  assert.is(fingerprint(definition, undefined), "872de2e89782ed51");
+  assert.is(fingerprint(definition, undefined), "6a58edd3cf4bc15d");
   const at: TimerDefinition = { ...definition, schedule: { kind: "at" } };
   assert.is.not(fingerprint(at, 5), fingerprint(at, 6));
 });

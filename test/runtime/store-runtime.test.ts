@@ -30,15 +30,17 @@ else {
       clock: systemClock(),
       random: systemRandom(),
     });
+    const told: string[] = [];
+    const info = (fields: { schema?: string }, message: string): void => void told.push(`${fields.schema}: ${message}`);
     const parts = {
-      settings: checkKronOptions({ store: { url }, logger: quiet }),
+      settings: checkKronOptions({ store: { url }, logger: { ...quiet, info } }),
       recurrences: new Recurrences(systemZones()),
       events: new EventHub({ has: () => false, emit: silent }),
       phase: () => "starting" as const,
       drainMs: () => 0,
       shutdown: silent,
     };
-    return { node, parts };
+    return { node, parts, told };
   };
 
   test("a runtime that is closed while it leaves a space to others does not open it", async () => {
@@ -52,7 +54,7 @@ else {
   });
 
   test("a runtime that has lost its lease before it is open takes the space again", async () => {
-    const { node, parts } = await prepare("lost");
+    const { node, parts, told } = await prepare("lost");
     const { lockJournal } = node;
     let opened = 0;
     const openLate: typeof lockJournal = async (...given) => {
@@ -65,6 +67,7 @@ else {
     const runtime = await StoreRuntime.open(node, parts, new AbortController().signal);
     await until(() => opened === 2 && runtime.hasEngine, "the space is opened again");
     await runtime.closeNow();
+    is(told.slice(-2).join(), "lost: The engine has started,lost: The engine has stopped");
   });
 }
 
