@@ -84,10 +84,8 @@ export class Supervisor {
   #isCutShort = false;
   #wasReady = false;
   #ending: Promise<SupervisorEnd> | undefined;
-  #whenEnded: (end: SupervisorEnd) => void = () => undefined;
-  readonly #ended = new Promise<SupervisorEnd>((resolve) => {
-    this.#whenEnded = resolve;
-  });
+  /** How it has ended; until then, those who wait for that. */
+  #ended: SupervisorEnd | ((end: SupervisorEnd) => void)[] = [];
 
   private constructor(parts: SupervisorParts, embedded: Embedded, reaper: Reaper) {
     const { dataDir, runtime, app, print } = parts;
@@ -209,7 +207,8 @@ export class Supervisor {
 
   /** Resolves when everything is closed. */
   whenEnded(): Promise<SupervisorEnd> {
-    return this.#ended;
+    const ended = this.#ended;
+    return Array.isArray(ended) ? new Promise((resolve) => ended.push(resolve)) : Promise.resolve(ended);
   }
 
   /** Replaces the app. If the new one does not become ready, rejects with `KRON_APP_FAILED`, and the old one stays. For `mayRestart` see `AppInstances`. */
@@ -291,7 +290,8 @@ export class Supervisor {
     this.#log.close();
     this.#phase = "stopped";
     const end = this.#instances.hasFailed || hasFailed ? "failed" : this.#isCutShort ? "cut-short" : "clean";
-    this.#whenEnded(end);
+    if (Array.isArray(this.#ended)) for (const resolve of this.#ended) resolve(end);
+    this.#ended = end;
     return end;
   }
 
