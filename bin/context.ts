@@ -44,6 +44,8 @@ export interface CommandContext {
    * tables do not exist; otherwise they are created.
    */
   readonly dirOfTimer?: (id: string, isRead: boolean) => Promise<string>;
+  /** Writes the state of that database into one of these directories, if its runtime has ended since the command began. */
+  readonly copyStore?: (dataDir: string) => Promise<void>;
   readonly output: Output;
   /** The current time, in epoch milliseconds. Call it after an answer has arrived, which can take seconds. */
   readonly nowMs: () => number;

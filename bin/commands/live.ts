@@ -32,6 +32,12 @@ export function hasEndpoint(dataDir: string): boolean {
 
 /** Asks the runtime; undefined if there is none, or if it ends or hangs meanwhile. Then the files give the answer. */
 export async function askLive<T>(context: CommandContext, ask: (live: Live) => Promise<T>): Promise<T | undefined> {
+  const answer = await askIfThere(context, ask);
+  if (answer === undefined) await context.copyStore?.(context.dataDir);
+  return answer;
+}
+
+async function askIfThere<T>(context: CommandContext, ask: (live: Live) => Promise<T>): Promise<T | undefined> {
   const live = await findLive(context);
   if (live === undefined) return undefined;
   try {

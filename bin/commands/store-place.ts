@@ -6,10 +6,9 @@
 import { closeSync, openSync } from "node:fs";
 import { join } from "node:path";
 import { readStore } from "../../src/config/store-options.ts";
-import { isKronError } from "../../src/core/errors.ts";
+import { isKronError, type KronError } from "../../src/core/errors.ts";
 import { tenantOf } from "../../src/core/tenant.ts";
 import { lockName } from "../../src/journal/files.ts";
-import { Space } from "../../src/postgres/space.ts";
 import { appendFromFiles, type StoreCopy, writeFiles } from "../../src/postgres/store-files.ts";
 import { StoreNode } from "../../src/postgres/store-node.ts";
 import { findSpaces, spaceOf } from "../../src/postgres/tenant-shares.ts";
@@ -31,8 +30,10 @@ export async function atStore<T>(
   const main = await StoreNode.open(readStore(url), { ...tools, isNewRefused: true });
   const nodes = new Map<number, StoreNode>();
   const copies: Copy[] = [];
+  /** Why an application that runs the timers cannot be asked. */
+  let obstacle: KronError | undefined;
   try {
-    const { database, schema, leaseMs } = main.space;
+    const { database, schema } = main.space;
     const used = await findSpaces(database, schema);
     const named = spaceIn(url) ?? spaceOf(given.map(tenantOf).find((tenant) => tenant !== null) ?? null);
     const isOverall = spaces === "all" && given.length === 0 && spaceIn(url) === undefined;
@@ -49,11 +50,22 @@ export async function atStore<T>(
       );
     }
     const mayAsk = !context.isOffline && way !== "copy";
+    const isReached = (node: StoreNode): Promise<boolean> =>
+      node.pointToOwner().catch((error: unknown) => {
+        if (!isKronError(error)) throw error;
+        if (obstacle === undefined) context.output.message(`note: ${error.message}; this is the state in the database`);
+        obstacle = error;
+        return false;
+      });
+    const copyStore = async (directory: string): Promise<void> => {
+      const node = [...nodes.values()].find((one) => one.directory === directory);
+      if (node !== undefined && !copies.some((one) => one.node === node)) copies.push(await copy(node));
+    };
     const open = async (id: number): Promise<string> => {
-      const node = id === 0 ? main : main.beside(new Space(database, schema, leaseMs, id));
+      const node = id === 0 ? main : main.beside(id);
       nodes.set(id, node);
       const isLive = mayAsk && (await isReached(node));
-      if (!isLive || way === "both") copies.push(await copy(node));
+      if (!isLive || way === "both") await copyStore(node.directory);
       return node.directory;
     };
     const dirOfTimer = async (id: string, isRead: boolean): Promise<string> => {
@@ -66,9 +78,11 @@ export async function atStore<T>(
     const directories: string[] = [];
     for (const id of isOverall ? used : [used.includes(named) ? named : 0]) directories.push(await open(id));
     const [dataDir = main.directory, ...tenantDirs] = directories;
-    const result = await work({ ...context, dataDir, tenantDirs, ...(spaces === "each" && { dirOfTimer }) });
+    const result = await work({ ...context, dataDir, tenantDirs, copyStore, ...(spaces === "each" && { dirOfTimer }) });
     for (const { lock } of copies) if (lock !== undefined) closeSync(lock);
-    await appendFromFiles(copies, tools);
+    await appendFromFiles(copies, tools).catch((error: unknown) => {
+      throw isKronError(error, "KRON_STORE_HELD") ? (obstacle ?? error) : error;
+    });
     return result;
   } finally {
     for (const node of nodes.values()) if (node !== main) await node.close();
@@ -92,15 +106,4 @@ async function copy(node: StoreNode): Promise<Copy> {
   // While the lock file is open, commands see that a runtime is at work, and do not say that it has crashed.
   const { isHeld } = await node.space.head();
   return { node, lastIndex, lock: isHeld ? openSync(join(node.directory, lockName), "r") : undefined };
-}
-
-async function isReached(node: StoreNode): Promise<boolean> {
-  try {
-    await node.locate(() => undefined);
-    // The lease of a killed process has not expired yet.
-    return (await node.endedOwner()) === undefined;
-  } catch (error) {
-    if (isKronError(error, "KRON_UNREACHABLE")) return false;
-    throw error;
-  }
 }

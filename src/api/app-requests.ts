@@ -29,27 +29,22 @@ export interface AppRequest {
 /** Maximum number of ids in one `app.register`. */
 export const idsMax = 5_000;
 
-/** The form of a registration on the socket: `[id, definition, atMs, payload, askedAtMs, isRow, isDeclared, requestId]`. */
-export function packRegistration(registration: Registration): readonly unknown[] {
-  const {
-    id,
-    definition,
-    atMs,
-    payload,
-    askedAtMs,
-    isRow = false,
-    isDeclared = false,
-    requestId = null,
-  } = registration;
-  return [id, encodeDefinition(definition), atMs ?? null, payload ?? null, askedAtMs, isRow, isDeclared, requestId];
+/**
+ * The form of a registration on the socket: `[id, definition, atMs, payload, ageMs, isRow, isDeclared, requestId]`. `ageMs` is the time
+ * since the call, as the runtime may have another clock.
+ */
+export function packRegistration(registration: Registration, nowMs: number): readonly unknown[] {
+  const { id, definition, atMs, payload, isRow = false, isDeclared = false, requestId = null } = registration;
+  const ageMs = Math.max(0, Math.floor(nowMs - registration.askedAtMs));
+  return [id, encodeDefinition(definition), atMs ?? null, payload ?? null, ageMs, isRow, isDeclared, requestId];
 }
 
 /** Reads a registration. Throws `KRON_IPC_PROTOCOL`, `KRON_ID_INVALID` or `KRON_PAYLOAD_INVALID`. */
-export function readRegistration(params: unknown): Registration {
+export function readRegistration(params: unknown, nowMs: number): Registration {
   if (!Array.isArray(params) || params.length < 5) throw refusal();
-  const [id, encoded, atMs, payload, askedAtMs, isRow, isDeclared, requestId = null] = params as readonly unknown[];
+  const [id, encoded, atMs, payload, ageMs, isRow, isDeclared, requestId = null] = params as readonly unknown[];
   if (atMs !== null && !isInstant(atMs)) throw refusal();
-  if (!isInstant(askedAtMs)) throw refusal();
+  if (!isWhole(ageMs)) throw refusal();
   if (requestId !== null && (typeof requestId !== "string" || requestId.length > 200)) throw refusal();
   const definition = readDefinition(encoded);
   return {
@@ -59,7 +54,7 @@ export function readRegistration(params: unknown): Registration {
     atMs: atMs ?? undefined,
     payload: copyPayload(payload),
     payloadBytes: heldBytes(payload),
-    askedAtMs,
+    askedAtMs: Math.max(0, nowMs - ageMs),
     isRow: isRow === true,
     isDeclared: isDeclared === true,
     requestId: requestId ?? undefined,
@@ -67,10 +62,10 @@ export function readRegistration(params: unknown): Registration {
 }
 
 /** Reads jobs, each as a registration. Throws `KRON_IPC_PROTOCOL`, and what `readRegistration` does. */
-export function readJobs(params: unknown): readonly Registration[] {
+export function readJobs(params: unknown, nowMs: number): readonly Registration[] {
   const jobs = isPlainObject(params) ? params.jobs : undefined;
   if (!Array.isArray(jobs)) throw refusal();
-  return jobs.map(readRegistration);
+  return jobs.map((job) => readRegistration(job, nowMs));
 }
 
 /** Reads the parameters of `app.attach`. Throws `KRON_IPC_PROTOCOL`. */

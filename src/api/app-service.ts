@@ -106,7 +106,7 @@ export class AppService {
         engine.apps.addTasks(connection.app, tasks, readLimits(params));
         return null;
       }),
-      unary("app.enqueue", (params) => this.#jobs.enqueue(readJobs(params))),
+      unary("app.enqueue", (params) => this.#jobs.enqueue(readJobs(params, this.#options.engine.clock.nowMs()))),
       unary("app.ready", (params, connection) => this.#ready(readConcurrency(params), connection)),
       unary("app.drain", (_params, { app }) => {
         // The application itself waits for its attempts to end.
@@ -208,7 +208,7 @@ export class AppService {
 
   #schedule(params: unknown, connection: Connection): Promise<ScheduleResult> {
     const { engine, commands } = this.#options;
-    const registration = readRegistration(params);
+    const registration = readRegistration(params, engine.clock.nowMs());
     const { id, definition } = registration;
     // Compiled here first, so that an invalid definition is refused before it is in the log.
     if (definition.schedule.kind === "cron") engine.recurrences.compile(id, definition.schedule);

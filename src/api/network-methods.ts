@@ -27,8 +27,8 @@ type Unary = Extract<IpcMethod, { kind: "unary" }>;
 
 /** The kinds of targets in the parameters of the methods that define timers. */
 const targetsOf: Readonly<Record<string, (params: unknown) => readonly string[]>> = {
-  "app.schedule": (params) => [readRegistration(params).definition.target.kind],
-  "app.enqueue": (params) => readJobs(params).map(({ definition }) => definition.target.kind),
+  "app.schedule": (params) => [readRegistration(params, 0).definition.target.kind],
+  "app.enqueue": (params) => readJobs(params, 0).map(({ definition }) => definition.target.kind),
   "timer.schedule": (params) => {
     const options = isPlainObject(params) && isPlainObject(params.options) ? params.options : {};
     return ownTargets.filter((name) => options[name] !== undefined);

@@ -18,7 +18,7 @@ import type { PgPool } from "../ports.ts";
 export interface StoreOptions {
   /** The URL of a PostgreSQL database, such as `postgres://user:password@host/database`. */
   readonly url?: string | undefined;
-  /** A `Pool` of the package `pg`, in place of `url`; Kron does not close it. */
+  /** A `Pool` of the package `pg`, in place of `url`. Kron opens its own connections with the options of that pool. */
   readonly pool?: PgPool | undefined;
   /**
    * The schema with Kron's tables; default that of `?kron_schema=` or `?schema=` in the URL, else `"kron"`. Prisma's `?schema=public` does
@@ -31,6 +31,8 @@ export interface StoreOptions {
   readonly listen?: string | undefined;
   /** Where the others reach this process, if that is not where it listens. */
   readonly advertise?: string | undefined;
+  /** A name that all processes of the application have; default that in `package.json`. Kron warns if two share the schema. */
+  readonly application?: string | undefined;
 }
 
 /** The database with the outbox, in which applications enqueue jobs in their own transactions. */
@@ -48,23 +50,25 @@ export interface StoreSettings {
   readonly leaseMs: number;
   readonly listen: NetworkAddress | undefined;
   readonly advertise: NetworkAddress | undefined;
+  readonly application: string | undefined;
 }
 
 /** For a schema that may belong to the application. */
 export const ownSchemaHint = "Give Kron a schema of its own: add kron_schema=kron to the parameters of the URL";
 
-const names: ReadonlySet<string> = new Set(["url", "pool", "schema", "lease", "listen", "advertise"]);
+const names: ReadonlySet<string> = new Set(["url", "pool", "schema", "lease", "listen", "advertise", "application"]);
 const outboxNames: ReadonlySet<string> = new Set(["url", "pool", "schema"]);
 
 /** Reads the option. Throws `KRON_OPTION_INVALID` and `KRON_DURATION_INVALID`. */
 export function readStore(value: unknown): StoreSettings {
   const given = isPlainObject(value) ? value : { url: value };
-  const { lease = "10s", listen, advertise, ...database } = readOptions(given, "store", "store.", names);
+  const { lease = "10s", listen, advertise, application, ...database } = readOptions(given, "store", "store.", names);
   return {
     ...readDatabase("store", database),
     leaseMs: parseDuration(lease, "store.lease", { minMs: 1_000, maxMs: 3_600_000 }),
     listen: listen === undefined ? undefined : readAddress(listen, "store.listen"),
     advertise: advertise === undefined ? undefined : readAddress(advertise, "store.advertise"),
+    application: application === undefined ? undefined : readText(application, "store.application", 200),
   };
 }
 

@@ -44,7 +44,7 @@ export const ERROR_CODES = {
   KRON_NOT_LEADER: "only the leader of the cluster accepts this request",
   KRON_NOT_STARTED: "the runtime is not running",
   KRON_OPTION_INVALID: "an option is unknown, missing, or has a value that is not allowed",
-  KRON_OUTCOME_UNKNOWN: "the leader was lost before it confirmed the change, which may have been made or not",
+  KRON_OUTCOME_UNKNOWN: "the change was sent but not confirmed, and may have been made or not",
   KRON_PAYLOAD_INVALID: "a payload is not plain data, is too large, or does not fit the schema of its task",
   KRON_PLATFORM_UNSUPPORTED: "this version of Node.js is too old for Kron",
   KRON_PROPOSAL_DROPPED: "the cluster cannot accept a change now: it has no leader, or too many changes wait",

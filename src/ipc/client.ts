@@ -78,10 +78,11 @@ export class IpcClient {
   static async over(socket: Socket, options: IpcClientOptions): Promise<IpcClient> {
     const { clock, deadlineMs = connectMs } = options;
     const late = () => new KronError("KRON_UNREACHABLE", `The server did not answer within ${deadlineMs} ms`);
-    return new IpcClient(
-      await openedWithin(openSession(socket, undefined, 0, options), clock, deadlineMs, late),
-      clock,
-    );
+    const opening = openSession(socket, undefined, 0, options);
+    const dialled = await openedWithin(opening, clock, deadlineMs, late).catch((error: unknown) => {
+      throw refusal("this connection", error);
+    });
+    return new IpcClient(dialled, clock);
   }
 
   /** Bytes that the socket has not taken yet. */
@@ -229,18 +230,20 @@ async function tryOnce(
 ): Promise<Dialled> {
   const { clock, deadlineMs = connectMs } = options;
   const port = endpoint.kind === "tcp" ? endpoint.port : 0;
-  const opening = openSession(await socketTo(endpoint, token), token, port, options);
+  const socket = await socketTo(endpoint, token, clock, deadlineMs);
+  const opening = openSession(socket, endpoint.kind === "tls" ? undefined : token, port, options);
   const leftMs = Math.max(0, dueMs - clock.monotonicMs());
   return openedWithin(opening, clock, leftMs, () =>
     unreachable(directory, `it did not answer within ${deadlineMs} ms`),
   );
 }
 
-async function socketTo(endpoint: IpcEndpoint, token: Uint8Array): Promise<Socket> {
+async function socketTo(endpoint: IpcEndpoint, token: Uint8Array, clock: Clock, deadlineMs: number): Promise<Socket> {
   if (endpoint.kind === "unix") return connect({ path: endpoint.path });
+  if (endpoint.kind === "tcp") return connect({ host: endpoint.host, port: endpoint.port, noDelay: true });
   // Loaded only here, as most clients are on the machine of their server.
-  if (endpoint.kind === "tls") return (await import("./secure-socket.ts")).dialSecure(endpoint, token);
-  return connect({ host: endpoint.host, port: endpoint.port, noDelay: true });
+  const { dialSecure } = await import("./secure-socket.ts");
+  return (await dialSecure(endpoint, token, clock, deadlineMs)).socket;
 }
 
 /** A connection that ended before it was open has carried no request, so the server counts as unreachable. */

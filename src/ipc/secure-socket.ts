@@ -1,13 +1,15 @@
 /**
- * Connections between machines: TLS 1.3 with a key that both sides derive from the token, so that no certificates are needed. The
- * session over it proves the token once more, as on a local socket.
+ * Connections between machines: TLS 1.3 with a key that both sides derive from the token, so that no certificates are needed. The key
+ * identifies both sides. The server speaks first, with one line, the greeting. Then the session begins.
  */
 
 import { createHmac } from "node:crypto";
 import { isIP, type Socket } from "node:net";
 import { connect, createServer, type Server } from "node:tls";
-import { KronError } from "../core/errors.ts";
-import type { NetworkAddress } from "../core/options/option-reader.ts";
+import { codeOf, KronError } from "../core/errors.ts";
+import { addressText, type NetworkAddress } from "../core/options/option-reader.ts";
+import type { Clock } from "../ports.ts";
+import { within } from "../system/waiting.ts";
 import { prepareRemote } from "./remote-socket.ts";
 
 /** The prefix of a client's identity in the handshake, before the number of the space. */
@@ -15,25 +17,51 @@ const identityPrefix = "kron";
 const suite = { ciphers: "TLS_AES_128_GCM_SHA256", minVersion: "TLSv1.3" } as const;
 const backlog = 511;
 
+/** A connection after its greeting. */
+export interface Greeted {
+  readonly socket: Socket;
+  readonly greeting: string;
+}
+
 /**
- * Connects to a server on another machine. `space`: which runtime is meant, where several listen on the same port. Errors end the
- * socket.
+ * Connects to a server on another machine. `space`: which runtime is meant, where several listen on the same port. Rejects with
+ * `KRON_UNREACHABLE`, whose message says why; its cause is the error of the socket.
  */
-export function dialSecure(
+export async function dialSecure(
   { host, port, space = 0 }: NetworkAddress & { readonly space?: number | undefined },
   token: Uint8Array,
-): Socket {
+  clock: Clock,
+  deadlineMs: number,
+): Promise<Greeted> {
   const socket = connect({
     ...suite,
     host,
     port,
-    // The name of the server is no proof here, the key is.
-    checkServerIdentity: () => undefined,
+    // Called only if the server shows a certificate instead of the key.
+    checkServerIdentity: () => new Error("The server does not have the key"),
     ...(isIP(host) === 0 && { servername: host }),
     pskCallback: () => ({ psk: keyOf(token), identity: `${identityPrefix}${space}` }),
   });
   prepareRemote(socket);
-  return socket;
+  let received = Buffer.alloc(0);
+  let cause: Error | undefined;
+  const ended = new Promise<void>((resolve) => {
+    const read = (chunk: Buffer): void => {
+      received = Buffer.concat([received, chunk]);
+      if (!received.includes("\n")) return;
+      socket.off("data", read);
+      resolve();
+    };
+    socket.on("data", read).once("close", resolve);
+    socket.on("error", (error) => {
+      cause = error;
+    });
+  });
+  const isInTime = await within(clock, ended, deadlineMs);
+  if (received.includes("\n")) return { socket, greeting: received.toString() };
+  socket.destroy();
+  const failed = cause === undefined ? "it hung up" : `the connection failed (${codeOf(cause) ?? cause.message})`;
+  throw new KronError("KRON_UNREACHABLE", isInTime ? failed : `it did not answer within ${deadlineMs} ms`, { cause });
 }
 
 /**
@@ -52,13 +80,15 @@ export function listenSecure(
   };
   const server = createServer({ ...suite, pskCallback }, (socket) => {
     prepareRemote(socket);
+    socket.on("error", () => socket.destroy());
     accept(socket, spaces.get(socket) ?? 0);
   });
   return new Promise((resolve, reject) => {
     server.once("error", (cause) => {
       reject(
-        new KronError("KRON_LISTEN_FAILED", `Cannot listen on ${address.host}:${address.port}: ${cause.message}`, {
+        new KronError("KRON_LISTEN_FAILED", `Cannot listen on ${addressText(address)}: ${cause.message}`, {
           cause,
+          hint: "Give the option store.listen an address of this machine, with a port that no other process uses",
         }),
       );
     });

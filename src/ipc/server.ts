@@ -120,13 +120,8 @@ export class IpcServer {
     return this.#access.methods;
   }
 
-  /** Serves a connection that another listener has accepted. The client has to know the token. */
-  admit(socket: Socket): void {
-    this.#connections.accept(socket, this.#access);
-  }
-
-  /** The same for a client that the listener has identified, and that may call only `methods` while `isAllowed` says so. */
-  admitIdentified(socket: Socket, methods: ReadonlyMap<string, IpcMethod>, isAllowed: () => boolean): void {
+  /** Serves a client that another listener has accepted and identified. It may call `methods` while `isAllowed` says so. */
+  admit(socket: Socket, methods = this.methods, isAllowed = (): boolean => true): void {
     this.#connections.accept(socket, { token: undefined, port: 0, methods, isAllowed });
   }
 

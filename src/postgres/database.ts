@@ -1,15 +1,19 @@
 /**
  * Connections to PostgreSQL. Statements are short and need no session, so they also work through a pooler in
  * transaction mode. The driver `pg` belongs to the application, and is loaded with the first store.
+ *
+ * A connection can break at any statement, and the next one can reach another server. A connection that has failed is closed, also if its
+ * server only refuses to write: after a failover, the name of the database may still lead to the old server for a while.
  */
 
 import { createHash } from "node:crypto";
 import { createRequire } from "node:module";
 import { join } from "node:path";
 import { codeOf, isKronError, KronError, messageOf } from "../core/errors.ts";
+import { isPlainObject } from "../core/options/option-reader.ts";
 import type { PgPool, PgResult } from "../ports.ts";
 import { systemClock } from "../system/system.ts";
-import { within } from "../system/waiting.ts";
+import { pause, within } from "../system/waiting.ts";
 
 /** Executes one statement. */
 export type Query = (text: string, values?: readonly unknown[]) => Promise<PgResult>;
@@ -27,16 +31,26 @@ export function prepare(text: string): Prepared {
   return { name: `kron_${createHash("sha256").update(text).digest("hex").slice(0, 32)}`, text };
 }
 
-/** A pool that Kron has created. */
-interface OwnPool extends PgPool {
+/** What the driver needs for a connection. */
+type DriverOptions = Readonly<Record<string, unknown>>;
+
+/** A `Pool` of the driver. */
+interface DriverPool extends PgPool {
+  readonly options: DriverOptions;
+  readonly Client: unknown;
   query(statement: string | (Prepared & { readonly values: unknown[] }), values?: unknown[]): Promise<PgResult>;
-  on(event: "error", listener: (error: Error) => void): unknown;
-  on(event: "connect", listener: (client: Client) => void): unknown;
+  on(event: "error" | "connect", listener: (subject: Client) => void): unknown;
+  listeners(event: "connect"): readonly ((client: Client) => void)[];
   end(): Promise<void>;
 }
 
-/** One for changes, one for the lease, and one for a copy of the state. */
-const connectionsUsual = 3;
+type PoolClass = new (options: object, client?: unknown) => DriverPool;
+
+/** Each space makes one change at a time. Connections are opened when all others are in use, and closed when they are not used. */
+const connectionsMax = 8;
+const unusedMs = 10_000;
+/** A connection may lead to a server that was replaced, and still answers. */
+const lifeSeconds = 300;
 const connectMs = 5_000;
 /** A server that is frozen or cut off sends no answer and no end of the connection. */
 const answerMs = 10_000;
@@ -44,49 +58,100 @@ const endMsMax = 2_000;
 /** Time without a statement after which the server ends a transaction, and frees its locks. Its process may be frozen or cut off. */
 const idleMsMax = 30_000;
 
+/** How long work is repeated while the database is away, and the same if it has never answered. */
+const awayMsMax = 30_000;
+const unreachedMsMax = 1_000;
+const againMs = 200;
+
+/** The address of the server that each error came from. */
+const addresses = new WeakMap<object, string>();
+
 /** Connections to one database. */
 export class Database {
   readonly #pool: PgPool;
-  readonly #own: OwnPool | undefined;
+  readonly #own: DriverPool | undefined;
   /** False once a pooler has given a statement to a connection on which it was not prepared. */
   #canPrepare = true;
+  #wasReached = false;
+  #isClosed = false;
 
-  private constructor(pool: PgPool, own: OwnPool | undefined) {
+  private constructor(pool: PgPool, own: DriverPool | undefined) {
     this.#pool = pool;
     this.#own = own;
+    own?.on("error", ignore);
+    own?.on("connect", (client) => {
+      // A connection may end in the moment in which it is made, before `connect` has resolved.
+      client.on?.("error", ignore);
+      this.#wasReached = true;
+    });
   }
 
-  /** Connects with the first statement. Throws `KRON_STORE_UNUSABLE` when `pg` is not installed. */
-  static open(place: string | PgPool, connectionsMax = connectionsUsual): Database {
-    if (typeof place !== "string") return new Database(place, undefined);
-    const { Pool } = loadDriver();
-    const own = new Pool({
-      connectionString: place,
+  /**
+   * Connects with the first statement. Throws `KRON_STORE_UNUSABLE` when `pg` is not installed.
+   *
+   * Of a pool of the driver it uses only the options. Requests of the application may have all its connections while they wait for Kron.
+   */
+  static open(place: string | PgPool): Database {
+    const limits = {
       max: connectionsMax,
+      min: 0,
+      idleTimeoutMillis: unusedMs,
+      maxLifetimeSeconds: lifeSeconds,
       connectionTimeoutMillis: connectMs,
       query_timeout: answerMs,
       allowExitOnIdle: true,
       keepAlive: true,
       application_name: "kron",
-    });
-    own.on("error", ignore);
-    // A connection may end in the moment in which it is made, before `connect` has resolved.
-    own.on("connect", (client) => void client.on?.("error", ignore));
+    };
+    if (typeof place === "string") {
+      const own = new (loadDriver().Pool)({ connectionString: place, ...limits });
+      return new Database(own, own);
+    }
+    const Pool = poolClassOf(place);
+    if (Pool === undefined) return new Database(place, undefined);
+    const given = place as DriverPool;
+    // The driver hides the password from a copy.
+    const own = new Pool({ ...given.options, password: given.options.password, ...limits }, given.Client);
+    for (const listener of given.listeners("connect")) own.on("connect", listener);
     return new Database(own, own);
   }
 
-  /** Rejects with the error of the driver or the server; see `isPassing`. */
+  /** Rejects with the error of the driver or the server; see `isPassing`. A `select` is sent again if its connection breaks. */
   async query(text: string, values: readonly unknown[] = []): Promise<PgResult> {
-    return this.#inTime(this.#pool.query(text, [...values]));
+    const send = (): Promise<PgResult> => this.#inTime(this.#pool.query(text, [...values]));
+    if (this.#own === undefined || !text.startsWith("select")) return send();
+    return send().catch((error: unknown) => (isBroken(error) ? send() : Promise.reject(error)));
+  }
+
+  /**
+   * Repeats `work` while the database is away, for half a minute. It gives up after a second if the database has never answered, as its
+   * address may be wrong. Rejects with the last error of `work`.
+   */
+  async whenThere<Result>(work: () => Promise<Result>, signal?: AbortSignal): Promise<Result> {
+    const clock = systemClock();
+    for (const sinceMs = clock.monotonicMs(); ; await pause(clock, againMs, signal)) {
+      try {
+        return await work();
+      } catch (error) {
+        const isLate = clock.monotonicMs() - sinceMs > (this.#wasReached ? awayMsMax : unreachedMsMax);
+        if (isLate || this.#isClosed || signal?.aborted === true || !isServerAway(error)) throw error;
+      }
+    }
   }
 
   /** A pool that was given may have no limits, and would wait for a server that is cut off. */
   async #inTime<Answer>(answer: Promise<Answer>): Promise<Answer> {
-    if (this.#own !== undefined) return answer;
+    if (this.#own !== undefined) return answer.catch((error: unknown) => this.#throwWithAddress(error));
     // A late error has no effect.
     const isThere = await within(systemClock(), answer.catch(ignore), answerMs);
     if (!isThere) throw new Error(`No answer within ${answerMs} ms`);
     return answer;
+  }
+
+  #throwWithAddress(error: unknown): never {
+    const address = addressOf(this.#own?.options ?? {});
+    if (error instanceof Error && address !== undefined) addresses.set(error, address);
+    throw error;
   }
 
   async #connect(): Promise<Client> {
@@ -130,13 +195,13 @@ export class Database {
       failure = error instanceof Error ? error : new Error(String(error));
       await query("rollback").then(
         () => {
-          failure = undefined;
+          if (!isReadOnly(error)) failure = undefined;
         },
         () => undefined,
       );
       throw error;
     } finally {
-      // A connection that could not be rolled back is closed.
+      // With a failure, the connection is closed.
       client.release(failure);
       client.off?.("error", ignore);
     }
@@ -150,10 +215,36 @@ export class Database {
     return connection?.stream?.localAddress;
   }
 
+  /** The path of the driver, and the options of a pool in another thread. Throws if the driver or the options are unknown. */
+  forThread(): { readonly driver: string; readonly options: DriverOptions } {
+    const options = this.#own?.options;
+    if (options === undefined || options.stream !== undefined) throw new Error("The pool connects in its own way");
+    // The driver hides the password and the key from a copy.
+    const { password, ssl } = options;
+    const plain = Object.entries(options).filter(([name, value]) => typeof value !== "function" && name !== "types");
+    const tls = isPlainObject(ssl) ? { ...ssl, key: ssl.key } : ssl;
+    return { driver: loadDriver().path, options: { ...Object.fromEntries(plain), password, ssl: tls } };
+  }
+
   /** Closes its connections, also those on which the server does not answer; a pool that it was given stays open. */
   async close(): Promise<void> {
+    this.#isClosed = true;
     if (this.#own !== undefined) await within(systemClock(), this.#own.end().catch(ignore), endMsMax);
   }
+}
+
+/**
+ * A condition that is true, but fails on a server that takes no changes. So a connection that only reads does not stay with a standby. It
+ * locks nothing in `table`, whose ids are not negative.
+ */
+export function onPrimary(table: string): string {
+  return `not exists (select from ${table} where id < 0 for update)`;
+}
+
+/** Whether the server takes no changes. A standby has another code for statements that name an unlogged table. */
+function isReadOnly(error: unknown): boolean {
+  const { routine } = Object(error) as { readonly routine?: string };
+  return codeOf(error) === "25006" || (codeOf(error) === "0A000" && routine === "get_relation_info");
 }
 
 /** The server has executed nothing: it does not know the statement, or got it a second time. */
@@ -163,11 +254,12 @@ const preparedElsewhere: ReadonlySet<unknown> = new Set(["26000", "42P05"]);
 const ignore = (): void => undefined;
 
 /** Loads the driver that is installed beside Kron, or in the working directory if Kron is installed globally. */
-function loadDriver(): { readonly Pool: new (options: object) => OwnPool } {
+function loadDriver(): { readonly Pool: PoolClass; readonly path: string } {
   let failure: unknown;
   for (const place of [import.meta.url, join(process.cwd(), "from-here.js")]) {
     try {
-      return createRequire(place)("pg");
+      const require = createRequire(place);
+      return { Pool: require("pg").Pool, path: require.resolve("pg") };
     } catch (error) {
       failure ??= error;
     }
@@ -182,9 +274,30 @@ function loadDriver(): { readonly Pool: new (options: object) => OwnPool } {
   );
 }
 
-/** Whether a statement may succeed later, because the server was away, busy or stopping. */
+/** The class of a pool that connects as that of the driver does; undefined for other objects. */
+function poolClassOf(pool: PgPool): PoolClass | undefined {
+  let kind: object = pool;
+  while (!Object.hasOwn(kind, "connect")) kind = Object.getPrototypeOf(kind);
+  return Object.hasOwn(kind, "newClient") ? (kind.constructor as PoolClass) : undefined;
+}
+
+/** The host and port of the server; undefined if the options leave them to the environment. */
+function addressOf({ connectionString, host, port = 5432 }: DriverOptions): string | undefined {
+  if (typeof connectionString !== "string") return host === undefined ? undefined : `${host}:${port}`;
+  return (URL.canParse(connectionString) && new URL(connectionString).host) || undefined;
+}
+
+/** Whether only this connection has failed, so that another one may work at once. */
+function isBroken(error: unknown): boolean {
+  const isEnded = /^(ECONNRESET|EPIPE|57P01)$/.test(String(codeOf(error)));
+  return isEnded || isReadOnly(error) || messageOf(error) === "Connection terminated unexpectedly";
+}
+
+/** Whether a statement may succeed later, because the server was away, busy, stopping or read-only. */
 export function isPassing(error: unknown): boolean {
   const code = codeOf(error);
+  if (isStatementMode(error)) return false;
+  if (isReadOnly(error)) return true;
   // Network errors have codes such as ECONNRESET or EPIPE, without a digit. Errors of the driver have none.
   if (typeof code !== "string" || !/^(?=.*\d)[0-9A-Z]{5}$/.test(code)) return true;
   // Connection, conflict, resources, shutdown and system; a full disk (53100) stays full for a while.
@@ -199,8 +312,10 @@ export function isServerAway(error: unknown): boolean {
 /** Throws `KRON_STORE_FAILED`, which tells users about the error of a statement. */
 export function throwStoreError(cause: unknown): never {
   const why = cause instanceof AggregateError ? String(cause.errors[0]) : String((cause as Error)?.message ?? cause);
-  const what = isPassing(cause) ? "The database cannot be reached" : "The database refused a statement";
-  throw new KronError("KRON_STORE_FAILED", `${what}: ${why}`, { cause, hint: hintFor(cause) });
+  const address = addresses.get(Object(cause));
+  const database = address === undefined ? "The database" : `The database at ${address}`;
+  const what = isPassing(cause) && !isReadOnly(cause) ? "cannot be reached" : "refused a statement";
+  throw new KronError("KRON_STORE_FAILED", `${database} ${what}: ${why}`, { cause, hint: hintFor(cause) });
 }
 
 function hintFor(error: unknown): string {
@@ -211,9 +326,16 @@ function hintFor(error: unknown): string {
   if (isAboutTls(error)) {
     return "Unlike Prisma and psql, the driver pg needs TLS and a valid certificate also with sslmode=prefer and require. In the URL, name the authority with sslrootcert=FILE, or write sslmode=no-verify or sslmode=disable";
   }
+  if (isStatementMode(error)) return "Kron needs transactions. Set pool_mode = transaction in PgBouncer";
+  if (isReadOnly(error)) return "Give the address of the primary server, not that of a standby";
   if (isPassing(error)) return "Check that PostgreSQL runs, and the host, user and password in its URL";
   // Invalid authorization, and a database that does not exist.
   return /^(28|3D)/.test(String(code)) ? "Check the user, password and database in the URL" : "Run `kron store check`";
+}
+
+/** Whether PgBouncer refuses transactions. Its code is that of a failed connection. */
+function isStatementMode(error: unknown): boolean {
+  return messageOf(error).includes("statement pooling mode");
 }
 
 /** Whether the server has no TLS, or a certificate that the driver does not accept, or the driver cannot open a file of one. */

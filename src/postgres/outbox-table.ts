@@ -8,9 +8,10 @@
  *     error    why Kron has refused the job; such a row stays until it is removed by hand
  */
 
+import { codeOf, messageOf } from "../core/errors.ts";
 import type { Clock } from "../ports.ts";
 import { pause } from "../system/waiting.ts";
-import type { Database } from "./database.ts";
+import { type Database, onPrimary, type Query } from "./database.ts";
 
 /** A job in the outbox. */
 export interface OutboxJob {
@@ -18,12 +19,14 @@ export interface OutboxJob {
   readonly key: string;
   /** Its JSON; undefined if that has more than `jobBytesMax` bytes. */
   readonly text: string | undefined;
-  /** When the row was written, in epoch milliseconds. */
-  readonly madeAtMs: number;
+  /** How long ago the row was written, by the clock of the database. */
+  readonly ageMs: number;
 }
 
 /** The result for a job. A job with `later` stays in the table. */
 export type TakenJob = "taken" | "later" | { readonly refusal: string };
+
+type Take = (jobs: readonly OutboxJob[]) => Promise<readonly TakenJob[]>;
 
 /** The longest JSON of a job. Longer ones are not read, as they could use up the memory of the process. */
 export const jobBytesMax = 1024 * 1024;
@@ -32,7 +35,7 @@ export const jobBytesMax = 1024 * 1024;
 const rowsMax = 200;
 
 /**
- * The statement that adds jobs, given as JSON. It has no parameters, because each database library passes them in another way.
+ * The statement that adds jobs, given as JSON in ASCII. It has no parameters, because each database library passes them in another way.
  * Base64 has no character that could end a literal.
  */
 export function insertIntoOutbox(schema: string, jobs: readonly string[]): string {
@@ -48,33 +51,40 @@ export function insertIntoOutbox(schema: string, jobs: readonly string[]): strin
  * process or the connection fails in between, jobs come again. Returns how many there were. Rejects with errors of `take` and of the
  * database.
  */
-export async function takeFromOutbox(
-  database: Database,
-  schema: string,
-  take: (jobs: readonly OutboxJob[]) => Promise<readonly TakenJob[]>,
-): Promise<number> {
+export async function takeFromOutbox(database: Database, schema: string, take: Take): Promise<number> {
   const table = `"${schema}".outbox`;
   // Usually there are no jobs, and then no transaction is needed.
-  const { rows: found } = await database.query(`select 1 from ${table} where error is null limit 1`);
-  if (found.length === 0) return 0;
+  const { rows } = await database.query(`select 1 from ${table} where error is null and ${onPrimary(table)} limit 1`);
+  if (rows.length === 0) return 0;
+  try {
+    return await takeAll(database, table, take);
+  } catch (error) {
+    if (!isAboutData(error)) throw error;
+    await refuseUnreadable(database, table);
+    return takeAll(database, table, take);
+  }
+}
+
+async function takeAll(database: Database, table: string, take: Take): Promise<number> {
   let count = 0;
   for (let isLast = false; !isLast; ) {
     await database.transaction(async (query) => {
       const { rows } = await query(
         `select id, case when octet_length(job::text) <= ${jobBytesMax} then job::text end as text,
-             extract(epoch from made) * 1000 as made from ${table}
+             extract(epoch from made) * 1000 as made, extract(epoch from clock_timestamp()) * 1000 as now from ${table}
            where error is null order by id limit ${rowsMax} for update skip locked`,
       );
-      const jobs = rows.map(({ id, text, made }) => {
-        const madeAtMs = Math.round(Number(made));
-        return { key: `${madeAtMs}-${String(id)}`, text: text === null ? undefined : String(text), madeAtMs };
-      });
+      const jobs = rows.map(({ id, text, made, now }) => ({
+        key: `${Math.round(Number(made))}-${String(id)}`,
+        text: text === null ? undefined : String(text),
+        ageMs: Math.max(0, Math.floor(Number(now) - Number(made))),
+      }));
       const results = await take(jobs);
       const taken = rows.filter((_, at) => results[at] === "taken").map(({ id }) => id);
       await query(`delete from ${table} where id = any($1)`, [taken]);
       for (const [at, result] of results.entries()) {
         if (typeof result === "string") continue;
-        await query(`update ${table} set error = $2 where id = $1`, [rows[at]?.id, asAscii(result.refusal)]);
+        await refuse(query, table, rows[at]?.id, result.refusal);
       }
       count += taken.length;
       isLast = rows.length < rowsMax || results.includes("later");
@@ -83,11 +93,30 @@ export async function takeFromOutbox(
   return count;
 }
 
-/** A character that the encoding of the database lacks would fail the transaction, and so hold back all other jobs. */
-function asAscii(text: string): string {
-  return text
-    .replaceAll("…", "...")
-    .replace(/[^ -~]/g, (unit) => `\\u${unit.charCodeAt(0).toString(16).padStart(4, "0")}`);
+/** Refuses rows with bytes that are no letters in the encoding of the database. One of them fails each statement that reads it. */
+async function refuseUnreadable(database: Database, table: string): Promise<void> {
+  const query: Query = (text, values) => database.query(text, values);
+  const { rows } = await query(`select id from ${table} where error is null order by id limit ${rowsMax}`);
+  for (const { id } of rows) {
+    const text = `select job::text from ${table} where id = $1 and octet_length(job::text) <= ${jobBytesMax}`;
+    await query(text, [id]).catch((error: unknown) => {
+      if (!isAboutData(error)) throw error;
+      return refuse(query, table, id, messageOf(error));
+    });
+  }
+}
+
+function isAboutData(error: unknown): boolean {
+  return String(codeOf(error)).startsWith("22");
+}
+
+function refuse(query: Query, table: string, id: unknown, why: string): Promise<unknown> {
+  return query(`update ${table} set error = $2 where id = $1`, [id, asAscii(why.replaceAll("…", "..."))]);
+}
+
+/** Writes other characters as JSON does. A character that the encoding of the database lacks would fail the whole transaction. */
+export function asAscii(text: string): string {
+  return text.replace(/[^ -~]/g, (unit) => `\\u${unit.charCodeAt(0).toString(16).padStart(4, "0")}`);
 }
 
 /** Resolves when the jobs that are in the table now have been taken, or after about a second. Rejects with errors of the database. */

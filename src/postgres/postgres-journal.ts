@@ -4,13 +4,14 @@
  */
 
 import type { Beginning, RuntimeJournal } from "../cluster/runtime-journal.ts";
-import { KronError } from "../core/errors.ts";
+import { isKronError, KronError } from "../core/errors.ts";
 import { lostNumbersMax } from "../core/record.ts";
 import { prepareDirectory } from "../journal/directory.ts";
 import { removeIfThere } from "../journal/files.ts";
 import type { JournalOptions, LockedLog } from "../journal/journal.ts";
 import type { SnapshotStore } from "../ports.ts";
 import { olderSnapshotPath, snapshotPath, storeKinds } from "../snapshot/snapshot-files.ts";
+import { throwStoreError } from "./database.ts";
 import { PostgresLog } from "./postgres-log.ts";
 import { type LogReading, readLog } from "./read-log.ts";
 import { type Holding, incomplete, Lease, notOwner, type Space } from "./space.ts";
@@ -147,10 +148,15 @@ export class PostgresJournal implements RuntimeJournal {
    * does not wait for this.
    */
   dropBefore(index: number): Promise<void> {
+    const copy = (): Promise<void> =>
+      this.#copyBefore(index).catch((error: unknown) => {
+        // Errors of the disk name their file.
+        throw isKronError(error) || "path" in Object(error) ? error : throwStoreError(error);
+      });
     return new Promise((resolve, reject) => {
       this.#stopCopying = () => reject(new KronError("KRON_STOPPED", "The log was closed before the state was copied"));
       if (this.#isDrained) this.#stopCopying();
-      else this.#copyBefore(index).then(resolve, reject);
+      else this.#opened.space.database.whenThere(copy).then(resolve, reject);
     });
   }
 

@@ -121,6 +121,14 @@ export class Space {
     };
   }
 
+  /** The epoch of each of `spaces` whose lease is valid, by id. They are of one store. Rejects with the error of the driver. */
+  static async epochsOf(spaces: readonly [Space, ...Space[]]): Promise<ReadonlyMap<number, number>> {
+    const [{ database, schema }] = spaces;
+    const held = spaces.map((space) => `id = ${space.id} and ${space.#isHeld}`).join(" or ");
+    const { rows } = await database.query(`select id, epoch from "${schema}".space where ${held}`);
+    return new Map(rows.map(({ id, epoch }) => [Number(id), Number(epoch)]));
+  }
+
   /** The last entry. Rejects with `KRON_STORE_FAILED`, and with `KRON_JOURNAL_CORRUPT` if the end of the log is missing. */
   async lastSeq(query: Query = (text) => this.database.query(text)): Promise<number> {
     const text = `select seq, last, tail.epoch = space.epoch and last >= seq as whole
@@ -131,8 +139,8 @@ export class Space {
   }
 
   /**
-   * Takes the space, unless it is held by a node with another epoch than `ended`; then undefined. `address` is published until `publish` is
-   * called. Rejects as `lastSeq` does.
+   * Takes the space, unless it is held by a node with another epoch than `ended`; then undefined. `address` says where the others reach
+   * this process. Rejects as `lastSeq` does.
    */
   async take(ended = 0, address: string | null = null): Promise<Holding | undefined> {
     const { schema, id } = this;
@@ -162,10 +170,10 @@ export class Space {
     return { seq, epoch, uuid: new Uint8Array(row.uuid as Buffer), mayLackEntries };
   }
 
-  /** Publishes the address of the owner. */
-  async publish(epoch: number, address: string): Promise<void> {
-    const text = `update "${this.schema}".space set address = $2 where id = ${this.id} and epoch = $1`;
-    await this.database.query(text, [epoch, address]).catch(throwStoreError);
+  /** The statement of `renew`. It has one row if it succeeds. */
+  get renewal(): string {
+    return `with own as (select from ${this.#tail} where epoch = $1 and last >= $2), witnessed as (${this.#witness("own")})
+      select ${this.#extend} from own`;
   }
 
   /**
@@ -173,9 +181,7 @@ export class Space {
    * driver.
    */
   async renew(epoch: number, seq: number): Promise<boolean> {
-    const text = `with own as (select from ${this.#tail} where epoch = $1 and last >= $2), witnessed as (${this.#witness("own")})
-      select ${this.#extend} from own`;
-    return (await this.database.query(text, [epoch, seq])).rowCount === 1;
+    return (await this.database.query(this.renewal, [epoch, seq])).rowCount === 1;
   }
 
   /** Releases the space, so that another node can take it at once. */
@@ -288,7 +294,8 @@ export class Lease {
   readonly epoch: number;
   readonly #space: Space;
   readonly #clock: Clock;
-  #renewedMs: number;
+  /** When the main thread and the `LeaseThread` have sent their last renewals. The first is minus infinity when the lease is over. */
+  readonly #times = new Float64Array(new SharedArrayBuffer(16));
   #isAsking = false;
   #hasFailed = false;
   /** Whether the last check found the lease nearly over. */
@@ -302,7 +309,7 @@ export class Lease {
     this.#space = space;
     this.#clock = clock;
     this.epoch = epoch;
-    this.#renewedMs = takenMs;
+    this.#times.fill(takenMs);
     this.#checkIn();
   }
 
@@ -317,9 +324,14 @@ export class Lease {
     if (this.#lost !== undefined) listener(this.#lost);
   }
 
+  /** What a `LeaseThread` needs to renew it. Only the main thread looks for lost entries. */
+  forThread(): object {
+    return { text: this.#space.renewal, values: [this.epoch, 0], leaseMs: this.#space.leaseMs, times: this.#times };
+  }
+
   /** A statement sent at `sentMs` has extended the lease. */
   #noteRenewed(sentMs: number): void {
-    this.#renewedMs = Math.max(this.#renewedMs, sentMs);
+    if (this.#lost === undefined) this.#times[0] = Math.max(this.#times[0] ?? 0, sentMs);
     this.#hasFailed = false;
   }
 
@@ -327,6 +339,7 @@ export class Lease {
   lose(why?: string): void {
     if (this.#lost !== undefined) return;
     this.#lost = notOwner(why);
+    this.#times[0] = Number.NEGATIVE_INFINITY;
     this.#cancelCheck();
     for (const listener of this.#listeners) listener(this.#lost);
   }
@@ -336,8 +349,12 @@ export class Lease {
     this.#cancelCheck();
     if (this.#lost !== undefined) return;
     this.#lost = new KronError("KRON_STOPPED", "The log was closed");
+    this.#times[0] = Number.NEGATIVE_INFINITY;
+    const release = (): Promise<void> => this.#space.release(this.epoch);
     // If the database does not answer, other nodes wait until the lease expires.
-    const released = this.#space.release(this.epoch).catch(() => undefined);
+    const released = release()
+      .catch(release)
+      .catch(() => undefined);
     await within(this.#clock, released, releaseMsMax);
   }
 
@@ -346,7 +363,8 @@ export class Lease {
   }
 
   #check(): void {
-    const ageMs = this.#clock.monotonicMs() - this.#renewedMs;
+    const nowMs = this.#clock.monotonicMs();
+    const ageMs = nowMs - Math.max(...this.#times);
     // Other nodes may take the space when the lease expires, so runs are stopped before. After a freeze of this
     // process, the database is asked first, as no other node may have taken it.
     const wasLate = this.#isLate;
@@ -357,7 +375,7 @@ export class Lease {
       this.lose("The database has not answered for almost the length of the lease");
       return;
     }
-    if (ageMs > this.#space.leaseMs / 4 && !this.#isAsking) void this.#renew();
+    if (nowMs - (this.#times[0] ?? 0) > this.#space.leaseMs / 4 && !this.#isAsking) void this.#renew();
     // If this process was busy for long, an answer may be there that is read before the next check.
     this.#checkIn(this.#isLate ? 0 : undefined);
   }

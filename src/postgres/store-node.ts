@@ -2,31 +2,38 @@
  * One of the processes that share a store. One of them owns the log and has the engine. The others are attached to it, as on a single
  * machine, and take over when it has ended.
  *
- *     owner       an engine over `PostgresJournal`; accepts the others over the network
+ *     owner       listens, and then takes the space and publishes its address with one statement
  *     the others  find its address in the database, watch its lease, and try to take the space when that has expired
  *
- * Both need a directory: for the socket and snapshots of the owner, or for the files with the owner's address. It belongs to this process
- * alone, and is not needed after its end.
+ * A copy of the database has the same address and secret. So the owner greets each client with the database that it uses at that moment.
+ *
+ * A node has a temporary directory for the snapshots and the socket of its engine. Other nodes need nothing from it.
  */
 
 import { createHash } from "node:crypto";
-import { mkdtempSync, readdirSync, rmSync } from "node:fs";
-import { connect } from "node:net";
+import { mkdtempSync, readdirSync, readFileSync, rmSync } from "node:fs";
+import type { Socket } from "node:net";
 import { hostname, tmpdir } from "node:os";
-import { join } from "node:path";
+import { dirname, join, sep } from "node:path";
 import type { LockRuntimeJournal } from "../cluster/runtime-journal.ts";
 import type { StoreSettings } from "../config/store-options.ts";
-import { codeOf, KronError } from "../core/errors.ts";
+import { codeOf, isKronError, KronError, messageOf } from "../core/errors.ts";
+import { addressText, type NetworkAddress } from "../core/options/option-reader.ts";
 import { portFileContent, portName } from "../ipc/endpoint.ts";
 import { writePrivateFile, writeToken } from "../ipc/private-files.ts";
-import { namespaceOf, processSpace } from "../ipc/process-space.ts";
+import { namespaceOf } from "../ipc/process-space.ts";
+import { dialSecure } from "../ipc/secure-socket.ts";
 import type { IpcServer } from "../ipc/server.ts";
+import { prepareDirectory } from "../journal/directory.ts";
 import { quietly } from "../journal/files.ts";
-import { isThere, markProcess, type ProcessMark, readBootId } from "../journal/lock.ts";
-import type { CancelWait, Clock, Random } from "../ports.ts";
-import { Database } from "./database.ts";
-import { NodeListener } from "./node-listener.ts";
-import { PostgresJournal } from "./postgres-journal.ts";
+import { isThere, markProcess, readBootId } from "../journal/lock.ts";
+import type { Clock, Logger, Random } from "../ports.ts";
+import { randomId } from "../system/system.ts";
+import { pause } from "../system/waiting.ts";
+import { Database, onPrimary, throwStoreError } from "./database.ts";
+import { LeaseThread } from "./lease-thread.ts";
+import { isLoopback, NodeListener } from "./node-listener.ts";
+import { heldError, PostgresJournal } from "./postgres-journal.ts";
 import { migrate, readSecret } from "./schema.ts";
 import { type Lease, Space } from "./space.ts";
 
@@ -35,25 +42,52 @@ export interface StoreNodeTools {
   /** The real clock, even if timers use a virtual one. */
   readonly clock: Clock;
   readonly random: Random;
+  /** Only that of a runtime, not of a command. */
+  readonly logger?: Logger;
+  /** Ends the wait for the database. */
+  readonly signal?: AbortSignal;
   /** Whether to refuse a database without tables instead of creating them. */
   readonly isNewRefused?: boolean;
 }
 
-/** The address of an owner, as in `space.address`. */
-interface OwnerAddress {
-  readonly host: string;
-  readonly port: number;
+/** An owner, as in `space.address`. */
+interface Owner extends NetworkAddress {
+  /** A random id of its process. */
+  readonly node: string;
   /** Identifies the machine, or the container if it has its own network. */
   readonly machine: string;
+  /** Where it listens, if it advertises another address. */
+  readonly listens?: NetworkAddress;
 }
 
-/** What is there in its place while the owner starts. */
-interface StartingOwner extends ProcessMark {
-  /** Where this is the number of the process. */
-  readonly processes: string;
+/** What a node tells each client. */
+interface Greeting {
+  readonly node: string;
+  /** See `identify`. Missing if the node cannot reach its database. */
+  readonly database?: string;
+  readonly application?: string;
+  /** Whether the session for the space follows. */
+  readonly isServing: boolean;
 }
 
-const probeMs = 1_000;
+/** What the nodes of all spaces in one process share. */
+interface Shared {
+  readonly settings: StoreSettings;
+  readonly tools: StoreNodeTools;
+  readonly id: string;
+  readonly secret: Uint8Array;
+  readonly listener: NodeListener;
+  readonly thread: LeaseThread | undefined;
+  readonly watch: OwnerWatch;
+  /** The warnings that were given. */
+  readonly said: Set<string>;
+}
+
+const dialMs = 5_000;
+/** An owner that has ended is replaced sooner. */
+const warnAfterMs = 3_000;
+/** Another process of this machine may have the port because it is taking the space. */
+const portMs = 500;
 /** Machines and containers may share the folder for temporary files, and may use the same process ids. */
 const directoryPrefix = `kron-node-${createHash("sha256")
   .update(`${hostname()} ${namespaceOf("pid")}`)
@@ -65,147 +99,318 @@ export class StoreNode {
   /** A private directory of this process. */
   readonly directory: string;
   readonly space: Space;
-  readonly #settings: StoreSettings;
-  readonly #tools: StoreNodeTools;
-  readonly #secret: Uint8Array;
-  readonly #listener: NodeListener;
-  /** To be closed with this node; undefined if it belongs to another one. */
-  readonly #database: Database | undefined;
+  readonly #shared: Shared;
   /** Of the log that this process opened last. */
   #lease: Lease | undefined;
   /** The last owner that this process was connected to. */
   #joinedEpoch = 0;
-  #isClosed = false;
-  #cancelWatch: CancelWait = () => undefined;
+  /** An owner whose lease does not count, as it has ended or uses another database. */
+  #endedEpoch: number | undefined;
+  /** The owner that cannot be reached. */
+  #failure: { readonly epoch: number; readonly sinceMs: number; readonly error: KronError } | undefined;
 
-  private constructor(
-    settings: StoreSettings,
-    tools: StoreNodeTools,
-    space: Space,
-    secret: Uint8Array,
-    main?: StoreNode,
-  ) {
-    this.#settings = settings;
-    this.#tools = tools;
+  private constructor(space: Space, shared: Shared) {
     this.space = space;
-    this.#secret = secret;
-    this.#database = main === undefined ? space.database : undefined;
-    this.#listener = main === undefined ? new NodeListener(settings.listen, secret) : main.#listener;
-    removeAbandoned();
-    const { pid, startTicks } = markProcess(process.pid);
-    this.directory = mkdtempSync(join(tmpdir(), `${directoryPrefix}${pid}-${startTicks}-`));
-    writeToken(this.directory, secret);
+    this.#shared = shared;
+    this.directory = makeDirectory();
   }
 
   /**
-   * Connects to the database, and creates missing tables. Rejects with `KRON_STORE_FAILED` and `KRON_STORE_UNUSABLE`.
+   * Connects to the database, and creates missing tables. Rejects with `KRON_STORE_FAILED`, `KRON_STORE_UNUSABLE` and `KRON_DIR_UNUSABLE`.
    */
   static async open(settings: StoreSettings, tools: StoreNodeTools): Promise<StoreNode> {
     const database = Database.open(settings.place);
     try {
-      const { schema, leaseMs } = settings;
-      const secret = await (tools.isNewRefused ? readSecret(database, schema) : migrate(database, settings, tools));
+      const { schema, leaseMs, listen } = settings;
+      const { clock, random, logger, signal } = tools;
+      const find = () => (tools.isNewRefused ? readSecret(database, schema) : migrate(database, settings, tools));
+      const secret = await database.whenThere(find, signal);
       if (secret === undefined) throw noTables(schema);
-      return new StoreNode(settings, tools, new Space(database, schema, leaseMs), secret);
+      const space = new Space(database, schema, leaseMs);
+      const id = randomId(random);
+      const introduce = async () => ({
+        node: id,
+        application: applicationOf(settings),
+        database: await identify(space).catch(() => undefined),
+      });
+      const listener = new NodeListener({ listen, database, secret, introduce });
+      const thread = logger && new LeaseThread(database, clock, logger);
+      const watch = new OwnerWatch(clock, Math.ceil(leaseMs / 4));
+      return new StoreNode(space, { settings, tools, id, secret, listener, thread, watch, said: new Set() });
     } catch (error) {
       await database.close();
       throw error;
     }
   }
 
-  /** This process as a node of another space of the same store. The database of that space stays open. */
-  beside(space: Space): StoreNode {
-    return new StoreNode(this.#settings, this.#tools, space, this.#secret, this);
+  /** This process as a node of a space of tenants. It must be closed before this one. Throws `KRON_DIR_UNUSABLE`. */
+  beside(id: number): StoreNode {
+    const { database, schema, leaseMs } = this.space;
+    return new StoreNode(new Space(database, schema, leaseMs, id), this.#shared);
   }
 
   /** Where the log is, for commands; undefined if only the application can connect to the database. */
   get log(): { readonly url: string; readonly schema: string; readonly space: number } | undefined {
-    const { place, schema } = this.#settings;
+    const { place, schema } = this.#shared.settings;
     return typeof place === "string" ? { url: place, schema, space: this.space.id } : undefined;
   }
 
-  /** Locks the log if no other node owns it. Rejects as `PostgresJournal.lock` does. */
+  /**
+   * Locks the log if no other node owns it, or `dial` has found that the owner has ended. Rejects as `PostgresJournal.lock` does, and with
+   * `KRON_LISTEN_FAILED` and `KRON_DIR_UNUSABLE`.
+   */
   readonly lockJournal: LockRuntimeJournal = async (options) => {
-    this.#cancelWatch();
-    quietly(() => rmSync(join(this.directory, portName), { force: true }));
-    const journal = await PostgresJournal.lock(this.space, await this.endedOwner(), options, startingOwner());
-    this.#lease = journal.lease;
-    return journal;
+    await this.#requireFree();
+    prepareDirectory(this.directory, options.disk);
+    // While the directory is locked, its files come back if a program that cleans the folder removes them.
+    const directoryLock = options.acquireLock?.(this.directory);
+    const release = (): void => {
+      this.stopServing();
+      directoryLock?.release();
+    };
+    try {
+      const address = JSON.stringify(await this.#listen());
+      const locked = await PostgresJournal.lock(this.space, this.#endedEpoch, options, address);
+      const { lease, recover, abandon } = locked;
+      this.#lease = lease;
+      this.#failure = undefined;
+      this.#shared.thread?.keep(lease);
+      return {
+        ...locked,
+        abandon: () => Promise.resolve(abandon()).finally(release),
+        recover: async (base, replay) => {
+          const journal = await recover(base, replay);
+          const close = journal.close.bind(journal);
+          return Object.assign(journal, { close: () => close().finally(release) });
+        },
+      };
+    } catch (error) {
+      release();
+      throw error;
+    }
   };
+
+  async #requireFree(): Promise<void> {
+    const { epoch, isHeld } = await this.space.head();
+    if (isHeld && epoch !== this.#endedEpoch) throw heldError();
+  }
+
+  async #listen(): Promise<Owner> {
+    const { id, listener, settings, tools } = this.#shared;
+    const listens = await listener.open(this.space.id).catch(async (error: unknown) => {
+      if (!isKronError(error)) throwStoreError(error);
+      await pause(tools.clock, portMs);
+      await this.#requireFree();
+      throw error;
+    });
+    const { advertise } = settings;
+    return { ...(advertise === undefined ? listens : { ...advertise, listens }), node: id, machine: machineId() };
+  }
 
   /** Calls `listener` once, when this process loses the log that it opened last; at once if it has already lost it. */
   onDeposed(listener: (error: KronError) => void): void {
     this.#lease?.onLost(listener);
   }
 
-  /** Listens for other nodes, and publishes the address. Rejects with `KRON_LISTEN_FAILED` and `KRON_STORE_FAILED`. */
-  async serve(server: IpcServer): Promise<void> {
-    const { listen, advertise } = this.#settings;
-    const { address: host, port } = await this.#listener.serve(this.space, server);
-    const address: OwnerAddress = { ...(advertise ?? { host: listen?.host ?? host, port }), machine: machineId() };
-    await this.space.publish(this.#lease?.epoch ?? 0, JSON.stringify(address));
+  /** Lets other nodes reach the engine. Without a server they never could, so the log is given up. */
+  serve(server: IpcServer | undefined): void {
+    const [lease, { listener, tools }] = [this.#lease, this.#shared];
+    if (server !== undefined) listener.serve(this.space.id, server);
+    // The pause is for the case that this process takes the log again, and fails again.
+    else tools.clock.wakeAfter(portMs, () => lease?.lose("Other processes cannot connect to this one"), false);
   }
 
   /** Stops listening. */
   stopServing(): void {
-    this.#listener.stop(this.space.id);
+    this.#shared.listener.stop(this.space.id);
+  }
+
+  /** Why calls cannot reach an owner now. */
+  get unreachable(): KronError {
+    return (
+      this.#failure?.error ??
+      new KronError("KRON_UNREACHABLE", "No process runs the timers of this store now", {
+        hint: "Check that the database takes changes. A process takes over within the length of the lease; try again then",
+      })
+    );
   }
 
   /**
-   * Writes the address of the owner to the directory, for the next connection. Resolves with a function to call when
-   * connected. `onGone` is called once, when the owner has lost its lease or was replaced. Rejects with
-   * `KRON_UNREACHABLE` if there is no owner, or it is starting.
+   * Connects to the owner. The connection is cut when the owner has lost its lease, or was replaced. Rejects with `KRON_UNREACHABLE` and
+   * `KRON_STORE_FAILED`.
    */
-  async locate(onGone: () => void): Promise<() => void> {
-    this.#cancelWatch();
-    const { epoch, address, isHeld } = await this.space.head();
-    const owner = readOwner(address);
-    if (!isHeld || owner === undefined || "pid" in owner) {
-      throw new KronError("KRON_UNREACHABLE", "No node runs the timers of this store now", {
-        hint: "Start the application; another process takes over within the lease",
-      });
-    }
-    const { host, port } = owner;
+  async dial(): Promise<Socket> {
+    const found = await this.#reach();
+    if (found === undefined) throw this.unreachable;
+    this.#joinedEpoch = found.epoch;
+    this.#shared.watch.add(this.space, found.epoch, found.socket);
+    return found.socket;
+  }
+
+  /** Writes the address of the owner to the directory, for a command. False if there is no owner. Rejects as `dial` does. */
+  async pointToOwner(): Promise<boolean> {
+    const found = await this.#reach();
+    if (found === undefined) return false;
+    found.socket.destroy();
+    const { host, port } = found.owner;
+    writeToken(this.directory, this.#shared.secret);
     writePrivateFile(join(this.directory, portName), portFileContent(port, 0, host, this.space.id));
-    this.#watch(epoch, onGone);
-    return () => {
-      this.#joinedEpoch = epoch;
-    };
+    return true;
+  }
+
+  /** The epoch of an owner whose lease does not count. */
+  async endedOwner(): Promise<number | undefined> {
+    // An owner that cannot be reached may still be there.
+    (await this.#reach().catch(() => undefined))?.socket.destroy();
+    return this.#endedEpoch;
+  }
+
+  /** A connection to the owner; undefined if there is none, or it has ended. */
+  async #reach(): Promise<{ readonly epoch: number; readonly owner: Owner; readonly socket: Socket } | undefined> {
+    const { epoch, address, isHeld } = await this.space.head();
+    if (!isHeld || address === undefined || epoch !== this.#failure?.epoch) this.#failure = undefined;
+    if (!isHeld || address === undefined) return undefined;
+    const owner = JSON.parse(address) as Owner;
+    // This process has lost the answer when it took the space, or could not release it.
+    const socket = owner.node === this.#shared.id ? undefined : await this.#connect(epoch, owner);
+    this.#failure = undefined;
+    if (socket === undefined) this.#endedEpoch = epoch;
+    return socket && { epoch, owner, socket };
+  }
+
+  /** Undefined if the owner has ended, or uses another database. */
+  async #connect(epoch: number, owner: Owner): Promise<Socket | undefined> {
+    const answer = await this.#greet(owner, owner.node);
+    if (answer.socket === undefined) {
+      if (await this.#hasEnded(epoch, owner, answer.kind)) return undefined;
+      throw this.#noteFailure(epoch, owner, answer.why, networkHint(owner));
+    }
+    const { socket, greeting } = answer;
+    try {
+      const hint = "Try again in a moment";
+      if (greeting.database === undefined) throw this.#noteFailure(epoch, owner, "it cannot use the database", hint);
+      if (greeting.database !== (await identify(this.space))) {
+        const copy = "This database is a copy of one that another process uses. Its timers now run here, too";
+        this.#warnOnce({ original: addressText(owner) }, copy);
+        socket.destroy();
+        return undefined;
+      }
+      if (!greeting.isServing || socket.destroyed) throw this.#noteFailure(epoch, owner, "it starts or ends", hint);
+      this.#compareApplications(greeting);
+      return socket;
+    } catch (error) {
+      socket.destroy();
+      throw error;
+    }
+  }
+
+  async #greet(address: NetworkAddress, node: string): Promise<Answer> {
+    const { secret, tools } = this.#shared;
+    try {
+      const { socket, greeting: text } = await dialSecure(
+        { ...address, space: this.space.id },
+        secret,
+        tools.clock,
+        dialMs,
+      );
+      const greeting = JSON.parse(text) as Greeting;
+      if (greeting.node === node) return { kind: "greeted", socket, greeting };
+      socket.destroy();
+      return { kind: "other", why: "another process answers there" };
+    } catch (error) {
+      const isRefused = isKronError(error) && codeOf(error.cause) === "ECONNREFUSED";
+      return { kind: isRefused ? "refused" : "failed", why: messageOf(error) };
+    }
   }
 
   /**
-   * The epoch of an owner whose process has ended, because nothing listens at its address any more. Then others need not wait for the end
-   * of its lease. Undefined for an address that this process has never reached, as it may be unreachable.
+   * Whether the owner no longer listens, so that nobody need wait for the end of its lease. That can be known only at an address that is
+   * right: on its own machine, or one that this process has reached it at.
    */
-  async endedOwner(): Promise<number | undefined> {
-    const { epoch, address, isHeld } = await this.space.head();
-    const owner = readOwner(address);
-    if (!isHeld || owner === undefined) return undefined;
-    if ("pid" in owner) return owner.processes === processSpace() && !isThere(owner) ? epoch : undefined;
-    const { host, port, machine } = owner;
-    if (epoch !== this.#joinedEpoch && machine !== machineId()) return undefined;
-    return (await isRefused({ host, port, timeout: probeMs })) ? epoch : undefined;
+  async #hasEnded(epoch: number, { machine, listens, node }: Owner, found: Answer["kind"]): Promise<boolean> {
+    if (machine !== machineId()) return epoch === this.#joinedEpoch && found === "refused";
+    const here = listens === undefined ? undefined : await this.#greet(listens, node);
+    here?.socket?.destroy();
+    return ["refused", "other"].includes(here?.kind ?? found);
   }
 
-  #watch(epoch: number, onGone: () => void): void {
-    const check = async (): Promise<void> => {
-      // If the database is away, the owner may still be there.
-      const head = await this.space.head().catch(() => undefined);
-      if (head !== undefined && (head.epoch !== epoch || !head.isHeld)) onGone();
-      else if (!this.#isClosed) this.#watch(epoch, onGone);
-    };
-    this.#cancelWatch = this.#tools.clock.wakeAfter(Math.ceil(this.space.leaseMs / 4), () => void check(), false);
+  #noteFailure(epoch: number, owner: Owner, why: string, hint: string): KronError {
+    const nowMs = this.#shared.tools.clock.monotonicMs();
+    const message = `The process that runs the timers cannot be reached at ${addressText(owner)}: ${why}`;
+    const error = new KronError("KRON_UNREACHABLE", message, { hint });
+    this.#failure = { epoch, sinceMs: this.#failure?.sinceMs ?? nowMs, error };
+    if (nowMs - this.#failure.sinceMs > warnAfterMs) this.#warnOnce({ code: error.code, hint }, message);
+    return error;
   }
 
-  /** Closes the connections, and removes the directory. */
+  #compareApplications({ application: theirs }: Greeting): void {
+    const { settings, tools } = this.#shared;
+    const own = tools.logger && applicationOf(settings);
+    if (own === undefined || theirs === undefined || own === theirs) return;
+    const message = `The applications "${own}" and "${theirs}" share the schema ${settings.schema}, and so their timers and tasks`;
+    this.#warnOnce({ hint: twoApplicationsHint }, message);
+  }
+
+  #warnOnce(fields: object, message: string): void {
+    const { said, tools } = this.#shared;
+    if (!said.has(message)) tools.logger?.warn({ ...fields }, message);
+    said.add(message);
+  }
+
+  /** Removes the directory. The node of timers without a tenant also closes what all share. */
   async close(): Promise<void> {
-    this.#isClosed = true;
-    this.#cancelWatch();
     this.stopServing();
-    await this.#database?.close();
+    if (this.space.id === 0) await Promise.all([this.#shared.thread?.close(), this.space.database.close()]);
     quietly(() => rmSync(this.directory, { recursive: true, force: true }));
   }
 }
+
+/** Cuts the connections to owners that have lost their lease, or were replaced. One statement asks about all spaces. */
+class OwnerWatch {
+  readonly #clock: Clock;
+  readonly #everyMs: number;
+  readonly #joined = new Set<{ readonly space: Space; readonly epoch: number; readonly socket: Socket }>();
+  #isWatching = false;
+
+  constructor(clock: Clock, everyMs: number) {
+    this.#clock = clock;
+    this.#everyMs = everyMs;
+  }
+
+  /** Watches the owner of `epoch` until `socket` is closed. */
+  add(space: Space, epoch: number, socket: Socket): void {
+    this.#joined.add({ space, epoch, socket });
+    if (!this.#isWatching) this.#wait();
+  }
+
+  #wait(): void {
+    this.#isWatching = true;
+    this.#clock.wakeAfter(this.#everyMs, () => void this.#check(), false);
+  }
+
+  async #check(): Promise<void> {
+    for (const one of this.#joined) if (one.socket.destroyed) this.#joined.delete(one);
+    const joined = [...this.#joined];
+    const [first, ...others] = joined.map(({ space }) => space);
+    this.#isWatching = first !== undefined;
+    if (first === undefined) return;
+    // If the database is away, the owners may still be there.
+    const epochs = await Space.epochsOf([first, ...others]).catch(() => undefined);
+    for (const { space, epoch, socket } of joined) {
+      if (epochs !== undefined && epochs.get(space.id) !== epoch) socket.destroy();
+    }
+    this.#wait();
+  }
+}
+
+/** What is found at the address of an owner. */
+type Answer =
+  | { readonly kind: "greeted"; readonly socket: Socket; readonly greeting: Greeting }
+  | { readonly kind: "refused" | "other" | "failed"; readonly socket?: undefined; readonly why: string };
+
+/** For a process that may share its schema by accident. */
+export const twoApplicationsHint =
+  "Give each application a schema of its own with store.schema. If they are one application, give all its processes the same store.application";
 
 /** The error for a database without timers. */
 export function noTables(schema: string): KronError {
@@ -214,37 +419,60 @@ export function noTables(schema: string): KronError {
   });
 }
 
-function isRefused(address: {
-  readonly host: string;
-  readonly port: number;
-  readonly timeout: number;
-}): Promise<boolean> {
-  return new Promise((resolve) => {
-    const socket = connect(address);
-    const settle = (isSo: boolean): void => {
-      socket.destroy();
-      resolve(isSo);
-    };
-    socket.once("connect", () => settle(false));
-    socket.once("timeout", () => settle(false));
-    socket.once("error", (error) => settle(codeOf(error) === "ECONNREFUSED"));
-  });
+/**
+ * A text that no copy of the tables has. A copy of the disk keeps all ids, but has a server that was started at another microsecond. So the
+ * text changes with each start of the server, and must be read anew for each comparison. Rejects with `KRON_STORE_FAILED`.
+ */
+async function identify({ database, schema }: Space): Promise<string> {
+  const table = `"${schema}".space`;
+  const text = `select concat_ws(' ', extract(epoch from pg_postmaster_start_time()), oid, '${table}'::regclass::oid) as identity
+    from pg_database where datname = current_database() and ${onPrimary(table)}`;
+  return String((await database.query(text).catch(throwStoreError)).rows[0]?.identity);
 }
 
-function readOwner(address: string | undefined): OwnerAddress | StartingOwner | undefined {
-  return address === undefined ? undefined : (JSON.parse(address) as OwnerAddress | StartingOwner);
+function networkHint({ host, port, machine, listens }: Owner): string {
+  if (listens !== undefined) {
+    return `That is its option store.advertise. Make that address lead to ${addressText(listens)}, where it listens, and let it through the firewall`;
+  }
+  const options =
+    'Give each process store.listen, such as "0.0.0.0:7381", and store.advertise if others reach it at another address';
+  if (isLoopback(host) && machine !== machineId()) {
+    return `It is on another machine, and reaches the database over ${host}, as with a sidecar. ${options}`;
+  }
+  return `It may be frozen, or a firewall may block port ${port}. ${options}. Then open that port between the processes`;
 }
 
-function startingOwner(): string {
-  const owner: StartingOwner = { ...markProcess(process.pid), processes: processSpace() };
-  return JSON.stringify(owner);
+/** The option, or else the name in the `package.json` of the program. */
+function applicationOf({ application }: StoreSettings): string | undefined {
+  let name = application;
+  // A program such as `next` belongs to the package that has installed it.
+  let folder = process.argv[1]?.split(`${sep}node_modules${sep}`)[0] ?? process.cwd();
+  for (; name === undefined && folder !== dirname(folder); folder = dirname(folder)) {
+    quietly(() => {
+      name = JSON.parse(readFileSync(join(folder, "package.json"), "utf8")).name;
+    });
+  }
+  return name;
 }
 
 function machineId(): string {
   return `${readBootId()} ${namespaceOf("net")}`;
 }
 
-/** Removes the directories of processes that were killed. */
+/** Makes a private directory, and removes those of processes that were killed. */
+function makeDirectory(): string {
+  const { pid, startTicks } = markProcess(process.pid);
+  quietly(removeAbandoned);
+  try {
+    return mkdtempSync(join(tmpdir(), `${directoryPrefix}${pid}-${startTicks}-`));
+  } catch (cause) {
+    const message = `Expected a writable folder for temporary files at ${tmpdir()}, got ${codeOf(cause)}`;
+    const hint =
+      "Mount one there, such as a tmpfs or an emptyDir, or name another with TMPDIR. It need not outlast the process";
+    throw new KronError("KRON_DIR_UNUSABLE", message, { cause, hint });
+  }
+}
+
 function removeAbandoned(): void {
   for (const name of readdirSync(tmpdir())) {
     if (!name.startsWith(directoryPrefix)) continue;

@@ -14,7 +14,7 @@ import { askHistory, askRuns, askTimers } from "../api/answers.ts";
 import { packRegistration } from "../api/app-requests.ts";
 import { type FinishedOptions, type RunResult, resultOf } from "../api/finished.ts";
 import type { ImplementedName } from "../api/implementations.ts";
-import { type InputOf, type OutputOf, takesRequestId } from "../api/operations.ts";
+import { type InputOf, type OutputOf, operations, takesRequestId } from "../api/operations.ts";
 import { unpackHistory, unpackTimer } from "../api/wire-views.ts";
 import type { KronSettings } from "../config/kron-options.ts";
 import { BusyMap } from "../core/busy-map.ts";
@@ -59,13 +59,8 @@ export interface AttachedParts {
   readonly supervision: Supervision | undefined;
   /** Opens the directory here, and continues with this runtime. Rejects with `KRON_DIR_LOCKED` while another process holds it. */
   readonly takeOver?: ((successor: Successor) => Promise<Runtime>) | undefined;
-  /** Connects to a server; then the directory is only a name for it. */
+  /** Connects to a server, or to the owner of a store; then the directory is only a name for it. */
   readonly dial?: (() => Promise<Socket>) | undefined;
-  /**
-   * Finds the runtime before each connection, if it can be on another machine. Rejects with `KRON_UNREACHABLE`. Resolves with a function to
-   * call when connected. `onGone` drops the connection.
-   */
-  readonly locate?: ((onGone: () => void) => Promise<() => void>) | undefined;
   /** The attempts of this process, if they are older than this runtime and may outlast it. */
   readonly attempts?: AppAttempts | undefined;
   /** Whether other processes regularly take over the runtime, so that a lost connection needs no warning. */
@@ -160,6 +155,7 @@ export class Attached implements Runtime {
     return this.#call(
       (connection) => this.#schedule(connection, once, callback),
       (next) => next.schedule(once, callback),
+      true,
     );
   }
 
@@ -174,7 +170,7 @@ export class Attached implements Runtime {
     const held = callback === undefined ? undefined : { callback, isAsked: true };
     if (held !== undefined) this.#callbacks.set(id, held);
     try {
-      return (await client.call("app.schedule", packRegistration(registration))) as ScheduleResult;
+      return (await client.call("app.schedule", packRegistration(registration, this.#nowMs))) as ScheduleResult;
     } catch (error) {
       if (held !== undefined && this.#callbacks.get(id) === held) this.#restore(id, before);
       throw error;
@@ -193,6 +189,7 @@ export class Attached implements Runtime {
     return this.#call(
       ({ client }) => client.call(name, asked) as Promise<OutputOf<Name>>,
       (next) => next.ask(name, asked),
+      operations[name].kind === "change",
     );
   }
 
@@ -209,10 +206,11 @@ export class Attached implements Runtime {
 
   enqueue(jobs: readonly Registration[]): Promise<readonly ScheduleResult[]> {
     // Each job has an id, so repeated calls make it only once.
-    const params = { jobs: jobs.map(packRegistration) };
+    const params = () => ({ jobs: jobs.map((job) => packRegistration(job, this.#nowMs)) });
     return this.#call(
-      ({ client }) => client.call("app.enqueue", params) as Promise<readonly ScheduleResult[]>,
+      ({ client }) => client.call("app.enqueue", params()) as Promise<readonly ScheduleResult[]>,
       (next) => next.enqueue(jobs),
+      true,
     );
   }
 
@@ -333,9 +331,9 @@ export class Attached implements Runtime {
     this.#cancelDrop();
     const attempts = this.#attempts;
     if (isLast) attempts.leave();
-    const { dial, locate } = this.#parts;
+    const { dial } = this.#parts;
     // A server or a store has no directory here.
-    const isLeftHere = (dial ?? locate ?? this.#refusal ?? this.#next) === undefined;
+    const isLeftHere = (dial ?? this.#refusal ?? this.#next) === undefined;
     if (isLeftHere && (this.#connection === undefined || attempts.ends.length > 0)) {
       leaveEnds(this.#dataDir, attempts.id, [...attempts.ends, [FromApp.LEAVE]]);
     }
@@ -348,14 +346,8 @@ export class Attached implements Runtime {
   }
 
   async #connect(): Promise<AppConnection> {
-    const { settings, supervision, locate, dial } = this.#parts;
-    let connection: AppConnection | undefined;
-    let isGone = false;
-    const connected = await locate?.(() => {
-      isGone = true;
-      void connection?.close();
-    });
-    connection = await AppConnection.open({
+    const { settings, supervision, dial } = this.#parts;
+    const connection = await AppConnection.open({
       dataDir: this.#dataDir,
       dial,
       supervision,
@@ -364,8 +356,6 @@ export class Attached implements Runtime {
       attempts: this.#attempts,
       source: this.#source,
     });
-    connected?.();
-    if (isGone) void connection.close();
     const { mode, uuid } = connection.client.server;
     if (this.#journal !== "" && this.#journal !== uuid) this.#noteOtherJournal();
     this.#mode = mode;
@@ -491,6 +481,10 @@ export class Attached implements Runtime {
     throw failure;
   }
 
+  get #nowMs(): number {
+    return this.#parts.settings.clock.nowMs();
+  }
+
   #restore(id: string, held: Held | undefined): void {
     if (held === undefined) this.#callbacks.delete(id);
     else this.#callbacks.set(id, held);
@@ -507,22 +501,25 @@ export class Attached implements Runtime {
 
   /**
    * Makes a call as soon as there is a connection, or with `callHere` if this process has taken over. Repeats it if the connection is lost
-   * before the answer. Calls that must take effect only once have an id for that.
+   * before the answer. Calls that must take effect only once have an id for that. A change that stays without an answer rejects with
+   * `KRON_OUTCOME_UNKNOWN`.
    */
   async #call<Answer>(
     call: (connection: AppConnection) => Promise<Answer>,
     callHere: (next: Runtime) => Promise<Answer>,
+    isChange = false,
   ): Promise<Answer> {
     let lost: KronError | undefined;
     for (let sends = 1; ; sends += 1) {
       if (this.#connection === undefined && !(await this.#isConnectedSoon()))
-        throw this.#refusal ?? lost ?? this.#unreachable(undefined);
+        throw lost ?? this.#unreachable(undefined);
       if (this.#next !== undefined) return callHere(this.#next);
       try {
         return await call(this.#open());
       } catch (error) {
-        if (!this.#isReady || sends === sendsMax || !isKronError(error, "KRON_DISCONNECTED")) throw error;
-        lost = error;
+        if (!isUnanswered(error)) throw lost !== undefined && isKronError(error, "KRON_STOPPED") ? lost : error;
+        lost = isChange ? outcomeUnknown(error) : error;
+        if (!this.#isReady || sends === sendsMax || error.code !== "KRON_DISCONNECTED") throw lost;
       }
     }
   }
@@ -549,6 +546,20 @@ export class Attached implements Runtime {
       hint: "Kron connects again by itself; try again then",
     });
   }
+}
+
+/** Whether a call may have arrived, but has got no answer. */
+export function isUnanswered(error: unknown): error is KronError {
+  return isKronError(error) && ["KRON_DISCONNECTED", "KRON_DEADLINE", "KRON_OUTCOME_UNKNOWN"].includes(error.code);
+}
+
+/** The error for a change that `isUnanswered`. */
+export function outcomeUnknown(cause: KronError): KronError {
+  if (cause.code === "KRON_OUTCOME_UNKNOWN") return cause;
+  return new KronError("KRON_OUTCOME_UNKNOWN", `The change was sent, but its answer is missing: ${cause.message}`, {
+    cause,
+    hint: "Check whether the change was made before you repeat it. A job with an id of your own is made only once",
+  });
 }
 
 /** Gives an id to a call that asks for a run, so that it has no further effect when it is repeated. */

@@ -78,6 +78,7 @@ export class EmbeddedRuntime extends EngineCalls implements Runtime {
       events,
       output,
       lockJournal: store?.lockJournal,
+      isTemporary: store !== undefined,
       startsPaused: true,
       onReplay,
       hasNetwork: store !== undefined,
@@ -220,7 +221,7 @@ async function listen(
     // Loaded here, so that applications with `ipc: false` pay nothing.
     const { serveRuntime } = await import("./serve.ts");
     const server = await serveRuntime(runtime, logger, random);
-    await store?.serve(server);
+    store?.serve(server);
     return server;
   } catch (cause) {
     const error = isKronError(cause) ? cause : refused(cause);
@@ -229,6 +230,7 @@ async function listen(
       `Commands cannot connect to this process: ${error.message}`,
     );
     runtime.events.emit("warning", error);
+    store?.serve(undefined);
     return undefined;
   }
 }

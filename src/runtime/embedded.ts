@@ -60,6 +60,8 @@ export interface EmbeddedParts {
   readonly output: OutputSink;
   /** Locks the log; default the journal of this process alone. */
   readonly lockJournal?: LockRuntimeJournal | undefined;
+  /** Whether the directory is in the folder for temporary files, as the log is in a database. */
+  readonly isTemporary?: boolean;
   /** Whether no run begins before `noteStarted`, as the application makes changes first. */
   readonly startsPaused?: boolean;
   /** Writes the lines of the start and the end; default the logger, at the level `info`. */
@@ -417,7 +419,8 @@ interface DirectoryListeners {
 function reportingTo(directory: string, parts: EmbeddedParts, listeners: DirectoryListeners): DirectorySettings {
   const { logger } = parts.settings;
   const reportDirectory = (news: DirectoryNews): void => {
-    logDirectoryNews(logger, directory, news);
+    // No timer depends on temporary files, and a snapshot that fails is reported.
+    if (parts.isTemporary !== true) logDirectoryNews(logger, directory, news);
     // A call of the journal may be under way.
     if (news.kind === "written-anew") queueMicrotask(() => listeners.writtenAnew?.());
   };
@@ -428,8 +431,8 @@ function reportingTo(directory: string, parts: EmbeddedParts, listeners: Directo
       if (shortages.has(notice.kind)) listeners.shortage?.();
     },
     reportSnapshot: (notice) => logger.warn({ ...notice }, noticeMessages[notice.kind]),
-    // The other nodes of a cluster, or the database, have the log. A node without its files joins as a new member.
-    reportDirectory: parts.lockJournal === undefined ? reportDirectory : undefined,
+    // The other nodes of a cluster have the log. A node without its files joins as a new member.
+    reportDirectory: parts.lockJournal === undefined || parts.isTemporary === true ? reportDirectory : undefined,
   };
 }
 

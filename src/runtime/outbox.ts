@@ -2,8 +2,9 @@
  * Jobs that an application enqueues in its own database transaction. They are rows of a table, the outbox. When the transaction has
  * committed, a runtime takes them over.
  *
- * If a process or connection fails meanwhile, a job may be taken over twice. This has no effect: each job has an id, and a time that does
- * not depend on when it is taken over.
+ * If a process or connection fails meanwhile, a job may be taken over twice. This has no effect: a job has an id, and the log
+ * remembers the row of a request with `after` as it does any repeated call. `after` counts from the writing of the row, whose age the
+ * database measures. So no clock is compared with another.
  *
  * Every user of the database who may insert can write rows, so they are not trusted. A row names a task, never a command, module, request
  * or callback. It changes no timer but a one-shot of that task. A row that is refused holds back no other.
@@ -23,8 +24,6 @@ import { type PlainData, type ScheduleOptions, scheduleChoices } from "../core/o
 import { ownTargets } from "../core/options/target-options.ts";
 import { isSameRule } from "../core/recurrence.ts";
 import { ofTenant, splitScopedId, type Tenant } from "../core/tenant.ts";
-import { type DurationInput, parseDuration } from "../core/time/duration.ts";
-import { formatInstant } from "../core/time/instant.ts";
 import { isOneShot } from "../core/timer-kind.ts";
 import type { TimerView } from "../core/views.ts";
 import type { ScheduleResult } from "../engine/commands.ts";
@@ -35,6 +34,7 @@ import { refuseTakenIds, taskOf, whyTaken } from "../engine/taken-id.ts";
 import type { CancelWait, Clock } from "../ports.ts";
 import type { Database } from "../postgres/database.ts";
 import {
+  asAscii,
   insertIntoOutbox,
   jobBytesMax,
   type OutboxJob,
@@ -147,14 +147,11 @@ export class Outbox {
     return {
       enqueue: enqueue as WithinTransaction["enqueue"],
       schedule: async (id, options) => {
-        const nowMs = settings.clock.nowMs();
-        const given = withInstant({ ...options, id }, nowMs);
+        const given = { ...options, id };
         const timer = this.#read(given, tenant);
         const held = (await this.#lookUp([timer])).get(timer.id);
         if (held !== undefined) refuseChange(held.definition, timer);
-        // With the instant of an earlier call, the row would count as a repetition of it.
-        const isUsed = options.after !== undefined && held?.options.at === given.at;
-        const [written] = await write([isUsed ? withInstant({ ...options, id }, nowMs + 1) : given], [timer]);
+        const [written] = await write([given], [timer]);
         return written as ScheduleResult;
       },
     };
@@ -313,16 +310,19 @@ export class Outbox {
     );
   }
 
-  #readRow({ key, text, madeAtMs }: OutboxJob): Row {
+  #readRow({ key, text, ageMs }: OutboxJob): Row {
     try {
       if (text === undefined) throw tooLarge();
       const job = parseExactJson(text);
       if (!isPlainObject(job)) throw optionError("job", `Expected a job to be an object, got ${describe(job)}`);
       const isJob = !isScheduled(job);
-      const { tenant = null, ...given } = isJob
-        ? { id: `${String(job.task)}:${key}`, ...job }
-        : withInstant(job, madeAtMs);
-      return { timer: this.#read(given, tenant as Tenant), isJob };
+      const { tenant = null, ...given }: RawOptions = isJob ? { id: `${String(job.task)}:${key}`, ...job } : job;
+      const timer = this.#read(given, tenant as Tenant);
+      if (isJob) return { timer, isJob };
+      // A virtual clock has not moved since the transaction.
+      const waitedMs = this.#parts.settings.clock.onQuiet === undefined ? ageMs : 0;
+      if (waitedMs > timer.askedAtMs) throw optionError("made", "Expected the row to be made after 1970");
+      return { timer: { ...timer, askedAtMs: timer.askedAtMs - waitedMs, requestId: `row ${key}` }, isJob };
     } catch (error) {
       return { error };
     }
@@ -400,18 +400,13 @@ function isScheduled(options: RawOptions): boolean {
   return scheduleChoices.some((name) => options[name] !== undefined);
 }
 
-/** The options with `at` in place of `after`, so that a repeated take-over gives the same time. */
-function withInstant({ after, ...options }: RawOptions, fromMs: number): RawOptions {
-  if (after === undefined) return options;
-  return { ...options, at: formatInstant(fromMs + parseDuration(after as DurationInput, "after", { minMs: 0 })) };
-}
-
 function toJson(job: RawOptions): string {
-  const text = JSON.stringify(job, (name, value: unknown) => {
+  const json = JSON.stringify(job, (name, value: unknown) => {
     if (typeof value !== "function") return value;
     throw optionError(name, `Expected ${name} to be data, got a function`, taskHint);
   });
-  if (Buffer.byteLength(text) > jobBytesMax) throw tooLarge();
+  const text = asAscii(json);
+  if (text.length > jobBytesMax) throw tooLarge();
   return text;
 }
 

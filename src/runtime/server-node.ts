@@ -233,7 +233,7 @@ export class ServerNode {
     const socket = await serveRuntime(service, runtime.logger, runtime.random, [["server.status", status]]);
     this.#embedded.beforeClosing(() => socket.close());
     const server = await this.#listen(service, api, ip, (connection, { audit, isAllowed }) =>
-      socket.admitIdentified(connection, networkMethods(socket.methods, node.targets, audit), isAllowed),
+      socket.admit(connection, networkMethods(socket.methods, node.targets, audit), isAllowed),
     );
     // Waiting workers and readers of events are answered before their connections are closed.
     this.#closers.push(() => api.close());

@@ -10,13 +10,14 @@ import type { StoreSettings } from "../config/store-options.ts";
 import { assert } from "../core/assert.ts";
 import { KronError } from "../core/errors.ts";
 import type { Tenant } from "../core/tenant.ts";
+import { isOneShot } from "../core/timer-kind.ts";
 import type { ScheduleResult } from "../engine/commands.ts";
 import type { Registration } from "../engine/registration.ts";
 import type { CancelWait, Clock } from "../ports.ts";
-import { Database } from "../postgres/database.ts";
-import { Space } from "../postgres/space.ts";
+import { type Database, throwStoreError } from "../postgres/database.ts";
+import { StoreClock } from "../postgres/store-clock.ts";
 import { findProblems } from "../postgres/store-facts.ts";
-import { StoreNode } from "../postgres/store-node.ts";
+import { StoreNode, twoApplicationsHint } from "../postgres/store-node.ts";
 import { findSpaces, spaceOf, TenantShares } from "../postgres/tenant-shares.ts";
 import type { Callback } from "../runners/callback-context.ts";
 import { systemClock } from "../system/system.ts";
@@ -26,8 +27,6 @@ import type { NamedFunction, Runtime, RuntimeFigures } from "./runtime.ts";
 import { SpreadCalls } from "./spread-calls.ts";
 import { StoreRuntime } from "./store-runtime.ts";
 
-/** All spaces of tenants share these connections. Each space makes one change at a time. */
-const connectionsMax = 8;
 /** The time between two checks of who owns which spaces. */
 const checkMs = 2_000;
 /** The same while there are no tenants. */
@@ -37,6 +36,8 @@ const restMsMax = 500;
 /** The wait after a space could not be handed over because its runs take long. */
 const busyMs = 30_000;
 const leaveMsMax = 2_000;
+/** The time in which an application gives its callbacks. */
+const startingMs = 60_000;
 
 /** One of the processes that share a store. */
 export class SpreadRuntime extends SpreadCalls<StoreRuntime> implements Runtime {
@@ -49,7 +50,11 @@ export class SpreadRuntime extends SpreadCalls<StoreRuntime> implements Runtime 
   readonly #tasks = new Map<string, NamedFunction>();
   readonly #opening = new Map<number, Promise<StoreRuntime>>();
   readonly #spaces = new Map<number, StoreRuntime>();
-  #database: Database | undefined;
+  readonly #tenantNodes = new Map<number, StoreNode>();
+  /** Undefined with a virtual clock. */
+  readonly #storeClock: StoreClock | undefined;
+  /** The timers that this process has scheduled, while it starts beside others that may be another application. */
+  #scheduled: Set<string> | undefined;
   #shares: TenantShares | undefined;
   #cancelCheck: CancelWait = () => undefined;
   #checking: Promise<void> | undefined;
@@ -64,19 +69,37 @@ export class SpreadRuntime extends SpreadCalls<StoreRuntime> implements Runtime 
     this.#node = node;
     this.#store = store;
     this.#parts = parts;
+    this.#storeClock = parts.settings.clock instanceof StoreClock ? parts.settings.clock : undefined;
+    if (main.hasEngine || store.application !== undefined) return;
+    this.#scheduled = new Set();
+    const forget = (): void => {
+      this.#scheduled = undefined;
+    };
+    this.#clock.wakeAfter(startingMs, forget, false);
   }
 
   /** Opens the space of timers without a tenant. Rejects as `StoreNode.open` and `StoreRuntime.open` do. */
   static async open(store: StoreSettings, parts: EmbeddedRuntimeParts, signal: AbortSignal): Promise<SpreadRuntime> {
-    const { random, durability } = parts.settings;
-    const node = await StoreNode.open(store, { clock: systemClock(), random });
+    const { settings } = parts;
+    const { random, durability, logger } = settings;
+    const node = await StoreNode.open(store, { clock: systemClock(), random, logger, signal });
+    const { database } = node.space;
+    const clock = settings.clock.onIdle === undefined ? new StoreClock(settings.clock, database, logger) : undefined;
     try {
-      if (durability.kind !== "everysec") await requireSafeCommits(node.space.database);
+      const check = async (): Promise<void> => {
+        // A pooler may refuse transactions, which are otherwise needed only later.
+        await database.transaction(() => Promise.resolve()).catch(throwStoreError);
+        if (durability.kind !== "everysec") await requireSafeCommits(database);
+        await clock?.measure();
+      };
+      await database.whenThere(check, signal);
+      const own = { ...parts, settings: { ...settings, clock: clock ?? settings.clock } };
+      return new SpreadRuntime(await StoreRuntime.open(node, own, signal), node, store, own);
     } catch (error) {
+      clock?.close();
       await node.close();
       throw error;
     }
-    return new SpreadRuntime(await StoreRuntime.open(node, parts, signal), node, store, parts);
   }
 
   /** The private directory of this process. */
@@ -98,9 +121,33 @@ export class SpreadRuntime extends SpreadCalls<StoreRuntime> implements Runtime 
     for (const runtime of this.#all) runtime.task(name, task);
   }
 
+  override schedule(registration: Registration, callback: Callback | undefined): Promise<ScheduleResult> {
+    const { id, definition } = registration;
+    const result = super.schedule(this.#byStoreClock(registration), callback);
+    if (callback === undefined || isOneShot(definition) || this.#scheduled?.has(id) !== false) return result;
+    this.#scheduled.add(id);
+    return result.then((answer) => {
+      if (answer.action === "updated") this.#noteReplaced(id);
+      return answer;
+    });
+  }
+
+  #noteReplaced(timerId: string): void {
+    if (this.#scheduled === undefined) return;
+    this.#scheduled = undefined;
+    const message = `This process has replaced the timer "${timerId}" of a running one. If it is no new version, two applications share the schema ${this.#store.schema}`;
+    this.#parts.settings.logger.warn({ timerId, hint: twoApplicationsHint }, message);
+  }
+
   async enqueue(jobs: readonly Registration[]): Promise<readonly ScheduleResult[]> {
     // All jobs of a call have the same tenant.
-    return (await this.ofTimer(jobs[0]?.id ?? "")).enqueue(jobs);
+    return (await this.ofTimer(jobs[0]?.id ?? "")).enqueue(jobs.map((job) => this.#byStoreClock(job)));
+  }
+
+  /** The caller has read the clock of this machine. */
+  #byStoreClock(registration: Registration): Registration {
+    const aheadMs = this.#storeClock?.aheadMs ?? 0;
+    return aheadMs === 0 ? registration : { ...registration, askedAtMs: registration.askedAtMs - aheadMs };
   }
 
   async finished(timerId: string, options: FinishedOptions): Promise<RunResult> {
@@ -176,7 +223,8 @@ export class SpreadRuntime extends SpreadCalls<StoreRuntime> implements Runtime 
     const left = Promise.resolve(this.#shares?.leave()).catch(() => undefined);
     await within(this.#clock, left, leaveMsMax);
     const errors = await Promise.all(ends.values());
-    await this.#database?.close();
+    this.#storeClock?.close();
+    for (const node of [...this.#tenantNodes.values(), this.#node]) await node.close();
     for (const error of errors) if (error !== undefined) throw error;
   }
 
@@ -198,14 +246,15 @@ export class SpreadRuntime extends SpreadCalls<StoreRuntime> implements Runtime 
   }
 
   async #open(id: number): Promise<StoreRuntime> {
-    const { place, schema, leaseMs } = this.#store;
+    const { database, schema } = this.#node.space;
     const { random } = this.#parts.settings;
-    this.#database ??= Database.open(place, connectionsMax);
-    this.#shares ??= new TenantShares(this.#database, schema, random);
-    const node = this.#node.beside(new Space(this.#database, schema, leaseMs, id));
+    const { signal } = this.#closing;
+    this.#shares ??= new TenantShares(database, schema, random);
+    const node = this.#tenantNodes.get(id) ?? this.#node.beside(id);
+    this.#tenantNodes.set(id, node);
     const parts = { ...this.#parts, events: this.#parts.events.beside() };
     const holdInMs = (): number => this.#shares?.waitMs(this.#owned.length, id) ?? 0;
-    const runtime = await StoreRuntime.open(node, parts, this.#closing.signal, holdInMs);
+    const runtime = await StoreRuntime.open(node, parts, signal, holdInMs);
     this.#spaces.set(id, runtime);
     for (const [name, task] of this.#tasks) runtime.task(name, task);
     if (this.#isDraining) void runtime.drain();

@@ -5,7 +5,7 @@
  */
 
 import type { ImplementedName } from "../api/implementations.ts";
-import { type InputOf, type OutputOf, takesRequestId } from "../api/operations.ts";
+import { type InputOf, type OutputOf, operations, takesRequestId } from "../api/operations.ts";
 import { isKronError, KronError } from "../core/errors.ts";
 import type { ScheduleResult } from "../engine/commands.ts";
 import type { Registration } from "../engine/registration.ts";
@@ -15,7 +15,7 @@ import type { Callback } from "../runners/callback-context.ts";
 import { randomId, systemClock } from "../system/system.ts";
 import { pause } from "../system/waiting.ts";
 import { AppAttempts } from "./app-attempts.ts";
-import { Attached, type Successor, withRequestId } from "./attached.ts";
+import { Attached, isUnanswered, outcomeUnknown, type Successor, withRequestId } from "./attached.ts";
 import { AttachedEvents } from "./attached-events.ts";
 import { shutdownTimeout, stoppedEarly } from "./call-arguments.ts";
 import { EmbeddedRuntime, type EmbeddedRuntimeParts } from "./embedded-runtime.ts";
@@ -28,6 +28,9 @@ const pauseMs = 50;
 const retryMs = 1_000;
 /** Time for another process to take a space that was handed over. */
 const leftMs = 5_000;
+
+/** A `wait` is a read that takes any time. A `single change` must not be sent again once it may have arrived. */
+type CallKind = "read" | "wait" | "change" | "single change";
 
 /** One of the processes that share a space of a store. */
 export class StoreRuntime implements Runtime {
@@ -50,8 +53,8 @@ export class StoreRuntime implements Runtime {
   #leftUntilMs = 0;
   // These calls can be repeated without a further effect, as jobs have ids.
   readonly register = this.#relay("register");
-  readonly enqueue = this.#relay("enqueue");
-  readonly finished = this.#relay("finished");
+  readonly enqueue = this.#relay("enqueue", "change");
+  readonly finished = this.#relay("finished", "wait");
   readonly runs = this.#relay("runs");
   readonly status = this.#relay("status");
   readonly list = this.#relay("list");
@@ -69,8 +72,8 @@ export class StoreRuntime implements Runtime {
   }
 
   /**
-   * Opens the space here, or joins the process that owns it. `holdInMs`: how long to leave a free space to other processes. Closes the node
-   * when it rejects: with `KRON_UNREACHABLE`, with `KRON_STOPPED` when `signal` is aborted, and as `StoreNode.lockJournal` does.
+   * Opens the space here, or joins the process that owns it. `holdInMs`: how long to leave a free space to other processes. Rejects
+   * with `KRON_UNREACHABLE`, with `KRON_STOPPED` when `signal` is aborted, and as `StoreNode.lockJournal` does.
    */
   static async open(
     node: StoreNode,
@@ -79,22 +82,12 @@ export class StoreRuntime implements Runtime {
     holdInMs: () => number = () => 0,
   ): Promise<StoreRuntime> {
     const runtime = new StoreRuntime(node, parts, signal, holdInMs);
-    try {
-      runtime.#continueWith(await runtime.#joinOrHold());
-      return runtime;
-    } catch (error) {
-      await node.close();
-      throw error;
-    }
+    runtime.#continueWith(await runtime.#joinOrHold());
+    return runtime;
   }
 
   get #isClosing(): boolean {
     return this.#end.aborted;
-  }
-
-  /** The private directory of this process. */
-  get directory(): string {
-    return this.#node.directory;
   }
 
   get hasEngine(): boolean {
@@ -104,14 +97,15 @@ export class StoreRuntime implements Runtime {
   schedule(registration: Registration, callback: Callback | undefined): Promise<ScheduleResult> {
     // The next owner must know whether the call was carried out.
     const call = withRequestId(registration, this.#parts.settings.random);
-    return this.#do((runtime) => runtime.schedule(call, callback), true);
+    return this.#do((runtime) => runtime.schedule(call, callback), "change");
   }
 
   ask<Name extends ImplementedName>(name: Name, input: InputOf<Name>): Promise<OutputOf<Name>> {
     const isOnce = takesRequestId(name);
     // The log remembers the id, so that the next owner knows whether the call was carried out.
     const asked = isOnce ? { requestId: randomId(this.#parts.settings.random), ...input } : input;
-    return this.#do((runtime) => runtime.ask(name, asked), isOnce);
+    const change = isOnce ? "change" : "single change";
+    return this.#do((runtime) => runtime.ask(name, asked), operations[name].kind === "change" ? change : "read");
   }
 
   task(name: string, task: NamedFunction): void {
@@ -121,7 +115,7 @@ export class StoreRuntime implements Runtime {
 
   async ready(): Promise<void> {
     this.#isReady = true;
-    await this.#do((runtime) => runtime.ready(), true);
+    await this.#do((runtime) => runtime.ready(), "read");
   }
 
   noteListeners(): void {
@@ -151,35 +145,40 @@ export class StoreRuntime implements Runtime {
       if (abandoned.length > 0) throw shutdownTimeout(abandoned);
     } finally {
       this.#attempts.leave();
-      await this.#node.close();
     }
   }
 
   /** The method `name` of the current runtime, for calls that may be repeated. */
-  #relay<Name extends keyof Runtime>(name: Name): Runtime[Name] {
+  #relay<Name extends keyof Runtime>(name: Name, kind: CallKind = "read"): Runtime[Name] {
     type Calls = Record<Name, (...given: readonly unknown[]) => Promise<unknown>>;
-    const call = (...given: readonly unknown[]) => this.#do((runtime) => (runtime as Calls)[name](...given), true);
+    const call = (...given: readonly unknown[]) => this.#do((runtime) => (runtime as Calls)[name](...given), kind);
     return call as Runtime[Name];
   }
 
   /**
-   * Executes a call as soon as there is an owner. Repeats it if it was certainly not received, and if `isRepeatable`
-   * also if the outcome is unknown.
+   * Executes a call as soon as there is an owner, and repeats it with the next one. A change that may have arrived, and got no answer,
+   * rejects with `KRON_OUTCOME_UNKNOWN`, whatever later tries have found.
    */
-  async #do<Answer>(call: (runtime: Runtime) => Promise<Answer>, isRepeatable: boolean): Promise<Answer> {
+  async #do<Answer>(call: (runtime: Runtime) => Promise<Answer>, kind: CallKind): Promise<Answer> {
     const waitMsMax = this.#node.space.leaseMs + startMsMax;
     let sinceMs = this.#clock.monotonicMs();
+    let unknown: KronError | undefined;
     for (;;) {
       const askedMs = this.#clock.monotonicMs();
       try {
-        if (this.#current === undefined) throw unreachable();
+        if (this.#current === undefined) throw this.#node.unreachable;
         return await call(this.#current);
       } catch (error) {
+        if (!isUnanswered(error) && !isNotReceived(error)) throw error;
+        if (isUnanswered(error) && kind.endsWith("change")) unknown ??= outcomeUnknown(error);
         const nowMs = this.#clock.monotonicMs();
-        // A call that was open for long, because it waits for the end of a run, gets the full time again.
-        if (nowMs - askedMs > waitMsMax / 2) sinceMs = nowMs;
-        const isLast = this.#isClosing || (this.#isDraining && this.hasEngine && isKronError(error, "KRON_STOPPED"));
-        if (isLast || !mayBeRepeated(error, isRepeatable) || nowMs - sinceMs > waitMsMax) throw error;
+        if (kind === "wait" && nowMs - askedMs > waitMsMax / 2) sinceMs = nowMs;
+        const isLast =
+          this.#isClosing ||
+          (this.#isDraining && this.hasEngine && isKronError(error, "KRON_STOPPED")) ||
+          (kind === "single change" && unknown !== undefined) ||
+          nowMs - sinceMs > waitMsMax;
+        if (isLast) throw unknown ?? (isKronError(error, "KRON_UNREACHABLE") ? this.#node.unreachable : error);
       }
       await pause(this.#clock, pauseMs);
     }
@@ -187,7 +186,8 @@ export class StoreRuntime implements Runtime {
 
   #joinOrHold(): Promise<EmbeddedRuntime | Attached> {
     const ways = { join: () => this.#join(), hold: () => this.#hold() };
-    return joinOrHold(ways, this.#end, this.#node.space.leaseMs + startMsMax);
+    const { database, leaseMs } = this.#node.space;
+    return database.whenThere(() => joinOrHold(ways, this.#end, leaseMs + startMsMax), this.#end);
   }
 
   async #hold(successor?: Successor): Promise<EmbeddedRuntime> {
@@ -203,13 +203,13 @@ export class StoreRuntime implements Runtime {
 
   #join(): Promise<Attached> {
     const { settings, events } = this.#parts;
-    return Attached.open(this.#node.directory, {
+    return Attached.open("the store", {
       settings,
       events,
       remoteEvents: this.#remoteEvents,
       supervision: undefined,
       attempts: this.#attempts,
-      locate: (onGone) => this.#node.locate(onGone),
+      dial: () => this.#node.dial(),
       isMoved: this.#node.space.id > 0,
       takeOver: async (successor) => {
         const runtime = await this.#hold(successor);
@@ -310,23 +310,7 @@ export class StoreRuntime implements Runtime {
   }
 }
 
-function mayBeRepeated(error: unknown, isRepeatable: boolean): boolean {
-  if (!isKronError(error)) return false;
-  switch (error.code) {
-    case "KRON_NOT_LEADER":
-    case "KRON_STOPPED":
-    case "KRON_UNREACHABLE":
-      return true;
-    case "KRON_DISCONNECTED":
-    case "KRON_OUTCOME_UNKNOWN":
-      return isRepeatable;
-    default:
-      return false;
-  }
-}
-
-function unreachable(): KronError {
-  return new KronError("KRON_UNREACHABLE", "No process runs the timers of this store now", {
-    hint: "Another process takes over within the length of the lease; try again then",
-  });
+/** Whether no owner has carried a call out, so that the next one may. */
+function isNotReceived(error: unknown): boolean {
+  return isKronError(error) && ["KRON_NOT_LEADER", "KRON_STOPPED", "KRON_UNREACHABLE"].includes(error.code);
 }

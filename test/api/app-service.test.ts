@@ -24,7 +24,7 @@ const test = suite("app service");
 const dataDir = scratchDirectory();
 const holder = new Kron({ dataDir, logger: quiet, snapshot: "file" });
 const clients: IpcClient[] = [];
-const tuple = packRegistration(read("t", { cron: "0 9 * * *", payload: { n: 1 } }));
+const tuple = packRegistration(read("t", { cron: "0 9 * * *", payload: { n: 1 } }), 0);
 
 test.before(() => holder.start());
 test.after(async () => {
@@ -90,7 +90,7 @@ test("a registration from an app is checked as one in this process", async () =>
     [changed(1, [[0, "* * * * 99", "UTC", 0, 0], ...(tuple[1] as unknown[]).slice(1)]), "KRON_CRON_INVALID"],
     [changed(2, "soon"), "KRON_IPC_PROTOCOL"],
     [changed(3, "x".repeat(300_000)), "KRON_PAYLOAD_INVALID"],
-    [changed(4, 0), "KRON_IPC_PROTOCOL"],
+    [changed(4, -1), "KRON_IPC_PROTOCOL"],
   ];
   for (const [params, code] of codes) assert.is(await codeOf(() => client.call("app.schedule", params)), code);
   assert.equal(await client.call("app.schedule", tuple), { timerId: "t", action: "created" });
@@ -110,7 +110,7 @@ test("app.register takes timers that are on record, and names those that are not
 
 test("an application that disconnects removes only its own callbacks", async () => {
   const client = await attach();
-  await client.call("app.schedule", packRegistration(read("away", { every: "1h" })));
+  await client.call("app.schedule", packRegistration(read("away", { every: "1h" }), 0));
   await client.call("app.ready", { concurrency: 1 });
   const lost = new Promise((resolve) =>
     holder.on("run", ({ type, timerId }) => {

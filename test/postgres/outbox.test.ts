@@ -15,6 +15,7 @@ import { until } from "../support/deadline.ts";
 import { PostgresServer, postgresMissing } from "../support/postgres-server.ts";
 import { quiet } from "../support/quiet.ts";
 import { codeOf, make } from "../support/runtimes.ts";
+import { skewedClock } from "../support/skewed-clock.ts";
 import { suite } from "../support/suite.ts";
 
 const test = suite("outbox");
@@ -150,6 +151,7 @@ else {
         .start()
         .catch((error) => error);
       match(failure?.hint, /sslrootcert=FILE/);
+      match(failure?.message, `at 127.0.0.1:${server.port}`);
     }
   });
 
@@ -467,6 +469,33 @@ else {
     await until(() => payloads.length === 1, "the valid job");
     await kron.shutdown();
     await latin.end();
+  });
+
+  test("a job may have any letter, and a row with bytes that are no letters holds back no others", async () => {
+    await pool.query("create database windows template template0 encoding 'WIN1252' lc_collate 'C' lc_ctype 'C'");
+    const windows = new Pool({ connectionString: server.url.replace(/[^/]*$/, "windows") });
+    const { kron, payloads } = await start({ outbox: { pool: windows } });
+    await windows.query(`insert into kron.outbox (job, made) values
+      (('{"task":"note","payload":"' || chr(129) || '"}')::json, now()), ('{"task":"note","id":"a","after":0}', '-infinity')`);
+    await kron.within(windows).enqueue("note", "東 😀");
+    match((await refusalsOf(windows, "kron", [])).join("\n"), /^.*0x81.*\n.*after 1970$/);
+    await until(() => payloads.length === 1, "the valid job");
+    equal(payloads, ["東 😀"]);
+    await kron.shutdown();
+    await windows.end();
+  });
+
+  test("after counts from the call, whatever the clocks of the writer and the database show", async () => {
+    const outbox = { url: server.url, schema: newSchema() };
+    const clock = skewedClock(-86_400_000);
+    const { kron } = await start({ outbox, clock });
+    const beforeMs = clock.nowMs();
+    await make({ outbox, clock: skewedClock(86_400_000) })
+      .within(pool)
+      .schedule("later", { task: "note", after: "1h" });
+    const askedMs = ((await kron.status("later"))?.nextRunAtMs ?? 0) - 3_600_000;
+    ok(askedMs >= beforeMs - 1 && askedMs <= clock.nowMs(), `${askedMs - beforeMs}`);
+    await kron.shutdown();
   });
 
   test("within() refuses what Kron could not carry out, before a row is written", async () => {

@@ -4,7 +4,7 @@ import { spawn } from "node:child_process";
 import { chmodSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { is } from "uvu/assert";
+import { is, match } from "uvu/assert";
 import { until } from "../support/deadline.ts";
 import { freePort } from "../support/free-port.ts";
 import { findProgram, isListening, PostgresServer, postgresMissing } from "../support/postgres-server.ts";
@@ -14,8 +14,11 @@ import { suite } from "../support/suite.ts";
 const test = suite("postgres pooler");
 const program = findProgram("pgbouncer", ["/usr/sbin"]);
 
-/** A pooler in transaction mode, with fewer connections than its clients have. */
-async function startPooler(server: PostgresServer): Promise<{ readonly url: string; stop(): Promise<void> }> {
+/** A pooler with fewer connections than its clients have. */
+async function startPooler(
+  server: PostgresServer,
+  mode: string,
+): Promise<{ readonly url: string; stop(): Promise<void> }> {
   const directory = mkdtempSync(join(tmpdir(), "kron-pooler-"));
   // It gives up the rights of root.
   chmodSync(directory, 0o755);
@@ -33,7 +36,7 @@ listen_port = ${port}
 unix_socket_dir =
 auth_type = any
 auth_file = ${users}
-pool_mode = transaction
+pool_mode = ${mode}
 default_pool_size = 2
 `,
   );
@@ -52,11 +55,12 @@ default_pool_size = 2
 }
 
 const missing = postgresMissing ?? (program === undefined ? "no pgbouncer here" : undefined);
-if (missing !== undefined) test.skip("two runtimes work through a pooler in transaction mode", missing);
+if (missing !== undefined)
+  test.skip("two runtimes work through a pooler in transaction mode, and one in statement mode is refused", missing);
 else {
-  test("two runtimes work through a pooler in transaction mode", async () => {
+  test("two runtimes work through a pooler in transaction mode, and one in statement mode is refused", async () => {
     const server = await PostgresServer.start("fsync=off");
-    const pooler = await startPooler(server);
+    const pooler = await startPooler(server, "transaction");
     const [first, second] = [make, make].map((one) => one({ dataDir: undefined, store: pooler.url }));
     for (const kron of [first, second]) {
       kron?.task("double", ({ payload }) => Number(payload) * 2);
@@ -74,6 +78,12 @@ else {
     is((await second?.list())?.length, 100);
     await second?.shutdown();
     await pooler.stop();
+    const strict = await startPooler(server, "statement");
+    const refusal = await make({ dataDir: undefined, store: strict.url })
+      .start()
+      .catch((error) => error);
+    match(`${refusal?.message} ${refusal?.hint}`, /refused a statement: .* pool_mode = transaction/);
+    await strict.stop();
     await server.remove();
   });
 }

@@ -4,14 +4,11 @@ import { chmodSync, renameSync } from "node:fs";
 import { connect, createServer } from "node:net";
 import { join } from "node:path";
 import * as assert from "uvu/assert";
-import { checkKronOptions } from "../../src/config/kron-options.ts";
-import { EventHub } from "../../src/engine/event-hub.ts";
 import { isKronError, Kron, type RunEvent } from "../../src/index.ts";
-import { Attached } from "../../src/runtime/attached.ts";
-import { AttachedEvents } from "../../src/runtime/attached-events.ts";
 import { scratchDirectory } from "../bin/command-line.ts";
 import { until } from "../support/deadline.ts";
 import { quiet } from "../support/quiet.ts";
+import { skewedClock } from "../support/skewed-clock.ts";
 import { suite } from "../support/suite.ts";
 
 const test = suite("attached");
@@ -99,25 +96,21 @@ test("an attached runtime gives the same errors as any other", async () => {
   await close(attached, holder);
 });
 
-test("an owner that loses the log while another process connects to it is left again", async () => {
+test("after and enqueue count by the clock of the runtime, whatever that of the caller shows", async () => {
   const dataDir = scratchDirectory();
   const holder = makeKron(dataDir);
   await holder.start();
-  const settings = checkKronOptions({ dataDir });
-  const events = new EventHub({ has: () => false, emit: () => undefined });
-  let located = 0;
-  const attached = await Attached.open(dataDir, {
-    settings: { ...settings, logger: quiet },
-    events,
-    remoteEvents: AttachedEvents.withLog(events, quiet, { dataDir }),
-    supervision: undefined,
-    locate: async (onGone) => {
-      located += 1;
-      return located === 1 ? onGone : () => undefined;
-    },
-  });
-  await until(() => located === 2, "it looks for the next owner");
-  await attached.closeNow();
+  for (const aheadMs of [86_400_000, -86_400_000]) {
+    const attached = new Kron({ dataDir, logger: quiet, clock: skewedClock(aheadMs) });
+    await attached.start({ attach: true });
+    const beforeMs = Date.now();
+    await attached.schedule("later", { task: "mail", after: "1h" });
+    const { timerId } = await attached.enqueue("mail");
+    const dueMs = await Promise.all(["later", timerId].map(async (id) => (await holder.status(id))?.nextRunAtMs ?? 0));
+    const hours = dueMs.map((ms) => Math.abs(Math.round((ms - beforeMs) / 3_600_000)));
+    assert.equal(hours, [1, 0]);
+    await attached.shutdown();
+  }
   await holder.shutdown();
 });
 

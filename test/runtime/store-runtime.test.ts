@@ -51,6 +51,7 @@ else {
       return 3_600_000;
     };
     is(await codeOf(() => StoreRuntime.open(node, parts, closing.signal, holdInMs)), "KRON_STOPPED");
+    await node.close();
   });
 
   test("a runtime that has lost its lease before it is open takes the space again", async () => {
@@ -68,6 +69,7 @@ else {
     await until(() => opened === 2 && runtime.hasEngine, "the space is opened again");
     await runtime.closeNow();
     is(told.slice(-2).join(), "lost: The engine has started,lost: The engine has stopped");
+    await node.close();
   });
 }
 

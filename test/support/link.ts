@@ -66,6 +66,8 @@ export class Relay {
   readonly link = new SlowLink();
   /** The port of the server that new connections reach. */
   target: number;
+  /** Sees what a client sends before it is passed on. If it ends `far`, the bytes never arrive; if it ends `near`, their answer does not. */
+  onRequest: ((chunk: Buffer, near: Socket, far: Socket) => void) | undefined;
   readonly #server: Server;
 
   private constructor(server: Server, target: number) {
@@ -74,7 +76,11 @@ export class Relay {
   }
 
   static async to(port: number): Promise<Relay> {
-    const server = createServer((near) => relay.link.join(near, connect(relay.target, "127.0.0.1")));
+    const server = createServer((near) => {
+      const far = connect(relay.target, "127.0.0.1");
+      near.on("data", (chunk: Buffer) => relay.onRequest?.(chunk, near, far));
+      relay.link.join(near, far);
+    });
     const relay = new Relay(server, port);
     await new Promise<void>((resolve) => server.listen(0, "127.0.0.1", resolve));
     return relay;

@@ -72,6 +72,17 @@ export class PostgresServer {
     return standby;
   }
 
+  /** Makes the database `name` from a dump of the first one. Returns its URL. */
+  async copyDatabase(name: string): Promise<string> {
+    const url = this.url.replace(/[^/]*$/, name);
+    const [dump, psql] = [findPostgres("pg_dump"), findPostgres("psql")];
+    await execute("sh", [
+      "-c",
+      `${psql} -qc 'create database ${name}' ${this.url} && ${dump} ${this.url} | ${psql} -q ${url}`,
+    ]);
+    return url;
+  }
+
   /** Makes a standby a server that takes changes. */
   async promote(): Promise<void> {
     const options = { ...unprivilegedUser(this.#directory), cwd: this.#directory };

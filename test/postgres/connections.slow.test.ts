@@ -1,0 +1,185 @@
+/** Connections to the database that break at each statement, or lead to another server, and an owner that computes for long. */
+
+import type { Socket } from "node:net";
+import { equal, is, match, ok } from "uvu/assert";
+import type { Kron } from "../../src/index.ts";
+import { Database } from "../../src/postgres/database.ts";
+import { LeaseThread } from "../../src/postgres/lease-thread.ts";
+import { Lease, Space } from "../../src/postgres/space.ts";
+import { systemClock } from "../../src/system/system.ts";
+import { VirtualClock } from "../../src/testing.ts";
+import { until } from "../support/deadline.ts";
+import { Relay } from "../support/link.ts";
+import { PostgresServer, postgresMissing } from "../support/postgres-server.ts";
+import { quiet } from "../support/quiet.ts";
+import { make } from "../support/runtimes.ts";
+import { suite } from "../support/suite.ts";
+import { end, startApplication } from "./applications.ts";
+import { freshSpace } from "./spaces.ts";
+
+const test = suite("postgres connections");
+let server: PostgresServer;
+let standby: PostgresServer;
+let database: Database;
+
+/** Calls `strike` for each statement that has not come since `seen` was cleared. Each `commit` counts with the statement before it. */
+function atEachStatement(relay: Relay, seen: Set<string>, strike: (near: Socket, far: Socket) => void): void {
+  const before = new WeakMap<Socket, string>();
+  relay.onRequest = (chunk, near, far) => {
+    // The first message of a connection has no letter, and a prepared statement has only its name.
+    const text = /^[QP]/.test(chunk.toString("latin1", 0, 1))
+      ? (/[ -~\n]{6,}/.exec(chunk.toString("latin1", 5))?.[0] ?? "")
+      : String(chunk[0]);
+    const statement = text === "commit" ? `commit of ${before.get(near)}` : text;
+    before.set(near, text);
+    if (!seen.has(statement)) strike(near, far);
+    seen.add(statement);
+  };
+}
+
+if (postgresMissing !== undefined) test.skip("all", postgresMissing);
+else {
+  test.before(async () => {
+    server = await PostgresServer.start("fsync=off");
+    standby = await server.startStandby(server.port);
+    database = Database.open(server.url);
+  });
+  test.after(async () => {
+    await database.close();
+    await standby.remove();
+    await server.remove();
+  });
+
+  for (const fault of ["is cut before", "is cut after", "moves to a standby at"] as const) {
+    test(`no call fails, and each job runs once, if the connection ${fault} each statement`, async () => {
+      const relay = await Relay.to(server.port);
+      const seen = new Set<string>();
+      let strikes = 0;
+      atEachStatement(relay, seen, (near, far) => {
+        strikes += 1;
+        (fault === "is cut after" ? near : far).destroy();
+        if (fault === "moves to a standby at") relay.target = standby.port;
+      });
+      const strike = relay.onRequest;
+      // The name leads to the primary again, but the connection to the standby stays.
+      relay.onRequest = (chunk, near, far) => {
+        if (chunk[0] === 0) relay.target = server.port;
+        strike?.(chunk, near, far);
+      };
+      const url = server.url.replace(`:${server.port}`, `:${relay.port}`);
+      // A process that waited for a lease would not end this test.
+      const store = { url, schema: fault.replaceAll(" ", "_"), lease: "1h" };
+      const ran: string[] = [];
+      const jobs: string[] = [];
+      const start = async (): Promise<Kron> => {
+        const kron = make({ dataDir: undefined, store });
+        kron.task("note", ({ timerId }) => void ran.push(timerId));
+        seen.clear();
+        await kron.start();
+        return kron;
+      };
+      const work = async (kron: Kron): Promise<void> => {
+        const named = () => ({ id: `job-${jobs.push(`job-${jobs.length + 1}`)}` });
+        await (await kron.enqueue("note", 0, named())).finished();
+        await (await kron.tenant("acme").enqueue("note", 0, named())).finished();
+        await database.transaction(async (query) => {
+          await kron.within((text) => query(text)).enqueue("note", 0, named());
+          await kron.within((text) => query(text)).schedule(named().id, { task: "note", after: 0 });
+        });
+        await until(() => ran.length >= jobs.length, "the jobs of the transaction");
+        const isEmpty = async () => (await database.query(`select from ${store.schema}.outbox`)).rowCount === 0;
+        await until(isEmpty, "an empty outbox");
+      };
+      const first = await start();
+      await work(first);
+      const second = await start();
+      await first.checkpoint();
+      seen.clear();
+      await first.shutdown();
+      await work(second);
+      const third = await start();
+      await work(third);
+      for (const kron of [third, second]) await kron.shutdown();
+      equal(ran.sort(), jobs.sort());
+      ok(strikes > 50, `${strikes} statements`);
+      relay.close();
+    });
+  }
+
+  test("the outbox leaves a read-only server that does not have its jobs", async () => {
+    const relay = await Relay.to(server.port);
+    const url = server.url.replace(`:${server.port}`, `:${relay.port}`);
+    const kron = make({ outbox: { url, schema: "stale" } });
+    let hasRun = false;
+    kron.task("note", () => {
+      hasRun = true;
+    });
+    await kron.start();
+    const old = Database.open(standby.url);
+    const hasTable = async () => (await old.query("select to_regclass('stale.outbox') as name")).rows[0]?.name !== null;
+    await until(hasTable, "the standby has the table");
+    await old.query("select pg_wal_replay_pause()");
+    relay.target = standby.port;
+    relay.link.close();
+    await new Promise<void>((resolve) => {
+      relay.onRequest = (chunk) => void (chunk.includes("outbox") && relay.target === standby.port && resolve());
+    });
+    relay.target = server.port;
+    await database.query(`insert into stale.outbox (job) values ('{"task":"note"}')`);
+    await until(() => hasRun, "the job");
+    await old.query("select pg_wal_replay_resume()");
+    await old.close();
+    await kron.shutdown();
+    relay.close();
+  });
+
+  test("a copy of the database, from a dump or from its files, is a store of its own at once", async () => {
+    const original = make({ dataDir: undefined, store: { url: server.url, schema: "copied", lease: "1h" } });
+    await original.start();
+    await original.schedule("mail", { task: "mail", after: "1d" });
+    const branch = await server.startStandby(server.port);
+    await branch.promote();
+    for (const url of [branch.url, await server.copyDatabase("staging")]) {
+      const warnings: string[] = [];
+      const logger = { ...quiet, warn: (_fields: object, message: string) => void warnings.push(message) };
+      const copy = make({ dataDir: undefined, store: { url, schema: "copied", lease: "1h" }, logger });
+      await copy.start();
+      is((await copy.cancel("mail")).changed, true);
+      await copy.shutdown();
+      match(warnings.join(), /This database is a copy/);
+    }
+    is((await original.status("mail"))?.state, "scheduled");
+    await original.shutdown();
+    await branch.remove();
+  });
+
+  test("a callback that computes for longer than the lease succeeds with one attempt", async () => {
+    const owner = make({ dataDir: undefined, store: { url: server.url, schema: "busy", lease: "3s" } });
+    owner.task("report", () => void Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 7_000));
+    await owner.start();
+    const other = await startApplication(server.url, "busy", "3s");
+    const space = new Space(database, "busy", 0);
+    const { epoch } = await space.head();
+    await (await owner.enqueue("report", 0, { id: "report" })).finished();
+    const { outcome, attempts } = (await owner.history("report"))[0] ?? {};
+    equal([outcome, attempts, (await space.head()).epoch], ["SUCCEEDED", 1, epoch]);
+    await end(other);
+    await owner.shutdown();
+  });
+
+  test("the lease of a main thread that hangs is renewed for 30 times its length, and no longer", async () => {
+    const space = await freshSpace(server, 1_000);
+    const { epoch = 0 } = (await space.take()) ?? {};
+    const isHeld = async (): Promise<boolean> => (await space.head()).isHeld;
+    await until(async () => !(await isHeld()), "the lease expires");
+    const thread = new LeaseThread(space.database, systemClock(), quiet);
+    // This clock never wakes the main thread, which has hung for 22 s.
+    thread.keep(new Lease(space, new VirtualClock(), epoch, systemClock().monotonicMs() - 22_000));
+    await until(isHeld, "the thread renews the lease");
+    await until(async () => (await space.take()) !== undefined, "another process takes the space");
+    await thread.close();
+    await space.database.close();
+  });
+}
+
+test.run();

@@ -1,0 +1,206 @@
+/** Processes that share a store, on machines with wrong clocks, cleaned folders, small pools and closed ports. */
+
+import { mkdirSync, readdirSync, rmSync } from "node:fs";
+import { createRequire } from "node:module";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { equal, is, match, ok } from "uvu/assert";
+import { readStore } from "../../src/config/store-options.ts";
+import type { Kron, KronError, KronOptions, StoreOptions } from "../../src/index.ts";
+import type { PgPool } from "../../src/ports.ts";
+import { StoreNode } from "../../src/postgres/store-node.ts";
+import { systemClock, systemRandom } from "../../src/system/system.ts";
+import { until } from "../support/deadline.ts";
+import { freePort } from "../support/free-port.ts";
+import { Relay } from "../support/link.ts";
+import { postgresMissing } from "../support/postgres-server.ts";
+import { quiet } from "../support/quiet.ts";
+import { codeOf, freshDirectory, make, silent } from "../support/runtimes.ts";
+import { skewedClock } from "../support/skewed-clock.ts";
+import { suite } from "../support/suite.ts";
+import { Stores } from "./stores.ts";
+
+const test = suite("postgres nodes");
+const stores = new Stores(test);
+const dayMs = 86_400_000;
+
+/** A runtime of the store in `schema`, with the task `echo`, and the warnings that it logs. */
+function node(schema: string, store: StoreOptions = {}, options: KronOptions = {}): Kron & { warnings: string[] } {
+  const warnings: string[] = [];
+  const logger = { ...quiet, warn: (_fields: object, message: string) => void warnings.push(message) };
+  const place = store.pool === undefined && { url: stores.url };
+  const kron = make({ dataDir: undefined, store: { ...place, schema, lease: "1h", ...store }, logger, ...options });
+  kron.task("echo", ({ payload }) => payload);
+  return Object.assign(kron, { warnings });
+}
+
+async function echo(kron: Kron, payload: number): Promise<void> {
+  is((await (await kron.enqueue("echo", payload)).finished()).result, payload);
+}
+
+async function failureOf(call: Promise<unknown>): Promise<string> {
+  const { code, message, hint } = (await call.then(() => ({})).catch((error) => error)) as KronError;
+  return `${code}: ${message}\n${hint}`;
+}
+
+async function inTemporaryFolder(folder: string, work: () => Promise<void>): Promise<void> {
+  const before = tmpdir();
+  process.env.TMPDIR = folder;
+  await work().finally(() => {
+    process.env.TMPDIR = before;
+  });
+}
+
+if (postgresMissing !== undefined) test.skip("all", postgresMissing);
+else {
+  test("processes join, take over and write snapshots after their temporary files were removed", async () => {
+    const folder = freshDirectory();
+    mkdirSync(folder);
+    const clean = (): void => {
+      for (const name of readdirSync(folder)) rmSync(join(folder, name), { recursive: true });
+    };
+    await inTemporaryFolder(folder, async () => {
+      const [first, second, third] = [node("cleaned"), node("cleaned"), node("cleaned")];
+      for (const kron of [first, second]) await kron.start();
+      await (await first.enqueue("echo", 1, { id: "early" })).finished();
+      await first.checkpoint();
+      clean();
+      await third.start();
+      await echo(third, 2);
+      await first.checkpoint();
+      clean();
+      await first.shutdown();
+      for (const kron of [second, third]) is((await kron.history("early"))[0]?.result, 1);
+      await third.checkpoint();
+      for (const kron of [second, third]) await kron.shutdown();
+    });
+    equal(readdirSync(folder), []);
+  });
+
+  test("start() names the folder for temporary files if it cannot be written", () =>
+    inTemporaryFolder("/dev/null/tmp", async () => {
+      match(await failureOf(node("unwritable").start()), /^KRON_DIR_UNUSABLE: .* at \/dev\/null\/tmp, .*\n.*TMPDIR/);
+    }));
+
+  test("calls work while the application has all connections of the pool that it gave to Kron", async () => {
+    const { Pool } = createRequire(import.meta.url)("pg") as {
+      Pool: new (options: object) => PgPool & { on(event: string, listener: () => void): void; end(): Promise<void> };
+    };
+    const pool = new Pool({ connectionString: stores.url, max: 1 });
+    let connections = 0;
+    pool.on("connect", () => connections++);
+    const request = await pool.connect();
+    const kron = node("pooled", { pool });
+    await kron.start();
+    await echo(kron, 1);
+    await kron.shutdown();
+    ok(connections > 1, "the listeners of the pool prepare Kron's connections, too");
+    request.release();
+    await pool.end();
+  });
+
+  test("start() rejects with the address of a database that is not there, and works when it is", async () => {
+    const relay = await Relay.to(await freePort());
+    const { port } = new URL(stores.url);
+    const kron = node("late", { url: stores.url.replace(port, `${relay.port}`) });
+    match(
+      await failureOf(kron.start()),
+      `KRON_STORE_FAILED: The database at 127.0.0.1:${relay.port} cannot be reached`,
+    );
+    relay.target = Number(port);
+    await kron.start();
+    await kron.shutdown();
+    relay.close();
+  });
+
+  test("an owner that cannot be reached keeps the timers, and the error names its address and the way out", async () => {
+    const advertise = `127.0.0.1:${await freePort()}`;
+    const owner = node("walled", { advertise });
+    await owner.start();
+    const tools = { clock: systemClock(), random: systemRandom() };
+    const other = await StoreNode.open(readStore({ url: stores.url, schema: "walled" }), tools);
+    const failureWith = async (change: string): Promise<string> => {
+      await stores.pool.query(`update walled.space set address = (address::jsonb ${change})::text where id = 0`);
+      const failure = await failureOf(other.dial());
+      is(await other.endedOwner(), undefined);
+      return failure;
+    };
+    match(
+      await failureWith(""),
+      new RegExp(`^KRON_UNREACHABLE: .* at ${advertise}: .*ECONNREFUSED.*\n.*store.advertise`),
+    );
+    match(await failureWith(`- 'listens' || '{"machine":"other"}'`), /\n.*sidecar.*store.listen.*store.advertise/);
+    match(await failureWith(`|| '{"host":"0.0.0.0"}'`), /\n.*firewall may block port \d+.*store.listen/);
+    await other.close();
+    await owner.shutdown();
+  });
+
+  test("a process that listens on all addresses publishes one of them, and one without its port takes no timers", async () => {
+    const listen = `0.0.0.0:${await freePort()}`;
+    const [owner, other] = [node("wide", { listen }), node("wide", { listen })];
+    await Promise.all([owner.start(), other.start()]);
+    const { rows } = await stores.pool.query("select address from wide.space where id = 0");
+    ok(JSON.parse(String(rows[0]?.address)).host !== "0.0.0.0");
+    match(await failureOf(node("taken", { listen }).start()), /^KRON_LISTEN_FAILED: .*\n.*store.listen/);
+    for (const kron of [owner, other]) await kron.shutdown();
+  });
+
+  test("a change whose answer is lost rejects with KRON_OUTCOME_UNKNOWN, although later tries reach nobody", async () => {
+    const [port, closed] = [await freePort(), await freePort()];
+    const relay = await Relay.to(port);
+    const owner = node("unanswered", { listen: `127.0.0.1:${port}`, advertise: `127.0.0.1:${relay.port}` });
+    const caller = node("unanswered");
+    for (const kron of [owner, caller]) await kron.start();
+    const payload = "x".repeat(5_000);
+    relay.onRequest = (chunk, near) => {
+      if (chunk.length < payload.length) return;
+      relay.target = closed;
+      near.destroy();
+    };
+    const code = codeOf(() => caller.enqueue("other", payload, { id: "order" }));
+    await until(() => owner.status("order"), "the job is made");
+    await caller.shutdown({ drain: 0 });
+    is(await code, "KRON_OUTCOME_UNKNOWN");
+    await owner.shutdown();
+    relay.close();
+  });
+
+  test("the time of the database counts, also in an owner whose clock is ahead or is set, and it says so", async () => {
+    const clock = skewedClock(dayMs);
+    const [ahead, next] = [node("skewed", {}, { clock }), node("skewed")];
+    let ticks = 0;
+    const declared = ahead.schedule("later", { task: "echo", after: "1h" });
+    for (const kron of [ahead, next]) {
+      await kron.schedule("tick", { cron: "* * * * * *" }, () => void ticks++);
+      await kron.start();
+    }
+    await declared;
+    is(Math.round((((await next.status("later"))?.nextRunAtMs ?? 0) - Date.now()) / 3_600_000), 1);
+    match(ahead.warnings.join(), /clock of this machine is 86\d{6} ms ahead of the database/);
+    clock.aheadMs = 2 * dayMs;
+    await echo(ahead, 1);
+    await until(() => ticks > 0, "the timer runs");
+    await ahead.shutdown();
+    const before = ticks;
+    await until(() => ticks > before, "the timer runs in the next owner");
+    ok((await next.history("tick")).every(({ scheduledAtMs }) => scheduledAtMs <= Date.now()));
+    await next.shutdown();
+  });
+
+  test("two applications in one schema are noticed by their names, or by a timer that one replaces", async () => {
+    const [shop, same] = [node("both", { application: "shop" }), node("both", { application: "shop" })];
+    const unnamed = node("both");
+    for (const [at, kron] of [shop, same, unnamed].entries()) {
+      await kron.schedule("digest", { cron: `${at} 8 * * *` }, silent);
+      await kron.start();
+    }
+    equal([shop.warnings, same.warnings], [[], []]);
+    match(
+      unnamed.warnings.join("\n"),
+      /^The applications "kron-scheduler" and "shop" share the schema both.*\n.*"digest"/,
+    );
+    for (const kron of [unnamed, same, shop]) await kron.shutdown();
+  });
+}
+
+test.run();
