@@ -5,7 +5,7 @@
  */
 
 import { type ChildProcess, spawn } from "node:child_process";
-import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { mkdtempSync, readFileSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { connect, type Socket } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -22,7 +22,18 @@ const tries = 200;
 const bytesPerRun = 200;
 
 const directory = mkdtempSync(join(tmpdir(), "kron-bench-"));
-writeFileSync(join(directory, "none.mjs"), "export default () => undefined;\nexport const pid = () => process.pid;\n");
+/** The module adds a byte to this file for each `runsPerByte` runs. Listening to each run would cost as much as the run. */
+const countPath = join(directory, "count");
+const runsPerByte = 256;
+writeFileSync(countPath, "");
+writeFileSync(
+  join(directory, "none.mjs"),
+  `import { openSync, writeSync } from "node:fs";
+   const file = openSync(${JSON.stringify(countPath)}, "a");
+   let count = 0;
+   export default () => void (++count % ${runsPerByte} === 0 && writeSync(file, "."));
+   export const pid = () => process.pid;`,
+);
 writeFileSync(join(directory, "clock.mjs"), "export default () => Number(process.hrtime.bigint()) / 1e6;\n");
 
 /** Where the module runs; undefined: a callback, for comparison. */
@@ -56,13 +67,15 @@ interface Rate {
 /** With as many in flight as may be. */
 function rate(isolate: Isolate, timers: number, limit: Limit): Promise<Rate> {
   return withKron(inFlight, async (kron) => {
-    const work = isolate === undefined ? { fn: () => undefined } : { module: "none.mjs", isolate };
+    let calls = 0;
+    const runsSoFar = (): number => (isolate === undefined ? calls : statSync(countPath).size * runsPerByte);
+    const work = isolate === undefined ? { fn: () => void calls++ } : { module: "none.mjs", isolate };
     const scheduled = [];
     for (let n = 0; n < timers; n++) scheduled.push(kron.schedule(`timer-${n}`, { every: 10, ...work, ...limit }));
     await Promise.all(scheduled);
     const host = isolate === "process" ? await hostPid(kron) : undefined;
     await wait(2_000);
-    const before = await countOf(kron);
+    const before = runsSoFar();
     const cpuBefore = process.cpuUsage();
     const hostBefore = cpuUs(host);
     const startMs = performance.now();
@@ -70,15 +83,9 @@ function rate(isolate: Isolate, timers: number, limit: Limit): Promise<Rate> {
     const tookMs = performance.now() - startMs;
     const { user, system } = process.cpuUsage(cpuBefore);
     const tookHostUs = cpuUs(host) - hostBefore;
-    const runs = (await countOf(kron)) - before;
+    const runs = runsSoFar() - before;
     return { runsPerSecond: (runs * 1_000) / tookMs, ownUs: (user + system) / runs, hostUs: tookHostUs / runs };
   });
-}
-
-/** Runs so far. Asked of the timers, as listening to each run would cost as much as the run. */
-async function countOf(kron: Kron): Promise<number> {
-  const views = await kron.list();
-  return views.reduce((sum, { succeededCount }) => sum + succeededCount, 0);
 }
 
 /** The host of the module, which tells its process id through another export. */
