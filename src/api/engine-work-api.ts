@@ -7,7 +7,7 @@ import { fromLoggedError, toLoggedError } from "../core/logged-error.ts";
 import { readCount } from "../core/options/option-reader.ts";
 import { checkPayload } from "../core/payload.ts";
 import { copyPayload } from "../core/payload-copy.ts";
-import { Kind, type LoggedError, type LogRecord } from "../core/record.ts";
+import { Kind, type LoggedError, type LogRecord, tokenOf } from "../core/record.ts";
 import { formatRunId, parseRunId } from "../core/run.ts";
 import type { Worker } from "../core/state/worker-table.ts";
 import { splitScopedId, type Tenant } from "../core/tenant.ts";
@@ -281,7 +281,7 @@ class Reports {
       };
       ledger.together(requestId, () => {
         chunk.forEach(({ record, weight }, place) => {
-          const token = record[0] === Kind.RUN_RELEASED ? record[2] : undefined;
+          const token = record[0] === Kind.RUN_RELEASED ? tokenOf(record) : undefined;
           if (token !== undefined) this.#givingBack.add(token);
           const told: Settle = (outcome, error) => {
             if (token !== undefined) this.#givingBack.delete(token);

@@ -10,6 +10,7 @@ import {
   type RunCancelled,
   type RunDue,
   type RunFailed,
+  type RunStart,
   type RunStarted,
   type RunSucceeded,
   type RunTriggered,
@@ -82,7 +83,7 @@ function makeTriggered(state: State, atMs: number, record: RunTriggered): Run | 
 }
 
 /** The overlap rule for all proposals: one attempt at a time and one run that waits, unless the policy is `allow`. */
-function whyNotNow(state: State, slot: number, start: RunDue[5], worker: number): Refusal | undefined {
+function whyNotNow(state: State, slot: number, start: RunStart, worker: number): Refusal | undefined {
   const { timers } = state;
   const definition = state.definitionOf(slot);
   if (definition.overlap !== "allow") {
@@ -112,7 +113,7 @@ interface Making {
   readonly isManual: boolean;
   readonly scheduledAtMs: number;
   readonly missedCount: number;
-  readonly start: RunDue[5];
+  readonly start: RunStart;
   readonly worker: number;
   readonly payload: unknown;
 }

@@ -65,24 +65,24 @@ function create(state: State, atMs: number, record: TimerCreated): TimerChange |
   const [, id, definitionField, anchorMs, nextAtMs, payload] = record;
   const { timers, definitions } = state;
   if (!isHoldableId(id)) return refused("KRON_ID_INVALID", "an id has 1 to 200 bytes of well-formed text");
-  const held = timers.slotOf(id);
-  if (held !== undefined && timers.status.get(held) !== Status.CANCELLED) {
+  const existing = timers.slotOf(id);
+  if (existing !== undefined && timers.status.get(existing) !== Status.CANCELLED) {
     return refused("KRON_CONFLICT", "a timer with this id exists");
   }
-  if (held === undefined && timers.isFull) return refused("KRON_TIMERS_FULL", "there is no room for another timer");
+  if (existing === undefined && timers.isFull) return refused("KRON_TIMERS_FULL", "there is no room for another timer");
   const definition = definitions.read(definitionField);
-  if (definition === undefined) return notHeld();
+  if (definition === undefined) return noDefinition();
   if (nextAtMs === 0 && isOneShot(definition)) return noDueTime();
-  state.changes.touch(held ?? timers.nextSlot);
-  const slot = held ?? timers.insert(id);
-  if (held !== undefined) keepPayload(state, slot);
+  state.changes.touch(existing ?? timers.nextSlot);
+  const slot = existing ?? timers.insert(id);
+  if (existing !== undefined) keepPayload(state, slot);
   define(state, slot, definition, payload);
   state.retired.delete(slot);
   timers.status.set(slot, Status.ACTIVE);
   timers.createdAtMs.set(slot, atMs);
   timers.anchorMs.set(slot, anchorMs);
   timers.nextAtMs.set(slot, nextAtMs);
-  if (held !== undefined) forgetDueTimes(state, slot, Math.min(atMs, nextAtMs === 0 ? atMs : nextAtMs - 1));
+  if (existing !== undefined) forgetDueTimes(state, slot, Math.min(atMs, nextAtMs === 0 ? atMs : nextAtMs - 1));
   keepGoing(state, slot, atMs);
   return { kind: "timer", slot };
 }
@@ -108,7 +108,7 @@ function update(
   if (timers.status.get(slot) === Status.CANCELLED) return refused("KRON_TIMER_STATE", "the timer is cancelled");
   if (nextAtMs !== -1 && isDue(state, atMs, slot)) return dueFirst();
   const definition = definitions.read(definitionField);
-  if (definition === undefined) return notHeld();
+  if (definition === undefined) return noDefinition();
   const obstacle = whyNotDueAt(state, slot, definition, nextAtMs);
   if (obstacle !== undefined) return obstacle;
   if (another === 1 && nextAtMs === -1 && timers.nextAtMs.get(slot) === 0) {
@@ -172,8 +172,8 @@ function define(state: State, slot: number, definition: TimerDefinition, payload
   if (hadLarge || timers.hasLargePayload(slot)) state.changes.touchLargePayload(slot);
 }
 
-function notHeld(): Refusal {
-  return refused("KRON_CONFLICT", "the shared definition is no longer held");
+function noDefinition(): Refusal {
+  return refused("KRON_CONFLICT", "the shared definition is no longer kept");
 }
 
 function noDueTime(): Refusal {
@@ -205,9 +205,9 @@ function cancel(state: State, atMs: number, slot: number, applied: Applied): Tim
 function rewind(state: State, atMs: number, slot: number, record: TimerRewound): TimerChange | Refusal {
   const [, , anchorMs, nextAtMs, aheadFromMs] = record;
   const { timers } = state;
-  const heldMs = timers.nextAtMs.get(slot);
+  const recordedMs = timers.nextAtMs.get(slot);
   // An interval whose run is under way has no due time, and gets none by this.
-  const isEarlier = heldMs === 0 ? nextAtMs === 0 : nextAtMs !== 0 && nextAtMs < heldMs;
+  const isEarlier = recordedMs === 0 ? nextAtMs === 0 : nextAtMs !== 0 && nextAtMs < recordedMs;
   if (!isEarlier) return refused("KRON_CONFLICT", "the timer is due earlier already");
   const lastMs = timers.lastScheduledAtMs.get(slot);
   if (aheadFromMs !== 0 && aheadFromMs <= lastMs) keepAhead(state, slot, nextAtMs, aheadFromMs, lastMs);
@@ -221,11 +221,11 @@ function rewind(state: State, atMs: number, slot: number, record: TimerRewound):
 
 /** Only one span is kept. A clock that is wrong by the same amount again makes it longer; another error replaces it. */
 function keepAhead({ timers }: State, slot: number, nextAtMs: number, fromMs: number, toMs: number): void {
-  const heldMs = timers.aheadFromMs.get(slot);
+  const recordedMs = timers.aheadFromMs.get(slot);
   // Occurrences between a span that is over and the new one have not run yet.
-  const isOver = timers.aheadToMs.get(slot) > 0 && heldMs <= nextAtMs;
-  const isSame = !isOver && Math.abs(heldMs - fromMs) < aheadJoinMs;
-  timers.aheadFromMs.set(slot, isSame ? Math.min(fromMs, heldMs) : fromMs);
+  const isOver = timers.aheadToMs.get(slot) > 0 && recordedMs <= nextAtMs;
+  const isSame = !isOver && Math.abs(recordedMs - fromMs) < aheadJoinMs;
+  timers.aheadFromMs.set(slot, isSame ? Math.min(fromMs, recordedMs) : fromMs);
   timers.aheadToMs.set(slot, isSame ? Math.max(toMs, timers.aheadToMs.get(slot)) : toMs);
 }
 

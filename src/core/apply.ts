@@ -15,10 +15,12 @@ import {
   type Entry,
   Kind,
   type LogRecord,
+  nextAtMsOf,
   type RequestNoted,
   type RunClaimed,
   type RunHastened,
   type RunReleased,
+  runOf,
   skippedNumberMax,
   type WorkerHeartbeat,
   type WorkerLost,
@@ -54,7 +56,7 @@ export function apply(state: State, index: number, term: number, entry: Entry, a
   for (let i = 1; i < entry.length; i++) readAhead(state, entry[i] as LogRecord);
   state.appliedIndex = index;
   state.appliedTerm = term;
-  // An entry without records is a place in the log, such as the beginning of a leader's term, and has no time.
+  // An entry without records is a position in the log, such as the beginning of a leader's term, and has no time.
   if (entry.length > 1) state.atMs = atMs;
   for (let i = 1; i < entry.length; i++) {
     const record = entry[i] as LogRecord;
@@ -100,14 +102,19 @@ function applyRequest(state: State, entry: Entry, at: number, applied: Applied, 
 
 /** A claim may also give a timer the options of its task, which is not what it was made for. */
 function isScheduling(record: LogRecord): boolean {
-  return record[0] === Kind.TIMER_CREATED || (record[0] === Kind.TIMER_UPDATED && record[4] !== -1);
+  return record[0] === Kind.TIMER_CREATED || (record[0] === Kind.TIMER_UPDATED && nextAtMsOf(record) !== -1);
 }
 
 const carriedOut = refused("KRON_CONFLICT", "the request has been carried out already");
 
 function readAhead(state: State, record: LogRecord): void {
-  if (record[0] === Kind.FORMAT_RAISED) requireFormat(record[1], "the log");
-  if (record[0] === Kind.TIMER_CREATED || record[0] === Kind.TIMER_UPDATED) state.definitions.read(record[2]);
+  if (record[0] === Kind.FORMAT_RAISED) {
+    const [, format] = record;
+    requireFormat(format, "the log");
+  } else if (record[0] === Kind.TIMER_CREATED || record[0] === Kind.TIMER_UPDATED) {
+    const { 2: definition } = record;
+    state.definitions.read(definition);
+  }
 }
 
 function applyRecord(state: State, atMs: number, record: LogRecord, applied: Applied): Outcome {
@@ -141,25 +148,33 @@ function applyRecord(state: State, atMs: number, record: LogRecord, applied: App
     case Kind.RUN_MISSED:
     case Kind.RUN_SKIPPED_OVERLAP:
       return touch(applied, applyTimer(state, atMs, record, applied));
-    case Kind.TIMERS_FORGOTTEN:
-      forgetRetired(state, record[1], applied);
+    case Kind.TIMERS_FORGOTTEN: {
+      const [, timers] = record;
+      forgetRetired(state, timers, applied);
       return noted;
-    case Kind.RUNTIME_STARTED:
+    }
+    case Kind.RUNTIME_STARTED: {
+      const [, boot, skipped = 0] = record;
       keepAttemptsOfFormer(state, atMs);
-      state.boot = record[1];
-      state.recordCount += Math.min(record[2] ?? 0, Math.max(0, skippedNumberMax - state.recordCount));
+      state.boot = boot;
+      state.recordCount += Math.min(skipped, Math.max(0, skippedNumberMax - state.recordCount));
       state.isRunning = true;
       makeRebootTimersDue(state, atMs, applied);
       return noted;
+    }
     case Kind.RUNTIME_STOPPED:
       state.isRunning = false;
       return noted;
-    case Kind.CLOCK_STEPPED:
-      state.lived.leap(atMs - record[1], atMs);
+    case Kind.CLOCK_STEPPED: {
+      const [, deltaMs] = record;
+      state.lived.leap(atMs - deltaMs, atMs);
       return noted;
-    case Kind.FORMAT_RAISED:
-      state.format = Math.max(state.format, record[1]);
+    }
+    case Kind.FORMAT_RAISED: {
+      const [, format] = record;
+      state.format = Math.max(state.format, format);
       return noted;
+    }
     // `applyRequest` applies the records that it covers. A request within another one covers none.
     case Kind.REQUEST_NOTED:
       return noted;
@@ -218,7 +233,8 @@ function applyWorker(
   record: WorkerRegistered | WorkerHeartbeat | WorkerLost,
 ): Noted | Refusal {
   if (record[0] === Kind.WORKER_REGISTERED) return register(state, atMs, record);
-  const worker = state.workers.get(record[1]);
+  const [, number] = record;
+  const worker = state.workers.get(number);
   if (worker === undefined || worker.isLost) return unknownWorker();
   switch (record[0]) {
     case Kind.WORKER_HEARTBEAT:
@@ -279,7 +295,7 @@ function release(state: State, atMs: number, record: RunReleased): Run | Refusal
 
 /** Starts the next attempt of a run earlier. */
 function hasten(state: State, atMs: number, record: RunHastened): Run | Refusal {
-  const run = state.runs.get(record[1]);
+  const run = state.runs.get(runOf(record));
   if (run?.state !== "retrying") return refused("KRON_CONFLICT", "the run does not wait for a retry");
   state.changes.touch(run.slot, run);
   run.retryAtMs = Math.max(1, Math.min(atMs, run.retryAtMs));

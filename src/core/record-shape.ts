@@ -158,10 +158,10 @@ function checkRecord(data: unknown, shapes: Shapes, where: string, position: num
     throw corrupt(where, `record ${position} has ${count} fields, expected ${fields.length}`);
   }
   for (let i = 0; i < count; i++) {
-    const field = fields[i] as Field;
-    if (!fits(data[i + 1], field[1])) {
+    const { 0: fieldName, 1: type } = fields[i] as Field;
+    if (!fits(data[i + 1], type)) {
       const name = `record ${position} (${kindName(data[0] as number)})`;
-      throw corrupt(where, `${name} has a bad ${field[0]}: ${expectations[field[1]]}, got ${describe(data[i + 1])}`);
+      throw corrupt(where, `${name} has a bad ${fieldName}: ${expectations[type]}, got ${describe(data[i + 1])}`);
     }
   }
 }

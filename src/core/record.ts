@@ -130,6 +130,8 @@ export type TimerRewound = readonly [
 ];
 /** These timers have ended and are forgotten. */
 export type TimersForgotten = readonly [kind: typeof Kind.TIMERS_FORGOTTEN, timers: readonly number[]];
+/** Whether the first attempt begins with a run, see `RunDue`. */
+export type RunStart = 0 | 1 | 2;
 /**
  * An occurrence became a run. `nextAtMs` 0: the finish decides. `start`: attempt 1 begins now, 1 of any target but a task,
  * 2 of a task. `worker` has the attempt under a lease; without it, the runtime executes it.
@@ -140,7 +142,7 @@ export type RunDue = readonly [
   scheduledAtMs: number,
   nextAtMs: number,
   missedCount: number,
-  start: 0 | 1 | 2,
+  start: RunStart,
   worker?: number,
 ];
 /** A run that was triggered by hand; it uses no occurrence. `payload` null: that of the timer. `worker` as in `RunDue`. */

@@ -5,7 +5,7 @@ import { BusyMap } from "../core/busy-map.ts";
 import { encodeDefinition } from "../core/definition.ts";
 import { KronError } from "../core/errors.ts";
 import { isDone, Status } from "../core/outcome.ts";
-import { Kind, type LogRecord, timerBefore } from "../core/record.ts";
+import { Kind, type LogRecord, nextAtMsOf, timerBefore } from "../core/record.ts";
 import { formatRunId } from "../core/run.ts";
 import { asksForRun, missedBefore, type Planning, planSchedule } from "../core/schedule-plan.ts";
 import { isReboot } from "../core/state/definition-table.ts";
@@ -166,7 +166,7 @@ export class Commands {
       return false;
     }
     const { missed, change, late } = plan;
-    this.#warnIfOver(registration, change[4]);
+    this.#warnIfOver(registration, nextAtMsOf(change));
     if (!isNew) {
       this.#proposeMissed(missed);
       this.#engine.scheduler.beginChange(slot);

@@ -143,7 +143,7 @@ export class Engine implements LedgerListener {
       ...options,
       ledger: this.ledger,
       ends: this.ends,
-      // With limits or other processes, each job needs a place of its own.
+      // With limits or other processes, each job needs a slot of its own.
       mayPrefetch: () => this.#state === "running" && !this.scheduler.tasks.limits.isUsed && !this.apps.isUsed,
       onLateEnd: () => this.wakeSoon(),
     });
@@ -439,9 +439,14 @@ export class Engine implements LedgerListener {
     this.#wall.applied();
   }
 
-  #logLost([, run, , , retryAtMs, , [, reason]]: RunFailed, outcome: Outcome): void {
+  #logLost({ 4: retryAtMs, 6: error }: RunFailed, outcome: Outcome): void {
     if (outcome.kind !== "run") return;
-    const fields = { timerId: this.data.timers.idOf(outcome.slot), runId: formatRunId(run), attempt: outcome.attempt };
+    const [, reason] = error;
+    const fields = {
+      timerId: this.data.timers.idOf(outcome.slot),
+      runId: formatRunId(outcome.id),
+      attempt: outcome.attempt,
+    };
     this.logger.debug({ ...fields, reason, isRepeated: retryAtMs !== 0 }, "An attempt was lost");
   }
 

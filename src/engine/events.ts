@@ -5,6 +5,7 @@ import type { KronError } from "../core/errors.ts";
 import type { Ending } from "../core/outcome.ts";
 import { copyPayload, givenPayload } from "../core/payload-copy.ts";
 import {
+  beginsAttempt,
   Kind,
   kindName,
   type LoggedDetails,
@@ -12,6 +13,7 @@ import {
   type LogRecord,
   type RecordOf,
   type RecordsOf,
+  tookUsOf,
 } from "../core/record.ts";
 import { formatRunId, type Run } from "../core/run.ts";
 import type { State } from "../core/state/state.ts";
@@ -225,7 +227,7 @@ function emitRun(sink: EventSink, state: State, atMs: number, record: LogRecord,
     case Kind.RUN_DUE:
     case Kind.RUN_TRIGGERED:
       emit("RUN_DUE", 0);
-      if ((record[0] === Kind.RUN_DUE ? record[5] : record[2]) !== 0) emit(started, run.attempt);
+      if (beginsAttempt(record)) emit(started, run.attempt);
       break;
     case Kind.RUN_STARTED:
     case Kind.RUN_RELEASED:
@@ -239,8 +241,9 @@ function emitRun(sink: EventSink, state: State, atMs: number, record: LogRecord,
       break;
     case Kind.RUN_SUCCEEDED: {
       const event = create("RUN_SUCCEEDED", run.attempt);
-      event.durationMs = record[3] / 1_000;
-      if (record[5] !== null) event.result = givenPayload(record[5]);
+      event.durationMs = tookUsOf(record) / 1_000;
+      const { 5: result } = record;
+      if (result !== null) event.result = givenPayload(result);
       sink.emit("run", event);
       break;
     }
@@ -248,22 +251,25 @@ function emitRun(sink: EventSink, state: State, atMs: number, record: LogRecord,
     case Kind.RUN_TIMED_OUT:
     case Kind.RUN_LOST:
     case Kind.RUN_LEASE_EXPIRED: {
-      const error = errorInfo(record[6]);
+      const { 6: logged, 7: ending } = record;
+      const error = errorInfo(logged);
       const { maxAttempts } = state.definitionOf(run.slot).retry;
       emit(kindName(record[0]), run.attempt, {
-        durationMs: record[3] / 1_000,
+        durationMs: tookUsOf(record) / 1_000,
         error,
         maxAttempts,
-        ...endingOf(record[7]),
+        ...endingOf(ending),
         ...(run.state === "retrying" && { retryAtMs: run.retryAtMs }),
       });
       if (run.state === "retrying") emit("RUN_RETRYING", run.attempt + 1, { retryAtMs: run.retryAtMs });
       else emit("RUN_DEAD", run.attempt, { error });
       break;
     }
-    case Kind.RUN_CANCELLED:
-      emit("RUN_CANCELLED", run.attempt, { reason: record[2], ...endingOf(record[4]) });
+    case Kind.RUN_CANCELLED: {
+      const [, , reason, , ending] = record;
+      emit("RUN_CANCELLED", run.attempt, { reason, ...endingOf(ending) });
       break;
+    }
     default:
       record satisfies Exclude<LogRecord, RecordsOf<"RUN_">> | RecordOf<MissedEvent["type"]>;
   }

@@ -11,7 +11,7 @@ export function heldBackBy({ data, scheduler, clock }: Engine, slot: number): st
   const runs = data.runs.ofSlot(slot);
   if (task !== undefined && (tasks.waiting.hasTimer(slot) || runs.some((run) => tasks.waiting.hasRun(run)))) {
     const tenant = data.timers.tenantOf(slot);
-    if (!tasks.isHeld(task, tenant)) return `no process has the task ${quote(task)}`;
+    if (!tasks.hasProcessFor(task, tenant)) return `no process has the task ${quote(task)}`;
     const limit = tasks.limits.heldBackBy(task, tenant);
     if (limit !== undefined) return limit;
   }

@@ -89,7 +89,7 @@ export class Jobs {
     }
     this.#engine.requireOpen();
     // No job of a list is made if one of them is refused.
-    if (jobs.length > 1) refuseTakenIds(jobs, (id) => this.#held(id));
+    if (jobs.length > 1) refuseTakenIds(jobs, (id) => this.#definitionOf(id));
     const results: Promise<ScheduleResult>[] = [];
     this.#engine.ledger.together(undefined, () => {
       for (const job of jobs) results.push(this.#make(job));
@@ -99,9 +99,9 @@ export class Jobs {
 
   #make(job: Registration): Promise<ScheduleResult> {
     const { id } = job;
-    const held = this.#held(id);
-    if (held !== undefined) {
-      const taken = whyTaken(held, job, "enqueue");
+    const existing = this.#definitionOf(id);
+    if (existing !== undefined) {
+      const taken = whyTaken(existing, job, "enqueue");
       return taken === undefined ? Promise.resolve({ timerId: id, action: "unchanged" }) : Promise.reject(taken);
     }
     return new Promise((resolve, reject) => {
@@ -123,7 +123,7 @@ export class Jobs {
   }
 
   /** The definition of the timer with this id; undefined if the id is free. */
-  #held(id: string): TimerDefinition | undefined {
+  #definitionOf(id: string): TimerDefinition | undefined {
     const { data } = this.#engine;
     const slot = data.timers.slotOf(id);
     return slot === undefined || data.timers.status.get(slot) === Status.CANCELLED

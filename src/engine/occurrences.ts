@@ -3,7 +3,7 @@
 import type { TimerDefinition } from "../core/definition.ts";
 import { jitterOf } from "../core/due-time.ts";
 import { type DueSpan, passedRecord, planMisfires, restartMs } from "../core/misfire.ts";
-import { Kind, type RunDue } from "../core/record.ts";
+import { Kind, type RunDue, type RunStart } from "../core/record.ts";
 import type { Recurrence } from "../core/recurrence.ts";
 import type { Run } from "../core/run.ts";
 import type { State } from "../core/state/state.ts";
@@ -112,7 +112,7 @@ export class Occurrences {
   }
 
   /** Whether attempt 1 begins with the run, see `RunDue`. A start that may count for a limit of its task has a record of its own. */
-  #startOf(slot: number, definition: TimerDefinition, taker: TaskTaker | undefined): RunDue[5] {
+  #startOf(slot: number, definition: TimerDefinition, taker: TaskTaker | undefined): RunStart {
     const { tasks } = this.#slots;
     if (definition.overlap === "allow" || this.#state.timers.liveRuns.get(slot) === 0) {
       if (definition.target.kind !== "task") return 1;

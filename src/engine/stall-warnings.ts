@@ -91,8 +91,8 @@ export class StallWarnings {
     if (record[0] !== Kind.TIMER_CREATED) return;
     const task = offers.taskOf(outcome.slot);
     // Names are compared only if the task is missing, as that takes long and most timers are jobs.
-    if (task === undefined || this.#missing.has(task) || offers.isHeld(task)) return;
-    if (didYouMean(task, offers.held()) !== undefined) this.#warnOfTask(task, 1, offers);
+    if (task === undefined || this.#missing.has(task) || offers.hasProcessFor(task)) return;
+    if (didYouMean(task, offers.knownTasks()) !== undefined) this.#warnOfTask(task, 1, offers);
   }
 
   /** Occurrences that a user has paused, changed or cancelled need no line. */
@@ -116,20 +116,20 @@ export class StallWarnings {
 
   /** Reports a task without a process, once until a process has it. `tenant`: if only workers of other tenants have it. */
   #warnOfTask(task: string, count: number, offers: TaskOffers, tenant?: Tenant): void {
-    if (offers.isHeld(task, tenant) || this.#missing.has(task)) return;
+    if (offers.hasProcessFor(task, tenant) || this.#missing.has(task)) return;
     this.#missing.set(task, tenant);
     const whose =
       tenant === undefined ? "" : ` for ${tenant === null ? "timers without a tenant" : `the tenant "${tenant}"`}`;
     const what = count === 1 ? "one timer" : `${count} timers`;
     const message = `No process has the task "${task}"${whose}, so ${what} cannot run`;
-    const similar = tenant === undefined ? didYouMean(task, offers.held(), (name) => `"${name}"`) : undefined;
+    const similar = tenant === undefined ? didYouMean(task, offers.knownTasks(), (name) => `"${name}"`) : undefined;
     const hint = similar ?? `Call kron.task("${task}", …) at each start, or start a process that has the task`;
     this.#warn(new KronError("KRON_TASK_MISSING", message, { hint, details: { task, count } }));
   }
 
   #checkTasks({ tasks }: Scheduler, nowMs: number): void {
     if (tasks.waiting.size === 0 && this.#missing.size === 0) return;
-    for (const [task, tenant] of this.#missing) if (tasks.isHeld(task, tenant)) this.#missing.delete(task);
+    for (const [task, tenant] of this.#missing) if (tasks.hasProcessFor(task, tenant)) this.#missing.delete(task);
     for (const [task, count, dueMs, tenant] of this.#unreported(tasks)) {
       if (this.#endOfWaitMs(dueMs, taskWaitMsMax) <= nowMs) this.#warnOfTask(task, count, tasks, tenant);
     }
@@ -141,13 +141,13 @@ export class StallWarnings {
   ): Generator<readonly [task: string, count: number, sinceMs: number, tenant?: Tenant]> {
     for (const [task, count, sinceMs] of offers.waiting.byTask()) {
       // What has the task for timers without a tenant has it for all.
-      if (isGroupQueue(task) || this.#missing.has(task) || offers.isHeld(task, null)) continue;
-      if (!offers.isHeld(task)) {
+      if (isGroupQueue(task) || this.#missing.has(task) || offers.hasProcessFor(task, null)) continue;
+      if (!offers.hasProcessFor(task)) {
         yield [task, count, sinceMs];
         continue;
       }
       for (const [tenant, ...work] of offers.waiting.byTenant(task)) {
-        if (!offers.isHeld(task, tenant)) yield [task, ...work, tenant];
+        if (!offers.hasProcessFor(task, tenant)) yield [task, ...work, tenant];
       }
     }
   }

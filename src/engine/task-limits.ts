@@ -75,8 +75,9 @@ export class TaskLimits {
   /** Handles an applied record about a worker. */
   applied(record: LogRecord): void {
     if (record[0] !== Kind.WORKER_REGISTERED && record[0] !== Kind.WORKER_LOST) return;
+    const { 4: limits } = record;
     // Most workers have no limits, and thousands may register at once.
-    if (record[4] !== undefined || this.#rates?.size !== 0) this.changed();
+    if (limits !== undefined || this.#rates?.size !== 0) this.changed();
   }
 
   /** Those of the tasks of which a worker, or this runtime (0), may begin a run now. */

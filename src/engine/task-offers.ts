@@ -83,19 +83,19 @@ export class TaskOffers {
   }
 
   /** The tasks of this runtime, of applications, and of workers that are alive. */
-  held(): ReadonlySet<string> {
-    const held = new Set([
+  knownTasks(): ReadonlySet<string> {
+    const known = new Set([
       ...(this.#runner.tasks ?? []),
       ...this.#apps.ready.flatMap(({ tasks }) => [...tasks.keys()]),
     ]);
     for (const { isLost, tasks } of this.#state.workers.values()) {
-      if (!isLost) for (const task of tasks) held.add(task);
+      if (!isLost) for (const task of tasks) known.add(task);
     }
-    return held;
+    return known;
   }
 
   /** Whether this runtime, an application or a worker that is alive has the task. With `tenant`, workers of other tenants do not count. */
-  isHeld(task: string, tenant?: Tenant): boolean {
+  hasProcessFor(task: string, tenant?: Tenant): boolean {
     return this.hasFunction(task) || this.#state.workers.withTask(task, tenant).next().done === false;
   }
 

@@ -60,8 +60,9 @@ export class Workforce {
 
   /** Handles an applied record about a worker. */
   applied(record: LogRecord): void {
-    if (record[0] !== Kind.WORKER_REGISTERED || isAppId(record[1])) return;
-    const worker = this.#ledger.state.workers.withId(record[1]);
+    if (record[0] !== Kind.WORKER_REGISTERED) return;
+    const [, id] = record;
+    const worker = isAppId(id) ? undefined : this.#ledger.state.workers.withId(id);
     if (worker === undefined) return;
     this.watch.begin(worker);
     this.leases.measure(worker.number);

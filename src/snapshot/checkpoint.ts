@@ -191,8 +191,8 @@ async function dropWritten(state: State, { written, positions }: HistoryWriter, 
   for (const { slot, reference, lastRow, positionsEnd } of written) {
     if (timers.reference(slot) === reference) {
       // Newer rows may have replaced some written ones. They replace the oldest, so the last ones are left.
-      const firstHeld = timers.historyCount.get(slot) - history.lengthOf(slot) + 1;
-      history.dropOldest(slot, positions, positionsEnd - Math.max(0, lastRow - firstHeld + 1), positionsEnd);
+      const firstInMemory = timers.historyCount.get(slot) - history.lengthOf(slot) + 1;
+      history.dropOldest(slot, positions, positionsEnd - Math.max(0, lastRow - firstInMemory + 1), positionsEnd);
     }
     if (slice.spend(rowBytes)) await slice.next();
   }

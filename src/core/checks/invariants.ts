@@ -27,15 +27,15 @@ export function checkState(state: State): string[] {
 
 function checkTable(state: State, problems: string[]): void {
   const { timers } = state;
-  let held = 0;
+  let present = 0;
   for (let slot = 0; slot < timers.slotCount; slot++) {
     const id = timers.idOf(slot);
     if (id === undefined) continue;
-    held += 1;
+    present += 1;
     if (timers.slotOf(id) !== slot) problems.push(`timer "${id}" is not found under its id`);
     if (timers.resolve(timers.reference(slot)) !== slot) problems.push(`timer "${id}" is not found by its reference`);
   }
-  if (held !== timers.size) problems.push(`${timers.size} timers are counted, ${held} are there`);
+  if (present !== timers.size) problems.push(`${timers.size} timers are counted, ${present} are there`);
   for (const name of ["appliedIndex", "appliedTerm", "recordCount", "atMs"] as const) {
     if (!isCount(state[name])) problems.push(`${name} is ${state[name]}`);
   }
@@ -54,7 +54,7 @@ function checkDefinitions(state: State, problems: string[]): void {
     if (counted !== count) problems.push(`definition ${number} counts ${counted} users and has ${count}`);
   }
   for (const number of definitions.numbers()) {
-    if (!users.has(number)) problems.push(`definition ${number} is held for no timer`);
+    if (!users.has(number)) problems.push(`definition ${number} is kept for no timer`);
   }
 }
 
@@ -70,10 +70,13 @@ function checkTimer(state: State, slot: number, tally: RunTally | undefined, pro
   const name = `timer "${timers.idOf(slot)}"`;
   for (const number of timers.numbers(slot)) if (!isCount(number)) problems.push(`${name} holds the number ${number}`);
   const { live, running, waiting } = tally ?? { live: 0, running: 0, waiting: 0 };
-  const counted = [timers.liveRuns.get(slot), timers.runningRuns.get(slot), timers.waitingRuns.get(slot)];
-  if (counted[0] !== live) problems.push(`${name} counts ${counted[0]} live runs and has ${live}`);
-  if (counted[1] !== running) problems.push(`${name} counts ${counted[1]} running runs and has ${running}`);
-  if (counted[2] !== waiting) problems.push(`${name} counts ${counted[2]} waiting runs and has ${waiting}`);
+  for (const [kind, column, found] of [
+    ["live", timers.liveRuns, live],
+    ["running", timers.runningRuns, running],
+    ["waiting", timers.waitingRuns, waiting],
+  ] as const) {
+    if (column.get(slot) !== found) problems.push(`${name} counts ${column.get(slot)} ${kind} runs and has ${found}`);
+  }
   if (timers.revision.get(slot) > state.recordCount) problems.push(`${name} was defined by a record yet to come`);
   if (timers.lastOutcome.get(slot) > 5) problems.push(`${name} has no known last outcome`);
   checkStatus(state, slot, name, problems);
@@ -198,7 +201,7 @@ function checkRuns(state: State, problems: string[]): ReadonlyMap<number, RunTal
   const tokens = new Set<number>();
   let running = 0;
   for (const run of state.runs.values()) {
-    if (state.runs.get(run.id) !== run) problems.push(`run ${run.id} is held under another id`);
+    if (state.runs.get(run.id) !== run) problems.push(`run ${run.id} is kept under another id`);
     if (state.timers.resolve(run.timer) !== run.slot) {
       problems.push(`run ${run.id} belongs to no timer`);
       continue;
@@ -246,7 +249,7 @@ function checkAttempts(state: State, run: Run, problems: string[]): void {
       }
       break;
     default:
-      problems.push(`run ${run.id} is ${run.state} and still held`);
+      problems.push(`run ${run.id} is ${run.state} and still kept`);
   }
   run.failures?.forEach((failure, index) => {
     const isEarly = failedInAll <= failuresMax || index < firstFailuresKept;

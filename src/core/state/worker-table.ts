@@ -1,5 +1,5 @@
 /**
- * Workers: other programs that execute tasks, and attached applications. A lost worker is remembered until its place is needed for one that
+ * Workers: other programs that execute tasks, and attached applications. A lost worker is remembered until room is needed for one that
  * was lost later, or longer while it has runs. Users never see an application as a worker.
  */
 
@@ -113,17 +113,17 @@ export class WorkerTable {
 
   /** Makes a worker known, or known anew; undefined when there are too many. */
   register(worker: Omit<Worker, "isLost" | "runningCount">): Worker | undefined {
-    const held = this.#byId.get(worker.id);
-    const isNew = held === undefined || held.isLost;
+    const known = this.#byId.get(worker.id);
+    const isNew = known === undefined || known.isLost;
     if (isNew && !isAppId(worker.id) && this.aliveCount >= this.#limits.aliveMax) return undefined;
-    if (held === undefined) return this.#hold({ ...worker, isLost: false, runningCount: 0 });
-    held.tasks = worker.tasks;
-    held.limits = worker.limits;
-    held.leaseMs = worker.leaseMs;
-    held.seenAtMs = worker.seenAtMs;
-    held.isLost = false;
-    this.#lost.delete(held);
-    return held;
+    if (known === undefined) return this.#hold({ ...worker, isLost: false, runningCount: 0 });
+    known.tasks = worker.tasks;
+    known.limits = worker.limits;
+    known.leaseMs = worker.leaseMs;
+    known.seenAtMs = worker.seenAtMs;
+    known.isLost = false;
+    this.#lost.delete(known);
+    return known;
   }
 
   lose(worker: Worker): void {

@@ -65,7 +65,7 @@ test("counters that do not agree with the runs are found", () => {
 });
 
 test("runs under a wrong name, of no timer, or made by no record are found", () => {
-  finds(/run 99 is held under another id/, ({ running }) => damaged(running, { id: 99 }));
+  finds(/run 99 is kept under another id/, ({ running }) => damaged(running, { id: 99 }));
   finds(/belongs to no timer/, ({ running }) => damaged(running, { timer: 2 ** 24 * 7 }));
   finds(/belongs to no timer/, ({ running, lab }) => damaged(running, { slot: lab.slot("done") }));
   finds(/was made by no record/, ({ running }) => damaged(running, { id: 1_000 }));
@@ -91,7 +91,7 @@ test("runs with contradictory state and attempts are found", () => {
   finds(/waits for a retry and has not failed/, ({ retrying }) => damaged(retrying, { failures: null }));
   finds(/waits for a retry and has not failed/, ({ retrying }) => damaged(retrying, { token: 0 }));
   finds(/waits for a retry and has not failed/, ({ retrying }) => damaged(retrying, { retryAtMs: 0 }));
-  finds(/is finished and still held/, ({ waiting }) => damaged(waiting, { state: "finished" }));
+  finds(/is finished and still kept/, ({ waiting }) => damaged(waiting, { state: "finished" }));
   finds(/failed out of order/, ({ retrying }) => {
     const failure = { attempt: 2, outcome: "FAILED", endedAtMs: 1, tookUs: 1, error: boom } as const;
     damaged(retrying, { failures: [failure] });
@@ -132,9 +132,9 @@ test("timers that cannot be found are found", () => {
   finds(/3 timers are counted, 2 are there/, ({ timers }) => Object.defineProperty(timers, "size", { value: 3 }));
 });
 
-test("definitions counted wrongly or held for no timer are found", () => {
+test("definitions counted wrongly or kept for no timer are found", () => {
   finds(/counts 2 users and has 1/, ({ state }) => state.definitions.addUser(onceOf()));
-  finds(/is held for no timer/, ({ state }) => state.definitions.addUser(cronOf("* * * * *")));
+  finds(/is kept for no timer/, ({ state }) => state.definitions.addUser(cronOf("* * * * *")));
   finds(/timer "a" has no definition/, ({ timers, slot }) => timers.definition.set(slot, 77));
 });
 
