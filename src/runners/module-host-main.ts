@@ -8,7 +8,6 @@ import { nextTurn, systemClock } from "../system/system.ts";
 import { until } from "../system/waiting.ts";
 import { ModulePool } from "./module-pool.ts";
 import type { HostReport, PoolMessage, PoolRequest } from "./module-protocol.ts";
-import { threadEntry } from "./own-files.ts";
 import { plainFields, plainText } from "./portable.ts";
 
 /** The grace of attempts after the runtime has ended. */
@@ -27,15 +26,12 @@ let rssBytes = 0;
 let isSendDue = false;
 let sending = Promise.resolve();
 
-const pool = new ModulePool(
-  { clock, threads: Number(process.argv[2]), threadEntry: threadEntry() },
-  (message, read) => {
-    unsent.push(plain(message));
-    if (read !== undefined) whenSent.push(read);
-    if (message.kind !== "step") sendSoon();
-    else if (unsent.length === 1) clock.wakeAfter(stepsMs, () => unsent.length > 0 && sendSoon());
-  },
-);
+const pool = new ModulePool({ clock, threads: Number(process.argv[2]) }, (message, read) => {
+  unsent.push(plain(message));
+  if (read !== undefined) whenSent.push(read);
+  if (message.kind !== "step") sendSoon();
+  else if (unsent.length === 1) clock.wakeAfter(stepsMs, () => unsent.length > 0 && sendSoon());
+});
 process.title = "kron host";
 // systemd may send SIGTERM to all processes of a service, while runs still have time to finish. The runtime closes the channel instead.
 process.on("SIGTERM", () => undefined);

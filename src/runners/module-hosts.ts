@@ -12,10 +12,10 @@ import { doubledMs } from "../core/retry.ts";
 import type { ModuleTarget } from "../core/target.ts";
 import type { AttemptEnd, AttemptHandle, AttemptOrder, CancelWait, Clock, TargetRunner } from "../ports.ts";
 import type { Reaper } from "../supervisor/reaper.ts";
+import { ownFile } from "../system/own-file.ts";
 import { visibleTo } from "./environment.ts";
-import type { BatchPool, HostReport, PoolRequest } from "./module-protocol.ts";
+import { type BatchPool, entryPath, type HostReport, type PoolRequest } from "./module-protocol.ts";
 import { ModuleRunner, type RunnerParts } from "./module-runner.ts";
-import { findHostEntry } from "./own-files.ts";
 
 /** What hosts are created from. `threads` is the number in each host. */
 export interface HostParts extends RunnerParts {
@@ -24,7 +24,9 @@ export interface HostParts extends RunnerParts {
   readonly silentMsMax?: number;
 }
 
-const hostEntry = findHostEntry();
+const entryName = "./module-host-main.js";
+/** While a deployment has deleted the file, hosts use this path: they then fail at their start, and their attempts are interrupted. */
+const firstEntry = ownFile(entryName, () => import.meta.url);
 /** Maximum number of hosts. */
 const hostsMax = 64;
 const readyMsMax = 60_000;
@@ -54,7 +56,7 @@ export class ModuleHosts implements TargetRunner {
   /** Throws `KRON_MODULE_UNUSABLE` when a bundler has left out the file that hosts start with. */
   constructor(parts: HostParts) {
     this.#parts = parts;
-    hostEntry();
+    entryPath(entryName, firstEntry);
   }
 
   start(order: AttemptOrder, done: (end: AttemptEnd) => void): AttemptHandle {
@@ -184,13 +186,17 @@ class Host implements BatchPool {
     const expected = reaper.expect();
     const [name, value] = expected.variable;
     try {
-      this.#child = spawn(process.execPath, [...hostArguments(process.execArgv), hostEntry(), String(threads)], {
-        cwd: baseDir,
-        detached: true,
-        stdio: ["ignore", "pipe", "pipe", "ipc"],
-        serialization: "advanced",
-        env: { ...visibleTo(process.env), [name]: value },
-      });
+      this.#child = spawn(
+        process.execPath,
+        [...hostArguments(process.execArgv), entryPath(entryName, firstEntry), String(threads)],
+        {
+          cwd: baseDir,
+          detached: true,
+          stdio: ["ignore", "pipe", "pipe", "ipc"],
+          serialization: "advanced",
+          env: { ...visibleTo(process.env), [name]: value },
+        },
+      );
     } catch (error) {
       expected.drop();
       this.#exited(null, null, error);

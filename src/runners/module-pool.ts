@@ -12,6 +12,7 @@ import {
   type Answer,
   type Batch,
   type BatchPool,
+  entryPath,
   type PoolMessage,
   type PoolRequest,
   type ThreadMessage,
@@ -22,8 +23,6 @@ import {
 export interface PoolParts {
   /** The system's clock, even if timers follow a virtual one: threads run in real time. */
   readonly clock: Clock;
-  /** The built file of `module-thread-entry.cts`, which a thread starts with. */
-  readonly threadEntry: string;
   /** The most batches that the owner sends at a time. */
   readonly threads: number;
   /** How long a module may take to be loaded; default 10 s. */
@@ -66,6 +65,7 @@ export class ModulePool implements BatchPool {
   readonly isReady = true;
   readonly #parts: PoolParts;
   readonly #listener: PoolListener;
+  readonly #entry = entryPath("./module-thread-entry.cjs");
   readonly #piscinas = new Map<string, Piscina>();
   readonly #tasks = new Map<number, Task>();
   /** Threads that are ending, with the time until which `close` waits for each. */
@@ -137,7 +137,7 @@ export class ModulePool implements BatchPool {
 
   #makePiscina(maxHeapMb: number, minThreads: number): Piscina {
     const piscina = new Piscina({
-      filename: this.#parts.threadEntry,
+      filename: this.#entry,
       name: "run",
       minThreads,
       maxThreads: this.#parts.threads,

@@ -6,6 +6,7 @@
 
 import { KronError } from "../core/errors.ts";
 import type { LoggedError } from "../core/record.ts";
+import { ownFile } from "../system/own-file.ts";
 import type { LogLevel } from "./callback-context.ts";
 
 /** Executes batches. It answers each `Batch` with exactly one `Answer`, and never during `send`. */
@@ -137,4 +138,13 @@ export type ThreadMessage =
 /** The error for a module that cannot be used. The hint is also in the message, as the history keeps no hints. */
 export function unusable(message: string, hint?: string, cause?: unknown): KronError {
   return new KronError("KRON_MODULE_UNUSABLE", hint === undefined ? message : `${message} (${hint})`, { cause, hint });
+}
+
+/** The path of the built file that a thread or a host starts with, or `otherwise`. Throws `KRON_MODULE_UNUSABLE` when a bundler left it out. */
+export function entryPath(name: string, otherwise?: string): string {
+  const path = ownFile(name, () => import.meta.url) ?? otherwise;
+  if (path !== undefined) return path;
+  throw new KronError("KRON_MODULE_UNUSABLE", "Modules cannot be executed: this application was bundled with Kron", {
+    hint: "Leave kron-scheduler out of the bundle, for instance by esbuild --external:kron-scheduler",
+  });
 }

@@ -9,6 +9,7 @@
  * attempt, which is slower, and only the attempt under way is interrupted.
  */
 
+import { KronError } from "../core/errors.ts";
 import { fromLoggedError, toLoggedError } from "../core/logged-error.ts";
 import type { Ending } from "../core/outcome.ts";
 import type { ModuleTarget } from "../core/target.ts";
@@ -24,7 +25,6 @@ import {
   type Step,
   unusable,
 } from "./module-protocol.ts";
-import { attemptStopped } from "./waiting-attempt.ts";
 
 /** What `ModuleRunner` needs from its owner. */
 export interface RunnerParts {
@@ -383,4 +383,9 @@ function toBatchOrder(order: AttemptOrder, file: OutputFile | undefined): BatchO
     order.fencingToken,
     order.payload,
   ];
+}
+
+/** The error of attempts that end with their runtime. */
+function attemptStopped(): KronError {
+  return new KronError("KRON_STOPPED", "The runtime was shut down before the attempt ended");
 }

@@ -20,9 +20,7 @@ import { systemClock } from "../system/system.ts";
 import type { OutputSink } from "./callback-context.ts";
 import type { ModuleHosts } from "./module-hosts.ts";
 import type { RunnerParts } from "./module-runner.ts";
-import { threadEntry } from "./own-files.ts";
 import type { TargetRunners } from "./runner-set.ts";
-import { WaitingAttempt } from "./waiting-attempt.ts";
 
 const commandCode = lazily(() => import("./command.ts"));
 const httpCode = lazily(() => import("./http.ts"));
@@ -80,7 +78,7 @@ async function loadThreads(given: TargetParts, tools: TargetTools): Promise<Targ
     import("./module-runner.ts"),
   ]);
   const parts = await moduleParts(given, tools);
-  const pool = new ModulePool({ ...parts, threadEntry: threadEntry() }, (message, read) => {
+  const pool = new ModulePool(parts, (message, read) => {
     read?.();
     runner.receive(message);
   });
@@ -239,5 +237,50 @@ export class LazyRunner implements TargetRunner {
       this.#loading = undefined;
       throw error;
     }
+  }
+}
+
+/** An attempt whose runner is still being loaded. */
+class WaitingAttempt implements AttemptHandle {
+  readonly #order: AttemptOrder;
+  readonly #done: (end: AttemptEnd) => void;
+  readonly #clock: Clock;
+  #handle: AttemptHandle | undefined;
+  #beganAtMs = 0;
+  #isOver = false;
+
+  constructor(order: AttemptOrder, done: (end: AttemptEnd) => void, clock: Clock) {
+    this.#order = order;
+    this.#done = done;
+    this.#clock = clock;
+  }
+
+  /** Begins the attempt, unless it has ended while it waited. */
+  begin(runner: TargetRunner): void {
+    if (this.#isOver) return;
+    this.#beganAtMs = this.#clock.monotonicMs();
+    this.#handle = runner.start(this.#order, this.#done);
+  }
+
+  /** Ends the attempt, which has not begun. */
+  end(end: AttemptEnd): void {
+    if (this.#isOver) return;
+    this.#isOver = true;
+    this.#done(end);
+  }
+
+  abort(reason: Error): void {
+    if (this.#handle === undefined) this.end({ kind: "failed", error: reason });
+    else this.#handle.abort(reason);
+  }
+
+  terminate(): void {
+    this.#handle?.terminate?.();
+  }
+
+  executingMs(): number | undefined {
+    if (this.#handle === undefined) return undefined;
+    if (this.#handle.executingMs !== undefined) return this.#handle.executingMs();
+    return this.#clock.monotonicMs() - this.#beganAtMs;
   }
 }

@@ -3,7 +3,6 @@
 import { existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
-import { fileURLToPath } from "node:url";
 import { KronError } from "../../src/core/errors.ts";
 import { toLoggedError } from "../../src/core/logged-error.ts";
 import type { ModuleTarget } from "../../src/core/target.ts";
@@ -27,9 +26,6 @@ type RigParts = PoolParts & RunnerParts;
 
 /** A runner with threads in this process. */
 export type RigPool = ModuleRunner & { threadCount(): number };
-
-/** The file that threads begin with. */
-const threadEntry = fileURLToPath(new URL("../../src/runners/module-thread-entry.cjs", import.meta.url));
 
 /** The reason that the dispatcher gives at a timeout. */
 export const timeout = new KronError("KRON_RUN_TIMEOUT", "Took too long");
@@ -72,7 +68,6 @@ export class ModuleFiles {
         line: ({ runId }, level, message, fields) => this.say("line", runId, level, message, fields),
         progress: ({ runId }, fraction, note) => this.say("progress", runId, fraction, note),
       },
-      threadEntry,
       baseDir: this.directory,
       // A busy machine may take longer than the default to start a thread.
       loadTimeoutMs: 600_000,
