@@ -88,6 +88,8 @@ test("wrapped() breaks at spaces, keeps words whole, and keeps two spaces within
   assert.equal(wrapped("a /very/long/path b", 6), ["a", "/very/long/path", "b"]);
   assert.equal(wrapped("日本 語", 5), ["日本", "語"]);
   assert.equal(wrapped("", 5), [""]);
+  assert.equal(wrapped("  a /very/long/path b", 6, true), ["  a", "/very/", "long/p", "ath b"]);
+  assert.equal(wrapped("日本語", 5, true), ["日本", "語"]);
 });
 
 test.run();
