@@ -64,10 +64,11 @@ function general({ zone, home }: CrontabSettings): CrontabDifference[] {
 
 const texts = {
   clockChanges:
-    'Clock changes are met as Debian\'s cron meets them (dst: "vixie"); a clock that is set by hand never repeats a run',
-  overlap: 'overlap: "allow", as cron starts a run whatever the one before it does; Kron\'s own default is "delay"',
+    'Clock changes are handled as in Debian\'s cron (dst: "vixie"); a clock that is set by hand never repeats a run',
+  overlap:
+    'overlap: "allow", as cron starts a run even if the one before has not ended; Kron\'s own default is "delay"',
   missed:
-    'misfire: "skip", as cron makes up for nothing that passed while the machine was off; it is recorded as missed. Kron\'s own default is one run for all of it',
+    'misfire: "skip", as cron skips due times that passed while the machine was off; they are recorded as missed. Kron\'s own default runs the latest one',
   failure: "retry: false, as cron has no retries. A run whose exit code is not 0 is dead; cron ignores the code",
   output: "Output is not mailed, but kept with the run: see `kron run logs`",
   environment:

@@ -63,9 +63,9 @@ function liveSpans(runs: DetailFacts["runs"], progress: ReadonlyMap<string, numb
 
 function nextPart({ zone, nowMs }: Model, { nextRunsMs, isFixedDelay, timer }: DetailFacts, width: number): Row[] {
   const lines = nextRunsMs.map((atMs) => row(dayTime(atMs, zone), [`  ${countdown(atMs, nowMs)}`, "dim"]));
-  if (timer.state === "paused") lines.unshift(row(["paused; otherwise it would be", "info"]));
+  if (timer.state === "paused") lines.unshift(row(["paused; due if it is resumed:", "info"]));
   if (lines.length === 0) lines.push(row(["none", "dim"]));
-  if (isFixedDelay && nextRunsMs.length > 0) lines.push(row(["then, counted from its end", "dim"]));
+  if (isFixedDelay && nextRunsMs.length > 0) lines.push(row(["later ones count from its end", "dim"]));
   return [heading("Next", width), ...lines];
 }
 

@@ -35,7 +35,7 @@ function failuresPart({ failures, nowMs }: Model, columns: number, room: number)
   const title = "Latest errors";
   if (failures === undefined) return [heading(title, columns), row()];
   const { items, cursor } = failures;
-  if (items.length === 0) return [heading(title, columns), row(["  No timer shows an error", "good"])];
+  if (items.length === 0) return [heading(title, columns), row(["  No timer has an error", "good"])];
   const top = Math.max(0, Math.min(cursor, items.length - 1) - room + 1);
   const idWidth = Math.min(Math.floor(columns * 0.4), Math.max(...items.map(({ timer }) => displayWidth(timer.id))));
   const lines = items.slice(top, top + room).map(({ timer, atMs, error }, at): Row => {

@@ -19,7 +19,7 @@ export function runsRows(model: Model, columns: number, height: number): Row[] {
   const note = isPart ? `, of which the first ${groupedNumber(items.length)} are shown` : "";
   const lines = items.slice(top, top + visible).map((run, at) => runRow(model, run, top + at, widths));
   if (!isLoaded) lines.push(row(["  …", "dim"]));
-  else if (items.length === 0) lines.push(row(["  No run is active or waiting", "dim"]));
+  else if (items.length === 0) lines.push(row(["  No run is running or waiting", "dim"]));
   return [row([title, "strong"], [note, "dim"]), headings(widths), ...lines];
 }
 
