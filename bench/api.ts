@@ -37,7 +37,7 @@ const reportOf = ({ runId, fencingToken }: Claim): Report => ({ runId, fencingTo
 async function cycles(workers: number, max: number): Promise<[runsPerSecond: number, cpuUs: number]> {
   return await withStore(async ({ api }) => {
     const made = Array.from({ length: timers }, (_, i) => {
-      return api.schedule({ tenant: null, name: `timer-${i}` }, { every: 10, task: "job" });
+      return api.ask("timer.schedule", { id: `timer-${i}`, options: { every: 10, task: "job" } });
     });
     await Promise.all(made);
     let count = 0;
@@ -76,7 +76,7 @@ async function wakes(): Promise<{ late: number[]; idleBytes: number; idleCpu: nu
     const cpuBefore = process.cpuUsage();
     await new Promise((resolve) => setTimeout(resolve, 1_000));
     const { user, system } = process.cpuUsage(cpuBefore);
-    await api.schedule({ tenant: null, name: "t" }, { every: 20, task: "job", overlap: "skip" });
+    await api.ask("timer.schedule", { id: "t", options: { every: 20, task: "job", overlap: "skip" } });
     const late: number[] = [];
     for (const endMs = Date.now() + seconds * 1_000; Date.now() < endMs; ) {
       const claims = await api.claim({ workerId: "w", tasks, max: 1, waitMs: 1_000, signal: never });

@@ -9,25 +9,25 @@
  *     await worker.run();
  */
 
-export type { RunInfo } from "./api/api-views.ts";
+export type { ServerEvent } from "./api/api-events.ts";
 export type { EnqueuedJob, FinishedOptions, RunResult, TriggeredRun } from "./api/finished.ts";
+export type { HistoryQuery, RunsFilter, TimerChanges, TimersFilter } from "./api/params.ts";
 export type { WorkerInfo } from "./api/work-api.ts";
 export {
   Client,
   type ClientOptions,
   type EventsFilter,
-  type RunsFilter,
   type Scheduled,
-  type TimersFilter,
+  type ServerStatus,
+  type TenantsFilter,
 } from "./client/client.ts";
 export type { ConnectionOptions, TokenSource } from "./client/connection-options.ts";
-export type { ServerEvent, ServerStatus, ServerTimer } from "./client/server-views.ts";
 export { Worker, type WorkerOptions } from "./client/worker.ts";
 export { isKronError, KronError, type KronErrorCode } from "./core/errors.ts";
 export type { AttemptOptions, Job, JobOptions, TaskOptions, WorkerTaskOptions } from "./core/options/job-options.ts";
 export type { ScheduleOptions, TimerOptions } from "./core/options/options.ts";
 export type { StandardSchema } from "./core/payload-schema.ts";
 export { NonRetriableError, RetryAfterError } from "./core/retry-errors.ts";
-export type { HistoryEntry, TimerState } from "./core/views.ts";
+export type { HistoryEntry, RunView, TimerState, TimerView } from "./core/views.ts";
 export type { Callback, RunContext, RunLog } from "./runners/callback-context.ts";
 export type { TlsOptions } from "./system/http-connections.ts";

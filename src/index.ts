@@ -11,6 +11,7 @@ import { Kron } from "./kron.ts";
 import { checkNode } from "./system/version.ts";
 
 export type { EnqueuedJob, FinishedOptions, RunResult, TriggeredRun } from "./api/finished.ts";
+export type { HistoryQuery, RunsFilter, TimerChanges, TimersFilter } from "./api/params.ts";
 export type { RuntimeView } from "./api/results.ts";
 export { Client, type ClientOptions } from "./client/client.ts";
 export type { ConnectionOptions, TokenSource } from "./client/connection-options.ts";
@@ -18,7 +19,7 @@ export { Worker, type WorkerOptions } from "./client/worker.ts";
 export { type DeclaredTimerOptions, defineConfig, type KronConfig, type RuntimeOptions } from "./config/config.ts";
 export type { CheckpointOptions, KronOptions, LogOptions } from "./config/kron-options.ts";
 export type { OutboxOptions, StoreOptions } from "./config/store-options.ts";
-export type { HistoryPolicy, MisfirePolicy, OverlapPolicy, ScheduleSpec, TimerDefinition } from "./core/definition.ts";
+export type { OverlapPolicy } from "./core/definition.ts";
 export { isKronError, KronError, type KronErrorCode } from "./core/errors.ts";
 export type { AttemptOptions, Job, JobOptions, TaskOptions, WorkerTaskOptions } from "./core/options/job-options.ts";
 export type { SizeInput } from "./core/options/option-reader.ts";
@@ -35,17 +36,8 @@ export type {
 export type { HttpOptions, TargetOptions } from "./core/options/target-options.ts";
 export type { AttemptOutcome, Ending, RunOutcome } from "./core/outcome.ts";
 export type { StandardSchema } from "./core/payload-schema.ts";
-export type { RetryPolicy } from "./core/retry.ts";
 export { NonRetriableError, RetryAfterError } from "./core/retry-errors.ts";
-export type {
-  CallbackTarget,
-  CommandTarget,
-  HttpTarget,
-  Isolation,
-  ModuleTarget,
-  TargetSpec,
-  TaskTarget,
-} from "./core/target.ts";
+export type { Isolation } from "./core/target.ts";
 export type { Cron, DayMatch, DstPolicy } from "./core/time/cron.ts";
 export type { DurationInput } from "./core/time/duration.ts";
 export type { AttemptView, ErrorInfo, HistoryEntry, RunView, TimerState, TimerView } from "./core/views.ts";
@@ -63,7 +55,6 @@ export type {
   WorkerEvent,
 } from "./engine/events.ts";
 export type { RetryResult, RunCancelResult } from "./engine/run-commands.ts";
-export type { HistoryQuery } from "./engine/views.ts";
 export {
   type Callback,
   Kron,

@@ -16,9 +16,12 @@ import {
   readRunId,
   type TriggeredRun,
   triggered,
+  withFinished,
 } from "./api/finished.ts";
-import type { TimerChange } from "./api/operations.ts";
-import { readCall } from "./api/params.ts";
+import type { ImplementedName } from "./api/implementations.ts";
+import type { AnswerOf, InputOf, TimerChange } from "./api/operations.ts";
+import type { HistoryQuery, RunsFilter, TimerChanges, TimersFilter } from "./api/params.ts";
+import { plainOptions, readCall, readFilter, readHistoryQuery } from "./api/params.ts";
 import type { RuntimeView } from "./api/results.ts";
 import type { ConnectionSettings } from "./client/connection-options.ts";
 import { checkKronOptions, type KronOptions, type KronSettings } from "./config/kron-options.ts";
@@ -26,12 +29,13 @@ import { takeCallback, type WorkChoice, withZone } from "./config/schedule-call.
 import type { StoreSettings } from "./config/store-options.ts";
 import { isKronError, KronError } from "./core/errors.ts";
 import type { Job, JobOptions, TaskOptions } from "./core/options/job-options.ts";
+import type { RawOptions } from "./core/options/option-reader.ts";
 import { defaultDrainMs, optionError } from "./core/options/option-reader.ts";
 import type { PlainData, ScheduleOptions } from "./core/options/options.ts";
 import type { SchemaInput, SchemaOutput, StandardSchema } from "./core/payload-schema.ts";
-import { ofTenant, splitScopedId, type Tenant } from "./core/tenant.ts";
+import { lookupId, ofTenant, splitScopedId, type Tenant, withName } from "./core/tenant.ts";
 import { parseTimerId } from "./core/timer-id.ts";
-import type { HistoryEntry, RunView, TimerView } from "./core/views.ts";
+import type { HistoryEntry, RunView, TimerRow, TimerView } from "./core/views.ts";
 import type { ChangeResult, ScheduleResult } from "./engine/commands.ts";
 import { EventHub } from "./engine/event-hub.ts";
 import { checkEventName } from "./engine/event-types.ts";
@@ -39,10 +43,9 @@ import type { KronEvents } from "./engine/events.ts";
 import { Recurrences } from "./engine/recurrences.ts";
 import { type Registration, readRegistration } from "./engine/registration.ts";
 import type { RetryResult, RunCancelResult } from "./engine/run-commands.ts";
-import type { HistoryQuery } from "./engine/views.ts";
 import type { Callback } from "./runners/callback-context.ts";
 import type { Successor } from "./runtime/attached.ts";
-import { BeforeStart, openFiles } from "./runtime/before-start.ts";
+import { BeforeStart } from "./runtime/before-start.ts";
 import {
   checkCallback,
   readId,
@@ -62,11 +65,9 @@ import { FailureLog } from "./runtime/failure-log.ts";
 import { type CodePlace, callingPlace, openInPlace } from "./runtime/hot-reload.ts";
 import { Outbox, type WithinTransaction } from "./runtime/outbox.ts";
 import { refuseIfReserved } from "./runtime/reservation.ts";
-import type { Runtime } from "./runtime/runtime.ts";
+import type { Runtime, TimerCalls } from "./runtime/runtime.ts";
 import { ScheduleNotes } from "./runtime/schedule-notes.ts";
-import type { TimerCalls } from "./runtime/spread-calls.ts";
 import { type Task, Tasks } from "./runtime/tasks.ts";
-import { TenantCalls } from "./runtime/tenant-calls.ts";
 import type { Transaction } from "./runtime/transactions.ts";
 import { joinSupervision } from "./supervisor/supervision.ts";
 import { withCallerStacks, withStackOfNew } from "./system/caller-stack.ts";
@@ -76,35 +77,27 @@ import { systemZones } from "./system/zone-source.ts";
 
 export type { Callback, RunContext, RunLog } from "./runners/callback-context.ts";
 
+/** The methods whose first argument is the id of a timer. */
+const timerMethods = [
+  ...(["update", "cancel", "pause", "resume", "trigger", "retry"] as const),
+  ...(["finished", "status", "history", "nextRuns"] as const),
+];
+
+type OtherMethod = "schedule" | "enqueue" | "within" | "list" | "runs" | "run" | "cancelRun" | "retryRun";
+
 /** The timers of a tenant, with these calls of `Kron`. */
-export type TenantTimers = Pick<
-  Kron,
-  | "schedule"
-  | "enqueue"
-  | "within"
-  | "cancel"
-  | "unschedule"
-  | "pause"
-  | "resume"
-  | "trigger"
-  | "finished"
-  | "cancelRun"
-  | "retry"
-  | "runs"
-  | "status"
-  | "list"
-  | "history"
-  | "nextRuns"
->;
+export type TenantTimers = {
+  readonly [Name in keyof Kron & ((typeof timerMethods)[number] | OtherMethod)]: Kron[Name];
+};
 
 /** Read when Kron is loaded, so that child processes do not count as the app itself. */
 const supervision = joinSupervision();
 
 /**
- * Starts a runtime as `start()` does, but lets no run begin before the result is called. In between `kron runtime start` brings
+ * Starts a runtime as `start()` does, but lets no run begin before `ready` of the result is called. In between `kron runtime start` brings
  * its timers in line with the configuration. `drainMs` gives the time for runs when a command asks for a shutdown.
  */
-export let startHeld: (kron: Kron, drainMs: () => number) => Promise<() => Promise<void>>;
+export let startHeld: (kron: Kron, drainMs: () => number) => Promise<Pick<Runtime, "ready" | "ask">>;
 
 /** A runtime: timers over one data directory, in this process. */
 export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
@@ -114,15 +107,19 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
       kron.#isHeld = true;
       kron.#drainMs = drainMs;
       await kron.start();
-      return () => kron.#open().ready();
+      return {
+        ready: () => kron.#open().ready(),
+        ask: (name, input) => kron.#ask((runtime) => runtime.ask(name, input)),
+      };
     };
   }
 
   readonly #settings: KronSettings;
   readonly #recurrences = new Recurrences(systemZones());
-  readonly #beforeStart = new BeforeStart(() =>
-    openFiles(readStart({}, this.#settings.dataDir, supervision).dataDir, this.#settings, this.#recurrences),
-  );
+  readonly #beforeStart = new BeforeStart(async () => {
+    const { FilesCopy } = await import("./runtime/files-engine.ts");
+    return new FilesCopy(readStart({}, this.#settings.dataDir, supervision).dataDir, this.#settings, this.#recurrences);
+  });
   readonly #events = new EventHub({
     has: (name, isUsual) => this.listenerCount(name) > 0 || (name === "run" && isUsual === false),
     emit: (name, event) => this.#emit(name, event),
@@ -217,7 +214,7 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
     if (this.#starting === undefined && this.#runtime instanceof EmbeddedRuntime)
       return this.#runtime.schedule(registration, callback);
     if (this.#phase !== "new") return this.#ask((runtime) => runtime.schedule(registration, callback));
-    this.#beforeStart.schedule({ registration, callback });
+    this.#beforeStart.schedule(registration, callback);
     return Promise.resolve({ timerId: id, action: "queued" });
   }
 
@@ -283,14 +280,24 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
    */
   tenant(name: string): TenantTimers {
     const tenant = parseTimerId(name);
-    const calls = new TenantCalls(tenant, this, {
-      schedule: (id, options, callback) => this.#scheduleOf(tenant, id, options, callback),
-      enqueue: (first, more) => this.#enqueueOf(tenant, first, more),
-      within: (transaction) => this.#withinOf(tenant, transaction),
-      ask: (question) => this.#ask(question),
-      read: (question) => this.#read(question),
-    });
-    return calls as TenantTimers;
+    // In the log an id consists of the tenant and the name. No timer has the empty id.
+    const idOf = (id: unknown): string => lookupId(tenant, readId(id)) ?? "";
+    const ofTimer = timerMethods.map((method) => [
+      method,
+      async (id: unknown, ...more: unknown[]) => named(await Reflect.apply(this[method], this, [idOf(id), ...more])),
+    ]);
+    const others: Record<OtherMethod, unknown> = {
+      schedule: async (id: string, options: object, callback?: Callback) =>
+        withName(await this.#scheduleOf(tenant, id, options, callback)),
+      enqueue: async (first: string, ...more: unknown[]) => named(await this.#enqueueOf(tenant, first, more)),
+      within: (transaction: Transaction) => this.#withinOf(tenant, transaction),
+      list: (filter: TimersFilter = {}) => this.#listOf(tenant, filter),
+      runs: (filter: RunsFilter = {}) => this.#runsOf(tenant, filter),
+      run: (runId: string) => this.#runOf(tenant, runId),
+      cancelRun: (runId: string) => this.#changeRun("run.cancel", tenant, runId),
+      retryRun: (runId: string) => this.#changeRun("run.retry", tenant, runId),
+    };
+    return withCallerStacks({ ...Object.fromEntries(ofTimer), ...others }) as TenantTimers;
   }
 
   /**
@@ -321,14 +328,30 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
     });
   }
 
+  /**
+   * Changes only the given `options` of a timer; null removes one. The timer keeps its callback, and without a new schedule also its due time.
+   * Rejects with `KRON_TIMER_NOT_FOUND`, or with `KRON_TIMER_STATE` if the timer has ended and gets no new schedule.
+   */
+  async update<Payload = unknown>(id: string, options: TimerChanges<Payload>): Promise<TimerView> {
+    const input = { id: readId(id), options: plainOptions(options), timezone: this.#settings.timezone };
+    const mayBeRefused = this.#tasks.haveSchemas && (options.task !== undefined || options.payload !== undefined);
+    if (mayBeRefused) await this.#checkPayload(id, input.options);
+    await this.#makeChange((runtime) => runtime.ask("timer.update", input));
+    return ((await this.#read("timer.get", { id })) as TimerRow).timer;
+  }
+
+  /** Checks the payload that a timer would have with `options`, by the schema of its task. */
+  async #checkPayload(id: string, options: RawOptions): Promise<void> {
+    const row = await this.#read("timer.get", { id: readId(id), orNull: true });
+    if (row === null) return;
+    const { task = row.timer.options.task, payload = row.timer.payload } = options;
+    if (typeof task !== "string") return;
+    await this.#tasks.check({ definition: { ...row.definition, target: { kind: "task", task } }, payload });
+  }
+
   /** Ends a timer for good, and cancels its waiting runs. A running one can finish, unless `abort` is true. */
   async cancel(id: string, options: { readonly abort?: boolean | undefined } = {}): Promise<ChangeResult> {
     return this.#change("timer.cancel", id, options);
-  }
-
-  /** The same as `cancel`. */
-  async unschedule(id: string): Promise<ChangeResult> {
-    return this.cancel(id);
   }
 
   /** Pauses a timer until `resume`. Its current run continues. */
@@ -351,10 +374,7 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
   ): Promise<TriggeredRun<Result>> {
     // Read now: during a start the call waits, and the caller may change the object meanwhile.
     const payload = readTrigger(options);
-    if (payload !== undefined && this.#tasks.haveSchemas) {
-      const timer = await this.#ask((runtime) => runtime.status(readId(id)));
-      if (timer !== undefined) await this.#tasks.check({ definition: timer.definition, payload });
-    }
+    if (payload !== undefined && this.#tasks.haveSchemas) await this.#checkPayload(id, { payload });
     const run = await this.#ask((runtime) => runtime.ask("timer.trigger", { id: readId(id), payload }));
     return triggered(run, (...asked) => this.finished(...asked)) as TriggeredRun<Result>;
   }
@@ -375,7 +395,7 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
    * run that is unknown or has ended.
    */
   async cancelRun(runId: string): Promise<RunCancelResult> {
-    return this.#ask((runtime) => runtime.ask("run.cancel", { runId: readRunId(runId) }));
+    return this.#changeRun("run.cancel", undefined, runId);
   }
 
   /**
@@ -383,34 +403,64 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
    * died, Kron makes a new one with the same payload. Rejects with `KRON_TIMER_STATE` when no run has failed.
    */
   async retry(id: string): Promise<RetryResult> {
-    return this.#ask((runtime) => runtime.ask("run.retry", { id: readId(id) }));
+    return this.#ask((runtime) => runtime.ask("timer.retry", { id: readId(id) }));
   }
 
-  /** The unfinished runs of one timer, or of all timers, oldest first. */
-  async runs(id?: string): Promise<RunView[]> {
-    return this.#read((runtime) => runtime.runs(id === undefined ? undefined : readId(id), null));
+  /** Starts the next attempt of a run now. Rejects with `KRON_TIMER_STATE` if the run does not wait for one. */
+  async retryRun(runId: string): Promise<RetryResult> {
+    return this.#changeRun("run.retry", undefined, runId);
+  }
+
+  async #changeRun<Name extends "run.cancel" | "run.retry">(name: Name, tenant: string | undefined, runId: string) {
+    const input = { runId: readRunId(runId), tenant } as InputOf<Name>;
+    return withName(await this.#ask((runtime) => runtime.ask(name, input)));
+  }
+
+  /** Runs that have not ended, oldest first. They are those of the timers in `list`. */
+  async runs(filter: RunsFilter = {}): Promise<RunView[]> {
+    return this.#runsOf(null, filter);
+  }
+
+  async #runsOf(tenant: Tenant, filter: RunsFilter): Promise<RunView[]> {
+    const { timerId, state } = readFilter("run.list", filter);
+    const id = timerId && (lookupId(tenant, timerId) ?? "");
+    return this.#read("run.list", { timerId: id, state, tenant: tenant ?? "" });
+  }
+
+  /** A run that has not ended, or undefined. */
+  async run(runId: string): Promise<RunView | undefined> {
+    return this.#runOf(undefined, runId);
+  }
+
+  async #runOf(tenant: string | undefined, runId: string): Promise<RunView | undefined> {
+    return (await this.#read("run.status", { runId: readRunId(runId), tenant })) ?? undefined;
   }
 
   /** A timer, or undefined if there is none with this id. */
   async status(id: string): Promise<TimerView | undefined> {
-    const read = () => this.#read((runtime) => runtime.status(readId(id)));
+    const read = () => this.#read("timer.get", { id: readId(id), orNull: true });
     const found = await read();
-    if (found !== undefined || this.#outbox === undefined) return found;
+    if (found !== null || this.#outbox === undefined) return found?.timer;
     // The timer may be in the outbox, as in #ask.
     const failure = await this.#outbox.takeOver();
-    const timer = await read();
-    if (timer === undefined && isKronError(failure)) throw failure;
-    return timer;
+    const row = await read();
+    if (row === null && isKronError(failure)) throw failure;
+    return row?.timer;
   }
 
-  /** All timers without a tenant, sorted by id. */
-  async list(): Promise<TimerView[]> {
-    return this.#read((runtime) => runtime.list(null));
+  /** The timers without a tenant, sorted by id. */
+  async list(filter: TimersFilter = {}): Promise<TimerView[]> {
+    return this.#listOf(null, filter);
+  }
+
+  async #listOf(tenant: Tenant, filter: TimersFilter): Promise<TimerView[]> {
+    const rows = await this.#read("timer.list", { ...readFilter("timer.list", filter), tenant: tenant ?? "" });
+    return rows.map(({ timer }) => timer);
   }
 
   /** Finished occurrences of a timer, newest first. Rejects with `KRON_TIMER_NOT_FOUND`. */
   async history(id: string, query: HistoryQuery = {}): Promise<HistoryEntry[]> {
-    return this.#read((runtime) => runtime.history(readId(id), query));
+    return this.#read("timer.history", readHistoryQuery(readId(id), query));
   }
 
   /**
@@ -423,7 +473,7 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
 
   /** The next `count` (default 10, at most 10,000) due times in epoch milliseconds. Rejects with `KRON_TIMER_NOT_FOUND`. */
   async nextRuns(id: string, count = 10): Promise<number[]> {
-    return this.#read((runtime) => runtime.ask("timer.next", { id: readId(id), count }));
+    return this.#read("timer.next", { id: readId(id), count });
   }
 
   /** The state of the runtime. */
@@ -678,13 +728,16 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
   /** Makes a change of one timer, also before the start. */
   #change(name: TimerChange, id: string, options: object = {}): Promise<ChangeResult> {
     const input = readCall(name, readId(id), options);
-    return this.#phase === "new"
-      ? this.#beforeStart.change(name, input)
-      : this.#ask((runtime) => runtime.ask(name, input));
+    return this.#makeChange((runtime) => runtime.ask(name, input));
+  }
+
+  #makeChange<Result>(make: (runtime: TimerCalls) => Promise<Result>): Promise<Result> {
+    return this.#phase === "new" ? this.#beforeStart.change(make) : this.#ask(make);
   }
 
   /** Makes a read, also before the start. */
-  #read<Answer>(question: (runtime: TimerCalls) => Promise<Answer>): Promise<Answer> {
+  #read<Name extends ImplementedName>(name: Name, input: InputOf<Name>): Promise<AnswerOf<Name>> {
+    const question = (runtime: TimerCalls) => runtime.ask(name, input);
     return this.#phase === "new" ? this.#beforeStart.ask(question) : this.#ask(question);
   }
 
@@ -726,6 +779,13 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
       this.#settings.logger.error({ err: error, event: name }, "A listener threw");
     }
   }
+}
+
+/** The result of a call for a tenant, with the names of its timers. */
+function named(result: unknown): unknown {
+  if (Array.isArray(result)) return result.map(named);
+  const { finished } = (result ?? {}) as Partial<EnqueuedJob>;
+  return finished === undefined ? withName(result) : withFinished(withName(result as object), finished);
 }
 
 /** An event of a timer that belongs to a tenant, with both names. */

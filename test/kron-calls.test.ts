@@ -16,7 +16,7 @@ test("calls made right after start() wait for it", async () => {
   const started = kron.start();
   const answers = await Promise.all([
     kron.schedule("b", { every: "1h" }, silent),
-    kron.status("a").then((timer) => timer?.definition.retry.maxAttempts),
+    kron.status("a").then((timer) => (timer?.options.retry || undefined)?.maxAttempts),
     kron.trigger("a").then(({ timerId }) => timerId),
     kron.cancel("a").then(({ changed }) => changed),
   ]);
@@ -79,9 +79,7 @@ test("a runtime has a time zone for cron timers that name none", async () => {
   await kron.schedule("none", { every: "1h" }, silent);
   assert.is(await codeOf(() => kron.schedule("t", null as never, silent)), "KRON_OPTION_INVALID");
   await kron.start();
-  const zones = (await kron.list()).map(
-    ({ definition: { schedule } }) => schedule.kind === "cron" && schedule.timezone,
-  );
+  const zones = (await kron.list()).map(({ options }) => options.timezone ?? false);
   assert.equal(zones, [false, "UTC", "Asia/Kolkata"]);
   await kron.shutdown();
   assert.is(await codeOf(async () => make({ timezone: "Europe/Rom" })), "KRON_ZONE_INVALID");

@@ -219,7 +219,7 @@ test("changes that were asked for before a shutdown are made, also those that wa
   const again = make({ dataDir });
   await again.start();
   const timer = await again.status("t");
-  assert.equal([timer?.state, timer?.definition.schedule], ["paused", { kind: "every", everyMs: 7_200_000 }]);
+  assert.equal([timer?.state, timer?.options.every], ["paused", "2h"]);
   await again.shutdown();
 });
 

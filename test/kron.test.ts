@@ -57,12 +57,12 @@ test("the methods that work before the start, and the others", async () => {
   }
   assert.is(await codeOf(() => kron.cancel("t")), "KRON_TIMER_NOT_FOUND");
   await kron.schedule("t", { after: "1h" }, silent);
-  assert.equal(await kron.unschedule("t"), { timerId: "t", changed: true });
-  assert.equal([kron.state, (await kron.runtime()).timers], ["new", 0]);
+  assert.equal(await kron.cancel("t"), { timerId: "t", changed: true });
+  assert.equal([kron.state, (await kron.runtime()).timers], ["new", 1]);
   await kron.shutdown();
   await kron.start();
   await kron.start();
-  assert.equal(await kron.list(), []);
+  assert.is((await kron.status("t"))?.state, "cancelled");
   await kron.shutdown();
   await kron.shutdown();
   for (const call of [() => kron.status("t"), () => kron.pause("t"), () => kron.schedule("t", { after: 1 }, silent)]) {
@@ -165,7 +165,7 @@ test("wrong arguments are refused with a code, and leave the runtime unchanged",
     [() => kron.cancel(untyped(undefined)), "KRON_ID_INVALID"],
     [() => kron.trigger(untyped(undefined)), "KRON_ID_INVALID"],
     [() => kron.status(untyped(7)), "KRON_ID_INVALID"],
-    [() => kron.runs(untyped(null)), "KRON_ID_INVALID"],
+    [() => kron.runs(untyped(null)), "KRON_OPTION_INVALID"],
     [() => kron.cancel("u"), "KRON_TIMER_NOT_FOUND"],
   ] as const) {
     assert.is(await codeOf(call), code, String(call));
@@ -434,7 +434,7 @@ test("one run is cancelled or tried again by itself", async () => {
   assert.is(await codeOf(() => kron.cancelRun(runId)), "KRON_RUN_NOT_FOUND");
   assert.is(await codeOf(() => kron.cancelRun(5 as never)), "KRON_OPTION_INVALID");
   assert.is(await codeOf(() => kron.retry("flaky")), "KRON_TIMER_STATE");
-  assert.is(await codeOf(() => kron.runs("none")), "KRON_TIMER_NOT_FOUND");
+  assert.is(await codeOf(() => kron.runs({ timerId: "none" })), "KRON_TIMER_NOT_FOUND");
   await kron.shutdown();
 });
 

@@ -1,7 +1,7 @@
 /** The commands that change one timer or run. With `--wait` they print how the run has ended. */
 
+import { ask } from "../../src/api/answers.ts";
 import { type InputOf, operations, type RuntimeClient, type TimerChange } from "../../src/api/operations.ts";
-import { unpackHistory } from "../../src/api/wire-views.ts";
 import { isKronError } from "../../src/core/errors.ts";
 import { tookText } from "../../src/core/figures.ts";
 import { heldPayload } from "../../src/core/payload-copy.ts";
@@ -46,7 +46,7 @@ export async function timerChange(
 /** Retries a failed run. */
 export function timerRetry(context: CommandContext, id: string): Promise<void> {
   return withLive(context, async (live) => {
-    const result = await live.client.call("run.retry", { id });
+    const result = await live.client.call("timer.retry", { id });
     const how = result.isNewRun ? "a new run of it" : "the next attempt of";
     print(context, live, result, `${printable(id)}: ${how} ${result.runId} ${begun(result)}`);
   });
@@ -120,7 +120,7 @@ export async function waitForEnd(
   for (let leftMs = timeoutMs; leftMs > 0; leftMs = endMs - clock.monotonicMs()) {
     try {
       client ??= (await connectLive(context)).client;
-      return unpackHistory(await client.call("run.wait", run, { deadlineMs: leftMs }));
+      return await ask(client, "run.wait", { id: run.timerId, runId: run.runId }, { deadlineMs: leftMs });
     } catch (error) {
       if (isKronError(error, "KRON_DEADLINE")) break;
       const isAway = error instanceof CommandError && error.exitCode === ExitCode.UNREACHABLE;

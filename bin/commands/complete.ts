@@ -10,6 +10,7 @@ import { statSync } from "node:fs";
 import { homedir } from "node:os";
 import { setTimeout as wait } from "node:timers/promises";
 import type { Command, Option } from "commander";
+import { formatRunId } from "../../src/core/run.ts";
 import { dataDirectory } from "../../src/journal/ownership.ts";
 import type { KronCommand } from "../command.ts";
 import type { CommandContext } from "../context.ts";
@@ -120,22 +121,16 @@ async function askQuietly<T>(context: CommandContext, ask: (live: Live) => Promi
 }
 
 async function liveTimers({ client }: Live, prefix: string): Promise<Offer[]> {
-  const { unpackTimer } = await import("../../src/api/wire-views.ts");
+  const { viewCodecs } = await import("../../src/api/wire-views.ts");
   // In the list by id, timers with the prefix come after the place of the prefix itself.
   const anchor = prefix === "" ? undefined : ([0, prefix] as const);
   const answer = await client.call("timer.window", { sort: "id", anchor, limit: offersMax });
-  return answer.rows.map((tuple) => {
-    const { timer } = unpackTimer(tuple);
-    return [timer.id, timer.state];
-  });
+  return answer.rows.map(viewCodecs.timer().unpack).map(({ id, timer }) => [id, timer.state]);
 }
 
 async function liveRuns({ client }: Live): Promise<Offer[]> {
-  const { unpackRun } = await import("../../src/api/wire-views.ts");
-  for await (const page of client.stream("run.list", null, { window: 1 })) {
-    return page.runs.map(unpackRun).map(runOffer);
-  }
-  return [];
+  const { ask } = await import("../../src/api/answers.ts");
+  return (await ask(client, "run.list", { limit: offersMax })).map(runOffer);
 }
 
 async function filedTimers(context: CommandContext): Promise<Offer[]> {
@@ -151,8 +146,9 @@ async function filedTimers(context: CommandContext): Promise<Offer[]> {
 
 async function filedRuns(context: CommandContext): Promise<Offer[]> {
   const { state } = await readQuickly(context);
-  const { viewRun } = await import("../../src/api/run-view.ts");
-  return Array.from(state.runs.values(), (run) => runOffer(viewRun(state, run)));
+  return Array.from(state.runs.values(), (run) =>
+    runOffer({ runId: formatRunId(run.id), timerId: state.timers.idOf(run.slot) ?? "", state: run.state }),
+  );
 }
 
 function runOffer({ runId, timerId, state }: { readonly runId: string; timerId: string; state: string }): Offer {

@@ -2,7 +2,7 @@
 
 import { isKronError } from "../../src/core/errors.ts";
 import type { HistoryEntry } from "../../src/core/views.ts";
-import { viewHistory } from "../../src/engine/views.ts";
+import { historyOf } from "../../src/engine/views.ts";
 import type { CommandContext, Options } from "../context.ts";
 import { ExitCode, type ExitCodeValue } from "../exit-codes.ts";
 import { counted } from "../text/printable.ts";
@@ -35,7 +35,7 @@ export async function exportLines(
       if (line.redacted !== undefined) redacted += 1;
       unfinished += place.state.timers.liveRuns.get(slot);
       if (!hasHistory) continue;
-      for (const entry of await place.historyOf(id)) output.jsonLine(historyLine(entry));
+      for (const entry of await place.entriesOf(id)) output.jsonLine(historyLine(entry));
     }
   } finally {
     for (const place of places) await place.close();
@@ -60,14 +60,15 @@ async function openPlace(context: CommandContext) {
   const first = await openOffline(context);
   const before = first.state.atMs + 1;
   let offline = first;
-  const historyOf = async (id: string): Promise<HistoryEntry[]> => {
+  const entriesOf = async (id: string): Promise<HistoryEntry[]> => {
     for (let tries = triesMax; ; tries -= 1) {
       const { state, history } = offline;
       const slot = state.timers.slotOf(id);
       // A timer that was forgotten since has no history any more.
       if (slot === undefined) return [];
       try {
-        return viewHistory(state, slot, { limit: historyRowsMax, before }, history);
+        const parts = [...historyOf(state, history, slot, { limit: historyRowsMax, before })];
+        return parts.flat().map(([entry]) => ({ ...entry, timerId: id }));
       } catch (error) {
         if (tries === 1 || !isKronError(error, "KRON_SNAPSHOT_FAILED")) throw error;
       }
@@ -75,7 +76,7 @@ async function openPlace(context: CommandContext) {
       offline = await openOffline(context);
     }
   };
-  return { offline: first, state: first.state, historyOf, close: () => offline.close() };
+  return { offline: first, state: first.state, entriesOf, close: () => offline.close() };
 }
 
 function timersOf(place: Place): { readonly id: string; readonly slot: number; readonly place: Place }[] {

@@ -7,11 +7,11 @@
 
 import { existsSync } from "node:fs";
 import { join } from "node:path";
-import { askRuns, askTimers } from "../../src/api/answers.ts";
-import { unpackTimer } from "../../src/api/wire-views.ts";
+import { ask, askTimer } from "../../src/api/answers.ts";
 import { isKronError } from "../../src/core/errors.ts";
 import { didYouMeanRun } from "../../src/core/suggest.ts";
 import type { TargetSpec } from "../../src/core/target.ts";
+import { lookupId } from "../../src/core/tenant.ts";
 import { voteName } from "../../src/journal/files.ts";
 import { RunLogSplitter } from "../../src/logs/run-log-format.ts";
 import { runLogPath } from "../../src/logs/run-log-paths.ts";
@@ -62,13 +62,13 @@ export async function runLogs(
 
 /** The timer of a run that has output or has not ended. Undefined if `runId` is the id of a timer. */
 async function timerOfRun(context: CommandContext, runId: string): Promise<string | undefined> {
-  const { ids, runs } = await look(context, async (asked) => ({
-    ids: (await askTimers(asked, undefined)).map(({ timer }) => timer.id),
-    runs: await askRuns(asked, undefined, undefined),
+  const { ids, run } = await look(context, async (asked) => ({
+    ids: (await ask(asked, "timer.list", {})).map(({ id }) => id),
+    run: await ask(asked, "run.status", { runId }),
   }));
   if (ids.includes(runId)) return undefined;
   const id =
-    runs.find((run) => run.runId === runId)?.timerId ??
+    (run && lookupId(run.tenant, run.timerId)) ??
     ids.find((one) => existsSync(runLogPath(context.dataDir, one, runId)));
   if (id !== undefined) return id;
   const hint = "`kron timer history <timer>` shows the runs of a timer";
@@ -120,7 +120,9 @@ async function newestRun(context: CommandContext, id: string, isFollowing: boole
 /** The unfinished runs of a timer; none without a runtime. Throws if the answer is needed and unknown. */
 async function liveRuns(context: CommandContext, id: string, mayBeGone: boolean): Promise<string[]> {
   try {
-    const { seen, runs } = await look(context, async (asked) => ({ runs: await askRuns(asked, id, undefined) }));
+    const { seen, runs } = await look(context, async (asked) => ({
+      runs: await ask(asked, "run.list", { timerId: id }),
+    }));
     const isAtWork = seen.runtime.state === "running" || seen.runtime.state === "draining";
     return isAtWork ? runs.map(({ runId }) => runId) : [];
   } catch (error) {
@@ -141,6 +143,5 @@ function readRun(dataDir: string, id: string, text: string): string {
 
 /** Rejects if there is no such timer. Its output may exist longer than the timer, so call it only without output. */
 async function targetOf(context: CommandContext, id: string): Promise<TargetSpec> {
-  const { timer } = await look(context, (asked) => asked.call("timer.get", { id }));
-  return unpackTimer(timer).timer.definition.target;
+  return (await look(context, (asked) => askTimer(asked, id))).definition.target;
 }

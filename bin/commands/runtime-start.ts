@@ -4,7 +4,7 @@ import type { ConfigProblem } from "../../src/config/config-timers.ts";
 import { type Config, readConfig } from "../../src/config/read-config.ts";
 import { type SyncResult, syncTimers, type TimerStore } from "../../src/config/sync.ts";
 import { isKronError, type KronError } from "../../src/core/errors.ts";
-import { parseInstant } from "../../src/core/time/instant.ts";
+import type { TimerRow } from "../../src/core/views.ts";
 import { Kron, startHeld } from "../../src/kron.ts";
 import type { Clock, Logger } from "../../src/ports.ts";
 import { ownHeap } from "../../src/runners/own-heap.ts";
@@ -20,7 +20,7 @@ import { counted } from "../text/printable.ts";
 import { type ConfigOptions, commandConfig, configRequest } from "./command-config.ts";
 import { logEvents, logShutdown, present, runtimeLogger } from "./runtime-log.ts";
 import { listenToCommandSignals } from "./terminal.ts";
-import { timerStore } from "./timer-store.ts";
+import { recordedOf, timerStore } from "./timer-store.ts";
 import { displayZone } from "./times.ts";
 
 /** Runs until it is stopped. */
@@ -77,6 +77,8 @@ const statusMs = 30_000;
 class RuntimeService {
   readonly #parts: ServiceParts;
   readonly #kron: Kron;
+  /** Finds a timer with its definition, once the runtime has started. */
+  #find = async (_id: string): Promise<TimerRow | null> => null;
   readonly #ending: Promise<Ending>;
   #config: Config;
   #end: (ending: Ending) => void = () => undefined;
@@ -146,9 +148,10 @@ class RuntimeService {
   }
 
   async #start(): Promise<void> {
-    const beginRuns = await startHeld(this.#kron, () => this.#config.drainMs);
+    const runtime = await startHeld(this.#kron, () => this.#config.drainMs);
+    this.#find = (id) => runtime.ask("timer.get", { id, orNull: true });
     await this.#sync();
-    await beginRuns();
+    await runtime.ready();
   }
 
   /** Begins to stop; `by` is the origin of the request. */
@@ -190,7 +193,7 @@ class RuntimeService {
     const { logger } = this.#parts;
     const { dataDir, source, timers } = this.#config;
     const request = { dataDir, source, timers, prune: false, adopt: false, isDryRun: false } as const;
-    const result = await syncTimers({ ...request, onRefused: "skip" }, storeOf(this.#kron));
+    const result = await syncTimers({ ...request, onRefused: "skip" }, storeOf(this.#kron, this.#find));
     for (const step of result.steps) {
       if (step.kind === "refuse")
         logger.error({ timerId: step.id, why: step.why }, "A declared timer cannot be created, as its id is in use");
@@ -249,16 +252,9 @@ function statusText(timers: number, running: number): string {
 }
 
 /** The timers of `kron`, which is started, as a store. */
-function storeOf(kron: Kron): TimerStore {
+function storeOf(kron: Kron, find: (id: string) => Promise<TimerRow | null>): TimerStore {
   return timerStore({
-    async find(id) {
-      const view = await kron.status(id);
-      if (view === undefined || view.state === "cancelled") return undefined;
-      const { definition, payload, options } = view;
-      // Only the instant of `at` counts.
-      const anchorMs = options.at === undefined ? 0 : parseInstant(options.at, "at");
-      return { id, definition, anchorMs, payload, hidesSecrets: true };
-    },
+    find: async (id) => recordedOf(await find(id)),
     schedule: (id, options) => kron.schedule(id, options),
     cancel: (id) => kron.cancel(id),
   });

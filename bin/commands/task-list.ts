@@ -1,7 +1,7 @@
 /** `kron task list`: prints which process has each task, and how many runs wait, run and have failed. */
 
+import { askTimer } from "../../src/api/answers.ts";
 import type { TaskView } from "../../src/api/results.ts";
-import { unpackTimer } from "../../src/api/wire-views.ts";
 import { quote } from "../../src/core/describe.ts";
 import { didYouMean } from "../../src/core/suggest.ts";
 import { answerList } from "../answer.ts";
@@ -60,14 +60,13 @@ function sumOf(one: TaskView, other: TaskView): TaskView {
 
 /** What delays the new run of a timer, if anything. Prints it as a note, unless the output is JSON. */
 export async function findDelay({ output }: CommandContext, { client }: Live, id: string): Promise<string | undefined> {
-  const found = await client.call("timer.get", { id });
-  const { definition, nextRunAtMs, waitingCount } = unpackTimer(found.timer).timer;
+  const { nextRunAtMs, waitingCount, options, heldBackBy } = (await askTimer(client, id)).timer;
   // It has begun, or ended long ago.
   if (nextRunAtMs === undefined && waitingCount === 0) return undefined;
-  const task = definition.target.kind === "task" ? definition.target.task : undefined;
+  const { task } = options;
   // In a cluster, only the leader knows who has a task, and any node answers `timer.get`.
   const tasks = task === undefined ? [] : await client.call("task.list");
-  const reason = (task && delayOf(task, tasks)) ?? found.heldBackBy ?? undefined;
+  const reason = (task && delayOf(task, tasks)) ?? heldBackBy;
   if (reason === undefined || output.options.isJson) return reason;
   const held = tasks.filter(isHeld).map((view) => view.task);
   const hint = task === undefined || held.includes(task) ? undefined : didYouMean(task, held, quote);

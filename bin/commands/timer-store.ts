@@ -1,14 +1,14 @@
 /** The timers for `kron sync` and `kron import`: in the runtime, or without one in the files. */
 
+import { ask } from "../../src/api/answers.ts";
 import type { Caller } from "../../src/api/operations.ts";
-import { unpackTimer } from "../../src/api/wire-views.ts";
 import type { DeclaredTimerOptions } from "../../src/config/config.ts";
 import type { TimerStore } from "../../src/config/sync.ts";
-import { isKronError } from "../../src/core/errors.ts";
 import { Status } from "../../src/core/outcome.ts";
 import { givenPayload } from "../../src/core/payload-copy.ts";
 import type { State } from "../../src/core/state/state.ts";
 import type { RecordedTimer } from "../../src/core/sync-plan.ts";
+import type { TimerRow } from "../../src/core/views.ts";
 import type { ScheduleResult } from "../../src/engine/commands.ts";
 import type { CommandContext } from "../context.ts";
 import { askLive } from "./live.ts";
@@ -96,16 +96,14 @@ function storeOf(asked: Caller, find: TimerCalls["find"], atOnce: number): OpenS
 }
 
 function findBy(asked: Caller): TimerCalls["find"] {
-  return async (id) => {
-    try {
-      const { timer, anchorMs } = unpackTimer((await asked.call("timer.get", { id })).timer);
-      const { definition, payload, state } = timer;
-      return state === "cancelled" ? undefined : { id, definition, anchorMs, payload, hidesSecrets: true };
-    } catch (error) {
-      if (isKronError(error, "KRON_TIMER_NOT_FOUND")) return undefined;
-      throw error;
-    }
-  };
+  return async (id) => recordedOf(await ask(asked, "timer.get", { id, orNull: true }));
+}
+
+/** The answer of `timer.get`, for a comparison with a declared timer. */
+export function recordedOf(row: TimerRow | null): RecordedTimer | undefined {
+  if (row === null || row.timer.state === "cancelled") return undefined;
+  const { id, definition, anchorMs, timer } = row;
+  return { id, definition, anchorMs, payload: timer.payload, hidesSecrets: true };
 }
 
 /** The same timer as from `timer.get`, but with its secrets. */

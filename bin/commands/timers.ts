@@ -1,12 +1,12 @@
 /** `kron timer list`, `status`, `history` and `next`, and `kron run list`: print timers and their runs. */
 
-import { askHistory, askRuns, askTimers } from "../../src/api/answers.ts";
-import { type TimerRow, unpackRun, unpackTimer } from "../../src/api/wire-views.ts";
+import { ask, askTimer } from "../../src/api/answers.ts";
 import { isKronError } from "../../src/core/errors.ts";
 import { tookText } from "../../src/core/figures.ts";
 import { toneOf } from "../../src/core/palette.ts";
 import { isFixedDelay } from "../../src/core/recurrence.ts";
-import type { HistoryEntry, RunView, TimerState } from "../../src/core/views.ts";
+import { lookupId } from "../../src/core/tenant.ts";
+import type { HistoryEntry, RunView, TimerRow, TimerState } from "../../src/core/views.ts";
 import { answer, answerList } from "../answer.ts";
 import { type CommandContext, jsonVersion, type Options, readCount } from "../context.ts";
 import type { ExitCodeValue } from "../exit-codes.ts";
@@ -28,6 +28,8 @@ import {
 
 const detailCharactersMax = 120;
 const shownCharactersMax = 200;
+/** `kron run list` shows all runs. */
+const runsShownMax = 100;
 /** The labels that `kron job status` has in Kron for Python. */
 const pythonLabels: Readonly<Record<string, string>> = { "state:": "status:", "last_outcome:": "last_status:" };
 
@@ -36,8 +38,8 @@ export async function timerList(
   context: CommandContext,
   { state }: { readonly state?: readonly TimerState[] },
 ): Promise<ExitCodeValue> {
-  const { seen, items: rows } = await lookAll(context, (asked) => askTimers(asked, state && new Set(state)));
-  if (context.tenantDirs?.length) rows.sort((one, other) => (one.timer.id < other.timer.id ? -1 : 1));
+  const { seen, items: rows } = await lookAll(context, (asked) => ask(asked, "timer.list", { state }));
+  if (context.tenantDirs?.length) rows.sort((one, other) => (one.id < other.id ? -1 : 1));
   const timers = rows.map(({ timer }) => timer);
   const none = state === undefined ? "(no timers registered)" : "(no timers in that state)";
   answerList(context, { runtime: seen.runtime }, ["timers", timers], none, () =>
@@ -64,35 +66,35 @@ const commandColumn: Column = { heading: "COMMAND", widthMin: 12, priority: 5 };
 /** Timers in one line each, times as of `nowMs`. */
 export function timersTable(rows: readonly TimerRow[], zone: DisplayZone, nowMs: number): Table {
   const cells = rows.map((row) => timerCells(row, zone, nowMs));
-  const commands = rows.map(({ timer }) => commandText(timer.definition.target));
+  const commands = rows.map(({ definition }) => commandText(definition.target));
   if (commands.every((command) => command === undefined)) return { columns: timerColumns, rows: cells };
   return { columns: [...timerColumns, commandColumn], rows: cells.map((row, at) => [...row, commands[at] ?? "-"]) };
 }
 
-function timerCells({ timer, anchorMs }: TimerRow, zone: DisplayZone, nowMs: number): Cell[] {
+function timerCells({ id, definition, anchorMs, timer }: TimerRow, zone: DisplayZone, nowMs: number): Cell[] {
   const nextMs = timer.nextRetryAtMs ?? (timer.state === "paused" ? undefined : timer.nextRunAtMs);
   const outcome = timer.lastOutcome ?? "-";
   return [
-    timer.id,
+    id,
     [timer.state, toneOf(timer.state)],
     nextMs === undefined ? "-" : localTime(nextMs, zone),
     // The heading says "in"; a time in the past is overdue.
     nextMs === undefined ? "-" : relativeTime(nextMs, nowMs).replace(/^in /, "").replace(" ago", " overdue"),
     timer.lastFinishedAtMs === undefined ? "-" : relativeTime(timer.lastFinishedAtMs, nowMs),
     [outcome, toneOf(outcome)],
-    scheduleText(timer.definition, anchorMs, zone),
+    scheduleText(definition, anchorMs, zone),
   ];
 }
 
 /** Prints everything about one timer except its history. */
 export async function timerStatus(context: CommandContext, id: string): Promise<ExitCodeValue> {
   const found = await look(context, async (asked) => {
-    const { timer, runs, heldBackBy = null } = await asked.call("timer.get", { id });
-    return { row: unpackTimer(timer), runs: runs.map(unpackRun), heldBackBy };
+    const row = await askTimer(asked, id);
+    return { row, runs: await ask(asked, "run.list", { timerId: id, limit: runsShownMax }) };
   });
-  const { seen, row, runs, heldBackBy } = found;
+  const { seen, row, runs } = found;
   const words = context.output.options.isJson ? undefined : await scheduleWords(row);
-  answer(context, { runtime: seen.runtime, timer: row.timer, runs, heldBackBy }, () => {
+  answer(context, { runtime: seen.runtime, timer: row.timer, runs }, () => {
     const lines = statusLines(found, words, displayZone(context), context.nowMs());
     if (context.isPython)
       printLabelled(
@@ -106,18 +108,18 @@ export async function timerStatus(context: CommandContext, id: string): Promise<
   return seen.report();
 }
 
-type TimerStatus = { readonly row: TimerRow; readonly runs: readonly RunView[]; readonly heldBackBy: string | null };
+type TimerStatus = { readonly row: TimerRow; readonly runs: readonly RunView[] };
 
 function statusLines(
-  { row, runs, heldBackBy, seen }: With<TimerStatus>,
+  { row, runs, seen }: With<TimerStatus>,
   words: string | undefined,
   zone: DisplayZone,
   nowMs: number,
 ): LabelledText[] {
-  const { timer, anchorMs } = row;
-  const { definition, lastError, payload } = timer;
+  const { id, definition, anchorMs, timer } = row;
+  const { lastError, payload, heldBackBy } = timer;
   const time = (ms: number): string => fullTime(ms, zone, nowMs);
-  let note = heldBackBy === null ? "" : ` (delayed: ${heldBackBy})`;
+  let note = heldBackBy === undefined ? "" : ` (delayed: ${heldBackBy})`;
   if (timer.runningCount > 0 && seen.runtime.state === "ended") {
     note = ` (${timer.state === "running" ? "" : "running "}when the process ended)`;
   }
@@ -127,7 +129,7 @@ function statusLines(
   const errorNote = timer.lastOutcome === "SUCCEEDED" ? " (of an earlier attempt)" : "";
   const { succeededCount, deadCount, missedCount, skippedCount } = timer;
   const lines: readonly (readonly [label: string, text: string | undefined])[] = [
-    ["timer:", printable(timer.id)],
+    ["timer:", printable(id)],
     ["state:", timer.state + note],
     ["schedule:", scheduleText(definition, anchorMs, zone)],
     ["", words],
@@ -148,10 +150,10 @@ function statusLines(
 }
 
 /** A cron schedule in words; undefined for other schedules, and for zones that this machine does not know. */
-async function scheduleWords({ timer, anchorMs }: TimerRow): Promise<string | undefined> {
+async function scheduleWords({ id, definition, anchorMs }: TimerRow): Promise<string | undefined> {
   const { makeRecurrences } = await import("./recurrences.ts");
   try {
-    return makeRecurrences().make(timer.id, timer.definition, anchorMs).cron?.describe();
+    return makeRecurrences().make(id, definition, anchorMs).cron?.describe();
   } catch (error) {
     if (isKronError(error, "KRON_ZONE_INVALID")) return undefined;
     throw error;
@@ -176,7 +178,9 @@ export async function timerHistory(
     ...(since !== undefined && { since: readMoment(since, "--since", context) }),
     ...(before !== undefined && { before: readMoment(before, "--before", context) }),
   };
-  const { seen, entries } = await look(context, async (asked) => ({ entries: await askHistory(asked, query) }));
+  const { seen, entries } = await look(context, async (asked) => ({
+    entries: await ask(asked, "timer.history", query),
+  }));
   const facts = { runtime: seen.runtime, timerId: id };
   answerList(context, facts, ["entries", entries], "(no finished occurrences)", () =>
     historyTable(entries, displayZone(context), context.nowMs()),
@@ -237,9 +241,9 @@ export async function timerNext(
   { limit }: Options<"limit">,
 ): Promise<ExitCodeValue> {
   const count = readCount(limit, "--limit", 10, 1, 10_000);
-  const { seen, runs, timer } = await look(context, async (asked) => ({
+  const { seen, runs, row } = await look(context, async (asked) => ({
     runs: await asked.call("timer.next", { id, count }),
-    timer: unpackTimer((await asked.call("timer.get", { id })).timer).timer,
+    row: await askTimer(asked, id),
   }));
   const zone = displayZone(context);
   const { output, dataDir, name, nowMs } = context;
@@ -258,7 +262,7 @@ export async function timerNext(
     output.line("(none)");
   } else {
     for (const atMs of runs) output.line(fullTime(atMs, zone, nowMs(), true));
-    if (isFixedDelay(timer.definition) && count > 1) {
+    if (isFixedDelay(row.definition) && count > 1) {
       output.message("note: each due time depends on the end of the previous run, so only one is known");
     }
   }
@@ -271,7 +275,7 @@ export async function runList(
   context: CommandContext,
   { state, timer }: Options<"timer"> & { readonly state?: readonly RunView["state"][] },
 ): Promise<ExitCodeValue> {
-  const { seen, items: runs } = await lookAll(context, (asked) => askRuns(asked, timer, state && new Set(state)));
+  const { seen, items: runs } = await lookAll(context, (asked) => ask(asked, "run.list", { timerId: timer, state }));
   answerList(context, { runtime: seen.runtime }, ["runs", runs], "(no unfinished runs)", () =>
     runsTable(runs, displayZone(context), context.nowMs()),
   );
@@ -297,7 +301,7 @@ export function runsTable(runs: readonly RunView[], zone: DisplayZone, nowMs: nu
     const sinceMs = run.state === "running" ? run.startedAtMs : run.dueAtMs;
     return [
       run.runId,
-      run.timerId,
+      lookupId(run.tenant, run.timerId) ?? "",
       [run.state, toneOf(run.state)],
       `${run.attempt}/${run.maxAttempts}`,
       run.isManual ? "by hand" : localTime(run.scheduledAtMs, zone),

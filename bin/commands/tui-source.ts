@@ -1,13 +1,15 @@
 /** The data source of the live view: a runtime over its socket, or the files. All strings are safe to show. */
 
 import { closeSync, constants, fstatSync, openSync, readSync } from "node:fs";
+import { ask, askTimer } from "../../src/api/answers.ts";
 import { type OutputOf, operations } from "../../src/api/operations.ts";
 import type { DirectorySizes, EventOrGap, ProcessView, RuntimeStats } from "../../src/api/results.ts";
-import { type TimerRow, type Tuple, unpackHistory, unpackRun, unpackTimer } from "../../src/api/wire-views.ts";
+import { viewCodecs } from "../../src/api/wire-views.ts";
 import { bytesText } from "../../src/core/figures.ts";
 import { isPlainObject } from "../../src/core/options/option-reader.ts";
 import { isFixedDelay } from "../../src/core/recurrence.ts";
-import type { ErrorInfo, HistoryEntry } from "../../src/core/views.ts";
+import { lookupId } from "../../src/core/tenant.ts";
+import type { ErrorInfo, HistoryEntry, RunView, TimerRow } from "../../src/core/views.ts";
 import type { EventType } from "../../src/engine/event-types.ts";
 import { RunLogSplitter } from "../../src/logs/run-log-format.ts";
 import { listRunLogs } from "../../src/logs/run-log-reader.ts";
@@ -73,7 +75,7 @@ export class LiveSource implements Source {
         const { runId } = await client.call(action.kind, { id: action.timerId });
         return `${printable(action.timerId)}: triggered ${runId}`;
       }
-      case "run.retry": {
+      case "timer.retry": {
         const { runId } = await client.call(action.kind, { id: action.timerId });
         return `${printable(action.timerId)}: retries ${runId}`;
       }
@@ -112,12 +114,14 @@ function asksOf(client: Asked, dataDir: string, zone: DisplayZone): Asks {
     async timers({ match, state, ...rest }, signal) {
       const params = { ...rest, match: match || undefined, state: state && [state] };
       const answer = await client.call("timer.window", params, { signal });
-      return { ...answer, rows: answer.rows.map((tuple) => timerFacts(unpackTimer(tuple), zone)) };
+      return { ...answer, rows: answer.rows.map(viewCodecs.timer().unpack).map((row) => timerFacts(row, zone)) };
     },
     async failures(limit, signal) {
       const params = { sort: "failed", descending: true, limit } as const;
       const { rows, places, walkMs } = await client.call("timer.window", params, { signal });
-      const failures = rows.map((tuple, at) => failureFacts(unpackTimer(tuple), -(places[at]?.[0] ?? 0), zone));
+      const failures = rows
+        .map(viewCodecs.timer().unpack)
+        .map((row, at) => failureFacts(row, -(places[at]?.[0] ?? 0), zone));
       return { failures, walkMs };
     },
     outcomes: (ids, signal) => client.call("timer.outcomes", { ids, count: 20 }, { signal }),
@@ -126,36 +130,27 @@ function asksOf(client: Asked, dataDir: string, zone: DisplayZone): Asks {
       return { ...timeline, peaks: timeline.peaks.map((peak) => ({ ...peak, ids: peak.ids.map(printable) })) };
     },
     async detail(id, signal) {
-      const entries = async (): Promise<Tuple[]> => {
-        const tuples: Tuple[] = [];
-        const pages = client.stream("timer.history", { id, limit: historyEntries }, { signal });
-        for await (const page of pages) tuples.push(...page.entries);
-        return tuples;
-      };
-      const [got, nextRunsMs, history] = await Promise.all([
-        client.call("timer.get", { id }, { signal }),
+      const [row, nextRunsMs, history, runs] = await Promise.all([
+        askTimer(client, id, { signal }),
         client.call("timer.next", { id, count: nextRuns }, { signal }),
-        entries(),
+        ask(client, "timer.history", { id, limit: historyEntries }, { signal }),
+        ask(client, "run.list", { timerId: id, limit: runsMax }, { signal }),
       ]);
-      const row = unpackTimer(got.timer);
-      const { heldBackBy } = got;
+      const { heldBackBy } = row.timer;
       return {
         timer: timerFacts(row, zone),
         nextRunsMs,
-        isFixedDelay: isFixedDelay(row.timer.definition),
+        isFixedDelay: isFixedDelay(row.definition),
         lines: [...(heldBackBy ? [["delayed", heldBackBy] as const] : []), ...definitionLines(row, zone)],
-        history: history.map((tuple) => historyFacts(unpackHistory(tuple))),
-        runs: got.runs.map(unpackRun),
+        history: history.map(historyFacts),
+        runs: runs.map(withTenant),
         output: lastOutput(dataDir, id),
         errorLines: errorLines(row.timer.lastError),
       };
     },
     async runs(_all, signal) {
-      // Reads only the first page, as there may be very many runs.
-      for await (const page of client.stream("run.list", null, { window: 1, signal })) {
-        return { runs: page.runs.map(unpackRun), isPart: page.runs.length >= pageRuns };
-      }
-      return { runs: [], isPart: false };
+      const runs = await ask(client, "run.list", { limit: runsMax }, { signal });
+      return { runs: runs.map(withTenant), isPart: runs.length === runsMax };
     },
     async tasks(_all, signal) {
       const clock = systemClock();
@@ -170,8 +165,13 @@ function asksOf(client: Asked, dataDir: string, zone: DisplayZone): Asks {
   };
 }
 
-/** The number of runs in a full page of `run.list`. */
-const pageRuns = 500;
+/** Only the oldest runs are shown, as there may be very many. */
+const runsMax = 500;
+
+/** The live view names a timer by its id in the log. */
+function withTenant(run: RunView): RunView {
+  return { ...run, timerId: lookupId(run.tenant, run.timerId) ?? "" };
+}
 
 function compactText({ before, after }: OutputOf<"log.compact">): string {
   const bytes = (sizes: DirectorySizes): string => bytesText(sizes.journalBytes + sizes.snapshotBytes);
@@ -235,19 +235,9 @@ async function withMemory(one: ProcessView): Promise<ProcessView> {
 }
 
 /** A timer in a list. */
-function timerFacts({ timer, anchorMs }: TimerRow, zone: DisplayZone): TimerFacts {
-  const { definition } = timer;
-  return {
-    id: timer.id,
-    state: timer.state,
-    schedule: scheduleText(definition, anchorMs, zone),
-    target: targetText(definition.target) ?? "callback",
-    nextAtMs: timer.nextRunAtMs,
-    retryAtMs: timer.nextRetryAtMs,
-    lastAtMs: timer.lastFinishedAtMs,
-    lastOutcome: timer.lastOutcome,
-    lastTookMs: timer.lastDurationMs,
-  };
+function timerFacts({ id, definition, anchorMs, timer }: TimerRow, zone: DisplayZone): TimerFacts {
+  const target = targetText(definition.target) ?? "callback";
+  return { ...timer, id, schedule: scheduleText(definition, anchorMs, zone), target };
 }
 
 /** A timer with its last error, which came at `atMs`. */
@@ -270,8 +260,11 @@ function errorLines(error: ErrorInfo | undefined): string[] {
 }
 
 /** What there is to say about a timer besides its state. */
-function definitionLines({ timer, anchorMs }: TimerRow, zone: DisplayZone): (readonly [name: string, value: string])[] {
-  const { definition, payload, lastError } = timer;
+function definitionLines(
+  { definition, anchorMs, timer }: TimerRow,
+  zone: DisplayZone,
+): (readonly [name: string, value: string])[] {
+  const { payload, lastError } = timer;
   const counts = [
     ...[`${timer.succeededCount} succeeded`, `${timer.deadCount} dead`, `${timer.missedCount} missed`],
     ...[`${timer.skippedCount} skipped`, `${timer.retriesIn7Days} retries in 7 days`],

@@ -67,3 +67,12 @@ export interface EventFeed {
   place(): string | undefined;
   close(): void;
 }
+
+/** An event of a timer, run or worker. `LOST`: the reader was too slow for `count` events, or disconnected for too long. */
+export interface ServerEvent extends Omit<ApiEvent, "id" | "type" | "atMs"> {
+  readonly type: ApiEvent["type"] | "LOST";
+  /** Not there with `LOST`. */
+  readonly atMs?: number;
+  /** With `LOST`: false when there may have been more than `count`. */
+  readonly isExact?: false;
+}

@@ -5,9 +5,9 @@ import type { TimerDefinition } from "../core/definition.ts";
 import { isDone } from "../core/outcome.ts";
 import { missingHere } from "../runners/missing-here.ts";
 import type { InputOf, OutputOf } from "./operations.ts";
-import { walkTimers } from "./page.ts";
 import type { MissingOnNode, MissingOnNodes } from "./results.ts";
 import type { ServedRuntime } from "./served-runtime.ts";
+import { walkTimers } from "./walk-timers.ts";
 
 const listedMax = 10;
 

@@ -1,16 +1,24 @@
 /** Everything that a server offers to clients and workers, over the engine of a runtime. */
 
-import { isKronError, type KronError, type KronErrorCode } from "../core/errors.ts";
 import type { Tenant } from "../core/tenant.ts";
 import type { EventFeed, EventsQuery } from "./api-events.ts";
-import { type AllowedTarget, EngineTimerApi, type Scheduled } from "./engine-timer-api.ts";
 import { EngineWorkApi } from "./engine-work-api.ts";
 import { EventFeeds, type ReadPast } from "./event-feeds.ts";
+import type { ImplementedName } from "./implementations.ts";
+import { carryOut } from "./implementations.ts";
 import { defaultLeaseMs } from "./known-workers.ts";
+import { leaderAnswers } from "./leader-answers.ts";
+import type { AnswerOf, InputOf, OutputOf } from "./operations.ts";
 import { operations } from "./operations.ts";
+import type { ListName, PageForm } from "./reads.ts";
+import { pagesOf } from "./reads.ts";
+import type { Page } from "./results.ts";
 import type { ServedRuntime } from "./served-runtime.ts";
 import type { ApiMetrics, ApiStatus, TenantFigures } from "./server-figures.ts";
 import { Figures, statusOf, tenantFigures } from "./server-figures.ts";
+
+/** The kinds of targets that clients may use. Workers execute `task`; the server executes the others, with its own rights. */
+export type AllowedTarget = "task" | "http" | "command" | "module";
 
 /** The options of a server for its clients. */
 export interface ApiOptions {
@@ -31,7 +39,16 @@ type Methods<Api> = Pick<Api, keyof Api>;
  * (`details.leaderId` and `details.leaderHttp`, null if unknown) or `KRON_OPTION_INVALID`, and changes also with `KRON_STOPPED`,
  * `KRON_DISK_FULL` or `KRON_BACKLOG_FULL`.
  */
-export interface ServerApi extends Methods<EngineTimerApi>, Methods<EngineWorkApi> {
+export interface ServerApi extends Methods<EngineWorkApi> {
+  readonly targets: readonly AllowedTarget[];
+  /** Carries out an operation on timers or runs. It checks no rights. */
+  ask<Name extends ImplementedName>(name: Name, input: InputOf<Name>, signal?: AbortSignal): Promise<AnswerOf<Name>>;
+  /** A list in pages. */
+  pages<Name extends ListName, Sent>(
+    name: Name,
+    input: InputOf<Name>,
+    form: PageForm<OutputOf<Name>, Sent>,
+  ): AsyncGenerator<Page<Sent>, void>;
   /** Opens a feed. `notify` is called when the first event arrives after `take` has returned all earlier ones. */
   events(query: EventsQuery, notify: () => void): EventFeed;
   /**
@@ -49,48 +66,29 @@ export interface ServerApi extends Methods<EngineTimerApi>, Methods<EngineWorkAp
   close(): void;
 }
 
-/** How long a read waits for a leader. An election takes less. */
-const readMs = 5_000;
-
 /** Opens the API of a runtime, which can have one at a time. */
 export function openApi(
   runtime: ServedRuntime,
   { leaseMs = defaultLeaseMs, targets = ["task"], readPast }: ApiOptions = {},
 ): ServerApi {
-  const timers = new EngineTimerApi(runtime, targets);
   const work = new EngineWorkApi(runtime.engine, leaseMs);
   const feeds = new EventFeeds(runtime.events, () => runtime.engine.data.appliedIndex, readPast);
   const figures = new Figures(runtime);
-  const { engine } = runtime;
-  // A runtime without a cluster always shows everything that it has acknowledged.
-  const caughtUp = (): Promise<void> => runtime.cluster?.()?.catchUp(readMs) ?? Promise.resolve();
-  const whyNotHere = (): KronError | undefined => (engine.state === "following" ? engine.whyNoChange() : undefined);
-  const leader = new LeaderAnswers({ whyNotHere, caughtUp });
+  const leader = leaderAnswers(runtime);
   return {
-    schedule: (key, options, terms) => leader.of(() => timers.schedule(key, options, terms), isWritten),
-    change: (key, optionsOf, terms) => leader.of(() => timers.change(key, optionsOf, terms), isWritten),
-    timer: (key) => timers.timer(key),
-    timers: (query) => timers.timers(query),
-    history: (key, query) => timers.history(key, query),
-    ask: (name, key, input) => {
-      const answer = () => timers.ask(name, key, input);
-      return operations[name].byLeader ? leader.of(answer, isChange) : answer();
+    targets,
+    ask: (name, input, signal) => {
+      const answer = () => carryOut(runtime, name, input, signal);
+      return operations[name].byLeader ? leader.of(answer) : answer();
     },
-    enqueue: (tenant, jobs) =>
-      leader.of(
-        () => timers.enqueue(tenant, jobs),
-        (made) => made.every(({ action }) => action === "created"),
-      ),
-    runs: (query) => timers.runs(query),
-    run: (runId, tenant) => timers.run(runId, tenant),
-    finished: (id, query) => timers.finished(id, query),
-    registerWorker: (worker) => leader.of(() => work.registerWorker(worker), always),
+    pages: (name, input, form) => pagesOf(runtime, name, input, form),
+    registerWorker: (worker) => leader.of(() => work.registerWorker(worker)),
     heartbeat: (workerId, tenant, progress, holds) =>
       leader.of(
         () => work.heartbeat(workerId, tenant, progress, holds),
         ({ known, stop }) => known && stop.every(({ reason }) => reason !== "lost"),
       ),
-    claim: (request) => leader.of(() => work.claim(request), always),
+    claim: (request) => leader.of(() => work.claim(request)),
     report: (workerId, tenant, reports, requestId) =>
       leader.of(
         () => work.report(workerId, tenant, reports, requestId),
@@ -98,7 +96,7 @@ export function openApi(
       ),
     workers: (tenant) => work.workers(tenant),
     events: (query, notify) => feeds.open(query, notify),
-    caughtUp,
+    caughtUp: () => leader.caughtUp(),
     status: () => statusOf(runtime),
     metrics: () => figures.read(),
     tenantFigures: async (tenant) => tenantFigures(runtime, tenant, await work.workers(tenant)),
@@ -109,71 +107,4 @@ export function openApi(
       figures.close();
     },
   };
-}
-
-function isWritten({ change }: Scheduled): boolean {
-  return change !== "unchanged";
-}
-
-/** A change without effect is not written to the log. */
-function isChange(result: unknown): boolean {
-  return (result as { readonly changed?: boolean }).changed !== false;
-}
-
-function always(): boolean {
-  return true;
-}
-
-/** How to find out whether this node leads. */
-interface Leadership {
-  /** Why this node accepts no changes although another may; undefined if it leads or is alone. */
-  readonly whyNotHere: () => KronError | undefined;
-  /** Resolves when a majority has confirmed that this node has the newest state. */
-  readonly caughtUp: () => Promise<void>;
-}
-
-/** Errors after which nothing was changed, so the caller may ask another node. */
-const judgedByState: readonly KronErrorCode[] = [
-  ...(["KRON_TIMER_NOT_FOUND", "KRON_TIMER_STATE", "KRON_TIMERS_FULL", "KRON_CONFLICT"] as const),
-  ...(["KRON_RUN_NOT_FOUND", "KRON_QUEUE_FULL", "KRON_WORKERS_FULL"] as const),
-];
-
-/**
- * Answers that only the leader of a cluster can give. A majority confirms each write. An answer without a write comes from the state of this
- * node alone, so the node first confirms that it still leads: if it was cut off, there may be a new leader.
- */
-export class LeaderAnswers {
-  readonly #leadership: Leadership;
-
-  constructor(leadership: Leadership) {
-    this.#leadership = leadership;
-  }
-
-  /** Makes a change on the leader. `isWritten` says whether the log has confirmed the result. Rejects with `KRON_NOT_LEADER`. */
-  async of<Result>(change: () => Promise<Result>, isWritten: (result: Result) => boolean): Promise<Result> {
-    this.#requireLead();
-    let result: Result;
-    try {
-      result = await change();
-    } catch (error) {
-      if (isKronError(error) && judgedByState.includes(error.code)) await this.#confirmLead();
-      throw error;
-    }
-    if (!isWritten(result)) await this.#confirmLead();
-    return result;
-  }
-
-  async #confirmLead(): Promise<void> {
-    try {
-      await this.#leadership.caughtUp();
-    } finally {
-      // Also if no node could be reached: by then this one no longer leads, and the others may have a new leader.
-      this.#requireLead();
-    }
-  }
-
-  #requireLead(): void {
-    const error = this.#leadership.whyNotHere();
-    if (error !== undefined) throw error;
-  }
 }

@@ -1,37 +1,40 @@
 /** Implements the operations on timers and runs, over an engine or over a state that was read from files. */
 
+import { isKronError, KronError } from "../core/errors.ts";
 import { readJobs } from "../core/options/job-options.ts";
 import { optionError, readCount } from "../core/options/option-reader.ts";
 import { heldBytes, heldPayload } from "../core/payload-copy.ts";
 import { jitterMs, nextOccurrence } from "../core/recurrence.ts";
-import type { HistorySource } from "../core/state/history.ts";
-import { scopedId, splitScopedId, type Tenant } from "../core/tenant.ts";
+import { parseRunId } from "../core/run.ts";
+import { ofTenant, splitScopedId, type Tenant, tenantOf } from "../core/tenant.ts";
 import { tenantSeparator } from "../core/timer-id.ts";
 import { utf8Length } from "../core/utf8.ts";
-import type { Commands, ScheduleResult } from "../engine/commands.ts";
+import type { ScheduleResult } from "../engine/commands.ts";
 import type { Engine } from "../engine/engine.ts";
 import { findTimer } from "../engine/find-timer.ts";
 import { Jobs, readJobTimer } from "../engine/jobs.ts";
 import { RunCommands } from "../engine/run-commands.ts";
 import { nextDueMs } from "../engine/views.ts";
 import { systemClock, systemRandom } from "../system/system.ts";
-import type { InputOf, MethodName, OutputOf } from "./operations.ts";
-import { Slices } from "./page.ts";
-import { readName } from "./params.ts";
-
-/** What the functions need. */
-export interface Asked {
-  readonly engine: Engine;
-  readonly commands: Commands;
-  readonly history: HistorySource;
-}
+import { TimeSlice } from "../system/time-slice.ts";
+import type { AnswerOf, InputOf, MethodName, OutputOf } from "./operations.ts";
+import type { Asked, ListName } from "./reads.ts";
+import { getRun, getTimer, isList, wholeList } from "./reads.ts";
+import { runEnd } from "./run-end.ts";
+import { scheduleTimer, updateTimer } from "./schedule-timer.ts";
 
 type Implementations = {
-  readonly [Name in MethodName]?: (asked: Asked, input: InputOf<Name>) => Promise<OutputOf<Name>>;
+  readonly [Name in MethodName]?: (
+    asked: Asked,
+    input: InputOf<Name>,
+    signal: AbortSignal,
+  ) => OutputOf<Name> | Promise<OutputOf<Name>>;
 };
 
 /** A function for each operation. They reject with errors such as `KRON_TIMER_NOT_FOUND`. */
 export const implementations = {
+  "timer.schedule": scheduleTimer,
+  "timer.update": updateTimer,
   "timer.pause": ({ commands }, { id }) => commands.pause(id),
   "timer.resume": ({ commands }, { id, catchUp }) => commands.resume(id, catchUp),
   "timer.cancel": ({ commands }, { id, abort = false }) => commands.cancel(id, abort),
@@ -39,40 +42,72 @@ export const implementations = {
     const bytes = heldBytes(payload);
     return commands.trigger(id, heldPayload(payload), bytes, requestOn("trigger", id, requestId));
   },
+  "timer.retry": (asked, { id, requestId }) =>
+    runCommands(asked).retry(id, findTimer(asked.engine.data, id), requestOn("retry", id, requestId)),
+  "timer.get": getTimer,
   "timer.next": ({ engine }, { id, count }) => nextRunsInSlices(engine, findTimer(engine.data, id), count),
-  "job.enqueue": ({ engine }, { jobs }) => enqueueJobs(engine, null, jobs),
-  "run.cancel": ({ engine, commands, history }, { runId }) => new RunCommands(engine, commands, history).cancel(runId),
-  async "run.retry"({ engine, commands, history }, { id, runId, requestId }) {
-    const runs = new RunCommands(engine, commands, history);
-    if (runId !== undefined) return runs.retryRun(runId, requestKey(`retry ${runId}`, null, requestId));
-    const timerId = readName(id, "id");
-    return runs.retry(timerId, findTimer(engine.data, timerId), requestOn("retry", timerId, requestId));
+  "job.enqueue": ({ engine }, { jobs, tenant }) => enqueueJobs(engine, tenant || null, jobs),
+  "run.status": getRun,
+  "run.cancel": (asked, input) => onOwnRun(asked, input, (runs) => runs.cancel(input.runId)),
+  "run.retry"(asked, input) {
+    const requestId = requestKey(`retry ${input.runId}`, input.tenant, input.requestId);
+    return onOwnRun(asked, input, (runs) => runs.retryRun(input.runId, requestId));
   },
+  "run.wait": runEnd,
 } satisfies Implementations;
 
-/** The name of an operation in this table. */
-export type ImplementedName = keyof typeof implementations;
+/** The name of an operation in this table, or of a list in `reads.ts`. */
+export type ImplementedName = keyof typeof implementations | ListName;
 
-/** Carries out an operation. */
-export function carryOut<Name extends ImplementedName>(
+const never = new AbortController().signal;
+
+/** Carries out an operation. A list is answered as a whole. `signal` ends a wait. */
+export async function carryOut<Name extends ImplementedName>(
   asked: Asked,
   name: Name,
   input: InputOf<Name>,
-): Promise<OutputOf<Name>> {
-  // The type follows from the name, but the compiler cannot follow it for a name that is a parameter.
-  const implementation = implementations[name] as unknown as NonNullable<Implementations[Name]>;
-  return implementation(asked, input);
+  signal: AbortSignal = never,
+): Promise<AnswerOf<Name>> {
+  // The types follow from the name, but the compiler cannot follow them for a name that is a parameter.
+  if (isList(name)) return (await wholeList<ListName>(asked, name, input as InputOf<ListName>)) as AnswerOf<Name>;
+  const implementation = implementations[name as keyof typeof implementations] as (...given: unknown[]) => unknown;
+  return (await implementation(asked, input, signal)) as AnswerOf<Name>;
+}
+
+/** The tenant that an operation is about. */
+export function tenantAsked(input: object): Tenant {
+  const { tenant, id, timerId } = input as Readonly<Record<string, string | undefined>>;
+  return tenant || tenantOf(id ?? timerId ?? "");
+}
+
+function runCommands({ engine, commands, history }: Asked): RunCommands {
+  return new RunCommands(engine, commands, history);
+}
+
+/** Makes a change of a run, if it belongs to the tenant that asks. */
+async function onOwnRun<Result>(
+  asked: Asked,
+  { runId, tenant }: InputOf<"run.status">,
+  change: (runs: RunCommands) => Promise<Result>,
+): Promise<Result> {
+  if (tenant === undefined) return change(runCommands(asked));
+  // The hint of the usual error names runs of other tenants.
+  const hint = "The list of runs shows those that have not ended";
+  const unknown = new KronError("KRON_RUN_NOT_FOUND", `Run "${runId}" is not known, or has ended`, { hint });
+  const isLive = asked.engine.data.runs.get(parseRunId(runId) ?? 0) !== undefined;
+  if (isLive && getRun(asked, { runId, tenant }) === null) throw unknown;
+  return change(runCommands(asked)).catch((error: unknown) => {
+    throw isKronError(error, "KRON_RUN_NOT_FOUND") ? unknown : error;
+  });
 }
 
 /** Makes jobs of a tenant, all or none. Rejects if one of them is invalid. */
-export async function enqueueJobs(engine: Engine, tenant: Tenant, jobs: unknown): Promise<ScheduleResult[]> {
+async function enqueueJobs(engine: Engine, tenant: Tenant, jobs: unknown): Promise<readonly ScheduleResult[]> {
   const { recurrences, clock } = engine;
-  const registrations = readJobs(jobs, systemRandom()).map(({ id, options }) => {
-    const registration = readJobTimer(id, options, recurrences, clock.nowMs());
-    return { ...registration, id: scopedId(tenant, registration.id) };
-  });
-  const made = await new Jobs(engine).enqueue(registrations);
-  return made.map((job) => ({ ...job, timerId: splitScopedId(job.timerId).name }));
+  const read = readJobs(jobs, systemRandom()).map(({ id, options }) =>
+    readJobTimer(id, options, recurrences, clock.nowMs()),
+  );
+  return new Jobs(engine).enqueue(read.map((job) => ofTenant(tenant, job)));
 }
 
 /** The id of a request about a timer in the log. The ids of different tenants never collide. */
@@ -92,7 +127,7 @@ async function nextRunsInSlices(engine: Engine, slot: number, count = 10): Promi
   const { data, recurrences } = engine;
   const id = data.timers.idOf(slot) ?? "";
   const recurrence = recurrences.of(data, slot);
-  const slices = new Slices(systemClock());
+  const slices = new TimeSlice(systemClock());
   const runs: number[] = [];
   let atMs = nextDueMs(data, slot);
   while (atMs !== undefined && runs.length < wanted) {

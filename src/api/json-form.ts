@@ -32,7 +32,7 @@ export function jsonSchemaOf(schema: JsonSchema): JsonSchema {
 
 /** `maxAttempts` as `max_attempts`. */
 function snakeName(name: string): string {
-  return name.replace(/[A-Z]/g, (letter) => `_${letter.toLowerCase()}`);
+  return name.replace(/[A-Z]|\d+/g, (letter) => `_${letter.toLowerCase()}`);
 }
 
 /** `max_attempts` as `maxAttempts`. */
@@ -144,7 +144,8 @@ function objectCodec(properties: Readonly<Record<string, JsonSchema>>, required:
         const member = (json as Readonly<Record<string, unknown>>)[own];
         // Other versions of Kron may not have it.
         if (member === undefined) continue;
-        const read = codec.read(member, own);
+        // Views have null for no tenant.
+        const read = name === "tenant" ? member : codec.read(member, own);
         if (read !== undefined || isRequired) value[name] = read;
       }
       return value;
@@ -153,6 +154,7 @@ function objectCodec(properties: Readonly<Record<string, JsonSchema>>, required:
 }
 
 function jsonName(name: string, schema: JsonSchema | undefined): string {
+  if (name === "tenant") return "tenant_id";
   return snakeName(schema?.format === "date-time" ? name.replace(/Ms$/, "") : name);
 }
 

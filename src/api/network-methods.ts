@@ -3,17 +3,16 @@
  * can use only the kinds of targets that the server was started with (`--allow`), and what it does is in the audit log.
  */
 
-import { KronError } from "../core/errors.ts";
-import { isPlainObject } from "../core/options/option-reader.ts";
-import { ownTargets } from "../core/options/target-options.ts";
 import { FromApp, ToApp } from "../engine/app-protocol.ts";
+import type { Registration } from "../engine/registration.ts";
 import type { IpcMethod } from "../ipc/methods.ts";
 import type { Link } from "../ports.ts";
 import { isThenable } from "../system/waiting.ts";
 import { readJobs, readRegistration } from "./app-requests.ts";
-import type { AllowedTarget } from "./engine-timer-api.ts";
+import type { AllowedTarget } from "./engine-api.ts";
 import { type Operation, operations } from "./operations.ts";
 import { type HttpName, routes } from "./routes.ts";
+import { checkTarget } from "./schedule-timer.ts";
 
 /** The audit log, for the calls of one application. */
 export interface CallAudit {
@@ -25,14 +24,10 @@ export interface CallAudit {
 
 type Unary = Extract<IpcMethod, { kind: "unary" }>;
 
-/** The kinds of targets in the parameters of the methods that define timers. */
-const targetsOf: Readonly<Record<string, (params: unknown) => readonly string[]>> = {
-  "app.schedule": (params) => [readRegistration(params, 0).definition.target.kind],
-  "app.enqueue": (params) => readJobs(params, 0).map(({ definition }) => definition.target.kind),
-  "timer.schedule": (params) => {
-    const options = isPlainObject(params) && isPlainObject(params.options) ? params.options : {};
-    return ownTargets.filter((name) => options[name] !== undefined);
-  },
+/** The timers in the parameters of the methods of applications. */
+const registrationsOf: Readonly<Record<string, (params: unknown) => readonly Registration[]>> = {
+  "app.schedule": (params) => [readRegistration(params, 0)],
+  "app.enqueue": (params) => readJobs(params, 0),
 };
 
 /** The `methods` that other machines may call. `targets` are the kinds that the server may execute. */
@@ -41,20 +36,19 @@ export function networkMethods(
   targets: readonly AllowedTarget[],
   audit: CallAudit,
 ): ReadonlyMap<string, IpcMethod> {
-  const allowed = new Set<string>([...targets, "callback"]);
+  const allowed = [...targets, "callback"];
   const found = [...methods].filter(([name]) => name in operations || name.startsWith("app."));
   return new Map(found.map(([name, method]) => [name, audited(name, limited(name, method, allowed), audit)]));
 }
 
-/** The method, which refuses timers with other kinds of targets than `allowed`. */
-function limited(name: string, method: IpcMethod, allowed: ReadonlySet<string>): IpcMethod {
-  const read = targetsOf[name];
-  if (read === undefined || method.kind !== "unary") return method;
+/** The method, which refuses timers with other kinds of targets than `targets`. */
+function limited(name: string, method: IpcMethod, targets: readonly string[]): IpcMethod {
+  if (method.kind !== "unary") return method;
+  const { input } = (operations as Readonly<Record<string, Operation>>)[name] ?? {};
+  const takesTargets = input !== undefined && "targets" in input.json.properties;
   const call: Unary["call"] = (params, about) => {
-    const refused = read(params).find((kind) => !allowed.has(kind));
-    if (refused === undefined) return method.call(params, about);
-    const message = `Expected a callback or task, got a ${refused} for the server to execute`;
-    throw new KronError("KRON_FORBIDDEN", message, { hint: `Start the server with --allow ${refused}` });
+    for (const registration of registrationsOf[name]?.(params) ?? []) checkTarget(registration, targets);
+    return method.call(takesTargets ? { ...(params as object), targets } : params, about);
   };
   return { kind: "unary", call };
 }

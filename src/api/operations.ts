@@ -2,12 +2,12 @@
  * Everything that can be asked of Kron, in one table. The methods on the socket, the HTTP routes, their checks and rights, and the types of
  * all calls follow from it. It also says what only the leader of a cluster does, and what can be answered from files without a runtime.
  *
- * `service.ts` has a function for each operation with an `input`.
+ * `implementations.ts` or `service.ts` has a function for each operation with an `input`. The types of the answers are in `results.ts`.
  */
 
 import type { ClusterView } from "../cluster/cluster-control.ts";
 import { jobsMax } from "../core/options/job-options.ts";
-import type { InstantInput } from "../core/options/options.ts";
+import type { HistoryEntry, RunView, TimerRow } from "../core/views.ts";
 import { runStates, timerStates } from "../core/views.ts";
 import type { CutRun } from "../engine/attempt.ts";
 import type { ScheduleResult } from "../engine/commands.ts";
@@ -40,7 +40,6 @@ import {
   text,
   type ValueOf,
 } from "./schema.ts";
-import type { Tuple } from "./wire-views.ts";
 
 /** One operation. */
 export interface Operation {
@@ -65,6 +64,8 @@ export interface Operation {
   /** The input on the socket of a runtime. Operations without it exist only over HTTP. */
   readonly input?: ObjectSchema<object>;
   readonly output?: Schema<unknown>;
+  /** Set if the output is a view, which is a tuple on the socket (`wire-views.ts`). A stream of views is a list, and comes in pages. */
+  readonly view?: "timer" | "history" | "run";
   /**
    * What `kron timer` and the live view print after a change, and after one that had no effect. Only changes of one timer have these messages;
    * with them, both offer the operation without further code.
@@ -101,11 +102,16 @@ const id = text();
 const timerId = text();
 const runId = text();
 const requestId = optional(text("A repeated request with the same id makes no second run", { min: 1, max: 200 }));
+const tenant = optional(text("Only of this tenant; empty: only without a tenant"));
+const targets = optional(list(text(), "The kinds of targets that the caller may use; default all", 10));
+const limit = optional(count("Default all", 1));
+const cursor = optional(text("The `next` of a page, to continue after it"));
 const partOfId = text("A part of the id", { min: 1, max: 200 });
 const timerSorts = ["id", "next", "last", "duration", "state", "failed"] as const;
 const runBegun = choice(["running", "waiting"]);
 
 const changed = object({ timerId, changed: flag("False if nothing had to change") });
+const retried = object({ timerId, runId, state: runBegun, isNewRun: flag() });
 
 /** All operations. */
 export const operations = {
@@ -116,6 +122,9 @@ export const operations = {
       id,
       options: anything("The options of `schedule()`"),
       isDeclared: optional(flag("Keep an equal one-shot, as before `start()`")),
+      ifAbsent: optional(flag("Refuse if the timer exists")),
+      requestId,
+      targets,
       imported: optional(
         object({
           fromMs: optional(count("The instant from which the schedule counts; by default now")),
@@ -130,11 +139,19 @@ export const operations = {
     summary: "Create a timer, or replace the definition of an existing one",
     http: "POST /v1/timers",
   },
-  "timer.define": { ...change, summary: "The same, with the name in the path", http: "PUT /v1/timers/:name" },
+  "timer.define": { ...change, summary: "The same, with the id in the path", http: "PUT /v1/timers/:id" },
   "timer.update": {
     ...change,
     summary: "Change only the given options. A timer that has ended needs a new schedule",
-    http: "PATCH /v1/timers/:name",
+    input: object({
+      id,
+      options: openObject("Options of `schedule()`; null removes one"),
+      timezone: optional(text("For a new `cron` without one")),
+      requestId,
+      targets,
+    }),
+    output: gives<ScheduleResult>("`{ timerId, action }`"),
+    http: "PATCH /v1/timers/:id",
   },
   "timer.cancel": {
     ...change,
@@ -142,7 +159,7 @@ export const operations = {
     input: object({ id, abort: optional(flag("Also stop its active run")) }),
     output: changed,
     messages: ["cancelled", "was cancelled already"],
-    http: "DELETE /v1/timers/:name",
+    http: "DELETE /v1/timers/:id",
   },
   "timer.pause": {
     ...change,
@@ -150,7 +167,7 @@ export const operations = {
     input: object({ id }),
     output: changed,
     messages: ["paused", "was paused already"],
-    http: "POST /v1/timers/:name/pause",
+    http: "POST /v1/timers/:id/pause",
   },
   "timer.resume": {
     ...change,
@@ -158,48 +175,50 @@ export const operations = {
     input: object({ id, catchUp: optional(flag("Apply the misfire policy to occurrences that passed meanwhile")) }),
     output: changed,
     messages: ["resumed", "was not paused"],
-    http: "POST /v1/timers/:name/resume",
+    http: "POST /v1/timers/:id/resume",
   },
   "timer.trigger": {
     ...change,
     summary: "Run a timer now, in addition to its schedule",
     input: object({ id, payload: optional(anything("Replaces the payload of the timer")), requestId }),
     output: object({ timerId, runId, state: runBegun }),
-    http: "POST /v1/timers/:name/trigger",
+    http: "POST /v1/timers/:id/trigger",
+  },
+  "timer.retry": {
+    ...change,
+    summary: "Start the next attempt of a timer's run now. If its last run is dead, start a new run",
+    input: object({ id, requestId }),
+    output: retried,
+    http: "POST /v1/timers/:id/retry",
   },
   "timer.get": {
     ...read,
     summary: "A timer, or null",
-    input: object({ id }),
-    output: gives<{
-      readonly timer: Tuple;
-      readonly runs: readonly Tuple[];
-      readonly runCount: number;
-      readonly heldBackBy?: string | undefined;
-    }>(
-      "`{ timer, runs, runCount, heldBackBy }`: a timer's tuple, those of its first 100 live runs, and what its due run waits for, if anything",
-    ),
-    http: "GET /v1/timers/:name",
+    input: object({ id, orNull: optional(flag("Answer null for an unknown timer, instead of an error")) }),
+    output: gives<TimerRow | null>("the tuple of the timer"),
+    view: "timer",
+    http: "GET /v1/timers/:id",
   },
   "timer.next": {
     ...read,
     summary: "The next due times",
     input: object({ id, count: optional(count("Default 10", 0, 10_000)) }),
     output: list(instant(), "due times") as Schema<number[]>,
-    http: "GET /v1/timers/:name/next",
+    http: "GET /v1/timers/:id/next",
   },
   "timer.list": {
     ...stream,
-    summary: "Timers by name",
+    summary: "Timers, sorted by id",
     input: object({
+      tenant,
       state: optional(list(choice(timerStates), "", 100)),
-      match: optional(partOfId),
-      limit: optional(count("", 1)),
-      after: optional(count()),
+      prefix: optional(text("The beginning of their ids", { max: 200 })),
+      task: optional(text("", { max: 200 })),
+      limit,
+      cursor,
     }),
-    output: gives<{ readonly timers: readonly Tuple[]; readonly next: number | null }>(
-      "pages `{ timers, next }`: tuples, and the value of `after` for the next page, null after the last",
-    ),
+    output: gives<TimerRow>("pages `{ items, next }`: tuples of timers, sorted by id"),
+    view: "timer",
     http: "GET /v1/timers",
   },
   "timer.history": {
@@ -207,17 +226,19 @@ export const operations = {
     summary: "Finished occurrences, newest first",
     input: object({
       id,
-      limit: optional(count("Default 100")),
-      since: optional(gives<InstantInput>()),
-      before: optional(gives<InstantInput>()),
+      since: optional(count("Finished from this instant on", Number.MIN_SAFE_INTEGER)),
+      before: optional(count("Finished before this instant", Number.MIN_SAFE_INTEGER)),
+      limit,
+      cursor,
     }),
-    output: gives<{ readonly entries: readonly Tuple[] }>("pages `{ entries }`: tuples, the newest first"),
-    http: "GET /v1/timers/:name/occurrences",
+    output: gives<HistoryEntry>("pages `{ items, next }`: tuples of history entries, the newest first"),
+    view: "history",
+    http: "GET /v1/timers/:id/occurrences",
   },
   "timer.events": {
     ...read,
     summary: "The events of the latest 1,000 occurrences, oldest first, in the form of Kron 0.1",
-    http: "GET /v1/timers/:name/history",
+    http: "GET /v1/timers/:id/history",
   },
   "timer.window": {
     ...read,
@@ -257,7 +278,10 @@ export const operations = {
   "job.enqueue": {
     ...change,
     summary: "Create jobs. Each executes a task once, now. A job whose id exists is not created again",
-    input: object({ jobs: list(openObject(), "With `task`, `payload`, `id` and options, as of `enqueue()`", jobsMax) }),
+    input: object({
+      jobs: list(openObject(), "With `task`, `payload`, `id` and options, as of `enqueue()`", jobsMax),
+      tenant,
+    }),
     output: gives<readonly ScheduleResult[]>(
       "`[{ timerId, action }]`: `created`, or `unchanged` where a timer had the id",
     ),
@@ -275,36 +299,49 @@ export const operations = {
   "run.list": {
     ...stream,
     summary: "Runs that have not ended, oldest first",
-    input: object({ state: optional(list(choice(runStates), "", 100)), timerId: optional(timerId) }),
-    output: gives<{ readonly runs: readonly Tuple[] }>(
-      "pages `{ runs }`: tuples, in the order in which they were made",
-    ),
+    input: object({
+      tenant,
+      state: optional(list(choice(runStates), "", 100)),
+      timerId: optional(timerId),
+      limit,
+      cursor,
+    }),
+    output: gives<RunView>("pages `{ items, next }`: tuples of runs, in the order in which they were made"),
+    view: "run",
     http: "GET /v1/runs",
   },
-  "run.status": { ...read, summary: "A run that has not ended, or null", http: "GET /v1/runs/:run_id" },
+  "run.status": {
+    ...read,
+    summary: "A run that has not ended, or null",
+    input: object({ runId, tenant }),
+    output: gives<RunView | null>("the tuple of the run, or null"),
+    view: "run",
+    http: "GET /v1/runs/:run_id",
+  },
   "run.cancel": {
     ...change,
     summary: "End a run; an active attempt is asked to stop",
-    input: object({ runId }),
+    input: object({ runId, tenant }),
     output: object({ timerId, runId, state: choice(["cancelled", "stopping"]) }),
     http: "POST /v1/runs/:run_id/cancel",
   },
   "run.retry": {
     ...change,
-    summary: "Start the next attempt of a run now. If the last run of a timer is dead, start a new run",
-    input: object({ id: optional(id), runId: optional(runId), requestId }),
-    output: object({ timerId, runId, state: runBegun, isNewRun: flag() }),
+    summary: "Start the next attempt of a run now",
+    input: object({ runId, tenant, requestId }),
+    output: retried,
     http: "POST /v1/runs/:run_id/retry",
   },
   "run.wait": {
     ...read,
     readsFiles: false,
     audit: "work",
-    summary: "How a run has ended, by its id or the name of its timer; null if it does not end within `wait_ms`",
-    input: object({ timerId: text("The id of a timer, or of a run"), runId: optional(runId) }),
-    output: gives<Tuple>(
+    summary: "How a run has ended, by its id or that of its timer; null if it does not end within `wait_ms`",
+    input: object({ id: text("The id of a timer, or of a run"), runId: optional(runId) }),
+    output: gives<HistoryEntry>(
       "the tuple of its history entry, once it has ended; without `runId` of the run that is due, or the latest",
     ),
+    view: "history",
     http: "GET /v1/finished/:id",
   },
   "run.log": {
@@ -502,9 +539,20 @@ export type TimerChange = {
 /** The output of an operation, or one of its items. */
 export type OutputOf<Name extends MethodName> = ValueOf<(typeof operations)[Name]["output"]>;
 
-/** Answers operations: a connection to a runtime, or the files of a directory. `null` stands for an input without members. */
+/** Operations whose output is a view. */
+export type ViewName<Kind extends Operation["kind"] = Operation["kind"]> = {
+  [Name in MethodName<Kind>]: (typeof operations)[Name] extends { readonly view: unknown } ? Name : never;
+}[MethodName<Kind>];
+
+/** The whole answer of an operation: its output, or all items of a list. */
+export type AnswerOf<Name extends MethodName> = Name extends ViewName<"stream"> ? OutputOf<Name>[] : OutputOf<Name>;
+
+/**
+ * Answers operations: a connection to a runtime, or the files of a directory. `null` stands for an input without members. For views, call
+ * `ask` of `answers.ts`.
+ */
 export interface Caller {
-  call<Name extends MethodName<"read" | "change">>(
+  call<Name extends Exclude<MethodName<"read" | "change">, ViewName>>(
     name: Name,
     ...asked: Asking<Name, CallOptions>
   ): Promise<OutputOf<Name>>;
@@ -514,7 +562,7 @@ export interface Caller {
     input?: null,
     options?: CallOptions,
   ): Promise<unknown>;
-  stream<Name extends MethodName<"stream">>(
+  stream<Name extends Exclude<MethodName<"stream">, ViewName>>(
     name: Name,
     ...asked: Asking<Name, StreamOptions>
   ): AsyncIterableIterator<OutputOf<Name>>;

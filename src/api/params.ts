@@ -1,7 +1,8 @@
-/** Reads the parameters of requests, which can be any plain data. */
+/** Reads the input of operations: from requests, which can be any plain data, and from the arguments of `Kron` and `Client`. */
 
 import { describe } from "../core/describe.ts";
 import {
+  isPlainObject,
   optionError,
   type RawOptions,
   readChoice,
@@ -9,6 +10,12 @@ import {
   readFlag,
   readOptions,
 } from "../core/options/option-reader.ts";
+import type { InstantInput, TimerOptions } from "../core/options/options.ts";
+import { refuseRetryWhen } from "../core/options/options.ts";
+import { checkPayload } from "../core/payload.ts";
+import { copyPayload } from "../core/payload-copy.ts";
+import { formatInstant, parseInstant } from "../core/time/instant.ts";
+import type { RunView, TimerState } from "../core/views.ts";
 import { type InputOf, type MethodName, operations, type TimerChange } from "./operations.ts";
 
 const textLengthMax = 1_000;
@@ -34,6 +41,83 @@ export function readCall(name: TimerChange, id: string, options: object): InputO
   const { id: _, ...members } = operations[name].input.json.properties;
   readOptions(options, `the options of ${name.slice("timer.".length)}()`, "", new Set(Object.keys(members)));
   return readInput(name, { ...options, id });
+}
+
+/** Which timers are wanted. */
+export interface TimersFilter {
+  /** The beginning of their ids. */
+  readonly prefix?: string | undefined;
+  readonly state?: TimerState | undefined;
+  readonly task?: string | undefined;
+}
+
+/** Which runs are wanted. */
+export interface RunsFilter {
+  /** Only those of this timer. */
+  readonly timerId?: string | undefined;
+  readonly state?: RunView["state"] | undefined;
+}
+
+/** Selects a part of a timer's history: the newest `limit` entries that finished from `since` on and before `before`. */
+export interface HistoryQuery {
+  /** From 1 to 100,000; default 100. */
+  readonly limit?: number | undefined;
+  readonly since?: InstantInput | undefined;
+  readonly before?: InstantInput | undefined;
+}
+
+/** The options of `update`. Null removes an option, so that it has its default again; only a `payload` can be null. */
+export type TimerChanges<Payload = unknown> = {
+  readonly [Name in keyof TimerOptions<Payload>]?: TimerOptions<Payload>[Name] | null;
+};
+
+const filters = {
+  "timer.list": { what: "the filter of list()", names: ["prefix", "state", "task"] },
+  "run.list": { what: "the filter of runs()", names: ["timerId", "state"] },
+};
+
+/** The input of a list, from the filter of its method on `Kron` or `Client`. The caller reads the members `more`. Throws `KRON_OPTION_INVALID`. */
+export function readFilter<Name extends keyof typeof filters>(
+  name: Name,
+  filter: unknown,
+  ...more: readonly string[]
+): InputOf<Name> {
+  const { what, names } = filters[name];
+  if (typeof filter === "string") {
+    const hint = `Write { ${names[0]}: ${describe(filter)} }`;
+    throw optionError("filter", `Expected ${what} to be an object, got ${describe(filter)}`, hint);
+  }
+  const given = readOptions(filter, what, "", new Set([...names, ...more]));
+  const { state, ...others } = Object.fromEntries(names.map((member) => [member, given[member]]));
+  return readInput(name, { ...others, state: state === undefined ? undefined : [state] });
+}
+
+const historyNames: ReadonlySet<string> = new Set(["limit", "since", "before"]);
+
+/** The input of `timer.history`, from the arguments of `history`. Throws `KRON_OPTION_INVALID`. */
+export function readHistoryQuery(id: string, query: HistoryQuery): InputOf<"timer.history"> {
+  const { limit = 100, since, before } = readOptions(query, "the query", "", historyNames) as HistoryQuery;
+  return {
+    id,
+    limit: readCount(limit, "limit", 1, 100_000),
+    since: since === undefined ? undefined : parseInstant(since, "since"),
+    before: before === undefined ? undefined : parseInstant(before, "before"),
+  };
+}
+
+/** The options of a timer as plain data, which can be sent to another process. Throws `KRON_OPTION_INVALID` and `KRON_PAYLOAD_INVALID`. */
+export function plainOptions(options: TimerChanges): RawOptions {
+  if (!isPlainObject(options as unknown)) {
+    throw optionError("options", `Expected the options to be an object, got ${describe(options)}`);
+  }
+  const { at, module, payload, retry } = options;
+  if (payload !== undefined) checkPayload(payload, "payload");
+  refuseRetryWhen(retry);
+  return copyPayload({
+    ...options,
+    at: at === undefined || at === null ? at : formatInstant(parseInstant(at, "at")),
+    module: typeof module === "object" && module !== null ? module.href : module,
+  }) as RawOptions;
 }
 
 interface MemberSchema {
@@ -68,7 +152,7 @@ function checkList(
 }
 
 /** Reads the id of a timer or run. Whether it exists is checked later. */
-export function readName(
+function readName(
   value: unknown,
   what: string,
   { minLength = 0, maxLength = textLengthMax }: MemberSchema = {},

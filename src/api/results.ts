@@ -8,7 +8,15 @@ import type { ClusterView } from "../cluster/cluster-control.ts";
 import type { TimerState } from "../core/views.ts";
 import type { EventName } from "../engine/event-hub.ts";
 import type { EventType } from "../engine/event-types.ts";
-import type { Tuple } from "./wire-views.ts";
+
+/** One page of a list. `next` is the cursor of the next page, undefined on the last one. */
+export interface Page<Item> {
+  readonly items: readonly Item[];
+  readonly next: string | undefined;
+}
+
+/** A view on the socket, see `wire-views.ts`. */
+export type Tuple = readonly unknown[];
 
 /** The place of a timer in the list, which is sorted by key and then by id. */
 export type Place = readonly [key: number, id: string];

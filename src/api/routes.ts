@@ -84,21 +84,17 @@ export const routes: { readonly [Name in HttpName]: Route } = Object.fromEntries
     const form: Form = forms[name as keyof typeof forms] ?? {};
     const own = { ...operation, method, path, id, action: name };
     if (form.answer !== undefined) return [[name, { ...own, ...form }]];
-    // These are in the path.
-    const asked = input === undefined ? undefined : without(input, "id", "runId");
+    // These are in the path, or follow from the token.
+    const asked = input === undefined ? undefined : without(input, "id", "runId", "tenant");
     const hasMembers = asked !== undefined && Object.keys(asked.json.properties).length > 0;
     const given = hasMembers && (method === "DELETE" || method === "GET" ? { query: asked } : { body: asked });
-    return [[name, { ...own, ...given, answer: isObject(output) ? without(output, "timerId") : output, ...form }]];
+    return [[name, { ...own, ...given, answer: output, ...form }]];
   }),
 ) as { [Name in HttpName]: Route };
 
 function without({ json }: ObjectSchema<object>, ...left: readonly string[]): ObjectSchema<object> {
   const properties = Object.fromEntries(Object.entries(json.properties).filter(([name]) => !left.includes(name)));
   return { json: { ...json, properties, required: json.required.filter((name) => name in properties) } };
-}
-
-function isObject(schema: Schema<unknown>): schema is ObjectSchema<object> {
-  return schema.json.properties !== undefined;
 }
 
 /** The name in the input for a parameter of a path. */

@@ -6,7 +6,7 @@ import { parseRunId } from "../core/run.ts";
 import type { HistorySource } from "../core/state/history.ts";
 import type { HistoryRow } from "../core/state/history-row.ts";
 import type { State } from "../core/state/state.ts";
-import { splitScopedId, type Tenant } from "../core/tenant.ts";
+import { splitScopedId } from "../core/tenant.ts";
 import { isOneShot } from "../core/timer-kind.ts";
 import type { HistoryEntry } from "../core/views.ts";
 import type { EventHub } from "../engine/event-hub.ts";
@@ -14,20 +14,18 @@ import type { RunEvent } from "../engine/events.ts";
 import { findTimer } from "../engine/find-timer.ts";
 import { viewRow } from "../engine/views.ts";
 import { systemClock } from "../system/system.ts";
-import type { Asked } from "./implementations.ts";
-import { Slices } from "./page.ts";
+import { TimeSlice } from "../system/time-slice.ts";
+import type { Asked } from "./reads.ts";
 
 /** Which run. Default: the one that is due or under way, otherwise the latest that has ended. */
 export interface AwaitedRun {
-  /** The id of a timer, or of a run. Undefined if `runId` is enough. */
-  readonly timerId?: string | undefined;
+  /** The id of a timer, or of a run. If it has a tenant, the run must belong to that one. */
+  readonly id: string;
   readonly runId?: string | undefined;
-  /** The tenant that the run must belong to, if no timer is given; undefined: any. */
-  readonly tenant?: Tenant | undefined;
 }
 
 /** Where to look for runs and their events. */
-export type AwaitedRuntime = Pick<Asked, "engine" | "history"> & { readonly events: EventHub };
+type AwaitedRuntime = Omit<Asked, "commands">;
 
 /** How many entries of its history are searched for a run. */
 const rowsSearchedMax = 1_000;
@@ -90,20 +88,19 @@ export async function runEnd(runtime: AwaitedRuntime, awaited: AwaitedRun, signa
 /** The timer with this id. For the id of a run, searches the history of all timers. */
 async function find(
   { engine: { data }, history }: AwaitedRuntime,
-  { timerId, runId, tenant }: AwaitedRun,
+  { id, runId }: AwaitedRun,
 ): Promise<{ readonly slot: number; readonly run: number | undefined }> {
   const { timers, runs } = data;
-  const { name, tenant: named } = splitScopedId(timerId ?? runId ?? "");
+  const { name, tenant } = splitScopedId(id);
   const isTimer = runId !== undefined || parseRunId(name) === undefined;
-  if (timerId !== undefined && (isTimer || timers.slotOf(timerId) !== undefined)) {
-    return { slot: findTimer(data, timerId), run: runId === undefined ? undefined : (parseRunId(runId) ?? 0) };
+  if (isTimer || timers.slotOf(id) !== undefined) {
+    return { slot: findTimer(data, id), run: runId === undefined ? undefined : (parseRunId(runId) ?? 0) };
   }
   const run = parseRunId(name) ?? 0;
-  const owner = named ?? tenant;
-  const isTheirs = (slot: number): boolean => owner === undefined || timers.tenantOf(slot) === owner;
+  const isTheirs = (slot: number): boolean => tenant === null || timers.tenantOf(slot) === tenant;
   const live = runs.get(run);
   if (live !== undefined && isTheirs(live.slot)) return { slot: live.slot, run };
-  const slices = new Slices(systemClock());
+  const slices = new TimeSlice(systemClock());
   // Callers mostly ask about recent jobs, whose timers are the last ones.
   for (let slot = run > data.recordCount ? -1 : timers.slotCount - 1; slot >= 0; slot--) {
     if (slices.isOver) await slices.next();
@@ -130,7 +127,7 @@ function rowOf(history: HistorySource, slot: number, run: number | undefined): H
 /** A one-shot that was cancelled before it was due has no entry in the history. */
 function cancelledBefore(timerId: string, scheduledAtMs: number, finishedAtMs: number): HistoryEntry {
   return {
-    timerId,
+    timerId: splitScopedId(timerId).name,
     outcome: "CANCELLED",
     reason: "timer-cancelled",
     runId: undefined,

@@ -17,7 +17,7 @@ import {
   optional,
   text,
 } from "./schema.ts";
-import { cursor, occurrence, pageLimit } from "./timer-forms.ts";
+import { allTenants, cursor, failures, occurrence, pageLimit } from "./timer-forms.ts";
 
 const workerId = text("Unique within its tenant; 1 to 200 bytes", { min: 1, max: 200 });
 const tasks = list(text("", { max: 200 }), "The tasks of the worker", 1_000);
@@ -32,8 +32,8 @@ const done = object({ ok: flag("Always true") });
 /** A run that has not ended. */
 const run = object({
   runId: text(),
-  timer: text(),
-  tenantId: nullable(text()),
+  timerId: text(),
+  tenant: nullable(text()),
   state: choice(runStates),
   isManual: flag(),
   attempt: count("The running attempt, or the latest; 0 before the first"),
@@ -48,7 +48,8 @@ const run = object({
   workerId: nullable(text()),
   fencingToken: count(),
   leaseEndsAtMs: nullable(instant()),
-  progress: anything("The last progress that its worker reported"),
+  progress: optional(anything("The last progress that its worker reported")),
+  failures,
 });
 
 /** An attempt given to a worker. */
@@ -120,7 +121,8 @@ export const runForms = {
     query: object({
       limit: pageLimit("Default 100"),
       cursor,
-      name: optional(text("Only runs of this timer", { max: 200 })),
+      allTenants,
+      timerId: optional(text("Only runs of this timer", { max: 200 })),
       state: optional(choice(runStates)),
     }),
     answer: list(run),
@@ -170,14 +172,14 @@ export const runForms = {
     id: "listWorkers",
     answer: list(
       object({
-        workerId: text(),
-        tenantId: nullable(text()),
+        id: text(),
+        tenant: nullable(text()),
         state: choice(["alive", "lost"]),
         tasks: list(text()),
         leaseMs: count(),
         registeredAtMs: instant(),
         lastSeenAtMs: instant(),
-        running: count("Runs it has"),
+        runningCount: count("Runs it has"),
         isWaiting: flag("Whether it waits for work"),
       }),
     ),

@@ -39,8 +39,8 @@ const clusterNode = object({
 export const event = object({
   type: text(),
   atMs: optional(instant()),
-  timer: optional(text()),
-  tenantId: optional(nullable(text())),
+  timerId: optional(text()),
+  tenant: optional(nullable(text())),
   runId: optional(text()),
   attempt: optional(count()),
   missedCount: optional(count()),
@@ -65,7 +65,7 @@ export const serverForms = {
     id: "events",
     action: "event.follow",
     query: object({
-      name: optional(text("Only events of this timer", { max: 200 })),
+      timerId: optional(text("Only events of this timer", { max: 200 })),
       type: optional(text("Only these types, such as `RUN_DEAD,RUN_FAILED`", { max: 1_000 })),
       since: optional(text("As `Last-Event-ID`", { max: 200 })),
     }),

@@ -10,8 +10,8 @@ import { stateOf } from "../engine/views.ts";
 import type { IpcStream } from "../ipc/methods.ts";
 import type { CancelWait } from "../ports.ts";
 import { diskSpace } from "../system/disk-space.ts";
+import { TimeSlice } from "../system/time-slice.ts";
 import { directorySizes } from "./directory-sizes.ts";
-import { Slices } from "./page.ts";
 import type { DirectorySizes, Lateness, RuntimeStats } from "./results.ts";
 import { RunTally } from "./run-tally.ts";
 import { runtimeStatus } from "./runtime-methods.ts";
@@ -145,7 +145,7 @@ class StatsWatch {
     if (this.#isSweeping) return;
     this.#isSweeping = true;
     const { realClock, engine } = this.#runtime;
-    const slices = new Slices(realClock);
+    const slices = new TimeSlice(realClock);
     let spentMs = 0;
     let fromMs = realClock.monotonicMs();
     const spentMsMax = this.#isWhole ? sweepMsMax : firstSweepMsMax;

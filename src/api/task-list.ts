@@ -1,9 +1,9 @@
 /** `task.list`: which process has each task, and how many runs wait for it. */
 
 import { splitScopedId } from "../core/tenant.ts";
-import { walkTimers } from "./page.ts";
 import type { TaskView } from "./results.ts";
 import type { ServedRuntime } from "./served-runtime.ts";
+import { walkTimers } from "./walk-timers.ts";
 
 /** All tasks, sorted by name. */
 export async function listTasks(

@@ -82,6 +82,8 @@ const targetOptions = {
 
 const tenantId = maybe(text("The tenant of the timer. A token with a tenant can only name its own", { max: 200 }));
 
+const requestId = optional(text("A repeated request with the same id makes no second run", { min: 1, max: 200 }));
+
 const definition = object({ ...timerOptions, ...targetOptions, tenantId });
 const { maxAttempts, retry, timeout, grace, payload } = timerOptions;
 
@@ -103,6 +105,9 @@ export const pageItemsMax = 1_000;
 /** The cursor of a page in a query. */
 export const cursor = optional(text("From the `Link` header of the previous page", { max: 2_000 }));
 
+/** Whether a list has the items of all tenants, in a query. */
+export const allTenants = optional(flag("If no tenant is named: `false` leaves out those of tenants"));
+
 /** How many items a page has, in a query. */
 export function pageLimit(unlessGiven: string) {
   return optional(count(unlessGiven, 1, pageItemsMax));
@@ -110,47 +115,63 @@ export function pageLimit(unlessGiven: string) {
 
 const outcomes = ["SUCCEEDED", "DEAD", "CANCELLED", "MISSED", "SKIPPED_OVERLAP"] as const;
 
-/** The states that Kron 0.1 knew. */
-const states = ["Scheduled", "Running", "Retrying", "Dead", "Orphaned", "Paused", "Cancelled"] as const;
-/** A timer. */
-export const timer = object({
-  id: text("Its name"),
-  tenantId: nullable(text()),
-  state: choice(states, "As Kron 0.1 names it. It has no names for `waiting`, `completed` and `missed`"),
-  phase: choice(timerStates, "What it is doing. `waiting`: due, and no worker has taken it"),
-  target: openObject("`kind`: `worker_task` (with `task`), `module`, `command`, `http_target`; and `payload`"),
-  options: openObject("Its definition, as a request body that creates the same timer; durations are in milliseconds"),
+/** The states that Kron for Python knows. */
+const pythonStates = ["Scheduled", "Running", "Retrying", "Dead", "Orphaned", "Paused", "Cancelled"] as const;
+
+/** A `TimerView`, and what only HTTP adds. */
+const timer = object({
+  id: text("Unique within its tenant"),
+  tenant: nullable(text()),
+  state: choice([...timerStates, ...pythonStates], "Only Kron for Python gets those with a capital letter"),
+  options: openObject("A request body that creates the same timer, without the payload and without secrets"),
+  payload: optional(anything("Missing if there is none")),
   createdAtMs: instant(),
   nextRunAtMs: nullable(instant()),
   nextRetryAtMs: nullable(instant()),
-  lastStatus: text("The latest event of the timer, such as `RUN_SUCCEEDED`"),
   lastScheduledAtMs: nullable(instant()),
   lastFinishedAtMs: nullable(instant()),
   lastDurationMs: nullable(number()),
   lastOutcome: nullable(choice(outcomes, "Of the latest finished occurrence")),
   lastError: nullable(errorInfo),
-  running: count("Running attempts"),
-  waiting: count("Runs that wait"),
-  succeeded: count(),
-  dead: count(),
-  missed: count(),
-  skipped: count(),
-  retries_7d: count(),
+  runningCount: count("Running attempts"),
+  waitingCount: count("Runs that wait"),
+  succeededCount: count(),
+  deadCount: count(),
+  missedCount: count(),
+  skippedCount: count(),
+  retriesIn7Days: count(),
+  fencingToken: count("Of its latest attempt; never decreases"),
   heldBackBy: optional(
     text(
       "What delays its due run: that no process has its task, a limit of the task, or that all slots are taken. Not in lists",
     ),
   ),
-  fencingToken: count("Of its latest attempt; never decreases"),
   payloadOmitted: optional(flag("In a list: it has a payload of more than 4 KiB, which is not shown here")),
-  change: optional(choice(["created", "updated", "unchanged"], "What the request did")),
+  action: optional(choice(["created", "updated", "unchanged"], "What the request did")),
+  target: optional(openObject("Only for Kron for Python: `kind`, `task` and `payload`")),
+  lastStatus: optional(text("Only for Kron for Python: the latest event of the timer, such as `RUN_SUCCEEDED`")),
 });
 
 /** A timer in an answer. */
 export type TimerAnswer = ValueOf<typeof timer>;
 
+/** The attempts of a run that did not succeed. */
+export const failures = list(
+  object({
+    attempt: count("", 1),
+    outcome: choice(["SUCCEEDED", "FAILED", "TIMED_OUT", "LOST", "CANCELLED"]),
+    endedAtMs: instant(),
+    durationMs: number(),
+    error: errorInfo,
+    ending: optional(text()),
+    workerId: optional(text()),
+    fencingToken: optional(count()),
+  }),
+);
+
 /** One finished occurrence, or several without a run that share an outcome. */
 export const occurrence = object({
+  timerId: text(),
   outcome: choice(outcomes),
   runId: nullable(text()),
   isManual: flag(),
@@ -163,18 +184,7 @@ export const occurrence = object({
   durationMs: nullable(number()),
   attempts: count(),
   missedCount: count("Missed occurrences that this run replaces"),
-  failures: list(
-    object({
-      attempt: count("", 1),
-      outcome: choice(["SUCCEEDED", "FAILED", "TIMED_OUT", "LOST", "CANCELLED"]),
-      endedAtMs: instant(),
-      durationMs: number(),
-      error: errorInfo,
-      ending: optional(text()),
-      workerId: optional(text()),
-      fencingToken: optional(count()),
-    }),
-  ),
+  failures,
   result: optional(anything()),
   resultNote: optional(text()),
   reason: optional(text()),
@@ -188,7 +198,7 @@ export const timerForms = {
   "timer.create": {
     id: "createTimer",
     body: object({
-      name: text("Unique within its tenant; 1 to 200 bytes", { max: 200 }),
+      name: text("The id of the timer, as Kron for Python calls it; 1 to 200 bytes", { max: 200 }),
       ...timerOptions,
       ...targetOptions,
       tenantId,
@@ -199,12 +209,12 @@ export const timerForms = {
     id: "defineTimer",
     query: object({
       ifAbsent: optional(flag("Refuse if the timer exists")),
-      requestId: optional(text("A repeated request with the same id makes no second run", { min: 1, max: 200 })),
+      requestId,
     }),
     body: definition,
     answer: timer,
   },
-  "timer.update": { id: "updateTimer", body: definition, answer: timer },
+  "timer.update": { id: "updateTimer", query: object({ requestId }), body: definition, answer: timer },
   "job.enqueue": {
     id: "enqueueJobs",
     body: object({
@@ -223,16 +233,17 @@ export const timerForms = {
       ),
       tenantId,
     }),
-    answer: list(object({ id: text(), change: choice(["created", "unchanged"]) })),
+    answer: list(object({ timerId: text(), action: choice(["created", "unchanged"]) })),
   },
   "timer.list": {
     id: "listTimers",
     query: object({
       limit: pageLimit("Default: all"),
       cursor,
-      prefix: optional(text("The start of their names", { max: 200 })),
-      phase: optional(choice(timerStates)),
+      prefix: optional(text("The start of their ids", { max: 200 })),
+      state: optional(choice(timerStates)),
       task: optional(text("", { max: 200 })),
+      allTenants,
       payloads: optional(flag("Include payloads of more than 4 KiB")),
     }),
     answer: list(timer),
@@ -259,7 +270,12 @@ export const timerForms = {
   "timer.history": {
     id: "occurrences",
     action: "timer.occurrences",
-    query: object({ limit: pageLimit("Default 100"), cursor }),
+    query: object({
+      limit: pageLimit("Default 100"),
+      cursor,
+      since: optional(instant("Finished from this instant on")),
+      before: optional(instant("Finished before this instant")),
+    }),
     answer: list(occurrence),
   },
 } as const;

@@ -10,11 +10,12 @@ import { describe } from "../core/describe.ts";
 import { optionError } from "../core/options/option-reader.ts";
 import type { State } from "../core/state/state.ts";
 import type { TimerState } from "../core/views.ts";
-import { stateOf } from "../engine/views.ts";
+import { stateOf, timerViewer } from "../engine/views.ts";
 import type { InputOf } from "./operations.ts";
-import { addToFirst, timerTuple, walkTimers } from "./page.ts";
 import type { Place, TimerWindow } from "./results.ts";
 import type { ServedRuntime } from "./served-runtime.ts";
+import { walkTimers } from "./walk-timers.ts";
+import { viewCodecs } from "./wire-views.ts";
 
 type Query = InputOf<"timer.window">;
 type Defaults = { readonly [Name in "sort" | "descending" | "shift" | "limit"]: NonNullable<Query[Name]> };
@@ -124,7 +125,9 @@ class WindowWalk {
   }
 
   #result(): Omit<TimerWindow, "walkMs"> {
-    const { timers } = this.#runtime.engine.data;
+    const { engine, history } = this.#runtime;
+    const { timers } = engine.data;
+    const [view, codec] = [timerViewer(engine.data, history), viewCodecs.timer()];
     const { shift, limit } = this.#query;
     const around = [...this.#before.reverse(), ...this.#after];
     const anchorAt = around.length - this.#after.length;
@@ -132,7 +135,7 @@ class WindowWalk {
     // Meanwhile some timers may have been removed, and others may have their slots.
     const found = around.slice(start, start + limit).filter(({ slot, id }) => timers.slotOf(id) === slot);
     return {
-      rows: found.map(({ slot }) => timerTuple(this.#runtime, slot)),
+      rows: found.map(({ slot }) => codec.pack(view(slot, engine.scheduler.prospectOf(slot)))),
       places: found.map(({ key, id }) => [key, id] as const),
       position: this.#rank - anchorAt + start,
       total: this.#total,
@@ -149,4 +152,18 @@ function lastErrorMs(state: State, slot: number): number | undefined {
     if (lastMs > 0) return lastMs;
   }
   return timers.errorRow.get(slot) === 0 ? undefined : timers.lastFinishedAtMs.get(slot);
+}
+
+/** Adds `item` to the first `max` items of a sorted list, unless it comes after them. */
+function addToFirst<Item>(first: Item[], item: Item, max: number, isBefore: (a: Item, b: Item) => boolean): void {
+  if (first.length === max && isBefore(first[max - 1] as Item, item)) return;
+  let low = 0;
+  let high = first.length;
+  while (low < high) {
+    const middle = (low + high) >>> 1;
+    if (isBefore(first[middle] as Item, item)) low = middle + 1;
+    else high = middle;
+  }
+  first.splice(low, 0, item);
+  if (first.length > max) first.pop();
 }

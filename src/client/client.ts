@@ -1,7 +1,6 @@
 /** The public `Client`: timers, runs and workers of a server. */
 
-import type { ApiEventType } from "../api/api-events.ts";
-import type { RunInfo } from "../api/api-views.ts";
+import type { ApiEventType, ServerEvent } from "../api/api-events.ts";
 import {
   type EnqueuedJob,
   enqueued,
@@ -13,16 +12,17 @@ import {
   triggered,
 } from "../api/finished.ts";
 import type { TimerChange } from "../api/operations.ts";
-import { readCall } from "../api/params.ts";
+import type { HistoryQuery, RunsFilter, TimerChanges, TimersFilter } from "../api/params.ts";
+import { plainOptions, readCall, readFilter, readHistoryQuery } from "../api/params.ts";
 import type { HttpName, RouteInput, RouteOutput } from "../api/routes.ts";
+import type { TimerAnswer } from "../api/timer-forms.ts";
 import type { WorkerInfo } from "../api/work-api.ts";
 import { type Job, type JobOptions, readEnqueue } from "../core/options/job-options.ts";
-import { readOptions, readText, readTriggerPayload } from "../core/options/option-reader.ts";
-import { type PlainData, refuseRetryWhen, type ScheduleOptions, type TimerOptions } from "../core/options/options.ts";
+import { readFlag, readOptions, readText, readTriggerPayload } from "../core/options/option-reader.ts";
+import type { PlainData, ScheduleOptions } from "../core/options/options.ts";
 import { checkPayload } from "../core/payload.ts";
 import { type DurationInput, parseDuration } from "../core/time/duration.ts";
-import { formatInstant, parseInstant } from "../core/time/instant.ts";
-import type { HistoryEntry, TimerState } from "../core/views.ts";
+import type { HistoryEntry, RunView, TimerView } from "../core/views.ts";
 import type { ChangeResult } from "../engine/commands.ts";
 import type { RetryResult, RunCancelResult } from "../engine/run-commands.ts";
 import { withCallerStacks, withStackOfNew } from "../system/caller-stack.ts";
@@ -33,14 +33,6 @@ import { type ConnectionOptions, type ConnectionSettings, readConnection } from 
 import { mayPass } from "./http-errors.ts";
 import { checkJsonPayload } from "./json-value.ts";
 import type { CallTerms, ServerCalls } from "./server-calls.ts";
-import {
-  readRun,
-  readTimer,
-  readWorker,
-  type ServerEvent,
-  type ServerStatus,
-  type ServerTimer,
-} from "./server-views.ts";
 
 /** How a client is made. */
 export interface ClientOptions extends ConnectionOptions {
@@ -54,22 +46,31 @@ export interface ClientOptions extends ConnectionOptions {
 export interface Scheduled {
   readonly timerId: string;
   readonly action: "created" | "updated" | "unchanged";
-  readonly timer: ServerTimer;
+  readonly timer: TimerView;
 }
 
-/** Which timers are wanted. */
-export interface TimersFilter {
-  /** The beginning of their ids. */
-  readonly prefix?: string | undefined;
-  readonly state?: TimerState | undefined;
-  readonly task?: string | undefined;
+/** In a filter of a client. */
+export interface TenantsFilter {
+  /** Includes those of all tenants, if neither the token nor the client has one. */
+  readonly allTenants?: boolean | undefined;
 }
 
-/** Which runs are wanted. */
-export interface RunsFilter {
-  /** Only those of this timer. */
-  readonly id?: string | undefined;
-  readonly state?: RunInfo["state"] | undefined;
+/** The state of a server and its cluster. */
+export interface ServerStatus {
+  readonly nodeId: string;
+  /** The number of the node that leads. */
+  readonly leaderId: number | undefined;
+  readonly leaderHttp: string | undefined;
+  readonly role: "Leader" | "Follower" | "Candidate" | "Learner" | "Shutdown";
+  /** `ready`: takes changes. */
+  readonly state: "starting" | "ready" | "read-only" | "draining" | "failed";
+  /** Why it takes no changes. */
+  readonly reason: string | undefined;
+  readonly version: string;
+  readonly startedAtMs: number;
+  readonly uptimeSeconds: number;
+  readonly timers: number;
+  readonly workers: number;
 }
 
 /** Which events are wanted. */
@@ -77,17 +78,18 @@ export interface EventsFilter {
   /** Only events of these types, such as `RUN_DEAD`. */
   readonly types?: readonly ApiEventType[] | undefined;
   /** Only those of this timer. */
-  readonly id?: string | undefined;
+  readonly timerId?: string | undefined;
   /** Ends the feed when it is aborted. */
   readonly signal?: AbortSignal | undefined;
 }
 
 const names: ReadonlySet<string> = new Set(["token", "tls", "tenant", "deadline"]);
+const moreNames: ReadonlySet<string> = new Set(["ifAbsent"]);
+const eventsNames: ReadonlySet<string> = new Set(["types", "timerId", "signal"]);
 const tenantCharsMax = 200;
 const idCharsMax = 200;
 /** A server that has not answered by then may be frozen; the next is asked. */
 const answerMs = 5_000;
-const historyLimitMax = 100_000;
 /** How long a server may keep a request for the end of a run. */
 const waitMs = 20_000;
 
@@ -131,13 +133,14 @@ export class Client implements Disposable {
     options: ScheduleOptions<Payload>,
     more: { readonly ifAbsent?: boolean | undefined } = {},
   ): Promise<Scheduled> {
-    const ifAbsent = more.ifAbsent === true || undefined;
+    const { ifAbsent: isOnlyNew = false } = readOptions(more, "the third argument of schedule()", "", moreNames);
+    const ifAbsent = readFlag(isOnlyNew, "ifAbsent") || undefined;
     // Without an id, a repeated request would ask for another run.
     const requestId = options?.after === undefined ? undefined : randomId(this.#random);
     const asked = { ...definitionOf(options), id: readId(id), ifAbsent, requestId };
     // A repeated request would find the timer that the first one created.
     const answer = await this.#ask("timer.define", asked, { isRepeatable: ifAbsent === undefined });
-    return { timerId: answer.id, action: answer.change ?? "updated", timer: readTimer(answer) };
+    return { timerId: answer.id, action: answer.action ?? "updated", timer: readTimer(answer) };
   }
 
   /**
@@ -154,14 +157,14 @@ export class Client implements Disposable {
     const jobs = readEnqueue([first, ...more], this.#random);
     const sent = jobs.map((job) => ({ ...definitionOf(job.options), id: job.id }));
     const answer = await this.#ask("job.enqueue", { jobs: sent as RouteInput<"job.enqueue">["jobs"] });
-    const results = answer.map(({ id: timerId, change: action }) => ({ timerId, action }));
-    const made = enqueued(results, (...asked) => this.finished(...asked));
+    const made = enqueued(answer, (...asked) => this.finished(...asked));
     return typeof first === "string" ? (made[0] as EnqueuedJob) : made;
   }
 
-  /** Changes only the given `options` of a timer. */
-  async update<Payload = unknown>(id: string, options: TimerOptions<Payload>): Promise<ServerTimer> {
-    return readTimer(await this.#ask("timer.update", { ...definitionOf(options), id: readId(id) }));
+  /** Changes only the given `options` of a timer; null removes one. */
+  async update<Payload = unknown>(id: string, options: TimerChanges<Payload>): Promise<TimerView> {
+    const asked = { ...definitionOf(options), id: readId(id), requestId: randomId(this.#random) };
+    return readTimer(await this.#ask("timer.update", asked));
   }
 
   /** Ends a timer for good, and with `abort` also its running attempts. */
@@ -187,7 +190,7 @@ export class Client implements Disposable {
     const payload = readTriggerPayload(options);
     checkSent(payload);
     const run = await this.#ask("timer.trigger", { id: readId(id), payload, requestId: randomId(this.#random) });
-    return triggered({ ...run, timerId: id }, (...asked) => this.finished(...asked)) as TriggeredRun<Result>;
+    return triggered(run, (...asked) => this.finished(...asked)) as TriggeredRun<Result>;
   }
 
   /**
@@ -217,25 +220,21 @@ export class Client implements Disposable {
   }
 
   /** A timer, or undefined if there is none with this id. */
-  async status(id: string): Promise<ServerTimer | undefined> {
+  async status(id: string): Promise<TimerView | undefined> {
     const found = await this.#ask("timer.get", { id: readId(id) });
     return found ? readTimer(found) : undefined;
   }
 
-  /** All timers, or those that match `filter`, sorted by id. */
-  async list(filter: TimersFilter = {}): Promise<ServerTimer[]> {
-    const { prefix, state, task } = filter;
-    const calls = await this.#open();
-    return (await calls.list("timer.list", { prefix, phase: state, task, payloads: true }, this.#terms)).map(readTimer);
+  /** The timers of the tenant, or without one those that have none, sorted by id. */
+  async list(filter: TimersFilter & TenantsFilter = {}): Promise<TimerView[]> {
+    const asked = { ...checkFilter("timer.list", filter), payloads: true };
+    return (await (await this.#open()).list("timer.list", asked, this.#terms)).map(readTimer);
   }
 
-  /** The newest `limit` (from 1 to 100,000; default 100) finished occurrences of a timer, newest first. */
-  async history(id: string, options: { readonly limit?: number | undefined } = {}): Promise<HistoryEntry[]> {
-    const { limit = 100 } = options;
-    const asked = { id: readId(id) };
-    const calls = await this.#open();
-    const items = await calls.list("timer.history", asked, this.#terms, Math.min(limit, historyLimitMax));
-    return items.map((item) => ({ ...item, timerId: id }) as HistoryEntry);
+  /** Finished occurrences of a timer, newest first. */
+  async history(id: string, query: HistoryQuery = {}): Promise<HistoryEntry[]> {
+    const asked = readHistoryQuery(readId(id), query);
+    return (await (await this.#open()).list("timer.history", asked, this.#terms, asked.limit)) as HistoryEntry[];
   }
 
   /** The next `count` (default 10, at most 10,000) due times in epoch milliseconds. */
@@ -243,32 +242,37 @@ export class Client implements Disposable {
     return this.#ask("timer.next", { id: readId(id), count });
   }
 
-  /** Runs that have not ended, oldest first. */
-  async runs(filter: RunsFilter = {}): Promise<RunInfo[]> {
-    const calls = await this.#open();
-    return (await calls.list("run.list", { name: filter.id, state: filter.state }, this.#terms)).map(readRun);
+  /** Runs that have not ended, oldest first. They are those of the timers in `list`. */
+  async runs(filter: RunsFilter & TenantsFilter = {}): Promise<RunView[]> {
+    const asked = checkFilter("run.list", filter);
+    return (await (await this.#open()).list("run.list", asked, this.#terms)).map(readRun);
   }
 
   /** A run that has not ended, or undefined. */
-  async run(runId: string): Promise<RunInfo | undefined> {
+  async run(runId: string): Promise<RunView | undefined> {
     const found = await this.#ask("run.status", { runId: readId(runId, "runId") });
     return found ? readRun(found) : undefined;
   }
 
   /** Cancels a run. It is `cancelled`, or `stopping` if a running attempt was asked to stop. */
-  async cancelRun(runId: string): Promise<Omit<RunCancelResult, "timerId">> {
+  async cancelRun(runId: string): Promise<RunCancelResult> {
     // A repeated request would not find the run that the first one ended.
     return this.#ask("run.cancel", { runId: readId(runId, "runId") }, { isRepeatable: false });
   }
 
+  /** Repeats a failed run of a timer: starts its next attempt now, or makes a new run if the last one died. */
+  async retry(id: string): Promise<RetryResult> {
+    return this.#ask("timer.retry", { id: readId(id), requestId: randomId(this.#random) });
+  }
+
   /** Starts the next attempt of a run now, if the run waits for it. */
-  async retryRun(runId: string): Promise<Omit<RetryResult, "timerId">> {
+  async retryRun(runId: string): Promise<RetryResult> {
     return this.#ask("run.retry", { runId: readId(runId, "runId"), requestId: randomId(this.#random) });
   }
 
   /** Workers that are alive, and those that were lost recently. */
   async workers(): Promise<WorkerInfo[]> {
-    return (await this.#ask("worker.list", {})).map(readWorker);
+    return (await this.#ask("worker.list", {})) as WorkerInfo[];
   }
 
   /**
@@ -276,8 +280,9 @@ export class Client implements Disposable {
    * `LOST`.
    */
   async *events(filter: EventsFilter = {}): AsyncGenerator<ServerEvent, void, void> {
-    const { types, id, signal = new AbortController().signal } = filter;
-    const asked = { type: types?.join(","), name: id };
+    readOptions(filter, "the filter of events()", "", eventsNames);
+    const { types, timerId, signal = new AbortController().signal } = filter;
+    const asked = { type: types?.join(","), timerId };
     const parts = { random: this.#random, deadlineMs: this.#deadlineMs, signal };
     yield* (await this.#open()).events(asked, this.#tenant, parts);
   }
@@ -309,7 +314,7 @@ export class Client implements Disposable {
   }
 
   async #changed(name: TimerChange, id: string, options: object = {}): Promise<ChangeResult> {
-    return { ...(await this.#ask(name, readCall(name, readId(id), options))), timerId: id };
+    return this.#ask(name, readCall(name, readId(id), options));
   }
 
   get #terms(): CallTerms {
@@ -325,12 +330,27 @@ export class Client implements Disposable {
   }
 }
 
+/** The filter of a list, with its default. Throws `KRON_OPTION_INVALID`. */
+function checkFilter<Filter extends TenantsFilter>(name: "timer.list" | "run.list", filter: Filter): Filter {
+  readFilter(name, filter, "allTenants");
+  return { ...filter, allTenants: readFlag(filter.allTenants ?? false, "allTenants") };
+}
+
+/** In JSON the payload is there once, and not at all if it is undefined. */
+function readTimer({ action: _, payload, ...timer }: TimerAnswer): TimerView {
+  const options = payload === undefined ? timer.options : { ...timer.options, payload };
+  return { ...timer, options, payload } as unknown as TimerView;
+}
+
+function readRun(run: NonNullable<RouteOutput<"run.status">>): RunView {
+  return { progress: undefined, ...run } as RunView;
+}
+
 /** The options of a timer or job, if they can be sent. */
-function definitionOf(options: TimerOptions): Omit<RouteInput<"timer.define">, "id"> {
-  const { at, payload } = options;
-  checkSent(payload);
-  refuseRetryWhen(options.retry);
-  return { ...options, ...(at !== undefined && { at: formatInstant(parseInstant(at, "at")) }) } as object;
+function definitionOf(options: TimerChanges): Omit<RouteInput<"timer.define">, "id"> {
+  const plain = plainOptions(options);
+  checkSent(plain.payload);
+  return plain;
 }
 
 function checkSent(payload: unknown): void {

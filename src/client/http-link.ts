@@ -187,6 +187,8 @@ class Attempts {
     const bearer = await token();
     const body = this.#body;
     const headers = {
+      // A server answers a request without it in the form of Kron for Python.
+      "user-agent": "kron",
       accept: isEndless ? "text/event-stream" : "application/json",
       ...(lastEventId !== undefined && { "last-event-id": lastEventId }),
       ...(upgrade !== undefined && { connection: "Upgrade", upgrade }),

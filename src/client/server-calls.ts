@@ -4,6 +4,7 @@
  */
 
 import type { IncomingMessage } from "node:http";
+import type { ServerEvent } from "../api/api-events.ts";
 import { fromJson } from "../api/json-form.ts";
 import { type HttpName, type RouteInput, type RouteOutput, requestOf, routes } from "../api/routes.ts";
 import { event } from "../api/server-forms.ts";
@@ -16,7 +17,6 @@ import { Backoff } from "./backoff.ts";
 import type { ConnectionSettings } from "./connection-options.ts";
 import { jsonOf, mayPass } from "./http-errors.ts";
 import { type ApiRequest, HttpLink } from "./http-link.ts";
-import { readEvent, type ServerEvent } from "./server-views.ts";
 
 /** How long a call may take, and for which tenant it is. */
 export interface CallTerms extends Pick<ApiRequest, "deadlineMs" | "answerMs" | "signal"> {
@@ -122,7 +122,7 @@ async function* followEvents(
       for await (const { id, data } of messagesOf(stream, clock, signal)) {
         backoff.succeeded();
         lastEventId = id ?? lastEventId;
-        if (data !== undefined) yield readEvent(fromJson(event, JSON.parse(data)));
+        if (data !== undefined) yield { tenant: null, ...fromJson(event, JSON.parse(data)) } as ServerEvent;
       }
     } catch (error) {
       if (signal.aborted) return;

@@ -49,6 +49,13 @@ export function splitScopedId(id: string): TenantName {
   return at < 0 ? { tenant: null, name: id } : { tenant: id.slice(0, at), name: id.slice(at + 1) };
 }
 
+/** The same result, with the name of its timer within the tenant as `timerId`. Other values are returned unchanged. */
+export function withName<Result>(result: Result): Result {
+  const { timerId = "" } = (result ?? {}) as { readonly timerId?: string };
+  const { tenant, name } = splitScopedId(timerId);
+  return tenant === null ? result : { ...result, timerId: name };
+}
+
 /** The tenant of an id. */
 export function tenantOf(id: string): Tenant {
   const at = id.indexOf(tenantSeparator);

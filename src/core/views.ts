@@ -5,6 +5,7 @@ import type { ScheduleOptions } from "./options/options.ts";
 import type { AttemptOutcome, Ending, RunOutcome } from "./outcome.ts";
 import type { LoggedDetails } from "./record.ts";
 import type { TargetSpec } from "./target.ts";
+import type { Tenant } from "./tenant.ts";
 
 /**
  * What a timer is doing. `paused`: also while a run continues. `orphaned`: on record, but nothing here can execute it. `missed`: it has ended,
@@ -40,11 +41,15 @@ export interface ErrorInfo {
 
 /** A timer. Times are epoch milliseconds; undefined when there is none. */
 export interface TimerView {
+  /** Unique within its tenant. */
   readonly id: string;
+  /** Null for a timer without a tenant. */
+  readonly tenant: Tenant;
   readonly state: TimerState;
-  /** Values that may be secrets, in headers, variables and URLs, are `[redacted]`. */
-  readonly definition: TimerDefinition;
-  /** The options with which `schedule()` would create it again, with its payload and without secrets. */
+  /**
+   * The options with which `schedule()` would create it again, with its payload. Values that may be secrets, in headers, variables and
+   * URLs, are `[redacted]`. They are frozen, as timers with equal options share them.
+   */
   readonly options: ScheduleOptions;
   readonly payload: unknown;
   readonly createdAtMs: number;
@@ -65,17 +70,28 @@ export interface TimerView {
   readonly missedCount: number;
   readonly skippedCount: number;
   readonly retriesIn7Days: number;
+  /** The token of the latest attempt; 0 before the first. It never decreases, even if the timer is cancelled and made again. */
+  readonly fencingToken: number;
   /** What delays its due run: that no process has its task, a limit of the task, or that all slots are taken. Lists leave it out. */
   readonly heldBackBy?: string;
 }
 
-/** A timer as lists have it, without its options. */
-export type TimerFields = Omit<TimerView, "options" | "heldBackBy">;
+/** A timer as operations give it. Users get only `timer`; Kron's own commands need the rest. */
+export interface TimerRow {
+  /** The id in the log, which includes the tenant. */
+  readonly id: string;
+  /** Without secrets. */
+  readonly definition: TimerDefinition;
+  /** The instant from which its schedule counts. */
+  readonly anchorMs: number;
+  readonly timer: TimerView;
+}
 
 /** A run that has not ended. Times are epoch milliseconds, undefined when there is none. */
 export interface RunView {
   readonly runId: string;
   readonly timerId: string;
+  readonly tenant: Tenant;
   readonly state: "waiting" | "running" | "retrying";
   readonly isManual: boolean;
   /** The number of the running attempt, or of the latest; 0 before the first. */
@@ -89,6 +105,17 @@ export interface RunView {
   readonly retryAtMs: number | undefined;
   readonly missedCount: number;
   readonly target: TargetSpec["kind"];
+  readonly task: string | undefined;
+  /** The worker that executes it. */
+  readonly workerId: string | undefined;
+  /** The token of the running attempt, or of the latest. */
+  readonly fencingToken: number;
+  /** When its worker loses it, unless the worker sends a heartbeat. */
+  readonly leaseEndsAtMs: number | undefined;
+  /** The last progress that its worker has reported. */
+  readonly progress: unknown;
+  /** The attempts that have failed so far. */
+  readonly failures: readonly AttemptView[];
 }
 
 /** The states of a run that has not ended. */

@@ -105,6 +105,19 @@ export class Commands {
     return result;
   }
 
+  /**
+   * As `schedule`, for a registration that depends on the timer. `read` gets its slot when the earlier changes of the timer are made, and may
+   * throw. No later call replaces this one.
+   */
+  async scheduleInTurn(id: string, read: (slot: number | undefined) => Registration): Promise<ScheduleResult> {
+    const change = (): Promise<ScheduleResult> =>
+      new Promise((resolve, reject) => {
+        const registration = read(this.#timers.slotOf(id));
+        this.#schedule({ registration, attach: undefined, caller: undefined }, resolve, reject);
+      });
+    return this.#inTurn(id, change);
+  }
+
   async #scheduleNext(call: ScheduleCall): Promise<ScheduleResult> {
     const { id } = call.registration;
     const result = this.#inTurn(id, () => {
@@ -413,11 +426,11 @@ function requestOf(registration: Registration): string | undefined {
 }
 
 /**
- * Whether a later call makes an earlier one needless. A declaration does not carry out a request. A row of the outbox, or a call for another
- * task, may be refused.
+ * Whether a later call makes an earlier one needless. Declarations are all carried out, in their order. A row of the outbox, or a call
+ * for another task, may be refused.
  */
 function mayReplace(later: Registration, earlier: Registration): boolean {
-  if (later.isRow === true || (later.isDeclared === true && earlier.isDeclared !== true)) return false;
+  if (later.isRow === true || later.isDeclared === true || earlier.isDeclared === true) return false;
   return earlier.requestId === undefined && taskOf(later.definition) === taskOf(earlier.definition);
 }
 

@@ -1,114 +1,143 @@
-/** The state as users see it: timers, history and next due times, as plain objects. */
+/** The state as users see it: timers, runs, history and next due times, as plain objects. */
 
 import type { TimerDefinition } from "../core/definition.ts";
 import { jitterOf } from "../core/due-time.ts";
-import { scheduleOptionsOf } from "../core/options/definition-options.ts";
-import { readCount, readOptions } from "../core/options/option-reader.ts";
-import type { InstantInput } from "../core/options/options.ts";
+import { sharedOptions } from "../core/options/definition-options.ts";
 import { outcomeOf, Status } from "../core/outcome.ts";
 import { givenPayload } from "../core/payload-copy.ts";
 import { redactDefinition } from "../core/redact.ts";
-import { type AttemptRecord, formatRunId } from "../core/run.ts";
+import type { Run } from "../core/run.ts";
+import { type AttemptRecord, formatRunId, lastAttemptOf } from "../core/run.ts";
 import { isReboot } from "../core/state/definition-table.ts";
 import type { HistorySource } from "../core/state/history.ts";
 import type { HistoryRow } from "../core/state/history-row.ts";
 import type { State } from "../core/state/state.ts";
 import type { TimerTable } from "../core/state/timer-table.ts";
-import { parseInstant } from "../core/time/instant.ts";
-import type { AttemptView, ErrorInfo, HistoryEntry, TimerFields, TimerState, TimerView } from "../core/views.ts";
+import { splitScopedId } from "../core/tenant.ts";
+import type { AttemptView, ErrorInfo, HistoryEntry, RunView, TimerRow, TimerState, TimerView } from "../core/views.ts";
+import type { Engine } from "./engine.ts";
 import { errorInfo } from "./events.ts";
 
 /** Why the runs of a timer do not begin: no process can execute it, or no worker or slot is free for a due run. */
 export type Prospect = "orphaned" | "unclaimed" | undefined;
 
-/** Selects a part of a timer's history: the newest `limit` entries that finished from `since` on and before `before`. */
-export interface HistoryQuery {
-  /** From 1 to 100,000; default 100. */
-  readonly limit?: number | undefined;
-  readonly since?: InstantInput | undefined;
-  readonly before?: InstantInput | undefined;
-}
-
-const historyNames: ReadonlySet<string> = new Set(["limit", "since", "before"]);
-const historyLimitMax = 100_000;
-
-/** A timer as users see it. */
-export function viewTimer(state: State, slot: number, prospect: Prospect, history: HistorySource): TimerFields {
+/** Returns a function that gives the timer in a slot. It is for one answer: timers with the same definition share its parts. */
+export function timerViewer(state: State, history: HistorySource): (slot: number, prospect: Prospect) => TimerRow {
   const { timers } = state;
-  const id = timers.idOf(slot) ?? "";
-  const definition = state.definitionOf(slot);
-  const nextAtMs = timers.nextAtMs.get(slot);
-  const live = liveOf(state, slot);
-  const finishedAtMs = timers.lastFinishedAtMs.get(slot);
-  return {
-    id,
-    state: stateOf(state, slot, prospect),
-    definition: shown(definition),
-    payload: givenPayload(timers.payload(slot)),
-    createdAtMs: timers.createdAtMs.get(slot),
-    nextRunAtMs: nextAtMs === 0 ? undefined : nextAtMs + jitterOf(state, slot, nextAtMs),
-    nextRetryAtMs: live.retryAtMs,
-    lastScheduledAtMs: timers.lastScheduledAtMs.get(slot) || undefined,
-    lastFinishedAtMs: finishedAtMs || undefined,
-    lastDurationMs: finishedAtMs === 0 ? undefined : timers.lastTookUs.get(slot) / 1_000,
-    lastOutcome: outcomeOf(timers.lastOutcome.get(slot)),
-    lastError: live.error ?? lastErrorOf(state, slot, history),
-    runningCount: timers.runningRuns.get(slot),
-    waitingCount: timers.waitingRuns.get(slot),
-    succeededCount: timers.succeededCount.get(slot),
-    deadCount: timers.deadCount.get(slot),
-    missedCount: timers.missedCount.get(slot),
-    skippedCount: timers.skippedCount.get(slot),
-    retriesIn7Days: timers.retriesIn7Days(slot, state.atMs),
+  const shown = new Map<TimerDefinition, TimerDefinition>();
+  const optionsOf = sharedOptions();
+  return (slot, prospect) => {
+    const id = timers.idOf(slot) ?? "";
+    const { name, tenant } = splitScopedId(id);
+    const stored = state.definitionOf(slot);
+    const definition = shown.get(stored) ?? redactDefinition(stored);
+    shown.set(stored, definition);
+    const anchorMs = timers.anchorMs.get(slot);
+    const nextAtMs = timers.nextAtMs.get(slot);
+    const payload = givenPayload(timers.payload(slot));
+    const live = liveOf(state, slot);
+    const finishedAtMs = timers.lastFinishedAtMs.get(slot);
+    const timer: TimerView = {
+      id: name,
+      tenant,
+      state: stateOf(state, slot, prospect),
+      options: optionsOf(definition, anchorMs, payload),
+      payload,
+      createdAtMs: timers.createdAtMs.get(slot),
+      nextRunAtMs: nextAtMs === 0 ? undefined : nextAtMs + jitterOf(state, slot, nextAtMs),
+      nextRetryAtMs: live.retryAtMs,
+      lastScheduledAtMs: timers.lastScheduledAtMs.get(slot) || undefined,
+      lastFinishedAtMs: finishedAtMs || undefined,
+      lastDurationMs: finishedAtMs === 0 ? undefined : timers.lastTookUs.get(slot) / 1_000,
+      lastOutcome: outcomeOf(timers.lastOutcome.get(slot)),
+      lastError: live.error ?? lastErrorOf(state, slot, history),
+      runningCount: timers.runningRuns.get(slot),
+      waitingCount: timers.waitingRuns.get(slot),
+      succeededCount: timers.succeededCount.get(slot),
+      deadCount: timers.deadCount.get(slot),
+      missedCount: timers.missedCount.get(slot),
+      skippedCount: timers.skippedCount.get(slot),
+      retriesIn7Days: timers.retriesIn7Days(slot, state.atMs),
+      fencingToken: timers.lastToken.get(slot),
+    };
+    return { id, definition, anchorMs, timer };
   };
 }
 
-/** Adds the options with which `schedule()` would create the timer again; `anchorMs` is the instant from which its schedule counts. */
-export function withOptions(timer: TimerFields, anchorMs: number): TimerView {
-  const { definition, payload } = timer;
-  const options = scheduleOptionsOf(definition, anchorMs);
-  return { ...timer, options: payload === undefined ? options : { ...options, payload } };
+/** A run that has not ended. */
+export function viewRun({ data, workforce, clock }: Engine, run: Run): RunView {
+  const { retry, target } = data.definitionOf(run.slot);
+  const { name, tenant } = splitScopedId(data.timers.idOf(run.slot) ?? "");
+  const lease = workforce.leases.of(run.id);
+  const worker = lease === undefined ? undefined : data.workers.get(run.worker);
+  const leftMs = lease === undefined ? 0 : lease.renewedMs + (worker?.leaseMs ?? 0) - clock.monotonicMs();
+  return {
+    runId: formatRunId(run.id),
+    timerId: name,
+    tenant,
+    state: run.state === "finished" ? "running" : run.state,
+    isManual: run.isManual,
+    attempt: run.attempt,
+    maxAttempts: lastAttemptOf(run, retry),
+    scheduledAtMs: run.scheduledAtMs,
+    dueAtMs: run.dueAtMs,
+    startedAtMs: run.startedAtMs || undefined,
+    retryAtMs: run.state === "retrying" ? run.retryAtMs : undefined,
+    missedCount: run.missedCount,
+    target: target.kind,
+    task: target.kind === "task" ? target.task : undefined,
+    workerId: worker && splitScopedId(worker.id).name,
+    fencingToken: run.token,
+    leaseEndsAtMs: worker && clock.nowMs() + Math.round(leftMs),
+    progress: lease?.progress,
+    failures: (run.failures ?? []).map(viewFailure),
+  };
 }
 
-/** A checked `HistoryQuery`. */
+/** Selects the newest `limit` entries of a history that finished from `since` on and before `before`, and whose rows are below `below`. */
 export interface HistoryRange {
-  readonly limit: number;
-  readonly sinceMs: number;
-  readonly beforeMs: number;
+  readonly limit?: number | undefined;
+  readonly since?: number | undefined;
+  readonly before?: number | undefined;
+  readonly below?: number | undefined;
 }
 
-/** Reads a query. Throws `KRON_OPTION_INVALID`. */
-export function readHistoryQuery(query: HistoryQuery): HistoryRange {
-  const raw = readOptions(query, "the query", "", historyNames);
-  return {
-    limit: readCount(raw.limit ?? 100, "limit", 1, historyLimitMax),
-    sinceMs: query.since === undefined ? Number.NEGATIVE_INFINITY : parseInstant(query.since, "since"),
-    beforeMs: query.before === undefined ? Number.POSITIVE_INFINITY : parseInstant(query.before, "before"),
-  };
-}
+const rowsAtATime = 100;
 
-/** The history of a timer, newest first. Throws `KRON_OPTION_INVALID`. */
-export function viewHistory(state: State, slot: number, query: HistoryQuery, history: HistorySource): HistoryEntry[] {
-  const { limit, sinceMs, beforeMs } = readHistoryQuery(query);
-  const timerId = state.timers.idOf(slot) ?? "";
-  const entries: HistoryEntry[] = [];
-  history.visit(slot, (row) => {
-    // Continues after `since`: if the wall clock was set back, earlier rows can have later times.
-    if (row.finishedAtMs >= sinceMs && row.finishedAtMs < beforeMs) entries.push(viewRow(timerId, row));
-    return entries.length < limit;
-  });
-  return entries;
+/**
+ * The history of a timer, newest first, with the number of each row. It comes in parts, which may be empty. Between two parts the timer may
+ * get new rows, or be removed. Throws `KRON_SNAPSHOT_CORRUPT`.
+ */
+export function* historyOf(
+  { timers }: State,
+  history: HistorySource,
+  slot: number,
+  range: HistoryRange,
+): Generator<(readonly [entry: HistoryEntry, row: number])[]> {
+  const { since = Number.NEGATIVE_INFINITY, before = Number.POSITIVE_INFINITY } = range;
+  let { limit: left = Number.POSITIVE_INFINITY, below = Number.POSITIVE_INFINITY } = range;
+  const reference = timers.reference(slot);
+  const timerId = timers.idOf(slot) ?? "";
+  while (left > 0 && timers.resolve(reference) === slot) {
+    const part: [HistoryEntry, number][] = [];
+    let rows = 0;
+    const visit = (row: HistoryRow, number: number): boolean => {
+      below = number;
+      rows += 1;
+      // Continues after `since`: if the wall clock was set back, earlier rows can have later times.
+      if (row.finishedAtMs >= since && row.finishedAtMs < before) part.push([viewRow(timerId, row), number]);
+      return rows < rowsAtATime && part.length < left;
+    };
+    history.visit(slot, visit, below);
+    if (rows === 0) return;
+    left -= part.length;
+    yield part;
+  }
 }
 
 /** When the timer in `slot` is due next, without jitter; undefined if it is not due, for instance while it is paused. */
 export function nextDueMs({ timers }: State, slot: number): number | undefined {
   return timers.status.get(slot) === Status.PAUSED ? undefined : timers.nextAtMs.get(slot) || undefined;
-}
-
-/** Timers share definitions, so they are frozen; secrets are removed. */
-function shown(definition: TimerDefinition): TimerDefinition {
-  for (const part of Object.values(definition)) Object.freeze(part);
-  return Object.freeze(redactDefinition(Object.freeze(definition)));
 }
 
 /**
@@ -175,7 +204,7 @@ function lastErrorOf(state: State, slot: number, history: HistorySource): ErrorI
 export function viewRow(timerId: string, row: HistoryRow): HistoryEntry {
   const { detail } = row;
   return {
-    timerId,
+    timerId: splitScopedId(timerId).name,
     outcome: row.outcome,
     runId: row.run === 0 ? undefined : formatRunId(row.run),
     isManual: row.isManual,
@@ -193,13 +222,13 @@ export function viewRow(timerId: string, row: HistoryRow): HistoryEntry {
     ...(detail?.resultNote !== undefined && { resultNote: detail.resultNote }),
     ...(detail?.reason !== undefined && { reason: detail.reason }),
     ...(detail?.ending !== undefined && { ending: detail.ending }),
-    ...(detail?.worker !== undefined && { workerId: detail.worker }),
+    ...(detail?.worker !== undefined && { workerId: splitScopedId(detail.worker).name }),
     ...(detail?.token !== undefined && { fencingToken: detail.token }),
   };
 }
 
 /** An attempt that did not succeed, as users see it. */
-export function viewFailure(failure: AttemptRecord): AttemptView {
+function viewFailure(failure: AttemptRecord): AttemptView {
   return {
     attempt: failure.attempt,
     outcome: failure.outcome,
@@ -207,7 +236,7 @@ export function viewFailure(failure: AttemptRecord): AttemptView {
     durationMs: failure.tookUs / 1_000,
     error: errorInfo(failure.error),
     ...(failure.ending !== null && { ending: failure.ending }),
-    ...(failure.worker !== null && { workerId: failure.worker }),
+    ...(failure.worker !== null && { workerId: splitScopedId(failure.worker).name }),
     ...(failure.token !== 0 && { fencingToken: failure.token }),
   };
 }

@@ -10,24 +10,21 @@
  */
 
 import type { Socket } from "node:net";
-import { askHistory, askRuns, askTimers } from "../api/answers.ts";
+import { ask } from "../api/answers.ts";
 import { packRegistration } from "../api/app-requests.ts";
 import { type FinishedOptions, type RunResult, resultOf } from "../api/finished.ts";
 import type { ImplementedName } from "../api/implementations.ts";
-import { type InputOf, type OutputOf, operations, takesRequestId } from "../api/operations.ts";
-import { unpackHistory, unpackTimer } from "../api/wire-views.ts";
+import type { AnswerOf } from "../api/operations.ts";
+import { type InputOf, operations, takesRequestId } from "../api/operations.ts";
 import type { KronSettings } from "../config/kron-options.ts";
 import { BusyMap } from "../core/busy-map.ts";
 import { isKronError, KronError } from "../core/errors.ts";
 import { asksForRun } from "../core/schedule-plan.ts";
 import { appLeaseMs } from "../core/state/worker-table.ts";
-import { type Tenant, tenantOf } from "../core/tenant.ts";
-import type { HistoryEntry, RunView, TimerView } from "../core/views.ts";
 import { FromApp } from "../engine/app-protocol.ts";
 import type { ScheduleResult } from "../engine/commands.ts";
 import type { EventHub } from "../engine/event-hub.ts";
 import type { Registration } from "../engine/registration.ts";
-import { type HistoryQuery, readHistoryQuery, withOptions } from "../engine/views.ts";
 import type { CancelWait, Clock, Logger, Random } from "../ports.ts";
 import type { Callback } from "../runners/callback-context.ts";
 import type { Supervision } from "../supervisor/supervision.ts";
@@ -184,10 +181,10 @@ export class Attached implements Runtime {
     for (const id of await this.#open().register([...byTimer.keys()])) this.#callbacks.delete(id);
   }
 
-  ask<Name extends ImplementedName>(name: Name, input: InputOf<Name>): Promise<OutputOf<Name>> {
+  ask<Name extends ImplementedName>(name: Name, input: InputOf<Name>): Promise<AnswerOf<Name>> {
     const asked = takesRequestId(name) ? { requestId: randomId(systemRandom()), ...input } : input;
     return this.#call(
-      ({ client }) => client.call(name, asked) as Promise<OutputOf<Name>>,
+      (connection) => ask(connection.asked, name, asked),
       (next) => next.ask(name, asked),
       operations[name].kind === "change",
     );
@@ -215,14 +212,13 @@ export class Attached implements Runtime {
   }
 
   async finished(timerId: string, { runId, signal }: FinishedOptions): Promise<RunResult> {
-    const input = { timerId, ...(runId !== undefined && { runId }) };
+    const input = { id: timerId, runId };
     while (this.#next === undefined) {
       if (!(await this.#isConnectedSoon())) throw this.#unreachable(undefined);
       if (this.#next !== undefined) break;
-      const { client } = this.#open();
+      const { asked } = this.#open();
       try {
-        const entry = await client.call("run.wait", input, { deadlineMs: 0, ...(signal && { signal }) });
-        return resultOf(unpackHistory(entry));
+        return resultOf(await ask(asked, "run.wait", input, { deadlineMs: 0, ...(signal && { signal }) }));
       } catch (error) {
         signal?.throwIfAborted();
         if (this.#isClosing || !isKronError(error, "KRON_DISCONNECTED")) throw error;
@@ -230,47 +226,6 @@ export class Attached implements Runtime {
       }
     }
     return this.#next.finished(timerId, { runId, signal });
-  }
-
-  runs(id: string | undefined, tenant: Tenant): Promise<RunView[]> {
-    const read = async ({ asked }: AppConnection): Promise<RunView[]> => {
-      const runs = await askRuns(asked, id);
-      return id === undefined ? runs.filter(({ timerId }) => tenantOf(timerId) === tenant) : runs;
-    };
-    return this.#call(read, (next) => next.runs(id, tenant));
-  }
-
-  status(id: string): Promise<TimerView | undefined> {
-    const read = async ({ asked }: AppConnection): Promise<TimerView | undefined> => {
-      try {
-        const { timer, heldBackBy } = await asked.call("timer.get", { id });
-        const row = unpackTimer(timer);
-        return { ...withOptions(row.timer, row.anchorMs), ...(heldBackBy && { heldBackBy }) };
-      } catch (error) {
-        if (isKronError(error, "KRON_TIMER_NOT_FOUND")) return undefined;
-        throw error;
-      }
-    };
-    return this.#call(read, (next) => next.status(id));
-  }
-
-  list(tenant: Tenant): Promise<TimerView[]> {
-    const read = async ({ asked }: AppConnection): Promise<TimerView[]> => {
-      const rows = await askTimers(asked, undefined, tenant ?? undefined);
-      return rows
-        .filter(({ timer }) => tenantOf(timer.id) === tenant)
-        .map(({ timer, anchorMs }) => withOptions(timer, anchorMs));
-    };
-    return this.#call(read, (next) => next.list(tenant));
-  }
-
-  async history(id: string, query: HistoryQuery): Promise<HistoryEntry[]> {
-    const { limit, sinceMs, beforeMs } = readHistoryQuery(query);
-    const finite = (ms: number): number | undefined => (Number.isFinite(ms) ? ms : undefined);
-    return this.#call(
-      ({ asked }) => askHistory(asked, { id, limit, since: finite(sinceMs), before: finite(beforeMs) }),
-      (next) => next.history(id, query),
-    );
   }
 
   async checkpoint(): Promise<void> {

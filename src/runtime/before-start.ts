@@ -1,40 +1,22 @@
 /**
- * Calls of a `Kron` before its start. Reads use the files of the directory. Changes stay in memory until the start makes them, in order and
- * before any run begins. Reads include these changes.
+ * Calls of a `Kron` before its start. Changes wait in one queue. The start makes all of them, in their order and before any run begins.
+ *
+ * Reads are answered from a copy of the files (`files-engine.ts`), in which the changes before them are made first.
  */
 
-import type { InputOf, TimerChange } from "../api/operations.ts";
-import type { KronSettings } from "../config/kron-options.ts";
 import { isKronError } from "../core/errors.ts";
-import type { ChangeResult } from "../engine/commands.ts";
-import type { Recurrences } from "../engine/recurrences.ts";
 import type { Registration } from "../engine/registration.ts";
 import type { Callback } from "../runners/callback-context.ts";
 import { systemClock } from "../system/system.ts";
-import type { Runtime } from "./runtime.ts";
-import type { TimerCalls } from "./spread-calls.ts";
+import type { TimerCalls } from "./runtime.ts";
 
-/** A timer that waits for the start. */
-export interface QueuedTimer {
-  readonly registration: Registration;
-  /** Undefined if the definition has the target. */
-  readonly callback: Callback | undefined;
-}
+/** A copy of the files. */
+type Copy = TimerCalls & { close(): Promise<void> };
 
-/** Timers in memory, which must be closed. */
-type ReadTimers = TimerCalls & { close(): Promise<void> };
-
-/** Where changes are made: the files in memory, or the started runtime. */
-type Changed = Pick<Runtime, "schedule" | "ask">;
-type Change = readonly [name: TimerChange, input: InputOf<TimerChange>];
-
-/** The changes of one timer that wait, in this order. */
-interface Queued {
-  readonly cancel?: Change;
-  readonly timer?: QueuedTimer;
-  /** The latest change of each kind. */
-  readonly changes?: readonly Change[];
-}
+/** A change that waits. */
+type Queued =
+  | { readonly kind: "schedule"; readonly registration: Registration; readonly callback: Callback | undefined }
+  | { readonly kind: "change"; readonly make: (timers: TimerCalls) => Promise<unknown>; isRefused: boolean };
 
 /** Bytes of changes at a time, as a runtime refuses changes when too many wait for its disk. */
 const bytesAtATime = 32 << 20;
@@ -46,118 +28,101 @@ const triesMax = 4;
 /** How long files that were read are used for further calls. */
 const readingMs = 1_000;
 
-/** Reads a directory into memory. Loaded with the first read, as most applications make none before the start. */
-export async function openFiles(
-  directory: string,
-  settings: KronSettings,
-  recurrences: Recurrences,
-): Promise<ReadTimers> {
-  if (settings.store === undefined) {
-    return (await import("./files-engine.ts")).FilesEngine.open(directory, settings, recurrences);
-  }
-  const { SpreadFiles } = await import("./spread-files.ts");
-  return new SpreadFiles(settings.store, settings, recurrences);
-}
-
 /** Reads and changes before the start. */
 export class BeforeStart {
-  readonly #queued = new Map<string, Queued>();
-  readonly #openFiles: () => Promise<ReadTimers>;
-  #files: Promise<ReadTimers> | undefined;
-  readonly #questions = new Set<Promise<unknown>>();
+  #queue: Queued[] = [];
+  readonly #openCopy: () => Promise<Copy>;
+  /** The copy, and how many changes of the queue it has. */
+  #read: { readonly copy: Copy; madeCount: number } | undefined;
+  /** The end of the latest use of the copy. Each one waits for the one before. */
+  #turn: Promise<unknown> = Promise.resolve();
 
-  /** `openFiles` reads the directory. */
-  constructor(openFiles: () => Promise<ReadTimers>) {
-    this.#openFiles = openFiles;
+  constructor(openCopy: () => Promise<Copy>) {
+    this.#openCopy = openCopy;
   }
 
   /** Timers that were scheduled. */
   get timerCount(): number {
-    let count = 0;
-    for (const { timer } of this.#queued.values()) if (timer !== undefined) count += 1;
-    return count;
+    return new Set(this.#queue.flatMap((one) => (one.kind === "schedule" ? one.registration.id : []))).size;
   }
 
-  schedule(timer: QueuedTimer): void {
-    const { id } = timer.registration;
-    this.#queued.set(id, { ...this.#queued.get(id), timer });
-    // The files in memory do not have this change.
-    this.#close();
+  /** Needs no files, as most applications make no other call before the start. */
+  schedule(registration: Registration, callback: Callback | undefined): void {
+    this.#queue.push({ kind: "schedule", registration, callback });
   }
 
-  async change(...change: Change): Promise<ChangeResult> {
-    const [name, input] = change;
-    const result = await this.ask((files) => files.ask(name, input));
-    const { timer, changes = [], ...queued } = this.#queued.get(input.id) ?? {};
-    if (name === "timer.cancel") {
-      // A timer that only waited for the start leaves no trace.
-      if (timer !== undefined) this.#close();
-      this.#queued.set(input.id, { cancel: change });
-    } else {
-      const others = changes.filter(([other]) => other !== name);
-      this.#queued.set(input.id, { ...queued, ...(timer && { timer }), changes: [...others, change] });
-    }
-    return result;
+  /** Resolves with the result of the change in the copy. If the copy refuses it, the start leaves it out. */
+  change<Result>(make: (timers: TimerCalls) => Promise<Result>): Promise<Result> {
+    const queued = { kind: "change" as const, make, isRefused: true };
+    const count = this.#queue.push(queued);
+    return this.#ask(count - 1, count, async (copy) => {
+      const result = await make(copy);
+      queued.isRefused = false;
+      return result;
+    });
   }
 
   /** Answers a read as if the runtime had started. */
-  async ask<Answer>(question: (timers: TimerCalls) => Promise<Answer>): Promise<Answer> {
-    for (let tries = triesMax; ; tries -= 1) {
-      this.#files ??= this.#read();
-      const answer = this.#files.then(question);
-      this.#questions.add(answer);
-      try {
-        return await answer;
-      } catch (error) {
-        if (tries === 1 || !isKronError(error, "KRON_SNAPSHOT_FAILED")) throw error;
-        this.#close();
-      } finally {
-        this.#questions.delete(answer);
-      }
-    }
+  ask<Answer>(question: (timers: TimerCalls) => Promise<Answer>): Promise<Answer> {
+    return this.#ask(this.#queue.length, this.#queue.length, question);
   }
 
   /** Makes all changes and forgets them. Rejects with the first error. */
-  async carryOut(runtime: Changed): Promise<void> {
-    this.#close();
-    const queued = [...this.#queued];
-    await makeChanges(runtime, queued);
-    for (const [id] of queued) this.#queued.delete(id);
+  async carryOut(runtime: TimerCalls): Promise<void> {
+    await this.#inTurn(() => this.#close());
+    await makeChanges(runtime, this.#queue);
+    this.#queue = [];
   }
 
-  async #read(): Promise<ReadTimers> {
-    try {
-      const files = await this.#openFiles();
-      await makeChanges(files, this.#queued);
-      systemClock().wakeAfter(readingMs, () => this.#close(), false);
-      return files;
-    } catch (error) {
-      this.#files = undefined;
-      throw error;
-    }
+  /** Asks the copy when it has `before` changes. It has `after` of them then. */
+  #ask<Answer>(before: number, after: number, question: (timers: TimerCalls) => Promise<Answer>): Promise<Answer> {
+    return this.#inTurn(async () => {
+      for (let tries = triesMax; ; tries -= 1) {
+        this.#read ??= await this.#open();
+        const read = this.#read;
+        try {
+          await makeChanges(read.copy, this.#queue.slice(read.madeCount, before));
+          read.madeCount = after;
+          return await question(read.copy);
+        } catch (error) {
+          // The answer that there is no such timer needs no new copy.
+          if (read.madeCount !== after || !isKronError(error, "KRON_TIMER_NOT_FOUND")) await this.#close();
+          if (tries === 1 || !isKronError(error, "KRON_SNAPSHOT_FAILED")) throw error;
+        }
+      }
+    });
   }
 
-  /** Further questions read the files again. Those in progress still use them. */
-  #close(): void {
-    const files = this.#files;
-    this.#files = undefined;
-    const answered = Promise.allSettled(this.#questions);
-    files?.then((read) => answered.then(() => read.close())).catch(() => undefined);
+  #inTurn<Result>(use: () => Promise<Result>): Promise<Result> {
+    const result = this.#turn.then(use);
+    this.#turn = result.catch(() => undefined);
+    return result;
+  }
+
+  async #open(): Promise<{ readonly copy: Copy; madeCount: number }> {
+    const copy = await this.#openCopy();
+    const close = async () => (this.#read?.copy === copy ? this.#close() : undefined);
+    systemClock().wakeAfter(readingMs, () => void this.#inTurn(close), false);
+    return { copy, madeCount: 0 };
+  }
+
+  async #close(): Promise<void> {
+    const copy = this.#read?.copy;
+    this.#read = undefined;
+    await copy?.close();
   }
 }
 
-/** Makes the changes of each timer in order, as many at a time as `timers` accepts. */
-async function makeChanges(timers: Changed, queued: Iterable<readonly [id: string, changes: Queued]>): Promise<void> {
+/** Makes the changes, as many at a time as `timers` accepts. It keeps the order of the changes of each timer. */
+async function makeChanges(timers: TimerCalls, queue: readonly Queued[]): Promise<void> {
   let waiting: Promise<unknown>[] = [];
   let bytes = 0;
-  for (const [, { cancel, timer, changes = [] }] of queued) {
-    if (cancel !== undefined) waiting.push(unlessVoid(timers.ask(...cancel)));
-    if (timer !== undefined) {
-      const { registration, callback } = timer;
+  for (const queued of queue) {
+    if (queued.kind === "schedule") {
+      const { registration, callback } = queued;
       waiting.push(timers.schedule(registration, callback));
       bytes += registration.payloadBytes + registration.key.length;
-    }
-    for (const change of changes) waiting.push(unlessVoid(timers.ask(...change)));
+    } else if (!queued.isRefused) waiting.push(unlessVoid(queued.make(timers)));
     bytes += plainBytes;
     if (bytes < bytesAtATime && waiting.length < callsAtATime) continue;
     await Promise.all(waiting);

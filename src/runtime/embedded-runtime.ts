@@ -2,13 +2,17 @@
 
 import { once, setMaxListeners } from "node:events";
 import { type FinishedOptions, type RunResult, resultOf } from "../api/finished.ts";
-import { runEnd } from "../api/run-end.ts";
+import type { ImplementedName } from "../api/implementations.ts";
+import { carryOut } from "../api/implementations.ts";
+import type { AnswerOf, InputOf } from "../api/operations.ts";
+import type { Asked } from "../api/reads.ts";
 import { engineFigures } from "../api/runtime-methods.ts";
 import type { RuntimePhase, ServedRuntime } from "../api/served-runtime.ts";
 import type { KronSettings } from "../config/kron-options.ts";
 import { isKronError, KronError, messageOf } from "../core/errors.ts";
 import type { ScheduleResult } from "../engine/commands.ts";
 import type { EventHub } from "../engine/event-hub.ts";
+import { Jobs } from "../engine/jobs.ts";
 import type { Recurrences } from "../engine/recurrences.ts";
 import type { Registration } from "../engine/registration.ts";
 import { nodeDisk } from "../journal/node-disk.ts";
@@ -20,7 +24,6 @@ import type { AppAttempts } from "./app-attempts.ts";
 import type { Successor } from "./attached.ts";
 import { Embedded, type OnReplay } from "./embedded.ts";
 import { embeddedService, outputEvents } from "./embedded-service.ts";
-import { EngineCalls } from "./engine-calls.ts";
 import type { NamedFunction, Runtime, RuntimeFigures } from "./runtime.ts";
 
 /** The parts that an embedded runtime gets from its `Kron`. */
@@ -42,12 +45,13 @@ export interface EmbeddedRuntimeParts {
 }
 
 /** An engine in this process. */
-export class EmbeddedRuntime extends EngineCalls implements Runtime {
+export class EmbeddedRuntime implements Runtime {
   readonly hasEngine = true;
   readonly #embedded: Embedded;
+  readonly #asked: Asked;
+  readonly #jobs: Jobs;
   /** Settled when clients can connect, or that has failed. */
   readonly #serving: Promise<Server | undefined> | undefined;
-  readonly #events: EventHub;
   readonly #isShared: boolean;
   /** Aborted when no run can end any more. */
   readonly #closed = new AbortController();
@@ -58,10 +62,11 @@ export class EmbeddedRuntime extends EngineCalls implements Runtime {
     events: EventHub,
     isShared = false,
   ) {
-    super(embedded);
+    const { engine, commands, history } = embedded;
+    this.#asked = { engine, commands, history, events };
+    this.#jobs = new Jobs(engine);
     this.#isShared = isShared;
     this.#embedded = embedded;
-    this.#events = events;
     this.#serving = serving;
     // All waits for the end of a run listen to it.
     setMaxListeners(0, this.#closed.signal);
@@ -111,6 +116,14 @@ export class EmbeddedRuntime extends EngineCalls implements Runtime {
     return this.#embedded.schedule(registration, callback);
   }
 
+  ask<Name extends ImplementedName>(name: Name, input: InputOf<Name>): Promise<AnswerOf<Name>> {
+    return carryOut(this.#asked, name, input);
+  }
+
+  enqueue(jobs: readonly Registration[]): Promise<readonly ScheduleResult[]> {
+    return this.#jobs.enqueue(jobs);
+  }
+
   task(name: string, task: NamedFunction): void {
     this.#embedded.task(name, task);
   }
@@ -154,10 +167,9 @@ export class EmbeddedRuntime extends EngineCalls implements Runtime {
   }
 
   async finished(timerId: string, { runId, signal }: FinishedOptions): Promise<RunResult> {
-    const { engine, history } = this.#embedded;
     const closed = this.#closed.signal;
     const given = signal === undefined ? closed : AbortSignal.any([signal, closed]);
-    return resultOf(await runEnd({ engine, history, events: this.#events }, { timerId, runId }, given));
+    return resultOf(await carryOut(this.#asked, "run.wait", { id: timerId, runId }, given));
   }
 
   async drain(): Promise<void> {

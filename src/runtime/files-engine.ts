@@ -1,26 +1,42 @@
-/** A copy of a data directory in memory, with an engine that runs nothing, for calls before the start. It writes no files. */
+/**
+ * Answers operations from the files of a directory or a store, with an engine that runs nothing. The command line does so without a runtime,
+ * and a `Kron` before its start.
+ */
 
+import type { ImplementedName } from "../api/implementations.ts";
+import { carryOut, tenantAsked } from "../api/implementations.ts";
+import type { AnswerOf, InputOf } from "../api/operations.ts";
+import type { Asked } from "../api/reads.ts";
 import type { KronSettings } from "../config/kron-options.ts";
 import type { Entry } from "../core/record.ts";
 import { State } from "../core/state/state.ts";
+import type { Tenant } from "../core/tenant.ts";
+import { tenantOf } from "../core/tenant.ts";
 import { Commands, type ScheduleResult } from "../engine/commands.ts";
 import { Engine, type EngineOptions } from "../engine/engine.ts";
+import { EventHub } from "../engine/event-hub.ts";
 import type { Recurrences } from "../engine/recurrences.ts";
 import type { Registration } from "../engine/registration.ts";
 import { nodeDisk } from "../journal/node-disk.ts";
-import type { Log, SnapshotStore } from "../ports.ts";
+import type { Clock, Log, SnapshotStore } from "../ports.ts";
+import { spaceOf } from "../postgres/tenant-shares.ts";
 import { HistoryReader } from "../snapshot/history-reader.ts";
 import { systemClock } from "../system/system.ts";
-import { EngineCalls } from "./engine-calls.ts";
 import { readDirectory } from "./read-directory.ts";
+import type { TimerCalls } from "./runtime.ts";
 
 const nothing = (): void => undefined;
 
-/** An engine that runs nothing, because no time comes at which anything is due. */
-export function idleEngine(options: Pick<EngineOptions, "state" | "recurrences" | "events" | "clock">): Engine {
-  const { clock } = options;
-  return new Engine({
-    ...options,
+/** What operations need, over a state that was read from files. Nothing runs, because no time comes at which anything is due. */
+export function filesEngine(
+  { state, history, recurrences }: Pick<EngineOptions, "state" | "recurrences"> & Pick<Asked, "history">,
+  clock: Clock,
+): Asked {
+  const events = new EventHub({ has: () => false, emit: nothing });
+  const engine = new Engine({
+    state,
+    recurrences,
+    events,
     // The runtime logs warnings of the same changes when it starts.
     logger: { debug: nothing, info: nothing, warn: nothing, error: nothing },
     clock: { nowMs: () => clock.nowMs(), monotonicMs: () => clock.monotonicMs(), wakeAfter: () => nothing },
@@ -29,39 +45,60 @@ export function idleEngine(options: Pick<EngineOptions, "state" | "recurrences" 
     orphanGraceMs: 0,
     keepAlive: false,
   });
+  return { engine, commands: new Commands(engine, 0), history, events };
 }
 
-/** Answers the calls from files. Must be closed. */
-export class FilesEngine extends EngineCalls {
-  readonly #commands: Commands;
-  readonly #store: SnapshotStore | undefined;
+/** A copy of a directory or store in memory. Changes stay in it. Each space of a store is read with the first call for it. Must be closed. */
+export class FilesCopy implements TimerCalls {
+  readonly #directory: string;
+  readonly #settings: KronSettings;
+  readonly #recurrences: Recurrences;
+  readonly #spaces = new Map<number, Promise<Asked>>();
+  readonly #stores: SnapshotStore[] = [];
 
-  private constructor(engine: Engine, store: SnapshotStore | undefined, settings: KronSettings) {
-    const commands = new Commands(engine, settings.maxWaiting);
-    const history = new HistoryReader(engine.data, store, settings.retention, settings.clock);
-    super({ engine, commands, history });
-    this.#commands = commands;
-    this.#store = store;
+  constructor(directory: string, settings: KronSettings, recurrences: Recurrences) {
+    this.#directory = directory;
+    this.#settings = settings;
+    this.#recurrences = recurrences;
   }
 
-  /** Reads `directory`, if it exists. Rejects as `readDirectory` does. */
-  static async open(directory: string, settings: KronSettings, recurrences: Recurrences): Promise<FilesEngine> {
-    const disk = settings.disk ?? nodeDisk;
-    const isThere = disk.exists(directory);
-    const read = isThere ? await readDirectory(directory, disk, systemClock()) : undefined;
-    const state = read?.state ?? new State();
-    const { clock } = settings;
-    const engine = idleEngine({ state, recurrences, events: { has: () => false, emit: nothing }, clock });
-    engine.ledger.open(memoryLog(engine), engine);
-    return new FilesEngine(engine, read?.snapshot.file?.store, settings);
+  async schedule(registration: Registration): Promise<ScheduleResult> {
+    return (await this.#of(tenantOf(registration.id))).commands.schedule(registration);
   }
 
-  schedule(registration: Registration): Promise<ScheduleResult> {
-    return this.#commands.schedule(registration);
+  async ask<Name extends ImplementedName>(name: Name, input: InputOf<Name>): Promise<AnswerOf<Name>> {
+    return carryOut(await this.#of(tenantAsked(input)), name, input);
   }
 
   async close(): Promise<void> {
-    await this.#store?.close();
+    await Promise.allSettled(this.#spaces.values());
+    await Promise.allSettled(this.#stores.map((store) => store.close()));
+  }
+
+  /** Rejects as `readDirectory` does. */
+  #of(tenant: Tenant): Promise<Asked> {
+    const { store, random } = this.#settings;
+    const space = store === undefined ? 0 : spaceOf(tenant);
+    const read = async (): Promise<Asked> => {
+      if (store === undefined) return this.#read(this.#directory);
+      const { withStoreFiles } = await import("../postgres/store-files.ts");
+      return withStoreFiles(store, random, space, (files) => this.#read(files));
+    };
+    const reading = this.#spaces.get(space) ?? read();
+    this.#spaces.set(space, reading);
+    return reading;
+  }
+
+  async #read(directory: string): Promise<Asked> {
+    const { disk = nodeDisk, retention, clock } = this.#settings;
+    const read = disk.exists(directory) ? await readDirectory(directory, disk, systemClock()) : undefined;
+    const state = read?.state ?? new State();
+    const store = read?.snapshot.file?.store;
+    if (store !== undefined) this.#stores.push(store);
+    const history = new HistoryReader(state, store, retention, clock);
+    const asked = filesEngine({ state, history, recurrences: this.#recurrences }, clock);
+    asked.engine.ledger.open(memoryLog(asked.engine), asked.engine);
+    return asked;
   }
 }
 

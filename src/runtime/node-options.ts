@@ -2,7 +2,7 @@
 
 import { existsSync, readFileSync } from "node:fs";
 import { join } from "node:path";
-import type { AllowedTarget } from "../api/engine-timer-api.ts";
+import type { AllowedTarget } from "../api/engine-api.ts";
 import { KronError } from "../core/errors.ts";
 import {
   addressText,

@@ -25,7 +25,7 @@ import { ownTargets } from "../core/options/target-options.ts";
 import { isSameRule } from "../core/recurrence.ts";
 import { ofTenant, splitScopedId, type Tenant } from "../core/tenant.ts";
 import { isOneShot } from "../core/timer-kind.ts";
-import type { TimerView } from "../core/views.ts";
+import type { TimerRow } from "../core/views.ts";
 import type { ScheduleResult } from "../engine/commands.ts";
 import { readJobTimer } from "../engine/jobs.ts";
 import type { Recurrences } from "../engine/recurrences.ts";
@@ -242,11 +242,11 @@ export class Outbox {
    * The timers that have the ids of `timers` now, by id. So a row that would be refused fails while its transaction can still be rolled back.
    * Leaves out what the runtime does not show soon; the engine decides in any case when it takes the row over.
    */
-  async #lookUp(timers: readonly Registration[]): Promise<ReadonlyMap<string, TimerView>> {
-    const held = new Map<string, TimerView>();
+  async #lookUp(timers: readonly Registration[]): Promise<ReadonlyMap<string, TimerRow>> {
+    const held = new Map<string, TimerRow>();
     const find = async ({ id }: Registration): Promise<void> => {
-      const timer = await this.#parts.ask((runtime) => runtime.status(id)).catch(ignore);
-      if (timer !== undefined && timer.state !== "cancelled") held.set(id, timer);
+      const row = await this.#parts.ask((runtime) => runtime.ask("timer.get", { id, orNull: true })).catch(ignore);
+      if (row && row.timer.state !== "cancelled") held.set(id, row);
     };
     if (timers.length > 0) await within(this.#clock, Promise.all(timers.map(find)), lookupMsMax);
     return held;

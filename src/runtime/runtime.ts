@@ -2,15 +2,12 @@
 
 import type { FinishedOptions, RunResult } from "../api/finished.ts";
 import type { ImplementedName } from "../api/implementations.ts";
-import type { InputOf, OutputOf } from "../api/operations.ts";
+import type { AnswerOf, InputOf } from "../api/operations.ts";
 import type { RuntimeView } from "../api/results.ts";
 import type { RawOptions } from "../core/options/option-reader.ts";
 import type { TaskLimit } from "../core/task-limit.ts";
-import type { Tenant } from "../core/tenant.ts";
-import type { HistoryEntry, RunView, TimerView } from "../core/views.ts";
 import type { ScheduleResult } from "../engine/commands.ts";
 import type { Registration } from "../engine/registration.ts";
-import type { HistoryQuery } from "../engine/views.ts";
 import type { Callback } from "../runners/callback-context.ts";
 
 /** The figures of `kron.runtime()`. */
@@ -25,6 +22,9 @@ export interface NamedFunction {
   readonly attempts: RawOptions;
 }
 
+/** The calls that are also possible before the start. */
+export type TimerCalls = Pick<Runtime, "schedule" | "ask">;
+
 /** A started runtime. `Kron` documents the methods of the same names. */
 export interface Runtime {
   /** Whether a sync failed, so that nothing more is acknowledged. */
@@ -35,19 +35,14 @@ export interface Runtime {
   schedule(registration: Registration, callback: Callback | undefined): Promise<ScheduleResult>;
   /** Registers callbacks for recorded timers, and drops all others. */
   register(byTimer: ReadonlyMap<string, Callback>): Promise<void>;
-  /** Carries out an operation of `src/api/implementations.ts`. `tenant`: the tenant of the run, if `input` names only a run. */
-  ask<Name extends ImplementedName>(name: Name, input: InputOf<Name>, tenant?: Tenant): Promise<OutputOf<Name>>;
+  /** Carries out an operation of `src/api/implementations.ts`. Ids include their tenant. */
+  ask<Name extends ImplementedName>(name: Name, input: InputOf<Name>): Promise<AnswerOf<Name>>;
   /** Executes runs of timers with this task with a function. */
   task(name: string, task: NamedFunction): void;
   /** Makes jobs as one change. */
   enqueue(jobs: readonly Registration[]): Promise<readonly ScheduleResult[]>;
   /** Resolves with the end of a run of the timer, once it has ended. */
   finished(timerId: string, options: FinishedOptions): Promise<RunResult>;
-  /** The unfinished runs of one timer, or of all timers of the tenant. */
-  runs(id: string | undefined, tenant: Tenant): Promise<RunView[]>;
-  status(id: string): Promise<TimerView | undefined>;
-  list(tenant: Tenant): Promise<TimerView[]>;
-  history(id: string, query: HistoryQuery): Promise<HistoryEntry[]>;
   checkpoint(): Promise<void>;
   figures(): Promise<RuntimeFigures>;
   /** Resolves when everything that was scheduled before the start is durable. */

@@ -6,10 +6,14 @@
  */
 
 import type { FinishedOptions, RunResult } from "../api/finished.ts";
+import type { ImplementedName } from "../api/implementations.ts";
+import { tenantAsked } from "../api/implementations.ts";
+import type { AnswerOf, InputOf } from "../api/operations.ts";
 import type { StoreSettings } from "../config/store-options.ts";
 import { assert } from "../core/assert.ts";
 import { KronError } from "../core/errors.ts";
 import type { Tenant } from "../core/tenant.ts";
+import { tenantOf } from "../core/tenant.ts";
 import { isOneShot } from "../core/timer-kind.ts";
 import type { ScheduleResult } from "../engine/commands.ts";
 import type { Registration } from "../engine/registration.ts";
@@ -24,7 +28,6 @@ import { systemClock } from "../system/system.ts";
 import { within } from "../system/waiting.ts";
 import type { EmbeddedRuntimeParts } from "./embedded-runtime.ts";
 import type { NamedFunction, Runtime, RuntimeFigures } from "./runtime.ts";
-import { SpreadCalls } from "./spread-calls.ts";
 import { StoreRuntime } from "./store-runtime.ts";
 
 /** The time between two checks of who owns which spaces. */
@@ -40,7 +43,7 @@ const leaveMsMax = 2_000;
 const startingMs = 60_000;
 
 /** One of the processes that share a store. */
-export class SpreadRuntime extends SpreadCalls<StoreRuntime> implements Runtime {
+export class SpreadRuntime implements Runtime {
   readonly isFailed = false;
   readonly #main: StoreRuntime;
   readonly #node: StoreNode;
@@ -64,7 +67,6 @@ export class SpreadRuntime extends SpreadCalls<StoreRuntime> implements Runtime 
   readonly #closing = new AbortController();
 
   private constructor(main: StoreRuntime, node: StoreNode, store: StoreSettings, parts: EmbeddedRuntimeParts) {
-    super();
     this.#main = main;
     this.#node = node;
     this.#store = store;
@@ -112,6 +114,10 @@ export class SpreadRuntime extends SpreadCalls<StoreRuntime> implements Runtime 
     return this.#main.hasEngine;
   }
 
+  async ask<Name extends ImplementedName>(name: Name, input: InputOf<Name>): Promise<AnswerOf<Name>> {
+    return (await this.#spaceOf(tenantAsked(input))).ask(name, input);
+  }
+
   register(byTimer: ReadonlyMap<string, Callback>): Promise<void> {
     return this.#main.register(byTimer);
   }
@@ -121,9 +127,9 @@ export class SpreadRuntime extends SpreadCalls<StoreRuntime> implements Runtime 
     for (const runtime of this.#all) runtime.task(name, task);
   }
 
-  override schedule(registration: Registration, callback: Callback | undefined): Promise<ScheduleResult> {
+  async schedule(registration: Registration, callback: Callback | undefined): Promise<ScheduleResult> {
     const { id, definition } = registration;
-    const result = super.schedule(this.#byStoreClock(registration), callback);
+    const result = (await this.#spaceOf(tenantOf(id))).schedule(this.#byStoreClock(registration), callback);
     if (callback === undefined || isOneShot(definition) || this.#scheduled?.has(id) !== false) return result;
     this.#scheduled.add(id);
     return result.then((answer) => {
@@ -141,7 +147,7 @@ export class SpreadRuntime extends SpreadCalls<StoreRuntime> implements Runtime 
 
   async enqueue(jobs: readonly Registration[]): Promise<readonly ScheduleResult[]> {
     // All jobs of a call have the same tenant.
-    return (await this.ofTimer(jobs[0]?.id ?? "")).enqueue(jobs.map((job) => this.#byStoreClock(job)));
+    return (await this.#spaceOf(tenantOf(jobs[0]?.id ?? ""))).enqueue(jobs.map((job) => this.#byStoreClock(job)));
   }
 
   /** The caller has read the clock of this machine. */
@@ -151,7 +157,7 @@ export class SpreadRuntime extends SpreadCalls<StoreRuntime> implements Runtime 
   }
 
   async finished(timerId: string, options: FinishedOptions): Promise<RunResult> {
-    return (await this.ofTimer(timerId)).finished(timerId, options);
+    return (await this.#spaceOf(tenantOf(timerId))).finished(timerId, options);
   }
 
   async checkpoint(): Promise<void> {
@@ -232,7 +238,7 @@ export class SpreadRuntime extends SpreadCalls<StoreRuntime> implements Runtime 
     return [this.#main, ...this.#spaces.values()];
   }
 
-  protected override ofTenant(tenant: Tenant): StoreRuntime | Promise<StoreRuntime> {
+  #spaceOf(tenant: Tenant): StoreRuntime | Promise<StoreRuntime> {
     return tenant === null ? this.#main : this.#space(spaceOf(tenant));
   }
 

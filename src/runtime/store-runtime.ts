@@ -5,7 +5,8 @@
  */
 
 import type { ImplementedName } from "../api/implementations.ts";
-import { type InputOf, type OutputOf, operations, takesRequestId } from "../api/operations.ts";
+import type { AnswerOf } from "../api/operations.ts";
+import { type InputOf, operations, takesRequestId } from "../api/operations.ts";
 import { isKronError, KronError } from "../core/errors.ts";
 import type { ScheduleResult } from "../engine/commands.ts";
 import type { Registration } from "../engine/registration.ts";
@@ -55,10 +56,6 @@ export class StoreRuntime implements Runtime {
   readonly register = this.#relay("register");
   readonly enqueue = this.#relay("enqueue", "change");
   readonly finished = this.#relay("finished", "wait");
-  readonly runs = this.#relay("runs");
-  readonly status = this.#relay("status");
-  readonly list = this.#relay("list");
-  readonly history = this.#relay("history");
   readonly checkpoint = this.#relay("checkpoint");
   readonly figures = this.#relay("figures");
 
@@ -100,7 +97,7 @@ export class StoreRuntime implements Runtime {
     return this.#do((runtime) => runtime.schedule(call, callback), "change");
   }
 
-  ask<Name extends ImplementedName>(name: Name, input: InputOf<Name>): Promise<OutputOf<Name>> {
+  ask<Name extends ImplementedName>(name: Name, input: InputOf<Name>): Promise<AnswerOf<Name>> {
     const isOnce = takesRequestId(name);
     // The log remembers the id, so that the next owner knows whether the call was carried out.
     const asked = isOnce ? { requestId: randomId(this.#parts.settings.random), ...input } : input;

@@ -2,7 +2,7 @@
 
 import type { TimerChange } from "../api/operations.ts";
 import type { Place, RuntimeStats, TaskView, Timeline, TimerWindow } from "../api/results.ts";
-import type { RunView, TimerState } from "../core/views.ts";
+import type { RunView, TimerState, TimerView } from "../core/views.ts";
 
 /** The actions of users, by the name of the operation. */
 export type Action =
@@ -11,7 +11,7 @@ export type Action =
   | { readonly kind: "log.compact" | "supervisor.reload" };
 
 /** The actions on one timer. */
-export type TimerAction = TimerChange | "timer.trigger" | "run.retry";
+export type TimerAction = TimerChange | "timer.trigger" | "timer.retry";
 
 /** Selects events. */
 export interface EventsQuery {
@@ -57,16 +57,13 @@ export interface Source {
 export type NodeFacts = NonNullable<RuntimeStats["status"]["cluster"]>["nodes"][number];
 
 /** One timer in a list. */
-export interface TimerFacts {
-  readonly id: string;
-  readonly state: TimerState;
+export interface TimerFacts
+  extends Pick<
+    TimerView,
+    "id" | "state" | "nextRunAtMs" | "nextRetryAtMs" | "lastFinishedAtMs" | "lastOutcome" | "lastDurationMs"
+  > {
   readonly schedule: string;
   readonly target: string;
-  readonly nextAtMs: number | undefined;
-  readonly retryAtMs: number | undefined;
-  readonly lastAtMs: number | undefined;
-  readonly lastOutcome: string | undefined;
-  readonly lastTookMs: number | undefined;
 }
 
 /** A timer whose last run failed, or needed more than one attempt. */
@@ -141,7 +138,19 @@ export interface TaskFacts extends Omit<TaskView, "pids" | "workers"> {
 }
 
 /** A run that has not ended. */
-export type RunFacts = Omit<RunView, "scheduledAtMs" | "missedCount">;
+export type RunFacts = Pick<
+  RunView,
+  | "runId"
+  | "timerId"
+  | "state"
+  | "isManual"
+  | "attempt"
+  | "maxAttempts"
+  | "dueAtMs"
+  | "startedAtMs"
+  | "retryAtMs"
+  | "target"
+>;
 
 /** An event, as a line. */
 export interface EventFacts {

@@ -4,9 +4,11 @@ import { openApi, type ServerApi } from "../../src/api/engine-api.ts";
 import type { JournalEvent, ReadPast } from "../../src/api/event-feeds.ts";
 import type { MissingOnNodes } from "../../src/api/results.ts";
 import { isKronError, type KronErrorCode } from "../../src/core/errors.ts";
-import { splitScopedId, type TenantName } from "../../src/core/tenant.ts";
+import { scopedId } from "../../src/core/tenant.ts";
+import type { TimerRow, TimerView } from "../../src/core/views.ts";
+import type { ScheduleResult } from "../../src/engine/commands.ts";
 import { EventStream } from "../../src/server/http/event-stream.ts";
-import { historyEvents } from "../../src/server/http/kron-01.ts";
+import { historyEvents } from "../../src/server/http/kron-python.ts";
 import type { EngineRig } from "../support/engine-rig.ts";
 import { ServiceRig } from "../support/service-rig.ts";
 import { suite } from "../support/suite.ts";
@@ -21,8 +23,12 @@ function open(): { api: ServerApi; rig: EngineRig } {
   return { api: openApi(served.runtime), rig: served.rig };
 }
 
-function key(name: string, tenant: string | null = null): TenantName {
-  return { tenant, name };
+function schedule(api: ServerApi, id: string, options: object, more: object = {}): Promise<ScheduleResult> {
+  return api.ask("timer.schedule", { id, options, targets: api.targets, ...more });
+}
+
+async function timerOf(api: ServerApi, id: string): Promise<TimerView | undefined> {
+  return (await api.ask("timer.get", { id, orNull: true }))?.timer;
 }
 
 async function refuses(promise: Promise<unknown>, code: KronErrorCode): Promise<void> {
@@ -35,32 +41,23 @@ async function refuses(promise: Promise<unknown>, code: KronErrorCode): Promise<
 
 test("schedule() returns its action, accepts only tasks, and with ifAbsent no existing id", async () => {
   const { api, rig } = open();
-  const made = await rig.settle(api.schedule(key("a"), mail));
-  assert.equal(
-    [made.change, made.timer.id, made.timer.state, made.timer.fencingToken],
-    ["created", "a", "scheduled", 0],
-  );
-  assert.is((await rig.settle(api.schedule(key("a"), mail))).change, "unchanged");
-  assert.is((await rig.settle(api.schedule(key("a"), { ...mail, payload: 1 }))).change, "updated");
-  await refuses(rig.settle(api.schedule(key("a"), mail, { ifAbsent: true })), "KRON_CONFLICT");
-  await refuses(rig.settle(api.schedule(key("b"), { every: "1s" })), "KRON_OPTION_INVALID");
-  await refuses(
-    rig.settle(api.schedule(key("b"), { every: "1s", command: ["rm", "-rf", "/"] })),
-    "KRON_OPTION_INVALID",
-  );
-  assert.is(await api.timer(key("b")), undefined);
+  assert.equal(await rig.settle(schedule(api, "a", mail)), { timerId: "a", action: "created" });
+  assert.is((await rig.settle(schedule(api, "a", mail))).action, "unchanged");
+  assert.is((await rig.settle(schedule(api, "a", { ...mail, payload: 1 }))).action, "updated");
+  await refuses(rig.settle(schedule(api, "a", mail, { ifAbsent: true })), "KRON_CONFLICT");
+  await refuses(rig.settle(schedule(api, "b", { every: "1s" })), "KRON_OPTION_INVALID");
+  await refuses(rig.settle(schedule(api, "b", { every: "1s", command: ["rm", "-rf", "/"] })), "KRON_FORBIDDEN");
+  assert.is(await timerOf(api, "b"), undefined);
 });
 
 test("tenants can use the same names, and cannot reach the timers of others", async () => {
   const { api, rig } = open();
   for (const tenant of [null, "acme", "other"]) {
-    await rig.settle(api.schedule(key("report", tenant), { ...mail, payload: tenant }));
+    await rig.settle(schedule(api, scopedId(tenant, "report"), { ...mail, payload: tenant }));
   }
-  assert.is((await api.timer(key("report", "acme")))?.payload, "acme");
-  assert.is(await api.timer(key("acme␟report")), undefined);
-  await refuses(api.ask("timer.cancel", key("acme␟report")), "KRON_TIMER_NOT_FOUND");
-  assert.is((await rig.settle(api.ask("timer.cancel", key("report", "other")))).changed, true);
-  assert.is((await api.timer(key("report")))?.state, "scheduled");
+  assert.is((await timerOf(api, "acme␟report"))?.payload, "acme");
+  assert.is((await rig.settle(api.ask("timer.cancel", { id: "other␟report" }))).changed, true);
+  assert.is((await timerOf(api, "report"))?.state, "scheduled");
   await rig.clock.advance("10s");
   const claim = { workerId: "w", tasks: ["mail"], max: 9, waitMs: 0, signal };
   const own = await rig.settle(api.claim({ ...claim, tenant: "acme" }));
@@ -70,7 +67,7 @@ test("tenants can use the same names, and cannot reach the timers of others", as
   );
   const [run] = own;
   assert.ok(run !== undefined);
-  assert.is(await api.run(run.runId, "other"), undefined);
+  assert.is(await api.ask("run.status", { runId: run.runId, tenant: "other" }), null);
   await refuses(api.ask("run.cancel", { runId: run.runId, tenant: "other" }), "KRON_RUN_NOT_FOUND");
   const report = { runId: run.runId, fencingToken: run.fencingToken, outcome: "succeeded" } as const;
   assert.equal(await rig.settle(api.report("w", "other", [report])), [{ ok: false, reason: "other-tenant" }]);
@@ -88,7 +85,7 @@ test("tenants can use the same names, and cannot reach the timers of others", as
   );
 });
 
-test("timers() gives pages in order, by tenant and name, with filters", async () => {
+test("pages() gives timers in the order of their ids, with filters", async () => {
   const { api, rig } = open();
   for (const [name, tenant] of [
     ["c", null],
@@ -97,49 +94,37 @@ test("timers() gives pages in order, by tenant and name, with filters", async ()
     ["b", "a"],
     ["a", null],
   ] as const) {
-    await rig.settle(api.schedule(key(name, tenant), name === "b" ? { ...mail, task: "print" } : mail));
+    await rig.settle(schedule(api, scopedId(tenant, name), name === "b" ? { ...mail, task: "print" } : mail));
   }
-  const names: string[] = [];
-  let cursor: string | undefined;
-  do {
-    const page: Awaited<ReturnType<ServerApi["timers"]>> = await api.timers({ limit: 2, cursor });
-    names.push(
-      page.items
-        .map(({ id }) => splitScopedId(id))
-        .map(({ tenant, name }) => `${tenant ?? ""}/${name}`)
-        .join(" "),
-    );
-    cursor = page.next;
-  } while (cursor !== undefined);
-  assert.equal(names, ["/a /b", "/c a/b", "z/a"]);
-  const found = async (query: object) =>
-    (await api.timers({ limit: 9, ...query })).items.map(({ id }) => splitScopedId(id).name);
-  assert.equal(await found({ tenant: null }), ["a", "b", "c"]);
+  const form = { itemsMax: 2, bytesMax: 1_000, write: ({ id }: TimerRow) => id };
+  const pages: string[] = [];
+  for await (const { items, next } of api.pages("timer.list", {}, form)) pages.push(`${items.join(" ")}, ${next}`);
+  assert.equal(pages, ["a a␟b, a␟b", "b c, c", "z␟a, undefined"]);
+  const found = async (query: object) => (await api.ask("timer.list", query)).map(({ timer }) => timer.id);
+  assert.equal(await found({ tenant: "" }), ["a", "b", "c"]);
   assert.equal(await found({ task: "print" }), ["b", "b"]);
-  assert.equal(await found({ prefix: "c" }), ["c"]);
-  assert.equal(await found({ state: "waiting" }), []);
+  assert.equal(await found({ prefix: "a" }), ["a", "a"]);
+  assert.equal(await found({ state: ["waiting"] }), []);
   await rig.clock.advance("10s");
-  assert.is((await found({ state: "waiting" })).length, 5);
-  await refuses(api.timers({ limit: 2, cursor: "what?" }), "KRON_OPTION_INVALID");
-  await refuses(api.timers({ limit: 0 }), "KRON_OPTION_INVALID");
+  assert.is((await found({ state: ["waiting"] })).length, 5);
 });
 
 test("trigger() under the same request id gives the same run, also when both are on their way", async () => {
   const { api, rig } = open();
-  await rig.settle(api.schedule(key("a"), { ...mail, overlap: "allow" }));
+  await rig.settle(schedule(api, "a", { ...mail, overlap: "allow" }));
   const both = await rig.settle(
     Promise.all([
-      api.ask("timer.trigger", key("a"), { payload: 1, requestId: "r" }),
-      api.ask("timer.trigger", key("a"), { payload: 1, requestId: "r" }),
+      api.ask("timer.trigger", { id: "a", payload: 1, requestId: "r" }),
+      api.ask("timer.trigger", { id: "a", payload: 1, requestId: "r" }),
     ]),
   );
   assert.equal(both[0], both[1]);
-  assert.equal(await rig.settle(api.ask("timer.trigger", key("a"), { payload: 1, requestId: "r" })), both[0]);
+  assert.equal(await rig.settle(api.ask("timer.trigger", { id: "a", payload: 1, requestId: "r" })), both[0]);
   assert.is.not(
-    (await rig.settle(api.ask("timer.trigger", key("a"), { payload: 1, requestId: "s" }))).runId,
+    (await rig.settle(api.ask("timer.trigger", { id: "a", payload: 1, requestId: "s" }))).runId,
     both[0]?.runId,
   );
-  const { items } = await api.runs({ limit: 9 });
+  const items = await api.ask("run.list", {});
   assert.equal(
     items.map(({ state, task }) => [state, task]),
     [
@@ -147,15 +132,15 @@ test("trigger() under the same request id gives the same run, also when both are
       ["waiting", "mail"],
     ],
   );
-  await refuses(api.ask("timer.trigger", key("a"), { payload: 1, requestId: "" }), "KRON_OPTION_INVALID");
-  await rig.settle(api.schedule(key("b"), mail));
-  const other = await rig.settle(api.ask("timer.trigger", key("b"), { payload: 1, requestId: "r" }));
-  assert.is((await api.run(other.runId))?.timerId, "b", "another timer is another request");
+  await refuses(api.ask("timer.trigger", { id: "a", payload: 1, requestId: "" }), "KRON_OPTION_INVALID");
+  await rig.settle(schedule(api, "b", mail));
+  const other = await rig.settle(api.ask("timer.trigger", { id: "b", payload: 1, requestId: "r" }));
+  assert.is((await api.ask("run.status", { runId: other.runId }))?.timerId, "b", "another timer is another request");
 });
 
 test("a run that waits for its next attempt can start at once", async () => {
   const { api, rig } = open();
-  await rig.settle(api.schedule(key("a"), { after: 0, task: "mail", retry: { base: "1h" } }));
+  await rig.settle(schedule(api, "a", { after: 0, task: "mail", retry: { base: "1h" } }));
   const claim = { workerId: "w", tasks: ["mail"], max: 1, signal };
   const [first] = await rig.settle(api.claim({ ...claim, waitMs: 0 }));
   assert.ok(first !== undefined);
@@ -165,16 +150,14 @@ test("a run that waits for its next attempt can start at once", async () => {
   await rig.settle(api.report("w", undefined, [{ ...first, outcome: "failed", error }]));
   const next = api.claim({ ...claim, waitMs: 60_000 });
   const answer = { timerId: "a", runId: first.runId, state: "waiting", isNewRun: false };
-  assert.equal(await rig.settle(api.ask("run.retry", own, { requestId: "r" })), answer);
+  assert.equal(await rig.settle(api.ask("run.retry", { ...own, requestId: "r" })), answer);
   assert.is((await rig.settle(next))[0]?.attempt, 2);
-  assert.equal(await api.ask("run.retry", own, { requestId: "r" }), { ...answer, state: "running" });
+  assert.equal(await api.ask("run.retry", { ...own, requestId: "r" }), { ...answer, state: "running" });
 });
 
 test("the history of Kron 0.1 has the fencing token of each attempt", async () => {
   const { api, rig } = open();
-  await rig.settle(
-    api.schedule(key("a"), { after: 0, task: "mail", retry: { maxAttempts: 3, base: 1, jitter: false } }),
-  );
+  await rig.settle(schedule(api, "a", { after: 0, task: "mail", retry: { maxAttempts: 3, base: 1, jitter: false } }));
   const tokens: number[] = [];
   for (const kind of ["failed", "failed", "succeeded"] as const) {
     const [run] = await rig.settle(api.claim({ workerId: "w", tasks: ["mail"], max: 1, waitMs: 0, signal }));
@@ -184,9 +167,9 @@ test("the history of Kron 0.1 has the fencing token of each attempt", async () =
     await rig.settle(api.report("w", undefined, [{ ...run, outcome: kind, ...(kind === "failed" && { error }) }]));
     await rig.clock.advance("1s");
   }
-  const timer = await api.timer(key("a"));
+  const timer = await timerOf(api, "a");
   assert.ok(timer !== undefined);
-  const told = historyEvents(timer, (await api.history(key("a"), { limit: 9 })).items, []);
+  const told = historyEvents(timer, await api.ask("timer.history", { id: "a" }), []);
   const ofEach = (type: string) => told.filter((event) => event.type === type).map((event) => event.fencingToken);
   assert.equal([ofEach("RUN_CLAIMED"), ofEach("RUN_FAILED")], [tokens, tokens.slice(0, 2)]);
   api.close();
@@ -199,8 +182,8 @@ test("events() gives readers the events they requested, and slow or late readers
     notified += 1;
   });
   const own = api.events({ tenant: "acme", types: ["TIMER_CREATED"] }, () => undefined);
-  await rig.settle(api.schedule(key("a"), mail));
-  await rig.settle(api.schedule(key("b", "acme"), mail));
+  await rig.settle(schedule(api, "a", mail));
+  await rig.settle(schedule(api, "acme␟b", mail));
   assert.is(notified, 1);
   const { events } = all.take();
   assert.equal(
@@ -215,7 +198,8 @@ test("events() gives readers the events they requested, and slow or late readers
   assert.equal([later.take().events.length, later.take().events.length], [1, 0]);
   const stranger = api.events({ since: "0000-5" }, () => undefined);
   assert.equal([stranger.take().lostCount, stranger.take().lostCount], [1, 0]);
-  for (let n = 0; n < 5_000; n++) void api.ask("timer.pause", key("a")).then(() => api.ask("timer.resume", key("a")));
+  for (let n = 0; n < 5_000; n++)
+    void api.ask("timer.pause", { id: "a" }).then(() => api.ask("timer.resume", { id: "a" }));
   await rig.clock.settle();
   for (let n = 0; n < 9_000; n++)
     rig.engine.ledger.propose([n % 2 === 0 ? 12 : 13, rig.engine.data.timers.reference(0)]);
@@ -230,7 +214,7 @@ test("events() gives readers the events they requested, and slow or late readers
 test("a client gets the way in which an attempt was ended by force", async () => {
   const { api, rig } = open();
   const stream = new EventStream({ api, clock: rig.clock, pass: { refusal: () => undefined } }, {});
-  await rig.settle(api.schedule(key("a"), { ...mail, timeout: "10s", grace: "5s" }));
+  await rig.settle(schedule(api, "a", { ...mail, timeout: "10s", grace: "5s" }));
   await rig.clock.advance("10s");
   await rig.settle(api.claim({ workerId: "w", tasks: ["mail"], max: 1, waitMs: 0, signal }));
   await rig.clock.advance("10s");
@@ -258,19 +242,19 @@ test("events() gives missed events after a reconnect to another process, or the 
   const first = openApi(runtime, { readPast });
   const reader = first.events({}, () => undefined);
   const place = reader.place();
-  await rig.settle(first.schedule(key("a"), mail));
+  await rig.settle(schedule(first, "a", mail));
   assert.is(reader.place(), undefined, "it has not taken all there is");
   const [seen] = reader.take().events;
   first.close();
 
-  await rig.settle(first.ask("timer.pause", key("a")));
-  await rig.settle(first.schedule(key("b", "acme"), mail));
+  await rig.settle(first.ask("timer.pause", { id: "a" }));
+  await rig.settle(schedule(first, "acme␟b", mail));
   const second = openApi(runtime, { readPast });
   const notified: string[] = [];
   const open = (query: EventsQuery) => second.events(query, () => notified.push(JSON.stringify(query)));
   const readers = [{ since: place }, { since: seen?.id }, { since: place, tenant: "acme" }].map(open);
   assert.equal(readers[0]?.take(), { events: [], lostCount: 0, isExact: true });
-  await rig.settle(second.ask("timer.resume", key("a")));
+  await rig.settle(second.ask("timer.resume", { id: "a" }));
   await rig.clock.settle();
   assert.is(readings, 1, "once for all who come back together");
   assert.is(notified.length, 3);
@@ -298,9 +282,9 @@ test("cluster.missing names the missing parts for timers of a cluster", async ()
   const served = new ServiceRig();
   const api = openApi(served.runtime, { targets: ["task", "command"] });
   for (let n = 0; n < 12; n++) {
-    await served.rig.settle(api.schedule(key(`backup ${n}`), { every: "1h", command: ["/no/such/program"] }));
+    await served.rig.settle(schedule(api, `backup ${n}`, { every: "1h", command: ["/no/such/program"] }));
   }
-  await served.rig.settle(api.schedule(key("mail"), mail));
+  await served.rig.settle(schedule(api, "mail", mail));
   const [node] = ((await served.call("cluster.missing")) as MissingOnNodes).nodes;
   assert.ok(node !== undefined);
   const { count, timers } = node;
@@ -311,7 +295,8 @@ test("cluster.missing names the missing parts for timers of a cluster", async ()
 
 test("metrics() does not count jitter as lateness", async () => {
   const { api, rig } = open();
-  const { timer } = await rig.settle(api.schedule(key("spread"), { every: "1h", jitter: "30m", task: "mail" }));
+  await rig.settle(schedule(api, "spread", { every: "1h", jitter: "30m", task: "mail" }));
+  const timer = rig.view("spread");
   const jitter = ((timer.nextRunAtMs ?? 0) - timer.createdAtMs) % 3_600_000;
   assert.ok(jitter > 1_000, "its first run is spread");
   await rig.clock.advance((timer.nextRunAtMs ?? 0) - rig.clock.nowMs());
@@ -323,7 +308,7 @@ test("metrics() does not count jitter as lateness", async () => {
 
 test("metrics() and status() count past and current runs", async () => {
   const { api, rig } = open();
-  await rig.settle(api.schedule(key("a"), mail));
+  await rig.settle(schedule(api, "a", mail));
   await rig.clock.advance("12s");
   const [claim] = await rig.settle(api.claim({ workerId: "w", tasks: ["mail"], max: 1, waitMs: 0, signal }));
   assert.ok(claim !== undefined);
@@ -334,7 +319,7 @@ test("metrics() and status() count past and current runs", async () => {
   assert.equal([events.RUN_CLAIMED, events.RUN_SUCCEEDED, workersAlive], [1, 1, 1]);
   assert.equal([latenessSeconds.sum, attemptSeconds.sum], [2, 3]);
   assert.equal([api.status().state, api.status().timers, api.status().workers], ["ready", 1, 1]);
-  const { items } = await api.history(key("a"), { limit: 5 });
+  const items = await api.ask("timer.history", { id: "a" });
   assert.equal(
     items.map(({ outcome, workerId, fencingToken }) => [outcome, workerId, fencingToken]),
     [["SUCCEEDED", "w", claim.fencingToken]],
@@ -342,7 +327,7 @@ test("metrics() and status() count past and current runs", async () => {
   await rig.clock.advance("12s");
   const [last] = await rig.settle(api.claim({ workerId: "w", tasks: ["mail"], max: 1, waitMs: 0, signal }));
   assert.ok(last !== undefined);
-  await rig.settle(api.ask("timer.cancel", key("a")));
+  await rig.settle(api.ask("timer.cancel", { id: "a" }));
   await rig.settle(
     api.report("w", undefined, [{ ...last, outcome: "failed", error: { name: "Error", message: "no" } }]),
   );

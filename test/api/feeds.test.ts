@@ -1,6 +1,6 @@
 import { equal, is, ok } from "uvu/assert";
-import type { FeedItem } from "../../src/api/results.ts";
-import { type Tuple, unpackHistory } from "../../src/api/wire-views.ts";
+import type { FeedItem, Tuple } from "../../src/api/results.ts";
+import { viewCodecs } from "../../src/api/wire-views.ts";
 import { isKronError } from "../../src/core/errors.ts";
 import { Kind } from "../../src/core/record.ts";
 import { type EventType, eventTypes } from "../../src/engine/event-types.ts";
@@ -10,8 +10,8 @@ import { suite } from "../support/suite.ts";
 const test = suite("timer.history and events");
 
 async function history(service: ServiceRig, params: unknown) {
-  const pages = (await service.collect("timer.history", params)) as { readonly entries: readonly Tuple[] }[];
-  return pages.map(({ entries }) => entries.map(unpackHistory));
+  const pages = (await service.collect("timer.history", params)) as { readonly items: readonly Tuple[] }[];
+  return pages.map(({ items }) => items.map(viewCodecs.history().unpack));
 }
 
 test("timer.history gives what kron.history() would, in pages", async () => {

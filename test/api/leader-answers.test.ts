@@ -1,6 +1,6 @@
 import { rejects } from "node:assert/strict";
 import { equal, is } from "uvu/assert";
-import { LeaderAnswers } from "../../src/api/engine-api.ts";
+import { LeaderAnswers } from "../../src/api/leader-answers.ts";
 import { KronError } from "../../src/core/errors.ts";
 import { suite } from "../support/suite.ts";
 

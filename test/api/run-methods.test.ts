@@ -1,5 +1,6 @@
 import { equal, is, match, ok } from "uvu/assert";
-import { type Tuple, unpackHistory, unpackRun } from "../../src/api/wire-views.ts";
+import type { Tuple } from "../../src/api/results.ts";
+import { viewCodecs } from "../../src/api/wire-views.ts";
 import { isKronError, KronError, type KronErrorCode } from "../../src/core/errors.ts";
 import { ServiceRig } from "../support/service-rig.ts";
 import { suite } from "../support/suite.ts";
@@ -7,8 +8,8 @@ import { suite } from "../support/suite.ts";
 const test = suite("run methods");
 
 async function runs(service: ServiceRig, params: unknown = null) {
-  const pages = (await service.collect("run.list", params)) as { readonly runs: readonly Tuple[] }[];
-  return pages.flatMap((page) => page.runs.map(unpackRun));
+  const pages = (await service.collect("run.list", params)) as { readonly items: readonly Tuple[] }[];
+  return pages.flatMap((page) => page.items.map(viewCodecs.run().unpack));
 }
 
 async function refused(promise: Promise<unknown>, code: KronErrorCode): Promise<KronError> {
@@ -58,9 +59,9 @@ test("thousands of runs come in pages", async () => {
   await service.rig.add("many", { every: "1d", overlap: "allow" }, () => new Promise(() => undefined));
   const triggered = Array.from({ length: 1_500 }, () => service.rig.commands.trigger("many", undefined, 0));
   await service.rig.settle(Promise.all(triggered));
-  const pages = (await service.collect("run.list")) as { readonly runs: readonly Tuple[] }[];
+  const pages = (await service.collect("run.list")) as { readonly items: readonly Tuple[] }[];
   equal(
-    pages.map((page) => page.runs.length),
+    pages.map((page) => page.items.length),
     [500, 500, 500],
   );
 });
@@ -91,16 +92,16 @@ test("run.cancel refuses runs that are not known", async () => {
   }
 });
 
-test("run.retry begins the next attempt before its time", async () => {
+test("timer.retry begins the next attempt before its time", async () => {
   const service = await threeRuns();
   const [, retrying] = await runs(service);
-  const answer = await service.call("run.retry", { id: "flaky" });
+  const answer = await service.call("timer.retry", { id: "flaky" });
   equal(answer, { timerId: "flaky", runId: retrying?.runId, state: "running", isNewRun: false });
   await service.rig.clock.settle();
   is(service.rig.history("flaky")[0]?.outcome, "DEAD", "the second attempt was the last");
 });
 
-test("run.retry starts a new run only if the last one is dead", async () => {
+test("timer.retry starts a new run only if the last one is dead", async () => {
   const service = new ServiceRig();
   let calls = 0;
   await service.rig.add("once", { after: "1m", retry: false }, () => {
@@ -108,18 +109,18 @@ test("run.retry starts a new run only if the last one is dead", async () => {
     if (calls === 1) throw new Error("boom");
   });
   await service.rig.add("fine", { every: "1m" });
-  await refused(service.call("run.retry", { id: "once" }), "KRON_TIMER_STATE");
+  await refused(service.call("timer.retry", { id: "once" }), "KRON_TIMER_STATE");
   await service.rig.clock.advance("61s");
   is(service.rig.view("once").state, "dead");
-  const answer = (await service.call("run.retry", { id: "once" })) as Record<string, unknown>;
+  const answer = (await service.call("timer.retry", { id: "once" })) as Record<string, unknown>;
   equal([answer.timerId, answer.state, answer.isNewRun], ["once", "running", true]);
   await service.rig.clock.settle();
   is(service.rig.history("once")[0]?.outcome, "SUCCEEDED");
-  const error = await refused(service.call("run.retry", { id: "fine" }), "KRON_TIMER_STATE");
+  const error = await refused(service.call("timer.retry", { id: "fine" }), "KRON_TIMER_STATE");
   match(error.hint ?? "", /kron timer trigger/);
 });
 
-test("run.retry does not take the place of runs that fill every slot", async () => {
+test("timer.retry does not take the place of runs that fill every slot", async () => {
   const service = new ServiceRig({ concurrency: 1 });
   await service.rig.add("flaky", { every: "1m", retry: { base: "1h", jitter: false } }, () => {
     throw new Error("boom");
@@ -127,7 +128,7 @@ test("run.retry does not take the place of runs that fill every slot", async () 
   await service.rig.clock.advance("61s");
   await service.rig.add("long", { after: "1s" }, () => new Promise(() => undefined));
   await service.rig.clock.advance("2s");
-  await refused(service.call("run.retry", { id: "flaky" }), "KRON_TIMER_STATE");
+  await refused(service.call("timer.retry", { id: "flaky" }), "KRON_TIMER_STATE");
   is(service.rig.view("flaky").state, "retrying");
 });
 
@@ -135,12 +136,12 @@ test("run.wait answers with the end of a run, before and after it", async () => 
   const service = new ServiceRig();
   await service.rig.add("slow", { every: "1h" }, () => service.rig.sleep(5_000).then(() => "done"));
   const { runId } = await service.rig.settle(service.rig.commands.trigger("slow", undefined, 0));
-  const waiting = service.call("run.wait", { timerId: "slow", runId });
+  const waiting = service.call("run.wait", { id: "slow", runId });
   await service.rig.clock.advance("6s");
-  const entry = unpackHistory(await waiting);
+  const entry = viewCodecs.history().unpack(await waiting);
   equal([entry.runId, entry.outcome, entry.result], [runId, "SUCCEEDED", "done"]);
-  equal(unpackHistory(await service.call("run.wait", { timerId: "slow", runId })), entry);
-  await refused(service.call("run.wait", { timerId: "slow", runId: "run_00000000zz" }), "KRON_RUN_NOT_FOUND");
+  equal(viewCodecs.history().unpack(await service.call("run.wait", { id: "slow", runId })), entry);
+  await refused(service.call("run.wait", { id: "slow", runId: "run_00000000zz" }), "KRON_RUN_NOT_FOUND");
 });
 
 test("run.wait ends when the caller disconnects", async () => {
@@ -148,7 +149,7 @@ test("run.wait ends when the caller disconnects", async () => {
   await service.rig.add("endless", { every: "1h" }, () => new Promise(() => undefined));
   const { runId } = await service.rig.settle(service.rig.commands.trigger("endless", undefined, 0));
   const controller = new AbortController();
-  const waiting = service.call("run.wait", { timerId: "endless", runId }, controller.signal);
+  const waiting = service.call("run.wait", { id: "endless", runId }, controller.signal);
   controller.abort(new KronError("KRON_CANCELLED", "Not wanted any more"));
   await refused(waiting, "KRON_CANCELLED");
   is(service.runtime.events.has("run"), false, "nobody listens any more");

@@ -1,5 +1,6 @@
 import { equal } from "uvu/assert";
 import type { TaskView } from "../../src/api/results.ts";
+import { viewCodecs } from "../../src/api/wire-views.ts";
 import { Kind } from "../../src/core/record.ts";
 import { NonRetriableError } from "../../src/core/retry-errors.ts";
 import { ServiceRig } from "../support/service-rig.ts";
@@ -60,7 +61,7 @@ test("task.list and timer.get say which limit holds back what waits", async () =
     ],
   );
   const limitOf = async (id: string) =>
-    ((await service.call("timer.get", { id })) as { heldBackBy?: string }).heldBackBy;
+    viewCodecs.timer().unpack(await service.call("timer.get", { id })).timer.heldBackBy ?? null;
   equal(await Promise.all(["encode1", "encode2", "mail3", "print1"].map(limitOf)), [
     null,
     "concurrency",
@@ -73,7 +74,7 @@ test("timer.get says that no process has the task of a due timer", async () => {
   const service = new ServiceRig();
   await service.call("job.enqueue", { jobs: [{ task: "mail", id: "mail" }] });
   await service.rig.clock.advance("1m");
-  const { heldBackBy } = (await service.call("timer.get", { id: "mail" })) as { heldBackBy?: string };
+  const { heldBackBy } = viewCodecs.timer().unpack(await service.call("timer.get", { id: "mail" })).timer;
   equal(heldBackBy, 'no process has the task "mail"');
 });
 
@@ -90,7 +91,7 @@ test("timer.get says that all slots are taken, for callbacks, tasks and triggere
   await service.call("timer.trigger", { id: "triggered" });
   await rig.clock.advance("1s");
   const reasonOf = async (id: string) =>
-    ((await service.call("timer.get", { id })) as { heldBackBy?: string }).heldBackBy;
+    viewCodecs.timer().unpack(await service.call("timer.get", { id })).timer.heldBackBy ?? null;
   const full = "all slots are taken";
   equal(await Promise.all(["hog", "due", "later", "triggered", "mail"].map(reasonOf)), [null, full, null, full, full]);
 });
@@ -107,7 +108,7 @@ test("task.list and timer.get say which limit holds back a retry, once it is due
     const [task] = (await service.call("task.list")) as TaskView[];
     return [
       task?.heldBackBy,
-      ((await service.call("timer.get", { id: "mail" })) as { heldBackBy?: string }).heldBackBy,
+      viewCodecs.timer().unpack(await service.call("timer.get", { id: "mail" })).timer.heldBackBy ?? null,
     ];
   };
   await rig.clock.advance("10s");

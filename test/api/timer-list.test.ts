@@ -1,23 +1,26 @@
 import { equal, is, ok } from "uvu/assert";
-import { timerTuple } from "../../src/api/page.ts";
-import { type Tuple, unpackTimer } from "../../src/api/wire-views.ts";
+import { wholeList } from "../../src/api/reads.ts";
+import type { Page, Tuple } from "../../src/api/results.ts";
+import { viewCodecs } from "../../src/api/wire-views.ts";
 import { isKronError } from "../../src/core/errors.ts";
+import type { TimerRow } from "../../src/core/views.ts";
 import { ServiceRig } from "../support/service-rig.ts";
 import { suite } from "../support/suite.ts";
 
 const test = suite("timer.list");
 
-interface TimerPage {
-  readonly timers: readonly Tuple[];
-  readonly next: number | null;
-}
+type TimerPage = Page<Tuple>;
 
 async function list(service: ServiceRig, params: unknown = null): Promise<TimerPage[]> {
   return (await service.collect("timer.list", params)) as TimerPage[];
 }
 
+function rowsOf(pages: readonly TimerPage[]): TimerRow[] {
+  return pages.flatMap(({ items }) => items).map(viewCodecs.timer().unpack);
+}
+
 function idsOf(pages: readonly TimerPage[]): string[] {
-  return pages.flatMap(({ timers }) => timers.map((tuple) => unpackTimer(tuple).timer.id));
+  return rowsOf(pages).map(({ id }) => id);
 }
 
 async function withTimers(count: number, payload?: unknown): Promise<ServiceRig> {
@@ -36,8 +39,7 @@ test("timers arrive whole, as they were viewed", async () => {
     throw new Error("boom");
   });
   await service.rig.clock.advance("90s");
-  const [page] = await list(service);
-  const rows = (page?.timers ?? []).map(unpackTimer);
+  const rows = rowsOf(await list(service));
   equal(
     rows.map(({ timer }) => timer),
     [service.rig.view("cron"), service.rig.view("fails")],
@@ -47,13 +49,13 @@ test("timers arrive whole, as they were viewed", async () => {
   is(rows[0]?.anchorMs, service.rig.engine.data.timers.anchorMs.get(0));
 });
 
-test("a page has at most 500 timers, and all of them come once", async () => {
+test("a page has at most 500 timers, and all of them come once, sorted by id", async () => {
   const pages = await list(await withTimers(1_201));
   equal(
-    pages.map(({ timers }) => timers.length),
+    pages.map(({ items }) => items.length),
     [500, 500, 201],
   );
-  is(new Set(idsOf(pages)).size, 1_201);
+  equal(idsOf(pages), Array.from({ length: 1_201 }, (_, i) => `timer-${i}`).sort());
   is(pages.at(-1)?.next, null);
 });
 
@@ -63,8 +65,8 @@ test("a page ends before 256 KiB, and a timer that is larger comes by itself", a
   await service.rig.add("small", { every: "1h" });
   const pages = await list(service);
   equal(
-    pages.map(({ timers }) => timers.length),
-    [2, 1, 1, 1],
+    pages.map(({ items }) => items.length),
+    [1, 3, 1],
   );
 });
 
@@ -73,29 +75,28 @@ test("a payload as deep as any may be is carried", async () => {
   let payload: unknown = "deepest";
   for (let level = 0; level < 28; level++) payload = [payload];
   await service.rig.add("deep", { every: "1h", payload });
-  const [page] = await list(service);
-  equal(unpackTimer(page?.timers[0]).timer.payload, payload);
+  equal(rowsOf(await list(service))[0]?.timer.payload, payload);
 });
 
 test("without timers there is one empty page", async () => {
-  equal(await list(new ServiceRig()), [{ timers: [], next: null }]);
+  equal(await list(new ServiceRig()), [{ items: [], next: null }]);
 });
 
-test("state and match leave out the others", async () => {
+test("state and prefix leave out the others", async () => {
   const service = await withTimers(30);
   await service.rig.settle(service.rig.commands.pause("timer-7"));
   await service.rig.settle(service.rig.commands.pause("timer-17"));
-  equal(idsOf(await list(service, { state: ["paused"] })), ["timer-7", "timer-17"]);
-  equal(idsOf(await list(service, { match: "-17", state: null })), ["timer-17"]);
+  equal(idsOf(await list(service, { state: ["paused"] })), ["timer-17", "timer-7"]);
+  equal(idsOf(await list(service, { prefix: "timer-17", state: null })), ["timer-17"]);
   equal(idsOf(await list(service, { state: ["dead"] })), []);
 });
 
-test("limit ends the list, and after continues where it ended", async () => {
+test("limit ends the list, and cursor continues where it ended", async () => {
   const service = await withTimers(25);
   const first = await list(service, { limit: 10 });
   is(idsOf(first).length, 10);
-  const rest = await list(service, { after: first.at(-1)?.next });
-  is(new Set([...idsOf(first), ...idsOf(rest)]).size, 25);
+  const rest = await list(service, { cursor: idsOf(first).at(-1) });
+  equal([...idsOf(first), ...idsOf(rest)], idsOf(await list(service)));
 });
 
 test("wrong parameters are refused, with what may have been meant", async () => {
@@ -104,8 +105,8 @@ test("wrong parameters are refused, with what may have been meant", async () => 
     [{ state: ["pausd"] }, /Did you mean "paused"/],
     [{ states: ["paused"] }, /Did you mean state/],
     [{ limit: 0 }, undefined],
-    [{ after: -1 }, undefined],
-    [{ match: "" }, undefined],
+    [{ cursor: -1 }, undefined],
+    [{ prefix: 1 }, undefined],
     [[1], undefined],
   ] as const) {
     try {
@@ -145,21 +146,16 @@ test("a walk ends when its client disconnects", async () => {
   is(stream.items.length, 1);
 });
 
-test("unpackTimer() refuses other data", () => {
-  for (const value of [null, {}, [], ["a", "b"]]) {
-    try {
-      unpackTimer(value);
-      ok(false);
-    } catch (error) {
-      ok(isKronError(error, "KRON_IPC_PROTOCOL"));
-    }
+test("timers with equal options share them, also across pages, but each has its own instant", async () => {
+  const service = await withTimers(501);
+  for (const year of [2090, 2091]) await service.rig.add(`at ${year}`, { at: `${year}-01-01T00:00:00.000Z` });
+  const own = await wholeList(service.runtime, "timer.list", {});
+  for (const rows of [own, rowsOf(await list(service))]) {
+    const [first, second, ...others] = rows.map(({ timer }) => timer.options);
+    equal([first?.at, second?.at], ["2090-01-01T00:00:00.000Z", "2091-01-01T00:00:00.000Z"]);
+    is(new Set(others).size, 1);
+    ok(Object.isFrozen(others[0]?.retry));
   }
-});
-
-test("unpackTimer() passes over fields that a later version has added", async () => {
-  const service = await withTimers(1);
-  const tuple = timerTuple(service.runtime, 0);
-  equal(unpackTimer([...tuple, "new"]), unpackTimer(tuple));
 });
 
 function turn(): Promise<void> {

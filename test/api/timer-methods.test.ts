@@ -1,5 +1,5 @@
 import { equal, is, match, ok } from "uvu/assert";
-import { unpackRun, unpackTimer } from "../../src/api/wire-views.ts";
+import { viewCodecs } from "../../src/api/wire-views.ts";
 import { isKronError, type KronErrorCode } from "../../src/core/errors.ts";
 import { ServiceRig } from "../support/service-rig.ts";
 import { suite } from "../support/suite.ts";
@@ -17,15 +17,12 @@ async function refusal(service: ServiceRig, name: string, params: unknown, code:
   throw new Error(`Expected ${name} to be refused`);
 }
 
-test("timer.get gives a timer and its live runs", async () => {
+test("timer.get gives a timer, and with orNull no error for an unknown one", async () => {
   const service = new ServiceRig();
   await service.rig.add("slow", { every: "1m" }, () => new Promise(() => undefined));
   await service.rig.clock.advance("61s");
-  const answer = (await service.call("timer.get", { id: "slow" })) as Record<"timer" | "runs" | "runCount", unknown>;
-  equal(unpackTimer(answer.timer).timer, service.rig.view("slow"));
-  const [run, ...others] = (answer.runs as unknown[]).map(unpackRun);
-  equal([run?.timerId, run?.state, run?.attempt, run?.maxAttempts, run?.target], ["slow", "running", 1, 3, "callback"]);
-  equal([run?.retryAtMs, others.length, answer.runCount], [undefined, 0, 1]);
+  equal(viewCodecs.timer().unpack(await service.call("timer.get", { id: "slow" })), service.rig.row("slow"));
+  is(await service.call("timer.get", { id: "fast", orNull: true }), null);
 });
 
 test("an unknown id has a hint with the closest existing one", async () => {
@@ -100,7 +97,7 @@ test("schedule accepts timers with a target, and refuses callbacks with a hint",
   const changed = { ...options, cron: "5 * * * *" };
   equal(await service.call("timer.schedule", { id: "c", options: changed }), { timerId: "c", action: "updated" });
   const said = await refusal(service, "timer.schedule", { id: "d", options: { every: "1h" } }, "KRON_OPTION_INVALID");
-  match(said, /module, command or http.*Only the application/);
+  match(said, /module, command or http.*Only an application/);
   const bad = { id: "d", options: { cron: "99 * * * *", command: ["x"] } };
   match(await refusal(service, "timer.schedule", bad, "KRON_CRON_INVALID"), /minute/);
   await refusal(service, "timer.schedule", { id: " ", options }, "KRON_ID_INVALID");

@@ -1,6 +1,6 @@
 import { equal, is, ok } from "uvu/assert";
 import type { Place, Timeline, TimerWindow } from "../../src/api/results.ts";
-import { unpackTimer } from "../../src/api/wire-views.ts";
+import { viewCodecs } from "../../src/api/wire-views.ts";
 import { isKronError } from "../../src/core/errors.ts";
 import { ServiceRig } from "../support/service-rig.ts";
 import { suite } from "../support/suite.ts";
@@ -18,7 +18,13 @@ async function ten(): Promise<ServiceRig> {
 
 async function window(service: ServiceRig, params: object): Promise<TimerWindow & { readonly ids: string }> {
   const found = (await service.call("timer.window", params)) as TimerWindow;
-  return { ...found, ids: found.rows.map((tuple) => unpackTimer(tuple).timer.id).join(" ") };
+  return {
+    ...found,
+    ids: found.rows
+      .map(viewCodecs.timer().unpack)
+      .map(({ timer }) => timer.id)
+      .join(" "),
+  };
 }
 
 test("timer.window gives a part of the sorted list", async () => {
@@ -78,7 +84,7 @@ test("timer.window finds the timers that failed last, also those that will be tr
   const found = await window(service, { sort: "failed", descending: true });
   equal([found.ids, found.total], ["again once", 2]);
   equal(
-    found.rows.map((tuple) => unpackTimer(tuple).timer.lastError?.message),
+    found.rows.map(viewCodecs.timer().unpack).map(({ timer }) => timer.lastError?.message),
     ["boom", "boom"],
   );
   const atMs = service.rig.clock.nowMs();

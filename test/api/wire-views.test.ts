@@ -1,18 +1,14 @@
 import { Packr } from "msgpackr";
-import { equal, is } from "uvu/assert";
-import { viewRuns } from "../../src/api/run-view.ts";
-import { packHistory, packRun, packTimer, unpackHistory, unpackRun, unpackTimer } from "../../src/api/wire-views.ts";
+import { equal, is, throws } from "uvu/assert";
+import { viewCodecs } from "../../src/api/wire-views.ts";
+import { isKronError } from "../../src/core/errors.ts";
+import { viewRun } from "../../src/engine/views.ts";
 import { EngineRig } from "../support/engine-rig.ts";
 import { suite } from "../support/suite.ts";
 
 const test = suite("wire views");
 const packr = new Packr({ useRecords: false, variableMapSize: true });
 const sent = (value: unknown): unknown => packr.unpack(packr.pack(value));
-
-/** What an object is but for members that are undefined, which do not travel. */
-function present(value: object): object {
-  return Object.fromEntries(Object.entries(value).filter(([, member]) => member !== undefined));
-}
 
 /** A history with all that an entry may have, a timer with a target, and a run between two attempts. */
 async function rigWithAll(): Promise<EngineRig> {
@@ -50,17 +46,25 @@ test("history, timers and runs arrive with all they have, endings and details in
     ],
   );
   for (const entry of history) {
-    const there = unpackHistory(sent(packHistory(entry)));
+    const there = viewCodecs.history().unpack(sent(viewCodecs.history().pack(entry)));
     equal(there, entry);
     equal(Object.keys(there).sort(), Object.keys(entry).sort());
   }
-  const timer = rig.view("t");
-  equal(timer.lastError?.details, { exitCode: 2 });
-  equal(unpackTimer(sent(packTimer({ timer, anchorMs: 5 }))), { timer, anchorMs: 5 });
-  const runs = viewRuns(rig.engine.data, undefined);
+  const row = rig.row("t");
+  equal(row.timer.lastError?.details, { exitCode: 2 });
+  equal(viewCodecs.timer().unpack(sent(viewCodecs.timer().pack(row))), row);
+  const runs = Array.from(rig.engine.data.runs.values(), (run) => viewRun(rig.engine, run));
   is(runs.length, 1);
-  equal(viewRuns(rig.engine.data, rig.engine.data.timers.slotOf("t")), runs);
-  for (const run of runs) equal(present(unpackRun(sent(packRun(run)))), present(run));
+  equal(runs.map(viewCodecs.run().pack).map(sent).map(viewCodecs.run().unpack), runs);
+});
+
+test("unpack() refuses other data", () => {
+  for (const value of [null, {}, [], ["a", "b"]]) {
+    throws(
+      () => viewCodecs.timer().unpack(value),
+      (error: unknown) => isKronError(error, "KRON_IPC_PROTOCOL"),
+    );
+  }
 });
 
 test.run();

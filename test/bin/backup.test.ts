@@ -154,8 +154,8 @@ test("a backup has the snapshot of either kind, and the later journal", async ()
     assert.is(kron(["restore", path, "--data-dir", restored]).exitCode, 0);
     const target = await runtime(restored, { orphanGrace: 60_000 });
     assert.equal(
-      (await target.list()).map(({ id, state, definition, payload }) => ({ id, state, definition, payload })),
-      list.map(({ id, state, definition, payload }) => ({ id, state, definition, payload })),
+      (await target.list()).map(({ id, state, options, payload }) => ({ id, state, options, payload })),
+      list.map(({ id, state, options, payload }) => ({ id, state, options, payload })),
     );
     await target.shutdown();
   }

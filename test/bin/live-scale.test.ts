@@ -3,7 +3,10 @@
 import { copyFileSync, symlinkSync } from "node:fs";
 import { join } from "node:path";
 import * as assert from "uvu/assert";
-import { type Tuple, unpackTimer } from "../../src/api/wire-views.ts";
+import { askTimer } from "../../src/api/answers.ts";
+import type { Caller } from "../../src/api/operations.ts";
+import type { Tuple } from "../../src/api/results.ts";
+import { viewCodecs } from "../../src/api/wire-views.ts";
 import { isKronError } from "../../src/core/errors.ts";
 import { IpcClient } from "../../src/ipc/client.ts";
 import { systemClock } from "../../src/system/system.ts";
@@ -33,8 +36,7 @@ function connect(): Promise<IpcClient> {
 
 /** Runs of the timer that is due all the time, so far. */
 async function ticks(client: IpcClient): Promise<number> {
-  const { timer } = (await client.call("timer.get", { id: "ticker" })) as { timer: Tuple };
-  return unpackTimer(timer).timer.succeededCount;
+  return (await askTimer(client as Caller, "ticker")).timer.succeededCount;
 }
 
 /** Resolves once the timer has run another few times. */
@@ -48,12 +50,13 @@ test("30,000 timers arrive whole, in pages, while jobs continue", async () => {
   const before = await ticks(watcher);
   const during: number[] = [];
   const ids = new Set<string>();
+  const codec = viewCodecs.timer();
   let pages = 0;
   for await (const page of lister.stream("timer.list", null, { window: 4 })) {
     pages += 1;
-    const { timers } = page as { timers: readonly Tuple[] };
+    const { items: timers } = page as { items: readonly Tuple[] };
     assert.ok(timers.length <= 500);
-    for (const tuple of timers) ids.add(unpackTimer(tuple).timer.id);
+    for (const tuple of timers) ids.add(codec.unpack(tuple).id);
     if (pages % 15 === 0) during.push(await ticks(watcher));
   }
   assert.is(ids.size, count + others.length);

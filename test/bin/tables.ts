@@ -6,10 +6,9 @@ import { stepsTable } from "../../bin/commands/sync.ts";
 import { historyTable, runsTable, timersTable } from "../../bin/commands/timers.ts";
 import { labelledZone } from "../../bin/commands/times.ts";
 import { type Table, tableLines } from "../../bin/text/table.ts";
-import type { TimerRow } from "../../src/api/wire-views.ts";
 import type { ScheduleOptions } from "../../src/core/options/options.ts";
 import type { SyncStep } from "../../src/core/sync-plan.ts";
-import type { AttemptView, HistoryEntry, RunView, TimerFields } from "../../src/core/views.ts";
+import type { AttemptView, HistoryEntry, RunView, TimerRow, TimerView } from "../../src/core/views.ts";
 import { Recurrences } from "../../src/engine/recurrences.ts";
 import { readRegistration } from "../../src/engine/registration.ts";
 import { systemZones } from "../../src/system/zone-source.ts";
@@ -31,12 +30,14 @@ function definitionOf(options: ScheduleOptions) {
   return readRegistration("any", options, recurrences, nowMs).definition;
 }
 
-function timer(id: string, options: ScheduleOptions, more: Partial<TimerFields>): TimerRow {
+function timer(id: string, options: ScheduleOptions, more: Partial<TimerView>): TimerRow {
   const none = { lastScheduledAtMs: undefined, lastFinishedAtMs: undefined, lastDurationMs: undefined };
-  const view: TimerFields = {
+  const view: TimerView = {
     id,
     state: "scheduled",
-    definition: definitionOf(options),
+    tenant: null,
+    options,
+    fencingToken: 0,
     payload: undefined,
     createdAtMs: nowMs,
     nextRunAtMs: undefined,
@@ -53,7 +54,7 @@ function timer(id: string, options: ScheduleOptions, more: Partial<TimerFields>)
     retriesIn7Days: 0,
     ...more,
   };
-  return { timer: view, anchorMs: nowMs };
+  return { id, definition: definitionOf(options), anchorMs: nowMs, timer: view };
 }
 
 const timers: readonly TimerRow[] = [
@@ -125,6 +126,13 @@ function run(state: RunView["state"], timerId: string, more: Partial<RunView> = 
     retryAtMs: undefined,
     missedCount: 0,
     target: "callback",
+    tenant: null,
+    task: undefined,
+    workerId: undefined,
+    fencingToken: 0,
+    leaseEndsAtMs: undefined,
+    progress: undefined,
+    failures: [],
     ...more,
   };
 }

@@ -18,31 +18,23 @@ test.after(async () => {
 const timer = {
   id: "digest",
   tenant_id: null,
-  state: "Scheduled",
-  phase: "waiting",
-  change: "created",
-  retries_7d: 2,
-  target: { kind: "worker_task", task: "mail", payload: { snake_case: 1, created_at: "as it is" } },
+  state: "waiting",
+  action: "created",
+  retries_in_7_days: 2,
+  payload: { snake_case: 1, created_at: "as it is" },
   options: { cron: "0 8 * * *", day_match: "and", retry: { max_attempts: 5 }, task: "mail" },
   created_at: "2026-01-01T00:00:00.000Z",
   next_run_at: null,
-  last_status: "TIMER_CREATED",
-  running: 1,
-  waiting: 0,
-  succeeded: 7,
-  dead: 0,
-  missed: 0,
-  skipped: 0,
+  running_count: 1,
   fencing_token: 9,
 };
 const run = {
   run_id: "run_1",
-  timer: "digest",
+  timer_id: "digest",
   tenant_id: "shop",
   state: "running",
   started_at: null,
   lease_ends_at: null,
-  progress: null,
 };
 
 /** What `call` sent, with `json` as the answer. */
@@ -64,7 +56,13 @@ test("schedule() sends options in the names of the wire, and leaves the payload 
   assert.equal([made.id, made.tenant, made.state, made.runningCount], ["digest", null, "waiting", 1]);
   assert.equal([made.createdAtMs, made.nextRunAtMs, made.retriesIn7Days], [Date.UTC(2026, 0, 1), undefined, 2]);
   assert.equal(made.payload, { snake_case: 1, created_at: "as it is" });
-  assert.equal(made.options, { cron: "0 8 * * *", dayMatch: "and", retry: { maxAttempts: 5 }, task: "mail" });
+  assert.equal(made.options, {
+    cron: "0 8 * * *",
+    dayMatch: "and",
+    retry: { maxAttempts: 5 },
+    task: "mail",
+    payload: made.payload,
+  });
 });
 
 test("instants can be dates, and ifAbsent creates a timer only if there is none", async () => {
@@ -75,21 +73,26 @@ test("instants can be dates, and ifAbsent creates a timer only if there is none"
 });
 
 test("each change of a timer has its request, and says whether it changed anything", async () => {
-  const changed = { changed: true };
+  const changed = { timer_id: "a", changed: true };
   assert.equal(await sent(changed, () => client.pause("a")), {
     result: { timerId: "a", changed: true },
     line: "POST /v1/timers/a/pause",
     body: undefined,
   });
-  assert.equal((await sent({ changed: false }, () => client.resume("a"))).result, { timerId: "a", changed: false });
+  assert.equal((await sent({ ...changed, changed: false }, () => client.resume("a"))).result, {
+    timerId: "a",
+    changed: false,
+  });
   assert.equal((await sent(changed, () => client.resume("a", { catchUp: true }))).body, { catch_up: true });
   assert.is((await sent(changed, () => client.cancel("a", { abort: true }))).line, "DELETE /v1/timers/a?abort=true");
-  assert.is((await sent(timer, () => client.update("a", { every: "1m" }))).line, "PATCH /v1/timers/a");
+  const { line, body } = await sent(timer, () => client.update("a", { every: "1m", timeout: null }));
+  assert.match(line, /^PATCH \/v1\/timers\/a\?request_id=/);
+  assert.equal(body, { every: "1m", timeout: null });
 });
 
 test("a trigger has a request id, so that it makes one run however often it is sent", async () => {
   replies.push("hangUp");
-  const answer = { run_id: "run_1", state: "waiting" };
+  const answer = { timer_id: "a", run_id: "run_1", state: "waiting" };
   const { result } = await sent(answer, () => client.trigger("a", { payload: 5 }));
   assert.equal(result, { timerId: "a", runId: "run_1", state: "waiting" });
   const [first, second] = server.asked.slice(-2).map(({ body }) => body as { request_id: string; payload: number });
@@ -99,7 +102,7 @@ test("a trigger has a request id, so that it makes one run however often it is s
 
 test("a job has its id before it is sent, so that it is made once however often that is", async () => {
   replies.push("hangUp");
-  const answer = [{ id: "mail:1", change: "created" }];
+  const answer = [{ timer_id: "mail:1", action: "created" }];
   const job = await sent(answer, () => client.enqueue("mail", { createdAt: 1 }, { maxAttempts: 2 }));
   assert.equal([job.result, job.line], [{ timerId: "mail:1", action: "created" }, "POST /v1/jobs"]);
   const [first, second] = server.asked.slice(-2).map(({ body }) => (body as { jobs: { id: string }[] }).jobs[0]);
@@ -117,14 +120,14 @@ test("lists are read to their end, page by page", async () => {
   assert.is(timers.length, 3);
   const paths = server.asked.slice(-2).map(({ path }) => path);
   assert.equal(paths, [
-    "/v1/timers?limit=1000&prefix=d&phase=waiting&payloads=true",
-    "/v1/timers?limit=1000&cursor=a%2Bb&prefix=d&phase=waiting&payloads=true",
+    "/v1/timers?limit=1000&prefix=d&state=waiting&all_tenants=false&payloads=true",
+    "/v1/timers?limit=1000&cursor=a%2Bb&prefix=d&state=waiting&all_tenants=false&payloads=true",
   ]);
 });
 
 test("runs, workers and the server have the field names of the library", async () => {
-  const runs = await sent([run], () => client.runs({ id: "digest" }));
-  assert.is(runs.line, "GET /v1/runs?limit=1000&name=digest");
+  const runs = await sent([run], () => client.runs({ timerId: "digest" }));
+  assert.is(runs.line, "GET /v1/runs?limit=1000&all_tenants=false&timer_id=digest");
   const [first] = runs.result as Awaited<ReturnType<typeof client.runs>>;
   assert.equal(first, {
     runId: "run_1",
@@ -139,7 +142,7 @@ test("runs, workers and the server have the field names of the library", async (
   assert.is((await sent(null, () => client.status("a"))).result, undefined);
   const stopping = await sent({ run_id: "run_1", state: "stopping" }, () => client.cancelRun("run_1"));
   assert.equal(stopping.result, { runId: "run_1", state: "stopping" });
-  const worker = { worker_id: "w", tenant_id: null, running: 3, last_seen_at: "1970-01-01T00:00:01Z" };
+  const worker = { id: "w", tenant_id: null, running_count: 3, last_seen_at: "1970-01-01T00:00:01Z" };
   assert.equal((await sent([worker], () => client.workers())).result, [
     { id: "w", tenant: null, runningCount: 3, lastSeenAtMs: 1_000 },
   ]);

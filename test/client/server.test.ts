@@ -78,7 +78,7 @@ test("each schedule() with after counts once, and the id of another task is refu
       headers,
       body: JSON.stringify(body),
     });
-    return ((await answer.json()) as { change: string }).change;
+    return ((await answer.json()) as { action: string }).action;
   };
   const options = { task: "index", after: 0 };
   const calls = [
@@ -193,10 +193,10 @@ test("a run that is cancelled learns of it", async () => {
   });
   void worker.run();
   await client.schedule(id, { after: 1, task: "long" });
-  let [run] = await client.runs({ id });
-  while (run?.state !== "running") [run] = await client.runs({ id });
+  let [run] = await client.runs({ timerId: id });
+  while (run?.state !== "running") [run] = await client.runs({ timerId: id });
   assert.is(run.workerId, worker.id);
-  assert.equal(await client.cancelRun(run.runId), { runId: run.runId, state: "stopping" });
+  assert.equal(await client.cancelRun(run.runId), { timerId: id, runId: run.runId, state: "stopping" });
   assert.is((await ended(id)).outcome, "CANCELLED");
   assert.is(isKronError(reason) ? reason.code : reason, "KRON_CANCELLED");
 });
@@ -208,7 +208,7 @@ test("a run continues during a restart of the server, and its result arrives aft
   worker.task("lasting", () => new Promise<void>((resolve) => (finish = resolve)));
   void worker.run();
   await client.schedule(id, { after: 1, task: "lasting" });
-  while ((await client.runs({ id }))[0]?.state !== "running");
+  while ((await client.runs({ timerId: id }))[0]?.state !== "running");
   await rig.stop();
   finish();
   await rig.start();
@@ -244,7 +244,7 @@ test("events arrive as they happen, and continue after a restart of the server",
   void worker.run();
   const ending = new AbortController();
   const reading = (async () => {
-    for await (const { type, timerId, tenant } of client.events({ id: "told", signal: ending.signal })) {
+    for await (const { type, timerId, tenant } of client.events({ timerId: "told", signal: ending.signal })) {
       assert.is(tenant, null);
       seen.push(`${type} ${timerId}`);
       if (type === "RUN_SUCCEEDED") return;
@@ -275,7 +275,7 @@ test("a worker that was frozen for longer than its lease is fenced: another has 
   const frozen = new KronProcess(["worker", "start", module, "--server", rig.address, "--lease", "1s"], { env });
   await frozen.said(/The worker begins/);
   await client.schedule("slow", { after: 1, task: "slow", retry: { maxAttempts: 2, base: 1 } });
-  while ((await client.runs({ id: "slow" }))[0]?.state !== "running");
+  while ((await client.runs({ timerId: "slow" }))[0]?.state !== "running");
   frozen.child.kill("SIGSTOP");
   const worker = workerOf().task("slow", () => "in time");
   void worker.run();

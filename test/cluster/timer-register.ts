@@ -3,12 +3,11 @@
  * never due. Each request is sent once, as one that is sent again may take effect twice.
  */
 
-import { fromJson } from "../../src/api/json-form.ts";
-import { timer } from "../../src/api/timer-forms.ts";
 import { type ApiRequest, HttpLink } from "../../src/client/http-link.ts";
 import { readAddresses } from "../../src/client/server-address.ts";
-import { readTimer } from "../../src/client/server-views.ts";
 import { isKronError, type KronErrorCode } from "../../src/core/errors.ts";
+import { parseDuration } from "../../src/core/time/duration.ts";
+import type { TimerView } from "../../src/core/views.ts";
 import { HttpConnections } from "../../src/system/http-connections.ts";
 import { systemClock, systemRandom } from "../../src/system/system.ts";
 import type { Seeded } from "../support/seeded.ts";
@@ -143,10 +142,12 @@ async function ask(link: HttpLink, request: ApiRequest): Promise<RegisterOutput 
 
 function outputOf(method: ApiRequest["method"], answer: unknown): RegisterOutput {
   if (method === "PATCH") return "was there";
-  const { change, changed } = (answer ?? {}) as { readonly change?: string; readonly changed?: boolean };
-  if (method === "PUT") return change === "created" ? "was not there" : change === "updated" ? "was there" : "was so";
+  const { action, changed } = (answer ?? {}) as { readonly action?: string; readonly changed?: boolean };
+  if (method === "PUT") return action === "created" ? "was not there" : action === "updated" ? "was there" : "was so";
   if (method === "DELETE") return changed === true ? "was there" : "was not there";
   if (answer === null || answer === undefined) return "read nothing";
-  const { state, payload, options } = readTimer(fromJson(timer, answer));
-  return state === "cancelled" ? "read nothing" : `read ${Number(payload)}/${Number(options.timeout)}`;
+  const { state, payload, options } = answer as TimerView;
+  return state === "cancelled"
+    ? "read nothing"
+    : `read ${Number(payload)}/${parseDuration(options.timeout, "timeout")}`;
 }

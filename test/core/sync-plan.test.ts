@@ -72,10 +72,10 @@ test("an update says which options change", () => {
   assert.is(step?.kind, "update");
   assert.equal(step?.kind === "update" && step.adopts, true);
   assert.equal(step?.kind === "update" && step.changes.map(({ option, before: was, after: is }) => [option, was, is]), [
-    ["every", 3_600_000, undefined],
+    ["every", "1h", undefined],
     ["env.A", "1", "2"],
     ["retry.maxAttempts", 5, 3],
-    ["timeout", 0, 5_000],
+    ["timeout", "0ms", "5s"],
     ["payload", { n: 1 }, { n: 2 }],
     ["cron", undefined, "@daily"],
     ["timezone", undefined, "UTC"],

@@ -47,9 +47,9 @@ async function runEach(kron: Runtime, timers: ReadonlySet<string>): Promise<void
   });
   for (const id of timers) {
     const timer = await kron.status(id);
-    const kind = timer?.definition.target.kind;
+    const isElsewhere = (timer?.options.task ?? timer?.options.command ?? timer?.options.http) !== undefined;
     const canRun = timer !== undefined && ["scheduled", "waiting", "running", "retrying"].includes(timer.state);
-    if (!canRun || (kind !== "callback" && kind !== "module") || untriggered.includes(id)) continue;
+    if (!canRun || isElsewhere || untriggered.includes(id)) continue;
     const { runId } = await kron.trigger(id);
     while (!ends.has(runId)) {
       await new Promise<void>((wake) => {

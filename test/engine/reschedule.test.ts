@@ -18,7 +18,7 @@ test("of several calls without await the last one counts, also if it restores th
   await both(commands.cancel("t", false), rig.schedule("t", often));
   assert.is(rig.view("t").state, "scheduled");
   await both(rig.schedule("t", seldom), rig.schedule("t", often));
-  assert.equal(rig.view("t").definition.schedule, { kind: "every", everyMs: 10_000 });
+  assert.equal(rig.row("t").definition.schedule, { kind: "every", everyMs: 10_000 });
   await both(commands.pause("t"), commands.resume("t"));
   assert.is(rig.view("t").state, "scheduled");
   await rig.settle(commands.pause("t"));
@@ -100,7 +100,7 @@ test("a timer that is put off again and again is written once in a while, with t
   const actions = results.map(({ action }) => action);
   assert.equal([actions[0], actions.at(-1)], ["updated", "updated"]);
   assert.ok(actions.slice(1, -1).every((action) => action === "replaced"));
-  assert.equal(rig.view("t").definition.schedule, { kind: "after", afterMs: 61_000 });
+  assert.equal(rig.row("t").definition.schedule, { kind: "after", afterMs: 61_000 });
 });
 
 test("calls for a timer that is just being made come after it, in their order", async () => {

@@ -337,7 +337,7 @@ class Simulation implements WorkersHost {
   #noteBegin(id: string, executing: Executing): void {
     const others = this.#executing.get(id) ?? new Set();
     this.#executing.set(id, others);
-    if (this.rig.view(id).definition.overlap !== "allow") {
+    if (this.rig.row(id).definition.overlap !== "allow") {
       for (const other of others) this.check(other.isAborted(), `${id} overlaps with itself`);
     }
     others.add(executing);
@@ -398,7 +398,7 @@ function checkLiveness(rig: EngineRig): void {
   for (let slot = 0; slot < timers.slotCount; slot++) {
     const id = timers.idOf(slot) ?? "";
     const view = rig.view(id);
-    const { schedule } = view.definition;
+    const { schedule } = rig.row(id).definition;
     if (["running", "retrying", "waiting", "cancelled", "completed", "dead", "missed"].includes(view.state)) continue;
     if (schedule.kind === "cron" && schedule.expression === "@reboot") continue;
     assert.ok(view.nextRunAtMs !== undefined, `${id} has a next due time: ${JSON.stringify(view)}`);

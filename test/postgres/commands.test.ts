@@ -124,7 +124,7 @@ else {
     equal(idsAt(second), ids);
     const target = make({ dataDir: undefined, store: second });
     await target.start();
-    is((await target.tenant("acme").status("digest"))?.definition.schedule.kind, "cron");
+    is(typeof (await target.tenant("acme").status("digest"))?.options.cron, "string");
     await target.shutdown();
   });
 

@@ -44,13 +44,13 @@ test("all that can be asked of a runtime can be asked of an attached one", async
     return new Promise((_, reject) => signal.addEventListener("abort", () => reject(signal.reason)));
   });
   const { runId } = await holder.trigger("stuck");
-  const [run] = await attached.runs("stuck");
+  const [run] = await attached.runs({ timerId: "stuck" });
   assert.equal([run?.runId, run?.timerId, run?.state, run?.attempt], [runId, "stuck", "running", 1]);
-  assert.equal(await attached.runs("stuck"), await holder.runs("stuck"));
+  assert.equal(await attached.runs({ timerId: "stuck" }), await holder.runs({ timerId: "stuck" }));
   const cancelled = next(holder, "RUN_CANCELLED");
   assert.equal(await attached.cancelRun(runId), { timerId: "stuck", runId, state: "stopping" });
   await cancelled;
-  assert.equal(await attached.runs("stuck"), []);
+  assert.equal(await attached.runs({ timerId: "stuck" }), []);
   assert.equal(await attached.cancel("stuck"), { timerId: "stuck", changed: true });
   assert.equal(await attached.pause("mine"), { timerId: "mine", changed: true });
   assert.is((await holder.status("mine"))?.state, "paused");
@@ -75,7 +75,7 @@ test("an attached runtime gives the same errors as any other", async () => {
     () => attached.nextRuns("none"),
     () => attached.cancelRun("run_0000000zzz"),
     () => attached.retry("none"),
-    () => attached.runs("none"),
+    () => attached.runs({ timerId: "none" }),
   ] as (() => Promise<unknown>)[]) {
     codes.push(await ask().then(String, (error) => error.code));
   }

@@ -6,7 +6,6 @@ import { waitingCallsMax } from "../../src/ipc/limits.ts";
 import { BeforeStart } from "../../src/runtime/before-start.ts";
 import { nextTurn } from "../../src/system/system.ts";
 import { VirtualClock } from "../../src/testing.ts";
-import { until } from "../support/deadline.ts";
 import { quiet } from "../support/quiet.ts";
 import { codeOf, freshDirectory, make, nextRun, removeDirectories, silent } from "../support/runtimes.ts";
 import { definitionOf } from "../support/state-lab.ts";
@@ -26,7 +25,7 @@ const unasked = { ask: noFiles };
 
 function queue(ids: readonly string[], payloadBytes: number): BeforeStart {
   const beforeStart = new BeforeStart(noFiles);
-  for (const id of ids) beforeStart.schedule({ registration: registrationOf(id, payloadBytes), callback: silent });
+  for (const id of ids) beforeStart.schedule(registrationOf(id, payloadBytes), silent);
   return beforeStart;
 }
 
@@ -85,7 +84,7 @@ test("a timer that is scheduled while the start writes earlier ones comes after 
   });
   await kron.start();
   assert.equal(await later, { timerId: "t", action: "updated" });
-  assert.equal((await kron.status("t"))?.definition.schedule, { kind: "every", everyMs: 7_200_000 });
+  assert.equal((await kron.status("t"))?.options.every, "2h");
   await kron.shutdown();
 });
 
@@ -98,8 +97,8 @@ test("a timer that is cancelled and scheduled again during the start exists", as
   });
   await kron.start();
   await later;
-  const { state, definition } = (await kron.status("t")) ?? {};
-  assert.equal([state, definition?.schedule], ["scheduled", { kind: "every", everyMs: 7_200_000 }]);
+  const { state, options } = (await kron.status("t")) ?? {};
+  assert.equal([state, options?.every], ["scheduled", "2h"]);
   await kron.shutdown();
 });
 
@@ -149,7 +148,7 @@ test("a question before the start does not repeat the warnings of changes that w
   ]);
 });
 
-test("schedule() closes the files in memory only after the questions in progress", async () => {
+test("carryOut() closes the files in memory only after the questions in progress", async () => {
   const steps: string[] = [];
   const files = {
     ask: noFiles,
@@ -170,9 +169,7 @@ test("schedule() closes the files in memory only after the questions in progress
     steps.push("answered");
   });
   await scheduled;
-  beforeStart.schedule({ registration: registrationOf("t", 0), callback: silent });
-  await asked;
-  await until(() => steps.length === 2, "closed files");
+  await Promise.all([beforeStart.carryOut(files as never), asked]);
   assert.equal(steps, ["answered", "closed"]);
 });
 
@@ -181,7 +178,7 @@ test("changes before the start are made in the order of the calls", async () => 
   await kron.schedule("t", { every: "1h" }, silent);
   await kron.pause("t");
   await kron.cancel("t");
-  assert.equal(await kron.list(), []);
+  assert.is((await kron.status("t"))?.state, "cancelled");
   await kron.schedule("t", { every: "2h" }, silent);
   await kron.pause("t");
   await kron.resume("t");
@@ -196,6 +193,33 @@ test("changes before the start are made in the order of the calls", async () => 
   await kron.shutdown();
 });
 
+test("no change before the start is replaced by a later one, also if none is awaited", async () => {
+  const kron = make();
+  const types: string[] = [];
+  kron.on("timer", ({ type }) => types.push(type.slice("TIMER_".length)));
+  const every = (hours: number) => kron.schedule("t", { every: `${hours}h` }, silent);
+  const calls = [every(1), every(2), every(3), kron.pause("t"), kron.resume("t"), kron.pause("t")];
+  const refused = codeOf(() => kron.update("t", { every: "soon" }));
+  const between = kron.status("t");
+  await Promise.all([...calls, kron.update("t", { timeout: "1m" }), kron.cancel("t"), every(4), kron.start()]);
+  assert.equal(types, [
+    "CREATED",
+    "UPDATED",
+    "UPDATED",
+    "PAUSED",
+    "RESUMED",
+    "PAUSED",
+    "UPDATED",
+    "CANCELLED",
+    "CREATED",
+  ]);
+  assert.equal(
+    [await refused, (await between)?.state, (await between)?.options.every],
+    ["KRON_DURATION_INVALID", "paused", "3h"],
+  );
+  await kron.shutdown();
+});
+
 test("a one-shot that is due at once and paused before the start does not run", async () => {
   const kron = make();
   await kron.schedule("t", { after: 0 }, () => assert.unreachable("it is paused"));
@@ -203,7 +227,7 @@ test("a one-shot that is due at once and paused before the start does not run", 
   await kron.schedule("last", { after: 0 }, silent);
   await kron.start();
   await kron.finished("last");
-  assert.equal([(await kron.status("t"))?.state, await kron.runs("t")], ["paused", []]);
+  assert.equal([(await kron.status("t"))?.state, await kron.runs({ timerId: "t" })], ["paused", []]);
   await kron.shutdown();
 });
 
@@ -242,7 +266,7 @@ test("timers that are overdue at the start do not run if they were paused or can
   await kept;
   for (const id of ["cancelled", "paused"]) {
     const ran = (await second.history(id)).filter((entry) => entry.outcome !== "MISSED");
-    assert.equal([ran, await second.runs(id)], [[], []], id);
+    assert.equal([ran, await second.runs({ timerId: id })], [[], []], id);
   }
   await second.shutdown();
 });

@@ -243,7 +243,10 @@ test("the runs of a process stay with it when two owners are killed before it ha
   await until(() => next.list().catch(() => undefined), "it has taken over");
   slow.child.kill("SIGCONT");
   slow.child.kill("SIGUSR2");
-  await until(async () => (await next.runs("attach")).every(({ state }) => state !== "running"), "the attempt ends");
+  await until(
+    async () => (await next.runs({ timerId: "attach" })).every(({ state }) => state !== "running"),
+    "the attempt ends",
+  );
   equal(await attemptsOf(next, "attach"), [["SUCCEEDED", 1]]);
   await slow.kill();
   await next.shutdown();

@@ -146,7 +146,7 @@ test("deadlines of clients use real time, with any clock of the runtime", async 
   });
   const client = await connect(dataDir);
   const { runId } = await kron.trigger("endless");
-  const late: unknown = await client.call("run.wait", { timerId: "endless", runId }, { deadlineMs: 20 }).then(
+  const late: unknown = await client.call("run.wait", { id: "endless", runId }, { deadlineMs: 20 }).then(
     () => undefined,
     (error: unknown) => error,
   );

@@ -4,14 +4,25 @@ import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { fileURLToPath } from "node:url";
 import * as assert from "uvu/assert";
+import type { TimerDefinition } from "../../src/core/definition.ts";
+import { findTimer } from "../../src/engine/find-timer.ts";
+import { nodeDisk } from "../../src/journal/node-disk.ts";
+import { readDirectory } from "../../src/runtime/read-directory.ts";
+import { systemClock } from "../../src/system/system.ts";
 import { until } from "../support/deadline.ts";
 import { codeOf, freshDirectory, make, removeDirectories, silent } from "../support/runtimes.ts";
-import { KronError, type RunContext, type RunResult } from "../support/shipped.ts";
+import { type Kron, KronError, type RunContext, type RunResult } from "../support/shipped.ts";
 import { suite } from "../support/suite.ts";
 
 const test = suite("runtime/tasks");
 
 test.after(removeDirectories);
+
+/** The definition on record. Unlike `options`, it has what the task has decided. */
+async function recorded(kron: Pick<Kron, "runtime">, id: string): Promise<TimerDefinition> {
+  const { state } = await readDirectory((await kron.runtime()).dataDir ?? "", nodeDisk, systemClock());
+  return state.definitionOf(findTimer(state, id));
+}
 
 test("every job of a process that was killed is carried out by the code that is there now", async () => {
   const dataDir = freshDirectory();
@@ -245,10 +256,10 @@ test("options of a task are the defaults of its jobs", async () => {
   await kron.schedule("own", { task: "mail", after: "1h", maxAttempts: 2 });
   await kron.schedule("defaults", { task: "mail", after: "1h" });
   await kron.schedule("other", { task: "print", after: "1h" });
-  const [own, defaults, other] = await Promise.all(["own", "defaults", "other"].map((id) => kron.status(id)));
-  assert.equal([own?.definition.timeoutMs, own?.definition.retry.maxAttempts], [5_000, 2]);
-  assert.equal([defaults?.definition.timeoutMs, defaults?.definition.retry.maxAttempts], [5_000, 7]);
-  assert.equal([other?.definition.timeoutMs, other?.definition.retry.maxAttempts], [0, 3]);
+  const [own, defaults, other] = await Promise.all(["own", "defaults", "other"].map((id) => recorded(kron, id)));
+  assert.equal([own?.timeoutMs, own?.retry.maxAttempts], [5_000, 2]);
+  assert.equal([defaults?.timeoutMs, defaults?.retry.maxAttempts], [5_000, 7]);
+  assert.equal([other?.timeoutMs, other?.retry.maxAttempts], [0, 3]);
   await kron.enqueue("mail");
   await until(() => contexts.length === 1, "the job is carried out");
   assert.is(contexts[0]?.maxAttempts, 7);
@@ -267,8 +278,8 @@ test("each job has its own options, also if another one had similar ones", async
   ] as const;
   for (const [options, maxAttempts, timeoutMs] of [...wanted, ...wanted]) {
     const { timerId } = await kron.enqueue("none", 1, options);
-    const { definition } = (await kron.status(timerId)) ?? {};
-    assert.equal([definition?.retry.maxAttempts, definition?.timeoutMs], [maxAttempts, timeoutMs]);
+    const definition = await recorded(kron, timerId);
+    assert.equal([definition.retry.maxAttempts, definition.timeoutMs], [maxAttempts, timeoutMs]);
   }
   const cyclic: Record<string, unknown> = {};
   cyclic.retry = cyclic;
@@ -303,7 +314,7 @@ test("each attempt of a job has the options that its task has then, unless the j
   await kron.enqueue("mail", undefined, { id: "late" });
   for (const id of ["early", "own", "own timeout", "late"]) await kron.finished(id);
   assert.equal(seen, { early: 7, own: 3, "own timeout": 7, late: 7 });
-  const definitionOf = async (id: string) => (await kron.status(id))?.definition;
+  const definitionOf = (id: string) => recorded(kron, id);
   assert.equal([(await definitionOf("early"))?.timeoutMs, (await definitionOf("own timeout"))?.timeoutMs], [5_000, 0]);
   assert.equal((await kron.status("early"))?.payload, { to: "ada" });
   await (await kron.trigger("hourly")).finished();

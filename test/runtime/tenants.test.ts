@@ -80,7 +80,7 @@ test("a run can be cancelled by its tenant only", async () => {
   await kron.start();
   const [acme, other] = [kron.tenant("acme"), kron.tenant("other")];
   await acme.enqueue("wait", null, { id: "w" });
-  await until(async () => (await acme.runs("w"))[0]?.state === "running", "it runs");
+  await until(async () => (await acme.runs({ timerId: "w" }))[0]?.state === "running", "it runs");
   assert.equal(await other.runs(), []);
   assert.equal(await kron.runs(), []);
   const [run] = await acme.runs();

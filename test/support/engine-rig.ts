@@ -12,7 +12,7 @@ import type { HistorySource } from "../../src/core/state/history.ts";
 import { defaultRetention } from "../../src/core/state/retention.ts";
 import { defaultStateLimits, State, type StateLimits } from "../../src/core/state/state.ts";
 import { readTaskLimit } from "../../src/core/task-limit.ts";
-import type { HistoryEntry, TimerFields } from "../../src/core/views.ts";
+import type { HistoryEntry, TimerRow, TimerView } from "../../src/core/views.ts";
 import type { Message } from "../../src/engine/app-protocol.ts";
 import type { ProcessCondition } from "../../src/engine/apps.ts";
 import { Commands, type ScheduleResult } from "../../src/engine/commands.ts";
@@ -21,7 +21,7 @@ import type { EventSink, KronEvents, RunEvent } from "../../src/engine/events.ts
 import { findTimer } from "../../src/engine/find-timer.ts";
 import { Recurrences } from "../../src/engine/recurrences.ts";
 import { GivenCallbacks, type Registration } from "../../src/engine/registration.ts";
-import { viewHistory, viewTimer } from "../../src/engine/views.ts";
+import { historyOf, timerViewer } from "../../src/engine/views.ts";
 import type { CancelWait, Clock, Logger } from "../../src/ports.ts";
 import { CallbackRunner } from "../../src/runners/callback.ts";
 import type { Callback, OutputSink, RunContext } from "../../src/runners/callback-context.ts";
@@ -290,14 +290,19 @@ export class EngineRig {
     return promise;
   }
 
-  view(id: string): TimerFields {
+  view(id: string): TimerView {
+    return this.row(id).timer;
+  }
+
+  row(id: string): TimerRow {
     const slot = findTimer(this.engine.data, id);
     const prospect = this.engine.scheduler.prospectOf(slot);
-    return viewTimer(this.engine.data, slot, prospect, this.source);
+    return timerViewer(this.engine.data, this.source)(slot, prospect);
   }
 
   history(id: string): HistoryEntry[] {
-    return viewHistory(this.engine.data, findTimer(this.engine.data, id), { limit: 1_000 }, this.source);
+    const { data } = this.engine;
+    return [...historyOf(data, this.source, findTimer(data, id), { limit: 1_000 })].flat().map(([entry]) => entry);
   }
 
   /** All history, as runtimes keep it. */

@@ -8,7 +8,7 @@ const rowsMax = 100_000;
 /** What is awaited is there already, so all of it is looked at in one turn, in which nothing can change. */
 export async function survey(kron: Kron): Promise<SurveyedTimer[]> {
   const surveyed: SurveyedTimer[] = [];
-  for (const { id, state, payload, nextRunAtMs, definition, runningCount, waitingCount } of await kron.list()) {
+  for (const { id, state, payload, nextRunAtMs, options, runningCount, waitingCount } of await kron.list()) {
     const { mark, rule } = payload as Mark;
     surveyed.push({
       id,
@@ -16,7 +16,7 @@ export async function survey(kron: Kron): Promise<SurveyedTimer[]> {
       mark,
       rule,
       nextMs: nextRunAtMs,
-      isJittered: definition.jitterMs > 0,
+      isJittered: options.jitter !== undefined,
       live: runningCount + waitingCount,
       rows: (await kron.history(id, { limit: rowsMax })).map(surveyRow).reverse(),
     });

@@ -148,11 +148,11 @@ export const timers: readonly TimerFacts[] = [
       schedule,
       state,
       target: at % 2 === 0 ? "callback" : "module ./jobs.js",
-      nextAtMs: state === "dead" ? undefined : nowMs + inMs,
-      retryAtMs: state === "retrying" ? nowMs + 42_000 : undefined,
-      lastAtMs: hasRun ? nowMs - (at + 1) * 7 * minute : undefined,
+      nextRunAtMs: state === "dead" ? undefined : nowMs + inMs,
+      nextRetryAtMs: state === "retrying" ? nowMs + 42_000 : undefined,
+      lastFinishedAtMs: hasRun ? nowMs - (at + 1) * 7 * minute : undefined,
       lastOutcome: hasRun ? (outcomes.endsWith("D") ? "DEAD" : "SUCCEEDED") : undefined,
-      lastTookMs: hasRun ? 3.2 * 9 ** (at % 5) : undefined,
+      lastDurationMs: hasRun ? 3.2 * 9 ** (at % 5) : undefined,
     };
   }),
   ...Array.from({ length: 140 }, (_, at): TimerFacts => {
@@ -162,11 +162,11 @@ export const timers: readonly TimerFacts[] = [
       schedule: "every 10m",
       state: "scheduled",
       target: "http",
-      nextAtMs: nowMs + (at % 10) * minute + 1_500,
-      retryAtMs: undefined,
-      lastAtMs: nowMs - (at % 7) * minute,
+      nextRunAtMs: nowMs + (at % 10) * minute + 1_500,
+      nextRetryAtMs: undefined,
+      lastFinishedAtMs: nowMs - (at % 7) * minute,
       lastOutcome: "SUCCEEDED",
-      lastTookMs: 12 + at,
+      lastDurationMs: 12 + at,
     };
   }),
 ];

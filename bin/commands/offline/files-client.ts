@@ -5,13 +5,11 @@ import { serviceMethods } from "../../../src/api/service.ts";
 import { isKronError, KronError } from "../../../src/core/errors.ts";
 import { everyRow } from "../../../src/core/state/retention.ts";
 import { State } from "../../../src/core/state/state.ts";
-import { Commands } from "../../../src/engine/commands.ts";
-import { EventHub } from "../../../src/engine/event-hub.ts";
 import type { IpcClient } from "../../../src/ipc/client.ts";
 import type { IpcMethod, IpcPeer, IpcStream } from "../../../src/ipc/methods.ts";
 import type { OpenedJournal } from "../../../src/journal/journal.ts";
 import { nodeDisk } from "../../../src/journal/node-disk.ts";
-import { idleEngine } from "../../../src/runtime/files-engine.ts";
+import { filesEngine } from "../../../src/runtime/files-engine.ts";
 import { HistoryReader } from "../../../src/snapshot/history-reader.ts";
 import { systemClock } from "../../../src/system/system.ts";
 import type { CommandContext } from "../../context.ts";
@@ -26,7 +24,6 @@ export type Asked = Caller & Pick<RuntimeClient, "onClose" | "close">;
 
 const readingMethods: ReadonlySet<string> = new Set(methodNames.filter((name) => operations[name].readsFiles));
 const peer: IpcPeer = { id: 0, pid: undefined, close: () => undefined };
-const nobody = { has: () => false, emit: () => undefined };
 const silent = (): void => undefined;
 
 /** Reads the directory of `context`. Rejects as `openOffline` does. Must be closed. */
@@ -91,11 +88,10 @@ type Files = Pick<Offline, "state" | "recurrences" | "history" | "close"> & Part
 
 /** With a journal, which is not started yet, it also makes changes. */
 function askOffline(context: CommandContext, files: Files, journal?: OpenedJournal): Asked {
-  const { state, recurrences, history, runtime } = files;
+  const { state, runtime } = files;
   const clock = systemClock();
-  const events = new EventHub(nobody);
-  const engine = idleEngine({ state, recurrences, events, clock });
-  const commands = new Commands(engine, 0);
+  const asked = filesEngine(files, clock);
+  const { engine } = asked;
   if (journal !== undefined) {
     engine.ledger.open(journal, engine);
     journal.start(engine.ledger);
@@ -105,10 +101,7 @@ function askOffline(context: CommandContext, files: Files, journal?: OpenedJourn
     uuid: "",
     mode: "embedded",
     startedAtMs: state.atMs,
-    engine,
-    history,
-    events,
-    commands,
+    ...asked,
     disk: nodeDisk,
     realClock: clock,
     snapshots: { snapshotIndex: 0, compact: () => Promise.reject(notRunning(context)), onWritten: () => silent },

@@ -2,15 +2,17 @@
 
 import { unreachable } from "../assert.ts";
 import { type TimerDefinition, taskDecides } from "../definition.ts";
+import { copyPayload } from "../payload-copy.ts";
 import type { TargetSpec } from "../target.ts";
+import { formatDuration } from "../time/duration.ts";
 import { formatInstant } from "../time/instant.ts";
 import { mebi } from "./option-reader.ts";
 import type { MisfireOptions, ScheduleOptions } from "./options.ts";
 import type { TargetOptions } from "./target-options.ts";
 
 /**
- * Returns options that `parseScheduleOptions` turns into an equal definition, without those that the task decides. `anchorMs`: the instant
- * of `at`.
+ * Returns options that `parseScheduleOptions` turns into an equal definition, without those that the task decides. Durations are text.
+ * `anchorMs`: the instant of `at`.
  */
 export function scheduleOptionsOf(definition: TimerDefinition, anchorMs: number): ScheduleOptions {
   const { overlap, retry, timeoutMs, graceMs, jitterMs, jitterMode, concurrency, history } = definition;
@@ -24,18 +26,36 @@ export function scheduleOptionsOf(definition: TimerDefinition, anchorMs: number)
       retry: {
         maxAttempts,
         backoff,
-        base: baseMs,
-        maxDelay: maxDelayMs,
+        base: formatDuration(baseMs),
+        maxDelay: formatDuration(maxDelayMs),
         jitter,
         ...(maxInterruptions !== undefined && { maxInterruptions }),
       },
     }),
     misfire: misfireOf(definition),
-    ...(isOwn(taskDecides.timeout) && { timeout: timeoutMs }),
-    ...(isOwn(taskDecides.grace) && { grace: graceMs }),
-    ...(jitterMs > 0 && { jitter: { maxDelay: jitterMs, mode: jitterMode } }),
+    ...(isOwn(taskDecides.timeout) && { timeout: formatDuration(timeoutMs) }),
+    ...(isOwn(taskDecides.grace) && { grace: formatDuration(graceMs) }),
+    ...(jitterMs > 0 && { jitter: { maxDelay: formatDuration(jitterMs), mode: jitterMode } }),
     ...(concurrency > 0 && { concurrency }),
     ...(history !== undefined && { history: historyOf(history) }),
+  };
+}
+
+/**
+ * Returns a function that gives the frozen options of a timer, with its payload. It is for one answer: timers with the same definition share
+ * their options, or all parts of them.
+ */
+export function sharedOptions(): (definition: TimerDefinition, anchorMs: number, payload: unknown) => ScheduleOptions {
+  const known = new Map<TimerDefinition, ScheduleOptions>();
+  return (definition, anchorMs, payload) => {
+    let options = known.get(definition);
+    if (options === undefined) {
+      options = copyPayload(scheduleOptionsOf(definition, anchorMs)) as ScheduleOptions;
+      known.set(definition, options);
+    }
+    if (options.at === undefined && payload === undefined) return options;
+    const at = options.at !== undefined && { at: formatInstant(anchorMs) };
+    return Object.freeze(Object.assign({}, options, at, payload !== undefined && { payload })) as ScheduleOptions;
   };
 }
 
@@ -46,9 +66,9 @@ function ruleOf({ schedule }: TimerDefinition, anchorMs: number): ScheduleOption
       return { cron: expression, timezone, dst, dayMatch };
     }
     case "every":
-      return { every: schedule.everyMs };
+      return { every: formatDuration(schedule.everyMs) };
     case "after":
-      return { after: schedule.afterMs };
+      return { after: formatDuration(schedule.afterMs) };
     case "at":
       return { at: formatInstant(anchorMs) };
     /* c8 ignore next 2 */
@@ -59,7 +79,7 @@ function ruleOf({ schedule }: TimerDefinition, anchorMs: number): ScheduleOption
 
 /** Only the options that the mode allows. */
 function misfireOf({ misfire: { mode, withinMs, max } }: TimerDefinition): MisfireOptions {
-  return { mode, ...(mode !== "skip" && { within: withinMs }), ...(mode === "all" && { max }) };
+  return { mode, ...(mode !== "skip" && { within: formatDuration(withinMs) }), ...(mode === "all" && { max }) };
 }
 
 function historyOf({
@@ -69,7 +89,7 @@ function historyOf({
 }: NonNullable<TimerDefinition["history"]>): NonNullable<ScheduleOptions["history"]> {
   return {
     ...(count !== undefined && { count }),
-    ...(ageMs !== undefined && { age: ageMs }),
+    ...(ageMs !== undefined && { age: formatDuration(ageMs) }),
     ...(bytes !== undefined && { size: bytes }),
   };
 }

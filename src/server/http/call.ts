@@ -2,7 +2,7 @@
 
 import type { ServerResponse } from "node:http";
 import type { Readable } from "node:stream";
-import type { Page } from "../../api/api-views.ts";
+import type { Page } from "../../api/results.ts";
 import type { HttpName, RouteInput, RouteOutput } from "../../api/routes.ts";
 import type { Tenant } from "../../core/tenant.ts";
 import { atEndOfTurn } from "../../journal/turn.ts";
@@ -29,7 +29,7 @@ export interface Call<Name extends HttpName> {
   readonly input: RouteInput<Name>;
   /** The names of members that are null in the body. */
   readonly nulls: readonly string[];
-  /** Whether it comes from Kron for Python, which closes the connection, and sends no `User-Agent`. */
+  /** Whether it comes from Kron for Python, which sends no `User-Agent`. */
   readonly isPython: boolean;
   readonly caller: Caller;
 }

@@ -93,9 +93,8 @@ export class EventStream extends Readable {
 }
 
 /** One event. A reader sends its `id` as `Last-Event-ID` when it connects again. */
-function eventText({ id, timerId: timer, tenant, ...rest }: ApiEvent): string {
-  const data = toJson(event, { ...rest, timer, tenantId: tenant });
-  return `id: ${id}\nevent: ${rest.type}\ndata: ${JSON.stringify(data)}\n\n`;
+function eventText(one: ApiEvent): string {
+  return `id: ${one.id}\nevent: ${one.type}\ndata: ${JSON.stringify(toJson(event, one))}\n\n`;
 }
 
 /** The number of events that the reader has missed. */

@@ -98,7 +98,7 @@ export class HttpServer {
       waiting,
       cluster: parts.cluster,
       caughtUp: () => api.caughtUp(),
-      handlers: { ...timerHandlers(api), ...workHandlers(api), ...serverHandlers(facts) },
+      handlers: { ...timerHandlers(api, clock), ...workHandlers(api), ...serverHandlers(facts) },
       makeServer: (handle) => {
         const server = makeServer(handle, credentials, limits);
         limitEachAddress(server, limits.connectionsPerAddressMax, (address) =>

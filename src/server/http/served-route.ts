@@ -2,8 +2,8 @@
 
 import { Readable } from "node:stream";
 import type { FastifyInstance, FastifyReply, FastifyRequest } from "fastify";
-import type { Page } from "../../api/api-views.ts";
 import { fromJson, jsonSchemaOf, toJson } from "../../api/json-form.ts";
+import type { Page } from "../../api/results.ts";
 import { type HttpName, paramName, querySchema, type Route, routes } from "../../api/routes.ts";
 import type { Schema } from "../../api/schema.ts";
 import type { ClusterControl } from "../../cluster/cluster-control.ts";
@@ -179,7 +179,7 @@ export class ServedRoute {
       ...Object.fromEntries(params),
     };
     const nulls = Object.entries(body).flatMap(([name, value]) => (value === null ? [name] : []));
-    const isPython = request.headers.connection === "close" && request.headers["user-agent"] === undefined;
+    const isPython = request.headers["user-agent"] === undefined;
     return { identity, tenant: tenantOf(identity, named), input, nulls, isPython, caller };
   }
 

@@ -51,7 +51,7 @@ export function serverHandlers(facts: ServerFacts): Handlers<ServerRoute> {
     },
     "server.openapi": () => openApiDocument(version),
     async events({ tenant, input, caller }) {
-      const { type, name, since = caller.lastEventId } = input;
+      const { type, timerId: name, since = caller.lastEventId } = input;
       // The reader may have events of another node that this one does not have yet. Without a leader, it continues anyway, because browsers
       // do not connect again after a refusal.
       if (since !== undefined) await api.caughtUp().catch(() => undefined);

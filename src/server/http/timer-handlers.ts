@@ -1,99 +1,147 @@
-/** Handlers of timers, and of all operations on one timer or run. */
+/**
+ * Handlers of timers, jobs and runs. They add the tenant of the request, and check what its token may execute. The operations do the rest, as
+ * on the socket. An operation without a form of its own needs no code here.
+ */
 
-import type { Page, ServedTimer } from "../../api/api-views.ts";
 import type { ServerApi } from "../../api/engine-api.ts";
-import type { OneOperation, RunKey, Scheduled, ScheduleTerms, TimersQuery } from "../../api/engine-timer-api.ts";
+import type { ImplementedName } from "../../api/implementations.ts";
+import { implementations } from "../../api/implementations.ts";
 import { camelName } from "../../api/json-form.ts";
-import { type HttpName, routes } from "../../api/routes.ts";
-import { pageItemsMax, type TimerAnswer, type TimerBody } from "../../api/timer-forms.ts";
-import { KronError } from "../../core/errors.ts";
+import type { InputOf, OutputOf } from "../../api/operations.ts";
+import type { ListName } from "../../api/reads.ts";
+import type { Page } from "../../api/results.ts";
+import type { HttpName, RouteOutput } from "../../api/routes.ts";
+import type { TimerAnswer, TimerBody } from "../../api/timer-forms.ts";
+import { pageItemsMax } from "../../api/timer-forms.ts";
+import { roughBytes } from "../../api/wire-views.ts";
+import { isKronError, KronError } from "../../core/errors.ts";
+import type { RawOptions } from "../../core/options/option-reader.ts";
 import { scheduleChoices } from "../../core/options/options.ts";
-import { ownTargets, targetChoices, targetOptionNames } from "../../core/options/target-options.ts";
-import { redactedPlaces } from "../../core/redact.ts";
-import type { Tenant, TenantName } from "../../core/tenant.ts";
+import { ownTargets } from "../../core/options/target-options.ts";
+import type { Tenant } from "../../core/tenant.ts";
+import { lookupId, scopedId, withName } from "../../core/tenant.ts";
+import type { TimerRow } from "../../core/views.ts";
+import type { Clock } from "../../ports.ts";
 import type { Identity } from "../auth/identity.ts";
 import type { Call, Handlers } from "./call.ts";
-import { historyEvents, optionsOf, optionsOfTimer, viewTimer } from "./kron-01.ts";
+import { fromPython, historyEvents, pythonMembers } from "./kron-python.ts";
 import { noSchedule, otherTenant } from "./refusal.ts";
 
-/** The number of occurrences in the history for Kron 0.1. */
-const historyOccurrences = 1_000;
+type TimerRoute = Extract<HttpName, ImplementedName | `timer.${string}`>;
+
+/** A large page ends early, because the process does nothing else while it is written as JSON. */
+const pageBytesMax = 1024 * 1024;
+/** Larger payloads are left out of lists, unless the client asks for them. */
+const payloadBytesMax = 4 * 1024;
 
 /** Creates the handlers. */
-export function timerHandlers(api: ServerApi): Handlers<TimerRoute | OneOperation> {
-  const askOne = async (operation: OneOperation, call: Call<OneOperation>): Promise<unknown> => {
-    const { id, runId, ...input } = call.input as OneInput;
-    const { identity, tenant } = call;
-    const ask = (key: TenantName | RunKey) => api.ask(operation, key, input);
-    if (id === undefined) return ask({ tenant, runId: runId ?? "" });
-    const key = keyOf(id, tenant);
-    // With a payload, the caller decides what is executed, as with the definition.
-    const found = input.payload === undefined ? undefined : await api.timer(key);
-    if (found !== undefined) checkTarget(identity, { ...optionsOfTimer(found) });
-    return ask(key);
+export function timerHandlers(api: ServerApi, clock: Clock): Handlers<TimerRoute> {
+  const find = (tenant: Tenant | undefined, id: string) => api.ask("timer.get", { id: idOf(tenant, id), orNull: true });
+  /** With the options of a timer, or a payload, the caller decides what is executed. */
+  const checkOwner = async (identity: Identity, tenant: Tenant | undefined, id: string): Promise<void> =>
+    checkRole(identity, (await find(tenant, id))?.timer.options ?? {});
+  const targetsOf = (identity: Identity) => api.targets.filter((kind) => kind === "task" || isOwner(identity));
+  const scheduled = async ({ timerId: id, action }: OutputOf<"timer.schedule">, isPython: boolean) => {
+    const row = (await api.ask("timer.get", { id })) as TimerRow;
+    return { ...answerOf(row, isPython), action } as TimerAnswer;
   };
-  const plain = Object.keys(routes).map((name) => {
-    return [name, (call: Call<OneOperation>) => askOne(name as OneOperation, call)] as const;
-  });
+  const define = async ({ identity, tenant, input, isPython }: Call<"timer.define">): Promise<TimerAnswer> => {
+    const { id: name, ifAbsent, requestId, tenantId, ...options } = input;
+    const id = scopedId(tenantFor(tenant, input), name);
+    if (scheduleChoices.filter((choice) => options[choice] !== undefined).length !== 1) throw noSchedule();
+    checkRole(identity, options);
+    const targets = targetsOf(identity);
+    return scheduled(await api.ask("timer.schedule", { id, options, ifAbsent, requestId, targets }), isPython);
+  };
+  const plain = async (name: ImplementedName, { identity, tenant, input }: Call<TimerRoute>): Promise<unknown> => {
+    const { id, payload } = input as { readonly id?: string; readonly payload?: unknown };
+    if (id !== undefined && payload !== undefined) await checkOwner(identity, tenant, id);
+    const scoped = { ...input, tenant: tenant ?? undefined, id: id && idOf(tenant, id) };
+    return withName(await api.ask(name, scoped as InputOf<ImplementedName>));
+  };
+  const others = Object.keys(implementations).map((name) => [
+    name,
+    (call: Call<TimerRoute>) => plain(name as ImplementedName, call),
+  ]);
   return {
-    ...(Object.fromEntries(plain) as Handlers<OneOperation>),
-    async "timer.create"({ identity, tenant, input: { name, ...body } }) {
-      // Clients of Kron 0.1 always send a time zone, but only cron can use it.
-      const { timezone: _, ...others } = body;
-      return define(api, identity, keyOf(name, tenant, body), body.cron === undefined ? others : body);
-    },
-    "timer.define": async ({ identity, tenant, input: { id, ifAbsent, requestId, ...body } }) =>
-      define(api, identity, keyOf(id, tenant, body), body, { ifAbsent, requestId }),
-    async "timer.update"({ identity, tenant, input: { id, ...body }, nulls }) {
-      const key = keyOf(id, tenant, body);
-      const given = optionsOf(body);
-      const optionsWith = (found: ServedTimer | undefined): object => {
-        const options = patchedOptions(changeable(found, key, given), given, nulls.map(camelName));
-        checkTarget(identity, options);
-        return options;
-      };
-      // A change of other options does not ask for a run.
-      return viewScheduled(await api.change(key, optionsWith, { isDeclared: !hasSchedule(given) }));
+    ...(Object.fromEntries(others) as Handlers<TimerRoute>),
+    "timer.create": ({ input: { name: id, ...body }, ...call }) =>
+      define({ ...call, input: { ...fromPython(body), id } }),
+    "timer.define": define,
+    async "timer.update"({ identity, tenant, input, nulls, isPython }) {
+      const { id: name, requestId, tenantId, ...given } = input;
+      const own = tenantFor(tenant, input);
+      const removed = nulls.map(camelName).filter((member) => member !== "tenantId");
+      const options = { ...Object.fromEntries(removed.map((member) => [member, null])), ...given };
+      checkRole(identity, given);
+      const targets = targetsOf(identity);
+      const update = api.ask("timer.update", { id: idOf(own, name), options, requestId, targets });
+      const made = await update.catch(async (error: unknown) => {
+        // The role may be the reason, and not the options of the server.
+        if (isKronError(error, "KRON_FORBIDDEN")) await checkOwner(identity, own, name);
+        throw error;
+      });
+      return scheduled(made, isPython);
     },
     async "job.enqueue"({ tenant, input }) {
-      const made = await api.enqueue(tenantFor(tenant, input), input.jobs.map(optionsOf));
-      return made.map(({ timerId, action }) => ({ id: timerId, change: action === "created" ? action : "unchanged" }));
+      const made = await api.ask("job.enqueue", { jobs: input.jobs, tenant: tenantFor(tenant, input) ?? "" });
+      return made.map(withName) as RouteOutput<"job.enqueue">;
+    },
+    async "timer.get"({ tenant, input, isPython }) {
+      const row = await find(tenant, input.id);
+      return row && answerOf(row, isPython);
     },
     async "timer.list"({ tenant, input, isPython }) {
-      const { phase: state, limit, payloads = limit === undefined && isPython } = input;
-      const query: TimersQuery = { ...input, tenant, state, payloads, limit: limit ?? pageItemsMax };
-      const { items, next } = await api.timers(query);
-      const first = { items: items.map(viewTimer), next };
-      if (limit !== undefined) return first;
-      return next === undefined ? first.items : allTimers(api, query, first);
+      const { limit, payloads = limit === undefined && isPython } = input;
+      const write = (row: TimerRow): TimerAnswer => {
+        if (payloads || roughBytes(row.timer.payload) <= payloadBytesMax) return answerOf(row, isPython);
+        return { ...answerOf({ ...row, timer: { ...row.timer, payload: undefined } }, isPython), payloadOmitted: true };
+      };
+      const asked = { ...input, ...filterOf(tenant, input) };
+      if (limit !== undefined) return pageOf(api, "timer.list", asked, limit, write);
+      const pages = api.pages("timer.list", asked, { itemsMax: pageItemsMax, bytesMax: pageBytesMax, write });
+      const first = (await pages.next()).value as Page<TimerAnswer>;
+      return first.next === undefined ? first.items : itemsOf(first, pages);
     },
-    async "timer.get"({ tenant, input }) {
-      const found = await api.timer(keyOf(input.id, tenant));
-      return found && viewTimer(found);
+    "timer.history": ({ tenant, input: { id, limit = 100, ...range } }) =>
+      pageOf(api, "timer.history", { ...range, id: idOf(tenant, id) }, limit, (entry) => entry),
+    "run.list"({ tenant, input }) {
+      const { timerId, limit = 100, cursor } = input;
+      const asked = { ...filterOf(tenant, input), cursor, timerId: timerId && idOf(tenant, timerId) };
+      return pageOf(api, "run.list", asked, limit, (run) => run);
     },
     async "timer.events"({ tenant, input }) {
-      const key = keyOf(input.id, tenant);
-      const found = await api.timer(key);
-      if (found === undefined) return [];
-      const items = await gather(historyOccurrences, (limit, before) => api.history(key, { limit, before }));
-      const live = await gather(pageItemsMax, (limit, cursor) => api.runs({ ...key, limit, cursor }));
-      return historyEvents(found, items, live);
+      const row = await find(tenant, input.id);
+      if (row === null) return [];
+      const finished = await api.ask("timer.history", { id: row.id, limit: pageItemsMax });
+      return historyEvents(row.timer, finished, await api.ask("run.list", { timerId: row.id, limit: pageItemsMax }));
     },
-    "timer.history": ({ tenant, input: { id, limit = 100, cursor: before } }) =>
-      api.history(keyOf(id, tenant), { limit, before }),
+    async "run.wait"({ tenant, input: { id, runId, waitMs = 0 }, caller }) {
+      const late = new AbortController();
+      const cancel = clock.wakeAfter(waitMs, () => late.abort());
+      const signal = AbortSignal.any([caller.signal, late.signal]);
+      try {
+        return await api.ask("run.wait", { id: idOf(tenant, id), runId }, signal);
+      } catch (error) {
+        if (signal.aborted) return null;
+        throw error;
+      } finally {
+        cancel();
+      }
+    },
   };
 }
 
-type TimerRoute = Exclude<Extract<HttpName, `timer.${string}` | `job.${string}`>, OneOperation>;
-
-interface OneInput {
-  readonly id?: string;
-  readonly runId?: string;
-  readonly payload?: unknown;
+function answerOf(row: TimerRow, isPython: boolean): TimerAnswer {
+  const { timer } = row;
+  // The payload is sent once.
+  const options = timer.options.payload === undefined ? timer.options : { ...timer.options, payload: undefined };
+  return { ...timer, options, ...(isPython && pythonMembers(row)) } as unknown as TimerAnswer;
 }
 
-function keyOf(name: string, tenant: Tenant | undefined, body: TimerBody = {}): TenantName {
-  return { tenant: tenantFor(tenant, body), name };
+/** The id in the log. No timer has the empty id, so a request cannot reach another tenant. */
+function idOf(tenant: Tenant | undefined, name: string): string {
+  return lookupId(tenant ?? null, name) ?? "";
 }
 
 /** The tenant of the token or query. The body may repeat it, or name one if they do not. */
@@ -103,109 +151,42 @@ function tenantFor(tenant: Tenant | undefined, body: Pick<TimerBody, "tenantId">
   return tenant ?? named ?? null;
 }
 
-async function define(
+/** The tenant and the states of a list. */
+function filterOf<State>(
+  tenant: Tenant | undefined,
+  { state, allTenants = true }: { readonly state?: State | undefined; readonly allTenants?: boolean | undefined },
+) {
+  return { tenant: tenant ?? (allTenants ? undefined : ""), state: state === undefined ? undefined : [state] };
+}
+
+/** The first page of a list. One more item than `limit` shows whether there is another page. */
+async function pageOf<Name extends ListName, Sent>(
   api: ServerApi,
-  identity: Identity,
-  key: TenantName,
-  body: TimerBody,
-  terms?: ScheduleTerms,
-): Promise<TimerAnswer> {
-  const options = optionsOf(body);
-  if (scheduleChoices.filter((name) => options[name] !== undefined).length !== 1) throw noSchedule();
-  checkTarget(identity, options);
-  return viewScheduled(await api.schedule(key, options, terms));
+  name: Name,
+  input: InputOf<Name>,
+  limit: number,
+  write: (item: OutputOf<Name>) => Sent,
+): Promise<Page<Sent>> {
+  const pages = api.pages(name, { ...input, limit: limit + 1 }, { itemsMax: limit, bytesMax: pageBytesMax, write });
+  return (await pages.next()).value as Page<Sent>;
 }
 
-function viewScheduled({ timer, change }: Scheduled): TimerAnswer {
-  return { ...viewTimer(timer), change };
+async function* itemsOf<Item>(first: Page<Item>, others: AsyncIterable<Page<Item>>): AsyncGenerator<readonly Item[]> {
+  yield first.items;
+  for await (const { items } of others) yield items;
 }
 
-/** The timer to change. If it has ended, `given` must have a schedule; the old one would be due at once. */
-function changeable(found: ServedTimer | undefined, key: TenantName, given: Options): ServedTimer {
-  if (found === undefined) {
-    throw new KronError("KRON_TIMER_NOT_FOUND", `Expected a timer named "${key.name}", found none`);
-  }
-  const { state } = found;
-  const hasEnded = state === "cancelled" || state === "completed" || state === "dead" || state === "missed";
-  if (!hasEnded || hasSchedule(given)) return found;
-  throw new KronError("KRON_TIMER_STATE", `Timer "${key.name}" is ${state}, so it needs a new schedule`, {
-    hint: "Add a schedule, or replace the timer with PUT",
-  });
-}
-
-function hasSchedule(options: Options): boolean {
-  return scheduleChoices.some((name) => options[name] !== undefined);
-}
-
-/** The first `count` items of a list, read page by page. */
-async function gather<Item>(
-  count: number,
-  pageAt: (limit: number, cursor: string | undefined) => Promise<Page<Item>>,
-): Promise<Item[]> {
-  const items: Item[] = [];
-  let cursor: string | undefined;
-  do {
-    const page = await pageAt(count - items.length, cursor);
-    items.push(...page.items);
-    cursor = page.next;
-  } while (cursor !== undefined && items.length < count);
-  return items;
-}
-
-/** All pages from `page` on. */
-async function* allTimers(
-  api: ServerApi,
-  query: TimersQuery,
-  page: Page<TimerAnswer>,
-): AsyncGenerator<readonly TimerAnswer[]> {
-  yield page.items;
-  for (let cursor = page.next; cursor !== undefined; ) {
-    const { items, next } = await api.timers({ ...query, cursor });
-    yield items.map(viewTimer);
-    cursor = next;
-  }
-}
-
-type Options = Readonly<Record<string, unknown>>;
-
-const scheduleNames = [...scheduleChoices, "timezone", "dst", "dayMatch"];
-
-/**
- * The options of `timer` with those `given`, and without those `removed`. Another schedule or target replaces the old one completely.
- * Throws `KRON_OPTION_INVALID` if the options have secrets, which the server does not return.
- */
-function patchedOptions(timer: ServedTimer, given: Options, removed: readonly string[]): Options {
-  const isGiven = (name: string): boolean => given[name] !== undefined;
-  const dropped = new Set([
-    ...(scheduleChoices.some(isGiven) ? scheduleNames : []),
-    ...(targetChoices.some(isGiven) ? targetOptionNames : []),
-    ...removed,
-  ]);
-  if (!targetChoices.some(isGiven)) refuseRedacted(timer);
-  const before: Options = { ...optionsOfTimer(timer), ...(timer.payload !== undefined && { payload: timer.payload }) };
-  const kept = Object.entries(before).filter(([name]) => !dropped.has(name));
-  const options = { ...Object.fromEntries(kept), ...given };
-  const { retry } = given;
-  // The number of attempts and the delays between them can be changed separately.
-  return typeof retry === "object" ? { ...options, retry: { ...(before.retry as object), ...retry } } : options;
-}
-
-function refuseRedacted({ definition }: ServedTimer): void {
-  const places = redactedPlaces(definition.target);
-  if (places.length === 0) return;
-  throw new KronError("KRON_OPTION_INVALID", `Expected the whole ${definition.target.kind}, as it holds secrets`, {
-    hint: "The server does not return secrets, so send the whole target again",
-    details: { places },
-  });
+function isOwner({ role, tenant }: Identity): boolean {
+  return role === "admin" && tenant === null;
 }
 
 /**
  * Throws `KRON_FORBIDDEN` if `options` have a target that `identity` may not use. Tasks have the rights of their worker. Modules, commands
  * and requests have those of the server, which can read the data of all tenants, so they need an admin without a tenant.
  */
-function checkTarget({ role, tenant }: Identity, options: Readonly<Record<string, unknown>>): void {
-  const named = ownTargets.find((name) => options[name] !== undefined);
-  if (named === undefined || (role === "admin" && tenant === null)) return;
+function checkRole(identity: Identity, options: object): void {
+  const named = ownTargets.find((name) => (options as RawOptions)[name] !== undefined);
+  if (named === undefined || isOwner(identity)) return;
   throw new KronError("KRON_FORBIDDEN", `Expected a token of an admin without a tenant for a ${named} on the server`, {
     hint: "Name a task, which a worker executes",
     details: { requiredRole: "admin" },

@@ -1,14 +1,13 @@
 /** Creates the handlers. */
 
-import type { ServedRun } from "../../api/api-views.ts";
 import type { ServerApi } from "../../api/engine-api.ts";
-import type { OneOperation } from "../../api/engine-timer-api.ts";
+import type { ImplementedName } from "../../api/implementations.ts";
 import { toJson } from "../../api/json-form.ts";
 import type { HttpName, RouteOutput } from "../../api/routes.ts";
 import { claims as claimsForm } from "../../api/run-forms.ts";
 import type { Claim, ClaimRequest, Report } from "../../api/work-api.ts";
 import { readTaskLimit } from "../../core/task-limit.ts";
-import { splitScopedId, type Tenant } from "../../core/tenant.ts";
+import type { Tenant } from "../../core/tenant.ts";
 import type { Handlers } from "./call.ts";
 import type { Pass } from "./passes.ts";
 import { refusedReport } from "./refusal.ts";
@@ -16,9 +15,9 @@ import { refusedReport } from "./refusal.ts";
 /** Workers of Kron 0.1 give up after 20 seconds, and treat that as an error. */
 const waitMsUnlessGiven = 15_000;
 
-type WorkRoute = Exclude<Extract<HttpName, `run.${string}` | `worker.${string}`>, OneOperation>;
+type WorkRoute = Exclude<Extract<HttpName, `run.${string}` | `worker.${string}`>, ImplementedName>;
 
-/** Handlers of runs and workers. */
+/** Handlers of workers and their reports. */
 export function workHandlers(api: ServerApi): Handlers<WorkRoute> {
   /** Ends one attempt. Throws if the report is refused. */
   const end = async (tenant: Tenant | undefined, workerId: string, report: Report): Promise<{ readonly ok: true }> => {
@@ -27,20 +26,7 @@ export function workHandlers(api: ServerApi): Handlers<WorkRoute> {
     return { ok: true };
   };
   return {
-    async "run.list"({ tenant, input }) {
-      const { items, next } = await api.runs({ ...input, tenant, limit: input.limit ?? 100 });
-      return { items: items.map(viewRun), next };
-    },
-    async "run.status"({ tenant, input }) {
-      const found = await api.run(input.runId, tenant);
-      return found && viewRun(found);
-    },
-    "run.wait": ({ tenant, input: { id, runId, waitMs = 0 }, caller }) =>
-      api.finished(id, { tenant, runId, waitMs, signal: caller.signal }),
-    async "worker.list"({ tenant }) {
-      const workers = await api.workers(tenant);
-      return workers.map((one) => ({ ...one, workerId: one.id, tenantId: one.tenant, running: one.runningCount }));
-    },
+    "worker.list": ({ tenant }) => api.workers(tenant),
     async "worker.register"({ tenant = null, input: { workerId: id, tasks, leaseSeconds, limits = [] } }) {
       const leaseMs = typeof leaseSeconds === "number" ? Math.round(leaseSeconds * 1_000) : undefined;
       const read = limits.map(({ task, ...limit }) => readTaskLimit(task, limit));
@@ -72,12 +58,6 @@ export function workHandlers(api: ServerApi): Handlers<WorkRoute> {
     "run.fail": ({ tenant, input: { workerId, error: message, ...report } }) =>
       end(tenant, workerId, { ...report, outcome: "failed", error: { message } }),
   };
-}
-
-/** A run that has not ended. */
-function viewRun(info: ServedRun): NonNullable<RouteOutput<"run.status">> {
-  const { name, tenant } = splitScopedId(info.timerId);
-  return { ...info, timer: name, tenantId: tenant };
 }
 
 /** Claims runs for a worker. The request may have waited for a minute. If the worker has gone, or its token was revoked, it gets none. */

@@ -102,10 +102,10 @@ function timerRow(model: Model, timer: TimerFacts, index: number, widths: Widths
   };
   add(timer.schedule, widths.schedule, "dim");
   add(timer.state, widths.state, toneOf(timer.state));
-  add(nextText(model, timer, widths.next), widths.next, timer.retryAtMs === undefined ? "plain" : "warn");
+  add(nextText(model, timer, widths.next), widths.next, timer.nextRetryAtMs === undefined ? "plain" : "warn");
   add(lastText(model, timer), widths.last, toneOf(timer.lastOutcome ?? ""));
   add(
-    timer.lastTookMs === undefined ? "" : tookText(timer.lastTookMs),
+    timer.lastDurationMs === undefined ? "" : tookText(timer.lastDurationMs),
     widths.took,
     widths.last > 0 ? "plain" : toneOf(timer.lastOutcome ?? ""),
     "right",
@@ -114,16 +114,16 @@ function timerRow(model: Model, timer: TimerFacts, index: number, widths: Widths
   return listRow(index, isSelected, ...spans);
 }
 
-function nextText({ zone, nowMs }: Model, { nextAtMs, retryAtMs, state }: TimerFacts, width: number): string {
-  const atMs = retryAtMs ?? nextAtMs;
+function nextText({ zone, nowMs }: Model, { nextRunAtMs, nextRetryAtMs, state }: TimerFacts, width: number): string {
+  const atMs = nextRetryAtMs ?? nextRunAtMs;
   if (atMs === undefined || state === "paused") return "-";
   const text = countdown(atMs, nowMs);
   return width > 15 ? `${clockTime(atMs, zone)} ${text}` : text;
 }
 
-function lastText({ nowMs }: Model, { lastAtMs, lastOutcome }: TimerFacts): string {
-  if (lastAtMs === undefined || lastOutcome === undefined) return "";
-  return `${lastOutcome} ${span(nowMs - lastAtMs)} ago`;
+function lastText({ nowMs }: Model, { lastFinishedAtMs, lastOutcome }: TimerFacts): string {
+  if (lastFinishedAtMs === undefined || lastOutcome === undefined) return "";
+  return `${lastOutcome} ${span(nowMs - lastFinishedAtMs)} ago`;
 }
 
 function outcomeSpans(letters: string, width: number): Span[] {

@@ -32,7 +32,7 @@ function selectedRunId(model: Model): string | undefined {
 export const timerKeys: readonly (readonly [key: string, kind: TimerAction, hint: string, help: string])[] = [
   ["t", "timer.trigger", "trigger", "trigger"],
   ["p", "timer.pause", "pause", "pause, resume"],
-  ["R", "run.retry", "retry", "retry the last run"],
+  ["R", "timer.retry", "retry", "retry the last run"],
   ["X", "timer.cancel", "cancel", "cancel the timer"],
 ];
 
@@ -75,7 +75,7 @@ function questionOf(action: Action): string {
   switch (action.kind) {
     case "timer.trigger":
       return `Run ${action.timerId} now?`;
-    case "run.retry":
+    case "timer.retry":
       return `Retry the last run of ${action.timerId}?`;
     case "run.cancel":
       return `Cancel ${action.runId}? Its attempt is asked to stop.`;
@@ -114,7 +114,7 @@ const palette: readonly PaletteEntry[] = [
   goTo("events", "events", "what happens"),
   goTo("cluster", "cluster", "its nodes"),
   { name: "trigger", what: "run the selected timer now", run: (model) => actOnTimer(model, "timer.trigger") },
-  { name: "retry", what: "retry the last run", run: (model) => actOnTimer(model, "run.retry") },
+  { name: "retry", what: "retry the last run", run: (model) => actOnTimer(model, "timer.retry") },
   ...timerChanges
     .filter(({ needsMore }) => !needsMore)
     .map(({ name, verb, does }) => ({

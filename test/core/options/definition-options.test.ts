@@ -89,10 +89,10 @@ test("scheduleOptionsOf() includes all defaults", () => {
     dst: "vixie",
     dayMatch: "or",
     overlap: "delay",
-    retry: { maxAttempts: 3, backoff: "exponential", base: 30_000, maxDelay: 3_600_000, jitter: false },
-    misfire: { mode: "once", within: 86_400_000 },
-    timeout: 0,
-    grace: 5_000,
+    retry: { maxAttempts: 3, backoff: "exponential", base: "30s", maxDelay: "1h", jitter: false },
+    misfire: { mode: "once", within: "1d" },
+    timeout: "0ms",
+    grace: "5s",
   });
   assert.is(scheduleOptionsOf(parse({ at: "2026-11-24T07:00Z" }).definition, 0).at, "1970-01-01T00:00:00.000Z");
 });

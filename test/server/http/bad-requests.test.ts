@@ -264,7 +264,7 @@ for (const [what, bytes, status] of broken) {
 test("brackets in strings do not count as arrays", async () => {
   const payload = [`\\"${"[{".repeat(1_000)}\\`, { a: "\\" }, "]"];
   const { status, json } = await rig.ask("POST", "/v1/timers", { token: "admin", body: { ...timer, payload } });
-  assert.equal([status, (json as { target: { payload: unknown } }).target.payload], [200, payload]);
+  assert.equal([status, (json as { payload: unknown }).payload], [200, payload]);
 });
 
 test("the server still answers", async () => {

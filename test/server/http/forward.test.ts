@@ -22,7 +22,7 @@ test.before(async () => {
   const refuse = () => Promise.reject(new KronError("KRON_NOT_LEADER", "Expected the leader"));
   follower = await startRig({
     cluster: second.log,
-    api: { ...leader.api, schedule: refuse, ask: refuse, claim: refuse },
+    api: { ...leader.api, ask: refuse, claim: refuse },
   });
 });
 test.after(async () => {

@@ -39,8 +39,8 @@ test("a server that takes no changes is alive, and not ready", async () => {
 
 test("a follower names the leader", async () => {
   const details = { leaderId: 2, leaderHttp: "10.0.0.2:7379" };
-  const schedule = () => Promise.reject(new KronError("KRON_NOT_LEADER", "Expected the leader", { details }));
-  const rig = await startRig({ api: { ...inner.api, schedule } });
+  const ask = () => Promise.reject(new KronError("KRON_NOT_LEADER", "Expected the leader", { details }));
+  const rig = await startRig({ api: { ...inner.api, ask } });
   await withRig(rig, async () => {
     const { status, json } = await rig.ask("POST", "/v1/timers", { token: "operator", body: timer });
     assert.equal([status, json], [409, { error: "not_leader", leader_id: 2, leader_http: "10.0.0.2:7379" }]);
@@ -80,8 +80,10 @@ test("reads wait until the node has caught up, unless they may be stale", async 
 });
 
 test("an internal error gives no details to the caller", async () => {
-  const timers = () => Promise.reject(new TypeError("secret detail"));
-  const rig = await startRig({ api: { ...inner.api, timers } });
+  const pages = () => {
+    throw new TypeError("secret detail");
+  };
+  const rig = await startRig({ api: { ...inner.api, pages } });
   await withRig(rig, async () => {
     const { status, json } = await rig.ask("GET", "/v1/timers", { token: "reader" });
     assert.equal([status, json], [500, { error: "internal error", code: "KRON_INTERNAL" }]);

@@ -18,6 +18,8 @@ export interface Question {
   readonly body?: unknown;
   readonly headers?: Readonly<Record<string, string>>;
   readonly signal?: AbortSignal;
+  /** Sends no `User-Agent`, as Kron for Python. */
+  readonly isPython?: boolean;
 }
 
 /** What was answered. */
@@ -106,7 +108,7 @@ export async function startRig(options: RigOptions = {}): Promise<HttpRig> {
 
 /** One request over a connection of its own. Rejects when there is no answer. */
 export function ask(port: number, method: string, path: string, question: Question = {}): Promise<Answer> {
-  const { token, body, headers, signal } = question;
+  const { token, body, headers, signal, isPython = false } = question;
   const text = body === undefined || typeof body === "string" ? body : JSON.stringify(body);
   return new Promise((resolve, reject) => {
     const sent = request({
@@ -117,6 +119,7 @@ export function ask(port: number, method: string, path: string, question: Questi
       agent: false,
       ...(signal !== undefined && { signal }),
       headers: {
+        ...(!isPython && { "user-agent": "test" }),
         ...(token !== undefined && { authorization: `Bearer ${token}` }),
         ...(text !== undefined && { "content-type": "application/json", "content-length": Buffer.byteLength(text) }),
         ...headers,

@@ -5,6 +5,7 @@ import * as assert from "uvu/assert";
 import { KronError } from "../../../src/core/errors.ts";
 import type { Caller } from "../../../src/server/http/call.ts";
 import { timerHandlers } from "../../../src/server/http/timer-handlers.ts";
+import { systemClock } from "../../../src/system/system.ts";
 import { suite } from "../../support/suite.ts";
 import { type Answer, type HttpRig, type Question, startRig } from "./http-rig.ts";
 
@@ -38,10 +39,10 @@ test("PATCH changes only the named options: null removes one, and another schedu
     return (json as { options: Readonly<Record<string, unknown>> }).options;
   };
   const first = await patch({ timezone: "Asia/Tokyo", retry: { max_attempts: 7 } });
-  assert.equal([first.cron, first.timezone, first.timeout], ["0 9 * * *", "Asia/Tokyo", 300_000]);
+  assert.equal([first.cron, first.timezone, first.timeout], ["0 9 * * *", "Asia/Tokyo", "5m"]);
   assert.is((first.retry as { max_attempts: number }).max_attempts, 7);
   const second = await patch({ every: "2h", timeout: null });
-  assert.equal([second.cron, second.every, second.timeout], [undefined, 7_200_000, undefined]);
+  assert.equal([second.cron, second.every, second.timeout], [undefined, "2h", undefined]);
   assert.is((second.retry as { max_attempts: number }).max_attempts, 7, "it stays");
   assert.is(await statusOf("PATCH", "/v1/timers/none", { token: "operator", body: {} }), 404);
 });
@@ -55,20 +56,20 @@ test("two simultaneous changes of different options both take effect", async () 
   );
   const { json } = await rig.ask("GET", "/v1/timers/twice", { token: "reader" });
   const { timeout, overlap } = (json as { options: Readonly<Record<string, unknown>> }).options;
-  assert.equal([timeout, overlap], [60_000, "skip"]);
+  assert.equal([timeout, overlap], ["1m", "skip"]);
 });
 
 test("a change of one option undoes no other change that is being made", async () => {
   await put("operator", "both", { payload: 1 });
   const identity = { actor: "test", role: "operator", tenant: null } as const;
   const call = { identity, caller: {} as Caller, tenant: undefined, nulls: [], isPython: false };
-  const handlers = timerHandlers(rig.api);
+  const handlers = timerHandlers(rig.api, systemClock());
   const define = handlers["timer.define"]({ ...call, input: { id: "both", task: "work", every: "1h", payload: 2 } });
   const update = handlers["timer.update"]({ ...call, input: { id: "both", timeout: "1m" } });
   await Promise.all([define, update]);
   const { json } = await rig.ask("GET", "/v1/timers/both", { token: "reader" });
-  const { options, target } = json as { options: { timeout: number }; target: { payload: number } };
-  assert.equal([options.timeout, target.payload], [60_000, 2]);
+  const { options, payload } = json as { options: { timeout: string }; payload: number };
+  assert.equal([options.timeout, payload], ["1m", 2]);
 
   const cancel = handlers["timer.cancel"]({ ...call, input: { id: "both" } });
   const late = Promise.resolve(handlers["timer.update"]({ ...call, input: { id: "both", timeout: "2m" } }));
@@ -90,7 +91,7 @@ test("a timer that has ended is not changed without another schedule, as it woul
 
 test("a follower does not report that a timer is missing", async () => {
   const elsewhere = new KronError("KRON_NOT_LEADER", "Another one leads");
-  const follower = await startRig({ api: { ...rig.api, change: () => Promise.reject(elsewhere) } });
+  const follower = await startRig({ api: { ...rig.api, ask: () => Promise.reject(elsewhere) } });
   const { status, json } = await follower.ask("PATCH", "/v1/timers/none", { token: "operator", body: { payload: 1 } });
   assert.equal([status, (json as { error: string }).error], [409, "not_leader"]);
   await follower.close();
@@ -101,8 +102,8 @@ test("a change without its own form accepts the members of its operation", async
   await rig.ask("POST", "/v1/timers/held/pause", { token: "operator" });
   const resume = (body?: object) => rig.ask("POST", "/v1/timers/held/resume", { token: "operator", body });
   assert.is((await resume({ catch_up: 1 })).status, 422);
-  assert.equal((await resume({ catch_up: true })).json, { changed: true });
-  assert.equal((await resume()).json, { changed: false });
+  assert.equal((await resume({ catch_up: true })).json, { timer_id: "held", changed: true });
+  assert.equal((await resume()).json, { timer_id: "held", changed: false });
 });
 
 test("with if_absent a name that is taken is refused", async () => {
@@ -116,8 +117,8 @@ test("pages lead from one to the next, and a long list is sent whole to clients 
   const total = 1_050;
   const nameOf = (index: number): string => `t${String(index).padStart(5, "0")}`;
   const options = { task: "work", every: "1h" };
-  const keys = Array.from({ length: total }, (_, index) => ({ tenant: "many", name: nameOf(index) }));
-  await Promise.all(keys.map((key) => rig.api.schedule(key, options)));
+  const keys = Array.from({ length: total }, (_, index) => `many␟${nameOf(index)}`);
+  await Promise.all(keys.map((id) => rig.api.ask("timer.schedule", { id, options })));
   const seen: string[] = [];
   let path: string | undefined = "/v1/timers?limit=500";
   while (path !== undefined) {
@@ -134,27 +135,32 @@ test("pages lead from one to the next, and a long list is sent whole to clients 
 
 test("a list leaves long payloads out unless it is asked for them, and then comes in pages of bounded size", async () => {
   const payload = "x".repeat(200 * 1024);
-  const keys = Array.from({ length: 12 }, (_, index) => ({ tenant: "long", name: `t${index}` }));
-  await Promise.all(keys.map((key) => rig.api.schedule(key, { task: "work", every: "1h", payload })));
-  await rig.api.schedule({ tenant: "long", name: "short" }, { task: "work", every: "1h", payload: "y" });
+  const keys = Array.from({ length: 12 }, (_, index) => `long␟t${index}`);
+  await Promise.all(
+    keys.map((id) => rig.api.ask("timer.schedule", { id, options: { task: "work", every: "1h", payload } })),
+  );
+  await rig.api.ask("timer.schedule", { id: "long␟short", options: { task: "work", every: "1h", payload: "y" } });
   interface Listed {
-    readonly target: { readonly payload: unknown };
+    readonly payload?: unknown;
     readonly payload_omitted?: true;
   }
   const list = async (query: string): Promise<{ readonly items: readonly Listed[]; readonly answer: Answer }> => {
-    const headers = { "user-agent": "test" };
-    const answer = await rig.ask("GET", `/v1/timers${query}`, { token: "reader@long", headers });
+    const answer = await rig.ask("GET", `/v1/timers${query}`, { token: "reader@long" });
     return { items: answer.json as readonly Listed[], answer };
   };
   const shown = await list("");
   assert.equal(
-    shown.items.map(({ target, payload_omitted }) => [target.payload, payload_omitted]),
-    [["y", undefined], ...keys.map(() => [null, true])],
+    shown.items.map((item) => [item.payload, item.payload_omitted]),
+    [["y", undefined], ...keys.map(() => [undefined, true])],
   );
   const whole = await list("?payloads=true");
-  assert.is(whole.items.filter(({ target }) => target.payload === payload).length, keys.length);
-  const { json } = await rig.ask("GET", "/v1/timers", { token: "reader@long" });
-  assert.equal(json, whole.items, "clients of Kron 0.1 get what they always got");
+  assert.is(whole.items.filter((item) => item.payload === payload).length, keys.length);
+  const { json } = await rig.ask("GET", "/v1/timers", { token: "reader@long", isPython: true });
+  assert.equal(
+    (json as { target: Listed }[]).map(({ target }) => target.payload),
+    whole.items.map((item) => item.payload),
+    "Kron for Python gets them all",
+  );
   const page = await list("?payloads=true&limit=1000");
   assert.ok(page.items.length < keys.length && page.answer.headers.link !== undefined, "a page of a megabyte or so");
 });

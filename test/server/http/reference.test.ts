@@ -8,7 +8,8 @@ const test = suite("http, as Kron 0.1 spoke it");
 let rig: HttpRig;
 
 test.before(async () => {
-  rig = await startRig();
+  const started = await startRig();
+  rig = { ...started, ask: (method, path, question) => started.ask(method, path, { ...question, isPython: true }) };
 });
 test.after(() => rig.close());
 

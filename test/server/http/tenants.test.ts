@@ -37,7 +37,7 @@ test("the same name is another timer for each tenant, and for those without one"
   for (const tenant of ["@acme", "@globex", ""])
     await create(`operator${tenant}`, "daily", `task${tenant}`.replace("@", "-"));
   const taskOf = async (token: string): Promise<unknown> =>
-    ((await ask(token, "GET", "/v1/timers/daily")).json as { target: { task: string } }).target.task;
+    ((await ask(token, "GET", "/v1/timers/daily")).json as { options: { task: string } }).options.task;
   assert.equal(await Promise.all(["reader@acme", "reader@globex", "reader"].map(taskOf)), [
     "task-acme",
     "task-globex",
@@ -113,13 +113,15 @@ test("jobs belong to the tenant that makes them, and are made all or not at all"
   const enqueue = (token: string, jobs: readonly object[], more: object = {}) =>
     ask(token, "POST", "/v1/jobs", { jobs, ...more });
   const job = { task: "send", id: "once", max_attempts: 5, payload: { to: "ada" } };
-  const made = [{ id: "once", change: "created" }];
+  const made = [{ timer_id: "once", action: "created" }];
   for (const token of ["operator@acme", "operator@globex", "operator"])
     assert.equal((await enqueue(token, [job])).json, made, token);
-  assert.equal((await enqueue("operator", [job], { tenant_id: "acme" })).json, [{ id: "once", change: "unchanged" }]);
-  const { options, target } = (await ask("reader@acme", "GET", "/v1/timers/once")).json as Record<string, object>;
+  assert.equal((await enqueue("operator", [job], { tenant_id: "acme" })).json, [
+    { timer_id: "once", action: "unchanged" },
+  ]);
+  const { options, payload } = (await ask("reader@acme", "GET", "/v1/timers/once")).json as Record<string, object>;
   assert.match(JSON.stringify(options), /"max_attempts":5/);
-  assert.equal(target, { kind: "worker_task", task: "send", payload: { to: "ada" } });
+  assert.equal(payload, { to: "ada" });
   assert.is((await enqueue("operator@acme", [job], { tenant_id: "globex" })).status, 400);
   assert.is((await enqueue("worker@acme", [job])).status, 403);
   assert.is(

@@ -205,7 +205,7 @@ test("a body that comes after its token was revoked or limited changes nothing",
     await clock.advance(1);
     const [response] = await once(sent.end(JSON.stringify({ every: "1h", command: ["true"] })), "response");
     assert.is(response.resume().statusCode, status);
-    assert.is(await rig.api.timer({ tenant: null, name: "late" }), undefined);
+    assert.is(await rig.api.ask("timer.get", { id: "late", orNull: true }), null);
     assert.is(server.audited.at(-1)?.outcome, status === 401 ? "unauthorized" : "forbidden");
     await server.close();
   }
@@ -213,14 +213,15 @@ test("a body that comes after its token was revoked or limited changes nothing",
 
 test("a long list is cut when its token is revoked", async () => {
   await dueNow("first");
-  const timers: ServerApi["timers"] = async (query) => {
-    const { items } = await rig.api.timers({ ...query, cursor: undefined });
-    if (query.cursor === undefined) return { items, next: "more" };
-    token.now = "revoked";
-    await clock.advance(1);
-    return { items, next: undefined };
+  const pages: ServerApi["pages"] = async function* (...asked) {
+    for await (const { items } of rig.api.pages(...asked)) {
+      yield { items, next: "more" };
+      token.now = "revoked";
+      await clock.advance(1);
+      yield { items, next: undefined };
+    }
   };
-  const { clock, token, server } = await startChanging({ ...rig.api, timers });
+  const { clock, token, server } = await startChanging({ ...rig.api, pages });
   const { text, json } = await server.ask("GET", "/v1/timers", { token: "reader" });
   assert.equal([text.match(/"first"/g)?.length, json], [1, undefined]);
   await server.close();
@@ -235,14 +236,14 @@ test("to be given what one has waited for takes no second request from the allow
 });
 
 test("events arrive as they happen, continue after the last one seen, and end with the server", async () => {
-  const first = await follow(rig.port, "/v1/events?name=told&type=TIMER_CREATED,TIMER_PAUSED");
+  const first = await follow(rig.port, "/v1/events?timer_id=told&type=TIMER_CREATED,TIMER_PAUSED");
   await dueNow("told");
   await dueNow("another");
-  await first.until(/event: TIMER_CREATED\ndata: .*"timer":"told"/);
+  await first.until(/event: TIMER_CREATED\ndata: .*"timer_id":"told"/);
   first.response.destroy();
   await rig.ask("POST", "/v1/timers/told/pause", { token: "operator" });
   const lastId = first.lastId();
-  const second = await follow(rig.port, "/v1/events?name=told", { "last-event-id": lastId });
+  const second = await follow(rig.port, "/v1/events?timer_id=told", { "last-event-id": lastId });
   await second.until(/event: TIMER_PAUSED/);
   assert.not.match(first.text() + second.text(), /another/);
   assert.not.match(second.text(), /TIMER_CREATED/);

@@ -1,60 +1,24 @@
 /** The options, states, targets and history of timers in the form that clients of Kron 0.1 expect. No other file converts them. Pure. */
 
-import type { ServedRun, ServedTimer } from "../../api/api-views.ts";
 import type { RouteOutput } from "../../api/routes.ts";
 import type { TimerAnswer, TimerBody } from "../../api/timer-forms.ts";
 import { unreachable } from "../../core/assert.ts";
-import { scheduleOptionsOf } from "../../core/options/definition-options.ts";
-import { splitScopedId } from "../../core/tenant.ts";
-import type { AttemptView, HistoryEntry, TimerState } from "../../core/views.ts";
+import type { AttemptView, HistoryEntry, RunView, TimerRow, TimerState, TimerView } from "../../core/views.ts";
 
-type Options = Readonly<Record<string, unknown>>;
-
-/** The options for `schedule` in a request. Only the schema of the body has checked them. */
-export function optionsOf({ tenantId: _, maxAttempts, ...options }: TimerBody): Options {
-  if (typeof maxAttempts !== "number" || options.retry === false) return options;
-  // In Kron 0.1, zero attempts meant one.
-  return { ...options, retry: { ...(options.retry as object | undefined), maxAttempts: Math.max(1, maxAttempts) } };
-}
-
-/** The options with which `schedule` would create the timer again, without its payload. */
-export function optionsOfTimer(info: ServedTimer): ReturnType<typeof scheduleOptionsOf> {
-  // `at` is the instant of the only occurrence, which is either the next or the last one.
-  const anchorMs = info.nextRunAtMs ?? info.lastScheduledAtMs ?? info.createdAtMs;
-  return scheduleOptionsOf(info.definition, anchorMs);
-}
-
-/** The answer for a timer. */
-export function viewTimer(info: ServedTimer): TimerAnswer {
-  const { state } = info;
-  const { name, tenant } = splitScopedId(info.id);
+/** The body of `POST /v1/timers` as that of any other request. */
+export function fromPython({ timezone, ...body }: TimerBody): TimerBody {
   return {
-    id: name,
-    tenantId: tenant,
-    state: oldState(state),
-    phase: state,
-    target: viewTarget(info),
-    options: { ...optionsOfTimer(info) },
-    createdAtMs: info.createdAtMs,
-    nextRunAtMs: info.nextRunAtMs,
-    nextRetryAtMs: info.nextRetryAtMs,
-    lastStatus: latestEvent(info),
-    lastScheduledAtMs: info.lastScheduledAtMs,
-    lastFinishedAtMs: info.lastFinishedAtMs,
-    lastDurationMs: info.lastDurationMs,
-    lastOutcome: info.lastOutcome,
-    lastError: info.lastError,
-    running: info.runningCount,
-    waiting: info.waitingCount,
-    succeeded: info.succeededCount,
-    dead: info.deadCount,
-    missed: info.missedCount,
-    skipped: info.skippedCount,
-    retries_7d: info.retriesIn7Days,
-    heldBackBy: info.heldBackBy,
-    fencingToken: info.fencingToken,
-    payloadOmitted: info.isPayloadOmitted,
+    ...body,
+    // Kron for Python always sends a time zone, but only cron can use it.
+    ...(body.cron !== undefined && { timezone }),
+    // There, zero attempts mean one.
+    ...(body.maxAttempts === 0 && { maxAttempts: 1 }),
   };
+}
+
+/** The members of a timer that Kron for Python gets besides, or in place of, those of its view. */
+export function pythonMembers(row: TimerRow): Pick<TimerAnswer, "state" | "target" | "lastStatus"> {
+  return { state: oldState(row.timer.state), target: viewTarget(row), lastStatus: latestEvent(row) };
 }
 
 /** Kron 0.1 had no state for a timer that waits for a worker or is completed. */
@@ -83,7 +47,7 @@ function oldState(state: TimerState): TimerAnswer["state"] {
 }
 
 /** The name of the latest event of the timer. */
-function latestEvent({ state, runningCount, lastOutcome, definition }: ServedTimer): string {
+function latestEvent({ definition, timer: { state, runningCount, lastOutcome } }: TimerRow): string {
   if (runningCount > 0) return definition.target.kind === "task" ? "RUN_CLAIMED" : "RUN_STARTED";
   if (state === "retrying") return "RUN_RETRYING";
   if (state === "cancelled") return "TIMER_CANCELLED";
@@ -91,7 +55,7 @@ function latestEvent({ state, runningCount, lastOutcome, definition }: ServedTim
   return lastOutcome === undefined ? "TIMER_CREATED" : `RUN_${lastOutcome}`;
 }
 
-function viewTarget({ id, definition: { target }, payload = null }: ServedTimer): TimerAnswer["target"] {
+function viewTarget({ definition: { target }, timer: { id, payload = null } }: TimerRow): TimerAnswer["target"] {
   switch (target.kind) {
     case "task":
       return { kind: "worker_task", task: target.task, payload };
@@ -102,7 +66,7 @@ function viewTarget({ id, definition: { target }, payload = null }: ServedTimer)
     case "command":
       return { kind: "command", command: target.command, payload };
     case "callback":
-      return { kind: "embedded_fn", name: splitScopedId(id).name, payload };
+      return { kind: "embedded_fn", name: id, payload };
     default:
       return unreachable(target);
   }
@@ -113,17 +77,16 @@ type OwnEvent = Omit<TimerEvent, "timer" | "tenantId">;
 
 /** The events of `finished` occurrences, given newest first, and of `live` runs; the oldest first. */
 export function historyEvents(
-  timer: ServedTimer,
+  timer: TimerView,
   finished: readonly HistoryEntry[],
-  live: readonly ServedRun[],
+  live: readonly RunView[],
 ): readonly TimerEvent[] {
   const events: OwnEvent[] = [
     { type: "TIMER_CREATED", atMs: timer.createdAtMs },
     ...finished.toReversed().flatMap(ofOccurrence),
     ...live.flatMap(ofRun),
   ];
-  const { name, tenant } = splitScopedId(timer.id);
-  return events.map((event) => ({ ...event, atMs: Math.round(event.atMs), timer: name, tenantId: tenant }));
+  return events.map((event) => ({ ...event, atMs: Math.round(event.atMs), timer: timer.id, tenantId: timer.tenant }));
 }
 
 function ofOccurrence(item: HistoryEntry): OwnEvent[] {
@@ -152,7 +115,7 @@ function ofFailure(runId: string, failure: AttemptView): OwnEvent[] {
   ];
 }
 
-function ofRun({ runId, attempt, state, startedAtMs, workerId, fencingToken, failures }: ServedRun): OwnEvent[] {
+function ofRun({ runId, attempt, state, startedAtMs, workerId, fencingToken, failures }: RunView): OwnEvent[] {
   const events = failures.flatMap((failure) => ofFailure(runId, failure));
   if (state !== "running" || startedAtMs === undefined) return events;
   const own = { runId, attempt, workerId, fencingToken };

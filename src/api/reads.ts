@@ -1,0 +1,210 @@
+/**
+ * The answers about timers, runs and history. Each question has one function here, whether it is asked in the process, on the socket, over
+ * HTTP or of the files.
+ *
+ * A list is a generator of small parts. `pagesOf` reads it in time slices, so that no list delays a run. The state changes between two slices.
+ */
+
+import { optionError } from "../core/options/option-reader.ts";
+import type { Run } from "../core/run.ts";
+import { parseRunId } from "../core/run.ts";
+import type { HistorySource } from "../core/state/history.ts";
+import { splitScopedId } from "../core/tenant.ts";
+import type { HistoryEntry, RunView, TimerRow } from "../core/views.ts";
+import type { Commands } from "../engine/commands.ts";
+import type { Engine } from "../engine/engine.ts";
+import type { EventHub } from "../engine/event-hub.ts";
+import { findTimer } from "../engine/find-timer.ts";
+import { heldBackBy } from "../engine/held-back.ts";
+import { historyOf, stateOf, timerViewer, viewRun } from "../engine/views.ts";
+import { systemClock } from "../system/system.ts";
+import { TimeSlice } from "../system/time-slice.ts";
+import type { InputOf, OutputOf, ViewName } from "./operations.ts";
+import type { Page } from "./results.ts";
+import { roughBytes } from "./wire-views.ts";
+
+/** What the functions of operations need: an engine, or a state that was read from files. */
+export interface Asked {
+  readonly engine: Engine;
+  readonly commands: Commands;
+  readonly history: HistorySource;
+  readonly events: EventHub;
+}
+
+/** A timer. Throws `KRON_TIMER_NOT_FOUND`, unless `orNull` is set. */
+export function getTimer({ engine, history }: Asked, { id, orNull }: InputOf<"timer.get">): TimerRow | null {
+  const slot = orNull === true ? engine.data.timers.slotOf(id) : findTimer(engine.data, id);
+  if (slot === undefined) return null;
+  const row = timerViewer(engine.data, history)(slot, engine.scheduler.prospectOf(slot));
+  const reason = heldBackBy(engine, slot);
+  return reason === undefined ? row : { ...row, timer: { ...row.timer, heldBackBy: reason } };
+}
+
+/** A run that has not ended; null for all others, including those of other tenants. */
+export function getRun({ engine }: Asked, { runId, tenant }: InputOf<"run.status">): RunView | null {
+  const run = engine.data.runs.get(parseRunId(runId) ?? 0);
+  return run !== undefined && isOf(engine, run.slot, tenant) ? viewRun(engine, run) : null;
+}
+
+function isOf({ data }: Engine, slot: number, tenant: string | undefined): boolean {
+  return tenant === undefined || (data.timers.tenantOf(slot) ?? "") === tenant;
+}
+
+/** The name of a list. */
+export type ListName = ViewName<"stream">;
+
+/** The parts of a list, up to its `limit`. Each item has the cursor after it. An empty part is a chance to pause. */
+type Parts<Item> = Iterable<readonly (readonly [item: Item, cursor: string | number])[]>;
+
+const lists: { readonly [Name in ListName]: (asked: Asked, input: InputOf<Name>) => Parts<OutputOf<Name>> } = {
+  "timer.list": listTimers,
+  "timer.history": listHistory,
+  "run.list": listRuns,
+};
+
+/** Whether an operation is a list. */
+export function isList(name: string): name is ListName {
+  return name in lists;
+}
+
+/** How pages are filled. An item that is larger than a page gets a page of its own. */
+export interface PageForm<Item, Sent> {
+  readonly itemsMax: number;
+  readonly bytesMax: number;
+  /** Gives an item the form in which it is sent. */
+  readonly write: (item: Item) => Sent;
+}
+
+/** The pages of a list; there is at least one. Throws the errors of the list, and the reason of `signal`. */
+export async function* pagesOf<Name extends ListName, Sent>(
+  asked: Asked,
+  name: Name,
+  input: InputOf<Name>,
+  { itemsMax, bytesMax, write }: PageForm<OutputOf<Name>, Sent>,
+  signal?: AbortSignal,
+): AsyncGenerator<Page<Sent>, void> {
+  const slices = new TimeSlice(systemClock());
+  let items: Sent[] = [];
+  let bytes = 0;
+  let last: string | number = "";
+  for (const part of lists[name](asked, input)) {
+    for (const [item, cursor] of part) {
+      const sent = write(item);
+      const size = Number.isFinite(bytesMax) ? roughBytes(sent) : 0;
+      if (items.length === itemsMax || (items.length > 0 && bytes + size > bytesMax)) {
+        yield { items, next: String(last) };
+        [items, bytes] = [[], 0];
+        await slices.next();
+      }
+      items.push(sent);
+      bytes += size;
+      last = cursor;
+    }
+    if (slices.isOver) await slices.next();
+    signal?.throwIfAborted();
+  }
+  yield { items, next: undefined };
+}
+
+/** All items of a list. Runs and history are those of one instant. Timers are read in slices, as there may be millions. */
+export async function wholeList<Name extends ListName>(
+  asked: Asked,
+  name: Name,
+  input: InputOf<Name>,
+): Promise<readonly OutputOf<Name>[]> {
+  if (name !== "timer.list") return [...lists[name](asked, input)].flat().map(([item]) => item);
+  const form = { itemsMax: Number.POSITIVE_INFINITY, bytesMax: Number.POSITIVE_INFINITY };
+  const { value } = await pagesOf(asked, name, input, { ...form, write: (item) => item }).next();
+  return value?.items ?? [];
+}
+
+/** How many timers or ids are looked at between two chances to pause. */
+const stepsAtATime = 256;
+
+/** Timers by id. A timer that exists all the time comes exactly once. One that is made or removed meanwhile may be missing. */
+function* listTimers({ engine, history }: Asked, input: InputOf<"timer.list">): Parts<TimerRow> {
+  const { tenant, state, prefix, task, cursor = "" } = input;
+  const { data, scheduler } = engine;
+  const { timers } = data;
+  const fits = (slot: number): boolean =>
+    (task === undefined || scheduler.tasks.taskOf(slot) === task) &&
+    (state === undefined || state.includes(stateOf(data, slot, scheduler.prospectOf(slot))));
+  const ids: string[] = [];
+  for (let slot = 0; slot < timers.slotCount; slot++) {
+    if (slot % stepsAtATime === 0) yield [];
+    if (!timers.has(slot) || !isOf(engine, slot, tenant) || !fits(slot)) continue;
+    const id = timers.idOf(slot) ?? "";
+    if (id > cursor && (prefix === undefined || splitScopedId(id).name.startsWith(prefix))) ids.push(id);
+  }
+  const view = timerViewer(data, history);
+  let { limit: left = Number.POSITIVE_INFINITY } = input;
+  let last = "";
+  for (const id of sorted(ids)) {
+    // An id is there twice if its timer was removed and made again during the walk.
+    const slot = id === undefined || id === last ? undefined : timers.slotOf(id);
+    last = id ?? last;
+    const part = slot !== undefined && fits(slot) ? [[view(slot, scheduler.prospectOf(slot)), last] as const] : [];
+    yield part;
+    left -= part.length;
+    if (left === 0) return;
+  }
+}
+
+/** So many ids are sorted in one step, which takes less than a millisecond. */
+const sortedAtOnce = 1_024;
+const pivotsMax = 31;
+
+/**
+ * `ids` in order, with undefined as a chance to pause. It is a quicksort that divides only the part that comes next, so the first page of a
+ * long list needs no full sort.
+ */
+function* sorted(ids: string[]): Generator<string | undefined> {
+  const parts = [ids];
+  for (let part = parts.pop(); part !== undefined; part = parts.pop()) {
+    if (part.length <= sortedAtOnce) {
+      yield* part.sort();
+      continue;
+    }
+    const step = Math.floor(part.length / pivotsMax);
+    const pivot = Array.from({ length: pivotsMax }, (_, at) => part[at * step]).sort()[pivotsMax >> 1] ?? "";
+    const [low, high]: [string[], string[]] = [[], []];
+    for (let at = 0; at < part.length; at++) {
+      const id = part[at] as string;
+      (id < pivot ? low : high).push(id);
+      if (at % sortedAtOnce === 0) yield undefined;
+    }
+    parts.push(high, low);
+  }
+}
+
+/** Finished occurrences, newest first. The cursor is the number of a row. Throws `KRON_TIMER_NOT_FOUND` and `KRON_OPTION_INVALID`. */
+function listHistory({ engine, history }: Asked, input: InputOf<"timer.history">): Parts<HistoryEntry> {
+  const slot = findTimer(engine.data, input.id);
+  return historyOf(engine.data, history, slot, { ...input, below: readCursor(input.cursor) });
+}
+
+/** Runs in the order in which they were made. Runs that begin or end meanwhile may be missing. Throws as `listHistory` does. */
+function* listRuns({ engine }: Asked, input: InputOf<"run.list">): Parts<RunView> {
+  const { tenant, state, timerId, cursor } = input;
+  let { limit: left = Number.POSITIVE_INFINITY } = input;
+  const { data } = engine;
+  const after = readCursor(cursor) ?? 0;
+  const lastId = data.recordCount;
+  const isWanted = (run: Run): boolean =>
+    run.id > after &&
+    run.state !== "finished" &&
+    state?.includes(run.state) !== false &&
+    isOf(engine, run.slot, tenant);
+  for (const run of timerId === undefined ? data.runs.values() : data.runs.ofSlot(findTimer(data, timerId))) {
+    if (run.id > lastId || left === 0) return;
+    const part = isWanted(run) ? [[viewRun(engine, run), run.id] as const] : [];
+    left -= part.length;
+    yield part;
+  }
+}
+
+function readCursor(cursor: string | undefined): number | undefined {
+  if (cursor === undefined) return undefined;
+  if (/^[1-9]\d{0,14}$/.test(cursor)) return Number(cursor);
+  throw optionError("cursor", "Expected cursor to be the next of an earlier page, got something else");
+}

@@ -1,0 +1,144 @@
+/** The same questions and changes in the process, on the socket, over HTTP, of the files and on the command line. */
+
+import { cpSync } from "node:fs";
+import { join } from "node:path";
+import { equal, is } from "uvu/assert";
+import { Client, Worker } from "../../src/client.ts";
+import { kronBeside } from "../bin/kron-process.ts";
+import { adminToken, ServerRig } from "../client/server-rig.ts";
+import { until } from "../support/deadline.ts";
+import { quiet } from "../support/quiet.ts";
+import { codeOf, freshDirectory, make } from "../support/runtimes.ts";
+import type { Kron, TenantTimers } from "../support/shipped.ts";
+import { suite } from "../support/suite.ts";
+
+const test = suite("api/every-way");
+const rig = new ServerRig();
+const dataDir = join(rig.directory, "data");
+let attached: Kron;
+
+type Way = Pick<TenantTimers, "list" | "status" | "history" | "runs" | "run" | "nextRuns">;
+
+test.before(async () => {
+  await rig.start();
+  attached = make({ dataDir });
+  await attached.start({ attach: true });
+});
+test.after(async () => {
+  await attached.shutdown();
+  await rig.end();
+});
+
+async function answersOf(way: Way) {
+  const timers = await way.list();
+  const runs = await way.runs();
+  const each = timers.map(async ({ id }) => [await way.status(id), await way.history(id), await way.nextRuns(id, 2)]);
+  return {
+    timers,
+    runs,
+    each: await Promise.all(each),
+    run: await way.run(runs[0]?.runId ?? ""),
+    filtered: [await way.list({ state: "retrying", prefix: "f", task: "fail" }), await way.runs({ timerId: "null" })],
+    ranges: [await way.history("null", { limit: 1, since: 0 }), await way.history("null", { before: new Date(0) })],
+    missing: [
+      await way.status("none"),
+      await codeOf(() => way.history("none")),
+      await codeOf(() => way.runs({ timerId: "none" })),
+    ],
+    wrong: [await codeOf(() => way.list({ stat: "dead" } as object)), await codeOf(() => way.runs("null" as never))],
+  };
+}
+
+test("timers, runs and history are the same by every way in", async () => {
+  const worker = new Worker(rig.address, { token: adminToken, id: "w", logger: quiet });
+  worker.task("echo", () => null).task("fail", () => Promise.reject(new Error("no")));
+  const working = worker.run();
+  for (const timers of [attached, attached.tenant("acme")]) {
+    await timers.schedule("null", { task: "echo", cron: "0 9 1 1 *", timezone: "Europe/Rome", payload: null });
+    await timers.schedule("fails", { task: "fail", after: 0, retry: { base: "90m" }, payload: { aB: [1] } });
+    await timers.schedule("later", { task: "echo", at: "2090-01-01T00:00:00Z", jitter: "1m" });
+    await (await timers.trigger("null")).finished();
+    await until(async () => (await timers.status("fails"))?.state === "retrying", "the first attempt has failed");
+  }
+  await Promise.all([worker.stop(), working]);
+  const printed = async (...words: string[]) =>
+    JSON.parse((await kronBeside([...words, "--json", "--data-dir", dataDir])).stdout);
+  const { timers: listed } = await printed("timer", "list");
+  using root = new Client(rig.address, { token: adminToken });
+  using acme = new Client(rig.address, { token: adminToken, tenant: "acme" });
+  const expected = [await answersOf(attached), await answersOf(attached.tenant("acme"))] as const;
+  const [own, { timers, runs, each }] = expected;
+  equal(
+    timers.map(({ id, tenant, state, payload }) => [id, tenant, state, payload]),
+    [
+      ["fails", "acme", "retrying", { aB: [1] }],
+      ["later", "acme", "scheduled", undefined],
+      ["null", "acme", "scheduled", null],
+    ],
+  );
+  equal([runs[0]?.failures[0]?.workerId, (timers[0]?.options.retry || undefined)?.base], ["w", "1h 30m"]);
+  is(JSON.stringify(each).includes('"result":null,"workerId":"w"'), true);
+  equal([await answersOf(root), await answersOf(acme)], expected, "over HTTP");
+  const all = [...timers, ...own.timers];
+  equal(await root.list({ allTenants: true }), all, "of all tenants");
+  equal(listed, JSON.parse(JSON.stringify(all, (_, value) => value ?? null)), "on the command line");
+
+  const copy = freshDirectory();
+  await attached.checkpoint();
+  cpSync(dataDir, copy, { recursive: true, filter: (path) => !/\.(sock|lock|service)$/.test(path) });
+  const kron = make({ dataDir: copy });
+  equal([await answersOf(kron), await answersOf(kron.tenant("acme"))], expected, "of the files");
+  await kron.start();
+  equal([await answersOf(kron), await answersOf(kron.tenant("acme"))], expected, "in the process");
+  await kron.shutdown();
+});
+
+test("update() changes only the given options, by every way in", async () => {
+  const embedded = make();
+  await embedded.start();
+  using client = new Client(rig.address, { token: adminToken, tenant: "client" });
+  const ways = [embedded, embedded.tenant("own"), attached.tenant("socket"), client];
+  for (const way of ways) {
+    const first = { task: "mail", cron: "0 9 1 1 *", timezone: "Asia/Tokyo", timeout: "5s", payload: 1 };
+    await (way as Client).schedule("t", { ...first, retry: { base: "2s" } });
+    await way.update("t", { cron: "0 10 1 1 *", timeout: null, maxAttempts: 7, grace: undefined });
+    const { options, payload } = await way.update("t", { retry: { backoff: "fixed" } });
+    const { maxAttempts, base, backoff } = options.retry || {};
+    equal([options.cron, options.timezone, options.timeout, payload], ["0 10 1 1 *", "Asia/Tokyo", undefined, 1]);
+    equal([maxAttempts, base, backoff], [7, "2s", "fixed"]);
+    const once = await way.update("t", { at: new Date("2090-01-01"), jitter: "1h", payload: null });
+    const again = await way.update("t", { timeout: "1m" });
+    equal([again.options.at, again.nextRunAtMs, again.payload], ["2090-01-01T00:00:00.000Z", once.nextRunAtMs, null]);
+    const refusals = [await codeOf(() => way.update("t", { task: null })), await codeOf(() => way.update("none", {}))];
+    await way.cancel("t");
+    refusals.push(await codeOf(() => way.update("t", { timeout: "1s" })));
+    equal(refusals, ["KRON_OPTION_INVALID", "KRON_TIMER_NOT_FOUND", "KRON_TIMER_STATE"]);
+  }
+  await embedded.shutdown();
+});
+
+test("update() keeps the callback and the secrets of a timer", async () => {
+  const embedded = make({ timezone: "Europe/Rome" });
+  await embedded.start();
+  for (const kron of [embedded, attached]) {
+    await kron.schedule("own", { every: "1h" }, ({ payload }) => payload);
+    await kron.update("own", { after: 0, payload: "new" });
+    is((await kron.finished("own")).result, "new");
+  }
+  const command = [process.execPath, "--eval", "process.exit(process.env.TOKEN.length === 6 ? 0 : 1)"];
+  await embedded.schedule("secret", { every: "1h", command, env: { TOKEN: "hidden" }, retry: false });
+  const { options } = await embedded.update("secret", { cron: "0 0 1 1 *" });
+  equal([options.env, options.timezone], [{ TOKEN: "[redacted]" }, "Europe/Rome"]);
+  is((await (await embedded.trigger("secret")).finished()).outcome, "SUCCEEDED");
+  await embedded.shutdown();
+});
+
+test("an application on the network cannot update a timer with a target that the server does not allow", async () => {
+  await attached.schedule("local", { every: "1h", command: ["true"] });
+  const remote = make();
+  await remote.start({ attach: `http://${rig.address}`, token: adminToken });
+  is(await codeOf(() => remote.update("local", { env: { NODE_OPTIONS: "--require=x" } })), "KRON_FORBIDDEN");
+  await remote.shutdown();
+});
+
+test.run();
