@@ -97,14 +97,14 @@ const supervision = joinSupervision();
  * Starts a runtime as `start()` does, but lets no run begin before `ready` of the result is called. In between `kron runtime start` brings
  * its timers in line with the configuration. `drainMs` gives the time for runs when a command asks for a shutdown.
  */
-export let startHeld: (kron: Kron, drainMs: () => number) => Promise<Pick<Runtime, "ready" | "ask">>;
+export let startPaused: (kron: Kron, drainMs: () => number) => Promise<Pick<Runtime, "ready" | "ask">>;
 
 /** A runtime: timers over one data directory, in this process. */
 export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
   static {
     withCallerStacks(Kron.prototype);
-    startHeld = async (kron, drainMs) => {
-      kron.#isHeld = true;
+    startPaused = async (kron, drainMs) => {
+      kron.#startsPaused = true;
       kron.#drainMs = drainMs;
       await kron.start();
       return {
@@ -133,8 +133,8 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
   #dataDir: string | undefined;
   /** Whether another process holds the directory. This one then waits, and takes over when that process has ended. */
   #isStandby = false;
-  /** Whether runs begin later than the start: see `startHeld`. All timers of such a runtime are declared by its configuration. */
-  #isHeld = false;
+  /** Whether runs begin later than the start: see `startPaused`. All timers of such a runtime are declared by its configuration. */
+  #startsPaused = false;
   #drainMs = (): number => defaultDrainMs;
   #notesListeners = false;
   #closing: Promise<void> | undefined;
@@ -192,7 +192,7 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
       const given = takeCallback(options, callback);
       const completed = withZone(given.options, this.#settings.timezone);
       this.#notes.noteZone(id, completed);
-      const isDeclared = this.#phase === "new" || this.#isHeld;
+      const isDeclared = this.#phase === "new" || this.#startsPaused;
       const read = readRegistration(id, completed, this.#recurrences, this.#settings.clock.nowMs(), isDeclared);
       const registration = ofTenant(tenant, read);
       const checked = checkCallback(registration, given.callback);
@@ -554,7 +554,7 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
       this.#tasks.giveTo(this.#runtime);
       if (this.#outbox !== undefined) await this.#outbox.open();
       await this.#beforeStart.carryOut(this.#runtime);
-      if (!this.#isHeld && !this.#isStopped) await this.#runtime.ready();
+      if (!this.#startsPaused && !this.#isStopped) await this.#runtime.ready();
       if (!this.#isStopped) this.#outbox?.begin();
     } catch (error) {
       // A shutdown closes what was opened.
@@ -598,7 +598,7 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
 
   async #embed(dataDir: string, successor?: Successor, onReplay?: OnReplay): Promise<EmbeddedRuntime> {
     // `kron runtime start` is a service itself.
-    if (!this.#isHeld) refuseIfReserved(dataDir);
+    if (!this.#startsPaused) refuseIfReserved(dataDir);
     return openInPlace(dataDir, { place: this.#startedAt, runtime: this }, () =>
       EmbeddedRuntime.open(dataDir, { ...this.#parts(), successor, onReplay }),
     );

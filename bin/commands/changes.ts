@@ -4,7 +4,7 @@ import { ask } from "../../src/api/answers.ts";
 import { type InputOf, operations, type RuntimeClient, type TimerChange } from "../../src/api/operations.ts";
 import { isKronError } from "../../src/core/errors.ts";
 import { tookText } from "../../src/core/figures.ts";
-import { heldPayload } from "../../src/core/payload-copy.ts";
+import { loggedPayload } from "../../src/core/payload-copy.ts";
 import { formatDuration, parseDuration } from "../../src/core/time/duration.ts";
 import type { HistoryEntry } from "../../src/core/views.ts";
 import { systemClock, waitMsMax } from "../../src/system/system.ts";
@@ -81,7 +81,7 @@ export async function timerTrigger(
   const timeoutMs = readWaitMs(options);
   const payload = readPayloadOption(options.payload);
   return await withLive(context, async (live) => {
-    const asked = { id, ...(payload !== undefined && { payload: heldPayload(payload) }) };
+    const asked = { id, ...(payload !== undefined && { payload: loggedPayload(payload) }) };
     const triggered = await live.client.call("timer.trigger", asked);
     // The run exists, also if the runtime has stopped since.
     const heldBackBy =

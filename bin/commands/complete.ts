@@ -46,13 +46,13 @@ export async function complete(
     const words = given.slice(0, -1);
     const { typed, reply, ...before } =
       shell === "bash" ? bashLine(line, breaks) : { words, typed: given.at(-1) ?? "", reply: undefined };
-    const place = placeOf(program, before.words, typed);
+    const expected = expectedAt(program, before.words, typed);
     const { output } = context;
-    const { kind } = place.value;
-    const isList = place.value.kind === "words" && place.value.isList;
+    const { kind } = expected.value;
+    const isList = expected.value.kind === "words" && expected.value.isList;
     output.line(isList ? "more" : kind);
-    if (shell === "bash") output.line(typed.slice(place.before.length));
-    for (const [word, description] of await matching(context, place, typed)) {
+    if (shell === "bash") output.line(typed.slice(expected.before.length));
+    for (const [word, description] of await matching(context, expected, typed)) {
       output.line(reply === undefined ? `${word}\t${description}` : reply(word));
     }
     output.flush();
@@ -63,12 +63,12 @@ export async function complete(
 }
 
 /** The whole words that begin with the typed text. */
-async function matching(context: CommandContext, place: Place, typed: string): Promise<readonly Offer[]> {
-  const { names, value, first, dataDir } = place;
+async function matching(context: CommandContext, expected: Expected, typed: string): Promise<readonly Offer[]> {
+  const { names, value, first, dataDir } = expected;
   const late = new AbortController();
   // In a list, the last word is typed, after the others.
   const listed = value.kind === "words" && value.isList ? typed.lastIndexOf(",") + 1 : 0;
-  const before = typed.slice(0, Math.max(place.before.length, listed));
+  const before = typed.slice(0, Math.max(expected.before.length, listed));
   const there =
     dataDir === undefined ? context : { ...context, dataDir: dataDirectory(dataDir.replace(/^~(?=\/)/, homedir())) };
   const offers = await Promise.race([
@@ -122,7 +122,7 @@ async function askQuietly<T>(context: CommandContext, ask: (live: Live) => Promi
 
 async function liveTimers({ client }: Live, prefix: string): Promise<Offer[]> {
   const { viewCodecs } = await import("../../src/api/wire-views.ts");
-  // In the list by id, timers with the prefix come after the place of the prefix itself.
+  // In the list by id, timers with the prefix come after the prefix itself.
   const anchor = prefix === "" ? undefined : ([0, prefix] as const);
   const answer = await client.call("timer.window", { sort: "id", anchor, limit: offersMax });
   return answer.rows.map(viewCodecs.timer().unpack).map(({ id, timer }) => [id, timer.state]);
@@ -245,7 +245,7 @@ function valueFor({ flags, long, argChoices }: Option): Value {
   return { kind: valueKinds[long ?? ""] ?? valueKinds[placeholder] ?? "anything" };
 }
 
-interface Place {
+interface Expected {
   /** The possible commands or options, with their descriptions. */
   readonly names: readonly Offer[];
   /** The other possible values. */
@@ -258,7 +258,7 @@ interface Place {
 }
 
 /** `words`: those before `typed`, with the name of the program. */
-function placeOf(program: KronCommand, words: readonly string[], typed: string): Place {
+function expectedAt(program: KronCommand, words: readonly string[], typed: string): Expected {
   const help = program.createHelp();
   let command: Command = program;
   let [option, first, count]: [Option | undefined, string, number] = [undefined, "", 0];

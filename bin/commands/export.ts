@@ -19,26 +19,26 @@ export async function exportLines(
   { history: hasHistory = false, secrets = false }: Options<never, "history" | "secrets">,
 ): Promise<ExitCodeValue> {
   const { output, nowMs, tenantDirs = [] } = context;
-  const places: Place[] = [];
+  const sources: ExportSource[] = [];
   let unfinished = 0;
   let redacted = 0;
   try {
-    for (const dataDir of [context.dataDir, ...tenantDirs]) places.push(await openPlace({ ...context, dataDir }));
-    const states = places.map(({ state }) => state);
-    output.jsonLine(headLine(states, { uuid: places[0]?.offline.reading.uuid, nowMs: nowMs(), hasHistory }));
-    const timers = places.flatMap((place) => timersOf(place)).sort((one, other) => (one.id < other.id ? -1 : 1));
+    for (const dataDir of [context.dataDir, ...tenantDirs]) sources.push(await openSource({ ...context, dataDir }));
+    const states = sources.map(({ state }) => state);
+    output.jsonLine(headLine(states, { uuid: sources[0]?.offline.reading.uuid, nowMs: nowMs(), hasHistory }));
+    const timers = sources.flatMap((source) => timersOf(source)).sort((one, other) => (one.id < other.id ? -1 : 1));
     context.progress.begin("writing timers", "timers", timers.length);
-    for (const { id, slot, place } of timers) {
-      const line = timerLine(place.state, slot, secrets);
+    for (const { id, slot, source } of timers) {
+      const line = timerLine(source.state, slot, secrets);
       output.jsonLine(line);
       context.progress.add(1, "timers");
       if (line.redacted !== undefined) redacted += 1;
-      unfinished += place.state.timers.liveRuns.get(slot);
+      unfinished += source.state.timers.liveRuns.get(slot);
       if (!hasHistory) continue;
-      for (const entry of await place.entriesOf(id)) output.jsonLine(historyLine(entry));
+      for (const entry of await source.entriesOf(id)) output.jsonLine(historyLine(entry));
     }
   } finally {
-    for (const place of places) await place.close();
+    for (const source of sources) await source.close();
   }
   if (unfinished > 0) {
     const what = unfinished === 1 ? "one run has not ended: it is" : `${unfinished} runs have not ended: they are`;
@@ -49,14 +49,14 @@ export async function exportLines(
       `note: ${counted(redacted, "timer")} had secrets, which are not in the export; fill them in before you import it, or export with --secrets`,
     );
   }
-  const codes = places.map(({ offline }) => reportReading(context, offline));
+  const codes = sources.map(({ offline }) => reportReading(context, offline));
   return codes.find((code) => code !== ExitCode.OK) ?? ExitCode.OK;
 }
 
-type Place = Awaited<ReturnType<typeof openPlace>>;
+type ExportSource = Awaited<ReturnType<typeof openSource>>;
 
 /** A directory as of when the export began. Its history is that, too, also when a writer changes the snapshot meanwhile. */
-async function openPlace(context: CommandContext) {
+async function openSource(context: CommandContext) {
   const first = await openOffline(context);
   const before = first.state.atMs + 1;
   let offline = first;
@@ -79,12 +79,14 @@ async function openPlace(context: CommandContext) {
   return { offline: first, state: first.state, entriesOf, close: () => offline.close() };
 }
 
-function timersOf(place: Place): { readonly id: string; readonly slot: number; readonly place: Place }[] {
-  const { timers } = place.state;
+function timersOf(
+  source: ExportSource,
+): { readonly id: string; readonly slot: number; readonly source: ExportSource }[] {
+  const { timers } = source.state;
   const found = [];
   for (let slot = 0; slot < timers.slotCount; slot++) {
     const id = timers.idOf(slot);
-    if (id !== undefined) found.push({ id, slot, place });
+    if (id !== undefined) found.push({ id, slot, source });
   }
   return found;
 }

@@ -5,7 +5,7 @@ import { type Config, readConfig } from "../../src/config/read-config.ts";
 import { type SyncResult, syncTimers, type TimerStore } from "../../src/config/sync.ts";
 import { isKronError, type KronError } from "../../src/core/errors.ts";
 import type { TimerRow } from "../../src/core/views.ts";
-import { Kron, startHeld } from "../../src/kron.ts";
+import { Kron, startPaused } from "../../src/kron.ts";
 import type { Clock, Logger } from "../../src/ports.ts";
 import { ownHeap } from "../../src/runners/own-heap.ts";
 import { reserve } from "../../src/runtime/reservation.ts";
@@ -148,7 +148,7 @@ class RuntimeService {
   }
 
   async #start(): Promise<void> {
-    const runtime = await startHeld(this.#kron, () => this.#config.drainMs);
+    const runtime = await startPaused(this.#kron, () => this.#config.drainMs);
     this.#find = (id) => runtime.ask("timer.get", { id, orNull: true });
     await this.#sync();
     await runtime.ready();

@@ -25,11 +25,11 @@ export function taskList(context: CommandContext): Promise<void> {
     const ask = ({ client }: Live): Promise<readonly TaskView[]> => client.call("task.list");
     const ofTenants = await Promise.all(tenantDirs.map((dataDir) => askLive({ ...context, dataDir }, ask)));
     const tasks = merged([...(await ask(live)), ...ofTenants.flatMap((views) => views ?? [])]);
-    const isHeldBack = tasks.some(({ heldBackBy }) => heldBackBy !== null);
-    const held: readonly Column[] = isHeldBack ? [{ heading: "DELAYED BY" }] : [];
-    const rows = tasks.map((task) => [...rowOf(task), ...held.map(() => task.heldBackBy ?? "-")]);
+    const isDelayed = tasks.some(({ heldBackBy }) => heldBackBy !== null);
+    const delay: readonly Column[] = isDelayed ? [{ heading: "DELAYED BY" }] : [];
+    const rows = tasks.map((task) => [...rowOf(task), ...delay.map(() => task.heldBackBy ?? "-")]);
     answerList(context, { runtime: sourceOf(live) }, ["tasks", tasks], "(no tasks)", () => ({
-      columns: [...columns, ...held],
+      columns: [...columns, ...delay],
       rows,
     }));
   });
@@ -68,8 +68,8 @@ export async function findDelay({ output }: CommandContext, { client }: Live, id
   const tasks = task === undefined ? [] : await client.call("task.list");
   const reason = (task && delayOf(task, tasks)) ?? heldBackBy;
   if (reason === undefined || output.options.isJson) return reason;
-  const held = tasks.filter(isHeld).map((view) => view.task);
-  const hint = task === undefined || held.includes(task) ? undefined : didYouMean(task, held, quote);
+  const known = tasks.filter(hasProcess).map((view) => view.task);
+  const hint = task === undefined || known.includes(task) ? undefined : didYouMean(task, known, quote);
   output.message(`note: the run cannot start yet: ${reason}${hint === undefined ? "" : `. ${hint}`}`);
   return reason;
 }
@@ -77,12 +77,12 @@ export async function findDelay({ output }: CommandContext, { client }: Live, id
 /** That no process has the task, or the limit that its runs wait for; undefined for neither. In the words of `TimerView.heldBackBy`. */
 export function delayOf(task: string, tasks: readonly TaskView[]): string | undefined {
   const view = tasks.find((one) => one.task === task);
-  if (view === undefined || !isHeld(view)) return `no process has the task ${quote(task)}`;
+  if (view === undefined || !hasProcess(view)) return `no process has the task ${quote(task)}`;
   return view.heldBackBy ?? undefined;
 }
 
 /** Whether a process or worker has the task. */
-function isHeld({ pids, workers }: TaskView): boolean {
+function hasProcess({ pids, workers }: TaskView): boolean {
   return pids.length + workers.length > 0;
 }
 
@@ -91,7 +91,7 @@ function rowOf(view: TaskView): Cell[] {
   const processes = [...pids.map((pid) => `pid ${pid ?? "?"}`), ...workers].join(", ");
   return [
     task,
-    isHeld(view) ? processes : ["none", "bad"],
+    hasProcess(view) ? processes : ["none", "bad"],
     ...[waitingCount, runningCount, retryingCount, deadCount].map(String),
   ];
 }

@@ -46,7 +46,7 @@ export interface EventsQuery {
   readonly types?: readonly ApiEventType[] | undefined;
   /** Only those of the timer of this name. */
   readonly name?: string | undefined;
-  /** The `id` of the reader's last event, or the result of `place()`. It is valid on every node and after a restart. */
+  /** The `id` of the reader's last event, or the result of `position()`. It is valid on every node and after a restart. */
   readonly since?: string | undefined;
 }
 
@@ -63,8 +63,8 @@ export interface TakenEvents {
 export interface EventFeed {
   /** The events since the last call, oldest first. */
   take(): TakenEvents;
-  /** The reader's place, for `since`, if it has taken all events; otherwise undefined. */
-  place(): string | undefined;
+  /** The reader's position, for `since`, if it has taken all events; otherwise undefined. */
+  position(): string | undefined;
   close(): void;
 }
 

@@ -4,7 +4,7 @@ import { decodeDefinition, definitionKey, encodeDefinition } from "../core/defin
 import { isKronError, KronError } from "../core/errors.ts";
 import { isPlainObject, type RawOptions } from "../core/options/option-reader.ts";
 import { parseScheduleOptions } from "../core/options/options.ts";
-import { copyPayload, heldBytes } from "../core/payload-copy.ts";
+import { copyPayload, loggedBytes } from "../core/payload-copy.ts";
 import { isAppId } from "../core/state/worker-table.ts";
 import { isTaskLimit, type TaskLimit } from "../core/task-limit.ts";
 import { parseScopedId } from "../core/tenant.ts";
@@ -53,7 +53,7 @@ export function readRegistration(params: unknown, nowMs: number): Registration {
     key: definitionKey(definition),
     atMs: atMs ?? undefined,
     payload: copyPayload(payload),
-    payloadBytes: heldBytes(payload),
+    payloadBytes: loggedBytes(payload),
     askedAtMs: Math.max(0, nowMs - ageMs),
     isRow: isRow === true,
     isDeclared: isDeclared === true,

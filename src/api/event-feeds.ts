@@ -30,8 +30,8 @@ export type ReadPast = (
 const keptMax = 8_192;
 const takenMax = 1_000;
 const names: ReadonlySet<EventName> = new Set<EventName>(["run", "missed", "timer", "worker"]);
-const placePattern = /^([0-9a-z]{9})-([0-9a-z]{3})$/;
-/** A place after all events of an entry. */
+const positionPattern = /^([0-9a-z]{9})-([0-9a-z]{3})$/;
+/** A position after all events of an entry. */
 const entryEnd = "zzz";
 
 interface Reader {
@@ -47,7 +47,7 @@ interface Reader {
   past: Past | undefined;
 }
 
-/** The events between two places, for a reader that connects again. */
+/** The events between two positions, for a reader that connects again. */
 interface Past {
   readonly after: string;
   readonly before: string;
@@ -62,10 +62,10 @@ export class EventFeeds {
   readonly #readPast: ReadPast | undefined;
   readonly #kept: ApiEvent[] = [];
   readonly #readers = new Set<Reader>();
-  readonly #places = new Places();
+  readonly #positions = new Positions();
   readonly #closing = new AbortController();
   #count = 0;
-  /** All events after this place are in the ring. */
+  /** All events after this position are in the ring. */
   #keptAfter = "";
   #stop: (() => void) | undefined;
   #isReading = false;
@@ -97,7 +97,7 @@ export class EventFeeds {
     if (reader.past !== undefined) void this.#catchUp();
     return {
       take: () => this.#read(reader),
-      place: () => (reader.past === undefined && reader.next === this.#count ? this.#now : undefined),
+      position: () => (reader.past === undefined && reader.next === this.#count ? this.#now : undefined),
       close: () => {
         this.#readers.delete(reader);
       },
@@ -111,9 +111,9 @@ export class EventFeeds {
     this.#stop?.();
   }
 
-  /** The place after all events so far. */
+  /** The position after all events so far. */
   get #now(): string {
-    return placeOf(this.#appliedIndex(), entryEnd);
+    return positionOf(this.#appliedIndex(), entryEnd);
   }
 
   get #firstKept(): number {
@@ -122,7 +122,7 @@ export class EventFeeds {
 
   #goBack(reader: Reader, since: string): void {
     reader.next = this.#firstKept;
-    const isKnown = placePattern.test(since) && since <= this.#now;
+    const isKnown = positionPattern.test(since) && since <= this.#now;
     if (isKnown && since >= this.#keptAfter) {
       while (reader.next < this.#count && this.#at(reader.next).id <= since) reader.next += 1;
     } else if (isKnown && this.#readPast !== undefined) {
@@ -141,7 +141,7 @@ export class EventFeeds {
   #take(event: LoggedEvent): void {
     const number = this.#count;
     if (number >= keptMax) this.#forget(number - keptMax);
-    this.#kept[number % keptMax] = viewEvent(this.#places.next(this.#appliedIndex()), event);
+    this.#kept[number % keptMax] = viewEvent(this.#positions.next(this.#appliedIndex()), event);
     this.#count += 1;
     for (const reader of this.#readers) this.#wake(reader);
   }
@@ -213,7 +213,7 @@ export class EventFeeds {
   }
 
   async #readFor(readers: readonly Reader[]): Promise<void> {
-    const places = new Places();
+    const positions = new Positions();
     const firstIndex = Math.min(...readers.map(({ past }) => firstEntryBehind(past?.after ?? "")));
     const add = (past: JournalEvent): void => {
       if (past.kind === "dropped") {
@@ -222,7 +222,7 @@ export class EventFeeds {
         }
         return;
       }
-      const view = viewEvent(places.next(past.index), past.event);
+      const view = viewEvent(positions.next(past.index), past.event);
       for (const reader of readers) addPast(reader, view);
     };
     await this.#readPast?.(firstIndex, this.#appliedIndex(), add, this.#closing.signal);
@@ -230,24 +230,24 @@ export class EventFeeds {
 }
 
 /** Numbers the events of an entry. */
-class Places {
+class Positions {
   #index = 0;
   #number = 0;
 
   next(index: number): string {
     this.#number = index === this.#index ? this.#number + 1 : 0;
     this.#index = index;
-    return placeOf(index, this.#number.toString(36).padStart(3, "0"));
+    return positionOf(index, this.#number.toString(36).padStart(3, "0"));
   }
 }
 
 /** The id of an event. It grows from event to event, also when compared as text. */
-function placeOf(index: number, event: string): string {
+function positionOf(index: number, event: string): string {
   return `${index.toString(36).padStart(9, "0")}-${event}`;
 }
 
-function firstEntryBehind(place: string): number {
-  const [, index = "", event] = placePattern.exec(place) ?? [];
+function firstEntryBehind(position: string): number {
+  const [, index = "", event] = positionPattern.exec(position) ?? [];
   return Number.parseInt(index, 36) + (event === entryEnd ? 1 : 0);
 }
 

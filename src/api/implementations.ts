@@ -3,7 +3,7 @@
 import { isKronError, KronError } from "../core/errors.ts";
 import { readJobs } from "../core/options/job-options.ts";
 import { optionError, readCount } from "../core/options/option-reader.ts";
-import { heldBytes, heldPayload } from "../core/payload-copy.ts";
+import { loggedBytes, loggedPayload } from "../core/payload-copy.ts";
 import { jitterMs, nextOccurrence } from "../core/recurrence.ts";
 import { parseRunId } from "../core/run.ts";
 import { ofTenant, splitScopedId, type Tenant, tenantOf } from "../core/tenant.ts";
@@ -39,8 +39,8 @@ export const implementations = {
   "timer.resume": ({ commands }, { id, catchUp }) => commands.resume(id, catchUp),
   "timer.cancel": ({ commands }, { id, abort = false }) => commands.cancel(id, abort),
   async "timer.trigger"({ commands }, { id, payload, requestId }) {
-    const bytes = heldBytes(payload);
-    return commands.trigger(id, heldPayload(payload), bytes, requestOn("trigger", id, requestId));
+    const bytes = loggedBytes(payload);
+    return commands.trigger(id, loggedPayload(payload), bytes, requestOn("trigger", id, requestId));
   },
   "timer.retry": (asked, { id, requestId }) =>
     runCommands(asked).retry(id, findTimer(asked.engine.data, id), requestOn("retry", id, requestId)),

@@ -16,8 +16,8 @@ import type { CallOptions, IpcClient, StreamOptions } from "../ipc/client.ts";
 import type {
   DirectorySizes,
   FeedItem,
+  ListPosition,
   MissingOnNodes,
-  Place,
   RuntimeStats,
   RuntimeStatus,
   TaskView,
@@ -248,7 +248,7 @@ export const operations = {
       descending: optional(flag()),
       match: optional(partOfId),
       state: optional(list(choice(timerStates), "", 100)),
-      anchor: optional(gives<Place | "end">()),
+      anchor: optional(gives<ListPosition | "end">()),
       shift: optional(count("", -10_000, 10_000)),
       limit: optional(count("", 1, 500)),
     }),

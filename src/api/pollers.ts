@@ -7,7 +7,7 @@ import type { Outcome } from "../core/applied.ts";
 import { BusyMap, BusySet } from "../core/busy-map.ts";
 import type { KronError } from "../core/errors.ts";
 import { idempotencyKeyOf } from "../core/idempotency-key.ts";
-import { givenPayload, heldBytes, payloadOfRun } from "../core/payload-copy.ts";
+import { givenPayload, loggedBytes, payloadOfRun } from "../core/payload-copy.ts";
 import { Kind } from "../core/record.ts";
 import { formatRunId, lastAttemptOf, type Run } from "../core/run.ts";
 import type { State } from "../core/state/state.ts";
@@ -160,8 +160,8 @@ export class Pollers {
 
   #answerWith(poll: Poll, earlier: readonly number[]): void {
     const { data } = this.#engine;
-    const held = stillHeld(data, poll.worker, earlier).filter(({ token }) => !this.#givingBack.has(token));
-    poll.resolve(held.map((run) => claimOf(data, run)));
+    const leased = stillLeased(data, poll.worker, earlier).filter(({ token }) => !this.#givingBack.has(token));
+    poll.resolve(leased.map((run) => claimOf(data, run)));
   }
 
   /** Starts up to `max` waiting runs for the worker. Returns false if there is none for it. */
@@ -189,7 +189,7 @@ export class Pollers {
   /** The size of its payload in the answer. */
   #payloadBytes({ slot, run }: WaitingTask): number {
     const payload = run?.payload ?? this.#engine.data.timers.payload(slot);
-    return heldBytes(payload, claimBytesMax);
+    return loggedBytes(payload, claimBytesMax);
   }
 
   /** Called when the log has confirmed or refused all claims. */
@@ -276,7 +276,7 @@ function claimOf(state: State, run: Run): Claim {
 }
 
 /** The runs of an earlier request (see `NotedRequest`) that `worker` still has with the same token. */
-function stillHeld(state: State, worker: number, earlier: readonly number[]): Run[] {
+function stillLeased(state: State, worker: number, earlier: readonly number[]): Run[] {
   const runs: Run[] = [];
   for (let i = 0; i < earlier.length; i += 2) {
     const run = state.runs.get(earlier[i] as number);

@@ -18,13 +18,13 @@ export interface Page<Item> {
 /** A view on the socket, see `wire-views.ts`. */
 export type Tuple = readonly unknown[];
 
-/** The place of a timer in the list, which is sorted by key and then by id. */
-export type Place = readonly [key: number, id: string];
+/** The position of a timer in the list, which is sorted by key and then by id. */
+export type ListPosition = readonly [key: number, id: string];
 
 /** The answer of `timer.window`. */
 export interface TimerWindow {
   readonly rows: readonly Tuple[];
-  readonly places: readonly Place[];
+  readonly places: readonly ListPosition[];
   /** The number of timers before the first row, and in the whole list. */
   readonly position: number;
   readonly total: number;

@@ -123,11 +123,11 @@ class Forecast {
     this.#counts[at] = (this.#counts[at] ?? 0) + 1;
     if (occurrence >= peakOccurrencesMax) return;
     const second = Math.floor(atMs / 1_000);
-    const held = this.#seconds.get(second);
-    if (held === undefined) this.#seconds.set(second, { count: 1, slots: [slot] });
+    const counted = this.#seconds.get(second);
+    if (counted === undefined) this.#seconds.set(second, { count: 1, slots: [slot] });
     else {
-      held.count += 1;
-      if (held.slots.length < peakIdsMax) held.slots.push(slot);
+      counted.count += 1;
+      if (counted.slots.length < peakIdsMax) counted.slots.push(slot);
     }
   }
 

@@ -2,7 +2,7 @@
  * `timer.window`: a part of the sorted list of timers, for screens that show a few of very many. One walk over the timers, in time slices,
  * keeps only the rows that are needed, so the list is never sorted as a whole or stored.
  *
- * `anchor` is a place in the list: the `[key, id]` of an earlier row, or `"end"`. The window begins `shift` rows after it, or before it if
+ * `anchor` is a position in the list: the `[key, id]` of an earlier row, or `"end"`. The window begins `shift` rows after it, or before it if
  * `shift` is negative. `failed` sorts by the time of the last error, and leaves out timers without one.
  */
 
@@ -12,7 +12,7 @@ import type { State } from "../core/state/state.ts";
 import type { TimerState } from "../core/views.ts";
 import { stateOf, timerViewer } from "../engine/views.ts";
 import type { InputOf } from "./operations.ts";
-import type { Place, TimerWindow } from "./results.ts";
+import type { ListPosition, TimerWindow } from "./results.ts";
 import type { ServedRuntime } from "./served-runtime.ts";
 import { walkTimers } from "./walk-timers.ts";
 import { viewCodecs } from "./wire-views.ts";
@@ -41,7 +41,7 @@ export function findWindow(runtime: ServedRuntime, query: Query, signal: AbortSi
   return new WindowWalk(runtime, { ...query, sort, descending, anchor: place, shift, limit }).find(signal);
 }
 
-function readPlace(value: unknown): Place {
+function readPlace(value: unknown): ListPosition {
   const [key, id] = Array.isArray(value) ? value : [];
   if (typeof key === "number" && typeof id === "string") return [key, id];
   throw optionError("anchor", `Expected anchor to be a key and an id, or "end", got ${describe(value)}`);
@@ -96,7 +96,7 @@ class WindowWalk {
     addToFirst(list, found, max, (a, b) => (isBefore ? this.#compare(b, a) : this.#compare(a, b)) < 0);
   }
 
-  #isBefore(key: number, slot: number, [anchorKey, anchorId]: Place): boolean {
+  #isBefore(key: number, slot: number, [anchorKey, anchorId]: ListPosition): boolean {
     if (key !== anchorKey) return key < anchorKey;
     return this.#compareIds(this.#runtime.engine.data.timers.idOf(slot) ?? "", anchorId) < 0;
   }

@@ -14,7 +14,7 @@ import {
   readText,
   readWorkerLease,
 } from "../core/options/option-reader.ts";
-import { heldPayload } from "../core/payload-copy.ts";
+import { loggedPayload } from "../core/payload-copy.ts";
 import type { SchemaOutput, StandardSchema } from "../core/payload-schema.ts";
 import type { TaskLimit } from "../core/task-limit.ts";
 import { lookupId } from "../core/tenant.ts";
@@ -246,7 +246,7 @@ export class Worker implements AsyncDisposable {
       dueAtMs: claim.dueAtMs,
       startedAtMs: this.#clock.nowMs(),
       missedCount: claim.missedCount,
-      payload: claim.payload === null ? heldPayload(null) : claim.payload,
+      payload: claim.payload === null ? loggedPayload(null) : claim.payload,
       idempotencyKey: claim.idempotencyKey,
       fencingToken: claim.fencingToken,
     };

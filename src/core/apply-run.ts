@@ -297,7 +297,7 @@ function finish(state: State, atMs: number, run: Run, end: Finish, applied: Appl
   run.state = "finished";
   state.runs.remove(run);
   timers.lastFinishedAtMs.set(slot, atMs);
-  if (!run.isManual) timers.heldUntilMs.set(slot, atMs);
+  if (!run.isManual) timers.busyUntilMs.set(slot, atMs);
   timers.lastTookUs.set(slot, tookUs);
   timers.lastOutcome.set(slot, outcomeCode(outcome));
   addHistory(state, slot, {

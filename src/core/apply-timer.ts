@@ -91,7 +91,7 @@ function create(state: State, atMs: number, record: TimerCreated): TimerChange |
 function forgetDueTimes({ timers }: State, slot: number, keptMs: number): void {
   if (timers.lastScheduledAtMs.get(slot) > keptMs) timers.lastScheduledAtMs.set(slot, 0);
   timers.lastDueAtMs.set(slot, 0);
-  timers.heldUntilMs.set(slot, 0);
+  timers.busyUntilMs.set(slot, 0);
   timers.aheadFromMs.set(slot, 0);
   timers.aheadToMs.set(slot, 0);
 }
@@ -215,7 +215,7 @@ function rewind(state: State, atMs: number, slot: number, record: TimerRewound):
   timers.nextAtMs.set(slot, nextAtMs);
   timers.lastScheduledAtMs.set(slot, Math.min(lastMs, atMs, (nextAtMs || atMs + 1) - 1));
   timers.lastDueAtMs.set(slot, Math.min(atMs, timers.lastDueAtMs.get(slot)));
-  timers.heldUntilMs.set(slot, Math.min(atMs, timers.heldUntilMs.get(slot)));
+  timers.busyUntilMs.set(slot, Math.min(atMs, timers.busyUntilMs.get(slot)));
   return { kind: "timer", slot };
 }
 

@@ -15,7 +15,7 @@ export function copyPayload(value: unknown): unknown {
  * A payload or result as the log holds it. There, null means none. So null is logged as NaN, which no payload can be. `givenPayload` reverses
  * this.
  */
-export function heldPayload(payload: unknown): unknown {
+export function loggedPayload(payload: unknown): unknown {
   return payload === null ? Number.NaN : copyPayload(payload);
 }
 
@@ -33,7 +33,7 @@ export function givenPayload(logged: unknown): unknown {
 }
 
 /** The bytes of a payload in its logged form, 0 for none. Throws as `checkPayload` does. */
-export function heldBytes(logged: unknown, bytesMax?: number): number {
+export function loggedBytes(logged: unknown, bytesMax?: number): number {
   return logged === null || logged === undefined || logged === noPayload || Number.isNaN(logged)
     ? 0
     : checkPayload(logged, "payload", bytesMax);
@@ -57,7 +57,7 @@ export function keptResult(result: unknown): KeptResult | undefined {
 
 /** Deep equality of plain data: null and undefined are one, bytes compare by value, key order does not matter. */
 export function isEqualPayload(a: unknown, b: unknown): boolean {
-  // NaN is a payload that is null, see `heldPayload`.
+  // NaN is a payload that is null, see `loggedPayload`.
   if (Object.is(a, b) || a === b) return true;
   if (a === null || a === undefined) return b === null || b === undefined;
   if (typeof a !== "object" || typeof b !== "object" || b === null) return false;

@@ -155,7 +155,7 @@ export type RunTriggered = readonly [
 ];
 /** A waiting or retrying run begins the attempt of this number. */
 export type RunStarted = readonly [kind: typeof Kind.RUN_STARTED, run: number, attempt: number];
-/** `tookUs`: microseconds the attempt took. `nextAtMs`: the fixed delay's next due time, else 0. `result`: see `heldPayload`. */
+/** `tookUs`: microseconds the attempt took. `nextAtMs`: the fixed delay's next due time, else 0. `result`: see `loggedPayload`. */
 export type RunSucceeded = readonly [
   kind: typeof Kind.RUN_SUCCEEDED,
   run: number,

@@ -7,7 +7,7 @@ import { KronError } from "../core/errors.ts";
 import { isPlainObject } from "../core/options/option-reader.ts";
 import { Status } from "../core/outcome.ts";
 import { checkPayload } from "../core/payload.ts";
-import { heldPayload } from "../core/payload-copy.ts";
+import { loggedPayload } from "../core/payload-copy.ts";
 import { planSchedule } from "../core/schedule-plan.ts";
 import { parseTimerId } from "../core/timer-id.ts";
 import { type ScheduleResult, weightOf } from "./commands.ts";
@@ -40,7 +40,7 @@ export function readJobTimer(id: unknown, options: object, recurrences: Recurren
     definition,
     key,
     atMs: undefined,
-    payload: heldPayload(payload),
+    payload: loggedPayload(payload),
     payloadBytes,
     askedAtMs: nowMs,
     isDeclared: false,

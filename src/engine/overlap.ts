@@ -10,7 +10,7 @@ import { isOneShot } from "../core/timer-kind.ts";
  * Whether a live run delays the timer's next occurrence, due at `dueMs`. An occurrence that was due before the run
  * began does not overlap with it.
  */
-export function isHeldBack(state: State, slot: number, definition: TimerDefinition, dueMs: number): boolean {
+export function isDelayedByRun(state: State, slot: number, definition: TimerDefinition, dueMs: number): boolean {
   const { timers } = state;
   if (timers.liveRuns.get(slot) === 0) return false;
   if (definition.overlap === "delay") return true;
@@ -31,9 +31,9 @@ export function coveredUntilMs(
   switch (definition.overlap) {
     case "delay":
       // A one-shot that was scheduled again during its run is due once, after that run.
-      return isFixedDelay(definition) || isOneShot(definition) ? -1 : heldUntilMs(state, slot, dueMs, nowMs);
+      return isFixedDelay(definition) || isOneShot(definition) ? -1 : busyUntilMs(state, slot, dueMs, nowMs);
     case "skip":
-      return isLive ? nowMs : heldUntilMs(state, slot, dueMs, nowMs);
+      return isLive ? nowMs : busyUntilMs(state, slot, dueMs, nowMs);
     case "queue":
       return isLive && timers.waitingRuns.get(slot) > 0 ? nowMs : -1;
     default:
@@ -42,9 +42,9 @@ export function coveredUntilMs(
 }
 
 /** Occurrences that became due during a run overlap with it, even if the run has ended since. */
-function heldUntilMs(state: State, slot: number, dueMs: number, nowMs: number): number {
+function busyUntilMs(state: State, slot: number, dueMs: number, nowMs: number): number {
   const { timers } = state;
-  return dueMs < timers.lastDueAtMs.get(slot) ? -1 : Math.min(nowMs, timers.heldUntilMs.get(slot));
+  return dueMs < timers.lastDueAtMs.get(slot) ? -1 : Math.min(nowMs, timers.busyUntilMs.get(slot));
 }
 
 /** Whether other runs of the timer allow a waiting or retrying run to begin. `startingCount`: how many of them are about to begin. */

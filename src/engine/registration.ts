@@ -4,7 +4,7 @@ import { definitionKey, type TimerDefinition } from "../core/definition.ts";
 import { KronError } from "../core/errors.ts";
 import { optionError } from "../core/options/option-reader.ts";
 import { parseScheduleOptions } from "../core/options/options.ts";
-import { heldPayload } from "../core/payload-copy.ts";
+import { loggedPayload } from "../core/payload-copy.ts";
 import { refuseRedacted } from "../core/redact.ts";
 import type { TimerRequest } from "../core/schedule-plan.ts";
 import { floatColumn } from "../core/state/column.ts";
@@ -90,7 +90,7 @@ export function readRegistration(
     definition,
     key: definitionKey(definition),
     atMs,
-    payload: heldPayload(payload),
+    payload: loggedPayload(payload),
     payloadBytes,
     askedAtMs,
     isDeclared,

@@ -3,7 +3,7 @@
 import type { Outcome } from "../core/applied.ts";
 import { isKronError, KronError } from "../core/errors.ts";
 import { outcomeOf } from "../core/outcome.ts";
-import { heldBytes } from "../core/payload-copy.ts";
+import { loggedBytes } from "../core/payload-copy.ts";
 import { Kind, type LogRecord } from "../core/record.ts";
 import { formatRunId, parseRunId, type Run } from "../core/run.ts";
 import type { HistorySource } from "../core/state/history.ts";
@@ -99,7 +99,7 @@ export class RunCommands {
       });
     }
     const payload = this.#payloadThatDied(timerId, slot);
-    const { runId, state } = await this.#commands.trigger(timerId, payload, heldBytes(payload), requestId);
+    const { runId, state } = await this.#commands.trigger(timerId, payload, loggedBytes(payload), requestId);
     return { timerId, runId, state, isNewRun: true };
   }
 

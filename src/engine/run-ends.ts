@@ -2,7 +2,7 @@
 
 import { detailsBytesMax } from "../core/logged-error.ts";
 import type { Ending } from "../core/outcome.ts";
-import { heldPayload, keptResult } from "../core/payload-copy.ts";
+import { keptResult, loggedPayload } from "../core/payload-copy.ts";
 import {
   type CancelReason,
   Kind,
@@ -90,7 +90,7 @@ export class RunEnds {
     ];
     if (kept === undefined) return { record: record(null, null), weight: 64 };
     if ("note" in kept) return { record: record(null, kept.note), weight: 64 + kept.note.length };
-    return { record: record(kept.value ?? heldPayload(null), null), weight: 64 + kept.bytes };
+    return { record: record(kept.value ?? loggedPayload(null), null), weight: 64 + kept.bytes };
   }
 
   /** Retried by the policy while attempts are left, dead otherwise. A lost attempt counts as interrupted. */

@@ -26,7 +26,7 @@ import { encodeDefinition } from "../core/definition.ts";
 import { DueQueue } from "../core/due-queue.ts";
 import { jitterOf } from "../core/due-time.ts";
 import { Status } from "../core/outcome.ts";
-import { heldBytes } from "../core/payload-copy.ts";
+import { loggedBytes } from "../core/payload-copy.ts";
 import { beginsAttempt, Kind, type LogRecord, runOf, timerOf, workerOf } from "../core/record.ts";
 import { interruptionsMaxOf } from "../core/retry.ts";
 import type { Run } from "../core/run.ts";
@@ -39,7 +39,7 @@ import type { Logger } from "../ports.ts";
 import type { App, Apps } from "./apps.ts";
 import type { Graces } from "./graces.ts";
 import { type OccurrenceDeps, Occurrences, orphanSweepMs, type StartSlots } from "./occurrences.ts";
-import { hasOwnRoom, isHeldBack, mayBegin } from "./overlap.ts";
+import { hasOwnRoom, isDelayedByRun, mayBegin } from "./overlap.ts";
 import { type Prefetch, prefetchWaitMs } from "./prefetch.ts";
 import { RunLists } from "./run-lists.ts";
 import { RunRetries } from "./run-retries.ts";
@@ -593,7 +593,7 @@ export class Scheduler implements StartSlots {
     this.#deps.ledger.propose(
       [Kind.TIMER_UPDATED, timers.reference(slot), field, 0, -1, payload],
       () => undefined,
-      updateBytes + heldBytes(payload),
+      updateBytes + loggedBytes(payload),
     );
   }
 
@@ -644,7 +644,7 @@ export class Scheduler implements StartSlots {
     const definition = this.#state.definitionOf(slot);
     const dueMs = nextAtMs + jitterOf(this.#state, slot, nextAtMs);
     if (!canRun) return isOneShot(definition) ? undefined : dueMs + orphanSweepMs;
-    if (isHeldBack(this.#state, slot, definition, dueMs)) {
+    if (isDelayedByRun(this.#state, slot, definition, dueMs)) {
       if (isDue) this.#logWait(slot, "other runs of it come first");
       return undefined;
     }

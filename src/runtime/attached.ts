@@ -72,7 +72,7 @@ const sendsMax = 3;
 /** Errors of a take-over that need no report: another process has the log, the database is away, or this process shuts down. */
 const passing: readonly string[] = ["KRON_DIR_LOCKED", "KRON_STORE_HELD", "KRON_STORE_FAILED", "KRON_STOPPED"];
 
-interface Held {
+interface GivenCallback {
   readonly callback: Callback;
   /** Whether its `schedule` call waits for an answer. */
   isAsked: boolean;
@@ -86,7 +86,7 @@ export class Attached implements Runtime {
   readonly #parts: AttachedParts;
   readonly #clock: Clock = systemClock();
   readonly #whenConnected: (() => void)[] = [];
-  readonly #callbacks = new BusyMap<string, Held>();
+  readonly #callbacks = new BusyMap<string, GivenCallback>();
   readonly #tasks = new Map<string, NamedFunction>();
   readonly #events: AttachedEvents;
   readonly #attempts: AppAttempts;
@@ -164,15 +164,15 @@ export class Attached implements Runtime {
     const { id } = registration;
     const before = this.#callbacks.get(id);
     // Stored before the call, as the first run may arrive before the answer.
-    const held = callback === undefined ? undefined : { callback, isAsked: true };
-    if (held !== undefined) this.#callbacks.set(id, held);
+    const given = callback === undefined ? undefined : { callback, isAsked: true };
+    if (given !== undefined) this.#callbacks.set(id, given);
     try {
       return (await client.call("app.schedule", packRegistration(registration, this.#nowMs))) as ScheduleResult;
     } catch (error) {
-      if (held !== undefined && this.#callbacks.get(id) === held) this.#restore(id, before);
+      if (given !== undefined && this.#callbacks.get(id) === given) this.#restore(id, before);
       throw error;
     } finally {
-      if (held !== undefined) held.isAsked = false;
+      if (given !== undefined) given.isAsked = false;
     }
   }
 
@@ -440,9 +440,9 @@ export class Attached implements Runtime {
     return this.#parts.settings.clock.nowMs();
   }
 
-  #restore(id: string, held: Held | undefined): void {
-    if (held === undefined) this.#callbacks.delete(id);
-    else this.#callbacks.set(id, held);
+  #restore(id: string, given: GivenCallback | undefined): void {
+    if (given === undefined) this.#callbacks.delete(id);
+    else this.#callbacks.set(id, given);
   }
 
   /** Resolves when there is a connection again; rejects when `signal` is aborted before. */

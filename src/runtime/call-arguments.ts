@@ -17,7 +17,7 @@ import {
   readTriggerPayload,
 } from "../core/options/option-reader.ts";
 import { checkPayload } from "../core/payload.ts";
-import { heldPayload } from "../core/payload-copy.ts";
+import { loggedPayload } from "../core/payload-copy.ts";
 import type { DurationInput } from "../core/time/duration.ts";
 import { parseTimerId } from "../core/timer-id.ts";
 import type { Registration } from "../engine/registration.ts";
@@ -77,7 +77,7 @@ export function readId(id: unknown): string {
 export function readTrigger(options: unknown): unknown {
   const payload = readTriggerPayload(options);
   if (payload !== undefined) checkPayload(payload, "payload");
-  return heldPayload(payload);
+  return loggedPayload(payload);
 }
 
 /** Reads the options of `start`. `ownDir` is the directory of the constructor. Throws `KRON_OPTION_INVALID`. */

@@ -1,7 +1,7 @@
 /** The data source of the screen, which also runs actions. Types only. */
 
 import type { TimerChange } from "../api/operations.ts";
-import type { Place, RuntimeStats, TaskView, Timeline, TimerWindow } from "../api/results.ts";
+import type { ListPosition, RuntimeStats, TaskView, Timeline, TimerWindow } from "../api/results.ts";
 import type { RunView, TimerState, TimerView } from "../core/views.ts";
 
 /** The actions of users, by the name of the operation. */
@@ -84,7 +84,7 @@ export interface TimersQuery {
   readonly descending: boolean;
   readonly match: string;
   readonly state: TimerState | undefined;
-  readonly anchor: Place | "end" | undefined;
+  readonly anchor: ListPosition | "end" | undefined;
   readonly shift: number;
   readonly limit: number;
 }

@@ -241,9 +241,9 @@ test("events() gives missed events after a reconnect to another process, or the 
   };
   const first = openApi(runtime, { readPast });
   const reader = first.events({}, () => undefined);
-  const place = reader.place();
+  const place = reader.position();
   await rig.settle(schedule(first, "a", mail));
-  assert.is(reader.place(), undefined, "it has not taken all there is");
+  assert.is(reader.position(), undefined, "it has not taken all there is");
   const [seen] = reader.take().events;
   first.close();
 

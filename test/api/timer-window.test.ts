@@ -1,5 +1,5 @@
 import { equal, is, ok } from "uvu/assert";
-import type { Place, Timeline, TimerWindow } from "../../src/api/results.ts";
+import type { ListPosition, Timeline, TimerWindow } from "../../src/api/results.ts";
 import { viewCodecs } from "../../src/api/wire-views.ts";
 import { isKronError } from "../../src/core/errors.ts";
 import { ServiceRig } from "../support/service-rig.ts";
@@ -39,7 +39,7 @@ test("timer.window gives a part of the sorted list", async () => {
 test("timer.window continues from a place it gave, either way, and stops at the ends", async () => {
   const service = await ten();
   const { places } = await window(service, { sort: "next", limit: 5 });
-  const anchor = places[3] as Place;
+  const anchor = places[3] as ListPosition;
   const from = async (shift: number, limit = 3) => {
     const { ids, position } = await window(service, { sort: "next", anchor, shift, limit });
     return [ids, position];
@@ -57,7 +57,7 @@ test("timer.window continues from a place it gave, either way, and stops at the 
 test("timer.window finds its position after the timer there was removed", async () => {
   const service = await ten();
   const { places } = await window(service, { limit: 10 });
-  const anchor = [(places[4] as Place)[0], "t4x"] as const;
+  const anchor = [(places[4] as ListPosition)[0], "t4x"] as const;
   const found = await window(service, { anchor, limit: 2 });
   equal([found.ids, found.position], ["t5 t6", 5]);
 });

@@ -18,7 +18,7 @@ test("TIMER_REWOUND goes back to an earlier due time, and remembers what ran ahe
   assert.is(lab.do([Kind.TIMER_REWOUND, timer, 0, 21_000, 5_000_000]).kind, "timer");
   const { timers } = lab.state;
   assert.equal([lab.nextAtMs("a"), timers.lastScheduledAtMs.get(slot)], [21_000, 20_000]);
-  assert.equal([timers.lastDueAtMs.get(slot), timers.heldUntilMs.get(slot)], [20_000, 20_000]);
+  assert.equal([timers.lastDueAtMs.get(slot), timers.busyUntilMs.get(slot)], [20_000, 20_000]);
   assert.equal(timers.aheadOf(slot), { fromMs: 5_000_000, toMs: 5_000_000 });
   // Ahead by nearly the same once more, then by something else.
   lab.atMs = 5_010_000;

@@ -119,7 +119,7 @@ test("RUN_TRIGGERED makes a run that consumes no occurrence", () => {
   assert.is(lab.nextAtMs("a"), 11_000);
   lab.succeed(run);
   assert.is(lab.nextAtMs("a"), 11_000);
-  assert.is(lab.state.timers.heldUntilMs.get(lab.slot("a")), 0);
+  assert.is(lab.state.timers.busyUntilMs.get(lab.slot("a")), 0);
   assert.ok(lab.history("a")[0]?.isManual);
 });
 

@@ -92,7 +92,7 @@ test("creating a cancelled timer again starts new due times and keeps its histor
   lab.create("a", definitionOf({ overlap: "allow" }), 5_000);
   const { timers, definitions } = lab.state;
   assert.is(timers.lastScheduledAtMs.get(lab.slot("a")), 0);
-  assert.is(timers.heldUntilMs.get(lab.slot("a")), 0);
+  assert.is(timers.busyUntilMs.get(lab.slot("a")), 0);
   assert.is(lab.history("a").length, 1);
   assert.is(definitions.size, 1);
 });

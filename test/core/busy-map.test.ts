@@ -48,18 +48,18 @@ test("removed items of an old busy map are collected quickly", () => {
   setFlagsFromString("--expose-gc");
   const collect = runInNewContext("gc") as (options: { readonly type: "minor" }) => void;
   const map = new BusyMap<number, object>();
-  const heldBytes = (): number => {
+  const loggedBytes = (): number => {
     for (let times = 0; times < 3; times++) collect({ type: "minor" });
     return getHeapStatistics().used_heap_size;
   };
   for (let key = 0; key < 100; key++) map.set(key, {});
-  const beforeBytes = heldBytes();
+  const beforeBytes = loggedBytes();
   for (let key = 100; key < 200_000; key++) {
     map.set(key, { text: [key, key, key, key] });
     map.delete(key - 100);
   }
   // A plain map keeps all of them, some 10 MB, until there is a full collection.
-  const keptBytes = heldBytes() - beforeBytes;
+  const keptBytes = loggedBytes() - beforeBytes;
   assert.ok(keptBytes < 2 ** 21, `${keptBytes} bytes are kept`);
 });
 

@@ -7,7 +7,7 @@ import { definitionKey } from "../../src/core/definition.ts";
 import { KronError } from "../../src/core/errors.ts";
 import type { WorkerTaskOptions } from "../../src/core/options/job-options.ts";
 import { parseScheduleOptions, type ScheduleOptions } from "../../src/core/options/options.ts";
-import { heldPayload } from "../../src/core/payload-copy.ts";
+import { loggedPayload } from "../../src/core/payload-copy.ts";
 import type { HistorySource } from "../../src/core/state/history.ts";
 import { defaultRetention } from "../../src/core/state/retention.ts";
 import { defaultStateLimits, State, type StateLimits } from "../../src/core/state/state.ts";
@@ -246,7 +246,7 @@ export class EngineRig {
   registrationOf(id: string, options: ScheduleOptions): Registration {
     const request = parseScheduleOptions(id, options, (schedule) => this.engine.recurrences.compile(id, schedule));
     const key = definitionKey(request.definition);
-    return { ...request, key, payload: heldPayload(request.payload), askedAtMs: this.clock.nowMs() };
+    return { ...request, key, payload: loggedPayload(request.payload), askedAtMs: this.clock.nowMs() };
   }
 
   /** Gives the process of now a function with a name. */

@@ -50,7 +50,7 @@ export class TimerTable {
   readonly lastDueAtMs = floatColumn();
   readonly lastFinishedAtMs = floatColumn();
   /** When the latest run that the schedule asked for was finished; `delay` schedules from it. */
-  readonly heldUntilMs = floatColumn();
+  readonly busyUntilMs = floatColumn();
   readonly lastTookUs = floatColumn();
   readonly lastOutcome = byteColumn();
   /** Runs that have not ended. */
@@ -301,7 +301,7 @@ export class TimerTable {
       this.lastScheduledAtMs,
       this.lastDueAtMs,
       this.lastFinishedAtMs,
-      this.heldUntilMs,
+      this.busyUntilMs,
       this.lastTookUs,
       this.lastOutcome,
       this.liveRuns,

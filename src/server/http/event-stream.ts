@@ -38,7 +38,7 @@ export class EventStream extends Readable {
     this.#feed = parts.api.events(query, () => this.#pass());
     this.#cancelBeat = this.#nextBeat();
     // Sent at once, so that the reader knows when the feed begins.
-    this.push(`retry: 1000\n${placeText(this.#feed.place())}`);
+    this.push(`retry: 1000\n${positionText(this.#feed.position())}`);
   }
 
   override _read(): void {
@@ -87,7 +87,7 @@ export class EventStream extends Readable {
   #beat(): void {
     this.#cancelBeat = this.#nextBeat();
     this.#idleBeats += 1;
-    if (this.#hasRoom) this.#send(placeText(this.#feed.place()));
+    if (this.#hasRoom) this.#send(positionText(this.#feed.position()));
     else if (this.#idleBeats > idleBeatsMax) this.destroy();
   }
 }
@@ -102,7 +102,7 @@ function lostText({ lostCount: count, isExact }: TakenEvents): string {
   return `event: LOST\ndata: ${JSON.stringify(isExact ? { count } : { count, is_exact: false })}\n\n`;
 }
 
-/** The reader's place in the feed, without an event. It continues there when it connects again. */
-function placeText(place: string | undefined): string {
-  return place === undefined ? ":\n\n" : `id: ${place}\n\n`;
+/** The reader's position in the feed, without an event. It continues there when it connects again. */
+function positionText(position: string | undefined): string {
+  return position === undefined ? ":\n\n" : `id: ${position}\n\n`;
 }

@@ -1,6 +1,6 @@
 /** The data behind the screen: one value, which `update` replaces after each event and `layout` shows. */
 
-import type { Place, RuntimeStats, Timeline } from "../../api/results.ts";
+import type { ListPosition, RuntimeStats, Timeline } from "../../api/results.ts";
 import type { Zone } from "../../core/time/zone.ts";
 import type { TimerState } from "../../core/views.ts";
 import type {
@@ -34,10 +34,10 @@ export interface TimersPane {
   readonly descending: boolean;
   readonly filter: string;
   readonly state: TimerState | undefined;
-  readonly anchor: Place | "end" | undefined;
+  readonly anchor: ListPosition | "end" | undefined;
   readonly shift: number;
   readonly rows: readonly TimerFacts[];
-  readonly places: readonly Place[];
+  readonly places: readonly ListPosition[];
   /** The number of timers before the first row, and in total. */
   readonly position: number;
   readonly total: number;
