@@ -63,7 +63,7 @@ async function rate(url: string, forMs: number): Promise<number> {
   const [countBefore, startMs] = [count, performance.now()];
   await waitMs(forMs);
   const result = ((count - countBefore) * 1_000) / (performance.now() - startMs);
-  await worker.stop();
+  await worker.shutdown();
   await running;
   return result;
 }

@@ -105,7 +105,7 @@ async function rate(url: string, concurrency: number, forMs: number): Promise<nu
   const [countBefore, startMs] = [count, performance.now()];
   await wait(forMs);
   const result = ((count - countBefore) * 1_000) / (performance.now() - startMs);
-  await worker.stop();
+  await worker.shutdown();
   await running;
   return result;
 }
@@ -125,7 +125,7 @@ async function latenciesMs(address: string, count: number): Promise<number[]> {
   for (let index = 0; index < count; index += 1) await client.schedule(`wait-${index}`, { after: 500, task: "wait" });
   await all;
   client.close();
-  await worker.stop();
+  await worker.shutdown();
   await running;
   return latencies;
 }
@@ -148,7 +148,7 @@ async function waiting(server: Child): Promise<{ readonly kibEach: number; reado
   const cpuBefore = cpuMs(server);
   await wait(3_000);
   const cpuShare = (cpuMs(server) - cpuBefore) / 3_000;
-  await Promise.all(workers.map(({ worker }) => worker.stop()));
+  await Promise.all(workers.map(({ worker }) => worker.shutdown()));
   await Promise.all(workers.map(({ running }) => running));
   return { kibEach, cpuShare };
 }

@@ -52,7 +52,7 @@ const readers: Readonly<Record<string, (options: never) => unknown>> = {
   "Client.schedule": (more) => new Client(server).schedule("t", { every: "1h", task: "t" }, more),
   WorkerOptions: (options) => new Worker(server, options),
   VirtualClockOptions: (options) => new VirtualClock(0, options),
-  "Worker.stop": (options) => new Worker(server).stop(options),
+  "Worker.shutdown": (options) => new Worker(server).shutdown(options),
   // A worker without tasks refuses to begin, after it has read the options.
   "Worker.runOnce": (options) =>
     new Worker(server).runOnce(options).catch((error: KronError) => {
@@ -211,8 +211,8 @@ test("an unknown option is refused, whatever takes it", async () => {
 test("the error for another spelling has the right name", async () => {
   for (const [kind, name, meant] of [
     ["ShutdownOptions", "timeoutMs", "drain"],
-    ["Worker.stop", "timeoutMs", "drain"],
-    ["Worker.stop", "timeout", "drain"],
+    ["Worker.shutdown", "timeoutMs", "drain"],
+    ["Worker.shutdown", "timeout", "drain"],
     ["VirtualClockOptions", "timeoutMs", "timeout"],
     ["VirtualClockOptions", "workMs", "workTimeout"],
     ["KronOptions", "segmentBytes", "segmentSize"],

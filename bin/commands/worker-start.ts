@@ -52,7 +52,7 @@ export async function workerStart(
     stop: (signal) => {
       logger.info({ signal, drainMs }, "The worker stops; running attempts may finish");
       notifier.stopping("Stopping: waiting for runs");
-      stopped = worker.stop({ drain: drainMs });
+      stopped = worker.shutdown({ drain: drainMs });
       // The caller that waits for the end gets the error.
       stopped.catch(() => undefined);
     },

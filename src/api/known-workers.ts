@@ -44,7 +44,7 @@ export class KnownWorkers {
   /** Writes only changes, as some clients register before each request. */
   async register({ id, tenant, tasks, leaseMs, limits = [] }: WorkerRegistration): Promise<Worker> {
     const name = scopedId(tenant, id);
-    // Workers of Kron 0.1 always ask for 30 s and send no heartbeats, so the option of the server must apply to them.
+    // Workers of Kron for Python always ask for 30 s and send no heartbeats, so the option of the server must apply to them.
     const isDefault = leaseMs === undefined || leaseMs === defaultLeaseMs;
     const lease = isDefault ? this.#leaseMs : readCount(leaseMs, "leaseMs", leaseMsMin, leaseMsMax);
     const known = readTasks(tasks);

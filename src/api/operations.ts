@@ -237,7 +237,7 @@ export const operations = {
   },
   "timer.events": {
     ...read,
-    summary: "The events of the latest 1,000 occurrences, oldest first, in the form of Kron 0.1",
+    summary: "The events of the latest 1,000 occurrences, oldest first, in the form of Kron for Python",
     http: "GET /v1/timers/:id/history",
   },
   "timer.window": {

@@ -2,7 +2,7 @@
  * The HTTP request and answer of each operation. Servers, clients and the OpenAPI document use this table.
  *
  * A route follows from its operation. `forms` has the requests and answers that differ from those of the socket: lists, workers, and what
- * clients of Kron 0.1 expect.
+ * clients of Kron for Python expect.
  */
 
 import { KronError } from "../core/errors.ts";
@@ -24,7 +24,7 @@ import { timerForms } from "./timer-forms.ts";
 interface Form {
   /** The name in the OpenAPI document and in metrics. Default: `pauseTimer` for `timer.pause`. */
   readonly id?: string;
-  /** The name in the audit log, if it is not that of the operation. Logs keep the names of Kron 0.1. */
+  /** The name in the audit log, if it is not that of the operation. Logs keep the names of Kron for Python. */
   readonly action?: string;
   /** Besides `tenantId`, `consistency` and `forward`, see `querySchema`. */
   readonly query?: ObjectSchema<object>;

@@ -1,4 +1,4 @@
-/** Requests and answers about runs and workers over HTTP. Names are those of Kron 0.1 where it had one. */
+/** Requests and answers about runs and workers over HTTP. Names are those of Kron for Python where it had one. */
 
 import { taskLimitMax } from "../core/task-limit.ts";
 import { runStates } from "../core/views.ts";

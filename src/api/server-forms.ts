@@ -113,7 +113,7 @@ export const serverForms = {
 
 /** The body of a refusal. */
 export const refusal = object({
-  error: text("What went wrong, for programs of Kron 0.1 too"),
+  error: text("What went wrong, for programs of Kron for Python too"),
   code: optional(text("A code of docs/errors.md")),
   hint: optional(text()),
   details: optional(openObject()),

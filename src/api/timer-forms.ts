@@ -1,4 +1,4 @@
-/** Requests and answers about timers over HTTP. Names are those of Kron 0.1 where it had one. */
+/** Requests and answers about timers over HTTP. Names are those of Kron for Python where it had one. */
 
 import { dayMatches, dstPolicies, overlapPolicies } from "../core/definition.ts";
 import { jobsMax } from "../core/options/job-options.ts";
@@ -28,7 +28,7 @@ const duration = either(
   "A duration: text, or milliseconds",
 );
 const size = either(text("Such as `512MB`", { max: 100 }), count("Bytes"), "A size: text, or bytes");
-// Clients of Kron 0.1 send null for missing values. In a PATCH, null removes an option.
+// Clients of Kron for Python send null for missing values. In a PATCH, null removes an option.
 const maybe = <Value>(schema: Schema<Value>) => optional(nullable(schema));
 
 /** The options of a timer, with the names of docs/api.md in snake case. */

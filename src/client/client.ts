@@ -288,12 +288,12 @@ export class Client implements Disposable {
   }
 
   /** The state of the server that answers, and of its cluster. */
-  async server(): Promise<ServerStatus> {
+  async runtime(): Promise<ServerStatus> {
     return (await this.#ask("cluster.status", {})) as unknown as ServerStatus;
   }
 
   /** Starts the shutdown of the server that answers. */
-  async shutdownServer(): Promise<void> {
+  async shutdownRuntime(): Promise<void> {
     await this.#ask("runtime.shutdown", {});
   }
 

@@ -71,7 +71,7 @@ export function refusedWith(status: number, refusal: Refusal): KronError {
     details,
     required_role: role,
   } = { ...(status === 401 && notTaken), ...refusal };
-  // Servers begin some messages as Kron 0.1 did.
+  // Servers begin some messages as Kron for Python did.
   const plain = typeof error === "string" ? error.replace(/^invalid (cron expression|timezone): /, "") : error;
   const text = textOf(own) ?? textOf(plain) ?? `The server refused with status ${status}`;
   const known = typeof code === "string" && isKronErrorCode(code) ? code : undefined;

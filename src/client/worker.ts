@@ -129,7 +129,7 @@ export class Worker implements AsyncDisposable {
   }
 
   /**
-   * Executes runs until `stop()`, and connects again after every failure. Rejects only when the server refuses the worker at first contact,
+   * Executes runs until `shutdown()`, and connects again after every failure. Rejects only when the server refuses the worker at first contact,
    * for instance with `KRON_UNAUTHORIZED`.
    */
   async run(): Promise<void> {
@@ -159,15 +159,15 @@ export class Worker implements AsyncDisposable {
    * Accepts no more runs and waits for running ones (`drain`, default 10 s), then aborts their signals, then abandons them. `run()` resolves afterwards. Rejects
    * with `KRON_SHUTDOWN_TIMEOUT` if it had to abandon runs; the server runs them again.
    */
-  async stop(options: { readonly drain?: DurationInput | undefined } = {}): Promise<void> {
-    const { drain } = readOptions(options, "the options of stop()", "", new Set(["drain"]));
+  async shutdown(options: { readonly drain?: DurationInput | undefined } = {}): Promise<void> {
+    const { drain } = readOptions(options, "the options of shutdown()", "", new Set(["drain"]));
     const drainMs = readDrain(drain, "drain");
     this.#stopping ??= this.#stop(drainMs);
     await this.#stopping;
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
-    await this.stop();
+    await this.shutdown();
   }
 
   async #run(): Promise<void> {

@@ -72,7 +72,7 @@ export function surveyJournal(directory: string, disk: Disk): Survey {
 }
 
 /**
- * Throws `KRON_DATA_VERSION` for a directory of Kron 0.1 for Python and Rust. Its files have the same names, and
+ * Throws `KRON_DATA_VERSION` for a directory of Kron for Python and Rust. Its files have the same names, and
  * lines of JSON, which would look like damage.
  */
 function refuseOlderKron(directory: string, disk: Disk): void {
@@ -80,7 +80,7 @@ function refuseOlderKron(directory: string, disk: Disk): void {
     disk.exists(join(directory, "raft", "manifest.json")) ||
     [activeName, "kron.snapshot"].some((name) => beginsAsJson(disk, join(directory, name)));
   if (!isOlder) return;
-  throw new KronError("KRON_DATA_VERSION", `Expected a journal in ${directory}, found one of Kron 0.1 for Python`, {
+  throw new KronError("KRON_DATA_VERSION", `Expected a journal in ${directory}, found one of Kron for Python`, {
     hint: "Keep it, and choose another data directory; docs/migrate/kron-python.md explains how to move timers to this one",
   });
 }

@@ -155,7 +155,7 @@ test("a run that waits for its next attempt can start at once", async () => {
   assert.equal(await api.ask("run.retry", { ...own, requestId: "r" }), { ...answer, state: "running" });
 });
 
-test("the history of Kron 0.1 has the fencing token of each attempt", async () => {
+test("the history of Kron for Python has the fencing token of each attempt", async () => {
   const { api, rig } = open();
   await rig.settle(schedule(api, "a", { after: 0, task: "mail", retry: { maxAttempts: 3, base: 1, jitter: false } }));
   const tokens: number[] = [];

@@ -60,7 +60,7 @@ test("timers, runs and history are the same by every way in", async () => {
     await (await timers.trigger("null")).finished();
     await until(async () => (await timers.status("fails"))?.state === "retrying", "the first attempt has failed");
   }
-  await Promise.all([worker.stop(), working]);
+  await Promise.all([worker.shutdown(), working]);
   const printed = async (...words: string[]) =>
     JSON.parse((await kronBeside([...words, "--json", "--data-dir", dataDir])).stdout);
   const { timers: listed } = await printed("timer", "list");

@@ -265,7 +265,7 @@ test("a busy server gets the request again; its refusals have code, hint and sta
   assert.is(missing.details?.status, 404);
   assert.is((await failureOf(link.request(get))).code, "KRON_UNAUTHORIZED");
   assert.match((await failureOf(link.request(get))).message, "the role operator");
-  assert.is((await failureOf(link.request(get))).message, "Expected every", "without the words of Kron 0.1");
+  assert.is((await failureOf(link.request(get))).message, "Expected every", "without the words of Kron for Python");
   assert.is((await failureOf(link.request(get))).code, "KRON_HTTP_FAILED");
   assert.match((await failureOf(link.request(get))).hint ?? "", "Check the address");
 });

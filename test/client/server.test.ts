@@ -20,7 +20,7 @@ test.before(async () => {
   client = new Client(rig.address, { token: adminToken });
 });
 test.afterEach(async () => {
-  for (const worker of workers.splice(0)) await worker.stop({ drain: 2_000 });
+  for (const worker of workers.splice(0)) await worker.shutdown({ drain: 2_000 });
 });
 test.after(async () => {
   client.close();
@@ -62,7 +62,7 @@ test("a run is executed, and its result is in the history", async () => {
   assert.equal(seen[0]?.payload, payload);
   assert.is(seen[0]?.idempotencyKey, seen[1]?.idempotencyKey);
   assert.ok((seen[0]?.fencingToken ?? 0) < (seen[1]?.fencingToken ?? 0));
-  await worker.stop();
+  await worker.shutdown();
   await running;
 });
 

@@ -51,7 +51,7 @@ async function serve(runs: unknown[], more: (asked: Asked) => Reply | undefined 
 
 function workerOf(double: HttpDouble, options: WorkerOptions = {}): Worker {
   const worker = new Worker(`http://${double.address}`, { token: "secret", id: "w1", ...options });
-  open.unshift(() => worker.stop({ drain: 100 }));
+  open.unshift(() => worker.shutdown({ drain: 100 }));
   return worker;
 }
 
@@ -79,7 +79,7 @@ test("a task is given the context that callbacks are given, and its result goes 
   assert.is(double.asked[0]?.token, "Bearer secret");
 });
 
-test("run() works until stop(), which takes the wish for work back", async () => {
+test("run() works until shutdown(), which takes the wish for work back", async () => {
   const { double, reported } = await serve([run, { ...run, fencing_token: 42 }]);
   const worker = workerOf(double);
   let ended = 0;
@@ -92,7 +92,7 @@ test("run() works until stop(), which takes the wish for work back", async () =>
   });
   const running = worker.run();
   await both;
-  await worker.stop();
+  await worker.shutdown();
   await running;
   assert.is(reported.length, 2);
   assert.equal((reported[0] as { error: { message: string } }).error.message, "No such box");
@@ -114,7 +114,7 @@ test("runOnce() is false without a run in time, and when the worker is stopped",
   const worker = workerOf(double).task("mail", () => undefined);
   assert.is(await worker.runOnce({ wait: "1s" }), false);
   const waiting = worker.runOnce();
-  await worker.stop();
+  await worker.shutdown();
   assert.is(await waiting, false);
 });
 

@@ -171,7 +171,7 @@ export class ClusterLab {
   }
 
   async #stopWorkers(): Promise<void> {
-    await Promise.all(this.#workers.map((worker) => worker.stop()));
+    await Promise.all(this.#workers.map((worker) => worker.shutdown()));
     await this.#working;
   }
 

@@ -61,7 +61,7 @@ export class ServerProcess {
 
   /** What it says of itself; undefined when it does not answer. */
   async status(): Promise<ServerStatus | undefined> {
-    return this.client.server().catch(() => undefined);
+    return this.client.runtime().catch(() => undefined);
   }
 
   async kill(): Promise<void> {

@@ -33,7 +33,7 @@ function segment(frames: readonly Frame[]): Buffer {
   return bytes;
 }
 
-test("a directory of Kron 0.1 is refused as such, and not as damaged or empty", () => {
+test("a directory of Kron for Python is refused as such, and not as damaged or empty", () => {
   const event = Buffer.from('{"v":1,"ts":"2026-11-23T11:37:09Z","event":{"type":"TIMER_CREATED"}}\n');
   is(tryOpen(event), "KRON_DATA_VERSION");
   is(tryOpen(Buffer.from('{\n  "v": 1,'), "kron.snapshot"), "KRON_DATA_VERSION");

@@ -143,7 +143,7 @@ function isRole(value: unknown): value is Role {
   return roles.some((role) => role === value);
 }
 
-/** Kron 0.1 for Python writes null for a field without a value. */
+/** Kron for Python writes null for a field without a value. */
 function isGiven(value: unknown): boolean {
   return value !== undefined && value !== null;
 }

@@ -197,7 +197,7 @@ interface AppParts extends RouteParts {
   readonly makeServer: (handle: (request: IncomingMessage, response: ServerResponse) => void) => Server;
 }
 
-/** The largest body; Kron 0.1 had the same limit. */
+/** The largest body; Kron for Python had the same limit. */
 export const bodyBytesMax = 2 * 1024 * 1024;
 /** Enough for any encoded name. */
 const paramCharsMax = 2_000;

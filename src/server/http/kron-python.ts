@@ -1,4 +1,4 @@
-/** The options, states, targets and history of timers in the form that clients of Kron 0.1 expect. No other file converts them. Pure. */
+/** The options, states, targets and history of timers in the form that clients of Kron for Python expect. No other file converts them. Pure. */
 
 import type { RouteOutput } from "../../api/routes.ts";
 import type { TimerAnswer, TimerBody } from "../../api/timer-forms.ts";
@@ -21,7 +21,7 @@ export function pythonMembers(row: TimerRow): Pick<TimerAnswer, "state" | "targe
   return { state: oldState(row.timer.state), target: viewTarget(row), lastStatus: latestEvent(row) };
 }
 
-/** Kron 0.1 had no state for a timer that waits for a worker or is completed. */
+/** Kron for Python had no state for a timer that waits for a worker or is completed. */
 function oldState(state: TimerState): TimerAnswer["state"] {
   switch (state) {
     case "scheduled":
@@ -107,7 +107,7 @@ function ofOccurrence(item: HistoryEntry): OwnEvent[] {
 function ofFailure(runId: string, failure: AttemptView): OwnEvent[] {
   const { attempt, workerId, fencingToken, endedAtMs, durationMs, error, outcome } = failure;
   const own = { runId, attempt, workerId, fencingToken };
-  // The name of this event in Kron 0.1.
+  // The name of this event in Kron for Python.
   const end = outcome === "LOST" && workerId !== undefined ? "LEASE_EXPIRED" : outcome;
   return [
     { type: beginning(workerId), atMs: endedAtMs - durationMs, ...own },

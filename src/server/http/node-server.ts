@@ -137,7 +137,7 @@ function refuseHeaders(response: ServerResponse): void {
 }
 
 /**
- * Clients of Kron 0.1 do not encode the names of timers in URLs. Node's parser refuses such a URL if the name has spaces or is not ASCII.
+ * Clients of Kron for Python do not encode the names of timers in URLs. Node's parser refuses such a URL if the name has spaces or is not ASCII.
  * Returns the request with its URL encoded, if it arrived completely, has no body, and ends its connection.
  */
 function withEncodedUrl({ code, rawPacket }: ParseError): Buffer | undefined {

@@ -1,4 +1,4 @@
-/** The answers to refused requests, always as JSON: `error` is for people and clients of Kron 0.1, `code` for programs. */
+/** The answers to refused requests, always as JSON: `error` is for people and clients of Kron for Python, `code` for programs. */
 
 import type { ReportResult } from "../../api/work-api.ts";
 import { isKronError, type KronError, type KronErrorCode } from "../../core/errors.ts";
@@ -41,14 +41,14 @@ const statuses: ReadonlyMap<KronErrorCode, number> = new Map([
   ...list(504, "KRON_OUTCOME_UNKNOWN"),
 ]);
 
-/** The first words of these messages in Kron 0.1. */
+/** The first words of these messages in Kron for Python. */
 const beginnings: ReadonlyMap<KronErrorCode, string> = new Map([
   ["KRON_CRON_INVALID", "invalid cron expression: "],
   ["KRON_DURATION_INVALID", "invalid cron expression: "],
   ["KRON_ZONE_INVALID", "invalid timezone: "],
 ]);
 
-/** The messages for refused reports in Kron 0.1. */
+/** The messages for refused reports in Kron for Python. */
 const reportTexts: Readonly<Record<NonNullable<ReportResult["reason"]>, string>> = {
   "not-active": "run not active",
   "not-owner": "worker is not run owner",
@@ -71,7 +71,7 @@ export function refusalOf(error: unknown): Refusal {
   return new Refusal(status, { error: text, code, ...defined({ hint, details }) }, retry, audited);
 }
 
-/** The answer of Kron 0.1. Clients then ask the leader. */
+/** The answer of Kron for Python. Clients then ask the leader. */
 function notLeader(details: KronError["details"]): Refusal {
   const { leaderId = null, leaderHttp = null } = details ?? {};
   return new Refusal(409, { error: "not_leader", leader_id: leaderId, leader_http: leaderHttp });

@@ -113,7 +113,7 @@ export class ServedRoute {
     await this.#audit(request, answer);
     const { payload, next } = sentOf(answer, this.#route, pass);
     if (next !== undefined) reply.header("link", nextLink(request.url, next));
-    // Clients of Kron 0.1 close the connection, and cannot read chunks.
+    // Clients of Kron for Python close the connection, and cannot read chunks.
     if (request.headers.connection === "close") reply.raw.removeHeader("transfer-encoding");
     return send(reply, 200, payload, this.#route.mediaType);
   }

@@ -111,7 +111,7 @@ export function serverHandlers(facts: ServerFacts): Handlers<ServerRoute> {
   };
 }
 
-/** The number of a node in Kron 0.1: the digits of its name. */
+/** The number of a node in Kron for Python: the digits of its name. */
 function digitsOf(nodeId: string): number | null {
   const digits = Number(nodeId.replace(/\D/g, "") || Number.NaN);
   return Number.isSafeInteger(digits) ? digits : null;

@@ -16,7 +16,7 @@ export class Validator {
   readonly #strict = new Ajv(shared);
   readonly #reading = new Ajv({ ...shared, coerceTypes: true });
 
-  /** Refuses with 422, like Kron 0.1. Without a schema, only an empty object or no body is valid. */
+  /** Refuses with 422, like Kron for Python. Without a schema, only an empty object or no body is valid. */
   body(schema: JsonSchema = noMembers): Check {
     return checkWith(this.#strict, schema, 422, "the body");
   }

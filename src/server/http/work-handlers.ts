@@ -12,7 +12,7 @@ import type { Handlers } from "./call.ts";
 import type { Pass } from "./passes.ts";
 import { refusedReport } from "./refusal.ts";
 
-/** Workers of Kron 0.1 give up after 20 seconds, and treat that as an error. */
+/** Workers of Kron for Python give up after 20 seconds, and treat that as an error. */
 const waitMsUnlessGiven = 15_000;
 
 type WorkRoute = Exclude<Extract<HttpName, `run.${string}` | `worker.${string}`>, ImplementedName>;
@@ -46,7 +46,7 @@ export function workHandlers(api: ServerApi): Handlers<WorkRoute> {
       if (claims.length > 0) caller.onUndelivered(() => void giveBack(api, wish, claims));
       const answer = toJson(claimsForm, { runs: claims }) as RouteOutput<"worker.poll">;
       if (max !== undefined) return answer;
-      // Workers of Kron 0.1 ask for one run, and expect null for no payload.
+      // Workers of Kron for Python ask for one run, and expect null for no payload.
       const [run] = (answer as { readonly runs: readonly object[] }).runs;
       return run === undefined ? null : ({ payload: null, ...run } as typeof answer);
     },

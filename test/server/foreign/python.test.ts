@@ -14,7 +14,7 @@ import { suite } from "../../support/suite.ts";
 import { repositoryPath } from "../../tooling/source-files.ts";
 import { startRig } from "../http/http-rig.ts";
 
-const test = suite("http, clients of Kron 0.1 for Python");
+const test = suite("http, clients of Kron for Python");
 const run = promisify(execFile);
 const wheel = await cachedWheel();
 

@@ -1,10 +1,10 @@
-/** What clients and workers of Kron 0.1 rely on: paths, bodies, statuses and texts. */
+/** What clients and workers of Kron for Python rely on: paths, bodies, statuses and texts. */
 
 import * as assert from "uvu/assert";
 import { suite } from "../../support/suite.ts";
 import { type HttpRig, startRig } from "./http-rig.ts";
 
-const test = suite("http, as Kron 0.1 spoke it");
+const test = suite("http, as Kron for Python spoke it");
 let rig: HttpRig;
 
 test.before(async () => {
@@ -90,7 +90,7 @@ test("a worker registers, polls, and reports success", async () => {
   assert.equal(types, ["TIMER_CREATED", "RUN_CLAIMED", "RUN_SUCCEEDED"]);
 });
 
-test("late reports and those of other workers are refused with the texts of Kron 0.1", async () => {
+test("late reports and those of other workers are refused with the texts of Kron for Python", async () => {
   const body = newTimer("late", { task: "late", after: "0s" });
   await rig.ask("POST", "/v1/timers", { token: "operator", body });
   const polled = await rig.ask("POST", "/v1/workers/poll", {
