@@ -139,6 +139,11 @@ export class TaskWorker {
 
   /** Requests work from now on. Call it again when slots may be free. */
   work(): void {
+    this.#requests.start();
+  }
+
+  /** Call it when there may be room for more runs. It has no effect before `work`. */
+  askForMore(): void {
     this.#requests.askForMore();
   }
 
@@ -366,6 +371,7 @@ class WorkRequests {
   /** Number of runs that the open requests ask for. */
   #askedFor = 0;
   #open = 0;
+  #isStarted = false;
   readonly #whenOver: (() => void)[] = [];
 
   constructor(worker: TaskWorker) {
@@ -373,9 +379,15 @@ class WorkRequests {
     this.#backoff = new Backoff(worker.parts.random);
   }
 
+  /** Requests work from now on. A worker that takes only one run never calls it. */
+  start(): void {
+    this.#isStarted = true;
+    this.askForMore();
+  }
+
   /** Call it when slots may be free. Sends a request if it can bring more runs. */
   askForMore(): void {
-    if (this.#stopping.signal.aborted || this.#open >= openMax) return;
+    if (!this.#isStarted || this.#stopping.signal.aborted || this.#open >= openMax) return;
     const max = Math.min(claimsMax, this.#worker.room - this.#askedFor);
     // A second request must ask for more runs than the first. Otherwise each run that ends would cause a request.
     if (max > this.#askedFor) void this.#request(max);
@@ -653,7 +665,7 @@ class ReportQueue {
     this.#sentCount -= reports.length;
     this.#sending -= 1;
     this.#sendNext();
-    this.#worker.work();
+    this.#worker.askForMore();
     if (this.count === 0) for (const resolve of this.#whenEmpty.splice(0)) resolve();
   }
 

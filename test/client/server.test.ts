@@ -289,4 +289,11 @@ test("a worker that was frozen for longer than its lease is fenced: another has 
   assert.is((await client.history("slow")).length, 1);
 });
 
+test("runOnce() takes no further runs after its own", async () => {
+  const worker = new Worker(rig.address, { token: adminToken, logger: silent }).task("single", () => undefined);
+  await client.enqueue([{ task: "single" }, { task: "single" }]);
+  assert.equal([await worker.runOnce(), await worker.runOnce({ wait: "1s" })], [true, true]);
+  await worker.shutdown();
+});
+
 test.run();
