@@ -6,6 +6,7 @@
 import { isKronError, Kron, type RunContext, type TenantTimers } from "../../src/index.ts";
 import { Database } from "../../src/postgres/database.ts";
 import { Seeded } from "../support/seeded.ts";
+import { skewedClock } from "../support/skewed-clock.ts";
 import { faultyDisk } from "./faulty-disk.ts";
 import { drawOptions } from "./random-options.ts";
 import { type Asked, type Change, onceRate } from "./replica-book.ts";
@@ -31,10 +32,14 @@ const logger = { debug: silent, info: silent, warn: silent, error: silent };
 /** At times it is full for a while. */
 const full = settles || random.chance(0.5) ? undefined : { fromWrite: random.int(1, 2_000), times: random.int(1, 10) };
 const diskPlan = { syncDelayMsMax: 0, full, failsAtSync: undefined, diesAtOperation: undefined };
+const skews = [0, 0, -3_600_000, -40_000, 2_000, 40_000, 3_600_000];
+const clock = skewedClock(random.pick(skews));
+/** How long the next callback computes; longer than the lease. */
+let computeMs = 0;
 const kron = new Kron({
   ...(url === undefined
     ? { dataDir, disk: faultyDisk(diskPlan, random, silent), ipc: true }
-    : { store: { url, lease: "2s" } }),
+    : { store: { url, lease: "2s" }, clock }),
   logger,
   history: { count: 100_000 },
   // Small enough that owners often copy their state to the database.
@@ -55,6 +60,12 @@ const own = Array.from({ length: ownTimers }, nextMark);
 
 process.on("uncaughtException", trouble);
 process.on("unhandledRejection", trouble);
+process.on("SIGWINCH", () => {
+  clock.aheadMs = random.pick(skews);
+});
+process.on("SIGURG", () => {
+  computeMs = random.int(2_500, 5_000);
+});
 const task = kron.task("work", { retry: { maxAttempts: 50, maxInterruptions: 1_000, base: 5, maxDelay: 50 } }, work);
 kron.task("once", { retry: false, rate: `${onceRate}/1s` }, work);
 for (const tenant of tenants) {
@@ -190,6 +201,8 @@ async function work({
       tell({ kind: "finished", by: name, run: runOf(tenant, timerId, runId), attempt });
     return token;
   };
+  if (computeMs > 0) Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, computeMs);
+  computeMs = 0;
   if (settles || random.chance(0.5)) return finish();
   // Some are still under way when a fault comes.
   const workMs = random.int(0, random.chance(0.3) ? 1_000 : 60);

@@ -4,13 +4,14 @@
  */
 
 import { type ChildProcess, spawn } from "node:child_process";
-import { mkdirSync, rmSync, writeFileSync } from "node:fs";
+import { mkdirSync, readdirSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { createInterface } from "node:readline";
 import type { Readable } from "node:stream";
 import { fileURLToPath } from "node:url";
 import { lockName } from "../../src/journal/files.ts";
 import { readHolder } from "../../src/journal/lock.ts";
+import { Database } from "../../src/postgres/database.ts";
 import { until } from "../support/deadline.ts";
 import { Relay } from "../support/link.ts";
 import { PostgresServer } from "../support/postgres-server.ts";
@@ -26,6 +27,7 @@ const replicaCount = 3;
 const pauseMsMax = 1_500;
 const stallMs = 500;
 const freezeMsMax = 10_000;
+const readOnlyMsMax = 4_000;
 /** Functions that have to begin after a fault. */
 const progressMin = 30;
 
@@ -47,6 +49,10 @@ export async function runReplicas(
   const failure = { seed, round: tally.rounds, directory: home, problems };
   return { tally, failure: problems.length === 0 ? undefined : failure };
 }
+
+/** Faults of a store that stop no process. */
+const mishaps = ["broken statements", "read-only", "cleaned", "clock set", "computing"] as const;
+type Mishap = (typeof mishaps)[number];
 
 interface Replica {
   readonly child: ChildProcess;
@@ -94,7 +100,7 @@ class Fleet {
     const random = this.#random;
     const anyone = random.pick([...this.#replicas.keys()]);
     const victim = (random.chance(0.5) ? this.#holder() : undefined) ?? anyone;
-    const ofStore = this.#server === undefined ? [] : (["cut", "crash"] as const);
+    const ofStore = this.#server === undefined ? [] : (["mishap", "mishap", "mishap", "cut", "crash"] as const);
     const fault = random.pick(["kill", "kill", "freeze", "freeze", ...ofStore, "stop"] as const);
     this.tally.rounds += 1;
     this.#note({ fault, victim });
@@ -133,6 +139,10 @@ class Fleet {
         this.#heal();
         this.#replicas.get(victim)?.relay?.link.cut();
         break;
+      case "mishap":
+        this.tally.mishaps += 1;
+        await this.#cause(random.pick(mishaps), victim);
+        break;
       case "crash":
         this.tally.crashes += 1;
         await this.#server?.stop("SIGKILL");
@@ -142,6 +152,52 @@ class Fleet {
     if (random.chance(0.7)) await this.#goOn(`after round ${this.tally.rounds} (${fault} ${victim})`);
     await new Promise((resolve) => setTimeout(resolve, random.int(0, pauseMsMax)));
     if (random.chance(0.5)) this.#heal();
+  }
+
+  async #cause(mishap: Mishap, victim: string): Promise<void> {
+    const random = this.#random;
+    const { child, relay } = this.#replicas.get(victim) ?? {};
+    this.#note({ mishap });
+    switch (mishap) {
+      case "broken statements": {
+        this.#book.excuse(victim);
+        // Timing decides how many statements there are, and must not change later faults.
+        const own = new Seeded(random.int(0, 2 ** 30));
+        if (relay === undefined) return;
+        relay.onRequest = (_chunk, near, far) => void (own.chance(0.1) && own.pick([near, far]).destroy());
+        return;
+      }
+      case "read-only":
+        for (const name of this.#replicas.keys()) this.#book.excuse(name);
+        return this.#refuseWrites(random.int(0, readOnlyMsMax));
+      case "cleaned":
+        // A process may write a file meanwhile.
+        for (const name of readdirSync(this.#temporary))
+          rmSync(join(this.#temporary, name), { recursive: true, force: true, maxRetries: 10 });
+        return;
+      // A process ignores these two signals until it listens for them.
+      case "clock set":
+        return void child?.kill("SIGWINCH");
+      case "computing":
+        return void child?.kill("SIGURG");
+    }
+  }
+
+  async #refuseWrites(ms: number): Promise<void> {
+    const database = Database.open(`${this.#server?.url}?options=-c%20default_transaction_read_only%3Doff`);
+    for (const value of ["on", "off"]) {
+      await database.query(`alter system set default_transaction_read_only = ${value}`);
+      await database.query("select pg_reload_conf()");
+      if (value === "on") await new Promise((resolve) => setTimeout(resolve, ms));
+    }
+    await database.close();
+  }
+
+  /** The folder in which the processes have their temporary files. */
+  get #temporary(): string {
+    const folder = `${this.#directory}-temporary`;
+    mkdirSync(folder, { recursive: true });
+    return folder;
   }
 
   /** The process that holds the directory, if it is known. */
@@ -155,6 +211,7 @@ class Fleet {
     for (const { child, relay } of this.#replicas.values()) {
       child.kill("SIGCONT");
       relay?.link.mend();
+      if (relay !== undefined) relay.onRequest = undefined;
     }
   }
 
@@ -199,6 +256,7 @@ class Fleet {
     const plan: ReplicaPlan = { url, dataDir: this.#directory, name, seed: this.#random.int(0, 2 ** 30), settles };
     const child = spawn(process.execPath, [program, JSON.stringify(plan)], {
       stdio: ["ignore", "inherit", "inherit", "pipe"],
+      env: { ...process.env, TMPDIR: this.#temporary },
     });
     this.#replicas.set(name, { child, relay });
     let hasReported = false;

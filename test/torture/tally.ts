@@ -15,6 +15,8 @@ export interface Tally {
   cuts: number;
   /** Of that database. */
   crashes: number;
+  /** Of the faults in `Mishap`. */
+  mishaps: number;
   checkpoints: number;
   /** Acknowledged facts that were checked. */
   facts: number;
@@ -35,6 +37,7 @@ export function emptyTally(): Tally {
     freezes: 0,
     cuts: 0,
     crashes: 0,
+    mishaps: 0,
     checkpoints: 0,
     facts: 0,
     runs: 0,
@@ -56,10 +59,13 @@ const roundsForAll = 100;
  * when it is worth something.
  */
 export function findTooLittle(tally: Tally, shared?: Shared): string[] {
-  const { rounds, runs, kills, facts, crashes, cuts, freezes } = tally;
+  const { rounds, runs, kills, facts, crashes, cuts, freezes, mishaps } = tally;
   const isLong = rounds >= roundsForAll;
   const { tears, fullDisks, checkpoints, lost, stretches } = tally;
-  const ofReplicas = { facts, ...(isLong && { kills, freezes, ...(shared === "store" && { cuts, crashes }) }) };
+  const ofReplicas = {
+    facts,
+    ...(isLong && { kills, freezes, ...(shared === "store" && { cuts, mishaps, crashes }) }),
+  };
   const ofDirectories = { kills, facts, ...(isLong && { tears, fullDisks, checkpoints, lost, stretches }) };
   const missing = Object.entries(shared === undefined ? ofDirectories : ofReplicas).filter(([, count]) => count === 0);
   return [
@@ -77,6 +83,7 @@ const labels: Readonly<Record<keyof Tally, string>> = {
   freezes: "freezes",
   cuts: "cut connections",
   crashes: "crashes of the database",
+  mishaps: "mishaps of connections, folders, clocks and callbacks",
   checkpoints: "checkpoints",
   facts: "acknowledged facts checked",
   runs: "runs seen",
