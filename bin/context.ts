@@ -46,6 +46,8 @@ export interface CommandContext {
   readonly dirOfTimer?: (id: string, isRead: boolean) => Promise<string>;
   /** Writes the state of that database into one of these directories, if its runtime has ended since the command began. */
   readonly copyStore?: (dataDir: string) => Promise<void>;
+  /** Why the application that runs the timers of that database cannot be asked. Then they can only be read. */
+  readonly obstacle?: Error | undefined;
   readonly output: Output;
   /** The current time, in epoch milliseconds. Call it after an answer has arrived, which can take seconds. */
   readonly nowMs: () => number;

@@ -189,6 +189,7 @@ export async function change<T extends object>(
 ): Promise<T & { readonly via: "socket" | "files" }> {
   const made = await askLive(context, byRuntime);
   if (made !== undefined) return { ...made, via: "socket" };
+  if (context.obstacle !== undefined) throw context.obstacle;
   const { changeFiles } = await import("./offline/files-client.ts");
   return { ...(await changeFiles(context, inFiles)), via: "files" };
 }

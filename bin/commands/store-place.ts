@@ -78,7 +78,14 @@ export async function atStore<T>(
     const directories: string[] = [];
     for (const id of isOverall ? used : [used.includes(named) ? named : 0]) directories.push(await open(id));
     const [dataDir = main.directory, ...tenantDirs] = directories;
-    const result = await work({ ...context, dataDir, tenantDirs, copyStore, ...(spaces === "each" && { dirOfTimer }) });
+    const result = await work({
+      ...context,
+      dataDir,
+      tenantDirs,
+      copyStore,
+      obstacle,
+      ...(spaces === "each" && { dirOfTimer }),
+    });
     for (const { lock } of copies) if (lock !== undefined) closeSync(lock);
     await appendFromFiles(copies, tools).catch((error: unknown) => {
       throw isKronError(error, "KRON_STORE_HELD") ? (obstacle ?? error) : error;

@@ -182,6 +182,19 @@ else {
     await end(application);
   });
 
+  test("a command that cannot reach the application reads the database, changes nothing, and names the address", async () => {
+    const application = await startApplication(server.url, "walled", "1h");
+    const store = `${server.url}?schema=walled`;
+    const database = Database.open(server.url);
+    await database.query(`update walled.space set address = (address::jsonb || '{"port":1,"machine":""}')::text`);
+    await database.close();
+    equal(idsAt(store), ["tick"]);
+    const { exitCode, stdout, stderr } = kron(["timer", "pause", "tick", "--store", store]);
+    equal([exitCode, stdout], [4, ""]);
+    match(stderr, /kron: .* cannot be reached at 127.0.0.1:1: .*\n.*store.advertise/);
+    await end(application);
+  });
+
   test("a command that makes no sense for a store is refused", () => {
     is(kron(["supervise", "app.js", "--store", server.url]).exitCode, 2);
   });
