@@ -80,7 +80,7 @@ export class IpcClient {
     const late = () => new KronError("KRON_UNREACHABLE", `The server did not answer within ${deadlineMs} ms`);
     const opening = openSession(socket, undefined, 0, options);
     const dialled = await openedWithin(opening, clock, deadlineMs, late).catch((error: unknown) => {
-      throw refusal("this connection", error);
+      throw refusal("that address", error);
     });
     return new IpcClient(dialled, clock);
   }

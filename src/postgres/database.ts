@@ -47,7 +47,7 @@ interface DriverPool extends PgPool {
 type PoolClass = new (options: object, client?: unknown) => DriverPool;
 
 /** Each space makes one change at a time. Connections are opened when all others are in use, and closed when they are not used. */
-const connectionsMax = 8;
+const connectionsUsual = 8;
 const unusedMs = 10_000;
 /** A connection may lead to a server that was replaced, and still answers. */
 const lifeSeconds = 300;
@@ -91,7 +91,7 @@ export class Database {
    *
    * Of a pool of the driver it uses only the options. Requests of the application may have all its connections while they wait for Kron.
    */
-  static open(place: string | PgPool): Database {
+  static open(place: string | PgPool, connectionsMax = connectionsUsual): Database {
     const limits = {
       max: connectionsMax,
       min: 0,

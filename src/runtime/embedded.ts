@@ -432,6 +432,7 @@ function reportingTo(directory: string, parts: EmbeddedParts, listeners: Directo
     },
     reportSnapshot: (notice) => logger.warn({ ...notice }, noticeMessages[notice.kind]),
     // The other nodes of a cluster have the log. A node without its files joins as a new member.
+    isTemporary: parts.isTemporary,
     reportDirectory: parts.lockJournal === undefined || parts.isTemporary === true ? reportDirectory : undefined,
   };
 }

@@ -37,6 +37,8 @@ export interface Renewal {
   readonly clock: Clock;
   /** Must not throw, and must not use the journal. */
   readonly report: (news: DirectoryNews) => void;
+  /** Whether no other process knows the directory. Its lock file is then only watched, as a lock needs the command `flock`. */
+  readonly isTemporary?: boolean | undefined;
 }
 
 /** The system reports a deleted lock at once. All else is found by a look this long after a write. */
@@ -142,7 +144,7 @@ export class GuardedDirectory {
   #lock(): void {
     let descriptor = 0;
     const lock = acquireLock(this.#directory, (path) => {
-      const opened = openLocked(path);
+      const opened = this.#renewal?.isTemporary === true ? openSync(path, "w", 0o600) : openLocked(path);
       descriptor = opened ?? 0;
       return opened;
     });

@@ -27,6 +27,8 @@ export interface DirectorySettings
   readonly reportSnapshot: (notice: SnapshotNotice) => void;
   /** If given, a directory that is deleted is written anew, and this is told. */
   readonly reportDirectory?: ((news: DirectoryNews) => void) | undefined;
+  /** As in `Renewal`. */
+  readonly isTemporary?: boolean | undefined;
   /** Is told of segments and checkpoints, at the level `debug`. */
   readonly logger?: Logger | undefined;
   /** Whether all history is checked first, which takes as long as reading it. */
@@ -61,14 +63,14 @@ export class DirectoryOpening<Journal> {
       const hint = "Leave the option out, or join a process without it: start({ attach: true })";
       throw new KronError("KRON_DIR_UNUSABLE", message, { hint });
     }
-    const { reportDirectory: report } = settings;
+    const { reportDirectory: report, isTemporary } = settings;
     this.#directory = directory;
     this.#settings = settings;
     this.#clock = diskClock(settings.clock);
     this.#guarded = new GuardedDirectory(
       directory,
       settings.disk ?? nodeDisk,
-      report && { clock: this.#clock, report },
+      report && { clock: this.#clock, report, isTemporary },
     );
     this.#disk = countedDisk(this.#guarded.disk, settings.progress);
   }

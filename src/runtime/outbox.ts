@@ -80,6 +80,7 @@ export interface OutboxParts {
 /** The wait between two reads of the table. It doubles while there are no jobs. */
 const waitMsMin = 10;
 const waitMsMax = 1_000;
+const connectionsMax = 2;
 const endMsMax = 2_000;
 /** How long a call waits for the runtime to show existing timers. The transaction of the application is open meanwhile. */
 const lookupMsMax = 500;
@@ -371,7 +372,7 @@ async function openTable(outbox: OutboxSettings, clock: Clock): Promise<Database
     import("../postgres/database.ts"),
     import("../postgres/schema.ts"),
   ]);
-  const database = Database.open(outbox.place);
+  const database = Database.open(outbox.place, connectionsMax);
   try {
     await makeOutbox(database, outbox, clock);
     return database;

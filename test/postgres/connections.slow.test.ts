@@ -1,8 +1,10 @@
 /** Connections to the database that break at each statement, or lead to another server, and an owner that computes for long. */
 
+import { createRequire } from "node:module";
 import type { Socket } from "node:net";
 import { equal, is, match, ok } from "uvu/assert";
 import type { Kron } from "../../src/index.ts";
+import type { PgPool } from "../../src/ports.ts";
 import { Database } from "../../src/postgres/database.ts";
 import { LeaseThread } from "../../src/postgres/lease-thread.ts";
 import { Lease, Space } from "../../src/postgres/space.ts";
@@ -135,6 +137,7 @@ else {
 
   test("a copy of the database, from a dump or from its files, is a store of its own at once", async () => {
     const original = make({ dataDir: undefined, store: { url: server.url, schema: "copied", lease: "1h" } });
+    original.task("mail", () => undefined);
     await original.start();
     await original.schedule("mail", { task: "mail", after: "1d" });
     const branch = await server.startStandby(server.port);
@@ -172,7 +175,9 @@ else {
     const { epoch = 0 } = (await space.take()) ?? {};
     const isHeld = async (): Promise<boolean> => (await space.head()).isHeld;
     await until(async () => !(await isHeld()), "the lease expires");
-    const thread = new LeaseThread(space.database, systemClock(), quiet);
+    const { Pool } = createRequire(import.meta.url)("pg") as { Pool: new (options: object) => PgPool };
+    const pool = new Pool({ host: "127.0.0.1", port: server.port, user: "postgres", password: async () => "token" });
+    const thread = new LeaseThread(Database.open(pool), systemClock(), quiet);
     // This clock never wakes the main thread, which has hung for 22 s.
     thread.keep(new Lease(space, new VirtualClock(), epoch, systemClock().monotonicMs() - 22_000));
     await until(isHeld, "the thread renews the lease");

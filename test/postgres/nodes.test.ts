@@ -7,6 +7,7 @@ import { join } from "node:path";
 import { equal, is, match, ok } from "uvu/assert";
 import { readStore } from "../../src/config/store-options.ts";
 import type { Kron, KronError, KronOptions, StoreOptions } from "../../src/index.ts";
+import { acquireLock } from "../../src/journal/lock.ts";
 import type { PgPool } from "../../src/ports.ts";
 import { StoreNode } from "../../src/postgres/store-node.ts";
 import { systemClock, systemRandom } from "../../src/system/system.ts";
@@ -64,6 +65,8 @@ else {
       for (const kron of [first, second]) await kron.start();
       await (await first.enqueue("echo", 1, { id: "early" })).finished();
       await first.checkpoint();
+      // Nothing is locked, as an image may lack the command for that.
+      acquireLock((await first.runtime()).dataDir ?? "").release();
       clean();
       await third.start();
       await echo(third, 2);
