@@ -13,7 +13,7 @@ import type { Worker } from "../core/state/worker-table.ts";
 import { splitScopedId, type Tenant } from "../core/tenant.ts";
 import type { Engine } from "../engine/engine.ts";
 import type { Settle } from "../engine/ledger.ts";
-import { failureWeight, type RunEnds } from "../engine/run-ends.ts";
+import type { RunEnds } from "../engine/run-ends.ts";
 import type { TenantScope } from "../engine/task-queues.ts";
 import type { Lease } from "../engine/workforce.ts";
 import { requestKey } from "./implementations.ts";
@@ -250,20 +250,11 @@ class Reports {
     const tookUs = leases.tookUs(lease);
     if (report.outcome === "released") return { record: [Kind.RUN_RELEASED, run.id, token], weight: 64 };
     if (report.outcome === "succeeded" && stopReason !== "timeout") {
-      return this.#ends.success(run, token, tookUs, report.result);
+      return this.#ends.of(run, token, { kind: "succeeded", tookUs, result: report.result, note: undefined });
     }
-    if (stopReason !== undefined && stopReason !== "timeout") {
-      return { record: this.#ends.cancellation(run, stopReason), weight: 64 };
-    }
-    const isTimeout = stopReason === "timeout";
-    const record = this.#ends.failure(run, {
-      kind: isTimeout ? Kind.RUN_TIMED_OUT : Kind.RUN_FAILED,
-      token,
-      tookUs,
-      error: report.outcome === "failed" ? loggedErrorOf(report.error) : toLoggedError(leases.timeoutError(lease)),
-      isFinal: report.outcome === "failed" && report.noRetry === true,
-    });
-    return { record, weight: failureWeight(record) };
+    const error = report.outcome === "failed" ? loggedErrorOf(report.error) : toLoggedError(leases.timeoutError(lease));
+    const isFinal = report.outcome === "failed" && report.noRetry === true;
+    return this.#ends.of(run, token, { kind: "failed", tookUs, error, abortReason: stopReason, isFinal });
   }
 
   #propose(chunk: readonly Ending[], requestId: string | undefined): Promise<readonly Outcome[]> {

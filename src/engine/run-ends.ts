@@ -32,6 +32,8 @@ export type EndReport =
       readonly error: LoggedError;
       readonly ending?: Ending | undefined;
       readonly abortReason: AbortReason | undefined;
+      /** Another attempt cannot succeed. */
+      readonly isFinal?: boolean;
     };
 
 /** Why an attempt did not succeed. */
@@ -59,19 +61,27 @@ export class RunEnds {
 
   /** The record for the end of the attempt with this fencing token, and its approximate size. */
   of(run: Run, token: number, report: EndReport): { record: LogRecord; weight: number } {
-    if (report.kind === "succeeded") return this.success(run, token, report.tookUs, report.result, report.note);
-    const { tookUs, error, ending, abortReason } = report;
+    if (report.kind === "succeeded") return this.#success(run, token, report.tookUs, report.result, report.note);
+    const { tookUs, error, ending, abortReason, isFinal } = report;
     if (abortReason === "replaced" || abortReason === "requested" || abortReason === "timer-cancelled") {
       return { record: this.cancellation(run, abortReason, ending), weight: 64 };
     }
     const isLost = report.kind === "lost" || abortReason !== undefined;
     const kind = abortReason === "timeout" ? Kind.RUN_TIMED_OUT : isLost ? Kind.RUN_LOST : Kind.RUN_FAILED;
-    const record = this.failure(run, { kind, token, tookUs, error, ending, wasStopped: abortReason === "shutdown" });
+    const record = this.failure(run, {
+      kind,
+      token,
+      tookUs,
+      error,
+      ending,
+      isFinal,
+      wasStopped: abortReason === "shutdown",
+    });
     return { record, weight: failureWeight(record) };
   }
 
   /** `noteOfRunner`: why there is no result although there was one. Also returns the approximate size. */
-  success(
+  #success(
     run: Run,
     token: number,
     tookUs: number,
@@ -140,6 +150,6 @@ export class RunEnds {
 /**
  * The approximate largest size of a failure's record: an error can have a long message, and a stack that repeats it.
  */
-export function failureWeight({ 6: [, message, stack, , details] }: RunFailed): number {
+function failureWeight({ 6: [, message, stack, , details] }: RunFailed): number {
   return 256 + 3 * (message.length + (stack?.length ?? 0)) + (details === undefined ? 0 : detailsBytesMax);
 }

@@ -11,6 +11,7 @@ import { isAppId, type Worker } from "../core/state/worker-table.ts";
 import { splitScopedId } from "../core/tenant.ts";
 import { TimedSet } from "../core/timed-set.ts";
 import type { Clock } from "../ports.ts";
+import { abortError } from "./attempt.ts";
 import type { Ledger } from "./ledger.ts";
 import type { AbortReason, RunEnds } from "./run-ends.ts";
 import type { TaskSignals } from "./task-signals.ts";
@@ -350,10 +351,8 @@ class Leases {
 
   /** The error of an attempt that took too long. */
   timeoutError(lease: Lease): KronError {
-    const { run } = lease;
-    const { timeoutMs } = this.#definitionOf(lease);
-    const message = `Attempt ${run.attempt} of ${formatRunId(run.id)} took longer than ${timeoutMs} ms`;
-    return new KronError("KRON_RUN_TIMEOUT", message);
+    const { attempt, id } = lease.run;
+    return abortError({ attempt, runId: formatRunId(id), timeoutMs: this.#definitionOf(lease).timeoutMs }, "timeout");
   }
 
   #lostError(lease: Lease): KronError {
