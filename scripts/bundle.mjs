@@ -25,7 +25,7 @@ const at = (path) => resolve(dist, path);
 const entries = ["index", "client", "testing"];
 /** Threads and processes begin with these. The names stay, as they are looked up beside the file that starts them. */
 const starts = [
-  ...["src/runners/module-thread.js", "src/runners/module-host-main.js"],
+  ...["src/runners/module-thread.js", "src/runners/module-host-main.js", "src/runtime/app-speaker-thread.js"],
   ...["src/snapshot/lmdb-thread.js", "src/snapshot/lmdb-probe-process.js", "bin/main.js"],
 ];
 const input = [...entries.map((name) => `src/${name}.js`), ...starts].map(at);

@@ -78,8 +78,8 @@ export interface AppsParts extends AppSurroundings {
   readonly onRoom: () => void;
 }
 
-/** One connection of an application. */
-export interface AppConnection {
+/** The link of one connection of an application, and what the engine needs to know about it. */
+export interface AppLink {
   readonly link: Link;
   readonly pid: number | undefined;
   /** Whether its attempts use the slots of this runtime, and are stopped by its shutdown: the runtime has started it, or is in its process. */
@@ -94,7 +94,7 @@ export interface AppConnection {
 
 /** A connection with what waits to be sent or answered. */
 interface Session {
-  readonly connection: AppConnection;
+  readonly connection: AppLink;
   readonly sender: MessageSender;
   /** The listeners of unanswered pings, the oldest first. */
   readonly pings: (() => void)[];
@@ -165,6 +165,7 @@ export class Apps {
   readonly #attempts = new BusyMap<number, AppAttempt>();
   readonly #groups: CallbackGroups<App>;
   #ready: readonly App[] = [];
+  #isUsed = false;
   #sharedQueues: readonly string[] = [];
   #ownBusyCount = 0;
   #endingCount = 0;
@@ -183,9 +184,9 @@ export class Apps {
     return this.#ready;
   }
 
-  /** Whether any application takes runs. Most runtimes have none, and this is asked for each run. */
+  /** Whether any application has functions and takes runs. Most runtimes have none, and this is asked for each run. */
   get isUsed(): boolean {
-    return this.#ready.length > 0;
+    return this.#isUsed;
   }
 
   /** Their attempts, including those whose end is not durable yet. */
@@ -193,7 +194,12 @@ export class Apps {
     return this.#attempts.size;
   }
 
-  /** Of these, the attempts whose end is on the way to the log. */
+  /** Those that have not ended, the newest last. */
+  get executing(): { readonly order: Order }[] {
+    return this.#attempts.size === 0 ? [] : [...this.#attempts.values()].filter(({ phase }) => phase !== "ending");
+  }
+
+  /** The attempts whose end is on the way to the log. */
   get endingCount(): number {
     return this.#endingCount;
   }
@@ -302,7 +308,7 @@ export class Apps {
   }
 
   /** An application has connected. It executes the attempts with these fencing tokens, or keeps their ends. */
-  connect(id: string, tokens: readonly number[], connection: AppConnection): App {
+  connect(id: string, tokens: readonly number[], connection: AppLink): App {
     const app = this.#appOf(id);
     // Its earlier connection is broken, although this side may not have noticed.
     this.#disconnect(app)?.close(undefined, false);
@@ -648,7 +654,7 @@ export class Apps {
   }
 
   /** Forgets what the application can execute; it keeps its attempts. Returns the connection that it had. */
-  #disconnect(app: App): AppConnection | undefined {
+  #disconnect(app: App): AppLink | undefined {
     const { session } = app;
     if (session === undefined) return undefined;
     app.session = undefined;
@@ -683,6 +689,7 @@ export class Apps {
       const own = groups.filter(({ apps }) => apps.includes(app));
       app.queues = [...app.tasks.keys(), ...own.flatMap(({ queue, sharedQueue }) => [queue, sharedQueue])];
     }
+    this.#isUsed = this.#ready.some(({ queues }) => queues.length > 0);
     return changed;
   }
 

@@ -237,14 +237,15 @@ export class StoreNode {
 
   /**
    * Connects to the owner. The connection is cut when the owner has lost its lease, or was replaced. Rejects with `KRON_UNREACHABLE` and
-   * `KRON_STORE_FAILED`.
+   * `KRON_STORE_FAILED`. Also returns what `dialSecure` needs for another connection.
    */
-  async dial(): Promise<Socket> {
+  async dial(): Promise<{ socket: Socket; owner: NetworkAddress & { space: number }; secret: Uint8Array }> {
     const found = await this.#reach();
     if (found === undefined) throw this.unreachable;
     this.#joinedEpoch = found.epoch;
     this.#shared.watch.add(this.space, found.epoch, found.socket);
-    return found.socket;
+    const { host, port } = found.owner;
+    return { socket: found.socket, owner: { host, port, space: this.space.id }, secret: this.#shared.secret };
   }
 
   /** Writes the address of the owner to the directory, for a command. False if there is no owner. Rejects as `dial` does. */

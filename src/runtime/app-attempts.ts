@@ -32,6 +32,9 @@ import { newAppId } from "./app-processes.ts";
 /** Time for a callback to end after its signal was aborted at shutdown. Then it is abandoned. */
 export const abortGraceMs = 2_000;
 
+const checkMs = 1_000;
+/** The longest wait of a shutdown for an engine that records the last ends. */
+const recordMsMax = 10_000;
 /** The longest wait of a clock. */
 const waitMsMax = 2 ** 31 - 1;
 
@@ -41,6 +44,8 @@ export interface AttemptSource {
   callbackOf(order: StoppableOrder): Callback | undefined;
   /** Called when timers have ended, so that their callbacks can be dropped. */
   free(timerIds: readonly string[]): void;
+  /** Called when the engine has sent nothing for a lease. Only for an engine that pings, and executes no callbacks itself. */
+  readonly onSilent?: (() => void) | undefined;
 }
 
 /** A link to an engine. */
@@ -105,11 +110,6 @@ export class AppAttempts {
     return [...this.#ends.values()];
   }
 
-  /** For how long no message has come from the engine, in milliseconds; 0 without a connection. */
-  get silentMs(): number {
-    return this.#line === undefined ? 0 : this.#realClock.monotonicMs() - this.#line.readMs;
-  }
-
   /** Executes the orders that arrive over `link`, and reports there. The engine must have received `tokens`. */
   connect(link: Link, source: AttemptSource): void {
     const start: Runner["start"] = (order, done) => {
@@ -124,6 +124,7 @@ export class AppAttempts {
     for (const attempt of this.#abandoned) this.#tellAbandoned(attempt, true);
     for (const end of this.#ends.values()) sender.send(end);
     for (const attempt of this.#executing.values()) if (attempt.phase === "overdue") this.#tellOverdue(attempt);
+    if (source.onSilent !== undefined) this.#watchSilence(line, 0);
     link.onMessages((messages) => this.#read(line, messages));
     link.onClose(() => {
       if (this.#line !== line) return;
@@ -131,6 +132,18 @@ export class AppAttempts {
       this.onWaiting(this.ends);
       this.#noteProgress();
     });
+  }
+
+  /** Counts in seconds, so that the time in which this process is frozen or busy does not count. */
+  #watchSilence(line: Line, silentMs: number): void {
+    const { readMs } = line;
+    const check = (): void => {
+      if (this.#line !== line) return;
+      if (line.readMs !== readMs) this.#watchSilence(line, 0);
+      else if (silentMs + checkMs < appLeaseMs) this.#watchSilence(line, silentMs + checkMs);
+      else line.source.onSilent?.();
+    };
+    this.#realClock.wakeAfter(checkMs, check, false);
   }
 
   /** Reports to the engine of this process, which has taken over. New runs begin there directly. */
@@ -162,8 +175,19 @@ export class AppAttempts {
     this.#arm();
   }
 
-  /** Gives the attempts `timeoutMs`, then asks them to stop. Abandons those that do not, and returns the names of their runs. */
-  async end(timeoutMs: number): Promise<readonly string[]> {
+  /**
+   * Gives the attempts `timeoutMs`, then asks them to stop. Abandons those that do not, and returns the names of their runs. Then waits a
+   * while for the log, if `mayBeRecorded`: work whose end is not recorded would be done again.
+   */
+  async finish(timeoutMs: number, mayBeRecorded: () => boolean): Promise<readonly string[]> {
+    const endMs = this.#realClock.monotonicMs() + timeoutMs;
+    const abandoned = await this.#stopAfter(timeoutMs);
+    const waitMs = Math.min(Math.max(endMs - this.#realClock.monotonicMs(), abortGraceMs), recordMsMax);
+    if (mayBeRecorded()) await within(this.#realClock, this.whenRecorded(), waitMs);
+    return abandoned;
+  }
+
+  async #stopAfter(timeoutMs: number): Promise<readonly string[]> {
     if (await within(this.#realClock, this.whenIdle(), timeoutMs)) return [];
     const asked = [...this.#executing.values()];
     this.abortAll("shutdown");

@@ -1,56 +1,91 @@
-/** One connection of an application to its runtime: it sends requests, and receives runs of callbacks. */
+/** One connection of an application to its runtime: it makes calls, and receives runs of callbacks and tasks. */
 
 import type { Socket } from "node:net";
-import { idsMax } from "../api/app-requests.ts";
-import type { RuntimeClient } from "../api/operations.ts";
+import { ask } from "../api/answers.ts";
+import { idsMax, packRegistration } from "../api/app-requests.ts";
+import { type FinishedOptions, type RunResult, resultOf } from "../api/finished.ts";
+import type { ImplementedName } from "../api/implementations.ts";
+import type { AnswerOf, InputOf, RuntimeClient } from "../api/operations.ts";
+import type { KronSettings } from "../config/kron-options.ts";
+import { BusyMap } from "../core/busy-map.ts";
 import { KronError } from "../core/errors.ts";
 import { formatMax } from "../core/format.ts";
+import { isPlainObject } from "../core/options/option-reader.ts";
+import type { StoppableOrder } from "../engine/attempt.ts";
+import type { ScheduleResult } from "../engine/commands.ts";
+import type { Registration } from "../engine/registration.ts";
 import { IpcClient, type IpcClientOptions } from "../ipc/client.ts";
-import type { Logger } from "../ports.ts";
+import type { Callback } from "../runners/callback-context.ts";
 import type { Supervision } from "../supervisor/supervision.ts";
 import { systemClock } from "../system/system.ts";
 import { packageVersion } from "../system/version.ts";
-import type { AppAttempts, AttemptSource } from "./app-attempts.ts";
-import type { NamedFunction } from "./runtime.ts";
+import type { AppAttempts } from "./app-attempts.ts";
+import { type Route, speakTo } from "./app-speaker.ts";
+import type { NamedFunction, Runtime, RuntimeFigures } from "./runtime.ts";
+
+/** A socket to a runtime, and how a thread gets another one. */
+export interface Dialled {
+  readonly socket: Socket;
+  readonly route: Route;
+}
 
 /** The parts that a connection needs. */
 export interface AppConnectionOptions {
   readonly dataDir: string;
-  /** Connects to a server on another machine, instead of the runtime of `dataDir`. */
-  readonly dial?: (() => Promise<Socket>) | undefined;
+  /** Connects to a server, or to the owner of a store, instead of the runtime of `dataDir`. */
+  readonly dial?: (() => Promise<Dialled>) | undefined;
+  /** Whether the runtime executes no callbacks itself, so that it is gone if it is silent for a lease. */
+  readonly isServer: boolean;
   readonly supervision: Supervision | undefined;
-  readonly logger: Logger;
-  readonly keepAlive: boolean;
-  /** Executes the runs, also after this connection. */
+  readonly settings: KronSettings;
+  /** These two outlast the connection. */
+  readonly functions: AppFunctions;
   readonly attempts: AppAttempts;
-  readonly source: AttemptSource;
+}
+
+/** The calls that go to the runtime with the engine, in whichever process that is. */
+export type AppCalls = Pick<Runtime, "schedule" | "ask" | "enqueue" | "finished" | "checkpoint" | "figures">;
+
+/** The functions of an application. */
+export class AppFunctions {
+  /** By timer. `isAsked`: its `schedule` call waits for an answer. */
+  readonly callbacks = new BusyMap<string, { readonly callback: Callback; isAsked: boolean }>();
+  readonly tasks = new Map<string, NamedFunction>();
+
+  /** The function that executes an order. */
+  of({ timerId, target }: StoppableOrder): Callback | undefined {
+    return (target.kind === "task" ? this.tasks.get(target.task) : this.callbacks.get(timerId))?.callback;
+  }
+
+  /** Drops the callbacks of timers that have ended. One that is being scheduled again keeps its callback. */
+  free(timerIds: readonly string[]): void {
+    for (const id of timerIds) if (this.callbacks.get(id)?.isAsked === false) this.callbacks.delete(id);
+  }
 }
 
 /** A connection, from its handshake to its end. */
-export class AppConnection {
+export class AppConnection implements AppCalls {
   readonly client: IpcClient;
-  /** The same client, with the types of the table of operations. */
-  readonly asked: RuntimeClient;
+  readonly #options: AppConnectionOptions;
 
-  private constructor(client: IpcClient) {
+  private constructor(client: IpcClient, options: AppConnectionOptions) {
     this.client = client;
-    this.asked = client as RuntimeClient;
+    this.#options = options;
   }
 
-  /** Connects and attaches. Rejects as `IpcClient.connect` does. */
+  /** Connects, and tells the runtime which attempts this process has. Rejects as `IpcClient.connect` does. */
   static async open(options: AppConnectionOptions): Promise<AppConnection> {
-    const { dataDir, dial, supervision, logger, keepAlive, attempts, source } = options;
-    const realClock = systemClock();
+    const { dataDir, dial, supervision, settings, functions, attempts } = options;
+    const { logger, keepAlive } = settings;
     const session: IpcClientOptions = {
-      clock: realClock,
+      clock: systemClock(),
       name: "app",
       version: packageVersion(),
       keepAlive,
       report: (err, message) => logger.error({ err }, message),
     };
-    const client = await (dial === undefined
-      ? IpcClient.connect(dataDir, session)
-      : IpcClient.over(await dial(), session));
+    const { socket, route = { kind: "directory", dataDir } }: Partial<Dialled> = (await dial?.()) ?? {};
+    const client = await (socket === undefined ? IpcClient.connect(dataDir, session) : IpcClient.over(socket, session));
     try {
       const { id, tokens } = attempts;
       const params = {
@@ -59,27 +94,85 @@ export class AppConnection {
         format: formatMax,
         ...(supervision && { key: supervision.key, instance: supervision.instance }),
       };
-      const { link } = await client.link("app.attach", params);
-      attempts.connect(link, source);
-      return new AppConnection(client);
+      const { link, reply } = await client.link("app.attach", params);
+      const isRemote = isPlainObject(reply) && reply.isRemote === true;
+      let stopSpeaking: (() => void) | undefined;
+      const speak = (): void => {
+        if (isRemote) stopSpeaking ??= speakTo({ id, route }, logger);
+      };
+      client.onClose(() => stopSpeaking?.());
+      if (attempts.isExecuting) speak();
+      attempts.connect(link, {
+        callbackOf: (order) => {
+          speak();
+          return functions.of(order);
+        },
+        free: (timerIds) => functions.free(timerIds),
+        // Only an application on another machine is pinged while it is idle.
+        onSilent: isRemote && options.isServer ? () => socket?.destroy() : undefined,
+      });
+      return new AppConnection(client, options);
     } catch (error) {
       await client.close();
       throw error;
     }
   }
 
-  /** Tells the runtime to run recorded timers here. Returns the ids of those that do not exist. */
+  async schedule(registration: Registration, callback: Callback | undefined): Promise<ScheduleResult> {
+    const { callbacks } = this.#options.functions;
+    const { id } = registration;
+    const before = callbacks.get(id);
+    // Stored before the call, as the first run may arrive before the answer.
+    const given = callback === undefined ? undefined : { callback, isAsked: true };
+    if (given !== undefined) callbacks.set(id, given);
+    try {
+      return (await this.client.call("app.schedule", this.#pack(registration))) as ScheduleResult;
+    } catch (error) {
+      if (given === undefined || callbacks.get(id) !== given) throw error;
+      if (before === undefined) callbacks.delete(id);
+      else callbacks.set(id, before);
+      throw error;
+    } finally {
+      if (given !== undefined) given.isAsked = false;
+    }
+  }
+
+  ask<Name extends ImplementedName>(name: Name, input: InputOf<Name>): Promise<AnswerOf<Name>> {
+    return ask(this.client as RuntimeClient, name, input);
+  }
+
+  enqueue(jobs: readonly Registration[]): Promise<readonly ScheduleResult[]> {
+    return this.client.call("app.enqueue", { jobs: jobs.map((job) => this.#pack(job)) }) as Promise<ScheduleResult[]>;
+  }
+
+  async finished(id: string, { runId, signal }: FinishedOptions): Promise<RunResult> {
+    const terms = { deadlineMs: 0, ...(signal && { signal }) };
+    return resultOf(await ask(this.client as RuntimeClient, "run.wait", { id, runId }, terms));
+  }
+
+  async checkpoint(): Promise<void> {
+    await this.client.call("log.compact", null);
+  }
+
+  async figures(): Promise<RuntimeFigures> {
+    const status = await (this.client as RuntimeClient).call("runtime.status");
+    const { timers, running, concurrency, waiting, due, abandoned, isWritable } = status;
+    return { timers, running, concurrency, waiting, due, abandoned, isWritable };
+  }
+
+  /** Tells the runtime to run recorded timers here. Drops the callbacks of those that do not exist, and returns their ids. */
   async register(ids: readonly string[]): Promise<readonly string[]> {
     const unknown: string[] = [];
     for (let from = 0; from < ids.length; from += idsMax) {
       const reply = await this.client.call("app.register", { ids: ids.slice(from, from + idsMax) });
       unknown.push(...readUnknown(reply));
     }
+    for (const id of unknown) this.#options.functions.callbacks.delete(id);
     return unknown;
   }
 
-  /** Tells the runtime to execute runs of these tasks here. */
-  async registerTasks(tasks: readonly (readonly [name: string, task: NamedFunction])[]): Promise<void> {
+  /** Tells the runtime to execute runs of these tasks here; by default of all. */
+  async registerTasks(tasks = [...this.#options.functions.tasks]): Promise<void> {
     if (tasks.length === 0) return;
     const limits = tasks.flatMap(([, { limit }]) => (limit === undefined ? [] : [limit]));
     const options = tasks.map(([, { attempts }]) => attempts);
@@ -87,8 +180,8 @@ export class AppConnection {
   }
 
   /** Accepts runs from now on. */
-  async ready(concurrency: number): Promise<void> {
-    await this.client.call("app.ready", { concurrency });
+  async ready(): Promise<void> {
+    await this.client.call("app.ready", { concurrency: this.#options.settings.concurrency });
   }
 
   /** Accepts no more runs. Never rejects: a runtime that does not answer sends none. */
@@ -98,6 +191,10 @@ export class AppConnection {
 
   close(): Promise<void> {
     return this.client.close();
+  }
+
+  #pack(registration: Registration): readonly unknown[] {
+    return packRegistration(registration, this.#options.settings.clock.nowMs());
   }
 }
 

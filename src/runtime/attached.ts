@@ -1,23 +1,16 @@
 /**
- * The runtime whose engine is in another process: a supervisor, or any process that holds the directory. Calls go over a connection;
- * callbacks run here.
+ * The runtime whose engine is in another process: a supervisor, a server, or any process that holds the directory or owns the store. Calls
+ * go over a connection; callbacks run here.
  *
  * When the connection is lost, a process of a supervisor ends. Any other process connects again and registers its callbacks. Calls wait
  * for that, as a deployment replaces the other process. After `againMsMax` without a connection they reject with `KRON_UNREACHABLE`.
- *
- * Running attempts continue without a connection, and ends are kept until they are recorded. The next runtime gets both, also from a process
- * that shuts down. With `takeOver`, this process opens the directory itself once no other process holds it.
+ * With `takeOver`, this process opens the log itself once no other process has it. Attempts continue meanwhile, see `app-attempts.ts`.
  */
 
-import type { Socket } from "node:net";
-import { ask } from "../api/answers.ts";
-import { packRegistration } from "../api/app-requests.ts";
-import { type FinishedOptions, type RunResult, resultOf } from "../api/finished.ts";
+import type { FinishedOptions, RunResult } from "../api/finished.ts";
 import type { ImplementedName } from "../api/implementations.ts";
-import type { AnswerOf } from "../api/operations.ts";
-import { type InputOf, operations, takesRequestId } from "../api/operations.ts";
+import { type AnswerOf, type InputOf, operations, takesRequestId } from "../api/operations.ts";
 import type { KronSettings } from "../config/kron-options.ts";
-import { BusyMap } from "../core/busy-map.ts";
 import { isKronError, KronError } from "../core/errors.ts";
 import { asksForRun } from "../core/schedule-plan.ts";
 import { appLeaseMs } from "../core/state/worker-table.ts";
@@ -30,8 +23,8 @@ import type { Callback } from "../runners/callback-context.ts";
 import type { Supervision } from "../supervisor/supervision.ts";
 import { randomId, systemClock, systemRandom } from "../system/system.ts";
 import { within } from "../system/waiting.ts";
-import { AppAttempts, type AttemptSource, abortGraceMs } from "./app-attempts.ts";
-import { AppConnection } from "./app-connection.ts";
+import { AppAttempts, abortGraceMs } from "./app-attempts.ts";
+import { type AppCalls, AppConnection, AppFunctions, type Dialled } from "./app-connection.ts";
 import { leaveEnds } from "./app-processes.ts";
 import type { AttachedEvents } from "./attached-events.ts";
 import { shutdownTimeout } from "./call-arguments.ts";
@@ -56,8 +49,8 @@ export interface AttachedParts {
   readonly supervision: Supervision | undefined;
   /** Opens the directory here, and continues with this runtime. Rejects with `KRON_DIR_LOCKED` while another process holds it. */
   readonly takeOver?: ((successor: Successor) => Promise<Runtime>) | undefined;
-  /** Connects to a server, or to the owner of a store; then the directory is only a name for it. */
-  readonly dial?: (() => Promise<Socket>) | undefined;
+  /** Connects to the owner of a store or, without `takeOver`, to a server. Then the directory is only a name for it. */
+  readonly dial?: (() => Promise<Dialled>) | undefined;
   /** The attempts of this process, if they are older than this runtime and may outlast it. */
   readonly attempts?: AppAttempts | undefined;
   /** Whether other processes regularly take over the runtime, so that a lost connection needs no warning. */
@@ -72,71 +65,71 @@ const sendsMax = 3;
 /** Errors of a take-over that need no report: another process has the log, the database is away, or this process shuts down. */
 const passing: readonly string[] = ["KRON_DIR_LOCKED", "KRON_STORE_HELD", "KRON_STORE_FAILED", "KRON_STOPPED"];
 
-interface GivenCallback {
-  readonly callback: Callback;
-  /** Whether its `schedule` call waits for an answer. */
-  isAsked: boolean;
+/** The phases of this process, in their order. It may skip some. */
+type Phase =
+  /** It takes no runs yet. Calls do not wait for a new connection, as the start begins again. */
+  | "starting"
+  | "ready"
+  /** It takes no more runs. */
+  | "draining"
+  /** It only waits for its last runs, and for their ends to be recorded. */
+  | "closing"
+  /** It makes no new connection. */
+  | "closed";
+
+/** There is no connection. */
+interface Away {
+  readonly kind: "away";
+  /** When the last connection was lost, on the monotonic clock. */
+  readonly sinceMs: number;
+  /** Stops trying. */
+  stop: () => void;
+  /** Why waiting is of no use: the token was refused, or the journal is gone. Calls reject with it at once. */
+  refusal?: KronError | undefined;
+  /** The code of the last error that prevented a take-over. */
+  obstacle?: string;
+  takingOver?: Promise<unknown>;
 }
 
-/** A connection to the process that has the engine. */
+/** Where calls go. */
+type Way =
+  | { readonly kind: "connected"; readonly calls: AppConnection }
+  /** This process has taken over. Only calls from before that still come here. */
+  | { readonly kind: "here"; readonly calls: AppCalls }
+  | Away;
+
+/** A connection to the process that has the engine, and to each of its successors. */
 export class Attached implements Runtime {
   readonly isFailed = false;
   readonly hasEngine = false;
   readonly #dataDir: string;
   readonly #parts: AttachedParts;
   readonly #clock: Clock = systemClock();
-  readonly #whenConnected: (() => void)[] = [];
-  readonly #callbacks = new BusyMap<string, GivenCallback>();
-  readonly #tasks = new Map<string, NamedFunction>();
-  readonly #events: AttachedEvents;
+  readonly #functions = new AppFunctions();
   readonly #attempts: AppAttempts;
-  readonly #source: AttemptSource = {
-    callbackOf: ({ timerId, target }) =>
-      target.kind === "task" ? this.#tasks.get(target.task)?.callback : this.#callbacks.get(timerId)?.callback,
-    free: (ids) => {
-      // A timer that is being scheduled again keeps its callback.
-      for (const id of ids) if (this.#callbacks.get(id)?.isAsked === false) this.#callbacks.delete(id);
-    },
-  };
-  #cancelDrop: CancelWait = () => undefined;
-  #connection: AppConnection | undefined;
-  #reconnecting: Reconnecting | undefined;
-  /** Why waiting is of no use: the token was refused, or the journal is gone. Calls reject with it at once. */
-  #refusal: KronError | undefined;
-  #isReady = false;
-  /** Defined once this process accepts no more runs. Resolves when the runtime knows that. */
-  #draining: Promise<void> | undefined;
-  /** Whether this process only waits for its last runs, and for their ends to be recorded. */
-  #isClosing = false;
-  /** Whether this process makes no new connection. */
-  #isClosed = false;
-  /** When the last connection was lost, on the monotonic clock. */
-  #lostAtMs = 0;
-  /** The mode of the runtime. It tells whether an application like this one holds the directory, or a service that will be restarted. */
-  #mode: string | undefined;
-  /** The id of the last runtime's journal. */
-  #journal = "";
-  /** The code of the last error that prevented a take-over. */
-  #obstacle: string | undefined;
-  #takingOver: Promise<Runtime> | undefined;
-  /** The runtime of this process that has taken over. Calls that wait for an answer ask it. */
-  #next: Runtime | undefined;
+  #phase: Phase = "starting";
+  #way: Way = { kind: "away", sinceMs: 0, stop: () => undefined };
+  /** Called when calls can be made again, or must give up. */
+  readonly #whenBack: (() => void)[] = [];
+  /** What the last runtime has said about itself. Its mode tells whether it is an application like this one, or a service that will be back. */
+  #last: { readonly mode: string; readonly uuid: string } | undefined;
+  /** Resolves when the runtime knows that this process takes no more runs. */
+  #drained: Promise<void> | undefined;
 
   private constructor(dataDir: string, parts: AttachedParts) {
+    const attempts = parts.attempts ?? new AppAttempts(parts.settings);
     this.#dataDir = dataDir;
     this.#parts = parts;
-    this.#events = parts.remoteEvents;
-    this.#attempts = parts.attempts ?? new AppAttempts(parts.settings);
+    this.#attempts = attempts;
     // A process of a supervisor may be ended at any instant after it has lost its connection.
-    if (parts.supervision !== undefined)
-      this.#attempts.onWaiting = (ends) => leaveEnds(dataDir, this.#attempts.id, ends);
+    if (parts.supervision !== undefined) attempts.onWaiting = (ends) => leaveEnds(dataDir, attempts.id, ends);
   }
 
   /** Connects to the process that holds `dataDir`. Rejects with `KRON_UNREACHABLE`, or as `IpcClient.connect` does. */
   static async open(dataDir: string, parts: AttachedParts): Promise<Attached> {
     const attached = new Attached(dataDir, parts);
     try {
-      attached.#take(await attached.#connect());
+      attached.#use(await attached.#connect());
       return attached;
     } catch (error) {
       if (!isKronError(error, "KRON_UNREACHABLE") || parts.dial !== undefined) throw error;
@@ -149,107 +142,66 @@ export class Attached implements Runtime {
 
   schedule(registration: Registration, callback: Callback | undefined): Promise<ScheduleResult> {
     const once = withRequestId(registration, this.#parts.settings.random);
-    return this.#call(
-      (connection) => this.#schedule(connection, once, callback),
-      (next) => next.schedule(once, callback),
-      true,
-    );
-  }
-
-  async #schedule(
-    { client }: AppConnection,
-    registration: Registration,
-    callback: Callback | undefined,
-  ): Promise<ScheduleResult> {
-    const { id } = registration;
-    const before = this.#callbacks.get(id);
-    // Stored before the call, as the first run may arrive before the answer.
-    const given = callback === undefined ? undefined : { callback, isAsked: true };
-    if (given !== undefined) this.#callbacks.set(id, given);
-    try {
-      return (await client.call("app.schedule", packRegistration(registration, this.#nowMs))) as ScheduleResult;
-    } catch (error) {
-      if (given !== undefined && this.#callbacks.get(id) === given) this.#restore(id, before);
-      throw error;
-    } finally {
-      if (given !== undefined) given.isAsked = false;
-    }
-  }
-
-  async register(byTimer: ReadonlyMap<string, Callback>): Promise<void> {
-    for (const [id, callback] of byTimer) this.#callbacks.set(id, { callback, isAsked: false });
-    for (const id of await this.#open().register([...byTimer.keys()])) this.#callbacks.delete(id);
+    return this.#call((calls) => calls.schedule(once, callback), true);
   }
 
   ask<Name extends ImplementedName>(name: Name, input: InputOf<Name>): Promise<AnswerOf<Name>> {
     const asked = takesRequestId(name) ? { requestId: randomId(systemRandom()), ...input } : input;
-    return this.#call(
-      (connection) => ask(connection.asked, name, asked),
-      (next) => next.ask(name, asked),
-      operations[name].kind === "change",
-    );
-  }
-
-  task(name: string, task: NamedFunction): void {
-    this.#tasks.set(name, task);
-    const { logger } = this.#parts.settings;
-    // Until this runtime is ready, or when the connection is lost, all of them are sent together.
-    if (this.#isReady) {
-      this.#connection?.registerTasks([[name, task]]).catch((err: unknown) => {
-        logger.warn({ err, task: name }, "The runtime does not know of a task yet; it will with the next connection");
-      });
-    }
+    return this.#call((calls) => calls.ask(name, asked), operations[name].kind === "change");
   }
 
   enqueue(jobs: readonly Registration[]): Promise<readonly ScheduleResult[]> {
     // Each job has an id, so repeated calls make it only once.
-    const params = () => ({ jobs: jobs.map((job) => packRegistration(job, this.#nowMs)) });
-    return this.#call(
-      ({ client }) => client.call("app.enqueue", params()) as Promise<readonly ScheduleResult[]>,
-      (next) => next.enqueue(jobs),
-      true,
-    );
+    return this.#call((calls) => calls.enqueue(jobs), true);
   }
 
-  async finished(timerId: string, { runId, signal }: FinishedOptions): Promise<RunResult> {
-    const input = { id: timerId, runId };
-    while (this.#next === undefined) {
-      if (!(await this.#isConnectedSoon())) throw this.#unreachable(undefined);
-      if (this.#next !== undefined) break;
-      const { asked } = this.#open();
+  /** A wait that has begun goes on with the next runtime, however long that takes. */
+  async finished(timerId: string, options: FinishedOptions): Promise<RunResult> {
+    for (;;) {
+      const calls = await this.#callsSoon();
+      if (calls === undefined) throw this.#unreachable();
       try {
-        return resultOf(await ask(asked, "run.wait", input, { deadlineMs: 0, ...(signal && { signal }) }));
+        return await calls.finished(timerId, options);
       } catch (error) {
-        signal?.throwIfAborted();
+        options.signal?.throwIfAborted();
         if (this.#isClosing || !isKronError(error, "KRON_DISCONNECTED")) throw error;
-        await this.#reconnected(signal);
+        await this.#back(options.signal);
       }
     }
-    return this.#next.finished(timerId, { runId, signal });
   }
 
-  async checkpoint(): Promise<void> {
-    await this.#call(
-      ({ client }) => client.call("log.compact", null),
-      (next) => next.checkpoint(),
-    );
+  checkpoint(): Promise<void> {
+    return this.#call((calls) => calls.checkpoint(), false);
   }
 
   async figures(): Promise<RuntimeFigures> {
-    const { timers, running, concurrency, waiting, due, abandoned, isWritable } =
-      await this.#open().asked.call("runtime.status");
-    return { timers, running, concurrency, waiting, due, abandoned, isWritable };
+    return this.#requireConnection().figures();
+  }
+
+  async register(byTimer: ReadonlyMap<string, Callback>): Promise<void> {
+    for (const [id, callback] of byTimer) this.#functions.callbacks.set(id, { callback, isAsked: false });
+    await this.#requireConnection().register([...byTimer.keys()]);
+  }
+
+  task(name: string, task: NamedFunction): void {
+    this.#functions.tasks.set(name, task);
+    // Until this runtime is ready, or when the connection is lost, all of them are sent together.
+    if (this.#phase === "starting") return;
+    this.#connection?.registerTasks([[name, task]]).catch((err: unknown) => {
+      const message = "The runtime does not know of a task yet; it will with the next connection";
+      this.#parts.settings.logger.warn({ err, task: name }, message);
+    });
   }
 
   async ready(): Promise<void> {
-    const connection = this.#open();
-    await connection.registerTasks([...this.#tasks]);
-    this.#isReady = true;
-    await Promise.all([this.#begin(connection), this.#events.begun()]);
+    const connection = this.#requireConnection();
+    await connection.registerTasks();
+    if (this.#phase === "starting") this.#phase = "ready";
+    await Promise.all([connection.ready(), this.#parts.remoteEvents.begun()]);
   }
 
   noteListeners(): void {
-    this.#events.update();
+    this.#parts.remoteEvents.update();
   }
 
   /** A lost connection is still replaced, as runs and requests may make calls. */
@@ -257,18 +209,16 @@ export class Attached implements Runtime {
     await this.#refuseRuns();
     await this.#attempts.whenIdle();
     // The events of the last runs come when their ends are recorded, and listeners may make calls.
-    if (this.#connection !== undefined) await within(this.#clock, this.#attempts.whenRecorded(), abortGraceMs);
+    if (this.#way.kind === "connected") await within(this.#clock, this.#attempts.whenRecorded(), abortGraceMs);
   }
 
   async close(timeoutMs: number): Promise<void> {
-    this.#isClosing = true;
-    const endMs = this.#clock.monotonicMs() + timeoutMs;
-    await this.#refuseRuns();
-    const abandoned = await this.#attempts.end(timeoutMs);
-    // Work whose end is not recorded would be done again.
-    const waitMs = Math.min(Math.max(endMs - this.#clock.monotonicMs(), abortGraceMs), againMsMax);
-    const isInVain = this.#connection === undefined && (this.#parts.supervision ?? this.#refusal) !== undefined;
-    if (!isInVain) await within(this.#clock, this.#attempts.whenRecorded(), waitMs);
+    const refused = this.#refuseRuns();
+    this.#phase = "closing";
+    await refused;
+    const mayBeRecorded = (): boolean =>
+      this.#way.kind !== "away" || (this.#parts.supervision ?? this.#way.refusal) === undefined;
+    const abandoned = await this.#attempts.finish(timeoutMs, mayBeRecorded);
     await this.#close(true);
     if (abandoned.length > 0) throw shutdownTimeout(abandoned);
   }
@@ -279,227 +229,216 @@ export class Attached implements Runtime {
 
   /** `isLast`: whether the attempts of this process end with this runtime. */
   async #close(isLast: boolean): Promise<void> {
-    this.#isClosed = true;
-    this.#reconnecting?.stop();
-    for (const resolve of this.#whenConnected.splice(0)) resolve();
-    await this.#takingOver?.catch(() => undefined);
-    this.#cancelDrop();
-    const attempts = this.#attempts;
-    if (isLast) attempts.leave();
-    const { dial } = this.#parts;
-    // A server or a store has no directory here.
-    const isLeftHere = (dial ?? this.#refusal ?? this.#next) === undefined;
-    if (isLeftHere && (this.#connection === undefined || attempts.ends.length > 0)) {
-      leaveEnds(this.#dataDir, attempts.id, [...attempts.ends, [FromApp.LEAVE]]);
+    this.#phase = "closed";
+    this.#noteBack();
+    if (this.#way.kind === "away") {
+      this.#way.stop();
+      await this.#way.takingOver?.catch(() => undefined);
     }
+    const [way, attempts] = [this.#way, this.#attempts];
+    if (isLast) attempts.leave();
+    const isUnrecorded =
+      way.kind === "away" ? way.refusal === undefined : way.kind === "connected" && attempts.ends.length > 0;
+    // A server or a store has no directory here.
+    if (isUnrecorded && this.#parts.dial === undefined)
+      leaveEnds(this.#dataDir, attempts.id, [...attempts.ends, [FromApp.LEAVE]]);
     await this.#connection?.close();
   }
 
+  get #isClosing(): boolean {
+    return this.#phase === "closing" || this.#phase === "closed";
+  }
+
+  get #isServer(): boolean {
+    return this.#parts.dial !== undefined && this.#parts.takeOver === undefined;
+  }
+
+  get #connection(): AppConnection | undefined {
+    return this.#way.kind === "connected" ? this.#way.calls : undefined;
+  }
+
+  #requireConnection(): AppConnection {
+    if (this.#connection !== undefined) return this.#connection;
+    throw this.#unreachable();
+  }
+
   #refuseRuns(): Promise<void> {
-    this.#draining ??= this.#connection?.drain() ?? Promise.resolve();
-    return this.#draining;
+    if (!this.#isClosing) this.#phase = "draining";
+    this.#drained ??= this.#connection?.drain() ?? Promise.resolve();
+    return this.#drained;
+  }
+
+  /**
+   * Makes a call as soon as there is a runtime to ask. Repeats it if the connection is lost before the answer. Calls that must take effect
+   * only once have an id for that. A change that stays without an answer rejects with `KRON_OUTCOME_UNKNOWN`.
+   */
+  async #call<Answer>(call: (calls: AppCalls) => Promise<Answer>, isChange: boolean): Promise<Answer> {
+    let lost: KronError | undefined;
+    for (let sends = 1; ; sends += 1) {
+      // No turn passes while there is a connection, so calls keep their order.
+      const calls = this.#connection ?? (await this.#callsSoon());
+      if (calls === undefined) throw this.#refusal ?? lost ?? this.#unreachable();
+      try {
+        return await call(calls);
+      } catch (error) {
+        if (!isUnanswered(error)) throw lost !== undefined && isKronError(error, "KRON_STOPPED") ? lost : error;
+        lost = isChange ? outcomeUnknown(error) : error;
+        if (this.#phase === "starting" || sends === sendsMax || error.code !== "KRON_DISCONNECTED") throw lost;
+      }
+    }
+  }
+
+  /** The runtime to ask; undefined if there is none `againMsMax` after the connection was lost. */
+  async #callsSoon(): Promise<AppCalls | undefined> {
+    const leftMs = this.#way.kind === "away" ? this.#way.sinceMs + againMsMax - this.#clock.monotonicMs() : 0;
+    if (leftMs > 0 && this.#phase !== "starting") await within(this.#clock, this.#back(undefined), leftMs);
+    return this.#way.kind === "away" ? undefined : this.#way.calls;
+  }
+
+  /** Resolves when calls can be made again, or must give up. Rejects when `signal` is aborted before. */
+  #back(signal: AbortSignal | undefined): Promise<void> {
+    if (this.#way.kind !== "away" || this.#way.refusal !== undefined || this.#phase === "closed")
+      return Promise.resolve();
+    return new Promise((resolve, reject) => {
+      this.#whenBack.push(resolve);
+      signal?.addEventListener("abort", () => reject(signal.reason), { once: true });
+    });
+  }
+
+  #noteBack(): void {
+    for (const resolve of this.#whenBack.splice(0)) resolve();
+  }
+
+  get #refusal(): KronError | undefined {
+    return this.#way.kind === "away" ? this.#way.refusal : undefined;
+  }
+
+  #unreachable(cause?: KronError): KronError {
+    if (this.#refusal !== undefined) return this.#refusal;
+    return new KronError("KRON_UNREACHABLE", `The connection to the runtime of ${this.#dataDir} is lost`, {
+      cause,
+      hint: "Kron connects again by itself; try again then",
+    });
   }
 
   async #connect(): Promise<AppConnection> {
-    const { settings, supervision, dial } = this.#parts;
-    const connection = await AppConnection.open({
-      dataDir: this.#dataDir,
-      dial,
-      supervision,
-      logger: settings.logger,
-      keepAlive: settings.keepAlive,
-      attempts: this.#attempts,
-      source: this.#source,
-    });
-    const { mode, uuid } = connection.client.server;
-    if (this.#journal !== "" && this.#journal !== uuid) this.#noteOtherJournal();
-    this.#mode = mode;
-    this.#journal = uuid;
-    this.#obstacle = undefined;
+    const own = { dataDir: this.#dataDir, functions: this.#functions, attempts: this.#attempts };
+    const connection = await AppConnection.open({ ...this.#parts, ...own, isServer: this.#isServer });
+    const { server } = connection.client;
+    if (this.#last !== undefined && this.#last.uuid !== server.uuid) {
+      // This process continues with the other timers, as they already run.
+      this.#attempts.dropAll();
+      const message = `The runtime of ${this.#dataDir} has another journal now, without the earlier timers`;
+      const hint = "If that was not intended, stop all processes, and put the directory back or restore a backup";
+      this.#report(new KronError("KRON_DIR_LOST", message, { hint }));
+    }
+    this.#last = server;
     return connection;
   }
 
-  /** The runtime has other timers than the last one. This process continues with them, as they already run. */
-  #noteOtherJournal(): void {
-    // The same fencing tokens mean other attempts there.
-    this.#attempts.dropAll();
-    const message = `The runtime of ${this.#dataDir} has another journal now, without the earlier timers`;
-    const hint = "If that was not intended, stop all processes, and put the directory back or restore a backup";
-    this.#report(new KronError("KRON_DIR_LOST", message, { hint }));
+  #use(connection: AppConnection): void {
+    this.#enter({ kind: "connected", calls: connection });
+    if (this.#drained !== undefined) this.#drained = connection.drain();
+    this.#parts.remoteEvents.connect(connection.client);
+    connection.client.onClose((error) => this.#noteLost(error));
+  }
+
+  #enter(way: Way): void {
+    if (this.#way.kind === "away") this.#way.stop();
+    this.#way = way;
+    this.#noteBack();
+  }
+
+  #noteLost(cause: KronError | undefined): void {
+    const { events, remoteEvents, settings, supervision, isMoved } = this.#parts;
+    const away: Away = { kind: "away", sinceMs: this.#clock.monotonicMs(), stop: () => undefined };
+    this.#way = away;
+    remoteEvents.disconnect();
+    if (this.#phase === "closed") return;
+    // A process of a supervisor ends in a few seconds. A server that cannot be reached may give the runs to others when the lease ends.
+    const abortInMs = supervision !== undefined ? 0 : this.#isServer ? appLeaseMs : undefined;
+    const abort = (): void => this.#attempts.abortAll("lost");
+    const cancelAbort = abortInMs === undefined ? undefined : this.#clock.wakeAfter(abortInMs, abort, false);
+    const reconnecting = new Reconnecting({
+      clock: this.#clock,
+      logger: settings.logger,
+      keepAlive: settings.keepAlive,
+      isSupervised: supervision !== undefined,
+      connect: () => this.#connectAgain(away),
+      // A process that shuts down ends by itself.
+      end: () => void (this.#drained ?? process.exit(1)),
+    });
+    away.stop = () => {
+      cancelAbort?.();
+      reconnecting.stop();
+    };
+    if (isMoved === true || this.#isClosing) return;
+    settings.logger.warn(
+      { dataDir: this.#dataDir },
+      "The process that runs the timers has ended, or cannot be reached",
+    );
+    events.emit("warning", this.#unreachable(cause));
+  }
+
+  /** Rejects if it should be tried again. */
+  async #connectAgain(away: Away): Promise<void> {
+    let connection: AppConnection;
+    try {
+      connection = await this.#connect();
+    } catch (error) {
+      this.#noteRefusal(away, error);
+      return await this.#takeOver(away, error);
+    }
+    try {
+      await connection.registerTasks();
+      const unknown = await connection.register([...this.#functions.callbacks.keys()]);
+      const message = "Some timers no longer exist since the last connection";
+      if (unknown.length > 0) this.#parts.settings.logger.warn({ timers: unknown.slice(0, 20) }, message);
+      if (this.#phase === "ready") await connection.ready();
+    } catch (error) {
+      await connection.close();
+      throw error;
+    }
+    if (this.#phase === "closed") await connection.close();
+    else this.#use(connection);
+  }
+
+  /** The token may have been revoked. Kron goes on trying, as the token file of the server may only be wrong for a while. */
+  #noteRefusal(away: Away, error: unknown): void {
+    const isRefusal = isKronError(error, "KRON_UNAUTHORIZED") || isKronError(error, "KRON_FORBIDDEN");
+    if (!isRefusal || away.refusal !== undefined) return;
+    away.refusal = error;
+    this.#parts.settings.logger.error({ err: error }, "The token is no longer accepted, so this process gets no runs");
+    this.#parts.events.emit("warning", error);
+    // The server has given them to other processes.
+    this.#attempts.abortAll("lost");
+    this.#noteBack();
+  }
+
+  /** After a connection failed with `error`: opens the log here, or throws. Reports once why no process runs the timers. */
+  async #takeOver(away: Away, error: unknown): Promise<void> {
+    const [{ takeOver }, last, attempts] = [this.#parts, this.#last, this.#attempts];
+    if (takeOver === undefined || last?.mode !== "embedded" || !isKronError(error, "KRON_UNREACHABLE")) throw error;
+    // A process that shuts down begins no runs, so it opens the log only to record its last ends.
+    if (this.#phase === "closed" || (this.#phase === "closing" && attempts.isExecuting)) throw error;
+    const callbacks = new Map(Array.from(this.#functions.callbacks, ([id, { callback }]) => [id, callback]));
+    const taken = takeOver({ callbacks, attempts, journal: last.uuid });
+    away.takingOver = taken.then((calls) => this.#enter({ kind: "here", calls }));
+    try {
+      await away.takingOver;
+    } catch (failure) {
+      if (!isKronError(failure) || passing.includes(failure.code)) throw failure;
+      if (failure.code !== away.obstacle) this.#report(failure);
+      away.obstacle = failure.code;
+      away.refusal = failure.code === "KRON_DIR_LOST" ? failure : undefined;
+      throw failure;
+    }
   }
 
   #report(error: KronError): void {
     const { settings, events } = this.#parts;
     settings.logger.error({ code: error.code, hint: error.hint }, error.message);
     events.emit("warning", error);
-  }
-
-  #take(connection: AppConnection): void {
-    this.#cancelDrop();
-    this.#connection = connection;
-    this.#refusal = undefined;
-    if (this.#draining !== undefined) this.#draining = connection.drain();
-    this.#events.connect(connection.client);
-    connection.client.onClose((error) => this.#lost(connection, error));
-    for (const resolve of this.#whenConnected.splice(0)) resolve();
-  }
-
-  #lost(connection: AppConnection, cause: KronError | undefined): void {
-    if (this.#connection !== connection) return;
-    this.#connection = undefined;
-    this.#lostAtMs = this.#clock.monotonicMs();
-    this.#events.disconnect();
-    if (this.#isClosed) return;
-    const { events, settings, supervision, isMoved, dial, takeOver } = this.#parts;
-    // A process of a supervisor ends in a few seconds. A server that cannot be reached may give the runs to others when the lease ends.
-    const stopInMs =
-      supervision !== undefined ? 0 : dial !== undefined && takeOver === undefined ? appLeaseMs : undefined;
-    if (stopInMs !== undefined)
-      this.#cancelDrop = this.#clock.wakeAfter(stopInMs, () => this.#attempts.abortAll("lost"), false);
-    if (isMoved !== true && !this.#isClosing) {
-      settings.logger.warn(
-        { dataDir: this.#dataDir },
-        "The process that runs the timers has ended, or cannot be reached",
-      );
-      events.emit("warning", this.#unreachable(cause));
-    }
-    this.#reconnecting = new Reconnecting({
-      clock: this.#clock,
-      logger: settings.logger,
-      keepAlive: settings.keepAlive,
-      isSupervised: supervision !== undefined,
-      connect: () => this.#connectAgain(),
-      // A process that shuts down ends by itself.
-      end: () => void (this.#draining ?? process.exit(1)),
-    });
-  }
-
-  async #connectAgain(): Promise<void> {
-    const connection = await this.#connect().catch((error: unknown) => {
-      this.#noteRefusal(error);
-      return this.#takeOver(error);
-    });
-    if (connection === undefined) return;
-    try {
-      await connection.registerTasks([...this.#tasks]);
-      const unknown = await connection.register([...this.#callbacks.keys()]);
-      for (const id of unknown) this.#callbacks.delete(id);
-      if (unknown.length > 0) {
-        this.#parts.settings.logger.warn(
-          { timers: unknown.slice(0, 20) },
-          "Some timers no longer exist since the last connection",
-        );
-      }
-      if (this.#isReady && this.#draining === undefined) await this.#begin(connection);
-    } catch (error) {
-      await connection.close();
-      throw error;
-    }
-    if (!this.#isClosed) return this.#take(connection);
-    await connection.close();
-  }
-
-  /** The token may have been revoked. Kron goes on trying, as the token file of the server may only be wrong for a while. */
-  #noteRefusal(error: unknown): void {
-    const isRefusal = isKronError(error, "KRON_UNAUTHORIZED") || isKronError(error, "KRON_FORBIDDEN");
-    if (!isRefusal || this.#refusal !== undefined) return;
-    this.#refusal = error;
-    this.#parts.settings.logger.error({ err: error }, "The token is no longer accepted, so this process gets no runs");
-    this.#parts.events.emit("warning", error);
-    // The server has given them to other processes.
-    this.#attempts.abortAll("lost");
-    for (const resolve of this.#whenConnected.splice(0)) resolve();
-  }
-
-  #begin(connection: AppConnection): Promise<void> {
-    return connection.ready(this.#parts.settings.concurrency);
-  }
-
-  /** After a connection failed with `error`: opens the directory here, or throws. */
-  async #takeOver(error: unknown): Promise<undefined> {
-    const { takeOver } = this.#parts;
-    if (takeOver === undefined || this.#mode !== "embedded" || !isKronError(error, "KRON_UNREACHABLE")) throw error;
-    // A process that shuts down begins no runs, so it opens the directory only to record its last ends.
-    if (this.#isClosed || (this.#isClosing && this.#attempts.isExecuting)) throw error;
-    const callbacks = new Map(Array.from(this.#callbacks, ([id, { callback }]) => [id, callback]));
-    this.#takingOver = takeOver({ callbacks, attempts: this.#attempts, journal: this.#journal });
-    this.#next = await this.#takingOver.catch((failure: unknown) => this.#noteObstacle(failure));
-    for (const resolve of this.#whenConnected.splice(0)) resolve();
-  }
-
-  /** Reports once why no process runs the timers, and throws `failure`. */
-  #noteObstacle(failure: unknown): never {
-    if (!isKronError(failure) || passing.includes(failure.code)) throw failure;
-    if (failure.code !== this.#obstacle) this.#report(failure);
-    this.#obstacle = failure.code;
-    this.#refusal = failure.code === "KRON_DIR_LOST" ? failure : undefined;
-    throw failure;
-  }
-
-  get #nowMs(): number {
-    return this.#parts.settings.clock.nowMs();
-  }
-
-  #restore(id: string, given: GivenCallback | undefined): void {
-    if (given === undefined) this.#callbacks.delete(id);
-    else this.#callbacks.set(id, given);
-  }
-
-  /** Resolves when there is a connection again; rejects when `signal` is aborted before. */
-  #reconnected(signal: AbortSignal | undefined): Promise<void> {
-    if (this.#connection !== undefined || this.#refusal !== undefined) return Promise.resolve();
-    return new Promise((resolve, reject) => {
-      this.#whenConnected.push(resolve);
-      signal?.addEventListener("abort", () => reject(signal.reason), { once: true });
-    });
-  }
-
-  /**
-   * Makes a call as soon as there is a connection, or with `callHere` if this process has taken over. Repeats it if the connection is lost
-   * before the answer. Calls that must take effect only once have an id for that. A change that stays without an answer rejects with
-   * `KRON_OUTCOME_UNKNOWN`.
-   */
-  async #call<Answer>(
-    call: (connection: AppConnection) => Promise<Answer>,
-    callHere: (next: Runtime) => Promise<Answer>,
-    isChange = false,
-  ): Promise<Answer> {
-    let lost: KronError | undefined;
-    for (let sends = 1; ; sends += 1) {
-      if (this.#connection === undefined && !(await this.#isConnectedSoon()))
-        throw lost ?? this.#unreachable(undefined);
-      if (this.#next !== undefined) return callHere(this.#next);
-      try {
-        return await call(this.#open());
-      } catch (error) {
-        if (!isUnanswered(error)) throw lost !== undefined && isKronError(error, "KRON_STOPPED") ? lost : error;
-        lost = isChange ? outcomeUnknown(error) : error;
-        if (!this.#isReady || sends === sendsMax || error.code !== "KRON_DISCONNECTED") throw lost;
-      }
-    }
-  }
-
-  /** Whether there is a runtime to ask, at the latest `againMsMax` after the connection was lost. A start does not wait, as it begins again. */
-  async #isConnectedSoon(): Promise<boolean> {
-    const isConnected = (): boolean => this.#connection !== undefined || this.#next !== undefined;
-    const leftMs = this.#lostAtMs + againMsMax - this.#clock.monotonicMs();
-    if (!isConnected() && this.#isReady && !this.#isClosed && leftMs > 0) {
-      await within(this.#clock, this.#reconnected(undefined), leftMs);
-    }
-    return isConnected();
-  }
-
-  #open(): AppConnection {
-    if (this.#connection !== undefined) return this.#connection;
-    throw this.#unreachable(undefined);
-  }
-
-  #unreachable(cause: KronError | undefined): KronError {
-    if (this.#refusal !== undefined) return this.#refusal;
-    return new KronError("KRON_UNREACHABLE", `The connection to the runtime of ${this.#dataDir} is lost`, {
-      cause,
-      hint: "Kron connects again by itself; try again then",
-    });
   }
 }
 

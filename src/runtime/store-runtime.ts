@@ -126,23 +126,28 @@ export class StoreRuntime implements Runtime {
   }
 
   async close(timeoutMs: number): Promise<void> {
-    await this.#close((runtime) => runtime.close(timeoutMs), timeoutMs);
+    const endMs = this.#clock.monotonicMs() + timeoutMs;
+    const leftMs = (): number => Math.max(0, endMs - this.#clock.monotonicMs());
+    const abandoned: string[] = [];
+    this.#isDraining = true;
+    // While the database is away, this process goes on looking for an owner that records the ends of its attempts.
+    if (this.#current === undefined) abandoned.push(...(await this.#attempts.finish(timeoutMs, () => true)));
+    await this.#close(async (runtime) => {
+      await runtime?.close(leftMs());
+      // It may have lost the log meanwhile.
+      abandoned.push(...(await this.#attempts.finish(leftMs(), () => false)));
+    });
+    if (abandoned.length > 0) throw shutdownTimeout(abandoned);
   }
 
   closeNow(): Promise<void> {
-    return this.#close((runtime) => runtime.closeNow(), undefined);
+    return this.#close(async (runtime) => runtime?.closeNow());
   }
 
-  async #close(end: (runtime: Runtime) => Promise<void>, timeoutMs: number | undefined): Promise<void> {
+  async #close(end: (runtime: Runtime | undefined) => Promise<void>): Promise<void> {
     this.#closing.abort();
     await this.#moving;
-    try {
-      if (this.#current !== undefined) return await end(this.#current);
-      const abandoned = timeoutMs === undefined ? [] : await this.#attempts.end(timeoutMs);
-      if (abandoned.length > 0) throw shutdownTimeout(abandoned);
-    } finally {
-      this.#attempts.leave();
-    }
+    await end(this.#current).finally(() => this.#attempts.leave());
   }
 
   /** The method `name` of the current runtime, for calls that may be repeated. */
@@ -206,7 +211,10 @@ export class StoreRuntime implements Runtime {
       remoteEvents: this.#remoteEvents,
       supervision: undefined,
       attempts: this.#attempts,
-      dial: () => this.#node.dial(),
+      dial: async () => {
+        const { socket, ...route } = await this.#node.dial();
+        return { socket, route: { kind: "store", ...route } };
+      },
       isMoved: this.#node.space.id > 0,
       takeOver: async (successor) => {
         const runtime = await this.#hold(successor);

@@ -11,15 +11,20 @@
 import type { TimerDefinition } from "../core/definition.ts";
 import { isFunction } from "../core/target.ts";
 import { isOneShot } from "../core/timer-kind.ts";
-import type { Attempt as AnyAttempt, Order } from "../engine/attempt.ts";
+import type { Order } from "../engine/attempt.ts";
 import type { Engine } from "../engine/engine.ts";
+import type { AttemptHandle } from "../ports.ts";
 import type { CallbackRunner } from "../runners/callback.ts";
 import { systemClock } from "../system/system.ts";
 
 /** After the first ones, these are about a millisecond apart. */
 const checksMax = 500;
 
-type Attempt = AnyAttempt<Order>;
+/** An attempt in this process or, without a handle, in an application. */
+interface Attempt {
+  readonly order: Order;
+  readonly handle?: AttemptHandle | undefined;
+}
 
 /** What is left of both limits. */
 interface Limits {
@@ -73,7 +78,7 @@ export function workCheck(engine: Engine, callbacks: CallbackRunner): () => bool
   };
 
   return () => {
-    const { executing } = engine.dispatcher;
+    const executing: Attempt[] = [...engine.dispatcher.executing, ...engine.apps.executing];
     // All are asked, so that their limits pass at the same time.
     if (executing.filter(hasVisibleWork).length > 0) {
       checks = 0;

@@ -339,6 +339,18 @@ for (const [seconds, began] of [
   });
 }
 
+test("an application notices a server that has been silent for a lease", async () => {
+  const rig = new EngineRig();
+  let silentAtMs = 0;
+  await RigApp.start(rig, { isRemote: true, onSilent: () => (silentAtMs = rig.clock.nowMs()) });
+  await rig.clock.advance("1m");
+  is(silentAtMs, 0);
+  const crashMs = rig.clock.nowMs();
+  rig.crash();
+  await rig.clock.advance("1m");
+  ok(silentAtMs - crashMs >= 10_000 && silentAtMs - crashMs <= 11_000, `${silentAtMs - crashMs}`);
+});
+
 test("a process that is blocked beyond the timeout and grace of a callback is reported, and loses its runs", async () => {
   const { rig, app } = await working(600_000, {}, { timeout: "20s", grace: "5s" });
   await app.add("other", { after: 0 }, hang);

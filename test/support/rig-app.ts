@@ -19,6 +19,8 @@ export interface RigAppOptions {
   readonly isOwn?: boolean;
   /** Whether it is on another machine. */
   readonly isRemote?: boolean;
+  /** See `AttemptSource`. */
+  readonly onSilent?: () => void;
 }
 
 /** An application. It is connected and ready after `connect`. */
@@ -86,6 +88,7 @@ export class RigApp {
     this.attempts.connect(near, {
       callbackOf: ({ target, timerId }) =>
         target.kind === "task" ? this.#tasks.get(target.task)?.callback : this.callbacks.get(timerId),
+      onSilent: this.#options.onSilent,
       free: (ids) => {
         for (const id of ids) this.callbacks.delete(id);
       },

@@ -1,0 +1,126 @@
+/** Applications on other machines that compute or are frozen, and a database that is away. The leases take real time here. */
+
+import { spawn } from "node:child_process";
+import { once } from "node:events";
+import { fileURLToPath } from "node:url";
+import { equal, is } from "uvu/assert";
+import { appLeaseMs } from "../../src/core/state/worker-table.ts";
+import type { Kron, KronOptions } from "../../src/index.ts";
+import { programPath } from "../bin/command-line.ts";
+import { LiveProcess } from "../bin/live-process.ts";
+import { until } from "../support/deadline.ts";
+import { freePort } from "../support/free-port.ts";
+import { PostgresServer, postgresMissing } from "../support/postgres-server.ts";
+import { quiet } from "../support/quiet.ts";
+import { codeOf, freshDirectory, make, removeDirectories } from "../support/runtimes.ts";
+import { suite } from "../support/suite.ts";
+
+const test = suite("runtime/silence");
+const appPath = fileURLToPath(new URL("./remote-app.js", import.meta.url));
+
+test.after(removeDirectories);
+
+/** Has an application that `kron` cannot see compute for longer than its lease, and then freezes it. */
+async function checkToldApart(kron: Kron, options: KronOptions, start: object): Promise<void> {
+  const args = [appPath, JSON.stringify(options), JSON.stringify(start)];
+  const app = new LiveProcess(spawn(process.execPath, args, { stdio: ["ignore", "pipe", "inherit"] }));
+  await app.line(/^ready$/);
+  const computed = await (await kron.enqueue("compute", appLeaseMs * 1.5, { retry: false })).finished();
+  is(computed.outcome, "SUCCEEDED");
+  const job = await kron.enqueue("wait");
+  await app.line(/^begun$/);
+  app.child.kill("SIGSTOP");
+  kron.task("wait", () => "here");
+  is((await job.finished()).result, "here");
+  app.child.kill("SIGCONT");
+  await app.line(/^KRON_RUNNER_LOST$/);
+  await app.kill();
+  await kron.shutdown();
+}
+
+if (process.platform !== "linux") test.skip("applications that seem to be on another machine", "needs /proc");
+else {
+  test("an application in another container keeps its runs while it computes, and loses them while it is frozen", async () => {
+    const dataDir = freshDirectory();
+    const kron = make({ dataDir });
+    await kron.start();
+    await checkToldApart(kron, { dataDir }, { attach: true });
+  });
+
+  test("the same holds for an application of a server, which also leaves a server that is frozen", async () => {
+    const start = { attach: `127.0.0.1:${await freePort()}`, token: "a-token-that-is-long-enough" };
+    const args = [
+      "server",
+      "start",
+      "--http",
+      start.attach,
+      "--data-dir",
+      freshDirectory(),
+      "--cluster-token",
+      start.token,
+    ];
+    const server = spawn(process.execPath, [programPath, ...args], { stdio: "ignore" });
+    const kron = make();
+    await until(async () => (await codeOf(() => kron.start(start))) === "none", "the server answers");
+    await checkToldApart(kron, {}, start);
+    const app = new LiveProcess(
+      spawn(process.execPath, [appPath, "{}", JSON.stringify(start)], { stdio: ["ignore", "pipe", "inherit"] }),
+    );
+    await app.line(/^ready$/);
+    server.kill("SIGSTOP");
+    await app.line(/^KRON_UNREACHABLE$/);
+    await app.kill();
+    server.kill("SIGKILL");
+    await once(server, "exit");
+  });
+}
+
+if (postgresMissing !== undefined) test.skip("the same with a store", postgresMissing);
+else {
+  test("the same holds for a process of a store", async () => {
+    const server = await PostgresServer.start("fsync=off");
+    const options = { dataDir: undefined, store: server.url };
+    const kron = make(options);
+    await kron.start();
+    await checkToldApart(kron, options, {});
+    await server.remove();
+  });
+
+  test("runs go on in the owner and in other processes while the database is away, and their ends are recorded afterwards", async () => {
+    const server = await PostgresServer.start("fsync=off");
+    const messages: string[] = [];
+    const logger = { ...quiet, warn: (_fields: object, message: string) => void messages.push(message) };
+    const all = [0, 1].map(() => make({ dataDir: undefined, store: { url: server.url, lease: "2s" }, logger }));
+    const ends = new Map<unknown, () => void>();
+    const signals: AbortSignal[] = [];
+    const ids = ["0 before", "1 before", "0 after", "1 after"];
+    for (const [at, kron] of all.entries()) {
+      kron.task(`task${at}`, ({ timerId, signal }) => {
+        signals.push(signal);
+        return new Promise<void>((resolve) => void ends.set(timerId, resolve));
+      });
+      await kron.start();
+    }
+    const [owner, other] = all as [Kron, Kron];
+    for (const id of ids) await owner.enqueue(`task${id[0]}`, undefined, { id, retry: false });
+    await until(() => ends.size === ids.length, "all have begun");
+    await server.stop();
+    await until(
+      () => messages.some((message) => message.includes("no longer runs the timers")),
+      "the owner has lost the log",
+    );
+    for (const id of ids.slice(0, 2)) ends.get(id)?.();
+    await server.restart();
+    for (const id of ids.slice(0, 2)) is((await other.finished(id)).outcome, "SUCCEEDED", id);
+    for (const id of ids.slice(2)) ends.get(id)?.();
+    for (const id of ids.slice(2)) is((await other.finished(id)).outcome, "SUCCEEDED", id);
+    equal(
+      signals.map(({ aborted }) => aborted),
+      ids.map(() => false),
+    );
+    for (const kron of all) await kron.shutdown();
+    await server.remove();
+  });
+}
+
+test.run();
