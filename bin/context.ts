@@ -41,13 +41,17 @@ export interface CommandContext {
   readonly tenantDirs?: readonly string[];
   /**
    * Gives the directory for a timer of that database, for commands that make timers of several tenants. With `isRead`, it is empty if the
-   * tables do not exist; otherwise they are created.
+   * space is not in use.
    */
   readonly dirOfTimer?: (id: string, isRead: boolean) => Promise<string>;
   /** Writes the state of that database into one of these directories, if its runtime has ended since the command began. */
   readonly copyStore?: (dataDir: string) => Promise<void>;
   /** Why the application that runs the timers of that database cannot be asked. Then they can only be read. */
   readonly obstacle?: Error | undefined;
+  /** When the database was copied to these directories. They have no later entries. */
+  readonly copiedAtMs?: number;
+  /** Writes the changes in one of these directories to the database. Call it before a change is reported. */
+  readonly saveFiles?: (directory: string) => Promise<void>;
   readonly output: Output;
   /** The current time, in epoch milliseconds. Call it after an answer has arrived, which can take seconds. */
   readonly nowMs: () => number;

@@ -126,8 +126,8 @@ async function postgresLog(): Promise<OpenLog> {
     const holding = await space.take();
     ok(holding, "nobody holds the space");
     const lease = new Lease(space, clock, holding.epoch, takenMs);
-    const { lastIndex } = await readLog(space, (index, _term, entry) => replayed.push([index, entry]));
-    const log = new PostgresLog({ space, lease, clock, sink, lastIndex });
+    const { cursor } = await readLog(space, (index, _term, entry) => replayed.push([index, entry]));
+    const log = new PostgresLog({ space, lease, clock, sink, lastIndex: cursor.seq });
     const { close } = log;
     log.close = async () => {
       await close.call(log);

@@ -6,10 +6,11 @@
 import { closeSync, openSync } from "node:fs";
 import { join } from "node:path";
 import { readStore } from "../../src/config/store-options.ts";
+import { assert } from "../../src/core/assert.ts";
 import { isKronError, type KronError } from "../../src/core/errors.ts";
 import { tenantOf } from "../../src/core/tenant.ts";
 import { lockName } from "../../src/journal/files.ts";
-import { appendFromFiles, type StoreCopy, writeFiles } from "../../src/postgres/store-files.ts";
+import { appendFromFiles, writeFiles } from "../../src/postgres/store-files.ts";
 import { StoreNode } from "../../src/postgres/store-node.ts";
 import { findSpaces, spaceOf } from "../../src/postgres/tenant-shares.ts";
 import { systemClock, systemRandom } from "../../src/system/system.ts";
@@ -75,23 +76,23 @@ export async function atStore<T>(
       if (isRead && !used.includes(space)) return join(main.directory, "none");
       return open(space);
     };
+    const saveFiles = async (directory: string): Promise<void> => {
+      const changed = copies.find(({ node }) => node.directory === directory);
+      assert(changed !== undefined, "only a copy is changed");
+      changed.lastIndex = await appendFromFiles(changed.node, changed.lastIndex, tools).catch((error: unknown) => {
+        throw isKronError(error, "KRON_STORE_HELD") ? (obstacle ?? error) : error;
+      });
+      const loss = await changed.node.space.findLoss(true);
+      if (loss !== undefined) context.output.message(`warning: ${loss.message}\nhint: ${loss.hint}`);
+    };
+    const copiedAtMs = context.nowMs();
     const directories: string[] = [];
     for (const id of isOverall ? used : [used.includes(named) ? named : 0]) directories.push(await open(id));
     const [dataDir = main.directory, ...tenantDirs] = directories;
-    const result = await work({
-      ...context,
-      dataDir,
-      tenantDirs,
-      copyStore,
-      obstacle,
-      ...(spaces === "each" && { dirOfTimer }),
-    });
-    for (const { lock } of copies) if (lock !== undefined) closeSync(lock);
-    await appendFromFiles(copies, tools).catch((error: unknown) => {
-      throw isKronError(error, "KRON_STORE_HELD") ? (obstacle ?? error) : error;
-    });
-    return result;
+    const files = { dataDir, tenantDirs, copiedAtMs, copyStore, saveFiles, obstacle };
+    return await work({ ...context, ...files, ...(spaces === "each" && { dirOfTimer }) });
   } finally {
+    for (const { lock } of copies) if (lock !== undefined) closeSync(lock);
     for (const node of nodes.values()) if (node !== main) await node.close();
     await main.close();
   }
@@ -103,7 +104,11 @@ function spaceIn(url: string): number | undefined {
   return digits === undefined ? undefined : Number(digits);
 }
 
-interface Copy extends StoreCopy {
+/** A space as files, in the directory of its node. */
+interface Copy {
+  readonly node: StoreNode;
+  /** The last entry in the store. */
+  lastIndex: number;
   readonly lock: number | undefined;
 }
 

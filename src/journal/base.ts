@@ -4,6 +4,7 @@
  */
 
 import { KronError } from "../core/errors.ts";
+import type { State } from "../core/state/state.ts";
 
 /** A snapshot, as the journal sees it. */
 export interface Base {
@@ -24,6 +25,8 @@ export interface FoundJournal {
   /** The last index that the sidecar reports as synced; 0 without a sidecar. The journal may hold more. */
   readonly durableIndex: number;
   readonly hasSegments: boolean;
+  /** The state of the snapshot with later entries, if this process has read them ahead. Recovery continues after its last entry. */
+  readonly state?: State | undefined;
 }
 
 /**

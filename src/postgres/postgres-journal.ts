@@ -9,13 +9,26 @@ import { lostNumbersMax } from "../core/record.ts";
 import { prepareDirectory } from "../journal/directory.ts";
 import { removeIfThere } from "../journal/files.ts";
 import type { JournalOptions, LockedLog } from "../journal/journal.ts";
-import type { SnapshotStore } from "../ports.ts";
+import type { CancelWait, Disk, SnapshotStore } from "../ports.ts";
 import { olderSnapshotPath, snapshotPath, storeKinds } from "../snapshot/snapshot-files.ts";
 import { throwStoreError } from "./database.ts";
 import { PostgresLog } from "./postgres-log.ts";
-import { type LogReading, readLog } from "./read-log.ts";
+import { type Ahead, askForReader, type ReadAhead } from "./read-ahead.ts";
+import { hasRow, readLog } from "./read-log.ts";
 import { type Holding, incomplete, Lease, notOwner, type Space } from "./space.ts";
 import { deleteBefore, downloadCopy, findCopy, type StateCopy, uploadCopy } from "./state-copies.ts";
+
+/**
+ * A new owner reads about 10 MiB of entries a second. So a copy of the state is due after these bytes. Each copy is uploaded whole, so for a
+ * large state it is due after this share of its size.
+ */
+const copyBytesMin = 2 << 20;
+const copyShare = 1 / 16;
+/** A copy costs about as much as its jobs did. So it waits while more than `busyBytes` are written in `calmMs`. */
+const busyBytes = 64 << 10;
+const calmMs = 500;
+/** When a copy is overdue by these bytes, another process reads ahead: see `read-ahead.ts`. */
+const overdueBytes = 2 << 20;
 
 /** The facts about a space after it was taken and read. */
 interface Opened {
@@ -23,7 +36,10 @@ interface Opened {
   readonly lease: Lease;
   readonly holding: Holding;
   readonly options: JournalOptions;
-  readonly reading: LogReading;
+  /** Of the entries after the copy. */
+  readonly bytes: number;
+  /** Whether this process had read the log ahead. */
+  readonly wasReader: boolean;
   readonly copy: StateCopy | undefined;
 }
 
@@ -38,8 +54,13 @@ export class PostgresJournal implements RuntimeJournal {
   #copyCount = 0;
   /** Its kind changes when it has become large. */
   #store: SnapshotStore | undefined;
-  /** Size of the entries that are not in a copy of the state yet. */
-  #bytesBefore: number;
+  /** `writtenBytes` as of the newest copy; negative for entries of earlier owners. */
+  #copiedBytes: number;
+  /** Whether the load was low since a copy has become due. */
+  #isCalm = false;
+  #hasAskedForReader = false;
+  #cancelCalm: CancelWait | undefined;
+  #checkAgain = (): void => undefined;
   #stopCopying = (): void => undefined;
   #isDrained = false;
 
@@ -48,7 +69,7 @@ export class PostgresJournal implements RuntimeJournal {
     this.uuid = opened.holding.uuid;
     this.lease = opened.lease;
     this.#copiedSeq = opened.copy?.seq ?? 0;
-    this.#bytesBefore = opened.reading.bytes;
+    this.#copiedBytes = -opened.bytes;
   }
 
   /**
@@ -61,6 +82,7 @@ export class PostgresJournal implements RuntimeJournal {
     ended: number | undefined,
     options: JournalOptions,
     address?: string,
+    readAhead?: ReadAhead,
   ): Promise<LockedLog<PostgresJournal> & { readonly lease: Lease }> {
     const { clock, disk, directory } = options;
     const takenMs = clock.monotonicMs();
@@ -82,14 +104,22 @@ export class PostgresJournal implements RuntimeJournal {
       for (const kind of storeKinds) {
         for (const pathOf of [snapshotPath, olderSnapshotPath]) removeIfThere(disk, pathOf(directory, kind));
       }
-      const copy = await findCopy(space);
-      if (copy !== undefined) await downloadCopy(space, copy, disk, snapshotPath(directory, copy.kind));
+      const newest = await findCopy(space);
+      const ahead = await usable(space, await readAhead?.finish(), newest, disk);
+      const copy = ahead === undefined ? newest : ahead.copy;
+      if (copy !== undefined) {
+        const path = snapshotPath(directory, copy.kind);
+        if (ahead === undefined) await downloadCopy(space, copy, disk, path);
+        else disk.rename(ahead.path, path);
+      }
+      const { uuid, seq } = holding;
       return {
-        found: { uuid: holding.uuid, firstIndex: (copy?.seq ?? 0) + 1, durableIndex: holding.seq, hasSegments: true },
+        found: { uuid, firstIndex: (copy?.seq ?? 0) + 1, durableIndex: seq, hasSegments: true, state: ahead?.state },
         recover: async (_base, replay) => {
-          const reading = await readLog(space, replay, { copy });
-          if (reading.lastIndex !== holding.seq) throw incomplete(`entries up to ${holding.seq}`, reading.lastIndex);
-          return new PostgresJournal({ space, lease, holding, options, reading, copy });
+          const { cursor, bytes } = await readLog(space, replay, { from: ahead?.cursor ?? copy });
+          if (cursor.seq !== seq) throw incomplete(`entries up to ${seq}`, cursor.seq);
+          const read = { bytes: bytes + (ahead?.bytes ?? 0), wasReader: ahead !== undefined, copy: newest };
+          return new PostgresJournal({ space, lease, holding, options, ...read });
         },
         abandon,
         lease,
@@ -101,8 +131,8 @@ export class PostgresJournal implements RuntimeJournal {
   }
 
   get logFields(): object {
-    const { space, lease } = this.#opened;
-    return { schema: space.schema, space: space.id, epoch: lease.epoch };
+    const { space, lease, wasReader } = this.#opened;
+    return { schema: space.schema, space: space.id, epoch: lease.epoch, wasReader };
   }
 
   readonly isRemote = true;
@@ -116,19 +146,48 @@ export class PostgresJournal implements RuntimeJournal {
   }
 
   get sealedBytes(): number {
-    return this.#bytesBefore + this.writtenBytes;
+    return this.writtenBytes - this.#copiedBytes;
+  }
+
+  isCopyDue(): boolean {
+    const excessBytes = this.#excessBytes;
+    if (excessBytes < 0) return false;
+    if (excessBytes >= overdueBytes && !this.#hasAskedForReader) {
+      this.#hasAskedForReader = true;
+      // Without a reader, taking over only takes longer.
+      askForReader(this.#opened.space, this.lease.epoch, true).catch(() => undefined);
+    }
+    if (!this.#isCalm) this.#watchLoad();
+    return this.#isCalm;
+  }
+
+  /** By how many bytes a copy is overdue; negative if it is not due. */
+  get #excessBytes(): number {
+    return this.sealedBytes - Math.max(copyBytesMin, copyShare * (this.#store?.bytes ?? 0));
+  }
+
+  #watchLoad(): void {
+    if (this.#cancelCalm !== undefined || this.#isDrained) return;
+    const before = this.writtenBytes;
+    const look = (): void => {
+      this.#cancelCalm = undefined;
+      this.#isCalm = this.writtenBytes - before < busyBytes && this.#excessBytes >= 0;
+      this.#checkAgain();
+    };
+    this.#cancelCalm = this.#opened.options.clock.wakeAfter(calmMs, look, false);
   }
 
   async begin({ engine, boot, lead, snapshot, snapshots }: Beginning): Promise<void> {
-    const { space, options, reading, holding } = this.#opened;
+    const { space, options, holding } = this.#opened;
     this.#store = snapshot.store;
+    this.#checkAgain = () => snapshots.note();
     this.lease.onLost(() => engine.step("yield"));
     const log = new PostgresLog({
       space,
       lease: this.lease,
       clock: options.clock,
       sink: engine.ledger,
-      lastIndex: reading.lastIndex,
+      lastIndex: holding.seq,
       isSynced: options.durability.kind !== "everysec",
     });
     this.#log = log;
@@ -147,9 +206,9 @@ export class PostgresJournal implements RuntimeJournal {
    * Copies the state to the database, and removes the entries before it. Rejects with `KRON_STOPPED` when the log is closed, as a shutdown
    * does not wait for this.
    */
-  dropBefore(index: number): Promise<void> {
+  dropBefore(index: number, writtenBytes: number): Promise<void> {
     const copy = (): Promise<void> =>
-      this.#copyBefore(index).catch((error: unknown) => {
+      this.#copyBefore(index, writtenBytes).catch((error: unknown) => {
         // Errors of the disk name their file.
         throw isKronError(error) || "path" in Object(error) ? error : throwStoreError(error);
       });
@@ -160,30 +219,48 @@ export class PostgresJournal implements RuntimeJournal {
     });
   }
 
-  async #copyBefore(index: number): Promise<void> {
+  async #copyBefore(index: number, writtenBytes: number): Promise<void> {
     const { space, options } = this.#opened;
     const kind = this.#store?.kind;
     const seq = index - 1;
     if (kind === undefined || this.lease.lost !== undefined || seq === this.#copiedSeq) return;
-    const bytes = this.sealedBytes;
     this.#copyCount += 1;
     const wanted = { epoch: this.lease.epoch, number: this.#copyCount, seq, kind };
     const isWanted = (): boolean => this.lease.lost === undefined;
     const copy = await uploadCopy(space, wanted, options.disk, olderSnapshotPath(options.directory, kind), isWanted);
     this.#copiedSeq = seq;
-    this.#bytesBefore -= bytes;
+    this.#copiedBytes = writtenBytes;
+    this.#isCalm = false;
     await deleteBefore(space, copy);
+    await askForReader(space, this.lease.epoch, false);
+    this.#hasAskedForReader = false;
+    // The next copy may be due already, and no further entry may come.
+    this.isCopyDue();
   }
 
   async drain(): Promise<void> {
     await this.#log?.close();
     this.#isDrained = true;
+    this.#cancelCalm?.();
     this.#stopCopying();
   }
 
   close(): Promise<void> {
     return this.lease.close();
   }
+}
+
+/** What was read ahead, unless entries after it were deleted, the database has lost entries of it, or its file is gone. */
+async function usable(
+  space: Space,
+  ahead: Ahead | undefined,
+  newest: StateCopy | undefined,
+  disk: Disk,
+): Promise<Ahead | undefined> {
+  if (ahead === undefined || ahead.cursor.position < (newest?.position ?? 0)) return undefined;
+  return (ahead.copy === undefined || disk.exists(ahead.path)) && (await hasRow(space, ahead.cursor))
+    ? ahead
+    : undefined;
 }
 
 /**

@@ -1,5 +1,6 @@
-/** Reads entries from the database, in order and without gaps. The log must not change meanwhile: own it, or read from one snapshot. */
+/** Reads entries from the database, in order and without gaps. */
 
+import { isDeepStrictEqual } from "node:util";
 import { KronError } from "../core/errors.ts";
 import { laterVersionError } from "../core/format.ts";
 import type { Entry } from "../core/record.ts";
@@ -19,57 +20,76 @@ import { incomplete, type Space } from "./space.ts";
 /** Called with each entry. */
 export type OnEntry = (index: number, term: number, entry: Entry) => void;
 
+/** A row of the log, whose last entry is `seq`. */
+export interface LogCursor {
+  readonly position: number;
+  readonly epoch: number;
+  readonly seq: number;
+}
+
 /** How to read. */
 export interface LogReader {
-  /** The copy of the state after which the entries begin; default none. */
-  readonly copy?: { readonly seq: number; readonly position: number } | undefined;
+  /** The row after which the entries begin; default the first one, which has none. */
+  readonly from?: LogCursor | undefined;
   /** Executes the statements; default a connection of the space. */
   readonly query?: Query | undefined;
-  /** Awaited after about 8 MiB. */
-  readonly betweenAnswers?: () => Promise<void>;
+  /** Size of one answer of the server; default 8 MiB. A single batch may be larger. */
+  readonly answerBytesMax?: number;
+  /** Called after each answer. Reading ends early if it gives false. */
+  readonly isWanted?: () => boolean | Promise<boolean>;
 }
 
 /** The result of reading. */
 export interface LogReading {
-  /** The last entry. */
-  readonly lastIndex: number;
+  /** The last row that was read. */
+  readonly cursor: LogCursor;
   readonly bytes: number;
 }
 
-/** Size of one answer of the server; a single batch may be larger. */
-const answerBytesMax = 8 << 20;
 const rowsMax = 5_000;
 
 /**
- * Reads all entries after a copy of the state. Rejects with `KRON_STORE_FAILED`, with `KRON_JOURNAL_CORRUPT` if an entry is damaged or
+ * Reads at least the entries that the log has now. Rejects with `KRON_STORE_FAILED`, with `KRON_JOURNAL_CORRUPT` if an entry is damaged or
  * missing, and with errors of `onEntry`.
  */
 export async function readLog(space: Space, onEntry: OnEntry, reader: LogReader = {}): Promise<LogReading> {
-  const { copy, query = (text, values) => space.database.query(text, values), betweenAnswers } = reader;
-  const text = `select position, last, frames from (
+  const { query = (text, values) => space.database.query(text, values), answerBytesMax = 8 << 20, isWanted } = reader;
+  // Each answer begins with the row before, as the database may have been replaced by one with other rows.
+  const text = `select position, epoch, last, frames from (
       select *, coalesce(sum(length(frames)) over (order by position rows between unbounded preceding and 1 preceding), 0) as before
-      from (select position, last, frames from "${space.schema}".log
-        where space = ${space.id} and position > $1 order by position limit ${rowsMax}) b
+      from (select position, epoch, last, case when position > $1 then frames end as frames from "${space.schema}".log
+        where space = ${space.id} and position >= $1 order by position limit ${rowsMax}) b
     ) c where before < ${answerBytesMax} order by position`;
   const expected = await space.lastSeq(query);
-  let { seq: lastIndex, position } = copy ?? { seq: 0, position: 0 };
+  let cursor: LogCursor = reader.from ?? { position: 0, epoch: 0, seq: 0 };
   let bytes = 0;
-  while (lastIndex < expected) {
-    const { rows } = await query(text, [position]).catch(throwStoreError);
-    if (rows.length === 0) break;
+  const gap = (): KronError => incomplete(`entries up to ${expected}`, `a gap after entry ${cursor.seq}`);
+  do {
+    const [before, ...rows] = (await query(text, [cursor.position]).catch(throwStoreError)).rows;
+    if (!isDeepStrictEqual(before && cursorOf(before), cursorOf({ ...cursor, last: cursor.seq }))) throw gap();
+    if (rows.length === 0 && cursor.seq < expected) throw gap();
     for (const row of rows) {
-      position += 1;
-      if (Number(row.position) !== position) throw incomplete(`entries up to ${expected}`, `a gap after ${lastIndex}`);
+      const next = cursorOf(row);
+      if (next.position !== cursor.position + 1) throw gap();
       // The row of a new owner has none.
       const frames = (row.frames as Buffer | null) ?? Buffer.alloc(0);
-      lastIndex = readFrames(frames, lastIndex, onEntry);
-      if (lastIndex !== Number(row.last)) throw damaged(lastIndex + 1, "its batch ends before it");
+      const last = readFrames(frames, cursor.seq, onEntry);
+      if (last !== next.seq) throw damaged(last + 1, "its batch ends before it");
+      cursor = next;
       bytes += frames.length;
     }
-    await betweenAnswers?.();
-  }
-  if (lastIndex !== expected) throw incomplete(`entries up to ${expected}`, lastIndex);
-  return { lastIndex, bytes };
+  } while ((await isWanted?.()) !== false && cursor.seq < expected);
+  return { cursor, bytes };
+}
+
+/** Whether the log still has this row. Rejects with `KRON_STORE_FAILED`. */
+export async function hasRow({ database, schema, id }: Space, { position, epoch, seq }: LogCursor): Promise<boolean> {
+  const text = `select from "${schema}".log where space = ${id} and position = $1 and epoch = $2 and last = $3`;
+  return (await database.query(text, [position, epoch, seq]).catch(throwStoreError)).rowCount === 1;
+}
+
+function cursorOf({ position, epoch, last }: Record<string, unknown>): LogCursor {
+  return { position: Number(position), epoch: Number(epoch), seq: Number(last) };
 }
 
 /** Reads a batch that follows entry `index`, and returns the index of its last entry. */

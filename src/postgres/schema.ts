@@ -157,7 +157,7 @@ function storeStatements(schema: string): readonly string[] {
     `create table "${schema}".store (version int not null, secret bytea not null)`,
     `create unique index on "${schema}".store ((true))`,
     `create table "${schema}".space (id int primary key, uuid bytea not null, epoch bigint not null default 0,
-      seq bigint not null default 0, address text)`,
+      seq bigint not null default 0, address text, reader text)`,
     `create table "${schema}".log (space int not null, position bigint not null, last bigint not null, epoch bigint not null,
       made timestamptz not null default clock_timestamp(), frames bytea, primary key (space, position)) ${unshrunk}`,
     `create index on "${schema}".log (space, epoch) where frames is null`,

@@ -32,6 +32,13 @@ export interface Head {
   readonly isHeld: boolean;
 }
 
+/** What the other processes watch. */
+interface Watched {
+  readonly epoch: number;
+  /** See `read-ahead.ts`. */
+  readonly reader: string | null;
+}
+
 /** A space that this process owns. */
 export interface Holding {
   /** The last entry. */
@@ -121,12 +128,14 @@ export class Space {
     };
   }
 
-  /** The epoch of each of `spaces` whose lease is valid, by id. They are of one store. Rejects with the error of the driver. */
-  static async epochsOf(spaces: readonly [Space, ...Space[]]): Promise<ReadonlyMap<number, number>> {
+  /** The owner of each of `spaces` whose lease is valid, by id. They are of one store. Rejects with the error of the driver. */
+  static async ownersOf(spaces: readonly [Space, ...Space[]]): Promise<ReadonlyMap<number, Watched>> {
     const [{ database, schema }] = spaces;
     const held = spaces.map((space) => `id = ${space.id} and ${space.#isHeld}`).join(" or ");
-    const { rows } = await database.query(`select id, epoch from "${schema}".space where ${held}`);
-    return new Map(rows.map(({ id, epoch }) => [Number(id), Number(epoch)]));
+    const { rows } = await database.query(`select id, epoch, reader from "${schema}".space where ${held}`);
+    return new Map(
+      rows.map(({ id, epoch, reader }) => [Number(id), { epoch: Number(epoch), reader: reader as string | null }]),
+    );
   }
 
   /** The last entry. Rejects with `KRON_STORE_FAILED`, and with `KRON_JOURNAL_CORRUPT` if the end of the log is missing. */

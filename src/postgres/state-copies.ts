@@ -29,7 +29,7 @@ export interface StateCopy {
 const partBytes = 1 << 20;
 /** The part that describes the copy; the others count from 0. */
 const headPart = -1;
-const partsPerAnswer = 8;
+const partsAtOnce = 8;
 /** Rows of the log that one statement deletes. */
 const deletedRowsMax = 10_000;
 /** One call of zlib handles a whole part. */
@@ -52,17 +52,17 @@ export async function downloadCopy(
   query = queryOf(space),
 ): Promise<void> {
   const text = `select part, bytes from "${space.schema}".snapshot
-    where space = ${space.id} and epoch = $1 and number = $2 and part >= $3 and part < $3 + ${partsPerAnswer}`;
+    where space = ${space.id} and epoch = $1 and number = $2 and part >= $3 and part < $3 + ${partsAtOnce}`;
   const file = disk.openWrite(path, { create: true });
   try {
-    for (let first = 0; first < copy.parts; first += partsPerAnswer) {
+    for (let first = 0; first < copy.parts; first += partsAtOnce) {
       const { rows } = await query(text, [copy.epoch, copy.number, first]).catch(throwStoreError);
       const read = async (part: number): Promise<Uint8Array> => {
         const bytes = rows.find((row) => row.part === part)?.bytes;
         if (!(bytes instanceof Uint8Array)) throw missing(copy, part);
         return promisify(inflateRaw)(bytes, zlibOptions).catch((cause) => Promise.reject(missing(copy, part, cause)));
       };
-      const length = Math.min(partsPerAnswer, copy.parts - first);
+      const length = Math.min(partsAtOnce, copy.parts - first);
       const parts = await Promise.all(Array.from({ length }, (_, at) => read(first + at)));
       for (const [at, bytes] of parts.entries()) writeFully(disk, file, bytes, (first + at) * partBytes);
     }
@@ -96,12 +96,16 @@ export async function uploadCopy(
   try {
     const bytes = disk.size(file);
     const parts = Math.ceil(bytes / partBytes);
-    for (let part = 0; part < parts; part += 1) {
+    const compress = (part: number): Promise<Uint8Array> => {
       const chunk = Buffer.alloc(Math.min(partBytes, bytes - part * partBytes));
-      if (readFully(disk, file, chunk, part * partBytes) < chunk.length) {
-        throw new KronError("KRON_SNAPSHOT_FAILED", "The copy of the snapshot ended early");
-      }
-      await insert(part, await promisify(deflateRaw)(chunk, zlibOptions), "");
+      if (readFully(disk, file, chunk, part * partBytes) === chunk.length)
+        return promisify(deflateRaw)(chunk, zlibOptions);
+      return Promise.reject(new KronError("KRON_SNAPSHOT_FAILED", "The copy of the snapshot ended early"));
+    };
+    for (let first = 0; first < parts; first += partsAtOnce) {
+      const length = Math.min(partsAtOnce, parts - first);
+      const compressed = await Promise.all(Array.from({ length }, async (_, at) => compress(first + at)));
+      for (const [at, one] of compressed.entries()) await insert(first + at, one, "");
     }
     const made = { ...copy, position, parts };
     // A standby may have taken over since the first part.

@@ -76,7 +76,8 @@ async function writeFrom(
   try {
     journal.start(ignored);
     const propose = (_index: number, _term: number, entry: Entry): void => journal.propose(entry);
-    return (await readLog(space, propose, { copy, query, betweenAnswers: () => journal.drain() })).lastIndex;
+    const isWanted = (): Promise<boolean> => journal.drain().then(() => true);
+    return (await readLog(space, propose, { from: copy, query, isWanted })).cursor.seq;
   } finally {
     await journal.close();
   }
@@ -104,40 +105,27 @@ export async function withStoreFiles<Result>(
   }
 }
 
-/** A space as files. */
-export interface StoreCopy {
-  /** Its directory has the files. */
-  readonly node: StoreNode;
-  /** The last entry in the store. */
-  readonly lastIndex: number;
-}
-
 /**
- * Appends the entries that were added to the files. Rejects, and appends nothing, with `KRON_STORE_HELD` if a node now runs the timers of one
- * of the spaces, and with `KRON_CONFLICT` if one has changed.
+ * Appends the entries of the files of `node` that follow `lastIndex`, the last entry of its space. Returns the new last entry. Rejects, and
+ * appends nothing, with `KRON_STORE_HELD` if a node runs the timers, and with `KRON_CONFLICT` if the space has changed.
  */
-export async function appendFromFiles(copies: readonly StoreCopy[], { clock }: Tools): Promise<void> {
-  const leases: Lease[] = [];
-  const appends: (() => Promise<void>)[] = [];
+export async function appendFromFiles(node: StoreNode, lastIndex: number, { clock }: Tools): Promise<number> {
+  const { space } = node;
+  const entries: Entry[] = [];
+  readJournal(node.directory, nodeDisk, (index, _term, entry) => {
+    if (index > lastIndex) entries.push(entry);
+  });
+  if (entries.length === 0) return lastIndex;
+  const takenMs = clock.monotonicMs();
+  const holding = await space.take(await node.endedOwner());
+  if (holding === undefined) throw changed("KRON_STORE_HELD", "An application ran the timers");
+  const lease = new Lease(space, clock, holding.epoch, takenMs);
   try {
-    for (const { node, lastIndex } of copies) {
-      const { space } = node;
-      const entries: Entry[] = [];
-      readJournal(node.directory, nodeDisk, (index, _term, entry) => {
-        if (index > lastIndex) entries.push(entry);
-      });
-      if (entries.length === 0) continue;
-      const takenMs = clock.monotonicMs();
-      const holding = await space.take(await node.endedOwner());
-      if (holding === undefined) throw changed("KRON_STORE_HELD", "An application ran the timers");
-      const lease = new Lease(space, clock, holding.epoch, takenMs);
-      leases.push(lease);
-      if (holding.seq !== lastIndex) throw changed("KRON_CONFLICT", "Somebody else has changed the timers");
-      appends.push(() => append({ space, lease, clock, lastIndex }, entries));
-    }
-    for (const write of appends) await write();
+    if (holding.seq !== lastIndex) throw changed("KRON_CONFLICT", "Somebody else has changed the timers");
+    await append({ space, lease, clock, lastIndex }, entries);
+    return lastIndex + entries.length;
   } finally {
-    for (const lease of leases) await lease.close();
+    await lease.close();
   }
 }
 

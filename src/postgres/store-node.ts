@@ -19,6 +19,7 @@ import type { LockRuntimeJournal } from "../cluster/runtime-journal.ts";
 import type { StoreSettings } from "../config/store-options.ts";
 import { codeOf, isKronError, KronError, messageOf } from "../core/errors.ts";
 import { addressText, type NetworkAddress } from "../core/options/option-reader.ts";
+import type { StateLimits } from "../core/state/state.ts";
 import { portFileContent, portName } from "../ipc/endpoint.ts";
 import { writePrivateFile, writeToken } from "../ipc/private-files.ts";
 import { namespaceOf } from "../ipc/process-space.ts";
@@ -34,6 +35,7 @@ import { Database, onPrimary, throwStoreError } from "./database.ts";
 import { LeaseThread } from "./lease-thread.ts";
 import { isLoopback, NodeListener } from "./node-listener.ts";
 import { heldError, PostgresJournal } from "./postgres-journal.ts";
+import { ReadAhead } from "./read-ahead.ts";
 import { migrate, readSecret } from "./schema.ts";
 import { type Lease, Space } from "./space.ts";
 
@@ -102,6 +104,7 @@ export class StoreNode {
   readonly #shared: Shared;
   /** Of the log that this process opened last. */
   #lease: Lease | undefined;
+  #readAhead: ReadAhead | undefined;
   /** The last owner that this process was connected to. */
   #joinedEpoch = 0;
   /** An owner whose lease does not count, as it has ended or uses another database. */
@@ -149,6 +152,20 @@ export class StoreNode {
     return new StoreNode(new Space(database, schema, leaseMs, id), this.#shared);
   }
 
+  /** From now on this process reads the log ahead if the owner asks for that. Commands do not. */
+  offerToRead(limits: StateLimits, logger: Logger): ReadAhead {
+    const { id, tools } = this.#shared;
+    this.#readAhead = new ReadAhead({
+      space: this.space,
+      directory: this.directory,
+      id,
+      limits,
+      clock: tools.clock,
+      logger,
+    });
+    return this.#readAhead;
+  }
+
   /** Where the log is, for commands; undefined if only the application can connect to the database. */
   get log(): { readonly url: string; readonly schema: string; readonly space: number } | undefined {
     const { place, schema } = this.#shared.settings;
@@ -170,7 +187,7 @@ export class StoreNode {
     };
     try {
       const address = JSON.stringify(await this.#listen());
-      const locked = await PostgresJournal.lock(this.space, this.#endedEpoch, options, address);
+      const locked = await PostgresJournal.lock(this.space, this.#endedEpoch, options, address, this.#readAhead);
       const { lease, recover, abandon } = locked;
       this.#lease = lease;
       this.#failure = undefined;
@@ -243,7 +260,7 @@ export class StoreNode {
     const found = await this.#reach();
     if (found === undefined) throw this.unreachable;
     this.#joinedEpoch = found.epoch;
-    this.#shared.watch.add(this.space, found.epoch, found.socket);
+    this.#shared.watch.add({ space: this.space, epoch: found.epoch, socket: found.socket, readAhead: this.#readAhead });
     const { host, port } = found.owner;
     return { socket: found.socket, owner: { host, port, space: this.space.id }, secret: this.#shared.secret };
   }
@@ -361,16 +378,25 @@ export class StoreNode {
   /** Removes the directory. The node of timers without a tenant also closes what all share. */
   async close(): Promise<void> {
     this.stopServing();
+    await this.#readAhead?.close();
     if (this.space.id === 0) await Promise.all([this.#shared.thread?.close(), this.space.database.close()]);
     quietly(() => rmSync(this.directory, { recursive: true, force: true }));
   }
+}
+
+/** A connection to the owner of a space. */
+interface Joined {
+  readonly space: Space;
+  readonly epoch: number;
+  readonly socket: Socket;
+  readonly readAhead: ReadAhead | undefined;
 }
 
 /** Cuts the connections to owners that have lost their lease, or were replaced. One statement asks about all spaces. */
 class OwnerWatch {
   readonly #clock: Clock;
   readonly #everyMs: number;
-  readonly #joined = new Set<{ readonly space: Space; readonly epoch: number; readonly socket: Socket }>();
+  readonly #joined = new Set<Joined>();
   #isWatching = false;
 
   constructor(clock: Clock, everyMs: number) {
@@ -378,9 +404,9 @@ class OwnerWatch {
     this.#everyMs = everyMs;
   }
 
-  /** Watches the owner of `epoch` until `socket` is closed. */
-  add(space: Space, epoch: number, socket: Socket): void {
-    this.#joined.add({ space, epoch, socket });
+  /** Watches an owner until the socket is closed. */
+  add(joined: Joined): void {
+    this.#joined.add(joined);
     if (!this.#isWatching) this.#wait();
   }
 
@@ -396,9 +422,11 @@ class OwnerWatch {
     this.#isWatching = first !== undefined;
     if (first === undefined) return;
     // If the database is away, the owners may still be there.
-    const epochs = await Space.epochsOf([first, ...others]).catch(() => undefined);
-    for (const { space, epoch, socket } of joined) {
-      if (epochs !== undefined && epochs.get(space.id) !== epoch) socket.destroy();
+    const owners = await Space.ownersOf([first, ...others]).catch(() => undefined);
+    for (const { space, epoch, socket, readAhead } of owners === undefined ? [] : joined) {
+      const owner = owners?.get(space.id);
+      if (owner?.epoch !== epoch) socket.destroy();
+      else if (!socket.destroyed) readAhead?.note(owner.reader);
     }
     this.#wait();
   }

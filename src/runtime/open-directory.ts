@@ -2,7 +2,7 @@
 
 import type { KronSettings } from "../config/kron-options.ts";
 import { KronError } from "../core/errors.ts";
-import { defaultStateLimits } from "../core/state/state.ts";
+import { defaultStateLimits, type StateLimits } from "../core/state/state.ts";
 import { beginJournal, countedDisk } from "../journal/counted-disk.ts";
 import type { LockedLog, LockLog, OpenedJournal, Replay } from "../journal/journal.ts";
 import { nodeDisk } from "../journal/node-disk.ts";
@@ -106,7 +106,7 @@ export class DirectoryOpening<Journal> {
       clock: this.#clock,
       // LMDB writes to the real disk, so it cannot be used with the option `disk`.
       wish: disk === undefined || snapshot !== "auto" ? snapshot : "file",
-      limits: { ...defaultStateLimits, history: { perTimerMax: retention.count } },
+      limits: stateLimitsOf(retention),
       report: reportSnapshot,
       isThorough: isThorough === true,
     };
@@ -130,6 +130,11 @@ export class DirectoryOpening<Journal> {
     }
     throw asOpenError(error, this.#directory);
   }
+}
+
+/** The limits of the state of a runtime that keeps this much history. */
+export function stateLimitsOf({ count }: DirectorySettings["retention"]): StateLimits {
+  return { ...defaultStateLimits, history: { perTimerMax: count } };
 }
 
 /** The clock for files: wall time from `clock`, but real durations, as a disk takes real time even in tests with a virtual clock. */

@@ -20,6 +20,8 @@ export interface JournalBeside {
   readonly firstIndex: number;
   /** Whether there is any segment. Without one, entry 1 is missing too. */
   readonly hasSegments: boolean;
+  /** As in `FoundJournal`: the snapshot need not be loaded again. */
+  readonly state?: State | undefined;
 }
 
 /** A state and the meta value of its snapshot; without a snapshot the state is empty. */
@@ -159,7 +161,7 @@ export function loadState(
   journal: JournalBeside,
   isInPart = false,
 ): LoadedState {
-  const state = new State(limits);
+  const state = journal.state ?? new State(limits);
   const meta = store === undefined ? undefined : readMeta(store);
   if (store === undefined || meta === undefined) {
     if (journal.firstIndex > 1) throw missing(journal.firstIndex - 1);
@@ -167,7 +169,7 @@ export function loadState(
   }
   checkOwner(meta, journal);
   const isGivenUp = isInPart || readDamage(store);
-  loadSnapshot(store, meta, state);
+  if (journal.state === undefined) loadSnapshot(store, meta, state);
   return { state, meta, isInPart: isGivenUp };
 }
 

@@ -31,7 +31,10 @@ export interface CheckpointedJournal {
   /** Bytes of sealed segments on the disk. */
   readonly sealedBytes: number;
   synced(index: number): Promise<void>;
-  dropBefore(index: number): Promise<unknown>;
+  /** `writtenBytes`: as of the entry before `index`. */
+  dropBefore(index: number, writtenBytes: number): Promise<unknown>;
+  /** Whether a copy of the snapshot should replace the entries now, because the next start reads all entries after the copy. */
+  isCopyDue?(): boolean;
 }
 
 /** The parts that `CheckpointKeeper` needs. */
@@ -118,9 +121,10 @@ export class CheckpointKeeper {
 
   /** Call it after each batch of entries; it costs almost nothing. */
   note(): void {
-    const { state, clock, triggers } = this.#context;
-    if (this.#isClosed || this.#running !== undefined || state.appliedIndex === this.#lastIndex) return;
-    if (this.#isDue()) {
+    const { state, journal, clock, triggers } = this.#context;
+    const isCopyDue = journal.isCopyDue?.() === true;
+    if (this.#isClosed || this.#running !== undefined || (state.appliedIndex === this.#lastIndex && !isCopyDue)) return;
+    if (isCopyDue || this.#isDue()) {
       if (clock.monotonicMs() >= this.#notBeforeMs) void this.#runReported(false);
     } else {
       this.#cancelWake ??= clock.wakeAfter(Math.min(triggers.everyMs, waitMsMax), () => this.#onWake(), false);
@@ -258,8 +262,9 @@ export class CheckpointKeeper {
     for (const listener of this.#listeners) listener();
     const needsOlder = this.#needsOlder;
     this.#needsOlder = false;
-    // A copy should free at least as much space as it takes.
-    if (!isCompacting && !needsOlder && journal.sealedBytes < Math.max(triggers.bytes, store.bytes)) return;
+    const isWanted = isCompacting || needsOlder || journal.isCopyDue?.() === true;
+    // Otherwise a copy should free at least as much space as it takes.
+    if (!isWanted && journal.sealedBytes < Math.max(triggers.bytes, store.bytes)) return;
     // After segments were dropped, the copy is the only source, so it is checked first.
     await this.#damage.check(store, clock);
     if (this.#damage.isToMend && !(await this.#giveUp())) {
@@ -269,7 +274,7 @@ export class CheckpointKeeper {
     progress?.begin("copying the snapshot", "bytes");
     await store.copyTo(this.#context.olderPath(store.kind));
     logger?.debug({ snapshotIndex: meta.appliedIndex }, "The snapshot was copied, so older entries can be removed");
-    await journal.dropBefore(meta.appliedIndex + 1);
+    await journal.dropBefore(meta.appliedIndex + 1, bytes);
   }
 
   /** Accepts the loss of damaged history if the disk is full. Returns whether it did. */

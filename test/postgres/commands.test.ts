@@ -128,7 +128,7 @@ else {
     await target.shutdown();
   });
 
-  test("a dry run of an import makes no tables for tenants", async () => {
+  test("a dry run of an import uses no space of tenants", async () => {
     const store = `${server.url}?schema=dry`;
     const target = make({ dataDir: undefined, store });
     await target.start();
@@ -176,7 +176,7 @@ else {
     const application = await startApplication(server.url, "offline", "1h");
     const enqueue = ["enqueue", "greet", "--store", `${server.url}?schema=offline`];
     const refused = kron([...enqueue, "--offline"]);
-    is(refused.exitCode, 5, refused.stderr);
+    equal([refused.exitCode, refused.stdout], [5, ""], refused.stderr);
     match(refused.stderr, /An application ran the timers.*\n.*without --offline/);
     is(kron(enqueue).exitCode, 0);
     await end(application);

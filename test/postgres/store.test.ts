@@ -1,10 +1,11 @@
 /** Several runtimes over one database, in one process and in several. */
 
-import { equal, is, ok, throws } from "uvu/assert";
-import type { RunContext } from "../../src/index.ts";
+import { equal, is, match, ok, throws } from "uvu/assert";
+import type { Kron, RunContext } from "../../src/index.ts";
 import { heldJob } from "../runtime/held-job.ts";
 import { until } from "../support/deadline.ts";
 import { postgresMissing } from "../support/postgres-server.ts";
+import { quiet } from "../support/quiet.ts";
 import { codeOf, make as makeLocal } from "../support/runtimes.ts";
 import { suite } from "../support/suite.ts";
 import { checkEverySecond } from "./applications.ts";
@@ -23,6 +24,17 @@ function counting(): {
     counts.set(scheduledAtMs, (counts.get(scheduledAtMs) ?? 0) + 1);
   };
   return { counts, callback };
+}
+
+/** Writes about this many megabytes of log. */
+async function fill(kron: Kron, megabytes: number): Promise<void> {
+  for (let number = 0; number < 5 * megabytes; number += 1) {
+    await kron.schedule("large", { after: "1h", task: "mail", payload: `${number}`.padEnd(200_000) });
+  }
+}
+
+async function hasRow(tableAndCondition: string): Promise<boolean> {
+  return (await stores.pool.query(`select from ${stores.schema}.${tableAndCondition}`)).rows.length > 0;
 }
 
 if (postgresMissing !== undefined) test.skip("all", postgresMissing);
@@ -136,6 +148,54 @@ else {
     equal(await second.list(), before);
     is((await second.history("job-7"))[0]?.result, 7);
     await second.shutdown();
+  });
+
+  test("the state is copied after a few megabytes of entries, so that the next owner has little to read", async () => {
+    const kron = stores.make()();
+    await kron.start();
+    await fill(kron, 3);
+    await until(
+      async () => !(await hasRow("log where last = 1 and frames is not null")),
+      "the first entry is replaced",
+    );
+    await kron.shutdown();
+  });
+
+  test("while a copy is overdue, another process reads the log ahead, and takes over with what it has read", async () => {
+    const starts: unknown[] = [];
+    const info = (fields: object, message: string): void => {
+      if (message === "The engine has started") starts.push(Object(fields).wasReader);
+    };
+    const make = stores.make({ logger: { ...quiet, info } }, "4s");
+    const [owner, reader, last] = [make(), make(), make()];
+    owner.task("add", ({ payload }) => payload);
+    await owner.start();
+    await reader.start();
+    const add = async (id: string): Promise<unknown> => (await owner.enqueue("add", id, { id })).finished();
+    await add("copied");
+    await owner.checkpoint();
+    await add("logged");
+    await stores.pool.transaction(async (query) => {
+      // Copies can be read, but not written.
+      await query(`lock table ${stores.schema}.snapshot in exclusive mode`);
+      await fill(owner, 5);
+      await until(() => hasRow("space where reader <> ''"), "there is a reader");
+      await add("late");
+      await owner.shutdown();
+      await until(() => starts.length === 2, "the reader has taken over");
+    });
+    await reader.checkpoint();
+    is(await hasRow("space where reader is not null"), false);
+    await reader.shutdown();
+    await last.start();
+    for (const id of ["copied", "logged", "late"])
+      equal(
+        (await last.history(id)).map(({ result }) => result),
+        [id],
+      );
+    match(String((await last.status("large"))?.payload), /^24 /);
+    await last.shutdown();
+    equal(starts, [false, true, false]);
   });
 
   test("changes continue while the tables are read for long, as by pg_dump", async () => {

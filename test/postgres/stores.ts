@@ -36,10 +36,10 @@ export class Stores {
   }
 
   /** Creates runtimes over one unused store. */
-  make(options: KronOptions = {}): () => Kron {
+  make(options: KronOptions = {}, lease = "1h"): () => Kron {
     this.#count += 1;
     // Runs are interrupted, and begin again, if a busy machine loses its lease.
-    const store = { url: this.url, schema: this.schema, lease: "1h" };
+    const store = { url: this.url, schema: this.schema, lease };
     return () => make({ dataDir: undefined, store, ...options });
   }
 }

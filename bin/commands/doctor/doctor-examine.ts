@@ -123,7 +123,7 @@ async function examineOnce(context: CommandContext): Promise<Examined> {
   checkCommands(state, report);
   report.addFindings("problems", audit.findings.problems, audit.findings.problemCount);
   report.addFindings("notes", audit.findings.notes, audit.findings.noteCount);
-  const pending = findPending(state, nowMs(), recurrenceOf, pendingListedMax);
+  const pending = findPending(state, context.copiedAtMs ?? nowMs(), recurrenceOf, pendingListedMax);
   return {
     state,
     runtime,

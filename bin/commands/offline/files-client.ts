@@ -45,7 +45,7 @@ export async function changeFiles<T>(
   context: CommandContext,
   act: (asked: Caller, state: State) => Promise<T>,
 ): Promise<T> {
-  return await withLockedDirectory(context, async ({ journal, snapshot }) => {
+  const result = await withLockedDirectory(context, async ({ journal, snapshot }) => {
     const { state, store } = snapshot;
     const files = {
       state,
@@ -55,6 +55,8 @@ export async function changeFiles<T>(
     };
     return await act(askOffline(context, files, journal), state);
   });
+  await context.saveFiles?.(context.dataDir);
+  return result;
 }
 
 /**
