@@ -230,6 +230,36 @@ else {
     await space.database.close();
   });
 
+  test("an append waits for the disk of the server also if synchronous_commit is turned off later", async () => {
+    const { database, schema } = await freshSpace(server);
+    // A deferred trigger sees the setting that the commit has.
+    await database.query(`create table ${schema}.seen (setting text default current_setting('synchronous_commit'));
+      create function ${schema}.see() returns trigger language plpgsql as 'begin insert into ${schema}.seen default values; return null; end';
+      create constraint trigger see after insert on ${schema}.log initially deferred for each row
+        when (new.frames is not null) execute function ${schema}.see()`);
+    const space = new Space(Database.open(`${server.url}?options=-c%20synchronous_commit%3Doff`), schema, 60_000);
+    const epoch = await takeFrom(space, 0);
+    for (const [seq, isSynced] of [true, false].entries())
+      ok(await space.append(seq, seq + 1, epoch, new Uint8Array(8), isSynced));
+    equal((await database.query(`select setting from ${schema}.seen`)).rows, [{ setting: "on" }, { setting: "off" }]);
+    await Promise.all([database.close(), space.database.close()]);
+  });
+
+  test("an append that began before another owner took over writes nothing", async () => {
+    const space = await freshSpace(server);
+    const first = await takeFrom(space, 0);
+    const waiting = "select from pg_locks where not granted";
+    const { appended } = await space.database.transaction(async (query) => {
+      const inside = Database.open({ query, connect: () => Promise.reject(new Error("unused")) });
+      await takeFrom(new Space(inside, space.schema, 60_000), first);
+      const appended = space.append(0, 1, first, new Uint8Array(8));
+      await until(async () => (await query(waiting)).rows.length > 0, "the append has read the end of the log");
+      return { appended };
+    });
+    equal([await appended, await space.lastSeq()], [false, 0]);
+    await space.database.close();
+  });
+
   test("the server parses and plans an append once", async () => {
     const space = await freshSpace(server);
     const epoch = (await space.take())?.epoch ?? 0;

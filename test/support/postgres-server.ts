@@ -1,6 +1,7 @@
 /** A PostgreSQL of one's own, on a free port of this machine, with its files in a directory that is gone afterwards. */
 
 import { type ChildProcess, execFile, execFileSync, spawn } from "node:child_process";
+import { once } from "node:events";
 import { chmodSync, chownSync, existsSync, mkdirSync, mkdtempSync, readdirSync, renameSync, rmSync } from "node:fs";
 import { connect } from "node:net";
 import { tmpdir } from "node:os";
@@ -31,6 +32,12 @@ function findPostgres(name: string): string | undefined {
     name,
     versions.map((version) => join(versionsFolder, version, "bin")),
   );
+}
+
+/** A transaction that is open. */
+export interface OpenSnapshot {
+  readonly name: string;
+  close(): Promise<void>;
 }
 
 /** One server, which can be stopped, killed and started again. */
@@ -87,6 +94,39 @@ export class PostgresServer {
   async promote(): Promise<void> {
     const options = { ...unprivilegedUser(this.#directory), cwd: this.#directory };
     await execute(findPostgres("pg_ctl") ?? "", ["promote", "-D", join(this.#directory, "data")], options);
+  }
+
+  /** Executes statements with `psql`, and returns what they print. */
+  async sql(text: string, url = this.url): Promise<string> {
+    const running = execute(findPostgres("psql") ?? "", ["-XAtq", "-v", "ON_ERROR_STOP=1", url]);
+    running.child.stdin?.on("error", () => undefined).end(text);
+    return (await running).stdout.trim();
+  }
+
+  /** Begins a transaction that sees the database as it is now. `name` lets `dump` see the same. */
+  async openSnapshot(): Promise<OpenSnapshot> {
+    const child = spawn(findPostgres("psql") ?? "", ["-XAtq", this.url], { stdio: ["pipe", "pipe", "ignore"] });
+    const closed = once(child, "close");
+    child.stdin
+      .on("error", () => undefined)
+      .write("begin isolation level repeatable read; select pg_export_snapshot();\n");
+    const [name] = await once(child.stdout, "data");
+    const close = async (): Promise<void> => {
+      child.stdin.end();
+      await closed;
+    };
+    return { name: String(name).trim(), close };
+  }
+
+  /** What `pg_dump` prints for a schema. */
+  async dump(schema: string, snapshot?: OpenSnapshot): Promise<string> {
+    const options = ["-n", schema, ...(snapshot === undefined ? [] : ["--snapshot", snapshot.name]), this.url];
+    return (await execute(findPostgres("pg_dump") ?? "", options, { maxBuffer: 1 << 30 })).stdout;
+  }
+
+  /** Replaces a schema by its dump, in one transaction. */
+  async restore(schema: string, dump: string, url = this.url): Promise<void> {
+    await this.sql(`begin; drop schema if exists ${schema} cascade;\n${dump}\ncommit;`, url);
   }
 
   /** Starts the server again after `stop` or `kill`. */

@@ -40,6 +40,26 @@ test("finds no problems in a correct account", () => {
   equal(judge(...created, change("asked", "paused"), change("made", "paused"), timer("paused")), "");
 });
 
+test("finds a key, an id of a run or a token that is used again, and a token that is too small", () => {
+  const first = { kind: "numbered", tenant: null, key: "k", runId: "r", token: 7, order: "a", atMs: 1 } as const;
+  const second = { ...first, key: "l", runId: "s", token: 8, order: "b", atMs: 3 } as const;
+  const ordered = { kind: "ordered", mark: "b", atMs: 2 } as const;
+  equal(judge(first, ordered, second), "");
+  match(judge(first, { ...second, key: "k" }), "Key k of null was used for a, and for b");
+  match(judge(first, { ...second, runId: "r" }), "Run r of null was used");
+  match(judge(first, { ...second, token: 7 }), "Token 7 of null was used");
+  match(judge(first, ordered, { ...second, token: 6 }), "got the token 6 after 7");
+});
+
+test("misses only the jobs of a time that the database has not lost", () => {
+  const book = new ReplicaBook();
+  book.take(job("made"));
+  book.isDoubtful = true;
+  book.take({ kind: "job", mark: "lost", fate: "made" });
+  book.finish();
+  equal(book.problems, ["Job j was acknowledged, and never began"]);
+});
+
 test("takes a change without an answer for made or not", () => {
   for (const state of ["scheduled", "paused"] as const) {
     equal(judge(...created, change("asked", "paused"), timer(state)), "");

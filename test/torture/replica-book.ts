@@ -1,6 +1,7 @@
 /**
  * The reports of the replicas of one store, and the comparison with the final history: no acknowledged change is missing, no attempt began
- * twice in any of the processes, and each job became one run.
+ * twice in any of the processes, and each job became one run. Changes of the time that a database has lost may be missing, but keys and
+ * tokens are checked all the same.
  */
 
 import { unreachable } from "../../src/core/assert.ts";
@@ -31,6 +32,20 @@ export type ReplicaFact =
       readonly token: number;
       readonly mark: string | undefined;
     }
+  /** A job is about to be handed over. */
+  | { readonly kind: "ordered"; readonly mark: string; readonly atMs: number }
+  /** The numbers of an attempt. `order` is the mark of its job or trigger, if it has one. */
+  | {
+      readonly kind: "numbered";
+      readonly tenant: string | null;
+      readonly key: string;
+      readonly runId: string;
+      readonly token: number;
+      readonly order: string | undefined;
+      readonly atMs: number;
+    }
+  /** The application was told that changes are lost, or may be. */
+  | { readonly kind: "warned" }
   /** A function has returned in the process `by`. */
   | { readonly kind: "finished"; readonly by: string; readonly run: string; readonly attempt: number }
   /** `finished` gave the result of a job: the token of the attempt that ended it. */
@@ -52,6 +67,7 @@ export type ReplicaFact =
   | { readonly kind: "trouble"; readonly message: string };
 
 type Began = Extract<ReplicaFact, { kind: "began" }>;
+type Numbered = Extract<ReplicaFact, { kind: "numbered" }>;
 type Row = Extract<ReplicaFact, { kind: "row" }>;
 
 interface Known {
@@ -71,13 +87,21 @@ export class ReplicaBook {
   begun = 0;
   /** Acknowledged jobs and changes. */
   made = 0;
+  /** Warnings about lost changes. */
+  warned = 0;
+  /** Whether the database may lose what happens now. */
+  isDoubtful = false;
+  /** Marks of jobs, and ids of timers, that were asked for or changed in such a time. */
+  readonly #doubted = new Set<string>();
+  readonly #orderedAtMs = new Map<string, number>();
+  readonly #numbered: Numbered[] = [];
   readonly #attempts = new Map<string, number>();
   /** The process in which each attempt has returned. */
   readonly #finished = new Map<string, string>();
   readonly #excused = new Set<string>();
   readonly #jobs = new Map<
     string,
-    { fate: Fate; begun: number; timer?: string | undefined; run?: string; heard?: unknown }
+    { fate: Fate; begun: number; hasBegun?: true; timer?: string | undefined; run?: string; heard?: unknown }
   >();
   /** What a timer is, and what it may be while a change has no answer. */
   readonly #timers = new Map<string, { readonly sure: Known; readonly perhaps?: Known }>();
@@ -87,7 +111,17 @@ export class ReplicaBook {
 
   take(fact: ReplicaFact): void {
     if ("fate" in fact && fact.fate === "made") this.made += 1;
+    if (this.isDoubtful && "fate" in fact) this.#doubted.add(fact.kind === "job" ? fact.mark : fact.id);
     switch (fact.kind) {
+      case "ordered":
+        this.#orderedAtMs.set(fact.mark, fact.atMs);
+        break;
+      case "numbered":
+        this.#numbered.push(fact);
+        break;
+      case "warned":
+        this.warned += 1;
+        break;
       case "job":
         Object.assign(this.#job(fact.mark), { fate: fact.fate, timer: fact.timer });
         break;
@@ -101,7 +135,7 @@ export class ReplicaBook {
         this.#finished.set(`${fact.run}#${fact.attempt}`, fact.by);
         break;
       case "heard":
-        this.#job(fact.mark).heard = fact.token;
+        if (!this.isDoubtful) this.#job(fact.mark).heard = fact.token;
         break;
       case "timer":
         this.#compare(fact);
@@ -123,23 +157,28 @@ export class ReplicaBook {
     this.#excused.add(name);
   }
 
+  /** The timers of the jobs that are certainly in the log by now. */
+  get timersOfJobs(): readonly string[] {
+    const sure = [...this.#jobs].filter(([mark, { begun }]) => begun > 0 && !this.#doubted.has(mark));
+    return sure.flatMap(([, { timer }]) => timer || []);
+  }
+
   /** The history is complete: all must agree with it. */
   finish(): void {
+    this.#checkNumbers();
     const starts: number[] = [];
     const rowOfTimer = new Map([...this.#rows.values()].map((row) => [row.timer, row]));
-    for (const [mark, { fate, timer = "", run, heard, begun }] of this.#jobs) {
+    for (const [mark, { fate, timer = "", run, heard, begun, hasBegun }] of this.#jobs) {
       // The process may have ended just before it called the function. Then only the timer says which run is that of the job.
       const row = run === undefined ? rowOfTimer.get(timer) : this.#rows.get(run);
       const isOnce = mark.startsWith("once ");
       if (isOnce && begun > 1) this.problems.push(`Job ${mark} began ${begun} times, with retry: false`);
       // In a store, the tenants are counted separately.
       if (isOnce && row?.timer.startsWith("null/") && row.startedMs !== undefined) starts.push(row.startedMs);
-      if (fate === "undone" && run !== undefined) this.problems.push(`Job ${mark} ran, and was rolled back`);
-      if (isOnce && row?.outcome === "DEAD") continue;
-      if (fate === "made" && (run === undefined || row?.outcome !== "SUCCEEDED")) {
-        this.problems.push(
-          `Job ${mark} was acknowledged, and ${run === undefined ? "never began" : `is ${row?.outcome}`}`,
-        );
+      if (fate === "undone" && hasBegun) this.problems.push(`Job ${mark} ran, and was rolled back`);
+      if ((isOnce && row?.outcome === "DEAD") || this.#doubted.has(mark)) continue;
+      if (fate === "made" && (!hasBegun || row?.outcome !== "SUCCEEDED")) {
+        this.problems.push(`Job ${mark} was acknowledged, and ${hasBegun ? `is ${row?.outcome}` : "never began"}`);
       }
       if (heard !== undefined && heard !== row?.token) {
         this.problems.push(`Job ${mark} had ended in attempt ${heard}, and the history has ${row?.token}`);
@@ -158,7 +197,8 @@ export class ReplicaBook {
     }
     for (const [id, { sure, perhaps = sure }] of this.#timers) {
       const isThere = [sure, perhaps].every(({ state }) => state !== "absent" && state !== "cancelled");
-      if (isThere && !this.#shown.has(id)) this.problems.push(`Timer ${id} was acknowledged, and is not there`);
+      if (isThere && !this.#shown.has(id) && !this.#doubted.has(id))
+        this.problems.push(`Timer ${id} was acknowledged, and is not there`);
     }
     for (const [timer, rows] of this.#ticks) {
       rows.sort((one, other) => one.firstMs - other.firstMs);
@@ -168,6 +208,31 @@ export class ReplicaBook {
           this.problems.push(`${timer}: ${firstMs} follows ${last} in the history`);
         }
       }
+    }
+  }
+
+  /** No key, id of a run or token is used for other work, and a job gets a greater token than all attempts before it was handed over. */
+  #checkNumbers(): void {
+    const users = new Map<string, string>();
+    const use = (number: string, user: string): void => {
+      const before = users.get(number) ?? user;
+      if (before !== user) this.problems.push(`${number} was used for ${before}, and for ${user}`);
+      users.set(number, user);
+    };
+    /** For each tenant: when its greatest token grew. */
+    const records = new Map<string | null, Numbered[]>();
+    for (const fact of this.#numbered.sort((one, other) => one.atMs - other.atMs)) {
+      const { tenant, key, runId, token, order, atMs } = fact;
+      use(`Token ${token} of ${tenant}`, `${key} at ${atMs}`);
+      use(`Run ${runId} of ${tenant}`, key);
+      if (order !== undefined) use(`Key ${key} of ${tenant}`, order);
+      const greatest = records.get(tenant) ?? [];
+      records.set(tenant, greatest);
+      const orderedAtMs = this.#orderedAtMs.get(order ?? "") ?? 0;
+      const before = greatest.findLast((one) => one.atMs < orderedAtMs);
+      if (before !== undefined && token <= before.token)
+        this.problems.push(`Job ${order} got the token ${token} after ${before.token}`);
+      if (token > (greatest.at(-1)?.token ?? 0)) greatest.push(fact);
     }
   }
 
@@ -183,7 +248,7 @@ export class ReplicaBook {
   #compare({ id, state, mark }: Extract<ReplicaFact, { kind: "timer" }>): void {
     const known = this.#timers.get(id);
     // Timers that all replicas have are in no book.
-    if (known === undefined) return;
+    if (known === undefined || this.#doubted.has(id)) return;
     this.#shown.add(id);
     const { sure, perhaps = sure } = known;
     // Other states say that a run is under way, or that the timer has ended.
@@ -198,6 +263,8 @@ export class ReplicaBook {
 
   #began({ run, attempt, token, mark }: Began): void {
     this.begun += 1;
+    if (mark !== undefined) this.#job(mark).hasBegun = true;
+    if (this.isDoubtful) return;
     const key = `${run}#${attempt}`;
     const before = this.#attempts.get(key);
     if (before !== undefined) this.problems.push(`Attempt ${key} began twice, as ${before} and ${token}`);

@@ -67,6 +67,7 @@ process.on("SIGURG", () => {
   computeMs = random.int(2_500, 5_000);
 });
 const task = kron.task("work", { retry: { maxAttempts: 50, maxInterruptions: 1_000, base: 5, maxDelay: 50 } }, work);
+kron.on("warning", ({ code }) => code === "KRON_CHANGES_LOST" && tell({ kind: "warned" }));
 kron.task("once", { retry: false, rate: `${onceRate}/1s` }, work);
 for (const tenant of tenants) {
   const options = {
@@ -82,6 +83,7 @@ if (settles) await settle();
 else {
   for (let n = 0; n < jobCallers; n += 1) void repeat(handOver);
   for (let n = 0; n < ownTimers; n += 1) void repeat(() => change(n));
+  if (url !== undefined) void repeat(copyState);
 }
 
 /** Tries again while the database is away, or no process can keep the timers. */
@@ -104,11 +106,18 @@ async function repeat(step: () => Promise<void>): Promise<void> {
   }
 }
 
+/** At times replaces the entries in the database by a copy of the state. */
+async function copyState(): Promise<void> {
+  // It fails in many ways while the database is away.
+  if (random.chance(0.01)) await kron.checkpoint().catch(silent);
+}
+
 /** Hands a job over, at times in a transaction, which may be rolled back. */
 async function handOver(): Promise<void> {
   const tenant = random.pick(tenants);
   const task = random.chance(0.1) ? "once" : "work";
   const mark = `${task} ${nextMark()}`;
+  tell({ kind: "ordered", mark, atMs: Date.now() });
   if (database !== undefined && random.chance(0.3)) return handOverWithin(database, tenant, task, mark);
   const asked = { kind: "job" as const, mark, fate: "asked" as const, timer: "" };
   await ask(asked, async () => {
@@ -159,7 +168,7 @@ async function change(at: number): Promise<void> {
     case 2:
       return make("cancelled", () => kron.cancel(id));
     case 3:
-      return ask(undefined, () => kron.trigger(id));
+      return ask(undefined, () => kron.trigger(id, { payload: { order: nextMark() } }));
     default: {
       const mark = nextMark();
       const options = drawOptions(random, mark, Date.now()) as Parameters<typeof task.schedule>[1];
@@ -190,10 +199,13 @@ async function work({
   runId,
   attempt,
   fencingToken: token,
+  idempotencyKey: key,
   payload,
   signal,
 }: RunContext): Promise<number> {
   const mark = typeof payload === "string" ? payload : undefined;
+  const order = mark ?? (Object(payload) as { readonly order?: string }).order;
+  tell({ kind: "numbered", tenant, key, runId, token, order, atMs: Date.now() });
   tell({ kind: "began", run: runOf(tenant, timerId, runId), attempt, token, mark });
   const finish = (): number => {
     // After an abort the runtime has already decided to repeat the work. Other timers may time out before the signal arrives.

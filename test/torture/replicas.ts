@@ -1,6 +1,6 @@
 /**
  * Three processes that share a database or a directory. They and the server are killed, frozen and cut off at random, and started again,
- * while jobs are handed over and timers run. In the end another process waits until all runs have ended, and all must add up.
+ * while jobs are handed over and timers run. The database is also dumped, read for long, and set back by a restore or a failover. In the end another process waits until all runs have ended, and all must add up.
  */
 
 import { type ChildProcess, spawn } from "node:child_process";
@@ -9,12 +9,14 @@ import { join } from "node:path";
 import { createInterface } from "node:readline";
 import type { Readable } from "node:stream";
 import { fileURLToPath } from "node:url";
+import { Kron } from "../../src/index.ts";
 import { lockName } from "../../src/journal/files.ts";
 import { readHolder } from "../../src/journal/lock.ts";
 import { Database } from "../../src/postgres/database.ts";
 import { until } from "../support/deadline.ts";
 import { Relay } from "../support/link.ts";
-import { PostgresServer } from "../support/postgres-server.ts";
+import { type OpenSnapshot, PostgresServer } from "../support/postgres-server.ts";
+import { quiet } from "../support/quiet.ts";
 import { Seeded } from "../support/seeded.ts";
 import type { ChainResult } from "./chain.ts";
 import { askDoctor } from "./doctor-check.ts";
@@ -30,6 +32,8 @@ const freezeMsMax = 10_000;
 const readOnlyMsMax = 4_000;
 /** Functions that have to begin after a fault. */
 const progressMin = 30;
+/** Longer than the lease of the replicas. Then no owner from before a setback answers any more. */
+const setbackMs = 4_000;
 
 /** Causes `rounds` faults, and checks the reports of the replicas. */
 export async function runReplicas(
@@ -65,7 +69,9 @@ class Fleet {
   readonly story: object[] = [];
   readonly #directory: string;
   /** Undefined if the processes share the directory. */
-  readonly #server: PostgresServer | undefined;
+  #server: PostgresServer | undefined;
+  /** Somebody's transaction, which stays open until the next crash or setback. */
+  #transaction: OpenSnapshot | undefined;
   readonly #random: Seeded;
   readonly #book = new ReplicaBook();
   readonly #replicas = new Map<string, Replica>();
@@ -89,6 +95,7 @@ class Fleet {
       problems.push(error instanceof Error ? error.message : String(error));
     } finally {
       for (const name of this.#replicas.keys()) await this.#end(name, "SIGKILL");
+      await this.#transaction?.close();
       await this.#server?.remove();
     }
     Object.assign(this.tally, { facts: this.#book.made, runs: this.#book.begun });
@@ -100,7 +107,10 @@ class Fleet {
     const random = this.#random;
     const anyone = random.pick([...this.#replicas.keys()]);
     const victim = (random.chance(0.5) ? this.#holder() : undefined) ?? anyone;
-    const ofStore = this.#server === undefined ? [] : (["mishap", "mishap", "mishap", "cut", "crash"] as const);
+    const ofStore =
+      this.#server === undefined
+        ? []
+        : (["mishap", "mishap", "mishap", "cut", "crash", "dump", "restore", "failover", "transaction"] as const);
     const fault = random.pick(["kill", "kill", "freeze", "freeze", ...ofStore, "stop"] as const);
     this.tally.rounds += 1;
     this.#note({ fault, victim });
@@ -147,6 +157,18 @@ class Fleet {
         this.tally.crashes += 1;
         await this.#server?.stop("SIGKILL");
         await this.#server?.restart();
+        break;
+      case "transaction":
+        this.tally.openTransactions += 1;
+        await this.#transaction?.close();
+        this.#transaction = await this.#server?.openSnapshot();
+        break;
+      case "dump":
+        if (this.#server !== undefined) await this.#startFromDump(this.#server);
+        break;
+      case "restore":
+      case "failover":
+        if (this.#server !== undefined) await this.#setBack(this.#server, fault);
         break;
     }
     if (random.chance(0.7)) await this.#goOn(`after round ${this.tally.rounds} (${fault} ${victim})`);
@@ -198,6 +220,65 @@ class Fleet {
     const folder = `${this.#directory}-temporary`;
     mkdirSync(folder, { recursive: true });
     return folder;
+  }
+
+  /** Makes a dump that waits while states are copied, restores it in another database, and looks there for the jobs before it. */
+  async #startFromDump(server: PostgresServer): Promise<void> {
+    this.tally.dumps += 1;
+    this.#heal();
+    const expected = this.#book.timersOfJobs;
+    const snapshot = await server.openSnapshot();
+    const text = "select string_agg(concat(space, epoch, number), ' ') from kron.snapshot where part = -1";
+    try {
+      const copies = await server.sql(text);
+      await until(async () => (await server.sql(text)) !== copies, "a state is copied");
+      const store = server.url.replace(/[^/]*$/, "restored");
+      await server.sql("drop database if exists restored; create database restored");
+      await server.restore("kron", await server.dump("kron", snapshot), store);
+      const kron = new Kron({ store, logger: quiet });
+      await kron.start();
+      const found = new Set<string>();
+      for (const tenant of [null, "acme", "globex"]) {
+        for (const { id } of await (tenant === null ? kron : kron.tenant(tenant)).list()) found.add(`${tenant}/${id}`);
+      }
+      await kron.shutdown();
+      for (const timer of expected) if (!found.has(timer)) this.#book.problems.push(`A dump lacks the job ${timer}`);
+    } finally {
+      await snapshot.close();
+    }
+  }
+
+  /** The database loses its latest changes. At times no process is left that knows of them. */
+  async #setBack(server: PostgresServer, how: "restore" | "failover"): Promise<void> {
+    const book = this.#book;
+    this.tally.setbacks += 1;
+    this.#heal();
+    book.isDoubtful = true;
+    const behind = await Relay.to(server.port);
+    const earlier = await (how === "restore" ? server.dump("kron") : server.startStandby(behind.port));
+    behind.close();
+    await this.#goOn("before a setback");
+    const { warned } = book;
+    for (const name of this.#replicas.keys()) book.excuse(name);
+    if (this.#random.chance(0.5)) for (const name of [...this.#replicas.keys()]) await this.#end(name, "SIGKILL");
+    if (typeof earlier === "string") {
+      // A statement of a replica may lock the tables in another order.
+      const restore = () =>
+        server.restore("kron", earlier).then(
+          () => true,
+          (error) => (/deadlock/.test(String(error)) ? false : Promise.reject(error)),
+        );
+      await until(restore, "the dump is restored");
+    } else {
+      await server.remove();
+      this.#server = earlier;
+      await earlier.promote();
+      for (const { relay } of this.#replicas.values()) if (relay !== undefined) relay.target = earlier.port;
+    }
+    while (this.#replicas.size < replicaCount) await this.#start();
+    await until(() => book.warned > warned, `the ${how} is reported`);
+    await new Promise((resolve) => setTimeout(resolve, setbackMs));
+    book.isDoubtful = false;
   }
 
   /** The process that holds the directory, if it is known. */

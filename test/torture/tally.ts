@@ -17,6 +17,11 @@ export interface Tally {
   crashes: number;
   /** Of the faults in `Mishap`. */
   mishaps: number;
+  /** Of that database, from each of which a process has started. */
+  dumps: number;
+  /** Failovers to a standby that lacks changes, and restored dumps. */
+  setbacks: number;
+  openTransactions: number;
   checkpoints: number;
   /** Acknowledged facts that were checked. */
   facts: number;
@@ -38,6 +43,9 @@ export function emptyTally(): Tally {
     cuts: 0,
     crashes: 0,
     mishaps: 0,
+    dumps: 0,
+    setbacks: 0,
+    openTransactions: 0,
     checkpoints: 0,
     facts: 0,
     runs: 0,
@@ -59,12 +67,16 @@ const roundsForAll = 100;
  * when it is worth something.
  */
 export function findTooLittle(tally: Tally, shared?: Shared): string[] {
-  const { rounds, runs, kills, facts, crashes, cuts, freezes, mishaps } = tally;
+  const { rounds, runs, kills, facts, crashes, cuts, freezes, mishaps, dumps, setbacks, openTransactions } = tally;
   const isLong = rounds >= roundsForAll;
   const { tears, fullDisks, checkpoints, lost, stretches } = tally;
   const ofReplicas = {
     facts,
-    ...(isLong && { kills, freezes, ...(shared === "store" && { cuts, mishaps, crashes }) }),
+    ...(isLong && {
+      kills,
+      freezes,
+      ...(shared === "store" && { cuts, mishaps, crashes, dumps, setbacks, openTransactions }),
+    }),
   };
   const ofDirectories = { kills, facts, ...(isLong && { tears, fullDisks, checkpoints, lost, stretches }) };
   const missing = Object.entries(shared === undefined ? ofDirectories : ofReplicas).filter(([, count]) => count === 0);
@@ -84,6 +96,9 @@ const labels: Readonly<Record<keyof Tally, string>> = {
   cuts: "cut connections",
   crashes: "crashes of the database",
   mishaps: "mishaps of connections, folders, clocks and callbacks",
+  dumps: "dumps",
+  setbacks: "failovers or restores that lost changes",
+  openTransactions: "open transactions",
   checkpoints: "checkpoints",
   facts: "acknowledged facts checked",
   runs: "runs seen",
