@@ -10,7 +10,7 @@ import { openReplica } from "../src/journal/replica.ts";
 import type { Log } from "../src/ports.ts";
 import { PostgresLog } from "../src/postgres/postgres-log.ts";
 import { readLog } from "../src/postgres/read-log.ts";
-import { Lease, type Space } from "../src/postgres/space.ts";
+import { OwnerLease, type Space } from "../src/postgres/space.ts";
 import { type Member, membersOf } from "../src/raft/log/members.ts";
 import { ReplicatedLog } from "../src/raft/log/replicated-log.ts";
 import { systemClock, systemRandom } from "../src/system/system.ts";
@@ -125,7 +125,7 @@ async function postgresLog(): Promise<OpenLog> {
     const takenMs = clock.monotonicMs();
     const holding = await space.take();
     ok(holding, "nobody holds the space");
-    const lease = new Lease(space, clock, holding.epoch, takenMs);
+    const lease = new OwnerLease(space, clock, holding.epoch, takenMs);
     const { cursor } = await readLog(space, (index, _term, entry) => replayed.push([index, entry]));
     const log = new PostgresLog({ space, lease, clock, sink, lastIndex: cursor.seq });
     const { close } = log;

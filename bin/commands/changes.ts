@@ -84,14 +84,14 @@ export async function timerTrigger(
     const asked = { id, ...(payload !== undefined && { payload: loggedPayload(payload) }) };
     const triggered = await live.client.call("timer.trigger", asked);
     // The run exists, also if the runtime has stopped since.
-    const heldBackBy =
+    const delayedBy =
       triggered.state === "waiting" ? await findDelay(context, live, id).catch(() => undefined) : undefined;
     const line = (what: string): string => `${printable(id)}: ${triggered.runId} ${what}`;
     if (timeoutMs !== undefined && !context.output.options.isJson) context.output.message(line(begun(triggered)));
     const run = { timerId: id, runId: triggered.runId };
     const end = timeoutMs === undefined ? undefined : await waitForEnd(context, live, run, timeoutMs);
     const text = line(end === undefined ? begun(triggered) : endText(end));
-    print(context, live, { ...triggered, heldBackBy, end }, text);
+    print(context, live, { ...triggered, delayedBy, end }, text);
     return exitCodeOfEnd(end);
   });
 }

@@ -34,19 +34,19 @@ export async function enqueue(
   const makeLive = async (live: Live) => {
     const made = await make(live.client);
     // The job exists, also if the runtime has stopped since.
-    const heldBackBy = await findDelay(context, live, timerId).catch(() => undefined);
+    const delayedBy = await findDelay(context, live, timerId).catch(() => undefined);
     const end = timeoutMs === undefined ? undefined : await waitForEnd(context, live, { timerId }, timeoutMs);
-    return { ...made, heldBackBy, end };
+    return { ...made, delayedBy, end };
   };
   const makeInFiles = async (asked: Pick<RuntimeClient, "call">) => {
-    return { ...(await make(asked)), heldBackBy: undefined, end: undefined };
+    return { ...(await make(asked)), delayedBy: undefined, end: undefined };
   };
-  const { action, via, heldBackBy, end } =
+  const { action, via, delayedBy, end } =
     timeoutMs === undefined
       ? await change(context, makeLive, makeInFiles)
       : { ...(await withLive(context, makeLive)), via: "socket" };
   const { output } = context;
-  answer(context, { timerId, action, via, heldBackBy, end }, () => {
+  answer(context, { timerId, action, via, delayedBy, end }, () => {
     output.line(`${printable(timerId)}: ${end === undefined ? action : endText(end)}`);
     if (via === "files") sayNoRuntime(context, "the job begins when one starts");
   });

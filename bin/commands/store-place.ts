@@ -116,6 +116,6 @@ interface Copy {
 async function copy(node: StoreNode): Promise<Copy> {
   const lastIndex = await writeFiles(node.space, node.directory, tools);
   // While the lock file is open, commands see that a runtime is at work, and do not say that it has crashed.
-  const { isHeld } = await node.space.head();
-  return { node, lastIndex, lock: isHeld ? openSync(join(node.directory, lockName), "r") : undefined };
+  const { isOwned } = await node.space.head();
+  return { node, lastIndex, lock: isOwned ? openSync(join(node.directory, lockName), "r") : undefined };
 }

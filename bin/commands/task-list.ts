@@ -25,9 +25,9 @@ export function taskList(context: CommandContext): Promise<void> {
     const ask = ({ client }: Live): Promise<readonly TaskView[]> => client.call("task.list");
     const ofTenants = await Promise.all(tenantDirs.map((dataDir) => askLive({ ...context, dataDir }, ask)));
     const tasks = merged([...(await ask(live)), ...ofTenants.flatMap((views) => views ?? [])]);
-    const isDelayed = tasks.some(({ heldBackBy }) => heldBackBy !== null);
+    const isDelayed = tasks.some(({ delayedBy }) => delayedBy !== null);
     const delay: readonly Column[] = isDelayed ? [{ heading: "DELAYED BY" }] : [];
-    const rows = tasks.map((task) => [...rowOf(task), ...delay.map(() => task.heldBackBy ?? "-")]);
+    const rows = tasks.map((task) => [...rowOf(task), ...delay.map(() => task.delayedBy ?? "-")]);
     answerList(context, { runtime: sourceOf(live) }, ["tasks", tasks], "(no tasks)", () => ({
       columns: [...columns, ...delay],
       rows,
@@ -54,19 +54,19 @@ function sumOf(one: TaskView, other: TaskView): TaskView {
     runningCount: one.runningCount + other.runningCount,
     retryingCount: one.retryingCount + other.retryingCount,
     deadCount: one.deadCount + other.deadCount,
-    heldBackBy: one.heldBackBy ?? other.heldBackBy,
+    delayedBy: one.delayedBy ?? other.delayedBy,
   };
 }
 
 /** What delays the new run of a timer, if anything. Prints it as a note, unless the output is JSON. */
 export async function findDelay({ output }: CommandContext, { client }: Live, id: string): Promise<string | undefined> {
-  const { nextRunAtMs, waitingCount, options, heldBackBy } = (await askTimer(client, id)).timer;
+  const { nextRunAtMs, waitingCount, options, delayedBy } = (await askTimer(client, id)).timer;
   // It has begun, or ended long ago.
   if (nextRunAtMs === undefined && waitingCount === 0) return undefined;
   const { task } = options;
   // In a cluster, only the leader knows who has a task, and any node answers `timer.get`.
   const tasks = task === undefined ? [] : await client.call("task.list");
-  const reason = (task && delayOf(task, tasks)) ?? heldBackBy;
+  const reason = (task && delayOf(task, tasks)) ?? delayedBy;
   if (reason === undefined || output.options.isJson) return reason;
   const known = tasks.filter(hasProcess).map((view) => view.task);
   const hint = task === undefined || known.includes(task) ? undefined : didYouMean(task, known, quote);
@@ -74,11 +74,11 @@ export async function findDelay({ output }: CommandContext, { client }: Live, id
   return reason;
 }
 
-/** That no process has the task, or the limit that its runs wait for; undefined for neither. In the words of `TimerView.heldBackBy`. */
+/** That no process has the task, or the limit that its runs wait for; undefined for neither. In the words of `TimerView.delayedBy`. */
 export function delayOf(task: string, tasks: readonly TaskView[]): string | undefined {
   const view = tasks.find((one) => one.task === task);
   if (view === undefined || !hasProcess(view)) return `no process has the task ${quote(task)}`;
-  return view.heldBackBy ?? undefined;
+  return view.delayedBy ?? undefined;
 }
 
 /** Whether a process or worker has the task. */

@@ -117,9 +117,9 @@ function statusLines(
   nowMs: number,
 ): LabelledText[] {
   const { id, definition, anchorMs, timer } = row;
-  const { lastError, payload, heldBackBy } = timer;
+  const { lastError, payload, delayedBy } = timer;
   const time = (ms: number): string => fullTime(ms, zone, nowMs);
-  let note = heldBackBy === undefined ? "" : ` (delayed: ${heldBackBy})`;
+  let note = delayedBy === undefined ? "" : ` (delayed: ${delayedBy})`;
   if (timer.runningCount > 0 && seen.runtime.state === "ended") {
     note = ` (${timer.state === "running" ? "" : "running "}when the process ended)`;
   }

@@ -31,7 +31,7 @@ import type {
 import { jsonText } from "../output.ts";
 import { printable, shortened } from "../text/printable.ts";
 import { TerminalText } from "../text/terminal-text.ts";
-import type { Asked } from "./offline/files-client.ts";
+import type { FilesCaller } from "./offline/files-client.ts";
 import { eventDetail, policyText, reasonText, resultText, scheduleText, targetText } from "./timer-text.ts";
 import type { DisplayZone } from "./times.ts";
 
@@ -43,10 +43,10 @@ const eventsAhead = 64;
 
 /** A runtime over its socket, or the files if there is none. */
 export class LiveSource implements Source {
-  readonly #client: Asked;
+  readonly #client: FilesCaller;
   readonly #asks: Asks;
 
-  constructor(client: Asked, dataDir: string, zone: DisplayZone) {
+  constructor(client: FilesCaller, dataDir: string, zone: DisplayZone) {
     this.#client = client;
     this.#asks = asksOf(client, dataDir, zone);
   }
@@ -109,7 +109,7 @@ type Asks = {
   readonly [Name in DataName]: (query: Query<Name>, signal: AbortSignal) => Promise<Answer<Name>>;
 };
 
-function asksOf(client: Asked, dataDir: string, zone: DisplayZone): Asks {
+function asksOf(client: FilesCaller, dataDir: string, zone: DisplayZone): Asks {
   return {
     async timers({ match, state, ...rest }, signal) {
       const params = { ...rest, match: match || undefined, state: state && [state] };
@@ -136,12 +136,12 @@ function asksOf(client: Asked, dataDir: string, zone: DisplayZone): Asks {
         ask(client, "timer.history", { id, limit: historyEntries }, { signal }),
         ask(client, "run.list", { timerId: id, limit: runsMax }, { signal }),
       ]);
-      const { heldBackBy } = row.timer;
+      const { delayedBy } = row.timer;
       return {
         timer: timerFacts(row, zone),
         nextRunsMs,
         isFixedDelay: isFixedDelay(row.definition),
-        lines: [...(heldBackBy ? [["delayed", heldBackBy] as const] : []), ...definitionLines(row, zone)],
+        lines: [...(delayedBy ? [["delayed", delayedBy] as const] : []), ...definitionLines(row, zone)],
         history: history.map(historyFacts),
         runs: runs.map(withTenant),
         output: lastOutput(dataDir, id),

@@ -73,8 +73,8 @@ export class EngineWorkApi {
   ): Promise<HeartbeatAnswer> {
     const worker = this.#workers.find(workerId, tenant);
     const { workforce } = this.#engine;
-    const held = holds && new Set(holds.map((runId) => parseRunId(runId) ?? 0));
-    if (worker !== undefined) workforce.hear(worker.number, held);
+    const renewed = holds && new Set(holds.map((runId) => parseRunId(runId) ?? 0));
+    if (worker !== undefined) workforce.hear(worker.number, renewed);
     const lost: StopOrder[] = [];
     for (const { runId, fencingToken, progress: value } of progress) {
       const lease = workforce.leases.of(parseRunId(runId) ?? 0);

@@ -5,9 +5,9 @@
  * A list is a generator of small parts. `pagesOf` reads it in time slices, so that no list delays a run. The state changes between two slices.
  */
 
+import { quote } from "../core/describe.ts";
 import { optionError } from "../core/options/option-reader.ts";
-import type { Run } from "../core/run.ts";
-import { parseRunId } from "../core/run.ts";
+import { parseRunId, type Run } from "../core/run.ts";
 import type { HistorySource } from "../core/state/history.ts";
 import { splitScopedId } from "../core/tenant.ts";
 import type { HistoryEntry, RunView, TimerRow } from "../core/views.ts";
@@ -15,7 +15,6 @@ import type { Commands } from "../engine/commands.ts";
 import type { Engine } from "../engine/engine.ts";
 import type { EventHub } from "../engine/event-hub.ts";
 import { findTimer } from "../engine/find-timer.ts";
-import { heldBackBy } from "../engine/held-back.ts";
 import { historyOf, stateOf, timerViewer, viewRun } from "../engine/views.ts";
 import { systemClock } from "../system/system.ts";
 import { TimeSlice } from "../system/time-slice.ts";
@@ -36,8 +35,8 @@ export function getTimer({ engine, history }: Asked, { id, orNull }: InputOf<"ti
   const slot = orNull === true ? engine.data.timers.slotOf(id) : findTimer(engine.data, id);
   if (slot === undefined) return null;
   const row = timerViewer(engine.data, history)(slot, engine.scheduler.prospectOf(slot));
-  const reason = heldBackBy(engine, slot);
-  return reason === undefined ? row : { ...row, timer: { ...row.timer, heldBackBy: reason } };
+  const reason = delayedBy(engine, slot);
+  return reason === undefined ? row : { ...row, timer: { ...row.timer, delayedBy: reason } };
 }
 
 /** A run that has not ended; null for all others, including those of other tenants. */
@@ -207,4 +206,27 @@ function readCursor(cursor: string | undefined): number | undefined {
   if (cursor === undefined) return undefined;
   if (/^[1-9]\d{0,14}$/.test(cursor)) return Number(cursor);
   throw optionError("cursor", "Expected cursor to be the next of an earlier page, got something else");
+}
+
+/**
+ * What delays the due run of the timer in a slot, in words: that no process has its task, a limit as in `TaskLimits.delayedBy`, or that all
+ * slots are taken. Undefined if nothing does, or if it waits for a worker or an earlier run.
+ */
+export function delayedBy({ data, scheduler, clock }: Engine, slot: number): string | undefined {
+  const { tasks } = scheduler;
+  const task = tasks.taskOf(slot);
+  const runs = data.runs.ofSlot(slot);
+  if (task !== undefined && (tasks.waiting.hasTimer(slot) || runs.some((run) => tasks.waiting.hasRun(run)))) {
+    const tenant = data.timers.tenantOf(slot);
+    if (!tasks.hasProcessFor(task, tenant)) return `no process has the task ${quote(task)}`;
+    const limit = tasks.limits.delayedBy(task, tenant);
+    if (limit !== undefined) return limit;
+  }
+  const isForWorkers = task !== undefined && !tasks.hasFunction(task);
+  if (isForWorkers || scheduler.takerOf(slot) !== undefined) return undefined;
+  const nowMs = clock.nowMs();
+  const isDue =
+    scheduler.prospectOf(slot) === "unclaimed" ||
+    runs.some(({ state, retryAtMs }) => state !== "running" && retryAtMs <= nowMs);
+  return isDue ? "all slots are taken" : undefined;
 }

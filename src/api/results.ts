@@ -66,7 +66,7 @@ export interface TaskView {
   /** Dead runs of timers that are still on record. */
   readonly deadCount: number;
   /** The limit that the waiting runs have reached, such as `rate 10/1m` or `concurrency`; null for none. */
-  readonly heldBackBy: string | null;
+  readonly delayedBy: string | null;
 }
 
 /** An item of `events`. */

@@ -36,12 +36,12 @@ export async function listTasks(
   await walkTimers(runtime, add, signal);
   for (const view of found.values()) {
     const isDue = scheduler.tasks.waiting.has({ tasks: [view.task], scope: undefined });
-    if (isDue) view.heldBackBy = scheduler.tasks.limits.heldBackBy(view.task, null) ?? null;
+    if (isDue) view.delayedBy = scheduler.tasks.limits.delayedBy(view.task, null) ?? null;
   }
   return [...found.values()].sort((a, b) => (a.task < b.task ? -1 : 1));
 }
 
 function emptyView(task: string) {
   const counts = { waitingCount: 0, runningCount: 0, retryingCount: 0, deadCount: 0 };
-  return { task, pids: [] as (number | null)[], workers: [] as string[], ...counts, heldBackBy: null as string | null };
+  return { task, pids: [] as (number | null)[], workers: [] as string[], ...counts, delayedBy: null as string | null };
 }

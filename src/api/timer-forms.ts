@@ -141,7 +141,7 @@ const timer = object({
   skippedCount: count(),
   retriesIn7Days: count(),
   fencingToken: count("Of its latest attempt; never decreases"),
-  heldBackBy: optional(
+  delayedBy: optional(
     text(
       "What delays its due run: that no process has its task, a limit of the task, or that all slots are taken. Not in lists",
     ),

@@ -28,7 +28,7 @@ const timerCodec = tupleCodec<TimerView>(
     ...(["runningCount", "waitingCount", "succeededCount", "deadCount", "missedCount", "skippedCount"] as const),
     ...(["retriesIn7Days", "fencingToken"] as const),
   ],
-  ["heldBackBy"],
+  ["delayedBy"],
 );
 const historyCodec = tupleCodec<HistoryEntry>(
   [

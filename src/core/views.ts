@@ -73,7 +73,7 @@ export interface TimerView {
   /** The token of the latest attempt; 0 before the first. It never decreases, even if the timer is cancelled and made again. */
   readonly fencingToken: number;
   /** What delays its due run: that no process has its task, a limit of the task, or that all slots are taken. Lists leave it out. */
-  readonly heldBackBy?: string;
+  readonly delayedBy?: string;
 }
 
 /** A timer as operations give it. Users get only `timer`; Kron's own commands need the rest. */

@@ -95,7 +95,7 @@ export class TaskLimits {
   }
 
   /** The limit that prevents all processes with the task from beginning its waiting runs: `rate 10/1m`, or `concurrency`. */
-  heldBackBy(task: string, tenant: Tenant): string | undefined {
+  delayedBy(task: string, tenant: Tenant): string | undefined {
     if (!this.isUsed) return undefined;
     const { state, runner, apps } = this.#deps;
     const holders = runner.tasks?.includes(task) === true ? [0] : [];

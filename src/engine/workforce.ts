@@ -126,9 +126,9 @@ class WorkerWatch {
   /** Begins to watch a worker, also after it has registered again. */
   begin(worker: Worker): void {
     const nowMs = this.#clock.monotonicMs();
-    const held = this.#byNumber.get(worker.number);
-    if (held !== undefined) this.#deadlines.remove(held.deadline);
-    const watched = held ?? { number: worker.number, heardMs: nowMs, waits: 0, notedMs: nowMs, deadline: -1 };
+    const known = this.#byNumber.get(worker.number);
+    if (known !== undefined) this.#deadlines.remove(known.deadline);
+    const watched = known ?? { number: worker.number, heardMs: nowMs, waits: 0, notedMs: nowMs, deadline: -1 };
     watched.heardMs = nowMs;
     watched.notedMs = nowMs;
     watched.deadline = this.#deadlines.add(watched, nowMs + worker.leaseMs);
@@ -247,10 +247,10 @@ class Leases {
 
   /** Call it for each run that has changed, and for all runs at the start. */
   reconcile(run: Run): void {
-    const held = this.#byRun.get(run.id);
+    const known = this.#byRun.get(run.id);
     const isLeased = run.state === "running" && run.worker !== 0 && !this.#state.workers.isApp(run.worker);
-    if (isLeased && held?.token === run.token) return;
-    if (held !== undefined) this.#drop(held);
+    if (isLeased && known?.token === run.token) return;
+    if (known !== undefined) this.#drop(known);
     if (isLeased) this.#begin(run);
   }
 

@@ -9,13 +9,13 @@
 import { Worker } from "node:worker_threads";
 import type { CancelWait, Clock, Logger } from "../ports.ts";
 import type { Database } from "./database.ts";
-import type { Lease } from "./space.ts";
+import type { OwnerLease } from "./space.ts";
 
 const leasesMax = 30;
 /** A password may be a token that expires. */
 const passwordMs = 60_000;
 
-/** The program of the thread. It is text, so that it is there also in an application that was bundled. `times`: see `Lease`. */
+/** The program of the thread. It is text, so that it is there also in an application that was bundled. `times`: see `OwnerLease`. */
 const program = `
 const { parentPort } = require("node:worker_threads");
 const ignore = () => undefined;
@@ -67,7 +67,7 @@ export class LeaseThread {
   }
 
   /** Renews `lease` when the main thread does not, until it is lost or closed. */
-  keep(lease: Lease): void {
+  keep(lease: OwnerLease): void {
     if (this.#isOver) return;
     try {
       this.#worker ??= this.#start();

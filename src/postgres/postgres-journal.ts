@@ -15,7 +15,7 @@ import { throwStoreError } from "./database.ts";
 import { PostgresLog } from "./postgres-log.ts";
 import { type Ahead, askForReader, type ReadAhead } from "./read-ahead.ts";
 import { hasRow, readLog } from "./read-log.ts";
-import { type Holding, incomplete, Lease, notOwner, type Space } from "./space.ts";
+import { type Holding, incomplete, notOwner, OwnerLease, type Space } from "./space.ts";
 import { deleteBefore, downloadCopy, findCopy, type StateCopy, uploadCopy } from "./state-copies.ts";
 
 /**
@@ -33,7 +33,7 @@ const overdueBytes = 2 << 20;
 /** The facts about a space after it was taken and read. */
 interface Opened {
   readonly space: Space;
-  readonly lease: Lease;
+  readonly lease: OwnerLease;
   readonly holding: Holding;
   readonly options: JournalOptions;
   /** Of the entries after the copy. */
@@ -46,7 +46,7 @@ interface Opened {
 /** A space that this process owns, as the log of its runtime. */
 export class PostgresJournal implements RuntimeJournal {
   readonly uuid: Uint8Array;
-  readonly lease: Lease;
+  readonly lease: OwnerLease;
   readonly #opened: Opened;
   #log: PostgresLog | undefined;
   /** The last entry of the newest copy of the state. */
@@ -83,12 +83,12 @@ export class PostgresJournal implements RuntimeJournal {
     options: JournalOptions,
     address?: string,
     readAhead?: ReadAhead,
-  ): Promise<LockedLog<PostgresJournal> & { readonly lease: Lease }> {
+  ): Promise<LockedLog<PostgresJournal> & { readonly lease: OwnerLease }> {
     const { clock, disk, directory } = options;
     const takenMs = clock.monotonicMs();
     const holding = await space.take(ended, address);
-    if (holding === undefined) throw heldError();
-    const lease = new Lease(space, clock, holding.epoch, takenMs);
+    if (holding === undefined) throw ownedError();
+    const lease = new OwnerLease(space, clock, holding.epoch, takenMs);
     const abandon = async (): Promise<void> => {
       // A process that was frozen meanwhile finds entries and copies of the next owner.
       const isTaken = await space.head().then(
@@ -96,7 +96,7 @@ export class PostgresJournal implements RuntimeJournal {
         () => false,
       );
       await lease.close();
-      if (isTaken) throw heldError();
+      if (isTaken) throw ownedError();
     };
     try {
       prepareDirectory(directory, disk);
@@ -274,7 +274,7 @@ function numbersToSkip({ epoch, mayLackEntries }: Holding, recordCount: number):
 }
 
 /** The error for a process that needs the space for itself. */
-export function heldError(): KronError {
+export function ownedError(): KronError {
   return new KronError("KRON_STORE_HELD", "Another process runs the timers of this store", {
     hint: "Stop the applications that use the store",
   });

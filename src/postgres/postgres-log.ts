@@ -18,12 +18,12 @@ import { atEndOfTurn } from "../journal/turn.ts";
 import type { CancelWait, Clock, Log, LogSink } from "../ports.ts";
 import { pause, within } from "../system/waiting.ts";
 import { isPassing } from "./database.ts";
-import { type Lease, notOwner, type Space, termOf } from "./space.ts";
+import { notOwner, type OwnerLease, type Space, termOf } from "./space.ts";
 
 /** The parts that `PostgresLog` needs. */
 export interface PostgresLogParts {
   readonly space: Space;
-  readonly lease: Lease;
+  readonly lease: OwnerLease;
   readonly clock: Clock;
   readonly sink: LogSink;
   /** The last entry of the log. It is applied already. */

@@ -29,7 +29,7 @@ export interface Head {
   /** What the owner has published about itself. */
   readonly address: string | undefined;
   /** Whether the lease is valid. */
-  readonly isHeld: boolean;
+  readonly isOwned: boolean;
 }
 
 /** What the other processes watch. */
@@ -105,7 +105,7 @@ export class Space {
     return `setval('${this.#lease}', ${nowUs} / 1000 + ${Math.ceil(this.leaseMs)})`;
   }
 
-  get #isHeld(): string {
+  get #isOwned(): string {
     return `(select last_value > ${nowUs} / 1000 from ${this.#lease})`;
   }
 
@@ -117,22 +117,22 @@ export class Space {
 
   /** Rejects with `KRON_STORE_FAILED` and `KRON_JOURNAL_CORRUPT`. */
   async head(): Promise<Head> {
-    const text = `select uuid, epoch, address, ${this.#isHeld} as held from "${this.schema}".space where id = ${this.id}`;
+    const text = `select uuid, epoch, address, ${this.#isOwned} as owned from "${this.schema}".space where id = ${this.id}`;
     const [row] = (await this.database.query(text).catch(throwStoreError)).rows;
     if (row === undefined) throw incomplete(`a row for space ${this.id}`, "none");
     return {
       uuid: new Uint8Array(row.uuid as Buffer),
       epoch: Number(row.epoch),
       address: typeof row.address === "string" ? row.address : undefined,
-      isHeld: row.held === true,
+      isOwned: row.owned === true,
     };
   }
 
   /** The owner of each of `spaces` whose lease is valid, by id. They are of one store. Rejects with the error of the driver. */
   static async ownersOf(spaces: readonly [Space, ...Space[]]): Promise<ReadonlyMap<number, Watched>> {
     const [{ database, schema }] = spaces;
-    const held = spaces.map((space) => `id = ${space.id} and ${space.#isHeld}`).join(" or ");
-    const { rows } = await database.query(`select id, epoch, reader from "${schema}".space where ${held}`);
+    const owned = spaces.map((space) => `id = ${space.id} and ${space.#isOwned}`).join(" or ");
+    const { rows } = await database.query(`select id, epoch, reader from "${schema}".space where ${owned}`);
     return new Map(
       rows.map(({ id, epoch, reader }) => [Number(id), { epoch: Number(epoch), reader: reader as string | null }]),
     );
@@ -148,7 +148,7 @@ export class Space {
   }
 
   /**
-   * Takes the space, unless it is held by a node with another epoch than `ended`; then undefined. `address` says where the others reach
+   * Takes the space, unless it is owned by a node with another epoch than `ended`; then undefined. `address` says where the others reach
    * this process. Rejects as `lastSeq` does.
    */
   async take(ended = 0, address: string | null = null): Promise<Holding | undefined> {
@@ -156,7 +156,7 @@ export class Space {
     // A standby that takes the place of the server may not know the last owner. So that no two get the same epoch, it follows from the time.
     const text = `with before as (
         select tail.*, tail.epoch > 0 and not ${this.#isWitnessed} as doubted from "${schema}".space, ${this.#tail}
-        where id = ${id} and tail.epoch = space.epoch and last >= seq and (space.epoch = $1 or not ${this.#isHeld})
+        where id = ${id} and tail.epoch = space.epoch and last >= seq and (space.epoch = $1 or not ${this.#isOwned})
       ), mark as (
         insert into "${schema}".log (space, position, last, epoch)
         select ${id}, position + 1, last, greatest(epoch + 1, ${nowUs}) from before
@@ -299,7 +299,7 @@ export function notOwner(why = "Another process runs the timers now"): KronError
 }
 
 /** The lease of a space that this process owns. */
-export class Lease {
+export class OwnerLease {
   readonly epoch: number;
   readonly #space: Space;
   readonly #clock: Clock;

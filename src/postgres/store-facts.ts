@@ -47,9 +47,9 @@ export async function readStoreFacts(database: Database, schema: string): Promis
 }
 
 async function readSpaceFacts(space: Space): Promise<SpaceFacts> {
-  const { epoch, address, isHeld } = await space.head();
+  const { epoch, address, isOwned } = await space.head();
   const { host, port } = JSON.parse(address ?? "{}") as { host?: string; port?: number };
-  const owner = isHeld && host !== undefined ? `${host}:${port}` : null;
+  const owner = isOwned && host !== undefined ? `${host}:${port}` : null;
   return {
     space: space.id,
     owner,

@@ -17,7 +17,7 @@ import { systemClock } from "../system/system.ts";
 import { type Query, throwStoreError } from "./database.ts";
 import { PostgresLog, type PostgresLogParts } from "./postgres-log.ts";
 import { readLog } from "./read-log.ts";
-import { Lease, Space, termOf } from "./space.ts";
+import { OwnerLease, Space, termOf } from "./space.ts";
 import { downloadCopy, findCopy } from "./state-copies.ts";
 import { StoreNode } from "./store-node.ts";
 import { findSpaces } from "./tenant-shares.ts";
@@ -119,7 +119,7 @@ export async function appendFromFiles(node: StoreNode, lastIndex: number, { cloc
   const takenMs = clock.monotonicMs();
   const holding = await space.take(await node.endedOwner());
   if (holding === undefined) throw changed("KRON_STORE_HELD", "An application ran the timers");
-  const lease = new Lease(space, clock, holding.epoch, takenMs);
+  const lease = new OwnerLease(space, clock, holding.epoch, takenMs);
   try {
     if (holding.seq !== lastIndex) throw changed("KRON_CONFLICT", "Somebody else has changed the timers");
     await append({ space, lease, clock, lastIndex }, entries);

@@ -34,10 +34,10 @@ import { pause } from "../system/waiting.ts";
 import { Database, onPrimary, throwStoreError } from "./database.ts";
 import { LeaseThread } from "./lease-thread.ts";
 import { isLoopback, NodeListener } from "./node-listener.ts";
-import { heldError, PostgresJournal } from "./postgres-journal.ts";
+import { ownedError, PostgresJournal } from "./postgres-journal.ts";
 import { ReadAhead } from "./read-ahead.ts";
 import { migrate, readSecret } from "./schema.ts";
-import { type Lease, Space } from "./space.ts";
+import { type OwnerLease, Space } from "./space.ts";
 
 /** The parts that a node needs besides its settings. */
 export interface StoreNodeTools {
@@ -103,7 +103,7 @@ export class StoreNode {
   readonly space: Space;
   readonly #shared: Shared;
   /** Of the log that this process opened last. */
-  #lease: Lease | undefined;
+  #lease: OwnerLease | undefined;
   #readAhead: ReadAhead | undefined;
   /** The last owner that this process was connected to. */
   #joinedEpoch = 0;
@@ -208,8 +208,8 @@ export class StoreNode {
   };
 
   async #requireFree(): Promise<void> {
-    const { epoch, isHeld } = await this.space.head();
-    if (isHeld && epoch !== this.#endedEpoch) throw heldError();
+    const { epoch, isOwned } = await this.space.head();
+    if (isOwned && epoch !== this.#endedEpoch) throw ownedError();
   }
 
   async #listen(): Promise<Owner> {
@@ -285,9 +285,9 @@ export class StoreNode {
 
   /** A connection to the owner; undefined if there is none, or it has ended. */
   async #reach(): Promise<{ readonly epoch: number; readonly owner: Owner; readonly socket: Socket } | undefined> {
-    const { epoch, address, isHeld } = await this.space.head();
-    if (!isHeld || address === undefined || epoch !== this.#failure?.epoch) this.#failure = undefined;
-    if (!isHeld || address === undefined) return undefined;
+    const { epoch, address, isOwned } = await this.space.head();
+    if (!isOwned || address === undefined || epoch !== this.#failure?.epoch) this.#failure = undefined;
+    if (!isOwned || address === undefined) return undefined;
     const owner = JSON.parse(address) as Owner;
     // This process has lost the answer when it took the space, or could not release it.
     const socket = owner.node === this.#shared.id ? undefined : await this.#connect(epoch, owner);

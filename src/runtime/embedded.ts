@@ -496,8 +496,7 @@ function makeEngine(
 /** The message for each notice, whose members are logged with it. */
 const noticeMessages: Readonly<Record<(JournalNotice | SnapshotNotice)["kind"], string>> = {
   "modes-not-kept": "The file system keeps no owners and modes: other users may be able to read the data directory",
-  "torn-tail-cut":
-    "An unfinished write from before a crash was set aside; it held nothing that was confirmed as synced",
+  "torn-tail-cut": "An unfinished write from before a crash was set aside; it had nothing that was confirmed as synced",
   "damage-skipped":
     "Damaged bytes in the journal were skipped; they are not needed, so nothing is lost. Check the disk",
   "sidecar-rebuilt": "kron.sync was missing or damaged, and was created again",

@@ -140,8 +140,8 @@ export class Outbox {
       const timers = given.map((one) => this.#read(one, tenant));
       const asked = (Array.isArray(job[0]) ? job[0] : [job[2]]) as readonly (JobOptions | undefined)[];
       const named = timers.filter((_, at) => asked[at]?.id !== undefined);
-      const held = await this.#lookUp(named);
-      refuseTakenIds(named, (id) => held.get(id)?.definition);
+      const existing = await this.#lookUp(named);
+      refuseTakenIds(named, (id) => existing.get(id)?.definition);
       const written = await write(given, timers);
       return Array.isArray(job[0]) ? written : written[0];
     };
@@ -150,8 +150,8 @@ export class Outbox {
       schedule: async (id, options) => {
         const given = { ...options, id };
         const timer = this.#read(given, tenant);
-        const held = (await this.#lookUp([timer])).get(timer.id);
-        if (held !== undefined) refuseChange(held.definition, timer);
+        const existing = (await this.#lookUp([timer])).get(timer.id);
+        if (existing !== undefined) refuseChange(existing.definition, timer);
         const [written] = await write([given], [timer]);
         return written as ScheduleResult;
       },
@@ -244,13 +244,13 @@ export class Outbox {
    * Leaves out what the runtime does not show soon; the engine decides in any case when it takes the row over.
    */
   async #lookUp(timers: readonly Registration[]): Promise<ReadonlyMap<string, TimerRow>> {
-    const held = new Map<string, TimerRow>();
+    const existing = new Map<string, TimerRow>();
     const find = async ({ id }: Registration): Promise<void> => {
       const row = await this.#parts.ask((runtime) => runtime.ask("timer.get", { id, orNull: true })).catch(ignore);
-      if (row && row.timer.state !== "cancelled") held.set(id, row);
+      if (row && row.timer.state !== "cancelled") existing.set(id, row);
     };
     if (timers.length > 0) await within(this.#clock, Promise.all(timers.map(find)), lookupMsMax);
-    return held;
+    return existing;
   }
 
   /** The transaction of a call usually commits within moments. */
@@ -382,12 +382,12 @@ async function openTable(outbox: OutboxSettings, clock: Clock): Promise<Database
   }
 }
 
-/** Throws if the engine would refuse the row of `schedule`, as the timer has the definition `held`. */
-function refuseChange(held: TimerDefinition, timer: Registration): void {
+/** Throws if the engine would refuse the row of `schedule`, as the timer has the definition `existing`. */
+function refuseChange(existing: TimerDefinition, timer: Registration): void {
   const { id, definition } = timer;
-  const isRepeated = !isOneShot(definition) && isSameRule(held, definition);
+  const isRepeated = !isOneShot(definition) && isSameRule(existing, definition);
   const refusal =
-    whyTaken(held, timer, "schedule") ?? (isRepeated ? undefined : whyRowMayNotChange(id, held, definition));
+    whyTaken(existing, timer, "schedule") ?? (isRepeated ? undefined : whyRowMayNotChange(id, existing, definition));
   if (refusal !== undefined) throw refusal;
 }
 

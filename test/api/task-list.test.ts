@@ -32,7 +32,7 @@ test("task.list shows which process has each task, and its waiting, running, ret
     runningCount: 0,
     retryingCount: 0,
     deadCount: 0,
-    heldBackBy: null,
+    delayedBy: null,
   };
   equal(await service.call("task.list"), [
     { ...none, task: "idle", pids: [5] },
@@ -53,7 +53,7 @@ test("task.list and timer.get say which limit holds back what waits", async () =
   await rig.clock.advance("10ms");
   const tasks = (await service.call("task.list")) as TaskView[];
   equal(
-    tasks.map(({ task, waitingCount, heldBackBy }) => [task, waitingCount, heldBackBy]),
+    tasks.map(({ task, waitingCount, delayedBy }) => [task, waitingCount, delayedBy]),
     [
       ["encode", 2, "concurrency"],
       ["mail", 1, "rate 2/1m"],
@@ -61,7 +61,7 @@ test("task.list and timer.get say which limit holds back what waits", async () =
     ],
   );
   const limitOf = async (id: string) =>
-    viewCodecs.timer().unpack(await service.call("timer.get", { id })).timer.heldBackBy ?? null;
+    viewCodecs.timer().unpack(await service.call("timer.get", { id })).timer.delayedBy ?? null;
   equal(await Promise.all(["encode1", "encode2", "mail3", "print1"].map(limitOf)), [
     null,
     "concurrency",
@@ -74,8 +74,8 @@ test("timer.get says that no process has the task of a due timer", async () => {
   const service = new ServiceRig();
   await service.call("job.enqueue", { jobs: [{ task: "mail", id: "mail" }] });
   await service.rig.clock.advance("1m");
-  const { heldBackBy } = viewCodecs.timer().unpack(await service.call("timer.get", { id: "mail" })).timer;
-  equal(heldBackBy, 'no process has the task "mail"');
+  const { delayedBy } = viewCodecs.timer().unpack(await service.call("timer.get", { id: "mail" })).timer;
+  equal(delayedBy, 'no process has the task "mail"');
 });
 
 test("timer.get says that all slots are taken, for callbacks, tasks and triggered runs", async () => {
@@ -91,7 +91,7 @@ test("timer.get says that all slots are taken, for callbacks, tasks and triggere
   await service.call("timer.trigger", { id: "triggered" });
   await rig.clock.advance("1s");
   const reasonOf = async (id: string) =>
-    viewCodecs.timer().unpack(await service.call("timer.get", { id })).timer.heldBackBy ?? null;
+    viewCodecs.timer().unpack(await service.call("timer.get", { id })).timer.delayedBy ?? null;
   const full = "all slots are taken";
   equal(await Promise.all(["hog", "due", "later", "triggered", "mail"].map(reasonOf)), [null, full, null, full, full]);
 });
@@ -107,8 +107,8 @@ test("task.list and timer.get say which limit holds back a retry, once it is due
   const limits = async () => {
     const [task] = (await service.call("task.list")) as TaskView[];
     return [
-      task?.heldBackBy,
-      viewCodecs.timer().unpack(await service.call("timer.get", { id: "mail" })).timer.heldBackBy ?? null,
+      task?.delayedBy,
+      viewCodecs.timer().unpack(await service.call("timer.get", { id: "mail" })).timer.delayedBy ?? null,
     ];
   };
   await rig.clock.advance("10s");

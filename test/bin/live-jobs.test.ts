@@ -111,7 +111,7 @@ test("task list shows the processes of each task, and enqueue warns if there is 
   assert.is(made.exitCode, 0);
   const why = 'no process has the task "duoble"';
   assert.is(made.stderr, `note: the run cannot start yet: ${why}. Did you mean "double"?\n`);
-  assert.equal([json("enqueue", "duoble", "4").heldBackBy, json("enqueue", "double", "4").heldBackBy], [why, null]);
+  assert.equal([json("enqueue", "duoble", "4").delayedBy, json("enqueue", "double", "4").delayedBy], [why, null]);
   const tasks = (): Record<string, unknown>[] => json("task", "list").tasks as Record<string, unknown>[];
   await until(() => tasks().some(({ task, waitingCount }) => task === "duoble" && waitingCount === 2), "they wait");
   assert.equal(
@@ -131,7 +131,7 @@ test("task list shows the processes of each task, and enqueue warns if there is 
   const status = (): string => kron(["timer", "status", "later", ...at]).stdout;
   await until(() => /^state: +orphaned \(no process has its task\)$/m.test(status()), "it is orphaned");
   assert.match(kron(["timer", "trigger", "later", ...at]).stderr, `note: the run cannot start yet: ${why}. Did you`);
-  assert.is(json("timer", "trigger", "later").heldBackBy, why);
+  assert.is(json("timer", "trigger", "later").delayedBy, why);
   assert.match(kron(["doctor", ...at]).stdout, new RegExp(`^ {2}later .* run_\\w+ +${why}$`, "m"));
   kron(["timer", "cancel", "later", ...at]);
 });

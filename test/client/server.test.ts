@@ -163,7 +163,7 @@ test("a worker is given no more than the limits of its tasks allow, and their sc
   assert.is((await (await client.enqueue("other")).finished()).result, "done");
   assert.equal(counts, { began: 3, under: 0, most: 1 });
   assert.is((await client.list({ state: "waiting" })).length, 2);
-  assert.match((await client.status(jobs[4]?.timerId ?? ""))?.heldBackBy ?? "", /^rate /);
+  assert.match((await client.status(jobs[4]?.timerId ?? ""))?.delayedBy ?? "", /^rate /);
   for (const { timerId } of jobs.slice(4)) await client.cancel(timerId);
 });
 

@@ -1,8 +1,8 @@
 import * as assert from "uvu/assert";
+import { delayedBy } from "../../src/api/reads.ts";
 import { digest } from "../../src/core/state/digest.ts";
 import { scopedId } from "../../src/core/tenant.ts";
 import { findTimer } from "../../src/engine/find-timer.ts";
-import { heldBackBy } from "../../src/engine/held-back.ts";
 import { readRegistration } from "../../src/engine/registration.ts";
 import { EngineRig, Work } from "../support/engine-rig.ts";
 import { suite } from "../support/suite.ts";
@@ -165,7 +165,7 @@ test("the workers of a tenant do nothing for others, and their limits hold back 
   for (const id of ["c", "d"]) await rig.add(id, { task: "mail", after: 0 });
   assert.is((await workers.claim("w", { tenant: "acme", max: 10 })).length, 1);
   const { engine } = rig;
-  const reasons = ["c", scopedId("acme", "b")].map((id) => heldBackBy(engine, findTimer(engine.data, id)));
+  const reasons = ["c", scopedId("acme", "b")].map((id) => delayedBy(engine, findTimer(engine.data, id)));
   assert.equal(reasons, ['no process has the task "mail"', "rate 1/1h"]);
   await rig.clock.advance("12s");
   rig.engine.wakeSoon();

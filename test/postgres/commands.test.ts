@@ -160,15 +160,15 @@ else {
     const application = await startApplication(server.url, "waits", "1h");
     const store = `${server.url}?schema=waits`;
     is(kron(["enqueue", "greet", "--id", "hello", "--store", store]).exitCode, 0);
-    const { heldBackBy } = kronJson(["timer", "status", "hello", "--store", store]);
-    is(heldBackBy, 'no process has the task "greet"');
+    const { delayedBy } = kronJson(["timer", "status", "hello", "--store", store]);
+    is(delayedBy, 'no process has the task "greet"');
     const { pending, runtime } = kronJson(["doctor", "--store", store]) as {
       pending: { due: { timerId: string; why: string }[] };
       runtime: { own: { reachable: boolean } };
     };
     // On a busy machine, the application's own timer is due, too.
     const hello = pending.due.filter(({ timerId }) => timerId === "hello");
-    equal([runtime.own.reachable, hello.map(({ why }) => why)], [true, [heldBackBy]]);
+    equal([runtime.own.reachable, hello.map(({ why }) => why)], [true, [delayedBy]]);
     await end(application);
   });
 

@@ -7,7 +7,7 @@ import type { Kron } from "../../src/index.ts";
 import type { PgPool } from "../../src/ports.ts";
 import { Database } from "../../src/postgres/database.ts";
 import { LeaseThread } from "../../src/postgres/lease-thread.ts";
-import { Lease, Space } from "../../src/postgres/space.ts";
+import { OwnerLease, Space } from "../../src/postgres/space.ts";
 import { systemClock } from "../../src/system/system.ts";
 import { VirtualClock } from "../../src/testing.ts";
 import { until } from "../support/deadline.ts";
@@ -173,14 +173,14 @@ else {
   test("the lease of a main thread that hangs is renewed for 30 times its length, and no longer", async () => {
     const space = await freshSpace(server, 1_000);
     const { epoch = 0 } = (await space.take()) ?? {};
-    const isHeld = async (): Promise<boolean> => (await space.head()).isHeld;
-    await until(async () => !(await isHeld()), "the lease expires");
+    const isOwned = async (): Promise<boolean> => (await space.head()).isOwned;
+    await until(async () => !(await isOwned()), "the lease expires");
     const { Pool } = createRequire(import.meta.url)("pg") as { Pool: new (options: object) => PgPool };
     const pool = new Pool({ host: "127.0.0.1", port: server.port, user: "postgres", password: async () => "token" });
     const thread = new LeaseThread(Database.open(pool), systemClock(), quiet);
     // This clock never wakes the main thread, which has hung for 22 s.
-    thread.keep(new Lease(space, new VirtualClock(), epoch, systemClock().monotonicMs() - 22_000));
-    await until(isHeld, "the thread renews the lease");
+    thread.keep(new OwnerLease(space, new VirtualClock(), epoch, systemClock().monotonicMs() - 22_000));
+    await until(isOwned, "the thread renews the lease");
     await until(async () => (await space.take()) !== undefined, "another process takes the space");
     await thread.close();
     await space.database.close();

@@ -12,7 +12,7 @@ import { Database } from "../../src/postgres/database.ts";
 import { PostgresJournal } from "../../src/postgres/postgres-journal.ts";
 import { PostgresLog } from "../../src/postgres/postgres-log.ts";
 import { readLog } from "../../src/postgres/read-log.ts";
-import { Lease, Space } from "../../src/postgres/space.ts";
+import { OwnerLease, Space } from "../../src/postgres/space.ts";
 import { findCopy, uploadCopy } from "../../src/postgres/state-copies.ts";
 import { systemClock, systemRandom } from "../../src/system/system.ts";
 import { VirtualClock } from "../../src/testing.ts";
@@ -33,7 +33,7 @@ interface Owner {
   readonly space: Space;
   readonly log: PostgresLog;
   readonly sink: TestSink;
-  readonly lease: Lease;
+  readonly lease: OwnerLease;
   readonly faults: { next: (text: string) => Fault };
 }
 
@@ -43,7 +43,7 @@ async function own(direct: Space): Promise<Owner> {
   const takenMs = clock.monotonicMs();
   const holding = await space.take();
   ok(holding);
-  const lease = new Lease(space, clock, holding.epoch, takenMs);
+  const lease = new OwnerLease(space, clock, holding.epoch, takenMs);
   const sink = new TestSink();
   return { space, log: new PostgresLog({ space, lease, clock, sink, lastIndex: holding.seq }), sink, lease, faults };
 }
@@ -59,7 +59,7 @@ function ownWithout(query: PgPool["query"]) {
   const database = Database.open({ query, connect: () => Promise.reject(new Error("unused")) });
   const space = new Space(database, "kron", 3_600_000);
   const time = new VirtualClock();
-  const lease = new Lease(space, time, 1, time.monotonicMs());
+  const lease = new OwnerLease(space, time, 1, time.monotonicMs());
   const sink = new TestSink();
   const log = new PostgresLog({ space, lease, clock: time, sink, lastIndex: 0 });
   return { log, sink, lease, time };
@@ -137,7 +137,7 @@ test("a lease is not lost if the process was too busy to read the answer of the 
     check = wake;
     return () => undefined;
   };
-  const lease = new Lease(space, { ...clock, monotonicMs: () => nowMs, wakeAfter }, 1, 0);
+  const lease = new OwnerLease(space, { ...clock, monotonicMs: () => nowMs, wakeAfter }, 1, 0);
   nowMs = 300;
   check();
   nowMs = 5_000;

@@ -80,7 +80,7 @@ test("each process has the concurrency that it declared, and all of them share t
   await until(() => ends.length === 3, "three runs are under way");
   for (const kron of [holder, attached]) {
     const waits = (await kron.list()).filter(({ state }) => state === "waiting");
-    is((await kron.status(waits[0]?.id ?? ""))?.heldBackBy, "concurrency");
+    is((await kron.status(waits[0]?.id ?? ""))?.delayedBy, "concurrency");
   }
   // One that has no limits finds a slot.
   holder.task("mail", () => "sent");

@@ -20,14 +20,14 @@ import { withLockedDirectory } from "./locked-directory.ts";
 import { type Offline, openOffline, reportReading, retriedBesideWriter, sourceOfFiles } from "./offline.ts";
 
 /** The methods that can be answered from files. */
-export type Asked = Caller & Pick<RuntimeClient, "onClose" | "close">;
+export type FilesCaller = Caller & Pick<RuntimeClient, "onClose" | "close">;
 
 const readingMethods: ReadonlySet<string> = new Set(methodNames.filter((name) => operations[name].readsFiles));
 const peer: IpcPeer = { id: 0, pid: undefined, close: () => undefined };
 const silent = (): void => undefined;
 
 /** Reads the directory of `context`. Rejects as `openOffline` does. Must be closed. */
-export async function askFiles(context: CommandContext): Promise<Asked> {
+export async function askFiles(context: CommandContext): Promise<FilesCaller> {
   return askOffline(context, await openOffline(context));
 }
 
@@ -89,7 +89,7 @@ export async function readFiles<T extends object>(
 type Files = Pick<Offline, "state" | "recurrences" | "history" | "close"> & Partial<Pick<Offline, "runtime">>;
 
 /** With a journal, which is not started yet, it also makes changes. */
-function askOffline(context: CommandContext, files: Files, journal?: OpenedJournal): Asked {
+function askOffline(context: CommandContext, files: Files, journal?: OpenedJournal): FilesCaller {
   const { state, runtime } = files;
   const clock = systemClock();
   const asked = filesEngine(files, clock);
@@ -120,7 +120,7 @@ function askOffline(context: CommandContext, files: Files, journal?: OpenedJourn
     return method;
   };
   const never = new AbortController().signal;
-  const client: Omit<Asked, keyof Caller> & Pick<IpcClient, keyof Caller> = {
+  const client: Omit<FilesCaller, keyof Caller> & Pick<IpcClient, keyof Caller> = {
     async call(name, params = null, { signal = never } = {}) {
       const method = find(name);
       return method.kind === "unary" ? await method.call(params, { peer, signal }) : undefined;
@@ -134,7 +134,7 @@ function askOffline(context: CommandContext, files: Files, journal?: OpenedJourn
     onClose: silent,
     close: () => files.close(),
   };
-  return client as Asked;
+  return client as FilesCaller;
 }
 
 function notRunning({ dataDir }: CommandContext): KronError {

@@ -83,7 +83,7 @@ function parseText(text: string, what: string): number {
   const second = field(6);
   if (hour > 23) throw invalid(text, what, "hours go from 00 to 23");
   if (minute > 59) throw invalid(text, what, "minutes go from 00 to 59");
-  if (second > 59) throw invalid(text, what, "seconds go from 00 to 59; leap seconds have no place on this scale");
+  if (second > 59) throw invalid(text, what, "seconds go from 00 to 59; leap seconds are not counted");
   const { 7: fraction = "", 8: utc, 9: sign } = match;
   if (utc === undefined && sign === undefined) throw invalid(text, what, "it has no offset");
   const offsetHour = field(10);

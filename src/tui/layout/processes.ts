@@ -49,12 +49,12 @@ function taskRows(tasks: readonly TaskFacts[], columns: number): Row[] {
   return [
     heading("Tasks", columns, groupedNumber(tasks.length)),
     row([`  ${cell("TASK", nameWidth)} ${heads} DELAYED BY     PROCESSES`, "dim"]),
-    ...tasks.map(({ task, holders, waitingCount, runningCount, retryingCount, deadCount, heldBackBy }) =>
+    ...tasks.map(({ task, holders, waitingCount, runningCount, retryingCount, deadCount, delayedBy }) =>
       row(
         `  ${cell(task, nameWidth)} ${cell(groupedNumber(waitingCount), 8)} ${cell(groupedNumber(runningCount), 8)} `,
         [`${cell(groupedNumber(retryingCount), 8)} `, retryingCount > 0 ? "warn" : "plain"],
         [`${cell(groupedNumber(deadCount), 8)} `, deadCount > 0 ? "bad" : "plain"],
-        [`${cell(heldBackBy ?? "-", 14)} `, heldBackBy === null ? "plain" : "warn"],
+        [`${cell(delayedBy ?? "-", 14)} `, delayedBy === null ? "plain" : "warn"],
         holders.length > 0 ? holders.join(", ") : ["none", "bad"],
       ),
     ),
