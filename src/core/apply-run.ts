@@ -1,6 +1,7 @@
 /** The part of `apply` for runs: how they are made, started, ended and retried. */
 
 import { type Applied, type Refusal, refused } from "./applied.ts";
+import { slotOfRecord } from "./apply-timer.ts";
 import { assert, unreachable } from "./assert.ts";
 import type { TimerDefinition } from "./definition.ts";
 import { keepGoing } from "./due-time.ts";
@@ -30,7 +31,7 @@ export type RunRecord = RunDue | RunTriggered | RunStarted | RunSucceeded | RunF
 export function applyRun(state: State, atMs: number, record: RunRecord, applied: Applied): Run | Refusal {
   switch (record[0]) {
     case Kind.RUN_DUE:
-      return makeDue(state, atMs, record);
+      return makeDue(state, atMs, record, applied);
     case Kind.RUN_TRIGGERED:
       return makeTriggered(state, atMs, record);
     case Kind.RUN_STARTED:
@@ -49,10 +50,10 @@ export function applyRun(state: State, atMs: number, record: RunRecord, applied:
   }
 }
 
-function makeDue(state: State, atMs: number, record: RunDue): Run | Refusal {
+function makeDue(state: State, atMs: number, record: RunDue, applied: Applied): Run | Refusal {
   const [, timer, scheduledAtMs, nextAtMs, missedCount, start, worker = 0] = record;
   const { timers } = state;
-  const slot = timers.resolve(timer);
+  const slot = slotOfRecord(state, timer, applied);
   if (slot === undefined) return refused("KRON_TIMER_NOT_FOUND", "the timer has been forgotten");
   if (timers.status.get(slot) !== Status.ACTIVE)
     return refused("KRON_TIMER_STATE", "the timer is paused, or has ended");
@@ -92,11 +93,16 @@ function whyNotNow(state: State, slot: number, start: RunStart, worker: number):
   }
   if (start === 0) return undefined;
   if ((start === 2) !== (definition.target.kind === "task")) return wrongStart();
-  return whyNotBegin(state, slot, definition, worker);
+  return whyNotBegin(state, slot, definition, { worker });
 }
 
 /** A worker can execute tasks, and an application also callbacks. The timer may also limit how many attempts run at a time. */
-function whyNotBegin(state: State, slot: number, definition: TimerDefinition, worker: number): Refusal | undefined {
+function whyNotBegin(
+  state: State,
+  slot: number,
+  definition: TimerDefinition,
+  { worker, isAhead }: Omit<Start, "attempt">,
+): Refusal | undefined {
   if (worker !== 0) {
     if (state.workers.get(worker)?.isLost !== false) return unknownWorker();
     const { kind } = definition.target;
@@ -104,7 +110,7 @@ function whyNotBegin(state: State, slot: number, definition: TimerDefinition, wo
       return refused("KRON_CONFLICT", "workers cannot execute this run");
     }
   }
-  const runningMax = definition.overlap === "allow" ? definition.concurrency : 1;
+  const runningMax = definition.overlap === "allow" ? definition.concurrency * (isAhead ? 2 : 1) : 1;
   if (runningMax === 0 || state.timers.runningRuns.get(slot) < runningMax) return undefined;
   return refused("KRON_CONFLICT", "the timer has its maximum number of attempts under way");
 }
@@ -153,20 +159,28 @@ function make(state: State, atMs: number, slot: number, making: Making): Run {
 }
 
 function start(state: State, atMs: number, record: RunStarted): Run | Refusal {
-  const [, id, attempt] = record;
+  const [, id, attempt, ahead] = record;
   const run = state.runs.get(id);
   if (run === undefined) return refused("KRON_CONFLICT", "the run is finished");
   if (state.definitionOf(run.slot).target.kind === "task") return wrongStart();
-  return beginAttempt(state, atMs, run, attempt, 0);
+  return beginAttempt(state, atMs, run, { attempt, worker: 0, isAhead: ahead === 1 });
 }
 
-/** Begins an attempt of a run that waits for one: under a lease of the `worker` with this number, or in the runtime (0). */
-export function beginAttempt(state: State, atMs: number, run: Run, attempt: number, worker: number): Run | Refusal {
+interface Start {
+  readonly attempt: number;
+  /** The number of the worker that has the lease; 0 for the runtime. */
+  readonly worker: number;
+  readonly isAhead?: boolean;
+}
+
+/** Begins an attempt of a run that waits for one. */
+export function beginAttempt(state: State, atMs: number, run: Run, start: Start): Run | Refusal {
+  const { attempt, worker } = start;
   if (run.state === "running" || attempt !== run.attempt + 1) {
     return refused("KRON_CONFLICT", "the attempt has been started already");
   }
   // The failure before has decided whether there is another attempt.
-  const obstacle = whyNotBegin(state, run.slot, state.definitionOf(run.slot), worker);
+  const obstacle = whyNotBegin(state, run.slot, state.definitionOf(run.slot), start);
   if (obstacle !== undefined) return obstacle;
   state.changes.touch(run.slot, run);
   if (run.state === "waiting") state.timers.waitingRuns.add(run.slot, -1);

@@ -33,8 +33,7 @@ export type TimerRecord = RecordsOf<"TIMER_"> | RunMissed | RunSkippedOverlap;
 /** Applies one record about a timer; see `apply`. A refused record has changed nothing. */
 export function applyTimer(state: State, atMs: number, record: TimerRecord, applied: Applied): TimerChange | Refusal {
   if (record[0] === Kind.TIMER_CREATED) return create(state, atMs, record);
-  const timer = timerOf(record);
-  const slot = timer === timerBefore ? slotBefore(applied) : state.timers.resolve(timer);
+  const slot = slotOfRecord(state, timerOf(record), applied);
   if (slot === undefined) return refused("KRON_TIMER_NOT_FOUND", "the timer has been forgotten");
   state.changes.touch(slot);
   switch (record[0]) {
@@ -56,7 +55,9 @@ export function applyTimer(state: State, atMs: number, record: TimerRecord, appl
   }
 }
 
-function slotBefore({ outcomes }: Applied): number | undefined {
+/** The slot of the timer that a record names, also by `timerBefore`; undefined if there is none. */
+export function slotOfRecord(state: State, timer: number, { outcomes }: Applied): number | undefined {
+  if (timer !== timerBefore) return state.timers.resolve(timer);
   const before = outcomes.at(-1);
   return before?.kind === "timer" ? before.slot : undefined;
 }

@@ -266,7 +266,7 @@ function claim(state: State, atMs: number, record: RunClaimed): Run | Refusal {
   const run = state.runs.get(id === 0 ? state.recordCount - 1 : id);
   if (run === undefined) return refused("KRON_CONFLICT", "the run is finished");
   const { target } = state.definitionOf(run.slot);
-  const outcome = beginAttempt(state, atMs, run, attempt, number);
+  const outcome = beginAttempt(state, atMs, run, { attempt, worker: number });
   if (countsMs !== undefined && outcome === run && target.kind === "task") {
     state.taskStarts.note(countedAs(target.task, worker), atMs, countsMs);
   }

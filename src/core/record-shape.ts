@@ -78,7 +78,7 @@ const firstShapes = readShapes({
   TIMER_REWOUND: ["timer: count", "anchorMs: time", "nextAtMs: time", "aheadFromMs: time"],
   TIMERS_FORGOTTEN: ["timers: counts"],
   RUN_DUE: [
-    "timer: count",
+    "timer: timer",
     "scheduledAtMs: time",
     "nextAtMs: time",
     "missedCount: count",
@@ -86,7 +86,7 @@ const firstShapes = readShapes({
     "worker?: count",
   ],
   RUN_TRIGGERED: ["timer: count", "start: flag", "payload: value", "worker?: count"],
-  RUN_STARTED: ["run: count", "attempt: count"],
+  RUN_STARTED: ["run: count", "attempt: count", "ahead?: flag"],
   RUN_SUCCEEDED: ["run: count", "token: count", "tookUs: count", "nextAtMs: time", "result: value", "resultNote: note"],
   RUN_FAILED: failure,
   RUN_TIMED_OUT: failure,

@@ -133,7 +133,7 @@ export type TimersForgotten = readonly [kind: typeof Kind.TIMERS_FORGOTTEN, time
 /** Whether the first attempt begins with a run, see `RunDue`. */
 export type RunStart = 0 | 1 | 2;
 /**
- * An occurrence became a run. `nextAtMs` 0: the finish decides. `start`: attempt 1 begins now, 1 of any target but a task,
+ * An occurrence became a run; `timer` may be `timerBefore`. `nextAtMs` 0: the finish decides. `start`: attempt 1 begins now, 1 of any target but a task,
  * 2 of a task. `worker` has the attempt under a lease; without it, the runtime executes it.
  */
 export type RunDue = readonly [
@@ -153,8 +153,11 @@ export type RunTriggered = readonly [
   payload: unknown,
   worker?: number,
 ];
-/** A waiting or retrying run begins the attempt of this number. */
-export type RunStarted = readonly [kind: typeof Kind.RUN_STARTED, run: number, attempt: number];
+/**
+ * A waiting or retrying run begins the attempt of this number. `ahead` 1: the runtime executes it when a slot is free, see `prefetch.ts`. With
+ * such attempts, a timer may have twice its `concurrency` under way.
+ */
+export type RunStarted = readonly [kind: typeof Kind.RUN_STARTED, run: number, attempt: number, ahead?: 0 | 1];
 /** `tookUs`: microseconds the attempt took. `nextAtMs`: the fixed delay's next due time, else 0. `result`: see `loggedPayload`. */
 export type RunSucceeded = readonly [
   kind: typeof Kind.RUN_SUCCEEDED,

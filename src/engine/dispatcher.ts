@@ -11,7 +11,7 @@ import { isFunction } from "../core/target.ts";
 import type { Clock, Logger, Runner } from "../ports.ts";
 import { type Attempt, AttemptWatch, hasEnded, Order } from "./attempt.ts";
 import type { Ledger } from "./ledger.ts";
-import { Prefetch } from "./prefetch.ts";
+import { isJob, Prefetch } from "./prefetch.ts";
 import type { AbortReason, EndReport, RunEnds } from "./run-ends.ts";
 
 /** The parts that `Dispatcher` needs. */
@@ -38,6 +38,8 @@ export class Dispatcher {
   readonly prefetch: Prefetch;
   /** Of `#attempts`. */
   #endingCount = 0;
+  /** The runs that execute here, by slot, of timers with their own `concurrency`. */
+  readonly #limited = new BusyMap<number, Set<Run>>();
   #isOpen = true;
 
   constructor(parts: DispatcherParts) {
@@ -46,7 +48,7 @@ export class Dispatcher {
     this.prefetch = new Prefetch({
       ...parts,
       mayWait: parts.mayPrefetch,
-      hasSlot: () => this.#attempts.size - this.slotlessCount < parts.concurrency,
+      hasSlot: (run) => this.#attempts.size - this.slotlessCount < parts.concurrency && this.#hasOwnSlot(run),
       begin: (run) => this.#start(run),
     });
   }
@@ -125,6 +127,7 @@ export class Dispatcher {
     const taken = [...this.#attempts.values()].filter(({ order }) => isFunction(order.target));
     for (const attempt of taken) {
       this.#attempts.delete(attempt.order.runNumber);
+      this.#noteNotExecuting(attempt.order.run);
       this.#watch.giveUp(attempt);
       if (hasEnded(attempt)) this.#endingCount -= 1;
     }
@@ -161,8 +164,22 @@ export class Dispatcher {
     this.#watch.expire(monotonicMs);
   }
 
+  /** Whether the `concurrency` of its timer allows one more attempt. The log counts those that wait for a slot, too. */
+  #hasOwnSlot({ slot }: Run): boolean {
+    const count = this.#limited.get(slot)?.size ?? 0;
+    return count === 0 || count < (this.#parts.ledger.state.definitionOf(slot).concurrency || Number.POSITIVE_INFINITY);
+  }
+
+  #noteNotExecuting(run: Run): void {
+    const runs = this.#limited.get(run.slot);
+    if (runs?.delete(run) === true && runs.size === 0) this.#limited.delete(run.slot);
+  }
+
   #start(run: Run): void {
     const { ledger, clock, runner } = this.#parts;
+    if (ledger.state.definitionOf(run.slot).concurrency > 0) {
+      this.#limited.set(run.slot, (this.#limited.get(run.slot) ?? new Set<Run>()).add(run));
+    }
     const attempt = this.#watch.create(new Order(ledger.state, run, clock.nowMs()));
     this.#attempts.set(run.id, attempt);
     this.#watch.execute(attempt, runner);
@@ -170,7 +187,9 @@ export class Dispatcher {
 
   #record({ order }: Attempt<Order>, report: EndReport): void {
     this.#endingCount += 1;
-    if (order.target.kind === "task") this.prefetch.noteJob(Math.max(report.tookUs, 1) / 1_000);
+    this.#noteNotExecuting(order.run);
+    if (isJob(this.#parts.ledger.state.definitionOf(order.run.slot)))
+      this.prefetch.noteJob(Math.max(report.tookUs, 1) / 1_000);
     const { record, weight } = this.#parts.ends.of(order.run, order.fencingToken, report);
     this.#parts.ledger.propose(record, undefined, weight);
     this.prefetch.begin();
@@ -178,6 +197,7 @@ export class Dispatcher {
 
   #forget(attempt: Attempt<Order>): void {
     this.#attempts.delete(attempt.order.runNumber);
+    this.#noteNotExecuting(attempt.order.run);
     if (hasEnded(attempt)) this.#endingCount -= 1;
     else this.#watch.drop(attempt, "requested");
   }

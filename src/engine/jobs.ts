@@ -8,6 +8,7 @@ import { isPlainObject } from "../core/options/option-reader.ts";
 import { Status } from "../core/outcome.ts";
 import { checkPayload } from "../core/payload.ts";
 import { loggedPayload } from "../core/payload-copy.ts";
+import { Kind } from "../core/record.ts";
 import { planSchedule } from "../core/schedule-plan.ts";
 import { parseTimerId } from "../core/timer-id.ts";
 import { type ScheduleResult, weightOf } from "./commands.ts";
@@ -116,9 +117,11 @@ export class Jobs {
       const { data, recurrences, clock, taskDefaults } = this.#engine;
       const { definition, key } = taskDefaults.fill(job);
       const field = data.definitions.numberOf(key) || encodeDefinition(definition);
-      const plan = planSchedule({ state: data, recurrences, nowMs: clock.nowMs() }, job, field);
+      const nowMs = clock.nowMs();
+      const plan = planSchedule({ state: data, recurrences, nowMs }, job, field);
       assert(plan !== undefined, "a timer that is not there is made");
       this.#engine.ledger.propose(plan.change, settle, weightOf(job));
+      if (plan.change[0] === Kind.TIMER_CREATED) this.#engine.scheduler.noteNewJob(definition, plan.change, nowMs);
     });
   }
 

@@ -1,14 +1,17 @@
 /**
  * Prefetch: if jobs end sooner than the log can record the next starts, more of them are started in the log than can be executed at a
  * time. The others wait here for a slot, so that the slots need not wait for the disk.
+ * Here, jobs are also the runs of a callback that is a one-shot, or whose runs may overlap.
  *
  * A job that gets no slot soon is given back to the queue, where other processes can take it. A crash counts as an interruption for the
  * jobs that wait here, too.
  */
 
 import { BusyMap } from "../core/busy-map.ts";
+import type { TimerDefinition } from "../core/definition.ts";
 import { Kind } from "../core/record.ts";
 import type { Run } from "../core/run.ts";
+import { isOneShot } from "../core/timer-kind.ts";
 import type { Clock } from "../ports.ts";
 import type { Ledger } from "./ledger.ts";
 
@@ -21,13 +24,20 @@ export const prefetchWaitMs = 100;
 /** The weight of the latest job in the average. */
 const share = 1 / 8;
 
+/** Whether runs of such a timer can be started ahead. */
+export function isJob(definition: TimerDefinition): boolean {
+  const { kind } = definition.target;
+  return kind === "task" || (kind === "callback" && (definition.overlap === "allow" || isOneShot(definition)));
+}
+
 /** What `Prefetch` needs from its owner. */
 export interface PrefetchParts {
   readonly ledger: Ledger;
   readonly clock: Clock;
   /** Whether jobs may wait here, and not only go back. */
   readonly mayWait: () => boolean;
-  readonly hasSlot: () => boolean;
+  /** Whether this runtime, and the timer of the run, have a free slot. */
+  readonly hasSlot: (run: Run) => boolean;
   /** Executes a job, which takes a slot. */
   readonly begin: (run: Run) => void;
 }
@@ -84,7 +94,7 @@ export class Prefetch {
     this.#isBeginning = true;
     const { clock, hasSlot, begin } = this.#parts;
     const untilMs = clock.monotonicMs() + turnMsMax;
-    for (let first = this.#first(); first !== undefined && hasSlot(); first = this.#first()) {
+    for (let first = this.#first(); first !== undefined && hasSlot(first.run); first = this.#first()) {
       if (clock.monotonicMs() > untilMs) {
         clock.wakeAfter(0, () => this.#continue());
         return;

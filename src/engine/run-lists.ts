@@ -37,7 +37,10 @@ export class RunLists {
   /** Takes a run that waits for its first attempt. */
   addWaiting(run: Run): void {
     this.drop(run);
-    this.#lineOf(run.slot).rest.add(run);
+    const { rest } = this.#lineOf(run.slot);
+    // A run that was given back is older than those in line.
+    if (run.id < (rest.first()?.id ?? 0)) this.addParked(run);
+    else rest.add(run);
     this.promote(run.slot);
   }
 
@@ -70,11 +73,17 @@ export class RunLists {
     return this.#ready.size > 0;
   }
 
-  /** The first ready run that still may start, or undefined. */
-  takeReady(): Run | undefined {
+  /** How many other runs of its timer are ready, or about to begin. */
+  othersStarting(run: Run): number {
+    const starting = this.#lines.get(run.slot)?.starting;
+    return starting === undefined ? 0 : starting.size - Number(starting.has(run));
+  }
+
+  /** The first ready run that still may start; undefined if there is none, or it is not wanted. */
+  takeReady(isWanted?: (run: Run) => boolean): Run | undefined {
     for (let run = this.#ready.first(); run !== undefined; run = this.#ready.first()) {
-      const others = this.#lineOf(run.slot).starting.size - 1;
-      if (this.#mayStart(run, others)) {
+      if (isWanted?.(run) === false) return undefined;
+      if (this.#mayStart(run, this.othersStarting(run))) {
         this.#ready.delete(run);
         return run;
       }

@@ -22,12 +22,21 @@
  */
 
 import type { Outcome } from "../core/applied.ts";
-import { encodeDefinition } from "../core/definition.ts";
+import { encodeDefinition, type TimerDefinition } from "../core/definition.ts";
 import { DueQueue } from "../core/due-queue.ts";
 import { jitterOf } from "../core/due-time.ts";
 import { Status } from "../core/outcome.ts";
 import { loggedBytes } from "../core/payload-copy.ts";
-import { beginsAttempt, Kind, type LogRecord, runOf, timerOf, workerOf } from "../core/record.ts";
+import {
+  beginsAttempt,
+  Kind,
+  type LogRecord,
+  runOf,
+  type TimerCreated,
+  timerBefore,
+  timerOf,
+  workerOf,
+} from "../core/record.ts";
 import { interruptionsMaxOf } from "../core/retry.ts";
 import type { Run } from "../core/run.ts";
 import { byteColumn } from "../core/state/column.ts";
@@ -111,6 +120,8 @@ export class Scheduler implements StartSlots {
       if (outcome?.kind === "run") this.#deps.prefetch.add(outcome);
     },
   };
+  /** The latest job that did not begin with its entry, until the log has it. Later jobs must not overtake it. */
+  #lastWaitingJob: LogRecord | undefined;
   #isOpen = false;
   /** The latest jump of the wall clock that may be a mistake. */
   #leap: Span | undefined;
@@ -364,6 +375,9 @@ export class Scheduler implements StartSlots {
       case Kind.RUN_SKIPPED_OVERLAP:
         this.#noteOccurrenceSettled(timerOf(record), outcome);
         break;
+      case Kind.TIMER_CREATED:
+        if (record === this.#lastWaitingJob) this.#lastWaitingJob = undefined;
+        break;
       case Kind.TIMER_CANCELLED:
         // A run that was made after the request to cancel is cancelled together with its timer.
         if (outcome?.kind === "timer") this.#noteRunsOf(outcome.slot);
@@ -476,14 +490,20 @@ export class Scheduler implements StartSlots {
   /** Starts jobs in the log before they have a slot, as long as they are the next in line for one; see `Prefetch`. */
   #startAhead(nowMs: number): boolean {
     const { concurrency: slots, prefetch } = this.#deps;
-    if (this.#lists.hasReady || this.tasks.limits.isUsed || this.#deps.apps.isUsed) return false;
+    if (this.tasks.limits.isUsed || this.#deps.apps.isUsed) return false;
     const room = slots + prefetch.room(slots) - this.#usedCount;
-    const othersMs = Math.min(this.#retries.peekDueMs(), this.#starved.peekDueMs());
+    const retryMs = this.#retries.peekDueMs();
     for (let count = 0; count < room; count++) {
-      const next = this.#nextJob(nowMs, othersMs);
+      if (this.#lists.hasReady) {
+        const run = this.#lists.takeReady((first) => this.#mayGoAhead(first));
+        if (run === undefined) return count > 0;
+        this.#startRun(run, true);
+        continue;
+      }
+      const next = this.#nextJob(nowMs, retryMs);
       if (next === undefined || !this.#outlivesCrash(next)) return count > 0;
       this.tasks.waiting.drop(next);
-      if (next.run === undefined) this.#due.remove(next.slot);
+      if (next.run === undefined && !this.#due.remove(next.slot)) this.#starved.remove(next.slot);
       this.#beginIn(next, this.#ahead, nowMs);
     }
     return room > 0;
@@ -493,16 +513,41 @@ export class Scheduler implements StartSlots {
   #nextJob(nowMs: number, beforeMs: number): Job | undefined {
     const { tasks } = this;
     const asideMs = tasks.ownDueMs(nowMs);
-    const dueMs = this.#due.peekDueMs();
+    const timers = this.#starved.peekDueMs() <= this.#due.peekDueMs() ? this.#starved : this.#due;
+    const dueMs = timers.peekDueMs();
     if (Math.min(asideMs, dueMs) >= beforeMs) return undefined;
-    if (asideMs <= dueMs) return tasks.waiting.peek({ tasks: tasks.ownQueues, scope: undefined });
-    const slot = this.#due.peek();
+    if (asideMs < dueMs || (asideMs === dueMs && timers === this.#due))
+      return tasks.waiting.peek({ tasks: tasks.ownQueues, scope: undefined });
+    const slot = timers.peek();
     return dueMs <= nowMs && this.#isOwnJob(slot) ? { slot, run: undefined } : undefined;
   }
 
-  /** Whether the occurrence is a job that would begin at once if this runtime had a slot. */
+  /** Whether the occurrence is of a task or a one-shot callback, and would begin at once if this runtime had a slot. */
   #isOwnJob(slot: number): boolean {
-    return this.tasks.isOwn(slot) && this.#needsSlot(slot);
+    const definition = this.#state.definitionOf(slot);
+    const isCallback = definition.target.kind === "callback" && isOneShot(definition);
+    const isOwn = isCallback ? !this.tasks.limits.isUsed && !this.#deps.apps.isUsed : this.tasks.isOwn(slot);
+    return isOwn && this.#needsSlot(slot);
+  }
+
+  /** Begins a job in the entry that makes it, if no other work waits for the slot. Call it directly after `created` was proposed. */
+  noteNewJob({ target, jitterMs }: TimerDefinition, created: TimerCreated, nowMs: number): void {
+    const [, id, , , dueMs] = created;
+    const hasSlot = this.#isOpen && this.hasFreeSlot && this.#lastWaitingJob === undefined && !this.#lists.hasReady;
+    const isFirst = hasSlot && Math.min(this.#due.peekDueMs(), this.#ownDueMs(nowMs)) > nowMs;
+    // An id that was cancelled may still have a run.
+    const isDue = isFirst && dueMs <= nowMs && jitterMs === 0 && this.#state.timers.slotOf(id) === undefined;
+    if (isDue && target.kind === "task" && this.tasks.isOwnTask(target.task)) {
+      this.noteStartProposed(0);
+      this.#deps.ledger.propose([Kind.RUN_DUE, timerBefore, dueMs, 0, 0, 2]);
+    } else this.#lastWaitingJob = created;
+  }
+
+  /** Whether the run is one of a callback whose runs overlap, and may be started ahead. */
+  #mayGoAhead(run: Run): boolean {
+    if (this.tasks.limits.isUsed || this.#deps.apps.isUsed) return false;
+    const { overlap, target } = this.#state.definitionOf(run.slot);
+    return overlap === "allow" && target.kind === "callback" && this.#outlivesCrash({ slot: run.slot, run });
   }
 
   /** Whether a job is still executed if the process crashes after its start was recorded, and before it has begun. */
@@ -543,9 +588,15 @@ export class Scheduler implements StartSlots {
     else this.#lists.addParked(run);
   }
 
-  #startRun(run: Run): void {
+  /** A run is started ahead if this runtime has no slot for it, or its timer has none. */
+  #startRun(run: Run, hasNoSlot = false): void {
+    const { ledger } = this.#deps;
+    const isLimited = this.#state.definitionOf(run.slot).concurrency > 0;
+    const isAhead =
+      hasNoSlot || (isLimited && !mayBegin(this.#state, run, this.#lists.othersStarting(run)) && this.#mayGoAhead(run));
     this.noteStartProposed(0);
-    this.#deps.ledger.propose([Kind.RUN_STARTED, run.id, run.attempt + 1]);
+    if (isAhead) ledger.propose([Kind.RUN_STARTED, run.id, run.attempt + 1, 1], this.#ahead.settle);
+    else ledger.propose([Kind.RUN_STARTED, run.id, run.attempt + 1]);
   }
 
   /**
@@ -659,7 +710,12 @@ export class Scheduler implements StartSlots {
 
   #mayStart(run: Run, startingCount = 0): boolean {
     if (run.state !== "waiting" && run.state !== "retrying") return false;
-    return this.#deps.canRun(run.slot) && mayBegin(this.#state, run, startingCount);
+    if (!this.#deps.canRun(run.slot)) return false;
+    if (mayBegin(this.#state, run, startingCount)) return true;
+    // Twice the room, as attempts count in the log until their end is durable.
+    const { concurrency } = this.#state.definitionOf(run.slot);
+    const aheadCount = Math.min(concurrency, this.#deps.prefetch.room(2 * concurrency));
+    return aheadCount > 0 && this.#mayGoAhead(run) && mayBegin(this.#state, run, startingCount - aheadCount);
   }
 
   /** Of timers that are due at the same time, the one that was defined first comes first. Their slots do not tell, as they are used again. */

@@ -79,7 +79,12 @@ export class TaskOffers {
   /** Whether this runtime can begin runs of the timer in a slot, and no limit or application has a say. */
   isOwn(slot: number): boolean {
     const task = this.taskOf(slot);
-    return task !== undefined && !this.limits.isUsed && !this.#apps.isUsed && this.hasFunction(task);
+    return task !== undefined && this.isOwnTask(task);
+  }
+
+  /** The same for the runs of a task. */
+  isOwnTask(task: string): boolean {
+    return !this.limits.isUsed && !this.#apps.isUsed && this.hasFunction(task);
   }
 
   /** The tasks of this runtime, of applications, and of workers that are alive. */

@@ -1,5 +1,7 @@
 import * as assert from "uvu/assert";
+import { kindName } from "../../src/core/record.ts";
 import { formatRunId, type Run } from "../../src/core/run.ts";
+import { Jobs, readJobTimer } from "../../src/engine/jobs.ts";
 import type { Ledger } from "../../src/engine/ledger.ts";
 import { Prefetch, prefetchWaitMs, turnMsMax } from "../../src/engine/prefetch.ts";
 import { RunCommands } from "../../src/engine/run-commands.ts";
@@ -251,6 +253,103 @@ test("if the disk is full, they go back when it has space", async () => {
   rig.log.isFull = false;
   await rig.clock.advance("1m");
   assert.equal([work.began.length, work.executingMost], [100, 2]);
+});
+
+/** Lets each write of the log take `writeMs`, for `forMs`. */
+async function writeSlowly(rig: EngineRig, writeMs: number, forMs: number): Promise<void> {
+  rig.log.isHeld = true;
+  const endMs = rig.clock.nowMs() + forMs;
+  while (rig.clock.nowMs() < endMs) {
+    await rig.clock.settle();
+    const isWriting = rig.log.pendingCount > 0;
+    await rig.clock.advance(isWriting ? writeMs : 1);
+    if (isWriting) rig.log.commit();
+  }
+}
+
+test("one-shots with a callback are started ahead, too", async () => {
+  const rig = new EngineRig({ concurrency: 2 });
+  const work = new Work(rig, 1);
+  for (let n = 0; n < 200; n++) await rig.add(`once-${n}`, { after: "1s" }, work.run);
+  await rig.clock.advance("995ms");
+  await writeSlowly(rig, 10, 200);
+  assert.equal([work.began.length, work.executingMost], [200, 2]);
+});
+
+for (const concurrency of [4, 64]) {
+  test(`a backlog of triggers keeps the slots of its timer busy, in a runtime with ${concurrency}`, async () => {
+    const rig = new EngineRig({ concurrency });
+    const work = new Work(rig, 5);
+    await rig.add("resize", { every: "1d", overlap: "allow", concurrency: 4 }, work.run);
+    for (let n = 0; n < 400; n++) void rig.commands.trigger("resize", null, 0);
+    await writeSlowly(rig, 2, 250);
+    // 4 slots can execute 200 runs in this time. If each run waited for a write, they would execute 143 at most.
+    assert.ok(work.began.length > 180, `${work.began.length} began`);
+    rig.log.release();
+    await rig.clock.advance("1s");
+    assert.equal([work.began.length, work.executingMost, startedCount(rig)], [400, 4, 0]);
+  });
+}
+
+test("triggers that were started ahead and given back keep their turn", async () => {
+  const rig = new EngineRig();
+  const began: unknown[] = [];
+  await rig.add("t", { every: "1d", overlap: "allow", concurrency: 2 }, async ({ payload }) => {
+    began.push(payload);
+    await rig.sleep(began.length === 11 || began.length === 12 ? 1_000 : 1);
+  });
+  const numbers = Array.from({ length: 30 }, (_, n) => n);
+  for (const n of numbers) void rig.commands.trigger("t", n, 8);
+  await writeSlowly(rig, 2, 200);
+  rig.log.release();
+  await rig.clock.advance("2s");
+  assert.ok(rig.runEvents("t").some((event) => event.includes("RUN_RELEASED")));
+  assert.equal(began, numbers);
+});
+
+test("a job begins with the entry that makes it, unless it has no slot or an older job waits", async () => {
+  const rig = new EngineRig({ concurrency: 1 });
+  const began: string[] = [];
+  rig.task("work", async ({ timerId }) => {
+    began.push(timerId);
+    await rig.sleep(1_000);
+  });
+  const enqueue = (...ids: string[]) =>
+    new Jobs(rig.engine).enqueue(
+      ids.map((id) => readJobTimer(id, { task: "work" }, rig.engine.recurrences, rig.clock.nowMs())),
+    );
+  await rig.clock.settle();
+  await rig.settle(enqueue("a", "b"));
+  const [, ...records] = rig.store.entries().at(-1) ?? [0];
+  assert.equal(
+    records.map(([kind]) => kindName(kind)),
+    ["TIMER_CREATED", "RUN_DUE", "TIMER_CREATED"],
+  );
+  await rig.clock.advance("1500ms");
+  // The slot becomes free while `c` is on its way to the log.
+  rig.log.isHeld = true;
+  void enqueue("c");
+  await rig.clock.advance("1s");
+  void enqueue("d");
+  await rig.clock.settle();
+  rig.log.release();
+  await rig.clock.advance("3s");
+  assert.equal([began, rig.engine.scheduler.startsProposed], [["a", "b", "c", "d"], 0]);
+});
+
+test("two calls that make the same job at once begin one run", async () => {
+  const rig = new EngineRig();
+  const work = new Work(rig, 1);
+  rig.task("work", work.run);
+  const enqueue = () =>
+    new Jobs(rig.engine).enqueue([readJobTimer("a", { task: "work" }, rig.engine.recurrences, rig.clock.nowMs())]);
+  const results = await rig.settle(Promise.all([enqueue(), enqueue()]));
+  await rig.clock.advance("1s");
+  assert.equal(
+    results.flat().map(({ action }) => action),
+    ["created", "unchanged"],
+  );
+  assert.equal([work.began.length, rig.engine.scheduler.startsProposed], [1, 0]);
 });
 
 test.run();

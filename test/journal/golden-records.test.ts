@@ -108,7 +108,7 @@ const entries: Entry[] = [
   [1_007, [Kind.TIMER_CREATED, "shared", 3, 1_000, 2_000, null], [Kind.TIMER_UPDATED, 2, 1, 1_000, -1, null]],
   [1_008, [Kind.TIMER_PAUSED, 1], [Kind.TIMER_RESUMED, 1], [Kind.TIMER_CANCELLED, 4]],
   // Runs have the numbers of their records.
-  [2_000, [Kind.RUN_DUE, 0, 2_000, 3_000, 0, 1], [Kind.RUN_TRIGGERED, 0, 0, { b: 2 }], [Kind.RUN_STARTED, 15, 1]],
+  [2_000, [Kind.RUN_DUE, 0, 2_000, 3_000, 0, 1], [Kind.RUN_TRIGGERED, 0, 0, { b: 2 }], [Kind.RUN_STARTED, 15, 1, 1]],
   [2_001, [Kind.RUN_SUCCEEDED, 14, 14, 500, 0, "ok", null], [Kind.RUN_FAILED, 15, 16, 5, 9_000, 0, error]],
   [2_002, [Kind.RUN_TRIGGERED, 0, 1, null], [Kind.RUN_TRIGGERED, 0, 1, null], [Kind.RUN_TRIGGERED, 0, 1, null]],
   [2_003, [Kind.RUN_TIMED_OUT, 19, 19, 5, 9_000, 0, errorWithDetails, "process-killed"]],

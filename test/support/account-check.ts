@@ -152,7 +152,7 @@ class Checker {
         break;
       case Kind.RUN_STARTED:
       case Kind.RUN_CLAIMED:
-        this.#attempt(run, account);
+        this.#attempt(run, account, record[0] === Kind.RUN_STARTED && record[3] === 1);
         break;
       case Kind.RUN_RELEASED:
         this.#giveBack(run, account);
@@ -170,13 +170,14 @@ class Checker {
     if (starts) this.#attempt(run, account);
   }
 
-  #attempt(run: Run, account: TimerAccount): void {
+  #attempt(run: Run, account: TimerAccount, isAhead = false): void {
     const runAccount = this.#runOf(run);
     assert.equal(runAccount.token, 0, "an attempt begins after the one before it ended");
     assert.ok(!this.tokens.has(run.token), "tokens are unique");
     const { overlap, concurrency } = account.definition;
     if (overlap !== "allow") assert.equal(account.running.size, 0, `overlap under ${overlap}`);
-    else if (concurrency > 0) assert.ok(account.running.size < concurrency, "more runs than allowed");
+    else if (concurrency > 0)
+      assert.ok(account.running.size < concurrency * (isAhead ? 2 : 1), "more runs than allowed");
     runAccount.attempts += 1;
     assert.ok(runAccount.attempts <= runAccount.attemptsMax, "more attempts than allowed");
     runAccount.token = run.token;

@@ -281,7 +281,8 @@ function checkOverlap(state: State, slot: number, tally: RunTally, problems: str
   const number = timers.definition.get(slot);
   if (definitions.usersOf(number) === 0 || tally.runningByRule === 0) return;
   const { overlap, concurrency } = definitions.get(number);
-  const runningMax = overlap === "allow" ? concurrency : 1;
+  // Attempts that were started ahead count, too.
+  const runningMax = overlap === "allow" ? 2 * concurrency : 1;
   if (runningMax > 0 && tally.running > runningMax) {
     problems.push(`timer "${timers.idOf(slot)}" has ${tally.running} attempts under way, at most ${runningMax}`);
   }
