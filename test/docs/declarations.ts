@@ -1,6 +1,7 @@
 /** Reads what the package exports from the declarations that ship with it, so that the reference can be compared. */
 
 import { readFileSync } from "node:fs";
+import { eventTypes } from "../../src/engine/event-types.ts";
 import { repositoryPath } from "../tooling/source-files.ts";
 
 /** One exported name. `members` are those of an interface or class, by name, with their types as they are declared. */
@@ -67,7 +68,16 @@ function membersOf(body: string): Map<string, string> {
 }
 
 function oneLine(text: string): string {
-  return text.replace(/\s+/g, " ").trim();
+  return text
+    .replace(/\s+/g, " ")
+    .replace(/TypesOf<([^>]*)>/g, (_, names: string) => typesOf(names))
+    .trim();
+}
+
+/** The types of the events with these names, as pages spell them out. */
+function typesOf(names: string): string {
+  const types = Object.entries(eventTypes).filter(([, name]) => names.includes(`"${name}"`));
+  return types.map(([type]) => `"${type}"`).join(" | ");
 }
 
 /** The tables of a page by the heading above each, and their rows as cells. A heading is cut at its first blank. */
