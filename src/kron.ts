@@ -132,7 +132,7 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
   #runtime: Runtime | undefined;
   #dataDir: string | undefined;
   /** Whether another process holds the directory. This one then waits, and takes over when that process has ended. */
-  #isStandby = false;
+  #mayTakeOver = false;
   /** Whether runs begin later than the start: see `startPaused`. All timers of such a runtime are declared by its configuration. */
   #startsPaused = false;
   #drainMs = (): number => defaultDrainMs;
@@ -550,7 +550,7 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
       else if (this.#settings.store !== undefined) this.#runtime = await this.#share(this.#settings.store);
       else this.#runtime = how.attaches ? await this.#join(how.dataDir) : await this.#embed(how.dataDir);
       this.#phase = "open";
-      hasJoined = how.attaches && this.#isStandby;
+      hasJoined = how.attaches && this.#mayTakeOver;
       this.#tasks.giveTo(this.#runtime);
       if (this.#outbox !== undefined) await this.#outbox.open();
       await this.#beforeStart.carryOut(this.#runtime);
@@ -561,7 +561,7 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
       if (this.#closing === undefined) await this.#abandonStart();
       // With another error, an application might start again.
       if (this.#isStopped) throw stoppedEarly(error);
-      if (isKronError(error, "KRON_DIR_LOCKED")) this.#isStandby = true;
+      if (isKronError(error, "KRON_DIR_LOCKED")) this.#mayTakeOver = true;
       const joining = hasJoined ? await import("./runtime/join-or-hold.ts") : undefined;
       if (joining?.isAway(error) !== true) throw error;
       // The other process has ended meanwhile, as in a deployment. This one joins its successor, or takes its place.
@@ -636,7 +636,7 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
   }
 
   async #join(dataDir: string): Promise<Runtime> {
-    if (!this.#isStandby) return this.#attach(dataDir);
+    if (!this.#mayTakeOver) return this.#attach(dataDir);
     const { joinOrHold } = await import("./runtime/join-or-hold.ts");
     const ways = { join: () => this.#attach(dataDir), hold: () => this.#embed(dataDir) };
     return joinOrHold(ways, this.#givenUp.signal);
@@ -653,7 +653,7 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
       events: this.#events,
       remoteEvents,
       supervision,
-      takeOver: this.#isStandby
+      takeOver: this.#mayTakeOver
         ? async (successor) => this.#takeOver(await this.#embed(dataDir, successor, remoteEvents.onReplay), successor)
         : undefined,
     });

@@ -18,7 +18,7 @@ import { reservationName } from "./reservation.ts";
 /** The files that a running journal and its snapshot depend on. */
 const neededName = /^kron\.(sync|aof(\.[0-9a-f]{16})?|snapshot(\.pages)?(\.1)?)(\.next)?$/;
 /** Files that other code writes, or that may be removed. They are copied only together with a directory that is gone. */
-const spareNames = ["kron.snapshot.1", "kron.snapshot.pages.1", "kron.declared.json", "kron.attached", reservationName];
+const spareNames = ["kron.snapshot.1", "kron.snapshot.pages.1", "kron.declared.json", reservationName];
 /** Above all descriptors. */
 const firstHandle = 2 ** 30;
 
