@@ -110,14 +110,17 @@ export function plainOptions(options: TimerChanges): RawOptions {
   if (!isPlainObject(options as unknown)) {
     throw optionError("options", `Expected the options to be an object, got ${describe(options)}`);
   }
-  const { at, module, payload, retry } = options;
-  if (payload !== undefined) checkPayload(payload, "payload");
+  const { payload, ...others } = options;
+  const { at, module, retry } = others;
   refuseRetryWhen(retry);
-  return copyPayload({
-    ...options,
+  const plain = {
+    ...others,
     at: at === undefined || at === null ? at : formatInstant(parseInstant(at, "at")),
     module: typeof module === "object" && module !== null ? module.href : module,
-  }) as RawOptions;
+  };
+  checkPayload(plain, "options");
+  if (payload !== undefined) checkPayload(payload, "payload");
+  return copyPayload({ ...plain, payload }) as RawOptions;
 }
 
 interface MemberSchema {

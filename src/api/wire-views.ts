@@ -103,6 +103,6 @@ export function roughBytes(value: unknown): number {
   if (value instanceof Uint8Array) return value.length + 5;
   let bytes = 5;
   if (Array.isArray(value)) for (const element of value) bytes += roughBytes(element);
-  else for (const [name, member] of Object.entries(value)) bytes += name.length + 3 + roughBytes(member);
+  else for (const name in value) bytes += name.length + 3 + roughBytes((value as Record<string, unknown>)[name]);
   return bytes;
 }

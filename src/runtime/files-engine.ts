@@ -19,7 +19,6 @@ import type { Recurrences } from "../engine/recurrences.ts";
 import type { Registration } from "../engine/registration.ts";
 import { nodeDisk } from "../journal/node-disk.ts";
 import type { Clock, Log, SnapshotStore } from "../ports.ts";
-import { spaceOf } from "../postgres/tenant-shares.ts";
 import { HistoryReader } from "../snapshot/history-reader.ts";
 import { systemClock } from "../system/system.ts";
 import { readDirectory } from "./read-directory.ts";
@@ -55,6 +54,8 @@ export class FilesCopy implements TimerCalls {
   readonly #recurrences: Recurrences;
   readonly #spaces = new Map<number, Promise<Asked>>();
   readonly #stores: SnapshotStore[] = [];
+  /** All calls wait for the same promise, so they keep their order. */
+  #storeCode: ReturnType<typeof loadStoreCode> | undefined;
 
   constructor(directory: string, settings: KronSettings, recurrences: Recurrences) {
     this.#directory = directory;
@@ -76,14 +77,16 @@ export class FilesCopy implements TimerCalls {
   }
 
   /** Rejects as `readDirectory` does. */
-  #of(tenant: Tenant): Promise<Asked> {
+  async #of(tenant: Tenant): Promise<Asked> {
     const { store, random } = this.#settings;
-    const space = store === undefined ? 0 : spaceOf(tenant);
-    const read = async (): Promise<Asked> => {
-      if (store === undefined) return this.#read(this.#directory);
-      const { withStoreFiles } = await import("../postgres/store-files.ts");
-      return withStoreFiles(store, random, space, (files) => this.#read(files));
-    };
+    if (store === undefined) return this.#once(0, () => this.#read(this.#directory));
+    this.#storeCode ??= loadStoreCode();
+    const [{ spaceOf }, { withStoreFiles }] = await this.#storeCode;
+    const space = spaceOf(tenant);
+    return this.#once(space, () => withStoreFiles(store, random, space, (files) => this.#read(files)));
+  }
+
+  #once(space: number, read: () => Promise<Asked>): Promise<Asked> {
     const reading = this.#spaces.get(space) ?? read();
     this.#spaces.set(space, reading);
     return reading;
@@ -100,6 +103,10 @@ export class FilesCopy implements TimerCalls {
     asked.engine.ledger.open(memoryLog(asked.engine), asked.engine);
     return asked;
   }
+}
+
+function loadStoreCode() {
+  return Promise.all([import("../postgres/tenant-shares.ts"), import("../postgres/store-files.ts")]);
 }
 
 /** Commits each entry in the turn in which it is proposed. */

@@ -110,6 +110,7 @@ test("update() changes only the given options, by every way in", async () => {
     const again = await way.update("t", { timeout: "1m" });
     equal([again.options.at, again.nextRunAtMs, again.payload], ["2090-01-01T00:00:00.000Z", once.nextRunAtMs, null]);
     const refusals = [await codeOf(() => way.update("t", { task: null })), await codeOf(() => way.update("none", {}))];
+    is(await codeOf(() => way.update("t", { http: { url: "http://a/", body: new Date() } })), "KRON_PAYLOAD_INVALID");
     await way.cancel("t");
     refusals.push(await codeOf(() => way.update("t", { timeout: "1s" })));
     equal(refusals, ["KRON_OPTION_INVALID", "KRON_TIMER_NOT_FOUND", "KRON_TIMER_STATE"]);

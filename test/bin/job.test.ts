@@ -69,10 +69,10 @@ test("timer list --json has every field of the timers", () => {
     list.map(({ id }) => id),
     ["fixed", "flaky", "gone", "nightly", "once", "paused"],
   );
-  const { definition, createdAtMs, payload, ...nightly } = list[3] as Record<string, unknown>;
+  const { options, createdAtMs, payload, ...nightly } = list[3] as Record<string, unknown>;
   assert.is(createdAtMs, Date.UTC(2026, 2, 28, 22));
   assert.equal(payload, { count: "1", bytes: { base64: "aGk=" }, text: "ü\u202e" });
-  assert.is((definition as { schedule: { expression: string } }).schedule.expression, "30 3 * * *");
+  assert.is((options as { cron: string }).cron, "30 3 * * *");
   assert.equal([nightly.state, nightly.lastOutcome, nightly.nextRetryAtMs], ["scheduled", "SUCCEEDED", null]);
   assert.equal(kronJson(look("timer", "list", "--state", "dead")).timers, []);
 });

@@ -84,7 +84,7 @@ test("a client that stops reading delays no others", async () => {
   await ticksOn(busy);
   assert.is(((await busy.call("runtime.status")) as { state: string }).state, "running");
   let rest = 500;
-  for await (const page of stream) rest += (page as { timers: readonly Tuple[] }).timers.length;
+  for await (const page of stream) rest += (page as { items: readonly Tuple[] }).items.length;
   assert.is(rest, count + others.length, "and gets the rest when it reads on");
   await Promise.all([lazy.close(), busy.close()]);
 });

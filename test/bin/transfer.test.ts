@@ -91,10 +91,10 @@ test("export prints a head and the timers sorted by id, and leaves the directory
       dst: "vixie",
       dayMatch: "or",
       overlap: "delay",
-      retry: { maxAttempts: 3, backoff: "exponential", base: 30_000, maxDelay: 3_600_000, jitter: false },
-      misfire: { mode: "once", within: 86_400_000 },
-      timeout: 0,
-      grace: 5_000,
+      retry: { maxAttempts: 3, backoff: "exponential", base: "30s", maxDelay: "1h", jitter: false },
+      misfire: { mode: "once", within: "1d" },
+      timeout: "0ms",
+      grace: "5s",
       payload: { count: { $int64: "1" }, bytes: { $bytes: "aGk=" }, text: "ü\u202e" },
     },
     anchorMs: 1_774_735_200_000,
@@ -454,7 +454,7 @@ test("secrets are left out of an export, which says so, and an import refuses th
   }
   assert.match(
     kron(["timer", "status", "request", "--data-dir", dataDir]).stdout,
-    /\ntarget: {6}POST https:\/\/example\.com\/\?token=\[redacted\]\n/,
+    /\ntarget: +POST https:\/\/example\.com\/\?token=\[redacted\]\n/,
   );
   assert.match(kron(["journal", "dump", "--data-dir", dataDir]).stdout, /\[redacted\]/);
 });

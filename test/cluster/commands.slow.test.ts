@@ -51,9 +51,9 @@ test("a command starts in a directory that every node has, unless one is named",
   match(here.stderr, /note: it starts in the working directory of the server/);
   const cwdOf = async (): Promise<unknown> => {
     const { timer } = (await other.command("timer", "status", "backup")) as {
-      timer: { definition: { target: object } };
+      timer: { options: { cwd?: string } };
     };
-    return "cwd" in timer.definition.target ? timer.definition.target.cwd : undefined;
+    return timer.options.cwd;
   };
   is(await cwdOf(), null);
   is((await kronBeside([...add, "--cwd", "/", "--", "./bin/sh"])).stderr, "");

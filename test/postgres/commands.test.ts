@@ -2,6 +2,7 @@
 
 import { equal, is, match } from "uvu/assert";
 import type { TaskView } from "../../src/api/results.ts";
+import type { TimerView } from "../../src/core/views.ts";
 import { Database } from "../../src/postgres/database.ts";
 import { kron, kronJson } from "../bin/command-line.ts";
 import { until } from "../support/deadline.ts";
@@ -15,7 +16,7 @@ let server: PostgresServer;
 
 function idsAt(store: string, ...more: readonly string[]): unknown[] {
   const { timers } = kronJson(["timer", "list", "--store", store, ...more]) as { timers: { id: string }[] };
-  return timers.map(({ id }) => id);
+  return (timers as TimerView[]).map(({ id, tenant }) => (tenant === null ? id : `${tenant}␟${id}`));
 }
 
 if (postgresMissing !== undefined) test.skip("all", postgresMissing);
@@ -160,7 +161,7 @@ else {
     const application = await startApplication(server.url, "waits", "1h");
     const store = `${server.url}?schema=waits`;
     is(kron(["enqueue", "greet", "--id", "hello", "--store", store]).exitCode, 0);
-    const { delayedBy } = kronJson(["timer", "status", "hello", "--store", store]);
+    const { delayedBy } = kronJson(["timer", "status", "hello", "--store", store]).timer as TimerView;
     is(delayedBy, 'no process has the task "greet"');
     const { pending, runtime } = kronJson(["doctor", "--store", store]) as {
       pending: { due: { timerId: string; why: string }[] };

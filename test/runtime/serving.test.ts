@@ -117,10 +117,11 @@ test("a socket that cannot be created causes a warning, and the runtime still st
 
 test("a start that fails after it began to listen removes its socket", async () => {
   const dataDir = freshDirectory();
+  let isFull = true;
   const disk = {
     ...nodeDisk,
     write(file: number, from: Uint8Array, position: number) {
-      if (Buffer.from(from).includes("not-to-be-written"))
+      if (isFull && Buffer.from(from).includes("not-to-be-written"))
         throw Object.assign(new Error("no space"), { code: "ENOSPC" });
       return nodeDisk.write(file, from, position);
     },
@@ -130,7 +131,7 @@ test("a start that fails after it began to listen removes its socket", async () 
   await kron.schedule("not-to-be-written", { every: "1h" }, () => undefined);
   is(await codeOf(() => kron.start()), "KRON_DISK_FULL");
   equal([kron.state, existsSync(join(dataDir, "kron.sock"))], ["new", false]);
-  await kron.cancel("not-to-be-written");
+  isFull = false;
   await kron.start();
   is(existsSync(join(dataDir, "kron.sock")), true);
 });
