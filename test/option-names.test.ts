@@ -109,7 +109,7 @@ test("no option or flag has a unit in its name, and max stands in front", () => 
   );
   // `--misfire-max` is the member `max` of `misfire`.
   assert.equal(
-    names.filter((name) => /-(max|min)$/.test(name)),
+    [...new Set(names)].filter((name) => /-(max|min)$/.test(name)),
     ["--misfire-max"],
   );
 });
@@ -144,7 +144,6 @@ test("each duration and size of a flag is refused by the one reader, with the na
   writeFileSync(app, "");
   const needs: Readonly<Record<string, readonly string[]>> = {
     "timer add": ["t", "--module", app],
-    "timer update": ["t"],
     "timer trigger": ["t", "--wait"],
     enqueue: ["t", "--wait"],
     supervise: [app],
@@ -154,7 +153,8 @@ test("each duration and size of a flag is refused by the one reader, with the na
     "token create": ["t", "--role", "admin"],
   };
   for (const { path, flag, value } of flags) {
-    if (value !== "duration" && value !== "size") continue;
+    // `timer update` has the flags of `timer add`. The runtime reads their values, together with the options that the timer has.
+    if ((value !== "duration" && value !== "size") || path === "timer update") continue;
     const schedule = path === "timer add" && flag !== "--every" && flag !== "--after" ? ["--every", "1h"] : [];
     const words = [...path.split(" "), ...(needs[path] ?? []), ...schedule, flag, "much", "--data-dir", directory];
     const { message } = await refusalOf(() => run(words));

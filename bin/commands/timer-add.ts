@@ -1,16 +1,17 @@
-/** `kron timer add <timer>`: creates or changes a timer. Its arguments become options of `schedule()`, which checks them. */
+/** `kron timer add` and `update`: create or change a timer. Their arguments become options of `schedule()`, which checks them. */
 
+import { KronError, isKronError } from "../../src/core/errors.ts";
 import { resolve } from "node:path";
 import { pathToFileURL } from "node:url";
 import type { Caller } from "../../src/api/operations.ts";
 import type { CronSpec } from "../../src/core/definition.ts";
-import { isKronError } from "../../src/core/errors.ts";
 import { parseExactJson } from "../../src/core/exact-json.ts";
 import { oldestToRunMs } from "../../src/core/misfire.ts";
 import { numberIn, type RawOptions } from "../../src/core/options/option-reader.ts";
-import { parseScheduleOptions } from "../../src/core/options/options.ts";
+import { parseScheduleOptions, scheduleChoices } from "../../src/core/options/options.ts";
+import { targetChoices } from "../../src/core/options/target-options.ts";
 import { answer } from "../answer.ts";
-import type { CommandContext } from "../context.ts";
+import type { CommandContext, SharedOptions } from "../context.ts";
 import { CommandError, ExitCode } from "../exit-codes.ts";
 import { readPayloadOption } from "../payload-json.ts";
 import { printable } from "../text/printable.ts";
@@ -33,8 +34,62 @@ export async function timerAdd(
   // Checked here first, so that errors are the same with and without a runtime.
   const compile = (cron: CronSpec) => makeRecurrences().compile(id, cron);
   const { atMs = Number.POSITIVE_INFINITY, definition } = parseScheduleOptions(id, given, compile, flagOf);
+  const isOver = (nextRunAtMs: number | undefined): boolean =>
+    (nextRunAtMs === undefined && given.cron !== undefined && given.cron !== "@reboot") ||
+    atMs < oldestToRunMs(definition, context.nowMs());
+  await send(
+    context,
+    id,
+    options,
+    given,
+    (client, asked) => client.call("timer.schedule", { id, options: asked }),
+    isOver,
+  );
+  if (output.options.isJson) return;
+  if (options.cron !== undefined) noteUtc(context, options.cron);
+  const { missingHere } = await import("../../src/runners/missing-here.ts");
+  const missing = missingHere(definition.target, { baseDir: ".", searchPath: process.env.PATH });
+  if (missing !== undefined) output.message(`note: ${printable(missing)}; the timer fails until it is there`);
+}
+
+/** Changes only the given options of a timer. Rejects with errors in them, and as the start of a runtime does. */
+export async function timerUpdate(
+  context: CommandContext,
+  id: string,
+  words: readonly string[],
+  options: AddOptions & SharedOptions & { readonly unset?: readonly string[] },
+): Promise<void> {
+  // `KRON_TZ` does not replace the zone that the timer has.
+  const zoneName = options.tz !== undefined || options.utc === true ? context.zoneName : undefined;
+  const unset = Object.fromEntries((options.unset ?? []).map((name) => [name, null]));
+  const given = { ...unset, ...givenOptions(options, words, zoneName) };
+  if (Object.keys(given).length === 0) {
+    const hint = "Write, for instance, --timeout 5m. To change the time zone, write --cron together with --tz";
+    throw new CommandError(ExitCode.USAGE, "Expected at least one option to change, got none", hint);
+  }
+  const timezone = context.zoneName;
+  const update = (client: Caller, asked: RawOptions) => client.call("timer.update", { id, options: asked, timezone });
+  await send(context, id, options, given, update).catch((error: unknown) => {
+    // Only the runtime has all options, and its errors name those of `schedule()`.
+    const option = isKronError(error) ? error.details?.option : undefined;
+    if (!isKronError(error) || typeof option !== "string") throw error;
+    const hint = [error.hint, `Here ${option} is ${flagOf(option)}`].filter(Boolean).join(". ");
+    throw new KronError(error.code, error.message, { hint, details: error.details });
+  });
+}
+
+/** Makes the change with `call`, and prints when the timer is due next. `isOver` says whether all its times have passed. */
+async function send(
+  context: CommandContext,
+  id: string,
+  options: AddOptions,
+  given: RawOptions,
+  call: (client: Caller, asked: RawOptions) => Promise<{ readonly action: string }>,
+  isOver: (nextRunAtMs: number | undefined) => boolean = () => false,
+): Promise<void> {
+  const { output } = context;
   const schedule = async (client: Caller, asked: RawOptions) => {
-    const { action } = await client.call("timer.schedule", { id, options: asked });
+    const { action } = await call(client, asked);
     const [nextRunAtMs] = await client.call("timer.next", { id, count: 1 });
     return { action, nextRunAtMs };
   };
@@ -47,20 +102,11 @@ export async function timerAdd(
   };
   const { action, nextRunAtMs, via } = await change(context, byRuntime, (files) => schedule(files, given));
   answer(context, { timerId: id, action, via, nextRunAtMs }, () => {
-    const nowMs = context.nowMs();
-    const hasNone = nextRunAtMs === undefined && given.cron !== undefined && given.cron !== "@reboot";
-    const isOver = hasNone || atMs < oldestToRunMs(definition, nowMs);
-    const due = nextRunAtMs === undefined ? "" : `, due ${timeInText(nextRunAtMs, displayZone(context), nowMs)}`;
-    output.line(`${printable(id)}: ${action}${isOver ? ", but all of its times have passed" : due}`);
-    if (via === "files" && !isOver) {
-      sayNoRuntime(context, "the timer begins when one starts");
-    }
+    const due =
+      nextRunAtMs === undefined ? "" : `, due ${timeInText(nextRunAtMs, displayZone(context), context.nowMs())}`;
+    output.line(`${printable(id)}: ${action}${isOver(nextRunAtMs) ? ", but all of its times have passed" : due}`);
+    if (via === "files" && !isOver(nextRunAtMs)) sayNoRuntime(context, "the timer begins when one starts");
   });
-  if (output.options.isJson) return;
-  if (options.cron !== undefined) noteUtc(context, options.cron);
-  const { missingHere } = await import("../../src/runners/missing-here.ts");
-  const missing = missingHere(definition.target, { baseDir: ".", searchPath: process.env.PATH });
-  if (missing !== undefined) output.message(`note: ${printable(missing)}; the timer fails until it is there`);
 }
 
 /** Whether the runtime is a node of a cluster with other nodes. */
@@ -99,11 +145,23 @@ type TextOption =
 
 /** The options for `schedule()`; `zoneName` is that of `--tz`. Throws a `CommandError` for arguments that cannot become options. */
 export function addedOptions(options: AddOptions, words: readonly string[], zoneName?: string): RawOptions {
-  const { cron, every, after, at, dst, dayMatch, overlap, timeout, grace } = options;
-  if ([cron, every, after, at].filter((one) => one !== undefined).length !== 1) {
+  const given = givenOptions(options, words, zoneName);
+  if (scheduleChoices.filter((name) => given[name] !== undefined).length !== 1) {
     const hint = 'Write, for instance, --every 1h, or --cron "0 9 * * 1-5" --tz Europe/Riga';
     throw new CommandError(ExitCode.USAGE, "Expected exactly one of --cron, --every, --after and --at", hint);
   }
+  if (targetChoices.filter((name) => given[name] !== undefined).length !== 1) {
+    throw new CommandError(
+      ExitCode.USAGE,
+      "Expected exactly one of --module, --http, --task and a command to say what is executed",
+      "Write the command last, after --: kron timer add backup --every 1h -- ./backup.sh",
+    );
+  }
+  return given;
+}
+
+function givenOptions(options: AddOptions, words: readonly string[], zoneName: string | undefined): RawOptions {
+  const { cron, every, after, at, dst, dayMatch, overlap, timeout, grace } = options;
   const timezone = cron === undefined ? undefined : zoneName;
   const given = {
     cron,
@@ -166,15 +224,8 @@ function retryOf(options: AddOptions): RawOptions | undefined {
 }
 
 function targetOf(options: AddOptions, words: readonly string[]): RawOptions {
-  const { module: path, http, shell, task } = options;
+  const { module: path, shell, task } = options;
   const isCommand = words.length > 0 || shell === true;
-  if ([path !== undefined, http !== undefined, task !== undefined, isCommand].filter(Boolean).length !== 1) {
-    throw new CommandError(
-      ExitCode.USAGE,
-      "Expected exactly one of --module, --http, --task and a command to say what is executed",
-      "Write the command last, after --: kron timer add backup --every 1h -- ./backup.sh",
-    );
-  }
   return {
     // The path is relative to the current directory, which the runtime does not know.
     module: path === undefined || path.startsWith("file:") ? path : pathToFileURL(resolve(path)).href,

@@ -14,6 +14,7 @@ import { runStates, timerStates } from "../../src/core/views.ts";
 import type { KronCommand } from "../command.ts";
 
 const timers = () => import("../commands/timers.ts");
+const adding = () => import("../commands/timer-add.ts");
 const changes = () => import("../commands/changes.ts");
 
 /** Adds these commands to `program`. */
@@ -147,18 +148,49 @@ function withCronReading(command: KronCommand): KronCommand {
     .choice("--day-match <rule>", "whether one (or) or both (and) day fields must match (default: or)", dayMatches);
 }
 
-/** `kron timer add`, with the options of `schedule()`. */
+/** `kron timer add` and `update`. */
 function addSchedule(timer: KronCommand): void {
-  const add = timer
-    .command("add <timer> [command...]")
-    .description("create or change a timer")
+  withTimerOptions(timer.command("add <timer> [command...]"))
+    .description("create a timer, or replace all its options")
+    .note(
+      "If the timer exists, it is changed: options that are not given get their defaults. kron timer update keeps them.",
+    )
+    .example('kron timer add backup --cron "0 2 * * *" --tz Europe/Riga -- ./backup.sh --full', "Run a command")
+    .example("kron timer add report --every 15m --module ./jobs/report.js --export run", "Call an export of a module")
+    .example("kron timer add ping --every 1m --timeout 10s --http https://example.org/health", "Send a request")
+    .example("kron timer add digest --every 1d --task send-mail", "Call a task of an application or a worker")
+    .example(
+      "kron timer add deploy --after 10m --max-attempts 5 --retry-backoff exponential -- ./deploy.sh",
+      "Once, with retries",
+    )
+    .does(adding, "timerAdd");
+  withTimerOptions(timer.command("update <timer> [command...]"))
+    .description("change only the given options of a timer")
+    .optionsGroup("Options:")
+    .choices("--unset <options>", "give these options their defaults, separated by commas", resettable)
+    .note(
+      "A new schedule, command, module, request or task replaces the old one. So do --env, and another --misfire with its limits.",
+    )
+    .example("kron timer update backup --timeout 2h", "All other options stay")
+    .example(
+      'kron timer update backup --cron "0 3 * * *" --unset jitter',
+      "Another time in the same zone, without jitter",
+    )
+    .does(adding, "timerUpdate");
+}
+
+const resettable = ["overlap", "retry", "misfire", "timeout", "grace", "jitter", "concurrency", "history", "payload"];
+
+/** Adds the options of `schedule()`. */
+function withTimerOptions(command: KronCommand): KronCommand {
+  command
     .optionsGroup("When it is due, one of:")
     .option("--cron <expression>", "at the times of a cron expression")
     .option("--every <duration>", "this long after the end of each run; with another --overlap, after each due time")
     .option("--after <duration>", "once, after this time")
     .option("--at <instant>", "once, at an instant")
     .optionsGroup("How --cron is read, besides --tz:");
-  withCronReading(add)
+  return withCronReading(command)
     .optionsGroup("Policies:")
     .choice("--overlap <policy>", "while a run has not ended (default: delay)", overlapPolicies)
     .option("--max-attempts <count>", "the number of attempts; 1 for no retries")
@@ -194,15 +226,5 @@ function addSchedule(timer: KronCommand): void {
     .option("--task <name>", "a named function of an application or a worker")
     .option("--cwd <path>", "with a command: its working directory (default: this one)")
     .repeated("--env <name=value>", "with a command: a variable; may be given again")
-    .option("--shell", "the command is one string for the shell")
-    .note("If the timer exists, it is changed: options that are not given get their defaults.")
-    .example('kron timer add backup --cron "0 2 * * *" --tz Europe/Riga -- ./backup.sh --full', "Run a command")
-    .example("kron timer add report --every 15m --module ./jobs/report.js --export run", "Call an export of a module")
-    .example("kron timer add ping --every 1m --timeout 10s --http https://example.org/health", "Send a request")
-    .example("kron timer add digest --every 1d --task send-mail", "Call a task of an application or a worker")
-    .example(
-      "kron timer add deploy --after 10m --max-attempts 5 --retry-backoff exponential -- ./deploy.sh",
-      "Once, with retries",
-    )
-    .does(() => import("../commands/timer-add.ts"), "timerAdd");
+    .option("--shell", "the command is one string for the shell");
 }

@@ -98,6 +98,12 @@ function changedOptions(before: RawOptions, given: RawOptions, timezone: string 
     const retry = Object.entries({ ...before.retry, ...replaced, ...given.retry });
     options.retry = Object.fromEntries(retry.filter(([, value]) => value !== null));
   }
+  for (const name of ["misfire", "jitter", "history"]) {
+    const [old, changes] = [before[name], given[name]];
+    if (!isPlainObject(old) || !isPlainObject(changes)) continue;
+    // The limits of one misfire mode may not be allowed with another.
+    if (name !== "misfire" || (changes.mode ?? old.mode) === old.mode) options[name] = { ...old, ...changes };
+  }
   const left = Object.entries(options).filter(([name, value]) => value !== null || name === "payload");
   const result = Object.fromEntries(left) as RawOptions;
   return result.cron !== undefined && result.timezone === undefined ? { ...result, timezone } : result;

@@ -225,6 +225,37 @@ test("add creates a timer that runs a command, leaves it alone, changes it; rm e
   assert.is(timer("shell").state, "cancelled");
 });
 
+test("update changes only the given options, with and without a runtime", () => {
+  for (const place of [at, ["--data-dir", join(scratchDirectory(), "data")]]) {
+    const run = (...words: string[]) => kron(["timer", ...words.slice(0, 2), ...place, ...words.slice(2)]);
+    const limits = ["--timeout", "1m", "--history-count", "7", "--misfire", "all", "--misfire-max", "3"];
+    run("add", "kept", "--cron", "0 2 * * *", "--tz", "Europe/Riga", ...limits, "--env", "TOKEN=secret", "--", "true");
+    const options = (): object => JSON.parse(run("status", "kept", "--json").stdout).timer.options;
+    const before = options() as { history: object; misfire: object };
+    const changed = run(
+      "update",
+      "kept",
+      "--cron",
+      "0 3 * * *",
+      "--history-age",
+      "1s",
+      "--misfire-within",
+      "2s",
+      "--unset",
+      "timeout",
+    );
+    assert.match(changed.stdout, /^kept: updated, due /);
+    const [history, misfire] = [
+      { ...before.history, age: "1s" },
+      { ...before.misfire, within: "2s" },
+    ];
+    assert.equal(options(), { ...before, cron: "0 3 * * *", timeout: "0ms", history, misfire });
+    assert.match(run("update", "kept", "--retry-base", "much").stderr, /\nhint: .*--retry-base/);
+    assert.equal([run("update", "kept").exitCode, run("update", "nobody", "--timeout", "1s").exitCode], [2, 3]);
+  }
+  kron(["timer", "cancel", "kept", ...at]);
+});
+
 test("add says that a time is too long ago, with and without a runtime", () => {
   const once = ["timer", "add", "late", "--at", "2020-01-01T00:00:00Z", "--misfire", "skip"];
   for (const where of [at, ["--data-dir", scratchDirectory()]]) {
@@ -264,7 +295,7 @@ test("add says which option is wrong", () => {
       /Expected --env to be a name and a value, such as --env PORT=8080$/m,
     ],
     [["x", "--every", "1h", "--method", "POST", "--", "true"], /only together with --http/],
-    [["x", "--every", "1h", "--cwd", "/", "--http", "http://a/"], /Expected --cwd only together with command/],
+    [["x", "--every", "1h", "--cwd", "/", "--http", "http://a/"], /Expected --cwd only together with a command/],
     [[" ", "--every", "1h", "--", "true"], /timer id/],
   ] as const) {
     const { exitCode, stderr } = kron(["timer", "add", ...at, ...args]);

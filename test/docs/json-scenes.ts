@@ -115,6 +115,7 @@ export async function printBesideRuntime(outputs: JsonOutputs, directory: string
   await outputs.print(["run", "list", ...here]);
   await outputs.printLines(["run", "list", ...here]);
   await outputs.print(["run", "cancel", String(runId), ...here]);
+  await outputs.print(["timer", "update", "changed", "--every", "2h", ...here]);
   await outputs.print(["timer", "add", "echo", "--every", "1h", ...here, "--", "echo", "hello"]);
   await outputs.print(["timer", "trigger", "echo", "--wait", ...here]);
   await outputs.print(["run", "logs", "echo", ...here]);
