@@ -349,7 +349,7 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
     await this.#tasks.check({ definition: { ...row.definition, target: { kind: "task", task } }, payload });
   }
 
-  /** Ends a timer for good, and cancels its waiting runs. A running one can finish, unless `abort` is true. */
+  /** Ends a timer permanently, and cancels its waiting runs. A running one can finish, unless `abort` is true. */
   async cancel(id: string, options: { readonly abort?: boolean | undefined } = {}): Promise<ChangeResult> {
     return this.#change("timer.cancel", id, options);
   }

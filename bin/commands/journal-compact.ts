@@ -35,7 +35,7 @@ export async function journalCompact(context: CommandContext): Promise<void> {
   checkDirectory(dataDir);
   const byRuntime = await askLive(context, ({ client }): Promise<Compacted> => {
     progress.begin("the runtime compacts", "");
-    return client.call("log.compact", null, { deadlineMs: compactMsMax });
+    return client.call("journal.compact", null, { deadlineMs: compactMsMax });
   });
   const { asOfEntry, before, after } = byRuntime ?? (await compactFiles(context));
   const via = byRuntime === undefined ? "files" : "socket";

@@ -1,10 +1,10 @@
 /** `kron timer add` and `update`: create or change a timer. Their arguments become options of `schedule()`, which checks them. */
 
-import { KronError, isKronError } from "../../src/core/errors.ts";
 import { resolve } from "node:path";
 import { pathToFileURL } from "node:url";
 import type { Caller } from "../../src/api/operations.ts";
 import type { CronSpec } from "../../src/core/definition.ts";
+import { isKronError, KronError } from "../../src/core/errors.ts";
 import { parseExactJson } from "../../src/core/exact-json.ts";
 import { oldestToRunMs } from "../../src/core/misfire.ts";
 import { numberIn, type RawOptions } from "../../src/core/options/option-reader.ts";

@@ -83,7 +83,7 @@ export class LiveSource implements Source {
         const { state } = await client.call(action.kind, { runId: action.runId });
         return `${action.runId}: ${state}`;
       }
-      case "log.compact":
+      case "journal.compact":
         return compactText(await client.call(action.kind, null, { deadlineMs: compactMsMax }));
       case "supervisor.reload":
         await client.call(action.kind, null, { deadlineMs: 0 });
@@ -173,7 +173,7 @@ function withTenant(run: RunView): RunView {
   return { ...run, timerId: lookupId(run.tenant, run.timerId) ?? "" };
 }
 
-function compactText({ before, after }: OutputOf<"log.compact">): string {
+function compactText({ before, after }: OutputOf<"journal.compact">): string {
   const bytes = (sizes: DirectorySizes): string => bytesText(sizes.journalBytes + sizes.snapshotBytes);
   return `Compacted: ${bytes(before)} before, ${bytes(after)} after`;
 }

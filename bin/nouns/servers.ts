@@ -32,7 +32,7 @@ export function addServerCommands(program: KronCommand): void {
     .does(cluster, "serverTransfer");
   server
     .command("leave [node]")
-    .description("remove a node from the cluster for good; without a number, this one")
+    .description("remove a node from the cluster permanently; without a number, this one")
     .example("kron server leave 3", "A node that will not come back")
     .does(cluster, "serverLeave");
   withDrain(server.command("shutdown"))

@@ -35,7 +35,7 @@ export async function transferLead(
   return { leaderId: await clusterOf(runtime).handOver(node) };
 }
 
-/** Removes a node from the cluster for good. */
+/** Removes a node from the cluster permanently. */
 export async function removeNode(
   runtime: ServedRuntime,
   { node }: InputOf<"cluster.remove">,

@@ -155,7 +155,7 @@ export const operations = {
   },
   "timer.cancel": {
     ...change,
-    summary: "End a timer for good; its history stays for a while",
+    summary: "End a timer permanently; its history stays for a while",
     input: object({ id, abort: optional(flag("Also stop its active run")) }),
     output: changed,
     messages: ["cancelled", "was cancelled already"],
@@ -427,7 +427,7 @@ export const operations = {
     }>("`{ pid, running, cutRuns }` when runs have ended or were stopped; then the connection is closed"),
     http: "POST /v1/runtime/shutdown",
   },
-  "log.compact": {
+  "journal.compact": {
     ...change,
     byLeader: false,
     summary: "Write a snapshot, and remove segments that the journal no longer needs",
@@ -465,9 +465,9 @@ export const operations = {
   "cluster.remove": {
     ...change,
     byLeader: false,
-    summary: "Remove a node from the cluster for good",
+    summary: "Remove a node from the cluster permanently",
     input: object({ node: count("", 1) }),
-    output: gives<{ readonly nodeId: number }>("`{ nodeId }` once it has left for good"),
+    output: gives<{ readonly nodeId: number }>("`{ nodeId }` once it has left permanently"),
   },
   "cluster.join": {
     ...change,
@@ -480,7 +480,7 @@ export const operations = {
     ...change,
     role: "admin",
     scope: "server",
-    summary: "Remove a node from the cluster for good; not for tokens of a tenant",
+    summary: "Remove a node from the cluster permanently; not for tokens of a tenant",
     http: "POST /v1/cluster/leave",
   },
   "server.health": {

@@ -50,7 +50,7 @@ const calls: Calls = {
   "task.list": listTasks,
   "runtime.status": runtimeStatus,
   "runtime.shutdown": shutdown,
-  "log.compact": compact,
+  "journal.compact": compact,
   "cluster.status": clusterStatus,
   "cluster.missing": missingOnNodes,
   "cluster.transfer": transferLead,

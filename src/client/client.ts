@@ -167,7 +167,7 @@ export class Client implements Disposable {
     return readTimer(await this.#ask("timer.update", asked));
   }
 
-  /** Ends a timer for good, and with `abort` also its running attempts. */
+  /** Ends a timer permanently, and with `abort` also its running attempts. */
   async cancel(id: string, options: { readonly abort?: boolean | undefined } = {}): Promise<ChangeResult> {
     return this.#changed("timer.cancel", id, options);
   }

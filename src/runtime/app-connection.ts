@@ -151,7 +151,7 @@ export class AppConnection implements AppCalls {
   }
 
   async checkpoint(): Promise<void> {
-    await this.client.call("log.compact", null);
+    await this.client.call("journal.compact", null);
   }
 
   async figures(): Promise<RuntimeFigures> {

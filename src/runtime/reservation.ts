@@ -36,7 +36,7 @@ export function refuseIfReserved(directory: string): void {
     "KRON_DIR_LOCKED",
     `${directory} belongs to the service \`${command}\`, which may be restarting`,
     {
-      hint: `Start the service, and join it with start({ attach: true }). If it is gone for good, delete ${path}`,
+      hint: `Start the service, and join it with start({ attach: true }). If it is gone permanently, delete ${path}`,
       details: { directory, service: command },
     },
   );

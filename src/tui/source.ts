@@ -8,7 +8,7 @@ import type { RunView, TimerState, TimerView } from "../core/views.ts";
 export type Action =
   | { readonly kind: TimerAction; readonly timerId: string }
   | { readonly kind: "run.cancel"; readonly runId: string }
-  | { readonly kind: "log.compact" | "supervisor.reload" };
+  | { readonly kind: "journal.compact" | "supervisor.reload" };
 
 /** The actions on one timer. */
 export type TimerAction = TimerChange | "timer.trigger" | "timer.retry";

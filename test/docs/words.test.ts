@@ -15,7 +15,8 @@ const retired: readonly (readonly [old: RegExp, now: string])[] = [
   [/\bkron tui\b/, "kron top"],
   [/\btimer rm\b/, "kron timer cancel"],
   [/RETRYING\W+FAILED|Failed last|(run|job)s? (that )?(has |have )?failed for good/, "dead"],
-  [/HELD BACK|is held back|waits its turn/, "delayed, or waiting"],
+  [/\blog\.compact\b/, "journal.compact"],
+  [/HELD BACK|heldBackBy|is held back|waits its turn/, "delayed, or waiting"],
   [/retried as lost/, "run again after the next start"],
   [/\brunning jobs\b/, "runs: a job is one piece of work for a task"],
 ];

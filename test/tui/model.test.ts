@@ -176,7 +176,7 @@ test("what hurts is asked about, and only y is a yes", () => {
   equal(effectsOf(listed(), "t", "n", "y"), []);
   equal(effectsOf(listed(), "X", "y"), [{ kind: "act", action: { kind: "timer.cancel", timerId: "backup-database" } }]);
   equal(effectsOf(listed(), "R", "y"), [{ kind: "act", action: { kind: "timer.retry", timerId: "backup-database" } }]);
-  equal(effectsOf(listed(), "C", "y"), [{ kind: "act", action: { kind: "log.compact" } }]);
+  equal(effectsOf(listed(), "C", "y"), [{ kind: "act", action: { kind: "journal.compact" } }]);
   equal(effectsOf(listed(), "L", "y"), [{ kind: "act", action: { kind: "supervisor.reload" } }]);
 });
 

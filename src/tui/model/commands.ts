@@ -79,7 +79,7 @@ function questionOf(action: Action): string {
       return `Retry the last run of ${action.timerId}?`;
     case "run.cancel":
       return `Cancel ${action.runId}? Its attempt is asked to stop.`;
-    case "log.compact":
+    case "journal.compact":
       return "Write a checkpoint, and delete journal files that are no longer needed?";
     case "supervisor.reload":
       return "Replace the app by a new process?";
@@ -126,7 +126,7 @@ const palette: readonly PaletteEntry[] = [
   {
     name: "compact",
     what: "delete unneeded journal files",
-    run: (model) => asked(model, { kind: "log.compact" }),
+    run: (model) => asked(model, { kind: "journal.compact" }),
   },
   { name: "reload", what: "replace a supervised app", run: (model) => asked(model, { kind: "supervisor.reload" }) },
   ...timerSorts.map(sortBy),

@@ -121,7 +121,7 @@ function anywhere(model: Model, key: string): Step | undefined {
     case "/":
       return only({ ...viewChanged(model, "timers"), overlay: { kind: "filter", before: model.timers.filter } });
     case "C":
-      return asked(model, { kind: "log.compact" });
+      return asked(model, { kind: "journal.compact" });
     case "L":
       return asked(model, { kind: "supervisor.reload" });
     default:
