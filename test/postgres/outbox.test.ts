@@ -151,7 +151,7 @@ else {
         .start()
         .catch((error) => error);
       match(failure?.hint, /sslrootcert=FILE/);
-      match(failure?.message, `at 127.0.0.1:${server.port}`);
+      match(failure?.message, tls.endsWith(".pem") ? "none.pem" : `at 127.0.0.1:${server.port}`);
     }
   });
 
