@@ -24,6 +24,8 @@ export function addTimerCommands(program: KronCommand): void {
   addReads(timer);
   addChanges(timer);
   addSchedule(timer);
+  // The command takes a timer, so people also look for it here.
+  addLogs(timer.command("logs <timer>", { hidden: true }));
   addRuns(program);
   withCronReading(program.command("explain <cron>"))
     .description("explain a cron expression: its meaning, its next due times, and clock changes")
@@ -98,6 +100,17 @@ function withWait(command: KronCommand, what: string): KronCommand {
     .option("--wait-timeout <duration>", "how long to wait at most (default: 24h)");
 }
 
+function addLogs(command: KronCommand): void {
+  command
+    .description("show the output of a timer's newest run, or of the run with this id")
+    .option("--run <id>", "the output of another run")
+    .option("-f, --follow", "follow the output until the run has ended")
+    .example("kron run logs backup", "The output of its newest run")
+    .example("kron run logs backup -f", "Follow the output of its newest run")
+    .example("kron run logs run_00000000a1", "The output of one run")
+    .does(() => import("../commands/run-logs.ts"), "runLogs");
+}
+
 function addRuns(program: KronCommand): void {
   const run = program.command("run").description("runs, and their output");
   run
@@ -109,15 +122,7 @@ function addRuns(program: KronCommand): void {
     .example("kron run list --state running,retrying", "Without those that wait for their first attempt")
     .example("kron run list --timer backup --json", "Those of one timer, as JSON")
     .does(timers, "runList");
-  run
-    .command("logs <timer>")
-    .description("show the output of a timer's newest run, or of the run with this id")
-    .option("--run <id>", "the output of another run")
-    .option("-f, --follow", "follow the output until the run has ended")
-    .example("kron run logs backup", "The output of its newest run")
-    .example("kron run logs backup -f", "Follow the output of its newest run")
-    .example("kron run logs run_00000000a1", "The output of one run")
-    .does(() => import("../commands/run-logs.ts"), "runLogs");
+  addLogs(run.command("logs <timer>"));
   run
     .command("cancel <run>")
     .description("cancel a waiting run, or ask a running one to stop")

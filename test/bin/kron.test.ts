@@ -72,7 +72,6 @@ test("usage errors lead to exit code 2, with a suggestion", () => {
     [["timer", "history", "a", "--limit"], /argument missing/],
     [["job"], /Usage: kron timer /],
     [["log"], /Usage: kron journal /],
-    [["job", "logs", "a"], /Did you mean `kron run logs`\?/],
     [["log", "compact", "--store", "postgres://db/app"], /kron journal compact does not work with --store/],
     [["token", "list", "--store", "postgres://db/app"], /kron token list does not work with --store/],
     [[], /Usage: kron/],

@@ -42,7 +42,7 @@ test("the newest run is shown, or the one asked for; output on one stream, the r
   assert.is(newest.stdout, `${runIds[1]}\u0000\u001b[31mred`);
   assert.match(newest.stderr.trim(), attemptLine);
   assert.is(newest.exitCode, 0);
-  const first = kron(["run", "logs", "Sends:mail", "--run", runIds[0] ?? "", "--data-dir", dataDir]);
+  const first = kron(["timer", "logs", "Sends:mail", "--run", runIds[0] ?? "", "--data-dir", dataDir]);
   assert.is(first.stdout, `${runIds[0]}\u0000\u001b[31mred`);
   assert.is(kron(["run", "logs", runIds[0] ?? "", "--data-dir", dataDir]).stdout, first.stdout);
   assert.is(kron(["run", "logs", "run_zzzzzzzzzz", "--data-dir", dataDir]).exitCode, 3);
