@@ -3,7 +3,7 @@
 import { oneShotMisfire, type TimerDefinition } from "../../src/core/definition.ts";
 import { tookText } from "../../src/core/figures.ts";
 import { isPlainObject } from "../../src/core/options/option-reader.ts";
-import type { CancelReason, MissReason } from "../../src/core/record.ts";
+import { type CancelReason, type MissReason, missReasons } from "../../src/core/record.ts";
 import type { TargetSpec } from "../../src/core/target.ts";
 import { formatDuration } from "../../src/core/time/duration.ts";
 import type { EventType } from "../../src/engine/event-types.ts";
@@ -49,12 +49,8 @@ function withinText(withinMs: number): string {
 }
 
 const reasons: Readonly<Record<string, string>> = {
-  late: "too late to run",
-  orphaned: "no process could execute it",
+  ...missReasons,
   overlap: "the run before had not ended",
-  paused: "the timer was paused",
-  updated: "the timer was changed",
-  cancelled: "the timer was cancelled",
   "timer-cancelled": "the timer was cancelled",
   requested: "by a user",
   replaced: "a later run replaced it",

@@ -13,6 +13,7 @@ import { requireFormat } from "./format.ts";
 import { Status } from "./outcome.ts";
 import {
   type Entry,
+  isMissedByChange,
   Kind,
   type LogRecord,
   nextAtMsOf,
@@ -102,6 +103,7 @@ function applyRequest(state: State, entry: Entry, at: number, applied: Applied, 
 
 /** A claim may also give a timer the options of its task, which is not what it was made for. */
 function isScheduling(record: LogRecord): boolean {
+  if (record[0] === Kind.RUN_MISSED) return isMissedByChange(record);
   return record[0] === Kind.TIMER_CREATED || (record[0] === Kind.TIMER_UPDATED && nextAtMsOf(record) !== -1);
 }
 

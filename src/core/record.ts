@@ -65,8 +65,17 @@ export type KindName = keyof typeof Kind;
 /** Why a run was cancelled, as users see it. */
 export type CancelReason = "requested" | "replaced" | "timer-cancelled";
 
+/** The reasons for missed occurrences, with the words that commands print. */
+export const missReasons = {
+  late: "too late to run",
+  orphaned: "no process could execute it",
+  cancelled: "the timer was cancelled",
+  updated: "the timer was changed",
+  paused: "the timer was paused",
+} as const;
+
 /** Why occurrences were missed. */
-export type MissReason = "late" | "orphaned" | "cancelled" | "updated" | "paused";
+export type MissReason = keyof typeof missReasons;
 
 /** Stands for the timer of the record before, in the same entry. A new timer has no reference until its record is applied. */
 export const timerBefore = -1;
@@ -337,6 +346,11 @@ export function tokenOf(record: RunSucceeded | RunFailed | RunReleased): number 
 /** How long an attempt took, in microseconds. */
 export function tookUsOf(record: RunSucceeded | RunFailed): number {
   return record[3];
+}
+
+/** Whether the occurrences were missed because of a change that a user made. */
+export function isMissedByChange(record: RunMissed): boolean {
+  return record[6] !== "late" && record[6] !== "orphaned";
 }
 
 /** How many occurrences did not run. */

@@ -1,5 +1,5 @@
 /**
- * What `schedule` changes: the same rule for runtimes and for commands that change the files without a runtime.
+ * What `schedule` and other changes of due times write: the same rule for runtimes and for commands that change the files without a runtime.
  *
  * A call is a declaration or a request. A declaration says that a timer shall exist. An application repeats it at each start, so it leaves
  * an equal one-shot as it is. A request asks for a run: `after` counts from the call, whatever the one-shot has done before.
@@ -16,6 +16,7 @@ import { isEqualPayload } from "./payload-copy.ts";
 import {
   Kind,
   type LogRecord,
+  type MissReason,
   nextAtMsOf,
   type RunMissed,
   type RunSkippedOverlap,
@@ -115,6 +116,31 @@ export function planSchedule(
   return withLateness(planning, request, { change, missed });
 }
 
+/**
+ * The records for a change of the timer in `slot`; none if nothing has to change. The last one is the change, and the others prepare it.
+ * `Commands.change` writes them. Each due time needs an outcome, and `kron doctor` recomputes all of them from the schedule:
+ *
+ * - `RUN_MISSED` leaves occurrences out, also future ones. It begins at `nextAtMs` of the timer, which is 0 if there is none, and while a
+ *   fixed delay runs. The due time after `ms` is `nextOccurrence(recurrence, ms) ?? restartMs(definition, ms)`. A later schedule begins
+ *   after these occurrences, too.
+ * - `TIMER_UPDATED` moves a schedule. It sets `anchorMs` and `nextAtMs`, which must agree as in `firstTimes`. Occurrences that are due need
+ *   the record of `missedBefore` first.
+ */
+export type ChangePlan = (planning: Planning, slot: number) => readonly LogRecord[];
+
+/** Ends a timer, with its due occurrences and its runs that wait. */
+export const planCancel: ChangePlan = (planning, slot) => {
+  const { timers, runs } = planning.state;
+  if (timers.status.get(slot) === Status.CANCELLED) return [];
+  const missed = missedBefore(planning, slot, "cancelled");
+  const records: LogRecord[] = missed === undefined ? [] : [missed];
+  for (const run of runs.ofSlot(slot)) {
+    if (run.state !== "running") records.push([Kind.RUN_CANCELLED, run.id, "timer-cancelled", 0]);
+  }
+  records.push([Kind.TIMER_CANCELLED, timers.reference(slot)]);
+  return records;
+};
+
 /** Whether each such call asks for a run of its own. Other calls name the state that they want, so a repetition changes nothing. */
 export function asksForRun({ definition, isDeclared }: TimerRequest): boolean {
   return definition.schedule.kind === "after" && isDeclared !== true;
@@ -153,7 +179,7 @@ function isSameApartFromTask(existing: TimerDefinition, asked: TimerDefinition):
 export function missedBefore(
   { state, recurrences, nowMs }: Planning,
   slot: number,
-  reason: "updated" | "cancelled" | "paused",
+  reason: MissReason,
 ): RunMissed | RunSkippedOverlap | undefined {
   const { timers } = state;
   const firstMs = timers.nextAtMs.get(slot);

@@ -7,7 +7,14 @@ import { KronError } from "../core/errors.ts";
 import { isDone, Status } from "../core/outcome.ts";
 import { Kind, type LogRecord, nextAtMsOf, timerBefore } from "../core/record.ts";
 import { formatRunId } from "../core/run.ts";
-import { asksForRun, missedBefore, type Planning, planSchedule } from "../core/schedule-plan.ts";
+import {
+  asksForRun,
+  type ChangePlan,
+  missedBefore,
+  type Planning,
+  planCancel,
+  planSchedule,
+} from "../core/schedule-plan.ts";
 import { isReboot } from "../core/state/definition-table.ts";
 import { isOneShot } from "../core/timer-kind.ts";
 import type { Engine } from "./engine.ts";
@@ -244,39 +251,44 @@ export class Commands {
 
   /** Ends a timer for good. Waiting and retrying runs are cancelled. A running one can finish, unless `abort` is true. */
   async cancel(id: string, abort: boolean): Promise<ChangeResult> {
-    return this.#inTurn(id, () => this.#cancel(id, abort));
+    return this.#inTurn(id, async () => {
+      const timer = this.#timers.reference(findTimer(this.#engine.data, id));
+      const result = await this.#change(id, planCancel, undefined);
+      if (abort && result.changed) this.#abortRuns(timer);
+      return result;
+    });
   }
 
-  async #cancel(id: string, abort: boolean): Promise<ChangeResult> {
+  /**
+   * Changes the due times of a timer with the records of `plan`, after its earlier changes. No occurrence begins meanwhile. If one came
+   * first, `plan` is called again. Callers repeat a request that got no answer, so a change that must not be made twice needs a
+   * `requestId`. Rejects with `KRON_TIMER_NOT_FOUND`, and with what `plan` throws.
+   */
+  async change(id: string, plan: ChangePlan, requestId: string | undefined): Promise<ChangeResult> {
+    return this.#inTurn(id, () => this.#change(id, plan, requestId));
+  }
+
+  async #change(id: string, plan: ChangePlan, requestId: string | undefined): Promise<ChangeResult> {
+    const { data, ledger } = this.#engine;
     for (let tries = 0; ; tries++) {
-      const slot = findTimer(this.#engine.data, id);
-      if (this.#timers.status.get(slot) === Status.CANCELLED) return { timerId: id, changed: false };
-      const reference = this.#timers.reference(slot);
-      const outcome = await this.#proposeCancellation(slot, reference);
-      if (outcome.kind === "timer") {
-        if (abort) this.#abortRuns(reference);
-        return { timerId: id, changed: true };
-      }
+      if (requestId !== undefined && data.requests.get(requestId) !== undefined) return { timerId: id, changed: true };
+      const slot = findTimer(data, id);
+      const records = plan(this.#planning(), slot);
+      const change = records.at(-1);
+      if (change === undefined) return { timerId: id, changed: false };
+      this.#engine.requireOpen();
+      for (const record of records.slice(0, -1)) ledger.propose(record, goesWithChange);
+      const settled = ledger.ask(change, undefined, requestId);
+      // Otherwise a timer with a backlog would always begin its next occurrence first.
+      this.#engine.scheduler.beginChange(slot);
+      const outcome = await settled.finally(() => {
+        this.#engine.scheduler.endChange(slot);
+        this.#engine.rearm();
+      });
+      if (outcome.kind === "timer") return { timerId: id, changed: true };
       // Another occurrence became due, or another call came first.
       if (tries === conflictsMax) throw refusal(id, outcome);
     }
-  }
-
-  #proposeCancellation(slot: number, reference: number): Promise<Outcome> {
-    this.#engine.requireOpen();
-    this.#proposeMissed(missedBefore(this.#planning(), slot, "cancelled"));
-    const { ledger, data } = this.#engine;
-    for (const run of data.runs.ofSlot(slot)) {
-      if (run.state === "running") continue;
-      ledger.propose([Kind.RUN_CANCELLED, run.id, "timer-cancelled", 0], goesWithChange);
-    }
-    const settled = ledger.ask([Kind.TIMER_CANCELLED, reference]);
-    // Otherwise a timer with a backlog would always begin its next occurrence first.
-    this.#engine.scheduler.beginChange(slot);
-    return settled.finally(() => {
-      this.#engine.scheduler.endChange(slot);
-      this.#engine.rearm();
-    });
   }
 
   #abortRuns(timer: number): void {

@@ -3,7 +3,7 @@
 import type { Outcome } from "../core/applied.ts";
 import { KronError } from "../core/errors.ts";
 import { Status } from "../core/outcome.ts";
-import { Kind, type LogRecord, type RunMissed } from "../core/record.ts";
+import { isMissedByChange, Kind, type LogRecord, type RunMissed } from "../core/record.ts";
 import { formatRunId, type Run } from "../core/run.ts";
 import type { State } from "../core/state/state.ts";
 import { didYouMean } from "../core/suggest.ts";
@@ -87,7 +87,7 @@ export class StallWarnings {
   /** Call it with each applied record, so that missed occurrences and a wrong name of a task are reported at once. */
   applied(atMs: number, record: LogRecord, outcome: Outcome, offers: TaskOffers): void {
     if (outcome.kind !== "timer") return;
-    if (record[0] === Kind.RUN_MISSED) this.#logMissed(atMs, record, outcome.slot);
+    if (record[0] === Kind.RUN_MISSED && !isMissedByChange(record)) this.#logMissed(atMs, record, outcome.slot);
     if (record[0] !== Kind.TIMER_CREATED) return;
     const task = offers.taskOf(outcome.slot);
     // Names are compared only if the task is missing, as that takes long and most timers are jobs.
@@ -97,7 +97,6 @@ export class StallWarnings {
 
   /** Occurrences that a user has paused, changed or cancelled need no line. */
   #logMissed(atMs: number, [, , firstAtMs, , count, , reason]: RunMissed, slot: number): void {
-    if (reason !== "late" && reason !== "orphaned") return;
     const { state, logger } = this.#deps;
     const minute = Math.floor(atMs / 60_000);
     if (minute !== this.#missed.minute) this.#missed = { minute, oneShots: new Set(), others: new Set() };

@@ -1,5 +1,6 @@
 /**
- * The tables of operations in docs/http-api.md and docs/ipc-methods.md follow from `src/api/operations.ts`.
+ * The tables of operations in docs/http-api.md and docs/ipc-methods.md follow from `src/api/operations.ts`, and the reasons in
+ * docs/events.md from `src/core/record.ts`.
  * `node dist/test/docs/operation-tables.test.js write` writes them again.
  */
 
@@ -7,6 +8,7 @@ import { readFileSync, writeFileSync } from "node:fs";
 import * as assert from "uvu/assert";
 import { methodNames, type Operation, operations } from "../../src/api/operations.ts";
 import type { JsonSchema, ObjectSchema } from "../../src/api/schema.ts";
+import { missReasons } from "../../src/core/record.ts";
 import { suite } from "../support/suite.ts";
 import { repositoryPath } from "../tooling/source-files.ts";
 
@@ -69,7 +71,13 @@ function withTables(page: string, tables: ReadonlyMap<string, readonly Row[]>): 
   return text;
 }
 
+const reasonTable = [
+  ["reason", "meaning"],
+  ...Object.entries(missReasons).map(([name, text]) => [`\`"${name}"\``, text]),
+];
+
 const pages = new Map([
+  ["docs/events.md", new Map([["Reasons for missed occurrences", reasonTable]])],
   ["docs/http-api.md", routeTables()],
   ["docs/ipc-methods.md", new Map([["Methods of the socket", methodTable()]])],
 ]);
@@ -78,7 +86,7 @@ for (const [path, tables] of pages) {
   const file = repositoryPath(path);
   if (process.argv[2] === "write") writeFileSync(file, withTables(readFileSync(file, "utf8"), tables));
   const page = readFileSync(file, "utf8");
-  test(`${path} has every operation as the table does`, () => {
+  test(`${path} has the tables that follow from the code`, () => {
     assert.fixture(
       page,
       withTables(page, tables),

@@ -1,4 +1,6 @@
 import * as assert from "uvu/assert";
+import { Kind } from "../../src/core/record.ts";
+import type { ChangePlan } from "../../src/core/schedule-plan.ts";
 import { assertAuditFindsNothing } from "../support/audit-check.ts";
 import { EngineRig, Work } from "../support/engine-rig.ts";
 import { suite } from "../support/suite.ts";
@@ -128,6 +130,38 @@ test("a timer that is paused during a run is shown as paused, so that it can be 
   assert.is(rig.view("t").state, "running");
   await rig.settle(rig.commands.pause("t"));
   assert.equal([rig.view("t").state, rig.view("t").runningCount], ["paused", 1]);
+});
+
+/** Leaves out the next occurrence of an hourly timer. */
+const planLeaveOut: ChangePlan = ({ state: { timers } }, slot) => {
+  const atMs = timers.nextAtMs.get(slot);
+  return [[Kind.RUN_MISSED, timers.reference(slot), atMs, atMs, 1, atMs + 3_600_000, "updated"]];
+};
+
+test("change() moves the due time once for each request, and the timer continues there", async () => {
+  const rig = new EngineRig();
+  const work = new Work(rig, 10);
+  await rig.add("a", { cron: "0 * * * *" }, work.run);
+  const changes = ["first", "first", "second"].map((request) => rig.commands.change("a", planLeaveOut, request));
+  for (const { changed } of await rig.settle(Promise.all(changes))) assert.is(changed, true);
+  await rig.clock.advance("150m");
+  assert.is(work.began.length, 0);
+  await rig.clock.advance("1h");
+  assert.is(work.began.length, 1);
+  assertAuditFindsNothing(rig.store.entries());
+});
+
+test("change() plans again if the log refuses the change, and says if there is nothing to change", async () => {
+  const rig = new EngineRig();
+  await rig.add("a", { cron: "0 * * * *" }, new Work(rig, 10).run);
+  const outdated: ChangePlan = ({ state }, slot) => [
+    [Kind.RUN_MISSED, state.timers.reference(slot), 1, 1, 1, 2, "updated"],
+  ];
+  const plans = [outdated, planLeaveOut];
+  const plan: ChangePlan = (planning, slot) => plans.shift()?.(planning, slot) ?? [];
+  assert.is((await rig.settle(rig.commands.change("a", plan, "first"))).changed, true);
+  assert.is(rig.eventsOf("missed").length, 1);
+  assert.is((await rig.settle(rig.commands.change("a", plan, "second"))).changed, false);
 });
 
 test.run();
