@@ -19,7 +19,7 @@ import {
   withFinished,
 } from "./api/finished.ts";
 import type { ImplementedName } from "./api/implementations.ts";
-import type { AnswerOf, InputOf, TimerChange } from "./api/operations.ts";
+import { type AnswerOf, type InputOf, type TimerChange, timerChanges } from "./api/operations.ts";
 import type { HistoryQuery, RunsFilter, TimerChanges, TimersFilter } from "./api/params.ts";
 import { plainOptions, readCall, readFilter, readHistoryQuery } from "./api/params.ts";
 import type { RuntimeView } from "./api/results.ts";
@@ -79,8 +79,8 @@ export type { Callback, RunContext, RunLog } from "./runners/callback-context.ts
 
 /** The methods whose first argument is the id of a timer. */
 const timerMethods = [
-  ...(["update", "cancel", "pause", "resume", "trigger", "retry"] as const),
-  ...(["finished", "status", "history", "nextRuns"] as const),
+  ...timerChanges.map(({ verb }) => verb),
+  ...(["update", "trigger", "retry", "finished", "status", "history", "nextRuns"] as const),
 ];
 
 type OtherMethod = "schedule" | "enqueue" | "within" | "list" | "runs" | "run" | "cancelRun" | "retryRun";

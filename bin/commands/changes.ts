@@ -1,7 +1,7 @@
 /** The commands that change one timer or run. With `--wait` they print how the run has ended. */
 
 import { ask } from "../../src/api/answers.ts";
-import { type InputOf, operations, type RuntimeClient, type TimerChange } from "../../src/api/operations.ts";
+import { type InputOf, operations, optionsOf, type RuntimeClient, type TimerChange } from "../../src/api/operations.ts";
 import { isKronError } from "../../src/core/errors.ts";
 import { tookText } from "../../src/core/figures.ts";
 import { loggedPayload } from "../../src/core/payload-copy.ts";
@@ -26,9 +26,13 @@ export async function timerChange(
   id: string,
   options: object,
 ): Promise<void> {
-  const { messages, input } = operations[name];
-  const own = Object.entries(options).filter(([member]) => member in input.json.properties);
-  const asked = { ...Object.fromEntries(own), id } as InputOf<TimerChange>;
+  const { messages } = operations[name];
+  const given = new Map<string, unknown>(Object.entries(options));
+  const own = optionsOf(name).map(([member, { type }]) => {
+    const value = given.get(member);
+    return [member, type === "integer" && /^-?\d+$/.test(String(value)) ? Number(value) : value];
+  });
+  const asked = { ...Object.fromEntries(own.filter(([, value]) => value !== undefined)), id } as InputOf<TimerChange>;
   const { runtime, result } = await change(
     context,
     async (live) => ({ result: await live.client.call(name, asked), runtime: sourceOf(live) }),

@@ -74,10 +74,10 @@ function addReads(timer: KronCommand): void {
 
 /** All of these need a runtime. */
 function addChanges(timer: KronCommand): void {
-  for (const { name, verb, summary, does, options, needsMore } of timerChanges) {
+  for (const { name, verb, summary, does, options, example } of timerChanges) {
     const command = timer.command(`${verb} <timer>`).description(does).does(changes, "timerChange", name);
     for (const option of options) command.option(...option);
-    if (!needsMore) command.example(`kron timer ${verb} nightly-report`, summary);
+    command.example(["kron timer", verb, "nightly-report", ...example].join(" "), summary);
     if (verb === "cancel")
       command.hiddenAlias("rm").example("kron timer cancel nightly-report --abort", "Also ask its run to stop");
   }

@@ -17,7 +17,7 @@ import { RunCommands } from "../engine/run-commands.ts";
 import { nextDueMs } from "../engine/views.ts";
 import { systemClock, systemRandom } from "../system/system.ts";
 import { TimeSlice } from "../system/time-slice.ts";
-import type { AnswerOf, InputOf, MethodName, OutputOf } from "./operations.ts";
+import type { AnswerOf, InputOf, MethodName, OutputOf, TimerChange } from "./operations.ts";
 import type { Asked, ListName } from "./reads.ts";
 import { getRun, getTimer, isList, wholeList } from "./reads.ts";
 import { runEnd } from "./run-end.ts";
@@ -54,7 +54,7 @@ export const implementations = {
     return onOwnRun(asked, input, (runs) => runs.retryRun(input.runId, requestId));
   },
   "run.wait": runEnd,
-} satisfies Implementations;
+} satisfies Implementations & Record<TimerChange, unknown>;
 
 /** The name of an operation in this table, or of a list in `reads.ts`. */
 export type ImplementedName = keyof typeof implementations | ListName;

@@ -31,6 +31,7 @@ import {
   flag,
   gives,
   instant,
+  type JsonSchema,
   list,
   type ObjectSchema,
   object,
@@ -71,6 +72,8 @@ export interface Operation {
    * with them, both offer the operation without further code.
    */
   readonly messages?: readonly [changed: string, unchanged: string];
+  /** For a change with `messages` that needs more than an id: the flags of an example, such as `--count 2`. */
+  readonly example?: string;
   /** The request over HTTP. */
   readonly http?: `${"GET" | "POST" | "PUT" | "PATCH" | "DELETE"} /${string}`;
 }
@@ -101,7 +104,7 @@ const work = { ...change, role: "worker", audit: "all" } as const;
 const id = text();
 const timerId = text();
 const runId = text();
-const requestId = optional(text("A repeated request with the same id makes no second run", { min: 1, max: 200 }));
+const requestId = optional(text("A repeated request with the same id takes effect only once", { min: 1, max: 200 }));
 const tenant = optional(text("Only of this tenant; empty: only without a tenant"));
 const targets = optional(list(text(), "The kinds of targets that the caller may use; default all", 10));
 const limit = optional(count("Default all", 1));
@@ -536,6 +539,9 @@ export type TimerChange = {
   [Name in OperationName]: (typeof operations)[Name] extends { readonly messages: unknown } ? Name : never;
 }[OperationName];
 
+/** `pause` for `timer.pause`: the name of the method and of the command. */
+export type VerbOf<Name> = Name extends `timer.${infer Verb}` ? Verb : never;
+
 /** The output of an operation, or one of its items. */
 export type OutputOf<Name extends MethodName> = ValueOf<(typeof operations)[Name]["output"]>;
 
@@ -588,20 +594,29 @@ export function takesRequestId(name: MethodName): boolean {
 
 /**
  * All changes of one timer that need no further code. `verb` is `pause` for `timer.pause`, and `does` is the summary for its help. `options`
- * are the flags of the command with their descriptions. `needsMore` says whether it needs more than the id of the timer.
+ * are the flags of the command with their descriptions. `needsMore` says whether it needs more than the id of the timer, and
+ * `example` has the words for that.
  */
 export const timerChanges = (Object.keys(operations) as OperationName[])
   .filter((name): name is TimerChange => "messages" in operations[name])
   .map((name) => {
     const { summary, input } = operations[name];
-    const { id: _, ...members } = input.json.properties;
-    const options = Object.entries(members).map(([member, { type, description }]) => {
+    const { example }: Operation = operations[name];
+    const options = optionsOf(name).map(([member, { type, description }]) => {
       const flag = `--${member.replace(/[A-Z]/g, (letter) => `-${letter.toLowerCase()}`)}`;
       return [type === "boolean" ? flag : `${flag} <${member}>`, lowered(String(description))] as const;
     });
     const needsMore = input.json.required.length > 1;
-    return { name, verb: name.slice("timer.".length), summary, does: lowered(summary), options, needsMore };
+    const verb = name.slice("timer.".length) as VerbOf<TimerChange>;
+    return { name, verb, summary, does: lowered(summary), options, needsMore, example: example?.split(" ") ?? [] };
   });
+
+/** The members of the input that a user gives as options, with their schemas. */
+export function optionsOf(name: TimerChange): (readonly [member: string, schema: JsonSchema])[] {
+  return Object.entries(operations[name].input.json.properties).filter(
+    ([member]) => member !== "id" && member !== "requestId",
+  );
+}
 
 function lowered(sentence: string): string {
   return sentence.charAt(0).toLowerCase() + sentence.slice(1);

@@ -16,7 +16,7 @@ import { checkPayload } from "../core/payload.ts";
 import { copyPayload } from "../core/payload-copy.ts";
 import { formatInstant, parseInstant } from "../core/time/instant.ts";
 import type { RunView, TimerState } from "../core/views.ts";
-import { type InputOf, type MethodName, operations, type TimerChange } from "./operations.ts";
+import { type InputOf, type MethodName, operations, optionsOf, type TimerChange } from "./operations.ts";
 
 const textLengthMax = 1_000;
 
@@ -38,8 +38,8 @@ export function readInput<Name extends MethodName>(name: Name, params: unknown):
 
 /** The input of a change of one timer, from the arguments of its method on `Kron` or `Client`. Throws `KRON_OPTION_INVALID`. */
 export function readCall(name: TimerChange, id: string, options: object): InputOf<TimerChange> {
-  const { id: _, ...members } = operations[name].input.json.properties;
-  readOptions(options, `the options of ${name.slice("timer.".length)}()`, "", new Set(Object.keys(members)));
+  const members = optionsOf(name).map(([member]) => member);
+  readOptions(options, `the options of ${name.slice("timer.".length)}()`, "", new Set(members));
   return readInput(name, { ...options, id });
 }
 

@@ -11,7 +11,7 @@ import {
   type TriggeredRun,
   triggered,
 } from "../api/finished.ts";
-import type { TimerChange } from "../api/operations.ts";
+import { type TimerChange, takesRequestId, type VerbOf } from "../api/operations.ts";
 import type { HistoryQuery, RunsFilter, TimerChanges, TimersFilter } from "../api/params.ts";
 import { plainOptions, readCall, readFilter, readHistoryQuery } from "../api/params.ts";
 import type { HttpName, RouteInput, RouteOutput } from "../api/routes.ts";
@@ -314,7 +314,11 @@ export class Client implements Disposable {
   }
 
   async #changed(name: TimerChange, id: string, options: object = {}): Promise<ChangeResult> {
-    return this.#ask(name, readCall(name, readId(id), options));
+    // Each change of a timer in the table of operations needs a method.
+    this satisfies Record<VerbOf<TimerChange>, unknown>;
+    const input = readCall(name, readId(id), options);
+    const once = takesRequestId(name) ? { requestId: randomId(this.#random) } : {};
+    return this.#ask(name, { ...input, ...once });
   }
 
   get #terms(): CallTerms {

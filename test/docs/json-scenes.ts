@@ -100,9 +100,9 @@ export async function printBesideRuntime(outputs: JsonOutputs, directory: string
   await outputs.print(["runtime", "status", ...here]);
   await outputs.print(["ps", ...here]);
   await outputs.printLines(["ps", ...here]);
-  for (const { verb } of timerChanges) {
+  for (const { verb, example } of timerChanges) {
     await outputs.print(["timer", "add", "changed", "--every", "1h", ...here, "--", "true"]);
-    await outputs.print(["timer", verb, "changed", ...here]);
+    await outputs.print(["timer", verb, "changed", ...example, ...here]);
   }
   await outputs.print(["timer", "trigger", "quick", "--wait", "--payload", "5", ...here]);
   await outputs.print(["timer", "trigger", "flaky", "--wait", ...here], 1);
