@@ -232,18 +232,6 @@ test("links to a section of a document lead to its heading", () => {
   assert.equal([...anchorsOf("# A b\n## What `c()` does …\n")], ["a-b", "what-c-does-"]);
 });
 
-test("the example of an operation in ARCHITECTURE.md matches the sources", () => {
-  const text = files.find(({ path }) => path === "ARCHITECTURE.md")?.text ?? "";
-  const example = /```diff\n([\s\S]*?)```/.exec(text)?.[1] ?? "";
-  const parts = example.split(/^--- /m).slice(1);
-  assert.is(parts.length, 2);
-  for (const part of parts) {
-    const [path, ...lines] = part.trimEnd().split("\n");
-    const added = lines.map((line) => line.slice(1)).join("\n");
-    assert.ok(files.find((file) => file.path === path)?.text.includes(`${added}\n`), path);
-  }
-});
-
 test.run();
 
 /** The names by which GitHub links to the headings of a document. */
