@@ -8,7 +8,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { nodeDisk } from "../src/journal/node-disk.ts";
 import type { Logger } from "../src/ports.ts";
-import type { AuditEvent } from "../src/server/audit/audit-event.ts";
+import type { AuditEvent } from "../src/server/audit/audit-record.ts";
 import { AuditWriter } from "../src/server/audit/audit-writer.ts";
 import { verifyAudit } from "../src/server/audit/read-audit.ts";
 import { digestOf, type TokenEntry } from "../src/server/auth/token-entries.ts";

@@ -14,7 +14,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { IpcClient } from "../src/ipc/client.ts";
-import { FrameWriter } from "../src/ipc/frame-writer.ts";
+import { FrameWriter } from "../src/ipc/frames.ts";
 import { type IpcMethod, IpcServer } from "../src/ipc/server.ts";
 import { FRAME_KIND } from "../src/journal/frame.ts";
 import { systemClock, systemRandom } from "../src/system/system.ts";

@@ -12,7 +12,7 @@ import { nodeDisk } from "../../src/journal/node-disk.ts";
 import { openReplica } from "../../src/journal/replica.ts";
 import type { Disk, Log, LogSink } from "../../src/ports.ts";
 import { founderId, membersOf } from "../../src/raft/log/members.ts";
-import { timings } from "../../src/raft/log/timing.ts";
+import { timings } from "../../src/raft/log/node.ts";
 import { systemClock, systemRandom } from "../../src/system/system.ts";
 
 const clock = systemClock();

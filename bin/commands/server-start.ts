@@ -10,7 +10,7 @@ import { ownHeap } from "../../src/runners/own-heap.ts";
 import { type NodeFlags, readNodeFlags } from "../../src/runtime/node-options.ts";
 import { pastReader } from "../../src/runtime/read-past.ts";
 import { ServerNode } from "../../src/runtime/server-node.ts";
-import type { UnavailableServer } from "../../src/server/http/unavailable-server.ts";
+import type { UnavailableServer } from "../../src/server/http/node-server.ts";
 import { linkedDirectory } from "../../src/supervisor/linked-directory.ts";
 import { ServiceNotifier } from "../../src/supervisor/service-notifier.ts";
 import { outliveOwnFiles } from "../../src/system/own-file.ts";

@@ -9,17 +9,19 @@ import { formatInstant, parseInstant } from "../../src/core/time/instant.ts";
 import { prepareDirectory } from "../../src/journal/directory.ts";
 import { openLocked } from "../../src/journal/lock.ts";
 import { nodeDisk } from "../../src/journal/node-disk.ts";
+import type { Role } from "../../src/server/auth/identity.ts";
 import {
   makeSecret,
   type NewToken,
   noTokens,
   readEditable,
+  type TokenEntry,
+  tokenFileName,
+  whyNoName,
   withoutToken,
   withToken,
   writeTokens,
-} from "../../src/server/auth/edit-tokens.ts";
-import type { Role } from "../../src/server/auth/identity.ts";
-import { type TokenEntry, tokenFileName, whyNoName } from "../../src/server/auth/token-entries.ts";
+} from "../../src/server/auth/token-entries.ts";
 import { systemClock, systemRandom } from "../../src/system/system.ts";
 import { pause } from "../../src/system/waiting.ts";
 import { answer, answerList } from "../answer.ts";

@@ -10,7 +10,7 @@ import { fromJson } from "../api/json-form.ts";
 import { type HttpName, type RouteInput, type RouteOutput, requestOf, routes } from "../api/routes.ts";
 import { event } from "../api/server-forms.ts";
 import { isKronError, KronError } from "../core/errors.ts";
-import { prepareRemote } from "../ipc/remote-socket.ts";
+import { prepareRemote } from "../ipc/endpoint.ts";
 import type { Clock, Random } from "../ports.ts";
 import { HttpConnections } from "../system/http-connections.ts";
 import { systemRandom } from "../system/system.ts";

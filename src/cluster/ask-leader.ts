@@ -5,8 +5,7 @@
 
 import { isKronError, KronError } from "../core/errors.ts";
 import type { Clock } from "../ports.ts";
-import { dial } from "../raft/transport/dial.ts";
-import { checkKey, type HandshakeContext } from "../raft/transport/handshake.ts";
+import { checkKey, dial, type HandshakeContext } from "../raft/transport/handshake.ts";
 import { callNode } from "../raft/transport/transport.ts";
 import { pause } from "../system/waiting.ts";
 import { type ClusterSettings, credentialsOf } from "./cluster-settings.ts";

@@ -20,7 +20,7 @@ import type { NodeView } from "./cluster-control.ts";
 import { type ClusterControl, type ClusterView, clusterView, type RequestAnswer } from "./cluster-control.ts";
 import { type ClusterSettings, credentialsOf } from "./cluster-settings.ts";
 import { Membership } from "./membership.ts";
-import type { SnapshotOffers } from "./snapshot-offers.ts";
+import type { SnapshotOffers } from "./replace-state.ts";
 
 interface ClusterLogParts {
   readonly settings: ClusterSettings;

@@ -1,6 +1,6 @@
 import type { NodeIdentity } from "../journal/vote-file.ts";
 import type { Logger } from "../ports.ts";
-import type { Timing } from "../raft/log/timing.ts";
+import type { Timing } from "../raft/log/node.ts";
 import type { Credentials, NodeTls } from "../raft/transport/handshake.ts";
 
 /** How a node takes part in a cluster. */

@@ -9,9 +9,8 @@ import type { ClusterControl } from "./cluster-control.ts";
 import { ClusterLog } from "./cluster-log.ts";
 import type { ClusterSettings } from "./cluster-settings.ts";
 import type { Membership } from "./membership.ts";
-import { fetchState, noteBehind, notePeers, type ReplaceContext, whomToAsk } from "./replace-state.ts";
+import { fetchState, noteBehind, notePeers, type ReplaceContext, SnapshotOffers, whomToAsk } from "./replace-state.ts";
 import type { Beginning, RuntimeJournal } from "./runtime-journal.ts";
-import { SnapshotOffers } from "./snapshot-offers.ts";
 
 const incarnationBytes = 16;
 

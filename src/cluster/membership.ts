@@ -8,11 +8,10 @@ import type { CancelWait, Clock, ReplicaJournal } from "../ports.ts";
 import { memberIds } from "../raft/core/membership.ts";
 import type { Status } from "../raft/core/status.ts";
 import { type Member, type Members, packMembers } from "../raft/log/members.ts";
-import type { ClusterNode } from "../raft/log/node.ts";
+import type { ClusterNode, Timing } from "../raft/log/node.ts";
 import { notLeader } from "../raft/log/replicated-log.ts";
-import type { Timing } from "../raft/log/timing.ts";
 import { pause, until } from "../system/waiting.ts";
-import type { SnapshotOffers } from "./snapshot-offers.ts";
+import type { SnapshotOffers } from "./replace-state.ts";
 
 /** A learner this close to the end of the log has caught up. */
 const caughtUpEntries = 1_000;

@@ -2,17 +2,33 @@
  * A client of the runtime that holds a data directory: used by the command line and by apps under a supervisor.
  */
 
+import { randomBytes } from "node:crypto";
 import { realpathSync } from "node:fs";
 import { connect, type Socket } from "node:net";
 import { isKronError, KronError } from "../core/errors.ts";
-import type { Clock, Link } from "../ports.ts";
-import { pause } from "../system/waiting.ts";
-import { type CallExchange, cancelledBy, type LinkExchange, type StreamExchange } from "./client-exchange.ts";
-import type { ClientSession } from "./client-session.ts";
-import { findEndpoint, type IpcEndpoint } from "./endpoint.ts";
-import { type Dialled, openedWithin, openSession, type SessionClientOptions } from "./open-session.ts";
-import { isPrivateDirectory, readToken } from "./private-files.ts";
-import { CHANNEL, deadlineMsMax, protocolError, type ServerHello } from "./protocol.ts";
+import type { Clock, Link, Random } from "../ports.ts";
+import { pause, within } from "../system/waiting.ts";
+import {
+  type CallExchange,
+  ClientSession,
+  cancelledBy,
+  type LinkExchange,
+  type StreamExchange,
+} from "./client-session.ts";
+import { Connection } from "./connection.ts";
+import { findEndpoint, type IpcEndpoint, isPrivateDirectory, readToken } from "./endpoint.ts";
+import {
+  CHANNEL,
+  type ClientHello,
+  deadlineMsMax,
+  defaultLimits,
+  type IpcLimits,
+  nonceBytes,
+  protocolError,
+  protocolMax,
+  protocolMin,
+  type ServerHello,
+} from "./protocol.ts";
 import type { EndListener } from "./session.ts";
 
 /** What `IpcClient` needs. */
@@ -405,4 +421,115 @@ export class ClientStream implements AsyncIterableIterator<unknown>, StreamExcha
     this.#credit += this.#taken;
     this.#taken = 0;
   }
+}
+
+/** The parts that a client needs, and what it sends about itself. */
+interface SessionClientOptions {
+  readonly clock: Clock;
+  /** Default: that of the system. */
+  readonly random?: Random;
+  /** Its kind, such as `cli` or `app`. */
+  readonly name: string;
+  /** The version of Kron it runs. */
+  readonly version?: string;
+  /** The expected uuid of the directory, if one is expected. */
+  readonly uuid?: string;
+  readonly limits?: Partial<IpcLimits>;
+  /**
+   * Receives errors that belong to no request, such as from a listener; default: they are thrown in a turn of their
+   * own.
+   */
+  readonly report?: (error: unknown, what: string) => void;
+  /** Whether the connection keeps the process running; default true. */
+  readonly keepAlive?: boolean;
+}
+
+/** An open session. */
+export interface Dialled {
+  readonly server: ServerHello;
+  readonly session: ClientSession;
+  /** Resolves when its socket is closed. */
+  readonly gone: Promise<void>;
+}
+
+/** A session that is being opened. */
+export interface Opening {
+  /** Rejects with the error that ended the session before it was open. */
+  readonly opened: Promise<Dialled>;
+  destroy(): void;
+}
+
+/**
+ * Opens a session over a socket, which may still be connecting. `token` is undefined where the connection itself
+ * identifies both sides. `port` is the port that the client dialled, 0 where it does not matter.
+ */
+function openSession(
+  socket: Socket,
+  token: Uint8Array | undefined,
+  port: number,
+  options: SessionClientOptions,
+): Opening {
+  const { clock } = options;
+  const limits = { ...defaultLimits, ...options.limits };
+  if (options.keepAlive === false) socket.unref();
+  let onGone: () => void = () => undefined;
+  const gone = new Promise<void>((resolve) => {
+    onGone = resolve;
+  });
+  const opened = new Promise<Dialled>((resolve, reject) => {
+    const session: ClientSession = new ClientSession({
+      limits,
+      now: () => clock.monotonicMs(),
+      report: options.report ?? throwLater,
+      token,
+      hello: helloOf(port, options),
+      onOpen: (server) => resolve({ server, session, gone }),
+      onEnd: (error) => reject(error ?? new KronError("KRON_DISCONNECTED", "The connection was closed")),
+    });
+    new Connection(socket, session, { clock, closeMs: limits.closeMs, onGone });
+  });
+  return { opened, destroy: () => socket.destroy() };
+}
+
+/** Waits for the session to be open. After `ms` it ends the session and rejects with the error from `late`. */
+async function openedWithin(
+  { opened, destroy }: Opening,
+  clock: Clock,
+  ms: number,
+  late: () => KronError,
+): Promise<Dialled> {
+  try {
+    if (
+      await within(
+        clock,
+        opened.catch(() => undefined),
+        ms,
+      )
+    )
+      return await opened;
+    throw late();
+  } catch (error) {
+    destroy();
+    throw error;
+  }
+}
+
+function helloOf(port: number, options: SessionClientOptions): ClientHello {
+  const { name, version = "unknown", uuid, random } = options;
+  return {
+    protocolMin,
+    protocolMax,
+    name,
+    version,
+    pid: process.pid,
+    uuid,
+    port,
+    nonce: random === undefined ? new Uint8Array(randomBytes(nonceBytes)) : random.bytes(nonceBytes),
+  };
+}
+
+function throwLater(error: unknown): void {
+  queueMicrotask(() => {
+    throw error;
+  });
 }

@@ -10,7 +10,7 @@ import { codeOf, KronError } from "../core/errors.ts";
 import { addressText, type NetworkAddress } from "../core/options/option-reader.ts";
 import type { Clock } from "../ports.ts";
 import { within } from "../system/waiting.ts";
-import { prepareRemote } from "./remote-socket.ts";
+import { prepareRemote } from "./endpoint.ts";
 
 /** The prefix of a client's identity in the handshake, before the number of the space. */
 const identityPrefix = "kron";

@@ -5,7 +5,7 @@ import { packCopy } from "../journal/codec.ts";
 import { FRAME_KIND } from "../journal/frame.ts";
 import type { Random } from "../ports.ts";
 import { isSameProof, proofOf } from "../system/proof.ts";
-import type { IncomingFrame } from "./frame-reader.ts";
+import type { IncomingFrame } from "./frames.ts";
 import type { IpcMethod, IpcPeer } from "./methods.ts";
 import {
   CHANNEL,

@@ -12,18 +12,21 @@ import type { Clock, Logger, Random } from "../ports.ts";
 import { within } from "../system/waiting.ts";
 import { Connection } from "./connection.ts";
 import {
+  ensureToken,
   firstSocketPath,
   type IpcEndpoint,
+  isPrivateDirectory,
   isSocketAt,
   loopback,
   portFileContent,
   portName,
   socketPath,
+  writePrivateFile,
+  writeToken,
 } from "./endpoint.ts";
-import { FrameWriter } from "./frame-writer.ts";
-import { defaultLimits, type IpcLimits } from "./limits.ts";
+import { FrameWriter } from "./frames.ts";
 import type { IpcMethod } from "./methods.ts";
-import { ensureToken, isPrivateDirectory, writePrivateFile, writeToken } from "./private-files.ts";
+import { defaultLimits, type IpcLimits } from "./protocol.ts";
 import { ServerSession } from "./server-session.ts";
 import { errorBody } from "./wire-error.ts";
 

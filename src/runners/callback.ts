@@ -3,7 +3,9 @@
  * rejects. A callback cannot be stopped from outside; it is asked to stop through `signal`.
  */
 
-import { KronError } from "../core/errors.ts";
+import { isKronError, KronError } from "../core/errors.ts";
+import { parsePayload, type StandardSchema } from "../core/payload-schema.ts";
+import { NonRetriableError } from "../core/retry-errors.ts";
 import { floatColumn } from "../core/state/column.ts";
 import type { TaskLimit } from "../core/task-limit.ts";
 import type { AttemptEnd, AttemptHandle, AttemptOrder, Clock, Runner } from "../ports.ts";
@@ -137,4 +139,31 @@ function call(callback: Callback | undefined, context: CallbackContext): Attempt
   } catch (error) {
     return { kind: "failed", error };
   }
+}
+
+/**
+ * Calls `callback` with the payload that the schema returns. A payload that does not fit makes the run dead, as the next attempt would fail
+ * too. Without a schema, this is the callback itself.
+ */
+export function withSchema(schema: StandardSchema | undefined, task: string, callback: Callback): Callback {
+  if (schema === undefined) return callback;
+  return (context) => {
+    const call = (payload: unknown): unknown => callback(Object.assign(context, { payload }));
+    let parsed: unknown;
+    try {
+      parsed = parsePayload(schema, context.payload, task);
+    } catch (error) {
+      throw asFinal(error);
+    }
+    if (!isThenable(parsed)) return call(parsed);
+    return Promise.resolve(parsed).then(call, (error: unknown) => {
+      throw asFinal(error);
+    });
+  };
+}
+
+function asFinal(error: unknown): unknown {
+  if (!isKronError(error, "KRON_PAYLOAD_INVALID")) return error;
+  const { code, details, message } = error;
+  return Object.assign(new NonRetriableError(message), { code, details });
 }

@@ -6,9 +6,9 @@
 import { KronError } from "../core/errors.ts";
 import { nextTurn, systemClock } from "../system/system.ts";
 import { until } from "../system/waiting.ts";
+import { plainFields, plainText } from "./callback-context.ts";
 import { ModulePool } from "./module-pool.ts";
 import type { HostReport, PoolMessage, PoolRequest } from "./module-protocol.ts";
-import { plainFields, plainText } from "./portable.ts";
 
 /** The grace of attempts after the runtime has ended. */
 const graceMs = 1_000;

@@ -27,6 +27,7 @@ import {
   type Callback,
   CallbackContext,
   type ContextOrder,
+  clonableFields,
   forCallback,
   type LogLevel,
   type OutputSink,
@@ -41,7 +42,6 @@ import {
   type ThreadMessage,
   unusable,
 } from "./module-protocol.ts";
-import { clonableFields } from "./portable.ts";
 
 /** A batch begins no further attempt after this time. The runner then gives the rest to any thread. */
 const batchMsMax = 20;

@@ -1,7 +1,9 @@
-/** Creates the runners of modules, commands and requests. Each is loaded with the first attempt that needs it. */
+/** Sends each attempt to the runner for its kind of target. Runners of modules, commands and requests are loaded when first needed. */
 
 import { assert } from "../core/assert.ts";
 import { isKronError } from "../core/errors.ts";
+import { isFunction, type TargetSpec } from "../core/target.ts";
+import type { TaskLimit } from "../core/task-limit.ts";
 import type { RunLogs } from "../logs/run-logs.ts";
 import type {
   AttemptEnd,
@@ -12,6 +14,7 @@ import type {
   LogSettings,
   OutputFiles,
   Random,
+  Runner,
   TargetRunner,
 } from "../ports.ts";
 import type { Reaper } from "../supervisor/reaper.ts";
@@ -20,7 +23,6 @@ import { systemClock } from "../system/system.ts";
 import type { OutputSink } from "./callback-context.ts";
 import type { ModuleHosts } from "./module-hosts.ts";
 import type { RunnerParts } from "./module-runner.ts";
-import type { TargetRunners } from "./runner-set.ts";
 
 const commandCode = lazily(() => import("./command.ts"));
 const httpCode = lazily(() => import("./http.ts"));
@@ -282,5 +284,71 @@ class WaitingAttempt implements AttemptHandle {
     if (this.#handle === undefined) return undefined;
     if (this.#handle.executingMs !== undefined) return this.#handle.executingMs();
     return this.#clock.monotonicMs() - this.#beganAtMs;
+  }
+}
+
+/** Runners of targets that are part of definitions, by kind. */
+type TargetRunners = Readonly<Record<Exclude<TargetSpec["kind"], "callback" | "task">, TargetRunner>>;
+
+/** Sends attempts to the runner of their target. */
+export class RunnerSet implements Runner {
+  readonly #functions: Runner;
+  readonly #targets: TargetRunners;
+  readonly #targetOf: (slot: number) => TargetSpec;
+  readonly #closeTools: () => Promise<void>;
+  #isRetired = false;
+
+  /**
+   * `functions` executes callbacks and tasks. `closeTools` releases what the target runners share, after they are
+   * closed.
+   */
+  constructor(
+    functions: Runner,
+    targets: TargetRunners,
+    targetOf: (slot: number) => TargetSpec,
+    closeTools: () => Promise<void> = () => Promise.resolve(),
+  ) {
+    this.#functions = functions;
+    this.#targets = targets;
+    this.#targetOf = targetOf;
+    this.#closeTools = closeTools;
+  }
+
+  get tasks(): readonly string[] {
+    return this.#isRetired ? [] : (this.#functions.tasks ?? []);
+  }
+
+  taskLimits(): readonly TaskLimit[] {
+    return this.#functions.taskLimits?.() ?? [];
+  }
+
+  roomFor(task: string): number {
+    return this.#functions.roomFor?.(task) ?? Number.POSITIVE_INFINITY;
+  }
+
+  /** Runs of a task wait until a process can execute it. */
+  canRun(slot: number): boolean {
+    const { kind } = this.#targetOf(slot);
+    return kind === "task" || (!this.#isRetired && (kind !== "callback" || this.#functions.canRun(slot)));
+  }
+
+  /** Accepts no more runs. A start that was decided before still happens. */
+  retire(): void {
+    this.#isRetired = true;
+  }
+
+  start(order: AttemptOrder, done: (end: AttemptEnd) => void): AttemptHandle {
+    const { target } = order;
+    return (isFunction(target) ? this.#functions : this.#targets[target.kind]).start(order, done);
+  }
+
+  free(slot: number, reference: number): void {
+    this.#functions.free?.(slot, reference);
+  }
+
+  /** Ends the remaining attempts of the target runners. */
+  async close(): Promise<void> {
+    await Promise.all(Object.values(this.#targets).map((runner) => runner.close()));
+    await this.#closeTools();
   }
 }

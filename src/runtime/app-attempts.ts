@@ -23,8 +23,14 @@ import { type Attempt, AttemptWatch, nameOf, type StoppableOrder } from "../engi
 import type { AbortReason, EndReport } from "../engine/run-ends.ts";
 import type { CancelWait, Clock, Link, Logger, Runner } from "../ports.ts";
 import { executeCallback } from "../runners/callback.ts";
-import { type Callback, CallbackContext, type ContextOrder, type OutputSink } from "../runners/callback-context.ts";
-import { plainFields, plainText } from "../runners/portable.ts";
+import {
+  type Callback,
+  CallbackContext,
+  type ContextOrder,
+  type OutputSink,
+  plainFields,
+  plainText,
+} from "../runners/callback-context.ts";
 import { systemClock, toDate } from "../system/system.ts";
 import { within } from "../system/waiting.ts";
 import { newAppId } from "./app-processes.ts";

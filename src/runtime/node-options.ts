@@ -17,12 +17,11 @@ import {
   readWorkerLease,
 } from "../core/options/option-reader.ts";
 import { parseTimerId } from "../core/timer-id.ts";
-import { readPrivateFile, writePrivateFile } from "../ipc/private-files.ts";
+import { readPrivateFile, writePrivateFile } from "../ipc/endpoint.ts";
 import type { Random } from "../ports.ts";
 import { tokenFileName } from "../server/auth/token-entries.ts";
 import type { CredentialFiles } from "../server/http/credential-files.ts";
-import { isLoopback } from "../server/http/listen-address.ts";
-import { httpLimits } from "../server/http/node-server.ts";
+import { httpLimits, isLoopback } from "../server/http/node-server.ts";
 import { randomId } from "../system/system.ts";
 import { clusterTokenName } from "./server-files.ts";
 

@@ -25,8 +25,7 @@ import {
 import type { AppSockets, BoundSocket } from "./app-sockets.ts";
 import type { ExitInfo } from "./child.ts";
 import type { ChildProcesses, ChildProcessHandle, ChildProcessListener } from "./child-driver.ts";
-import { liveGroups, poll, signalGroup } from "./descendants.ts";
-import type { Expected } from "./reaper.ts";
+import { type Expected, liveGroups, poll, signalGroup } from "./reaper.ts";
 import type { SuperviseSettings } from "./supervise-options.ts";
 import { packSupervision, supervisionVariable } from "./supervision.ts";
 

@@ -7,8 +7,7 @@ import { Feeder } from "./feeder.ts";
 import { layout } from "./layout/layout.ts";
 import type { Row } from "./layout/row.ts";
 import { type Effect, initialModel, type Model, type TuiEvent, type ViewName } from "./model/model.ts";
-import { update } from "./model/update.ts";
-import { wantsOf } from "./model/wants.ts";
+import { update, wantsOf } from "./model/update.ts";
 import type { Source } from "./source.ts";
 
 /** The parts that `Tui` needs. */

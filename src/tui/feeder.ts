@@ -3,7 +3,7 @@
 import { codeOf, messageOf } from "../core/errors.ts";
 import type { CancelWait, Clock } from "../ports.ts";
 import type { Answered, TuiEvent } from "./model/model.ts";
-import type { Wants } from "./model/wants.ts";
+import type { Wants } from "./model/update.ts";
 import type { Action, DataName, EventFacts, EventsQuery, Source } from "./source.ts";
 
 /** The parts that a feeder needs. */

@@ -9,7 +9,7 @@ import { openNode, prepareNode } from "../../src/cluster/open-node.ts";
 import { KronError } from "../../src/core/errors.ts";
 import { nodeDisk } from "../../src/journal/node-disk.ts";
 import type { Clock } from "../../src/ports.ts";
-import { timings } from "../../src/raft/log/timing.ts";
+import { timings } from "../../src/raft/log/node.ts";
 import { systemClock, systemRandom } from "../../src/system/system.ts";
 import { freePort } from "../support/free-port.ts";
 import { suite } from "../support/suite.ts";

@@ -12,7 +12,7 @@ import { nodeDisk } from "../../src/journal/node-disk.ts";
 import { type OpenedReplica, openReplica } from "../../src/journal/replica.ts";
 import type { LogSink } from "../../src/ports.ts";
 import { founderId, membersOf } from "../../src/raft/log/members.ts";
-import type { Timing } from "../../src/raft/log/timing.ts";
+import type { Timing } from "../../src/raft/log/node.ts";
 import { systemClock, systemRandom } from "../../src/system/system.ts";
 import { freePort } from "../support/free-port.ts";
 

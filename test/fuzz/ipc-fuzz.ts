@@ -6,9 +6,8 @@
 
 import { isKronError, KronError } from "../../src/core/errors.ts";
 import { ClientStream } from "../../src/ipc/client.ts";
-import type { LinkExchange } from "../../src/ipc/client-exchange.ts";
-import type { ClientSession } from "../../src/ipc/client-session.ts";
-import { defaultLimits } from "../../src/ipc/limits.ts";
+import type { ClientSession, LinkExchange } from "../../src/ipc/client-session.ts";
+import { defaultLimits } from "../../src/ipc/protocol.ts";
 import type { IpcMethod } from "../../src/ipc/server.ts";
 import type { Session } from "../../src/ipc/session.ts";
 import { FRAME_KIND } from "../../src/journal/frame.ts";

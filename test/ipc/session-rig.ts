@@ -3,8 +3,14 @@
 import { crc32 } from "node:zlib";
 import { isKronError } from "../../src/core/errors.ts";
 import { ClientSession, type ClientSessionOptions } from "../../src/ipc/client-session.ts";
-import { defaultLimits, type IpcLimits } from "../../src/ipc/limits.ts";
-import { type ClientHello, challengeBody, helloBody, type ServerHello } from "../../src/ipc/protocol.ts";
+import {
+  type ClientHello,
+  challengeBody,
+  defaultLimits,
+  helloBody,
+  type IpcLimits,
+  type ServerHello,
+} from "../../src/ipc/protocol.ts";
 import type { IpcMethod } from "../../src/ipc/server.ts";
 import { ServerSession } from "../../src/ipc/server-session.ts";
 import type { Session } from "../../src/ipc/session.ts";

@@ -2,7 +2,7 @@ import * as assert from "uvu/assert";
 import { KronError } from "../../src/core/errors.ts";
 import { defaultRetry } from "../../src/core/retry.ts";
 import type { Registration } from "../../src/engine/registration.ts";
-import { waitingCallsMax } from "../../src/ipc/limits.ts";
+import { waitingCallsMax } from "../../src/ipc/protocol.ts";
 import { BeforeStart } from "../../src/runtime/before-start.ts";
 import { nextTurn } from "../../src/system/system.ts";
 import { VirtualClock } from "../../src/testing.ts";

@@ -25,7 +25,7 @@ import { historyOf, timerViewer } from "../../src/engine/views.ts";
 import type { CancelWait, Clock, Logger } from "../../src/ports.ts";
 import { CallbackRunner } from "../../src/runners/callback.ts";
 import type { Callback, OutputSink, RunContext } from "../../src/runners/callback-context.ts";
-import { RunnerSet } from "../../src/runners/runner-set.ts";
+import { RunnerSet } from "../../src/runners/target-runners.ts";
 import type { AppAttempts } from "../../src/runtime/app-attempts.ts";
 import { HistoryReader } from "../../src/snapshot/history-reader.ts";
 import { toDate } from "../../src/system/system.ts";

@@ -3,8 +3,7 @@ import { layout } from "../../src/tui/layout/layout.ts";
 import { textOf } from "../../src/tui/layout/row.ts";
 import type { Model } from "../../src/tui/model/model.ts";
 import { timersQuery } from "../../src/tui/model/timers-pane.ts";
-import { update } from "../../src/tui/model/update.ts";
-import { wantsOf } from "../../src/tui/model/wants.ts";
+import { update, wantsOf } from "../../src/tui/model/update.ts";
 import type { FailureFacts, TimersWindow } from "../../src/tui/source.ts";
 import { suite } from "../support/suite.ts";
 import {

@@ -3,7 +3,7 @@
 import { layout } from "../../src/tui/layout/layout.ts";
 import { type Row, textOf } from "../../src/tui/layout/row.ts";
 import type { Model, TuiEvent } from "../../src/tui/model/model.ts";
-import { timelineBuckets } from "../../src/tui/model/wants.ts";
+import { timelineBuckets } from "../../src/tui/model/update.ts";
 import { repositoryPath } from "../tooling/source-files.ts";
 import {
   after,

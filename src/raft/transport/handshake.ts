@@ -4,15 +4,17 @@
  * docs/raft-protocol.md describes the frames.
  */
 
-import { type SecureContextOptions, TLSSocket } from "node:tls";
+import { connect as connectTcp, type Socket } from "node:net";
+import { connect as connectTls, type SecureContextOptions, TLSSocket } from "node:tls";
 import { isKronError, isKronErrorCode, KronError, type KronErrorCode } from "../../core/errors.ts";
 import { formatMax, laterVersionError, laterVersionHint } from "../../core/format.ts";
+import { parseAddress } from "../../core/options/option-reader.ts";
 import { isWhole } from "../../core/whole.ts";
 import { packCopy } from "../../journal/codec.ts";
 import { FRAME_KIND } from "../../journal/frame.ts";
 import type { CancelWait, Clock, Random } from "../../ports.ts";
 import { isSameProof, proofOf } from "../../system/proof.ts";
-import { type FrameSocket, fieldsOf, type NodeFrame, openBytesMax } from "./frame-socket.ts";
+import { FrameSocket, fieldsOf, type NodeFrame, openBytesMax } from "./frame-socket.ts";
 
 /** The version of the protocol between nodes. */
 const protocolVersion = 1;
@@ -67,7 +69,7 @@ export interface HandshakeContext {
 export const handshakeMs = 2_000;
 
 /** The node that was dialled, authenticated. */
-export interface DialledNode {
+interface DialledNode {
   readonly id: number;
   readonly cluster: string;
   readonly incarnation: string;
@@ -76,7 +78,7 @@ export interface DialledNode {
 }
 
 /** Authenticates this node to the one that was dialled. Rejects with the reason of a refusal. */
-export async function introduce(link: FrameSocket, context: HandshakeContext, hello: NodeHello): Promise<DialledNode> {
+async function introduce(link: FrameSocket, context: HandshakeContext, hello: NodeHello): Promise<DialledNode> {
   const { key } = context.credentials;
   const { purpose, cluster, from, incarnation, to, address } = hello;
   const nonce = context.random.bytes(nonceBytes);
@@ -251,4 +253,69 @@ export function checkKey(key: Uint8Array): void {
 
 function stranger(got: string): KronError {
   return new KronError("KRON_UNAUTHORIZED", `Expected a node of this cluster, got ${got}`);
+}
+
+/** An authenticated connection. */
+export interface Dialled extends DialledNode {
+  readonly link: FrameSocket;
+}
+
+/** Connects to `address`. Rejects with `KRON_UNREACHABLE`, or with the reason why the other node refuses. */
+export async function dial(address: string, context: HandshakeContext, hello: NodeHello): Promise<Dialled> {
+  const { signal } = context;
+  signal?.throwIfAborted();
+  const socket = await connectSocket(address, context);
+  const link = new FrameSocket(socket);
+  const end = (): void => link.destroy();
+  signal?.addEventListener("abort", end);
+  socket.once("close", () => signal?.removeEventListener("abort", end));
+  try {
+    return { link, ...(await introduce(link, context, hello)) };
+  } catch (error) {
+    link.destroy();
+    if (isKronError(error, "KRON_FRAME_INVALID"))
+      throw unreachable(address, new Error("another program listens there"));
+    // A frozen process accepts connections, but does not answer.
+    throw isKronError(error, "KRON_DEADLINE") ? unreachable(address, error) : error;
+  }
+}
+
+function connectSocket(address: string, { credentials: { tls }, clock }: HandshakeContext): Promise<Socket> {
+  const { host, port } = parseAddress(address, "the address of a node");
+  return new Promise((resolve, reject) => {
+    // The certificate names the node's number, not a host name. The handshake checks it.
+    const socket =
+      tls === undefined
+        ? connectTcp({ host, port })
+        : connectTls({ host, port, ...tls(), minVersion: "TLSv1.3", checkServerIdentity: () => undefined });
+    const fail = (error: KronError): void => {
+      cancel();
+      socket.destroy();
+      reject(error);
+    };
+    const cancel = clock.wakeAfter(handshakeMs, () => fail(unreachable(address, new Error("it took too long"))), false);
+    let failure = unreachable;
+    const onError = (cause: Error): void => fail(failure(address, cause));
+    socket.once("error", onError);
+    socket.once("connect", () => {
+      // Another process listens there, and does not speak TLS with this node.
+      failure = uncertified;
+    });
+    socket.once(tls === undefined ? "connect" : "secureConnect", () => {
+      cancel();
+      socket.off("error", onError);
+      resolve(socket);
+    });
+  });
+}
+
+function unreachable(address: string, cause: Error): KronError {
+  return new KronError("KRON_UNREACHABLE", `No node answers at ${address}: ${cause.message}`, { cause });
+}
+
+function uncertified(address: string, cause: Error): KronError {
+  return new KronError("KRON_UNAUTHORIZED", `Expected a node with a certificate at ${address}: ${cause.message}`, {
+    cause,
+    hint: "Either all nodes have certificates from one authority, or none has a certificate",
+  });
 }

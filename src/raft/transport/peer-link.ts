@@ -8,9 +8,8 @@ import { doubledMs } from "../../core/retry.ts";
 import { FRAME_KIND } from "../../journal/frame.ts";
 import type { CancelWait, Logger } from "../../ports.ts";
 import type { Message } from "../core/message.ts";
-import { dial } from "./dial.ts";
 import type { FrameSocket } from "./frame-socket.ts";
-import { type HandshakeContext, isFinal, outdatedError, refusalOf, refuse, replacedError } from "./handshake.ts";
+import { dial, type HandshakeContext, isFinal, outdatedError, refusalOf, refuse, replacedError } from "./handshake.ts";
 import { encodedBytes, encodeMessage } from "./message-codec.ts";
 
 /** With more unsent bytes than this, messages are dropped: the other node is too slow, or has disconnected. */

@@ -13,9 +13,9 @@ import type { Clock, Logger } from "../../ports.ts";
 import { memberIds } from "../core/membership.ts";
 import type { Message } from "../core/message.ts";
 import type { Members } from "../log/members.ts";
-import { dial } from "./dial.ts";
 import { FrameSocket, fieldsOf, type NodeFrame } from "./frame-socket.ts";
 import {
+  dial,
   type HandshakeContext,
   isFinal,
   type NodeHello,
@@ -29,7 +29,7 @@ import {
 } from "./handshake.ts";
 import { decodeMessages } from "./message-codec.ts";
 import { PeerLink, receiptMs } from "./peer-link.ts";
-import { type SnapshotSource, serveSnapshot } from "./snapshot-server.ts";
+import { type SnapshotSource, serveSnapshot } from "./snapshot-transfer.ts";
 
 /** What `Transport` needs. */
 export interface TransportOptions extends HandshakeContext {

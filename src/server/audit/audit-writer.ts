@@ -13,9 +13,8 @@ import { quietly, readFully, writeFully } from "../../journal/files.ts";
 import { atEndOfTurn } from "../../journal/turn.ts";
 import type { CancelWait, Clock, Disk, FileHandle, Logger } from "../../ports.ts";
 import { makeRateLimiter, type RateLimiter } from "../auth/rate-limit.ts";
-import type { AuditEvent, AuditLog } from "./audit-event.ts";
 import { auditFileName, behindFileName, sealedAuditName } from "./audit-files.ts";
-import { auditLine, type ChainEnd, nextRecord } from "./audit-record.ts";
+import { type AuditEvent, type AuditLog, auditLine, type ChainEnd, nextRecord } from "./audit-record.ts";
 import {
   batchBytesMax,
   type ExpiredFiles,
@@ -25,7 +24,7 @@ import {
   type RecoveredAudit,
   recoverAudit,
   removeExpired,
-} from "./recover-audit.ts";
+} from "./read-audit.ts";
 
 /** How an audit log is kept. */
 export interface AuditOptions {

@@ -25,7 +25,7 @@ export interface Identity {
 }
 
 /** The answer to a request without a valid token. */
-export interface Refusal {
+export interface NoIdentity {
   /** Why, for the audit log only: the caller must not learn it. */
   readonly refusal: string;
 }
@@ -33,7 +33,7 @@ export interface Refusal {
 /** Finds the owner of a token. */
 export interface Authenticator {
   /** `authorization` is the value of the header. */
-  authenticate(authorization: string | undefined, remoteAddress: string): Identity | Refusal;
+  authenticate(authorization: string | undefined, remoteAddress: string): Identity | NoIdentity;
 }
 
 const allowed: Readonly<Record<Role, readonly Role[]>> = {

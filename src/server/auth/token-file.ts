@@ -10,7 +10,7 @@ import { timingSafeEqual } from "node:crypto";
 import { KronError } from "../../core/errors.ts";
 import type { Clock, Disk, Logger, Random } from "../../ports.ts";
 import { randomId } from "../../system/system.ts";
-import type { Authenticator, Identity, Refusal } from "./identity.ts";
+import type { Authenticator, Identity, NoIdentity } from "./identity.ts";
 import { digestOf, type ReadEntries, readTokenFile, type TokenEntry, versionOf } from "./token-entries.ts";
 
 /** The name of the cluster token in the audit log. */
@@ -63,7 +63,7 @@ export class TokenFile implements Authenticator {
     this.#book = this.#bookOf(read);
   }
 
-  authenticate(authorization: string | undefined): Identity | Refusal {
+  authenticate(authorization: string | undefined): Identity | NoIdentity {
     const token = /^Bearer +([\x21-\x7e]+)$/i.exec(authorization ?? "")?.[1];
     if (token === undefined) return { refusal: "missing bearer token" };
     if (this.#options.clock.monotonicMs() - this.#checkedAtMs >= checkEveryMs) this.#check();
@@ -74,7 +74,7 @@ export class TokenFile implements Authenticator {
     return this.#find(token);
   }
 
-  #find(token: string): Identity | Refusal {
+  #find(token: string): Identity | NoIdentity {
     if (this.#trouble !== undefined) return { refusal: this.#trouble };
     return this.#book.find(token, this.#options.clock.nowMs()) ?? { refusal: "unknown token" };
   }

@@ -15,11 +15,10 @@ import type { IncomingMessage, Server } from "node:http";
 import type { Socket } from "node:net";
 import type { Duplex } from "node:stream";
 import type { CallAudit } from "../../api/network-methods.ts";
-import { prepareRemote } from "../../ipc/remote-socket.ts";
+import { prepareRemote } from "../../ipc/endpoint.ts";
 import type { CancelWait, Clock } from "../../ports.ts";
-import type { AuditLog } from "../audit/audit-event.ts";
-import { admit, arrivalOf, type GateParts } from "./gate.ts";
-import type { Pass, Passes } from "./passes.ts";
+import type { AuditLog } from "../audit/audit-record.ts";
+import { admit, arrivalOf, type GateParts, type Pass, type Passes } from "./gate.ts";
 import { Refusal, refusalOf } from "./refusal.ts";
 
 /** The parts that attaching needs. */

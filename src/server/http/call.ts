@@ -7,7 +7,7 @@ import type { HttpName, RouteInput, RouteOutput } from "../../api/routes.ts";
 import type { Tenant } from "../../core/tenant.ts";
 import { atEndOfTurn } from "../../journal/turn.ts";
 import type { Identity } from "../auth/identity.ts";
-import type { Pass } from "./passes.ts";
+import type { Pass } from "./gate.ts";
 
 /** The other end of a request, as far as a handler needs to know it. */
 export interface Caller {

@@ -10,10 +10,10 @@ import { KronError, messageOf } from "../../core/errors.ts";
 import { checkIntegers } from "../../core/exact-json.ts";
 import type { NetworkAddress } from "../../core/options/option-reader.ts";
 import type { Clock, Logger } from "../../ports.ts";
-import type { AuditLog } from "../audit/audit-event.ts";
+import type { AuditLog } from "../audit/audit-record.ts";
 import { AttachedSockets, type AttachParts } from "./attach.ts";
 import { WaitingCallers } from "./call.ts";
-import { admit, arrivalOf, type GateParts } from "./gate.ts";
+import { admit, arrivalOf, type GateParts, Passes } from "./gate.ts";
 import {
   type Credentials,
   type HttpLimits,
@@ -22,13 +22,11 @@ import {
   makeServer,
   tlsOptions,
 } from "./node-server.ts";
-import { Passes } from "./passes.ts";
 import { Refusal, refusalOf } from "./refusal.ts";
-import { type RouteParts, refuse, ServedRoute } from "./served-route.ts";
+import { type RouteParts, refuse, ServedRoute, Validator } from "./served-route.ts";
 import { serverHandlers } from "./server-handlers.ts";
 import { RequestTally } from "./server-metrics.ts";
 import { timerHandlers } from "./timer-handlers.ts";
-import { Validator } from "./validation.ts";
 import { workHandlers } from "./work-handlers.ts";
 
 /** What a server needs. */

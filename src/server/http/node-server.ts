@@ -3,13 +3,18 @@
  * arrives, not while it waits for work or events.
  */
 
+import { lookup } from "node:dns/promises";
+import { once } from "node:events";
 import { createServer, type IncomingMessage, type Server, type ServerOptions, type ServerResponse } from "node:http";
 import { createServer as createSecureServer, type ServerOptions as SecureServerOptions } from "node:https";
-import type { Server as NetServer, Socket } from "node:net";
+import { isIPv4, type Server as NetServer, type Socket } from "node:net";
 import { Duplex } from "node:stream";
 import type { SecureContextOptions, TlsOptions } from "node:tls";
+import { KronError } from "../../core/errors.ts";
+import type { NetworkAddress } from "../../core/options/option-reader.ts";
+import type { Clock } from "../../ports.ts";
+import { pause } from "../../system/waiting.ts";
 import { addressKey } from "../auth/rate-limit.ts";
-import { isLoopback } from "./listen-address.ts";
 
 /** Keys and certificates, in PEM. */
 export interface Credentials extends Pick<SecureContextOptions, "key" | "cert" | "ca"> {
@@ -176,4 +181,94 @@ function refuseBytes(error: NodeJS.ErrnoException, socket: Duplex): void {
   const body = JSON.stringify({ error: text });
   const head = `HTTP/1.1 ${status}\r\ncontent-type: application/json\r\ncontent-length: ${body.length}\r\n`;
   socket.end(`${head}connection: close\r\n\r\n${body}`);
+}
+
+/** The IP address of a host. Rejects with `KRON_LISTEN_FAILED`. */
+export async function resolveHost(host: string): Promise<string> {
+  try {
+    return (await lookup(host)).address;
+  } catch (cause) {
+    const message = `Expected "${host}" to be a host name or address, but it cannot be resolved`;
+    throw new KronError("KRON_LISTEN_FAILED", message, { cause });
+  }
+}
+
+/** Whether only this machine can reach an IP address. */
+export function isLoopback(ip: string): boolean {
+  const plain = ip.toLowerCase().replace(/^::ffff:/, "");
+  return plain === "::1" || (isIPv4(plain) && plain.startsWith("127."));
+}
+
+/** Throws `KRON_LISTEN_FAILED` if tokens would cross a network without encryption and the user has not allowed that. */
+export function checkIsPrivate(ip: string, isEncrypted: boolean, isInsecure: boolean): void {
+  if (isEncrypted || isInsecure || isLoopback(ip)) return;
+  const message = `Expected TLS for ${ip}, as others on the network could read tokens`;
+  throw new KronError("KRON_LISTEN_FAILED", message, {
+    hint: "Give --tls-cert and --tls-key, listen on 127.0.0.1, or add --insecure if you trust the network",
+  });
+}
+
+// Answers with 503 and `Retry-After` while a server opens its directory again, so that clients wait for it.
+
+const retryAfterSeconds = 1;
+/**
+ * The process is blocked while its directory opens. Before the server closes, it uses this many turns to accept and answer the requests of
+ * that time.
+ */
+const answeringTurns = 5;
+const pauseMs = 5;
+/** Time for open requests before their connections are closed. */
+const closingMs = 200;
+const notNow = JSON.stringify({
+  error: "this node loads the state of its cluster",
+  code: "KRON_NODE_BEHIND",
+  hint: "Send the request to another node, or again in a moment",
+});
+const healthy = JSON.stringify({ status: "ok" });
+
+/** Answers each request with 503, and health checks with 200. */
+export class UnavailableServer {
+  readonly #server: Server;
+  readonly #clock: Clock;
+
+  private constructor(server: Server, clock: Clock) {
+    this.#server = server;
+    this.#clock = clock;
+  }
+
+  /** Listens on the address of the server. Rejects with errors of the system. */
+  static async listen(
+    { host, port }: NetworkAddress,
+    credentials: Credentials | undefined,
+    clock: Clock,
+  ): Promise<UnavailableServer> {
+    const server = makeServer(answer, credentials);
+    server.listen(port, host);
+    await once(server, "listening");
+    // This server must not keep the process running if the directory cannot be opened.
+    server.unref();
+    return new UnavailableServer(server, clock);
+  }
+
+  /** Answers the open requests, and frees the address. */
+  async close(): Promise<void> {
+    for (let turn = 0; turn < answeringTurns; turn += 1) await pause(this.#clock, pauseMs);
+    const closed = once(this.#server, "close");
+    this.#server.close();
+    const cancel = this.#clock.wakeAfter(closingMs, () => this.#server.closeAllConnections());
+    await closed;
+    cancel();
+  }
+}
+
+function answer({ url }: IncomingMessage, response: ServerResponse): void {
+  const isAlive = url === "/healthz";
+  const body = isAlive ? healthy : notNow;
+  response.writeHead(isAlive ? 200 : 503, {
+    "content-type": "application/json",
+    "content-length": Buffer.byteLength(body),
+    connection: "close",
+    ...(!isAlive && { "retry-after": String(retryAfterSeconds) }),
+  });
+  response.end(body);
 }

@@ -2,7 +2,7 @@
 
 import type { ReportResult } from "../../api/work-api.ts";
 import { isKronError, type KronError, type KronErrorCode } from "../../core/errors.ts";
-import type { AuditOutcome } from "../audit/audit-event.ts";
+import type { AuditOutcome } from "../audit/audit-record.ts";
 
 /** What the audit log records about a refusal; null: nothing. */
 export type Audited = { readonly outcome: AuditOutcome; readonly reason: string } | null;

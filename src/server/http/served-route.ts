@@ -1,23 +1,23 @@
 /** Serves one route: everything that all routes have in common before and after their handler. */
 
 import { Readable } from "node:stream";
+import { Ajv, type ErrorObject, type ValidateFunction } from "ajv";
 import type { FastifyInstance, FastifyReply, FastifyRequest } from "fastify";
 import { fromJson, jsonSchemaOf, toJson } from "../../api/json-form.ts";
 import type { Page } from "../../api/results.ts";
 import { type HttpName, paramName, querySchema, type Route, routes } from "../../api/routes.ts";
-import type { Schema } from "../../api/schema.ts";
+import type { JsonSchema, Schema } from "../../api/schema.ts";
 import type { ClusterControl } from "../../cluster/cluster-control.ts";
 import { isKronError } from "../../core/errors.ts";
+import { optionHint } from "../../core/options/option-reader.ts";
 import type { Tenant } from "../../core/tenant.ts";
 import type { Logger } from "../../ports.ts";
-import type { AuditLog } from "../audit/audit-event.ts";
+import type { AuditLog } from "../audit/audit-record.ts";
 import type { Identity } from "../auth/identity.ts";
 import { type Call, type Handlers, type WaitingCallers, waitingCaller } from "./call.ts";
-import { admit, arrivalOf, type GateParts } from "./gate.ts";
-import { confirm, type Pass, type Passes } from "./passes.ts";
+import { admit, arrivalOf, confirm, type GateParts, type Pass, type Passes } from "./gate.ts";
 import { otherTenant, Refusal, refusalOf } from "./refusal.ts";
 import type { RequestTally } from "./server-metrics.ts";
-import type { Check, Validator } from "./validation.ts";
 
 /** The parts that all routes need. */
 export interface RouteParts {
@@ -280,4 +280,55 @@ function nextLink(url: string, next: string): string {
   const parameters = new URLSearchParams(query);
   parameters.set("cursor", next);
   return `<${path}?${parameters}>; rel="next"`;
+}
+
+/** Throws a `Refusal` with the first error. In a query, it also converts numbers and flags. */
+type Check = (value: unknown) => void;
+
+// Formats are only documentation. In an enum, `null` stands beside its type.
+const shared = { strict: true, allowUnionTypes: true, validateFormats: false, strictTypes: false } as const;
+
+/** Creates checks from schemas. */
+export class Validator {
+  readonly #strict = new Ajv(shared);
+  readonly #reading = new Ajv({ ...shared, coerceTypes: true });
+
+  /** Refuses with 422, like Kron for Python. Without a schema, only an empty object or no body is valid. */
+  body(schema: JsonSchema = noMembers): Check {
+    return checkWith(this.#strict, schema, 422, "the body");
+  }
+
+  /** Refuses with 400. */
+  query(schema: JsonSchema): Check {
+    return checkWith(this.#reading, schema, 400, "the query");
+  }
+}
+
+const noMembers: JsonSchema = { type: "object", properties: {}, additionalProperties: false };
+
+/** A schema is compiled when it is first needed, because most servers use only a few routes. */
+function checkWith(ajv: Ajv, schema: JsonSchema, status: number, what: string): Check {
+  let isValid: ValidateFunction | undefined;
+  return (value = {}) => {
+    isValid ??= ajv.compile(schema);
+    if (!isValid(value)) throw wrong(status, what, isValid.errors, schema);
+  };
+}
+
+function wrong(
+  status: number,
+  what: string,
+  errors: readonly ErrorObject[] | null | undefined,
+  schema: JsonSchema,
+): Refusal {
+  const [first] = errors ?? [];
+  const unknown: unknown = first?.params.additionalProperty;
+  const place = (first?.instancePath ?? "").replace(/^\//, "").replaceAll("/", ".");
+  const where = place === "" ? what : `${place} in ${what}`;
+  if (typeof unknown !== "string") {
+    return new Refusal(status, { error: `${where} ${first?.message ?? "is not valid"}`, code: "KRON_OPTION_INVALID" });
+  }
+  const hint = place === "" ? optionHint(unknown, new Set(Object.keys(schema.properties as JsonSchema))) : undefined;
+  const error = `${where} has a member that is not known: ${JSON.stringify(unknown.slice(0, 60))}`;
+  return new Refusal(status, { error, code: "KRON_OPTION_INVALID", ...(hint !== undefined && { hint }) });
 }

@@ -1,4 +1,4 @@
-/** Creates the handlers. */
+/** The routes by which workers claim runs, and report how they ended. */
 
 import type { ServerApi } from "../../api/engine-api.ts";
 import type { ImplementedName } from "../../api/implementations.ts";
@@ -9,7 +9,7 @@ import type { Claim, ClaimRequest, Report } from "../../api/work-api.ts";
 import { readTaskLimit } from "../../core/task-limit.ts";
 import type { Tenant } from "../../core/tenant.ts";
 import type { Handlers } from "./call.ts";
-import type { Pass } from "./passes.ts";
+import type { Pass } from "./gate.ts";
 import { refusedReport } from "./refusal.ts";
 
 /** Workers of Kron for Python give up after 20 seconds, and treat that as an error. */

@@ -6,8 +6,7 @@ import { type Tone, toneOf } from "../../core/palette.ts";
 import type { Zone } from "../../core/time/zone.ts";
 import type { Model } from "../model/model.ts";
 import type { DetailFacts, EventFacts, HistoryFacts } from "../source.ts";
-import { beside, cell, heading, type Row, row, type Span } from "./row.ts";
-import { clockTime, countdown, dayTime } from "./words.ts";
+import { beside, cell, clockTime, countdown, dayTime, heading, type Row, row, type Span } from "./row.ts";
 
 /** The view of one timer. */
 export function detailRows(model: Model, columns: number, height: number): Row[] {

@@ -7,11 +7,10 @@ import { detailRows, eventsRows } from "./detail.ts";
 import { keysOf, overlayRows } from "./overlays.ts";
 import { overviewRows } from "./overview.ts";
 import { appsRows, clusterRows } from "./processes.ts";
-import { filled, type Row, row, type Span, textOf } from "./row.ts";
+import { clockTime, filled, type Row, row, type Span, span, textOf } from "./row.ts";
 import { runsRows } from "./runs.ts";
 import { timelineRows } from "./timeline.ts";
 import { timersRows } from "./timers.ts";
-import { clockTime, span } from "./words.ts";
 
 /** Exactly `rows` rows of exactly `columns` columns. */
 export function layout(model: Model, columns: number, rows: number): Row[] {

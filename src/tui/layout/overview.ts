@@ -6,8 +6,22 @@ import { bytesText, groupedNumber, tookText } from "../../core/figures.ts";
 import { toneOf } from "../../core/palette.ts";
 import { timerStates } from "../../core/views.ts";
 import type { Model } from "../model/model.ts";
-import { beside, cell, heading, listRow, type Row, row, type Span } from "./row.ts";
-import { bar, chartLines, clockTime, gathered, gist, rate, span } from "./words.ts";
+import {
+  bar,
+  beside,
+  cell,
+  chartLines,
+  clockTime,
+  gathered,
+  gist,
+  heading,
+  listRow,
+  type Row,
+  rate,
+  row,
+  type Span,
+  span,
+} from "./row.ts";
 
 const labelWidth = 12;
 

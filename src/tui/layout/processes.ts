@@ -5,8 +5,7 @@ import { bytesText, groupedNumber } from "../../core/figures.ts";
 import { toneOf } from "../../core/palette.ts";
 import type { Model } from "../model/model.ts";
 import type { NodeFacts, TaskFacts } from "../source.ts";
-import { cell, heading, type Row, row, type Span } from "./row.ts";
-import { span } from "./words.ts";
+import { cell, heading, type Row, row, type Span, span } from "./row.ts";
 
 /** The view of this runtime and its processes. */
 export function appsRows(model: Model, columns: number): Row[] {

@@ -4,8 +4,7 @@ import { groupedNumber } from "../../core/figures.ts";
 import { toneOf } from "../../core/palette.ts";
 import type { Model } from "../model/model.ts";
 import type { RunFacts } from "../source.ts";
-import { cell, listRow, type Row, row, type Span } from "./row.ts";
-import { bar, countdown, span } from "./words.ts";
+import { bar, cell, countdown, listRow, type Row, row, type Span, span } from "./row.ts";
 
 /** The view. */
 export function runsRows(model: Model, columns: number, height: number): Row[] {

@@ -3,8 +3,7 @@
 import { displayWidth } from "../../core/display-width.ts";
 import { groupedNumber } from "../../core/figures.ts";
 import { horizonsMs, type Model } from "../model/model.ts";
-import { cell, heading, type Row, row, type Span } from "./row.ts";
-import { chartLines, clockTime, countdown, dayTime, span } from "./words.ts";
+import { cell, chartLines, clockTime, countdown, dayTime, heading, type Row, row, type Span, span } from "./row.ts";
 
 const axisWidth = 8;
 /** From this number of timers in one second on, the view warns. */

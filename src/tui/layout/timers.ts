@@ -4,10 +4,9 @@ import { displayWidth } from "../../core/display-width.ts";
 import { groupedNumber, tookText } from "../../core/figures.ts";
 import { toneOf } from "../../core/palette.ts";
 import { type Model, timerRows } from "../model/model.ts";
-import { outcomesMax } from "../model/wants.ts";
+import { outcomesMax } from "../model/update.ts";
 import type { TimerFacts } from "../source.ts";
-import { cell, listRow, type Row, row, type Span, textOf } from "./row.ts";
-import { clockTime, countdown, outcomeSign, span } from "./words.ts";
+import { cell, clockTime, countdown, listRow, outcomeSign, type Row, row, type Span, span, textOf } from "./row.ts";
 
 interface Widths {
   readonly id: number;

@@ -1,16 +1,26 @@
 /**
- * Updates the model for each event. It is a pure function, so the whole behaviour of the screen is tested without a
- * terminal.
+ * Updates the model for each event, and says which data its view needs. Both are pure functions, so the whole behaviour of the screen is
+ * tested without a terminal.
  */
 
 import type { RuntimeStats } from "../../api/results.ts";
 import { unreachable } from "../../core/assert.ts";
-import type { Answer, EventFacts, FailureFacts, TimersQuery, TimersWindow } from "../source.ts";
-import { noticed } from "./commands.ts";
+import type {
+  Answer,
+  DataName,
+  EventFacts,
+  EventsQuery,
+  FailureFacts,
+  Query,
+  TimersQuery,
+  TimersWindow,
+} from "../source.ts";
+import { noticed, pressed } from "./commands.ts";
 import {
   errorShown,
   eventsKept,
   type Hit,
+  horizonsMs,
   type Model,
   opened,
   type RunsPane,
@@ -19,8 +29,7 @@ import {
   type TuiEvent,
   viewChanged,
 } from "./model.ts";
-import { pressed } from "./press.ts";
-import { isSameQuery, timersQuery, withWindow } from "./timers-pane.ts";
+import { isSameQuery, shownTimers, timersQuery, withWindow } from "./timers-pane.ts";
 
 const logKept = 200;
 const progressKept = 1_000;
@@ -206,4 +215,60 @@ function withProgress(runs: RunsPane, items: readonly EventFacts[]): RunsPane {
   const progress = new Map(runs.progress);
   for (const { runId, fraction } of reported) progress.set(runId ?? "", fraction ?? 0);
   return { ...runs, progress: new Map([...progress].slice(-progressKept)) };
+}
+
+/** Members that are missing are not requested. The figures always are. */
+export type Wants = { readonly [Name in DataName]?: Query<Name> } & { readonly events?: EventsQuery };
+
+/** The most timers with errors in the overview. */
+const failuresShown = 10;
+/** The most outcomes beside a timer. */
+export const outcomesMax = 20;
+const logTypes = [
+  "LOG",
+  "PROGRESS",
+  "RUN_DUE",
+  "RUN_STARTED",
+  "RUN_SUCCEEDED",
+  "RUN_FAILED",
+  "RUN_TIMED_OUT",
+  "RUN_LOST",
+  "RUN_RETRYING",
+  "RUN_DEAD",
+  "RUN_CANCELLED",
+  "RUN_MISSED",
+  "RUN_SKIPPED_OVERLAP",
+];
+
+/** The data that the current view needs. */
+export function wantsOf(model: Model): Wants {
+  switch (model.view) {
+    case "timers": {
+      const ids = shownTimers(model).map(({ id }) => id);
+      return { timers: timersQuery(model), ...(ids.length > 0 && { outcomes: ids }) };
+    }
+    case "overview":
+      return { failures: failuresShown };
+    case "timeline":
+      return {
+        timeline: { horizonMs: horizonsMs[model.horizon] ?? 3_600_000, buckets: timelineBuckets(model.columns) },
+      };
+    case "runs":
+      return { runs: true, events: { timerId: undefined, types: ["PROGRESS"] } };
+    case "apps":
+      return { tasks: true };
+    case "detail": {
+      const { detail } = model;
+      return detail === undefined ? {} : { detail: detail.id, events: { timerId: detail.id, types: logTypes } };
+    }
+    case "events":
+      return model.events.isPaused ? {} : { events: { timerId: undefined, types: undefined } };
+    default:
+      return {};
+  }
+}
+
+/** The number of columns of the chart. */
+export function timelineBuckets(columns: number): number {
+  return Math.max(10, Math.min(400, columns - 10));
 }

@@ -4,8 +4,7 @@ import { equal } from "uvu/assert";
 import type { ReplicaEntry, ReplicaJournal, ReplicaState } from "../../../src/ports.ts";
 import { type MessageFields, messageOf } from "../../../src/raft/core/message.ts";
 import { genesis } from "../../../src/raft/log/members.ts";
-import { ClusterNode } from "../../../src/raft/log/node.ts";
-import { timings } from "../../../src/raft/log/timing.ts";
+import { ClusterNode, timings } from "../../../src/raft/log/node.ts";
 import { VirtualClock } from "../../../src/testing.ts";
 import { suite } from "../../support/suite.ts";
 

@@ -2,7 +2,7 @@
 
 import { throws } from "node:assert/strict";
 import { equal, is, ok } from "uvu/assert";
-import { timings } from "../../../src/raft/log/timing.ts";
+import { timings } from "../../../src/raft/log/node.ts";
 import { turns } from "../../journal/harness.ts";
 import { suite } from "../../support/suite.ts";
 import { ClusterRig } from "./rig.ts";

@@ -1,8 +1,7 @@
 /** An audit log on a disk that tests can make fail, and readers of what it left. */
 
 import type { Logger } from "../../../src/ports.ts";
-import type { AuditEvent } from "../../../src/server/audit/audit-event.ts";
-import type { AuditRecord } from "../../../src/server/audit/audit-record.ts";
+import type { AuditEvent, AuditRecord } from "../../../src/server/audit/audit-record.ts";
 import { type AuditOptions, AuditWriter } from "../../../src/server/audit/audit-writer.ts";
 import { type AuditReadOptions, type AuditSummary, readAudit } from "../../../src/server/audit/read-audit.ts";
 import { VirtualClock } from "../../../src/testing.ts";

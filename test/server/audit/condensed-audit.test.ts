@@ -1,5 +1,5 @@
 import * as assert from "uvu/assert";
-import type { AuditEvent } from "../../../src/server/audit/audit-event.ts";
+import type { AuditEvent } from "../../../src/server/audit/audit-record.ts";
 import { CondensedAudit } from "../../../src/server/audit/audit-writer.ts";
 import { SimDisk } from "../../support/sim-disk.ts";
 import { suite } from "../../support/suite.ts";

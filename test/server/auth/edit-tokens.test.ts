@@ -2,6 +2,7 @@ import * as assert from "uvu/assert";
 import { isKronError } from "../../../src/core/errors.ts";
 import type { Random } from "../../../src/ports.ts";
 import {
+  digestOf,
   type EditableTokens,
   makeSecret,
   type NewToken,
@@ -10,8 +11,7 @@ import {
   withoutToken,
   withToken,
   writeTokens,
-} from "../../../src/server/auth/edit-tokens.ts";
-import { digestOf } from "../../../src/server/auth/token-entries.ts";
+} from "../../../src/server/auth/token-entries.ts";
 import { SimDisk } from "../../support/sim-disk.ts";
 import { suite } from "../../support/suite.ts";
 

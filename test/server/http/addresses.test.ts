@@ -4,7 +4,7 @@ import * as assert from "uvu/assert";
 import { isKronError } from "../../../src/core/errors.ts";
 import { addressText, parseAddress } from "../../../src/core/options/option-reader.ts";
 import { isOurHost, isOwnOrigin } from "../../../src/server/http/gate.ts";
-import { checkIsPrivate, isLoopback, resolveHost } from "../../../src/server/http/listen-address.ts";
+import { checkIsPrivate, isLoopback, resolveHost } from "../../../src/server/http/node-server.ts";
 import { suite } from "../../support/suite.ts";
 
 const test = suite("http, addresses");
