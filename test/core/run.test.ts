@@ -38,7 +38,7 @@ test("outcomes have codes from 1 that lead back to them; 0 is none", () => {
 
 test("active and paused timers are not done, all others are", () => {
   const done = Object.values(Status).map((status) => isDone(status));
-  assert.equal(done, [false, false, true, true, true, true]);
+  assert.equal(done, [false, false, true, true, true, true, true]);
 });
 
 test("kindName() knows every kind and no other number", () => {
