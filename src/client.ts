@@ -27,7 +27,7 @@ export { isKronError, KronError, type KronErrorCode } from "./core/errors.ts";
 export type { AttemptOptions, Job, JobOptions, TaskOptions, WorkerTaskOptions } from "./core/options/job-options.ts";
 export type { ScheduleOptions, TimerOptions } from "./core/options/options.ts";
 export type { StandardSchema } from "./core/payload-schema.ts";
-export { NonRetriableError, RetryAfterError } from "./core/retry-errors.ts";
+export { NonRetriableError, RetryAfterError } from "./core/retry.ts";
 export type { HistoryEntry, RunView, TimerState, TimerView } from "./core/views.ts";
 export type { Callback, RunContext, RunLog } from "./runners/callback-context.ts";
 export type { TlsOptions } from "./system/http-connections.ts";

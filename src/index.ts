@@ -19,7 +19,7 @@ export { Worker, type WorkerOptions } from "./client/worker.ts";
 export { type DeclaredTimerOptions, defineConfig, type KronConfig, type RuntimeOptions } from "./config/config.ts";
 export type { CheckpointOptions, KronOptions, LogOptions } from "./config/kron-options.ts";
 export type { OutboxOptions, StoreOptions } from "./config/store-options.ts";
-export type { OverlapPolicy } from "./core/definition.ts";
+export type { Isolation, OverlapPolicy } from "./core/definition.ts";
 export { isKronError, KronError, type KronErrorCode } from "./core/errors.ts";
 export type { AttemptOptions, Job, JobOptions, TaskOptions, WorkerTaskOptions } from "./core/options/job-options.ts";
 export type { SizeInput } from "./core/options/option-reader.ts";
@@ -36,8 +36,7 @@ export type {
 export type { HttpOptions, TargetOptions } from "./core/options/target-options.ts";
 export type { AttemptOutcome, Ending, RunOutcome } from "./core/outcome.ts";
 export type { StandardSchema } from "./core/payload-schema.ts";
-export { NonRetriableError, RetryAfterError } from "./core/retry-errors.ts";
-export type { Isolation } from "./core/target.ts";
+export { NonRetriableError, RetryAfterError } from "./core/retry.ts";
 export type { Cron, DayMatch, DstPolicy } from "./core/time/cron.ts";
 export type { DurationInput } from "./core/time/duration.ts";
 export type { AttemptView, ErrorInfo, HistoryEntry, RunView, TimerState, TimerView } from "./core/views.ts";

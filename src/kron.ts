@@ -20,21 +20,27 @@ import {
 } from "./api/finished.ts";
 import type { ImplementedName } from "./api/implementations.ts";
 import { type AnswerOf, type InputOf, type TimerChange, timerChanges } from "./api/operations.ts";
-import type { HistoryQuery, RunsFilter, TimerChanges, TimersFilter } from "./api/params.ts";
-import { plainOptions, readCall, readFilter, readHistoryQuery } from "./api/params.ts";
+import {
+  type HistoryQuery,
+  plainOptions,
+  type RunsFilter,
+  readCall,
+  readFilter,
+  readHistoryQuery,
+  type TimerChanges,
+  type TimersFilter,
+} from "./api/params.ts";
 import type { RuntimeView } from "./api/results.ts";
 import type { ConnectionSettings } from "./client/connection-options.ts";
 import { checkKronOptions, type KronOptions, type KronSettings } from "./config/kron-options.ts";
 import { takeCallback, type WorkChoice, withZone } from "./config/schedule-call.ts";
 import type { StoreSettings } from "./config/store-options.ts";
 import { isKronError, KronError } from "./core/errors.ts";
+import { lookupId, ofTenant, parseTimerId, splitScopedId, type Tenant, withName } from "./core/ids.ts";
 import type { Job, JobOptions, TaskOptions } from "./core/options/job-options.ts";
-import type { RawOptions } from "./core/options/option-reader.ts";
-import { defaultDrainMs, optionError } from "./core/options/option-reader.ts";
+import { defaultDrainMs, optionError, type RawOptions } from "./core/options/option-reader.ts";
 import type { PlainData, ScheduleOptions } from "./core/options/options.ts";
 import type { SchemaInput, SchemaOutput, StandardSchema } from "./core/payload-schema.ts";
-import { lookupId, ofTenant, splitScopedId, type Tenant, withName } from "./core/tenant.ts";
-import { parseTimerId } from "./core/timer-id.ts";
 import type { HistoryEntry, RunView, TimerRow, TimerView } from "./core/views.ts";
 import type { ChangeResult, ScheduleResult } from "./engine/commands.ts";
 import { EventHub } from "./engine/event-hub.ts";

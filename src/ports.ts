@@ -4,10 +4,10 @@
  * Each has one implementation for production, and one for tests that can simulate failures.
  */
 
+import type { TargetSpec } from "./core/definition.ts";
 import type { KronError } from "./core/errors.ts";
 import type { Ending } from "./core/outcome.ts";
 import type { Entry } from "./core/record.ts";
-import type { TargetSpec } from "./core/target.ts";
 import type { TaskLimit } from "./core/task-limit.ts";
 
 export type { Ending } from "./core/outcome.ts";

@@ -24,7 +24,7 @@ const manifest = JSON.parse(readFileSync(repositoryPath("package.json"), "utf8")
 const packageHomes: Readonly<Record<string, readonly string[]>> = {
   blessed: ["src/tui/blessed-screen.ts"],
   commander: ["bin/"],
-  "cron-parser": ["src/core/time/cron-field.ts"],
+  "cron-parser": ["src/core/time/cron-parse.ts"],
   fastify: ["src/server/http/"],
   lmdb: ["src/snapshot/lmdb-thread.ts"],
   msgpackr: ["src/journal/codec.ts"],

@@ -18,8 +18,8 @@ import {
 } from "../../src/runtime/read-directory.ts";
 import { type CheckpointCursor, writeCheckpoint } from "../../src/snapshot/checkpoint.ts";
 import { everything } from "../../src/snapshot/keys.ts";
+import { PagesWriter, placeFile } from "../../src/snapshot/pages-file.ts";
 import { textOfKey } from "../../src/snapshot/pages-format.ts";
-import { PagesWriter, placeFile } from "../../src/snapshot/pages-writer.ts";
 import { nextPath } from "../../src/snapshot/snapshot-files.ts";
 import { systemClock } from "../../src/system/system.ts";
 import { TimeSlice } from "../../src/system/time-slice.ts";

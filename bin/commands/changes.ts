@@ -4,7 +4,7 @@ import { ask } from "../../src/api/answers.ts";
 import { type InputOf, operations, optionsOf, type RuntimeClient, type TimerChange } from "../../src/api/operations.ts";
 import { isKronError } from "../../src/core/errors.ts";
 import { tookText } from "../../src/core/figures.ts";
-import { loggedPayload } from "../../src/core/payload-copy.ts";
+import { loggedPayload } from "../../src/core/payload.ts";
 import { formatDuration, parseDuration } from "../../src/core/time/duration.ts";
 import type { HistoryEntry } from "../../src/core/views.ts";
 import { systemClock, waitMsMax } from "../../src/system/system.ts";

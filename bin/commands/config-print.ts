@@ -1,7 +1,7 @@
 /** `kron config print`: prints the options of a configuration, and where each was set. Secrets are left out. */
 
 import type { Config } from "../../src/config/read-config.ts";
-import { redacted } from "../../src/core/secrets.ts";
+import { redacted } from "../../src/core/redact.ts";
 import { formatDuration } from "../../src/core/time/duration.ts";
 import { answer } from "../answer.ts";
 import type { CommandContext } from "../context.ts";

@@ -2,7 +2,7 @@
 
 import { scheduleOptionsOf } from "../../src/core/options/definition-options.ts";
 import { Status } from "../../src/core/outcome.ts";
-import { givenPayload } from "../../src/core/payload-copy.ts";
+import { givenPayload } from "../../src/core/payload.ts";
 import { redactDefinition, redactedPlaces } from "../../src/core/redact.ts";
 import type { State } from "../../src/core/state/state.ts";
 import type { HistoryEntry } from "../../src/core/views.ts";

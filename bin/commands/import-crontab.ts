@@ -5,7 +5,7 @@ import { existsSync, readdirSync, readFileSync, statSync } from "node:fs";
 import { homedir, userInfo } from "node:os";
 import { basename, dirname, join, resolve } from "node:path";
 import { readConfigTimers } from "../../src/config/config-timers.ts";
-import { readMarks } from "../../src/config/marks.ts";
+import { readMarks } from "../../src/config/sync.ts";
 import { isKronError } from "../../src/core/errors.ts";
 import type { Recurrences } from "../../src/engine/recurrences.ts";
 import { readRegistration } from "../../src/engine/registration.ts";

@@ -3,6 +3,7 @@
 import type { TimerDefinition } from "../../src/core/definition.ts";
 import { isKronError, KronError } from "../../src/core/errors.ts";
 import { parseExactJson } from "../../src/core/exact-json.ts";
+import { parseScopedId, scopedId, splitScopedId } from "../../src/core/ids.ts";
 import {
   isPlainObject,
   optionError,
@@ -13,7 +14,6 @@ import {
 import { parseScheduleOptions } from "../../src/core/options/options.ts";
 import { nextOccurrence } from "../../src/core/recurrence.ts";
 import { refuseRedacted } from "../../src/core/redact.ts";
-import { parseScopedId, scopedId, splitScopedId } from "../../src/core/tenant.ts";
 import { instantMsMax } from "../../src/core/time/instant.ts";
 import type { Recurrences } from "../../src/engine/recurrences.ts";
 import { untaggedPayload } from "../payload-json.ts";

@@ -5,7 +5,7 @@ import { existsSync, lstatSync, mkdirSync, realpathSync, statSync, writeFileSync
 import { homedir } from "node:os";
 import { delimiter, dirname, isAbsolute, join, sep } from "node:path";
 import type { Option } from "commander";
-import { readMarks } from "../../src/config/marks.ts";
+import { readMarks } from "../../src/config/sync.ts";
 import { KronError } from "../../src/core/errors.ts";
 import { sidecarName } from "../../src/journal/files.ts";
 import { linkedDirectory, resolveLinked } from "../../src/supervisor/linked-directory.ts";

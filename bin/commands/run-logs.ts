@@ -8,10 +8,10 @@
 import { existsSync } from "node:fs";
 import { join } from "node:path";
 import { ask, askTimer } from "../../src/api/answers.ts";
+import type { TargetSpec } from "../../src/core/definition.ts";
 import { isKronError } from "../../src/core/errors.ts";
+import { lookupId } from "../../src/core/ids.ts";
 import { didYouMeanRun } from "../../src/core/suggest.ts";
-import type { TargetSpec } from "../../src/core/target.ts";
-import { lookupId } from "../../src/core/tenant.ts";
 import { voteName } from "../../src/journal/files.ts";
 import { RunLogSplitter } from "../../src/logs/run-log-format.ts";
 import { runLogPath } from "../../src/logs/run-log-paths.ts";

@@ -8,7 +8,7 @@ import { join } from "node:path";
 import { readStore } from "../../src/config/store-options.ts";
 import { assert } from "../../src/core/assert.ts";
 import { isKronError, type KronError } from "../../src/core/errors.ts";
-import { tenantOf } from "../../src/core/tenant.ts";
+import { tenantOf } from "../../src/core/ids.ts";
 import { lockName } from "../../src/journal/files.ts";
 import { appendFromFiles, writeFiles } from "../../src/postgres/store-files.ts";
 import { StoreNode } from "../../src/postgres/store-node.ts";

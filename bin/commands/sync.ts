@@ -1,11 +1,10 @@
 /** `kron sync`: makes the recorded timers match the configuration, and prints the changes without secrets. */
 
 import { type SyncRequest, type SyncResult, syncTimers } from "../../src/config/sync.ts";
+import { cutText } from "../../src/core/describe.ts";
 import type { Tone } from "../../src/core/palette.ts";
-import { isSecretName } from "../../src/core/redact.ts";
-import { redacted } from "../../src/core/secrets.ts";
+import { isSecretName, redacted } from "../../src/core/redact.ts";
 import type { OptionChange, SyncStep } from "../../src/core/sync-plan.ts";
-import { cutText } from "../../src/core/utf8.ts";
 import { answer } from "../answer.ts";
 import type { CommandContext, Options } from "../context.ts";
 import { CommandError, ExitCode, type ExitCodeValue } from "../exit-codes.ts";

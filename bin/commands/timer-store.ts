@@ -5,7 +5,7 @@ import type { Caller } from "../../src/api/operations.ts";
 import type { DeclaredTimerOptions } from "../../src/config/config.ts";
 import type { TimerStore } from "../../src/config/sync.ts";
 import { Status } from "../../src/core/outcome.ts";
-import { givenPayload } from "../../src/core/payload-copy.ts";
+import { givenPayload } from "../../src/core/payload.ts";
 import type { State } from "../../src/core/state/state.ts";
 import type { RecordedTimer } from "../../src/core/sync-plan.ts";
 import type { TimerRow } from "../../src/core/views.ts";

@@ -1,10 +1,9 @@
 /** Short texts for timers, the ends of their runs, and events, without secrets: the same in commands and in the live view. */
 
-import { oneShotMisfire, type TimerDefinition } from "../../src/core/definition.ts";
+import { oneShotMisfire, type TargetSpec, type TimerDefinition } from "../../src/core/definition.ts";
 import { tookText } from "../../src/core/figures.ts";
 import { isPlainObject } from "../../src/core/options/option-reader.ts";
 import { type CancelReason, type MissReason, missReasons } from "../../src/core/record.ts";
-import type { TargetSpec } from "../../src/core/target.ts";
 import { formatDuration } from "../../src/core/time/duration.ts";
 import type { EventType } from "../../src/engine/event-types.ts";
 import { jsonVersion } from "../context.ts";

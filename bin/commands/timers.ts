@@ -3,9 +3,9 @@
 import { ask, askTimer } from "../../src/api/answers.ts";
 import { isKronError } from "../../src/core/errors.ts";
 import { tookText } from "../../src/core/figures.ts";
+import { lookupId } from "../../src/core/ids.ts";
 import { toneOf } from "../../src/core/palette.ts";
 import { isFixedDelay } from "../../src/core/recurrence.ts";
-import { lookupId } from "../../src/core/tenant.ts";
 import type { HistoryEntry, RunView, TimerRow, TimerState } from "../../src/core/views.ts";
 import { answer, answerList } from "../answer.ts";
 import { type CommandContext, jsonVersion, type Options, readCount } from "../context.ts";

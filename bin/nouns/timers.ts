@@ -5,11 +5,12 @@ import {
   backoffs,
   dayMatches,
   dstPolicies,
+  httpMethods,
+  isolations,
   jitterModes,
   misfireModes,
   overlapPolicies,
 } from "../../src/core/definition.ts";
-import { httpMethods, isolations } from "../../src/core/target.ts";
 import { runStates, timerStates } from "../../src/core/views.ts";
 import type { KronCommand } from "../command.ts";
 

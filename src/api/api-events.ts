@@ -2,8 +2,8 @@
  * The events that a server sends to clients. Each client reads at its own speed, and gets the number of events that it missed. Types only.
  */
 
+import type { Tenant } from "../core/ids.ts";
 import type { Ending } from "../core/outcome.ts";
-import type { Tenant } from "../core/tenant.ts";
 import type { ErrorInfo } from "../core/views.ts";
 import type { TypesOf } from "../engine/event-types.ts";
 

@@ -2,14 +2,12 @@
 
 import { decodeDefinition, definitionKey, encodeDefinition } from "../core/definition.ts";
 import { isKronError, KronError } from "../core/errors.ts";
-import { isPlainObject, type RawOptions } from "../core/options/option-reader.ts";
+import { isHoldableId, parseScopedId } from "../core/ids.ts";
+import { isPlainObject, isWhole, type RawOptions } from "../core/options/option-reader.ts";
 import { parseScheduleOptions } from "../core/options/options.ts";
-import { copyPayload, loggedBytes } from "../core/payload-copy.ts";
+import { copyPayload, loggedBytes } from "../core/payload.ts";
 import { isAppId } from "../core/state/worker-table.ts";
 import { isTaskLimit, type TaskLimit } from "../core/task-limit.ts";
-import { parseScopedId } from "../core/tenant.ts";
-import { isHoldableId } from "../core/timer-id.ts";
-import { isWhole } from "../core/whole.ts";
 import { FromApp, type Message, readChoice, readOptionalText, readText, readWhole } from "../engine/app-protocol.ts";
 import type { Registration } from "../engine/registration.ts";
 import type { ContextOrder, LogLevel, OutputSink } from "../runners/callback-context.ts";

@@ -1,21 +1,24 @@
 /** Everything that a server offers to clients and workers, over the engine of a runtime. */
 
-import type { Tenant } from "../core/tenant.ts";
+import type { Tenant } from "../core/ids.ts";
 import type { EventFeed, EventsQuery } from "./api-events.ts";
 import { EngineWorkApi } from "./engine-work-api.ts";
 import { EventFeeds, type ReadPast } from "./event-feeds.ts";
-import type { ImplementedName } from "./implementations.ts";
-import { carryOut } from "./implementations.ts";
+import { carryOut, type ImplementedName } from "./implementations.ts";
 import { defaultLeaseMs } from "./known-workers.ts";
 import { leaderAnswers } from "./leader-answers.ts";
-import type { AnswerOf, InputOf, OutputOf } from "./operations.ts";
-import { operations } from "./operations.ts";
-import type { ListName, PageForm } from "./reads.ts";
-import { pagesOf } from "./reads.ts";
+import { type AnswerOf, type InputOf, type OutputOf, operations } from "./operations.ts";
+import { type ListName, type PageForm, pagesOf } from "./reads.ts";
 import type { Page } from "./results.ts";
 import type { ServedRuntime } from "./served-runtime.ts";
-import type { ApiMetrics, ApiStatus, TenantFigures } from "./server-figures.ts";
-import { Figures, statusOf, tenantFigures } from "./server-figures.ts";
+import {
+  type ApiMetrics,
+  type ApiStatus,
+  Figures,
+  statusOf,
+  type TenantFigures,
+  tenantFigures,
+} from "./server-figures.ts";
 
 /** The kinds of targets that clients may use. Workers execute `task`; the server executes the others, with its own rights. */
 export type AllowedTarget = "task" | "http" | "command" | "module";

@@ -3,14 +3,13 @@
 import type { Outcome } from "../core/applied.ts";
 import { BusySet } from "../core/busy-map.ts";
 import type { KronError } from "../core/errors.ts";
+import { splitScopedId, type Tenant } from "../core/ids.ts";
 import { fromLoggedError, toLoggedError } from "../core/logged-error.ts";
 import { readCount } from "../core/options/option-reader.ts";
-import { checkPayload } from "../core/payload.ts";
-import { copyPayload } from "../core/payload-copy.ts";
+import { checkPayload, copyPayload } from "../core/payload.ts";
 import { Kind, type LoggedError, type LogRecord, tokenOf } from "../core/record.ts";
 import { formatRunId, parseRunId } from "../core/run.ts";
 import type { Worker } from "../core/state/worker-table.ts";
-import { splitScopedId, type Tenant } from "../core/tenant.ts";
 import type { Engine } from "../engine/engine.ts";
 import type { Settle } from "../engine/ledger.ts";
 import type { RunEnds } from "../engine/run-ends.ts";

@@ -6,7 +6,7 @@
  * before the ring are read from the journal, once for all readers that reconnect together.
  */
 
-import { splitScopedId } from "../core/tenant.ts";
+import { splitScopedId } from "../core/ids.ts";
 import type { EventHub, EventName } from "../engine/event-hub.ts";
 import type { KronEvents } from "../engine/events.ts";
 import type { ApiEvent, EventFeed, EventsQuery, TakenEvents } from "./api-events.ts";

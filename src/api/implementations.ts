@@ -1,14 +1,13 @@
 /** Implements the operations on timers and runs, over an engine or over a state that was read from files. */
 
+import { utf8Length } from "../core/bytes.ts";
 import { isKronError, KronError } from "../core/errors.ts";
+import { ofTenant, splitScopedId, type Tenant, tenantOf, tenantSeparator } from "../core/ids.ts";
 import { readJobs } from "../core/options/job-options.ts";
 import { optionError, readCount } from "../core/options/option-reader.ts";
-import { loggedBytes, loggedPayload } from "../core/payload-copy.ts";
+import { loggedBytes, loggedPayload } from "../core/payload.ts";
 import { jitterMs, nextOccurrence } from "../core/recurrence.ts";
 import { parseRunId } from "../core/run.ts";
-import { ofTenant, splitScopedId, type Tenant, tenantOf } from "../core/tenant.ts";
-import { tenantSeparator } from "../core/timer-id.ts";
-import { utf8Length } from "../core/utf8.ts";
 import type { ScheduleResult } from "../engine/commands.ts";
 import type { Engine } from "../engine/engine.ts";
 import { findTimer } from "../engine/find-timer.ts";
@@ -18,8 +17,7 @@ import { nextDueMs } from "../engine/views.ts";
 import { systemClock, systemRandom } from "../system/system.ts";
 import { TimeSlice } from "../system/time-slice.ts";
 import type { AnswerOf, InputOf, MethodName, OutputOf, TimerChange } from "./operations.ts";
-import type { Asked, ListName } from "./reads.ts";
-import { getRun, getTimer, isList, wholeList } from "./reads.ts";
+import { type Asked, getRun, getTimer, isList, type ListName, wholeList } from "./reads.ts";
 import { runEnd } from "./run-end.ts";
 import { scheduleTimer, updateTimer } from "./schedule-timer.ts";
 

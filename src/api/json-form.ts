@@ -5,7 +5,7 @@
 
 import { describe } from "../core/describe.ts";
 import { KronError } from "../core/errors.ts";
-import { splitScopedId } from "../core/tenant.ts";
+import { splitScopedId } from "../core/ids.ts";
 import { formatInstant, parseInstant } from "../core/time/instant.ts";
 import type { JsonSchema, Schema } from "./schema.ts";
 

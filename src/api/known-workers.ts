@@ -1,12 +1,12 @@
 /** Registers workers in the log before anything refers to them. */
 
 import { KronError } from "../core/errors.ts";
+import { lookupId, scopedId, type Tenant } from "../core/ids.ts";
 import { optionError, readCount } from "../core/options/option-reader.ts";
 import { readTaskName } from "../core/options/target-options.ts";
 import { Kind } from "../core/record.ts";
 import type { Worker } from "../core/state/worker-table.ts";
 import type { TaskLimit } from "../core/task-limit.ts";
-import { lookupId, scopedId, type Tenant } from "../core/tenant.ts";
 import type { Engine } from "../engine/engine.ts";
 import type { WorkerRegistration } from "./work-api.ts";
 

@@ -10,10 +10,8 @@ import {
   readFlag,
   readOptions,
 } from "../core/options/option-reader.ts";
-import type { InstantInput, TimerOptions } from "../core/options/options.ts";
-import { refuseRetryWhen } from "../core/options/options.ts";
-import { checkPayload } from "../core/payload.ts";
-import { copyPayload } from "../core/payload-copy.ts";
+import { type InstantInput, refuseRetryWhen, type TimerOptions } from "../core/options/options.ts";
+import { checkPayload, copyPayload } from "../core/payload.ts";
 import { formatInstant, parseInstant } from "../core/time/instant.ts";
 import type { RunView, TimerState } from "../core/views.ts";
 import { type InputOf, type MethodName, operations, optionsOf, type TimerChange } from "./operations.ts";

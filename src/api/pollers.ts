@@ -6,12 +6,11 @@
 import type { Outcome } from "../core/applied.ts";
 import { BusyMap, BusySet } from "../core/busy-map.ts";
 import type { KronError } from "../core/errors.ts";
-import { idempotencyKeyOf } from "../core/idempotency-key.ts";
-import { givenPayload, loggedBytes, payloadOfRun } from "../core/payload-copy.ts";
+import { splitScopedId, type Tenant } from "../core/ids.ts";
+import { givenPayload, loggedBytes, payloadOfRun } from "../core/payload.ts";
 import { Kind } from "../core/record.ts";
-import { formatRunId, lastAttemptOf, type Run } from "../core/run.ts";
+import { formatRunId, idempotencyKeyOf, lastAttemptOf, type Run } from "../core/run.ts";
 import type { State } from "../core/state/state.ts";
-import { splitScopedId, type Tenant } from "../core/tenant.ts";
 import type { Engine } from "../engine/engine.ts";
 import type { TaskFilter, TenantScope, WaitingTask } from "../engine/task-queues.ts";
 import type { CancelWait } from "../ports.ts";

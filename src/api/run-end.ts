@@ -1,13 +1,13 @@
 /** Waits for the end of a run. Any process may ask, also long after the run has ended. */
 
 import { KronError } from "../core/errors.ts";
+import { splitScopedId } from "../core/ids.ts";
 import { Status } from "../core/outcome.ts";
+import { isOneShot } from "../core/recurrence.ts";
 import { parseRunId } from "../core/run.ts";
 import type { HistorySource } from "../core/state/history.ts";
-import type { HistoryRow } from "../core/state/history-row.ts";
+import type { HistoryRow } from "../core/state/history-rows.ts";
 import type { State } from "../core/state/state.ts";
-import { splitScopedId } from "../core/tenant.ts";
-import { isOneShot } from "../core/timer-kind.ts";
 import type { HistoryEntry } from "../core/views.ts";
 import type { EventHub } from "../engine/event-hub.ts";
 import type { RunEvent } from "../engine/events.ts";

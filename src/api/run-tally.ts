@@ -1,8 +1,8 @@
 /** Counts runs for figures and metrics. It receives records, not events, which costs some tens of nanoseconds each. */
 
 import type { Outcome } from "../core/applied.ts";
-import { jitterOf } from "../core/due-time.ts";
 import { beginsAttempt, countOf, Kind, type LogRecord, tookUsOf } from "../core/record.ts";
+import { jitterOf } from "../core/recurrence.ts";
 import type { Run } from "../core/run.ts";
 import type { State } from "../core/state/state.ts";
 import type { ClockSteps } from "./results.ts";

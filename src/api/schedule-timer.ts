@@ -2,14 +2,13 @@
 
 import { quote } from "../core/describe.ts";
 import { KronError } from "../core/errors.ts";
+import { ofTenant, splitScopedId } from "../core/ids.ts";
 import { scheduleOptionsOf } from "../core/options/definition-options.ts";
-import type { RawOptions } from "../core/options/option-reader.ts";
-import { isPlainObject, optionError } from "../core/options/option-reader.ts";
+import { isPlainObject, optionError, type RawOptions } from "../core/options/option-reader.ts";
 import { scheduleChoices } from "../core/options/options.ts";
 import { targetChoices, targetOptionNames } from "../core/options/target-options.ts";
 import { Status } from "../core/outcome.ts";
-import { givenPayload } from "../core/payload-copy.ts";
-import { ofTenant, splitScopedId } from "../core/tenant.ts";
+import { givenPayload } from "../core/payload.ts";
 import type { TimerState } from "../core/views.ts";
 import type { ScheduleResult } from "../engine/commands.ts";
 import type { Engine } from "../engine/engine.ts";

@@ -10,11 +10,9 @@
 
 import type { KronError } from "../core/errors.ts";
 import { wellFormed } from "../core/logged-error.ts";
-import { checkPayload } from "../core/payload.ts";
-import { copyPayload } from "../core/payload-copy.ts";
+import { checkPayload, copyPayload } from "../core/payload.ts";
 import type { Engine } from "../engine/engine.ts";
-import type { EventName } from "../engine/event-hub.ts";
-import { typeOfEvent } from "../engine/event-hub.ts";
+import { type EventName, typeOfEvent } from "../engine/event-hub.ts";
 import { type EventType, eventTypeNames, eventTypes } from "../engine/event-types.ts";
 import type { KronEvents, OutputEvent, ProgressEvent } from "../engine/events.ts";
 import type { IpcStream } from "../ipc/methods.ts";

@@ -2,9 +2,9 @@
 
 import type { ClusterView } from "../cluster/cluster-control.ts";
 import type { Outcome } from "../core/applied.ts";
+import type { Tenant } from "../core/ids.ts";
 import { Status } from "../core/outcome.ts";
 import { Kind, type KindName, kindName, type LogRecord } from "../core/record.ts";
-import type { Tenant } from "../core/tenant.ts";
 import { RunTally } from "./run-tally.ts";
 import type { ServedRuntime } from "./served-runtime.ts";
 import { walkTimers } from "./walk-timers.ts";

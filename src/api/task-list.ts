@@ -1,6 +1,6 @@
 /** `task.list`: which process has each task, and how many runs wait for it. */
 
-import { splitScopedId } from "../core/tenant.ts";
+import { splitScopedId } from "../core/ids.ts";
 import type { TaskView } from "./results.ts";
 import type { ServedRuntime } from "./served-runtime.ts";
 import { walkTimers } from "./walk-timers.ts";

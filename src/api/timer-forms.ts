@@ -1,8 +1,7 @@
 /** Requests and answers about timers over HTTP. Names are those of Kron for Python where it had one. */
 
-import { dayMatches, dstPolicies, overlapPolicies } from "../core/definition.ts";
+import { dayMatches, dstPolicies, isolations, overlapPolicies } from "../core/definition.ts";
 import { jobsMax } from "../core/options/job-options.ts";
-import { isolations } from "../core/target.ts";
 import { timerStates } from "../core/views.ts";
 import {
   anything,

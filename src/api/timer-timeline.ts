@@ -6,8 +6,7 @@
  * are computed one by one. Cron timers with the same definition and next due time share their occurrences.
  */
 
-import { jitterOf } from "../core/due-time.ts";
-import { nextOccurrence } from "../core/recurrence.ts";
+import { jitterOf, nextOccurrence } from "../core/recurrence.ts";
 import { nextDueMs } from "../engine/views.ts";
 import type { InputOf } from "./operations.ts";
 import type { Peak, Timeline } from "./results.ts";

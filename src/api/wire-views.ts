@@ -3,12 +3,11 @@
  * do not repeat the names.
  */
 
-import type { TimerDefinition } from "../core/definition.ts";
-import { decodeDefinition, encodeDefinition } from "../core/definition.ts";
+import { decodeDefinition, encodeDefinition, type TimerDefinition } from "../core/definition.ts";
 import { describe } from "../core/describe.ts";
 import { KronError } from "../core/errors.ts";
+import { lookupId } from "../core/ids.ts";
 import { sharedOptions } from "../core/options/definition-options.ts";
-import { lookupId } from "../core/tenant.ts";
 import type { HistoryEntry, RunView, TimerRow, TimerView } from "../core/views.ts";
 import type { Tuple } from "./results.ts";
 

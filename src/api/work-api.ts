@@ -6,8 +6,8 @@
  * The fencing token of a claim is greater than all earlier ones of all timers. Only the current token can end an attempt. Types only.
  */
 
+import type { Tenant } from "../core/ids.ts";
 import type { TaskLimit } from "../core/task-limit.ts";
-import type { Tenant } from "../core/tenant.ts";
 import type { RouteInput, RouteOutput } from "./routes.ts";
 import type { claim } from "./run-forms.ts";
 import type { ValueOf } from "./schema.ts";

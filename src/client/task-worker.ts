@@ -21,7 +21,7 @@ import { unreachable } from "../core/assert.ts";
 import { BusyMap } from "../core/busy-map.ts";
 import { isKronError, KronError } from "../core/errors.ts";
 import { toLoggedError } from "../core/logged-error.ts";
-import { keptResult } from "../core/payload-copy.ts";
+import { keptResult } from "../core/payload.ts";
 import type { TaskLimit } from "../core/task-limit.ts";
 import type { AttemptEnd, AttemptHandle, CancelWait, Clock, Logger, Random } from "../ports.ts";
 import { randomId } from "../system/system.ts";

@@ -3,6 +3,7 @@
 import { hostname } from "node:os";
 import type { Claim } from "../api/work-api.ts";
 import { KronError } from "../core/errors.ts";
+import { lookupId } from "../core/ids.ts";
 import { wellFormed } from "../core/logged-error.ts";
 import { readTaskArguments, readTaskOptions, type WorkerTaskOptions } from "../core/options/job-options.ts";
 import {
@@ -14,12 +15,10 @@ import {
   readText,
   readWorkerLease,
 } from "../core/options/option-reader.ts";
-import { loggedPayload } from "../core/payload-copy.ts";
+import { loggedPayload } from "../core/payload.ts";
 import type { SchemaOutput, StandardSchema } from "../core/payload-schema.ts";
 import type { TaskLimit } from "../core/task-limit.ts";
-import { lookupId } from "../core/tenant.ts";
-import type { DurationInput } from "../core/time/duration.ts";
-import { parseDuration } from "../core/time/duration.ts";
+import { type DurationInput, parseDuration } from "../core/time/duration.ts";
 import type { AttemptEnd, AttemptHandle, Clock, Logger } from "../ports.ts";
 import { executeCallback, withSchema } from "../runners/callback.ts";
 import { type Callback, CallbackContext, type ContextOrder, type OutputSink } from "../runners/callback-context.ts";

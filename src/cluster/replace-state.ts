@@ -14,8 +14,8 @@
 
 import { join } from "node:path";
 import { KronError } from "../core/errors.ts";
-import { createJournal } from "../journal/create.ts";
 import { activeName, quietly, readSmallFile, removeIfThere, replaceFile, sidecarName } from "../journal/files.ts";
+import { createJournal } from "../journal/opening.ts";
 import type { NodeIdentity } from "../journal/vote-file.ts";
 import type { CancelWait, Clock, Disk, Random, SnapshotStore } from "../ports.ts";
 import type { Members } from "../raft/log/members.ts";

@@ -5,7 +5,7 @@ import { isKronError, type KronError } from "../core/errors.ts";
 import { isPlainObject, type RawOptions } from "../core/options/option-reader.ts";
 import { parseScheduleOptions, scheduleChoices } from "../core/options/options.ts";
 import { targetChoices } from "../core/options/target-options.ts";
-import { copyPayload } from "../core/payload-copy.ts";
+import { copyPayload } from "../core/payload.ts";
 import type { DeclaredTimer } from "../core/sync-plan.ts";
 import type { Recurrences } from "../engine/recurrences.ts";
 import type { DeclaredTimerOptions } from "./config.ts";

@@ -1,10 +1,9 @@
 /** The part of `apply` for runs: how they are made, started, ended and retried. */
 
 import { type Applied, type Refusal, refused } from "./applied.ts";
-import { slotOfRecord } from "./apply-timer.ts";
+import { addHistory, keepGoing, retireIfDone, slotOfRecord } from "./apply-timer.ts";
 import { assert, unreachable } from "./assert.ts";
 import type { TimerDefinition } from "./definition.ts";
-import { keepGoing } from "./due-time.ts";
 import { type AttemptOutcome, outcomeCode, type RunOutcome, Status } from "./outcome.ts";
 import {
   Kind,
@@ -16,13 +15,11 @@ import {
   type RunSucceeded,
   type RunTriggered,
 } from "./record.ts";
-import { retireIfDone } from "./retire.ts";
+import { isOneShot } from "./recurrence.ts";
 import { interruptionsMaxOf } from "./retry.ts";
 import { failuresMax, firstFailuresKept, lastAttemptOf, type Run } from "./run.ts";
-import { addHistory } from "./state/add-history.ts";
-import type { HistoryDetail } from "./state/history-row.ts";
+import type { HistoryDetail } from "./state/history-rows.ts";
 import type { State } from "./state/state.ts";
-import { isOneShot } from "./timer-kind.ts";
 
 /** Records this file applies. */
 export type RunRecord = RunDue | RunTriggered | RunStarted | RunSucceeded | RunFailed | RunCancelled;

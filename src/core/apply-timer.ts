@@ -3,9 +3,9 @@
 import { type Applied, type Refusal, refused, type TimerChange } from "./applied.ts";
 import { unreachable } from "./assert.ts";
 import type { TimerDefinition } from "./definition.ts";
-import { keepGoing } from "./due-time.ts";
+import { isHoldableId } from "./ids.ts";
 import { isDone, outcomeCode, type RunOutcome, Status } from "./outcome.ts";
-import { noPayload } from "./payload-copy.ts";
+import { noPayload } from "./payload.ts";
 import {
   Kind,
   type RecordsOf,
@@ -17,12 +17,10 @@ import {
   timerBefore,
   timerOf,
 } from "./record.ts";
-import { isSameRule } from "./recurrence.ts";
-import { retireIfDone } from "./retire.ts";
-import { addHistory } from "./state/add-history.ts";
+import { isOneShot, isSameRule } from "./recurrence.ts";
+import type { HistoryRow } from "./state/history-rows.ts";
 import type { State } from "./state/state.ts";
-import { isHoldableId } from "./timer-id.ts";
-import { isOneShot } from "./timer-kind.ts";
+import { durationMsMax } from "./time/duration.ts";
 
 /** Spans of occurrences that begin closer to each other are kept as one. */
 const aheadJoinMs = 3_600_000;
@@ -290,4 +288,56 @@ function passBy(
 function isPossibleCount(firstAtMs: number, lastAtMs: number, count: number): boolean {
   if (firstAtMs === lastAtMs) return count === 1;
   return count >= 2 && count <= lastAtMs - firstAtMs + 1;
+}
+
+/**
+ * Makes an `every` timer due one period from now if it has no due time, and no run whose end would set one. Usually a record sets the due
+ * time, but not if an update or a failure came between the proposal and now.
+ */
+export function keepGoing(state: State, slot: number, atMs: number): void {
+  const { timers } = state;
+  if (timers.nextAtMs.get(slot) !== 0 || timers.liveRuns.get(slot) > 0) return;
+  const { schedule } = state.definitionOf(slot);
+  if (schedule.kind !== "every") return;
+  const fromMs = Math.max(atMs, timers.lastScheduledAtMs.get(slot));
+  timers.nextAtMs.set(slot, fromMs + Math.min(schedule.everyMs, durationMsMax));
+}
+
+// Timers that have ended are remembered for some time, in order, and then forgotten.
+
+/** Call it when a timer has become done or has lost a run. Once both hold, the timer joins the retired ones. */
+export function retireIfDone(state: State, slot: number, applied: Applied): void {
+  const { timers, retired } = state;
+  if (!isDone(timers.status.get(slot)) || timers.liveRuns.get(slot) > 0) return;
+  retired.add(slot, state.recordCount);
+  applied.retired.push(slot);
+}
+
+/** Forgets those of these timers that are still retired. */
+export function forgetRetired(state: State, references: readonly number[], applied: Applied): void {
+  for (const reference of references) {
+    const slot = state.timers.resolve(reference);
+    if (slot !== undefined && state.retired.has(slot)) forget(state, slot, applied);
+  }
+}
+
+function forget(state: State, slot: number, applied: Applied): void {
+  const { timers } = state;
+  state.changes.touch(slot);
+  if (timers.hasLargePayload(slot)) state.changes.touchLargePayload(slot);
+  state.retired.delete(slot);
+  state.history.forget(slot, timers.reference(slot), timers.historyCount.get(slot));
+  state.definitions.dropUser(timers.definition.get(slot));
+  timers.remove(slot);
+  applied.forgotten.push(slot);
+}
+
+/** Records how an occurrence of the timer in `slot`, which was touched, ended. */
+export function addHistory(state: State, slot: number, row: HistoryRow): void {
+  const { timers } = state;
+  const { history } = state.definitionOf(slot);
+  timers.historyCount.add(slot, 1);
+  if (row.detail?.failures !== undefined) timers.errorRow.set(slot, timers.historyCount.get(slot));
+  else if (row.outcome === "SUCCEEDED") timers.errorRow.set(slot, 0);
+  state.history.add(slot, row, history?.count);
 }

@@ -7,9 +7,11 @@
 
 import { type Applied, type Noted, type Outcome, type Refusal, refused } from "./applied.ts";
 import { applyRun, beginAttempt, endAttempt, giveToWorker, unknownWorker } from "./apply-run.ts";
-import { applyTimer } from "./apply-timer.ts";
+import { applyTimer, forgetRetired } from "./apply-timer.ts";
 import { assert, unreachable } from "./assert.ts";
+import { isFunction } from "./definition.ts";
 import { requireFormat } from "./format.ts";
+import { isHoldableId } from "./ids.ts";
 import { Status } from "./outcome.ts";
 import {
   type Entry,
@@ -27,14 +29,11 @@ import {
   type WorkerLost,
   type WorkerRegistered,
 } from "./record.ts";
-import { forgetRetired } from "./retire.ts";
 import type { Run } from "./run.ts";
 import { isReboot } from "./state/definition-table.ts";
 import type { State } from "./state/state.ts";
 import { appLeaseMs, isAppId } from "./state/worker-table.ts";
-import { isFunction } from "./target.ts";
 import { countedAs } from "./task-limit.ts";
-import { isHoldableId } from "./timer-id.ts";
 
 const noted: Noted = { kind: "noted" };
 

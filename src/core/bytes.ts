@@ -78,3 +78,35 @@ export function readUtf8(bytes: DataView, from: number, to: number): string {
 function isAscii8(bytes: DataView, at: number): boolean {
   return ((bytes.getInt32(at) | bytes.getInt32(at + 4)) & 0x80808080) === 0;
 }
+
+/** Bytes that `text` takes in UTF-8, or -1 when it holds half of a surrogate pair, which UTF-8 cannot write. */
+export function utf8Length(text: string): number {
+  let bytes = text.length;
+  for (let index = 0; index < text.length; index++) {
+    const unit = text.charCodeAt(index);
+    if (unit < 0x80) continue;
+    if (unit < 0x800) bytes += 1;
+    else if (unit < 0xd800 || unit > 0xdfff) bytes += 2;
+    else {
+      const next = text.charCodeAt(index + 1);
+      // At the end `next` is NaN, and both comparisons are false.
+      if (unit > 0xdbff || !(next >= 0xdc00 && next <= 0xdfff)) return -1;
+      // Two units make four bytes.
+      bytes += 2;
+      index += 1;
+    }
+  }
+  return bytes;
+}
+
+let viewed: Uint8Array | undefined;
+let view: DataView = new DataView(new ArrayBuffer(0));
+
+/** A view of all of `bytes`. The last one is kept, as successive frames are in the same buffer. */
+export function viewOf(bytes: Uint8Array): DataView {
+  if (viewed !== bytes) {
+    viewed = bytes;
+    view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength);
+  }
+  return view;
+}

@@ -1,7 +1,5 @@
 /** Values from outside for messages: short, quoted, and without characters that act on a terminal or are invisible. */
 
-import { cutText } from "./utf8.ts";
-
 const shownLengthMax = 60;
 
 /** Controls (C0, C1, DEL), line and paragraph separators, and the Unicode bidirectional controls. */
@@ -66,4 +64,9 @@ function constructorName(value: object): string {
   const maker: unknown = value.constructor;
   // An odd name may come from the caller's data, so only what looks like a class name is repeated.
   return typeof maker === "function" && /^[A-Za-z_$][\w$]{0,39}$/.test(maker.name) ? maker.name : "Object";
+}
+
+/** `text`, or its first `charsMax` characters and `…`. */
+export function cutText(text: string, charsMax: number): string {
+  return text.length > charsMax ? `${text.slice(0, charsMax)}…` : text;
 }

@@ -1,7 +1,7 @@
 /** JSON without silent loss: JavaScript rounds large integers, such as ids of 64 bits, when it reads them. */
 
+import { cutText } from "./describe.ts";
 import { KronError } from "./errors.ts";
-import { cutText } from "./utf8.ts";
 
 /** Texts, so that digits in them are skipped, and numbers. */
 const tokens = /"[^"\\]*(?:\\.[^"\\]*)*"|-?\d[\d.eE+-]*/gs;

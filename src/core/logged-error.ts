@@ -1,8 +1,7 @@
 /** Converts a thrown value to the form in which the log keeps it, with limited sizes. */
 
 import { isKronErrorCode, KronError } from "./errors.ts";
-import { checkPayload } from "./payload.ts";
-import { copyPayload } from "./payload-copy.ts";
+import { checkPayload, copyPayload } from "./payload.ts";
 import type { LoggedDetails, LoggedError } from "./record.ts";
 
 /** The largest size of an error's details as msgpack. Members that do not fit are left out. */

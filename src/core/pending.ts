@@ -1,10 +1,9 @@
 /** Occurrences that are due and have no outcome yet: those that never became a run, and runs that have not ended. */
 
 import type { RecurrenceOf } from "./checks/audit-timers.ts";
-import { jitterOf } from "./due-time.ts";
 import { passedUntil } from "./misfire.ts";
 import { Status } from "./outcome.ts";
-import { isFixedDelay } from "./recurrence.ts";
+import { isFixedDelay, jitterOf } from "./recurrence.ts";
 import type { Run } from "./run.ts";
 import type { State } from "./state/state.ts";
 

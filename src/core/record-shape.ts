@@ -9,11 +9,11 @@ import { describe } from "./describe.ts";
 import { isKronError, KronError } from "./errors.ts";
 import { formatMax, laterVersionError, requireFormat } from "./format.ts";
 import { isLoggedDetails } from "./logged-error.ts";
+import { isWhole } from "./options/option-reader.ts";
 import { isEnding } from "./outcome.ts";
 import { type Entry, Kind, type KindName, kindName, type LogRecord, type RecordOf, timerBefore } from "./record.ts";
 import { isTaskLimit } from "./task-limit.ts";
 import { instantMsMax } from "./time/instant.ts";
-import { isWhole } from "./whole.ts";
 
 /**
  * `count`: a whole number from 0. `time`: the same, up to the year 9999. `keepable`: a time or -1. `timer`: a count

@@ -236,7 +236,7 @@ export type RunReleased = readonly [kind: typeof Kind.RUN_RELEASED, run: number,
 /** The next attempt of a run between two attempts is due now. */
 export type RunHastened = readonly [kind: typeof Kind.RUN_HASTENED, run: number];
 /**
- * A worker registered, or its tasks changed. `id` includes its tenant, see `tenant.ts`. The number of the record identifies the worker.
+ * A worker registered, or its tasks changed. `id` includes its tenant, see `ids.ts`. The number of the record identifies the worker.
  * `limits` are those of its tasks.
  */
 export type WorkerRegistered = readonly [

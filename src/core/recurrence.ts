@@ -8,6 +8,7 @@
 import type { TimerDefinition } from "./definition.ts";
 import { stableHash } from "./hash.ts";
 import type { Span } from "./state/lived-time.ts";
+import type { State } from "./state/state.ts";
 import type { Cron } from "./time/cron.ts";
 
 /** The schedule of a timer, ready to compute due times. `cron` is there if the schedule is a cron expression. */
@@ -94,4 +95,15 @@ export function jitterMs(definition: TimerDefinition, id: string, scheduledAtMs:
 /** Whole periods from the anchor to `atMs`, which is how often an interval was due; 0 before its first period. */
 function periodsUntil(anchorMs: number, everyMs: number, atMs: number): number {
   return Math.max(0, Math.floor((atMs - anchorMs) / everyMs));
+}
+
+/** The jitter of an occurrence of the timer in `slot`. Most timers have none; then their id, a new string each time, is not created. */
+export function jitterOf(state: State, slot: number, scheduledAtMs: number): number {
+  const definition = state.definitionOf(slot);
+  return definition.jitterMs === 0 ? 0 : jitterMs(definition, state.timers.idOf(slot) as string, scheduledAtMs);
+}
+
+/** Whether exactly one occurrence of the timer is ever due. */
+export function isOneShot(definition: TimerDefinition): boolean {
+  return definition.schedule.kind === "at" || definition.schedule.kind === "after";
 }

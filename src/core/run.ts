@@ -3,6 +3,7 @@
 import type { AttemptOutcome, Ending } from "./outcome.ts";
 import type { LoggedError } from "./record.ts";
 import type { RetryPolicy } from "./retry.ts";
+import { formatInstant } from "./time/instant.ts";
 
 /** Where a live run is. `waiting` for its first attempt, `running` one, or `retrying`: waiting for the next. */
 export type RunState = "waiting" | "running" | "retrying" | "finished";
@@ -78,4 +79,17 @@ export function parseRunId(text: string): number | undefined {
   if (!/^run_[0-9a-z]{1,12}$/.test(text)) return undefined;
   const id = Number.parseInt(text.slice(4), 36);
   return Number.isSafeInteger(id) && formatRunId(id) === text ? id : undefined;
+}
+
+/** The data that identifies an occurrence. */
+export interface NamedOccurrence {
+  readonly timerId: string;
+  readonly runId: string;
+  readonly isManual: boolean;
+  readonly scheduledAtMs: number;
+}
+
+/** The same for all attempts of an occurrence; unique to it: its due time, or its run if it has none. */
+export function idempotencyKeyOf({ timerId, runId, isManual, scheduledAtMs }: NamedOccurrence): string {
+  return `${timerId}:${isManual ? runId : formatInstant(scheduledAtMs)}`;
 }

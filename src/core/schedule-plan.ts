@@ -12,7 +12,7 @@ import type { RecurrenceOf } from "./checks/audit-timers.ts";
 import { defaultMisfire, definitionKey, oneShotMisfire, ownDefinition, type TimerDefinition } from "./definition.ts";
 import { oldestToRunMs, passedRecord, restartMs } from "./misfire.ts";
 import { Status } from "./outcome.ts";
-import { isEqualPayload } from "./payload-copy.ts";
+import { isEqualPayload } from "./payload.ts";
 import {
   Kind,
   type LogRecord,
@@ -24,9 +24,8 @@ import {
   type TimerUpdated,
   timerBefore,
 } from "./record.ts";
-import { isFixedDelay, isSameRule, jitterMs, nextOccurrence, type Recurrence } from "./recurrence.ts";
+import { isFixedDelay, isOneShot, isSameRule, jitterMs, nextOccurrence, type Recurrence } from "./recurrence.ts";
 import type { State } from "./state/state.ts";
-import { isOneShot } from "./timer-kind.ts";
 
 /** A timer as it was asked for. */
 export interface TimerRequest {

@@ -9,7 +9,7 @@ import { definitionKey, encodeDefinition, ownDefinition, type TimerDefinition } 
 import { stableHash } from "./hash.ts";
 import { scheduleOptionsOf } from "./options/definition-options.ts";
 import { isPlainObject } from "./options/option-reader.ts";
-import { isEqualPayload } from "./payload-copy.ts";
+import { isEqualPayload } from "./payload.ts";
 import { redactDefinition, redactedPlaces } from "./redact.ts";
 
 /** A timer that a configuration declares. */

@@ -1,11 +1,10 @@
 /** Limits of a task: `concurrency` counts the runs in one process, `rate` the starts in all processes together. */
 
 import { describe } from "./describe.ts";
+import { tenantOf, tenantSeparator } from "./ids.ts";
 import { optionError, type RawOptions, readCount } from "./options/option-reader.ts";
 import type { Worker } from "./state/worker-table.ts";
-import { tenantOf } from "./tenant.ts";
 import { formatDuration, parseDuration } from "./time/duration.ts";
-import { tenantSeparator } from "./timer-id.ts";
 
 /** The limits that one process has declared for a task. 0 stands for no limit. `count` runs may begin in any `withinMs`. */
 export type TaskLimit = readonly [task: string, concurrency: number, count: number, withinMs: number];

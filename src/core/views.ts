@@ -1,11 +1,10 @@
 /** Timers, runs and history as users see them, everywhere. Times are epoch milliseconds. */
 
-import type { TimerDefinition } from "./definition.ts";
+import type { TargetSpec, TimerDefinition } from "./definition.ts";
+import type { Tenant } from "./ids.ts";
 import type { ScheduleOptions } from "./options/options.ts";
 import type { AttemptOutcome, Ending, RunOutcome } from "./outcome.ts";
 import type { LoggedDetails } from "./record.ts";
-import type { TargetSpec } from "./target.ts";
-import type { Tenant } from "./tenant.ts";
 
 /**
  * What a timer is doing. `paused`: also while a run continues. `orphaned`: on record, but nothing here can execute it. `missed`: it has ended,

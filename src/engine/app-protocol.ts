@@ -24,14 +24,13 @@
  * Messages about attempts that have ended are ignored, as they may have crossed. Any other fault closes the link with `KRON_IPC_PROTOCOL`.
  */
 
+import type { TargetSpec } from "../core/definition.ts";
 import { KronError } from "../core/errors.ts";
-import { idempotencyKeyOf } from "../core/idempotency-key.ts";
 import { isLoggedDetails } from "../core/logged-error.ts";
-import { keptResult } from "../core/payload-copy.ts";
+import { isWhole } from "../core/options/option-reader.ts";
+import { keptResult } from "../core/payload.ts";
 import type { LoggedError } from "../core/record.ts";
-import { formatRunId } from "../core/run.ts";
-import type { TargetSpec } from "../core/target.ts";
-import { isWhole } from "../core/whole.ts";
+import { formatRunId, idempotencyKeyOf } from "../core/run.ts";
 import type { CancelWait, Clock, Link } from "../ports.ts";
 import type { StoppableOrder } from "./attempt.ts";
 import type { AbortReason, EndReport } from "./run-ends.ts";

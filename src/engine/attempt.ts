@@ -5,19 +5,17 @@
  * abandons it. Only a callback that would overlap with another run is waited for.
  */
 
-import type { TimerDefinition } from "../core/definition.ts";
+import { isFunction, type TargetSpec, type TimerDefinition } from "../core/definition.ts";
+import { TimedSet } from "../core/due-queue.ts";
 import { KronError } from "../core/errors.ts";
-import { idempotencyKeyOf } from "../core/idempotency-key.ts";
 import { toLoggedError, withDetailsOf } from "../core/logged-error.ts";
 import type { Ending } from "../core/outcome.ts";
-import { payloadOfRun } from "../core/payload-copy.ts";
+import { payloadOfRun } from "../core/payload.ts";
+import { isOneShot } from "../core/recurrence.ts";
 import { interruptionsMaxOf } from "../core/retry.ts";
-import { formatRunId, lastAttemptOf, type Run } from "../core/run.ts";
+import { formatRunId, idempotencyKeyOf, lastAttemptOf, type Run } from "../core/run.ts";
 import { ReadingTime } from "../core/standstill.ts";
 import type { State } from "../core/state/state.ts";
-import { isFunction, type TargetSpec } from "../core/target.ts";
-import { TimedSet } from "../core/timed-set.ts";
-import { isOneShot } from "../core/timer-kind.ts";
 import type { AttemptEnd, AttemptHandle, AttemptOrder, Clock, Logger, Runner } from "../ports.ts";
 import type { AbortReason, EndReport } from "./run-ends.ts";
 

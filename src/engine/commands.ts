@@ -6,6 +6,7 @@ import { encodeDefinition } from "../core/definition.ts";
 import { KronError } from "../core/errors.ts";
 import { isDone, Status } from "../core/outcome.ts";
 import { Kind, type LogRecord, nextAtMsOf, timerBefore } from "../core/record.ts";
+import { isOneShot } from "../core/recurrence.ts";
 import { formatRunId } from "../core/run.ts";
 import {
   asksForRun,
@@ -16,11 +17,9 @@ import {
   planSchedule,
 } from "../core/schedule-plan.ts";
 import { isReboot } from "../core/state/definition-table.ts";
-import { isOneShot } from "../core/timer-kind.ts";
 import type { Engine } from "./engine.ts";
 import { findTimer } from "./find-timer.ts";
-import { type GivenCallbacks, type Registration, whyRowMayNotChange } from "./registration.ts";
-import { taskOf, whyTaken } from "./taken-id.ts";
+import { type GivenCallbacks, type Registration, taskOf, whyRowMayNotChange, whyTaken } from "./registration.ts";
 
 /** The result of `schedule`. `queued`: kept in memory until `start`. `replaced`: a later call for the timer took its place. */
 export interface ScheduleResult {

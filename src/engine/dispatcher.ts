@@ -6,8 +6,8 @@
  */
 
 import { BusyMap } from "../core/busy-map.ts";
+import { isFunction } from "../core/definition.ts";
 import type { Run } from "../core/run.ts";
-import { isFunction } from "../core/target.ts";
 import type { Clock, Logger, Runner } from "../ports.ts";
 import { type Attempt, AttemptWatch, hasEnded, Order } from "./attempt.ts";
 import type { Ledger } from "./ledger.ts";

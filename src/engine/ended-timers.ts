@@ -4,11 +4,11 @@
  */
 
 import type { Applied } from "../core/applied.ts";
+import type { Tenant } from "../core/ids.ts";
 import { Kind } from "../core/record.ts";
 import { floatColumn, wordColumn } from "../core/state/column.ts";
 import { defaultRetention } from "../core/state/retention.ts";
 import type { State } from "../core/state/state.ts";
-import type { Tenant } from "../core/tenant.ts";
 import type { Clock } from "../ports.ts";
 import type { Ledger } from "./ledger.ts";
 

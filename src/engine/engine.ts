@@ -35,8 +35,7 @@ import { Scheduler } from "./scheduler.ts";
 import { StallWarnings } from "./stall-warnings.ts";
 import { TaskDefaults } from "./task-defaults.ts";
 import { TaskLimits } from "./task-limits.ts";
-import { TaskOffers } from "./task-offers.ts";
-import { TaskSignals } from "./task-signals.ts";
+import { TaskOffers, TaskSignals } from "./task-offers.ts";
 import { WallWatch } from "./wall-watch.ts";
 import { type StopReason, Workforce } from "./workforce.ts";
 

@@ -3,7 +3,7 @@
 import type { Outcome } from "../core/applied.ts";
 import type { KronError } from "../core/errors.ts";
 import type { Ending } from "../core/outcome.ts";
-import { copyPayload, givenPayload } from "../core/payload-copy.ts";
+import { copyPayload, givenPayload } from "../core/payload.ts";
 import {
   beginsAttempt,
   Kind,

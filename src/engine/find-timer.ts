@@ -1,8 +1,8 @@
 import { quote } from "../core/describe.ts";
 import { KronError } from "../core/errors.ts";
+import { type Tenant, tenantOf } from "../core/ids.ts";
 import type { State } from "../core/state/state.ts";
 import { didYouMean } from "../core/suggest.ts";
-import { type Tenant, tenantOf } from "../core/tenant.ts";
 
 /** With more timers, no similar name is searched, as that would delay timers. */
 const comparedMax = 1_000;

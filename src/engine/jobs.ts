@@ -4,18 +4,16 @@ import type { Outcome } from "../core/applied.ts";
 import { assert } from "../core/assert.ts";
 import { encodeDefinition, type TimerDefinition } from "../core/definition.ts";
 import { KronError } from "../core/errors.ts";
+import { parseTimerId } from "../core/ids.ts";
 import { isPlainObject } from "../core/options/option-reader.ts";
 import { Status } from "../core/outcome.ts";
-import { checkPayload } from "../core/payload.ts";
-import { loggedPayload } from "../core/payload-copy.ts";
+import { checkPayload, loggedPayload } from "../core/payload.ts";
 import { Kind } from "../core/record.ts";
 import { planSchedule } from "../core/schedule-plan.ts";
-import { parseTimerId } from "../core/timer-id.ts";
 import { type ScheduleResult, weightOf } from "./commands.ts";
 import type { Engine } from "./engine.ts";
 import type { Recurrences } from "./recurrences.ts";
-import { type Registration, readRegistration } from "./registration.ts";
-import { refuseTakenIds, whyTaken } from "./taken-id.ts";
+import { type Registration, readRegistration, refuseTakenIds, whyTaken } from "./registration.ts";
 
 /** The most bytes of payloads in one call; they must fit into one entry of the log. */
 const payloadBytesMax = 8 * 1024 * 1024;

@@ -10,8 +10,8 @@
 import { BusyMap } from "../core/busy-map.ts";
 import type { TimerDefinition } from "../core/definition.ts";
 import { Kind } from "../core/record.ts";
+import { isOneShot } from "../core/recurrence.ts";
 import type { Run } from "../core/run.ts";
-import { isOneShot } from "../core/timer-kind.ts";
 import type { Clock } from "../ports.ts";
 import type { Ledger } from "./ledger.ts";
 

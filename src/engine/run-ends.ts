@@ -2,7 +2,7 @@
 
 import { detailsBytesMax } from "../core/logged-error.ts";
 import type { Ending } from "../core/outcome.ts";
-import { keptResult, loggedPayload } from "../core/payload-copy.ts";
+import { keptResult, loggedPayload } from "../core/payload.ts";
 import {
   type CancelReason,
   Kind,
@@ -13,8 +13,7 @@ import {
   type RunSucceeded,
 } from "../core/record.ts";
 import { isFixedDelay } from "../core/recurrence.ts";
-import { delayMs, interruptionDelayMs, interruptionsMaxOf } from "../core/retry.ts";
-import { isNonRetriable, retryDelayMs } from "../core/retry-errors.ts";
+import { delayMs, interruptionDelayMs, interruptionsMaxOf, isNonRetriable, retryDelayMs } from "../core/retry.ts";
 import { lastAttemptOf, type Run } from "../core/run.ts";
 import type { State } from "../core/state/state.ts";
 import type { Clock } from "../ports.ts";

@@ -24,9 +24,8 @@
 import type { Outcome } from "../core/applied.ts";
 import { encodeDefinition, type TimerDefinition } from "../core/definition.ts";
 import { DueQueue } from "../core/due-queue.ts";
-import { jitterOf } from "../core/due-time.ts";
 import { Status } from "../core/outcome.ts";
-import { loggedBytes } from "../core/payload-copy.ts";
+import { loggedBytes } from "../core/payload.ts";
 import {
   beginsAttempt,
   Kind,
@@ -37,21 +36,27 @@ import {
   timerOf,
   workerOf,
 } from "../core/record.ts";
+import { isOneShot, jitterOf } from "../core/recurrence.ts";
 import { interruptionsMaxOf } from "../core/retry.ts";
 import type { Run } from "../core/run.ts";
 import { byteColumn } from "../core/state/column.ts";
 import { isReboot } from "../core/state/definition-table.ts";
 import { leapLastsMs, type Span } from "../core/state/lived-time.ts";
 import type { State } from "../core/state/state.ts";
-import { isOneShot } from "../core/timer-kind.ts";
 import type { Logger } from "../ports.ts";
 import type { App, Apps } from "./apps.ts";
 import type { Graces } from "./graces.ts";
-import { type OccurrenceDeps, Occurrences, orphanSweepMs, type StartSlots } from "./occurrences.ts";
-import { hasOwnRoom, isDelayedByRun, mayBegin } from "./overlap.ts";
+import {
+  hasOwnRoom,
+  isDelayedByRun,
+  mayBegin,
+  type OccurrenceDeps,
+  Occurrences,
+  orphanSweepMs,
+  type StartSlots,
+} from "./occurrences.ts";
 import { type Prefetch, prefetchWaitMs } from "./prefetch.ts";
-import { RunLists } from "./run-lists.ts";
-import { RunRetries } from "./run-retries.ts";
+import { RunLists, RunRetries } from "./run-lists.ts";
 import type { TaskDefaults } from "./task-defaults.ts";
 import type { TaskOffers, TaskRequest, TaskTaker } from "./task-offers.ts";
 import type { Job, WaitingTask } from "./task-queues.ts";

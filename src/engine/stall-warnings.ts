@@ -2,14 +2,14 @@
 
 import type { Outcome } from "../core/applied.ts";
 import { KronError } from "../core/errors.ts";
+import type { Tenant } from "../core/ids.ts";
 import { Status } from "../core/outcome.ts";
 import { isMissedByChange, Kind, type LogRecord, type RunMissed } from "../core/record.ts";
+import { isOneShot } from "../core/recurrence.ts";
 import { formatRunId, type Run } from "../core/run.ts";
 import type { State } from "../core/state/state.ts";
 import { didYouMean } from "../core/suggest.ts";
-import type { Tenant } from "../core/tenant.ts";
 import { formatInstant } from "../core/time/instant.ts";
-import { isOneShot } from "../core/timer-kind.ts";
 import type { Logger } from "../ports.ts";
 import type { Apps } from "./apps.ts";
 import { isGroupQueue } from "./callback-groups.ts";

@@ -9,11 +9,11 @@
  * is counted with a time in the future.
  */
 
+import { splitScopedId, type Tenant } from "../core/ids.ts";
 import { Kind, type LogRecord } from "../core/record.ts";
 import type { Run } from "../core/run.ts";
 import type { State } from "../core/state/state.ts";
 import { countedAs, formatRate, type TaskLimit } from "../core/task-limit.ts";
-import { splitScopedId, type Tenant } from "../core/tenant.ts";
 import type { Clock, Runner } from "../ports.ts";
 import type { Apps } from "./apps.ts";
 

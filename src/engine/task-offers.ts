@@ -3,17 +3,16 @@
  * applications have. A group of such callbacks has a queue as a task does, see `callback-groups.ts`.
  */
 
+import type { Tenant } from "../core/ids.ts";
 import { Kind } from "../core/record.ts";
 import type { Run } from "../core/run.ts";
 import type { State } from "../core/state/state.ts";
-import type { Tenant } from "../core/tenant.ts";
 import type { Runner } from "../ports.ts";
 import type { App, Apps } from "./apps.ts";
 import type { Ledger, Settle } from "./ledger.ts";
-import { RunRetries } from "./run-retries.ts";
+import { RunRetries } from "./run-lists.ts";
 import type { TaskLimits } from "./task-limits.ts";
-import { type TaskFilter, TaskQueues } from "./task-queues.ts";
-import type { TaskSignals } from "./task-signals.ts";
+import { type TaskFilter, TaskQueues, type WaitingTask } from "./task-queues.ts";
 
 /** Who begins an attempt. `settle` is called with the outcome of the record that starts it. */
 export interface TaskTaker {
@@ -205,4 +204,24 @@ export class TaskOffers {
     this.#retries.drop(run);
     this.waiting.dropRun(run);
   }
+}
+
+// Passes changes in the engine to the APIs for workers and applications. It survives changes of the scheduler.
+
+const nobody = (): void => undefined;
+
+/** One listener for each signal. A listener must not change anything at once, as the engine may be in the middle of its work. */
+export class TaskSignals {
+  /** An item starts to wait for a worker. */
+  waiting: (waiting: WaitingTask) => void = nobody;
+
+  /** Whether workers are accepted. */
+  get hasWorkers(): boolean {
+    return this.waiting !== nobody;
+  }
+
+  /** A lease of the worker has expired. The worker counts as gone, although a frozen process keeps its connections. */
+  silent: (worker: number) => void = nobody;
+  /** Another engine leads now. */
+  yielding: () => void = nobody;
 }

@@ -6,10 +6,10 @@
  */
 
 import { BusyMap } from "../core/busy-map.ts";
+import { TimedSet } from "../core/due-queue.ts";
+import type { Tenant } from "../core/ids.ts";
 import type { Run } from "../core/run.ts";
 import { wordColumn } from "../core/state/column.ts";
-import type { Tenant } from "../core/tenant.ts";
-import { TimedSet } from "../core/timed-set.ts";
 
 /** Due work of a task: the next attempt of a run or, without `run`, the occurrence of a timer. */
 export interface Job {

@@ -1,20 +1,20 @@
 /** The workers of an engine with their leases: changes, deadlines and messages. `apps.ts` has those of attached applications. */
 
 import { BusyMap, BusySet } from "../core/busy-map.ts";
+import { TimedSet } from "../core/due-queue.ts";
 import { KronError } from "../core/errors.ts";
+import { splitScopedId } from "../core/ids.ts";
 import { toLoggedError } from "../core/logged-error.ts";
 import { Kind, type LogRecord, type RunCancelled, type RunFailed } from "../core/record.ts";
 import { formatRunId, type Run } from "../core/run.ts";
 import { ReadingTime } from "../core/standstill.ts";
 import type { State } from "../core/state/state.ts";
 import { isAppId, type Worker } from "../core/state/worker-table.ts";
-import { splitScopedId } from "../core/tenant.ts";
-import { TimedSet } from "../core/timed-set.ts";
 import type { Clock } from "../ports.ts";
 import { abortError } from "./attempt.ts";
 import type { Ledger } from "./ledger.ts";
 import type { AbortReason, RunEnds } from "./run-ends.ts";
-import type { TaskSignals } from "./task-signals.ts";
+import type { TaskSignals } from "./task-offers.ts";
 
 /** Why a worker must stop an attempt. */
 export type StopReason = Exclude<AbortReason, "shutdown" | "lost">;

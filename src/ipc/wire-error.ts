@@ -1,9 +1,9 @@
 /** Encodes errors for the socket: `[code, message, hint, details]`, with null for a missing hint or details. */
 
 import { AssertionError } from "../core/assert.ts";
+import { cutText } from "../core/describe.ts";
 import { isKronError, isKronErrorCode, KronError, messageOf } from "../core/errors.ts";
 import { wellFormed } from "../core/logged-error.ts";
-import { cutText } from "../core/utf8.ts";
 import { packValue } from "../journal/codec.ts";
 import { fields, protocolError } from "./protocol.ts";
 

@@ -4,7 +4,7 @@
  */
 
 import * as zlib from "node:zlib";
-import { viewOf } from "./view-of.ts";
+import { viewOf } from "../core/bytes.ts";
 
 // Not imported by name: an older Node, which does not have it, could then not load the module and report this.
 const nativeCrc32 = zlib.crc32;

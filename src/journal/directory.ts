@@ -7,8 +7,8 @@ import { dirname, join } from "node:path";
 import { KronError } from "../core/errors.ts";
 import type { Disk } from "../ports.ts";
 import { quietly, writeFully } from "./files.ts";
-import type { Report } from "./notice.ts";
 import { exposure, keepsModes, makePrivate, mayBecomePrivate, userOfProcess } from "./ownership.ts";
+import type { Report } from "./problems.ts";
 
 /**
  * Makes sure that `directory` belongs to this user and that nobody else can enter it. Creates it (0700) when it is missing. An existing one

@@ -17,14 +17,11 @@ import { KronError } from "../core/errors.ts";
 import type { Entry } from "../core/record.ts";
 import type { CancelWait, Clock, Disk, Durability, LogSink } from "../ports.ts";
 import type { ActiveSegment } from "./active-segment.ts";
-import type { Backlog } from "./backlog.ts";
-import type { Batch } from "./batch.ts";
-import { syncFailure, writeRefusal } from "./disk-failures.ts";
-import type { DurableWaiters } from "./durable-waiters.ts";
+import type { Backlog, Batch } from "./batch.ts";
 import type { JournalLimits } from "./limits.ts";
-import type { Report } from "./notice.ts";
+import { type Report, syncFailure, writeRefusal } from "./problems.ts";
 import type { SegmentMaker } from "./segment-maker.ts";
-import type { SidecarKeeper } from "./sidecar-keeper.ts";
+import type { SidecarKeeper } from "./sidecar.ts";
 import { atEndOfTurn } from "./turn.ts";
 
 /** The parts that `GroupCommit` needs. */
@@ -358,5 +355,43 @@ export class GroupCommit {
   #notify(news: () => void): void {
     if (this.#later === undefined) news();
     else this.#later.push(news);
+  }
+}
+
+// Callers that wait until entries up to some index are synced. With `everysec`, that is later than their commit.
+
+interface Waiter {
+  readonly index: number;
+  readonly resolve: () => void;
+  readonly reject: (error: KronError) => void;
+}
+
+/** Waits by index. */
+export class DurableWaiters {
+  #waiters: Waiter[] = [];
+  #end: KronError | undefined;
+
+  /**
+   * Resolves when `reached` is called with `index` or more. Rejects with the error that `end` is or was called with.
+   */
+  wait(index: number): Promise<void> {
+    if (this.#end !== undefined) return Promise.reject(this.#end);
+    return new Promise((resolve, reject) => this.#waiters.push({ index, resolve, reject }));
+  }
+
+  /** Everything up to `durable` is synced. */
+  reached(durable: number): void {
+    if (this.#waiters.length === 0) return;
+    const waiters = this.#waiters;
+    this.#waiters = waiters.filter(({ index }) => index > durable);
+    for (const { index, resolve } of waiters) if (index <= durable) resolve();
+  }
+
+  /** Nothing more will be synced. Only the first reason counts. */
+  end(error: KronError): void {
+    this.#end ??= error;
+    const waiters = this.#waiters;
+    this.#waiters = [];
+    for (const { reject } of waiters) reject(this.#end);
   }
 }

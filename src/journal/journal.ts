@@ -4,7 +4,7 @@
  *     lockJournal   lock, recover, replay                 opening.ts, recovery.ts, journal-files.ts, segment-scan.ts
  *     propose       pack into the current batch           batch.ts, plain-packer.ts, codec.ts, frame.ts
  *     flush         one write, one sync, then commit      group-commit.ts, active-segment.ts
- *     in between    the next segment, the sidecar         segment-maker.ts, sidecar-keeper.ts
+ *     in between    the next segment, the sidecar         segment-maker.ts, sidecar.ts
  *     dropBefore    old segments that a snapshot replaces segment-dropper.ts
  *
  * docs/journal-format.md describes the bytes. The journal promises three things. A committed entry is still there after any crash, in
@@ -17,19 +17,18 @@ import { KronError } from "../core/errors.ts";
 import type { Entry } from "../core/record.ts";
 import type { Clock, Disk, Durability, Log, Logger, LogSink, Random } from "../ports.ts";
 import { ActiveSegment, SealedSegments } from "./active-segment.ts";
-import { Backlog } from "./backlog.ts";
 import type { Base, FoundJournal } from "./base.ts";
-import { DurableWaiters } from "./durable-waiters.ts";
+import { Backlog } from "./batch.ts";
 import { quietly, sidecarName } from "./files.ts";
-import { GroupCommit } from "./group-commit.ts";
+import { DurableWaiters, GroupCommit } from "./group-commit.ts";
 import { type JournalLimits, journalLimits } from "./limits.ts";
 import type { AcquireLock, DirectoryLock } from "./lock.ts";
-import type { Report } from "./notice.ts";
 import { asOpenError, JournalOpening } from "./opening.ts";
+import type { Report } from "./problems.ts";
 import type { Recovered } from "./recovery.ts";
 import { type Dropped, SegmentDropper } from "./segment-dropper.ts";
 import { SegmentMaker } from "./segment-maker.ts";
-import { SidecarKeeper } from "./sidecar-keeper.ts";
+import { SidecarKeeper } from "./sidecar.ts";
 
 /** How to open a journal. */
 export interface JournalOptions {

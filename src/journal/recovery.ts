@@ -23,7 +23,7 @@ import {
   writeFully,
 } from "./files.ts";
 import { type ActiveReading, type JournalFiles, type OnPlacedEntry, readJournalFiles } from "./journal-files.ts";
-import type { Report } from "./notice.ts";
+import type { Report } from "./problems.ts";
 import type { Chain } from "./segment-scan.ts";
 import { createSidecar, Sidecar, type SidecarState } from "./sidecar.ts";
 import type { SealedFile } from "./survey.ts";

@@ -10,10 +10,8 @@ import { assert } from "../core/assert.ts";
 import type { KronError } from "../core/errors.ts";
 import type { CancelWait, Clock, Disk, ReplicaEntry, ReplicaState } from "../ports.ts";
 import type { ActiveSegment, SealedSegments } from "./active-segment.ts";
-import { packValue } from "./codec.ts";
-import { syncFailure, writeRefusal } from "./disk-failures.ts";
-import type { EntryIndex } from "./entry-index.ts";
-import type { EntryReader } from "./entry-reader.ts";
+import { blankBody, packHardState, packValue } from "./codec.ts";
+import type { EntryIndex, EntryReader } from "./entry-index.ts";
 import { activeName, roundToSectors, sectorBytes } from "./files.ts";
 import {
   bodyChecksum,
@@ -26,11 +24,10 @@ import {
   readFields,
   writeHeader,
 } from "./frame.ts";
-import { blankBody, packHardState } from "./hard-state.ts";
 import type { JournalLimits } from "./limits.ts";
-import type { Report } from "./notice.ts";
+import { type Report, syncFailure, writeRefusal } from "./problems.ts";
 import type { SegmentMaker } from "./segment-maker.ts";
-import type { SidecarKeeper } from "./sidecar-keeper.ts";
+import type { SidecarKeeper } from "./sidecar.ts";
 import type { VoteFile } from "./vote-file.ts";
 
 /** The parts that a replica writes with. */

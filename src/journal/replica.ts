@@ -1,7 +1,7 @@
 /**
  * The journal of one node of a cluster. It has the same files as any other journal, but entries may still be replaced,
  * and it also stores term and vote. Start reading in `journal.ts`. The differences are in `replica-writer.ts`,
- * `entry-index.ts` and `entry-reader.ts` (any entry can be read again), and `vote-file.ts`.
+ * `entry-index.ts` and `entry-index.ts` (any entry can be read again), and `vote-file.ts`.
  *
  * The journal of a single process can become that of a node: its entries have term 0, and all of them are committed.
  */
@@ -11,19 +11,17 @@ import { KronError } from "../core/errors.ts";
 import type { ReplicaEntry, ReplicaJournal, ReplicaState } from "../ports.ts";
 import { ActiveSegment, SealedSegments } from "./active-segment.ts";
 import type { Base } from "./base.ts";
-import { createJournal } from "./create.ts";
-import { EntryIndex } from "./entry-index.ts";
-import { EntryReader } from "./entry-reader.ts";
+import { EntryIndex, EntryReader } from "./entry-index.ts";
 import { quietly, sidecarName } from "./files.ts";
 import { type JournalOptions, type LockedFiles, type Replay, recoverOrAbandon } from "./journal.ts";
 import { journalLimits } from "./limits.ts";
 import type { DirectoryLock } from "./lock.ts";
-import { asOpenError, JournalOpening } from "./opening.ts";
+import { asOpenError, createJournal, JournalOpening } from "./opening.ts";
 import { durableIndexOf, type Recovered } from "./recovery.ts";
 import { ReplicaWriter } from "./replica-writer.ts";
 import { type Dropped, SegmentDropper } from "./segment-dropper.ts";
 import { SegmentMaker } from "./segment-maker.ts";
-import { SidecarKeeper } from "./sidecar-keeper.ts";
+import { SidecarKeeper } from "./sidecar.ts";
 import { createVote, type NodeIdentity, readVote, VoteFile, type VoteState } from "./vote-file.ts";
 
 /** The first node of a cluster. The cluster has the id of its journal. */

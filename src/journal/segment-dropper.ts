@@ -10,8 +10,8 @@ import type { KronError } from "../core/errors.ts";
 import type { Disk } from "../ports.ts";
 import type { ActiveSegment, SealedSegments } from "./active-segment.ts";
 import { sidecarName } from "./files.ts";
-import type { Report } from "./notice.ts";
-import type { SidecarKeeper } from "./sidecar-keeper.ts";
+import type { Report } from "./problems.ts";
+import type { SidecarKeeper } from "./sidecar.ts";
 import { atEndOfTurn } from "./turn.ts";
 
 interface DropperContext {

@@ -5,6 +5,7 @@
  * taken for a frame of this segment.
  */
 
+import { viewOf } from "../core/bytes.ts";
 import type { Random } from "../ports.ts";
 import { packCopy, unpackUuidAndNumber } from "./codec.ts";
 import { crc32 } from "./crc32.ts";
@@ -23,7 +24,6 @@ import {
   readHeader,
   writeFrame,
 } from "./frame.ts";
-import { viewOf } from "./view-of.ts";
 
 /** The size of this frame with its padding. Entries follow. */
 export const segmentHeadBytes = sectorBytes;

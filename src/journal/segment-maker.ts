@@ -10,7 +10,7 @@ import { join } from "node:path";
 import type { CancelWait, Clock, Disk, FileHandle, Random } from "../ports.ts";
 import { nextName, quietly, roundToSectors, writeFully } from "./files.ts";
 import type { JournalLimits } from "./limits.ts";
-import type { Report } from "./notice.ts";
+import type { Report } from "./problems.ts";
 import { newSegmentHead, packSegmentHead } from "./segment-head.ts";
 
 const sliceBytes = 256 * 1024;

@@ -8,7 +8,7 @@ import { laterVersionError } from "../core/format.ts";
 import type { Entry } from "../core/record.ts";
 import type { ReplicaState } from "../ports.ts";
 import type { Base } from "./base.ts";
-import { readEntry } from "./codec.ts";
+import { blankEntry, readEntry, unpackHardState } from "./codec.ts";
 import { type FileWindow, findNonZero } from "./file-window.ts";
 import { roundToSectors } from "./files.ts";
 import {
@@ -22,7 +22,6 @@ import {
   readFields,
   readHeader,
 } from "./frame.ts";
-import { blankEntry, unpackHardState } from "./hard-state.ts";
 import { scanMsgpack } from "./msgpack-scan.ts";
 import { decide, type FactsOf, frameTable } from "./recovery-table.ts";
 import { findMagic, findSalt, readSegmentHead, segmentHeadBytes } from "./segment-head.ts";

@@ -7,6 +7,7 @@ import { join } from "node:path";
 import { codeOf, KronError } from "../core/errors.ts";
 import type { Disk, FileHandle } from "../ports.ts";
 import type { FoundJournal } from "./base.ts";
+import { unpackHardState } from "./codec.ts";
 import { activeName, findSealed, readFully, type SealedSegment, sectorBytes, sidecarName } from "./files.ts";
 import {
   bodyChecksum,
@@ -17,7 +18,6 @@ import {
   frameHeaderBytes,
   readHeader,
 } from "./frame.ts";
-import { unpackHardState } from "./hard-state.ts";
 import { readSegmentHead, segmentHeadBytes } from "./segment-head.ts";
 import { readSidecar, type SidecarState } from "./sidecar.ts";
 

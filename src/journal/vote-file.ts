@@ -11,8 +11,7 @@ import { KronError } from "../core/errors.ts";
 import type { Disk, FileHandle } from "../ports.ts";
 import { packCopy, unpackValue, uuidBytes } from "./codec.ts";
 import { readSmallFile, replaceFile, voteName, writeFully } from "./files.ts";
-import { emptyHeader, FRAME_KIND, frameBytes, writeFrame } from "./frame.ts";
-import { readSlot, slotBytes } from "./slot.ts";
+import { emptyHeader, FRAME_KIND, frameBytes, readSlot, slotBytes, writeFrame } from "./frame.ts";
 
 /** The identity of a node. */
 export interface NodeIdentity {

@@ -11,8 +11,7 @@
 
 import { codeOf, KronError, messageOf } from "../core/errors.ts";
 import type { Entry } from "../core/record.ts";
-import { Backlog } from "../journal/backlog.ts";
-import type { Batch } from "../journal/batch.ts";
+import { Backlog, type Batch } from "../journal/batch.ts";
 import { profileLimits } from "../journal/limits.ts";
 import { atEndOfTurn } from "../journal/turn.ts";
 import type { CancelWait, Clock, Log, LogSink } from "../ports.ts";

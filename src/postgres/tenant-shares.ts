@@ -8,7 +8,7 @@
  */
 
 import { stableHash } from "../core/hash.ts";
-import type { Tenant } from "../core/tenant.ts";
+import type { Tenant } from "../core/ids.ts";
 import type { Random } from "../ports.ts";
 import { randomId } from "../system/system.ts";
 import { type Database, throwStoreError } from "./database.ts";

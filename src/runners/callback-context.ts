@@ -1,13 +1,11 @@
 /** The context of a callback. Members that few callbacks use (signal, log, key) are created on first access. */
 
 import { inspect } from "node:util";
-import { describe } from "../core/describe.ts";
+import { cutText, describe } from "../core/describe.ts";
+import { splitScopedId, tenantOf } from "../core/ids.ts";
 import { wellFormed } from "../core/logged-error.ts";
 import { optionError } from "../core/options/option-reader.ts";
-import { checkPayload } from "../core/payload.ts";
-import { copyPayload, givenPayload } from "../core/payload-copy.ts";
-import { splitScopedId, tenantOf } from "../core/tenant.ts";
-import { cutText } from "../core/utf8.ts";
+import { checkPayload, copyPayload, givenPayload } from "../core/payload.ts";
 import type { AttemptHandle, AttemptOrder, Clock, ToDate } from "../ports.ts";
 import { outsideRequests } from "../system/no-request.ts";
 

@@ -5,7 +5,7 @@
 
 import { isKronError, KronError } from "../core/errors.ts";
 import { parsePayload, type StandardSchema } from "../core/payload-schema.ts";
-import { NonRetriableError } from "../core/retry-errors.ts";
+import { NonRetriableError } from "../core/retry.ts";
 import { floatColumn } from "../core/state/column.ts";
 import type { TaskLimit } from "../core/task-limit.ts";
 import type { AttemptEnd, AttemptHandle, AttemptOrder, Clock, Runner } from "../ports.ts";

@@ -5,10 +5,10 @@ import { existsSync } from "node:fs";
 import { isAbsolute, resolve } from "node:path";
 import type { Readable } from "node:stream";
 import { assert } from "../core/assert.ts";
+import type { CommandTarget } from "../core/definition.ts";
 import { quote } from "../core/describe.ts";
 import { KronError } from "../core/errors.ts";
-import { redacted } from "../core/secrets.ts";
-import type { CommandTarget } from "../core/target.ts";
+import { redacted } from "../core/redact.ts";
 import { formatInstant } from "../core/time/instant.ts";
 import { RunLogWriter } from "../logs/run-log-writer.ts";
 import type {

@@ -6,10 +6,10 @@
 import type { IncomingHttpHeaders } from "node:http";
 import { urlToHttpOptions } from "node:url";
 import { assert } from "../core/assert.ts";
+import type { HttpTarget } from "../core/definition.ts";
 import { KronError, messageOf } from "../core/errors.ts";
 import { parseExactJson } from "../core/exact-json.ts";
 import { checkPayload } from "../core/payload.ts";
-import type { HttpTarget } from "../core/target.ts";
 import type { AttemptEnd, AttemptHandle, AttemptOrder, TargetRunner } from "../ports.ts";
 import { ExchangeError, type HttpAnswer, HttpConnections, readAnswer } from "../system/http-connections.ts";
 import { httpDateMs } from "../system/system.ts";

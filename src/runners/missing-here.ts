@@ -2,7 +2,7 @@
 
 import { existsSync } from "node:fs";
 import { delimiter, isAbsolute, join, resolve } from "node:path";
-import type { CommandTarget, TargetSpec } from "../core/target.ts";
+import type { CommandTarget, TargetSpec } from "../core/definition.ts";
 import { hasReference } from "./environment.ts";
 import { modulePath } from "./module-file.ts";
 

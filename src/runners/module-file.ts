@@ -3,8 +3,8 @@
 import { existsSync, statSync } from "node:fs";
 import { resolve, sep } from "node:path";
 import { fileURLToPath, pathToFileURL } from "node:url";
+import type { ModuleTarget } from "../core/definition.ts";
 import { doubledMs } from "../core/retry.ts";
-import type { ModuleTarget } from "../core/target.ts";
 import type { Clock } from "../ports.ts";
 import { pathOf } from "../system/file-path.ts";
 

@@ -7,9 +7,9 @@
 import { type ChildProcess, spawn } from "node:child_process";
 import { existsSync, realpathSync } from "node:fs";
 import type { Socket } from "node:net";
+import type { ModuleTarget } from "../core/definition.ts";
 import { KronError } from "../core/errors.ts";
 import { doubledMs } from "../core/retry.ts";
-import type { ModuleTarget } from "../core/target.ts";
 import type { AttemptEnd, AttemptHandle, AttemptOrder, CancelWait, Clock, TargetRunner } from "../ports.ts";
 import type { Reaper } from "../supervisor/reaper.ts";
 import { ownFile } from "../system/own-file.ts";

@@ -9,10 +9,10 @@
  * attempt, which is slower, and only the attempt under way is interrupted.
  */
 
+import type { ModuleTarget } from "../core/definition.ts";
 import { KronError } from "../core/errors.ts";
 import { fromLoggedError, toLoggedError } from "../core/logged-error.ts";
 import type { Ending } from "../core/outcome.ts";
-import type { ModuleTarget } from "../core/target.ts";
 import type { AttemptEnd, AttemptHandle, AttemptOrder, Clock, Logger, OutputFile, TargetRunner } from "../ports.ts";
 import type { OutputSink } from "./callback-context.ts";
 import { ModuleFile, missingVersion } from "./module-file.ts";

@@ -1,8 +1,8 @@
 /** Sends each attempt to the runner for its kind of target. Runners of modules, commands and requests are loaded when first needed. */
 
 import { assert } from "../core/assert.ts";
+import { isFunction, type TargetSpec } from "../core/definition.ts";
 import { isKronError } from "../core/errors.ts";
-import { isFunction, type TargetSpec } from "../core/target.ts";
 import type { TaskLimit } from "../core/task-limit.ts";
 import type { RunLogs } from "../logs/run-logs.ts";
 import type {

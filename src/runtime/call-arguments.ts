@@ -8,6 +8,7 @@ import {
 } from "../client/connection-options.ts";
 import { describe } from "../core/describe.ts";
 import { KronError } from "../core/errors.ts";
+import { parseTimerId } from "../core/ids.ts";
 import {
   optionError,
   readDrain,
@@ -16,10 +17,8 @@ import {
   readText,
   readTriggerPayload,
 } from "../core/options/option-reader.ts";
-import { checkPayload } from "../core/payload.ts";
-import { loggedPayload } from "../core/payload-copy.ts";
+import { checkPayload, loggedPayload } from "../core/payload.ts";
 import type { DurationInput } from "../core/time/duration.ts";
-import { parseTimerId } from "../core/timer-id.ts";
 import type { Registration } from "../engine/registration.ts";
 import { dataDirectory } from "../journal/ownership.ts";
 import type { Callback } from "../runners/callback-context.ts";

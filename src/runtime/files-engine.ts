@@ -3,15 +3,13 @@
  * and a `Kron` before its start.
  */
 
-import type { ImplementedName } from "../api/implementations.ts";
-import { carryOut, tenantAsked } from "../api/implementations.ts";
+import { carryOut, type ImplementedName, tenantAsked } from "../api/implementations.ts";
 import type { AnswerOf, InputOf } from "../api/operations.ts";
 import type { Asked } from "../api/reads.ts";
 import type { KronSettings } from "../config/kron-options.ts";
+import { type Tenant, tenantOf } from "../core/ids.ts";
 import type { Entry } from "../core/record.ts";
 import { State } from "../core/state/state.ts";
-import type { Tenant } from "../core/tenant.ts";
-import { tenantOf } from "../core/tenant.ts";
 import { Commands, type ScheduleResult } from "../engine/commands.ts";
 import { Engine, type EngineOptions } from "../engine/engine.ts";
 import { EventHub } from "../engine/event-hub.ts";

@@ -4,6 +4,7 @@ import { existsSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import type { AllowedTarget } from "../api/engine-api.ts";
 import { KronError } from "../core/errors.ts";
+import { parseTimerId } from "../core/ids.ts";
 import {
   addressText,
   type NetworkAddress,
@@ -16,7 +17,6 @@ import {
   readText,
   readWorkerLease,
 } from "../core/options/option-reader.ts";
-import { parseTimerId } from "../core/timer-id.ts";
 import { readPrivateFile, writePrivateFile } from "../ipc/endpoint.ts";
 import type { Random } from "../ports.ts";
 import { tokenFileName } from "../server/auth/token-entries.ts";

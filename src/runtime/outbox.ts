@@ -18,19 +18,24 @@ import type { TimerDefinition } from "../core/definition.ts";
 import { describe } from "../core/describe.ts";
 import { isKronError, KronError, type KronErrorCode, messageOf } from "../core/errors.ts";
 import { parseExactJson } from "../core/exact-json.ts";
+import { ofTenant, splitScopedId, type Tenant } from "../core/ids.ts";
 import { type Job, type JobOptions, readEnqueue } from "../core/options/job-options.ts";
 import { isPlainObject, optionError, type RawOptions } from "../core/options/option-reader.ts";
 import { type PlainData, type ScheduleOptions, scheduleChoices } from "../core/options/options.ts";
 import { ownTargets } from "../core/options/target-options.ts";
-import { isSameRule } from "../core/recurrence.ts";
-import { ofTenant, splitScopedId, type Tenant } from "../core/tenant.ts";
-import { isOneShot } from "../core/timer-kind.ts";
+import { isOneShot, isSameRule } from "../core/recurrence.ts";
 import type { TimerRow } from "../core/views.ts";
 import type { ScheduleResult } from "../engine/commands.ts";
 import { readJobTimer } from "../engine/jobs.ts";
 import type { Recurrences } from "../engine/recurrences.ts";
-import { type Registration, readRegistration, whyRowMayNotChange } from "../engine/registration.ts";
-import { refuseTakenIds, taskOf, whyTaken } from "../engine/taken-id.ts";
+import {
+  type Registration,
+  readRegistration,
+  refuseTakenIds,
+  taskOf,
+  whyRowMayNotChange,
+  whyTaken,
+} from "../engine/registration.ts";
 import type { CancelWait, Clock } from "../ports.ts";
 import type { Database } from "../postgres/database.ts";
 import {

@@ -2,8 +2,8 @@
 
 import { resolve } from "node:path";
 import type { KronSettings } from "../config/kron-options.ts";
+import type { TargetSpec } from "../core/definition.ts";
 import type { RawOptions } from "../core/options/option-reader.ts";
-import type { TargetSpec } from "../core/target.ts";
 import { formatDuration } from "../core/time/duration.ts";
 import type { Registration } from "../engine/registration.ts";
 import { lazily } from "../system/own-file.ts";

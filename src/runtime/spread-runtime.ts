@@ -6,15 +6,13 @@
  */
 
 import type { FinishedOptions, RunResult } from "../api/finished.ts";
-import type { ImplementedName } from "../api/implementations.ts";
-import { tenantAsked } from "../api/implementations.ts";
+import { type ImplementedName, tenantAsked } from "../api/implementations.ts";
 import type { AnswerOf, InputOf } from "../api/operations.ts";
 import type { StoreSettings } from "../config/store-options.ts";
 import { assert } from "../core/assert.ts";
 import { KronError } from "../core/errors.ts";
-import type { Tenant } from "../core/tenant.ts";
-import { tenantOf } from "../core/tenant.ts";
-import { isOneShot } from "../core/timer-kind.ts";
+import { type Tenant, tenantOf } from "../core/ids.ts";
+import { isOneShot } from "../core/recurrence.ts";
 import type { ScheduleResult } from "../engine/commands.ts";
 import type { Registration } from "../engine/registration.ts";
 import type { CancelWait, Clock } from "../ports.ts";

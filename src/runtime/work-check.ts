@@ -8,9 +8,8 @@
  * Each time an attempt reaches a limit, later attempts of its timer get half of it.
  */
 
-import type { TimerDefinition } from "../core/definition.ts";
-import { isFunction } from "../core/target.ts";
-import { isOneShot } from "../core/timer-kind.ts";
+import { isFunction, type TimerDefinition } from "../core/definition.ts";
+import { isOneShot } from "../core/recurrence.ts";
 import type { Order } from "../engine/attempt.ts";
 import type { Engine } from "../engine/engine.ts";
 import type { AttemptHandle } from "../ports.ts";

@@ -14,7 +14,7 @@ import type { State } from "../core/state/state.ts";
 import { packCopy } from "../journal/codec.ts";
 import type { Clock, Progress, SnapshotBatch, SnapshotStore } from "../ports.ts";
 import { TimeSlice } from "../system/time-slice.ts";
-import { ByteWriter } from "./byte-writer.ts";
+import { ByteWriter } from "./byte-codec.ts";
 import type { HistoryDamage } from "./damage.ts";
 import { HistoryWriter } from "./history-writer.ts";
 import { definitionKeyOf, metaKey, pageKeyOf, payloadKeyOf, workKey } from "./keys.ts";

@@ -9,7 +9,7 @@ import { KronError } from "../core/errors.ts";
 import type { Clock, SkipDamaged, SnapshotBatch, SnapshotRange, SnapshotStore } from "../ports.ts";
 import { TimeSlice } from "../system/time-slice.ts";
 import { damageKey, everything, isHistoryKey } from "./keys.ts";
-import type { ReportSnapshot } from "./notice.ts";
+import type { ReportSnapshot } from "./problems.ts";
 
 const mark = { toMend: 1, givenUp: 2 } as const;
 

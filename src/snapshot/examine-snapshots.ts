@@ -8,7 +8,7 @@ import { digest } from "../core/state/digest.ts";
 import type { State } from "../core/state/state.ts";
 import { crc32 } from "../journal/crc32.ts";
 import type { SnapshotStore } from "../ports.ts";
-import { ByteReader } from "./byte-reader.ts";
+import { ByteReader } from "./byte-codec.ts";
 import { connects, isUnusable, type JournalBeside, loadState } from "./choose-snapshot.ts";
 import { chunkFinishedAtMs, decodeChunk } from "./history-codec.ts";
 import { chunkKeysBytes, everything, isHistoryKey, isTimeKey, readChunkKey, timeKeyOf } from "./keys.ts";

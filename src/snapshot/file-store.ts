@@ -10,10 +10,9 @@ import { quietly, removeIfThere, synced, writeFully } from "../journal/files.ts"
 import type { Clock, Disk, FileHandle, SkipDamaged, SnapshotBatch, SnapshotRange, SnapshotStore } from "../ports.ts";
 import { TimeSlice } from "../system/time-slice.ts";
 import { OneAtATime } from "./one-at-a-time.ts";
-import { openPagesFile, type PagesFile } from "./pages-file.ts";
+import { openPagesFile, type PagesFile, PagesWriter, placeFile } from "./pages-file.ts";
 import { hashBytes } from "./pages-format.ts";
-import { PagesWriter, placeFile } from "./pages-writer.ts";
-import { corruptError, writeError } from "./snapshot-error.ts";
+import { corruptError, writeError } from "./problems.ts";
 import { discard, nextPath } from "./snapshot-files.ts";
 
 /** How to open a plain file. */

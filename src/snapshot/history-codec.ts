@@ -8,10 +8,9 @@
  */
 
 import { isEnding, outcomeCode, outcomeOf } from "../core/outcome.ts";
-import type { HistoryDetail, HistoryRow } from "../core/state/history-row.ts";
+import type { HistoryDetail, HistoryRow } from "../core/state/history-rows.ts";
 import { packValue } from "../journal/codec.ts";
-import type { ByteReader } from "./byte-reader.ts";
-import type { ByteWriter } from "./byte-writer.ts";
+import type { ByteReader, ByteWriter } from "./byte-codec.ts";
 import { asArray, decodeFailures, encodeFailures } from "./page-codec.ts";
 
 const chunkVersion = 1;

@@ -1,11 +1,11 @@
 /** The whole history of a timer, newest first: the rows in memory, then those in the snapshot. */
 
 import type { HistorySource } from "../core/state/history.ts";
-import type { HistoryRow } from "../core/state/history-row.ts";
+import type { HistoryRow } from "../core/state/history-rows.ts";
 import { keptSinceMs, lastDroppedRow, type Retention } from "../core/state/retention.ts";
 import type { State } from "../core/state/state.ts";
 import type { Clock, SnapshotStore } from "../ports.ts";
-import { ByteReader } from "./byte-reader.ts";
+import { ByteReader } from "./byte-codec.ts";
 import { chunkRowsMax, decodeChunk } from "./history-codec.ts";
 import { chunksOf, lastRowOf } from "./keys.ts";
 

@@ -4,8 +4,7 @@ import { keptSinceMs, lastDroppedRow, type Retention } from "../core/state/reten
 import type { State } from "../core/state/state.ts";
 import type { SnapshotBatch, SnapshotStore } from "../ports.ts";
 import type { TimeSlice } from "../system/time-slice.ts";
-import { ByteReader } from "./byte-reader.ts";
-import { ByteWriter } from "./byte-writer.ts";
+import { ByteReader, ByteWriter } from "./byte-codec.ts";
 import { chunkBytesMax, chunkFinishedAtMs, chunkRowsMax, encodeChunkHead, encodeRow } from "./history-codec.ts";
 import { allOf, chunkKeyOf, chunkKeysBytes, chunksOf, lastRowOf, readTimeKey, timeKeyOf } from "./keys.ts";
 

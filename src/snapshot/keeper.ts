@@ -19,7 +19,7 @@ import { lazily } from "../system/own-file.ts";
 import { waitMsMax } from "../system/system.ts";
 import type { CheckpointCursor } from "./checkpoint.ts";
 import { damagedHistory, HistoryDamage } from "./damage.ts";
-import type { ReportSnapshot } from "./notice.ts";
+import type { ReportSnapshot } from "./problems.ts";
 
 const checkpointCode = lazily(() => import("./checkpoint.ts"));
 

@@ -5,12 +5,11 @@
  * checksums.
  */
 
-import { viewOf } from "../journal/view-of.ts";
+import { viewOf } from "../core/bytes.ts";
 import type { Disk } from "../ports.ts";
 import { compareKeys } from "./keys.ts";
 import { LmdbFile, type LmdbWalk } from "./lmdb-file.ts";
-import { type LmdbTree, noPage, readU64 } from "./lmdb-format.ts";
-import type { NodePage } from "./lmdb-page.ts";
+import { type LmdbTree, type NodePage, noPage, readU64 } from "./lmdb-format.ts";
 import { isSealOf, sealBytes } from "./sealed-value.ts";
 
 /** Checks the LMDB file at `path`. Throws `KRON_SNAPSHOT_CORRUPT` for any fault. */

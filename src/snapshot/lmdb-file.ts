@@ -7,13 +7,23 @@
  * transactions, and recognises them by their numbers.
  */
 
+import { viewOf } from "../core/bytes.ts";
 import { readFully } from "../journal/files.ts";
-import { viewOf } from "../journal/view-of.ts";
 import type { Disk, FileHandle } from "../ports.ts";
-import { type LmdbMeta, metaBytes, overflowFlag, pageHeaderBytes, pickMeta, readMeta, readU64 } from "./lmdb-format.ts";
-import { type BigValue, type NodePage, parseNodePage } from "./lmdb-page.ts";
+import {
+  type BigValue,
+  type LmdbMeta,
+  metaBytes,
+  type NodePage,
+  overflowFlag,
+  pageHeaderBytes,
+  parseNodePage,
+  pickMeta,
+  readMeta,
+  readU64,
+} from "./lmdb-format.ts";
+import { corruptError, readError } from "./problems.ts";
 import { ReadWindow } from "./read-window.ts";
-import { corruptError, readError } from "./snapshot-error.ts";
 
 const cachedPagesMax = 128;
 

@@ -8,11 +8,10 @@ import { messageOf } from "../core/errors.ts";
 import { quietly, removeIfThere } from "../journal/files.ts";
 import type { Disk } from "../ports.ts";
 import { leaveDeletedFolder, ownFile } from "../system/own-file.ts";
-import { appendPut, type BatchChunk } from "./batch-chunks.ts";
 import { checkLmdbFile } from "./lmdb-check.ts";
-import type { LmdbResult } from "./lmdb-job.ts";
+import { appendPut, type BatchChunk, type LmdbResult } from "./lmdb-job.ts";
 import { bundled, makeEmptyFile, runLmdb, withLockFile } from "./lmdb-write.ts";
-import { isDiskTrouble, lmdbFailure, writeError } from "./snapshot-error.ts";
+import { isDiskTrouble, lmdbFailure, writeError } from "./problems.ts";
 import { nextPath, snapshotPath } from "./snapshot-files.ts";
 
 /** Maximum time of a probe. On the slowest machines a process takes a few seconds to start. */

@@ -11,9 +11,7 @@
 import { closeSync, openSync } from "node:fs";
 import { parentPort, workerData } from "node:worker_threads";
 import { messageOf } from "../core/errors.ts";
-import { changesOf } from "./batch-chunks.ts";
-import type { LmdbJob, LmdbResult } from "./lmdb-job.ts";
-import { gateBusy, gateOpen, gateOver, lmdbPageBytes } from "./lmdb-job.ts";
+import { changesOf, gateBusy, gateOpen, gateOver, type LmdbJob, type LmdbResult, lmdbPageBytes } from "./lmdb-job.ts";
 
 const handlesMin = 8;
 const openOptions = {

@@ -4,9 +4,17 @@ import { Worker } from "node:worker_threads";
 import { quietly, removeIfThere, writeFully } from "../journal/files.ts";
 import type { Disk } from "../ports.ts";
 import { leaveDeletedFolder, ownFile } from "../system/own-file.ts";
-import type { BatchChunk } from "./batch-chunks.ts";
 import { packEmptyFile } from "./lmdb-format.ts";
-import { gateBusy, gateEnding, gateOpen, gateShut, type LmdbJob, type LmdbResult, lmdbPageBytes } from "./lmdb-job.ts";
+import {
+  type BatchChunk,
+  gateBusy,
+  gateEnding,
+  gateOpen,
+  gateShut,
+  type LmdbJob,
+  type LmdbResult,
+  lmdbPageBytes,
+} from "./lmdb-job.ts";
 import { lmdbLockPath } from "./snapshot-files.ts";
 
 /** The longest time that an exiting process waits for a transaction. */

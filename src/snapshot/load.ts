@@ -6,11 +6,11 @@ import { slotsPerPage } from "../core/state/changes.ts";
 import type { State } from "../core/state/state.ts";
 import { unpackValue } from "../journal/codec.ts";
 import type { SnapshotStore } from "../ports.ts";
-import { ByteReader } from "./byte-reader.ts";
+import { ByteReader } from "./byte-codec.ts";
 import { definitionsAndPages, isDefinitionKey, metaKey, numberOfKey, payloadKeyOf, workKey } from "./keys.ts";
 import { decodeMeta, type SnapshotMeta } from "./meta.ts";
 import { PageDecoder, restorePayload } from "./page-codec.ts";
-import { missing } from "./snapshot-error.ts";
+import { missing } from "./problems.ts";
 import { restoreWork } from "./work-codec.ts";
 
 /** The meta value of a store; undefined if nothing was ever written to it. Throws as `decodeMeta`. */

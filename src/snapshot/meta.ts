@@ -2,7 +2,7 @@
 
 import { KronError } from "../core/errors.ts";
 import { refuseUnreleased, requireFormat } from "../core/format.ts";
-import { isWhole } from "../core/whole.ts";
+import { isWhole } from "../core/options/option-reader.ts";
 import { packCopy, unpackValue, uuidBytes } from "../journal/codec.ts";
 
 /** The meta value of a snapshot. */

@@ -11,8 +11,8 @@ import type { CheckpointCursor } from "./checkpoint.ts";
 import { chooseGeneration, type JournalBeside, type LoadedState, loadState } from "./choose-snapshot.ts";
 import { damagedHistory, HistoryDamage } from "./damage.ts";
 import { readMeta } from "./load.ts";
-import type { ReportSnapshot } from "./notice.ts";
 import { openKind, openStore, type StoreWish } from "./open-store.ts";
+import type { ReportSnapshot } from "./problems.ts";
 import { baseOf, readOlder } from "./read-snapshot.ts";
 import { olderSnapshotPath, setAside, snapshotPath, storeKinds } from "./snapshot-files.ts";
 

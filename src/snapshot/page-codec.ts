@@ -18,8 +18,7 @@ import { slotsPerPage } from "../core/state/changes.ts";
 import { slabEntryBytesMax } from "../core/state/id-slab.ts";
 import type { State } from "../core/state/state.ts";
 import { packCopy, packValue } from "../journal/codec.ts";
-import type { ByteReader } from "./byte-reader.ts";
-import type { ByteWriter } from "./byte-writer.ts";
+import type { ByteReader, ByteWriter } from "./byte-codec.ts";
 
 const pageVersion = 1;
 

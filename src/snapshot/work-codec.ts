@@ -11,14 +11,12 @@
  */
 
 import type { Span } from "../core/state/lived-time.ts";
-import type { NotedRequest } from "../core/state/request-table.ts";
-import type { State } from "../core/state/state.ts";
-import type { Starts } from "../core/state/task-starts.ts";
+import type { NotedRequest, Starts, State } from "../core/state/state.ts";
 import type { Worker } from "../core/state/worker-table.ts";
 import type { TaskLimit } from "../core/task-limit.ts";
 import { packCopy, unpackValue } from "../journal/codec.ts";
 import type { SnapshotMeta } from "./meta.ts";
-import { missing } from "./snapshot-error.ts";
+import { missing } from "./problems.ts";
 
 /** Workers, requests and limits at one instant. */
 export interface FrozenWork {

@@ -1,7 +1,7 @@
 /**
  * UTC offsets from the time zone data in Node (ICU, through `Intl`).
  *
- * A formatter takes some 80 KB and 0.07 ms to create. Only the latest is kept, as `core/time/zone-table.ts` asks for one zone many times in
+ * A formatter takes some 80 KB and 0.07 ms to create. Only the latest is kept, as `core/time/zone.ts` asks for one zone many times in
  * a row, and then never again.
  */
 

@@ -4,7 +4,7 @@ import { openApi, type ServerApi } from "../../src/api/engine-api.ts";
 import type { JournalEvent, ReadPast } from "../../src/api/event-feeds.ts";
 import type { MissingOnNodes } from "../../src/api/results.ts";
 import { isKronError, type KronErrorCode } from "../../src/core/errors.ts";
-import { scopedId } from "../../src/core/tenant.ts";
+import { scopedId } from "../../src/core/ids.ts";
 import type { TimerRow, TimerView } from "../../src/core/views.ts";
 import type { ScheduleResult } from "../../src/engine/commands.ts";
 import { historyEvents } from "../../src/server/http/kron-python.ts";

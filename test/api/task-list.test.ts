@@ -2,7 +2,7 @@ import { equal } from "uvu/assert";
 import type { TaskView } from "../../src/api/results.ts";
 import { viewCodecs } from "../../src/api/wire-views.ts";
 import { Kind } from "../../src/core/record.ts";
-import { NonRetriableError } from "../../src/core/retry-errors.ts";
+import { NonRetriableError } from "../../src/core/retry.ts";
 import { ServiceRig } from "../support/service-rig.ts";
 import { suite } from "../support/suite.ts";
 

@@ -37,7 +37,7 @@ const purposes = {
     "engine/recurrences",
     "cron-parser",
   ],
-  sync: ["config/sync", "config/marks", "config/config-timers", "config/schedule-call", "runners/retry-when"],
+  sync: ["config/sync", "config/config-timers", "config/schedule-call", "runners/retry-when"],
   outputOfRuns: ["logs/*"],
   journal: ["journal/*", "msgpackr/*"],
   screen: ["tui/*", "blessed"],

@@ -5,8 +5,14 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import * as assert from "uvu/assert";
 import { type ConfiguredTimer, readConfigTimers } from "../../src/config/config-timers.ts";
-import { marksName, readMarks } from "../../src/config/marks.ts";
-import { type SyncRequest, type SyncResult, syncTimers, type TimerStore } from "../../src/config/sync.ts";
+import {
+  marksName,
+  readMarks,
+  type SyncRequest,
+  type SyncResult,
+  syncTimers,
+  type TimerStore,
+} from "../../src/config/sync.ts";
 import type { ScheduleOptions } from "../../src/core/options/options.ts";
 import { redactDefinition } from "../../src/core/redact.ts";
 import type { RecordedTimer } from "../../src/core/sync-plan.ts";

@@ -1,7 +1,6 @@
 import fc from "fast-check";
 import * as assert from "uvu/assert";
-import { copyBytes, readUtf8, sameBytes, writeUtf8 } from "../../src/core/bytes.ts";
-import { viewOf } from "../../src/journal/view-of.ts";
+import { copyBytes, readUtf8, sameBytes, viewOf, writeUtf8 } from "../../src/core/bytes.ts";
 import { codePoint } from "../support/code-points.ts";
 import { suite } from "../support/suite.ts";
 

@@ -1,5 +1,5 @@
 import * as assert from "uvu/assert";
-import { isEqualPayload } from "../../src/core/payload-copy.ts";
+import { isEqualPayload } from "../../src/core/payload.ts";
 import { suite } from "../support/suite.ts";
 
 const test = suite("payload equal");

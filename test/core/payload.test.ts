@@ -4,8 +4,7 @@ import { Packr } from "msgpackr";
 import * as assert from "uvu/assert";
 import { describe } from "../../src/core/describe.ts";
 import { isKronError, type KronError } from "../../src/core/errors.ts";
-import { checkPayload, payloadBytesMax, payloadDepthMax } from "../../src/core/payload.ts";
-import { copyPayload } from "../../src/core/payload-copy.ts";
+import { checkPayload, copyPayload, payloadBytesMax, payloadDepthMax } from "../../src/core/payload.ts";
 import { suite } from "../support/suite.ts";
 
 const test = suite("payload");

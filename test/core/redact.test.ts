@@ -1,7 +1,7 @@
 import fc from "fast-check";
 import * as assert from "uvu/assert";
+import { type CommandTarget, encodeTarget, type HttpTarget, type TargetSpec } from "../../src/core/definition.ts";
 import { redactDefinition, redactedPlaces, redactedText, redactTarget } from "../../src/core/redact.ts";
-import { type CommandTarget, encodeTarget, type HttpTarget, type TargetSpec } from "../../src/core/target.ts";
 import { targets } from "../support/random-targets.ts";
 import { definitionOf } from "../support/state-lab.ts";
 import { suite } from "../support/suite.ts";

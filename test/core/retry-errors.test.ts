@@ -1,6 +1,6 @@
 import * as assert from "uvu/assert";
 import { fromLoggedError, toLoggedError } from "../../src/core/logged-error.ts";
-import { isNonRetriable, NonRetriableError, RetryAfterError, retryDelayMs } from "../../src/core/retry-errors.ts";
+import { isNonRetriable, NonRetriableError, RetryAfterError, retryDelayMs } from "../../src/core/retry.ts";
 import { suite } from "../support/suite.ts";
 
 const test = suite("retry-errors");

@@ -2,8 +2,8 @@ import fc from "fast-check";
 import * as assert from "uvu/assert";
 import { isDone, outcomeCode, outcomeOf, Status } from "../../src/core/outcome.ts";
 import { Kind, kindName } from "../../src/core/record.ts";
+import { isOneShot } from "../../src/core/recurrence.ts";
 import { formatRunId, parseRunId } from "../../src/core/run.ts";
-import { isOneShot } from "../../src/core/timer-kind.ts";
 import { cronOf, definitionOf, onceOf } from "../support/state-lab.ts";
 import { suite } from "../support/suite.ts";
 

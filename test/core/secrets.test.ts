@@ -1,6 +1,5 @@
 import * as assert from "uvu/assert";
-import { isSecretName, redactedText } from "../../src/core/redact.ts";
-import { redacted } from "../../src/core/secrets.ts";
+import { isSecretName, redacted, redactedText } from "../../src/core/redact.ts";
 import { suite } from "../support/suite.ts";
 
 const test = suite("secrets");

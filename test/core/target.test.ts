@@ -1,9 +1,16 @@
 import fc from "fast-check";
 import { Packr } from "msgpackr";
 import * as assert from "uvu/assert";
-import { decodeDefinition, definitionKey, encodeDefinition } from "../../src/core/definition.ts";
+import {
+  decodeDefinition,
+  decodeTarget,
+  definitionKey,
+  encodeDefinition,
+  encodeTarget,
+  type TargetSpec,
+  targetKey,
+} from "../../src/core/definition.ts";
 import { isKronError } from "../../src/core/errors.ts";
-import { decodeTarget, encodeTarget, type TargetSpec, targetKey } from "../../src/core/target.ts";
 import { targets } from "../support/random-targets.ts";
 import { definitionOf } from "../support/state-lab.ts";
 import { suite } from "../support/suite.ts";

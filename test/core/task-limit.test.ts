@@ -1,6 +1,6 @@
 import { equal, is, throws } from "uvu/assert";
+import { scopedId } from "../../src/core/ids.ts";
 import { countedAs, formatRate, isTaskLimit, readTaskLimit } from "../../src/core/task-limit.ts";
-import { scopedId } from "../../src/core/tenant.ts";
 import { suite } from "../support/suite.ts";
 
 const test = suite("task-limit");

@@ -1,7 +1,6 @@
 import * as assert from "uvu/assert";
 import { isKronError } from "../../src/core/errors.ts";
-import { lookupId, parseScopedId, scopedId, splitScopedId, tenantOf } from "../../src/core/tenant.ts";
-import { parseTimerId } from "../../src/core/timer-id.ts";
+import { lookupId, parseScopedId, parseTimerId, scopedId, splitScopedId, tenantOf } from "../../src/core/ids.ts";
 import { suite } from "../support/suite.ts";
 
 const test = suite("tenant");

@@ -1,5 +1,5 @@
 import * as assert from "uvu/assert";
-import { TimedSet } from "../../src/core/timed-set.ts";
+import { TimedSet } from "../../src/core/due-queue.ts";
 import { suite } from "../support/suite.ts";
 
 const test = suite("timed-set");

@@ -1,6 +1,6 @@
 import * as assert from "uvu/assert";
 import { isKronError } from "../../src/core/errors.ts";
-import { isHoldableId, parseTimerId } from "../../src/core/timer-id.ts";
+import { isHoldableId, parseTimerId } from "../../src/core/ids.ts";
 import { suite } from "../support/suite.ts";
 
 const test = suite("timer-id");

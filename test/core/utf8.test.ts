@@ -1,6 +1,6 @@
 import fc from "fast-check";
 import * as assert from "uvu/assert";
-import { utf8Length } from "../../src/core/utf8.ts";
+import { utf8Length } from "../../src/core/bytes.ts";
 import { suite } from "../support/suite.ts";
 
 const test = suite("utf8");

@@ -1,6 +1,6 @@
 import * as assert from "uvu/assert";
 import { KronError } from "../../src/core/errors.ts";
-import { NonRetriableError, RetryAfterError } from "../../src/core/retry-errors.ts";
+import { NonRetriableError, RetryAfterError } from "../../src/core/retry.ts";
 import { EngineRig, Work } from "../support/engine-rig.ts";
 import { suite } from "../support/suite.ts";
 

@@ -1,6 +1,6 @@
 import * as assert from "uvu/assert";
+import { scopedId } from "../../src/core/ids.ts";
 import { Kind } from "../../src/core/record.ts";
-import { scopedId } from "../../src/core/tenant.ts";
 import { readRegistration } from "../../src/engine/registration.ts";
 import { EngineRig } from "../support/engine-rig.ts";
 import { silent } from "../support/runtimes.ts";

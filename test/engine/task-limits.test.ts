@@ -1,7 +1,7 @@
 import * as assert from "uvu/assert";
 import { delayedBy } from "../../src/api/reads.ts";
+import { scopedId } from "../../src/core/ids.ts";
 import { digest } from "../../src/core/state/digest.ts";
-import { scopedId } from "../../src/core/tenant.ts";
 import { findTimer } from "../../src/engine/find-timer.ts";
 import { readRegistration } from "../../src/engine/registration.ts";
 import { EngineRig, Work } from "../support/engine-rig.ts";

@@ -1,6 +1,6 @@
 import fc from "fast-check";
 import * as assert from "uvu/assert";
-import type { Tenant } from "../../src/core/tenant.ts";
+import type { Tenant } from "../../src/core/ids.ts";
 import { TaskQueues, type WaitingTask } from "../../src/engine/task-queues.ts";
 import { suite } from "../support/suite.ts";
 

@@ -2,7 +2,7 @@
 
 import { equal, is, ok, throws } from "uvu/assert";
 import { isKronError } from "../../src/core/errors.ts";
-import { createJournal } from "../../src/journal/create.ts";
+import { createJournal } from "../../src/journal/opening.ts";
 import { readJournal } from "../../src/journal/reader.ts";
 import { SimDisk } from "../support/sim-disk.ts";
 import { suite } from "../support/suite.ts";

@@ -2,7 +2,7 @@
 
 import { equal, is } from "uvu/assert";
 import { KronError } from "../../src/core/errors.ts";
-import { writeRefusal } from "../../src/journal/disk-failures.ts";
+import { writeRefusal } from "../../src/journal/problems.ts";
 import { SimDisk } from "../support/sim-disk.ts";
 import { suite } from "../support/suite.ts";
 import { commit, directory, entryOf, open, turns } from "./harness.ts";

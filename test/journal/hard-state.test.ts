@@ -1,6 +1,5 @@
 import { equal, is } from "uvu/assert";
-import { packCopy } from "../../src/journal/codec.ts";
-import { unpackHardState } from "../../src/journal/hard-state.ts";
+import { packCopy, unpackHardState } from "../../src/journal/codec.ts";
 import { suite } from "../support/suite.ts";
 
 const test = suite("hard-state");

@@ -11,7 +11,7 @@ import {
   type Replay,
   recoverOrAbandon,
 } from "../../src/journal/journal.ts";
-import type { JournalNotice } from "../../src/journal/notice.ts";
+import type { JournalNotice } from "../../src/journal/problems.ts";
 import type { CancelWait, Clock, Disk, LogSink, Random } from "../../src/ports.ts";
 
 /** The directory of all tests on a simulated disk. */

@@ -4,7 +4,7 @@ import { equal, is } from "uvu/assert";
 import type { Entry } from "../../src/core/record.ts";
 import type { Base } from "../../src/journal/base.ts";
 import { packCopy } from "../../src/journal/codec.ts";
-import type { JournalNotice } from "../../src/journal/notice.ts";
+import type { JournalNotice } from "../../src/journal/problems.ts";
 import { type OpenedReplica, openReplica, type ReplicaOptions } from "../../src/journal/replica.ts";
 import type { Disk, ReplicaEntry, ReplicaState } from "../../src/ports.ts";
 import { directory, entryOf, smallLimits, TestClock, testRandom, turns } from "./harness.ts";

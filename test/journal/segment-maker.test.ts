@@ -1,6 +1,6 @@
 import { equal, is, ok } from "uvu/assert";
 import { type JournalLimits, profileLimits } from "../../src/journal/limits.ts";
-import type { JournalNotice } from "../../src/journal/notice.ts";
+import type { JournalNotice } from "../../src/journal/problems.ts";
 import { SegmentMaker } from "../../src/journal/segment-maker.ts";
 import { SimDisk } from "../support/sim-disk.ts";
 import { suite } from "../support/suite.ts";

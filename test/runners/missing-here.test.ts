@@ -1,7 +1,7 @@
 import { symlinkSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { equal } from "uvu/assert";
-import type { CommandTarget } from "../../src/core/target.ts";
+import type { CommandTarget } from "../../src/core/definition.ts";
 import { missingHere } from "../../src/runners/missing-here.ts";
 import { scratchDirectory } from "../bin/command-line.ts";
 import { suite } from "../support/suite.ts";

@@ -1,5 +1,5 @@
 import * as assert from "uvu/assert";
-import type { ModuleTarget } from "../../src/core/target.ts";
+import type { ModuleTarget } from "../../src/core/definition.ts";
 import { ModuleFile } from "../../src/runners/module-file.ts";
 import { suite } from "../support/suite.ts";
 import { ModuleFiles } from "./module-rig.ts";

@@ -1,7 +1,7 @@
 import { join, relative } from "node:path";
 import { pathToFileURL } from "node:url";
 import * as assert from "uvu/assert";
-import type { ModuleTarget } from "../../src/core/target.ts";
+import type { ModuleTarget } from "../../src/core/definition.ts";
 import { ModuleFile } from "../../src/runners/module-file.ts";
 import { systemClock } from "../../src/system/system.ts";
 import { suite } from "../support/suite.ts";

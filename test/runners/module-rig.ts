@@ -3,9 +3,9 @@
 import { existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
+import type { ModuleTarget } from "../../src/core/definition.ts";
 import { KronError } from "../../src/core/errors.ts";
 import { toLoggedError } from "../../src/core/logged-error.ts";
-import type { ModuleTarget } from "../../src/core/target.ts";
 import { markByte } from "../../src/logs/run-log-format.ts";
 import type { AttemptEnd, AttemptHandle, AttemptOrder, TargetRunner } from "../../src/ports.ts";
 import { ModulePool, type PoolParts } from "../../src/runners/module-pool.ts";

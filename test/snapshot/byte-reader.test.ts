@@ -1,7 +1,6 @@
 import fc from "fast-check";
 import * as assert from "uvu/assert";
-import { ByteReader } from "../../src/snapshot/byte-reader.ts";
-import { ByteWriter } from "../../src/snapshot/byte-writer.ts";
+import { ByteReader, ByteWriter } from "../../src/snapshot/byte-codec.ts";
 import { suite } from "../support/suite.ts";
 
 const test = suite("byte-reader");

@@ -11,7 +11,7 @@ import { encodeDefinition } from "../../src/core/definition.ts";
 import { type Entry, Kind, type LogRecord } from "../../src/core/record.ts";
 import { checkEntry } from "../../src/core/record-shape.ts";
 import { digest } from "../../src/core/state/digest.ts";
-import type { HistoryRow } from "../../src/core/state/history-row.ts";
+import type { HistoryRow } from "../../src/core/state/history-rows.ts";
 import type { Retention } from "../../src/core/state/retention.ts";
 import { State } from "../../src/core/state/state.ts";
 import { type CheckpointCursor, writeCheckpoint } from "../../src/snapshot/checkpoint.ts";

@@ -5,7 +5,7 @@ import { defaultRetention } from "../../src/core/state/retention.ts";
 import type { CheckpointTriggers } from "../../src/ports.ts";
 import { CheckpointKeeper } from "../../src/snapshot/keeper.ts";
 import { readMeta } from "../../src/snapshot/load.ts";
-import type { SnapshotNotice } from "../../src/snapshot/notice.ts";
+import type { SnapshotNotice } from "../../src/snapshot/problems.ts";
 import { VirtualClock } from "../../src/testing.ts";
 import { MemorySnapshots } from "../support/memory-snapshots.ts";
 import { definitionOf, StateLab } from "../support/state-lab.ts";

@@ -9,7 +9,7 @@ import { isKronError } from "../../src/core/errors.ts";
 import { nodeDisk } from "../../src/journal/node-disk.ts";
 import type { Disk, SnapshotStore } from "../../src/ports.ts";
 import { openLmdbStore } from "../../src/snapshot/lmdb-store.ts";
-import { isDiskTrouble, lmdbFailure } from "../../src/snapshot/snapshot-error.ts";
+import { isDiskTrouble, lmdbFailure } from "../../src/snapshot/problems.ts";
 import { suite } from "../support/suite.ts";
 import { lmdbRig, temporaryDirectory } from "./rigs.ts";
 import { bytesOf, pairsOf, put } from "./store-contract.ts";

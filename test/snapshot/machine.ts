@@ -6,14 +6,14 @@ import { digest } from "../../src/core/state/digest.ts";
 import { defaultRetention } from "../../src/core/state/retention.ts";
 import { State } from "../../src/core/state/state.ts";
 import { lockJournal, type OpenedJournal } from "../../src/journal/journal.ts";
-import type { JournalNotice } from "../../src/journal/notice.ts";
 import { asOpenError } from "../../src/journal/opening.ts";
+import type { JournalNotice } from "../../src/journal/problems.ts";
 import type { Clock, Disk, LogSink } from "../../src/ports.ts";
 import { HistoryReader } from "../../src/snapshot/history-reader.ts";
 import { CheckpointKeeper } from "../../src/snapshot/keeper.ts";
-import type { SnapshotNotice } from "../../src/snapshot/notice.ts";
 import { type OpenedSnapshot, openSnapshot } from "../../src/snapshot/open-snapshot.ts";
 import type { StoreWish } from "../../src/snapshot/open-store.ts";
+import type { SnapshotNotice } from "../../src/snapshot/problems.ts";
 import { olderSnapshotPath } from "../../src/snapshot/snapshot-files.ts";
 import { testRandom } from "../journal/harness.ts";
 

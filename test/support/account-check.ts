@@ -9,11 +9,11 @@ import { apply } from "../../src/core/apply.ts";
 import type { TimerDefinition } from "../../src/core/definition.ts";
 import { Status } from "../../src/core/outcome.ts";
 import { type Entry, Kind, type LogRecord } from "../../src/core/record.ts";
+import { isOneShot } from "../../src/core/recurrence.ts";
 import type { Run } from "../../src/core/run.ts";
 import { isReboot } from "../../src/core/state/definition-table.ts";
 import type { Span } from "../../src/core/state/lived-time.ts";
 import { State } from "../../src/core/state/state.ts";
-import { isOneShot } from "../../src/core/timer-kind.ts";
 
 interface TimerAccount {
   definition: TimerDefinition;

@@ -7,7 +7,7 @@ import { definitionKey } from "../../src/core/definition.ts";
 import { KronError } from "../../src/core/errors.ts";
 import type { WorkerTaskOptions } from "../../src/core/options/job-options.ts";
 import { parseScheduleOptions, type ScheduleOptions } from "../../src/core/options/options.ts";
-import { loggedPayload } from "../../src/core/payload-copy.ts";
+import { loggedPayload } from "../../src/core/payload.ts";
 import type { HistorySource } from "../../src/core/state/history.ts";
 import { defaultRetention } from "../../src/core/state/retention.ts";
 import { defaultStateLimits, State, type StateLimits } from "../../src/core/state/state.ts";

@@ -9,7 +9,7 @@ import type { KronErrorCode } from "../../src/core/errors.ts";
 import { Kind, type LoggedDetails, type LoggedError, type LogRecord } from "../../src/core/record.ts";
 import { defaultRetry } from "../../src/core/retry.ts";
 import type { Run } from "../../src/core/run.ts";
-import type { HistoryRow } from "../../src/core/state/history-row.ts";
+import type { HistoryRow } from "../../src/core/state/history-rows.ts";
 import { State, type StateLimits } from "../../src/core/state/state.ts";
 
 /** What an attempt of the tests fails with. */

@@ -22,11 +22,11 @@ import { closeSync, ftruncateSync, openSync, readFileSync, writeSync } from "nod
 import { join } from "node:path";
 import { FileWindow } from "../../src/journal/file-window.ts";
 import { activeName, findSealed, sectorBytes, sidecarName } from "../../src/journal/files.ts";
+import { slotBytes } from "../../src/journal/frame.ts";
 import { readJournalFiles } from "../../src/journal/journal-files.ts";
 import { nodeDisk } from "../../src/journal/node-disk.ts";
 import { findDurable } from "../../src/journal/segment-scan.ts";
 import { readSidecar } from "../../src/journal/sidecar.ts";
-import { slotBytes } from "../../src/journal/slot.ts";
 import type { Seeded } from "../support/seeded.ts";
 
 /** The bytes of the active segment that a loss of power may take: from `start` (a whole sector) up to `end`. */

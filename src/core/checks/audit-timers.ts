@@ -12,13 +12,12 @@ import { isKronError } from "../errors.ts";
 import { restartMs } from "../misfire.ts";
 import { Status } from "../outcome.ts";
 import { countOf, Kind, type LogRecord, type RecordOf, type RecordsOf } from "../record.ts";
-import { countOccurrences, isFixedDelay, nextOccurrence, type Recurrence } from "../recurrence.ts";
+import { countOccurrences, isFixedDelay, isOneShot, nextOccurrence, type Recurrence } from "../recurrence.ts";
 import type { Run } from "../run.ts";
 import { floatColumn } from "../state/column.ts";
 import { isReboot } from "../state/definition-table.ts";
 import type { State } from "../state/state.ts";
 import { formatInstant } from "../time/instant.ts";
-import { isOneShot } from "../timer-kind.ts";
 
 /** Returns the rule of a timer. Throws `KRON_ZONE_INVALID` or `KRON_CRON_INVALID` if this machine does not know it. */
 export type RecurrenceOf = (id: string, definition: TimerDefinition, anchorMs: number) => Recurrence;

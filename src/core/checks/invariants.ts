@@ -4,10 +4,10 @@
  */
 
 import { isDone, Status } from "../outcome.ts";
+import { isOneShot } from "../recurrence.ts";
 import { failuresMax, firstFailuresKept, lastAttemptOf, type Run } from "../run.ts";
-import type { HistoryRow } from "../state/history-row.ts";
+import type { HistoryRow } from "../state/history-rows.ts";
 import type { State } from "../state/state.ts";
-import { isOneShot } from "../timer-kind.ts";
 
 /** Describes what is wrong with a state; empty if it is right. */
 export function checkState(state: State): string[] {

@@ -1,9 +1,8 @@
 /** Converts a definition to the options of `schedule`, with all defaults, for other programs and later versions. */
 
 import { unreachable } from "../assert.ts";
-import { type TimerDefinition, taskDecides } from "../definition.ts";
-import { copyPayload } from "../payload-copy.ts";
-import type { TargetSpec } from "../target.ts";
+import { type TargetSpec, type TimerDefinition, taskDecides } from "../definition.ts";
+import { copyPayload } from "../payload.ts";
 import { formatDuration } from "../time/duration.ts";
 import { formatInstant } from "../time/instant.ts";
 import { mebi } from "./option-reader.ts";

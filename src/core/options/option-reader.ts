@@ -205,3 +205,8 @@ export function parseAddress(
   if (host !== undefined && port <= 65_535) return { host, port };
   throw optionError(option, `Expected ${option} to be an address and a port, got "${text}"`, hint);
 }
+
+/** Whether `value` is a whole number from 0 to 2^53 - 1. */
+export function isWhole(value: unknown): value is number {
+  return Number.isSafeInteger(value) && (value as number) >= 0;
+}

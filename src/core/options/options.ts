@@ -20,12 +20,12 @@ import {
   taskDecides,
 } from "../definition.ts";
 import { describe } from "../describe.ts";
+import { parseTimerId } from "../ids.ts";
 import { checkPayload } from "../payload.ts";
 import { defaultRetry, noRetry, type RetryPolicy } from "../retry.ts";
 import type { Cron, DayMatch, DstPolicy } from "../time/cron.ts";
 import { type DurationInput, formatDuration, parseDuration } from "../time/duration.ts";
 import { formatInstant, parseInstant } from "../time/instant.ts";
-import { parseTimerId } from "../timer-id.ts";
 import {
   asInCode,
   isPlainObject,

@@ -2,11 +2,18 @@
  * The options for what a timer executes: `module`, `command`, `http` or `task`, and the options that belong to each.
  */
 
+import { utf8Length } from "../bytes.ts";
+import {
+  encodeTarget,
+  type HttpTarget,
+  httpMethods,
+  type Isolation,
+  isolations,
+  type TargetSpec,
+} from "../definition.ts";
 import { describe, quote, unsafeCharacterAt } from "../describe.ts";
 import { KronError } from "../errors.ts";
 import { checkPayload } from "../payload.ts";
-import { encodeTarget, type HttpTarget, httpMethods, type Isolation, isolations, type TargetSpec } from "../target.ts";
-import { utf8Length } from "../utf8.ts";
 import {
   asInCode,
   isPlainObject,

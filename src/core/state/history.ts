@@ -10,8 +10,7 @@
 import { assert } from "../assert.ts";
 import { lowestBit } from "../bit-set.ts";
 import { wordColumn } from "./column.ts";
-import type { HistoryRow } from "./history-row.ts";
-import { emptyRow, HistoryRows } from "./history-rows.ts";
+import { emptyRow, type HistoryRow, HistoryRows } from "./history-rows.ts";
 
 /** Gives the rows of a timer, wherever they are kept. */
 export interface HistorySource {

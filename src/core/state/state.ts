@@ -3,13 +3,12 @@
 import { BusyMap, BusySet } from "../busy-map.ts";
 import type { TimerDefinition } from "../definition.ts";
 import type { Run } from "../run.ts";
+import { taskLimitMax } from "../task-limit.ts";
 import { Changes } from "./changes.ts";
 import { floatColumn, wordColumn } from "./column.ts";
 import { DefinitionTable } from "./definition-table.ts";
 import { History, type HistoryLimits } from "./history.ts";
 import { LivedTime } from "./lived-time.ts";
-import { RequestTable } from "./request-table.ts";
-import { TaskStarts } from "./task-starts.ts";
 import { TimerTable } from "./timer-table.ts";
 import { WorkerTable } from "./worker-table.ts";
 
@@ -184,5 +183,112 @@ export class RetiredTimers {
   /** All slots, the one that ended first at the beginning. Nothing may change meanwhile. */
   *keys(): Generator<number, void> {
     for (let next = this.#first; next !== 0; next = this.#after.get(next - 1)) yield next - 1;
+  }
+}
+
+// Requests that were carried out, by the ids of their clients, with their runs. A client that got no answer repeats the
+// id, and gets the first result. The latest are kept for a while.
+
+/** A request that was carried out. */
+export interface NotedRequest {
+  readonly atMs: number;
+  /** The id of each run, followed by its fencing token at that time; 0 for none. */
+  readonly runs: readonly number[];
+}
+
+/** How much is remembered. */
+export interface RequestLimits {
+  readonly requestsMax: number;
+  /** The length of all lists of runs together. */
+  readonly numbersMax: number;
+  readonly keptMs: number;
+}
+
+/** The latest 16,384 of the last ten minutes, if they were about 131,072 runs at most. */
+const defaultRequestLimits: RequestLimits = { requestsMax: 16_384, numbersMax: 262_144, keptMs: 600_000 };
+
+/** Noted requests by id. Changed by `apply` alone. */
+export class RequestTable {
+  readonly #limits: RequestLimits;
+  /** In the order of the log, the oldest first. */
+  readonly #byId = new BusyMap<string, NotedRequest>();
+  #numberCount = 0;
+
+  constructor(limits: RequestLimits = defaultRequestLimits) {
+    this.#limits = limits;
+  }
+
+  get size(): number {
+    return this.#byId.size;
+  }
+
+  get(id: string): NotedRequest | undefined {
+    return this.#byId.get(id);
+  }
+
+  /** With their ids, the oldest first. */
+  entries(): IterableIterator<[string, NotedRequest]> {
+    return this.#byId[Symbol.iterator]();
+  }
+
+  /** Remembers a request that is not there yet, and forgets the oldest beyond the limits. */
+  note(id: string, request: NotedRequest): void {
+    this.#byId.set(id, request);
+    this.#numberCount += request.runs.length;
+    const { requestsMax, numbersMax, keptMs } = this.#limits;
+    for (const [oldest, { atMs, runs }] of this.#byId) {
+      const isWithin = this.#byId.size <= requestsMax && this.#numberCount <= numbersMax;
+      // A clock that was set back makes no request old.
+      if (isWithin && atMs >= request.atMs - keptMs) return;
+      this.#byId.delete(oldest);
+      this.#numberCount -= runs.length;
+    }
+  }
+}
+
+// When runs of tasks with a rate began, so that the next process or leader continues to count.
+
+/** The starts of one task. */
+export interface Starts {
+  /** How long each start counts. */
+  readonly withinMs: number;
+  /** In the order of the log. */
+  readonly timesMs: number[];
+}
+
+/** Starts by task. Changed by `apply` alone. */
+export class TaskStarts {
+  /** The task that was noted last is the last. */
+  readonly #byTask = new Map<string, Starts>();
+
+  /** When runs of the task have begun, as far as that still counted with the last of them. */
+  of(task: string): readonly number[] {
+    return this.#byTask.get(task)?.timesMs ?? [];
+  }
+
+  /** By task; the one that was noted last is the last. */
+  entries(): Iterable<readonly [task: string, starts: Starts]> {
+    return this.#byTask;
+  }
+
+  /** Notes a start that counts for `withinMs`, and forgets what no longer counts. */
+  note(task: string, atMs: number, withinMs: number): void {
+    const timesMs = this.#byTask.get(task)?.timesMs ?? [];
+    // Times in the future come from a clock that was ahead.
+    for (let i = timesMs.length - 1; i >= 0 && (timesMs[i] as number) > atMs; i--) timesMs[i] = atMs;
+    timesMs.push(atMs);
+    const outdatedCount = timesMs.findIndex((timeMs) => timeMs > atMs - withinMs);
+    timesMs.splice(0, Math.max(outdatedCount, timesMs.length - taskLimitMax));
+    this.restore(task, { withinMs, timesMs });
+    for (const [oldest, starts] of this.#byTask) {
+      if ((starts.timesMs.at(-1) as number) > atMs - starts.withinMs) return;
+      this.#byTask.delete(oldest);
+    }
+  }
+
+  /** Restores the result of `entries`, in the same order. */
+  restore(task: string, starts: Starts): void {
+    this.#byTask.delete(task);
+    this.#byTask.set(task, starts);
   }
 }

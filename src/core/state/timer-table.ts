@@ -10,8 +10,7 @@
 
 import { assert } from "../assert.ts";
 import { writeUtf8 } from "../bytes.ts";
-import type { Tenant } from "../tenant.ts";
-import { tenantSeparator } from "../timer-id.ts";
+import { type Tenant, tenantSeparator } from "../ids.ts";
 import { byteColumn, type Column, floatColumn, wordColumn } from "./column.ts";
 import { IdTable } from "./id-table.ts";
 import type { Span } from "./lived-time.ts";

@@ -3,9 +3,8 @@
  * was lost later, or longer while it has runs. Users never see an application as a worker.
  */
 
+import { type Tenant, tenantOf, tenantSeparator } from "../ids.ts";
 import type { TaskLimit } from "../task-limit.ts";
-import { type Tenant, tenantOf } from "../tenant.ts";
-import { tenantSeparator } from "../timer-id.ts";
 
 /** The id of an attached application begins with this. No other worker can have such an id, as the name of a tenant is never empty. */
 export const appIdPrefix = tenantSeparator;
@@ -22,7 +21,7 @@ export function isAppId(id: string): boolean {
 export interface Worker {
   /** The number of the record that registered it; runs and records refer to it. */
   readonly number: number;
-  /** With its tenant, see `tenant.ts`. */
+  /** With its tenant, see `ids.ts`. */
   readonly id: string;
   tasks: readonly string[];
   /** The limits that it has declared for them; undefined for none. */

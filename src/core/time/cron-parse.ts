@@ -1,8 +1,19 @@
-/** The grammar of cron expressions, see `docs/cron.md`. `cron-field.ts` reads each field. */
+/** The grammar of cron expressions, see `docs/cron.md`. */
 
+import { CronExpressionParser } from "cron-parser";
+import { BitSet } from "../bit-set.ts";
+import { KronError } from "../errors.ts";
+import { stableHash } from "../hash.ts";
 import { didYouMean } from "../suggest.ts";
-import { CronField, type CronPlace, cronError, quoted, type Word } from "./cron-field.ts";
-import type { CronFieldName, CronFields } from "./cron-fields.ts";
+import {
+  type CronFieldName,
+  type CronFields,
+  type MonthDays,
+  type WeekDays,
+  type YearRange,
+  yearMax,
+  yearMin,
+} from "./cron-fields.ts";
 
 /** Longer expressions are refused; listing every minute, second and hour takes 500. */
 const expressionCharactersMax = 1000;
@@ -110,4 +121,280 @@ function wrongCount(expression: string, words: readonly Word[]): Error {
       : "Fields are: [second] minute hour day-of-month month day-of-week [year]";
   const place = { offset: 0, length: Math.max(expression.length, 1) };
   return cronError(expression, place, `Expected 5, 6 or 7 fields, got ${texts.length}`, hint);
+}
+
+// Reads one field of a cron expression.
+//
+// cron-parser reads numbers, names, ranges, steps, `?`, `L` and `#`. Kron adds `W`, `L-n`, `LW`, `d#L`, `+`, ranges
+// that wrap around, years, and `H`, whose numbers must never change. Items are read one by one, so that an error can
+// point at its part, and cached, as many schedules share them.
+
+const fragmentCharactersMax = 80;
+/** `L-30` is the first day of the longest months; more would never match. */
+const fromLastMax = 30;
+const rememberedMax = 1000;
+
+/** The name of a field in messages, and its numbers. */
+interface Grammar {
+  readonly title: string;
+  readonly min: number;
+  readonly max: number;
+  readonly names?: readonly string[];
+  /** The hint for an invalid item whose parts are each valid. */
+  readonly hint?: string;
+}
+
+const months = ["JAN", "FEB", "MAR", "APR", "MAY", "JUN", "JUL", "AUG", "SEP", "OCT", "NOV", "DEC"];
+const weekdays = ["SUN", "MON", "TUE", "WED", "THU", "FRI", "SAT"];
+const monthDayHint = "Write L for the last day, L-2 for two days before, 15W or LW for the nearest weekday";
+const weekDayHint = "Write 5L or FRI#L for the last Friday, FRI#2 for the second, 6 or SAT for Saturday";
+const grammars: Readonly<Record<CronFieldName, Grammar>> = {
+  second: { title: "second", min: 0, max: 59 },
+  minute: { title: "minute", min: 0, max: 59 },
+  hour: { title: "hour", min: 0, max: 23 },
+  dayOfMonth: { title: "day-of-month", min: 1, max: 31, hint: monthDayHint },
+  month: { title: "month", min: 1, max: 12, names: months },
+  dayOfWeek: { title: "day-of-week", min: 0, max: 7, names: weekdays, hint: weekDayHint },
+  year: { title: "year", min: yearMin, max: yearMax, hint: "Write the earlier year first" },
+};
+
+/** The fields that cron-parser has, in its order. */
+const parserFields = ["second", "minute", "hour", "dayOfMonth", "month", "dayOfWeek"] as const;
+const atom = `(?:\\d{1,4}|${[...months, ...weekdays].join("|")})`;
+/** Items that cron-parser may read; it would take `JANFEB` for December. */
+const parserItem = new RegExp(`^(?:L|(?:[*?]|${atom}(?:-${atom})?)(?:/\\d{1,4})?|${atom}(?:L|#\\d))$`, "i");
+
+/** A piece of an expression, and where it begins. */
+export interface Word {
+  readonly text: string;
+  readonly offset: number;
+}
+
+/** A part of an expression, in UTF-16 code units. */
+export interface CronPlace {
+  /** The field it belongs to; absent when it is the expression as a whole. */
+  readonly field?: CronFieldName;
+  readonly offset: number;
+  readonly length: number;
+}
+
+/** The error for an expression that does not follow the grammar; `place` marks the part that is wrong. */
+export function cronError(expression: string, place: CronPlace, message: string, hint?: string): KronError {
+  return new KronError("KRON_CRON_INVALID", `${message} in cron expression ${quoted(expression)}`, {
+    ...(hint === undefined ? {} : { hint }),
+    details: { ...place },
+  });
+}
+
+/** Quotes a string for a terminal: long ones are cut, and all but plain ASCII is escaped. */
+export function quoted(text: string): string {
+  const cut = text.length > fragmentCharactersMax ? `${text.slice(0, fragmentCharactersMax)}...` : text;
+  return JSON.stringify(cut).replace(/[^ -~]/g, (letter) => `\\u${letter.charCodeAt(0).toString(16).padStart(4, "0")}`);
+}
+
+/** One field. Call the method for its kind. All of them throw KRON_CRON_INVALID. */
+class CronField {
+  /** Whether the field begins with `*` or `?`. */
+  readonly isStar: boolean;
+  readonly #expression: string;
+  readonly #name: CronFieldName;
+  readonly #hashSeed: number;
+  readonly #items: readonly Word[];
+
+  constructor(expression: string, { text, offset }: Word, name: CronFieldName, hashSeed: number) {
+    this.isStar = /^[*?]/.test(text);
+    this.#expression = expression;
+    this.#name = name;
+    this.#hashSeed = hashSeed;
+    let at = offset;
+    this.#items = text.split(",").map((item) => {
+      at += item.length + 1;
+      return { text: item, offset: at - item.length - 1 };
+    });
+  }
+
+  /** The numbers of a plain field. */
+  numbers(): BitSet {
+    return BitSet.of(this.#items.flatMap((item) => this.#read(item).values.map(Number)));
+  }
+
+  /** The day-of-month field. */
+  monthDays(): MonthDays {
+    const days: number[] = [];
+    const fromLast: number[] = [];
+    const nearWeekdays: number[] = [];
+    let lastWeekday = false;
+    for (const item of this.#items) {
+      const [, back = 0, near = ""] = /^L-(\d{1,4})$|^(\d{1,4})W$/i.exec(item.text) ?? [];
+      if (/^LW$/i.test(item.text)) lastWeekday = true;
+      else if (Number(back) >= 1 && Number(back) <= fromLastMax) fromLast.push(Number(back));
+      else if (this.#valueOf(near) !== undefined) nearWeekdays.push(Number(near));
+      else for (const value of this.#read(item).values) value === "L" ? fromLast.push(0) : days.push(Number(value));
+    }
+    const sets = { days: BitSet.of(days), fromLast: BitSet.of(fromLast), nearWeekdays: BitSet.of(nearWeekdays) };
+    return { ...sets, lastWeekday, star: this.isStar };
+  }
+
+  /** The day-of-week field, without the `+` in front of it. */
+  weekDays(plus: boolean): WeekDays {
+    const days: number[] = [];
+    const nth: number[] = [];
+    const last: number[] = [];
+    for (const item of this.#items) {
+      const { values, week } = this.#read({ ...item, text: item.text.replace(/#L$/i, "L") });
+      for (const value of values) {
+        const day = Number.parseInt(String(value), 10) % 7;
+        if (typeof value === "string") last.push(day);
+        else if (week > 0) nth.push(week * 7 + day);
+        else days.push(day);
+      }
+    }
+    return { days: BitSet.of(days), nth: BitSet.of(nth), last: BitSet.of(last), star: this.isStar, plus };
+  }
+
+  /** The year field, which cron-parser does not have. */
+  years(): YearRange[] {
+    return this.#items.map((item) => {
+      const [range, step] = splitStep(item.text);
+      const [from, to = step === undefined ? from : yearMax] = range === "*" ? [yearMin, yearMax] : this.#endsOf(range);
+      if (from === undefined || to === undefined || to < from || !this.#isStep(step)) throw this.#refusal(item);
+      return { from, to, step: Number(step ?? 1) };
+    });
+  }
+
+  #read(item: Word): ReadItem {
+    const known = remembered.get(`${this.#name} ${item.text}`);
+    if (known !== undefined) return known;
+    const [range, step] = splitStep(item.text);
+    const isHash = /^H/i.test(range);
+    let read: ReadItem | undefined;
+    if (!this.#isStep(step)) throw this.#refusal(item);
+    if (isHash) read = this.#hashed(range, step);
+    else read = this.#around(range, step) ?? readByParser(this.#name, item.text);
+    if (read === undefined) throw this.#refusal(item);
+    return isHash ? read : remember(`${this.#name} ${item.text}`, read);
+  }
+
+  /** `H`, `H(0-29)`, `H/15`, `H(0-29)/10`: a number, or the first of a step, fixed by the seed. */
+  #hashed(range: string, step: string | undefined): ReadItem | undefined {
+    const { min } = grammars[this.#name];
+    // Every month has a day 28.
+    const whole = [min, this.#name === "dayOfMonth" ? 28 : min + this.#size - 1] as const;
+    const [from, to] = range.length === 1 ? whole : this.#endsOf(/^H\((.+)\)$/i.exec(range)?.[1] ?? "");
+    if (from === undefined || to === undefined) return undefined;
+    const until = to < from ? to + this.#size : to;
+    const hash = stableHash(this.#name, this.#hashSeed);
+    const first = from + (hash % Math.min(Number(step ?? Number.POSITIVE_INFINITY), until - from + 1));
+    return this.#count(first, step === undefined ? first : until, Number(step ?? 1));
+  }
+
+  /** Ranges that go around the end of the field; undefined for any other item. */
+  #around(range: string, step: string | undefined): ReadItem | undefined {
+    const [from, to] = this.#endsOf(range);
+    if (from === undefined) return undefined;
+    if (to !== undefined && to < from) return this.#count(from, to + this.#size, Number(step ?? 1));
+    // cron-parser continues to day 7, so 1/2 would include Sunday.
+    const isOpenWeek = this.#name === "dayOfWeek" && to === undefined && step !== undefined;
+    return isOpenWeek ? this.#count(from, Math.max(from, 6), Number(step)) : undefined;
+  }
+
+  #count(from: number, until: number, step: number): ReadItem {
+    const { min } = grammars[this.#name];
+    const values: number[] = [];
+    for (let value = from; value <= until; value += step) values.push(min + ((value - min) % this.#size));
+    return { values, week: 0 };
+  }
+
+  /** The ends of `a-b`, or `a` alone. */
+  #endsOf(range: string): readonly (number | undefined)[] {
+    const [, from = "", to] = /^(\w+)(?:-(\w+))?$/.exec(range) ?? [];
+    const ends = (to === undefined ? [from] : [from, to]).map((text) => this.#valueOf(text));
+    return ends.includes(undefined) ? [] : ends;
+  }
+
+  /** The number for digits or a name, if the field has it. */
+  #valueOf(text: string): number | undefined {
+    const { min, max } = grammars[this.#name];
+    const number = /^\d{1,4}$/.test(text) ? Number(text) : undefined;
+    if (this.#name === "year") return number !== undefined && number >= min && number <= max ? number : undefined;
+    const value = readByParser(this.#name, text)?.values[0];
+    return typeof value === "number" ? (number ?? value) : undefined;
+  }
+
+  /** How many different numbers the field has: day 7 is day 0. */
+  get #size(): number {
+    const { min, max } = grammars[this.#name];
+    return this.#name === "dayOfWeek" ? 7 : max - min + 1;
+  }
+
+  #isStep(text: string | undefined): boolean {
+    return text === undefined || (/^\d{1,4}$/.test(text) && Number(text) >= 1 && Number(text) <= this.#size);
+  }
+
+  /** The error for an item that cannot be read; it points at the first part that is wrong by itself, else at all of it. */
+  #refusal({ text, offset }: Word): KronError {
+    const { title, min, max, names, hint } = grammars[this.#name];
+    const pieces = text.split(/([-/#])/);
+    const isWrong = (part: string, index: number): boolean => {
+      const sign = pieces[index - 1];
+      if (index % 2 === 1) return false;
+      if (sign === "/") return !this.#isStep(part);
+      if (sign === "#") return !/^[1-5L]$/i.test(part);
+      return this.#valueOf(part) === undefined && !/^(?:[*?HL]|\w+[LW])$/i.test(part);
+    };
+    const wrong = pieces.findIndex(isWrong);
+    const start = pieces.slice(0, Math.max(wrong, 0)).join("").length;
+    const sign = pieces[wrong - 1];
+    let wanted = `${title} from ${min} to ${max}${names === undefined ? "" : ` or ${names[0]} to ${names.at(-1)}`}`;
+    if (sign === "/") wanted = `a step from 1 to ${this.#size}`;
+    else if (sign === "#") wanted = "L or a week from 1 to 5";
+    const got = start < text.length ? quoted(text.slice(start)) : "nothing";
+    const word = pieces[wrong] ?? "";
+    const meant = didYouMean(word, names ?? []) ?? didYouMean(word.slice(0, 3), names ?? []);
+    const place = { field: this.#name, offset: offset + start, length: Math.max(text.length - start, 1) };
+    const message = `Bad ${title} field: expected ${wanted}, got ${got}`;
+    return cronError(this.#expression, place, message, wrong < 0 ? hint : meant);
+  }
+}
+
+/** The range of `range/step`, and the step, if there is one. */
+function splitStep(item: string): [range: string, step: string | undefined] {
+  const slash = item.indexOf("/");
+  return slash < 0 ? [item, undefined] : [item.slice(0, slash), item.slice(slash + 1)];
+}
+
+/** The meaning of an item: numbers, and `L` or `5L` as in cron-parser. */
+interface ReadItem {
+  readonly values: readonly (number | string)[];
+  /** The week of `MON#2`; 0 without one. */
+  readonly week: number;
+}
+
+const remembered = new Map<string, ReadItem>();
+
+/**
+ * Reads an item with cron-parser; undefined if it is invalid. With this date and seed the result is always the same.
+ */
+function readByParser(name: CronFieldName, text: string): ReadItem | undefined {
+  if (!parserItem.test(text)) return undefined;
+  // cron-parser does not know 05L.
+  const item = text.toUpperCase().replace(/^0+(?=\d)/, "");
+  const key = `${name} ${item}`;
+  const known = remembered.get(key);
+  if (known !== undefined) return known;
+  const expression = parserFields.map((field) => (field === name ? item : "*")).join(" ");
+  try {
+    const { fields } = CronExpressionParser.parse(expression, { currentDate: 0, tz: "UTC", hashSeed: "kron" });
+    const { values } = fields[name as (typeof parserFields)[number]];
+    return remember(key, { values, week: name === "dayOfWeek" ? fields.dayOfWeek.nthDay : 0 });
+  } catch {
+    // The caller reports the error.
+    return undefined;
+  }
+}
+
+function remember(key: string, read: ReadItem): ReadItem {
+  if (remembered.size >= rememberedMax) remembered.clear();
+  remembered.set(key, read);
+  return read;
 }

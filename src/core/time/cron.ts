@@ -1,17 +1,14 @@
 /**
  * Cron schedules: an expression, a zone and a daylight-saving policy, compiled for next, previous and count.
  *
- * `docs/cron.md` is the reference. The parts: `cron-parse` and `cron-field` (grammar), `cron-fields` (sets),
- * `cron-days` (days of a month), `cron-clock` (a wall clock without changes), the search below (gaps and overlaps of a
- * zone).
+ * `docs/cron.md` is the reference. The parts: `cron-parse` (grammar), `cron-fields` (sets), `cron-clock` (a wall clock
+ * without changes), the search below (gaps and overlaps of a zone).
  */
 
 import { assert } from "../assert.ts";
 import type { BitSet } from "../bit-set.ts";
 import { secondsPerDay } from "./civil.ts";
-import { CronClock } from "./cron-clock.ts";
-import { DayRule, hasAnyDay, needsBothDays } from "./cron-days.ts";
-import { cronError } from "./cron-field.ts";
+import { CronClock, DayRule, hasAnyDay, needsBothDays } from "./cron-clock.ts";
 import {
   type CronFields,
   fieldsKey,
@@ -21,9 +18,8 @@ import {
   yearMax,
   yearMin,
 } from "./cron-fields.ts";
-import { type ParsedCron, parseCron } from "./cron-parse.ts";
-import type { Zone } from "./zone.ts";
-import type { ZoneSpan } from "./zone-table.ts";
+import { cronError, type ParsedCron, parseCron } from "./cron-parse.ts";
+import type { Zone, ZoneSpan } from "./zone.ts";
 
 /**
  * What becomes of due times when clocks change.

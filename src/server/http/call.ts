@@ -4,7 +4,7 @@ import type { ServerResponse } from "node:http";
 import type { Readable } from "node:stream";
 import type { Page } from "../../api/results.ts";
 import type { HttpName, RouteInput, RouteOutput } from "../../api/routes.ts";
-import type { Tenant } from "../../core/tenant.ts";
+import type { Tenant } from "../../core/ids.ts";
 import { atEndOfTurn } from "../../journal/turn.ts";
 import type { Identity } from "../auth/identity.ts";
 import type { Pass } from "./gate.ts";

@@ -9,8 +9,8 @@ import { type HttpName, paramName, querySchema, type Route, routes } from "../..
 import type { JsonSchema, Schema } from "../../api/schema.ts";
 import type { ClusterControl } from "../../cluster/cluster-control.ts";
 import { isKronError } from "../../core/errors.ts";
+import type { Tenant } from "../../core/ids.ts";
 import { optionHint } from "../../core/options/option-reader.ts";
-import type { Tenant } from "../../core/tenant.ts";
 import type { Logger } from "../../ports.ts";
 import type { AuditLog } from "../audit/audit-record.ts";
 import type { Identity } from "../auth/identity.ts";

@@ -4,22 +4,19 @@
  */
 
 import type { ServerApi } from "../../api/engine-api.ts";
-import type { ImplementedName } from "../../api/implementations.ts";
-import { implementations } from "../../api/implementations.ts";
+import { type ImplementedName, implementations } from "../../api/implementations.ts";
 import { camelName } from "../../api/json-form.ts";
 import type { InputOf, OutputOf } from "../../api/operations.ts";
 import type { ListName } from "../../api/reads.ts";
 import type { Page } from "../../api/results.ts";
 import type { HttpName, RouteOutput } from "../../api/routes.ts";
-import type { TimerAnswer, TimerBody } from "../../api/timer-forms.ts";
-import { pageItemsMax } from "../../api/timer-forms.ts";
+import { pageItemsMax, type TimerAnswer, type TimerBody } from "../../api/timer-forms.ts";
 import { roughBytes } from "../../api/wire-views.ts";
 import { isKronError, KronError } from "../../core/errors.ts";
+import { lookupId, scopedId, type Tenant, withName } from "../../core/ids.ts";
 import type { RawOptions } from "../../core/options/option-reader.ts";
 import { scheduleChoices } from "../../core/options/options.ts";
 import { ownTargets } from "../../core/options/target-options.ts";
-import type { Tenant } from "../../core/tenant.ts";
-import { lookupId, scopedId, withName } from "../../core/tenant.ts";
 import type { TimerRow } from "../../core/views.ts";
 import type { Clock } from "../../ports.ts";
 import type { Identity } from "../auth/identity.ts";

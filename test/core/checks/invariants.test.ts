@@ -6,7 +6,7 @@ import { Kind } from "../../../src/core/record.ts";
 import { noRetry } from "../../../src/core/retry.ts";
 import type { Run } from "../../../src/core/run.ts";
 import type { History } from "../../../src/core/state/history.ts";
-import type { HistoryRow } from "../../../src/core/state/history-row.ts";
+import type { HistoryRow } from "../../../src/core/state/history-rows.ts";
 import type { State } from "../../../src/core/state/state.ts";
 import { boom, cronOf, definitionOf, onceOf, StateLab } from "../../support/state-lab.ts";
 import { suite } from "../../support/suite.ts";

@@ -1,7 +1,7 @@
 import * as assert from "uvu/assert";
+import { decodeTarget, encodeTarget } from "../../../src/core/definition.ts";
 import { isKronError } from "../../../src/core/errors.ts";
 import { readHttp } from "../../../src/core/options/target-options.ts";
-import { decodeTarget, encodeTarget } from "../../../src/core/target.ts";
 import { suite } from "../../support/suite.ts";
 
 const test = suite("http-options");

@@ -1,7 +1,6 @@
 import * as assert from "uvu/assert";
 import { History } from "../../../src/core/state/history.ts";
-import type { HistoryDetail } from "../../../src/core/state/history-row.ts";
-import { emptyRow, HistoryWorkers } from "../../../src/core/state/history-rows.ts";
+import { emptyRow, type HistoryDetail, HistoryWorkers } from "../../../src/core/state/history-rows.ts";
 import { suite } from "../../support/suite.ts";
 
 const test = suite("history-workers");

@@ -1,7 +1,7 @@
 import fc from "fast-check";
 import * as assert from "uvu/assert";
 import { defaultHistoryLimits, History } from "../../../src/core/state/history.ts";
-import type { HistoryRow } from "../../../src/core/state/history-row.ts";
+import type { HistoryRow } from "../../../src/core/state/history-rows.ts";
 import { suite } from "../../support/suite.ts";
 
 const test = suite("history");

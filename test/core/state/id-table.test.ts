@@ -1,7 +1,7 @@
 import fc from "fast-check";
 import * as assert from "uvu/assert";
+import { viewOf } from "../../../src/core/bytes.ts";
 import { IdTable, idHash } from "../../../src/core/state/id-table.ts";
-import { viewOf } from "../../../src/journal/view-of.ts";
 import { codePoint } from "../../support/code-points.ts";
 import { suite } from "../../support/suite.ts";
 

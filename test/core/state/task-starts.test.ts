@@ -1,5 +1,5 @@
 import { equal } from "uvu/assert";
-import { TaskStarts } from "../../../src/core/state/task-starts.ts";
+import { TaskStarts } from "../../../src/core/state/state.ts";
 import { suite } from "../../support/suite.ts";
 
 const test = suite("task-starts");

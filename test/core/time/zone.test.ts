@@ -1,8 +1,7 @@
 import assert from "node:assert/strict";
 import fc from "fast-check";
 import { isKronError } from "../../../src/core/errors.ts";
-import { type OffsetSource, type Zone, Zones } from "../../../src/core/time/zone.ts";
-import type { ZoneSpan } from "../../../src/core/time/zone-table.ts";
+import { type OffsetSource, type Zone, type ZoneSpan, Zones } from "../../../src/core/time/zone.ts";
 import { intlOffsetSource } from "../../../src/system/zone-source.ts";
 import { suite } from "../../support/suite.ts";
 
