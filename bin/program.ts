@@ -2,12 +2,11 @@
 
 import { packageVersion } from "../src/system/version.ts";
 import { KronCommand } from "./command.ts";
-import { helpLayout } from "./help.ts";
+import { explainUsage, helpLayout, isJsonAsked } from "./help.ts";
 import { addConfigCommands, addDataCommands } from "./nouns/data.ts";
 import { addRuntimeCommands } from "./nouns/runtimes.ts";
 import { addServerCommands } from "./nouns/servers.ts";
 import { addTimerCommands } from "./nouns/timers.ts";
-import { explainUsage, isJsonAsked } from "./usage.ts";
 
 /** Creates the tree. The functions of the commands are not loaded yet. */
 export function makeProgram(): KronCommand {

@@ -67,14 +67,13 @@ import {
 import { drain, OpenCalls } from "./runtime/drain.ts";
 import type { OnReplay } from "./runtime/embedded.ts";
 import { EmbeddedRuntime, type EmbeddedRuntimeParts } from "./runtime/embedded-runtime.ts";
-import { FailureLog } from "./runtime/failure-log.ts";
 import { type CodePlace, callingPlace, openInPlace } from "./runtime/hot-reload.ts";
 import { Outbox, type WithinTransaction } from "./runtime/outbox.ts";
-import { refuseIfReserved } from "./runtime/reservation.ts";
 import type { Runtime, TimerCalls } from "./runtime/runtime.ts";
-import { ScheduleNotes } from "./runtime/schedule-notes.ts";
+import { refuseIfReserved } from "./runtime/service-files.ts";
 import { type Task, Tasks } from "./runtime/tasks.ts";
 import type { Transaction } from "./runtime/transactions.ts";
+import { FailureLog, ScheduleNotes } from "./runtime/warnings.ts";
 import { joinSupervision } from "./supervisor/supervision.ts";
 import { withCallerStacks, withStackOfNew } from "./system/caller-stack.ts";
 import { outsideRequests } from "./system/no-request.ts";

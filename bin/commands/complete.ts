@@ -129,7 +129,7 @@ async function liveTimers({ client }: Live, prefix: string): Promise<Offer[]> {
 }
 
 async function liveRuns({ client }: Live): Promise<Offer[]> {
-  const { ask } = await import("../../src/api/answers.ts");
+  const { ask } = await import("../../src/api/wire-views.ts");
   return (await ask(client, "run.list", { limit: offersMax })).map(runOffer);
 }
 

@@ -6,8 +6,7 @@ import { answer } from "../answer.ts";
 import type { CommandContext, Options } from "../context.ts";
 import { CommandError, ExitCode, type ExitCodeValue } from "../exit-codes.ts";
 import { counted, printable, shortened } from "../text/printable.ts";
-import { linesOf } from "./import-lines.ts";
-import { type ImportedTimer, ImportReader } from "./import-parse.ts";
+import { type ImportedTimer, ImportReader, linesOf } from "./import-parse.ts";
 import { makeRecurrences } from "./recurrences.ts";
 import { inGroups, withStore } from "./timer-store.ts";
 

@@ -3,8 +3,8 @@
  * one, this process does it with the lock of the directory, and runs no timers.
  */
 
-import { directorySizes } from "../../src/api/directory-sizes.ts";
 import type { DirectorySizes } from "../../src/api/results.ts";
+import { directorySizes } from "../../src/api/runtime-methods.ts";
 import { isKronError, KronError } from "../../src/core/errors.ts";
 import { bytesText } from "../../src/core/figures.ts";
 import { everyRow } from "../../src/core/state/retention.ts";

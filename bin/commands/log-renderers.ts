@@ -4,7 +4,7 @@ import { StringDecoder } from "node:string_decoder";
 import type { RunLogMark, RunLogPiece } from "../../src/logs/run-log-format.ts";
 import { jsonVersion } from "../context.ts";
 import type { Output } from "../output.ts";
-import { TerminalText } from "../text/terminal-text.ts";
+import { TerminalText } from "../text/printable.ts";
 
 /** Prints the pieces of one log. */
 export interface LogRenderer {

@@ -7,7 +7,7 @@
 
 import { existsSync } from "node:fs";
 import { join } from "node:path";
-import { ask, askTimer } from "../../src/api/answers.ts";
+import { ask, askTimer } from "../../src/api/wire-views.ts";
 import type { TargetSpec } from "../../src/core/definition.ts";
 import { isKronError } from "../../src/core/errors.ts";
 import { lookupId } from "../../src/core/ids.ts";

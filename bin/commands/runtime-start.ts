@@ -8,7 +8,7 @@ import type { TimerRow } from "../../src/core/views.ts";
 import { Kron, startPaused } from "../../src/kron.ts";
 import type { Clock, Logger } from "../../src/ports.ts";
 import { ownHeap } from "../../src/runners/own-heap.ts";
-import { reserve } from "../../src/runtime/reservation.ts";
+import { reserve } from "../../src/runtime/service-files.ts";
 import { linkedDirectory } from "../../src/supervisor/linked-directory.ts";
 import { ServiceNotifier } from "../../src/supervisor/service-notifier.ts";
 import { outliveOwnFiles } from "../../src/system/own-file.ts";

@@ -1,12 +1,13 @@
 /** `kron supervise`: a supervisor as a process of the command line, from its signals to its exit code. */
 
-import { existsSync } from "node:fs";
-import { parse } from "node:path";
+import { existsSync, readFileSync, type Stats, statSync } from "node:fs";
+import { basename, dirname, join, parse } from "node:path";
 import { checkKronOptions } from "../../src/config/kron-options.ts";
-import type { Config } from "../../src/config/read-config.ts";
+import { type Config, loadConfigFile } from "../../src/config/read-config.ts";
 import { isKronError, KronError } from "../../src/core/errors.ts";
+import { isPlainObject } from "../../src/core/options/option-reader.ts";
 import { ownHeap } from "../../src/runners/own-heap.ts";
-import { reserve } from "../../src/runtime/reservation.ts";
+import { reserve } from "../../src/runtime/service-files.ts";
 import { Supervisor, type SupervisorParts, type SupervisorPhase } from "../../src/runtime/supervisor.ts";
 import { resolveLinked } from "../../src/supervisor/linked-directory.ts";
 import { ServiceNotifier } from "../../src/supervisor/service-notifier.ts";
@@ -20,8 +21,7 @@ import { outliveOwnFiles } from "../../src/system/own-file.ts";
 import { systemClock } from "../../src/system/system.ts";
 import type { CommandContext } from "../context.ts";
 import { ExitCode, type ExitCodeValue } from "../exit-codes.ts";
-import { printable } from "../text/printable.ts";
-import { checkIsFile, findEntry, habitNotes } from "./app-entry.ts";
+import { printable, shellWord } from "../text/printable.ts";
 import { type ConfigOptions, commandConfig } from "./command-config.ts";
 import { listenToCommandSignals, neverWaitForOutput } from "./terminal.ts";
 
@@ -174,5 +174,151 @@ class Signals {
     this.#supervisor = supervisor;
     if (this.exitCode !== undefined) supervisor.force();
     else if (this.#isStopping) void supervisor.stop();
+  }
+}
+
+// The app of `kron supervise`, as people name it for Node and pm2. What does not work here gets a line that says what to write.
+
+type Fields = Readonly<Record<string, unknown>>;
+
+const extensions = ["", ".js", ".mjs", ".cjs", ".ts"];
+const ecosystemName = /^(ecosystem|pm2|process)\b.*\.config\.[cm]?js$|^ecosystem\.[cm]?js$|\.(json5?|ya?ml)$/;
+/** Packages with timers in the memory of each process. */
+const timerPackages = ["node-cron", "node-schedule", "cron", "croner", "@nestjs/schedule", "toad-scheduler"];
+/** The values of other variables may be secrets. */
+const shownVariables = ["NODE_ENV", "PORT", "HOST", "TZ"];
+
+/**
+ * The file that `script` means, as for Node: without its extension, or as a folder with `main` or an index. Links are not resolved. Gives
+ * `script` if there is none. Rejects with `KRON_OPTION_INVALID` for an ecosystem file of pm2, and for a program in another language.
+ */
+export async function findEntry(script: string): Promise<string> {
+  const { main } = manifestIn(script) ?? {};
+  const names = [
+    script,
+    ...(typeof main === "string" ? [join(script, main), join(script, main, "index")] : []),
+    join(script, "index"),
+  ];
+  const entry = names
+    .flatMap((name) => extensions.map((extension) => name + extension))
+    .find((path) => statsOf(path)?.isFile());
+  if (entry === undefined || script === "") return script;
+  if (ecosystemName.test(basename(entry))) {
+    const message = `Expected the file of an app, got the configuration ${entry}`;
+    throw new KronError("KRON_OPTION_INVALID", message, { hint: await ecosystemHint(entry) });
+  }
+  if (/\.(py|rb|php|sh)$/.test(entry)) {
+    const hint = "Only Node apps are supervised. To run another program at set times, use kron timer add";
+    throw new KronError("KRON_OPTION_INVALID", `Expected the file of a Node app, got ${entry}`, { hint });
+  }
+  return entry;
+}
+
+/** Throws `KRON_OPTION_INVALID` unless `path` is a file. */
+export function checkIsFile(path: string): void {
+  const found = statsOf(path);
+  if (found?.isFile() === true) return;
+  const { scripts } = manifestIn(found === undefined ? "." : path) ?? {};
+  const other = isPlainObject(scripts) && "start" in scripts ? ", or kron supervise npm start" : "";
+  const message = `Expected the app to be a file, ${path} is ${found ? "a folder without a main file" : "not there"}`;
+  throw new KronError("KRON_OPTION_INVALID", message, {
+    hint: `Name the file that starts it: kron supervise server.js${other}`,
+  });
+}
+
+/** Lines about what would go wrong without an error. `words` is the command line. */
+export function habitNotes(
+  app: Pick<SuperviseSettings, "script" | "args" | "instances">,
+  words: readonly string[],
+): string[] {
+  let folder = dirname(app.script);
+  while (manifestIn(folder) === undefined && folder !== dirname(folder)) folder = dirname(folder);
+  const used = Object.keys(Object(manifestIn(folder)?.dependencies));
+  const notes: string[] = [];
+  if (app.instances > 1 && used.some((name) => name.endsWith("socket.io")))
+    notes.push(
+      'socket.io: instances have no sticky sessions; connect with transports: ["websocket"], or use one instance',
+    );
+  const timers = timerPackages.find((name) => used.includes(name));
+  if (timers !== undefined) {
+    const each = app.instances > 1 ? "in each instance, and " : "";
+    notes.push(
+      `${timers}: its timers run ${each}in the old and the new process during a reload; those of kron.schedule() run once`,
+    );
+  }
+  const watched = words.includes("--watch") ? words[words.indexOf("--watch") + 1] : undefined;
+  if (watched !== undefined && app.args.length > 0 && statsOf(watched)?.isDirectory() === true)
+    notes.push(`--watch takes no path; to watch ${watched}, write --watch-path ${shellWord(watched)}`);
+  return notes;
+}
+
+/** The commands for the apps of an ecosystem file. */
+async function ecosystemHint(path: string): Promise<string> {
+  const more = "see docs/migrate/pm2.md";
+  // A file that cannot be loaded gets the general hint.
+  const loaded = await loadConfigFile({ path, directory: process.cwd(), clock: systemClock() }).catch(() => undefined);
+  const apps = [Object(loaded?.exported).apps ?? loaded?.exported]
+    .flat()
+    .filter((app): app is Fields => isPlainObject(app) && typeof app.script === "string");
+  if (apps.length === 0)
+    return `Name the file that starts the app: kron supervise server.js; for the options of pm2 ${more}`;
+  const commands = apps.map((app) => commandOf(app, dirname(path), apps.length > 1));
+  const others = [...new Set(apps.flatMap(Object.keys))].filter((name) => !translated.includes(name));
+  return `Write ${commands.map((command) => `\`${command}\``).join(" and ")}${others.length > 0 ? `; for ${others.join(", ")} ${more}` : ""}`;
+}
+
+const listOf = (value: unknown): string[] =>
+  Array.isArray(value)
+    ? value.map(String)
+    : String(value ?? "")
+        .split(/\s+/)
+        .filter(Boolean);
+const each = (option: string, value: unknown): string[] => listOf(value).flatMap((one) => [option, one]);
+
+/** The options of Kron for each field of an app. */
+const optionsOf: Readonly<Record<string, (value: unknown, app: Fields) => readonly string[]>> = {
+  instances: (value) => ["-i", String(value)],
+  watch: (value) => (value === false ? [] : each("--watch-path", value === true ? "." : value)),
+  ignore_watch: (value, { watch }) => (watch ? each("--watch-ignore", value) : []),
+  max_memory_restart: (value) => ["--max-memory", String(value)],
+  autorestart: (value) => ["--restart", value === false ? "never" : "always"],
+  max_restarts: (value) => ["--max-restarts", String(value)],
+  restart_delay: (value) => (value ? ["--restart-delay", `${value}ms`] : []),
+  wait_ready: (value) => (value ? ["--wait-ready"] : []),
+  listen_timeout: (value) => ["--ready-timeout", `${value}ms`],
+  kill_timeout: (value) => ["--drain", `${value}ms`],
+  node_args: (value) => listOf(value).map((one) => `--node-arg=${one}`),
+};
+const translated = [...Object.keys(optionsOf), "name", "script", "args", "cwd", "env", "exec_mode"];
+
+function commandOf(app: Fields, folder: string, needsDirectory: boolean): string {
+  const [script = "", ...args] = [...listOf(app.script), ...listOf(app.args)];
+  const options = Object.entries(optionsOf).flatMap(([name, wordsOf]) =>
+    app[name] === undefined ? [] : wordsOf(app[name], app),
+  );
+  if (needsDirectory) options.push("--data-dir", `.kron-${app.name ?? parse(script).name}`);
+  const variables = Object.entries(Object(app.env)).map(
+    ([name, value]) => `${name}=${shownVariables.includes(name) ? shellWord(String(value)) : "…"}`,
+  );
+  const cwd = typeof app.cwd === "string" ? app.cwd : folder;
+  const words = ["kron", "supervise", script, ...options, ...(args.length > 0 ? ["--", ...args] : [])].map(shellWord);
+  return [...(cwd === "." ? [] : ["cd", shellWord(cwd), "&&"]), ...variables, ...words].join(" ");
+}
+
+function manifestIn(folder: string): Fields | undefined {
+  try {
+    return Object(JSON.parse(readFileSync(join(folder, "package.json"), "utf8")));
+  } catch {
+    // There is none, or Node will say what is wrong with it.
+    return undefined;
+  }
+}
+
+function statsOf(path: string): Stats | undefined {
+  try {
+    return statSync(path);
+  } catch {
+    // A part of the path is missing, or is a file.
+    return undefined;
   }
 }

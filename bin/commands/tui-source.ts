@@ -1,10 +1,9 @@
 /** The data source of the live view: a runtime over its socket, or the files. All strings are safe to show. */
 
 import { closeSync, constants, fstatSync, openSync, readSync } from "node:fs";
-import { ask, askTimer } from "../../src/api/answers.ts";
 import { type OutputOf, operations } from "../../src/api/operations.ts";
 import type { DirectorySizes, EventOrGap, ProcessView, RuntimeStats } from "../../src/api/results.ts";
-import { viewCodecs } from "../../src/api/wire-views.ts";
+import { ask, askTimer, viewCodecs } from "../../src/api/wire-views.ts";
 import { bytesText } from "../../src/core/figures.ts";
 import { lookupId } from "../../src/core/ids.ts";
 import { isPlainObject } from "../../src/core/options/option-reader.ts";
@@ -29,8 +28,7 @@ import type {
   TimerFacts,
 } from "../../src/tui/source.ts";
 import { jsonText } from "../output.ts";
-import { printable, shortened } from "../text/printable.ts";
-import { TerminalText } from "../text/terminal-text.ts";
+import { printable, shortened, TerminalText } from "../text/printable.ts";
 import type { FilesCaller } from "./offline/files-client.ts";
 import { eventDetail, policyText, reasonText, resultText, scheduleText, targetText } from "./timer-text.ts";
 import type { DisplayZone } from "./times.ts";

@@ -9,7 +9,7 @@ import { logLevels } from "../../src/core/log-levels.ts";
 import { numberIn, readChoice, readCount, readDrain, readWorkerLease } from "../../src/core/options/option-reader.ts";
 import type { Clock, Logger } from "../../src/ports.ts";
 import type { Callback } from "../../src/runners/callback-context.ts";
-import { clusterTokenName, httpFileName } from "../../src/runtime/server-files.ts";
+import { clusterTokenName, httpFileName } from "../../src/runtime/service-files.ts";
 import { ServiceNotifier } from "../../src/supervisor/service-notifier.ts";
 import { systemClock } from "../../src/system/system.ts";
 import type { CommandContext, Options } from "../context.ts";

@@ -1,7 +1,6 @@
 /** The differences between cron and Kron, for the entries of a crontab. */
 
-import { endsInBackground, splitCommand } from "./crontab-command.ts";
-import type { Crontab, CrontabEntry } from "./crontab-lines.ts";
+import { type Crontab, type CrontabEntry, endsInBackground, splitCommand } from "./crontab-lines.ts";
 import type { CrontabSettings, CrontabTimers } from "./crontab-timers.ts";
 
 /** A difference. `lines` are the entries that it concerns; none if it concerns all. */

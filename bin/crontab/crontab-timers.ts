@@ -6,8 +6,13 @@ import type { ScheduleOptions } from "../../src/core/options/options.ts";
 import { redactTarget } from "../../src/core/redact.ts";
 import { parseCron } from "../../src/core/time/cron-parse.ts";
 import { shellWord } from "../text/printable.ts";
-import { commandName, endsInBackground, splitCommand } from "./crontab-command.ts";
-import type { CrontabEntry, CrontabProblem } from "./crontab-lines.ts";
+import {
+  type CrontabEntry,
+  type CrontabProblem,
+  commandName,
+  endsInBackground,
+  splitCommand,
+} from "./crontab-lines.ts";
 
 /** What to do about users in a crontab of the system. */
 export type UserChoice = "refuse" | "same" | "runuser";

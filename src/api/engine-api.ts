@@ -2,10 +2,9 @@
 
 import type { Tenant } from "../core/ids.ts";
 import type { EventFeed, EventsQuery } from "./api-events.ts";
-import { EngineWorkApi } from "./engine-work-api.ts";
+import { defaultLeaseMs, EngineWorkApi } from "./engine-work-api.ts";
 import { EventFeeds, type ReadPast } from "./event-feeds.ts";
 import { carryOut, type ImplementedName } from "./implementations.ts";
-import { defaultLeaseMs } from "./known-workers.ts";
 import { leaderAnswers } from "./leader-answers.ts";
 import { type AnswerOf, type InputOf, type OutputOf, operations } from "./operations.ts";
 import { type ListName, type PageForm, pagesOf } from "./reads.ts";

@@ -10,9 +10,9 @@ import type { Link } from "../ports.ts";
 import { isThenable } from "../system/waiting.ts";
 import { readJobs, readRegistration } from "./app-requests.ts";
 import type { AllowedTarget } from "./engine-api.ts";
+import { checkTarget } from "./implementations.ts";
 import { type Operation, operations } from "./operations.ts";
 import { type HttpName, routes } from "./routes.ts";
-import { checkTarget } from "./schedule-timer.ts";
 
 /** The audit log, for the calls of one application. */
 export interface CallAudit {

@@ -555,7 +555,7 @@ export type AnswerOf<Name extends MethodName> = Name extends ViewName<"stream"> 
 
 /**
  * Answers operations: a connection to a runtime, or the files of a directory. `null` stands for an input without members. For views, call
- * `ask` of `answers.ts`.
+ * `ask` of `wire-views.ts`.
  */
 export interface Caller {
   call<Name extends Exclude<MethodName<"read" | "change">, ViewName>>(

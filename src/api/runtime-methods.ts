@@ -1,10 +1,13 @@
 /** The methods about the runtime itself. */
 
+import { join } from "node:path";
 import type { Engine } from "../engine/engine.ts";
+import { activeName, findSealed } from "../journal/files.ts";
+import type { Disk } from "../ports.ts";
+import { olderSnapshotPath, snapshotPath, storeKinds } from "../snapshot/snapshot-files.ts";
 import { packageVersion } from "../system/version.ts";
-import { directorySizes } from "./directory-sizes.ts";
 import type { InputOf, OutputOf } from "./operations.ts";
-import type { RuntimeStatus, RuntimeView } from "./results.ts";
+import type { DirectorySizes, RuntimeStatus, RuntimeView } from "./results.ts";
 import type { ServedRuntime } from "./served-runtime.ts";
 
 /** The figures of the runtime with this engine. */
@@ -59,4 +62,18 @@ export async function compact({ dataDir, disk, snapshots }: ServedRuntime): Prom
   const before = directorySizes(dataDir, disk);
   await snapshots.compact();
   return { asOfEntry: snapshots.snapshotIndex, before, after: directorySizes(dataDir, disk) };
+}
+
+/** Measures `directory`. */
+export function directorySizes(directory: string, disk: Disk): DirectorySizes {
+  const names = disk.list(directory);
+  const bytesOf = (path: string): number => disk.stat(path)?.bytes ?? 0;
+  const segments = [...findSealed(names).map(({ name }) => name), ...names.filter((name) => name === activeName)];
+  const snapshots = storeKinds.flatMap((kind) => [snapshotPath(directory, kind), olderSnapshotPath(directory, kind)]);
+  const sum = (sizes: readonly number[]): number => sizes.reduce((total, size) => total + size, 0);
+  return {
+    segments: segments.length,
+    journalBytes: sum(segments.map((name) => bytesOf(join(directory, name)))),
+    snapshotBytes: sum(snapshots.map(bytesOf)),
+  };
 }

@@ -5,9 +5,9 @@ import type { Outcome } from "../core/applied.ts";
 import type { Tenant } from "../core/ids.ts";
 import { Status } from "../core/outcome.ts";
 import { Kind, type KindName, kindName, type LogRecord } from "../core/record.ts";
+import { walkTimers } from "./reads.ts";
 import { RunTally } from "./run-tally.ts";
 import type { ServedRuntime } from "./served-runtime.ts";
-import { walkTimers } from "./walk-timers.ts";
 import type { WorkerInfo } from "./work-api.ts";
 
 /** An overview of a server. */

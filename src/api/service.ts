@@ -1,27 +1,27 @@
 /** The methods on the socket of a runtime: a function for each operation. Each input is checked by the entry of the operation. */
 
+import { type ClusterView, clusterOf } from "../cluster/cluster-control.ts";
+import type { TimerDefinition } from "../core/definition.ts";
 import { describe } from "../core/describe.ts";
 import { KronError } from "../core/errors.ts";
-import type { RunOutcome } from "../core/outcome.ts";
+import { splitScopedId } from "../core/ids.ts";
+import { isDone, type RunOutcome } from "../core/outcome.ts";
 import { formatRunId, parseRunId } from "../core/run.ts";
 import type { IpcMethod, IpcStream } from "../ipc/methods.ts";
 import { runLogPath } from "../logs/run-log-paths.ts";
 import { followLog, readRunLog } from "../logs/run-log-reader.ts";
+import { missingHere } from "../runners/missing-here.ts";
 import { TimeSlice } from "../system/time-slice.ts";
-import { clusterStatus, missingOnNodes, removeNode, transferLead } from "./cluster-methods.ts";
 import { type ImplementedName, implementations } from "./implementations.ts";
 import { type LeaderAnswers, leaderAnswers } from "./leader-answers.ts";
-import type { Operation } from "./operations.ts";
-import { type InputOf, type MethodName, methodNames, type OutputOf, operations } from "./operations.ts";
+import { type InputOf, type MethodName, methodNames, type Operation, type OutputOf, operations } from "./operations.ts";
 import { readInput } from "./params.ts";
-import type { ListName } from "./reads.ts";
-import { isList, pagesOf } from "./reads.ts";
-import type { Tuple } from "./results.ts";
+import { isList, type ListName, pagesOf, walkTimers } from "./reads.ts";
+import type { MissingOnNode, MissingOnNodes, TaskView, Tuple } from "./results.ts";
 import { compact, runtimeStatus, shutdown } from "./runtime-methods.ts";
 import { sendEvents } from "./send-events.ts";
 import type { ServedRuntime } from "./served-runtime.ts";
 import { sendStats } from "./stats-feed.ts";
-import { listTasks } from "./task-list.ts";
 import { timeline } from "./timer-timeline.ts";
 import { findWindow } from "./timer-window.ts";
 import { viewCodecs } from "./wire-views.ts";
@@ -158,4 +158,91 @@ async function timerOutcomes(
     if (signal.aborted) throw signal.reason;
   }
   return texts;
+}
+
+const listedMax = 10;
+
+/** The cluster, including figures that only its leader has. */
+function clusterStatus(runtime: ServedRuntime): Promise<ClusterView> {
+  return clusterOf(runtime).wholeView();
+}
+
+/** What is missing on all nodes, or with `here` only on this one. */
+async function missingOnNodes(runtime: ServedRuntime, { here }: InputOf<"cluster.missing">): Promise<MissingOnNodes> {
+  const cluster = runtime.cluster?.();
+  if (here === true || cluster === undefined) return { nodes: [await missingOnNode(runtime)] };
+  const answers = await cluster.askNodes("cluster.missing", { here: true });
+  return { nodes: [...answers.values()].flatMap((answer) => (answer as MissingOnNodes).nodes) };
+}
+
+/** Makes another node the leader. */
+async function transferLead(
+  runtime: ServedRuntime,
+  { node }: InputOf<"cluster.transfer">,
+): Promise<OutputOf<"cluster.transfer">> {
+  return { leaderId: await clusterOf(runtime).handOver(node) };
+}
+
+/** Removes a node from the cluster permanently. */
+export async function removeNode(
+  runtime: ServedRuntime,
+  { node }: InputOf<"cluster.remove">,
+): Promise<OutputOf<"cluster.remove">> {
+  await clusterOf(runtime).remove(node);
+  return { nodeId: node };
+}
+
+async function missingOnNode(runtime: ServedRuntime): Promise<MissingOnNode> {
+  const { data } = runtime.engine;
+  const here = { baseDir: process.cwd(), searchPath: process.env.PATH };
+  const found = new Map<TimerDefinition, string | undefined>();
+  const timers: { timerId: string; missing: string }[] = [];
+  let count = 0;
+  await walkTimers(runtime, (slot) => {
+    if (isDone(data.timers.status.get(slot))) return;
+    const definition = data.definitionOf(slot);
+    if (!found.has(definition)) found.set(definition, missingHere(definition.target, here));
+    const missing = found.get(definition);
+    if (missing === undefined) return;
+    count += 1;
+    if (timers.length < listedMax) timers.push({ timerId: data.timers.idOf(slot) ?? "", missing });
+  });
+  return { nodeId: runtime.cluster?.()?.view().nodeId ?? 1, count, timers };
+}
+
+/** All tasks, sorted by name. */
+async function listTasks(runtime: ServedRuntime, _input: object, signal: AbortSignal): Promise<readonly TaskView[]> {
+  const { data, scheduler } = runtime.engine;
+  const { timers, workers } = data;
+  const found = new Map<string, ReturnType<typeof emptyView>>();
+  const viewOf = (task: string): ReturnType<typeof emptyView> => {
+    const view = found.get(task) ?? emptyView(task);
+    found.set(task, view);
+    return view;
+  };
+  for (const { pid, tasks } of runtime.taskHolders()) for (const task of tasks) viewOf(task).pids.push(pid);
+  for (const { id, isLost, tasks } of workers.values()) {
+    if (!isLost) for (const task of tasks) viewOf(task).workers.push(splitScopedId(id).name);
+  }
+  const add = (slot: number): void => {
+    const task = scheduler.tasks.taskOf(slot);
+    if (task === undefined) return;
+    const view = viewOf(task);
+    const [waiting, running] = [timers.waitingRuns.get(slot), timers.runningRuns.get(slot)];
+    view.waitingCount += waiting + (scheduler.tasks.waiting.hasTimer(slot) ? 1 : 0);
+    view.runningCount += running;
+    view.retryingCount += timers.liveRuns.get(slot) - waiting - running;
+    view.deadCount += timers.deadCount.get(slot);
+  };
+  await walkTimers(runtime, add, signal);
+  for (const view of found.values()) {
+    const isDue = scheduler.tasks.waiting.has({ tasks: [view.task], scope: undefined });
+    if (isDue) view.delayedBy = scheduler.tasks.limits.delayedBy(view.task, null) ?? null;
+  }
+  return [...found.values()].sort((a, b) => (a.task < b.task ? -1 : 1));
+}
+
+function emptyView(task: string) {
+  const counts = { waitingCount: 0, runningCount: 0, retryingCount: 0, deadCount: 0 };
+  return { task, pids: [] as (number | null)[], workers: [] as string[], ...counts, delayedBy: null as string | null };
 }

@@ -11,10 +11,9 @@ import type { IpcStream } from "../ipc/methods.ts";
 import type { CancelWait } from "../ports.ts";
 import { diskSpace } from "../system/disk-space.ts";
 import { TimeSlice } from "../system/time-slice.ts";
-import { directorySizes } from "./directory-sizes.ts";
 import type { DirectorySizes, Lateness, RuntimeStats } from "./results.ts";
 import { RunTally } from "./run-tally.ts";
-import { runtimeStatus } from "./runtime-methods.ts";
+import { directorySizes, runtimeStatus } from "./runtime-methods.ts";
 import type { ServedRuntime } from "./served-runtime.ts";
 
 const everyMs = 1_000;

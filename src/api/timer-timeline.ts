@@ -9,9 +9,9 @@
 import { jitterOf, nextOccurrence } from "../core/recurrence.ts";
 import { nextDueMs } from "../engine/views.ts";
 import type { InputOf } from "./operations.ts";
+import { walkTimers } from "./reads.ts";
 import type { Peak, Timeline } from "./results.ts";
 import type { ServedRuntime } from "./served-runtime.ts";
-import { walkTimers } from "./walk-timers.ts";
 
 const occurrencesMax = 2_000;
 /** Maximum number of occurrences of a timer that count for peaks. */

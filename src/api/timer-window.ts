@@ -12,9 +12,9 @@ import type { State } from "../core/state/state.ts";
 import type { TimerState } from "../core/views.ts";
 import { stateOf, timerViewer } from "../engine/views.ts";
 import type { InputOf } from "./operations.ts";
+import { walkTimers } from "./reads.ts";
 import type { ListPosition, TimerWindow } from "./results.ts";
 import type { ServedRuntime } from "./served-runtime.ts";
-import { walkTimers } from "./walk-timers.ts";
 import { viewCodecs } from "./wire-views.ts";
 
 type Query = InputOf<"timer.window">;

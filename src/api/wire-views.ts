@@ -9,7 +9,18 @@ import { KronError } from "../core/errors.ts";
 import { lookupId } from "../core/ids.ts";
 import { sharedOptions } from "../core/options/definition-options.ts";
 import type { HistoryEntry, RunView, TimerRow, TimerView } from "../core/views.ts";
-import type { Tuple } from "./results.ts";
+import type { CallOptions, IpcClient } from "../ipc/client.ts";
+import { systemClock } from "../system/system.ts";
+import {
+  type AnswerOf,
+  type Caller,
+  type InputOf,
+  type MethodName,
+  type Operation,
+  operations,
+  type ViewName,
+} from "./operations.ts";
+import type { Page, Tuple } from "./results.ts";
 
 /** Writes or reads the views of one answer, in their order. `unpack` throws `KRON_IPC_PROTOCOL` for other data. */
 export interface ViewCodec<View> {
@@ -104,4 +115,46 @@ export function roughBytes(value: unknown): number {
   if (Array.isArray(value)) for (const element of value) bytes += roughBytes(element);
   else for (const name in value) bytes += name.length + 3 + roughBytes((value as Record<string, unknown>)[name]);
   return bytes;
+}
+
+const silentMs = 30_000;
+const pagesAhead = 8;
+
+/** The whole answer of an operation. Rejects with its error, and with `KRON_DEADLINE` if the next page of a list does not come in time. */
+export async function ask<Name extends MethodName<"read" | "change"> | ViewName>(
+  caller: Caller,
+  name: Name,
+  input: InputOf<Name>,
+  options: CallOptions = {},
+): Promise<AnswerOf<Name>> {
+  // The types follow from the table, but the compiler cannot follow them for a name that is a parameter.
+  const client = caller as unknown as Pick<IpcClient, "call" | "stream">;
+  const { kind, view }: Operation = operations[name];
+  const codec = view && viewCodecs[view]();
+  if (kind !== "stream" || codec === undefined) {
+    const answer = await client.call(name, input, options);
+    return (codec === undefined || answer === null ? answer : codec.unpack(answer)) as AnswerOf<Name>;
+  }
+  const silence = new AbortController();
+  const signal = options.signal === undefined ? silence.signal : AbortSignal.any([options.signal, silence.signal]);
+  const giveUp = (): void =>
+    silence.abort(new KronError("KRON_DEADLINE", `The runtime has sent nothing for ${silentMs} ms`));
+  const clock = systemClock();
+  const views: unknown[] = [];
+  let cancel = clock.wakeAfter(silentMs, giveUp);
+  try {
+    for await (const page of client.stream(name, input, { window: pagesAhead, signal })) {
+      cancel();
+      cancel = clock.wakeAfter(silentMs, giveUp);
+      for (const tuple of (page as Page<unknown>).items) views.push(codec.unpack(tuple));
+    }
+  } finally {
+    cancel();
+  }
+  return views as AnswerOf<Name>;
+}
+
+/** A timer. Rejects with `KRON_TIMER_NOT_FOUND`. */
+export async function askTimer(caller: Caller, id: string, options?: CallOptions): Promise<TimerRow> {
+  return (await ask(caller, "timer.get", { id }, options)) as TimerRow;
 }

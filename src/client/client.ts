@@ -28,9 +28,8 @@ import type { RetryResult, RunCancelResult } from "../engine/run-commands.ts";
 import { withCallerStacks, withStackOfNew } from "../system/caller-stack.ts";
 import { randomId, systemClock, systemRandom } from "../system/system.ts";
 import { pause } from "../system/waiting.ts";
-import { Backoff } from "./backoff.ts";
 import { type ConnectionOptions, type ConnectionSettings, readConnection } from "./connection-options.ts";
-import { mayPass } from "./http-errors.ts";
+import { Backoff, mayPass } from "./http-errors.ts";
 import { checkJsonPayload } from "./json-value.ts";
 import type { CallTerms, ServerCalls } from "./server-calls.ts";
 

@@ -11,9 +11,8 @@ import { addressText } from "../core/options/option-reader.ts";
 import type { Clock, Random } from "../ports.ts";
 import { ExchangeError, type HttpAnswer, type HttpConnections, readAnswer } from "../system/http-connections.ts";
 import { pause } from "../system/waiting.ts";
-import { Backoff } from "./backoff.ts";
-import { jsonOf, type Refusal, refusalOf, refusedWith } from "./http-errors.ts";
-import { leaderAddress, type ServerAddress } from "./server-address.ts";
+import { leaderAddress, type ServerAddress } from "./connection-options.ts";
+import { Backoff, jsonOf, type Refusal, refusalOf, refusedWith } from "./http-errors.ts";
 
 /** What `HttpLink` needs. */
 export interface HttpLinkParts {

@@ -26,7 +26,7 @@ import type { TaskLimit } from "../core/task-limit.ts";
 import type { AttemptEnd, AttemptHandle, CancelWait, Clock, Logger, Random } from "../ports.ts";
 import { randomId } from "../system/system.ts";
 import { pause, within } from "../system/waiting.ts";
-import { Backoff } from "./backoff.ts";
+import { Backoff } from "./http-errors.ts";
 
 /** A request for work. The server knows the tenant by the token. */
 export type WorkRequest = Omit<ClaimRequest, "tenant" | "signal"> & { readonly requestId: string };

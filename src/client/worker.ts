@@ -213,7 +213,7 @@ export class Worker implements AsyncDisposable {
     // Loaded on first use, as few applications that load the package create a worker.
     const [{ TaskWorker }, { HttpWorkerWire }, { ServerCalls }] = await Promise.all([
       import("./task-worker.ts"),
-      import("./http-worker-wire.ts"),
+      import("./server-calls.ts"),
       import("./server-calls.ts"),
     ]);
     const wire = new HttpWorkerWire(new ServerCalls(this.#connection, this.#clock));

@@ -5,7 +5,7 @@
  */
 
 import { Worker } from "node:worker_threads";
-import type { ServerAddress } from "../client/server-address.ts";
+import type { ServerAddress } from "../client/connection-options.ts";
 import type { NetworkAddress } from "../core/options/option-reader.ts";
 import type { CancelWait, Logger } from "../ports.ts";
 import type { TlsOptions } from "../system/http-connections.ts";

@@ -2,8 +2,7 @@
 
 import { once, setMaxListeners } from "node:events";
 import { type FinishedOptions, type RunResult, resultOf } from "../api/finished.ts";
-import type { ImplementedName } from "../api/implementations.ts";
-import { carryOut } from "../api/implementations.ts";
+import { carryOut, type ImplementedName } from "../api/implementations.ts";
 import type { AnswerOf, InputOf } from "../api/operations.ts";
 import type { Asked } from "../api/reads.ts";
 import { engineFigures } from "../api/runtime-methods.ts";

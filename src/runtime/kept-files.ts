@@ -13,7 +13,7 @@ import { quietly, removeIfThere, sidecarName } from "../journal/files.ts";
 import { nodeDisk } from "../journal/node-disk.ts";
 import { copyAside } from "../journal/recovery.ts";
 import type { Disk, FileHandle } from "../ports.ts";
-import { reservationName } from "./reservation.ts";
+import { reservationName } from "./service-files.ts";
 
 /** The files that a running journal and its snapshot depend on. */
 const neededName = /^kron\.(sync|aof(\.[0-9a-f]{16})?|snapshot(\.pages)?(\.1)?)(\.next)?$/;

@@ -23,7 +23,7 @@ import { tokenFileName } from "../server/auth/token-entries.ts";
 import type { CredentialFiles } from "../server/http/credential-files.ts";
 import { httpLimits, isLoopback } from "../server/http/node-server.ts";
 import { randomId } from "../system/system.ts";
-import { clusterTokenName } from "./server-files.ts";
+import { clusterTokenName } from "./service-files.ts";
 
 /** The flags of `kron server start` and `join`, as commander returns them. */
 export interface NodeFlags {

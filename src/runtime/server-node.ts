@@ -40,9 +40,8 @@ import { systemZones } from "../system/zone-source.ts";
 import { Embedded } from "./embedded.ts";
 import { embeddedService, outputEvents } from "./embedded-service.ts";
 import { type ClusterToken, clusterToken, hasWeakToken, type NodeSettings } from "./node-options.ts";
-import { reserve } from "./reservation.ts";
 import { serveRuntime } from "./serve.ts";
-import { httpFileName } from "./server-files.ts";
+import { httpFileName, reserve } from "./service-files.ts";
 
 /** The parts that a node needs. */
 export interface ServerNodeParts {

@@ -32,8 +32,8 @@ import { within } from "../system/waiting.ts";
 import { systemZones } from "../system/zone-source.ts";
 import { Embedded } from "./embedded.ts";
 import { embeddedService, outputEvents } from "./embedded-service.ts";
-import { FailureLog } from "./failure-log.ts";
 import { serveRuntime } from "./serve.ts";
+import { FailureLog } from "./warnings.ts";
 
 /** Phases for a service manager. */
 export type SupervisorPhase = "ready" | "reloading" | "stopping";

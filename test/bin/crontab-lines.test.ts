@@ -2,8 +2,7 @@
 
 import fc from "fast-check";
 import * as assert from "uvu/assert";
-import { commandName, splitCommand } from "../../bin/crontab/crontab-command.ts";
-import { lineCharactersMax, readCrontab } from "../../bin/crontab/crontab-lines.ts";
+import { commandName, lineCharactersMax, readCrontab, splitCommand } from "../../bin/crontab/crontab-lines.ts";
 import { suite } from "../support/suite.ts";
 
 const test = suite("crontab lines");

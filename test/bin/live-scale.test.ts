@@ -3,10 +3,9 @@
 import { copyFileSync, symlinkSync } from "node:fs";
 import { join } from "node:path";
 import * as assert from "uvu/assert";
-import { askTimer } from "../../src/api/answers.ts";
 import type { Caller } from "../../src/api/operations.ts";
 import type { Tuple } from "../../src/api/results.ts";
-import { viewCodecs } from "../../src/api/wire-views.ts";
+import { askTimer, viewCodecs } from "../../src/api/wire-views.ts";
 import { isKronError } from "../../src/core/errors.ts";
 import { IpcClient } from "../../src/ipc/client.ts";
 import { systemClock } from "../../src/system/system.ts";

@@ -6,7 +6,7 @@ import { dirname, join } from "node:path";
 import * as assert from "uvu/assert";
 import { logRenderer } from "../../bin/commands/log-renderers.ts";
 import { Output } from "../../bin/output.ts";
-import { TerminalText } from "../../bin/text/terminal-text.ts";
+import { TerminalText } from "../../bin/text/printable.ts";
 import { encodeMark, type RunLogMark } from "../../src/logs/run-log-format.ts";
 import { runLogPath } from "../../src/logs/run-log-paths.ts";
 import { until } from "../support/deadline.ts";

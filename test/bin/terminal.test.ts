@@ -5,7 +5,7 @@ import { existsSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import * as assert from "uvu/assert";
 import { OutputQueue, queueBytesMax } from "../../bin/commands/terminal.ts";
-import { httpFileName } from "../../src/runtime/server-files.ts";
+import { httpFileName } from "../../src/runtime/service-files.ts";
 import { VirtualClock } from "../../src/testing.ts";
 import { until } from "../support/deadline.ts";
 import { isAlive } from "../support/processes.ts";

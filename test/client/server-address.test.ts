@@ -1,5 +1,5 @@
 import * as assert from "uvu/assert";
-import { leaderAddress, readAddresses } from "../../src/client/server-address.ts";
+import { leaderAddress, readAddresses } from "../../src/client/connection-options.ts";
 import { isKronError } from "../../src/core/errors.ts";
 import { addressText } from "../../src/core/options/option-reader.ts";
 import { suite } from "../support/suite.ts";

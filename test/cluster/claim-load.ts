@@ -6,8 +6,7 @@
 import { randomUUID } from "node:crypto";
 import type { Claim } from "../../src/api/work-api.ts";
 import { readConnection } from "../../src/client/connection-options.ts";
-import { HttpWorkerWire } from "../../src/client/http-worker-wire.ts";
-import { ServerCalls } from "../../src/client/server-calls.ts";
+import { HttpWorkerWire, ServerCalls } from "../../src/client/server-calls.ts";
 import { isKronError } from "../../src/core/errors.ts";
 import { systemClock } from "../../src/system/system.ts";
 import type { Seeded } from "../support/seeded.ts";

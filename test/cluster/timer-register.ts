@@ -3,8 +3,8 @@
  * never due. Each request is sent once, as one that is sent again may take effect twice.
  */
 
+import { readAddresses } from "../../src/client/connection-options.ts";
 import { type ApiRequest, HttpLink } from "../../src/client/http-link.ts";
-import { readAddresses } from "../../src/client/server-address.ts";
 import { isKronError, type KronErrorCode } from "../../src/core/errors.ts";
 import { parseDuration } from "../../src/core/time/duration.ts";
 import type { TimerView } from "../../src/core/views.ts";

@@ -3,7 +3,7 @@
 import { mkdirSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import * as assert from "uvu/assert";
-import { checkIsFile, findEntry, habitNotes } from "../../bin/commands/app-entry.ts";
+import { checkIsFile, findEntry, habitNotes } from "../../bin/commands/supervise.ts";
 import { isKronError } from "../../src/core/errors.ts";
 import { scratchDirectory } from "../bin/command-line.ts";
 import { KronProcess } from "../bin/kron-process.ts";

@@ -1,13 +1,19 @@
-/**
- * A service reserves its data directory with a file. The lock is free while the service restarts. An application that took it then would
- * keep it, and the service could never start again. Commands do not look at the file.
- */
+/** The files by which a service marks its data directory: its address, its token and its reservation. */
 
 import { readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { KronError } from "../core/errors.ts";
 import { lockName, quietly } from "../journal/files.ts";
 import { isAlive, lockedError, readHolder } from "../journal/lock.ts";
+
+/** The file with the HTTP address of the node: `127.0.0.1:7379`. */
+export const httpFileName = "kron.http";
+
+/** The file with the token of the server's admin. */
+export const clusterTokenName = "kron.cluster-token";
+
+// A service reserves its data directory with a file. The lock is free while the service restarts. An application that took it then would
+// keep it, and the service could never start again. Commands do not look at the file.
 
 /** The name of the file. */
 export const reservationName = "kron.service";
