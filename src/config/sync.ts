@@ -2,7 +2,7 @@
 
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
-import { KronError } from "../core/errors.ts";
+import { codeOf, KronError, messageOf } from "../core/errors.ts";
 import { isPlainObject } from "../core/options/option-reader.ts";
 import { redactedText } from "../core/redact.ts";
 import { fingerprint, type Mark, planSync, type RecordedTimer, type SyncStep } from "../core/sync-plan.ts";
@@ -145,17 +145,14 @@ const version = 1;
 /** The marks of a data directory; none where there is no file. Throws `KRON_DIR_UNUSABLE` for one that cannot be read. */
 export function readMarks(dataDir: string): Marks {
   const path = join(dataDir, marksName);
-  let text: string;
   try {
-    text = readFileSync(path, "utf8");
-  } catch (error) {
-    if ((error as NodeJS.ErrnoException).code === "ENOENT") return new Map();
-    throw unreadable(path, (error as Error).message, error);
-  }
-  try {
-    return parseMarks(JSON.parse(text));
-  } catch (error) {
-    throw unreadable(path, (error as Error).message, error);
+    return parseMarks(JSON.parse(readFileSync(path, "utf8")));
+  } catch (cause) {
+    if (codeOf(cause) === "ENOENT") return new Map();
+    throw new KronError("KRON_DIR_UNUSABLE", `Expected to read ${path}: ${messageOf(cause)}`, {
+      cause,
+      hint: "Remove the file: timers stay as they are, and are pruned again once the next sync has written it",
+    });
   }
 }
 
@@ -184,11 +181,4 @@ function parseMark(value: unknown): Mark {
     if (one !== undefined && typeof one !== "string") throw new TypeError("Expected fingerprints");
   }
   return { ...(typeof settled === "string" && { settled }), ...(typeof pending === "string" && { pending }) };
-}
-
-function unreadable(path: string, why: string, cause: unknown): KronError {
-  return new KronError("KRON_DIR_UNUSABLE", `Expected to read ${path}: ${why}`, {
-    cause,
-    hint: "Remove the file: timers stay as they are, and are pruned again once the next sync has written it",
-  });
 }

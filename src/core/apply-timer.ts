@@ -166,9 +166,9 @@ function define(state: State, slot: number, definition: TimerDefinition, payload
   timers.definition.set(slot, definitions.addUser(definition));
   if (before !== 0) definitions.dropUser(before);
   timers.revision.set(slot, state.recordCount);
-  const hadLarge = timers.hasLargePayload(slot);
-  timers.setPayload(slot, payload);
-  if (hadLarge || timers.hasLargePayload(slot)) state.changes.touchLargePayload(slot);
+  const hadLarge = timers.payloads.hasLarge(slot);
+  timers.payloads.set(slot, payload);
+  if (hadLarge || timers.payloads.hasLarge(slot)) state.changes.touchLargePayload(slot);
 }
 
 function noDefinition(): Refusal {
@@ -324,7 +324,7 @@ export function forgetRetired(state: State, references: readonly number[], appli
 function forget(state: State, slot: number, applied: Applied): void {
   const { timers } = state;
   state.changes.touch(slot);
-  if (timers.hasLargePayload(slot)) state.changes.touchLargePayload(slot);
+  if (timers.payloads.hasLarge(slot)) state.changes.touchLargePayload(slot);
   state.retired.delete(slot);
   state.history.forget(slot, timers.reference(slot), timers.historyCount.get(slot));
   state.definitions.dropUser(timers.definition.get(slot));

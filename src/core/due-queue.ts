@@ -82,12 +82,6 @@ export class DueQueue {
     return (this.#positions[item] ?? 0) !== 0;
   }
 
-  /** When `item` is due, or undefined when it is not in the queue. */
-  dueOf(item: number): number | undefined {
-    const position = this.#positions[item] ?? 0;
-    return position === 0 ? undefined : this.#dueMs[position];
-  }
-
   /** The item that is due first, or -1 when the queue is empty. */
   peek(): number {
     return this.#end === root ? -1 : this.#itemAt(root);
@@ -96,11 +90,6 @@ export class DueQueue {
   /** When the first item is due, or `Infinity` when the queue is empty. */
   peekDueMs(): number {
     return this.#end === root ? Number.POSITIVE_INFINITY : msAt(this.#dueMs, root);
-  }
-
-  /** All items, in no order. */
-  *items(): Generator<number> {
-    for (let at = root; at < this.#end; at++) yield this.#itemAt(at);
   }
 
   /** How many items are due at `dueMs` or before. The work grows with that number, not with the queue. */

@@ -10,6 +10,7 @@
 import { utf8Length } from "./bytes.ts";
 import { describe, quote } from "./describe.ts";
 import { KronError } from "./errors.ts";
+import { isPlainObject } from "./options/option-reader.ts";
 
 /** The largest payload of a timer, in bytes of msgpack. */
 export const payloadBytesMax = 256 * 1024;
@@ -93,7 +94,7 @@ function visitElements(elements: readonly unknown[], walk: Walk): void {
 }
 
 function visitMembers(members: Readonly<Record<string, unknown>>, walk: Walk): void {
-  if (!isPlain(members)) throw refusal(walk, "plain data", members);
+  if (!isPlainObject(members)) throw refusal(walk, "plain data", members);
   if (Object.getOwnPropertySymbols(members).length > 0)
     throw problem(walk, "to have no symbols as keys", plainDataHint);
   const keys = Object.keys(members);
@@ -106,12 +107,6 @@ function visitMembers(members: Readonly<Record<string, unknown>>, walk: Walk): v
     visit(members[key], walk);
     walk.path.pop();
   }
-}
-
-/** Whether an object is a literal or without a prototype, in this realm or another. */
-function isPlain(value: object): boolean {
-  const prototype: unknown = Object.getPrototypeOf(value);
-  return prototype === Object.prototype || prototype === null || Object.getPrototypeOf(prototype) === null;
 }
 
 function add(walk: Walk, bytes: number): void {

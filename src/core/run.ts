@@ -17,7 +17,7 @@ export interface AttemptRecord {
   readonly error: LoggedError;
   /** The id of the worker that had it, with its tenant; null for what the runtime executed itself. */
   readonly worker: string | null;
-  /** Its fencing token, where a worker had it; else 0, as also in snapshots that were written before it was kept. */
+  /** Its fencing token, where a worker had it; else 0. */
   readonly token: number;
   /** How it was ended by force; null when it ended by itself. */
   readonly ending: Ending | null;

@@ -10,6 +10,7 @@ import { stableHash } from "./hash.ts";
 import { scheduleOptionsOf } from "./options/definition-options.ts";
 import { isPlainObject } from "./options/option-reader.ts";
 import { isEqualPayload } from "./payload.ts";
+import { isOneShot } from "./recurrence.ts";
 import { redactDefinition, redactedPlaces } from "./redact.ts";
 
 /** A timer that a configuration declares. */
@@ -145,9 +146,7 @@ function stepForGone(id: string, { recorded, marks, prune }: SyncInput): SyncSte
 
 /** If there are many timers, ended ones are forgotten; the mark remembers that this one was made. */
 function hasFinished({ definition, atMs }: DeclaredTimer, mark: Mark | undefined): boolean {
-  const { kind } = definition.schedule;
-  const isOnce = kind === "at" || kind === "after";
-  return isOnce && mark?.settled === fingerprint(definition, atMs);
+  return isOneShot(definition) && mark?.settled === fingerprint(definition, atMs);
 }
 
 function isMarked(mark: Mark | undefined, { definition, anchorMs }: RecordedTimer): boolean {

@@ -2,7 +2,7 @@
 
 import { describe } from "./describe.ts";
 import { tenantOf, tenantSeparator } from "./ids.ts";
-import { optionError, type RawOptions, readCount } from "./options/option-reader.ts";
+import { isWhole, optionError, type RawOptions, readCount } from "./options/option-reader.ts";
 import type { Worker } from "./state/worker-table.ts";
 import { formatDuration, parseDuration } from "./time/duration.ts";
 
@@ -34,7 +34,7 @@ function parseRate(rate: unknown): readonly [count: number, withinMs: number] {
 export function isTaskLimit(value: unknown): value is TaskLimit {
   if (!Array.isArray(value) || value.length !== 4) return false;
   const [task, ...numbers] = value as unknown[];
-  return typeof task === "string" && numbers.every((number) => Number.isSafeInteger(number) && (number as number) >= 0);
+  return typeof task === "string" && numbers.every(isWhole);
 }
 
 /** A rate as people write it: `10/1m`. */

@@ -175,7 +175,7 @@ class RememberedTimers {
     const number = this.#tenantNumbers.get(tenant) ?? this.#tenantNumbers.size;
     this.#tenantNumbers.set(tenant, number);
     this.#tenants.set(slot, number);
-    this.#bytes.set(slot, timerBytes + timers.payloadBytes(slot));
+    this.#bytes.set(slot, timerBytes + timers.payloads.bytesOf(slot));
     this.#add(number, this.#bytes.get(slot));
   }
 

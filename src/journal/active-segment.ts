@@ -113,17 +113,19 @@ export class ActiveSegment {
   }
 
   /**
-   * Seals this segment, which must be synced, and continues in `ready`, whose first entry will be `nextIndex`. Returns
+   * Seals this segment, which must be synced, and continues in that of `maker`, whose first entry will be `nextIndex`. Returns
    * the cause if the disk refuses and nothing has changed. Throws if a later step fails: then nothing more may be
    * written, and the next start repairs the directory.
    */
-  replaceBy(ready: ReadySegment, nextIndex: number): unknown {
+  replaceBy(maker: SegmentMaker, nextIndex: number): unknown {
     const { file, offset, firstIndex } = this.#state;
     const activePath = join(this.#directory, activeName);
     const name = sealedName(firstIndex, this.#sealed.newest);
     const sealedPath = join(this.#directory, name);
     assert(!this.#disk.exists(sealedPath), "no two segments begin with the same index");
+    let ready: ReadySegment;
     try {
+      ready = maker.take();
       this.#disk.rename(activePath, sealedPath);
     } catch (cause) {
       return cause;
@@ -135,6 +137,7 @@ export class ActiveSegment {
     quietly(() => this.#disk.close(file));
     this.#sealed.add({ name, firstIndex, bytes: offset });
     this.#state = stateOf(ready, nextIndex);
+    maker.release();
     return undefined;
   }
 

@@ -150,12 +150,8 @@ export function isBlank(bytes: Uint8Array, start: number, end: number): boolean 
   return end - start === blankBody.length && bytes[start] === blankBody[0] && bytes[start + 1] === blankBody[1];
 }
 
+/** The body of the frame that begins each write. */
 type HardStateBody = readonly [vote: number, commit: number, lastIndex: number];
-
-/** The packed `body`, as `packValue` returns it. */
-export function packHardState(body: HardStateBody): ReturnType<typeof packValue> {
-  return packValue(body);
-}
 
 /** The body in `bytes[start, end)`, or undefined when it is none. */
 export function unpackHardState(bytes: Uint8Array, start: number, end: number): HardStateBody | undefined {

@@ -193,7 +193,8 @@ function getU16(bytes: Uint8Array, at: number): number {
   return (bytes[at] as number) | ((bytes[at + 1] as number) << 8);
 }
 
-function getU32(bytes: Uint8Array, at: number): number {
+/** The four bytes at `at` as a number, little-endian. */
+export function getU32(bytes: Uint8Array, at: number): number {
   return (getU16(bytes, at) | (getU16(bytes, at + 2) << 16)) >>> 0;
 }
 

@@ -195,32 +195,17 @@ export class GroupCommit {
     this.#noteDurable(this.#writtenIndex);
     let refusal: unknown;
     try {
-      const ready = maker.take();
-      refusal = this.#replaceSegment(ready, batch.firstIndex);
+      refusal = segment.replaceBy(maker, batch.firstIndex);
     } catch (cause) {
-      refusal = cause;
+      this.fail(cause);
+      return false;
     }
-    if (this.#failure !== undefined) return false;
     if (refusal !== undefined) {
       this.#refuse(batch, refusal);
       return false;
     }
-    maker.release();
     backlog.restamp(this.#writtenIndex, this.#writtenCrc, segment.salt);
     return true;
-  }
-
-  /**
-   * The reason why the disk refused to change segments, if it did. A change that failed half way is a failure of the
-   * journal.
-   */
-  #replaceSegment(ready: ReturnType<SegmentMaker["take"]>, nextIndex: number): unknown {
-    try {
-      return this.#context.segment.replaceBy(ready, nextIndex);
-    } catch (cause) {
-      this.fail(cause);
-      return undefined;
-    }
   }
 
   #write(batch: Batch): boolean {

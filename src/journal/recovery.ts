@@ -115,8 +115,16 @@ function reopenActive(context: RecoveryContext, files: JournalFiles, active: Act
   try {
     const { end, salt, firstIndex } = active;
     const { isTorn } = files;
-    if (isTorn) cutTail(context, file, end.offset, files.chain.index + 1);
-    else if (files.sidecar?.syncFailed === true) rewriteTail(context, file, end.offset);
+    if (isTorn) {
+      const cut = cutTail(context, file, end.offset);
+      context.report({
+        kind: "torn-tail-cut",
+        segment: activeName,
+        offset: end.offset,
+        ...cut,
+        firstIndex: files.chain.index + 1,
+      });
+    } else if (files.sidecar?.syncFailed === true) rewriteTail(context, file, end.offset);
     // The data may only be in memory, and must be on disk before it is used.
     disk.syncDataNow(file);
     if (!isTorn && !active.hasSkipped && salt !== undefined) {
@@ -138,9 +146,12 @@ function reopenActive(context: RecoveryContext, files: JournalFiles, active: Act
   }
 }
 
-/** Saves the bytes from `offset` on in another file, then removes them. */
-function cutTail(context: RecoveryContext, file: FileHandle, offset: number, firstIndex: number): void {
-  const { directory, disk, clock, report } = context;
+/** Saves the bytes from `offset` on in another file, if there are any, then removes them. The caller syncs `file`. */
+export function cutTail(
+  { directory, disk, clock }: Pick<RecoveryContext, "directory" | "disk" | "clock">,
+  file: FileHandle,
+  offset: number,
+): { readonly bytes: number; readonly savedAs: string | undefined } {
   const window = new FileWindow(disk, file);
   const bytes = endOfData(window, offset) - offset;
   const savedAs = bytes === 0 ? undefined : asidePath(directory, disk, clock.nowMs());
@@ -149,7 +160,7 @@ function cutTail(context: RecoveryContext, file: FileHandle, offset: number, fir
     disk.syncDirectory(directory);
   }
   if (offset < window.size) disk.truncate(file, offset);
-  report({ kind: "torn-tail-cut", segment: activeName, offset, bytes, savedAs, firstIndex });
+  return { bytes, savedAs };
 }
 
 /** Copies `bytes` from `offset` to a new file and syncs it. */

@@ -10,12 +10,11 @@ import { join } from "node:path";
 import { KronError } from "../core/errors.ts";
 import type { Clock, Disk } from "../ports.ts";
 import type { Base, Damage, Skipped } from "./base.ts";
-import { endOfData, FileWindow } from "./file-window.ts";
 import { activeName, asidePath, findSealed, nextName, sidecarName, voteName } from "./files.ts";
 import { foreignSidecar, type JournalFiles, readJournalFiles } from "./journal-files.ts";
 import { type AcquireLock, acquireLock } from "./lock.ts";
 import { clusteredError } from "./opening.ts";
-import { copyAside } from "./recovery.ts";
+import { cutTail } from "./recovery.ts";
 import { createSidecar } from "./sidecar.ts";
 
 interface RepairOptions {
@@ -118,14 +117,9 @@ function cut(
 function cutSegment(directory: string, disk: Disk, clock: Clock, { segment, offset }: Damage): string[] {
   const file = disk.openWrite(join(directory, segment), { create: false });
   try {
-    const window = new FileWindow(disk, file);
-    const bytes = endOfData(window, offset) - offset;
-    const aside = asidePath(directory, disk, clock.nowMs());
-    if (bytes > 0) copyAside(disk, window, offset, bytes, aside);
-    disk.syncDirectory(directory);
-    if (offset < window.size) disk.truncate(file, offset);
+    const { savedAs } = cutTail({ directory, disk, clock }, file, offset);
     disk.syncDataNow(file);
-    return bytes > 0 ? [aside] : [];
+    return savedAs === undefined ? [] : [savedAs];
   } finally {
     disk.close(file);
   }

@@ -10,7 +10,7 @@ import { assert } from "../core/assert.ts";
 import type { KronError } from "../core/errors.ts";
 import type { CancelWait, Clock, Disk, ReplicaEntry, ReplicaState } from "../ports.ts";
 import type { ActiveSegment, SealedSegments } from "./active-segment.ts";
-import { blankBody, packHardState, packValue } from "./codec.ts";
+import { blankBody, packValue } from "./codec.ts";
 import type { EntryIndex, EntryReader } from "./entry-index.ts";
 import { activeName, roundToSectors, sectorBytes } from "./files.ts";
 import {
@@ -212,31 +212,20 @@ export class ReplicaWriter {
     if (segment.hasRoom(ReplicaBatch.bytesMax(write.entries))) return true;
     let refusal: unknown;
     try {
-      const ready = maker.take();
-      refusal = this.#replaceSegment(ready);
+      refusal = segment.replaceBy(maker, this.#stamp.lastIndex + 1);
     } catch (cause) {
-      refusal = cause;
+      this.fail(cause);
+      return false;
     }
-    if (this.#failure !== undefined) return false;
     if (refusal !== undefined) {
       this.#refuse(write, refusal);
       return false;
     }
-    maker.release();
     const { newest } = sealed;
     assert(newest !== undefined, "the segment before was sealed");
     index.seal(newest.name);
     this.#stamp.salt = segment.salt;
     return true;
-  }
-
-  #replaceSegment(ready: ReturnType<SegmentMaker["take"]>): unknown {
-    try {
-      return this.#context.segment.replaceBy(ready, this.#stamp.lastIndex + 1);
-    } catch (cause) {
-      this.fail(cause);
-      return undefined;
-    }
   }
 
   #refuse(write: Write, cause: unknown): void {
@@ -313,7 +302,7 @@ class ReplicaBatch {
     const before = (entries[0]?.index ?? stamp.lastIndex + 1) - 1;
     // If the rest of the write is lost, the replaced entries must not count as committed.
     const commit = Math.min(state.commit, before);
-    const { bytes, start, end } = packHardState([state.vote, commit, stamp.lastIndex]);
+    const { bytes, start, end } = packValue([state.vote, commit, stamp.lastIndex]);
     this.#finish(bytes, start, end, stamp);
     if (before < stamp.lastIndex) {
       this.#begin(FRAME_KIND.truncate, before, lastTerm);

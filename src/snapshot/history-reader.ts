@@ -7,7 +7,7 @@ import type { State } from "../core/state/state.ts";
 import type { Clock, SnapshotStore } from "../ports.ts";
 import { ByteReader } from "./byte-codec.ts";
 import { chunkRowsMax, decodeChunk } from "./history-codec.ts";
-import { chunksOf, lastRowOf } from "./keys.ts";
+import { chunksOf, readChunkKey } from "./keys.ts";
 
 /** Reads history. */
 export class HistoryReader implements HistorySource {
@@ -52,7 +52,7 @@ export class HistoryReader implements HistorySource {
     const toRow = Number.isFinite(below) ? [below + chunkRowsMax] : [];
     const { from, to } = chunksOf(timers.reference(slot), dropped + 1, ...toRow);
     this.#store.visit({ from, to, reverse: true }, (key, value) => {
-      const lastRow = lastRowOf(key);
+      const lastRow = readChunkKey(key).lastRow;
       const rows = decodeChunk(new ByteReader(value, "a chunk of history"));
       for (let i = rows.length - 1; i >= 0 && wantsMore; i--) {
         const rowNumber = lastRow - (rows.length - 1 - i);
@@ -82,7 +82,7 @@ export class HistoryReader implements HistorySource {
     }
     this.#store?.visit(chunksOf(timers.reference(slot), number), (key, value) => {
       const rows = decodeChunk(new ByteReader(value, "a chunk of history"));
-      found = rows[rows.length - 1 - (lastRowOf(key) - number)];
+      found = rows[rows.length - 1 - (readChunkKey(key).lastRow - number)];
       return false;
     });
     return found;

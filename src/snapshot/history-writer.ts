@@ -6,7 +6,7 @@ import type { SnapshotBatch, SnapshotStore } from "../ports.ts";
 import type { TimeSlice } from "../system/time-slice.ts";
 import { ByteReader, ByteWriter } from "./byte-codec.ts";
 import { chunkBytesMax, chunkFinishedAtMs, chunkRowsMax, encodeChunkHead, encodeRow } from "./history-codec.ts";
-import { allOf, chunkKeyOf, chunkKeysBytes, chunksOf, lastRowOf, readTimeKey, timeKeyOf } from "./keys.ts";
+import { allOf, chunkKeyOf, chunkKeysBytes, chunksOf, readChunkKey, readTimeKey, timeKeyOf } from "./keys.ts";
 
 /** Chunks whose age one checkpoint checks. */
 const sweptMax = 2_000;
@@ -187,7 +187,12 @@ export class HistoryWriter {
     const chunks: Chunk[] = [];
     this.#store.visit(chunksOf(reference, 0, toRow), (key, value) => {
       const finishedAtMs = chunkFinishedAtMs(new ByteReader(value, "a chunk of history"));
-      chunks.push({ reference, lastRow: lastRowOf(key), finishedAtMs, bytes: value.length + chunkKeysBytes });
+      chunks.push({
+        reference,
+        lastRow: readChunkKey(key).lastRow,
+        finishedAtMs,
+        bytes: value.length + chunkKeysBytes,
+      });
       return true;
     });
     return chunks;

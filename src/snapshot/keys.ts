@@ -88,11 +88,6 @@ export function numberOfKey(key: Uint8Array): number {
   return readNumber(key, 1, key.length - 1);
 }
 
-/** The last row of the chunk under `key`. */
-export function lastRowOf(key: Uint8Array): number {
-  return readNumber(key, 8, 6);
-}
-
 /** The parts of a chunk's key. */
 export function readChunkKey(key: Uint8Array): { reference: number; lastRow: number } {
   return { reference: readNumber(key, 1, 7), lastRow: readNumber(key, 8, 6) };

@@ -8,7 +8,6 @@
  */
 
 import { viewOf } from "../core/bytes.ts";
-import { readFully } from "../journal/files.ts";
 import type { Disk, FileHandle } from "../ports.ts";
 import {
   type BigValue,
@@ -22,8 +21,8 @@ import {
   readMeta,
   readU64,
 } from "./lmdb-format.ts";
-import { corruptError, readError } from "./problems.ts";
-import { ReadWindow } from "./read-window.ts";
+import { corruptError } from "./problems.ts";
+import { openToRead, ReadWindow, readUpTo } from "./read-window.ts";
 
 const cachedPagesMax = 128;
 
@@ -39,11 +38,7 @@ export class LmdbFile {
   constructor(disk: Disk, path: string) {
     this.path = path;
     this.#disk = disk;
-    try {
-      this.#file = disk.openRead(path);
-    } catch (error) {
-      throw readError(path, error);
-    }
+    this.#file = openToRead(disk, path);
     try {
       this.#meta = this.readMeta();
     } catch (error) {
@@ -80,7 +75,7 @@ export class LmdbFile {
     const cached = this.#cache.get(number);
     if (cached !== undefined && cached.isLeaf === isLeaf) return cached;
     const bytes = new Uint8Array(this.#meta.pageBytes);
-    const got = this.#readUpTo(bytes, number * bytes.length);
+    const got = readUpTo(this.#disk, this.path, this.#file, bytes, number * bytes.length);
     const page = this.#parse(got === bytes.length ? bytes : undefined, number, isLeaf);
     if (this.#cache.size >= cachedPagesMax) this.#cache.clear();
     this.#cache.set(number, page);
@@ -89,7 +84,8 @@ export class LmdbFile {
 
   /** Reads many pages and values, mostly in the order of the file. */
   walk(): LmdbWalk {
-    const read = (into: Uint8Array, position: number): number => this.#readUpTo(into, position);
+    const read = (into: Uint8Array, position: number): number =>
+      readUpTo(this.#disk, this.path, this.#file, into, position);
     const [leaves, values] = [new ReadWindow(read), new ReadWindow(read)];
     return {
       page: (number, isLeaf) => {
@@ -118,7 +114,7 @@ export class LmdbFile {
 
   /** Fills `into` from `position` on. Throws `KRON_SNAPSHOT_CORRUPT` when the file ends before that. */
   read(into: Uint8Array, position: number): void {
-    const got = this.#readUpTo(into, position);
+    const got = readUpTo(this.#disk, this.path, this.#file, into, position);
     if (got < into.length) throw this.fault(`Expected ${into.length} bytes at ${position}, got ${got}`);
   }
 
@@ -135,14 +131,6 @@ export class LmdbFile {
     const page = parseNodePage(bytes, { number, isLeaf, txn: this.#meta.txn });
     if (typeof page === "string") throw this.fault(`Page ${number}: ${page}`);
     return page;
-  }
-
-  #readUpTo(into: Uint8Array, position: number): number {
-    try {
-      return readFully(this.#disk, this.#file, into, position);
-    } catch (error) {
-      throw readError(this.path, error);
-    }
   }
 
   #metaAt(position: number, number: number): LmdbMeta {

@@ -89,7 +89,8 @@ class LmdbStore implements SnapshotStore {
   }
 
   get(key: Uint8Array): Uint8Array | undefined {
-    const file = this.#readable();
+    this.#turn.requireOpen();
+    const file = this.#file;
     if (file === undefined) return undefined;
     return this.#reading(file, () => {
       const entry = findEntry(file, key);
@@ -101,7 +102,8 @@ class LmdbStore implements SnapshotStore {
   }
 
   visit(range: SnapshotRange, visit: (key: Uint8Array, value: Uint8Array) => boolean): void {
-    const file = this.#readable();
+    this.#turn.requireOpen();
+    const file = this.#file;
     if (file === undefined) return;
     let thrown: { readonly error: unknown } | undefined;
     const take = (page: NodePage, index: number, walk: LmdbWalk): boolean => {
@@ -238,11 +240,6 @@ class LmdbStore implements SnapshotStore {
     }
     this.#disk.rename(next, path);
     this.#disk.syncDirectory(dirname(path));
-  }
-
-  #readable(): LmdbFile | undefined {
-    this.#turn.requireOpen();
-    return this.#file;
   }
 
   #requireWritable(): void {

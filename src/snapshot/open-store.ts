@@ -31,12 +31,6 @@ export const plainBytesMax = 4 * 1024 * 1024;
 /** The requested kind of store; `auto` is a plain file while that is small, then LMDB where it works. */
 export type StoreWish = "auto" | "lmdb" | "file";
 
-/** The kind of file that holds the snapshot, and the reason, for messages. */
-export interface StoreChoice {
-  readonly kind: "lmdb" | "file";
-  readonly reason: string;
-}
-
 /** How to open a directory's snapshot. */
 export interface OpenStoreOptions extends FileStoreOptions {
   readonly wish: StoreWish;
@@ -50,23 +44,18 @@ export interface OpenStoreOptions extends FileStoreOptions {
   readonly probe?: (directory: string, disk: Disk) => Promise<string | undefined>;
 }
 
-/** A store that reports its kind of file, which is final after the first write. */
-export interface ChosenStore extends SnapshotStore {
-  readonly choice: StoreChoice;
-}
-
 /**
  * Opens the snapshot in `directory`, which the caller has locked. Removes what interrupted writes have left.
  *
  * Rejects with `KRON_SNAPSHOT_CORRUPT` (`details.path` is the file), `KRON_DATA_VERSION`, or
  * `KRON_SNAPSHOT_FAILED`, also if LMDB is requested and does not work.
  */
-export async function openStore(directory: string, options: OpenStoreOptions): Promise<ChosenStore> {
+export async function openStore(directory: string, options: OpenStoreOptions): Promise<SnapshotStore> {
   const { disk, wish } = options;
   removeLeftovers(disk, directory);
   const found = await openNewest(directory, { ...options, open: (path, kind) => openKind(path, kind, options) });
-  const wanted = wish === "file" ? "file" : "lmdb";
-  const store = new SwitchingStore(directory, options, wanted, found);
+
+  const store = new SwitchingStore(directory, options, found);
   if (wish === "lmdb") await store.decide();
   return store;
 }
@@ -110,36 +99,28 @@ export async function openNewest(
   }
 }
 
-class SwitchingStore implements ChosenStore {
+class SwitchingStore implements SnapshotStore {
   readonly #directory: string;
   readonly #options: OpenStoreOptions;
   readonly #turn: OneAtATime;
   #store: SnapshotStore | undefined;
-  #choice: StoreChoice;
-  #isDecided = false;
+  /** The kind for a snapshot that is not small; undefined until LMDB was tried. */
+  #choice: SnapshotStore["kind"] | undefined;
   /** The kind of the last write. The file of the other kind no longer exists. */
   #settled: SnapshotStore["kind"] | undefined;
   /** The store of the other kind while everything is copied to it. */
   #target: SnapshotStore | undefined;
 
-  constructor(directory: string, options: OpenStoreOptions, wanted: "lmdb" | "file", found: SnapshotStore | undefined) {
+  constructor(directory: string, options: OpenStoreOptions, found: SnapshotStore | undefined) {
     this.#directory = directory;
     this.#options = options;
     this.#turn = new OneAtATime(directory);
     this.#store = found;
-    this.#choice =
-      wanted === "file"
-        ? { kind: "file", reason: "the plain file was asked for" }
-        : { kind: "lmdb", reason: "LMDB is tried once the snapshot is large" };
-    this.#isDecided = wanted === "file";
+    this.#choice = options.wish === "file" ? "file" : undefined;
   }
 
   get kind(): "lmdb" | "file" {
-    return this.#store?.kind ?? this.#choice.kind;
-  }
-
-  get choice(): StoreChoice {
-    return this.#choice;
+    return this.#store?.kind ?? this.#choice ?? "lmdb";
   }
 
   get bytes(): number {
@@ -161,9 +142,8 @@ class SwitchingStore implements ChosenStore {
       const old = this.#store;
       const { wish, plainBytesMax: smallMax = plainBytesMax } = this.#options;
       const isSmall = wish === "auto" && old?.kind !== "lmdb" && this.bytes < smallMax;
-      if (!isSmall) await this.decide();
+      const kind = isSmall ? "file" : await this.decide();
       this.#turn.requireOpen();
-      const kind = isSmall ? "file" : this.#choice.kind;
       if (old?.kind === kind) await old.write(fill);
       else await this.#carryOver(old, kind, fill);
       if (this.#settled === kind) return;
@@ -190,8 +170,8 @@ class SwitchingStore implements ChosenStore {
   }
 
   /** Finds out whether LMDB works, once. */
-  async decide(): Promise<void> {
-    if (this.#isDecided) return;
+  async decide(): Promise<SnapshotStore["kind"]> {
+    if (this.#choice !== undefined) return this.#choice;
     const { wish, disk, probe = (await probeCode()).probeLmdb } = this.#options;
     const trouble = await probe(this.#directory, disk);
     if (trouble !== undefined && wish === "lmdb") {
@@ -199,12 +179,9 @@ class SwitchingStore implements ChosenStore {
         hint: 'Use `snapshot: "auto"` or `snapshot: "file"`, or install lmdb for this platform',
       });
     }
-    this.#choice =
-      trouble === undefined
-        ? { kind: "lmdb", reason: "LMDB works here" }
-        : { kind: "file", reason: `LMDB does not work here: ${trouble}` };
-    this.#isDecided = true;
+    this.#choice = trouble === undefined ? "lmdb" : "file";
     if (trouble !== undefined) this.#options.onPlainFile?.(trouble);
+    return this.#choice;
   }
 
   /** Writes the content of `old`, and then the changes, to a store of the other kind. */

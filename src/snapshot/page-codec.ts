@@ -76,7 +76,7 @@ export class PageEncoder {
     const numbers = this.#numbers;
     timers.copyNumbers(slot, numbers);
     const payload = timers.payload(slot);
-    const isLarge = timers.hasLargePayload(slot);
+    const isLarge = timers.payloads.hasLarge(slot);
     if (isLarge) onLargePayload(slot, packCopy(payload));
     const retries = timers.retryNumbers(slot);
     const live = runs.ofSlot(slot);
@@ -86,7 +86,7 @@ export class PageEncoder {
     for (let i = 0; i < numbers.length; i++) if (numbers[i] !== 0) bits |= 1 << i;
     writer.byte(1);
     for (let shift = 0; shift < 32; shift += 8) writer.byte((bits >>> shift) & 0xff);
-    writer.filled(timers.idByteLength(slot), (target, at) => timers.copyId(slot, target, at));
+    writer.filled(timers.ids.byteLengthOf(slot), (target, at) => timers.ids.copyInto(slot, target, at));
     for (let i = 0; i < numbers.length; i++) if (numbers[i] !== 0) writer.number(numbers[i] as number);
     if (retiredBy !== undefined) writer.number(retiredBy);
     if (!hasExtras) return;
@@ -173,7 +173,7 @@ export class PageDecoder {
     const end = start + length;
     // A small payload of a timer without retries is stored without decoding it.
     const mayBePlain = bytes[start] === 0x92 && bytes[end - 1] === 0xc0;
-    if (!mayBePlain || !timers.restorePayload(slot, reader.view, start + 1, end - 1)) {
+    if (!mayBePlain || !timers.payloads.restore(slot, reader.view, start + 1, end - 1)) {
       const [payload, retries] = asArray(reader.unpack(start, length), 2, reader);
       if (payload !== null) restorePayload(this.#state, slot, payload, false);
       if (retries !== null) timers.restoreRetries(slot, asArray(retries, undefined, reader) as number[]);
@@ -187,8 +187,8 @@ export class PageDecoder {
 
 /** Restores a payload. Other versions of Kron may have written it in the other place, then the next checkpoint moves it. */
 export function restorePayload(state: State, slot: number, payload: unknown, hasOwnKey: boolean): void {
-  state.timers.setPayload(slot, payload);
-  if (state.timers.hasLargePayload(slot) === hasOwnKey) return;
+  state.timers.payloads.set(slot, payload);
+  if (state.timers.payloads.hasLarge(slot) === hasOwnKey) return;
   state.changes.touch(slot);
   state.changes.touchLargePayload(slot);
 }

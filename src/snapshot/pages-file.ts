@@ -4,7 +4,7 @@ import { createHash, type Hash } from "node:crypto";
 import { dirname } from "node:path";
 import type { KronError } from "../core/errors.ts";
 import { laterVersionError } from "../core/format.ts";
-import { readFully, removeIfThere, synced, writeFully } from "../journal/files.ts";
+import { removeIfThere, synced, writeFully } from "../journal/files.ts";
 import type { Clock, Disk, FileHandle, SkipDamaged, SnapshotRange } from "../ports.ts";
 import { TimeSlice } from "../system/time-slice.ts";
 import { requireKey } from "./keys.ts";
@@ -26,7 +26,7 @@ import {
   writeEntry,
 } from "./pages-format.ts";
 import { corruptError, readError, writeError } from "./problems.ts";
-import { ReadWindow } from "./read-window.ts";
+import { openToRead, ReadWindow, readUpTo } from "./read-window.ts";
 import { openSealed, sealBytes, sealValue } from "./sealed-value.ts";
 import { discard, nextPath } from "./snapshot-files.ts";
 
@@ -120,12 +120,7 @@ export class PagesFile {
  * Rejects with `KRON_SNAPSHOT_CORRUPT`, `KRON_DATA_VERSION`, or `KRON_SNAPSHOT_FAILED`.
  */
 export async function openPagesFile(disk: Disk, clock: Clock, path: string, isInPart = false): Promise<PagesFile> {
-  let file: FileHandle;
-  try {
-    file = disk.openRead(path);
-  } catch (error) {
-    throw readError(path, error);
-  }
+  const file = openToRead(disk, path);
   try {
     const bytes = disk.size(file);
     return new PagesFile(disk, path, file, bytes, await judgeFile(disk, clock, path, file, bytes, isInPart));
@@ -191,15 +186,6 @@ function readExactly(disk: Disk, path: string, file: FileHandle, into: Uint8Arra
   if (got < into.length) throw endsEarly(path, position, into.length);
 }
 
-/** Returns how many of the bytes there were. */
-function readUpTo(disk: Disk, path: string, file: FileHandle, into: Uint8Array, position: number): number {
-  try {
-    return readFully(disk, file, into, position);
-  } catch (error) {
-    throw readError(path, error);
-  }
-}
-
 function endsEarly(path: string, position: number, bytes: number): KronError {
   return corruptError(path, `Expected ${bytes} bytes at ${position}, got the end of the file`);
 }
@@ -227,14 +213,12 @@ export class PagesWriter {
   constructor(disk: Disk, path: string) {
     this.#disk = disk;
     this.#path = path;
-    let file: FileHandle | undefined;
     try {
       removeIfThere(disk, nextPath(path));
-      file = disk.openWrite(nextPath(path), { create: true, exclusive: true });
+      this.#file = disk.openWrite(nextPath(path), { create: true, exclusive: true });
     } catch (error) {
       throw writeError(path, error);
     }
-    this.#file = file;
     this.#append(packHeader());
   }
 

@@ -1,5 +1,9 @@
 /** Reads snapshot files. A file has many small values, and a read of its own for each would take most of the time. */
 
+import { readFully } from "../journal/files.ts";
+import type { Disk, FileHandle } from "../ports.ts";
+import { readError } from "./problems.ts";
+
 const windowBytes = 2 ** 15;
 /** In an LMDB file, large values begin on new pages, so there are gaps of up to a page between them. */
 const gapBytesMax = 2 ** 12;
@@ -50,5 +54,23 @@ export class ReadWindow {
 
   #holds(position: number, count: number): boolean {
     return position >= this.#from && position + count <= this.#from + this.#filled.length;
+  }
+}
+
+/** Fills `into` from `position` on, and returns how many bytes there were. Throws a `readError`. */
+export function readUpTo(disk: Disk, path: string, file: FileHandle, into: Uint8Array, position: number): number {
+  try {
+    return readFully(disk, file, into, position);
+  } catch (error) {
+    throw readError(path, error);
+  }
+}
+
+/** Opens a snapshot file for reading. Throws a `readError`. */
+export function openToRead(disk: Disk, path: string): FileHandle {
+  try {
+    return disk.openRead(path);
+  } catch (error) {
+    throw readError(path, error);
   }
 }

@@ -11,6 +11,7 @@
  */
 
 import { crc32, crc32OfShort } from "../journal/crc32.ts";
+import { getU32 } from "../journal/frame.ts";
 
 /** Bytes in front of each value. */
 export const sealBytes = 8;
@@ -36,12 +37,6 @@ export function openSealed(key: Uint8Array, sealed: Uint8Array): Uint8Array | un
 }
 
 // Faster than a view for each value.
-function getU32(bytes: Uint8Array, at: number): number {
-  let value = 0;
-  for (let i = 3; i >= 0; i -= 1) value = (value << 8) | (bytes[at + i] as number);
-  return value >>> 0;
-}
-
 function putU32(bytes: Uint8Array, at: number, value: number): void {
   for (let i = 0; i < 4; i += 1) bytes[at + i] = value >>> (8 * i);
 }

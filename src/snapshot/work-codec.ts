@@ -6,8 +6,7 @@
  *     [span, …]     [fromMs, toMs], the wall time in which the log was written
  *     [starts, …]   [task, withinMs, [atMs, …]], when runs of tasks with a rate have begun
  *
- * The order of each list decides which item is forgotten next. The value is missing if all lists are empty. Old values have no spans or
- * starts.
+ * The order of each list decides which item is forgotten next. The value is missing if all lists are empty. The list of starts is left out if it is empty.
  */
 
 import type { Span } from "../core/state/lived-time.ts";

@@ -20,8 +20,6 @@ test("an empty queue has no first item", () => {
   assert.is(queue.peekDueMs(), Number.POSITIVE_INFINITY);
   assert.is(queue.has(0), false);
   assert.is(queue.has(1_000_000), false);
-  assert.is(queue.dueOf(0), undefined);
-  assert.is(queue.dueOf(1_000_000), undefined);
   assert.is(queue.remove(0), false);
   assert.is(queue.remove(1_000_000), false);
 });
@@ -68,7 +66,6 @@ test("set() moves an item that is already in, both ways", () => {
   assert.is(queue.peek(), 39);
   queue.set(39, 1_000);
   queue.set(0, 500);
-  assert.is(queue.dueOf(0), 500);
   assert.is(queue.size, 40);
   assert.equal(drain(queue).slice(-2), [0, 39]);
 });
@@ -125,7 +122,6 @@ test("the queue grows past its first capacity by items and by count", () => {
   queue.set(100_000, 7);
   for (let item = 0; item < 1_000; item++) queue.set(item, item);
   assert.is(queue.size, 1_001);
-  assert.is(queue.dueOf(100_000), 7);
   assert.equal(drain(queue).slice(0, 10), [0, 1, 2, 3, 4, 5, 6, 7, 100_000, 8]);
 });
 
@@ -170,8 +166,6 @@ test("the queue behaves as a list sorted by due time, rank and item", () => {
         assert.is(queue.peek(), firstOf(model));
         assert.is(queue.peekDueMs(), model.get(firstOf(model)) ?? Number.POSITIVE_INFINITY);
         assert.is(queue.has(item), model.has(item));
-        assert.is(queue.dueOf(item), model.get(item));
-        assert.equal(Uint32Array.from(queue.items()).sort(), Uint32Array.from(model.keys()).sort());
         assert.is(queue.countUntil(dueMs), [...model.values()].filter((otherMs) => otherMs <= dueMs).length);
       }
       assert.equal(drain(queue), sorted(model));

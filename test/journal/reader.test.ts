@@ -48,7 +48,7 @@ test("readJournal() gives every entry with its position, and writes nothing", as
   is(reading.entries, 30);
   is(reading.firstIndex, 1);
   is(reading.lastIndex, 30);
-  is(reading.lastTerm, 0);
+
   is(reading.durableIndex, 30);
   ok(reading.segments > 2 && reading.bytes > 30 * 300);
   is(reading.uuid?.length, 16);

@@ -11,7 +11,7 @@ import type { SnapshotStore } from "../../src/ports.ts";
 import { openFileStore } from "../../src/snapshot/file-store.ts";
 import { probeLmdb } from "../../src/snapshot/lmdb-probe.ts";
 import { openLmdbStore } from "../../src/snapshot/lmdb-store.ts";
-import { type ChosenStore, type OpenStoreOptions, openStore } from "../../src/snapshot/open-store.ts";
+import { type OpenStoreOptions, openStore } from "../../src/snapshot/open-store.ts";
 import { setAside } from "../../src/snapshot/snapshot-files.ts";
 import { systemClock } from "../../src/system/system.ts";
 import { SimDisk } from "../support/sim-disk.ts";
@@ -31,7 +31,7 @@ function age(store: SnapshotStore): number {
   return Number(Buffer.from(store.get(bytesOf("age")) ?? "0").toString());
 }
 
-function open(directory: string, options: Partial<OpenStoreOptions> = {}): Promise<ChosenStore> {
+function open(directory: string, options: Partial<OpenStoreOptions> = {}): Promise<SnapshotStore> {
   return openStore(directory, { disk: nodeDisk, clock, wish: "auto", age, plainBytesMax: 0, ...options });
 }
 
@@ -61,11 +61,9 @@ test("auto takes LMDB, and tries it at the first write only", () =>
   inDirectory(async (directory) => {
     const store = await open(directory);
     deepEqual([store.kind, store.bytes, pairsOf(store), store.get(bytesOf("a"))], ["lmdb", 0, [], undefined]);
-    equal(store.choice.reason, "LMDB is tried once the snapshot is large");
     deepEqual(readdirSync(directory), []);
     await rejects(store.copyTo(join(directory, "copy")), hasCode("KRON_SNAPSHOT_FAILED"));
     await put(store, { a: "1" });
-    deepEqual(store.choice, { kind: "lmdb", reason: "LMDB works here" });
     deepEqual(readdirSync(directory), ["kron.snapshot"]);
     await put(store, { b: "2" });
     await store.copyTo(join(directory, "copy"));
@@ -85,7 +83,6 @@ test("without LMDB auto takes the plain file, and says why", () =>
     await put(store, { a: "1" });
     await put(store, { a: "2" });
     deepEqual(told, ["no binary"]);
-    deepEqual(store.choice, { kind: "file", reason: "LMDB does not work here: no binary" });
     deepEqual([store.kind, readdirSync(directory)], ["file", ["kron.snapshot.pages"]]);
     await store.close();
   }));
@@ -94,11 +91,11 @@ test("a wish is granted or refused, never bent", () =>
   inDirectory(async (directory) => {
     await rejects(open(directory, { wish: "lmdb", probe: missing }), hasCode("KRON_SNAPSHOT_FAILED"));
     const file = await open(directory, { wish: "file", probe: missing });
-    deepEqual(file.choice, { kind: "file", reason: "the plain file was asked for" });
+    equal(file.kind, "file");
     await put(file, { a: "1" });
     await file.close();
     const lmdb = await open(directory, { wish: "lmdb" });
-    deepEqual([lmdb.choice.reason, lmdb.kind], ["LMDB works here", "file"]);
+    equal(lmdb.kind, "file");
     await lmdb.close();
   }));
 
@@ -200,7 +197,6 @@ test("a probe that fails because of a full disk decides nothing", () =>
     };
     const store = await open(directory, { disk });
     await rejects(put(store, { a: "1" }), hasCode("KRON_DISK_FULL"));
-    equal(store.choice.reason, "LMDB is tried once the snapshot is large");
     isFull = false;
     await put(store, { a: "1" });
     equal(store.kind, "lmdb");
@@ -231,15 +227,16 @@ test("where a trial of LMDB ends badly, or its package is missing, the plain fil
       import { openStore } from "./src/snapshot/open-store.js";
       ${clockOnly}
       const options = { disk: nodeDisk, clock: systemClock(), wish: "auto", age: () => 1 };
-      const store = await openStore(process.argv[2], options);
+      let reason;
+      const store = await openStore(process.argv[2], { ...options, onPlainFile: (told) => { reason = told; } });
       await store.write(async (batch) => batch.put(Buffer.from("b"), Buffer.from("2")));
-      process.stdout.write(JSON.stringify([store.kind, store.choice.reason, String(store.get(Buffer.from("a")))]));
+      process.stdout.write(JSON.stringify([store.kind, reason, String(store.get(Buffer.from("a")))]));
       await store.close();`;
     writeFileSync(join(elsewhere, "main.js"), script);
     const { stdout, stderr } = spawnSync(execPath, [join(elsewhere, "main.js"), directory], { encoding: "utf8" });
     const [kind, reason, a] = JSON.parse(stdout || JSON.stringify([stderr])) as string[];
     deepEqual([kind, a], ["file", "49"]);
-    ok(/LMDB does not work here: .*lmdb/.test(reason ?? ""), reason);
+    ok(/lmdb/.test(reason ?? ""), reason);
   }));
 
 test("close() while everything is carried over ends it", () =>

@@ -61,7 +61,7 @@ function checkDefinitions(state: State, problems: string[]): void {
 function checkEmptySlot(state: State, slot: number, problems: string[]): void {
   const [, ...numbers] = state.timers.numbers(slot);
   if (numbers.some((number) => number !== 0)) problems.push(`slot ${slot} is empty and has numbers left`);
-  if (state.timers.hasPayload(slot)) problems.push(`slot ${slot} is empty and has a payload left`);
+  if (state.timers.payloads.has(slot)) problems.push(`slot ${slot} is empty and has a payload left`);
   if (state.history.lengthOf(slot) !== 0) problems.push(`slot ${slot} is empty and has history left`);
 }
 

@@ -78,7 +78,7 @@ export class PayloadTable {
     return new Reader(this.#slab.bytesAt(position), from, this.#names).value();
   }
 
-  /** Whether the slot has a payload that is not kept as bytes. */
+  /** Whether the slot has a payload that is not kept as bytes. Snapshots have these under keys of their own. */
   hasLarge(slot: number): boolean {
     return this.#others.size > 0 && this.#others.has(slot);
   }

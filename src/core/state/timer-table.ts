@@ -11,7 +11,7 @@
 import { assert } from "../assert.ts";
 import { writeUtf8 } from "../bytes.ts";
 import { type Tenant, tenantSeparator } from "../ids.ts";
-import { byteColumn, type Column, floatColumn, wordColumn } from "./column.ts";
+import { byteColumn, Column, floatColumn, wordColumn } from "./column.ts";
 import { IdTable } from "./id-table.ts";
 import type { Span } from "./lived-time.ts";
 import { PayloadTable } from "./payload-table.ts";
@@ -32,7 +32,7 @@ export interface TimerTableLimits {
   readonly generationMax?: number;
 }
 
-/** All data of timers. Everybody may read the columns; only `apply` writes them. */
+/** All data of timers. Everybody may read columns, ids and payloads; only `apply` and the loading of a snapshot write them. */
 export class TimerTable {
   readonly definition = wordColumn();
   /** The sequence number of the record that defined the timer last. */
@@ -72,16 +72,17 @@ export class TimerTable {
   readonly aheadFromMs = floatColumn();
   readonly aheadToMs = floatColumn();
 
-  readonly #ids = new IdTable();
+  readonly ids = new IdTable();
   #slotCount = 0;
   readonly #generation = wordColumn();
   readonly #free: number[] = [];
   readonly #freePosition = wordColumn();
-  readonly #payloads = new PayloadTable();
+  readonly payloads = new PayloadTable();
   readonly #retries = new Map<number, RetryWindow>();
   readonly #timersMax: number;
   readonly #generationMax: number;
-  readonly #columns: readonly AnyColumn[] = this.#allColumns();
+  /** The public columns. Their order above is their order in snapshots. */
+  readonly #columns: readonly AnyColumn[] = Object.values(this).filter((field) => field instanceof Column);
 
   constructor(limits: TimerTableLimits = {}) {
     this.#timersMax = limits.timersMax ?? slotsMax;
@@ -90,7 +91,7 @@ export class TimerTable {
   }
 
   get size(): number {
-    return this.#ids.size;
+    return this.ids.size;
   }
 
   /** One more than the highest slot ever used; slots below it may be empty. */
@@ -109,21 +110,21 @@ export class TimerTable {
   }
 
   slotOf(id: string): number | undefined {
-    return this.#ids.slotOf(id);
+    return this.ids.slotOf(id);
   }
 
   has(slot: number): boolean {
-    return this.#ids.has(slot);
+    return this.ids.has(slot);
   }
 
   /** Returns a new string at each call. To check whether a timer exists, call `has`. */
   idOf(slot: number): string | undefined {
-    return this.#ids.idOf(slot);
+    return this.ids.idOf(slot);
   }
 
   /** The tenant of the timer in a slot. A million timers may be asked for theirs, so no id is decoded. */
   tenantOf(slot: number): Tenant {
-    return this.#ids.partBefore(slot, separatorBytes) ?? null;
+    return this.ids.partBefore(slot, separatorBytes) ?? null;
   }
 
   reference(slot: number): number {
@@ -133,7 +134,7 @@ export class TimerTable {
   /** The slot a reference names, or undefined when its timer has been forgotten. */
   resolve(reference: number): number | undefined {
     const slot = reference % slotsMax;
-    const isCurrent = Number.isInteger(slot) && this.#ids.has(slot) && this.reference(slot) === reference;
+    const isCurrent = Number.isInteger(slot) && this.ids.has(slot) && this.reference(slot) === reference;
     return isCurrent ? slot : undefined;
   }
 
@@ -141,7 +142,7 @@ export class TimerTable {
   insert(id: string): number {
     assert(!this.isFull, "there is room for a timer");
     const slot = this.nextSlot;
-    this.#ids.insert(slot, id);
+    this.ids.insert(slot, id);
     if (slot === this.#slotCount) this.#slotCount += 1;
     else this.#free.pop();
     this.#freePosition.set(slot, 0);
@@ -150,9 +151,9 @@ export class TimerTable {
 
   /** Forgets a timer: its id is free, its references are stale, its columns zero. */
   remove(slot: number): void {
-    assert(this.#ids.has(slot), "the slot holds a timer");
-    this.#ids.remove(slot);
-    this.#payloads.delete(slot);
+    assert(this.ids.has(slot), "the slot holds a timer");
+    this.ids.remove(slot);
+    this.payloads.delete(slot);
     this.#retries.delete(slot);
     for (const column of this.#columns) column.set(slot, 0);
     if (this.#generation.get(slot) >= this.#generationMax) return;
@@ -167,33 +168,9 @@ export class TimerTable {
     return toMs === 0 ? undefined : { fromMs: this.aheadFromMs.get(slot), toMs };
   }
 
-  hasPayload(slot: number): boolean {
-    return this.#payloads.has(slot);
-  }
-
-  /** Whether the timer has a payload of more than some 250 bytes. Snapshots have these under keys of their own. */
-  hasLargePayload(slot: number): boolean {
-    return this.#payloads.hasLarge(slot);
-  }
-
-  /** The payload, or undefined when the timer has none; to know whether it has one, ask `hasPayload`. */
+  /** The payload, or undefined when the timer has none; to know whether it has one, ask `payloads.has`. */
   payload(slot: number): unknown {
-    return this.#payloads.get(slot);
-  }
-
-  /** Null, the log's word for "none", removes the payload. */
-  setPayload(slot: number, payload: unknown): void {
-    this.#payloads.set(slot, payload);
-  }
-
-  /** As `PayloadTable.restore`. */
-  restorePayload(slot: number, bytes: DataView, from: number, to: number): boolean {
-    return this.#payloads.restore(slot, bytes, from, to);
-  }
-
-  /** About the bytes that the payload takes. */
-  payloadBytes(slot: number): number {
-    return this.#payloads.bytesOf(slot);
+    return this.payloads.get(slot);
   }
 
   noteRetry(slot: number, atMs: number): void {
@@ -241,30 +218,20 @@ export class TimerTable {
     return this.#freePosition.get(slot);
   }
 
-  /** Bytes of UTF-8 of the id in a slot. */
-  idByteLength(slot: number): number {
-    return this.#ids.byteLengthOf(slot);
-  }
-
-  /** Copies the UTF-8 of the id in a slot to `target` from `at` on, without making a string; returns where it ends. */
-  copyId(slot: number, target: DataView, at: number): number {
-    return this.#ids.copyInto(slot, target, at);
-  }
-
   /**
-   * Restores a timer, with its id in UTF-8 as `copyId` wrote it. Restore slots once, in growing order, then their numbers, and in the end
-   * call `linkRestored`.
+   * Restores a timer, with its id in UTF-8 as `ids.copyInto` wrote it. Restore slots once, in growing order, then their numbers, and in
+   * the end call `linkRestored`.
    */
   restore(slot: number, generation: number, bytes: DataView, from: number, to: number): void {
     assert(slot === this.#slotCount, "slots are restored in order");
-    this.#ids.restore(slot, bytes, from, to);
+    this.ids.restore(slot, bytes, from, to);
     this.#slotCount += 1;
     this.#generation.set(slot, generation);
   }
 
   /** Makes restored timers known by their ids. Returns false if two have the same one. */
   linkRestored(): boolean {
-    return this.#ids.linkRestored(this.#slotCount);
+    return this.ids.linkRestored(this.#slotCount);
   }
 
   /**
@@ -287,35 +254,6 @@ export class TimerTable {
   /** Restores the result of `retryNumbers`. */
   restoreRetries(slot: number, numbers: readonly number[]): void {
     this.#retries.set(slot, RetryWindow.of(numbers));
-  }
-
-  #allColumns(): AnyColumn[] {
-    return [
-      this.definition,
-      this.revision,
-      this.status,
-      this.anchorMs,
-      this.nextAtMs,
-      this.createdAtMs,
-      this.lastScheduledAtMs,
-      this.lastDueAtMs,
-      this.lastFinishedAtMs,
-      this.busyUntilMs,
-      this.lastTookUs,
-      this.lastOutcome,
-      this.liveRuns,
-      this.runningRuns,
-      this.waitingRuns,
-      this.succeededCount,
-      this.deadCount,
-      this.missedCount,
-      this.skippedCount,
-      this.historyCount,
-      this.errorRow,
-      this.lastToken,
-      this.aheadFromMs,
-      this.aheadToMs,
-    ];
   }
 }
 

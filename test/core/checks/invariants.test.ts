@@ -140,7 +140,7 @@ test("definitions counted wrongly or kept for no timer are found", () => {
 
 test("remains of a forgotten timer are found", () => {
   finds(/slot 1 is empty and has numbers left/, ({ timers }) => timers.nextAtMs.set(1, 5));
-  finds(/slot 1 is empty and has a payload left/, ({ timers }) => timers.setPayload(1, 5));
+  finds(/slot 1 is empty and has a payload left/, ({ timers }) => timers.payloads.set(1, 5));
   finds(/slot 1 is empty and has history left/, ({ state, slot }) => {
     state.history.visit(slot, (row) => {
       state.history.add(1, row);

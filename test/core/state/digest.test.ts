@@ -71,7 +71,7 @@ test("every part of the state is in the digest", () => {
     ({ state }) => (state.atMs += 1),
     ({ state }) => (state.boot += "x"),
     ({ state }) => (state.isRunning = false),
-    (lab) => lab.state.timers.setPayload(slot(lab), { b: [1, 2], a: null }),
+    (lab) => lab.state.timers.payloads.set(slot(lab), { b: [1, 2], a: null }),
     (lab) => lab.state.timers.noteRetry(slot(lab), 1),
     (lab) => lab.state.timers.deadCount.add(slot(lab), 1),
     (lab) => lab.state.timers.revision.add(slot(lab), 1),
@@ -146,7 +146,7 @@ test("different values hardly ever share a digest", () => {
   const lab = new StateLab();
   const slot = lab.create("a", definitionOf(), 11_000);
   for (let n = 0; n < 20_000; n++) {
-    lab.state.timers.setPayload(slot, n);
+    lab.state.timers.payloads.set(slot, n);
     seen.add(digest(lab.state));
   }
   assert.is(seen.size, 20_000);

@@ -26,7 +26,7 @@ test("a removed timer leaves no data in its slot", () => {
   const slot = table.insert("a");
   table.nextAtMs.set(slot, 5);
   table.liveRuns.set(slot, 6);
-  table.setPayload(slot, { a: 1 });
+  table.payloads.set(slot, { a: 1 });
   table.noteRetry(slot, 3_600_000);
   assert.is(table.retriesIn7Days(slot, 3_600_000), 1);
   assert.is(table.retryNumbers(slot).length, 169);
@@ -48,8 +48,8 @@ test("a removed timer leaves no data in its slot", () => {
 test("null and undefined both mean no payload", () => {
   const table = new TimerTable();
   for (const none of [null, undefined]) {
-    table.setPayload(0, 1);
-    table.setPayload(0, none);
+    table.payloads.set(0, 1);
+    table.payloads.set(0, none);
     assert.is(table.payload(0), undefined);
   }
 });
@@ -123,8 +123,8 @@ test("a table put back slot by slot is the one it was copied from", () => {
   for (let slot = 0; slot < table.slotCount; slot++) {
     table.copyNumbers(slot, numbers);
     if (table.has(slot)) {
-      assert.is(table.copyId(slot, bytes, 7), 7 + table.idByteLength(slot));
-      again.restore(slot, numbers[0] ?? 0, bytes, 7, 7 + table.idByteLength(slot));
+      assert.is(table.ids.copyInto(slot, bytes, 7), 7 + table.ids.byteLengthOf(slot));
+      again.restore(slot, numbers[0] ?? 0, bytes, 7, 7 + table.ids.byteLengthOf(slot));
       for (let place = 1; place < numbers.length; place++) {
         again.restoreNumbers(place, slot, numbers, place, place + 1);
       }
