@@ -48,7 +48,8 @@ export class Dispatcher {
     this.prefetch = new Prefetch({
       ...parts,
       mayWait: parts.mayPrefetch,
-      hasSlot: (run) => this.#attempts.size - this.slotlessCount < parts.concurrency && this.#hasOwnSlot(run),
+      hasSlot: () => this.#attempts.size - this.slotlessCount < parts.concurrency,
+      hasOwnSlot: (run) => this.#hasOwnSlot(run),
       begin: (run) => this.#start(run),
     });
   }

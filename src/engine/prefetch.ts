@@ -36,8 +36,10 @@ export interface PrefetchParts {
   readonly clock: Clock;
   /** Whether jobs may wait here, and not only go back. */
   readonly mayWait: () => boolean;
-  /** Whether this runtime, and the timer of the run, have a free slot. */
-  readonly hasSlot: (run: Run) => boolean;
+  /** Whether this runtime has a free slot. */
+  readonly hasSlot: () => boolean;
+  /** Whether the timer of the run has one. */
+  readonly hasOwnSlot: (run: Run) => boolean;
   /** Executes a job, which takes a slot. */
   readonly begin: (run: Run) => void;
 }
@@ -92,17 +94,27 @@ export class Prefetch {
     // A function may end during the call that begins it, and hundreds of such calls in each other would not fit on the stack.
     if (this.#isBeginning) return;
     this.#isBeginning = true;
-    const { clock, hasSlot, begin } = this.#parts;
+    const { clock, begin } = this.#parts;
     const untilMs = clock.monotonicMs() + turnMsMax;
-    for (let first = this.#first(); first !== undefined && hasSlot(first.run); first = this.#first()) {
+    for (let run = this.#next(); run !== undefined; run = this.#next()) {
       if (clock.monotonicMs() > untilMs) {
         clock.wakeAfter(0, () => this.#continue());
         return;
       }
-      this.#waiting.delete(first.run.id);
-      begin(first.run);
+      this.#waiting.delete(run.id);
+      begin(run);
     }
     this.#isBeginning = false;
+  }
+
+  /** The first job that has a slot. The runs of a full timer hold up no others. */
+  #next(): Run | undefined {
+    const { hasSlot, hasOwnSlot } = this.#parts;
+    const first = this.#first()?.run;
+    if (first === undefined || !hasSlot()) return undefined;
+    if (hasOwnSlot(first)) return first;
+    for (const { run } of this.#waiting.values()) if (run.slot !== first.slot && hasOwnSlot(run)) return run;
+    return undefined;
   }
 
   #continue(): void {
@@ -130,6 +142,12 @@ export class Prefetch {
   /** Gives all jobs back to the queue. */
   giveAllBack(): void {
     for (const { run } of [...this.#waiting.values()]) this.giveBack(run);
+  }
+
+  /** Gives back the runs of a timer that was cancelled or changed, as they may no longer begin. */
+  giveBackOf(slot: number): void {
+    if (this.#waiting.size === 0 || this.#parts.ledger.state.timers.runningRuns.get(slot) === 0) return;
+    for (const { run } of this.#waiting.values()) if (run.slot === slot) this.giveBack(run);
   }
 
   /** Gives a job back to the queue. */

@@ -24,6 +24,7 @@
 import type { Outcome } from "../core/applied.ts";
 import { encodeDefinition, type TimerDefinition } from "../core/definition.ts";
 import { DueQueue } from "../core/due-queue.ts";
+import { oldestToRunMs } from "../core/misfire.ts";
 import { Status } from "../core/outcome.ts";
 import { loggedBytes } from "../core/payload.ts";
 import {
@@ -146,6 +147,11 @@ export class Scheduler implements StartSlots {
   /** Starts no more runs. */
   close(): void {
     this.#isOpen = false;
+  }
+
+  /** Whether runs may begin. After a refused write, the records that the log still lacks come first, above all `RUNTIME_STARTED`. */
+  get #isStarting(): boolean {
+    return this.#isOpen && this.#deps.ledger.isWritable;
   }
 
   /**
@@ -271,7 +277,7 @@ export class Scheduler implements StartSlots {
 
   /** When `pump` has work next; Infinity while it only waits for the log. */
   nextWakeMs(): number {
-    if (!this.#isOpen || !this.#deps.ledger.isWritable) return Number.POSITIVE_INFINITY;
+    if (!this.#isStarting) return Number.POSITIVE_INFINITY;
     const dueMs = Math.min(this.#nextLookMs, this.tasks.nextRetryMs());
     if (!this.hasFreeSlot) return dueMs;
     return this.#lists.hasReady ? 0 : Math.min(dueMs, this.#starved.peekDueMs(), this.#retries.peekDueMs());
@@ -383,9 +389,17 @@ export class Scheduler implements StartSlots {
       case Kind.TIMER_CREATED:
         if (record === this.#lastWaitingJob) this.#lastWaitingJob = undefined;
         break;
+      case Kind.TIMER_UPDATED:
+        // A job of a task stays, as the entry that starts it may update its options.
+        if (outcome?.kind === "timer" && this.tasks.taskOf(outcome.slot) === undefined) {
+          this.#deps.prefetch.giveBackOf(outcome.slot);
+        }
+        break;
       case Kind.TIMER_CANCELLED:
+        if (outcome?.kind !== "timer") break;
+        this.#deps.prefetch.giveBackOf(outcome.slot);
         // A run that was made after the request to cancel is cancelled together with its timer.
-        if (outcome?.kind === "timer") this.#noteRunsOf(outcome.slot);
+        this.#noteRunsOf(outcome.slot);
         break;
       case Kind.RUN_TRIGGERED:
         if (beginsAttempt(record)) this.#countStart(workerOf(record), -1);
@@ -421,7 +435,7 @@ export class Scheduler implements StartSlots {
       this.#lists.promote(run.slot);
     }
     this.#notStartedCount = 0;
-    while (this.#notStartedCount < notStartedMax && this.#isOpen && this.#deps.ledger.isWritable) {
+    while (this.#notStartedCount < notStartedMax && this.#isStarting) {
       if (this.#deps.apps.isUsed && this.#startInApp(nowMs)) continue;
       if (this.hasFreeSlot ? this.#startOne(nowMs) : this.#startAhead(nowMs)) continue;
       if (this.#nextLookMs > nowMs) return;
@@ -536,12 +550,14 @@ export class Scheduler implements StartSlots {
   }
 
   /** Begins a job in the entry that makes it, if no other work waits for the slot. Call it directly after `created` was proposed. */
-  noteNewJob({ target, jitterMs }: TimerDefinition, created: TimerCreated, nowMs: number): void {
+  noteNewJob(definition: TimerDefinition, created: TimerCreated, nowMs: number): void {
+    const { target, jitterMs } = definition;
     const [, id, , , dueMs] = created;
-    const hasSlot = this.#isOpen && this.hasFreeSlot && this.#lastWaitingJob === undefined && !this.#lists.hasReady;
+    const hasSlot = this.#isStarting && this.hasFreeSlot && this.#lastWaitingJob === undefined && !this.#lists.hasReady;
     const isFirst = hasSlot && Math.min(this.#due.peekDueMs(), this.#ownDueMs(nowMs)) > nowMs;
+    const isInTime = dueMs <= nowMs && dueMs >= oldestToRunMs(definition, nowMs);
     // An id that was cancelled may still have a run.
-    const isDue = isFirst && dueMs <= nowMs && jitterMs === 0 && this.#state.timers.slotOf(id) === undefined;
+    const isDue = isFirst && isInTime && jitterMs === 0 && this.#state.timers.slotOf(id) === undefined;
     if (isDue && target.kind === "task" && this.tasks.isOwnTask(target.task)) {
       this.noteStartProposed(0);
       this.#deps.ledger.propose([Kind.RUN_DUE, timerBefore, dueMs, 0, 0, 2]);
@@ -609,7 +625,7 @@ export class Scheduler implements StartSlots {
    * `Ledger.together`.
    */
   claim(request: TaskRequest, nowMs: number): WaitingTask | undefined {
-    if (!this.#isOpen || !this.#deps.ledger.isWritable) return undefined;
+    if (!this.#isStarting) return undefined;
     const { waiting, limits } = this.tasks;
     const open = { tasks: limits.open(request.tasks, request.worker), scope: request.scope };
     let missedCount = 0;
@@ -675,7 +691,7 @@ export class Scheduler implements StartSlots {
 
   /** The process in which a new run of the timer may begin its first attempt at once; undefined if it has to wait. */
   takerOfNewRun(slot: number): TaskTaker | undefined {
-    if (!this.#isOpen || !this.#deps.canRun(slot) || this.tasks.taskOf(slot) !== undefined) return undefined;
+    if (!this.#isStarting || !this.#deps.canRun(slot) || this.tasks.taskOf(slot) !== undefined) return undefined;
     const definition = this.#state.definitionOf(slot);
     const mayStart =
       definition.overlap === "allow"

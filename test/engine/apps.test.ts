@@ -4,6 +4,7 @@ import { equal, is, match, ok } from "uvu/assert";
 import { checkState } from "../../src/core/checks/invariants.ts";
 import { isKronError, KronError } from "../../src/core/errors.ts";
 import { FromApp, ToApp } from "../../src/engine/app-protocol.ts";
+import { Jobs, readJobTimer } from "../../src/engine/jobs.ts";
 import type { RunContext } from "../../src/runners/callback-context.ts";
 import { EngineRig, Work } from "../support/engine-rig.ts";
 import { RigApp, type RigAppOptions } from "../support/rig-app.ts";
@@ -481,6 +482,24 @@ test("the functions of an engine that has lost its log continue, and the next en
   await app.connect();
   await rig.clock.advance("1m");
   equal([rig.runEvents("t"), rig.runEvents("short"), rig.runEvents("module")[2]], [once, once, "RUN_LOST 1"]);
+});
+
+test("no run begins before the log has the start of its engine, as the process before would get it", async () => {
+  const rig = new EngineRig();
+  rig.heir = new RigApp(rig, { isRemote: true }).attempts;
+  rig.restart();
+  await rig.add("t", { every: "1d" });
+  rig.heir = undefined;
+  rig.restart();
+  rig.log.isFull = true;
+  const work = new Work(rig, 2_000);
+  rig.task("work", work.run);
+  await rig.add("t", { every: "1d" }, work.run);
+  rig.log.isFull = false;
+  const job = readJobTimer("job", { task: "work" }, rig.engine.recurrences, rig.clock.nowMs());
+  await rig.settle(Promise.all([new Jobs(rig.engine).enqueue([job]), rig.commands.trigger("t", null, 0)]));
+  await rig.clock.advance("1m");
+  equal([work.began.length, rig.engine.runningCount], [2, 0]);
 });
 
 test.run();

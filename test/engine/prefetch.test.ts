@@ -111,6 +111,7 @@ test("after some milliseconds of short jobs, the others begin in the next turn",
     clock: clock as unknown as Clock,
     mayWait: () => true,
     hasSlot: () => true,
+    hasOwnSlot: () => true,
     begin: ({ id }) => {
       begun.push(id);
       nowMs += turnMsMax / 2;
@@ -350,6 +351,52 @@ test("two calls that make the same job at once begin one run", async () => {
     ["created", "unchanged"],
   );
   assert.equal([work.began.length, rig.engine.scheduler.startsProposed], [1, 0]);
+});
+
+test("a run that waits for a slot of its timer holds up no other jobs", async () => {
+  const rig = new EngineRig({ concurrency: 6 });
+  await rig.add("full", { every: "1d", overlap: "allow", concurrency: 2 }, new Work(rig, 60_000).run);
+  for (let n = 0; n < 2; n++) await rig.settle(rig.commands.trigger("full", null, 0));
+  const work = new Work(rig, 1);
+  for (let n = 0; n < 600; n++) await rig.add(`once-${n}`, { after: "1s" }, work.run);
+  await rig.clock.advance("995ms");
+  await writeSlowly(rig, 2, 30);
+  const before = work.began.length;
+  void rig.commands.trigger("full", null, 0);
+  await writeSlowly(rig, 2, 80);
+  // 4 slots can execute 320 runs in this time.
+  assert.ok(work.began.length - before > 200, `${work.began.length - before} began`);
+});
+
+for (const change of ["cancelled", "changed"]) {
+  test(`runs that were started ahead go back when their timer is ${change}`, async () => {
+    const rig = new EngineRig({ concurrency: 2 });
+    let beganCount = 0;
+    const run = async (): Promise<void> => {
+      beganCount += 1;
+      await rig.sleep(beganCount > 30 ? 60 : 1);
+    };
+    await rig.add("t", { every: "1d", overlap: "allow" }, run);
+    for (let n = 0; n < 100; n++) void rig.commands.trigger("t", null, 0);
+    while (beganCount < 32) await writeSlowly(rig, 2, 1);
+    rig.log.release();
+    assert.ok(rig.engine.dispatcher.prefetch.size > 1);
+    if (change === "changed") await rig.add("t", { every: "1d", overlap: "queue" }, run);
+    else await rig.settle(rig.commands.cancel("t", false));
+    await rig.clock.advance("80ms");
+    assert.is(beganCount, change === "changed" ? 33 : 32);
+  });
+}
+
+test("a job that arrives later than its limit is missed, also with a free slot", async () => {
+  const rig = new EngineRig();
+  const work = new Work(rig, 1);
+  rig.task("work", work.run);
+  const job = readJobTimer("a", { task: "work", misfire: { within: "5s" } }, rig.engine.recurrences, rig.clock.nowMs());
+  await rig.clock.advance("6s");
+  await rig.settle(new Jobs(rig.engine).enqueue([job]));
+  await rig.clock.advance("1s");
+  assert.equal([work.began, rig.account("a")], [[], ["MISSED(late) @0"]]);
 });
 
 test.run();
