@@ -303,9 +303,10 @@ export function keepGoing(state: State, slot: number, atMs: number): void {
   timers.nextAtMs.set(slot, fromMs + Math.min(schedule.everyMs, durationMsMax));
 }
 
-// Timers that have ended are remembered for some time, in order, and then forgotten.
-
-/** Call it when a timer has become done or has lost a run. Once both hold, the timer joins the retired ones. */
+/**
+ * Call it when a timer has become done or has lost a run. Once both hold, the timer joins the retired ones. These are remembered for some
+ * time, in order, and then forgotten.
+ */
 export function retireIfDone(state: State, slot: number, applied: Applied): void {
   const { timers, retired } = state;
   if (!isDone(timers.status.get(slot)) || timers.liveRuns.get(slot) > 0) return;

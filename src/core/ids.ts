@@ -10,7 +10,7 @@ import { KronError } from "./errors.ts";
 /** The longest timer id, in bytes of UTF-8. */
 const timerIdBytesMax = 200;
 
-/** Separates the tenant from the name in ids of the log, see `ids.ts`. Names cannot contain it. */
+/** Separates the tenant from the name in ids of the log. Names cannot contain it. */
 export const tenantSeparator = "\u241f";
 
 /**

@@ -80,8 +80,7 @@ export function asOpenError(error: unknown, directory: string, doing = "open the
   );
 }
 
-// Creates a journal that begins after a snapshot, for a directory that is restored from a backup.
-
+/** A journal that begins after a snapshot, for a directory that is restored from a backup. */
 interface NewJournal {
   /** The id of the snapshot's journal, 16 bytes. */
   readonly uuid: Uint8Array;
