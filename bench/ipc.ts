@@ -44,7 +44,7 @@ const methods: ReadonlyMap<string, IpcMethod> = new Map<string, IpcMethod>([
 ]);
 
 async function serve(directory: string): Promise<void> {
-  const identity = { uuid: "bench", mode: "bench", version: "0" };
+  const identity = { uuid: "bench", mode: "bench" };
   const logger = { debug: ignore, info: ignore, warn: ignore, error: console.error };
   await IpcServer.listen(directory, { methods, identity, clock, random: systemRandom(), logger });
 }
@@ -165,7 +165,7 @@ async function echoSocket(directory: string): Promise<Socket> {
 }
 
 async function measure(directory: string, forMs: number): Promise<void> {
-  const client = await IpcClient.connect(directory, { clock, name: "bench" });
+  const client = await IpcClient.connect(directory, { clock });
   const frame = requestFrame();
   const rates = { calls: [] as number[], later: [] as number[], echo: [] as number[], link: [] as number[] };
   const waits = { calls: [] as number[], echo: [] as number[] };

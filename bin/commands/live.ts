@@ -11,7 +11,6 @@ import type { RuntimeStatus } from "../../src/api/results.ts";
 import { isKronError, KronError } from "../../src/core/errors.ts";
 import { portName, socketName } from "../../src/ipc/endpoint.ts";
 import { systemClock } from "../../src/system/system.ts";
-import { packageVersion } from "../../src/system/version.ts";
 import type { CommandContext } from "../context.ts";
 import { CommandError, ExitCode } from "../exit-codes.ts";
 import { printable } from "../text/printable.ts";
@@ -83,7 +82,7 @@ async function findLive(context: CommandContext): Promise<Live | undefined> {
 /** A connection to the runtime of the directory. Rejects with a `CommandError` if there is none. */
 export async function connectLive({ dataDir, store }: CommandContext): Promise<Live> {
   const { IpcClient: Client } = await import("../../src/ipc/client.ts");
-  const options = { clock: systemClock(), name: "cli", version: packageVersion(), deadlineMs: connectMs };
+  const options = { clock: systemClock(), deadlineMs: connectMs };
   let client: RuntimeClient;
   try {
     client = (await Client.connect(dataDir, options)) as RuntimeClient;

@@ -160,7 +160,7 @@ export class ClusterLog implements Log, ClusterControl {
     const { status, members } = this.membership;
     const { peers } = this.#log.node;
     return clusterView(status, members, {
-      isUp: (id) => this.#transport.linkTo(id).isUp,
+      isUp: (id) => this.#transport.isUp(id),
       isHeard: (id) => peers.isHeard(id, this.#parts.settings.timing.electionMs),
       clockOf: (id) => peers.clockOf(id),
     });

@@ -118,16 +118,11 @@ export class ClientSession extends Session {
 
   #challenged(frame: IncomingFrame): void {
     const server = readChallenge(frame.body);
-    const { protocolMin, protocolMax, uuid } = this.#options.hello;
+    const { protocolMin, protocolMax } = this.#options.hello;
     if (frame.epoch === 0) throw protocolError("Expected an epoch that is not 0", { fault: "epoch" });
     if (server.protocol < protocolMin || server.protocol > protocolMax) {
       const message = `Expected version ${protocolMin} to ${protocolMax} of the protocol, the server chose ${server.protocol}`;
       throw new KronError("KRON_IPC_VERSION", message, { hint: "Use the same version of Kron on both sides" });
-    }
-    if (uuid !== undefined && server.uuid !== uuid) {
-      throw new KronError("KRON_IPC_FOREIGN", "Expected the server of another directory", {
-        details: { expected: uuid, got: server.uuid },
-      });
     }
     this.writer.epoch = frame.epoch;
     const { token } = this.#options;

@@ -6,7 +6,7 @@ import { randomBytes } from "node:crypto";
 import { realpathSync } from "node:fs";
 import { connect, type Socket } from "node:net";
 import { isKronError, KronError } from "../core/errors.ts";
-import type { Clock, Link, Random } from "../ports.ts";
+import type { Clock, Link } from "../ports.ts";
 import { pause, within } from "../system/waiting.ts";
 import {
   type CallExchange,
@@ -19,7 +19,6 @@ import { Connection } from "./connection.ts";
 import { findEndpoint, type IpcEndpoint, isPrivateDirectory, readToken } from "./endpoint.ts";
 import {
   CHANNEL,
-  type ClientHello,
   deadlineMsMax,
   defaultLimits,
   type IpcLimits,
@@ -30,9 +29,6 @@ import {
   type ServerHello,
 } from "./protocol.ts";
 import type { EndListener } from "./session.ts";
-
-/** What `IpcClient` needs. */
-export type IpcClientOptions = DialOptions;
 
 /** How a call may end early. */
 export interface CallOptions {
@@ -57,7 +53,7 @@ export interface OpenedLink {
 type Ending = "channel" | "answered" | "failed";
 
 /** What the server has sent about itself. */
-export type IpcServerInfo = Pick<ServerHello, "uuid" | "mode" | "version" | "pid">;
+export type IpcServerInfo = Pick<ServerHello, "uuid" | "mode" | "pid">;
 
 const callMs = 30_000;
 const windowDefault = 256;
@@ -71,8 +67,8 @@ export class IpcClient {
   readonly #clock: Clock;
 
   private constructor(dialled: Dialled, clock: Clock) {
-    const { uuid, mode, version, pid } = dialled.server;
-    this.server = { uuid, mode, version, pid };
+    const { uuid, mode, pid } = dialled.server;
+    this.server = { uuid, mode, pid };
     this.#session = dialled.session;
     this.#dialled = dialled;
     this.#clock = clock;
@@ -208,18 +204,12 @@ function cancellable<T extends CallExchange | LinkExchange>(exchange: T, signal:
   return exchange;
 }
 
-/** What `dial` needs. */
-interface DialOptions extends SessionClientOptions {
-  /** How long connecting may take; default 5 s. */
-  readonly deadlineMs?: number;
-}
-
 const connectMs = 5_000;
 /** Wait before a busy endpoint is tried again. */
 const busyMs = 20;
 
 /** Connects to the server of `directory`; rejects as `IpcClient.connect` does. */
-async function dial(directory: string, options: DialOptions): Promise<Dialled> {
+async function dial(directory: string, options: IpcClientOptions): Promise<Dialled> {
   const endpoint = isPrivateDirectory(directory) ? findEndpoint(realpathSync(directory)) : undefined;
   const token = endpoint === undefined ? undefined : readToken(directory);
   if (endpoint === undefined || token === undefined) throw unreachable(directory, "no process serves it");
@@ -242,7 +232,7 @@ async function tryOnce(
   endpoint: IpcEndpoint,
   token: Uint8Array,
   dueMs: number,
-  options: DialOptions,
+  options: IpcClientOptions,
 ): Promise<Dialled> {
   const { clock, deadlineMs = connectMs } = options;
   const port = endpoint.kind === "tcp" ? endpoint.port : 0;
@@ -423,17 +413,11 @@ export class ClientStream implements AsyncIterableIterator<unknown>, StreamExcha
   }
 }
 
-/** The parts that a client needs, and what it sends about itself. */
-interface SessionClientOptions {
+/** What `IpcClient` needs. */
+export interface IpcClientOptions {
   readonly clock: Clock;
-  /** Default: that of the system. */
-  readonly random?: Random;
-  /** Its kind, such as `cli` or `app`. */
-  readonly name: string;
-  /** The version of Kron it runs. */
-  readonly version?: string;
-  /** The expected uuid of the directory, if one is expected. */
-  readonly uuid?: string;
+  /** How long connecting may take; default 5 s. */
+  readonly deadlineMs?: number;
   readonly limits?: Partial<IpcLimits>;
   /**
    * Receives errors that belong to no request, such as from a listener; default: they are thrown in a turn of their
@@ -463,12 +447,7 @@ export interface Opening {
  * Opens a session over a socket, which may still be connecting. `token` is undefined where the connection itself
  * identifies both sides. `port` is the port that the client dialled, 0 where it does not matter.
  */
-function openSession(
-  socket: Socket,
-  token: Uint8Array | undefined,
-  port: number,
-  options: SessionClientOptions,
-): Opening {
+function openSession(socket: Socket, token: Uint8Array | undefined, port: number, options: IpcClientOptions): Opening {
   const { clock } = options;
   const limits = { ...defaultLimits, ...options.limits };
   if (options.keepAlive === false) socket.unref();
@@ -482,7 +461,7 @@ function openSession(
       now: () => clock.monotonicMs(),
       report: options.report ?? throwLater,
       token,
-      hello: helloOf(port, options),
+      hello: { protocolMin, protocolMax, pid: process.pid, port, nonce: new Uint8Array(randomBytes(nonceBytes)) },
       onOpen: (server) => resolve({ server, session, gone }),
       onEnd: (error) => reject(error ?? new KronError("KRON_DISCONNECTED", "The connection was closed")),
     });
@@ -512,20 +491,6 @@ async function openedWithin(
     destroy();
     throw error;
   }
-}
-
-function helloOf(port: number, options: SessionClientOptions): ClientHello {
-  const { name, version = "unknown", uuid, random } = options;
-  return {
-    protocolMin,
-    protocolMax,
-    name,
-    version,
-    pid: process.pid,
-    uuid,
-    port,
-    nonce: random === undefined ? new Uint8Array(randomBytes(nonceBytes)) : random.bytes(nonceBytes),
-  };
 }
 
 function throwLater(error: unknown): void {

@@ -36,13 +36,7 @@ export type Channel = (typeof CHANNEL)[keyof typeof CHANNEL];
 export interface ClientHello {
   readonly protocolMin: number;
   readonly protocolMax: number;
-  /** Its kind, such as `cli` or `app`. */
-  readonly name: string;
-  /** The version of Kron it runs. */
-  readonly version: string;
   readonly pid: number | undefined;
-  /** The uuid of the expected directory, if one is expected. */
-  readonly uuid: string | undefined;
   /**
    * The port that it dialled, 0 for a Unix socket. It prevents a handshake from being forwarded to another endpoint.
    */
@@ -55,7 +49,6 @@ export interface ServerHello {
   readonly protocol: number;
   readonly uuid: string;
   readonly mode: string;
-  readonly version: string;
   readonly pid: number;
   readonly nonce: Uint8Array;
 }
@@ -78,8 +71,6 @@ export interface Request {
 }
 
 const textBytesMax = 200;
-/** Has no meaning, but version 1 expects an array in this place of HELLO and CHALLENGE. */
-const unused: readonly string[] = [];
 /** The longest deadline in milliseconds: the limit of a 32-bit timer. */
 export const deadlineMsMax = 2 ** 31 - 1;
 
@@ -90,21 +81,17 @@ export function protocolError(message: string, details?: Readonly<Record<string,
 
 /** The body of HELLO. */
 export function helloBody(hello: ClientHello): readonly unknown[] {
-  const { name, version, pid, uuid, port, nonce } = hello;
-  return [hello.protocolMin, hello.protocolMax, unused, name, version, pid ?? null, uuid ?? null, port, nonce];
+  const { pid, port, nonce } = hello;
+  return [hello.protocolMin, hello.protocolMax, pid ?? null, port, nonce];
 }
 
 /** Reads the body of HELLO. Additional fields belong to later versions and are ignored. Throws `KRON_IPC_PROTOCOL`. */
 export function readHello(body: readonly unknown[]): ClientHello {
-  const [min, max, nothing, name, version, pid, uuid, port, nonce] = body;
-  checkUnused(nothing);
+  const [min, max, pid, port, nonce] = body;
   return {
     protocolMin: whole(min, 0, 0xffff, "the lowest version"),
     protocolMax: whole(max, 0, 0xffff, "the highest version"),
-    name: text(name, "a name"),
-    version: text(version, "a version of Kron"),
     pid: pid === null ? undefined : whole(pid, 0, 2 ** 53 - 1, "a process id"),
-    uuid: uuid === null ? undefined : text(uuid, "a uuid"),
     port: whole(port, 0, 0xffff, "a port"),
     nonce: bytesOf(nonce, nonceBytes, "a nonce"),
   };
@@ -112,19 +99,17 @@ export function readHello(body: readonly unknown[]): ClientHello {
 
 /** The body of CHALLENGE. */
 export function challengeBody(hello: ServerHello): readonly unknown[] {
-  const { protocol, uuid, mode, version, pid, nonce } = hello;
-  return [protocol, unused, uuid, mode, version, pid, nonce];
+  const { protocol, uuid, mode, pid, nonce } = hello;
+  return [protocol, uuid, mode, pid, nonce];
 }
 
 /** Reads the body of CHALLENGE, as `readHello` does. */
 export function readChallenge(body: readonly unknown[]): ServerHello {
-  const [protocol, nothing, uuid, mode, version, pid, nonce] = body;
-  checkUnused(nothing);
+  const [protocol, uuid, mode, pid, nonce] = body;
   return {
     protocol: whole(protocol, 0, 0xffff, "a version"),
     uuid: text(uuid, "a uuid"),
     mode: text(mode, "a mode"),
-    version: text(version, "a version of Kron"),
     pid: whole(pid, 0, 2 ** 53 - 1, "a process id"),
     nonce: bytesOf(nonce, nonceBytes, "a nonce"),
   };
@@ -198,10 +183,6 @@ function whole(value: unknown, min: number, max: number, what: string): number {
 function text(value: unknown, what: string): string {
   if (typeof value === "string" && value.length <= textBytesMax) return value;
   throw protocolError(`Expected ${what} of at most ${textBytesMax} characters`);
-}
-
-function checkUnused(value: unknown): void {
-  if (!Array.isArray(value)) throw protocolError("Expected an array in the unused place");
 }
 
 function bytesOf(value: unknown, count: number, what: string): Uint8Array {

@@ -17,25 +17,18 @@ import {
   protocolMin,
   readHello,
   readProof,
+  type ServerHello,
   welcomeBody,
 } from "./protocol.ts";
 import { ServerRequests } from "./server-requests.ts";
 import { Session, type SessionOptions, unexpected } from "./session.ts";
 import { readError } from "./wire-error.ts";
 
-/** What a server reports about itself. */
-export interface ServerIdentity {
-  readonly uuid: string;
-  readonly mode: string;
-  readonly version: string;
-  readonly pid: number;
-}
-
 /** What `ServerSession` needs. */
 export interface ServerSessionOptions extends SessionOptions {
   /** The shared token; undefined where the listener has already identified the client. */
   readonly token: Uint8Array | undefined;
-  readonly identity: ServerIdentity;
+  readonly identity: Omit<ServerHello, "protocol" | "nonce">;
   readonly methods: ReadonlyMap<string, IpcMethod>;
   readonly random: Random;
   /** The port of the endpoint, 0 for a unix socket. */
@@ -151,10 +144,7 @@ export class ServerSession extends Session {
       const message = `Expected version ${protocolMin} to ${protocolMax} of the protocol, the client speaks ${hello.protocolMin} to ${hello.protocolMax}`;
       throw new KronError("KRON_IPC_VERSION", message, { hint: "Use the same version of Kron on both sides" });
     }
-    const { identity, port } = this.#options;
-    if (hello.uuid !== undefined && hello.uuid !== identity.uuid) {
-      throw new KronError("KRON_IPC_FOREIGN", "Expected a client of this directory, but it looks for another one");
-    }
+    const { port } = this.#options;
     if (hello.port !== port) {
       throw new KronError("KRON_IPC_FOREIGN", `Expected a client of port ${port}, but it dialled ${hello.port}`);
     }

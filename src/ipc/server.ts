@@ -26,6 +26,7 @@ import {
 } from "./endpoint.ts";
 import { FrameWriter } from "./frames.ts";
 import type { IpcMethod } from "./methods.ts";
+import type { ServerHello } from "./protocol.ts";
 import { defaultLimits, type IpcLimits } from "./protocol.ts";
 import { ServerSession } from "./server-session.ts";
 import { errorBody } from "./wire-error.ts";
@@ -36,7 +37,7 @@ export type { IpcCall, IpcMethod, IpcPeer, IpcStream } from "./methods.ts";
 export interface IpcServerOptions {
   /** Looked up for each request, so methods may be added after `listen`. */
   readonly methods: ReadonlyMap<string, IpcMethod>;
-  readonly identity: IpcIdentity;
+  readonly identity: Pick<ServerHello, "uuid" | "mode">;
   readonly clock: Clock;
   readonly random: Random;
   readonly logger: Logger;
@@ -266,16 +267,9 @@ async function probe(path: string, clock: Clock): Promise<string> {
   return found;
 }
 
-/** What a server reports about itself. */
-interface IpcIdentity {
-  readonly uuid: string;
-  readonly mode: string;
-  readonly version: string;
-}
-
 /** The parts that all connections of a server share. */
 interface ServerConnectionsParts {
-  readonly identity: IpcIdentity;
+  readonly identity: Pick<ServerHello, "uuid" | "mode">;
   readonly clock: Clock;
   readonly random: Random;
   readonly logger: Logger;

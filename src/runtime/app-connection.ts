@@ -18,7 +18,6 @@ import { IpcClient, type IpcClientOptions } from "../ipc/client.ts";
 import type { Callback } from "../runners/callback-context.ts";
 import type { Supervision } from "../supervisor/supervision.ts";
 import { systemClock } from "../system/system.ts";
-import { packageVersion } from "../system/version.ts";
 import type { AppAttempts } from "./app-attempts.ts";
 import { type Route, speakTo } from "./app-speaker.ts";
 import type { NamedFunction, Runtime, RuntimeFigures } from "./runtime.ts";
@@ -79,8 +78,6 @@ export class AppConnection implements AppCalls {
     const { logger, keepAlive } = settings;
     const session: IpcClientOptions = {
       clock: systemClock(),
-      name: "app",
-      version: packageVersion(),
       keepAlive,
       report: (err, message) => logger.error({ err }, message),
     };

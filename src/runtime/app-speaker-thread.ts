@@ -53,11 +53,8 @@ async function speak({ id, route }: Listener): Promise<void> {
 }
 
 async function connect(route: Route): Promise<IpcClient> {
-  const [{ IpcClient }, { packageVersion }] = await Promise.all([
-    import("../ipc/client.ts"),
-    import("../system/version.ts"),
-  ]);
-  const options = { clock, name: "speaker", version: packageVersion(), deadlineMs };
+  const { IpcClient } = await import("../ipc/client.ts");
+  const options = { clock, deadlineMs };
   if (route.kind === "directory") return IpcClient.connect(route.dataDir, options);
   if (route.kind === "store") {
     const { dialSecure } = await import("../ipc/secure-socket.ts");

@@ -7,7 +7,6 @@ import type { IpcMethod } from "../ipc/methods.ts";
 import { IpcServer } from "../ipc/server.ts";
 import type { Logger, Random } from "../ports.ts";
 import { lazily } from "../system/own-file.ts";
-import { packageVersion } from "../system/version.ts";
 
 const serviceCode = lazily(() => import("../api/service.ts"));
 const appServiceCode = lazily(() => import("../api/app-service.ts"));
@@ -24,15 +23,14 @@ export async function serveRuntime(
   const { uuid, mode, realClock } = runtime;
   const methods = lazyMethods(runtime, logger);
   const cluster = runtime.cluster();
-  const server = await IpcServer.listen(runtime.dataDir, {
+  return await IpcServer.listen(runtime.dataDir, {
     methods: new Map([...(cluster === undefined ? methods : byLeader(cluster, methods)), ...more]),
-    identity: { uuid, mode, version: packageVersion() },
+    identity: { uuid, mode },
     clock: realClock,
     random,
     logger,
     keepAlive: false,
   });
-  return server;
 }
 
 /** How long the asked node may take to receive a change that the leader has made. */

@@ -27,7 +27,7 @@ import type { ExitInfo } from "./child.ts";
 import type { ChildProcesses, ChildProcessHandle, ChildProcessListener } from "./child-driver.ts";
 import { type Expected, liveGroups, poll, signalGroup } from "./reaper.ts";
 import type { SuperviseSettings } from "./supervise-options.ts";
-import { packSupervision, supervisionVariable } from "./supervision.ts";
+import { supervisionVariable } from "./supervision.ts";
 
 /** What `AppProcesses` needs. */
 export interface AppProcessesOptions {
@@ -401,7 +401,7 @@ export class AppProcess implements ChildProcessHandle {
         ...(app.isCommand && { NODE_OPTIONS: nodeOptions.join(" ").trim() }),
         PWD: app.workingDirectory,
         [channelVariable]: JSON.stringify(channel),
-        [supervisionVariable]: packSupervision({ dataDir, instance, key }),
+        [supervisionVariable]: JSON.stringify({ dataDir, instance, key }),
         [markName]: mark,
       },
       // A process group of its own: the whole group can be ended, and Ctrl-C reaches only the supervisor, which passes

@@ -14,17 +14,19 @@ export interface Supervision {
   readonly key: string;
 }
 
-/** The variable. */
+/** The variable. It has a `Supervision` as JSON. */
 export const supervisionVariable = "KRON_SUPERVISED";
-
-/** The variable's value. */
-export function packSupervision(supervision: Supervision): string {
-  return JSON.stringify(supervision);
-}
 
 /** Removes the variable from `environment` and reads it; undefined when it is missing or not from a supervisor. */
 export function takeSupervision(environment: NodeJS.ProcessEnv): Supervision | undefined {
-  const value = takeVariable(environment, supervisionVariable);
+  const text = environment[supervisionVariable];
+  delete environment[supervisionVariable];
+  let value: unknown;
+  try {
+    value = JSON.parse(text ?? "");
+  } catch {
+    // A variable of another program with the same name.
+  }
   if (!isPlainObject(value)) return undefined;
   const { dataDir, instance, key } = value;
   if (typeof dataDir !== "string" || typeof instance !== "number" || typeof key !== "string") return undefined;
@@ -36,16 +38,4 @@ export function joinSupervision(): Supervision | undefined {
   const supervision = takeSupervision(process.env);
   if (supervision !== undefined) (process as NodeJS.EventEmitter).emit(Symbol.for("kron.loaded"));
   return supervision;
-}
-
-/** Removes a variable from `environment` and parses its JSON; undefined if that is not possible. */
-export function takeVariable(environment: NodeJS.ProcessEnv, name: string): unknown {
-  const text = environment[name];
-  delete environment[name];
-  try {
-    return JSON.parse(text ?? "");
-  } catch {
-    // A variable of another program with the same name.
-    return undefined;
-  }
 }

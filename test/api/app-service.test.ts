@@ -139,7 +139,7 @@ function read(id: string, options: object) {
 }
 
 async function connect(): Promise<IpcClient> {
-  const options: IpcClientOptions = { clock: systemClock(), name: "test", version: "1" };
+  const options: IpcClientOptions = { clock: systemClock() };
   const client = await IpcClient.connect(dataDir, options);
   clients.push(client);
   return client;

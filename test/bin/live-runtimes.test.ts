@@ -147,7 +147,7 @@ test("a socket with a client does not keep an idle process running", async () =>
   const path = repositoryPath("dist/test/bin/unheld-runtime.js");
   const unheld = new LiveProcess(spawn(process.execPath, [path, directory], { stdio: ["pipe", "pipe", "inherit"] }));
   await unheld.line(/^ready$/);
-  const client = await IpcClient.connect(directory, { clock: systemClock(), name: "test" });
+  const client = await IpcClient.connect(directory, { clock: systemClock() });
   const gone = new Promise<void>((resolve) => client.onClose(() => resolve()));
   const fedUp = client
     .stream("events")

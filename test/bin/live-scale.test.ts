@@ -30,7 +30,7 @@ test.after(async () => {
 });
 
 function connect(): Promise<IpcClient> {
-  return IpcClient.connect(dataDir, { clock: systemClock(), name: "test" });
+  return IpcClient.connect(dataDir, { clock: systemClock() });
 }
 
 /** Runs of the timer that is due all the time, so far. */

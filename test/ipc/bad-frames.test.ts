@@ -212,17 +212,11 @@ test("22: HELLO or the proof a second time", () => {
   is(verdict(session), "KRON_IPC_PROTOCOL order");
 });
 
-test("23: HELLO for another directory, or another port; a challenge of another directory", () => {
-  is(judgedAtTheDoor(helloFrame(helloBody({ ...hello, uuid: "uuid-2" }))), "KRON_IPC_FOREIGN");
-  is(judgedAtTheDoor(helloFrame(helloBody({ ...hello, uuid: "uuid-1" }))), "continues");
+test("23: HELLO for another port", () => {
   is(judgedAtTheDoor(helloFrame(helloBody({ ...hello, port: 4711 }))), "KRON_IPC_FOREIGN");
   const { session } = newServer({ port: 4711 });
   session.feed(helloFrame(helloBody({ ...hello, port: 4711 })));
   is(verdict(session), "continues");
-  const client = newClient({ hello: { ...hello, uuid: "uuid-2" } });
-  sent(client.session);
-  client.session.feed(greeting());
-  is(verdict(client.session), "KRON_IPC_FOREIGN");
 });
 
 test("24: two clients with one session id: the epoch of another connection is refused", () => {
@@ -345,7 +339,7 @@ test("a client that does not know the token is refused, and so is a server", () 
   );
   const changed = newClient();
   const challenge = greeting();
-  changed.session.feed(frame(FRAME_KIND.challenge, [1, [], "uuid-1", "supervised", "1.0.0", 815, serverHello.nonce]));
+  changed.session.feed(frame(FRAME_KIND.challenge, [1, "uuid-1", "supervised", 815, serverHello.nonce]));
   changed.session.feed(challenge.subarray(challenge.length - 80));
   is(verdict(changed.session), "KRON_UNAUTHORIZED", "the proof covers all that the server says");
   is(token.length, 32);

@@ -32,7 +32,7 @@ test("a call gets the answer of its method, now or later, or its error with all 
     crash: { kind: "unary", call: () => Promise.reject(new TypeError("oops")) },
   });
   const client = await rig.connect();
-  equal(client.server, { uuid: "uuid-1", mode: "embedded", version: "1.2.3", pid: process.pid });
+  equal(client.server, { uuid: "uuid-1", mode: "embedded", pid: process.pid });
   equal(await client.call("now", { a: [1, "é", null] }), { got: { a: [1, "é", null] } });
   equal(await client.call("later", 7), [7, process.pid]);
   const failed = (await rejection(client.call("fail"))) as KronError;

@@ -137,7 +137,7 @@ test("close() disconnects a client that reads nothing, within its limit", async 
   const script = `
     const { IpcClient } = await import(${JSON.stringify(new URL("../../src/ipc/client.js", import.meta.url).href)});
     const { systemClock } = await import(${JSON.stringify(new URL("../../src/system/system.js", import.meta.url).href)});
-    const client = await IpcClient.connect(${directory}, { clock: systemClock(), name: "stuck" });
+    const client = await IpcClient.connect(${directory}, { clock: systemClock() });
     for (let call = 0; call < 5; call += 1) client.call("big").catch(() => undefined);
     setImmediate(() => setImmediate(() => { process.stdout.write("up"); process.kill(process.pid, "SIGSTOP"); }));
   `;
@@ -369,11 +369,11 @@ test("with keepAlive: false neither server nor client keeps a process running", 
     const { IpcServer } = await import(${module("../../src/ipc/server.js")});
     const { systemClock, systemRandom } = await import(${module("../../src/system/system.js")});
     const options = { clock: systemClock(), random: systemRandom(), keepAlive: false };
-    const client = await IpcClient.connect(${JSON.stringify(rig.directory)}, { ...options, name: "idle" });
+    const client = await IpcClient.connect(${JSON.stringify(rig.directory)}, options);
     const directory = ${JSON.stringify(own)};
-    const identity = { uuid: "u", mode: "m", version: "v" };
+    const identity = { uuid: "u", mode: "m" };
     await IpcServer.listen(directory, { ...options, methods: new Map(), identity, logger: console });
-    await IpcClient.connect(directory, { ...options, name: "idle" });
+    await IpcClient.connect(directory, options);
     console.log(client.server.uuid);
   `;
   const child = spawn(process.execPath, ["--input-type=module", "-e", script], {

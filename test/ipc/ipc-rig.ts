@@ -48,7 +48,7 @@ export async function serve(
   const log = keptLog();
   const server = await IpcServer.listen(directory, {
     methods: new Map(Object.entries(methods)),
-    identity: { uuid: "uuid-1", mode: "embedded", version: "1.2.3" },
+    identity: { uuid: "uuid-1", mode: "embedded" },
     clock,
     random: systemRandom(),
     logger: log,
@@ -60,7 +60,7 @@ export async function serve(
     server,
     log,
     async connect(more = {}) {
-      const client = await IpcClient.connect(directory, { clock, name: "test", version: "1", ...more });
+      const client = await IpcClient.connect(directory, { clock, ...more });
       clients.push(client);
       return client;
     },

@@ -38,10 +38,7 @@ export const serverNonce = new Uint8Array(32).fill(0x5e);
 export const hello: ClientHello = {
   protocolMin: 1,
   protocolMax: 1,
-  name: "cli",
-  version: "1.0.0",
   pid: 4711,
-  uuid: undefined,
   port: 0,
   nonce: clientNonce,
 };
@@ -51,7 +48,6 @@ export const serverHello: ServerHello = {
   protocol: 1,
   uuid: "uuid-1",
   mode: "embedded",
-  version: "1.0.0",
   pid: 815,
   nonce: serverNonce,
 };

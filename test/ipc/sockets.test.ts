@@ -35,8 +35,7 @@ const test = suite("ipc sockets");
 
 const echo = { echo: { kind: "unary", call: (params: unknown) => params } } as const;
 const socketIn = (directory: string): string => join(directory, "kron.sock");
-const dial = (directory: string, more = {}): Promise<IpcClient> =>
-  IpcClient.connect(directory, { clock, name: "test", ...more });
+const dial = (directory: string, more = {}): Promise<IpcClient> => IpcClient.connect(directory, { clock, ...more });
 
 async function codeOf(promise: Promise<unknown>): Promise<string> {
   const error = await rejection(promise);

@@ -36,7 +36,7 @@ async function started(options: KronOptions = {}, dataDir = freshDirectory()) {
 }
 
 function connect(dataDir: string): Promise<IpcClient> {
-  return IpcClient.connect(dataDir, { clock: systemClock(), name: "test" });
+  return IpcClient.connect(dataDir, { clock: systemClock() });
 }
 
 test("a started runtime answers on its socket", async () => {
@@ -47,7 +47,7 @@ test("a started runtime answers on its socket", async () => {
     [status.state, status.mode, status.dataDir, status.pid, status.timers, status.isWritable],
     ["running", "embedded", dataDir, process.pid, 0, true],
   );
-  equal([status.uuid, status.version], [client.server.uuid, client.server.version]);
+  equal(status.uuid, client.server.uuid);
   match(status.version, /^\d+\.\d+\.\d+/);
   ok(status.lastIndex >= 0 && status.rssBytes > 0);
   await client.close();

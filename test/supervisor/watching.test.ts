@@ -5,7 +5,7 @@ import * as assert from "uvu/assert";
 import { Reconnecting, type ReconnectingOptions } from "../../src/runtime/attached.ts";
 import { AppOutput, type AppOutputOptions, colorVariables } from "../../src/supervisor/app-output.ts";
 import { MemoryGuard, overMin, quietMs, residentBytes } from "../../src/supervisor/memory-guard.ts";
-import { packSupervision, supervisionVariable, takeSupervision } from "../../src/supervisor/supervision.ts";
+import { supervisionVariable, takeSupervision } from "../../src/supervisor/supervision.ts";
 import { VirtualClock } from "../../src/testing.ts";
 import { quiet } from "../support/quiet.ts";
 import { suite } from "../support/suite.ts";
@@ -14,7 +14,7 @@ const test = suite("watching an app");
 
 test("takeSupervision() removes the variable, and accepts only values of a supervisor", () => {
   const supervision = { dataDir: "/data", instance: 2, key: "k" };
-  const environment: NodeJS.ProcessEnv = { [supervisionVariable]: packSupervision(supervision), OTHER: "1" };
+  const environment: NodeJS.ProcessEnv = { [supervisionVariable]: JSON.stringify(supervision), OTHER: "1" };
   assert.equal(takeSupervision(environment), supervision);
   assert.equal(environment, { OTHER: "1" });
   assert.is(takeSupervision(environment), undefined);

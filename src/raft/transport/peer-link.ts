@@ -79,11 +79,6 @@ export class PeerLink {
     return this.isUp ? this.#format : 0;
   }
 
-  /** Bytes that the other node has not taken. */
-  get queuedBytes(): number {
-    return this.#link?.queuedBytes ?? 0;
-  }
-
   /** Sends messages as one frame, or drops them. */
   send(messages: readonly Message[]): void {
     const link = this.#link;

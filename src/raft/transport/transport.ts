@@ -99,10 +99,9 @@ export class Transport {
     return this.#heard.get(id) ?? this.#options.members().nodes.get(id)?.address;
   }
 
-  /** Whether messages to this node can be sent at once, and how many bytes it has not taken. */
-  linkTo(id: number): { readonly isUp: boolean; readonly queuedBytes: number } {
-    const link = this.#links.get(id);
-    return { isUp: link?.isUp ?? false, queuedBytes: link?.queuedBytes ?? 0 };
+  /** Whether messages to this node can be sent at once. */
+  isUp(id: number): boolean {
+    return this.#links.get(id)?.isUp ?? false;
   }
 
   /** The latest format that all other members read; 0 while one is not connected, as it may come back with another version. */

@@ -33,7 +33,7 @@ export interface NoIdentity {
 /** Finds the owner of a token. */
 export interface Authenticator {
   /** `authorization` is the value of the header. */
-  authenticate(authorization: string | undefined, remoteAddress: string): Identity | NoIdentity;
+  authenticate(authorization: string | undefined): Identity | NoIdentity;
 }
 
 const allowed: Readonly<Record<Role, readonly Role[]>> = {

@@ -60,7 +60,7 @@ export function admit(
   if (!isOwnOrigin(headers.origin, headers.host)) return refused(403, "requests from other sites are refused");
   // Clients without a token may share the address of a load balancer. Their requests must not make its health checks fail.
   if (route?.role === "anyone") return { identity: anonymous, refusal: undefined };
-  const found = authenticator.authenticate(headers.authorization, remoteAddress);
+  const found = authenticator.authenticate(headers.authorization);
   if ("refusal" in found) {
     // Requests beyond the rate limit are not recorded, as they would fill the audit log.
     const { refusal } = takeTurn(strangers, `address:${addressKey(remoteAddress)}`, anonymous);
@@ -149,14 +149,14 @@ export class Passes {
   }
 
   /** The pass of a request that was admitted now with the identity `admitted`, for a route that needs `required`. */
-  issue({ headers: { authorization }, remoteAddress }: Arrival, admitted: Identity, required: Role | "anyone"): Pass {
+  issue({ headers: { authorization } }: Arrival, admitted: Identity, required: Role | "anyone"): Pass {
     let checkedAtMs = this.#clock.monotonicMs();
     let refusal: Refusal | undefined;
     const check = (known?: Found): Refusal | undefined => {
       const nowMs = this.#clock.monotonicMs();
       if (refusal !== undefined || required === "anyone" || nowMs - checkedAtMs < freshMs) return refusal;
       checkedAtMs = nowMs;
-      const found = known?.get(authorization) ?? this.#authenticator.authenticate(authorization, remoteAddress);
+      const found = known?.get(authorization) ?? this.#authenticator.authenticate(authorization);
       known?.set(authorization, found);
       if ("refusal" in found) refusal = unauthorized(found.refusal);
       else if (allows(found.role, required) && [null, admitted.tenant].includes(found.tenant)) {

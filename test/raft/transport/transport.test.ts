@@ -182,7 +182,7 @@ test("messages without a receipt, as they follow another one, do not count again
     aheadMs += passedMs;
     one.transport.send([beat(1, 2)]);
     await turns(5);
-    ok(one.transport.linkTo(2).isUp, `after ${aheadMs} ms`);
+    ok(one.transport.isUp(2), `after ${aheadMs} ms`);
   }
   for (const { transport } of [one, two]) await transport.close();
 });

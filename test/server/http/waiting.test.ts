@@ -137,9 +137,9 @@ async function startChanging(api = rig.api) {
   const clock = new VirtualClock();
   const token = { now: undefined as string | undefined, checks: 0 };
   const authenticator: Authenticator = {
-    authenticate(header, address) {
+    authenticate(header) {
       token.checks += 1;
-      return byName.authenticate(token.now === undefined ? header : `Bearer ${token.now}`, address);
+      return byName.authenticate(token.now === undefined ? header : `Bearer ${token.now}`);
     },
   };
   return { clock, token, server: await startRig({ api, clock, authenticator }) };
