@@ -1,4 +1,4 @@
-/** The methods about the runtime itself. */
+/** The methods about the runtime itself, and the size of its directory. */
 
 import { join } from "node:path";
 import type { Engine } from "../engine/engine.ts";

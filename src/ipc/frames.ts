@@ -13,7 +13,7 @@ import {
 } from "../journal/frame.ts";
 import { batchBytesMax, CHANNEL, kindName, protocolError } from "./protocol.ts";
 
-// Reads frames from a socket. The content of a frame is used only after its checksum was verified. Memory is allocated
+// The content of a frame is used only after its checksum was verified. Memory is allocated
 // only for bytes that have arrived, and each kind of frame has its own size limit. A frame that lies in one chunk is
 // decoded without a copy.
 

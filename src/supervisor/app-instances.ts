@@ -1,5 +1,6 @@
 /**
- * All instances of an app: starts them together, renews them one after another, and ends when the last one has ended.
+ * All instances of an app: starts them together, renews them one after another, and ends when the last one has ended. Changed files and
+ * too much memory lead to a reload.
  */
 
 import { existsSync } from "node:fs";

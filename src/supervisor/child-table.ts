@@ -1,7 +1,7 @@
 /**
  * The state table that keeps one child process alive: states × events with every cell filled, as pure values.
  *
- * A child is an instance of the app, or a host of a pool. It has at most two processes:
+ * A child is an instance of the app. It has at most two processes:
  * the current one, and during a reload the next one, which replaces it when it is ready. `stepChild` returns
  * the actions that follow from an event. `child-driver.ts` executes them and reports the results as
  * events. The table ignores a process once it was replaced (`retire`).

@@ -60,7 +60,7 @@ export class FrameSocket {
     return this.#isClosed;
   }
 
-  /** Sets the listener for frames. There is one at a time; frames wait until there is one. */
+  /** Sets the listener for frames. There is one at a time. */
   onFrame(listener: (frame: NodeFrame) => void): void {
     this.#onFrame = listener;
   }

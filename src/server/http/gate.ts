@@ -1,6 +1,6 @@
 /**
- * Decides about each request before its body is read, by the route that it matches. Requests without a route also need a valid token, so
- * that strangers do not learn which paths exist.
+ * Decides about each request before its body is read, by the route that it matches, and again while it stays open. Requests without a
+ * route also need a valid token, so that strangers do not learn which paths exist.
  */
 
 import type { IncomingMessage } from "node:http";
