@@ -29,7 +29,7 @@ export interface Call<Name extends HttpName> {
   readonly input: RouteInput<Name>;
   /** The names of members that are null in the body. */
   readonly nulls: readonly string[];
-  /** Whether it comes from Kron for Python, which sends no `User-Agent`. */
+  /** Whether it comes from Kron for Python, see `isFromPython`. */
   readonly isPython: boolean;
   readonly caller: Caller;
 }

@@ -1,9 +1,23 @@
 /** The options, states, targets and history of timers in the form that clients of Kron for Python expect. No other file converts them. Pure. */
 
+import type { IncomingMessage } from "node:http";
 import type { RouteOutput } from "../../api/routes.ts";
 import type { TimerAnswer, TimerBody } from "../../api/timer-forms.ts";
 import { unreachable } from "../../core/assert.ts";
 import type { AttemptView, HistoryEntry, RunView, TimerRow, TimerState, TimerView } from "../../core/views.ts";
+
+/**
+ * Whether a request is written as Kron for Python writes all of its requests, also a GET without a body. A missing `User-Agent` is not enough:
+ * `node:http` and the `http.client` of Python send none either.
+ */
+export function isFromPython({ method, headers }: IncomingMessage): boolean {
+  return (
+    headers["user-agent"] === undefined &&
+    headers.connection === "close" &&
+    headers["content-length"] !== undefined &&
+    (method === "GET" || method === "POST")
+  );
+}
 
 /** The body of `POST /v1/timers` as that of any other request. */
 export function fromPython({ timezone, ...body }: TimerBody): TimerBody {

@@ -16,6 +16,7 @@ import type { AuditLog } from "../audit/audit-record.ts";
 import type { Identity } from "../auth/identity.ts";
 import { type Call, type Handlers, type WaitingCallers, waitingCaller } from "./call.ts";
 import { admit, arrivalOf, confirm, type GateParts, type Pass, type Passes } from "./gate.ts";
+import { isFromPython } from "./kron-python.ts";
 import { otherTenant, Refusal, refusalOf } from "./refusal.ts";
 import type { RequestTally } from "./server-metrics.ts";
 
@@ -179,7 +180,7 @@ export class ServedRoute {
       ...Object.fromEntries(params),
     };
     const nulls = Object.entries(body).flatMap(([name, value]) => (value === null ? [name] : []));
-    const isPython = request.headers["user-agent"] === undefined;
+    const isPython = isFromPython(request.raw);
     return { identity, tenant: tenantOf(identity, named), input, nulls, isPython, caller };
   }
 

@@ -18,7 +18,7 @@ export interface Question {
   readonly body?: unknown;
   readonly headers?: Readonly<Record<string, string>>;
   readonly signal?: AbortSignal;
-  /** Sends no `User-Agent`, as Kron for Python. */
+  /** Sends the headers of Kron for Python. */
   readonly isPython?: boolean;
 }
 
@@ -119,7 +119,7 @@ export function ask(port: number, method: string, path: string, question: Questi
       agent: false,
       ...(signal !== undefined && { signal }),
       headers: {
-        ...(!isPython && { "user-agent": "test" }),
+        ...(isPython ? { "content-length": 0 } : { "user-agent": "test" }),
         ...(token !== undefined && { authorization: `Bearer ${token}` }),
         ...(text !== undefined && { "content-type": "application/json", "content-length": Buffer.byteLength(text) }),
         ...headers,

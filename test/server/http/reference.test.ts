@@ -1,5 +1,8 @@
 /** What clients and workers of Kron for Python rely on: paths, bodies, statuses and texts. */
 
+import { once } from "node:events";
+import { request } from "node:http";
+import { json as readJson } from "node:stream/consumers";
 import * as assert from "uvu/assert";
 import { suite } from "../../support/suite.ts";
 import { type HttpRig, startRig } from "./http-rig.ts";
@@ -40,6 +43,28 @@ test("a timer is created, and answered as a summary", async () => {
     target: { kind: "worker_task", task: "send", payload: { to: "all" } },
   });
   assert.match((json as { next_run_at: string }).next_run_at, /^\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{3}Z$/);
+});
+
+test("other programs without a User-Agent, such as those with node:http, get the usual form", async () => {
+  const path = "/v1/timers/usual";
+  const stateFor = async (method: string, target: string, headers: object, body?: object) => {
+    const sent = { authorization: "Bearer operator", "content-type": "application/json", ...headers };
+    const asked = request({ host: "127.0.0.1", port: rig.port, method, path: target, agent: false, headers: sent });
+    const [answer] = await once(asked.end(body && JSON.stringify(body)), "response");
+    return pick(await readJson(answer), "state", "last_status");
+  };
+  const options = { task: "send", every: "15m" };
+  const usual = { state: "scheduled", last_status: undefined };
+  assert.equal(
+    await stateFor("POST", "/v1/timers", { connection: "keep-alive" }, { name: "usual", ...options }),
+    usual,
+  );
+  assert.equal(await stateFor("PUT", path, {}, options), usual);
+  assert.equal(await stateFor("GET", path, {}), usual);
+  assert.equal(await stateFor("GET", path, { "content-length": 0 }), {
+    state: "Scheduled",
+    last_status: "TIMER_CREATED",
+  });
 });
 
 test("status returns a summary, and null for a missing timer", async () => {
