@@ -9,7 +9,7 @@
 // Of other packages the web framework, the validator, chokidar and cron-parser are joined, each into a file without the parts that
 // Kron does not use. licences.txt has the terms of all that is in these files.
 
-import { copyFileSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { chmodSync, copyFileSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { isBuiltin } from "node:module";
 import { basename, dirname, resolve, sep } from "node:path";
 import { fileURLToPath } from "node:url";
@@ -111,6 +111,8 @@ await joinPackages();
 await joinCode();
 writeCommonJs();
 for (const path of copied) copyFileSync(path, resolve(folder, basename(path)));
+// npm sets this mode only when it installs. A project that links to this folder must be able to run the command after each build.
+chmodSync(resolve(folder, "kron.js"), 0o755);
 await joinDeclarations();
 
 async function joinCode() {

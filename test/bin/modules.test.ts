@@ -3,6 +3,7 @@
  * to be read, a runtime to be asked) is loaded on these ways, so that none pays for another.
  */
 
+import { statSync } from "node:fs";
 import { build } from "esbuild";
 import * as assert from "uvu/assert";
 import { suite } from "../support/suite.ts";
@@ -178,6 +179,10 @@ test("each command loads only the modules in this list", () => {
     );
     assert.equal(idle, [], `${name} does not need that`);
   }
+});
+
+test("the built command is executable, as a project that links to the folder needs after each build", () => {
+  assert.is(statSync(repositoryPath("dist/lib/kron.js")).mode & 0o111, 0o111);
 });
 
 test.run();
