@@ -402,7 +402,8 @@ export class Engine implements LedgerListener {
     const { events } = this.#options;
     const isFollowing = this.#state === "following";
     // 1. Free the slots of attempts whose end is durable, so that step 4 can use them.
-    for (const run of applied.runs) if (run.state !== "running" && run.worker === 0) this.dispatcher.reconcile(run);
+    //    The log may name a worker for them: a `RUNTIME_STARTED` that it had refused at first gives them to the process before.
+    for (const run of applied.runs) if (run.state !== "running") this.dispatcher.reconcile(run);
     // 2. Tell scheduler, workers and listeners what each record has done.
     for (let i = 0; i < applied.outcomes.length; i++) {
       const record = entry[i + 1] as LogRecord;

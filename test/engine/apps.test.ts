@@ -502,4 +502,24 @@ test("no run begins before the log has the start of its engine, as the process b
   equal([work.began.length, rig.engine.runningCount], [2, 0]);
 });
 
+test("a run that was on its way to the log when the start of its engine was refused frees its slot", async () => {
+  const rig = new EngineRig();
+  rig.heir = new RigApp(rig, { isRemote: true }).attempts;
+  rig.restart();
+  await rig.add("job", { task: "work", after: 0 });
+  rig.heir = undefined;
+  rig.restart();
+  rig.log.isHeld = true;
+  await rig.clock.settle();
+  const work = new Work(rig, 2_000);
+  rig.task("work", work.run);
+  await rig.clock.advance(1);
+  rig.log.isFull = true;
+  rig.log.commit(1);
+  rig.log.isFull = false;
+  rig.log.release();
+  await rig.clock.advance("1m");
+  equal([work.began.length, rig.engine.runningCount], [1, 0]);
+});
+
 test.run();
