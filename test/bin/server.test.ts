@@ -98,7 +98,7 @@ test("events() continues after a killed server with all events since the last on
   const next = new KronProcess(["server", "start", "--data-dir", dataDir, "--http", "127.0.0.1:0"]);
   const nextPort = Number(await next.printed(/listening on http:\/\/[\w.]+:(\d+)\n/));
   const after = await follow(nextPort, "/v1/events", { authorization, "last-event-id": before.lastId() });
-  await after.until(/event: TIMER_CREATED\ndata: .*"timer":"mail"/);
+  await after.until(/event: TIMER_CREATED\ndata: .*"timer_id":"mail"/);
   assert.not.match(after.text(), /LOST/);
   after.response.destroy();
   next.child.kill("SIGTERM");
