@@ -111,8 +111,7 @@ export class Dispatcher {
     if (isCurrent) return;
     if (attempt !== undefined) this.#forget(attempt);
     if (run.state !== "running") this.prefetch.drop(run);
-    else if (this.prefetch.has(run)) this.prefetch.begin();
-    else if (this.#isOpen) this.#start(run);
+    else if (this.#isOpen && !this.prefetch.has(run)) this.#start(run);
   }
 
   /** Asks the attempt of a run to stop. Its end is recorded when it has stopped, or when its grace is over. */

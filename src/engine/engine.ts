@@ -401,6 +401,7 @@ export class Engine implements LedgerListener {
   applied(entry: Entry, applied: Applied): void {
     const { events } = this.#options;
     const isFollowing = this.#state === "following";
+    this.dispatcher.prefetch.pause();
     // 1. Free the slots of attempts whose end is durable, so that step 4 can use them.
     //    The log may name a worker for them: a `RUNTIME_STARTED` that it had refused at first gives them to the process before.
     for (const run of applied.runs) if (run.state !== "running") this.dispatcher.reconcile(run);
@@ -433,6 +434,7 @@ export class Engine implements LedgerListener {
       if (confirm !== undefined) this.#beginCounted(run, confirm);
       else if (run.state === "running" && run.worker === 0) this.dispatcher.reconcile(run);
     }
+    this.dispatcher.prefetch.resume();
     if (isFollowing) return;
     // 5. Queue the timers that have changed.
     for (const slot of applied.slots) this.scheduler.arm(slot);

@@ -54,6 +54,7 @@ export class Prefetch {
   #jobMs = Number.POSITIVE_INFINITY;
   /** Whether jobs are beginning, or will in the next turn. */
   #isBeginning = false;
+  #isPaused = false;
 
   constructor(parts: PrefetchParts) {
     this.#parts = parts;
@@ -89,10 +90,20 @@ export class Prefetch {
     this.#returning.delete(run.id);
   }
 
+  /** Begins no job until `resume`. An entry may also start runs that have their slot, and these must take it first. */
+  pause(): void {
+    this.#isPaused = true;
+  }
+
+  resume(): void {
+    this.#isPaused = false;
+    if (this.#waiting.size > 0) this.begin();
+  }
+
   /** Executes jobs while there are free slots. */
   begin(): void {
     // A function may end during the call that begins it, and hundreds of such calls in each other would not fit on the stack.
-    if (this.#isBeginning) return;
+    if (this.#isBeginning || this.#isPaused) return;
     this.#isBeginning = true;
     const { clock, begin } = this.#parts;
     const untilMs = clock.monotonicMs() + turnMsMax;

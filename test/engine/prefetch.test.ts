@@ -399,4 +399,13 @@ test("a job that arrives later than its limit is missed, also with a free slot",
   assert.equal([work.began, rig.account("a")], [[], ["MISSED(late) @0"]]);
 });
 
+test("jobs that were started ahead do not take the slots of others in their entry", async () => {
+  const rig = new EngineRig({ concurrency: 2 });
+  const work = await begin(rig, 1, () => {
+    void rig.schedule("first", { after: 11 }, () => undefined);
+    for (let n = 0; n < 9; n++) void rig.schedule(`job-${n}`, { task: "work", after: 11 });
+  });
+  assert.equal([rig.runEvents("first").at(-1), work.executingMost], ["RUN_STARTED 1", 2]);
+});
+
 test.run();
