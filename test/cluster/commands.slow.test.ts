@@ -55,7 +55,7 @@ test("a command starts in a directory that every node has, unless one is named",
     };
     return timer.options.cwd;
   };
-  is(await cwdOf(), null);
+  is(await cwdOf(), undefined);
   is((await kronBeside([...add, "--cwd", "/", "--", "./bin/sh"])).stderr, "");
   is(await cwdOf(), "/");
   await other.command("timer", "cancel", "backup");

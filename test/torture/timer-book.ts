@@ -148,8 +148,12 @@ export class TimerBook {
     const markBefore = this.#mark;
     // A timer that shows a run under way may be anything besides.
     if (status !== undefined) {
-      if (!this.#statuses.has(status)) this.#report(`is ${shown.state}, and was ${[...this.#statuses].join(" or ")}`);
-      this.#statuses = new Set([status]);
+      // A one-shot is also shown as cancelled when its run was.
+      const lastRow = shown.rows.findLast(({ isManual }) => !isManual);
+      const hasCancelledRun = status === "cancelled" && shown.rule.kind === "once" && lastRow?.outcome === "CANCELLED";
+      const fitting = [...this.#statuses].filter((one) => one === status || (hasCancelledRun && one === "done"));
+      if (fitting.length === 0) this.#report(`is ${shown.state}, and was ${[...this.#statuses].join(" or ")}`);
+      this.#statuses = new Set(fitting.length === 0 ? [status] : fitting);
     } else if (this.#statuses.has("absent")) {
       this.#statuses = new Set([...this.#statuses].filter((possible) => possible !== "absent"));
     }
