@@ -21,6 +21,9 @@ const prefetchMax = 512;
 export const turnMsMax = 5;
 /** How long a job waits here. */
 export const prefetchWaitMs = 100;
+/** Of jobs shorter than this, this share may end in one turn of the event loop. Longer ones lose little by waiting for a write. */
+const shortJobMs = 25;
+const togetherShare = 1 / 4;
 /** The weight of the latest job in the average. */
 const share = 1 / 8;
 
@@ -68,9 +71,10 @@ export class Prefetch {
     return this.size > 0 && (this.#waiting.has(run.id) || this.#returning.has(run.id));
   }
 
-  /** How many more jobs than slots should be started in the log: as many as `slots` slots execute during a write. */
+  /** How many more jobs than slots should be started in the log: as many as `slots` slots execute during a write, or end together. */
   room(slots: number): number {
-    return Math.min(prefetchMax, Math.floor((slots * this.#parts.ledger.writeMs) / this.#jobMs));
+    const part = Math.max(this.#parts.ledger.writeMs / this.#jobMs, this.#jobMs < shortJobMs ? togetherShare : 0);
+    return Math.min(prefetchMax, Math.floor(slots * part));
   }
 
   /** Notes how long a job has taken, more than 0. */
