@@ -142,6 +142,16 @@ test("RUN_LEASE_EXPIRED counts as a failure, and keeps the worker of the attempt
   assert.is(lab.history("a")[0]?.detail?.worker, "w");
 });
 
+test("a repeated request to hasten a run is refused with that run", () => {
+  const { lab, timer, worker } = labWithWorker();
+  const run = lab.due(timer, 10_000, 11_000, 0);
+  lab.fail(lab.run([Kind.RUN_CLAIMED, run.id, 1, worker]), 50_000);
+  const request = () => lab.entry([Kind.REQUEST_NOTED, "again", 1], [Kind.RUN_HASTENED, run.id]).outcomes[1];
+  assert.is(request()?.kind, "run");
+  const repeated = request();
+  assert.is(repeated?.kind === "refused" && repeated.earlier?.[0], run.id);
+});
+
 test("RUN_RELEASED undoes an attempt that was never begun, but for its token", () => {
   const { lab, timer, worker } = labWithWorker();
   const run = lab.due(timer, 10_000, 11_000, 0);

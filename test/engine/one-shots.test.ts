@@ -6,7 +6,7 @@ import { Jobs, readJobTimer } from "../../src/engine/jobs.ts";
 import { GivenCallbacks, readRegistration } from "../../src/engine/registration.ts";
 import { RunCommands } from "../../src/engine/run-commands.ts";
 import { assertAuditFindsNothing } from "../support/audit-check.ts";
-import { EngineRig, type Work } from "../support/engine-rig.ts";
+import { EngineRig, Work } from "../support/engine-rig.ts";
 import { suite } from "../support/suite.ts";
 
 const test = suite("engine/one-shots");
@@ -291,6 +291,26 @@ test("the id of another task or of a recurring timer is refused, and no job of t
     () => rig.settle(rig.commands.cancel("42", false)).then(() => enqueue(["42", "invoice"])),
   ];
   for (const call of accepted) assert.is(await codeOf(call()), "accepted", String(call));
+});
+
+test("an imported timer counts from the instant of its export, and a one-shot that has run here is not repeated", async () => {
+  const rig = new EngineRig();
+  const nowMs = rig.clock.nowMs();
+  const work = new Work(rig, 0);
+  rig.task("work", work.run);
+  const take = async (id: string, options: ScheduleOptions, fromMs?: number): Promise<string> => {
+    const registration = { ...rig.registrationOf(id, { ...options, task: "work" }), askedAtMs: fromMs ?? nowMs };
+    const imported = { fromMs, isPaused: false };
+    return (await rig.settle(rig.commands.schedule({ ...registration, isDeclared: true, imported }))).action;
+  };
+  await take("every", { every: "1h" }, nowMs - 3_598_000);
+  await take("after", { after: "1h" }, nowMs - 3_599_000);
+  await take("old", { at: nowMs - 7 * 86_400_000 });
+  await rig.clock.advance("3s");
+  assert.equal(work.began, [0, 1, 2]);
+  const again = [await take("after", { after: "1h" }, nowMs - 3_599_000), await take("after", { after: "1h" })];
+  assert.equal(again, ["unchanged", "unchanged"]);
+  assert.is(await take("after", { after: "1h" }, nowMs), "updated");
 });
 
 test.run();
