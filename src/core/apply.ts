@@ -9,7 +9,6 @@ import { type Applied, type Noted, type Outcome, type Refusal, refused } from ".
 import { applyRun, beginAttempt, endAttempt, giveToWorker, unknownWorker } from "./apply-run.ts";
 import { applyTimer, forgetRetired } from "./apply-timer.ts";
 import { assert, unreachable } from "./assert.ts";
-import { isFunction } from "./definition.ts";
 import { requireFormat } from "./format.ts";
 import { isHoldableId } from "./ids.ts";
 import { Status } from "./outcome.ts";
@@ -197,7 +196,7 @@ function touch(applied: Applied, outcome: Outcome): Outcome {
 /** Whether a run continues in the process of the previous runtime when another one starts, see `RuntimeStarted`. */
 export function outlivesRuntime(state: State, run: Run): boolean {
   const isOwn = run.state === "running" && run.worker === 0;
-  return isOwn && state.isRunning && isAppId(state.boot) && isFunction(state.definitionOf(run.slot).target);
+  return isOwn && state.isRunning && isAppId(state.boot);
 }
 
 function keepAttemptsOfFormer(state: State, atMs: number): void {

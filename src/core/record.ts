@@ -89,7 +89,7 @@ export const skippedNumberMax = 2 ** 52;
 /**
  * A runtime took over the log; `boot` identifies its process. `skipped` record numbers are not used: lost entries may
  * have given them out as run ids and tokens. If the previous runtime did not stop and its `boot` is the id of an application, its process
- * may live on: its attempts of callbacks and tasks become those of the worker with that id.
+ * may live on: its attempts become those of the worker with that id.
  */
 export type RuntimeStarted = readonly [kind: typeof Kind.RUNTIME_STARTED, boot: string, skipped?: number];
 /** A runtime gave the log back in good order. */

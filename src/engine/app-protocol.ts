@@ -28,6 +28,7 @@ import type { TargetSpec } from "../core/definition.ts";
 import { KronError } from "../core/errors.ts";
 import { isLoggedDetails } from "../core/logged-error.ts";
 import { isWhole } from "../core/options/option-reader.ts";
+import { isEnding } from "../core/outcome.ts";
 import { keptResult } from "../core/payload.ts";
 import type { LoggedError } from "../core/record.ts";
 import { formatRunId, idempotencyKeyOf } from "../core/run.ts";
@@ -139,8 +140,8 @@ export class ReceivedOrder implements StoppableOrder {
 export function endMessage({ runNumber, fencingToken }: StoppableOrder, report: EndReport): Message {
   const { tookUs } = report;
   if (report.kind !== "succeeded") {
-    const { error, abortReason = null, kind } = report;
-    return [FromApp.FAILED, runNumber, fencingToken, tookUs, error, abortReason, kind === "lost"];
+    const { error, abortReason = null, kind, ending = null } = report;
+    return [FromApp.FAILED, runNumber, fencingToken, tookUs, error, abortReason, kind === "lost", ending];
   }
   const kept = keptResult(report.result);
   if (kept === undefined) return [FromApp.SUCCEEDED, runNumber, fencingToken, tookUs];
@@ -156,9 +157,9 @@ export function readEnd(message: Message): EndReport {
   }
   const error = readError(message[4]);
   const abortReason = message[5] === null ? undefined : readAbortReason(message[5]);
-  return message[6] === true
-    ? { kind: "lost", tookUs, error, abortReason, ending: "given-up" }
-    : { kind: "failed", tookUs, error, abortReason };
+  const ending = readOptionalText(message[7] ?? null);
+  if (ending !== undefined && !isEnding(ending)) throw faultyMessage("how an attempt was ended");
+  return { kind: message[6] === true ? "lost" : "failed", tookUs, error, abortReason, ending };
 }
 
 /** A whole number from 0. Throws `KRON_IPC_PROTOCOL`, as all these readers do. */

@@ -6,7 +6,6 @@
  */
 
 import { BusyMap } from "../core/busy-map.ts";
-import { isFunction } from "../core/definition.ts";
 import type { Run } from "../core/run.ts";
 import type { Clock, Logger, Runner } from "../ports.ts";
 import { type Attempt, AttemptWatch, hasEnded, Order } from "./attempt.ts";
@@ -122,9 +121,9 @@ export class Dispatcher {
     else if (this.prefetch.has(run)) this.prefetch.giveBack(run);
   }
 
-  /** Removes and returns the attempts of callbacks and tasks, also those whose end is not in the log. They continue without this engine. */
-  takeFunctions(): Attempt[] {
-    const taken = [...this.#attempts.values()].filter(({ order }) => isFunction(order.target));
+  /** Removes and returns all attempts, also those whose end is not in the log. They continue without this engine. */
+  takeAll(): Attempt[] {
+    const taken = [...this.#attempts.values()];
     for (const attempt of taken) {
       this.#attempts.delete(attempt.order.runNumber);
       this.#noteNotExecuting(attempt.order.run);

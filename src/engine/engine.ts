@@ -273,7 +273,7 @@ export class Engine implements LedgerListener {
         this.apps.close();
         break;
       case "leaveToNext":
-        this.#options.heir?.(this.dispatcher.takeFunctions());
+        this.#options.heir?.(this.dispatcher.takeAll());
         this.signals.yielding();
         break;
       case "abortAttempts":

@@ -80,6 +80,8 @@ export class AppAttempts {
   readonly #ends = new BusyMap<number, Message>();
   /** Abandoned attempts that still execute. They count for the limits of their tasks. */
   readonly #abandoned = new Set<Attempt>();
+  /** The runners of earlier engines of this process, with the attempts that still need them. */
+  readonly #runners = new Map<() => void, readonly Attempt[]>();
   #line: Line | undefined;
   #droppedLineCount = 0;
   #cancelWake: CancelWait | undefined;
@@ -173,6 +175,12 @@ export class AppAttempts {
       else this.#noteEnd(attempt, attempt.report);
     }
     this.#arm();
+  }
+
+  /** Calls `close` when none of these adopted attempts executes any more. */
+  closeAfter(attempts: readonly Attempt[], close: () => void): void {
+    this.#runners.set(close, attempts);
+    this.#noteProgress();
   }
 
   /** Asks all attempts to stop. If one succeeds nevertheless, its end counts. */
@@ -313,6 +321,11 @@ export class AppAttempts {
   }
 
   #noteProgress(): void {
+    for (const [close, attempts] of this.#runners) {
+      if (attempts.some(({ order }) => this.#executing.has(order.fencingToken))) continue;
+      this.#runners.delete(close);
+      close();
+    }
     if (this.#whenIdle.length > 0 && this.#isIdle) for (const resolve of this.#whenIdle.splice(0)) resolve();
     if (this.#whenRecorded.length > 0 && this.#ends.size === 0)
       for (const resolve of this.#whenRecorded.splice(0)) resolve();

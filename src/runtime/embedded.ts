@@ -6,10 +6,12 @@
 import type { ClusterControl } from "../cluster/cluster-control.ts";
 import { type LockRuntimeJournal, lockOwnJournal, type RuntimeJournal } from "../cluster/runtime-journal.ts";
 import type { KronSettings } from "../config/kron-options.ts";
+import { isFunction } from "../core/definition.ts";
 import { Status } from "../core/outcome.ts";
 import type { HistorySource } from "../core/state/history.ts";
 import type { State } from "../core/state/state.ts";
 import type { App } from "../engine/apps.ts";
+import type { Attempt } from "../engine/attempt.ts";
 import { killMsMax } from "../engine/attempt.ts";
 import { Commands, type ScheduleResult } from "../engine/commands.ts";
 import { Engine } from "../engine/engine.ts";
@@ -84,6 +86,8 @@ interface Opened extends OpenedDirectory<RuntimeJournal> {
   readonly callbacks: CallbackRunner;
   readonly runners: RunnerSet;
   readonly tools: TargetTools;
+  /** Closes the runners: now, or when the modules, commands and requests that the heir continues have ended. */
+  readonly closeRunners: () => Promise<void>;
 }
 
 /** Notices of the journal after which old segments should make room. */
@@ -369,7 +373,7 @@ export class Embedded {
    */
   async closeNow(): Promise<void> {
     const { engine, snapshots } = this;
-    const { journal, snapshot, runners } = this.#opened;
+    const { journal, snapshot, closeRunners } = this.#opened;
     const failures: unknown[] = [];
     const attempt = async (step: () => Promise<unknown>): Promise<void> => {
       try {
@@ -386,7 +390,7 @@ export class Embedded {
     await attempt(this.#beforeClosing);
     engine.abortAll();
     engine.step("stop");
-    await attempt(() => runners.close());
+    await attempt(closeRunners);
     await attempt(() => journal.drain());
     const isLastRead = engine.state !== "failed" && journal.isRemote !== true;
     await attempt(() => (isLastRead ? snapshots.close() : snapshots.abandon()));
@@ -459,11 +463,7 @@ function logDirectoryNews(logger: Logger, dataDir: string, news: DirectoryNews):
   } else logger.error({ code: news.error.code, hint: news.error.hint }, `Timers stop. ${news.error.message}`);
 }
 
-function makeEngine(
-  dataDir: string,
-  state: State,
-  parts: EmbeddedParts,
-): Pick<Opened, "engine" | "callbacks" | "runners" | "tools"> {
+function makeEngine(dataDir: string, state: State, parts: EmbeddedParts): Omit<Opened, keyof OpenedDirectory> {
   const { settings, events, recurrences, output } = parts;
   const { clock, logger, concurrency, orphanGraceMs, keepAlive } = settings;
   const { timers } = state;
@@ -475,6 +475,7 @@ function makeEngine(
   const tools = new TargetTools(targetParts);
   const runners = new RunnerSet(callbacks, makeTargetRunners(targetParts, tools), targetOf, () => tools.close());
   const { heir, hasNetwork = false } = parts;
+  let inherited: readonly Attempt[] = [];
   const engine = new Engine({
     historyAgeMs: settings.retention.ageMs,
     state,
@@ -487,9 +488,19 @@ function makeEngine(
     orphanGraceMs,
     keepAlive,
     surroundings: appSurroundings(dataDir, hasNetwork),
-    heir: heir && ((attempts) => heir.adopt(attempts)),
+    heir:
+      heir &&
+      ((attempts) => {
+        inherited = attempts.filter(({ order }) => !isFunction(order.target));
+        heir.adopt(attempts);
+      }),
   });
-  return { engine, callbacks, runners, tools };
+  const closeRunners = async (): Promise<void> => {
+    if (heir === undefined || inherited.length === 0) return await runners.close();
+    const warn = (err: unknown): void => logger.warn({ err }, "The runners of an earlier engine could not be closed");
+    heir.closeAfter(inherited, () => void runners.close().catch(warn));
+  };
+  return { engine, callbacks, runners, tools, closeRunners };
 }
 
 /** The message for each notice, whose members are logged with it. */

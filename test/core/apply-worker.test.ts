@@ -84,7 +84,7 @@ for (const [boot, hasStopped, isKept] of [
   [`␟${"x".repeat(200)}`, false, false],
 ] as const) {
   const whose = `${boot.slice(0, 6)}, which has ${hasStopped ? "" : "not "}stopped`;
-  test(`RUNTIME_STARTED gives ${isKept ? "the" : "no"} functions to the process of the runtime ${whose}`, () => {
+  test(`RUNTIME_STARTED gives ${isKept ? "the" : "no"} attempts to the process of the runtime ${whose}`, () => {
     const lab = new StateLab();
     lab.do([Kind.RUNTIME_STARTED, boot]);
     const targets = [{}, { target: commandTarget }];
@@ -92,7 +92,7 @@ for (const [boot, hasStopped, isKept] of [
     if (hasStopped) lab.do([Kind.RUNTIME_STOPPED]);
     lab.do([Kind.RUNTIME_STARTED, "next"]);
     const owners = runs.map(({ worker }) => lab.state.workers.get(worker)?.id);
-    assert.equal([owners, checkState(lab.state)], [[isKept ? boot : undefined, undefined], []]);
+    assert.equal([owners, checkState(lab.state)], [runs.map(() => (isKept ? boot : undefined)), []]);
   });
 }
 

@@ -460,7 +460,7 @@ test("a faulty message closes the link, and an end with another token or from an
   is(lastEvent(rig), "RUN_STARTED 1");
 });
 
-test("the functions of an engine that has lost its log continue, and the next engine records their ends", async () => {
+test("the attempts of an engine that has lost its log continue, and the next engine records their ends", async () => {
   const rig = new EngineRig();
   const app = new RigApp(rig, { isRemote: true });
   rig.heir = app.attempts;
@@ -481,7 +481,7 @@ test("the functions of an engine that has lost its log continue, and the next en
   }
   await app.connect();
   await rig.clock.advance("1m");
-  equal([rig.runEvents("t"), rig.runEvents("short"), rig.runEvents("module")[2]], [once, once, "RUN_LOST 1"]);
+  equal([rig.runEvents("t"), rig.runEvents("short"), rig.runEvents("module")], [once, once, once.slice(0, 2)]);
 });
 
 test("no run begins before the log has the start of its engine, as the process before would get it", async () => {

@@ -2,6 +2,8 @@
 
 import { spawn } from "node:child_process";
 import { once } from "node:events";
+import { existsSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { equal, is } from "uvu/assert";
 import { appLeaseMs } from "../../src/core/state/worker-table.ts";
@@ -103,7 +105,22 @@ else {
     }
     const [owner, other] = all as [Kron, Kron];
     for (const id of ids) await owner.enqueue(`task${id[0]}`, undefined, { id, retry: false });
-    await until(() => ends.size === ids.length, "all have begun");
+    const directory = freshDirectory();
+    mkdirSync(directory, { recursive: true });
+    const [begun, released] = [join(directory, "begun"), join(directory, "released")];
+    const wait = `const fs = require("node:fs");
+      fs.appendFileSync(${JSON.stringify(begun)}, "x");
+      const waited = new Promise((resolve) => { const look = () => fs.existsSync(${JSON.stringify(released)}) ? resolve("done") : setTimeout(look, 20); look(); });`;
+    writeFileSync(join(directory, "job.cjs"), `module.exports = () => { ${wait} return waited; };`);
+    const targets = {
+      command: { command: [process.execPath, "-e", wait] },
+      module: { module: join(directory, "job.cjs") },
+    };
+    for (const [id, target] of Object.entries(targets)) await owner.schedule(id, { after: 0, retry: false, ...target });
+    await until(
+      () => ends.size === ids.length && existsSync(begun) && readFileSync(begun, "utf8") === "xx",
+      "all have begun",
+    );
     await server.stop();
     await until(
       () => messages.some((message) => message.includes("no longer runs the timers")),
@@ -113,7 +130,9 @@ else {
     await server.restart();
     for (const id of ids.slice(0, 2)) is((await other.finished(id)).outcome, "SUCCEEDED", id);
     for (const id of ids.slice(2)) ends.get(id)?.();
-    for (const id of ids.slice(2)) is((await other.finished(id)).outcome, "SUCCEEDED", id);
+    writeFileSync(released, "");
+    for (const id of [...ids.slice(2), ...Object.keys(targets)])
+      is((await other.finished(id)).outcome, "SUCCEEDED", id);
     equal(
       signals.map(({ aborted }) => aborted),
       ids.map(() => false),
