@@ -43,6 +43,8 @@ export interface JournalReading {
   readonly firstIndex: number;
   /** The last good index; `firstIndex - 1` when there is none. */
   readonly lastIndex: number;
+  /** The term of that entry. `kron journal verify` prints it, to choose the newest node after a disaster. */
+  readonly lastTerm: number;
   /** The highest index known to be synced. */
   readonly durableIndex: number;
   readonly segments: number;
@@ -92,6 +94,7 @@ export function readJournal(
     entries,
     firstIndex,
     lastIndex: chain.index,
+    lastTerm: chain.term,
     durableIndex: Math.max(chain.durable, sidecar?.durable ?? 0),
     segments,
     bytes,
@@ -115,6 +118,7 @@ function emptyReading(): JournalReading {
     entries: 0,
     firstIndex: 1,
     lastIndex: 0,
+    lastTerm: 0,
     durableIndex: 0,
     segments: 0,
     bytes: 0,
