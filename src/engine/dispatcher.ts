@@ -176,6 +176,7 @@ export class Dispatcher {
 
   #start(run: Run): void {
     const { ledger, clock, runner } = this.#parts;
+    this.prefetch.noteBegun(run);
     if (ledger.state.definitionOf(run.slot).concurrency > 0) {
       this.#limited.set(run.slot, (this.#limited.get(run.slot) ?? new Set<Run>()).add(run));
     }

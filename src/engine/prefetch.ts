@@ -57,6 +57,7 @@ export class Prefetch {
   #jobMs = Number.POSITIVE_INFINITY;
   /** Whether jobs are beginning, or will in the next turn. */
   #isBeginning = false;
+  #lastToken = 0;
   #isPaused = false;
 
   constructor(parts: PrefetchParts) {
@@ -75,6 +76,11 @@ export class Prefetch {
   room(slots: number): number {
     const part = Math.max(this.#parts.ledger.writeMs / this.#jobMs, this.#jobMs < shortJobMs ? togetherShare : 0);
     return Math.min(prefetchMax, Math.floor(slots * part));
+  }
+
+  /** Notes an attempt that begins in this runtime. */
+  noteBegun({ token }: Run): void {
+    this.#lastToken = token;
   }
 
   /** Notes how long a job has taken, more than 0. */
@@ -116,8 +122,12 @@ export class Prefetch {
         clock.wakeAfter(0, () => this.#continue());
         return;
       }
-      this.#waiting.delete(run.id);
-      begin(run);
+      // Attempts begin in the order of their fencing tokens, so one that was overtaken needs a new token.
+      if (run.token < this.#lastToken) this.giveBack(run);
+      else {
+        this.#waiting.delete(run.id);
+        begin(run);
+      }
     }
     this.#isBeginning = false;
   }

@@ -408,4 +408,19 @@ test("jobs that were started ahead do not take the slots of others in their entr
   assert.equal([rig.runEvents("first").at(-1), work.executingMost], ["RUN_STARTED 1", 2]);
 });
 
+test("attempts begin in the order of their tokens, also when runs that were started ahead wait for their timer", async () => {
+  const rig = new EngineRig({ concurrency: 8 });
+  const work = new Work(rig, 5);
+  await rig.add("limited", { every: "1d", overlap: "allow", concurrency: 2 }, work.run);
+  await rig.add("other", { every: "11ms", overlap: "allow" }, work.run);
+  for (let n = 0; n < 40; n++) void rig.commands.trigger("limited", null, 0);
+  await writeSlowly(rig, 2, 600);
+  const tokens = work.contexts.map(({ fencingToken }) => fencingToken);
+  assert.equal(
+    tokens,
+    tokens.toSorted((one, other) => one - other),
+  );
+  assert.is(work.contexts.filter(({ timerId }) => timerId === "limited").length, 40);
+});
+
 test.run();
