@@ -124,7 +124,7 @@ test("an option that takes a number is a count, a DurationInput or a SizeInput",
 test("each duration and size of an option takes text and a number, and is refused by the one reader", async () => {
   const forms = [
     { type: "DurationInput", text: "2m", number: 120_000, refusal: 'to be a duration such as "30s"' },
-    { type: "SizeInput", text: "2MB", number: 2_097_152, refusal: 'to be a size such as "512MB"' },
+    { type: "SizeInput", text: "32MB", number: 33_554_432, refusal: 'to be a size such as "512MB"' },
   ];
   for (const { type, text, number, refusal } of forms) {
     const found = options.filter((one) => one.type.includes(type));

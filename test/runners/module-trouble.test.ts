@@ -3,6 +3,7 @@
 import { existsSync, readFileSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import * as assert from "uvu/assert";
+import { readTarget } from "../../src/core/options/target-options.ts";
 import { killMsMax } from "../../src/engine/attempt.ts";
 import type { AttemptEnd, Clock } from "../../src/ports.ts";
 import { systemClock } from "../../src/system/system.ts";
@@ -83,8 +84,9 @@ test("a thread that runs out of memory loses its attempt, and the error names th
   assert.match(end, "lost KRON_RUNNER_LOST: The thread ran out of memory: ERR_WORKER_OUT_OF_MEMORY");
 });
 
-test("a heap in which no thread can start loses its attempts, and the error names that", async () => {
-  assert.match(await runOnce("export default () => 1;", { maxHeapMb: 1 }), "ERR_WORKER_OUT_OF_MEMORY");
+test("a heap in which no thread could start is refused", () => {
+  assert.throws(() => readTarget({ module: "./job.js", maxHeap: "15MB" }), /maxHeap/);
+  assert.is(readTarget({ module: "./job.js", maxHeap: "16MB" }).kind, "module");
 });
 
 test("process.exit() loses only its own attempt of a batch", async () => {

@@ -81,7 +81,7 @@ export const targetOptions: fc.Arbitrary<TargetOptions> = fc.oneof(
     module: fc.oneof(path, fc.constantFrom("file:///a/b.js", new URL("file:///c%20d.js"), "C:\\jobs\\a.js")),
     export: maybe(fc.constantFrom("run", "default")),
     isolate: maybe(fc.constantFrom(...isolations)),
-    maxHeap: maybe(fc.integer({ min: 2 ** 20, max: 2 ** 40 })),
+    maxHeap: maybe(fc.integer({ min: 16 * 2 ** 20, max: 2 ** 40 })),
     maxRunsPerThread: maybe(fc.integer({ min: 1, max: 1_000_000_000 })),
     maxMemory: maybe(
       fc.oneof(fc.integer({ min: 1, max: Number.MAX_SAFE_INTEGER }), fc.constantFrom("512MB", "1.5 GiB")),

@@ -100,6 +100,8 @@ const textLengthMax = 4_096;
 const taskLengthMax = 200;
 const argumentsMax = 1_000;
 const variablesMax = 1_000;
+/** With a heap in which no thread can start, Node 22 and later end the whole process. */
+const heapBytesMin = 16 * 1024 * 1024;
 const heapBytesMax = mebi * mebi;
 const runsMax = 1_000_000_000;
 const callbackTarget: TargetSpec = Object.freeze({ kind: "callback" });
@@ -165,7 +167,8 @@ function readModule(raw: RawOptions, named: Named): TargetSpec {
     path: readModulePath(raw.module, named("module")),
     export: readName(exported, named("export")),
     isolate: readChoice(isolate, named("isolate"), isolations),
-    maxHeapMb: maxHeap === undefined ? 0 : Math.ceil(readSize(maxHeap, named("maxHeap"), mebi, heapBytesMax) / mebi),
+    maxHeapMb:
+      maxHeap === undefined ? 0 : Math.ceil(readSize(maxHeap, named("maxHeap"), heapBytesMin, heapBytesMax) / mebi),
     maxRunsPerThread:
       maxRunsPerThread === undefined ? 0 : readCount(maxRunsPerThread, named("maxRunsPerThread"), 1, runsMax),
     maxMemoryBytes: maxMemory === undefined ? 0 : readSize(maxMemory, named("maxMemory")),

@@ -79,7 +79,7 @@ test("module: errors name the option", () => {
   refuses({ module: "a", export: "" }, "export", /empty/);
   refuses({ module: "a", export: null }, "export", /a string, got null/);
   refuses({ module: "a", isolate: "thraed" }, "isolate", /one of "thread", "thread-per-run", "process", got "thraed"/);
-  refuses({ module: "a", maxHeap: 64 }, "maxHeap", /at least 1MB, got 64$/);
+  refuses({ module: "a", maxHeap: 64 }, "maxHeap", /at least 16MB, got 64$/);
   refuses({ module: "a", maxHeap: 2 ** 40 + 1 }, "maxHeap", /at most 1TB/);
   refuses({ module: "a", maxRunsPerThread: 0 }, "maxRunsPerThread", /from 1 to 1000000000, got 0/);
   refuses({ module: "a", maxMemory: 0 }, "maxMemory", /to be (a size such as "512MB"|at least 1B), got 0/);
