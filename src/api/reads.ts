@@ -150,7 +150,7 @@ function* listTimers({ engine, history }: Asked, input: InputOf<"timer.list">): 
   }
 }
 
-/** So many ids are sorted in one step, which takes less than a millisecond. */
+/** The most ids that one step sorts. Such a step takes less than a millisecond. */
 const sortedAtOnce = 1_024;
 const pivotsMax = 31;
 

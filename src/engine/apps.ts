@@ -121,7 +121,7 @@ export class App {
   queues: readonly string[] = [];
   /** Its attempts in the log. */
   runCount = 0;
-  /** Its starts that are on the way to the log. */
+  /** Its starts that are proposed and not yet committed. */
   startingCount = 0;
   /** These starts, and the attempts that need a slot. */
   busyCount = 0;
@@ -147,7 +147,7 @@ export class App {
 interface AppAttempt {
   readonly app: App;
   readonly order: Order;
-  /** `ending`: its end is on the way to the log. */
+  /** `ending`: its end is proposed and not yet committed. */
   phase: "executing" | "overdue" | "ending";
   abortReason: AbortReason | undefined;
   /** When its timeout and grace are over, on the real monotonic clock; Infinity if it has none. */
@@ -199,7 +199,7 @@ export class Apps {
     return this.#attempts.size === 0 ? [] : [...this.#attempts.values()].filter(({ phase }) => phase !== "ending");
   }
 
-  /** The attempts whose end is on the way to the log. */
+  /** The attempts whose end is proposed and not yet committed. */
   get endingCount(): number {
     return this.#endingCount;
   }
@@ -438,7 +438,7 @@ export class Apps {
     if (run.state !== "running" || !this.#isLeading || !this.#state.workers.isApp(run.worker)) return;
     const app = this.#byWorker.get(run.worker);
     const session = app?.state === "ready" ? app.session : undefined;
-    // It began to shut down, disconnected or lost its token while the start was on the way to the log.
+    // It began to shut down, disconnected or lost its token before the start was committed.
     if (app === undefined || session === undefined || session.connection.isAllowed?.() === false) {
       this.#parts.ledger.propose([Kind.RUN_RELEASED, run.id, run.token]);
     } else session.sender.send(startMessage(this.#add(app, run, 0).order));
@@ -635,7 +635,7 @@ export class Apps {
   async #register(app: App): Promise<void> {
     if (!this.#isLeading || app.isRegistering) return;
     app.isRegistering = true;
-    // Also if the state has it: the record that it was lost may be on the way to the log.
+    // This is needed even if the state has the worker, as its `WORKER_LOST` may be proposed already.
     const outcome = await this.#parts.ledger.ask([Kind.WORKER_REGISTERED, app.id, [], appLeaseMs]).catch(() => {
       // The disk is full. The next check tries again.
     });

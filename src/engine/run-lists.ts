@@ -19,7 +19,7 @@ interface Line {
   front: BusySet<Run> | undefined;
   /** Those that wait for their first attempt. */
   readonly rest: BusySet<Run>;
-  /** Those that are ready, or whose start is on its way to the log. */
+  /** Runs that are ready, or whose start is proposed and not yet committed. */
   readonly starting: Set<Run>;
 }
 

@@ -10,7 +10,7 @@
  *     -------------  ------  ----------------------------------------------  ------------------------------------------------
  *     #due           timer   `arm`, after each change of the timer           its time comes: `pump`
  *     #starved       timer   it is due, and all slots are taken              a slot is free: `#startOne`
- *     #unsettled     timer   a record about it is on its way to the log      the log has settled that record
+ *     #unsettled     timer   one of its records is proposed                  the log commits or refuses that record
  *     no queue       timer   it has no callback, or its last run goes on     `noteCallback`, the end of its grace or its run
  *     #retries       run     an attempt has failed (of a task: in `tasks`)   the time of the next attempt comes
  *     #lists, line   run     other runs of its timer come first              one of them ends or begins: `promote`

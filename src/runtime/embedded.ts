@@ -76,7 +76,7 @@ export interface EmbeddedParts {
    * too, and the others get runs until this process has ended its own.
    */
   readonly waitsForApps?: boolean;
-  /** Continues the attempts of callbacks and tasks if this process loses the log. By default they are stopped. */
+  /** Continues the attempts if this process loses the log. By default they are stopped. */
   readonly heir?: AppAttempts | undefined;
 }
 

@@ -198,7 +198,8 @@ test("after a plan the declared timers exist, and a second plan is empty", () =>
         if (step.kind === "keep") after.set(step.id, marks.get(step.id) ?? {});
       }
       for (const timer of declared) assert.equal(state.get(timer.id)?.definition, timer.definition);
-      for (const { id } of before) if (!marks.has(id)) assert.ok(state.has(id), "what nobody declared stays");
+      for (const { id } of before)
+        if (!marks.has(id)) assert.ok(state.has(id), "a timer without a declaration is kept");
       const again = plan({ declared, there: [...state.values()], marks: after, prune });
       for (const step of again) assert.ok(["unchanged", "keep"].includes(step.kind), step.kind);
     }),

@@ -208,7 +208,7 @@ test("a run that never arrived costs no attempt", async () => {
 });
 
 for (const how of ["dies", "drains", "loses its token"] as const) {
-  test(`a start that is on its way to the log when its application ${how} goes to another one`, async () => {
+  test(`another application gets a run if its application ${how} before the start is committed`, async () => {
     const rig = new EngineRig();
     const [first, second] = [await RigApp.start(rig), await RigApp.start(rig, { concurrency: 1 })];
     const ran: string[] = [];
@@ -502,7 +502,7 @@ test("no run begins before the log has the start of its engine, as the process b
   equal([work.began.length, rig.engine.runningCount], [2, 0]);
 });
 
-test("a run that was on its way to the log when the start of its engine was refused frees its slot", async () => {
+test("a proposed run frees its slot if the log refuses the start of its engine", async () => {
   const rig = new EngineRig();
   rig.heir = new RigApp(rig, { isRemote: true }).attempts;
   rig.restart();

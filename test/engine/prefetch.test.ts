@@ -327,7 +327,7 @@ test("a job begins with the entry that makes it, unless it has no slot or an old
     ["TIMER_CREATED", "RUN_DUE", "TIMER_CREATED"],
   );
   await rig.clock.advance("1500ms");
-  // The slot becomes free while `c` is on its way to the log.
+  // The slot becomes free before `c` is committed.
   rig.log.isHeld = true;
   void enqueue("c");
   await rig.clock.advance("1s");
