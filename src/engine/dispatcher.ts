@@ -10,7 +10,7 @@ import type { Run } from "../core/run.ts";
 import type { Clock, Logger, Runner } from "../ports.ts";
 import { type Attempt, AttemptWatch, hasEnded, Order } from "./attempt.ts";
 import type { Ledger } from "./ledger.ts";
-import { isJob, Prefetch } from "./prefetch.ts";
+import { canStartAhead, Prefetch } from "./prefetch.ts";
 import type { AbortReason, EndReport, RunEnds } from "./run-ends.ts";
 
 /** The parts that `Dispatcher` needs. */
@@ -188,7 +188,7 @@ export class Dispatcher {
   #record({ order }: Attempt<Order>, report: EndReport): void {
     this.#endingCount += 1;
     this.#noteNotExecuting(order.run);
-    if (isJob(this.#parts.ledger.state.definitionOf(order.run.slot)))
+    if (canStartAhead(this.#parts.ledger.state.definitionOf(order.run.slot)))
       this.prefetch.noteJob(Math.max(report.tookUs, 1) / 1_000);
     const { record, weight } = this.#parts.ends.of(order.run, order.fencingToken, report);
     this.#parts.ledger.propose(record, undefined, weight);

@@ -143,7 +143,7 @@ export class Engine implements LedgerListener {
       ledger: this.ledger,
       ends: this.ends,
       // With limits or other processes, each job needs a slot of its own.
-      mayPrefetch: () => this.#state === "running" && !this.scheduler.tasks.limits.isUsed && !this.apps.isUsed,
+      mayPrefetch: () => this.#state === "running" && this.scheduler.tasks.isUnrestricted,
       onLateEnd: () => this.wakeSoon(),
     });
     this.#workforce = new Workforce(this.ledger, options.clock, this.ends, this.signals);

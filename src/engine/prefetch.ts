@@ -28,7 +28,7 @@ const togetherShare = 1 / 4;
 const share = 1 / 8;
 
 /** Whether runs of such a timer can be started ahead. */
-export function isJob(definition: TimerDefinition): boolean {
+export function canStartAhead(definition: TimerDefinition): boolean {
   const { kind } = definition.target;
   return kind === "task" || (kind === "callback" && (definition.overlap === "allow" || isOneShot(definition)));
 }

@@ -509,7 +509,7 @@ export class Scheduler implements StartSlots {
   /** Starts jobs in the log before they have a slot, as long as they are the next in line for one; see `Prefetch`. */
   #startAhead(nowMs: number): boolean {
     const { concurrency: slots, prefetch } = this.#deps;
-    if (this.tasks.limits.isUsed || this.#deps.apps.isUsed) return false;
+    if (!this.tasks.isUnrestricted) return false;
     const room = slots + prefetch.room(slots) - this.#usedCount;
     const retryMs = this.#retries.peekDueMs();
     for (let count = 0; count < room; count++) {
@@ -545,7 +545,7 @@ export class Scheduler implements StartSlots {
   #isOwnJob(slot: number): boolean {
     const definition = this.#state.definitionOf(slot);
     const isCallback = definition.target.kind === "callback" && isOneShot(definition);
-    const isOwn = isCallback ? !this.tasks.limits.isUsed && !this.#deps.apps.isUsed : this.tasks.isOwn(slot);
+    const isOwn = isCallback ? this.tasks.isUnrestricted : this.tasks.isOwn(slot);
     return isOwn && this.#needsSlot(slot);
   }
 
@@ -566,7 +566,7 @@ export class Scheduler implements StartSlots {
 
   /** Whether the run is one of a callback whose runs overlap, and may be started ahead. */
   #mayGoAhead(run: Run): boolean {
-    if (this.tasks.limits.isUsed || this.#deps.apps.isUsed) return false;
+    if (!this.tasks.isUnrestricted) return false;
     const { overlap, target } = this.#state.definitionOf(run.slot);
     return overlap === "allow" && target.kind === "callback" && this.#outlivesCrash({ slot: run.slot, run });
   }

@@ -83,7 +83,12 @@ export class TaskOffers {
 
   /** The same for the runs of a task. */
   isOwnTask(task: string): boolean {
-    return !this.limits.isUsed && !this.#apps.isUsed && this.hasFunction(task);
+    return this.isUnrestricted && this.hasFunction(task);
+  }
+
+  /** Whether no task has a limit, and no application takes runs. Only then may runs be started ahead. */
+  get isUnrestricted(): boolean {
+    return !this.limits.isUsed && !this.#apps.isUsed;
   }
 
   /** The tasks of this runtime, of applications, and of workers that are alive. */
