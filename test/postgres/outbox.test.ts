@@ -342,6 +342,8 @@ else {
       await kron.within(tx).schedule("timer", { task: "note", after: 0, payload: "timer" });
     });
     await untilEmpty(schema);
+    // The rows are deleted when the timers exist, which may be before they have run.
+    await until(() => payloads.length >= 2, "both have run");
     is(failures, 2);
     equal([...payloads].sort(), ["job", "timer"]);
     await kron.shutdown();
