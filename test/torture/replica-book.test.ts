@@ -118,4 +118,15 @@ test("finds an occurrence without an outcome, and one with two", () => {
   match(judge(row(undefined, 1_000), row(undefined, 1_000)), "1000 follows 1000");
 });
 
+test("a job may vanish only if it was made while the database could lose it", () => {
+  for (const isDoubtful of [false, true]) {
+    const book = new ReplicaBook();
+    book.isDoubtful = isDoubtful;
+    book.take({ kind: "job", mark: "a", fate: "made", timer: "t" });
+    book.isDoubtful = false;
+    book.take({ kind: "vanished", mark: "a" });
+    equal(book.problems, isDoubtful ? [] : ["Job a was made, and is not known any more"]);
+  }
+});
+
 test.run();

@@ -50,6 +50,8 @@ export type ReplicaFact =
   | { readonly kind: "finished"; readonly by: string; readonly run: string; readonly attempt: number }
   /** `finished` gave the result of a job: the token of the attempt that ended it. */
   | { readonly kind: "heard"; readonly mark: string; readonly token: unknown }
+  /** `finished` did not know an acknowledged job. */
+  | { readonly kind: "vanished"; readonly mark: string }
   /** A timer as it is in the end. */
   | { readonly kind: "timer"; readonly id: string; readonly state: TimerState; readonly mark: string | undefined }
   /** A line of the history in the end. */
@@ -133,6 +135,9 @@ export class ReplicaBook {
         break;
       case "finished":
         this.#finished.set(`${fact.run}#${fact.attempt}`, fact.by);
+        break;
+      case "vanished":
+        if (!this.#doubted.has(fact.mark)) this.problems.push(`Job ${fact.mark} was made, and is not known any more`);
         break;
       case "heard":
         if (!this.isDoubtful) this.#job(fact.mark).heard = fact.token;

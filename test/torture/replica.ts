@@ -151,7 +151,8 @@ async function hear(mark: string, finished: Promise<{ readonly result: unknown }
   try {
     tell({ kind: "heard", mark, token: (await finished).result });
   } catch (error) {
-    if (!isKronError(error) || !unknown.includes(error.code)) trouble(error);
+    if (isKronError(error, "KRON_TIMER_NOT_FOUND")) tell({ kind: "vanished", mark });
+    else if (!isKronError(error) || !unknown.includes(error.code)) trouble(error);
   }
 }
 
