@@ -19,16 +19,16 @@ export async function enqueue(
   context: CommandContext,
   task: string,
   text: string | undefined,
-  { id, ...wait }: WaitOptions & Options<"id">,
+  { id, tag: tags, ...wait }: WaitOptions & Options<"id"> & { readonly tag?: readonly string[] },
 ): Promise<ExitCodeValue> {
   const timeoutMs = readWaitMs(wait);
   const payload = readPayloadOption(text, "the payload");
   // Checked here first, so that errors are the same with and without a runtime.
-  const job = readJob(task, payload, { id }, systemRandom());
+  const job = readJob(task, payload, { id, tags }, systemRandom());
   const recurrences = makeRecurrences();
   const { id: timerId } = readJobTimer(job.id, job.options, recurrences, systemClock().nowMs());
   const make = async (client: Pick<RuntimeClient, "call">) => {
-    const [made] = await client.call("job.enqueue", { jobs: [{ task, payload, id: timerId }] });
+    const [made] = await client.call("job.enqueue", { jobs: [{ task, payload, id: timerId, tags }] });
     return { action: made?.action };
   };
   const makeLive = async (live: Live) => {

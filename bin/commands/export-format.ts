@@ -68,6 +68,7 @@ export function timerLine(state: State, slot: number, withSecrets: boolean): Tim
     status: statusNames.find(([number]) => number === status)?.[1],
     options: {
       ...scheduleOptionsOf(definition, anchorMs),
+      ...(timers.tags.has(slot) && { tags: timers.ownTags(slot) }),
       ...(payload !== undefined && { payload: taggedPayload(payload) }),
     },
     anchorMs,

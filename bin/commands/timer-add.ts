@@ -124,6 +124,7 @@ export interface AddOptions extends Readonly<Partial<Record<TextOption, string>>
   readonly retryJitter?: boolean;
   readonly header?: readonly string[];
   readonly env?: readonly string[];
+  readonly tag?: readonly string[];
   readonly shell?: boolean;
 }
 
@@ -188,6 +189,7 @@ function givenOptions(options: AddOptions, words: readonly string[], zoneName: s
       size: options.historySize,
     }),
     payload: readPayloadOption(options.payload),
+    tags: options.tag,
     ...targetOf(options, words),
   };
   return present(given) ?? {};
@@ -196,6 +198,7 @@ function givenOptions(options: AddOptions, words: readonly string[], zoneName: s
 /** The options whose flags have other names. */
 const flagNames: Readonly<Record<string, string>> = {
   command: "a command",
+  tags: "--tag",
   "retry.maxAttempts": "--max-attempts",
   "retry.maxInterruptions": "--max-interruptions",
   "misfire.mode": "--misfire",

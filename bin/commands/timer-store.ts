@@ -103,7 +103,7 @@ function findBy(asked: Caller): TimerCalls["find"] {
 export function recordedOf(row: TimerRow | null): RecordedTimer | undefined {
   if (row === null || row.timer.state === "cancelled") return undefined;
   const { id, definition, anchorMs, timer } = row;
-  return { id, definition, anchorMs, payload: timer.payload, hidesSecrets: true };
+  return { id, definition, anchorMs, payload: timer.payload, tags: timer.options.tags, hidesSecrets: true };
 }
 
 /** The same timer as from `timer.get`, but with its secrets. */
@@ -111,5 +111,6 @@ function findIn({ timers, definitions }: State, id: string): RecordedTimer | und
   const slot = timers.slotOf(id);
   if (slot === undefined || timers.status.get(slot) === Status.CANCELLED) return undefined;
   const definition = definitions.get(timers.definition.get(slot));
-  return { id, definition, anchorMs: timers.anchorMs.get(slot), payload: givenPayload(timers.payload(slot)) };
+  const payload = givenPayload(timers.payload(slot));
+  return { id, definition, anchorMs: timers.anchorMs.get(slot), payload, tags: timers.ownTags(slot) };
 }

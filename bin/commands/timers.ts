@@ -134,6 +134,7 @@ function statusLines(
     ["schedule:", scheduleText(definition, anchorMs, zone)],
     ["", words],
     ["target:", target && shortened(target, shownCharactersMax)],
+    ["tags:", timer.tags.length === 0 ? undefined : printable(timer.tags.join(", "))],
     ["policies:", policyText(definition)],
     ["created:", time(timer.createdAtMs)],
     ["last_run:", timer.lastFinishedAtMs === undefined ? undefined : time(timer.lastFinishedAtMs)],

@@ -140,6 +140,7 @@ function addRuns(program: KronCommand): void {
   withWait(program.command("enqueue <task> [payload]"), "job")
     .description("execute a task once, now, with a payload in JSON")
     .option("--id <id>", "the id of the job; an existing job is not made again (default: a new id)")
+    .repeated("--tag <tag>", "a word by which the job is found, such as customer:4711; may be given again")
     .note("The job waits until a process has the task.")
     .example(`kron enqueue remind '{"to":"ada"}'`, "Once, now")
     .example(`kron enqueue charge '{"order":42}' --id charge:42`, "The same command again makes no second job")
@@ -175,7 +176,7 @@ function addSchedule(timer: KronCommand): void {
     .optionsGroup("Options:")
     .choices("--unset <options>", "give these options their defaults, separated by commas", resettable)
     .note(
-      "A new schedule, command, module, request or task replaces the old one. So do --env, and another --misfire with its limits.",
+      "A new schedule, command, module, request or task replaces the old one. So do --env, --tag, and another --misfire with its limits.",
     )
     .example("kron timer update backup --timeout 2h", "All other options stay")
     .example(
@@ -185,7 +186,18 @@ function addSchedule(timer: KronCommand): void {
     .does(adding, "timerUpdate");
 }
 
-const resettable = ["overlap", "retry", "misfire", "timeout", "grace", "jitter", "concurrency", "history", "payload"];
+const resettable = [
+  "overlap",
+  "retry",
+  "misfire",
+  "timeout",
+  "grace",
+  "jitter",
+  "concurrency",
+  "history",
+  "payload",
+  "tags",
+];
 
 /** Adds the options of `schedule()`. */
 function withTimerOptions(command: KronCommand): KronCommand {
@@ -217,6 +229,7 @@ function withTimerOptions(command: KronCommand): KronCommand {
     .option("--history-age <duration>", "how long to keep them")
     .option("--history-size <size>", "how much disk space they may take, such as 10MB")
     .option("--payload <json>", "the payload of each run")
+    .repeated("--tag <tag>", "a word by which the timer and its runs are found; may be given again")
     .optionsGroup("What to execute instead of a command:")
     .option("--module <path>", "an export of a module")
     .option("--export <name>", "with --module: the export (default: default)")

@@ -7,6 +7,7 @@ import { isPlainObject, isWhole, type RawOptions } from "../core/options/option-
 import { parseScheduleOptions } from "../core/options/options.ts";
 import { copyPayload, loggedBytes } from "../core/payload.ts";
 import { isAppId } from "../core/state/worker-table.ts";
+import { readTags } from "../core/tags.ts";
 import { isTaskLimit, type TaskLimit } from "../core/task-limit.ts";
 import { FromApp, type Message, readChoice, readOptionalText, readText, readWhole } from "../engine/app-protocol.ts";
 import type { Registration } from "../engine/registration.ts";
@@ -28,19 +29,30 @@ export interface AppRequest {
 export const idsMax = 5_000;
 
 /**
- * The form of a registration on the socket: `[id, definition, atMs, payload, ageMs, isRow, isDeclared, requestId]`. `ageMs` is the time
+ * The form of a registration on the socket: `[id, definition, atMs, payload, ageMs, isRow, isDeclared, requestId, tags]`. `ageMs` is the time
  * since the call, as the runtime may have another clock.
  */
 export function packRegistration(registration: Registration, nowMs: number): readonly unknown[] {
   const { id, definition, atMs, payload, isRow = false, isDeclared = false, requestId = null } = registration;
   const ageMs = Math.max(0, Math.floor(nowMs - registration.askedAtMs));
-  return [id, encodeDefinition(definition), atMs ?? null, payload ?? null, ageMs, isRow, isDeclared, requestId];
+  return [
+    id,
+    encodeDefinition(definition),
+    atMs ?? null,
+    payload ?? null,
+    ageMs,
+    isRow,
+    isDeclared,
+    requestId,
+    registration.tags ?? null,
+  ];
 }
 
 /** Reads a registration. Throws `KRON_IPC_PROTOCOL`, `KRON_ID_INVALID` or `KRON_PAYLOAD_INVALID`. */
 export function readRegistration(params: unknown, nowMs: number): Registration {
   if (!Array.isArray(params) || params.length < 5) throw refusal();
-  const [id, encoded, atMs, payload, ageMs, isRow, isDeclared, requestId = null] = params as readonly unknown[];
+  const [id, encoded, atMs, payload, ageMs, isRow, isDeclared, requestId = null, tags = null] =
+    params as readonly unknown[];
   if (atMs !== null && !isInstant(atMs)) throw refusal();
   if (!isWhole(ageMs)) throw refusal();
   if (requestId !== null && (typeof requestId !== "string" || requestId.length > 200)) throw refusal();
@@ -52,6 +64,7 @@ export function readRegistration(params: unknown, nowMs: number): Registration {
     atMs: atMs ?? undefined,
     payload: copyPayload(payload),
     payloadBytes: loggedBytes(payload),
+    tags: tags === null ? undefined : readTags(tags),
     askedAtMs: Math.max(0, nowMs - ageMs),
     isRow: isRow === true,
     isDeclared: isDeclared === true,

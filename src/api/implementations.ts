@@ -187,7 +187,8 @@ function updateTimer({ engine, commands }: Asked, input: InputOf<"timer.update">
     }
     const definition = data.definitionOf(slot);
     const payload = givenPayload(data.timers.payload(slot));
-    const before = { ...scheduleOptionsOf(definition, data.timers.anchorMs.get(slot)), payload };
+    const tags = data.timers.ownTags(slot);
+    const before = { ...scheduleOptionsOf(definition, data.timers.anchorMs.get(slot)), payload, tags };
     const registration = read(engine, input, changedOptions(before, given, input.timezone), clock.nowMs());
     if (registration.definition.target.kind === "callback" && definition.target.kind !== "callback") {
       throw optionError("options", "Expected a timer to keep a target, got none", "Give it a function with schedule()");

@@ -7,6 +7,7 @@
 
 import type { ClusterView } from "../cluster/cluster-control.ts";
 import { jobsMax } from "../core/options/job-options.ts";
+import { tagCharsMax, tagsMax } from "../core/tags.ts";
 import type { HistoryEntry, RunView, TimerRow } from "../core/views.ts";
 import { runStates, timerStates } from "../core/views.ts";
 import type { CutRun } from "../engine/attempt.ts";
@@ -109,6 +110,7 @@ const tenant = optional(text("Only of this tenant; empty: only without a tenant"
 const targets = optional(list(text(), "The kinds of targets that the caller may use; default all", 10));
 const limit = optional(count("Default all", 1));
 const cursor = optional(text("The `next` of a page, to continue after it"));
+const tags = optional(list(text("", { min: 1, max: tagCharsMax }), "Only those with all of these tags", tagsMax));
 const partOfId = text("A part of the id", { min: 1, max: 200 });
 const timerSorts = ["id", "next", "last", "duration", "state", "failed"] as const;
 const runBegun = choice(["running", "waiting"]);
@@ -217,6 +219,8 @@ export const operations = {
       state: optional(list(choice(timerStates), "", 100)),
       prefix: optional(text("The beginning of their ids", { max: 200 })),
       task: optional(text("", { max: 200 })),
+      tags,
+      since: optional(count("Only those that were created from this instant on", Number.MIN_SAFE_INTEGER)),
       limit,
       cursor,
     }),

@@ -47,6 +47,8 @@ export interface TimersFilter {
   readonly prefix?: string | undefined;
   readonly state?: TimerState | undefined;
   readonly task?: string | undefined;
+  /** Only those with all of these tags. */
+  readonly tags?: readonly string[] | undefined;
 }
 
 /** Which runs are wanted. */
@@ -70,7 +72,7 @@ export type TimerChanges<Payload = unknown> = {
 };
 
 const filters = {
-  "timer.list": { what: "the filter of list()", names: ["prefix", "state", "task"] },
+  "timer.list": { what: "the filter of list()", names: ["prefix", "state", "task", "tags"] },
   "run.list": { what: "the filter of runs()", names: ["timerId", "state"] },
 };
 

@@ -10,6 +10,7 @@ import { splitScopedId } from "../core/ids.ts";
 import { optionError } from "../core/options/option-reader.ts";
 import { parseRunId, type Run } from "../core/run.ts";
 import type { HistorySource } from "../core/state/history.ts";
+import { hasTags } from "../core/tags.ts";
 import type { HistoryEntry, RunView, TimerRow } from "../core/views.ts";
 import type { Commands } from "../engine/commands.ts";
 import type { Engine } from "../engine/engine.ts";
@@ -123,11 +124,13 @@ const stepsAtATime = 256;
 
 /** Timers by id. A timer that exists all the time comes exactly once. One that is made or removed meanwhile may be missing. */
 function* listTimers({ engine, history }: Asked, input: InputOf<"timer.list">): Parts<TimerRow> {
-  const { tenant, state, prefix, task, cursor = "" } = input;
+  const { tenant, state, prefix, task, tags, since, cursor = "" } = input;
   const { data, scheduler } = engine;
   const { timers } = data;
   const fits = (slot: number): boolean =>
     (task === undefined || scheduler.tasks.taskOf(slot) === task) &&
+    (since === undefined || timers.createdAtMs.get(slot) >= since) &&
+    (tags === undefined || hasTags(data.tagsOf(slot), tags)) &&
     (state === undefined || state.includes(stateOf(data, slot, scheduler.prospectOf(slot))));
   const ids: string[] = [];
   for (let slot = 0; slot < timers.slotCount; slot++) {

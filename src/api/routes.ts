@@ -128,7 +128,9 @@ export function requestOf<Name extends HttpName>(name: Name, input: RouteInput<N
     return toJson(schema, input) as object;
   };
   const parameters = new URLSearchParams();
-  for (const [member, value] of Object.entries(take(query))) parameters.set(member, String(value));
+  for (const [member, value] of Object.entries(take(query))) {
+    for (const item of [value].flat()) parameters.append(member, String(item));
+  }
   if (tenant !== undefined) parameters.set("tenant_id", tenant);
   const sent = { ...take(body), ...Object.fromEntries(left) };
   return {

@@ -2,6 +2,7 @@
 
 import { dayMatches, dstPolicies, isolations, overlapPolicies } from "../core/definition.ts";
 import { jobsMax } from "../core/options/job-options.ts";
+import { tagCharsMax, tagsMax } from "../core/tags.ts";
 import { timerStates } from "../core/views.ts";
 import {
   anything,
@@ -60,6 +61,7 @@ const timerOptions = {
   jitter: maybe(either(duration, openObject("`max_delay`, `mode`"))),
   concurrency: maybe(count("Runs at a time, with `overlap: allow`", 1)),
   history: maybe(openObject("`count`, `age`, `size`")),
+  tags: maybe(list(text("", { max: tagCharsMax }), "Words by which it is found, such as `customer:4711`", tagsMax)),
   payload: optional(anything("Passed to every run; any JSON of up to 256 KiB")),
 };
 
@@ -84,7 +86,7 @@ const tenantId = maybe(text("The tenant of the timer. A token with a tenant can 
 const requestId = optional(text("A repeated request with the same id makes no second run", { min: 1, max: 200 }));
 
 const definition = object({ ...timerOptions, ...targetOptions, tenantId });
-const { maxAttempts, retry, timeout, grace, payload } = timerOptions;
+const { maxAttempts, retry, timeout, grace, payload, tags } = timerOptions;
 
 /** The body of a request with a timer. */
 export type TimerBody = ValueOf<typeof definition>;
@@ -124,6 +126,7 @@ const timer = object({
   state: choice([...timerStates, ...pythonStates], "Only Kron for Python gets those with a capital letter"),
   options: openObject("A request body that creates the same timer, without the payload and without secrets"),
   payload: optional(anything("Missing if there is none")),
+  tags: list(text(), "Its own, and those of its task"),
   createdAtMs: instant(),
   nextRunAtMs: nullable(instant()),
   nextRetryAtMs: nullable(instant()),
@@ -222,6 +225,7 @@ export const timerForms = {
           task: text("The name of the task, which a worker must have", { max: 200 }),
           id: maybe(text("If a timer with this id exists, no job is created. Default: a random id", { max: 200 })),
           payload,
+          tags,
           maxAttempts,
           retry,
           timeout,
@@ -242,6 +246,8 @@ export const timerForms = {
       prefix: optional(text("The start of their ids", { max: 200 })),
       state: optional(choice(timerStates)),
       task: optional(text("", { max: 200 })),
+      tags: optional(list(text(), "Only those with all of these tags; repeat the parameter for each", tagsMax)),
+      since: optional(instant("Only those that were created from this instant on")),
       allTenants,
       payloads: optional(flag("Include payloads of more than 4 KiB")),
     }),

@@ -8,6 +8,7 @@ import { describe } from "../core/describe.ts";
 import { KronError } from "../core/errors.ts";
 import { lookupId } from "../core/ids.ts";
 import { sharedOptions } from "../core/options/definition-options.ts";
+import { noTags } from "../core/tags.ts";
 import type { HistoryEntry, RunView, TimerRow, TimerView } from "../core/views.ts";
 import type { CallOptions, IpcClient } from "../ipc/client.ts";
 import { systemClock } from "../system/system.ts";
@@ -33,7 +34,17 @@ export const viewCodecs = { timer: rowCodec, history: () => historyCodec, run: (
 
 const timerCodec = tupleCodec<TimerView>(
   [
-    ...(["id", "tenant", "state", "options", "payload", "createdAtMs", "nextRunAtMs", "nextRetryAtMs"] as const),
+    ...([
+      "id",
+      "tenant",
+      "state",
+      "options",
+      "payload",
+      "tags",
+      "createdAtMs",
+      "nextRunAtMs",
+      "nextRetryAtMs",
+    ] as const),
     ...(["lastScheduledAtMs", "lastFinishedAtMs", "lastDurationMs", "lastOutcome", "lastError"] as const),
     ...(["runningCount", "waitingCount", "succeededCount", "deadCount", "missedCount", "skippedCount"] as const),
     ...(["retriesIn7Days", "fencingToken"] as const),
@@ -57,7 +68,7 @@ const runCodec = tupleCodec<RunView>([
 const definitionAt = 3;
 
 /**
- * The tuple of a timer ends with `anchorMs`. Its definition has the same form as in the log. If an earlier timer of the answer had the same
+ * The tuple of a timer ends with its own tags and `anchorMs`. Its definition has the same form as in the log. If an earlier timer of the answer had the same
  * one, it is the number of that definition, from 0 on.
  */
 function rowCodec(): ViewCodec<TimerRow> {
@@ -69,7 +80,7 @@ function rowCodec(): ViewCodec<TimerRow> {
       const tuple = timerCodec.pack(timer);
       tuple[definitionAt] = numbers.get(definition) ?? encodeDefinition(definition);
       if (!numbers.has(definition)) numbers.set(definition, numbers.size);
-      tuple.push(anchorMs);
+      tuple.push(timer.options.tags ?? noTags, anchorMs);
       return tuple;
     },
     unpack(tuple) {
@@ -78,7 +89,8 @@ function rowCodec(): ViewCodec<TimerRow> {
       const definition = known ?? decodeDefinition(timer.options);
       if (known === undefined) definitions.push(definition);
       const anchorMs = Number((tuple as Tuple).at(-1));
-      timer.options = optionsOf(definition, anchorMs, timer.payload);
+      const tags = (tuple as Tuple).at(-2) as readonly string[];
+      timer.options = optionsOf(definition, anchorMs, { payload: timer.payload, tags });
       return { id: lookupId(timer.tenant, timer.id) ?? "", definition, anchorMs, timer: timer as TimerView };
     },
   };

@@ -69,8 +69,8 @@ function timerPath(id: string): string {
 }
 
 function timerOf(id: string, options: DeclaredTimerOptions, recurrences: Recurrences): ConfiguredTimer {
-  const { definition, atMs, payload } = parse(id, options, recurrences);
-  return { id, definition, atMs, payload: copyPayload(payload), options };
+  const { definition, atMs, payload, tags } = parse(id, options, recurrences);
+  return { id, definition, atMs, payload: copyPayload(payload), ...(tags !== undefined && { tags }), options };
 }
 
 function parse(id: string, options: unknown, recurrences: Recurrences): ReturnType<typeof parseScheduleOptions> {

@@ -20,6 +20,7 @@ import {
 import { isOneShot, isSameRule } from "./recurrence.ts";
 import type { HistoryRow } from "./state/history-rows.ts";
 import type { State } from "./state/state.ts";
+import { noTags } from "./tags.ts";
 import { durationMsMax } from "./time/duration.ts";
 
 /** Spans of occurrences that begin closer to each other are kept as one. */
@@ -61,7 +62,7 @@ export function slotOfRecord(state: State, timer: number, { outcomes }: Applied)
 }
 
 function create(state: State, atMs: number, record: TimerCreated): TimerChange | Refusal {
-  const [, id, definitionField, anchorMs, nextAtMs, payload] = record;
+  const [, id, definitionField, anchorMs, nextAtMs, payload, tags = noTags] = record;
   const { timers, definitions } = state;
   if (!isHoldableId(id)) return refused("KRON_ID_INVALID", "an id has 1 to 200 bytes of well-formed text");
   const existing = timers.slotOf(id);
@@ -76,6 +77,7 @@ function create(state: State, atMs: number, record: TimerCreated): TimerChange |
   const slot = existing ?? timers.insert(id);
   if (existing !== undefined) keepPayload(state, slot);
   define(state, slot, definition, payload);
+  if (existing !== undefined || tags.length > 0) timers.setTags(slot, tags);
   state.retired.delete(slot);
   timers.status.set(slot, Status.ACTIVE);
   timers.createdAtMs.set(slot, atMs);
@@ -102,7 +104,7 @@ function update(
   record: TimerUpdated,
   applied: Applied,
 ): TimerChange | Refusal {
-  const [, , definitionField, anchorMs, nextAtMs, payload, another = 0] = record;
+  const [, , definitionField, anchorMs, nextAtMs, payload, another = 0, tags] = record;
   const { timers, definitions } = state;
   if (timers.status.get(slot) === Status.CANCELLED) return refused("KRON_TIMER_STATE", "the timer is cancelled");
   if (nextAtMs !== -1 && isDue(state, atMs, slot)) return dueFirst();
@@ -115,6 +117,7 @@ function update(
   }
   if (another === 1) keepPayload(state, slot);
   define(state, slot, definition, payload);
+  if (tags !== undefined) timers.setTags(slot, tags);
   if (nextAtMs === -1) return { kind: "timer", slot };
   timers.anchorMs.set(slot, anchorMs);
   if (isOneShot(definition) && nextAtMs === timers.lastScheduledAtMs.get(slot)) {

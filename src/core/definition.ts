@@ -114,10 +114,11 @@ export function definitionKey(definition: TimerDefinition): string {
 
 /** The definition without the options that its task decides, as these may change at each start of a process. */
 export function ownDefinition(definition: TimerDefinition): TimerDefinition {
-  const { taskDecides: decided } = definition;
-  if (decided === undefined) return definition;
+  const { taskDecides: decided = 0, target } = definition;
+  if (target.kind !== "task") return definition;
   return {
     ...definition,
+    target: { kind: "task", task: target.task },
     ...((decided & taskDecides.retry) !== 0 && { retry: defaultRetry }),
     ...((decided & taskDecides.timeout) !== 0 && { timeoutMs: 0 }),
     ...((decided & taskDecides.grace) !== 0 && { graceMs: 0 }),
@@ -346,6 +347,8 @@ export interface HttpTarget {
 export interface TaskTarget {
   readonly kind: "task";
   readonly task: string;
+  /** The tags of the task, as far as a process has told them; undefined for none. */
+  readonly tags?: readonly string[];
 }
 
 /** Every `Isolation`, in the order of their numbers in the log. */
@@ -362,7 +365,7 @@ export function targetKey(target: TargetSpec): string {
 /**
  * The target for the log: `[0]`, `[1, path, export, isolate, maxHeapMb, maxRunsPerThread, maxMemoryBytes]`, `[2, command,
  * cwd or null, [name, value, …], shell (0 or 1)]`, `[3, method, url, [name, value, …], body as JSON or null, [from, to,
- * …]]` or `[4, task]`.
+ * …]]` or `[4, task, …tags]`.
  */
 export function encodeTarget(target: TargetSpec): readonly unknown[] {
   const kind = targetKinds.indexOf(target.kind);
@@ -382,7 +385,7 @@ export function encodeTarget(target: TargetSpec): readonly unknown[] {
       return [kind, method, url, headers.flat(), body === undefined ? null : JSON.stringify(body), success.flat()];
     }
     case "task":
-      return [kind, target.task];
+      return [kind, target.task, ...(target.tags ?? [])];
     /* c8 ignore next 2 */
     default:
       return unreachable(target);
@@ -404,11 +407,16 @@ export function decodeTarget(value: unknown): TargetSpec {
     case "http":
       return decodeHttp(asTuple(fields, 6, "http target"));
     case "task":
-      return { kind, task: asText(asTuple(fields, 2, "task target")[1], "task") };
+      return decodeTask(fields);
     /* c8 ignore next 2 */
     default:
       return unreachable(kind);
   }
+}
+
+function decodeTask([, task, ...tags]: readonly unknown[]): TaskTarget {
+  const target = { kind: "task", task: asText(task, "task") } as const;
+  return tags.length === 0 ? target : { ...target, tags: Object.freeze(tags.map((tag) => asText(tag, "tag"))) };
 }
 
 function decodeModule(fields: readonly unknown[]): ModuleTarget {

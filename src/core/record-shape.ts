@@ -63,7 +63,14 @@ const firstShapes = readShapes({
   RUNTIME_STOPPED: [],
   CLOCK_STEPPED: ["deltaMs: delta"],
   FORMAT_RAISED: ["format: format"],
-  TIMER_CREATED: ["id: text", "definition: definition", "anchorMs: time", "nextAtMs: time", "payload: value"],
+  TIMER_CREATED: [
+    "id: text",
+    "definition: definition",
+    "anchorMs: time",
+    "nextAtMs: time",
+    "payload: value",
+    "tags?: texts",
+  ],
   TIMER_UPDATED: [
     "timer: count",
     "definition: definition",
@@ -71,6 +78,7 @@ const firstShapes = readShapes({
     "nextAtMs: keepable",
     "payload: value",
     "another?: flag",
+    "tags?: texts",
   ],
   TIMER_PAUSED: ["timer: timer"],
   TIMER_RESUMED: ["timer: count"],

@@ -106,10 +106,11 @@ export type TimerCreated = readonly [
   anchorMs: number,
   nextAtMs: number,
   payload: unknown,
+  tags?: readonly string[],
 ];
 /**
  * As `TimerCreated`, for a timer that exists; `nextAtMs` -1 keeps anchor, due time and status. `another` 1: new
- * work follows a one-shot under the same id; runs of the one-shot keep their payload. With -1 it must not have begun.
+ * work follows a one-shot under the same id; runs of the one-shot keep their payload. With -1 it must not have begun. Without `tags` they stay.
  */
 export type TimerUpdated = readonly [
   kind: typeof Kind.TIMER_UPDATED,
@@ -119,6 +120,7 @@ export type TimerUpdated = readonly [
   nextAtMs: number,
   payload: unknown,
   another?: 0 | 1,
+  tags?: readonly string[],
 ];
 /** The timer starts no runs until it is resumed. A trigger still does. `timer` may be `timerBefore`. */
 export type TimerPaused = readonly [kind: typeof Kind.TIMER_PAUSED, timer: number];

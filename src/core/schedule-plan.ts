@@ -26,6 +26,7 @@ import {
 } from "./record.ts";
 import { isFixedDelay, isOneShot, isSameRule, jitterMs, nextOccurrence, type Recurrence } from "./recurrence.ts";
 import type { State } from "./state/state.ts";
+import { isSameTags, noTags } from "./tags.ts";
 
 /** A timer as it was asked for. */
 export interface TimerRequest {
@@ -36,6 +37,8 @@ export interface TimerRequest {
   /** The instant of `at`; undefined for other schedules. */
   readonly atMs: number | undefined;
   readonly payload: unknown;
+  /** Undefined for none. */
+  readonly tags?: readonly string[] | undefined;
   /** When it was asked for; `after` counts from it. */
   readonly askedAtMs: number;
   /** Whether the call is a declaration; by default it is a request. */
@@ -71,16 +74,18 @@ export function planSchedule(
 ): SchedulePlan | undefined {
   const { state } = planning;
   const { timers } = state;
-  const { id, definition, key, atMs, isDeclared = false } = request;
+  const { id, definition, key, atMs, tags = noTags, isDeclared = false } = request;
   const payload = request.payload ?? null;
   const slot = timers.slotOf(id);
   if (slot === undefined || timers.status.get(slot) === Status.CANCELLED) {
     const [anchorMs, nextAtMs] = firstTimes(planning, request, latestBefore(planning, slot));
-    const change: TimerCreated = [Kind.TIMER_CREATED, id, definitionField, anchorMs, nextAtMs, payload];
+    const created = [Kind.TIMER_CREATED, id, definitionField, anchorMs, nextAtMs, payload] as const;
+    const change: TimerCreated = tags.length === 0 ? created : [...created, tags];
     return withLateness(planning, request, { change, missed: undefined });
   }
   const timer = timers.reference(slot);
   const isSamePayload = isEqualPayload(timers.payload(slot), payload);
+  const newTags = isSameTags(timers.ownTags(slot), tags) ? ([] as const) : ([tags] as const);
   const isSameDefinition =
     state.definitions.keyOf(timers.definition.get(slot)) === key ||
     isSameApartFromTask(state.definitionOf(slot), definition);
@@ -95,9 +100,9 @@ export function planSchedule(
   // The run of a one-shot keeps its payload, so another payload needs another run.
   const isOtherWork = isOneShot(definition) && !isSamePayload;
   if (isSameSchedule && !(isOtherWork && timers.nextAtMs.get(slot) === 0) && !asksForRun(request)) {
-    if (isSameDefinition && isSamePayload) return undefined;
+    if (isSameDefinition && isSamePayload && newTags.length === 0) return undefined;
     return {
-      change: [Kind.TIMER_UPDATED, timer, definitionField, 0, -1, payload, isOtherWork ? 1 : 0],
+      change: [Kind.TIMER_UPDATED, timer, definitionField, 0, -1, payload, isOtherWork ? 1 : 0, ...newTags],
       missed: undefined,
     };
   }
@@ -106,12 +111,21 @@ export function planSchedule(
   // The instant has run already, under an earlier schedule. Only a request for a one-shot that was moved meanwhile needs another run.
   const another = isOneShot(state.definitionOf(slot)) ? 1 : 0;
   if (atMs === lastMs && isSamePayload && missed === undefined && (isDeclared || another === 0)) {
-    return { change: [Kind.TIMER_UPDATED, timer, definitionField, atMs, atMs, payload], missed };
+    return { change: [Kind.TIMER_UPDATED, timer, definitionField, atMs, atMs, payload, 0, ...newTags], missed };
   }
   const [anchorMs, nextAtMs] = firstTimes(planning, request, lastMs, timers.aheadOf(slot));
   const waitsForFinish = isFixedDelay(definition) && state.runs.ofSlot(slot).some((run) => !run.isManual);
   const nextMs = waitsForFinish ? 0 : nextAtMs;
-  const change: TimerUpdated = [Kind.TIMER_UPDATED, timer, definitionField, anchorMs, nextMs, payload, another];
+  const change: TimerUpdated = [
+    Kind.TIMER_UPDATED,
+    timer,
+    definitionField,
+    anchorMs,
+    nextMs,
+    payload,
+    another,
+    ...newTags,
+  ];
   return withLateness(planning, request, { change, missed });
 }
 
@@ -170,7 +184,7 @@ function withLateness({ state, nowMs }: Planning, request: TimerRequest, plan: S
 
 /** The options that the task decides are looked up when an attempt begins. */
 function isSameApartFromTask(existing: TimerDefinition, asked: TimerDefinition): boolean {
-  if (asked.taskDecides === undefined || existing.taskDecides !== asked.taskDecides) return false;
+  if (asked.target.kind !== "task" || existing.taskDecides !== asked.taskDecides) return false;
   return definitionKey(ownDefinition(existing)) === definitionKey(ownDefinition(asked));
 }
 

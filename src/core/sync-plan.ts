@@ -12,6 +12,7 @@ import { isPlainObject } from "./options/option-reader.ts";
 import { isEqualPayload } from "./payload.ts";
 import { isOneShot } from "./recurrence.ts";
 import { redactDefinition, redactedPlaces } from "./redact.ts";
+import { isSameTags, noTags } from "./tags.ts";
 
 /** A timer that a configuration declares. */
 export interface DeclaredTimer {
@@ -20,6 +21,7 @@ export interface DeclaredTimer {
   /** The instant of `at`; undefined for other schedules. */
   readonly atMs: number | undefined;
   readonly payload: unknown;
+  readonly tags?: readonly string[] | undefined;
 }
 
 /** A timer on record that is not cancelled. */
@@ -28,6 +30,7 @@ export interface RecordedTimer {
   readonly definition: TimerDefinition;
   readonly anchorMs: number;
   readonly payload: unknown;
+  readonly tags?: readonly string[] | undefined;
   /** Whether secrets are `[redacted]` in the definition. */
   readonly hidesSecrets?: boolean;
 }
@@ -160,19 +163,22 @@ function isSame(declared: DeclaredTimer, recorded: RecordedTimer): boolean {
   const keys = [declared, recorded].map(({ definition }) => definitionKey(ownDefinition(definition)));
   if (keys[0] !== keys[1]) return false;
   if (declared.atMs !== undefined && declared.atMs !== recorded.anchorMs) return false;
-  return isEqualPayload(declared.payload, recorded.payload);
+  return isEqualPayload(declared.payload, recorded.payload) && isSameTags(declared.tags, recorded.tags);
 }
 
 /** The options that differ between a timer on record and the declared one, by their names. */
 export function optionChanges(recorded: RecordedTimer, declared: DeclaredTimer): OptionChange[] {
-  const before = flattened(recorded.definition, recorded.anchorMs, recorded.payload);
-  const after = flattened(declared.definition, declared.atMs ?? 0, declared.payload);
+  const before = flattened(recorded, recorded.anchorMs);
+  const after = flattened(declared, declared.atMs ?? 0);
   return [...new Set([...before.keys(), ...after.keys()])]
     .map((option) => ({ option, before: before.get(option), after: after.get(option) }))
     .filter((change) => !isEqualPayload(change.before, change.after));
 }
 
-function flattened(definition: TimerDefinition, anchorMs: number, payload: unknown): ReadonlyMap<string, unknown> {
+function flattened(
+  { definition, payload, tags = noTags }: DeclaredTimer | RecordedTimer,
+  anchorMs: number,
+): ReadonlyMap<string, unknown> {
   const options = new Map<string, unknown>();
   const add = (prefix: string, members: object): void => {
     for (const [name, value] of Object.entries(members)) {
@@ -182,6 +188,7 @@ function flattened(definition: TimerDefinition, anchorMs: number, payload: unkno
     }
   };
   add("", scheduleOptionsOf(definition, anchorMs));
+  if (tags.length > 0) options.set("tags", tags);
   if (payload !== undefined) options.set("payload", payload);
   return options;
 }

@@ -51,6 +51,8 @@ export interface TimerView {
    */
   readonly options: ScheduleOptions;
   readonly payload: unknown;
+  /** Its own tags, which are also in `options`, and those of its task. */
+  readonly tags: readonly string[];
   readonly createdAtMs: number;
   /** When the next occurrence is due, jitter included; also one in the past that has not become a run. */
   readonly nextRunAtMs: number | undefined;

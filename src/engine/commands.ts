@@ -426,8 +426,8 @@ export class Commands {
 }
 
 /** The approximate size of a registration's record. With a target, the length of `key` shows the size of the definition. */
-export function weightOf({ key, payloadBytes }: Registration): number {
-  return 256 + payloadBytes + (key.length > 256 ? 3 * key.length : 0);
+export function weightOf({ key, payloadBytes, tags }: Registration): number {
+  return 256 + payloadBytes + 3 * (tags?.join().length ?? 0) + (key.length > 256 ? 3 * key.length : 0);
 }
 
 /** The id of the request in the log; undefined if a repetition does no harm. It includes the id of the timer, and with it the tenant. */

@@ -5,11 +5,12 @@ import { assert } from "../core/assert.ts";
 import { encodeDefinition, type TimerDefinition } from "../core/definition.ts";
 import { KronError } from "../core/errors.ts";
 import { parseTimerId } from "../core/ids.ts";
-import { isPlainObject } from "../core/options/option-reader.ts";
+import { isPlainObject, type RawOptions } from "../core/options/option-reader.ts";
 import { Status } from "../core/outcome.ts";
 import { checkPayload, loggedPayload } from "../core/payload.ts";
 import { Kind } from "../core/record.ts";
 import { planSchedule } from "../core/schedule-plan.ts";
+import { readTags } from "../core/tags.ts";
 import { type ScheduleResult, weightOf } from "./commands.ts";
 import type { Engine } from "./engine.ts";
 import type { Recurrences } from "./recurrences.ts";
@@ -20,7 +21,7 @@ const payloadBytesMax = 8 * 1024 * 1024;
 
 /** Reads the timer for a job. Throws as `readRegistration` does. */
 export function readJobTimer(id: unknown, options: object, recurrences: Recurrences, nowMs: number): Registration {
-  const { task, payload } = options as { readonly task?: unknown; readonly payload?: unknown };
+  const { task, payload, tags } = options as RawOptions;
   const others = textOf(options);
   const text = others === undefined ? undefined : `${task}${others}`;
   const known = text === undefined ? undefined : definitions.get(text);
@@ -41,6 +42,7 @@ export function readJobTimer(id: unknown, options: object, recurrences: Recurren
     atMs: undefined,
     payload: loggedPayload(payload),
     payloadBytes,
+    tags: tags === undefined ? undefined : readTags(tags),
     askedAtMs: nowMs,
     isDeclared: false,
   };
@@ -51,11 +53,11 @@ const simpleTypes: ReadonlySet<string> = new Set(["number", "string", "boolean",
 /** The definitions of earlier jobs by their options. Reading options is slow, and most jobs differ only in id and payload. */
 const definitions = new Map<string, Pick<Registration, "definition" | "key">>();
 
-/** The options besides task and payload as a text that no others have; undefined if they are not simple values, or objects of these. */
+/** The options besides task, payload and tags as a text that no others have; undefined if they are not simple values, or objects of these. */
 function textOf(options: object, isInner = false): string | undefined {
   let text = "";
   for (const [name, value] of Object.entries(options)) {
-    if (!isInner && (name === "task" || name === "payload")) continue;
+    if (!isInner && (name === "task" || name === "payload" || name === "tags")) continue;
     const members = isInner || !isPlainObject(value) ? undefined : textOf(value, true);
     if (members === undefined && !simpleTypes.has(typeof value)) return undefined;
     // Unlike JSON, this tells NaN from Infinity.

@@ -81,7 +81,7 @@ export function readRegistration(
     // The id is checked before the schedule.
     recurrences.compile(id as string, schedule),
   );
-  const { definition, atMs, payload, payloadBytes } = request;
+  const { definition, atMs, payload, payloadBytes, tags } = request;
   refuseRedacted(definition.target, "A timer is shown without its secrets: give the target with them");
   if (atMs !== undefined) refuseSeconds(atMs, askedAtMs);
   // One literal: copying members would take half of the time when an application schedules 100,000 timers.
@@ -92,6 +92,7 @@ export function readRegistration(
     atMs,
     payload: loggedPayload(payload),
     payloadBytes,
+    tags,
     askedAtMs,
     isDeclared,
   };

@@ -40,7 +40,7 @@ export class TaskDefaults {
   fill(asked: KeyedDefinition): KeyedDefinition {
     const { definition, key } = asked;
     const { target } = definition;
-    if (definition.taskDecides === undefined || target.kind !== "task") return asked;
+    if (target.kind !== "task") return asked;
     const defaults = this.#byTask.get(target.task);
     if (defaults === undefined) return asked;
     const cached = defaults.made.get(key);

@@ -3,7 +3,7 @@
  *
  *     page   version, then a row per slot up to the last one in use
  *     row    0, generation, position in the free list                     an empty slot
- *            1, bits:4, id, a number per bit set, [retiredBy], [extras]   a timer
+ *            1, bits:4, id, a number per bit set, [retiredBy], [tags], [extras]   a timer
  *     extras [payload or null, retries or null], count of live runs, each run as a block
  *
  * Most numbers of most timers are 0 and cost a bit; times take six bytes.
@@ -23,7 +23,7 @@ import type { ByteReader, ByteWriter } from "./byte-codec.ts";
 const pageVersion = 1;
 
 /** Bits of a row above those of its numbers. */
-const bit = { retired: 1 << 28, extras: 1 << 29, payload: 1 << 30 } as const;
+const bit = { retired: 1 << 28, extras: 1 << 29, payload: 1 << 30, tags: 1 << 31 } as const;
 const numbersMax = 28;
 const runStates: readonly RunState[] = ["waiting", "running", "retrying"];
 
@@ -83,12 +83,14 @@ export class PageEncoder {
     const retiredBy = retired.get(slot);
     const hasExtras = (payload !== undefined && !isLarge) || retries.length > 0 || live.length > 0;
     let bits = (retiredBy === undefined ? 0 : bit.retired) | (hasExtras ? bit.extras : 0) | (isLarge ? bit.payload : 0);
+    if (timers.tags.has(slot)) bits |= bit.tags;
     for (let i = 0; i < numbers.length; i++) if (numbers[i] !== 0) bits |= 1 << i;
     writer.byte(1);
     for (let shift = 0; shift < 32; shift += 8) writer.byte((bits >>> shift) & 0xff);
     writer.filled(timers.ids.byteLengthOf(slot), (target, at) => timers.ids.copyInto(slot, target, at));
     for (let i = 0; i < numbers.length; i++) if (numbers[i] !== 0) writer.number(numbers[i] as number);
     if (retiredBy !== undefined) writer.number(retiredBy);
+    if (timers.tags.has(slot)) this.#block(timers.ownTags(slot));
     if (!hasExtras) return;
     this.#block([isLarge || payload === undefined ? null : payload, retries.length === 0 ? null : retries]);
     writer.number(live.length);
@@ -160,9 +162,18 @@ export class PageDecoder {
       numbers[lowestBit(left) * slotsPerPage + row] = reader.number();
     }
     if ((bits & bit.retired) !== 0) this.#taker.retired(slot, reader.number());
+    if ((bits & bit.tags) !== 0) this.#decodeTags(slot, reader);
     if ((bits & bit.payload) !== 0) this.#taker.largePayload(slot);
     if ((bits & bit.extras) !== 0) this.#decodeExtras(slot, reader);
     return bits;
+  }
+
+  #decodeTags(slot: number, reader: ByteReader): void {
+    const { timers } = this.#state;
+    const length = reader.number();
+    const start = reader.skip(length);
+    if (timers.tags.restore(slot, reader.view, start, start + length)) return;
+    timers.setTags(slot, asArray(reader.unpack(start, length), undefined, reader) as string[]);
   }
 
   #decodeExtras(slot: number, reader: ByteReader): void {

@@ -17,6 +17,9 @@ const rig = new ServerRig();
 const dataDir = join(rig.directory, "data");
 let attached: Kron;
 
+/** More than the table of tags keeps as bytes. */
+const manyTags = ["a", ...["x", "y", "z"].map((letter) => letter.repeat(99))];
+
 type Way = Pick<TenantTimers, "list" | "status" | "history" | "runs" | "run" | "nextRuns">;
 
 test.before(async () => {
@@ -39,6 +42,7 @@ async function answersOf(way: Way) {
     each: await Promise.all(each),
     run: await way.run(runs[0]?.runId ?? ""),
     filtered: [await way.list({ state: "retrying", prefix: "f", task: "fail" }), await way.runs({ timerId: "null" })],
+    tagged: [await way.list({ tags: ["a"] }), await way.list({ tags: ["a", "b:1"] })].map((found) => found.length),
     ranges: [await way.history("null", { limit: 1, since: 0 }), await way.history("null", { before: new Date(0) })],
     missing: [
       await way.status("none"),
@@ -55,8 +59,14 @@ test("timers, runs and history are the same by every way in", async () => {
   const working = worker.run();
   for (const timers of [attached, attached.tenant("acme")]) {
     await timers.schedule("null", { task: "echo", cron: "0 9 1 1 *", timezone: "Europe/Rome", payload: null });
-    await timers.schedule("fails", { task: "fail", after: 0, retry: { base: "90m" }, payload: { aB: [1] } });
-    await timers.schedule("later", { task: "echo", at: "2090-01-01T00:00:00Z", jitter: "1m" });
+    await timers.schedule("fails", {
+      task: "fail",
+      after: 0,
+      retry: { base: "90m" },
+      payload: { aB: [1] },
+      tags: ["a", "b:1"],
+    });
+    await timers.schedule("later", { task: "echo", at: "2090-01-01T00:00:00Z", jitter: "1m", tags: manyTags });
     await (await timers.trigger("null")).finished();
     await until(async () => (await timers.status("fails"))?.state === "retrying", "the first attempt has failed");
   }
@@ -76,6 +86,7 @@ test("timers, runs and history are the same by every way in", async () => {
       ["null", "acme", "scheduled", null],
     ],
   );
+  equal(own.tagged, [2, 1]);
   equal([runs[0]?.failures[0]?.workerId, (timers[0]?.options.retry || undefined)?.base], ["w", "1h 30m"]);
   is(JSON.stringify(each).includes('"result":null,"workerId":"w"'), true);
   equal([await answersOf(root), await answersOf(acme)], expected, "over HTTP");

@@ -52,6 +52,7 @@ function timer(id: string, options: ScheduleOptions, more: Partial<TimerView>): 
     missedCount: 0,
     skippedCount: 0,
     retriesIn7Days: 0,
+    tags: [],
     ...more,
   };
   return { id, definition: definitionOf(options), anchorMs: nowMs, timer: view };

@@ -146,6 +146,11 @@ const entries: Entry[] = [
   [2_101, [Kind.TIMER_CREATED, "decided", [[3], [4, "send-mail"], ...policies, null, null, 7], 3_000, 3_000, null]],
   // An application begins the run of a callback, and the next runtime finds it there.
   [2_102, [Kind.WORKER_REGISTERED, "␟app", [], 10_000], [Kind.RUN_TRIGGERED, 0, 1, null, 1_059]],
+  [
+    2_103,
+    [Kind.TIMER_CREATED, "tagged", 3, 1_000, 2_000, null, ["customer:4711"]],
+    [Kind.TIMER_UPDATED, 7, [[2, 60_000], [4, "send-mail", "mail"], ...policies, ...unset], 0, -1, null, 0, ["a"]],
+  ],
 ];
 
 async function write(): Promise<SimDisk> {

@@ -40,21 +40,30 @@ export function scheduleOptionsOf(definition: TimerDefinition, anchorMs: number)
   };
 }
 
+/** The options of a timer that are not in its definition. */
+interface OwnOptions {
+  readonly payload: unknown;
+  readonly tags: readonly string[];
+}
+
 /**
- * Returns a function that gives the frozen options of a timer, with its payload. It is for one answer: timers with the same definition share
+ * Returns a function that gives the frozen options of a timer, with its payload and tags. It is for one answer: timers with the same definition share
  * their options, or all parts of them.
  */
-export function sharedOptions(): (definition: TimerDefinition, anchorMs: number, payload: unknown) => ScheduleOptions {
+export function sharedOptions(): (definition: TimerDefinition, anchorMs: number, own: OwnOptions) => ScheduleOptions {
   const known = new Map<TimerDefinition, ScheduleOptions>();
-  return (definition, anchorMs, payload) => {
+  return (definition, anchorMs, { payload, tags }) => {
     let options = known.get(definition);
     if (options === undefined) {
       options = copyPayload(scheduleOptionsOf(definition, anchorMs)) as ScheduleOptions;
       known.set(definition, options);
     }
-    if (options.at === undefined && payload === undefined) return options;
+    if (options.at === undefined && payload === undefined && tags.length === 0) return options;
     const at = options.at !== undefined && { at: formatInstant(anchorMs) };
-    return Object.freeze(Object.assign({}, options, at, payload !== undefined && { payload })) as ScheduleOptions;
+    const tagged = tags.length > 0 && { tags: Object.freeze([...tags]) };
+    return Object.freeze(
+      Object.assign({}, options, at, tagged, payload !== undefined && { payload }),
+    ) as ScheduleOptions;
   };
 }
 

@@ -12,6 +12,8 @@ export type AttemptOptions = Pick<TimerOptions, "retry" | "maxAttempts" | "timeo
 
 /** How runs of a task are executed, unless the timer or job says otherwise. */
 export interface TaskOptions extends AttemptOptions {
+  /** Each timer and job of the task has these tags, besides its own. */
+  readonly tags?: readonly string[] | undefined;
   /** Runs of the task that this process executes at a time, from 1 to 10,000; default as many as it may execute at all. */
   readonly concurrency?: number | undefined;
   /**
@@ -32,6 +34,8 @@ export type WorkerTaskOptions = Pick<TaskOptions, "payload" | "concurrency" | "r
 export interface JobOptions extends AttemptOptions {
   /** The id of its timer. If a timer with this id exists, no new job is made. Default: a new id. */
   readonly id?: string | undefined;
+  /** Words by which `search` finds the job, as the `tags` of a timer. */
+  readonly tags?: readonly string[] | undefined;
 }
 
 /** One of several jobs that are made together. */
@@ -53,8 +57,8 @@ interface RandomBytes {
 
 const attemptNames = ["retry", "maxAttempts", "timeout", "grace"] as const;
 const workerTaskNames: ReadonlySet<string> = new Set(["payload", "concurrency", "rate", "retry"]);
-const taskNames: ReadonlySet<string> = new Set([...workerTaskNames, ...attemptNames]);
-const optionNames: ReadonlySet<string> = new Set(["id", ...attemptNames]);
+const taskNames: ReadonlySet<string> = new Set([...workerTaskNames, "tags", ...attemptNames]);
+const optionNames: ReadonlySet<string> = new Set(["id", "tags", ...attemptNames]);
 const jobNames: ReadonlySet<string> = new Set(["task", "payload", ...optionNames]);
 const later = new Set(["after", "at", "cron", "every", "delay", "startafter", "runat", "run_at"]);
 const laterHint = 'enqueue() is for now; write schedule(id, { task: "remind", after: "2d", payload }) for later';

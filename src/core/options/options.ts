@@ -23,6 +23,7 @@ import { describe } from "../describe.ts";
 import { parseTimerId } from "../ids.ts";
 import { checkPayload } from "../payload.ts";
 import { defaultRetry, noRetry, type RetryPolicy } from "../retry.ts";
+import { readTags } from "../tags.ts";
 import type { Cron, DayMatch, DstPolicy } from "../time/cron.ts";
 import { type DurationInput, formatDuration, parseDuration } from "../time/duration.ts";
 import { formatInstant, parseInstant } from "../time/instant.ts";
@@ -141,6 +142,8 @@ export interface TimerOptions<Payload = unknown> extends TargetOptions {
   readonly concurrency?: number | undefined;
   /** How much history is kept of this timer. */
   readonly history?: HistoryOptions | undefined;
+  /** Words by which `search` and `list` find the timer and its runs: up to 20, each of 1 to 100 characters without spaces, commas and quotes. */
+  readonly tags?: readonly string[] | undefined;
   /** Given to every run: plain data up to 256 KiB, at most 28 levels deep. */
   readonly payload?: (Payload & PlainData<Payload>) | undefined;
 }
@@ -175,6 +178,8 @@ export interface TimerRequest {
   readonly payload: unknown;
   /** What the payload takes as msgpack; 0 when there is none. */
   readonly payloadBytes: number;
+  /** Undefined for none. */
+  readonly tags?: readonly string[];
 }
 
 const everyMsMin = 10;
@@ -209,6 +214,7 @@ const scheduleNames: ReadonlySet<string> = new Set([
   "concurrency",
   "history",
   "payload",
+  "tags",
   ...targetOptionNames,
 ]);
 const retryNames: ReadonlySet<string> = new Set([
@@ -263,7 +269,8 @@ export function parseScheduleOptions(
   };
   const payload = raw.payload;
   const payloadBytes = payload === undefined ? 0 : checkPayload(payload, named("payload"));
-  return { id: timerId, definition, atMs, payload, payloadBytes };
+  const request = { id: timerId, definition, atMs, payload, payloadBytes };
+  return raw.tags === undefined ? request : { ...request, tags: readTags(raw.tags, named("tags")) };
 }
 
 /** The options that are left to the task. */
@@ -275,16 +282,20 @@ function leftToTask({ retry, maxAttempts, timeout, grace }: RawOptions): Pick<Ti
   return decided === 0 ? {} : { taskDecides: decided };
 }
 
-/** `definition` with the options that its task decides, taken from the `options` of the task. Throws as `parseScheduleOptions` does. */
+/** `definition` with the options that its task decides, and with its tags, taken from the `options` of the task. Throws as `parseScheduleOptions` does. */
 export function withTaskOptions(
   definition: TimerDefinition,
   options: RawOptions,
   compile: (schedule: CronSpec) => Cron | undefined,
 ): TimerDefinition {
-  const { schedule, taskDecides: decided = 0 } = definition;
+  const { schedule, target, taskDecides: decided = 0 } = definition;
+  const tags = readTags(options.tags);
   const cron = schedule.kind === "cron" ? compile(schedule) : undefined;
   return {
     ...definition,
+    ...(target.kind === "task" && {
+      target: { kind: "task", task: target.task, ...(tags.length > 0 && { tags: Object.freeze(tags) }) },
+    }),
     ...((decided & taskDecides.retry) !== 0 && { retry: readRetry(options, intervalMs(schedule, cron), asInCode) }),
     ...((decided & taskDecides.timeout) !== 0 && { timeoutMs: readDuration(options.timeout, "timeout", 0) }),
     ...((decided & taskDecides.grace) !== 0 && { graceMs: readDuration(options.grace, "grace", defaultGraceMs) }),

@@ -50,6 +50,7 @@ function pourTimers(lanes: Lanes, state: State): void {
     for (const number of timers.numbers(slot)) lanes.number(number);
     lanes.value(timers.retryNumbers(slot));
     lanes.value(timers.payload(slot));
+    if (timers.tags.has(slot)) lanes.value(timers.ownTags(slot));
   }
 }
 

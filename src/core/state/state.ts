@@ -64,6 +64,14 @@ export class State {
   definitionOf(slot: number): TimerDefinition {
     return this.definitions.get(this.timers.definition.get(slot));
   }
+
+  /** The tags of the timer in `slot`, and those of its task. */
+  tagsOf(slot: number): readonly string[] {
+    const own = this.timers.ownTags(slot);
+    const { target } = this.definitionOf(slot);
+    if (target.kind !== "task" || target.tags === undefined) return own;
+    return own.length === 0 ? target.tags : [...new Set([...target.tags, ...own])];
+  }
 }
 
 const none: readonly Run[] = Object.freeze([]);

@@ -11,6 +11,7 @@
 import { assert } from "../assert.ts";
 import { writeUtf8 } from "../bytes.ts";
 import { type Tenant, tenantSeparator } from "../ids.ts";
+import { noTags } from "../tags.ts";
 import { byteColumn, Column, floatColumn, wordColumn } from "./column.ts";
 import { IdTable } from "./id-table.ts";
 import type { Span } from "./lived-time.ts";
@@ -78,6 +79,8 @@ export class TimerTable {
   readonly #free: number[] = [];
   readonly #freePosition = wordColumn();
   readonly payloads = new PayloadTable();
+  /** The list of tags of each timer that has some; see `ownTags` and `setTags`. */
+  readonly tags = new PayloadTable();
   readonly #retries = new Map<number, RetryWindow>();
   readonly #timersMax: number;
   readonly #generationMax: number;
@@ -154,6 +157,7 @@ export class TimerTable {
     assert(this.ids.has(slot), "the slot holds a timer");
     this.ids.remove(slot);
     this.payloads.delete(slot);
+    this.tags.delete(slot);
     this.#retries.delete(slot);
     for (const column of this.#columns) column.set(slot, 0);
     if (this.#generation.get(slot) >= this.#generationMax) return;
@@ -171,6 +175,15 @@ export class TimerTable {
   /** The payload, or undefined when the timer has none; to know whether it has one, ask `payloads.has`. */
   payload(slot: number): unknown {
     return this.payloads.get(slot);
+  }
+
+  /** The tags that were given to the timer itself. `State.tagsOf` adds those of its task. */
+  ownTags(slot: number): readonly string[] {
+    return (this.tags.get(slot) as readonly string[] | undefined) ?? noTags;
+  }
+
+  setTags(slot: number, tags: readonly string[]): void {
+    this.tags.set(slot, tags.length === 0 ? undefined : tags);
   }
 
   noteRetry(slot: number, atMs: number): void {

@@ -283,7 +283,7 @@ function nextLink(url: string, next: string): string {
   return `<${path}?${parameters}>; rel="next"`;
 }
 
-/** Throws a `Refusal` with the first error. In a query, it also converts numbers and flags. */
+/** Throws a `Refusal` with the first error. In a query, it also converts numbers and flags, and makes a list of a single item. */
 type Check = (value: unknown) => void;
 
 // Formats are only documentation. In an enum, `null` stands beside its type.
@@ -292,7 +292,7 @@ const shared = { strict: true, allowUnionTypes: true, validateFormats: false, st
 /** Creates checks from schemas. */
 export class Validator {
   readonly #strict = new Ajv(shared);
-  readonly #reading = new Ajv({ ...shared, coerceTypes: true });
+  readonly #reading = new Ajv({ ...shared, coerceTypes: "array" });
 
   /** Refuses with 422, like Kron for Python. Without a schema, only an empty object or no body is valid. */
   body(schema: JsonSchema = noMembers): Check {
