@@ -28,7 +28,7 @@ export async function enqueue(
   const recurrences = makeRecurrences();
   const { id: timerId } = readJobTimer(job.id, job.options, recurrences, systemClock().nowMs());
   const make = async (client: Pick<RuntimeClient, "call">) => {
-    const [made] = await client.call("job.enqueue", { jobs: [{ task, payload, id: timerId, tags }] });
+    const [made] = await client.call("job.enqueue", { jobs: [{ task, payload, id: timerId, ...(tags && { tags }) }] });
     return { action: made?.action };
   };
   const makeLive = async (live: Live) => {
