@@ -6,10 +6,10 @@
  */
 
 import { quote } from "../core/describe.ts";
+import type { HistorySource } from "../core/history.ts";
 import { splitScopedId } from "../core/ids.ts";
 import { optionError } from "../core/options/option-reader.ts";
 import { parseRunId, type Run } from "../core/run.ts";
-import type { HistorySource } from "../core/state/history.ts";
 import { hasTags } from "../core/tags.ts";
 import type { HistoryEntry, RunView, TimerRow } from "../core/views.ts";
 import type { Commands } from "../engine/commands.ts";

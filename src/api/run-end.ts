@@ -1,12 +1,11 @@
 /** Waits for the end of a run. Any process may ask, also long after the run has ended. */
 
 import { KronError } from "../core/errors.ts";
+import type { HistoryRow, HistorySource } from "../core/history.ts";
 import { splitScopedId } from "../core/ids.ts";
 import { Status } from "../core/outcome.ts";
 import { isOneShot } from "../core/recurrence.ts";
 import { parseRunId } from "../core/run.ts";
-import type { HistorySource } from "../core/state/history.ts";
-import type { HistoryRow } from "../core/state/history-rows.ts";
 import type { State } from "../core/state/state.ts";
 import type { HistoryEntry } from "../core/views.ts";
 import type { EventHub } from "../engine/event-hub.ts";

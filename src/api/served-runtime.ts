@@ -1,7 +1,7 @@
 /** What the API needs of its runtime, which may be embedded, supervised or a server. Types only. */
 
 import type { ClusterControl } from "../cluster/cluster-control.ts";
-import type { HistorySource } from "../core/state/history.ts";
+import type { HistorySource } from "../core/history.ts";
 import type { Commands } from "../engine/commands.ts";
 import type { Engine } from "../engine/engine.ts";
 import type { EventHub } from "../engine/event-hub.ts";

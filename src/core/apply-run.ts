@@ -4,6 +4,7 @@ import { type Applied, type Refusal, refused } from "./applied.ts";
 import { addHistory, keepGoing, retireIfDone, slotOfRecord } from "./apply-timer.ts";
 import { assert, unreachable } from "./assert.ts";
 import type { TimerDefinition } from "./definition.ts";
+import type { HistoryDetail, HistoryRow } from "./history.ts";
 import { type AttemptOutcome, outcomeCode, type RunOutcome, Status } from "./outcome.ts";
 import {
   Kind,
@@ -18,7 +19,6 @@ import {
 import { isOneShot } from "./recurrence.ts";
 import { interruptionsMaxOf } from "./retry.ts";
 import { failuresMax, firstFailuresKept, lastAttemptOf, type Run } from "./run.ts";
-import type { HistoryDetail } from "./state/history-rows.ts";
 import type { State } from "./state/state.ts";
 
 /** Records this file applies. */
@@ -265,7 +265,7 @@ function fail(state: State, atMs: number, record: RunFailed, applied: Applied): 
     interrupted === 1 ? run.interruptions <= interruptionsMaxOf(retry) : run.attempt < lastAttemptOf(run, retry);
   if (retryAtMs === 0 || !mayRetry || timers.status.get(run.slot) === Status.CANCELLED) {
     timers.deadCount.add(run.slot, 1);
-    const detail = { failures: run.failures, ...(run.payload !== null && { payload: run.payload }) };
+    const detail = { failures: run.failures };
     return finish(state, atMs, run, { outcome: "DEAD", tookUs, nextAtMs, detail }, applied);
   }
   endAttempt(state, run);
@@ -311,7 +311,7 @@ function finish(state: State, atMs: number, run: Run, end: Finish, applied: Appl
   if (!run.isManual) timers.busyUntilMs.set(slot, atMs);
   timers.lastTookUs.set(slot, tookUs);
   timers.lastOutcome.set(slot, outcomeCode(outcome));
-  addHistory(state, slot, {
+  const row: HistoryRow = {
     outcome,
     run: run.id,
     isManual: run.isManual,
@@ -324,8 +324,11 @@ function finish(state: State, atMs: number, run: Run, end: Finish, applied: Appl
     tookUs,
     count: 1,
     missedCount: run.missedCount,
+    process: "",
+    waitedFor: 0,
     detail: worker === null ? detail : { ...detail, worker, token: run.token },
-  });
+  };
+  addHistory(state, slot, row, run.payload);
   continueTimer(state, atMs, run, end);
   retireIfDone(state, slot, applied);
   return run;

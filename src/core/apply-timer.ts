@@ -3,6 +3,7 @@
 import { type Applied, type Refusal, refused, type TimerChange } from "./applied.ts";
 import { unreachable } from "./assert.ts";
 import type { TimerDefinition } from "./definition.ts";
+import type { HistoryRow } from "./history.ts";
 import { isHoldableId } from "./ids.ts";
 import { isDone, outcomeCode, type RunOutcome, Status } from "./outcome.ts";
 import { noPayload } from "./payload.ts";
@@ -18,7 +19,6 @@ import {
   timerOf,
 } from "./record.ts";
 import { isOneShot, isSameRule } from "./recurrence.ts";
-import type { HistoryRow } from "./state/history-rows.ts";
 import type { State } from "./state/state.ts";
 import { noTags } from "./tags.ts";
 import { durationMsMax } from "./time/duration.ts";
@@ -279,6 +279,8 @@ function passBy(
     tookUs: 0,
     count,
     missedCount: 0,
+    process: "",
+    waitedFor: 0,
     detail: reason === undefined ? undefined : { reason },
   });
   if (isOnce) timers.status.set(slot, Status.MISSED);
@@ -337,11 +339,19 @@ function forget(state: State, slot: number, applied: Applied): void {
 }
 
 /** Records how an occurrence of the timer in `slot`, which was touched, ended. */
-export function addHistory(state: State, slot: number, row: HistoryRow): void {
+export function addHistory(state: State, slot: number, row: HistoryRow, ownPayload: unknown = null): void {
   const { timers } = state;
   const { history } = state.definitionOf(slot);
   timers.historyCount.add(slot, 1);
   if (row.detail?.failures !== undefined) timers.errorRow.set(slot, timers.historyCount.get(slot));
   else if (row.outcome === "SUCCEEDED") timers.errorRow.set(slot, 0);
-  state.history.add(slot, row, history?.count);
+  const isDeadWithOwn = row.outcome === "DEAD" && ownPayload !== null;
+  state.history.add(
+    slot,
+    isDeadWithOwn ? { ...row, detail: { ...row.detail, payload: ownPayload } } : row,
+    history?.count,
+  );
+  state.historyCount += 1;
+  timers.lastRow.set(slot, state.historyCount);
+  state.historySink?.add(slot, row, ownPayload);
 }

@@ -2,11 +2,11 @@
 
 import type { Outcome } from "../core/applied.ts";
 import { isKronError, KronError } from "../core/errors.ts";
+import type { HistorySource } from "../core/history.ts";
 import { outcomeOf } from "../core/outcome.ts";
 import { loggedBytes } from "../core/payload.ts";
 import { Kind, type LogRecord } from "../core/record.ts";
 import { formatRunId, parseRunId, type Run } from "../core/run.ts";
-import type { HistorySource } from "../core/state/history.ts";
 import { didYouMeanRun } from "../core/suggest.ts";
 import type { Commands } from "./commands.ts";
 import type { Engine } from "./engine.ts";

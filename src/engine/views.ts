@@ -1,6 +1,7 @@
 /** The state as users see it: timers, runs, history and next due times, as plain objects. */
 
 import type { TimerDefinition } from "../core/definition.ts";
+import type { HistoryRow, HistorySource } from "../core/history.ts";
 import { splitScopedId } from "../core/ids.ts";
 import { sharedOptions } from "../core/options/definition-options.ts";
 import { outcomeOf, Status } from "../core/outcome.ts";
@@ -9,8 +10,6 @@ import { jitterOf } from "../core/recurrence.ts";
 import { redactDefinition } from "../core/redact.ts";
 import { type AttemptRecord, formatRunId, lastAttemptOf, type Run } from "../core/run.ts";
 import { isReboot } from "../core/state/definition-table.ts";
-import type { HistorySource } from "../core/state/history.ts";
-import type { HistoryRow } from "../core/state/history-rows.ts";
 import type { State } from "../core/state/state.ts";
 import type { TimerTable } from "../core/state/timer-table.ts";
 import type { AttemptView, ErrorInfo, HistoryEntry, RunView, TimerRow, TimerState, TimerView } from "../core/views.ts";

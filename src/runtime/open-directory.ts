@@ -3,6 +3,7 @@
 import type { KronSettings } from "../config/kron-options.ts";
 import { KronError } from "../core/errors.ts";
 import { defaultStateLimits, type StateLimits } from "../core/state/state.ts";
+import { RecentBlocks } from "../history/recent-blocks.ts";
 import { beginJournal, countedDisk } from "../journal/counted-disk.ts";
 import type { LockedLog, LockLog, OpenedJournal, Replay } from "../journal/journal.ts";
 import { nodeDisk } from "../journal/node-disk.ts";
@@ -111,6 +112,7 @@ export class DirectoryOpening<Journal> {
       isThorough: isThorough === true,
     };
     this.#snapshot = await openSnapshot(context, found);
+    RecentBlocks.of(this.#snapshot.state);
     return this.#snapshot;
   }
 

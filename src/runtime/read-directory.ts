@@ -5,6 +5,7 @@ import { apply } from "../core/apply.ts";
 import type { Entry } from "../core/record.ts";
 import { checkEntry } from "../core/record-shape.ts";
 import { defaultStateLimits, State, type StateLimits } from "../core/state/state.ts";
+import { RecentBlocks } from "../history/recent-blocks.ts";
 import { type Base, emptyBase } from "../journal/base.ts";
 import { beginJournal, countedDisk } from "../journal/counted-disk.ts";
 import { sidecarName } from "../journal/files.ts";
@@ -129,6 +130,7 @@ async function replayBehind(
   { begin = () => () => undefined, progress, withUncommitted = false }: ReadingWatch,
 ): Promise<DirectoryReading> {
   const { state } = snapshot;
+  RecentBlocks.of(state);
   let droppedTo: number | undefined;
   try {
     beginJournal(progress, directory, disk, base);

@@ -133,6 +133,7 @@ function freeze(context: CheckpointContext, cursor: CheckpointCursor, pages: Pag
     slotCount: timers.slotCount,
     timerCount: timers.size,
     runCount: runs.size,
+    historyCount: state.historyCount,
     historyBytes: 0,
     serial: cursor.serial + 1,
     writtenAtMs: clock.nowMs(),

@@ -7,8 +7,8 @@
  *            tookUs, [count, missedCount], [detail as a block of msgpack]
  */
 
+import type { HistoryDetail, HistoryRow } from "../core/history.ts";
 import { isEnding, outcomeCode, outcomeOf } from "../core/outcome.ts";
-import type { HistoryDetail, HistoryRow } from "../core/state/history-rows.ts";
 import { packValue } from "../journal/codec.ts";
 import type { ByteReader, ByteWriter } from "./byte-codec.ts";
 import { asArray, decodeFailures, encodeFailures } from "./page-codec.ts";
@@ -102,6 +102,8 @@ function decodeRow(reader: ByteReader): HistoryRow {
     tookUs,
     count,
     missedCount,
+    process: "",
+    waitedFor: 0,
     detail: (first & flag.hasDetail) === 0 ? undefined : decodeDetail(reader),
   };
 }

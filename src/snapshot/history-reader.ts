@@ -1,7 +1,6 @@
 /** The whole history of a timer, newest first: the rows in memory, then those in the snapshot. */
 
-import type { HistorySource } from "../core/state/history.ts";
-import type { HistoryRow } from "../core/state/history-rows.ts";
+import type { HistoryRow } from "../core/history.ts";
 import { keptSinceMs, lastDroppedRow, type Retention } from "../core/state/retention.ts";
 import type { State } from "../core/state/state.ts";
 import type { Clock, SnapshotStore } from "../ports.ts";
@@ -10,7 +9,7 @@ import { chunkRowsMax, decodeChunk } from "./history-codec.ts";
 import { chunksOf, readChunkKey } from "./keys.ts";
 
 /** Reads history. */
-export class HistoryReader implements HistorySource {
+export class HistoryReader {
   readonly #state: State;
   readonly #store: SnapshotStore | undefined;
   readonly #retention: Retention;

@@ -89,6 +89,7 @@ function takeMeta(state: State, meta: SnapshotMeta): void {
   state.appliedIndex = meta.appliedIndex;
   state.appliedTerm = meta.appliedTerm;
   state.recordCount = meta.recordCount;
+  state.historyCount = meta.historyCount;
   state.atMs = meta.atMs;
   state.boot = meta.boot;
   state.isRunning = meta.isRunning;

@@ -23,6 +23,8 @@ export interface SnapshotMeta {
   readonly slotCount: number;
   readonly timerCount: number;
   readonly runCount: number;
+  /** Rows of history so far. */
+  readonly historyCount: number;
   /** The size of all chunks of history, with their keys. */
   readonly historyBytes: number;
   /** Number of checkpoints so far. */
@@ -50,6 +52,7 @@ const names = [
   "slotCount",
   "timerCount",
   "runCount",
+  "historyCount",
   "historyBytes",
   "serial",
   "writtenAtMs",

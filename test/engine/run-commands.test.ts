@@ -147,7 +147,7 @@ test("retry() makes no run if the payload that died cannot be read, and says wha
   const visit = (): never => {
     throw damaged;
   };
-  const commands = new RunCommands(rig.engine, rig.commands, { visit, row: visit });
+  const commands = new RunCommands(rig.engine, rig.commands, Object.assign(rig.source, { visit }));
   const error = await rig.settle(commands.retry("t", slotOf(rig, "t")).then(String, (thrown: unknown) => thrown));
   assert.ok(isKronError(error, "KRON_SNAPSHOT_CORRUPT"), String(error));
   assert.is(error.cause, damaged);

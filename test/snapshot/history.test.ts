@@ -1,8 +1,8 @@
 import * as assert from "uvu/assert";
 import { encodeDefinition, type TimerDefinition } from "../../src/core/definition.ts";
 import { isKronError } from "../../src/core/errors.ts";
+import type { HistoryRow } from "../../src/core/history.ts";
 import { Kind, type LogRecord } from "../../src/core/record.ts";
-import type { HistoryRow } from "../../src/core/state/history-rows.ts";
 import { defaultRetention, type Retention } from "../../src/core/state/retention.ts";
 import { type Checkpoint, type CheckpointCursor, writeCheckpoint } from "../../src/snapshot/checkpoint.ts";
 import { HistoryReader } from "../../src/snapshot/history-reader.ts";

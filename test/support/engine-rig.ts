@@ -5,10 +5,10 @@
 
 import { definitionKey } from "../../src/core/definition.ts";
 import { KronError } from "../../src/core/errors.ts";
+import type { HistorySource } from "../../src/core/history.ts";
 import type { WorkerTaskOptions } from "../../src/core/options/job-options.ts";
 import { parseScheduleOptions, type ScheduleOptions } from "../../src/core/options/options.ts";
 import { loggedPayload } from "../../src/core/payload.ts";
-import type { HistorySource } from "../../src/core/state/history.ts";
 import { defaultRetention } from "../../src/core/state/retention.ts";
 import { defaultStateLimits, State, type StateLimits } from "../../src/core/state/state.ts";
 import { readTaskLimit } from "../../src/core/task-limit.ts";
@@ -22,12 +22,13 @@ import { findTimer } from "../../src/engine/find-timer.ts";
 import { Recurrences } from "../../src/engine/recurrences.ts";
 import { GivenCallbacks, type Registration } from "../../src/engine/registration.ts";
 import { historyOf, timerViewer } from "../../src/engine/views.ts";
+import { History } from "../../src/history/history.ts";
+import { RecentBlocks } from "../../src/history/recent-blocks.ts";
 import type { CancelWait, Clock, Logger } from "../../src/ports.ts";
 import { CallbackRunner } from "../../src/runners/callback.ts";
 import type { Callback, OutputSink, RunContext } from "../../src/runners/callback-context.ts";
 import { RunnerSet } from "../../src/runners/target-runners.ts";
 import type { AppAttempts } from "../../src/runtime/app-attempts.ts";
-import { HistoryReader } from "../../src/snapshot/history-reader.ts";
 import { toDate } from "../../src/system/system.ts";
 import { systemZones } from "../../src/system/zone-source.ts";
 import { VirtualClock } from "../../src/testing.ts";
@@ -153,6 +154,7 @@ export class EngineRig {
     const { concurrency = 64, orphanGraceMs = 5_000, maxWaiting = 10_000 } = this.#options;
     const clock = new ProcessClock(this.clock);
     const state = new State({ ...defaultStateLimits, ...this.#options.limits });
+    RecentBlocks.of(state);
     const { heir } = this;
     const runner = new CallbackRunner(clock, this.output, (slot) => state.timers.reference(slot));
     const callbacks = new RigCallbacks(runner);
@@ -307,7 +309,11 @@ export class EngineRig {
 
   /** All history, as runtimes keep it. */
   get source(): HistorySource {
-    return new HistoryReader(this.engine.data, undefined, { ...defaultRetention, count: 1_000 }, this.clock);
+    return new History({
+      state: this.engine.data,
+      retention: { ...defaultRetention, count: 1_000 },
+      clock: this.clock,
+    });
   }
 
   /** The history, oldest first, as `OUTCOME count@seconds since the start`. */

@@ -5,10 +5,10 @@ import { serviceMethods } from "../../src/api/service.ts";
 import type { KronError } from "../../src/core/errors.ts";
 import { defaultRetention } from "../../src/core/state/retention.ts";
 import { EventHub } from "../../src/engine/event-hub.ts";
+import { History } from "../../src/history/history.ts";
 import type { IpcCall, IpcMethod, IpcPeer, IpcStream } from "../../src/ipc/methods.ts";
 import { packCopy, unpackValue } from "../../src/journal/codec.ts";
 import { nodeDisk } from "../../src/journal/node-disk.ts";
-import { HistoryReader } from "../../src/snapshot/history-reader.ts";
 import { systemClock } from "../../src/system/system.ts";
 import { EngineRig, type RigOptions } from "./engine-rig.ts";
 
@@ -96,7 +96,7 @@ export class ServiceRig {
       commands: rig.commands,
       disk: nodeDisk,
       realClock: systemClock(),
-      history: new HistoryReader(rig.engine.data, undefined, retention, rig.clock),
+      history: new History({ state: rig.engine.data, retention, clock: rig.clock }),
       snapshots: {
         snapshotIndex: 0,
         compact: async () => {

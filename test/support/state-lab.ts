@@ -6,10 +6,10 @@ import { apply } from "../../src/core/apply.ts";
 import { checkState } from "../../src/core/checks/invariants.ts";
 import { defaultMisfire, encodeDefinition, type TimerDefinition } from "../../src/core/definition.ts";
 import type { KronErrorCode } from "../../src/core/errors.ts";
+import type { HistoryRow } from "../../src/core/history.ts";
 import { Kind, type LoggedDetails, type LoggedError, type LogRecord } from "../../src/core/record.ts";
 import { defaultRetry } from "../../src/core/retry.ts";
 import type { Run } from "../../src/core/run.ts";
-import type { HistoryRow } from "../../src/core/state/history-rows.ts";
 import { State, type StateLimits } from "../../src/core/state/state.ts";
 
 /** What an attempt of the tests fails with. */

@@ -5,12 +5,12 @@ import { serviceMethods } from "../../../src/api/service.ts";
 import { isKronError, KronError } from "../../../src/core/errors.ts";
 import { everyRow } from "../../../src/core/state/retention.ts";
 import { State } from "../../../src/core/state/state.ts";
+import { History } from "../../../src/history/history.ts";
 import type { IpcClient } from "../../../src/ipc/client.ts";
 import type { IpcMethod, IpcPeer, IpcStream } from "../../../src/ipc/methods.ts";
 import type { OpenedJournal } from "../../../src/journal/journal.ts";
 import { nodeDisk } from "../../../src/journal/node-disk.ts";
 import { filesEngine } from "../../../src/runtime/files-engine.ts";
-import { HistoryReader } from "../../../src/snapshot/history-reader.ts";
 import { systemClock } from "../../../src/system/system.ts";
 import type { CommandContext } from "../../context.ts";
 import type { ExitCodeValue } from "../../exit-codes.ts";
@@ -49,7 +49,7 @@ export async function changeFiles<T>(
     const { state, store } = snapshot;
     const files = {
       state,
-      history: new HistoryReader(state, store, everyRow, { nowMs: context.nowMs }),
+      history: new History({ state, store, retention: everyRow, clock: { nowMs: context.nowMs } }),
       recurrences: makeRecurrences(),
       close: () => Promise.resolve(),
     };

@@ -1,12 +1,12 @@
 /** Reads the snapshot and journal of a directory into a state, and changes nothing. */
 
 import { isKronError, messageOf } from "../../../src/core/errors.ts";
-import type { HistorySource } from "../../../src/core/state/history.ts";
+import type { HistorySource } from "../../../src/core/history.ts";
 import { everyRow } from "../../../src/core/state/retention.ts";
 import type { Recurrences } from "../../../src/engine/recurrences.ts";
+import { History } from "../../../src/history/history.ts";
 import { nodeDisk } from "../../../src/journal/node-disk.ts";
 import { type DirectoryReading, readDirectory } from "../../../src/runtime/read-directory.ts";
-import { HistoryReader } from "../../../src/snapshot/history-reader.ts";
 import { systemClock } from "../../../src/system/system.ts";
 import type { CommandContext } from "../../context.ts";
 import { ExitCode, type ExitCodeValue } from "../../exit-codes.ts";
@@ -50,7 +50,7 @@ export function offlineOf(context: CommandContext, directory: DirectoryReading, 
     zone,
     recurrences: makeRecurrences(),
     runtime: findRuntime(context.dataDir, state),
-    history: new HistoryReader(state, store, everyRow, { nowMs: context.nowMs }),
+    history: new History({ state, store, retention: everyRow, clock: { nowMs: context.nowMs } }),
     close: async () => store?.close(),
   };
 }

@@ -3,10 +3,10 @@
  * directory. The time is linear in the size of the state.
  */
 
+import type { HistoryRow } from "../history.ts";
 import { isDone, Status } from "../outcome.ts";
 import { isOneShot } from "../recurrence.ts";
 import { failuresMax, firstFailuresKept, lastAttemptOf, type Run } from "../run.ts";
-import type { HistoryRow } from "../state/history-rows.ts";
 import type { State } from "../state/state.ts";
 
 /** Describes what is wrong with a state; empty if it is right. */

@@ -15,6 +15,7 @@ export function digest(state: State): string {
   for (const number of [state.appliedIndex, state.appliedTerm, state.recordCount, state.runningCount, state.atMs]) {
     lanes.number(number);
   }
+  lanes.number(state.historyCount);
   lanes.text(state.boot);
   lanes.number(state.isRunning ? 1 : 0);
   pourDefinitions(lanes, state);

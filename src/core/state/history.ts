@@ -9,19 +9,9 @@
 
 import { assert } from "../assert.ts";
 import { lowestBit } from "../bit-set.ts";
+import type { HistoryRow } from "../history.ts";
 import { wordColumn } from "./column.ts";
-import { emptyRow, type HistoryRow, HistoryRows } from "./history-rows.ts";
-
-/** Gives the rows of a timer, wherever they are kept. */
-export interface HistorySource {
-  /**
-   * Calls `visit` with rows and their numbers, newest first, until it returns false; with `below` only for smaller
-   * numbers.
-   */
-  visit(slot: number, visit: (row: HistoryRow, number: number) => boolean, below?: number): void;
-  /** The row of this number (see `TimerTable.historyCount`), or undefined when it is no longer kept. */
-  row(slot: number, number: number): HistoryRow | undefined;
-}
+import { emptyRow, HistoryRows } from "./history-rows.ts";
 
 /** How much history the state keeps in memory. */
 export interface HistoryLimits {

@@ -17,6 +17,9 @@ const slotBytes = 3;
 const namesMax = 128;
 const nestingMax = 8;
 
+/** The most bytes that `copyInto` writes: every second byte of an entry may stand for a long name. */
+export const copiedBytesMax = (slabEntryBytesMax * (slabEntryBytesMax + 3) + 1) >>> 1;
+
 /** First bytes of msgpack. */
 const tag = {
   none: 0xc0,
@@ -88,6 +91,34 @@ export class PayloadTable {
     const position = this.#positions.get(slot);
     if (position !== 0) return this.#slab.lengthAt(position);
     return this.#others.has(slot) ? checkPayload(this.#others.get(slot), "payload") : 0;
+  }
+
+  /**
+   * Writes a payload that is kept as bytes to `target`, in plain msgpack, and returns its size; 0 if there is none. `target` has
+   * `copiedBytesMax` bytes. It takes a tenth of the time of reading and packing the payload.
+   */
+  copyInto(slot: number, target: DataView): number {
+    const position = this.#positions.get(slot);
+    if (position === 0) return 0;
+    const bytes = this.#slab.bytesAt(position);
+    let at = this.#slab.offsetAt(position) + slotBytes;
+    let end = 0;
+    const copy = (isName: boolean): void => {
+      const first = bytes.getUint8(at);
+      const size = sizeAt(bytes, at, bytes.byteLength);
+      const name = isName ? this.#nameBytes[first] : undefined;
+      if (name === undefined) copyBytes(bytes, at, target, end, size);
+      else copyBytes(name, 0, target, end, name.byteLength);
+      at += size;
+      end += name?.byteLength ?? size;
+      if (!isContainer(first)) return;
+      for (let left = size === 1 ? first % 16 : bytes.getUint16(at - 2); left > 0; left--) {
+        if (hasMembers(first)) copy(true);
+        copy(false);
+      }
+    };
+    copy(false);
+    return end;
   }
 
   set(slot: number, payload: unknown): void {
@@ -210,12 +241,12 @@ export class PayloadTable {
       copyBytes(bytes, at, packed, end, size);
       left += left > 0 ? -1 : 1;
       const first = bytes.getUint8(at);
-      if ((first >= fewMembers && first < shortText) || first === tag.list || first === tag.members) {
+      if (isContainer(first)) {
         if (depth === nestingMax) return -1;
         open[depth] = left;
         depth += 1;
         const count = size === 1 ? first % 16 : bytes.getUint16(at + 1);
-        left = first < fewItems || first === tag.members ? 2 * count : -count;
+        left = hasMembers(first) ? 2 * count : -count;
       }
       at += size;
       end += size;
@@ -244,6 +275,15 @@ export class PayloadTable {
     const known = this.#nameBytes[name];
     return known !== undefined && at + known.byteLength <= to && sameBytes(known, 0, bytes, at, known.byteLength);
   }
+}
+
+function isContainer(first: number): boolean {
+  return (first >= fewMembers && first < shortText) || first === tag.list || first === tag.members;
+}
+
+/** Whether the container that begins with this byte is an object. */
+function hasMembers(first: number): boolean {
+  return first < fewItems || first === tag.members;
 }
 
 /** Bytes of the value at `at`, of a container only its head; 0 for what this table does not hold, and for a value that ends behind `to`. */

@@ -2,6 +2,7 @@
 
 import { BusyMap, BusySet } from "../busy-map.ts";
 import type { TimerDefinition } from "../definition.ts";
+import type { HistorySink } from "../history.ts";
 import type { Run } from "../run.ts";
 import { taskLimitMax } from "../task-limit.ts";
 import { Changes } from "./changes.ts";
@@ -44,6 +45,10 @@ export class State {
   appliedTerm = 0;
   /** Records applied so far; the next record gets this plus one as its sequence number. */
   recordCount = 0;
+  /** Rows of history so far; the newest has this number. */
+  historyCount = 0;
+  /** Receives new rows of history; they are dropped without one. It is no part of the state. */
+  historySink: HistorySink | undefined;
   /** Attempts under way, over all timers. */
   runningCount = 0;
   /** Of these, the ones that workers have. */

@@ -65,6 +65,8 @@ export class TimerTable {
   readonly skippedCount = floatColumn();
   /** Rows of history ever added; the newest has this number. */
   readonly historyCount = floatColumn();
+  /** The `n` of the newest of them; 0 for none. */
+  readonly lastRow = floatColumn();
   /** The newest of these rows with an error; 0 if a later run has succeeded at its first attempt. */
   readonly errorRow = floatColumn();
   /** The fencing token of the latest attempt that a worker had; 0 when there was none. */

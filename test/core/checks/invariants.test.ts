@@ -1,12 +1,12 @@
 import * as assert from "uvu/assert";
 import { checkState } from "../../../src/core/checks/invariants.ts";
 import { encodeDefinition } from "../../../src/core/definition.ts";
+import type { HistoryRow } from "../../../src/core/history.ts";
 import { Status } from "../../../src/core/outcome.ts";
 import { Kind } from "../../../src/core/record.ts";
 import { noRetry } from "../../../src/core/retry.ts";
 import type { Run } from "../../../src/core/run.ts";
 import type { History } from "../../../src/core/state/history.ts";
-import type { HistoryRow } from "../../../src/core/state/history-rows.ts";
 import type { State } from "../../../src/core/state/state.ts";
 import { boom, cronOf, definitionOf, onceOf, StateLab } from "../../support/state-lab.ts";
 import { suite } from "../../support/suite.ts";
@@ -185,6 +185,8 @@ test("history that does not add up is found", () => {
     tookUs: 5,
     count: 1,
     missedCount: 0,
+    process: "",
+    waitedFor: 0,
     detail: undefined,
   };
   const findsRow = (message: RegExp, parts: Partial<HistoryRow>): void =>

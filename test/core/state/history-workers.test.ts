@@ -1,6 +1,7 @@
 import * as assert from "uvu/assert";
+import type { HistoryDetail } from "../../../src/core/history.ts";
 import { History } from "../../../src/core/state/history.ts";
-import { emptyRow, type HistoryDetail, HistoryWorkers } from "../../../src/core/state/history-rows.ts";
+import { emptyRow, HistoryWorkers } from "../../../src/core/state/history-rows.ts";
 import { suite } from "../../support/suite.ts";
 
 const test = suite("history-workers");

@@ -1,7 +1,7 @@
 import fc from "fast-check";
 import * as assert from "uvu/assert";
+import type { HistoryRow } from "../../../src/core/history.ts";
 import { defaultHistoryLimits, History } from "../../../src/core/state/history.ts";
-import type { HistoryRow } from "../../../src/core/state/history-rows.ts";
 import { suite } from "../../support/suite.ts";
 
 const test = suite("history");
@@ -20,6 +20,8 @@ function rowOf(run: number, parts: Partial<HistoryRow> = {}): HistoryRow {
     tookUs: 4,
     count: 1,
     missedCount: 0,
+    process: "",
+    waitedFor: 0,
     detail: undefined,
     ...parts,
   };

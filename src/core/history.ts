@@ -1,0 +1,138 @@
+/**
+ * History: the occurrences that have ended. `apply` gives each one a number and passes it to a sink; it never reads one again.
+ * `src/history/` keeps them, and everybody reads them through `HistorySource`.
+ */
+
+import type { TimerDefinition } from "./definition.ts";
+import type { Tenant } from "./ids.ts";
+import type { Ending, RunOutcome } from "./outcome.ts";
+import type { AttemptRecord } from "./run.ts";
+
+/** Data that only some rows have. It is stored as a map, so a new member needs no other change. No member may be undefined. */
+export interface HistoryDetail {
+  readonly failures?: readonly AttemptRecord[];
+  readonly result?: unknown;
+  /** Why a result is not here although there was one. */
+  readonly resultNote?: string;
+  /** Why occurrences were missed or the run was cancelled. */
+  readonly reason?: string;
+  /** How the last attempt of a run that was cancelled was ended by force. */
+  readonly ending?: Ending;
+  /** The id of the worker that had the last attempt, with its tenant, and the attempt's fencing token. */
+  readonly worker?: string;
+  readonly token?: number;
+  /** Only from `HistorySource.visit`; see `FinishedRun.payload`. */
+  readonly payload?: unknown;
+}
+
+/** One finished occurrence, or `count` of them that share an outcome without having run. */
+export interface HistoryRow {
+  readonly outcome: RunOutcome;
+  /** The run's id; 0 when no run was made. */
+  readonly run: number;
+  readonly isManual: boolean;
+  readonly attempts: number;
+  readonly scheduledAtMs: number;
+  /** The scheduled time of the last of `count` occurrences; equals `scheduledAtMs` for one. */
+  readonly lastScheduledAtMs: number;
+  readonly dueAtMs: number;
+  readonly startedAtMs: number;
+  readonly finishedAtMs: number;
+  /** Microseconds that the last attempt took. */
+  readonly tookUs: number;
+  /** Occurrences accounted for: 1 for a run. */
+  readonly count: number;
+  readonly missedCount: number;
+  /** The process that had the last attempt; empty if there was none. */
+  readonly process: string;
+  /** The code of what the run has waited for, 0 to 15; 0 for nothing. */
+  readonly waitedFor: number;
+  readonly detail: HistoryDetail | undefined;
+}
+
+/** Receives each new row during `apply`. It must not throw, and must not change the state. */
+export interface HistorySink {
+  /** The row is of the timer in `slot`, and has the number `State.historyCount`. `ownPayload` is that of its run, see `Run.payload`. */
+  add(slot: number, row: HistoryRow, ownPayload: unknown): void;
+}
+
+/**
+ * A row as it is read, with what its timer was when the row was added. Some members are getters, so spreading does not copy them. `payload`,
+ * `detail` and `definition` cost much more than the others.
+ */
+export interface FinishedRun extends HistoryRow {
+  /** Its position among all rows, from 1. It is the same on each node. */
+  readonly n: number;
+  /** With the tenant. */
+  readonly timerId: string;
+  readonly task: string | undefined;
+  readonly tags: readonly string[];
+  readonly isOneShot: boolean;
+  /** In its logged form; undefined for none. Of a recurring timer's payload, only dead runs keep more than some 250 bytes. */
+  readonly payload: unknown;
+  /** Whether the payload was given to the run, and is not that of its timer. */
+  readonly hasOwnPayload: boolean;
+  /** Only of one-shots. It has their secrets. */
+  readonly definition: TimerDefinition | undefined;
+  /** Only of one-shots, otherwise 0. */
+  readonly createdAtMs: number;
+  readonly anchorMs: number;
+}
+
+/** Selects rows. All members that are given must match. */
+export interface HistoryFilter {
+  /** Null selects timers without a tenant. */
+  readonly tenant?: Tenant | undefined;
+  /** With the tenant. */
+  readonly timerId?: string | undefined;
+  readonly run?: number | undefined;
+  readonly task?: string | undefined;
+  /** A row needs all of them. */
+  readonly tags?: readonly string[] | undefined;
+  /** A row needs one of them. */
+  readonly outcomes?: readonly RunOutcome[] | undefined;
+  /** Finished from this instant on. */
+  readonly sinceMs?: number | undefined;
+  /** Finished before this instant. */
+  readonly beforeMs?: number | undefined;
+  /** `n` is less than this. */
+  readonly below?: number | undefined;
+  /** `n` is greater than this. */
+  readonly above?: number | undefined;
+  /**
+   * Skips many rows at once by their bytes. It gets their ids, tasks, tags and processes in UTF-8, and then their payloads and details in
+   * msgpack. The rows are skipped if it returns false for both.
+   */
+  readonly mayHold?: ((bytes: Uint8Array) => boolean) | undefined;
+}
+
+/** Some rows, newest first; there may be none. */
+export interface HistoryPart {
+  readonly rows: readonly FinishedRun[];
+  /** All rows from this `n` on have been looked at. As `HistoryFilter.below`, it continues after this part. */
+  readonly below: number;
+  /** About when the oldest of them has finished; undefined if that is not known yet. */
+  readonly reachedMs: number | undefined;
+}
+
+/** Gives finished occurrences, wherever they are kept. */
+export interface HistorySource {
+  /** The `n` of the newest row. */
+  readonly count: number;
+  /** Rows of one-shots that finished up to this instant were dropped for lack of space, except dead ones; 0 if none were. */
+  readonly jobsDroppedUntilMs: number;
+  /**
+   * The rows that exist at the call, newest first. It works in time slices, so it delays no run. Damaged rows are left out. Rejects with
+   * errors of the disk or the database.
+   */
+  read(filter: HistoryFilter): AsyncIterable<HistoryPart>;
+  /** The rows of a timer by their own numbers, newest first. Use `read` in new code. */
+  visit(slot: number, visit: (row: HistoryRow, number: number) => boolean, below?: number): void;
+  row(slot: number, number: number): HistoryRow | undefined;
+}
+
+/** The newest row that matches. Rejects as `HistorySource.read` does. */
+export async function newestRun(history: HistorySource, filter: HistoryFilter): Promise<FinishedRun | undefined> {
+  for await (const { rows } of history.read(filter)) if (rows.length > 0) return rows[0];
+  return undefined;
+}

@@ -1,0 +1,591 @@
+/**
+ * A block: some rows of one series. It is the unit that is compressed, checked, written and read. docs/history-format.md has the bytes.
+ *
+ *     header   see summary.ts
+ *     terms    a hash for each id, tenant, task and tag in the block, sorted
+ *     head     the numbers of the rows, column by column; their texts: ids, tasks, tags, processes
+ *     body     their values in msgpack: payloads, details, definitions
+ *
+ * Head and body are compressed apart, so a search reads the body only for rows whose values are wanted.
+ */
+
+import { deflateRaw, deflateRawSync, inflateRawSync } from "node:zlib";
+import { readUtf8, sameBytes, writeUtf8 } from "../core/bytes.ts";
+import { decodeDefinition, encodeDefinition, type TimerDefinition } from "../core/definition.ts";
+import type { FinishedRun, HistoryDetail, HistoryFilter, HistoryRow } from "../core/history.ts";
+import { tenantOf, tenantSeparator } from "../core/ids.ts";
+import { outcomeCode, outcomeOf, type RunOutcome } from "../core/outcome.ts";
+import { noPayload } from "../core/payload.ts";
+import { isOneShot } from "../core/recurrence.ts";
+import { copiedBytesMax } from "../core/state/payload-table.ts";
+import type { State } from "../core/state/state.ts";
+import { packValue, unpackValue } from "../journal/codec.ts";
+import { crc32 } from "../journal/crc32.ts";
+import { ByteReader, ByteWriter } from "../snapshot/byte-codec.ts";
+import {
+  type BlockFilter,
+  type Header,
+  headerBytes,
+  readHeader,
+  type Series,
+  type Summary,
+  TermKind,
+  termOfBytes,
+  writeHeader,
+} from "./summary.ts";
+
+const rowsMax = 1_024;
+/** A block takes no further row when its texts and values have this size. */
+const fullBytes = 32 * 1024;
+/** Smaller blocks are not compressed. */
+const deflatedBytesMin = 512;
+const zlibOptions = { level: 1, chunkSize: 32 * 1024 };
+
+/** Where each column begins among the numbers of a block. The last seven hold the numbers of pieces; 0 is for none. */
+const column = {
+  n: 0,
+  run: rowsMax,
+  flags: 2 * rowsMax,
+  attempts: 3 * rowsMax,
+  finishedAtMs: 4 * rowsMax,
+  /** The other times are stored as their distance to a later one. */
+  dueAgo: 5 * rowsMax,
+  startedAgo: 6 * rowsMax,
+  scheduledAgo: 7 * rowsMax,
+  span: 8 * rowsMax,
+  createdAgo: 9 * rowsMax,
+  anchorAgo: 10 * rowsMax,
+  tookUs: 11 * rowsMax,
+  count: 12 * rowsMax,
+  missedCount: 13 * rowsMax,
+  ageMs: 14 * rowsMax,
+  id: 15 * rowsMax,
+  task: 16 * rowsMax,
+  tags: 17 * rowsMax,
+  process: 18 * rowsMax,
+  payload: 19 * rowsMax,
+  detail: 20 * rowsMax,
+  definition: 21 * rowsMax,
+} as const;
+const numberCount = 22 * rowsMax;
+
+/** The bits of `flags` above the code of the outcome. `waitedFor` follows them. */
+const flag = { isManual: 8, hasStarted: 16, isOneShot: 32, hasOwnPayload: 64 } as const;
+const outcomeBits = 7;
+const waitedShift = 7;
+const tagSeparator = "\n";
+const noTags: readonly string[] = Object.freeze([]);
+
+/** Pieces of bytes, one after another, numbered from 1. */
+class Pieces {
+  bytes: Buffer;
+  view: DataView;
+  /** Where each piece ends. */
+  readonly ends: number[];
+  readonly #texts: (string | undefined)[] = [];
+
+  constructor(bytes: Buffer = Buffer.allocUnsafeSlow(4_096), ends = [0]) {
+    this.bytes = bytes;
+    this.view = new DataView(bytes.buffer, bytes.byteOffset, bytes.length);
+    this.ends = ends;
+  }
+
+  get length(): number {
+    return this.ends[this.ends.length - 1] as number;
+  }
+
+  get used(): Buffer {
+    return this.bytes.subarray(0, this.length);
+  }
+
+  /** Makes room for a piece of up to `count` bytes, and returns where it begins. */
+  reserve(count: number): number {
+    const { length } = this;
+    if (length + count <= this.bytes.length) return length;
+    const grown = Buffer.allocUnsafeSlow(Math.max(4 * this.bytes.length, length + count));
+    grown.set(this.used);
+    this.bytes = grown;
+    this.view = new DataView(grown.buffer);
+    return length;
+  }
+
+  /** Adds the piece that was written up to `end`, and returns its number. */
+  add(end: number): number {
+    return this.ends.push(end) - 1;
+  }
+
+  addBytes(bytes: Uint8Array, start: number, end: number): number {
+    const at = this.reserve(end - start);
+    this.bytes.set(bytes.subarray(start, end), at);
+    return this.add(at + end - start);
+  }
+
+  addValue(value: unknown): number {
+    const { bytes, start, end } = packValue(value);
+    return this.addBytes(bytes, start, end);
+  }
+
+  text(number: number): string {
+    this.#texts[number] ??= readUtf8(this.view, this.ends[number - 1] as number, this.ends[number] as number);
+    return this.#texts[number];
+  }
+
+  value(number: number): unknown {
+    return unpackValue(this.bytes, this.ends[number - 1] as number, this.ends[number] as number);
+  }
+}
+
+/** The rows of a block, to be searched. */
+export interface BlockRows {
+  readonly count: number;
+  /** Valid only until the next block is read, or a row is added. */
+  readonly numbers: Float64Array;
+  readonly texts: Pieces;
+  readonly values: () => Pieces;
+}
+
+const payloadBytes = new Uint8Array(copiedBytesMax);
+const payloadView = new DataView(payloadBytes.buffer);
+const separatorBytes = Buffer.from(tenantSeparator);
+let headWriter: ByteWriter | undefined;
+
+/** The block of a series that takes new rows. */
+export class OpenBlock {
+  readonly #series: Series;
+  readonly #numbers = new Float64Array(numberCount);
+  #count = 0;
+  #texts = new Pieces();
+  #values = new Pieces();
+  #terms: number[] = [];
+  /** The numbers of pieces that many rows share. */
+  readonly #tasks = new Map<string, number>();
+  readonly #processes = new Map<string, number>();
+  readonly #shared = new Map<object, number>();
+
+  constructor(series: Series) {
+    this.#series = series;
+  }
+
+  get isFull(): boolean {
+    return this.#count === rowsMax || this.#texts.length + this.#values.length >= fullBytes;
+  }
+
+  get rows(): BlockRows {
+    const values = this.#values;
+    return { count: this.#count, numbers: this.#numbers, texts: this.#texts, values: () => values };
+  }
+
+  /** Adds the newest row of `state`, as in `HistorySink`. */
+  add(state: State, slot: number, row: HistoryRow, ownPayload: unknown): void {
+    const { timers } = state;
+    const definition = state.definitionOf(slot);
+    const { target } = definition;
+    const isOnce = isOneShot(definition);
+    const numbers = this.#numbers;
+    const at = this.#count++;
+    numbers[column.n + at] = state.historyCount;
+    numbers[column.run + at] = row.run;
+    numbers[column.flags + at] =
+      outcomeCode(row.outcome) |
+      (row.isManual ? flag.isManual : 0) |
+      (row.startedAtMs === 0 ? 0 : flag.hasStarted) |
+      (isOnce ? flag.isOneShot : 0) |
+      (ownPayload === null ? 0 : flag.hasOwnPayload) |
+      (row.waitedFor << waitedShift);
+    numbers[column.attempts + at] = row.attempts;
+    numbers[column.finishedAtMs + at] = row.finishedAtMs;
+    numbers[column.dueAgo + at] = (row.startedAtMs || row.finishedAtMs) - row.dueAtMs;
+    numbers[column.startedAgo + at] = row.startedAtMs === 0 ? 0 : row.finishedAtMs - row.startedAtMs;
+    numbers[column.scheduledAgo + at] = row.dueAtMs - row.scheduledAtMs;
+    numbers[column.span + at] = row.lastScheduledAtMs - row.scheduledAtMs;
+    numbers[column.createdAgo + at] = isOnce ? row.scheduledAtMs - timers.createdAtMs.get(slot) : 0;
+    numbers[column.anchorAgo + at] = isOnce ? row.scheduledAtMs - timers.anchorMs.get(slot) : 0;
+    numbers[column.tookUs + at] = row.tookUs;
+    numbers[column.count + at] = row.count;
+    numbers[column.missedCount + at] = row.missedCount;
+    numbers[column.ageMs + at] = definition.history?.ageMs ?? 0;
+    numbers[column.id + at] = this.#addId(state, slot);
+    numbers[column.task + at] = target.kind === "task" ? this.#addName(this.#tasks, target.task) : 0;
+    numbers[column.tags + at] = this.#addTags(state.tagsOf(slot));
+    numbers[column.process + at] = row.process === "" ? 0 : this.#addName(this.#processes, row.process);
+    numbers[column.payload + at] = this.#addPayload(state, slot, ownPayload, isOnce || row.outcome === "DEAD");
+    numbers[column.detail + at] = row.detail === undefined ? 0 : this.#values.addValue(row.detail);
+    numbers[column.definition + at] = isOnce ? this.#addDefinition(definition) : 0;
+  }
+
+  /** Returns the bytes of the block, not compressed, and begins the next one. Undefined if it has no rows. */
+  close(): Buffer | undefined {
+    if (this.#count === 0) return undefined;
+    headWriter ??= new ByteWriter();
+    headWriter.clear();
+    for (let from = 0; from < numberCount; from += rowsMax) writeColumn(headWriter, this.#numbers, from, this.#count);
+    writeEnds(headWriter, this.#values.ends);
+    writeEnds(headWriter, this.#texts.ends);
+    headWriter.raw(this.#texts.used);
+    const block = assemble(this.#summary(), "plain", packTerms(this.#terms), headWriter.bytes(), this.#values.used);
+    this.#count = 0;
+    // Rows that were read still use the pieces.
+    this.#texts = new Pieces();
+    this.#values = new Pieces();
+    this.#terms = [];
+    for (const known of [this.#tasks, this.#processes, this.#shared]) known.clear();
+    return block;
+  }
+
+  #summary(): Summary {
+    const numbers = this.#numbers;
+    const rows = this.#count;
+    let [outcomes, minMs, maxMs, minRun, maxRun, ageMs] = [
+      0,
+      Number.MAX_SAFE_INTEGER,
+      0,
+      Number.MAX_SAFE_INTEGER,
+      0,
+      0,
+    ];
+    for (let at = 0; at < rows; at++) {
+      const finishedAtMs = numbers[column.finishedAtMs + at] as number;
+      const run = numbers[column.run + at] as number;
+      outcomes |= 1 << ((numbers[column.flags + at] as number) & outcomeBits);
+      minMs = Math.min(minMs, finishedAtMs);
+      maxMs = Math.max(maxMs, finishedAtMs);
+      if (run !== 0) minRun = Math.min(minRun, run);
+      maxRun = Math.max(maxRun, run);
+      ageMs = Math.max(ageMs, numbers[column.ageMs + at] as number);
+    }
+    const [firstN, lastN] = [numbers[column.n] as number, numbers[column.n + rows - 1] as number];
+    return { series: this.#series, rows, outcomes, firstN, lastN, minMs, maxMs, minRun, maxRun, ageMs, bytes: 0 };
+  }
+
+  #addId({ timers }: State, slot: number): number {
+    const texts = this.#texts;
+    const from = texts.reserve(timers.ids.byteLengthOf(slot));
+    const end = timers.ids.copyInto(slot, texts.view, from);
+    this.#terms.push(termOfBytes(TermKind.id, texts.view, from, end));
+    const { bytes } = texts;
+    for (let at = from; at + 2 < end; at++) {
+      if (bytes[at] !== separatorBytes[0] || bytes[at + 1] !== separatorBytes[1]) continue;
+      if (bytes[at + 2] === separatorBytes[2]) this.#terms.push(termOfBytes(TermKind.tenant, texts.view, from, at));
+    }
+    return texts.add(end);
+  }
+
+  #addName(known: Map<string, number>, name: string): number {
+    const found = known.get(name);
+    if (found !== undefined) return found;
+    const texts = this.#texts;
+    const from = texts.reserve(3 * name.length);
+    const end = writeUtf8(name, texts.view, from);
+    if (known === this.#tasks) this.#terms.push(termOfBytes(TermKind.task, texts.view, from, end));
+    known.set(name, texts.ends.length);
+    return texts.add(end);
+  }
+
+  #addTags(tags: readonly string[]): number {
+    if (tags.length === 0) return 0;
+    const texts = this.#texts;
+    let at = texts.reserve(tags.reduce((sum, tag) => sum + 3 * tag.length + 1, 0));
+    for (const tag of tags) {
+      const end = writeUtf8(tag, texts.view, at);
+      this.#terms.push(termOfBytes(TermKind.tag, texts.view, at, end));
+      at = writeUtf8(tagSeparator, texts.view, end);
+    }
+    return texts.add(at - 1);
+  }
+
+  /** The large payload of a recurring timer would be most of each row, so it is kept only if `isWhole`. */
+  #addPayload({ timers: { payloads } }: State, slot: number, own: unknown, isWhole: boolean): number {
+    if (own !== null) return own === noPayload ? 0 : this.#values.addValue(own);
+    if (payloads.hasLarge(slot)) return isWhole ? this.#values.addValue(payloads.get(slot)) : 0;
+    const end = payloads.copyInto(slot, payloadView);
+    return end === 0 ? 0 : this.#values.addBytes(payloadBytes, 0, end);
+  }
+
+  #addDefinition(definition: TimerDefinition): number {
+    const number = this.#shared.get(definition) ?? this.#values.addValue(encodeDefinition(definition));
+    this.#shared.set(definition, number);
+    return number;
+  }
+}
+
+/** A column is its first number, and then the steps from row to row, unless all of them are 0. */
+function writeColumn(writer: ByteWriter, numbers: Float64Array, from: number, count: number): void {
+  const first = numbers[from] as number;
+  let at = from + 1;
+  while (at < from + count && numbers[at] === first) at++;
+  const isConstant = at === from + count;
+  writer.byte(isConstant ? 0 : 1);
+  writer.signed(first);
+  if (isConstant) return;
+  for (at = from + 1; at < from + count; at++) writer.signed((numbers[at] as number) - (numbers[at - 1] as number));
+}
+
+function readColumn(reader: ByteReader, numbers: Float64Array, from: number, count: number): void {
+  const isConstant = reader.byte() === 0;
+  let value = reader.signed();
+  numbers.fill(value, from, isConstant ? from + count : from + 1);
+  if (isConstant) return;
+  for (let at = from + 1; at < from + count; at++) {
+    value += reader.signed();
+    numbers[at] = value;
+  }
+}
+
+function writeEnds(writer: ByteWriter, ends: readonly number[]): void {
+  writer.number(ends.length - 1);
+  for (let at = 1; at < ends.length; at++) writer.number((ends[at] as number) - (ends[at - 1] as number));
+}
+
+function readEnds(reader: ByteReader): number[] {
+  const ends = [0];
+  for (let left = reader.number(), end = 0; left > 0; left--) {
+    end += reader.number();
+    ends.push(end);
+  }
+  return ends;
+}
+
+function packTerms(terms: readonly number[]): Uint8Array {
+  const sorted = Int32Array.from(terms).sort();
+  const view = new DataView(new ArrayBuffer(4 * sorted.length));
+  let end = 0;
+  for (let at = 0; at < sorted.length; at++) {
+    if (sorted[at] === sorted[at - 1]) continue;
+    view.setInt32(end, sorted[at] as number, true);
+    end += 4;
+  }
+  return new Uint8Array(view.buffer, 0, end);
+}
+
+/** The terms of the block that `bytes` begins with. */
+export function termsOf(bytes: Buffer, { count }: Header): Int32Array {
+  const terms = new Int32Array(count);
+  for (let at = 0; at < count; at++) terms[at] = bytes.readInt32LE(headerBytes + 4 * at);
+  return terms;
+}
+
+function assemble(
+  summary: Summary,
+  kind: Header["kind"],
+  terms: Uint8Array,
+  head: Uint8Array,
+  body: Uint8Array,
+): Buffer {
+  const offset = headerBytes + terms.length + head.length;
+  const block = Buffer.allocUnsafeSlow(offset + body.length);
+  block.set(terms, headerBytes);
+  block.set(head, headerBytes + terms.length);
+  block.set(body, offset);
+  const checksum = crc32(block, headerBytes, block.length);
+  writeHeader({ ...summary, kind, checksum, count: terms.length / 4, offset, bytes: block.length }, block, 0);
+  return block;
+}
+
+function partsOf(block: Buffer, { count, offset }: Header): readonly [terms: Buffer, head: Buffer, body: Buffer] {
+  const headAt = headerBytes + 4 * count;
+  return [block.subarray(headerBytes, headAt), block.subarray(headAt, offset), block.subarray(offset)];
+}
+
+/** A block whose checksums are right. */
+export interface Block {
+  readonly header: Header;
+  readonly bytes: Buffer;
+}
+
+/** The block in `bytes`; undefined if it is damaged. */
+export function checkBlock(bytes: Buffer): Block | undefined {
+  const header = readHeader(bytes);
+  const isWhole = header?.bytes === bytes.length && header.checksum === crc32(bytes, headerBytes, bytes.length);
+  return isWhole && header.kind !== "segment" ? { header, bytes } : undefined;
+}
+
+/** The block in `bytes`, which this process has just made. */
+export function madeBlock(bytes: Buffer): Block {
+  return { header: readHeader(bytes) as Header, bytes };
+}
+
+function isToDeflate({ header }: Block): boolean {
+  return header.kind === "plain" && header.bytes >= deflatedBytesMin;
+}
+
+/** The block in the form in which it is stored. It is compressed in another thread. */
+export async function deflated(block: Block): Promise<Block> {
+  if (!isToDeflate(block)) return block;
+  const deflate = (bytes: Buffer): Promise<Buffer> =>
+    new Promise((resolve, reject) =>
+      deflateRaw(bytes, zlibOptions, (error, result) => (error === null ? resolve(result) : reject(error))),
+    );
+  const [terms, head, body] = partsOf(block.bytes, block.header);
+  return madeBlock(assemble(block.header, "deflated", terms, ...(await Promise.all([deflate(head), deflate(body)]))));
+}
+
+/** As `deflated`, in this thread. */
+export function deflatedNow(block: Block): Block {
+  if (!isToDeflate(block)) return block;
+  const [terms, head, body] = partsOf(block.bytes, block.header);
+  const [smallHead, smallBody] = [deflateRawSync(head, zlibOptions), deflateRawSync(body, zlibOptions)];
+  return madeBlock(assemble(block.header, "deflated", terms, smallHead, smallBody));
+}
+
+let readNumbers: Float64Array | undefined;
+
+/** Reads the head of a block. The body is read when it is first needed. */
+export function rowsOf({ header, bytes }: Block): BlockRows {
+  const [, storedHead, storedBody] = partsOf(bytes, header);
+  const inflate = (stored: Buffer): Buffer => (header.kind === "plain" ? stored : inflateRawSync(stored));
+  const head = inflate(storedHead);
+  const reader = new ByteReader(head, "a block of history");
+  readNumbers ??= new Float64Array(numberCount);
+  for (let from = 0; from < numberCount; from += rowsMax) readColumn(reader, readNumbers, from, header.rows);
+  const valueEnds = readEnds(reader);
+  const textEnds = readEnds(reader);
+  let values: Pieces | undefined;
+  return {
+    count: header.rows,
+    numbers: readNumbers,
+    texts: new Pieces(head.subarray(reader.skip(0)), textEnds),
+    values: () => {
+      values ??= new Pieces(inflate(storedBody), valueEnds);
+      return values;
+    },
+  };
+}
+
+/** Rows are too old if they have finished more than `ageMs` before `nowMs`, unless their timer has an age of its own. */
+export interface RowAge {
+  readonly nowMs: number;
+  readonly ageMs: number;
+}
+
+/** Returns a function that gives the rows of a block that match and whose `n` is less than `below`, oldest first. */
+export function rowFinder(
+  { timerId, tenant, task, tags, mayHold }: HistoryFilter,
+  { outcomes, run, sinceMs, beforeMs, above }: BlockFilter,
+  { nowMs, ageMs }: RowAge,
+): (rows: BlockRows, below: number) => FinishedRun[] {
+  const id = new DataView(new ArrayBuffer(3 * (timerId?.length ?? 0)));
+  const idBytes = writeUtf8(timerId ?? "", id, 0);
+  const hasId = ({ ends, view }: Pieces, number: number): boolean => {
+    const from = ends[number - 1] as number;
+    return (ends[number] as number) - from === idBytes && sameBytes(view, from, id, 0, idBytes);
+  };
+  const hasTags = (texts: Pieces, number: number): boolean => {
+    const own = number === 0 ? noTags : texts.text(number).split(tagSeparator);
+    return (tags ?? noTags).every((tag) => own.includes(tag));
+  };
+  return (rows, below) => {
+    const { count, numbers, texts } = rows;
+    const found: FinishedRun[] = [];
+    for (let at = 0; at < count; at++) {
+      const n = numbers[column.n + at] as number;
+      const finishedAtMs = numbers[column.finishedAtMs + at] as number;
+      if (n <= above || n >= below || finishedAtMs < sinceMs || finishedAtMs >= beforeMs) continue;
+      if (finishedAtMs < nowMs - ((numbers[column.ageMs + at] as number) || ageMs)) continue;
+      if ((outcomes & (1 << ((numbers[column.flags + at] as number) & outcomeBits))) === 0) continue;
+      if (run !== undefined && numbers[column.run + at] !== run) continue;
+      const idNumber = numbers[column.id + at] as number;
+      if (timerId !== undefined && !hasId(texts, idNumber)) continue;
+      const taskNumber = numbers[column.task + at] as number;
+      if (task !== undefined && (taskNumber === 0 || texts.text(taskNumber) !== task)) continue;
+      if (tenant !== undefined && tenantOf(texts.text(idNumber)) !== tenant) continue;
+      if (tags === undefined || hasTags(texts, numbers[column.tags + at] as number)) found.push(new Row(rows, at));
+    }
+    if (found.length === 0 || mayHold === undefined) return found;
+    return mayHold(texts.used) || mayHold(rows.values().used) ? found : [];
+  };
+}
+
+/** A row of a block. Its texts and values are read when they are asked for. */
+class Row implements FinishedRun {
+  readonly n: number;
+  readonly outcome: RunOutcome;
+  readonly run: number;
+  readonly isManual: boolean;
+  readonly isOneShot: boolean;
+  readonly hasOwnPayload: boolean;
+  readonly waitedFor: number;
+  readonly attempts: number;
+  readonly finishedAtMs: number;
+  readonly startedAtMs: number;
+  readonly dueAtMs: number;
+  readonly scheduledAtMs: number;
+  readonly lastScheduledAtMs: number;
+  readonly createdAtMs: number;
+  readonly anchorMs: number;
+  readonly tookUs: number;
+  readonly count: number;
+  readonly missedCount: number;
+  readonly #rows: BlockRows;
+  readonly #id: number;
+  readonly #task: number;
+  readonly #tags: number;
+  readonly #process: number;
+  readonly #payload: number;
+  readonly #detail: number;
+  readonly #definition: number;
+  #readDetail: HistoryDetail | undefined;
+
+  constructor(rows: BlockRows, at: number) {
+    const get = (from: number): number => rows.numbers[from + at] as number;
+    const flags = get(column.flags);
+    this.n = get(column.n);
+    this.outcome = outcomeOf(flags & outcomeBits) as RunOutcome;
+    this.run = get(column.run);
+    this.isManual = (flags & flag.isManual) !== 0;
+    this.isOneShot = (flags & flag.isOneShot) !== 0;
+    this.hasOwnPayload = (flags & flag.hasOwnPayload) !== 0;
+    this.waitedFor = flags >>> waitedShift;
+    this.attempts = get(column.attempts);
+    this.finishedAtMs = get(column.finishedAtMs);
+    this.startedAtMs = (flags & flag.hasStarted) === 0 ? 0 : this.finishedAtMs - get(column.startedAgo);
+    this.dueAtMs = (this.startedAtMs || this.finishedAtMs) - get(column.dueAgo);
+    this.scheduledAtMs = this.dueAtMs - get(column.scheduledAgo);
+    this.lastScheduledAtMs = this.scheduledAtMs + get(column.span);
+    this.createdAtMs = this.isOneShot ? this.scheduledAtMs - get(column.createdAgo) : 0;
+    this.anchorMs = this.isOneShot ? this.scheduledAtMs - get(column.anchorAgo) : 0;
+    this.tookUs = get(column.tookUs);
+    this.count = get(column.count);
+    this.missedCount = get(column.missedCount);
+    this.#rows = rows;
+    this.#id = get(column.id) | 0;
+    this.#task = get(column.task) | 0;
+    this.#tags = get(column.tags) | 0;
+    this.#process = get(column.process) | 0;
+    this.#payload = get(column.payload) | 0;
+    this.#detail = get(column.detail) | 0;
+    this.#definition = get(column.definition) | 0;
+  }
+
+  get timerId(): string {
+    return this.#rows.texts.text(this.#id);
+  }
+
+  get task(): string | undefined {
+    return this.#task === 0 ? undefined : this.#rows.texts.text(this.#task);
+  }
+
+  get tags(): readonly string[] {
+    return this.#tags === 0 ? noTags : this.#rows.texts.text(this.#tags).split(tagSeparator);
+  }
+
+  get process(): string {
+    return this.#process === 0 ? "" : this.#rows.texts.text(this.#process);
+  }
+
+  get payload(): unknown {
+    return this.#value(this.#payload);
+  }
+
+  get detail(): HistoryDetail | undefined {
+    this.#readDetail ??= this.#value(this.#detail) as HistoryDetail | undefined;
+    return this.#readDetail;
+  }
+
+  get definition(): TimerDefinition | undefined {
+    return this.#definition === 0 ? undefined : decodeDefinition(this.#value(this.#definition));
+  }
+
+  #value(number: number): unknown {
+    return number === 0 ? undefined : this.#rows.values().value(number);
+  }
+}

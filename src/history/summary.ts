@@ -1,0 +1,166 @@
+/** What a block or a segment says about its rows, so that a search can skip it. docs/history-format.md has the bytes. */
+
+import { viewOf, writeUtf8 } from "../core/bytes.ts";
+import type { HistoryFilter } from "../core/history.ts";
+import { outcomeCode } from "../core/outcome.ts";
+import { crc32 } from "../journal/crc32.ts";
+
+/**
+ * Rows are kept in four series, so that they can be dropped at different times: dead runs; other rows of one-shots; of recurring timers;
+ * and of timers that are due more often than twice an hour.
+ */
+export const seriesNames = ["dead", "jobs", "timers", "busy"] as const;
+
+/** One of `seriesNames`. */
+export type Series = (typeof seriesNames)[number];
+
+/** Facts about some rows of one series. */
+export interface Summary {
+  readonly series: Series;
+  readonly rows: number;
+  /** A bit for the code of each outcome. */
+  readonly outcomes: number;
+  readonly firstN: number;
+  readonly lastN: number;
+  /** The least and the greatest `finishedAtMs`. The clock may have been set back, so they can be of any row. */
+  readonly minMs: number;
+  readonly maxMs: number;
+  readonly minRun: number;
+  readonly maxRun: number;
+  /** The longest `history.age` that their timers have themselves; 0 for none. */
+  readonly ageMs: number;
+  /** Of the block or the segment. */
+  readonly bytes: number;
+}
+
+/** The summary of the rows of both. `one` has the older rows. */
+export function joined(one: Summary, other: Summary): Summary {
+  return {
+    series: one.series,
+    rows: one.rows + other.rows,
+    outcomes: one.outcomes | other.outcomes,
+    firstN: one.firstN,
+    lastN: other.lastN,
+    minMs: Math.min(one.minMs, other.minMs),
+    maxMs: Math.max(one.maxMs, other.maxMs),
+    minRun: Math.min(one.minRun, other.minRun),
+    maxRun: Math.max(one.maxRun, other.maxRun),
+    ageMs: Math.max(one.ageMs, other.ageMs),
+    bytes: one.bytes + other.bytes,
+  };
+}
+
+/** The first bytes of a block, or the last of a sealed segment. */
+export interface Header extends Summary {
+  readonly kind: keyof typeof marks;
+  /** The checksum of the rest of a block, or of the table of a segment. */
+  readonly checksum: number;
+  /** Of a block: the number of its terms. Of a segment: the number of its buckets. */
+  readonly count: number;
+  /** Of a block: where its body begins. Of a segment: where its table begins. */
+  readonly offset: number;
+}
+
+const marks = { plain: "KHBp", deflated: "KHBd", segment: "KHS1" } as const;
+const kinds = new Map(Object.entries(marks).map(([kind, mark]) => [mark as string, kind as Header["kind"]]));
+/** The beginning of the header of each block. */
+export const blockMark = "KHB";
+const words = ["checksum", "count", "offset", "bytes", "rows"] as const;
+const floats = ["firstN", "lastN", "minMs", "maxMs", "minRun", "maxRun", "ageMs"] as const;
+const wordsAt = 8;
+const floatsAt = wordsAt + 4 * words.length;
+
+/** The size of a header. */
+export const headerBytes = floatsAt + 8 * floats.length + 4;
+
+/** Writes `header` into `target`, from `at` on. */
+export function writeHeader(header: Header, target: Buffer, at: number): void {
+  target.write(marks[header.kind], at, "latin1");
+  target.writeUInt16LE(seriesNames.indexOf(header.series), at + 4);
+  target.writeUInt16LE(header.outcomes, at + 6);
+  for (const [i, name] of words.entries()) target.writeUInt32LE(header[name], at + wordsAt + 4 * i);
+  for (const [i, name] of floats.entries()) target.writeDoubleLE(header[name], at + floatsAt + 8 * i);
+  target.writeUInt32LE(crc32(target, at, at + headerBytes - 4), at + headerBytes - 4);
+}
+
+/** The header at `at`; undefined if there is none, or it is damaged. */
+export function readHeader(bytes: Buffer, at = 0): Header | undefined {
+  if (at < 0 || at + headerBytes > bytes.length) return undefined;
+  const view = viewOf(bytes);
+  const word = (i: number): number => view.getUint32(at + wordsAt + 4 * i, true);
+  const float = (i: number): number => view.getFloat64(at + floatsAt + 8 * i, true);
+  const kind = kinds.get(bytes.toString("latin1", at, at + 4));
+  const series = seriesNames[view.getUint16(at + 4, true)];
+  if (kind === undefined || series === undefined) return undefined;
+  if (crc32(bytes, at, at + headerBytes - 4) !== view.getUint32(at + headerBytes - 4, true)) return undefined;
+  return {
+    kind,
+    series,
+    outcomes: view.getUint16(at + 6, true),
+    checksum: word(0),
+    count: word(1),
+    offset: word(2),
+    bytes: word(3),
+    rows: word(4),
+    firstN: float(0),
+    lastN: float(1),
+    minMs: float(2),
+    maxMs: float(3),
+    minRun: float(4),
+    maxRun: float(5),
+    ageMs: float(6),
+  };
+}
+
+/** What a term is the hash of. */
+export const TermKind = { id: 1, tenant: 2, task: 3, tag: 4 } as const;
+
+/** The term of the text in `bytes[from, to)`: its FNV-1a hash, mixed once more, as a signed number of 32 bits. */
+export function termOfBytes(kind: number, bytes: DataView, from: number, to: number): number {
+  let hash = Math.imul(0x811c9dc5 ^ kind, 0x01000193);
+  for (let at = from; at < to; at++) hash = Math.imul(hash ^ bytes.getUint8(at), 0x01000193);
+  return Math.imul(hash ^ (hash >>> 15), 0x2c1b3c6d);
+}
+
+function termOf(kind: number, text: string): number {
+  const bytes = new DataView(new ArrayBuffer(3 * text.length));
+  return termOfBytes(kind, bytes, 0, writeUtf8(text, bytes, 0));
+}
+
+/** The part of a filter by which whole blocks are chosen. */
+export interface BlockFilter {
+  /** A block needs all of them. */
+  readonly terms: readonly number[];
+  /** As in `Summary`. */
+  readonly outcomes: number;
+  readonly run: number | undefined;
+  readonly sinceMs: number;
+  readonly beforeMs: number;
+  readonly below: number;
+  readonly above: number;
+}
+
+/** The filter for the blocks that may have rows of `filter`. */
+export function blockFilterOf(filter: HistoryFilter): BlockFilter {
+  const { timerId, tenant, task, tags = [], outcomes, run } = filter;
+  const { sinceMs = 0, beforeMs = Number.MAX_SAFE_INTEGER, below = Number.MAX_SAFE_INTEGER, above = 0 } = filter;
+  const terms = tags.map((tag) => termOf(TermKind.tag, tag));
+  if (timerId !== undefined) terms.unshift(termOf(TermKind.id, timerId));
+  if (task !== undefined) terms.push(termOf(TermKind.task, task));
+  if (typeof tenant === "string") terms.push(termOf(TermKind.tenant, tenant));
+  const mask = outcomes?.reduce((bits, outcome) => bits | (1 << outcomeCode(outcome)), 0) ?? 0xff;
+  return { terms, outcomes: mask, run, sinceMs, beforeMs, below, above };
+}
+
+/** Whether rows with this summary may match, without regard to the terms. */
+export function mayMatch(summary: Summary, filter: BlockFilter): boolean {
+  const { run } = filter;
+  return (
+    summary.firstN < filter.below &&
+    summary.lastN > filter.above &&
+    summary.maxMs >= filter.sinceMs &&
+    summary.minMs < filter.beforeMs &&
+    (summary.outcomes & filter.outcomes) !== 0 &&
+    (run === undefined || (summary.minRun <= run && run <= summary.maxRun))
+  );
+}

@@ -1,0 +1,96 @@
+/** Makes many finished runs by `apply`, and remembers each as it should be read. */
+
+import { apply } from "../../src/core/apply.ts";
+import { encodeDefinition, type TimerDefinition } from "../../src/core/definition.ts";
+import type { FinishedRun, HistoryFilter, HistorySource } from "../../src/core/history.ts";
+import { Kind, type LogRecord } from "../../src/core/record.ts";
+import type { Run } from "../../src/core/run.ts";
+import { State } from "../../src/core/state/state.ts";
+import { boom, definitionOf, onceOf } from "../support/state-lab.ts";
+
+/** What a job has besides its id. */
+export interface JobParts {
+  readonly task?: string;
+  readonly tags?: readonly string[];
+  readonly payload?: unknown;
+  readonly isDead?: boolean;
+  readonly definition?: Partial<TimerDefinition>;
+}
+
+/** The members of a row that tests compare. */
+export type Known = Pick<FinishedRun, "n" | "timerId" | "outcome" | "run" | "task" | "tags" | "finishedAtMs">;
+
+/** A state, and the rows that it has made. */
+export class HistoryLab {
+  readonly state: State;
+  /** Oldest first. */
+  readonly rows: Known[] = [];
+  atMs = 1_800_000_000_000;
+  readonly clock = { nowMs: (): number => this.atMs };
+
+  constructor(state = new State()) {
+    this.state = state;
+  }
+
+  /** Runs a job, and forgets it. */
+  job(id: string, { task, tags = [], payload = null, isDead = false, definition }: JobParts = {}): void {
+    const target = task === undefined ? ({ kind: "callback" } as const) : ({ kind: "task", task } as const);
+    this.#apply([
+      Kind.TIMER_CREATED,
+      id,
+      encodeDefinition(onceOf({ target, ...definition })),
+      this.atMs,
+      this.atMs,
+      payload,
+      tags,
+    ]);
+    const timer = this.#run(id, 0, { isDead, tags, ...(task !== undefined && { task }) });
+    this.#apply([Kind.TIMERS_FORGOTTEN, [timer]]);
+  }
+
+  /** Runs the timer, which is due each `everyMs`, once more. */
+  tick(id: string, everyMs: number, parts: Pick<JobParts, "payload" | "isDead"> = {}): void {
+    const { timers } = this.state;
+    if (timers.slotOf(id) === undefined) {
+      const definition = encodeDefinition(definitionOf({ schedule: { kind: "every", everyMs } }));
+      this.#apply([Kind.TIMER_CREATED, id, definition, this.atMs, this.atMs, parts.payload ?? null]);
+    }
+    this.#run(id, everyMs, parts);
+  }
+
+  #run(timerId: string, everyMs: number, { task, tags = [], isDead }: JobParts): number {
+    const { timers } = this.state;
+    const slot = timers.slotOf(timerId) as number;
+    const [timer, dueMs] = [timers.reference(slot), timers.nextAtMs.get(slot)];
+    const run = this.#apply([Kind.RUN_DUE, timer, dueMs, everyMs && dueMs + everyMs, 0, task ? 2 : 1]) as Run;
+    if (isDead) this.#apply([Kind.RUN_FAILED, run.id, run.token, 500, 0, 0, boom]);
+    else this.#apply([Kind.RUN_SUCCEEDED, run.id, run.token, 500, 0, null, null]);
+    const outcome = isDead ? "DEAD" : "SUCCEEDED";
+    this.rows.push({ n: this.state.historyCount, timerId, outcome, run: run.id, task, tags, finishedAtMs: this.atMs });
+    return timer;
+  }
+
+  #apply(record: LogRecord): unknown {
+    const [outcome] = apply(this.state, this.state.appliedIndex + 1, 0, [this.atMs, record]).outcomes;
+    if (outcome?.kind === "refused") throw new Error(outcome.reason);
+    return outcome;
+  }
+}
+
+/** All rows that match, newest first. */
+export async function readAll(
+  history: Pick<HistorySource, "read">,
+  filter: HistoryFilter = {},
+): Promise<FinishedRun[]> {
+  const all: FinishedRun[] = [];
+  for await (const { rows } of history.read(filter)) all.push(...rows);
+  return all;
+}
+
+/** The members of rows that `HistoryLab` knows, oldest first. */
+export function known(rows: readonly Known[]): Known[] {
+  const pick = ({ n, timerId, outcome, run, task, tags, finishedAtMs }: Known): Known => {
+    return { n, timerId, outcome, run, task, tags, finishedAtMs };
+  };
+  return rows.map(pick).reverse();
+}

@@ -1,0 +1,56 @@
+import * as assert from "uvu/assert";
+import { newestRun } from "../../src/core/history.ts";
+import { everyRow } from "../../src/core/state/retention.ts";
+import { History } from "../../src/history/history.ts";
+import { boom, onceOf } from "../support/state-lab.ts";
+import { suite } from "../support/suite.ts";
+import { HistoryLab, known, readAll } from "./history-lab.ts";
+
+const test = suite("history");
+
+function start(): readonly [HistoryLab, History] {
+  const lab = new HistoryLab();
+  return [lab, new History({ state: lab.state, retention: everyRow, clock: lab.clock })];
+}
+
+test("read() merges the series by number, also across many blocks", async () => {
+  const [lab, history] = start();
+  for (let i = 0; i < 1_500; i++) {
+    lab.job(`job-${i}`, { task: "mail", tags: [`customer:${i % 7}`], payload: { i }, isDead: i % 50 === 0 });
+    lab.tick("busy", 1_000);
+    if (i % 400 === 0) lab.tick("nightly", 86_400_000);
+  }
+  assert.equal(known(await readAll(history)), lab.rows);
+  const tagged = lab.rows.filter(({ tags }) => tags.includes("customer:3"));
+  assert.equal(known(await readAll(history, { tags: ["customer:3"] })), tagged);
+});
+
+test("a row keeps the payload and the definition of a job that was forgotten", async () => {
+  const [lab, history] = start();
+  const long = Array.from({ length: 20 }, (_, at) => at);
+  const payloads = [
+    { to: "ü@example.org", nested: { list: [1, -3, 2.5, null, true], none: {} }, long },
+    Object.fromEntries(long.map((at) => [`m${at}`, at])),
+    { large: "x".repeat(40_000), bytes: Uint8Array.of(1) },
+    "text",
+  ];
+  for (const [at, payload] of payloads.entries()) lab.job(`job-${at}`, { payload, isDead: at === 0 });
+  const rows = (await readAll(history)).reverse();
+  assert.equal(
+    rows.map(({ payload }) => JSON.stringify(payload, ["to", "nested", "list", "none", "long", "large", "m19"])),
+    payloads.map((payload) => JSON.stringify(payload, ["to", "nested", "list", "none", "long", "large", "m19"])),
+  );
+  assert.equal(rows[0]?.definition, onceOf());
+  assert.equal(rows[0]?.detail?.failures?.[0]?.error, boom);
+});
+
+test("mayHold skips the rows of a block that has neither the id nor the payload", async () => {
+  const [lab, history] = start();
+  lab.job("one", { payload: "needle" });
+  const find = (text: string) => newestRun(history, { mayHold: (bytes) => Buffer.from(bytes).includes(text) });
+  assert.is((await find("needle"))?.timerId, "one");
+  assert.is((await find("one"))?.timerId, "one");
+  assert.is(await find("other"), undefined);
+});
+
+test.run();
