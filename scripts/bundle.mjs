@@ -10,13 +10,13 @@
 // Kron does not use. licences.txt has the terms of all that is in these files.
 
 import { chmodSync, copyFileSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
-import { isBuiltin } from "node:module";
 import { basename, dirname, resolve, sep } from "node:path";
 import { fileURLToPath } from "node:url";
 import { build, transform } from "esbuild";
 import { rollup } from "rollup";
 import { parseAst } from "rollup/parseAst";
 import { dts } from "rollup-plugin-dts";
+import { joinedPackages, withoutRequire } from "./joined-packages.mjs";
 
 const dist = fileURLToPath(new URL("../dist", import.meta.url));
 const folder = `${dist}${sep}lib`;
@@ -54,32 +54,6 @@ const pieces = [
 ];
 /** Smaller pieces are joined with others where both are loaded together. */
 const pieceBytesMin = 30_000;
-
-/**
- * Packages that ship as one file each: what is exported, and the modules that are left out, with what stands in their place.
- * The framework compiles no schemas here, writes no log, is given no requests by hand, and has no plugins, trusted proxies or
- * routes with patterns. cron-parser makes a date with each expression, at which nobody looks.
- */
-const joinedPackages = {
-  ajv: { exported: 'export { Ajv } from "ajv";' },
-  chokidar: { exported: 'export { watch } from "chokidar";' },
-  "cron-parser": {
-    exported: 'export { CronExpressionParser } from "cron-parser/dist/CronExpressionParser.js";',
-    leftOut: { luxon: 'exports.DateTime = { fromMillis: () => ({ isValid: true, zoneName: "UTC" }) };' },
-  },
-  fastify: {
-    exported: 'export { fastify } from "fastify";',
-    leftOut: {
-      "@fastify/ajv-compiler": "module.exports = () => undefined;",
-      "@fastify/fast-json-stringify-compiler": "module.exports = () => undefined;",
-      "@fastify/proxy-addr": "",
-      "light-my-request": "",
-      pino: "",
-      "safe-regex2": "module.exports = () => true;",
-      semver: "",
-    },
-  },
-};
 
 /**
  * Writes code shorter, but so that errors can be read. Names of functions, classes and private methods stay, for stack traces: esbuild
@@ -203,7 +177,8 @@ function modulesOfPieces({ getModuleInfo }) {
 }
 
 async function joinPackages() {
-  const licences = new Map();
+  // Preact is in the program of the dashboard.
+  const licences = new Map([["preact", licenceOf(resolve(dirname(dist), "node_modules/preact"))]]);
   for (const [name, { exported, leftOut = {} }] of Object.entries(joinedPackages)) {
     const { metafile } = await build({
       absWorkingDir: dirname(dist),
@@ -224,24 +199,6 @@ async function joinPackages() {
   }
   const texts = [...licences].sort().map(([name, text]) => `${name}\n${"=".repeat(name.length)}\n\n${text.trim()}\n`);
   writeFileSync(resolve(folder, "licences.txt"), texts.join("\n\n"));
-}
-
-/** Puts texts in the place of modules, and imports those of Node: a `require()` would fail in an application that is bundled anew. */
-function withoutRequire(leftOut) {
-  return {
-    name: "without-require",
-    setup({ onResolve, onLoad }) {
-      onResolve({ filter: /./ }, ({ path, kind }) => {
-        if (path in leftOut) return { path, namespace: "left-out" };
-        if (!isBuiltin(path)) return undefined;
-        return kind === "require-call" ? { path, namespace: "node" } : { path, external: true };
-      });
-      onLoad({ filter: /./, namespace: "left-out" }, ({ path }) => ({ contents: leftOut[path] }));
-      onLoad({ filter: /./, namespace: "node" }, ({ path }) => ({
-        contents: `import all from "node:${path.replace("node:", "")}"; module.exports = all;`,
-      }));
-    },
-  };
 }
 
 function licenceOf(root) {

@@ -17,6 +17,7 @@ function sweep() {
     // These folders are made anew by each build, and the compiler's notes stand beside them.
     if (!item.isFile() || /^(lib|types)[/\\]/.test(place) || !place.includes(sep)) continue;
     const source = join(root, place).replace(/(?:\.d)?\.(c?)[jt]s(?:\.map)?$/, ".$1ts");
-    if (!existsSync(source)) rmSync(path);
+    // A module that a script builds has only a declaration.
+    if (!existsSync(source) && !existsSync(source.replace(/\.ts$/, ".d.ts"))) rmSync(path);
   }
 }

@@ -1,0 +1,3 @@
+/** The program of the dashboard. */
+
+document.title = "Kron";
