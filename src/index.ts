@@ -11,8 +11,15 @@ import { Kron } from "./kron.ts";
 import { checkNode } from "./system/version.ts";
 
 export type { EnqueuedJob, FinishedOptions, RunResult, TriggeredRun } from "./api/finished.ts";
-export type { HistoryQuery, RunsFilter, TimerChanges, TimersFilter } from "./api/params.ts";
-export type { RuntimeView } from "./api/results.ts";
+export type {
+  HistoryQuery,
+  PauseAllOptions,
+  ResumeAllOptions,
+  RunsFilter,
+  TimerChanges,
+  TimersFilter,
+} from "./api/params.ts";
+export type { PausedTimer, PauseResult, RuntimeView } from "./api/results.ts";
 export { Client, type ClientOptions } from "./client/client.ts";
 export type { ConnectionOptions, TokenSource } from "./client/connection-options.ts";
 export { Worker, type WorkerOptions } from "./client/worker.ts";
@@ -37,6 +44,7 @@ export type { HttpOptions, TargetOptions } from "./core/options/target-options.t
 export type { AttemptOutcome, Ending, RunOutcome } from "./core/outcome.ts";
 export type { StandardSchema } from "./core/payload-schema.ts";
 export { NonRetriableError, RetryAfterError } from "./core/retry.ts";
+export type { Pause } from "./core/state/pauses.ts";
 export type { Cron, DayMatch, DstPolicy } from "./core/time/cron.ts";
 export type { DurationInput } from "./core/time/duration.ts";
 export type { AttemptView, ErrorInfo, HistoryEntry, RunView, TimerState, TimerView } from "./core/views.ts";
@@ -46,6 +54,7 @@ export type {
   KronEvents,
   MissedEvent,
   OutputEvent,
+  PauseEvent,
   ProgressEvent,
   RunEvent,
   RunEventType,

@@ -22,15 +22,18 @@ import type { ImplementedName } from "./api/implementations.ts";
 import { type AnswerOf, type InputOf, type TimerChange, timerChanges } from "./api/operations.ts";
 import {
   type HistoryQuery,
+  type PauseAllOptions,
   plainOptions,
+  type ResumeAllOptions,
   type RunsFilter,
   readCall,
   readFilter,
   readHistoryQuery,
+  readPauseCall,
   type TimerChanges,
   type TimersFilter,
 } from "./api/params.ts";
-import type { RuntimeView } from "./api/results.ts";
+import type { PauseResult, RuntimeView } from "./api/results.ts";
 import type { ConnectionSettings } from "./client/connection-options.ts";
 import { checkKronOptions, type KronOptions, type KronSettings } from "./config/kron-options.ts";
 import { takeCallback, type WorkChoice, withZone } from "./config/schedule-call.ts";
@@ -41,6 +44,7 @@ import type { Job, JobOptions, TaskOptions } from "./core/options/job-options.ts
 import { defaultDrainMs, optionError, type RawOptions } from "./core/options/option-reader.ts";
 import type { PlainData, ScheduleOptions } from "./core/options/options.ts";
 import type { SchemaInput, SchemaOutput, StandardSchema } from "./core/payload-schema.ts";
+import type { Pause } from "./core/state/pauses.ts";
 import type { HistoryEntry, RunView, TimerRow, TimerView } from "./core/views.ts";
 import type { ChangeResult, ScheduleResult } from "./engine/commands.ts";
 import { EventHub } from "./engine/event-hub.ts";
@@ -88,7 +92,18 @@ const timerMethods = [
   ...(["update", "trigger", "retry", "finished", "status", "history", "nextRuns"] as const),
 ];
 
-type OtherMethod = "schedule" | "enqueue" | "within" | "list" | "runs" | "run" | "cancelRun" | "retryRun";
+type OtherMethod =
+  | "schedule"
+  | "enqueue"
+  | "within"
+  | "list"
+  | "runs"
+  | "run"
+  | "pauseAll"
+  | "resumeAll"
+  | "pauses"
+  | "cancelRun"
+  | "retryRun";
 
 /** The timers of a tenant, with these calls of `Kron`. */
 export type TenantTimers = {
@@ -299,6 +314,9 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
       list: (filter: TimersFilter = {}) => this.#listOf(tenant, filter),
       runs: (filter: RunsFilter = {}) => this.#runsOf(tenant, filter),
       run: (runId: string) => this.#runOf(tenant, runId),
+      pauseAll: (options: PauseAllOptions = {}) => this.#changePause("all.pause", tenant, options),
+      resumeAll: (options: ResumeAllOptions = {}) => this.#changePause("all.resume", tenant, options),
+      pauses: () => this.#read("pause.list", { tenant }),
       cancelRun: (runId: string) => this.#changeRun("run.cancel", tenant, runId),
       retryRun: (runId: string) => this.#changeRun("run.retry", tenant, runId),
     };
@@ -370,6 +388,29 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
    */
   async resume(id: string, options: { readonly catchUp?: boolean | undefined } = {}): Promise<ChangeResult> {
     return this.#change("timer.resume", id, options);
+  }
+
+  /**
+   * Pauses everything: when this resolves, no attempt begins in any process, also after a restart. Running attempts continue. New jobs and
+   * triggered runs wait. Another call replaces the end of the pause. The result says what will happen to the due times that pass.
+   */
+  async pauseAll(options: PauseAllOptions = {}): Promise<PauseResult> {
+    return this.#changePause("all.pause", undefined, options);
+  }
+
+  /** Ends the pause of everything. The misfire policies decide about the due times that have passed. Timers that were paused on their own stay paused. */
+  async resumeAll(options: ResumeAllOptions = {}): Promise<PauseResult> {
+    return this.#changePause("all.resume", undefined, options);
+  }
+
+  async #changePause(name: "all.pause" | "all.resume", tenant: string | undefined, options: PauseAllOptions) {
+    const input = { ...readPauseCall(name, options), tenant };
+    return this.#makeChange((runtime) => runtime.ask(name, input));
+  }
+
+  /** The pauses of everything and of tenants that are in effect. */
+  async pauses(): Promise<readonly Pause[]> {
+    return this.#read("pause.list", {});
   }
 
   /** Runs a timer now, in addition to its schedule. Resolves when the run is durable, not when it has ended. */

@@ -8,6 +8,7 @@ import { bytesText, tookText } from "../../src/core/figures.ts";
 import type { DueOccurrences, Pending } from "../../src/core/pending.ts";
 import { redacted } from "../../src/core/redact.ts";
 import { formatRunId, type Run } from "../../src/core/run.ts";
+import { pauseText } from "../../src/core/state/pauses.ts";
 import type { State } from "../../src/core/state/state.ts";
 import type { ExaminedSnapshot } from "../../src/snapshot/examine-snapshots.ts";
 import { systemClock } from "../../src/system/system.ts";
@@ -64,6 +65,8 @@ function print({ dataDir, store, output, nowMs }: CommandContext, examined: Exam
   );
   const answer = ownViewText(own);
   if (answer !== undefined) line("answers", answer);
+  const time = (ms: number): string => timeInText(ms, examined.zone, nowMs());
+  for (const pause of state.pauses.all) line("paused", printable(pauseText(pause, time)));
   line(
     "journal",
     `${counted(reading.segments, "segment")}, ${reading.entries} entries, ${bytesText(reading.bytes)}: ${verdictText(reading)}`,
@@ -341,6 +344,8 @@ function timerIdOf(state: State, run: Run): string {
 
 function whyRun(run: Run, looked: Looked, nowMs: number): string {
   const { runtime, zone } = looked;
+  const pause = run.state === "running" ? undefined : whyPaused(looked, run.slot);
+  if (pause !== undefined) return pause;
   if (run.state === "retrying") {
     const how = run.failures?.at(-1)?.outcome === "LOST" ? "was interrupted" : "failed";
     const next = `attempt ${run.attempt} ${how}, the next is due ${timeInText(run.retryAtMs, zone, nowMs)}`;
@@ -354,6 +359,8 @@ function whyRun(run: Run, looked: Looked, nowMs: number): string {
 function whyDue(due: DueOccurrences, looked: Looked): string {
   const { runtime, state } = looked;
   if (due.isPaused) return "the timer is paused";
+  const pause = whyPaused(looked, due.slot);
+  if (pause !== undefined) return pause;
   const { target } = state.definitionOf(due.slot);
   if (runtime.state !== "running") {
     const next =
@@ -361,6 +368,11 @@ function whyDue(due: DueOccurrences, looked: Looked): string {
     return `no runtime is running; the next start ${next}`;
   }
   return due.hasLiveRun ? "a run of the timer has not ended" : whyLate(looked, due.slot);
+}
+
+function whyPaused({ state, zone }: Looked, slot: number): string | undefined {
+  const pause = state.pauses.holds(state.timers, slot);
+  return pause && pauseText(pause, (ms) => localTime(ms, zone));
 }
 
 function whyLate(looked: Looked, slot: number): string {

@@ -160,8 +160,8 @@ export async function lookAll<Item>(
 
 /** The runtime as a source. */
 export function sourceOf({ status }: Pick<Live, "status">): Source {
-  const { state, pid, lastIndex, lastAtMs } = status;
-  return { state, pid, asOfEntry: lastIndex, asOfMs: lastAtMs, via: "socket" };
+  const { state, pid, lastIndex, lastAtMs, pauses } = status;
+  return { state, pid, asOfEntry: lastIndex, asOfMs: lastAtMs, via: "socket", ...(pauses.length > 0 && { pauses }) };
 }
 
 /** Prints a note that no runtime executes the shown due times. `more` is about the last runtime. */

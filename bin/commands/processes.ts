@@ -4,6 +4,7 @@ import type { ProcessView, RuntimeStatus } from "../../src/api/results.ts";
 import { isKronError } from "../../src/core/errors.ts";
 import { bytesText, durationText } from "../../src/core/figures.ts";
 import { readDrain } from "../../src/core/options/option-reader.ts";
+import { pauseText } from "../../src/core/state/pauses.ts";
 import { formatDuration } from "../../src/core/time/duration.ts";
 import { residentBytes } from "../../src/supervisor/memory-guard.ts";
 import { systemClock, waitMsMax } from "../../src/system/system.ts";
@@ -27,6 +28,7 @@ export function runtimeStatus(context: CommandContext): Promise<void> {
       const time = (ms: number): string => fullTime(ms, zone, context.nowMs());
       const lines: readonly LabelledText[] = [
         ["state", status.isWritable ? state : `${state}, and the disk is full: changes are refused`],
+        ...status.pauses.map((pause) => ["paused", printable(pauseText(pause, time))] as const),
         ["process", `${pid}, ${mode}, Kron ${printable(version)}`],
         ["data_dir", printable(dataDir)],
         ["started", time(startedAtMs)],

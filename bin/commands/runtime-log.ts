@@ -69,6 +69,9 @@ export function logEvents(kron: EventEmitter<KronEvents>, logger: Logger): void 
     logger.warn({ timerId, count, reason, ...times }, type);
   });
   kron.on("timer", ({ type, timerId }) => logger.info({ timerId }, type));
+  kron.on("pause", ({ type, tenant, untilMs, reason }) => {
+    logger.warn(present({ tenant, until: untilMs && formatInstant(untilMs), reason }), type);
+  });
   kron.on("clock", ({ deltaMs }) => logger.warn({ deltaMs }, "The clock was set, or the machine slept"));
   kron.on("writable", (isWritable) => {
     if (isWritable) logger.info({}, "The disk accepts changes again");

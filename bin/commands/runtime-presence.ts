@@ -6,6 +6,7 @@
 import { existsSync, readdirSync, readFileSync, realpathSync, statSync } from "node:fs";
 import { basename, dirname, join } from "node:path";
 import type { RuntimeStatus } from "../../src/api/results.ts";
+import type { Pause } from "../../src/core/state/pauses.ts";
 import type { State } from "../../src/core/state/state.ts";
 import { firstSocketPath, socketName } from "../../src/ipc/endpoint.ts";
 import { lockName } from "../../src/journal/files.ts";
@@ -28,6 +29,8 @@ export interface Source {
   readonly asOfEntry: number;
   readonly asOfMs: number;
   readonly via: "socket" | "files";
+  /** Absent if nothing is paused. */
+  readonly pauses?: readonly Pause[];
 }
 
 /** Facts about an answer. */

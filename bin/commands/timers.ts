@@ -6,6 +6,7 @@ import { tookText } from "../../src/core/figures.ts";
 import { lookupId } from "../../src/core/ids.ts";
 import { toneOf } from "../../src/core/palette.ts";
 import { isFixedDelay } from "../../src/core/recurrence.ts";
+import { pauseText } from "../../src/core/state/pauses.ts";
 import type { HistoryEntry, RunView, TimerRow, TimerState } from "../../src/core/views.ts";
 import { answer, answerList } from "../answer.ts";
 import { type CommandContext, jsonVersion, type Options, readCount } from "../context.ts";
@@ -14,7 +15,7 @@ import { jsonText } from "../output.ts";
 import { counted, printable, shortened } from "../text/printable.ts";
 import { type Cell, type Column, type LabelledText, printLabelled, type Table } from "../text/table.ts";
 import { look, lookAll, noteNoRuntime } from "./live.ts";
-import type { With } from "./runtime-presence.ts";
+import type { Seen, With } from "./runtime-presence.ts";
 import { commandText, policyText, reasonText, scheduleText, targetText } from "./timer-text.ts";
 import {
   type DisplayZone,
@@ -24,6 +25,7 @@ import {
   localTimeJson,
   readMoment,
   relativeTime,
+  timeInText,
 } from "./times.ts";
 
 const detailCharactersMax = 120;
@@ -47,8 +49,16 @@ export async function timerList(
   );
   const cut = seen.runtime.state === "ended" ? timers.filter((timer) => timer.runningCount > 0).length : 0;
   const what = cut === 0 ? undefined : `${counted(cut, "timer")} ${cut === 1 ? "was" : "were"} running when it ended`;
+  notePauses(context, seen);
   if (rows.length > 0) noteNoRuntime(context, seen, what);
   return seen.report();
+}
+
+/** Prints a note for each pause, as the shown runs do not begin meanwhile. */
+function notePauses(context: CommandContext, { runtime: { pauses = [] } }: Seen): void {
+  if (context.output.options.isJson) return;
+  const time = (ms: number): string => timeInText(ms, displayZone(context), context.nowMs());
+  for (const pause of pauses) context.output.message(`note: ${printable(pauseText(pause, time))}`);
 }
 
 const timerColumns: readonly Column[] = [
@@ -267,6 +277,7 @@ export async function timerNext(
       output.message("note: each due time depends on the end of the previous run, so only one is known");
     }
   }
+  notePauses(context, seen);
   if (runs.length > 0) noteNoRuntime(context, seen);
   return seen.report();
 }
@@ -280,6 +291,7 @@ export async function runList(
   answerList(context, { runtime: seen.runtime }, ["runs", runs], "(no unfinished runs)", () =>
     runsTable(runs, displayZone(context), context.nowMs()),
   );
+  notePauses(context, seen);
   if (runs.length > 0) noteNoRuntime(context, seen);
   return seen.report();
 }

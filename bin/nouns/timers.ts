@@ -28,6 +28,7 @@ export function addTimerCommands(program: KronCommand): void {
   // The command takes a timer, so people also look for it here.
   addLogs(timer.command("logs <timer>", { hidden: true }));
   addRuns(program);
+  addPauses(program);
   withCronReading(program.command("explain <cron>"))
     .description("explain a cron expression: its meaning, its next due times, and clock changes")
     .option("-n, --limit <count>", "how many due times to show (default: 10)")
@@ -146,6 +147,32 @@ function addRuns(program: KronCommand): void {
     .example(`kron enqueue charge '{"order":42}' --id charge:42`, "The same command again makes no second job")
     .example("kron enqueue report --wait --wait-timeout 10m", "Print the outcome and the result")
     .does(() => import("../commands/enqueue.ts"), "enqueue");
+}
+
+function addPauses(program: KronCommand): void {
+  const pauses = () => import("../commands/pause-all.ts");
+  const add = (verb: string): KronCommand =>
+    program
+      .command(`${verb} [timers...]`)
+      .usage("--all [options]")
+      .onStore("asks", "all")
+      .option("--all", `required; \`kron timer ${verb}\` takes single timers`)
+      .option("--tenant <name>", "only the timers of this tenant")
+      .option("--dry-run", "change nothing, and print the effect");
+  add("pause")
+    .description("pause everything: no run begins, and new jobs wait")
+    .option("--for <duration>", "how long the pause lasts (default: until it is resumed)")
+    .option("--until <instant>", "when it ends, such as 2026-11-24T08:00+01:00")
+    .option("--reason <text>", "shown wherever the pause is shown")
+    .note("Running attempts continue. At the end, the misfire policy of each timer decides about its due times.")
+    .example('kron pause --all --for 2h --reason "move"', "It ends by itself after two hours")
+    .example("kron pause --all --for 2h --dry-run", "How many due times would pass, and which would be missed")
+    .does(pauses, "pauseAll");
+  add("resume")
+    .description("end the pause of everything")
+    .note("Timers that were paused with kron timer pause stay paused.")
+    .example("kron resume --all", "Print what has passed, and what runs now")
+    .does(pauses, "resumeAll");
 }
 
 /** Adds the options for reading a cron expression, except the zone. */

@@ -8,7 +8,7 @@ import type { ErrorInfo } from "../core/views.ts";
 import type { TypesOf } from "../engine/event-types.ts";
 
 /** The names of events, as they stand in docs/events.md. */
-export type ApiEventType = TypesOf<"timer" | "run" | "missed" | "worker">;
+export type ApiEventType = TypesOf<"timer" | "run" | "missed" | "worker" | "pause">;
 
 /** A durable event. */
 export interface ApiEvent {
@@ -17,7 +17,7 @@ export interface ApiEvent {
   readonly type: ApiEventType;
   readonly atMs: number;
   readonly tenant: Tenant;
-  /** Not there with events of workers. */
+  /** Not there with events of workers and pauses. */
   readonly timerId?: string;
   readonly runId?: string;
   readonly attempt?: number;
@@ -28,6 +28,8 @@ export interface ApiEvent {
   readonly error?: ErrorInfo;
   readonly retryAtMs?: number;
   readonly reason?: string;
+  /** With ALL_PAUSED: the end of the pause. */
+  readonly untilMs?: number;
   readonly ending?: Ending;
   /** With RUN_MISSED and RUN_SKIPPED_OVERLAP: how many occurrences, from when to when. */
   readonly count?: number;

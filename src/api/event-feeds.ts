@@ -8,6 +8,7 @@
 
 import { splitScopedId } from "../core/ids.ts";
 import type { EventHub, EventName } from "../engine/event-hub.ts";
+import { eventTypes } from "../engine/event-types.ts";
 import type { KronEvents } from "../engine/events.ts";
 import type { ApiEvent, EventFeed, EventsQuery, TakenEvents } from "./api-events.ts";
 
@@ -16,7 +17,7 @@ export type JournalEvent =
   | { readonly kind: "event"; readonly index: number; readonly event: LoggedEvent }
   | { readonly kind: "dropped"; readonly firstIndex: number; readonly lastIndex: number };
 
-type LoggedEvent = KronEvents["run" | "missed" | "timer" | "worker"][0];
+type LoggedEvent = KronEvents["run" | "missed" | "timer" | "worker" | "pause"][0];
 
 /** Reads the events of the entries from `firstIndex` to `lastIndex`, the oldest first: the same that `EventFeeds` gives. */
 export type ReadPast = (
@@ -29,7 +30,7 @@ export type ReadPast = (
 /** Number of events in the ring. */
 const keptMax = 8_192;
 const takenMax = 1_000;
-const names: ReadonlySet<EventName> = new Set<EventName>(["run", "missed", "timer", "worker"]);
+const names: ReadonlySet<EventName> = new Set<EventName>(["run", "missed", "timer", "worker", "pause"]);
 const positionPattern = /^([0-9a-z]{9})-([0-9a-z]{3})$/;
 /** A position after all events of an entry. */
 const entryEnd = "zzz";
@@ -263,12 +264,14 @@ function addPast(reader: Reader, event: ApiEvent): void {
 function isWanted({ tenant, types, name }: EventsQuery, event: ApiEvent): boolean {
   if (types !== undefined && !types.includes(event.type)) return false;
   if (name !== undefined && event.timerId !== name) return false;
-  return tenant === undefined || event.tenant === tenant;
+  const isForAll = event.tenant === null && eventTypes[event.type] === "pause";
+  return tenant === undefined || event.tenant === tenant || isForAll;
 }
 
 /** The event for clients, with their ids and without empty members. */
 function viewEvent(id: string, event: LoggedEvent): ApiEvent {
   if (!("timerId" in event)) {
+    if (!("workerId" in event)) return { id, ...event, tenant: event.tenant ?? null };
     const { type, atMs, workerId } = event;
     const worker = splitScopedId(workerId);
     return { id, type, atMs, tenant: worker.tenant, workerId: worker.name };

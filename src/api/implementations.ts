@@ -24,6 +24,7 @@ import { nextDueMs, stateOf } from "../engine/views.ts";
 import { systemClock, systemRandom } from "../system/system.ts";
 import { TimeSlice } from "../system/time-slice.ts";
 import type { AnswerOf, InputOf, MethodName, OutputOf, TimerChange } from "./operations.ts";
+import { listPauses, pauseAll, resumeAll } from "./pause-all.ts";
 import { type Asked, getRun, getTimer, isList, type ListName, wholeList } from "./reads.ts";
 import { runEnd } from "./run-end.ts";
 
@@ -51,6 +52,9 @@ export const implementations = {
   "timer.get": getTimer,
   "timer.next": ({ engine }, { id, count }) => nextRunsInSlices(engine, findTimer(engine.data, id), count),
   "job.enqueue": ({ engine }, { jobs, tenant }) => enqueueJobs(engine, tenant || null, jobs),
+  "all.pause": pauseAll,
+  "all.resume": resumeAll,
+  "pause.list": listPauses,
   "run.status": getRun,
   "run.cancel": (asked, input) => onOwnRun(asked, input, (runs) => runs.cancel(input.runId)),
   "run.retry"(asked, input) {

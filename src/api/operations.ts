@@ -7,6 +7,7 @@
 
 import type { ClusterView } from "../cluster/cluster-control.ts";
 import { jobsMax } from "../core/options/job-options.ts";
+import type { Pause } from "../core/state/pauses.ts";
 import { tagCharsMax, tagsMax } from "../core/tags.ts";
 import type { HistoryEntry, RunView, TimerRow } from "../core/views.ts";
 import { runStates, timerStates } from "../core/views.ts";
@@ -19,6 +20,7 @@ import type {
   FeedItem,
   ListPosition,
   MissingOnNodes,
+  PauseResult,
   RuntimeStats,
   RuntimeStatus,
   TaskView,
@@ -34,6 +36,7 @@ import {
   instant,
   type JsonSchema,
   list,
+  nullable,
   type ObjectSchema,
   object,
   openObject,
@@ -117,6 +120,28 @@ const runBegun = choice(["running", "waiting"]);
 
 const changed = object({ timerId, changed: flag("False if nothing had to change") });
 const retried = object({ timerId, runId, state: runBegun, isNewRun: flag() });
+
+const pausedTenant = optional(text("Only the timers of this tenant; default all", { min: 1, max: 200 }));
+const pauseDryRun = optional(flag("Change nothing, and answer with the effect"));
+const pause = object({
+  tenant: nullable(text("Null if everything is paused")),
+  sinceMs: instant(),
+  untilMs: optional(instant("When it ends by itself")),
+  reason: optional(text()),
+});
+const passed = { runCount: count("Due times that run at the end"), missedCount: count("Due times that do not run") };
+const pauseResult = object({
+  changed: flag("False if nothing had to change"),
+  pause: optional(pause),
+  asOfMs: instant("The end of the pause; without one, in an hour"),
+  timerCount: count("Timers and jobs that the pause holds"),
+  pausedCount: count("Timers that are paused on their own, and stay paused"),
+  runningCount: count("Attempts under way, which continue"),
+  waitingCount: count("Runs that begin an attempt at the end"),
+  passedCount: count("Due times that pass"),
+  ...passed,
+  timers: list(object({ timerId, tenant: nullable(text()), ...passed }), "The 20 that miss the most"),
+}) as Schema<PauseResult>;
 
 /** All operations. */
 export const operations = {
@@ -293,6 +318,33 @@ export const operations = {
       "`[{ timerId, action }]`: `created`, or `unchanged` where a timer had the id",
     ),
     http: "POST /v1/jobs",
+  },
+  "all.pause": {
+    ...change,
+    summary: "Pause everything: no attempt begins until the end. Running ones continue, and new jobs wait",
+    input: object({
+      for: optional(anything("How long it lasts, such as `2h`; default until it is resumed")),
+      until: optional(anything("The instant at which it ends, instead of `for`")),
+      reason: optional(text("Shown wherever the pause is shown", { max: 200 })),
+      dryRun: pauseDryRun,
+      tenant: pausedTenant,
+    }),
+    output: pauseResult,
+    http: "POST /v1/pause",
+  },
+  "all.resume": {
+    ...change,
+    summary: "End the pause of everything. The misfire policies decide about the due times that have passed",
+    input: object({ dryRun: pauseDryRun, tenant: pausedTenant }),
+    output: pauseResult,
+    http: "POST /v1/resume",
+  },
+  "pause.list": {
+    ...read,
+    summary: "The pauses of everything and of tenants that are in effect",
+    input: object({ tenant: optional(text("Only those that hold the timers of this tenant")) }),
+    output: list(pause, "pauses") as Schema<readonly Pause[]>,
+    http: "GET /v1/pauses",
   },
   "task.list": {
     ...read,

@@ -12,6 +12,7 @@ import {
 } from "../core/options/option-reader.ts";
 import { type InstantInput, refuseRetryWhen, type TimerOptions } from "../core/options/options.ts";
 import { checkPayload, copyPayload } from "../core/payload.ts";
+import type { DurationInput } from "../core/time/duration.ts";
 import { formatInstant, parseInstant } from "../core/time/instant.ts";
 import type { RunView, TimerState } from "../core/views.ts";
 import { type InputOf, type MethodName, operations, optionsOf, type TimerChange } from "./operations.ts";
@@ -64,6 +65,30 @@ export interface HistoryQuery {
   readonly limit?: number | undefined;
   readonly since?: InstantInput | undefined;
   readonly before?: InstantInput | undefined;
+}
+
+/** The options of `resumeAll`. */
+export interface ResumeAllOptions {
+  /** Changes nothing, and answers with the effect. */
+  readonly dryRun?: boolean | undefined;
+}
+
+/** The options of `pauseAll`. Without `for` and `until`, the pause lasts until `resumeAll`. */
+export interface PauseAllOptions {
+  readonly for?: DurationInput | undefined;
+  readonly until?: InstantInput | undefined;
+  /** Shown wherever the pause is shown; at most 200 characters. */
+  readonly reason?: string | undefined;
+  /** Changes nothing, and answers with the effect. */
+  readonly dryRun?: boolean | undefined;
+}
+
+/** The input of a pause or its end, from the options of its method on `Kron` or `Client`. Throws `KRON_OPTION_INVALID`. */
+export function readPauseCall(name: "all.pause" | "all.resume", options: PauseAllOptions): InputOf<"all.pause"> {
+  const members = Object.keys(operations[name].input.json.properties).filter((member) => member !== "tenant");
+  readOptions(options, `the options of ${name.slice("all.".length)}All()`, "", new Set(members));
+  const { until } = options;
+  return readInput(name, until === undefined ? options : { ...options, until: parseInstant(until, "until") });
 }
 
 /** The options of `update`. Null removes an option, so that it has its default again; only a `payload` can be null. */
@@ -161,7 +186,8 @@ function readName(
   { minLength = 0, maxLength = textLengthMax }: MemberSchema = {},
 ): string {
   if (typeof value === "string" && value.length >= minLength && value.length <= maxLength) return value;
-  throw optionError(what, `Expected ${what} to be a string, got ${describe(value)}`);
+  const limits = typeof value === "string" ? ` of ${minLength} to ${maxLength} characters` : "";
+  throw optionError(what, `Expected ${what} to be a string${limits}, got ${describe(value)}`);
 }
 
 /** Some clients send null for members that they were not given. */

@@ -10,6 +10,7 @@ import type { HistorySource } from "../core/history.ts";
 import { splitScopedId } from "../core/ids.ts";
 import { optionError } from "../core/options/option-reader.ts";
 import { parseRunId, type Run } from "../core/run.ts";
+import { pauseText } from "../core/state/pauses.ts";
 import { hasTags } from "../core/tags.ts";
 import type { HistoryEntry, RunView, TimerRow } from "../core/views.ts";
 import type { Commands } from "../engine/commands.ts";
@@ -37,7 +38,7 @@ export function getTimer({ engine, history }: Asked, { id, orNull }: InputOf<"ti
   const slot = orNull === true ? engine.data.timers.slotOf(id) : findTimer(engine.data, id);
   if (slot === undefined) return null;
   const row = timerViewer(engine.data, history)(slot, engine.scheduler.prospectOf(slot));
-  const reason = delayedBy(engine, slot);
+  const reason = engine.scheduler.isInPause(slot) ? undefined : delayedBy(engine, slot);
   return reason === undefined ? row : { ...row, timer: { ...row.timer, delayedBy: reason } };
 }
 
@@ -213,10 +214,12 @@ function readCursor(cursor: string | undefined): number | undefined {
 }
 
 /**
- * What delays the due run of the timer in a slot, in words: that no process has its task, a limit as in `TaskLimits.delayedBy`, or that all
+ * What delays the due run of the timer in a slot, in words: a pause of everything, that no process has its task, a limit as in `TaskLimits.delayedBy`, or that all
  * slots are taken. Undefined if nothing does, or if it waits for a worker or an earlier run.
  */
 export function delayedBy({ data, scheduler, clock }: Engine, slot: number): string | undefined {
+  const pause = data.pauses.holds(data.timers, slot);
+  if (pause !== undefined) return pauseText(pause);
   const { tasks } = scheduler;
   const task = tasks.taskOf(slot);
   const runs = data.runs.ofSlot(slot);

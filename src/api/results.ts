@@ -5,6 +5,8 @@
  */
 
 import type { ClusterView } from "../cluster/cluster-control.ts";
+import type { Tenant } from "../core/ids.ts";
+import type { Pause } from "../core/state/pauses.ts";
 import type { TimerState } from "../core/views.ts";
 import type { EventName } from "../engine/event-hub.ts";
 import type { EventType } from "../engine/event-types.ts";
@@ -49,6 +51,38 @@ export interface Peak {
   readonly count: number;
   /** The ids of some of them. */
   readonly ids: readonly string[];
+}
+
+/** The answer of `all.pause` and `all.resume`. The counts are those at `asOfMs`. */
+export interface PauseResult {
+  /** False if nothing had to change. */
+  readonly changed: boolean;
+  /** The pause that holds these timers afterwards; absent if none does. */
+  readonly pause?: Pause | undefined;
+  /** The end of the pause: now for `all.resume`, and in an hour for a pause without an end. */
+  readonly asOfMs: number;
+  /** Timers and jobs that the pause holds. */
+  readonly timerCount: number;
+  /** Timers that are paused on their own, and stay paused. */
+  readonly pausedCount: number;
+  /** Attempts under way, which continue. */
+  readonly runningCount: number;
+  /** Runs that wait for an attempt, and begin it at the end. */
+  readonly waitingCount: number;
+  /** Due times that pass, also those of jobs. By the misfire policies, `runCount` of them run at the end, and `missedCount` do not. */
+  readonly passedCount: number;
+  readonly runCount: number;
+  readonly missedCount: number;
+  /** Of the timers with such due times, the 20 that miss the most. */
+  readonly timers: readonly PausedTimer[];
+}
+
+/** What happens to the due times of one timer that pass in a pause. */
+export interface PausedTimer {
+  readonly timerId: string;
+  readonly tenant: Tenant;
+  readonly runCount: number;
+  readonly missedCount: number;
 }
 
 /** A task that a process has, or that a timer on record uses. */
@@ -131,6 +165,7 @@ export interface RuntimeStatus extends RuntimeView {
   readonly rssBytes: number;
   readonly apps: readonly ProcessView[];
   readonly hosts: readonly ProcessView[];
+  readonly pauses: readonly Pause[];
   /** Null without a cluster. */
   readonly cluster: ClusterView | null;
   /** The last entry that was applied, and when it was stamped. */

@@ -40,6 +40,7 @@ export function runtimeStatus(runtime: ServedRuntime): RuntimeStatus {
     rssBytes: process.memoryUsage.rss(),
     apps: runtime.apps(),
     hosts: runtime.hosts(),
+    pauses: engine.data.pauses.all,
     cluster: runtime.cluster?.()?.view() ?? null,
     lastIndex: engine.data.appliedIndex,
     lastAtMs: engine.data.atMs,

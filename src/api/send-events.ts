@@ -25,7 +25,7 @@ const itemsMax = 4_096;
 const bytesMax = 1024 * 1024;
 const fieldsBytesMax = 16 * 1024;
 /** Events that are in the log. */
-const logged: ReadonlySet<EventName> = new Set(["run", "missed", "timer", "worker", "clock"]);
+const logged: ReadonlySet<EventName> = new Set(["run", "missed", "timer", "worker", "pause", "clock"]);
 
 /** Sends events until the client disconnects. */
 export function sendEvents(

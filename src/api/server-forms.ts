@@ -51,6 +51,7 @@ export const event = object({
   count: optional(count()),
   isExact: optional(flag()),
   error: optional(errorInfo),
+  untilMs: optional(instant()),
   retryAtMs: optional(instant()),
   firstAtMs: optional(instant()),
   lastAtMs: optional(instant()),

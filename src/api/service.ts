@@ -5,8 +5,9 @@ import type { TimerDefinition } from "../core/definition.ts";
 import { describe } from "../core/describe.ts";
 import { KronError } from "../core/errors.ts";
 import { splitScopedId } from "../core/ids.ts";
-import { isDone, type RunOutcome } from "../core/outcome.ts";
+import { isDone, type RunOutcome, Status } from "../core/outcome.ts";
 import { formatRunId, parseRunId } from "../core/run.ts";
+import { pauseText } from "../core/state/pauses.ts";
 import type { IpcMethod, IpcStream } from "../ipc/methods.ts";
 import { runLogPath } from "../logs/run-log-paths.ts";
 import { followLog, readRunLog } from "../logs/run-log-reader.ts";
@@ -229,13 +230,16 @@ async function listTasks(runtime: ServedRuntime, _input: object, signal: AbortSi
     if (task === undefined) return;
     const view = viewOf(task);
     const [waiting, running] = [timers.waitingRuns.get(slot), timers.runningRuns.get(slot)];
-    view.waitingCount += waiting + (scheduler.tasks.waiting.hasTimer(slot) ? 1 : 0);
+    const isDue = timers.status.get(slot) === Status.ACTIVE && scheduler.prospectOf(slot) === "unclaimed";
+    view.waitingCount += waiting + (isDue || scheduler.tasks.waiting.hasTimer(slot) ? 1 : 0);
     view.runningCount += running;
     view.retryingCount += timers.liveRuns.get(slot) - waiting - running;
     view.deadCount += timers.deadCount.get(slot);
   };
   await walkTimers(runtime, add, signal);
+  const pause = data.pauses.get(null);
   for (const view of found.values()) {
+    if (pause !== undefined) view.delayedBy = pauseText(pause);
     const isDue = scheduler.tasks.waiting.has({ tasks: [view.task], scope: undefined });
     if (isDue) view.delayedBy = scheduler.tasks.limits.delayedBy(view.task, null) ?? null;
   }

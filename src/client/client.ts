@@ -12,8 +12,16 @@ import {
   triggered,
 } from "../api/finished.ts";
 import { type TimerChange, takesRequestId, type VerbOf } from "../api/operations.ts";
-import type { HistoryQuery, RunsFilter, TimerChanges, TimersFilter } from "../api/params.ts";
-import { plainOptions, readCall, readFilter, readHistoryQuery } from "../api/params.ts";
+import type {
+  HistoryQuery,
+  PauseAllOptions,
+  ResumeAllOptions,
+  RunsFilter,
+  TimerChanges,
+  TimersFilter,
+} from "../api/params.ts";
+import { plainOptions, readCall, readFilter, readHistoryQuery, readPauseCall } from "../api/params.ts";
+import type { PauseResult } from "../api/results.ts";
 import type { HttpName, RouteInput, RouteOutput } from "../api/routes.ts";
 import type { TimerAnswer } from "../api/timer-forms.ts";
 import type { WorkerInfo } from "../api/work-api.ts";
@@ -21,6 +29,7 @@ import { type Job, type JobOptions, readEnqueue } from "../core/options/job-opti
 import { readFlag, readOptions, readText, readTriggerPayload } from "../core/options/option-reader.ts";
 import type { PlainData, ScheduleOptions } from "../core/options/options.ts";
 import { checkPayload } from "../core/payload.ts";
+import type { Pause } from "../core/state/pauses.ts";
 import { type DurationInput, parseDuration } from "../core/time/duration.ts";
 import type { HistoryEntry, RunView, TimerView } from "../core/views.ts";
 import type { ChangeResult } from "../engine/commands.ts";
@@ -179,6 +188,21 @@ export class Client implements Disposable {
   /** Resumes a paused timer. With `catchUp`, the misfire policy decides about occurrences of the pause. */
   async resume(id: string, options: { readonly catchUp?: boolean | undefined } = {}): Promise<ChangeResult> {
     return this.#changed("timer.resume", id, options);
+  }
+
+  /** Pauses everything, or with a tenant everything of it. No attempt begins until the end. */
+  async pauseAll(options: PauseAllOptions = {}): Promise<PauseResult> {
+    return this.#ask("all.pause", readPauseCall("all.pause", options));
+  }
+
+  /** Ends that pause. The misfire policies decide about the due times that have passed. */
+  async resumeAll(options: ResumeAllOptions = {}): Promise<PauseResult> {
+    return this.#ask("all.resume", readPauseCall("all.resume", options));
+  }
+
+  /** The pauses in effect; with a tenant, those that hold its timers. */
+  async pauses(): Promise<readonly Pause[]> {
+    return this.#ask("pause.list", {});
   }
 
   /** Starts a run now, in addition to the schedule, with the given payload or that of the timer. A repeated request makes no second run. */

@@ -13,6 +13,8 @@ import { requireFormat } from "./format.ts";
 import { isHoldableId } from "./ids.ts";
 import { Status } from "./outcome.ts";
 import {
+  type AllPaused,
+  type AllResumed,
   type Entry,
   isMissedByChange,
   Kind,
@@ -30,6 +32,7 @@ import {
 } from "./record.ts";
 import type { Run } from "./run.ts";
 import { isReboot } from "./state/definition-table.ts";
+import { pauseOf } from "./state/pauses.ts";
 import type { State } from "./state/state.ts";
 import { appLeaseMs, isAppId } from "./state/worker-table.ts";
 import { countedAs } from "./task-limit.ts";
@@ -175,6 +178,10 @@ function applyRecord(state: State, atMs: number, record: LogRecord, applied: App
       state.format = Math.max(state.format, format);
       return noted;
     }
+    case Kind.ALL_PAUSED:
+      return pauseAll(state, atMs, record);
+    case Kind.ALL_RESUMED:
+      return resumeAll(state, record);
     // `applyRequest` applies the records that it covers. A request within another one covers none.
     case Kind.REQUEST_NOTED:
       return noted;
@@ -191,6 +198,20 @@ function touch(applied: Applied, outcome: Outcome): Outcome {
     applied.slots.push(outcome.slot);
   }
   return outcome;
+}
+
+function pauseAll({ pauses }: State, atMs: number, [, tenant, untilMs, reason]: AllPaused): Noted {
+  pauses.set(pauseOf(tenant, pauses.get(tenant || null)?.sinceMs ?? atMs, untilMs, reason));
+  return noted;
+}
+
+function resumeAll({ pauses }: State, [, tenant, untilMs]: AllResumed): Noted | Refusal {
+  const pause = pauses.get(tenant || null);
+  if (pause === undefined || (untilMs !== 0 && untilMs !== pause.untilMs)) {
+    return refused("KRON_CONFLICT", "the pause has ended, or has another end");
+  }
+  pauses.delete(pause.tenant);
+  return noted;
 }
 
 /** Whether a run continues in the process of the previous runtime when another one starts, see `RuntimeStarted`. */

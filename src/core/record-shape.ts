@@ -63,6 +63,8 @@ const firstShapes = readShapes({
   RUNTIME_STOPPED: [],
   CLOCK_STEPPED: ["deltaMs: delta"],
   FORMAT_RAISED: ["format: format"],
+  ALL_PAUSED: ["tenant: text", "untilMs: time", "reason: text"],
+  ALL_RESUMED: ["tenant: text", "untilMs: time"],
   TIMER_CREATED: [
     "id: text",
     "definition: definition",

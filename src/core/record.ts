@@ -32,6 +32,8 @@ export const Kind = {
   RUNTIME_STOPPED: 2,
   CLOCK_STEPPED: 3,
   FORMAT_RAISED: 4,
+  ALL_PAUSED: 8,
+  ALL_RESUMED: 9,
   TIMER_CREATED: 10,
   TIMER_UPDATED: 11,
   TIMER_PAUSED: 12,
@@ -98,6 +100,10 @@ export type RuntimeStopped = readonly [kind: typeof Kind.RUNTIME_STOPPED];
 export type ClockStepped = readonly [kind: typeof Kind.CLOCK_STEPPED, deltaMs: number];
 /** Later entries and snapshots may use this format, see `format.ts`. This record never changes its form. */
 export type FormatRaised = readonly [kind: typeof Kind.FORMAT_RAISED, format: number];
+/** No attempt of the tenant's timers begins; with an empty `tenant`, none at all. It replaces the end and the reason of a pause in effect. */
+export type AllPaused = readonly [kind: typeof Kind.ALL_PAUSED, tenant: string, untilMs: number, reason: string];
+/** Ends a pause. `untilMs`: the end that it must have, as another record may have moved it; 0 for any. */
+export type AllResumed = readonly [kind: typeof Kind.ALL_RESUMED, tenant: string, untilMs: number];
 /** `definition` is its number when the state already holds it, else its encoded shape. */
 export type TimerCreated = readonly [
   kind: typeof Kind.TIMER_CREATED,
@@ -264,6 +270,8 @@ export type LogRecord =
   | RuntimeStopped
   | ClockStepped
   | FormatRaised
+  | AllPaused
+  | AllResumed
   | TimerCreated
   | TimerUpdated
   | TimerPaused

@@ -73,7 +73,7 @@ export interface TimerView {
   readonly retriesIn7Days: number;
   /** The token of the latest attempt; 0 before the first. It never decreases, even if the timer is cancelled and made again. */
   readonly fencingToken: number;
-  /** What delays its due run: that no process has its task, a limit of the task, or that all slots are taken. Lists leave it out. */
+  /** What delays its runs: a pause of everything, that no process has its task, a limit of the task, or full slots. Lists have only the pause. */
   readonly delayedBy?: string;
 }
 

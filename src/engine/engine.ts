@@ -173,6 +173,7 @@ export class Engine implements LedgerListener {
       slotlessCount: () => this.dispatcher.slotlessCount,
       prefetch: this.dispatcher.prefetch,
       graces: this.graces,
+      clock,
       logger: this.logger,
     });
   }

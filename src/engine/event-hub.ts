@@ -14,6 +14,9 @@ interface Subscription {
   readonly listener: EventListener;
 }
 
+/** Events that each engine of a store has. */
+const inAllSpaces: ReadonlySet<EventName> = new Set(["clock", "pause"]);
+
 /** Passes events on. */
 export class EventHub implements EventSink {
   /** Gets events without the other listeners. */
@@ -28,15 +31,15 @@ export class EventHub implements EventSink {
   }
 
   /**
-   * A hub for another engine of the same owner. Listeners of one do not get events of the other, except that the owner gets clock events
-   * only from this one.
+   * A hub for another engine of the same owner. Listeners of one do not get events of the other, except that the owner gets events of the clock
+   * and of pauses only from this one.
    */
   beside(): EventHub {
     const { owner } = this;
     return new EventHub({
-      has: (name, isUsual) => name !== "clock" && owner.has(name, isUsual),
+      has: (name, isUsual) => !inAllSpaces.has(name) && owner.has(name, isUsual),
       emit: (name, event) => {
-        if (name !== "clock") owner.emit(name, event);
+        if (!inAllSpaces.has(name)) owner.emit(name, event);
       },
     });
   }
@@ -88,6 +91,7 @@ export function typeOfEvent(name: keyof KronEvents, event: KronEvents[EventName]
     case "missed":
     case "timer":
     case "worker":
+    case "pause":
       return (event as KronEvents[typeof name][0]).type;
     case "clock":
       return "CLOCK_STEPPED";

@@ -27,6 +27,8 @@ export const eventTypes = {
   WORKER_REGISTERED: "worker",
   WORKER_HEARTBEAT: "worker",
   WORKER_LOST: "worker",
+  ALL_PAUSED: "pause",
+  ALL_RESUMED: "pause",
   CLOCK_STEPPED: "clock",
   LOG: "log",
   PROGRESS: "progress",

@@ -81,6 +81,16 @@ export interface WorkerEvent {
   readonly atMs: number;
 }
 
+/** Everything was paused or resumed, or everything of `tenant`. */
+export interface PauseEvent {
+  readonly type: TypesOf<"pause">;
+  readonly tenant?: string;
+  readonly atMs: number;
+  /** With ALL_PAUSED, if the pause has them. */
+  readonly untilMs?: number;
+  readonly reason?: string;
+}
+
 /** The wall clock moved against the monotonic one by `deltaMs`: it was set, or the machine slept. */
 export interface ClockEvent {
   readonly atMs: number;
@@ -124,6 +134,7 @@ export interface KronEvents {
   missed: [event: MissedEvent];
   timer: [event: TimerEvent];
   worker: [event: WorkerEvent];
+  pause: [event: PauseEvent];
   clock: [event: ClockEvent];
   log: [event: OutputEvent];
   progress: [event: ProgressEvent];
@@ -190,6 +201,13 @@ function emitOther(sink: EventSink, state: State, atMs: number, record: LogRecor
       const [kind, worker] = record;
       const workerId = typeof worker === "string" ? worker : state.workers.get(worker)?.id;
       if (workerId !== undefined && !isAppId(workerId)) sink.emit("worker", { type: kindName(kind), workerId, atMs });
+      break;
+    }
+    case Kind.ALL_PAUSED:
+    case Kind.ALL_RESUMED: {
+      const [kind, tenant, untilMs, reason] = record;
+      const terms = kind === Kind.ALL_PAUSED && { ...(untilMs !== 0 && { untilMs }), ...(reason !== "" && { reason }) };
+      sink.emit("pause", { type: kindName(kind), ...(tenant !== "" && { tenant }), atMs, ...terms });
       break;
     }
     case Kind.CLOCK_STEPPED: {

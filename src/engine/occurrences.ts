@@ -5,6 +5,7 @@ import { type DueSpan, passedRecord, planMisfires, restartMs } from "../core/mis
 import { Kind, type RunDue, type RunStart } from "../core/record.ts";
 import { isFixedDelay, isOneShot, jitterOf, type Recurrence } from "../core/recurrence.ts";
 import type { Run } from "../core/run.ts";
+import { byteColumn } from "../core/state/column.ts";
 import type { State } from "../core/state/state.ts";
 import type { Ledger } from "./ledger.ts";
 import type { Recurrences } from "./recurrences.ts";
@@ -38,11 +39,18 @@ export class Occurrences {
   readonly #deps: OccurrenceDeps;
   readonly #state: State;
   readonly #slots: StartSlots;
+  /** 1 for timers that were due during a pause of everything. */
+  readonly #wasPaused = byteColumn();
 
   constructor(deps: OccurrenceDeps, slots: StartSlots) {
     this.#deps = deps;
     this.#state = deps.ledger.state;
     this.#slots = slots;
+  }
+
+  /** Notes that a pause of everything has delayed the due occurrences of a timer. It is the reason for those that are missed. */
+  notePaused(slot: number): void {
+    this.#wasPaused.set(slot, 1);
   }
 
   /** Decides about occurrences of one timer that are due at `atMs`. `taker` gets the run, if it was in a queue of `TaskOffers`. */
@@ -89,9 +97,11 @@ export class Occurrences {
     const plan = planMisfires(recurrence, span.firstMs, span.untilMs);
     const { missed, runAtMs } = plan;
     const nextAtMs = plan.nextAtMs === 0 && runAtMs === undefined ? restartMs(definition, span.nowMs) : plan.nextAtMs;
+    const reason = this.#wasPaused.get(slot) === 0 ? "late" : "paused";
+    if (reason === "paused") this.#wasPaused.set(slot, 0);
     if (missed !== undefined) {
       const { firstAtMs, lastAtMs, count } = missed;
-      ledger.propose([Kind.RUN_MISSED, timer, firstAtMs, lastAtMs, count, runAtMs ?? nextAtMs, "late"]);
+      ledger.propose([Kind.RUN_MISSED, timer, firstAtMs, lastAtMs, count, runAtMs ?? nextAtMs, reason]);
     }
     if (runAtMs === undefined) return "proposed";
     const start = this.#startOf(slot, definition, taker);

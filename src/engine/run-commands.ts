@@ -147,10 +147,10 @@ export class RunCommands {
     return { timerId: ownId, runId: formatRunId(id), state, isNewRun: token === 0 || token === id };
   }
 
-  /** Begins the next attempt of a run now. During a shutdown, and for a task, the run waits for a process that can begin it. */
+  /** Begins the next attempt of a run now. During a shutdown or a pause, and for a task, the run waits until a process can begin it. */
   async #hasten(timerId: string, run: Run, requestId?: string): Promise<RetryResult> {
     const { scheduler, isEnding } = this.#engine;
-    if (!isEnding && scheduler.tasks.taskOf(run.slot) === undefined)
+    if (!isEnding && !scheduler.isInPause(run.slot) && scheduler.tasks.taskOf(run.slot) === undefined)
       return await this.#startNow(timerId, run, requestId);
     const runId = formatRunId(run.id);
     const outcome = await this.#propose([Kind.RUN_HASTENED, run.id], requestId);

@@ -16,6 +16,7 @@
  *     #lists, line   run     other runs of its timer come first              one of them ends or begins: `promote`
  *     #lists, ready  run     it needs only a slot                            a slot is free: `#startOne`
  *     tasks.waiting  either  a task, or a callback of applications, is due   a worker asks, or a process has a slot
+ *     no queue       either  everything is paused                            the pause ends: `#notePause`
  *     prefetch       run     its start was recorded before a slot was free   a slot is free, or it is given back after 100 ms
  *
  * At the level `debug`, the logger is told when a due timer begins to wait, and why.
@@ -24,6 +25,7 @@
 import type { Outcome } from "../core/applied.ts";
 import { encodeDefinition, type TimerDefinition } from "../core/definition.ts";
 import { DueQueue } from "../core/due-queue.ts";
+import { tenantOf } from "../core/ids.ts";
 import { oldestToRunMs } from "../core/misfire.ts";
 import { Status } from "../core/outcome.ts";
 import { loggedBytes } from "../core/payload.ts";
@@ -44,7 +46,7 @@ import { byteColumn } from "../core/state/column.ts";
 import { isReboot } from "../core/state/definition-table.ts";
 import { leapLastsMs, type Span } from "../core/state/lived-time.ts";
 import type { State } from "../core/state/state.ts";
-import type { Logger } from "../ports.ts";
+import type { Clock, Logger } from "../ports.ts";
 import type { App, Apps } from "./apps.ts";
 import type { Graces } from "./graces.ts";
 import {
@@ -96,6 +98,7 @@ export interface SchedulerDeps extends OccurrenceDeps {
   readonly slotlessCount: () => number;
   readonly prefetch: Prefetch;
   readonly graces: Graces;
+  readonly clock: Clock;
   readonly logger: Logger;
 }
 
@@ -129,6 +132,8 @@ export class Scheduler implements StartSlots {
   /** The latest job that did not begin with its entry, until the log has it. Later jobs must not overtake it. */
   #lastWaitingJob: LogRecord | undefined;
   #isOpen = false;
+  /** Whether the end of a pause is proposed, and not settled. */
+  #isResuming = false;
   /** The latest jump of the wall clock that may be a mistake. */
   #leap: Span | undefined;
 
@@ -184,8 +189,48 @@ export class Scheduler implements StartSlots {
   /** Why the next run of the timer would not begin when it is due. */
   prospectOf(slot: number): Prospect {
     if (!this.#deps.graces.has(slot) && (!this.#deps.canRun(slot) || this.tasks.isOrphaned(slot))) return "orphaned";
-    const isWaiting = this.tasks.waiting.hasTimer(slot) || this.#starved.has(slot);
+    const isWaiting = this.tasks.waiting.hasTimer(slot) || this.#starved.has(slot) || this.#isDueInPause(slot);
     return isWaiting ? "unclaimed" : undefined;
+  }
+
+  /** Whether everything is paused, or everything of the timer's tenant. */
+  isInPause(slot: number): boolean {
+    return this.#state.pauses.holds(this.#state.timers, slot) !== undefined;
+  }
+
+  #isDueInPause(slot: number): boolean {
+    return this.isInPause(slot) && this.#isDue(slot);
+  }
+
+  #isDue(slot: number): boolean {
+    const nextAtMs = this.#state.timers.nextAtMs.get(slot);
+    return nextAtMs !== 0 && nextAtMs <= this.#deps.clock.nowMs();
+  }
+
+  /** Takes the work of a tenant out of the queues when its pause begins, and puts it back at the end. Empty `tenant`: all work. */
+  #notePause(tenant: string): void {
+    const { timers, runs } = this.#state;
+    const isIn = (slot: number): boolean => tenant === "" || timers.tenantOf(slot) === tenant;
+    this.#deps.prefetch.giveAllBack();
+    for (let slot = 0; slot < timers.slotCount; slot++) {
+      if (!timers.has(slot) || !isIn(slot)) continue;
+      if (this.#isDue(slot)) this.#occurrences.notePaused(slot);
+      this.arm(slot);
+    }
+    for (const run of runs.values()) if (isIn(run.slot)) this.noteRun(run);
+  }
+
+  /** When the next pause has to be ended; Infinity if none has. */
+  get #resumeMs(): number {
+    return (this.#isResuming ? undefined : this.#state.pauses.firstToEnd?.untilMs) ?? Number.POSITIVE_INFINITY;
+  }
+
+  #resume(): void {
+    const record = [Kind.ALL_RESUMED, this.#state.pauses.firstToEnd?.tenant ?? "", this.#resumeMs] as const;
+    this.#isResuming = true;
+    this.#deps.ledger.propose(record, () => {
+      this.#isResuming = false;
+    });
   }
 
   /** Runs that wait for a slot or for the run before them. */
@@ -278,7 +323,7 @@ export class Scheduler implements StartSlots {
   /** When `pump` has work next; Infinity while it only waits for the log. */
   nextWakeMs(): number {
     if (!this.#isStarting) return Number.POSITIVE_INFINITY;
-    const dueMs = Math.min(this.#nextLookMs, this.tasks.nextRetryMs());
+    const dueMs = Math.min(this.#nextLookMs, this.tasks.nextRetryMs(), this.#resumeMs);
     if (!this.hasFreeSlot) return dueMs;
     return this.#lists.hasReady ? 0 : Math.min(dueMs, this.#starved.peekDueMs(), this.#retries.peekDueMs());
   }
@@ -341,13 +386,14 @@ export class Scheduler implements StartSlots {
       return;
     }
     this.tasks.drop(run);
-    if (run.state === "retrying") {
+    const isInPause = this.isInPause(run.slot);
+    if (run.state === "retrying" && !isInPause) {
       this.#lists.drop(run);
       if (!this.tasks.addRetry(run)) this.#retries.add(run);
       return;
     }
     this.#retries.drop(run);
-    if (run.state !== "waiting") this.#lists.drop(run);
+    if (run.state !== "waiting" || isInPause) this.#lists.drop(run);
     else if (!this.tasks.offerFree(run)) {
       this.#lists.addWaiting(run);
       if (this.#state.timers.liveRuns.get(run.slot) > 1) this.#logWait(run.slot, "other runs of it come first");
@@ -401,6 +447,12 @@ export class Scheduler implements StartSlots {
         // A run that was made after the request to cancel is cancelled together with its timer.
         this.#noteRunsOf(outcome.slot);
         break;
+      case Kind.ALL_PAUSED:
+      case Kind.ALL_RESUMED: {
+        const [, tenant] = record;
+        if (outcome?.kind === "noted") this.#notePause(tenant);
+        break;
+      }
       case Kind.RUN_TRIGGERED:
         if (beginsAttempt(record)) this.#countStart(workerOf(record), -1);
         break;
@@ -430,6 +482,7 @@ export class Scheduler implements StartSlots {
    * much aside that other work should come first: then `nextWakeMs` is in the past.
    */
   pump(nowMs: number): void {
+    if (this.#resumeMs <= nowMs && this.#isStarting) this.#resume();
     for (let run = this.tasks.takeRetry(nowMs); run !== undefined; run = this.tasks.takeRetry(nowMs)) {
       this.#lists.addParked(run);
       this.#lists.promote(run.slot);
@@ -558,7 +611,8 @@ export class Scheduler implements StartSlots {
     const isInTime = dueMs <= nowMs && dueMs >= oldestToRunMs(definition, nowMs);
     // An id that was cancelled may still have a run.
     const isDue = isFirst && isInTime && jitterMs === 0 && this.#state.timers.slotOf(id) === undefined;
-    if (isDue && target.kind === "task" && this.tasks.isOwnTask(target.task)) {
+    const isFree = isDue && this.#state.pauses.of(tenantOf(id)) === undefined;
+    if (isFree && target.kind === "task" && this.tasks.isOwnTask(target.task)) {
       this.noteStartProposed(0);
       this.#deps.ledger.propose([Kind.RUN_DUE, timerBefore, dueMs, 0, 0, 2]);
     } else this.#lastWaitingJob = created;
@@ -692,6 +746,7 @@ export class Scheduler implements StartSlots {
   /** The process in which a new run of the timer may begin its first attempt at once; undefined if it has to wait. */
   takerOfNewRun(slot: number): TaskTaker | undefined {
     if (!this.#isStarting || !this.#deps.canRun(slot) || this.tasks.taskOf(slot) !== undefined) return undefined;
+    if (this.isInPause(slot)) return undefined;
     const definition = this.#state.definitionOf(slot);
     const mayStart =
       definition.overlap === "allow"
@@ -708,7 +763,7 @@ export class Scheduler implements StartSlots {
   #dueMs(slot: number): number | undefined {
     const { timers } = this.#state;
     const nextAtMs = timers.nextAtMs.get(slot);
-    if (nextAtMs === 0 || timers.status.get(slot) !== Status.ACTIVE) return undefined;
+    if (nextAtMs === 0 || timers.status.get(slot) !== Status.ACTIVE || this.isInPause(slot)) return undefined;
     const canRun = this.#deps.canRun(slot);
     const isDue = nextAtMs <= this.#state.atMs;
     if (!canRun && isDue) this.#logWait(slot, "no process has its callback");

@@ -10,6 +10,7 @@ import { jitterOf } from "../core/recurrence.ts";
 import { redactDefinition } from "../core/redact.ts";
 import { type AttemptRecord, formatRunId, lastAttemptOf, type Run } from "../core/run.ts";
 import { isReboot } from "../core/state/definition-table.ts";
+import { pauseText } from "../core/state/pauses.ts";
 import type { State } from "../core/state/state.ts";
 import type { TimerTable } from "../core/state/timer-table.ts";
 import type { AttemptView, ErrorInfo, HistoryEntry, RunView, TimerRow, TimerState, TimerView } from "../core/views.ts";
@@ -59,7 +60,9 @@ export function timerViewer(state: State, history: HistorySource): (slot: number
       retriesIn7Days: timers.retriesIn7Days(slot, state.atMs),
       fencingToken: timers.lastToken.get(slot),
     };
-    return { id, definition, anchorMs, timer };
+    const pause = state.pauses.holds(timers, slot);
+    const isInPause = pause !== undefined && timer.state !== "paused" && !isOver(state, slot);
+    return { id, definition, anchorMs, timer: isInPause ? { ...timer, delayedBy: pauseText(pause) } : timer };
   };
 }
 

@@ -8,6 +8,7 @@
 import type { FinishedOptions, RunResult } from "../api/finished.ts";
 import { type ImplementedName, tenantAsked } from "../api/implementations.ts";
 import type { AnswerOf, InputOf } from "../api/operations.ts";
+import { changeInSpaces, copyPauses, type PauseSpace } from "../api/pause-all.ts";
 import type { StoreSettings } from "../config/store-options.ts";
 import { assert } from "../core/assert.ts";
 import { KronError } from "../core/errors.ts";
@@ -37,6 +38,8 @@ const restMsMax = 500;
 /** The wait after a space could not be handed over because its runs take long. */
 const busyMs = 30_000;
 const leaveMsMax = 2_000;
+/** How long a space that is opened waits for the pauses of the first one. */
+const pausesMsMax = 5_000;
 /** The time in which an application gives its callbacks. */
 const startingMs = 60_000;
 
@@ -113,7 +116,32 @@ export class SpreadRuntime implements Runtime {
   }
 
   async ask<Name extends ImplementedName>(name: Name, input: InputOf<Name>): Promise<AnswerOf<Name>> {
-    return (await this.#spaceOf(tenantAsked(input))).ask(name, input);
+    if (name === "pause.list") return this.#main.ask(name, input);
+    if (name !== "all.pause" && name !== "all.resume")
+      return (await this.#spaceOf(tenantAsked(input))).ask(name, input);
+    const others = async () => (await this.#openUsed()).map(pauseSpace);
+    return (await changeInSpaces(
+      name,
+      input as InputOf<"all.pause">,
+      pauseSpace(this.#main),
+      others,
+    )) as AnswerOf<Name>;
+  }
+
+  /** Gives a space the pauses of the first one. It lacks them if it is new, or if a process ended while it paused all spaces. Never rejects. */
+  async #copyPauses(runtime: StoreRuntime): Promise<void> {
+    try {
+      const present = await runtime.ask("pause.list", {});
+      await copyPauses(pauseSpace(runtime), present, await this.#main.ask("pause.list", {}));
+    } catch (err) {
+      this.#parts.settings.logger.debug({ err }, "The pauses of tenants cannot be checked now");
+    }
+  }
+
+  /** Opens the spaces of tenants that any process has used. */
+  async #openUsed(): Promise<readonly StoreRuntime[]> {
+    const [, ...used] = await findSpaces(this.#node.space.database, this.#store.schema);
+    return Promise.all(used.map((id) => this.#space(id)));
   }
 
   register(byTimer: ReadonlyMap<string, Callback>): Promise<void> {
@@ -259,6 +287,7 @@ export class SpreadRuntime implements Runtime {
     const parts = { ...this.#parts, events: this.#parts.events.beside() };
     const holdInMs = (): number => this.#shares?.waitMs(this.#owned.length, id) ?? 0;
     const runtime = await StoreRuntime.open(node, parts, signal, holdInMs);
+    if (runtime.hasEngine) await within(this.#clock, this.#copyPauses(runtime), pausesMsMax);
     this.#spaces.set(id, runtime);
     for (const [name, task] of this.#tasks) runtime.task(name, task);
     if (this.#isDraining) void runtime.drain();
@@ -285,12 +314,12 @@ export class SpreadRuntime implements Runtime {
   /** Opens spaces that others use, and hands over spaces above the share of this process. Never rejects. */
   async #check(): Promise<void> {
     try {
-      const [, ...used] = await findSpaces(this.#node.space.database, this.#store.schema);
-      await Promise.all(used.map((id) => this.#space(id)));
+      await this.#openUsed();
       await this.#shares?.meet(this.#owned.length);
       while (!this.#closing.signal.aborted && this.#shares?.hasTooMany(this.#owned.length) && (await this.#giveOne())) {
         this.#shares.noteGiven();
       }
+      await within(this.#clock, Promise.all(this.#owned.map((runtime) => this.#copyPauses(runtime))), checkMs);
     } catch (err) {
       this.#parts.settings.logger.debug({ err }, "The timers of tenants cannot be checked now");
     }
@@ -303,6 +332,10 @@ export class SpreadRuntime implements Runtime {
     this.#giveFromMs = this.#clock.monotonicMs() + busyMs;
     return false;
   }
+}
+
+function pauseSpace(runtime: StoreRuntime): PauseSpace {
+  return (name, input) => runtime.ask(name, input);
 }
 
 /** Throws `KRON_STORE_UNUSABLE` if the database may lose confirmed changes in a crash. */

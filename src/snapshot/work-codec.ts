@@ -5,11 +5,13 @@
  *     [request, …]  [id, atMs, [run, token, …]]
  *     [span, …]     [fromMs, toMs], the wall time in which the log was written
  *     [starts, …]   [task, withinMs, [atMs, …]], when runs of tasks with a rate have begun
+ *     [pause, …]    [tenant, sinceMs, untilMs, reason], as in `ALL_PAUSED`
  *
- * The order of each list decides which item is forgotten next. The value is missing if all lists are empty. The list of starts is left out if it is empty.
+ * The order of each list decides which item is forgotten next. The value is missing if all lists are empty.
  */
 
 import type { Span } from "../core/state/lived-time.ts";
+import { type Pause, pauseOf } from "../core/state/pauses.ts";
 import type { NotedRequest, Starts, State } from "../core/state/state.ts";
 import type { Worker } from "../core/state/worker-table.ts";
 import type { TaskLimit } from "../core/task-limit.ts";
@@ -23,14 +25,16 @@ export interface FrozenWork {
   readonly requests: readonly (readonly [id: string, request: NotedRequest])[];
   readonly spans: readonly Span[];
   readonly starts: readonly (readonly [task: string, starts: Starts])[];
+  readonly pauses: readonly Pause[];
 }
 
 /** The current lists, which may be encoded later. */
-export function freezeWork({ workers, requests, lived, taskStarts }: State): FrozenWork {
+export function freezeWork({ workers, requests, lived, taskStarts, pauses }: State): FrozenWork {
   return {
     workers: Array.from(workers.values(), (worker) => ({ ...worker })),
     requests: [...requests.entries()],
     spans: [...lived.spans],
+    pauses: pauses.all,
     starts: Array.from(taskStarts.entries(), ([task, { withinMs, timesMs }]) => {
       return [task, { withinMs, timesMs: [...timesMs] }];
     }),
@@ -38,8 +42,8 @@ export function freezeWork({ workers, requests, lived, taskStarts }: State): Fro
 }
 
 /** The value, or undefined if all lists are empty. */
-export function encodeWork({ workers, requests, spans, starts }: FrozenWork): Uint8Array | undefined {
-  if (workers.length + requests.length + spans.length + starts.length === 0) return undefined;
+export function encodeWork({ workers, requests, spans, starts, pauses }: FrozenWork): Uint8Array | undefined {
+  if (workers.length + requests.length + spans.length + starts.length + pauses.length === 0) return undefined;
   return packCopy([
     workers.map(({ number, id, tasks, leaseMs, registeredAtMs, seenAtMs, isLost, limits }) => {
       const fields = [number, id, tasks, leaseMs, registeredAtMs, seenAtMs, isLost ? 1 : 0];
@@ -47,7 +51,8 @@ export function encodeWork({ workers, requests, spans, starts }: FrozenWork): Ui
     }),
     requests.map(([id, { atMs, runs }]) => [id, atMs, runs]),
     spans.map(({ fromMs, toMs }) => [fromMs, toMs]),
-    ...(starts.length === 0 ? [] : [starts.map(([task, { withinMs, timesMs }]) => [task, withinMs, timesMs])]),
+    starts.map(([task, { withinMs, timesMs }]) => [task, withinMs, timesMs]),
+    pauses.map(({ tenant, sinceMs, untilMs = 0, reason = "" }) => [tenant ?? "", sinceMs, untilMs, reason]),
   ]);
 }
 
@@ -57,9 +62,15 @@ type RequestFields = [string, number, readonly number[]];
 /** Restores the result of `encodeWork`. Throws `KRON_SNAPSHOT_CORRUPT` if it is not complete. */
 export function restoreWork(state: State, meta: SnapshotMeta, bytes: Uint8Array | undefined): void {
   // The checksum was good, so the value is as it was written.
-  const [workers, requests, spans = [], starts = []] = (
+  const [workers, requests, spans = [], starts = [], pauses = []] = (
     bytes === undefined ? [[], []] : unpackValue(bytes, 0, bytes.length)
-  ) as [WorkerFields[], RequestFields[], [number, number][]?, [string, number, number[]][]?];
+  ) as [
+    WorkerFields[],
+    RequestFields[],
+    [number, number][]?,
+    [string, number, number[]][]?,
+    Parameters<typeof pauseOf>[]?,
+  ];
   if (workers.length !== meta.workerCount || requests.length !== meta.requestCount) throw missing("its workers");
   state.workers.restore(
     workers.map(([number, id, tasks, leaseMs, registeredAtMs, seenAtMs, isLost, limits]) => {
@@ -68,5 +79,6 @@ export function restoreWork(state: State, meta: SnapshotMeta, bytes: Uint8Array 
   );
   for (const [id, atMs, runs] of requests) state.requests.note(id, { atMs, runs });
   for (const [task, withinMs, timesMs] of starts) state.taskStarts.restore(task, { withinMs, timesMs });
+  for (const fields of pauses) state.pauses.set(pauseOf(...fields));
   state.lived.restore(spans.map(([fromMs, toMs]) => ({ fromMs, toMs })));
 }

@@ -21,6 +21,8 @@ const good: readonly (readonly unknown[])[] = [
   [Kind.RUNTIME_STOPPED],
   [Kind.CLOCK_STEPPED, -5],
   [Kind.FORMAT_RAISED, formatMax],
+  [Kind.ALL_PAUSED, "acme", 5, "move"],
+  [Kind.ALL_RESUMED, "", 0],
   [Kind.TIMER_CREATED, "a", definition, 0, instantMsMax, { a: 1 }],
   [Kind.TIMER_CREATED, "a", 7, 0, 0, null],
   [Kind.TIMER_UPDATED, 1, definition, 0, -1, null],

@@ -45,6 +45,8 @@ export async function printFromFiles(outputs: JsonOutputs, dataDir: string, dire
   await outputs.printLines(["timer", "history", "fixed", ...here]);
   await outputs.print(["timer", "next", "nightly", ...here]);
   await outputs.printLines(["timer", "next", "nightly", ...here]);
+  await outputs.print(["pause", "--all", "--for", "2h", "--reason", "move", "--dry-run", ...here]);
+  await outputs.print(["resume", "--all", "--dry-run", ...here]);
   await outputs.print(["explain", "30 3 * * *", "--tz", "Europe/Riga"]);
   await outputs.print(["doctor", ...here]);
   await outputs.print(["journal", "verify", ...here]);

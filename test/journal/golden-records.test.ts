@@ -151,6 +151,7 @@ const entries: Entry[] = [
     [Kind.TIMER_CREATED, "tagged", 3, 1_000, 2_000, null, ["customer:4711"]],
     [Kind.TIMER_UPDATED, 7, [[2, 60_000], [4, "send-mail", "mail"], ...policies, ...unset], 0, -1, null, 0, ["a"]],
   ],
+  [2_104, [Kind.ALL_PAUSED, "", 9_000, "move"], [Kind.ALL_PAUSED, "acme", 0, ""], [Kind.ALL_RESUMED, "", 9_000]],
 ];
 
 async function write(): Promise<SimDisk> {

@@ -1,6 +1,6 @@
 /** Tenants are spread over spaces of the database, which the processes share out among themselves. */
 
-import { equal, is, ok } from "uvu/assert";
+import { equal, is, match, ok } from "uvu/assert";
 import type { Kron } from "../../src/index.ts";
 import { spaceOf } from "../../src/postgres/tenant-shares.ts";
 import { until } from "../support/deadline.ts";
@@ -41,6 +41,24 @@ else {
       );
     }
     equal([(await second.list()).map(({ id }) => id), (await second.tenant("acme").list()).length], [["own"], 1]);
+    await Promise.all([first.shutdown(), second.shutdown()]);
+  });
+
+  test("a pause of everything holds the spaces of all tenants, also new ones", async () => {
+    const make = stores.make();
+    const [first, second] = [make(), make()];
+    const [old = "", fresh = ""] = tenants;
+    const ran: (string | null)[] = [];
+    for (const kron of [first, second]) kron.task("mail", ({ tenant }) => ran.push(tenant));
+    await first.start();
+    await second.start();
+    await (await first.tenant(old).enqueue("mail")).finished();
+    await second.pauseAll({ reason: "move" });
+    const jobs = await Promise.all([first, first.tenant(old), first.tenant(fresh)].map((one) => one.enqueue("mail")));
+    match((await second.tenant(fresh).list())[0]?.delayedBy ?? "", "everything is paused");
+    equal(ran, [old]);
+    is((await second.resumeAll()).runCount, 3);
+    for (const job of jobs) await job.finished();
     await Promise.all([first.shutdown(), second.shutdown()]);
   });
 

@@ -109,6 +109,11 @@ export class RandomRecords {
         return [kind];
       case Kind.CLOCK_STEPPED:
         return [kind, -draw.below(1_000)];
+      // The tenants have no timers here, so that runs still begin.
+      case Kind.ALL_PAUSED:
+        return [kind, `tenant${draw.below(3)}`, draw.below(3), draw.below(2) === 0 ? "" : "move"];
+      case Kind.ALL_RESUMED:
+        return [kind, `tenant${draw.below(3)}`, draw.below(3)];
       case Kind.TIMER_CREATED:
         return [kind, `t${draw.below(6)}`, this.#definition(draw), this.atMs, this.#dueMs(draw), this.#payload(draw)];
       case Kind.TIMER_UPDATED: {

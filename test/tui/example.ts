@@ -93,6 +93,7 @@ export function statsAt(second: number): RuntimeStats {
           attachedAtMs: nowMs - 2 * hour,
         },
       ],
+      pauses: [],
       hosts: [{ key: "host-1", pid: 4801, state: "ready", rssBytes: 71 * 1024 * 1024 }],
       cluster: null,
     },

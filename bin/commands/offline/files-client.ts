@@ -3,6 +3,7 @@
 import { type Caller, methodNames, operations, type RuntimeClient } from "../../../src/api/operations.ts";
 import { serviceMethods } from "../../../src/api/service.ts";
 import { isKronError, KronError } from "../../../src/core/errors.ts";
+import { isPlainObject } from "../../../src/core/options/option-reader.ts";
 import { everyRow } from "../../../src/core/state/retention.ts";
 import { State } from "../../../src/core/state/state.ts";
 import { History } from "../../../src/history/history.ts";
@@ -114,19 +115,20 @@ function askOffline(context: CommandContext, files: Files, journal?: OpenedJourn
     taskHolders: () => [],
     hosts: () => [],
   });
-  const find = (name: string): IpcMethod => {
+  const find = (name: string, params: unknown): IpcMethod => {
+    const isRead = readingMethods.has(name) || (isPlainObject(params) && params.dryRun === true);
     const method = methods.get(name);
-    if (method === undefined || (journal === undefined && !readingMethods.has(name))) throw notRunning(context);
+    if (method === undefined || (journal === undefined && !isRead)) throw notRunning(context);
     return method;
   };
   const never = new AbortController().signal;
   const client: Omit<FilesCaller, keyof Caller> & Pick<IpcClient, keyof Caller> = {
     async call(name, params = null, { signal = never } = {}) {
-      const method = find(name);
+      const method = find(name, params);
       return method.kind === "unary" ? await method.call(params, { peer, signal }) : undefined;
     },
     stream(name, params = null, { signal = never } = {}) {
-      const method = find(name);
+      const method = find(name, params);
       const items = new Items(signal);
       if (method.kind === "stream") void items.fill(() => method.open(params, items));
       return items.read();

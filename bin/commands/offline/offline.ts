@@ -95,5 +95,7 @@ export function reportReading(context: CommandContext, { reading, state, snapsho
 
 /** The files as a source. */
 export function sourceOfFiles({ runtime, state }: Pick<Offline, "runtime" | "state">): Source {
-  return { ...runtime, asOfEntry: state.appliedIndex, asOfMs: state.atMs, via: "files" };
+  const { appliedIndex, atMs, pauses } = state;
+  const paused = pauses.all.length > 0 && { pauses: pauses.all };
+  return { ...runtime, asOfEntry: appliedIndex, asOfMs: atMs, via: "files", ...paused };
 }

@@ -61,7 +61,8 @@ function pourRuns(lanes: Lanes, state: State): void {
   for (const run of runs) pourRun(lanes, run);
 }
 
-function pourWork(lanes: Lanes, { workers, requests, taskStarts }: State): void {
+function pourWork(lanes: Lanes, { workers, requests, taskStarts, pauses }: State): void {
+  for (const pause of pauses.all) lanes.value(pause);
   for (const { limits, ...worker } of workers.values()) lanes.value([worker, limits]);
   for (const [id, request] of requests.entries()) lanes.value([id, request.atMs, request.runs]);
   for (const [task, { withinMs, timesMs }] of taskStarts.entries()) lanes.value([task, withinMs, timesMs]);

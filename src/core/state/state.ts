@@ -10,6 +10,7 @@ import { floatColumn, wordColumn } from "./column.ts";
 import { DefinitionTable } from "./definition-table.ts";
 import { History, type HistoryLimits } from "./history.ts";
 import { LivedTime } from "./lived-time.ts";
+import { Pauses } from "./pauses.ts";
 import { TimerTable } from "./timer-table.ts";
 import { WorkerTable } from "./worker-table.ts";
 
@@ -35,6 +36,7 @@ export class State {
   readonly requests = new RequestTable();
   readonly taskStarts = new TaskStarts();
   readonly lived = new LivedTime();
+  readonly pauses = new Pauses();
   /** Finished occurrences that no checkpoint has written yet. */
   readonly history: History;
   readonly changes = new Changes();

@@ -2,6 +2,7 @@
 
 import { unreachable } from "../../core/assert.ts";
 import { displayWidth } from "../../core/display-width.ts";
+import { pauseText } from "../../core/state/pauses.ts";
 import { frameRows, type Hit, type Model, tabsOf } from "../model/model.ts";
 import { detailRows, eventsRows } from "./detail.ts";
 import { keysOf, overlayRows } from "./overlays.ts";
@@ -87,6 +88,7 @@ function linkSpan({ link, stats, statsMs, nowMs }: Model): Span {
   const silentMs = nowMs - statsMs;
   if (silentMs >= silentMsMin) return [`✗ no answer for ${span(silentMs)}`, "bad"];
   if (stats?.status.isWritable === false) return ["✗ disk full", "bad"];
+  if (stats?.status.pauses.some(({ tenant }) => tenant === null)) return ["● paused", "warn"];
   const state = stats?.status.state ?? "running";
   return state === "running" ? ["● live", "good"] : [`● ${state}`, "warn"];
 }
@@ -126,6 +128,9 @@ function messageRow(model: Model): Row {
   }
   if (notice !== undefined) return row([` ${notice.text}`, notice.isBad ? "bad" : "good"]);
   if (link.kind === "connecting") return row([" Looking for the runtime…", "info"]);
+  const [pause] = model.stats?.status.pauses ?? [];
+  if (pause !== undefined)
+    return row([` ${pauseText(pause, (ms) => `${clockTime(ms, zone)} (in ${span(ms - nowMs)})`)}`, "warn"]);
   const timer = model.view === "timers" ? timers.rows[timers.cursor] : undefined;
   // In the list they may be cut.
   if (timer !== undefined) return row([` ${timer.id}  ${timer.schedule}`, "dim"]);

@@ -1,0 +1,203 @@
+/**
+ * Pauses and resumes everything, or everything of a tenant, and counts what that does.
+ *
+ * During a pause due times pass without an outcome, as they do while no runtime is running. At its end the misfire policy of each timer
+ * decides about them.
+ */
+
+import { describe, unsafeCharacterAt } from "../core/describe.ts";
+import { isKronError, KronError } from "../core/errors.ts";
+import { parseTimerId, splitScopedId, type Tenant } from "../core/ids.ts";
+import { firstToRunMs, passedUntil } from "../core/misfire.ts";
+import { optionError } from "../core/options/option-reader.ts";
+import { isDone, Status } from "../core/outcome.ts";
+import { Kind } from "../core/record.ts";
+import { countOccurrences, jitterOf, type Recurrence } from "../core/recurrence.ts";
+import { type Pause, pauseOf } from "../core/state/pauses.ts";
+import { parseDuration } from "../core/time/duration.ts";
+import { formatInstant, instantMsMax, parseInstant } from "../core/time/instant.ts";
+import type { Engine } from "../engine/engine.ts";
+import { systemClock } from "../system/system.ts";
+import type { InputOf } from "./operations.ts";
+import { type Asked, walkTimers } from "./reads.ts";
+import type { PausedTimer, PauseResult } from "./results.ts";
+
+/** The effect of a pause without an end is counted for this time. */
+const openEndMs = 3_600_000;
+const pausesMax = 1_000;
+const namedMax = 20;
+
+/** Begins a pause, or gives it another end and reason. Throws `KRON_OPTION_INVALID`, and `KRON_QUEUE_FULL` with too many pauses. */
+export async function pauseAll({ engine }: Asked, input: InputOf<"all.pause">): Promise<PauseResult> {
+  const { pauses } = engine.data;
+  const tenant = readTenant(input.tenant);
+  const nowMs = engine.clock.nowMs();
+  const before = pauses.get(tenant);
+  const untilMs = readEnd(input, nowMs);
+  const reason = readReason(input.reason ?? before?.reason ?? "");
+  let pause = pauseOf(tenant ?? "", before?.sinceMs ?? nowMs, untilMs, reason);
+  const changed = !isSamePause(before, pause);
+  if (before === undefined && tenant !== null && pauses.all.length >= pausesMax) {
+    throw new KronError("KRON_QUEUE_FULL", `${pausesMax} tenants are paused already`, {
+      hint: "Resume some of them, or pause everything",
+    });
+  }
+  if (changed && input.dryRun !== true) {
+    engine.requireOpen();
+    await engine.ledger.ask([Kind.ALL_PAUSED, tenant ?? "", untilMs, reason]);
+    pause = pauses.get(tenant) ?? pause;
+  }
+  return { changed, pause, ...(await effectOf(engine, untilMs || nowMs + openEndMs, (of) => isIn(of, tenant))) };
+}
+
+/** Ends a pause. Timers that another pause holds do not count for its effect. */
+export async function resumeAll({ engine }: Asked, input: InputOf<"all.resume">): Promise<PauseResult> {
+  const { pauses } = engine.data;
+  const tenant = readTenant(input.tenant);
+  let changed = pauses.get(tenant) !== undefined;
+  const other = (of: Tenant): Pause | undefined => pauses.get(tenant === null ? of : null);
+  const isFreed = (of: Tenant): boolean => changed && isIn(of, tenant) && (of === null || other(of) === undefined);
+  const effect = await effectOf(engine, engine.clock.nowMs(), isFreed);
+  if (changed && input.dryRun !== true) {
+    engine.requireOpen();
+    changed = (await engine.ledger.ask([Kind.ALL_RESUMED, tenant ?? "", 0])).kind !== "refused";
+  }
+  const pause = tenant === null ? undefined : other(tenant);
+  return { changed, ...(pause !== undefined && { pause }), ...effect };
+}
+
+/** The pauses in effect; with a tenant, those that hold its timers. */
+export function listPauses({ engine }: Asked, { tenant }: InputOf<"pause.list">): readonly Pause[] {
+  const found = engine.data.pauses.all.filter((pause) => tenant === undefined || isIn(tenant, pause.tenant));
+  return found.map((pause) => ({ ...pause }));
+}
+
+function isIn(tenant: Tenant, paused: Tenant): boolean {
+  return paused === null || tenant === paused;
+}
+
+function isSamePause(one: Pause | undefined, other: Pause): boolean {
+  return one?.tenant === other.tenant && one.untilMs === other.untilMs && one.reason === other.reason;
+}
+
+function readTenant(tenant: string | undefined): Tenant {
+  return tenant === undefined ? null : parseTimerId(tenant);
+}
+
+/** 0 for no end. */
+function readEnd({ for: length, until }: InputOf<"all.pause">, nowMs: number): number {
+  if (length !== undefined && until !== undefined) {
+    throw optionError("until", "Expected one of for and until, got both");
+  }
+  if (length !== undefined) return Math.min(instantMsMax, nowMs + parseDuration(length, "for", { minMs: 1 }));
+  const untilMs = until === undefined ? 0 : parseInstant(until as string, "until");
+  if (until === undefined || untilMs > nowMs) return untilMs;
+  const hint = "To end a pause now, resume it";
+  throw optionError("until", `Expected until to be in the future, got ${formatInstant(untilMs)}`, hint);
+}
+
+function readReason(reason: string): string {
+  if (unsafeCharacterAt(reason) < 0) return reason;
+  throw optionError("reason", `Expected reason to be one line without control characters, got ${describe(reason)}`);
+}
+
+type Effect = Omit<PauseResult, "changed" | "pause">;
+
+/** What happens to the timers of some tenants if their pause ends at `asOfMs`. */
+async function effectOf(engine: Engine, asOfMs: number, isWanted: (tenant: Tenant) => boolean): Promise<Effect> {
+  const { timers, runs } = engine.data;
+  const sums = { timerCount: 0, pausedCount: 0, runningCount: 0, waitingCount: 0, runCount: 0, missedCount: 0 };
+  let named: readonly PausedTimer[] = [];
+  await walkTimers({ engine, realClock: systemClock() }, (slot) => {
+    if (!isWanted(timers.tenantOf(slot))) return;
+    for (const { state, retryAtMs } of runs.ofSlot(slot)) {
+      if (state === "running") sums.runningCount += 1;
+      else if (retryAtMs <= asOfMs) sums.waitingCount += 1;
+    }
+    const status = timers.status.get(slot);
+    if (status === Status.PAUSED) sums.pausedCount += 1;
+    if (status === Status.PAUSED || isDone(status)) return;
+    sums.timerCount += 1;
+    const passed = passedOf(engine, slot, asOfMs);
+    if (passed === undefined) return;
+    sums.runCount += passed.runCount;
+    sums.missedCount += passed.missedCount;
+    if (named.length < namedMax || passed.missedCount > (named.at(-1)?.missedCount ?? 0)) {
+      named = mostMissed([...named, passed]);
+    }
+  });
+  return { asOfMs, ...sums, passedCount: sums.runCount + sums.missedCount, timers: named };
+}
+
+/** What the misfire policy does with the due times of a timer up to `asOfMs`; undefined if it has none. */
+function passedOf({ data, recurrences }: Engine, slot: number, asOfMs: number): PausedTimer | undefined {
+  const firstMs = data.timers.nextAtMs.get(slot);
+  if (firstMs === 0) return undefined;
+  const untilMs = asOfMs - jitterOf(data, slot, firstMs);
+  if (firstMs > untilMs) return undefined;
+  let recurrence: Recurrence;
+  try {
+    recurrence = recurrences.of(data, slot);
+  } catch (error) {
+    // A zone that this machine does not know must not prevent the change.
+    if (isKronError(error, "KRON_ZONE_INVALID")) return undefined;
+    throw error;
+  }
+  const { lastAtMs, count } = passedUntil(recurrence, firstMs, untilMs);
+  const runAtMs = firstToRunMs(recurrence, firstMs, untilMs, lastAtMs);
+  const runCount = runAtMs === undefined ? 0 : countOccurrences(recurrence, runAtMs, lastAtMs);
+  const { name, tenant } = splitScopedId(data.timers.idOf(slot) ?? "");
+  return { timerId: name, tenant, runCount, missedCount: count - runCount };
+}
+
+function mostMissed(timers: PausedTimer[]): readonly PausedTimer[] {
+  return timers.sort((one, other) => other.missedCount - one.missedCount).slice(0, namedMax);
+}
+
+// A store has several spaces, and each has all pauses. Those of the first space count, and the others are copies.
+
+/** Makes a change of a pause in one space. */
+export type PauseSpace = (name: "all.pause" | "all.resume", input: InputOf<"all.pause">) => Promise<PauseResult>;
+
+/** Makes a change in the first space, then in the others. Resolves with its effect in all of them. */
+export async function changeInSpaces(
+  name: "all.pause" | "all.resume",
+  input: InputOf<"all.pause">,
+  first: PauseSpace,
+  others: () => Promise<readonly PauseSpace[]>,
+): Promise<PauseResult> {
+  const result = await first(name, input);
+  const { tenant, dryRun } = input;
+  const same = { tenant, dryRun, ...(name === "all.pause" && termsOf(result.pause)) };
+  const results = await Promise.all((await others()).map((space) => space(name, same)));
+  return results.reduce(sumOf, result);
+}
+
+/** Gives a space that has the pauses `present` those of the first space. Read `present` first, so that a change in between is not undone. */
+export async function copyPauses(space: PauseSpace, present: readonly Pause[], first: readonly Pause[]): Promise<void> {
+  for (const { tenant } of present) {
+    if (!first.some((pause) => pause.tenant === tenant)) await space("all.resume", { tenant: tenant ?? undefined });
+  }
+  for (const pause of first) {
+    if (present.some((own) => isSamePause(own, pause))) continue;
+    await space("all.pause", { tenant: pause.tenant ?? undefined, ...termsOf(pause) });
+  }
+}
+
+function termsOf(pause: Pause | undefined): InputOf<"all.pause"> {
+  return { until: pause?.untilMs, reason: pause?.reason ?? "" };
+}
+
+function sumOf(one: PauseResult, other: PauseResult): PauseResult {
+  return {
+    ...one,
+    timerCount: one.timerCount + other.timerCount,
+    pausedCount: one.pausedCount + other.pausedCount,
+    runningCount: one.runningCount + other.runningCount,
+    waitingCount: one.waitingCount + other.waitingCount,
+    passedCount: one.passedCount + other.passedCount,
+    runCount: one.runCount + other.runCount,
+    missedCount: one.missedCount + other.missedCount,
+    timers: mostMissed([...one.timers, ...other.timers]),
+  };
+}
