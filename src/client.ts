@@ -11,7 +11,17 @@
 
 export type { ServerEvent } from "./api/api-events.ts";
 export type { EnqueuedJob, FinishedOptions, RunResult, TriggeredRun } from "./api/finished.ts";
-export type { HistoryQuery, RunsFilter, TimerChanges, TimersFilter } from "./api/params.ts";
+export type {
+  HistoryQuery,
+  RunsFilter,
+  SelectedTimer,
+  Selection,
+  SelectionAction,
+  SelectionOptions,
+  SelectionResult,
+  TimerChanges,
+  TimersFilter,
+} from "./api/params.ts";
 export type { WorkerInfo } from "./api/work-api.ts";
 export {
   Client,

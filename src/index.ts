@@ -16,6 +16,11 @@ export type {
   PauseAllOptions,
   ResumeAllOptions,
   RunsFilter,
+  SelectedTimer,
+  Selection,
+  SelectionAction,
+  SelectionOptions,
+  SelectionResult,
   TimerChanges,
   TimersFilter,
 } from "./api/params.ts";

@@ -30,6 +30,11 @@ import {
   readFilter,
   readHistoryQuery,
   readPauseCall,
+  readSelection,
+  type Selection,
+  type SelectionAction,
+  type SelectionOptions,
+  type SelectionResult,
   type TimerChanges,
   type TimersFilter,
 } from "./api/params.ts";
@@ -103,7 +108,8 @@ type OtherMethod =
   | "resumeAll"
   | "pauses"
   | "cancelRun"
-  | "retryRun";
+  | "retryRun"
+  | "changeSelection";
 
 /** The timers of a tenant, with these calls of `Kron`. */
 export type TenantTimers = {
@@ -313,6 +319,7 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
       within: (transaction: Transaction) => this.#withinOf(tenant, transaction),
       list: (filter: TimersFilter = {}) => this.#listOf(tenant, filter),
       runs: (filter: RunsFilter = {}) => this.#runsOf(tenant, filter),
+      changeSelection: (...asked: [unknown, unknown, unknown]) => this.#changeSelectionOf(tenant, ...asked),
       run: (runId: string) => this.#runOf(tenant, runId),
       pauseAll: (options: PauseAllOptions = {}) => this.#changePause("all.pause", tenant, options),
       resumeAll: (options: ResumeAllOptions = {}) => this.#changePause("all.resume", tenant, options),
@@ -450,6 +457,23 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
    */
   async retry(id: string): Promise<RetryResult> {
     return this.#ask((runtime) => runtime.ask("timer.retry", { id: readId(id) }));
+  }
+
+  /**
+   * Pauses, resumes, cancels, triggers or retries up to 10,000 timers as one change: a crash leaves all of them changed, or none. The result
+   * names timers to which the action does not apply. Rejects with `KRON_TIMER_NOT_FOUND` for one of `ids`, and changes nothing then.
+   */
+  async changeSelection(
+    action: SelectionAction,
+    selection: Selection,
+    options: SelectionOptions = {},
+  ): Promise<SelectionResult> {
+    return this.#changeSelectionOf(null, action, selection, options);
+  }
+
+  async #changeSelectionOf(tenant: Tenant, action: unknown, selection: unknown, options: unknown = {}) {
+    const input = { ...readSelection(action, selection, options), tenant: tenant ?? "" };
+    return this.#ask((runtime) => runtime.ask("selection.change", input));
   }
 
   /** Starts the next attempt of a run now. Rejects with `KRON_TIMER_STATE` if the run does not wait for one. */

@@ -1,8 +1,9 @@
 /** The data source of the live view: a runtime over its socket, or the files. All strings are safe to show. */
 
 import { closeSync, constants, fstatSync, openSync, readSync } from "node:fs";
-import { type OutputOf, operations } from "../../src/api/operations.ts";
+import { type InputOf, type OutputOf, operations } from "../../src/api/operations.ts";
 import type { DirectorySizes, EventOrGap, ProcessView, RuntimeStats } from "../../src/api/results.ts";
+import { selectionText, timersText } from "../../src/api/selection-words.ts";
 import { ask, askTimer, viewCodecs } from "../../src/api/wire-views.ts";
 import { bytesText } from "../../src/core/figures.ts";
 import { lookupId } from "../../src/core/ids.ts";
@@ -24,6 +25,7 @@ import type {
   HistoryFacts,
   OutputFacts,
   Query,
+  Question,
   Source,
   TimerFacts,
 } from "../../src/tui/source.ts";
@@ -66,7 +68,7 @@ export class LiveSource implements Source {
     return this.#asks[name](query, signal);
   }
 
-  async act(action: Action): Promise<string> {
+  async act(action: Action): Promise<string | Question> {
     const client = this.#client;
     switch (action.kind) {
       case "timer.trigger": {
@@ -77,6 +79,11 @@ export class LiveSource implements Source {
         const { runId } = await client.call(action.kind, { id: action.timerId });
         return `${printable(action.timerId)}: retries ${runId}`;
       }
+      case "selection.change":
+        return selectionOutcome(
+          action.input,
+          await client.call(action.kind, action.input, { deadlineMs: compactMsMax }),
+        );
       case "run.cancel": {
         const { state } = await client.call(action.kind, { runId: action.runId });
         return `${action.runId}: ${state}`;
@@ -169,6 +176,16 @@ const runsMax = 500;
 /** The live view names a timer by its id in the log. */
 function withTenant(run: RunView): RunView {
   return { ...run, timerId: lookupId(run.tenant, run.timerId) ?? "" };
+}
+
+/** After a dry run, the question for exactly the timers that it has found. Otherwise the result. */
+function selectionOutcome(input: InputOf<"selection.change">, result: OutputOf<"selection.change">): string | Question {
+  const ids = result.timers.filter(({ changed }) => changed).map(({ timerId }) => timerId);
+  if (!result.isDryRun || ids.length === 0) return selectionText(result);
+  const verb = result.action.charAt(0).toUpperCase() + result.action.slice(1);
+  const first = `${shortened(ids[0] ?? "", 30)}${ids.length > 1 ? ", …" : ""}`;
+  const action = { kind: "selection.change", input: { ...input, ids, dryRun: false } } as const;
+  return { question: `${verb} ${timersText(ids.length)} (${first})?`, action };
 }
 
 function compactText({ before, after }: OutputOf<"journal.compact">): string {

@@ -1,6 +1,6 @@
 /** The commands about timers, runs and tasks. */
 
-import { timerChanges } from "../../src/api/operations.ts";
+import { selectionActions, timerChanges } from "../../src/api/operations.ts";
 import {
   backoffs,
   dayMatches,
@@ -74,26 +74,44 @@ function addReads(timer: KronCommand): void {
     .does(timers, "timerNext");
 }
 
-/** All of these need a runtime. */
 function addChanges(timer: KronCommand): void {
   for (const { name, verb, summary, does, options, example } of timerChanges) {
-    const command = timer.command(`${verb} <timer>`).description(does).does(changes, "timerChange", name);
+    const action = selectionActions.find((one) => one === verb);
+    const command = action
+      ? addAction(timer, action)
+      : timer.command(`${verb} <timer>`).does(changes, "timerChange", name);
+    command.description(does).example(["kron timer", verb, "nightly-report", ...example].join(" "), summary);
     for (const option of options) command.option(...option);
-    command.example(["kron timer", verb, "nightly-report", ...example].join(" "), summary);
     if (verb === "cancel")
       command.hiddenAlias("rm").example("kron timer cancel nightly-report --abort", "Also ask its run to stop");
+    if (action) command.example(`kron timer ${verb} --prefix report: --dry-run`, "Only list what would change");
   }
-  timer
-    .command("retry <timer>")
+  addAction(timer, "retry")
     .description("start the next attempt of a failed run now, or a new run if the last one is dead")
     .example("kron timer retry nightly-report", "Retry a failed run now")
-    .does(changes, "timerRetry");
-  withWait(timer.command("trigger <timer>"), "run")
+    .example("kron timer retry --task mail --state dead --error ECONNREFUSED", "All jobs that died of one cause");
+  withWait(addAction(timer, "trigger"), "run")
     .description("run a timer now, in addition to its schedule")
     .option("--payload <json>", "a payload for this run, in place of the timer's own")
     .example("kron timer trigger nightly-report", "Run it now, in addition to its schedule")
-    .example(`kron timer trigger report --payload '{"day":"2026-11-24"}' --wait`, "With a payload; print how it ended")
-    .does(changes, "timerTrigger");
+    .example(`kron timer trigger report --payload '{"day":"2026-11-24"}' --wait`, "With a payload; print how it ended");
+}
+
+/** Adds a command that changes one timer, several, or a selection. */
+function addAction(timer: KronCommand, action: (typeof selectionActions)[number]): KronCommand {
+  return timer
+    .command(`${action} [timer...]`)
+    .onStore("asks", "all")
+    .optionsGroup("Many timers, which fit all of:")
+    .option("--prefix <text>", "the beginning of their ids; empty for all")
+    .repeated("--tag <tag>", "one of their tags; may be given again")
+    .option("--task <name>", "their task")
+    .choices("--state <states>", "their states, separated by commas (default: those that have not ended)", timerStates)
+    .option("--error <text>", "a part of their last error")
+    .option("-n, --limit <count>", "change only so many, the first by id")
+    .option("--dry-run", "only list what would change")
+    .optionsGroup("Options:")
+    .does(() => import("../commands/selection.ts"), "changeTimers", action);
 }
 
 function withWait(command: KronCommand, what: string): KronCommand {

@@ -49,6 +49,10 @@ export const implementations = {
   },
   "timer.retry": (asked, { id, requestId }) =>
     runCommands(asked).retry(id, findTimer(asked.engine.data, id), requestOn("retry", id, requestId)),
+  async "selection.change"(asked, input) {
+    const { changeSelection } = await import("./selection.ts");
+    return changeSelection(asked, input, requestKey(`${input.action} selection`, input.tenant, input.requestId));
+  },
   "timer.get": getTimer,
   "timer.next": ({ engine }, { id, count }) => nextRunsInSlices(engine, findTimer(engine.data, id), count),
   "job.enqueue": ({ engine }, { jobs, tenant }) => enqueueJobs(engine, tenant || null, jobs),

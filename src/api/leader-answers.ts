@@ -76,6 +76,6 @@ const judgedByState: readonly KronErrorCode[] = [
 /** Whether the result of an operation, or each one of a list, was written to the log. A change without effect is not. */
 function isChange(result: unknown): boolean {
   if (Array.isArray(result)) return result.every(isChange);
-  const { changed, action } = (result ?? {}) as { readonly changed?: boolean; readonly action?: string };
-  return changed !== false && action !== "unchanged";
+  const { changed, action, changedCount, isDryRun } = (result ?? {}) as Readonly<Record<string, unknown>>;
+  return changed !== false && action !== "unchanged" && changedCount !== 0 && isDryRun !== true;
 }

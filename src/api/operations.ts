@@ -142,6 +142,11 @@ const pauseResult = object({
   ...passed,
   timers: list(object({ timerId, tenant: nullable(text()), ...passed }), "The 20 that miss the most"),
 }) as Schema<PauseResult>;
+/** The most timers that one change of a selection changes. They must fit into one entry of the log. */
+export const selectionMax = 10_000;
+
+/** What can be done with a selection of timers. */
+export const selectionActions = ["pause", "resume", "cancel", "trigger", "retry"] as const;
 
 /** All operations. */
 export const operations = {
@@ -220,6 +225,43 @@ export const operations = {
     input: object({ id, requestId }),
     output: retried,
     http: "POST /v1/timers/:id/retry",
+  },
+  "selection.change": {
+    ...change,
+    summary: "Pause, resume, cancel, trigger or retry all timers of a selection, as one change",
+    input: object({
+      action: choice(selectionActions),
+      ids: optional(list(text(), "Only these timers; each must exist", selectionMax)),
+      prefix: optional(text("The beginning of their ids; empty for all", { max: 200 })),
+      tags,
+      task: optional(text("Only timers of this task", { min: 1, max: 200 })),
+      state: optional(list(choice(timerStates), "Default: those that have not ended, and for retry also dead", 100)),
+      error: optional(text("A part of their last error, in upper or lower case", { min: 1, max: 200 })),
+      tenant,
+      limit: optional(count("Change only so many, the first by id", 1, selectionMax)),
+      dryRun: optional(flag("Only say what would change")),
+      abort: optional(flag("With cancel: also stop their active runs")),
+      catchUp: optional(flag("With resume: apply the misfire policy to occurrences that passed meanwhile")),
+      requestId,
+    }),
+    output: object({
+      action: choice(selectionActions),
+      isDryRun: flag(),
+      matchedCount: count("Timers in the selection"),
+      changedCount: count("Timers that were changed, or would be"),
+      leftCount: count("Timers that were not changed because of `limit`"),
+      timers: list(
+        object({
+          timerId,
+          changed: flag(),
+          runId: optional(runId),
+          reason: optional(text("Why it was not changed")),
+          code: optional(text("The error that a change of this timer alone would have")),
+        }),
+        "All that were changed or named in `ids`, and the first 100 others",
+      ),
+    }),
+    http: "POST /v1/selection",
   },
   "timer.get": {
     ...read,

@@ -52,6 +52,81 @@ export interface TimersFilter {
   readonly tags?: readonly string[] | undefined;
 }
 
+/** Timers for `changeSelection`. A timer must fit all members, and at least one must be given. */
+export interface Selection {
+  /** Each must exist. */
+  readonly ids?: readonly string[] | undefined;
+  /** The beginning of their ids; empty for all. */
+  readonly prefix?: string | undefined;
+  /** They must have all of these. */
+  readonly tags?: readonly string[] | undefined;
+  readonly task?: string | undefined;
+  /** Default without `ids`: those that have not ended, and for `retry` also `dead`. */
+  readonly state?: TimerState | readonly TimerState[] | undefined;
+  /** A part of their last error, in upper or lower case. */
+  readonly error?: string | undefined;
+}
+
+/** What is done with each timer of a selection. */
+export type SelectionAction = "pause" | "resume" | "cancel" | "trigger" | "retry";
+
+/** The options of `changeSelection`. */
+export interface SelectionOptions {
+  /** Only says what would change. */
+  readonly dryRun?: boolean | undefined;
+  /** Changes only so many timers, the first by id; at most 10,000. */
+  readonly limit?: number | undefined;
+  /** As of `cancel`. */
+  readonly abort?: boolean | undefined;
+  /** As of `resume`. */
+  readonly catchUp?: boolean | undefined;
+}
+
+/** The result of `changeSelection`. */
+export interface SelectionResult {
+  readonly action: SelectionAction;
+  readonly isDryRun: boolean;
+  /** Timers in the selection. */
+  readonly matchedCount: number;
+  /** Timers that were changed, or would be. */
+  readonly changedCount: number;
+  /** Timers that were not changed because of `limit`. */
+  readonly leftCount: number;
+  /** All that were changed or named in `ids`, and the first 100 others. */
+  readonly timers: readonly SelectedTimer[];
+}
+
+/** One timer in the result of `changeSelection`. */
+export interface SelectedTimer {
+  readonly timerId: string;
+  /** Whether it was changed, or would be. */
+  readonly changed: boolean;
+  /** The run that a trigger or retry has made, or made due. */
+  readonly runId?: string | undefined;
+  /** Why it was not changed. */
+  readonly reason?: string | undefined;
+  /** The code of the error that a change of this timer alone would have. */
+  readonly code?: string | undefined;
+}
+
+const selectionNames: ReadonlySet<string> = new Set(["ids", "prefix", "tags", "task", "state", "error"]);
+const selectionOptionNames: ReadonlySet<string> = new Set(["dryRun", "limit", "abort", "catchUp"]);
+
+/** The input of `selection.change`, from the arguments of `changeSelection`. Throws `KRON_OPTION_INVALID`. */
+export function readSelection(action: unknown, selection: unknown, options: unknown): InputOf<"selection.change"> {
+  const { state, ...others } = readOptions(selection, "the selection", "", selectionNames);
+  const given = readOptions(options, "the options of changeSelection()", "", selectionOptionNames);
+  // Null must not make a selection wider, as it would if it were left out.
+  const [name] = Object.entries({ ...others, state }).find(([, value]) => value === null) ?? [];
+  if (name !== undefined) throw optionError(name, `Expected ${name} to have a value, got null`);
+  return readInput("selection.change", {
+    ...others,
+    ...given,
+    action,
+    state: typeof state === "string" ? [state] : state,
+  });
+}
+
 /** Which runs are wanted. */
 export interface RunsFilter {
   /** Only those of this timer. */

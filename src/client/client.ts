@@ -17,10 +17,14 @@ import type {
   PauseAllOptions,
   ResumeAllOptions,
   RunsFilter,
+  Selection,
+  SelectionAction,
+  SelectionOptions,
+  SelectionResult,
   TimerChanges,
   TimersFilter,
 } from "../api/params.ts";
-import { plainOptions, readCall, readFilter, readHistoryQuery, readPauseCall } from "../api/params.ts";
+import { plainOptions, readCall, readFilter, readHistoryQuery, readPauseCall, readSelection } from "../api/params.ts";
 import type { PauseResult } from "../api/results.ts";
 import type { HttpName, RouteInput, RouteOutput } from "../api/routes.ts";
 import type { TimerAnswer } from "../api/timer-forms.ts";
@@ -286,6 +290,18 @@ export class Client implements Disposable {
   /** Repeats a failed run of a timer: starts its next attempt now, or makes a new run if the last one died. */
   async retry(id: string): Promise<RetryResult> {
     return this.#ask("timer.retry", { id: readId(id), requestId: randomId(this.#random) });
+  }
+
+  /** Pauses, resumes, cancels, triggers or retries up to 10,000 timers as one change. A repeated request makes no further runs. */
+  async changeSelection(
+    action: SelectionAction,
+    selection: Selection,
+    options: SelectionOptions = {},
+  ): Promise<SelectionResult> {
+    return this.#ask("selection.change", {
+      ...readSelection(action, selection, options),
+      requestId: randomId(this.#random),
+    });
   }
 
   /** Starts the next attempt of a run now, if the run waits for it. */

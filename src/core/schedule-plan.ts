@@ -10,8 +10,9 @@
 import { assert } from "./assert.ts";
 import type { RecurrenceOf } from "./checks/audit-timers.ts";
 import { defaultMisfire, definitionKey, oneShotMisfire, ownDefinition, type TimerDefinition } from "./definition.ts";
+import { KronError } from "./errors.ts";
 import { oldestToRunMs, passedRecord, restartMs } from "./misfire.ts";
-import { Status } from "./outcome.ts";
+import { isDone, Status } from "./outcome.ts";
 import { isEqualPayload } from "./payload.ts";
 import {
   Kind,
@@ -131,7 +132,7 @@ export function planSchedule(
 
 /**
  * The records for a change of the timer in `slot`; none if nothing has to change. The last one is the change, and the others prepare it.
- * `Commands.change` writes them. Each due time needs an outcome, and `kron doctor` recomputes all of them from the schedule:
+ * Only a `RUN_DUE` may follow the change. `Commands.change` writes them. Each due time needs an outcome, and `kron doctor` recomputes all of them from the schedule:
  *
  * - `RUN_MISSED` leaves occurrences out, also future ones. It begins at `nextAtMs` of the timer, which is 0 if there is none, and while a
  *   fixed delay runs. The due time after `ms` is `nextOccurrence(recurrence, ms) ?? restartMs(definition, ms)`. A later schedule begins
@@ -153,6 +154,35 @@ export const planCancel: ChangePlan = (planning, slot) => {
   records.push([Kind.TIMER_CANCELLED, timers.reference(slot)]);
   return records;
 };
+
+/** Pauses a timer. Throws `KRON_TIMER_STATE` if it has ended. */
+export const planPause: ChangePlan = ({ state }, slot) =>
+  statusBeforeEnd(state, slot) === Status.PAUSED ? [] : [[Kind.TIMER_PAUSED, state.timers.reference(slot)]];
+
+/**
+ * Resumes a timer. Occurrences of the pause are recorded as missed, or with `catchUp` left to the misfire policy. A one-shot whose time has
+ * passed runs, however long ago that was. Throws `KRON_TIMER_STATE` if the timer has ended.
+ */
+export function planResume(catchUp: boolean): ChangePlan {
+  return (planning, slot) => {
+    const { state, nowMs } = planning;
+    if (statusBeforeEnd(state, slot) === Status.ACTIVE) return [];
+    const timer = state.timers.reference(slot);
+    const resumed: LogRecord = [Kind.TIMER_RESUMED, timer];
+    if (isOneShot(state.definitionOf(slot))) {
+      const atMs = state.timers.nextAtMs.get(slot);
+      return atMs === 0 || atMs > nowMs ? [resumed] : [resumed, [Kind.RUN_DUE, timer, atMs, 0, 0, 0]];
+    }
+    const missed = catchUp ? undefined : missedBefore(planning, slot, "paused");
+    return missed === undefined ? [resumed] : [missed, resumed];
+  };
+}
+
+function statusBeforeEnd({ timers }: State, slot: number): number {
+  const status = timers.status.get(slot);
+  if (!isDone(status)) return status;
+  throw new KronError("KRON_TIMER_STATE", `Timer "${timers.idOf(slot)}" was not changed: the timer has ended`);
+}
 
 /** Whether each such call asks for a run of its own. Other calls name the state that they want, so a repetition changes nothing. */
 export function asksForRun({ definition, isDeclared }: TimerRequest): boolean {

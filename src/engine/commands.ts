@@ -1,19 +1,20 @@
 /** Turns requests of users into records: schedule, pause, resume, cancel, trigger. */
 
-import type { Outcome } from "../core/applied.ts";
+import { type Outcome, type Refusal, refused } from "../core/applied.ts";
 import { BusyMap } from "../core/busy-map.ts";
 import { encodeDefinition } from "../core/definition.ts";
-import { KronError } from "../core/errors.ts";
+import { isKronError, KronError } from "../core/errors.ts";
 import { isDone, Status } from "../core/outcome.ts";
-import { Kind, type LogRecord, nextAtMsOf, timerBefore } from "../core/record.ts";
+import { Kind, type LogRecord, nextAtMsOf, timerBefore, timerOf } from "../core/record.ts";
 import { isOneShot } from "../core/recurrence.ts";
 import { formatRunId } from "../core/run.ts";
 import {
   asksForRun,
   type ChangePlan,
-  missedBefore,
   type Planning,
   planCancel,
+  planPause,
+  planResume,
   planSchedule,
 } from "../core/schedule-plan.ts";
 import { isReboot } from "../core/state/definition-table.ts";
@@ -39,6 +40,9 @@ export interface ChangeResult {
   readonly timerId: string;
   readonly changed: boolean;
 }
+
+/** A `ChangePlan` for one timer, which it finds itself. */
+export type TimerPlan = (planning: Planning) => readonly LogRecord[];
 
 /** The arguments of `schedule`. */
 interface ScheduleCall {
@@ -240,12 +244,12 @@ export class Commands {
   }
 
   async pause(id: string): Promise<ChangeResult> {
-    return this.#inTurn(id, () => this.#changeStatus(id, Kind.TIMER_PAUSED, Status.PAUSED));
+    return this.#inTurn(id, () => this.#changeStatus(id, planPause));
   }
 
   /** Occurrences of the pause are recorded as missed, or with `catchUp` left to the misfire policy. A one-shot runs in any case. */
   async resume(id: string, catchUp = false): Promise<ChangeResult> {
-    return this.#inTurn(id, () => this.#changeStatus(id, Kind.TIMER_RESUMED, Status.ACTIVE, catchUp));
+    return this.#inTurn(id, () => this.#changeStatus(id, planResume(catchUp)));
   }
 
   /** Ends a timer for good. Waiting and retrying runs are cancelled. A running one can finish, unless `abort` is true. */
@@ -253,7 +257,7 @@ export class Commands {
     return this.#inTurn(id, async () => {
       const timer = this.#timers.reference(findTimer(this.#engine.data, id));
       const result = await this.#change(id, planCancel, undefined);
-      if (abort && result.changed) this.#abortRuns(timer);
+      if (abort && result.changed) this.abortRuns(timer);
       return result;
     });
   }
@@ -290,7 +294,8 @@ export class Commands {
     }
   }
 
-  #abortRuns(timer: number): void {
+  /** Asks the running attempts of a cancelled timer to stop. `timer` is its reference. */
+  abortRuns(timer: number): void {
     const slot = this.#timers.resolve(timer);
     if (slot === undefined) return;
     for (const run of this.#engine.data.runs.ofSlot(slot)) this.#engine.abort(run, "timer-cancelled");
@@ -357,27 +362,96 @@ export class Commands {
     return this.#isFull;
   }
 
-  async #changeStatus(
-    id: string,
-    kind: typeof Kind.TIMER_PAUSED | typeof Kind.TIMER_RESUMED,
-    goal: number,
-    catchUp = true,
-  ): Promise<ChangeResult> {
+  async #changeStatus(id: string, plan: ChangePlan): Promise<ChangeResult> {
     const slot = findTimer(this.#engine.data, id);
-    const status = this.#timers.status.get(slot);
-    if (status === goal) return { timerId: id, changed: false };
+    const records = plan(this.#planning(), slot);
+    if (records.length === 0) return { timerId: id, changed: false };
     this.#engine.requireOpen();
-    const isOnce = isOneShot(this.#engine.data.definitionOf(slot));
-    if (!catchUp && !isOnce && status === Status.PAUSED) {
-      this.#proposeMissed(missedBefore(this.#planning(), slot, "paused"));
-    }
-    const settled = this.#engine.ledger.ask([kind, this.#timers.reference(slot)]);
-    if (isOnce && kind === Kind.TIMER_RESUMED) this.#runOverdue(slot);
-    const outcome = await settled;
+    const outcome = await this.#propose(records);
     if (outcome.kind === "timer") return { timerId: id, changed: true };
     // Another call has made the same change, which is no error.
-    if (this.#timers.status.get(slot) === goal) return { timerId: id, changed: false };
+    if (this.#timers.has(slot) && plan(this.#planning(), slot).length === 0) return { timerId: id, changed: false };
     throw refusal(id, outcome);
+  }
+
+  /** Proposes the records of a `ChangePlan`, and resolves with the outcome of its change. */
+  #propose(records: readonly LogRecord[]): Promise<Outcome> {
+    const { ledger } = this.#engine;
+    const at = records.findLastIndex(([kind]) => kind !== Kind.RUN_DUE);
+    for (const record of records.slice(0, at)) ledger.propose(record, goesWithChange);
+    const settled = ledger.ask(records[at] as LogRecord);
+    for (const record of records.slice(at + 1)) ledger.propose(record, goesWithChange);
+    return settled;
+  }
+
+  /**
+   * Changes many timers with one entry of the log, after their earlier changes. `plans` has the plan for each id. A plan may throw a
+   * `KronError`; then its timer stays as it is. Resolves with the outcome for each id, in their order; undefined where nothing had to change.
+   */
+  async changeMany(plans: ReadonlyMap<string, TimerPlan>, requestId?: string): Promise<(Outcome | undefined)[]> {
+    const ids = [...plans.keys()];
+    const result = Promise.all(ids.map((id) => this.#turns.before(id))).then(() => this.#changeMany(plans, requestId));
+    for (const id of ids) {
+      this.#next.delete(id);
+      this.#turns.hold(id, result);
+    }
+    return result;
+  }
+
+  async #changeMany(plans: ReadonlyMap<string, TimerPlan>, requestId?: string): Promise<(Outcome | undefined)[]> {
+    const { ledger, scheduler } = this.#engine;
+    this.#engine.requireOpen();
+    const slots = [...plans.keys()].flatMap((id) => this.#timers.slotOf(id) ?? []);
+    for (const slot of slots) scheduler.beginChange(slot);
+    try {
+      // No occurrence begins from now on. Those that are on their way to the disk would make plans out of date.
+      await ledger.caughtUp();
+      this.#engine.requireOpen();
+      const outcomes: (Promise<Outcome> | Outcome | undefined)[] = [];
+      ledger.atOnce(requestId, (nowMs) => {
+        for (const plan of plans.values()) outcomes.push(this.#proposePlan(plan, nowMs));
+      });
+      return await Promise.all(outcomes);
+    } finally {
+      for (const slot of slots) scheduler.endChange(slot);
+      this.#engine.rearm();
+    }
+  }
+
+  #proposePlan(plan: TimerPlan, nowMs: number): Promise<Outcome> | Outcome | undefined {
+    const { data, scheduler } = this.#engine;
+    const records = this.tryPlan(plan, nowMs);
+    if ("kind" in records) return records;
+    const [first] = records;
+    const slot = first?.[0] === Kind.RUN_TRIGGERED ? this.#timers.resolve(timerOf(first)) : undefined;
+    if (slot !== undefined && data.definitionOf(slot).overlap === "replace") scheduler.makeRoom(slot);
+    return first === undefined ? undefined : this.#propose(records);
+  }
+
+  /** The records that `plan` would write now, or why it is refused. Changes nothing. */
+  tryPlan(plan: TimerPlan, nowMs = this.#engine.clock.nowMs()): readonly LogRecord[] | Refusal {
+    try {
+      return plan({ ...this.#planning(), nowMs });
+    } catch (error) {
+      if (!isKronError(error)) throw error;
+      return refused(error.code, error.message);
+    }
+  }
+
+  /** The plan of a trigger whose run begins with a later entry. Throws as `trigger` does. */
+  planTrigger(payload: unknown): ChangePlan {
+    return ({ state }, slot) => {
+      const id = this.#timers.idOf(slot) ?? "";
+      const { overlap } = state.definitionOf(slot);
+      this.#refuseTrigger(id, slot);
+      if (this.#timers.status.get(slot) === Status.CANCELLED) {
+        throw new KronError("KRON_TIMER_STATE", `Timer "${id}" is cancelled`);
+      }
+      if (overlap !== "allow" && overlap !== "replace" && this.#timers.waitingRuns.get(slot) > 0) {
+        throw new KronError("KRON_QUEUE_FULL", `A run of timer "${id}" is waiting already`);
+      }
+      return [[Kind.RUN_TRIGGERED, this.#timers.reference(slot), 0, payload ?? null]];
+    };
   }
 
   /** Resolves when the changes that were requested so far are made or refused, including those that wait for others. */
@@ -405,14 +479,6 @@ export class Commands {
    */
   #proposeMissed(missed: LogRecord | undefined): void {
     if (missed !== undefined) this.#engine.ledger.propose(missed);
-  }
-
-  /** Runs a one-shot whose time has passed, however long ago. A pause does not make it missed. */
-  #runOverdue(slot: number): void {
-    const atMs = this.#timers.nextAtMs.get(slot);
-    if (atMs === 0 || atMs > this.#engine.clock.nowMs()) return;
-    // The log refuses this if the occurrence was handled meanwhile, which needs no report.
-    this.#engine.ledger.propose([Kind.RUN_DUE, this.#timers.reference(slot), atMs, 0, 0, 0], () => undefined);
   }
 
   #planning(): Planning {

@@ -152,14 +152,33 @@ export class Ledger implements LogSink {
     }
   }
 
-  #flush(): void {
+  /**
+   * Writes the proposals of `propose` as an entry of their own, with the time that `propose` gets. So no timer becomes due between a long
+   * plan and its entry. `requestId`: see `together`.
+   */
+  atOnce(requestId: string | undefined, propose: (nowMs: number) => void): void {
+    this.#flush();
+    const nowMs = this.#clock.nowMs();
+    this.together(requestId, () => propose(nowMs));
+    this.#flush(nowMs);
+  }
+
+  /** Resolves when all proposals so far are applied or refused. */
+  caughtUp(): Promise<void> {
+    this.#flush();
+    const last = [...this.#inLog.values()].at(-1);
+    // A callback without a record is called after the others of the entry.
+    return last === undefined ? Promise.resolve() : new Promise((resolve) => last.push(() => resolve()));
+  }
+
+  #flush(atMs?: number): void {
     if (this.#batch.length === 1) return;
     const entry = this.#batch;
     const settles = this.#settles;
     this.#batch = [0];
     this.#settles = [];
     this.#weight = 0;
-    entry[0] = this.#clock.nowMs();
+    entry[0] = atMs ?? this.#clock.nowMs();
     // The log must never get an entry that a start would refuse, also not the start of an older member.
     checkEntry(entry, "a proposal of this process", this.state.format);
     const obstacle = this.#failure ?? this.#offer(entry);

@@ -7,6 +7,7 @@ import { outcomeOf } from "../core/outcome.ts";
 import { loggedBytes } from "../core/payload.ts";
 import { Kind, type LogRecord } from "../core/record.ts";
 import { formatRunId, parseRunId, type Run } from "../core/run.ts";
+import type { ChangePlan } from "../core/schedule-plan.ts";
 import { didYouMeanRun } from "../core/suggest.ts";
 import type { Commands } from "./commands.ts";
 import type { Engine } from "./engine.ts";
@@ -92,15 +93,34 @@ export class RunCommands {
     if (earlier !== undefined) return earlier;
     const run = data.runs.ofSlot(slot).find(({ state }) => state === "retrying");
     if (run !== undefined) return this.#hasten(timerId, run, requestId);
-    const isDead = hasDied(data.timers, slot) || outcomeOf(data.timers.lastOutcome.get(slot)) === "DEAD";
-    if (!isDead || data.timers.liveRuns.get(slot) > 0) {
-      throw new KronError("KRON_TIMER_STATE", `Timer "${timerId}" has no dead run and none that waits for a retry`, {
-        hint: "Use `kron timer trigger` to run it besides its schedule",
-      });
-    }
+    this.#requireDead(timerId, slot);
     const payload = this.#payloadThatDied(timerId, slot);
     const { runId, state } = await this.#commands.trigger(timerId, payload, loggedBytes(payload), requestId);
     return { timerId, runId, state, isNewRun: true };
+  }
+
+  /** The plan of `retry` for the timer in `slot`. It reads the history now, so that the plan itself is quick. Both fail as `retry` does. */
+  async planRetry(timerId: string, slot: number): Promise<ChangePlan> {
+    const { runs } = this.#engine.data;
+    if (runs.ofSlot(slot).some(({ state }) => state === "retrying")) {
+      return (_, at) =>
+        runs.ofSlot(at).flatMap(({ id, state }) => (state === "retrying" ? [[Kind.RUN_HASTENED, id] as const] : []));
+    }
+    this.#requireDead(timerId, slot);
+    const trigger = this.#commands.planTrigger(this.#payloadThatDied(timerId, slot));
+    return (planning, at) => {
+      this.#requireDead(timerId, at);
+      return trigger(planning, at);
+    };
+  }
+
+  #requireDead(timerId: string, slot: number): void {
+    const { timers } = this.#engine.data;
+    const isDead = hasDied(timers, slot) || outcomeOf(timers.lastOutcome.get(slot)) === "DEAD";
+    if (isDead && timers.liveRuns.get(slot) === 0) return;
+    throw new KronError("KRON_TIMER_STATE", `Timer "${timerId}" has no dead run and none that waits for a retry`, {
+      hint: "Use `kron timer trigger` to run it besides its schedule",
+    });
   }
 
   /**

@@ -68,7 +68,8 @@ export class Feeder {
     const { dispatch } = this.#options;
     try {
       if (this.#source === undefined) throw new Error("No runtime is running");
-      dispatch({ kind: "done", text: await this.#source.act(action) });
+      const result = await this.#source.act(action);
+      dispatch(typeof result === "string" ? { kind: "done", text: result } : { kind: "question", ...result });
     } catch (error) {
       dispatch({ kind: "failed", text: messageOf(error) });
     }

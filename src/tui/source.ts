@@ -1,14 +1,21 @@
 /** The data source of the screen, which also runs actions. Types only. */
 
-import type { TimerChange } from "../api/operations.ts";
+import type { InputOf, TimerChange } from "../api/operations.ts";
 import type { ListPosition, RuntimeStats, TaskView, Timeline, TimerWindow } from "../api/results.ts";
 import type { RunView, TimerState, TimerView } from "../core/views.ts";
 
 /** The actions of users, by the name of the operation. */
 export type Action =
   | { readonly kind: TimerAction; readonly timerId: string }
+  | { readonly kind: "selection.change"; readonly input: InputOf<"selection.change"> }
   | { readonly kind: "run.cancel"; readonly runId: string }
   | { readonly kind: "journal.compact" | "supervisor.reload" };
+
+/** An action that needs a confirmation. */
+export interface Question {
+  readonly question: string;
+  readonly action: Action;
+}
 
 /** The actions on one timer. */
 export type TimerAction = TimerChange | "timer.trigger" | "timer.retry";
@@ -46,8 +53,8 @@ export interface Source {
   stats(signal: AbortSignal): AsyncIterable<RuntimeStats>;
   events(query: EventsQuery, signal: AbortSignal): AsyncIterable<EventFacts>;
   ask<Name extends DataName>(name: Name, query: Query<Name>, signal: AbortSignal): Promise<Answer<Name>>;
-  /** Runs an action. Resolves with its result in one line, and rejects with the reason if it failed. */
-  act(action: Action): Promise<string>;
+  /** Runs an action. Resolves with its result in one line, or after a dry run with a question. Rejects with the reason if it failed. */
+  act(action: Action): Promise<string | Question>;
   /** Called once when the connection is gone. */
   onClose(listener: (why: string) => void): void;
   close(): Promise<void>;

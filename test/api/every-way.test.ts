@@ -129,6 +129,37 @@ test("update() changes only the given options, by every way in", async () => {
   await embedded.shutdown();
 });
 
+test("changeSelection() changes only the timers of its tenant, by every way in", async () => {
+  const embedded = make();
+  await embedded.start();
+  using client = new Client(rig.address, { token: adminToken, tenant: "many" });
+  using root = new Client(rig.address, { token: adminToken });
+  const ways = [embedded, embedded.tenant("own"), attached.tenant("more"), client, root];
+  for (const way of ways)
+    for (const id of ["s:1", "s:2"]) await (way as Client).schedule(id, { task: "t", every: "1h" });
+  for (const way of ways) {
+    await way.pause("s:2");
+    equal(await way.changeSelection("pause", { prefix: "s:" }), {
+      action: "pause",
+      isDryRun: false,
+      matchedCount: 2,
+      changedCount: 1,
+      leftCount: 0,
+      timers: [
+        { timerId: "s:1", changed: true },
+        { timerId: "s:2", changed: false, reason: "It was paused already" },
+      ],
+    });
+    is(await codeOf(() => way.changeSelection("cancel", { ids: ["many␟s:1"] })), "KRON_TIMER_NOT_FOUND");
+    is(await codeOf(() => way.changeSelection("cancel", { prefix: "s:", task: null as never })), "KRON_OPTION_INVALID");
+  }
+  await embedded.shutdown();
+  const resume = (...words: string[]) => kronBeside(["timer", "resume", ...words, "--data-dir", dataDir]);
+  equal((await resume("s:1", "many␟s:1")).stdout, "s:1: resumed\nmany␟s:1: resumed\n2 timers resumed\n");
+  const { stdout } = await resume("--state", "paused", "--limit", "1", "--dry-run");
+  equal(stdout, "many␟s:2: would be resumed\n1 of 4 timers would be resumed; 3 more are beyond the limit\n");
+});
+
 test("update() keeps the callback and the secrets of a timer", async () => {
   const embedded = make({ timezone: "Europe/Rome" });
   await embedded.start();

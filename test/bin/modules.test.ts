@@ -18,7 +18,7 @@ const purposes = {
   /** To show times in a zone. */
   zone: ["system/zone-source"],
   /** To read what a runtime answers. */
-  views: ["api/wire-views"],
+  views: ["api/wire-views", "api/selection-words"],
   /** To wait for the end of a run. */
   waiting: ["system/waiting"],
   /** To measure the memory of a process. */

@@ -209,6 +209,19 @@ test("the palette finds commands and timers by their letters", () => {
   is(after(listed(), ...keys(":", ..."xyz", "enter")).notice?.isBad, true);
 });
 
+test("the palette changes a selection after a dry run and a question", () => {
+  const typed = [":", ..."retry m", "enter", ...'task:mail state:dead error:"no route"', "enter"];
+  const input = { action: "retry", task: "mail", state: ["dead"], error: "no route", dryRun: true };
+  equal(JSON.parse(JSON.stringify(effectsOf(listed(), ...typed))), [
+    { kind: "act", action: { kind: "selection.change", input } },
+  ]);
+  match(after(listed(), ...keys(":", ..."pause many tsak:mail", "enter")).notice?.text ?? "", "got tsak:mail");
+  const action = { kind: "selection.change", input: { action: "retry", ids: ["a"] } } as const;
+  const question = { kind: "question", question: "Retry 1 timer (a)?", action } as const;
+  equal(effectsOf(after(listed(), question), "y"), [{ kind: "act", action }]);
+  equal(effectsOf(after(listed(), ...keys("/"), question), "y"), []);
+});
+
 test("rates are computed from totals, even if some figures are missing", () => {
   const model = modelOf(80, 24, { kind: "stats", stats: statsAt(1) }, { kind: "stats", stats: statsAt(3) });
   const [runsPerSecond] = model.runsPerSecond;

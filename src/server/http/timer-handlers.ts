@@ -84,6 +84,7 @@ export function timerHandlers(api: ServerApi, clock: Clock): Handlers<TimerRoute
       const made = await api.ask("job.enqueue", { jobs: input.jobs, tenant: tenantFor(tenant, input) ?? "" });
       return made.map(withName) as RouteOutput<"job.enqueue">;
     },
+    "selection.change": ({ tenant, input }) => api.ask("selection.change", { ...input, tenant: tenant ?? "" }),
     async "timer.get"({ tenant, input, isPython }) {
       const row = await find(tenant, input.id);
       return row && answerOf(row, isPython);

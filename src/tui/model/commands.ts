@@ -1,6 +1,7 @@
 /** What the user does, by key or palette. Destructive actions need a confirmation. */
 
-import { timerChanges } from "../../api/operations.ts";
+import { selectionActions, timerChanges } from "../../api/operations.ts";
+import type { TimerState } from "../../core/views.ts";
 import type { Action, TimerAction, TimerFacts, TimerSort } from "../source.ts";
 import {
   bodyRows,
@@ -19,6 +20,9 @@ import {
 import { filterStates, jumped, moved, reordered, timerSorts } from "./timers-pane.ts";
 
 const filterLengthMax = 100;
+
+/** The question before the change of a selection comes from its dry run. */
+type OneAction = Exclude<Action, { readonly kind: "selection.change" }>;
 
 /** The step for a key. */
 export function pressed(model: Model, key: string): Step {
@@ -318,7 +322,7 @@ export function cancelRun(model: Model): Step {
 }
 
 /** Asks for a confirmation. */
-export function asked(model: Model, action: Action): Step {
+export function asked(model: Model, action: OneAction): Step {
   if (model.link.kind !== "live") return noticed(model, "No runtime is running", true);
   return { model: { ...model, overlay: { kind: "confirm", question: questionOf(action), action } }, effects: nothing };
 }
@@ -336,7 +340,7 @@ export function noticed(model: Model, text: string, isBad: boolean): Step {
 
 const noticeMs = 6_000;
 
-function questionOf(action: Action): string {
+function questionOf(action: OneAction): string {
   switch (action.kind) {
     case "timer.trigger":
       return `Run ${action.timerId} now?`;
@@ -387,6 +391,14 @@ const palette: readonly PaletteEntry[] = [
       what: does.replace(/;.*/, ""),
       run: (model: Model) => actOnTimer(model, name),
     })),
+  ...selectionActions.map((action) => ({
+    name: `${action} many`,
+    what: "by id, prefix, tag, task, state, error",
+    run: (model: Model) => {
+      const state = model.view === "timers" && model.timers.state !== undefined ? `state:${model.timers.state} ` : "";
+      return only({ ...model, overlay: { kind: "palette", text: `${action} many ${state}`, chosen: 0 } });
+    },
+  })),
   { name: "cancel run", what: "end the selected run", run: cancelRun },
   {
     name: "compact",
@@ -403,8 +415,33 @@ const palette: readonly PaletteEntry[] = [
   { name: "quit", what: "leave", run: (model) => ({ model, effects: [{ kind: "quit" }] }) },
 ];
 
+/** The entry for a text such as `retry many task:mail error:"no route"`; undefined for other texts. It begins with a dry run. */
+function selectionEntry(text: string): PaletteEntry | undefined {
+  const action = selectionActions.find((one) => text.startsWith(`${one} many `));
+  if (action === undefined) return undefined;
+  const name = `${action} many`;
+  const words = [...text.slice(name.length).matchAll(/(?:(\w+):)?(?:"([^"]*)"|(\S+))/g)];
+  const valuesOf = (key: string): string[] | undefined => {
+    const values = words.filter((word) => word[1] === key).map((word) => word[2] ?? word[3] ?? "");
+    return values.length === 0 ? undefined : values;
+  };
+  const what = "id: prefix: tag: task: state: error:";
+  const wrong = words.find(([, key = "none"]) => !what.split(" ").includes(`${key}:`));
+  if (wrong !== undefined || words.length === 0) {
+    const message = `Expected words such as task:mail, got ${wrong?.[0] ?? "none"}`;
+    return { name, what, run: (model) => noticed(model, message, true) };
+  }
+  const [prefix, task, error] = ["prefix", "task", "error"].map((key) => valuesOf(key)?.at(-1));
+  // The runtime checks the states.
+  const state = valuesOf("state") as TimerState[] | undefined;
+  const input = { action, ids: valuesOf("id"), prefix, tags: valuesOf("tag"), task, state, error, dryRun: true };
+  return { name, what: "count them, then confirm", run: (model) => acting(model, { kind: "selection.change", input }) };
+}
+
 /** The entries that match typed text: first names that begin with it, then names that contain it, then timers. */
 export function paletteMatches(model: Model, text: string): readonly PaletteEntry[] {
+  const selection = selectionEntry(text);
+  if (selection !== undefined) return [selection];
   const word = text.trim().toLowerCase();
   const begin = palette.filter(({ name }) => name.startsWith(word));
   const contain = palette.filter(({ name }) => !name.startsWith(word) && name.includes(word));

@@ -11,6 +11,7 @@ import type {
   EventFacts,
   FailureFacts,
   Query,
+  Question,
   RunFacts,
   TaskFacts,
   TimerFacts,
@@ -92,7 +93,7 @@ export type Overlay =
   | { readonly kind: "error"; readonly timerId: string; readonly lines: readonly string[]; readonly scroll: number }
   | { readonly kind: "filter"; readonly before: string }
   | { readonly kind: "palette"; readonly text: string; readonly chosen: number }
-  | { readonly kind: "confirm"; readonly question: string; readonly action: Action };
+  | ({ readonly kind: "confirm" } & Question);
 
 /** The model. */
 export interface Model {
@@ -215,6 +216,7 @@ export type TuiEvent =
   | { readonly kind: "noDetail"; readonly id: string; readonly why: string }
   | { readonly kind: "events"; readonly timerId: string | undefined; readonly items: readonly EventFacts[] }
   | { readonly kind: "done"; readonly text: string }
+  | ({ readonly kind: "question" } & Question)
   | { readonly kind: "failed"; readonly text: string };
 
 /** Requested data that has arrived. */

@@ -45,6 +45,10 @@ export function update(model: Model, event: TuiEvent): Step {
       return hit(model, event.hit);
     case "done":
       return noticed(model, event.text, false);
+    case "question":
+      // A key that was meant for another overlay must not answer it.
+      if (model.overlay.kind !== "none") return noticed(model, "Nothing was done", false);
+      return { model: { ...model, overlay: { ...event, kind: "confirm" } }, effects: [] };
     case "failed":
       return noticed(model, event.text, true);
     default:
@@ -52,7 +56,7 @@ export function update(model: Model, event: TuiEvent): Step {
   }
 }
 
-type News = Exclude<TuiEvent, { readonly kind: "key" | "hit" | "done" | "failed" }>;
+type News = Exclude<TuiEvent, { readonly kind: "key" | "hit" | "done" | "question" | "failed" }>;
 
 function withNews(model: Model, event: News): Model {
   switch (event.kind) {

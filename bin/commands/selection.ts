@@ -1,0 +1,82 @@
+/** `kron timer pause`, `resume`, `cancel`, `trigger` and `retry`: for one timer, for several, or for a selection. */
+
+import type { Caller, InputOf } from "../../src/api/operations.ts";
+import type { SelectionAction, SelectionResult } from "../../src/api/params.ts";
+import { changedText, selectionText } from "../../src/api/selection-words.ts";
+import { numberIn } from "../../src/core/options/option-reader.ts";
+import type { TimerState } from "../../src/core/views.ts";
+import { answer } from "../answer.ts";
+import type { CommandContext, Options } from "../context.ts";
+import { CommandError, ExitCode, type ExitCodeValue } from "../exit-codes.ts";
+import { printable } from "../text/printable.ts";
+import { timerChange, timerRetry, timerTrigger, type WaitOptions } from "./changes.ts";
+import { change, withLive } from "./live.ts";
+
+type SelectionFlags = Options<"prefix" | "task" | "error" | "limit" | "payload", "dryRun" | "abort" | "catchUp"> &
+  WaitOptions & { readonly state?: readonly TimerState[]; readonly tag?: readonly string[] };
+
+/** A large change waits for a long search. */
+const deadlineMs = 300_000;
+
+/** Makes the change. Exits with 1 if a timer that was named by its id could not be changed. */
+export async function changeTimers(
+  context: CommandContext,
+  action: SelectionAction,
+  ids: readonly string[],
+  options: SelectionFlags,
+): Promise<ExitCodeValue> {
+  const { prefix, tag, task, state, error, dryRun, abort, catchUp } = options;
+  const filter = { prefix, tags: tag?.flatMap((one) => one.split(",")), task, state, error };
+  const hasFilter = Object.values(filter).some((value) => value !== undefined);
+  const [id] = ids;
+  if (id === undefined && !hasFilter) {
+    const hint = `Write kron timer ${action} <id>, or one of --prefix, --tag, --task, --state and --error`;
+    throw new CommandError(ExitCode.USAGE, "Expected a timer or a selection, got none", hint);
+  }
+  if (id !== undefined && ids.length === 1 && !hasFilter && dryRun !== true)
+    return changeOne(context, action, id, options);
+  if ((options.payload ?? options.wait ?? options.waitTimeout) !== undefined) {
+    throw new CommandError(ExitCode.USAGE, "Expected --payload and --wait only with one timer, got a selection");
+  }
+  const limit = numberIn(options.limit) as number | undefined;
+  const input = { action, ids: id === undefined ? undefined : ids, ...filter, limit, dryRun, abort, catchUp };
+  let result = await changeIn(context, input);
+  // Each space of a store has a log of its own, and so a change of its own.
+  for (const dataDir of context.tenantDirs ?? []) {
+    const left = limit && limit - result.changedCount;
+    if (left === 0) break;
+    result = sum(result, await changeIn({ ...context, dataDir }, { ...input, limit: left }));
+  }
+  answer(context, result, () => {
+    for (const { timerId, changed, runId, reason } of result.timers) {
+      const what = changed ? [changedText(result), runId ?? []].flat().join(" ") : `not changed. ${reason}`;
+      context.output.line(printable(`${timerId}: ${what}`));
+    }
+    context.output.line(selectionText(result));
+  });
+  return id !== undefined && result.timers.some(({ code }) => code !== undefined) ? ExitCode.FAILURE : ExitCode.OK;
+}
+
+async function changeOne(context: CommandContext, action: SelectionAction, id: string, options: SelectionFlags) {
+  if (action === "trigger") return timerTrigger(context, id, options);
+  await (action === "retry" ? timerRetry(context, id) : timerChange(context, `timer.${action}`, id, options));
+  return ExitCode.OK;
+}
+
+/** Runs need a runtime. The other changes are also made in the files. */
+async function changeIn(context: CommandContext, input: InputOf<"selection.change">): Promise<SelectionResult> {
+  const ask = (asked: Caller) => asked.call("selection.change", input, { deadlineMs });
+  if (input.action === "trigger" || input.action === "retry") return withLive(context, ({ client }) => ask(client));
+  const { via: _, ...result } = await change(context, ({ client }) => ask(client), ask);
+  return result;
+}
+
+function sum(one: SelectionResult, other: SelectionResult): SelectionResult {
+  return {
+    ...one,
+    matchedCount: one.matchedCount + other.matchedCount,
+    changedCount: one.changedCount + other.changedCount,
+    leftCount: one.leftCount + other.leftCount,
+    timers: [...one.timers, ...other.timers],
+  };
+}

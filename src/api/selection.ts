@@ -1,0 +1,189 @@
+/**
+ * `selection.change`: one change for many timers. The search for them runs in time slices, like any list. Then each timer is checked once
+ * more, and all records are written as one entry of the log. So a crash leaves all of them changed, or none.
+ */
+
+import type { Outcome } from "../core/applied.ts";
+import { unreachable } from "../core/assert.ts";
+import { KronError } from "../core/errors.ts";
+import { lookupId } from "../core/ids.ts";
+import { optionError } from "../core/options/option-reader.ts";
+import { formatRunId } from "../core/run.ts";
+import { type ChangePlan, planCancel, planPause, planResume } from "../core/schedule-plan.ts";
+import { hasTags } from "../core/tags.ts";
+import type { TimerRow, TimerState, TimerView } from "../core/views.ts";
+import type { TimerPlan } from "../engine/commands.ts";
+import { findTimer } from "../engine/find-timer.ts";
+import { RunCommands } from "../engine/run-commands.ts";
+import { stateOf } from "../engine/views.ts";
+import { systemClock } from "../system/system.ts";
+import { TimeSlice } from "../system/time-slice.ts";
+import { type InputOf, type OutputOf, selectionMax } from "./operations.ts";
+import { type Asked, getTimer, pagesOf } from "./reads.ts";
+import { roughBytes } from "./wire-views.ts";
+
+type Input = InputOf<"selection.change">;
+type Answer = OutputOf<"selection.change">;
+type Line = Answer["timers"][number];
+
+/** Without `ids` or `state`, nothing that has ended is selected. A trigger for a task would otherwise repeat all its jobs. */
+const unendedStates: readonly TimerState[] = ["scheduled", "running", "retrying", "waiting", "paused", "orphaned"];
+/** How many timers that stay as they are an answer names. */
+const unchangedMax = 100;
+/** The records must fit into one entry of the log. */
+const recordBytesMax = 8 * 1024 * 1024;
+
+const nothingToDo = {
+  pause: "It was paused already",
+  resume: "It was not paused",
+  cancel: "It was cancelled already",
+  trigger: "",
+  retry: "Its next attempt has begun",
+};
+
+/** Makes the change. Rejects with `KRON_OPTION_INVALID`, and with `KRON_TIMER_NOT_FOUND` for one of `ids`. Then nothing has changed. */
+export async function changeSelection(asked: Asked, input: Input, requestId: string | undefined): Promise<Answer> {
+  const { commands, engine } = asked;
+  const { action, dryRun: isDryRun = false } = input;
+  checkInput(input);
+  // The selection includes the effects of earlier calls.
+  await commands.settled();
+  const repeated = (): Answer | undefined => {
+    const earlier = requestId === undefined || isDryRun ? undefined : engine.data.requests.get(requestId);
+    // The log remembers only the runs of a request, each with a second number.
+    const count = (earlier?.runs.length ?? 0) / 2;
+    return earlier && { action, isDryRun, matchedCount: count, changedCount: count, leftCount: 0, timers: [] };
+  };
+  const earlier = repeated();
+  if (earlier !== undefined) return earlier;
+  const { plans, lines, matchedCount, leftCount } = await findChanges(asked, input);
+  const outcomes = isDryRun || plans.size === 0 ? undefined : await commands.changeMany(plans, requestId);
+  let at = 0;
+  const timers = lines.map((line) => (line.changed && outcomes ? lineOf(input, line, outcomes[at++]) : line));
+  for (const outcome of input.abort === true ? (outcomes ?? []) : []) {
+    if (outcome?.kind === "timer") commands.abortRuns(engine.data.timers.reference(outcome.slot));
+  }
+  const changedCount = timers.filter(({ changed }) => changed).length;
+  // The first request may have been on its way during the search.
+  return (
+    (changedCount === 0 ? repeated() : undefined) ?? { action, isDryRun, matchedCount, changedCount, leftCount, timers }
+  );
+}
+
+function checkInput({ action, ids, prefix, tags, task, state, error, abort, catchUp }: Input): void {
+  if ([ids, prefix, tags?.[0], task, state, error].every((member) => member === undefined)) {
+    const message = "Expected a selection with one of ids, prefix, tags, task, state and error, got none";
+    throw optionError("selection", message, "An empty prefix selects all timers");
+  }
+  if (abort === true && action !== "cancel")
+    throw optionError("abort", `Expected abort only with cancel, got ${action}`);
+  if (catchUp === true && action !== "resume") {
+    throw optionError("catchUp", `Expected catchUp only with resume, got ${action}`);
+  }
+}
+
+/** The plan of each timer that would change now, by its id, and the lines of the answer in the same order. */
+async function findChanges(asked: Asked, input: Input) {
+  const { limit = selectionMax, tenant, ids } = input;
+  const slices = new TimeSlice(systemClock());
+  const found = { plans: new Map<string, TimerPlan>(), lines: [] as Line[], matchedCount: 0, leftCount: 0 };
+  let bytes = 0;
+  for await (const { id, timer } of candidates(asked, input)) {
+    if (slices.isOver) await slices.next();
+    if (!fits(timer, input)) continue;
+    found.matchedCount += 1;
+    const line = { timerId: tenant === undefined ? id : timer.id, changed: true };
+    const plan = await planOf(asked, id, input);
+    const records = asked.commands.tryPlan(plan);
+    if ("kind" in records || records.length === 0) {
+      const isNamed = ids !== undefined || found.lines.length - found.plans.size < unchangedMax;
+      if (isNamed) found.lines.push(lineOf(input, line, "kind" in records ? records : undefined));
+    } else if (found.plans.size === limit) found.leftCount += 1;
+    else {
+      bytes += roughBytes(records);
+      if (bytes > recordBytesMax)
+        throw tooMany(`payloads of at most ${recordBytesMax} bytes`, "more", found.plans.size);
+      found.plans.set(id, plan);
+      found.lines.push(line);
+    }
+  }
+  if (found.leftCount === 0 || input.limit !== undefined) return found;
+  throw tooMany(`at most ${selectionMax} timers`, String(selectionMax + found.leftCount), selectionMax);
+}
+
+function tooMany(expected: string, got: string, limit: number): KronError {
+  const hint = `Select fewer, or make several changes with a limit of ${limit}`;
+  return optionError("selection", `Expected ${expected} in one change, got ${got}`, hint);
+}
+
+/** The timers of `ids` in their order, or those of the list by id. */
+async function* candidates(asked: Asked, input: Input): AsyncGenerator<TimerRow> {
+  const { action, ids, tenant, prefix, tags, task } = input;
+  if (ids !== undefined) {
+    for (const name of new Set(ids)) {
+      yield getTimer(asked, { id: tenant === undefined ? name : (lookupId(tenant || null, name) ?? "") }) as TimerRow;
+    }
+    return;
+  }
+  const { state = action === "retry" ? [...unendedStates, "dead" as const] : unendedStates } = input;
+  const form = { itemsMax: 256, bytesMax: Number.POSITIVE_INFINITY, write: (row: TimerRow) => row };
+  for await (const { items } of pagesOf(asked, "timer.list", { tenant, prefix, tags, task, state }, form)) yield* items;
+}
+
+function fits(timer: TimerView, { prefix = "", tags, task, state, error }: Input): boolean {
+  const { id, options, lastError } = timer;
+  if (!id.startsWith(prefix) || !hasTags(timer.tags, tags) || state?.includes(timer.state) === false) return false;
+  if (task !== undefined && options.task !== task) return false;
+  if (error === undefined) return true;
+  if (lastError === undefined) return false;
+  const { name, message, code = "" } = lastError;
+  return `${name}: ${message} ${code}`.toLowerCase().includes(error.toLowerCase());
+}
+
+/** The plan for one timer. It throws if the timer cannot be changed, or is no longer in one of the states that were asked for. */
+async function planOf(asked: Asked, id: string, input: Input): Promise<TimerPlan> {
+  const { data, scheduler } = asked.engine;
+  const states = input.state ?? (input.ids === undefined && input.action !== "retry" ? unendedStates : undefined);
+  const plan = await changePlan(asked, id, input).catch((error: unknown) => (): never => {
+    throw error;
+  });
+  return (planning) => {
+    const slot = findTimer(data, id);
+    const state = stateOf(data, slot, scheduler.prospectOf(slot));
+    if (states !== undefined && !states.map(settled).includes(settled(state))) {
+      throw new KronError("KRON_TIMER_STATE", `It is ${state} by now`);
+    }
+    return plan(planning, slot);
+  };
+}
+
+/** The scheduler takes a timer from its queue during a change, so one that was `waiting` then looks `scheduled`. */
+function settled(state: TimerState): TimerState {
+  return state === "waiting" ? "scheduled" : state;
+}
+
+async function changePlan({ engine, commands, history }: Asked, id: string, input: Input): Promise<ChangePlan> {
+  const { action, catchUp = false } = input;
+  switch (action) {
+    case "pause":
+      return planPause;
+    case "resume":
+      return planResume(catchUp);
+    case "cancel":
+      return planCancel;
+    case "trigger":
+      return commands.planTrigger(undefined);
+    case "retry":
+      return new RunCommands(engine, commands, history).planRetry(id, findTimer(engine.data, id));
+    default:
+      return unreachable(action);
+  }
+}
+
+function lineOf({ action }: Input, { timerId }: Line, outcome: Outcome | undefined): Line {
+  if (outcome === undefined) return { timerId, changed: false, reason: nothingToDo[action] };
+  if (outcome.kind === "refused") return { timerId, changed: false, reason: outcome.reason, code: outcome.code };
+  return outcome.kind === "run"
+    ? { timerId, changed: true, runId: formatRunId(outcome.id) }
+    : { timerId, changed: true };
+}
