@@ -129,6 +129,8 @@ export class App {
   readonly executing = new Map<string, number>();
   /** Checks since its last message. */
   silentChecks = 0;
+  /** Whether only its thread has spoken since then. */
+  isComputing = false;
   /** Whether the next check looks at it. An idle process of this machine is not woken by pings. */
   isWatched = false;
   isRegistering = false;
@@ -318,6 +320,7 @@ export class Apps {
     app.session = session;
     app.state = "starting";
     app.silentChecks = 0;
+    app.isComputing = false;
     this.#ownBusyCount += (Number(connection.isOwn) - Number(app.isOwn)) * app.busyCount;
     app.isOwn = connection.isOwn;
     if (this.#isLeading) this.#compare(app, session, new Set(tokens));
@@ -325,6 +328,7 @@ export class Apps {
       if (app.session !== session) return;
       if (app.silentChecks >= silentChecksMin) this.#parts.onRoom();
       app.silentChecks = 0;
+      app.isComputing = false;
       for (const message of messages) if (app.session === session) this.#receive(app, session, message);
       this.#noteIdle();
     });
@@ -415,7 +419,9 @@ export class Apps {
   /** That thread has spoken. This renews the lease, but the application cannot begin runs now. */
   noteComputing(id: string): void {
     const app = this.#byId.get(id);
-    if (app !== undefined) app.silentChecks = Math.min(app.silentChecks, silentChecksMin);
+    if (app === undefined) return;
+    app.isComputing = true;
+    app.silentChecks = Math.min(app.silentChecks, silentChecksMin);
   }
 
   /** A start for this worker was proposed (`by` 1), or was settled (-1). */
@@ -614,7 +620,7 @@ export class Apps {
       return;
     }
     app.silentChecks += 1;
-    if (this.#isBlocked(app)) this.lose(app, "did not react", true);
+    if (this.#isBlocked(app, condition)) this.lose(app, "did not react", true);
     else if (hasLeaseEnded(app, condition)) this.lose(app, `was silent for ${app.silentChecks - 1} s`);
     else {
       if (session?.pings.length === 0) ping(session, () => undefined);
@@ -622,9 +628,13 @@ export class Apps {
     }
   }
 
-  /** Whether it does not answer, although an attempt should have ended. One without a connection may still bring the end. */
-  #isBlocked(app: App): boolean {
-    const checksMin = app.session === undefined ? leaseChecks + 1 : silentChecksMin;
+  /**
+   * Whether it does not answer, although an attempt should have ended. That costs it all its attempts. So one that is only frozen or cut
+   * off has its whole lease to bring their ends.
+   */
+  #isBlocked(app: App, condition: ProcessCondition): boolean {
+    const isWorking = condition === "unknown" ? app.isComputing : condition !== "stopped";
+    const checksMin = app.session !== undefined && isWorking ? silentChecksMin : leaseChecks + 1;
     return app.silentChecks >= checksMin && this.#attemptsOf(app).some((attempt) => this.#isOver(attempt));
   }
 

@@ -295,6 +295,26 @@ for (const isRemote of [false, true]) {
     equal([frozen.began, app.attempts.tokens], [[], []]);
   });
 
+  test(`a short freeze of a process on ${where} machine costs no run, even if another one times out meanwhile`, async () => {
+    const { rig, app } = await working(1_000, { isRemote });
+    await app.add("hasty", { after: 0, timeout: 10, grace: 10, retry: false }, hang);
+    app.halt("stopped");
+    await rig.clock.advance("8s");
+    await app.wake();
+    await rig.clock.advance("1s");
+    equal([rig.runEvents("t"), rig.history("hasty")[0]?.failures[0]?.outcome, app.closings], [once, "TIMED_OUT", []]);
+  });
+
+  test(`a process on ${where} machine that computes beyond a timeout loses its runs`, async () => {
+    const { rig, app } = await working(600_000, { isRemote }, { timeout: "5s", grace: "1s" });
+    app.halt("computing");
+    for (let second = 0; second < 10; second += 2) {
+      if (isRemote) rig.engine.apps.noteComputing(app.attempts.id);
+      await rig.clock.advance("2s");
+    }
+    equal(app.closings, ["blocked"]);
+  });
+
   test(`a process on ${where} machine that computes keeps its runs, and gets no new ones meanwhile`, async () => {
     const { rig, app } = await working(1_000, { isRemote });
     await app.add("later", { after: "30s" }, () => undefined);
