@@ -14,6 +14,7 @@ import { isPlainObject } from "../core/options/option-reader.ts";
 import type { PgPool, PgResult } from "../ports.ts";
 import { systemClock } from "../system/system.ts";
 import { pause, within } from "../system/waiting.ts";
+import { ReservingPool } from "./reserving-pool.ts";
 
 /** Executes one statement. */
 export type Query = (text: string, values?: readonly unknown[]) => Promise<PgResult>;
@@ -90,10 +91,11 @@ export class Database {
    * Connects with the first statement. Throws `KRON_STORE_UNUSABLE` when `pg` is not installed.
    *
    * Of a pool of the driver it uses only the options. Requests of the application may have all its connections while they wait for Kron.
+   * Of another pool it keeps one connection, unless `connectionsMax` is given: that is for work for which no request waits.
    */
-  static open(place: string | PgPool, connectionsMax = connectionsUsual): Database {
+  static open(place: string | PgPool, connectionsMax?: number): Database {
     const limits = {
-      max: connectionsMax,
+      max: connectionsMax ?? connectionsUsual,
       min: 0,
       idleTimeoutMillis: unusedMs,
       maxLifetimeSeconds: lifeSeconds,
@@ -108,8 +110,11 @@ export class Database {
       return new Database(own, own);
     }
     const Pool = poolClassOf(place);
-    if (Pool === undefined) return new Database(place, undefined);
     const given = place as DriverPool;
+    if (Pool === undefined) {
+      const keepsOne = connectionsMax === undefined && Object(given.options).max !== 1;
+      return new Database(keepsOne ? new ReservingPool(place) : place, undefined);
+    }
     // The driver hides the password from a copy.
     const own = new Pool({ ...given.options, password: given.options.password, ...limits }, given.Client);
     for (const listener of given.listeners("connect")) own.on("connect", listener);
@@ -229,6 +234,7 @@ export class Database {
   /** Closes its connections, also those on which the server does not answer; a pool that it was given stays open. */
   async close(): Promise<void> {
     this.#isClosed = true;
+    if (this.#pool instanceof ReservingPool) this.#pool.end();
     if (this.#own !== undefined) await within(systemClock(), this.#own.end().catch(ignore), endMsMax);
   }
 }

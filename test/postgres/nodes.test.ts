@@ -102,6 +102,28 @@ else {
     await pool.end();
   });
 
+  test("the same holds for a pool that connects in its own way, also after its connection was ended", async () => {
+    const { Pool } = createRequire(import.meta.url)("pg") as {
+      Pool: new (options: object) => PgPool & { on(event: string, listener: () => void): void; end(): Promise<void> };
+    };
+    const inner = new Pool({ connectionString: stores.url, max: 3, application_name: "own-way" });
+    inner.on("error", () => undefined);
+    const pool: PgPool = { connect: () => inner.connect(), query: (text, values) => inner.query(text, values) };
+    const kron = node("own_way", { pool });
+    await kron.start();
+    await stores.pool.query(
+      "select pg_terminate_backend(pid, 30000) from pg_stat_activity where application_name = 'own-way'",
+    );
+    await echo(kron, 0);
+    const request = async (payload: number): Promise<void> => {
+      const client = await pool.connect();
+      await echo(kron, payload).finally(() => client.release());
+    };
+    await Promise.all([1, 2, 3, 4, 5, 6].map(request));
+    await kron.shutdown();
+    await inner.end();
+  });
+
   test("start() rejects with the address of a database that is not there, and works when it is", async () => {
     const relay = await Relay.to(await freePort());
     const { port } = new URL(stores.url);
