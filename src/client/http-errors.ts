@@ -30,7 +30,13 @@ const notTaken: Refusal = {
 const textCharsMax = 1_000;
 
 /** Temporary errors. All others are final. */
-const passing = ["KRON_UNREACHABLE", "KRON_DISCONNECTED", "KRON_DEADLINE", "KRON_STOPPED"] as const;
+const passing = [
+  "KRON_UNREACHABLE",
+  "KRON_DISCONNECTED",
+  "KRON_DEADLINE",
+  "KRON_STOPPED",
+  "KRON_OUTCOME_UNKNOWN",
+] as const;
 
 /** Whether the same request may succeed later. */
 export function mayPass(error: unknown): boolean {

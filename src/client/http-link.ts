@@ -6,13 +6,13 @@
  */
 
 import type { IncomingMessage } from "node:http";
-import { codeOf, isKronError, KronError, type KronErrorCode } from "../core/errors.ts";
+import { codeOf, isKronError, KronError, type KronErrorCode, outcomeUnknown } from "../core/errors.ts";
 import { addressText } from "../core/options/option-reader.ts";
 import type { Clock, Random } from "../ports.ts";
 import { ExchangeError, type HttpAnswer, type HttpConnections, readAnswer } from "../system/http-connections.ts";
 import { pause } from "../system/waiting.ts";
 import { leaderAddress, type ServerAddress } from "./connection-options.ts";
-import { Backoff, jsonOf, type Refusal, refusalOf, refusedWith } from "./http-errors.ts";
+import { Backoff, jsonOf, mayPass, type Refusal, refusalOf, refusedWith } from "./http-errors.ts";
 
 /** What `HttpLink` needs. */
 export interface HttpLinkParts {
@@ -85,7 +85,7 @@ export class HttpLink {
 
   /**
    * Sends a request and returns the response. Rejects with the error of the server; with `KRON_UNREACHABLE` when nothing listens,
-   * `KRON_DISCONNECTED` when the outcome is unknown, `KRON_DEADLINE`, or `KRON_CANCELLED`.
+   * `KRON_OUTCOME_UNKNOWN` when a change has no answer, `KRON_DISCONNECTED` or `KRON_DEADLINE` when a read has none, or `KRON_CANCELLED`.
    */
   async exchange(request: ApiRequest): Promise<ApiAnswer> {
     const { clock } = this.#parts;
@@ -98,6 +98,8 @@ export class HttpLink {
     signal?.addEventListener("abort", cancel, { once: true });
     try {
       return await attempts.run();
+    } catch (error) {
+      throw attempts.mayHaveChanged && mayPass(error) ? outcomeUnknown(error as KronError) : error;
     } finally {
       cancelWait();
       signal?.removeEventListener("abort", cancel);
@@ -153,8 +155,8 @@ class Attempts {
   readonly #unreachable = new Set<string>();
   /** How the last connection was lost, and what may help. */
   lastLoss: string | undefined;
-  /** Set when the answer to a change was lost. The change may have been made. */
-  #unknown: KronError | undefined;
+  /** Whether a change was sent and has no answer. */
+  mayHaveChanged = false;
   #redirects = 0;
   #unanswered = 0;
   /** Whether a follower should forward the request to the leader. */
@@ -211,6 +213,7 @@ class Attempts {
       if (isLost || isKronError(error, "KRON_DEADLINE")) {
         this.#link.leave(to);
         this.#link.hide(to);
+        if (method !== "GET" && (!isLost || error.wasSent)) this.mayHaveChanged = true;
       }
       if (!isLost) throw error;
       if (error.wasSent) await this.#lost(to, error);
@@ -249,12 +252,9 @@ class Attempts {
 
   async #lost(to: ServerAddress, cause: ExchangeError): Promise<void> {
     const message = `The connection to ${addressText(to)} was lost before the answer came: ${cause.message}`;
-    const hint = "The request may have been carried out: check before you repeat it";
-    const error = new KronError("KRON_DISCONNECTED", message, { cause, hint });
     // A server with TLS closes connections without it.
     this.lastLoss = to.isSecure ? message : `${message}; if it has TLS, write https://${addressText(to)}`;
-    if (!this.#request.isRepeatable) throw error;
-    if (this.#request.method !== "GET") this.#unknown ??= error;
+    if (!this.#request.isRepeatable) throw new KronError("KRON_DISCONNECTED", message, { cause });
     await this.#wait();
   }
 
@@ -264,8 +264,6 @@ class Attempts {
     const isKnown = this.#unreachable.has(text);
     this.#unreachable.add(text);
     if (this.#parts.addresses.every((address) => this.#unreachable.has(addressText(address)))) {
-      // An earlier attempt may have made the change, even if nothing listens now.
-      if (this.#unknown !== undefined) throw this.#unknown;
       const message = `Expected a server at ${text}: ${cause.message.trim()}`;
       throw new KronError("KRON_UNREACHABLE", message, { cause, hint: hintFor(cause, text) });
     }
@@ -277,6 +275,9 @@ class Attempts {
     this.lastLoss = undefined;
     const refusal = refusalOf(answer);
     const isUnanswered = unansweredCodes.has(refusal.code) && this.#request.isRepeatable;
+    // A proxy answers 502 or 504 also if the server has got the request.
+    const isOpen = isUnanswered || (refusal.code === undefined && (answer.status === 502 || answer.status === 504));
+    if (isOpen && this.#request.method !== "GET") this.mayHaveChanged = true;
     if (refusal.error === "not_leader") await this.#redirected(to, refusal);
     else if (isUnanswered || (passingStatuses.has(answer.status) && isPassing(refusal.code))) {
       this.#link.leave(to);

@@ -126,6 +126,21 @@ export function isKronError(error: unknown, code?: KronErrorCode): error is Kron
   return error instanceof KronError && (code === undefined || error.code === code);
 }
 
+/** Whether a call may have arrived, but has got no answer. */
+export function isUnanswered(error: unknown): error is KronError {
+  return isKronError(error) && ["KRON_DISCONNECTED", "KRON_DEADLINE", "KRON_OUTCOME_UNKNOWN"].includes(error.code);
+}
+
+/** The error for a change that `isUnanswered`. */
+export function outcomeUnknown(cause: KronError): KronError {
+  if (cause.code === "KRON_OUTCOME_UNKNOWN") return cause;
+  const hint = "Check whether the change was made before you repeat it. A job with an id of your own is made only once";
+  return new KronError("KRON_OUTCOME_UNKNOWN", `The change was sent, but its answer is missing: ${cause.message}`, {
+    cause,
+    hint: cause.code === "KRON_DEADLINE" && cause.hint ? `${hint}. ${cause.hint}` : hint,
+  });
+}
+
 /** The message of an error, or any other thrown value as a string. */
 export function messageOf(thrown: unknown): string {
   try {

@@ -11,7 +11,7 @@ import type { FinishedOptions, RunResult } from "../api/finished.ts";
 import type { ImplementedName } from "../api/implementations.ts";
 import { type AnswerOf, type InputOf, operations, takesRequestId } from "../api/operations.ts";
 import type { KronSettings } from "../config/kron-options.ts";
-import { isKronError, KronError } from "../core/errors.ts";
+import { isKronError, isUnanswered, KronError, outcomeUnknown } from "../core/errors.ts";
 import { asksForRun } from "../core/schedule-plan.ts";
 import { appLeaseMs } from "../core/state/worker-table.ts";
 import { FromApp } from "../engine/app-protocol.ts";
@@ -440,20 +440,6 @@ export class Attached implements Runtime {
     settings.logger.error({ code: error.code, hint: error.hint }, error.message);
     events.emit("warning", error);
   }
-}
-
-/** Whether a call may have arrived, but has got no answer. */
-export function isUnanswered(error: unknown): error is KronError {
-  return isKronError(error) && ["KRON_DISCONNECTED", "KRON_DEADLINE", "KRON_OUTCOME_UNKNOWN"].includes(error.code);
-}
-
-/** The error for a change that `isUnanswered`. */
-export function outcomeUnknown(cause: KronError): KronError {
-  if (cause.code === "KRON_OUTCOME_UNKNOWN") return cause;
-  return new KronError("KRON_OUTCOME_UNKNOWN", `The change was sent, but its answer is missing: ${cause.message}`, {
-    cause,
-    hint: "Check whether the change was made before you repeat it. A job with an id of your own is made only once",
-  });
 }
 
 /** Gives an id to a call that asks for a run, so that it has no further effect when it is repeated. */

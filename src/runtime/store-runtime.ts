@@ -7,7 +7,7 @@
 import type { ImplementedName } from "../api/implementations.ts";
 import type { AnswerOf } from "../api/operations.ts";
 import { type InputOf, operations, takesRequestId } from "../api/operations.ts";
-import { isKronError, KronError } from "../core/errors.ts";
+import { isKronError, isUnanswered, KronError, outcomeUnknown } from "../core/errors.ts";
 import type { ScheduleResult } from "../engine/commands.ts";
 import type { Registration } from "../engine/registration.ts";
 import type { Clock } from "../ports.ts";
@@ -16,7 +16,7 @@ import type { Callback } from "../runners/callback-context.ts";
 import { randomId, systemClock } from "../system/system.ts";
 import { pause } from "../system/waiting.ts";
 import { AppAttempts } from "./app-attempts.ts";
-import { Attached, isUnanswered, outcomeUnknown, type Successor, withRequestId } from "./attached.ts";
+import { Attached, type Successor, withRequestId } from "./attached.ts";
 import { AttachedEvents } from "./attached-events.ts";
 import { shutdownTimeout, stoppedEarly } from "./call-arguments.ts";
 import { EmbeddedRuntime, type EmbeddedRuntimeParts } from "./embedded-runtime.ts";

@@ -167,14 +167,14 @@ test("a server that takes requests and never answers is left for another", async
   const frozen = await serve(() => undefined);
   const server = await serve(() => ({ json: "here" }));
   const link = linkTo(frozen.address, server.address);
-  assert.is((await failureOf(link.request({ ...post, deadlineMs: 50 }))).code, "KRON_DEADLINE");
+  assert.is((await failureOf(link.request({ ...post, deadlineMs: 50 }))).code, "KRON_OUTCOME_UNKNOWN");
   assert.is(await link.request(post), "here");
 
   const other = linkTo(frozen.address, server.address);
   assert.is(await other.request({ ...get, answerMs: 50, deadlineMs: 25_000 }), "here", "within one request");
   const late = { ...post, answerMs: 50, deadlineMs: 200 };
   const error = await failureOf(linkTo(frozen.address, server.address).request(late));
-  assert.is(error.code, "KRON_DEADLINE", "what must not be done twice is not sent twice");
+  assert.is(error.code, "KRON_OUTCOME_UNKNOWN", "what must not be done twice is not sent twice");
 });
 
 test("a leader that only the other nodes reach is asked by way of them, and not waited for again and again", async () => {
@@ -210,7 +210,7 @@ test("a lost answer is asked for again only when the second request does no more
   });
   const link = linkTo(server.address);
   assert.is(await link.request(get), 2);
-  assert.is((await failureOf(link.request(post))).code, "KRON_DISCONNECTED");
+  assert.is((await failureOf(link.request(post))).code, "KRON_OUTCOME_UNKNOWN");
   assert.is(asked, 3);
 });
 
@@ -218,8 +218,8 @@ test("a change may have been made if the server ends before its answer, and the 
   const server = await HttpDouble.listen(() => void server.close());
   const link = linkTo(server.address);
   const error = await failureOf(link.request({ ...post, isRepeatable: true }));
-  assert.is(error.code, "KRON_DISCONNECTED");
-  assert.match(error.hint ?? "", "may have been carried out");
+  assert.is(error.code, "KRON_OUTCOME_UNKNOWN");
+  assert.match(error.hint ?? "", "Check whether the change was made");
   assert.is((await failureOf(link.request({ ...post, isRepeatable: true }))).code, "KRON_UNREACHABLE");
 });
 
@@ -228,7 +228,7 @@ test("a request that waited for a connection counts as sent when its answer is l
   const link = linkTo(server.address);
   // As many as there may be connections.
   const others = Array.from({ length: 64 }, () => link.request(post));
-  assert.is((await failureOf(link.request({ ...post, path: "/v1/last" }))).code, "KRON_DISCONNECTED");
+  assert.is((await failureOf(link.request({ ...post, path: "/v1/last" }))).code, "KRON_OUTCOME_UNKNOWN");
   await Promise.all(others);
   assert.is(server.asked.length, 65);
 });

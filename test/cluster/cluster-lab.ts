@@ -27,7 +27,7 @@ const steadily = { every: everyMs, retry, overlap: "allow", history: { count: 10
  * Errors after which a change that may be repeated is asked for again: no node is there, the answer was lost with one, or the
  * leader's disk is full.
  */
-const passing: readonly KronErrorCode[] = ["KRON_UNREACHABLE", "KRON_DISCONNECTED", "KRON_DISK_FULL"];
+const passing: readonly KronErrorCode[] = ["KRON_UNREACHABLE", "KRON_OUTCOME_UNKNOWN", "KRON_DISK_FULL"];
 const linesTold = 20;
 const lineCharsTold = 500;
 const changePauseMs = 50;

@@ -1,7 +1,15 @@
 import { runInNewContext } from "node:vm";
 import * as assert from "uvu/assert";
 import { AssertionError, assert as insist, unreachable } from "../../src/core/assert.ts";
-import { codeOf, ERROR_CODES, isKronError, KronError, messageOf } from "../../src/core/errors.ts";
+import {
+  codeOf,
+  ERROR_CODES,
+  isKronError,
+  isUnanswered,
+  KronError,
+  messageOf,
+  outcomeUnknown,
+} from "../../src/core/errors.ts";
 import { suite } from "../support/suite.ts";
 
 const test = suite("errors");
@@ -9,6 +17,16 @@ const test = suite("errors");
 test("codeOf() reads errors of another realm, as those of Node are under Jest", () => {
   assert.is(codeOf(runInNewContext('Object.assign(new Error("gone"), { code: "ENOENT" })')), "ENOENT");
   for (const error of [new Error("bare"), undefined, null, "ENOENT"]) assert.is(codeOf(error), undefined);
+});
+
+test("a change without an answer has an unknown outcome, with the hint of its deadline", () => {
+  const late = new KronError("KRON_DEADLINE", "late", { hint: "Write https" });
+  assert.equal([late, new KronError("KRON_CONFLICT", "no"), new Error("no")].map(isUnanswered), [true, false, false]);
+  const unknown = outcomeUnknown(late);
+  assert.equal([unknown.code, unknown.cause], ["KRON_OUTCOME_UNKNOWN", late]);
+  assert.match(unknown.hint ?? "", /only once\. Write https$/);
+  assert.match(outcomeUnknown(new KronError("KRON_DISCONNECTED", "cut")).hint ?? "", /only once$/);
+  assert.is(outcomeUnknown(unknown), unknown);
 });
 
 test("a KronError has its code, and what else it was given", () => {
