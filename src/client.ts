@@ -22,6 +22,7 @@ export type {
   TimerChanges,
   TimersFilter,
 } from "./api/params.ts";
+export type { SearchQuery } from "./api/search-query.ts";
 export type { WorkerInfo } from "./api/work-api.ts";
 export {
   Client,
@@ -38,6 +39,14 @@ export type { AttemptOptions, Job, JobOptions, TaskOptions, WorkerTaskOptions } 
 export type { ScheduleOptions, TimerOptions } from "./core/options/options.ts";
 export type { StandardSchema } from "./core/payload-schema.ts";
 export { NonRetriableError, RetryAfterError } from "./core/retry.ts";
-export type { HistoryEntry, RunView, TimerState, TimerView } from "./core/views.ts";
+export type {
+  HistoryEntry,
+  RunView,
+  SearchItem,
+  SearchPage,
+  SearchState,
+  TimerState,
+  TimerView,
+} from "./core/views.ts";
 export type { Callback, RunContext, RunLog } from "./runners/callback-context.ts";
 export type { TlsOptions } from "./system/http-connections.ts";

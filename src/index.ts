@@ -25,6 +25,7 @@ export type {
   TimersFilter,
 } from "./api/params.ts";
 export type { PausedTimer, PauseResult, RuntimeView } from "./api/results.ts";
+export type { SearchQuery } from "./api/search-query.ts";
 export { Client, type ClientOptions } from "./client/client.ts";
 export type { ConnectionOptions, TokenSource } from "./client/connection-options.ts";
 export { Worker, type WorkerOptions } from "./client/worker.ts";
@@ -52,7 +53,17 @@ export { NonRetriableError, RetryAfterError } from "./core/retry.ts";
 export type { Pause } from "./core/state/pauses.ts";
 export type { Cron, DayMatch, DstPolicy } from "./core/time/cron.ts";
 export type { DurationInput } from "./core/time/duration.ts";
-export type { AttemptView, ErrorInfo, HistoryEntry, RunView, TimerState, TimerView } from "./core/views.ts";
+export type {
+  AttemptView,
+  ErrorInfo,
+  HistoryEntry,
+  RunView,
+  SearchItem,
+  SearchPage,
+  SearchState,
+  TimerState,
+  TimerView,
+} from "./core/views.ts";
 export type { ChangeResult, ScheduleResult, TriggerResult } from "./engine/commands.ts";
 export type {
   ClockEvent,

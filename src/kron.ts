@@ -39,6 +39,7 @@ import {
   type TimersFilter,
 } from "./api/params.ts";
 import type { PauseResult, RuntimeView } from "./api/results.ts";
+import { fillPage, readSearchQuery, type SearchQuery } from "./api/search-query.ts";
 import type { ConnectionSettings } from "./client/connection-options.ts";
 import { checkKronOptions, type KronOptions, type KronSettings } from "./config/kron-options.ts";
 import { takeCallback, type WorkChoice, withZone } from "./config/schedule-call.ts";
@@ -50,7 +51,7 @@ import { defaultDrainMs, optionError, type RawOptions } from "./core/options/opt
 import type { PlainData, ScheduleOptions } from "./core/options/options.ts";
 import type { SchemaInput, SchemaOutput, StandardSchema } from "./core/payload-schema.ts";
 import type { Pause } from "./core/state/pauses.ts";
-import type { HistoryEntry, RunView, TimerRow, TimerView } from "./core/views.ts";
+import type { HistoryEntry, RunView, SearchPage, TimerRow, TimerView } from "./core/views.ts";
 import type { ChangeResult, ScheduleResult } from "./engine/commands.ts";
 import { EventHub } from "./engine/event-hub.ts";
 import { checkEventName } from "./engine/event-types.ts";
@@ -102,6 +103,7 @@ type OtherMethod =
   | "enqueue"
   | "within"
   | "list"
+  | "search"
   | "runs"
   | "run"
   | "pauseAll"
@@ -318,6 +320,7 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
       enqueue: async (first: string, ...more: unknown[]) => named(await this.#enqueueOf(tenant, first, more)),
       within: (transaction: Transaction) => this.#withinOf(tenant, transaction),
       list: (filter: TimersFilter = {}) => this.#listOf(tenant, filter),
+      search: (query: string | SearchQuery = {}) => this.#searchOf(tenant, query),
       runs: (filter: RunsFilter = {}) => this.#runsOf(tenant, filter),
       changeSelection: (...asked: [unknown, unknown, unknown]) => this.#changeSelectionOf(tenant, ...asked),
       run: (runId: string) => this.#runOf(tenant, runId),
@@ -526,6 +529,19 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
   async #listOf(tenant: Tenant, filter: TimersFilter): Promise<TimerView[]> {
     const rows = await this.#read("timer.list", { ...readFilter("timer.list", filter), tenant: tenant ?? "" });
     return rows.map(({ timer }) => timer);
+  }
+
+  /**
+   * Finds runs and jobs of the timers without a tenant: those that have not ended, then the finished ones, newest first. A string is read as
+   * the words of `kron search`: `"dead mail since:yesterday"`. Rejects with `KRON_OPTION_INVALID`.
+   */
+  async search(query: string | SearchQuery = {}): Promise<SearchPage> {
+    return this.#searchOf(null, query);
+  }
+
+  async #searchOf(tenant: Tenant, query: string | SearchQuery): Promise<SearchPage> {
+    const input = { ...readSearchQuery(query, this.#settings.timezone), tenant: tenant ?? "" };
+    return fillPage((part) => this.#read("search", part), input);
   }
 
   /** Finished occurrences of a timer, newest first. Rejects with `KRON_TIMER_NOT_FOUND`. */

@@ -59,6 +59,7 @@ export const implementations = {
   "all.pause": pauseAll,
   "all.resume": resumeAll,
   "pause.list": listPauses,
+  search: async (asked, input, signal) => (await import("./search.ts")).search(asked, input, signal),
   "run.status": getRun,
   "run.cancel": (asked, input) => onOwnRun(asked, input, (runs) => runs.cancel(input.runId)),
   "run.retry"(asked, input) {

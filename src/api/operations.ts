@@ -7,10 +7,11 @@
 
 import type { ClusterView } from "../cluster/cluster-control.ts";
 import { jobsMax } from "../core/options/job-options.ts";
+import { runOutcomes } from "../core/outcome.ts";
 import type { Pause } from "../core/state/pauses.ts";
 import { tagCharsMax, tagsMax } from "../core/tags.ts";
-import type { HistoryEntry, RunView, TimerRow } from "../core/views.ts";
-import { runStates, timerStates } from "../core/views.ts";
+import type { HistoryEntry, RunView, SearchPage, TimerRow } from "../core/views.ts";
+import { runStates, searchStates, timerStates } from "../core/views.ts";
 import type { CutRun } from "../engine/attempt.ts";
 import type { ScheduleResult } from "../engine/commands.ts";
 import { type EventType, eventTypeNames } from "../engine/event-types.ts";
@@ -31,6 +32,7 @@ import {
   anything,
   choice,
   count,
+  either,
   flag,
   gives,
   instant,
@@ -70,7 +72,7 @@ export interface Operation {
   readonly input?: ObjectSchema<object>;
   readonly output?: Schema<unknown>;
   /** Set if the output is a view, which is a tuple on the socket (`wire-views.ts`). A stream of views is a list, and comes in pages. */
-  readonly view?: "timer" | "history" | "run";
+  readonly view?: "timer" | "history" | "run" | "search";
   /**
    * What `kron timer` and the live view print after a change, and after one that had no effect. Only changes of one timer have these messages;
    * with them, both offer the operation without further code.
@@ -115,6 +117,7 @@ const limit = optional(count("Default all", 1));
 const cursor = optional(text("The `next` of a page, to continue after it"));
 const tags = optional(list(text("", { min: 1, max: tagCharsMax }), "Only those with all of these tags", tagsMax));
 const partOfId = text("A part of the id", { min: 1, max: 200 });
+const searchText = text("", { min: 1, max: 1_000 });
 const timerSorts = ["id", "next", "last", "duration", "state", "failed"] as const;
 const runBegun = choice(["running", "waiting"]);
 
@@ -396,6 +399,36 @@ export const operations = {
     output: gives<readonly TaskView[]>(
       "`[{ task, pids, workers, waitingCount, … }]`: which process has each task, see [json.md](json.md#timers-and-runs)",
     ),
+  },
+  search: {
+    ...read,
+    summary: "Find runs and jobs of all timers: those that have not ended, then the finished ones, newest first",
+    input: object({
+      words: optional(
+        text("Such as `dead mail since:yesterday`; also `task:`, `tag:`, `id:`, `error:`, `until:`, `late`", {
+          max: 1_000,
+        }),
+      ),
+      id: optional(text("The id of a timer or job", { min: 1, max: 200 })),
+      prefix: optional(text("The beginning of the id", { max: 200 })),
+      runId: optional(text("The id of a run", { max: 200 })),
+      task: optional(text("", { max: 200 })),
+      tags,
+      outcome: optional(list(choice(runOutcomes), "Finished with one of these", 10)),
+      state: optional(list(choice(searchStates), "Or in one of these states", 10)),
+      text: optional(list(searchText, "Each is in an id, a tag, an error, the payload or a log line", 20)),
+      error: optional(text("A part of an error", { min: 1, max: 1_000 })),
+      since: optional(either(text(), count(), "An instant, a day, `today`, `yesterday`, or how long ago: `24h`")),
+      until: optional(either(text(), count(), "As `since`")),
+      lateMs: optional(count("Began at least this long after its due time", 1)),
+      timezone: optional(text("In which days begin; default UTC", { max: 100 })),
+      tenant,
+      limit: optional(count("Default 100", 1, 1_000)),
+      cursor,
+    }),
+    output: gives<SearchPage>("`[next, searchedToMs, …items]`; with `next` there may be more, even after few items"),
+    view: "search",
+    http: "GET /v1/search",
   },
   "run.list": {
     ...stream,

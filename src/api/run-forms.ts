@@ -1,7 +1,9 @@
 /** Requests and answers about runs and workers over HTTP. Names are those of Kron for Python where it had one. */
 
+import { runOutcomes } from "../core/outcome.ts";
 import { taskLimitMax } from "../core/task-limit.ts";
-import { runStates } from "../core/views.ts";
+import { runStates, searchStates } from "../core/views.ts";
+import { operations } from "./operations.ts";
 import {
   anything,
   choice,
@@ -17,7 +19,7 @@ import {
   optional,
   text,
 } from "./schema.ts";
-import { allTenants, cursor, failures, occurrence, pageLimit } from "./timer-forms.ts";
+import { allTenants, cursor, errorInfo, failures, occurrence, pageLimit } from "./timer-forms.ts";
 
 const workerId = text("Unique within its tenant; 1 to 200 bytes", { min: 1, max: 200 });
 const tasks = list(text("", { max: 200 }), "The tasks of the worker", 1_000);
@@ -51,6 +53,26 @@ const run = object({
   progress: optional(anything("The last progress that its worker reported")),
   failures,
 });
+
+/** What a search has found. */
+const found = object({
+  timerId: text(),
+  tenant: nullable(text()),
+  state: choice(searchStates),
+  atMs: instant("When it has finished; until then its due time"),
+  tags: list(text()),
+  runId: optional(text()),
+  outcome: optional(choice(runOutcomes)),
+  task: optional(text()),
+  payload: optional(anything()),
+  error: optional(errorInfo),
+  delayedBy: optional(text()),
+  entry: optional(occurrence),
+  run: optional(run),
+});
+
+/** The token, or `tenantId`, says whose runs are searched. */
+const { tenant: _, ...searchMembers } = operations.search.input.members;
 
 /** An attempt given to a worker. */
 export const claim = object({
@@ -126,6 +148,17 @@ export const runForms = {
       state: optional(choice(runStates)),
     }),
     answer: list(run),
+  },
+  search: {
+    id: "search",
+    query: object({ ...searchMembers, allTenants }),
+    answer: object({
+      items: list(found),
+      next: optional(
+        text("The `cursor` that continues after these items. With it there may be more, even after few items"),
+      ),
+      searchedToMs: optional(instant("About how far back the search has looked")),
+    }),
   },
   "run.status": { id: "runStatus", answer: nullable(run) },
   "run.wait": {

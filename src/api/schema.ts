@@ -106,9 +106,10 @@ export function list<Item>(items: Schema<Item>, description = "", max?: number):
 }
 
 /** An object with exactly these members. */
-export function object<M extends Members>(members: M): ObjectSchema<ObjectOf<M>> {
+export function object<M extends Members>(members: M): ObjectSchema<ObjectOf<M>> & { readonly members: M } {
   const entries = Object.entries(members);
   return {
+    members,
     json: {
       type: "object",
       properties: Object.fromEntries(entries.map(([name, member]) => [name, member.json])),

@@ -9,7 +9,7 @@ import { KronError } from "../core/errors.ts";
 import { lookupId } from "../core/ids.ts";
 import { sharedOptions } from "../core/options/definition-options.ts";
 import { noTags } from "../core/tags.ts";
-import type { HistoryEntry, RunView, TimerRow, TimerView } from "../core/views.ts";
+import type { HistoryEntry, RunView, SearchItem, SearchPage, TimerRow, TimerView } from "../core/views.ts";
 import type { CallOptions, IpcClient } from "../ipc/client.ts";
 import { systemClock } from "../system/system.ts";
 import {
@@ -30,7 +30,12 @@ export interface ViewCodec<View> {
 }
 
 /** Makes the codec for one answer, by the `view` of its operation. */
-export const viewCodecs = { timer: rowCodec, history: () => historyCodec, run: () => runCodec } as const;
+export const viewCodecs = {
+  timer: rowCodec,
+  history: () => historyCodec,
+  run: () => runCodec,
+  search: () => searchCodec,
+} as const;
 
 const timerCodec = tupleCodec<TimerView>(
   [
@@ -63,6 +68,31 @@ const runCodec = tupleCodec<RunView>([
   ...(["dueAtMs", "startedAtMs", "retryAtMs", "missedCount", "target", "task", "workerId"] as const),
   ...(["fencingToken", "leaseEndsAtMs", "progress", "failures"] as const),
 ]);
+
+const itemNames = ["timerId", "tenant", "state", "atMs", "tags"] as const;
+const optionalItemNames = ["runId", "outcome", "task", "payload", "error", "delayedBy"] as const;
+const itemCodec = tupleCodec<SearchItem>(itemNames, optionalItemNames);
+const pageCodec = tupleCodec<SearchPage>([], ["next", "searchedToMs"]);
+
+/** The items follow the members of the page, and the entry or run of an item follows its members. Payloads may nest too deep for more levels. */
+const searchCodec: ViewCodec<SearchPage> = {
+  pack: (page) => [...pageCodec.pack(page), ...page.items.map(packItem)],
+  unpack: (tuple) => ({ ...pageCodec.unpack(tuple), items: (tuple as Tuple).slice(2).map(unpackItem) }),
+};
+
+function packItem(item: SearchItem): unknown[] {
+  const { entry, run } = item;
+  return [...itemCodec.pack(item), ...((entry && historyCodec.pack(entry)) ?? (run && runCodec.pack(run)) ?? [])];
+}
+
+function unpackItem(tuple: unknown): SearchItem {
+  const item = itemCodec.unpack(tuple);
+  const rest = (tuple as Tuple).slice(itemNames.length + optionalItemNames.length);
+  if (rest.length === 0) return item;
+  return item.state === "finished"
+    ? { ...item, entry: historyCodec.unpack(rest) }
+    : { ...item, run: runCodec.unpack(rest) };
+}
 
 /** The view of a timer has `options` here. In a tuple it is the definition, from which they follow. */
 const definitionAt = 3;

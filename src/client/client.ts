@@ -11,7 +11,7 @@ import {
   type TriggeredRun,
   triggered,
 } from "../api/finished.ts";
-import { type TimerChange, takesRequestId, type VerbOf } from "../api/operations.ts";
+import { type InputOf, type TimerChange, takesRequestId, type VerbOf } from "../api/operations.ts";
 import type {
   HistoryQuery,
   PauseAllOptions,
@@ -27,6 +27,7 @@ import type {
 import { plainOptions, readCall, readFilter, readHistoryQuery, readPauseCall, readSelection } from "../api/params.ts";
 import type { PauseResult } from "../api/results.ts";
 import type { HttpName, RouteInput, RouteOutput } from "../api/routes.ts";
+import { fillPage, readSearchQuery, type SearchQuery } from "../api/search-query.ts";
 import type { TimerAnswer } from "../api/timer-forms.ts";
 import type { WorkerInfo } from "../api/work-api.ts";
 import { type Job, type JobOptions, readEnqueue } from "../core/options/job-options.ts";
@@ -35,7 +36,7 @@ import type { PlainData, ScheduleOptions } from "../core/options/options.ts";
 import { checkPayload } from "../core/payload.ts";
 import type { Pause } from "../core/state/pauses.ts";
 import { type DurationInput, parseDuration } from "../core/time/duration.ts";
-import type { HistoryEntry, RunView, TimerView } from "../core/views.ts";
+import type { HistoryEntry, RunView, SearchPage, TimerView } from "../core/views.ts";
 import type { ChangeResult } from "../engine/commands.ts";
 import type { RetryResult, RunCancelResult } from "../engine/run-commands.ts";
 import { withCallerStacks, withStackOfNew } from "../system/caller-stack.ts";
@@ -262,6 +263,20 @@ export class Client implements Disposable {
   async history(id: string, query: HistoryQuery = {}): Promise<HistoryEntry[]> {
     const asked = readHistoryQuery(readId(id), query);
     return (await (await this.#open()).list("timer.history", asked, this.#terms, asked.limit)) as HistoryEntry[];
+  }
+
+  /** Finds runs and jobs as `kron.search` does, among those of the timers in `list`. */
+  async search(query: string | (SearchQuery & TenantsFilter) = {}): Promise<SearchPage> {
+    const { allTenants: given = false, ...others } = typeof query === "string" ? { words: query } : query;
+    const allTenants = readFlag(given, "allTenants");
+    const ask = async (input: InputOf<"search">): Promise<SearchPage> => {
+      const { items, ...page } = await this.#ask("search", { ...input, allTenants });
+      return {
+        ...page,
+        items: items.map((item) => (item.run ? { ...item, run: readRun(item.run) } : item)),
+      } as SearchPage;
+    };
+    return fillPage(ask, readSearchQuery(others));
   }
 
   /** The next `count` (default 10, at most 10,000) due times in epoch milliseconds. */

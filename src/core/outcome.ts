@@ -21,7 +21,8 @@ export function isEnding(value: unknown): value is Ending {
 
 const attemptOutcomes: readonly AttemptOutcome[] = ["SUCCEEDED", "FAILED", "TIMED_OUT", "LOST", "CANCELLED"];
 
-const runOutcomes: readonly RunOutcome[] = ["SUCCEEDED", "DEAD", "CANCELLED", "MISSED", "SKIPPED_OVERLAP"];
+/** Every `RunOutcome`. */
+export const runOutcomes: readonly RunOutcome[] = ["SUCCEEDED", "DEAD", "CANCELLED", "MISSED", "SKIPPED_OVERLAP"];
 
 /** 1 to 5 for a run outcome; 0 is left to mean "none yet". */
 export function outcomeCode(outcome: RunOutcome): number {

@@ -122,6 +122,9 @@ export interface RunView {
 /** The states of a run that has not ended. */
 export const runStates: readonly RunView["state"][] = ["waiting", "running", "retrying"];
 
+/** A run is late if it begins at least this long after its due time. */
+export const lateMsMin = 1_000;
+
 /** One attempt that did not succeed. */
 export interface AttemptView {
   readonly attempt: number;
@@ -162,4 +165,42 @@ export interface HistoryEntry {
   /** The worker that had the last attempt, and its fencing token; only of timers with `task`. */
   readonly workerId?: string;
   readonly fencingToken?: number;
+}
+
+/** What a search has found: a timer that is `scheduled`, `paused` or `waiting`, a run that has not ended, or a `finished` occurrence. */
+export type SearchState = "scheduled" | "paused" | "waiting" | "running" | "retrying" | "finished";
+
+/** Every `SearchState`. */
+export const searchStates: readonly SearchState[] = ["scheduled", "paused", ...runStates, "finished"];
+
+/** One occurrence that a search has found. Members without a value are absent. */
+export interface SearchItem {
+  readonly timerId: string;
+  readonly tenant: Tenant;
+  readonly state: SearchState;
+  /** When it has finished; until then its due time. */
+  readonly atMs: number;
+  readonly tags: readonly string[];
+  readonly runId?: string;
+  readonly outcome?: RunOutcome;
+  readonly task?: string;
+  readonly payload?: unknown;
+  /** Of the last attempt that failed, unless the run has succeeded since. */
+  readonly error?: ErrorInfo;
+  /** What delays it now, as in `TimerView`. */
+  readonly delayedBy?: string;
+  /** All about a finished occurrence. */
+  readonly entry?: HistoryEntry;
+  /** All about a run that has not ended. */
+  readonly run?: RunView;
+}
+
+/** The answer of a search. */
+export interface SearchPage {
+  /** What has not ended comes first. In both parts the newest comes first. */
+  readonly items: readonly SearchItem[];
+  /** The `cursor` that continues after these items; absent if the search has looked at everything. */
+  readonly next?: string;
+  /** About how far back the search has looked; absent if it has looked at no history. */
+  readonly searchedToMs?: number;
 }

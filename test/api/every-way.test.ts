@@ -20,7 +20,7 @@ let attached: Kron;
 /** More than the table of tags keeps as bytes. */
 const manyTags = ["a", ...["x", "y", "z"].map((letter) => letter.repeat(99))];
 
-type Way = Pick<TenantTimers, "list" | "status" | "history" | "runs" | "run" | "nextRuns">;
+type Way = Pick<TenantTimers, "list" | "status" | "history" | "runs" | "run" | "nextRuns" | "search">;
 
 test.before(async () => {
   await rig.start();
@@ -43,6 +43,10 @@ async function answersOf(way: Way) {
     run: await way.run(runs[0]?.runId ?? ""),
     filtered: [await way.list({ state: "retrying", prefix: "f", task: "fail" }), await way.runs({ timerId: "null" })],
     tagged: [await way.list({ tags: ["a"] }), await way.list({ tags: ["a", "b:1"] })].map((found) => found.length),
+    found: [
+      (await way.search("scheduled retrying tag:a")).items,
+      (await way.search("tag:a tag:b:1 error:no ab:1")).items,
+    ],
     ranges: [await way.history("null", { limit: 1, since: 0 }), await way.history("null", { before: new Date(0) })],
     missing: [
       await way.status("none"),
@@ -85,6 +89,10 @@ test("timers, runs and history are the same by every way in", async () => {
       ["later", "acme", "scheduled", undefined],
       ["null", "acme", "scheduled", null],
     ],
+  );
+  equal(
+    own.found.map((items) => items.map(({ timerId }) => timerId).join()),
+    ["later,fails", "fails"],
   );
   equal(own.tagged, [2, 1]);
   equal([runs[0]?.failures[0]?.workerId, (timers[0]?.options.retry || undefined)?.base], ["w", "1h 30m"]);

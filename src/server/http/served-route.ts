@@ -250,13 +250,24 @@ interface Sent {
 
 function sentOf(answer: unknown, { answer: schema, mediaType }: Route, pass: Pass): Sent {
   if (answer instanceof Readable || (typeof answer === "string" && mediaType !== undefined)) return { payload: answer };
-  if (schema.json.type !== "array" || Array.isArray(answer)) return { payload: JSON.stringify(toJson(schema, answer)) };
+  if (schema.json.type !== "array" || Array.isArray(answer)) return { payload: jsonText(schema, answer) };
   if (Symbol.asyncIterator in (answer as object)) {
     const pages = answer as AsyncIterable<readonly unknown[]>;
     return { payload: Readable.from(arrayText(pages, schema, pass), { highWaterMark: 1 }) };
   }
   const { items, next } = answer as Page<unknown>;
-  return { payload: JSON.stringify(toJson(schema, items)), next };
+  return { payload: jsonText(schema, items), next };
+}
+
+/** An application may have put a bigint into a payload. It is sent as digits, so that one payload does not make a whole list fail. */
+function jsonText(schema: Schema<unknown>, answer: unknown): string {
+  const value = toJson(schema, answer);
+  try {
+    return JSON.stringify(value);
+  } catch {
+    // A replacer is slow, so it is used only now.
+    return JSON.stringify(value, (_, member: unknown) => (typeof member === "bigint" ? String(member) : member));
+  }
 }
 
 async function* arrayText(
@@ -269,7 +280,7 @@ async function* arrayText(
     if (page.length === 0) continue;
     // The client decides how long the list takes. After the first page, an error cuts the connection.
     confirm(pass);
-    yield before + JSON.stringify(toJson(schema, page)).slice(1, -1);
+    yield before + jsonText(schema, page).slice(1, -1);
     before = ",";
   }
   yield before === "[" ? "[]" : "]";

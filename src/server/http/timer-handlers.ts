@@ -103,6 +103,8 @@ export function timerHandlers(api: ServerApi, clock: Clock): Handlers<TimerRoute
     },
     "timer.history": ({ tenant, input: { id, limit = 100, ...range } }) =>
       pageOf(api, "timer.history", { ...range, id: idOf(tenant, id) }, limit, (entry) => entry),
+    search: ({ tenant, input: { allTenants, ...query }, caller }) =>
+      api.ask("search", { ...query, tenant: filterOf(tenant, { allTenants }).tenant }, caller.signal),
     "run.list"({ tenant, input }) {
       const { timerId, limit = 100, cursor } = input;
       const asked = { ...filterOf(tenant, input), cursor, timerId: timerId && idOf(tenant, timerId) };
