@@ -6,7 +6,7 @@
 //                            pieces that these share or load later
 //     dist/types             declarations
 //
-// Of other packages the web framework, the validator, chokidar and cron-parser are joined, each into a file without the parts that
+// Of other packages the web framework, the validator, chokidar, cron-parser and the server of MCP are joined, each into a file without the parts that
 // Kron does not use. licences.txt has the terms of all that is in these files.
 
 import { chmodSync, copyFileSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
@@ -77,7 +77,8 @@ const privateMark = "PRIVATE_METHOD_";
 
 const besidePackages = {
   name: "beside-packages",
-  resolveId: (id) => (id in joinedPackages ? { id: `kron:${id}`, external: true } : undefined),
+  resolveId: (id) =>
+    packageOf(id) in joinedPackages ? { id: `kron:${fileOf(packageOf(id))}`, external: true } : undefined,
 };
 
 rmSync(folder, { recursive: true, force: true });
@@ -93,7 +94,7 @@ async function joinCode() {
   let modulesOf;
   const bundle = await rollup({
     input,
-    external: (id) => !(id in joinedPackages) && isPackage(id),
+    external: (id) => !(packageOf(id) in joinedPackages) && isPackage(id),
     treeshake: { moduleSideEffects: (id) => input.includes(id) },
     plugins: [besidePackages, smaller],
     onwarn: warn,
@@ -183,7 +184,7 @@ async function joinPackages() {
     const { metafile } = await build({
       absWorkingDir: dirname(dist),
       stdin: { contents: exported, resolveDir: dirname(dist) },
-      outfile: resolve(folder, `${name}.js`),
+      outfile: resolve(folder, `${fileOf(name)}.js`),
       ...shortLines,
       bundle: true,
       metafile: true,
@@ -246,6 +247,16 @@ async function joinDeclarations() {
     if (fileName === "types") continue;
     writeFileSync(resolve(folder, `${fileName}.d.ts`), forRequire.replace(/'\.\/(?!types)(\w+)\.cjs'/g, "'./$1.js'"));
   }
+}
+
+/** `@scope/name` for `@scope/name/part`. */
+function packageOf(id) {
+  return id.split("/", id.startsWith("@") ? 2 : 1).join("/");
+}
+
+/** The file of a joined package, without its ending. */
+function fileOf(name) {
+  return name.replace("@", "").replace("/", "-");
 }
 
 function isPackage(id) {

@@ -8,6 +8,15 @@ import { isBuiltin } from "node:module";
  * routes with patterns. cron-parser makes a date with each expression, at which nobody looks.
  */
 export const joinedPackages = {
+  "@modelcontextprotocol/server": {
+    exported:
+      'export { Server } from "@modelcontextprotocol/server";\nexport { serveStdio } from "@modelcontextprotocol/server/stdio";',
+    // Its validator checks only answers to questions that a server asks the user. Kron asks none.
+    leftOut: {
+      "@modelcontextprotocol/server/_shims":
+        'export { default as process } from "node:process"; export class DefaultJsonSchemaValidator {}',
+    },
+  },
   ajv: { exported: 'export { Ajv } from "ajv";' },
   chokidar: { exported: 'export { watch } from "chokidar";' },
   "cron-parser": {

@@ -12,7 +12,7 @@ const [tarball] = process.argv.slice(2);
 assert.ok(tarball, "Usage: node scripts/pack-smoke.mjs <tarball>");
 
 const filesMax = 150;
-const bytesMax = 3_000_000;
+const bytesMax = 3_600_000;
 /** With all that it depends on. */
 const installedPackagesMax = 20;
 const installedBytesMax = 40_000_000;

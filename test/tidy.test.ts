@@ -3,8 +3,9 @@
  * (layers, lengths, `any`, clocks, cycles …) stands in `biome.json` and is proven in `tooling/lint.test.ts`.
  */
 
-import { existsSync, readFileSync } from "node:fs";
+import { readFileSync } from "node:fs";
 import { dirname, posix } from "node:path";
+import { pathToFileURL } from "node:url";
 import * as assert from "uvu/assert";
 import { suite } from "./support/suite.ts";
 import { importedModules, repositoryFiles, repositoryPath, type SourceFile } from "./tooling/source-files.ts";
@@ -15,6 +16,9 @@ const files = repositoryFiles();
 const paths = new Set(files.map(({ path }) => path));
 const shipped = files.filter(({ path }) => /^(src|bin)\/.*\.ts$/.test(path));
 const typescript = files.filter(({ path }) => path.endsWith(".ts"));
+const { joinedPackages } = (await import(pathToFileURL(repositoryPath("scripts/joined-packages.mjs")).href)) as {
+  readonly joinedPackages: object;
+};
 const manifest = JSON.parse(readFileSync(repositoryPath("package.json"), "utf8")) as {
   readonly dependencies: Readonly<Record<string, string>>;
   readonly optionalDependencies: Readonly<Record<string, string>>;
@@ -328,8 +332,7 @@ function misplacedImports(within: readonly SourceFile[]): string[] {
   return [...users].flatMap(([name, importers]) => {
     const homes = packageHomes[name];
     const isInstalled = { ...manifest.dependencies, ...manifest.optionalDependencies }[name] !== undefined;
-    if (!isInstalled && !existsSync(repositoryPath(`dist/lib/${name}.js`)))
-      return importers.map((path) => `${path}: ${name} is no dependency`);
+    if (!isInstalled && !(name in joinedPackages)) return importers.map((path) => `${path}: ${name} is no dependency`);
     if (homes === undefined) return new Set(importers).size > 1 ? [`${name} in ${importers.join(", ")}`] : [];
     return importers
       .filter((path) => !homes.some((home) => path === home || (home.endsWith("/") && path.startsWith(home))))

@@ -61,6 +61,20 @@ export function addRuntimeCommands(program: KronCommand): void {
     .example("kron events -f --since 10m", "The last ten minutes, then new events")
     .example("kron events -n 100 --timer backup --jsonl", "The last hundred of one timer, as JSON")
     .does(() => import("../commands/events.ts"), "events");
+  program
+    .command("mcp")
+    .onStore("itself")
+    .description("let an agent read timers and runs, by the Model Context Protocol on stdin and stdout")
+    .option("--allow-changes", "also let it create, change and trigger timers")
+    .repeated("--allow <kind>", "let its timers execute these targets, besides tasks; may be given again", [
+      "http",
+      "command",
+      "module",
+    ])
+    .note("The agent's program starts this command. Write it into the list of MCP servers there.")
+    .example("kron mcp --data-dir /var/lib/app/.kron", "Only reads, and dry runs")
+    .example("kron mcp --allow-changes --allow command", "The agent may schedule commands")
+    .does(() => import("../commands/mcp.ts"), "mcp");
   addSuperviseCommands(program);
   addWorkerCommand(program);
 }

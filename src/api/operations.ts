@@ -158,7 +158,9 @@ export const operations = {
     summary: "Create a timer with a target, or change the options of an existing one",
     input: object({
       id,
-      options: anything("The options of `schedule()`"),
+      options: anything(
+        'The options of `schedule()`: one of `cron`, `every`, `after` and `at`, one of `task`, `command`, `http` and `module`, and any others. For example `{ "cron": "0 2 * * *", "timezone": "Europe/Rome", "task": "report", "payload": 1 }`',
+      ),
       isDeclared: optional(flag("Keep an equal one-shot, as before `start()`")),
       ifAbsent: optional(flag("Refuse if the timer exists")),
       requestId,

@@ -41,6 +41,7 @@ const purposes = {
   sync: ["config/sync", "config/config-timers", "config/schedule-call", "runners/retry-when"],
   outputOfRuns: ["logs/*"],
   journal: ["journal/*", "msgpackr/*"],
+  agents: ["@modelcontextprotocol/*"],
   screen: ["tui/*", "blessed"],
   /** To read the files of a server, and their permissions. */
   auditLog: ["server/audit/*", "journal/files"],
@@ -71,6 +72,7 @@ const expected: Readonly<Record<string, readonly Purpose[]>> = {
   processes: ["ask", "zone", "waiting", "memory"],
   audit: ["zone", "auditLog", "disk", "outputOfRuns", "ask"],
   token: ["tokens", "disk", "zone", "waiting"],
+  mcp: ["ask", "views", "outputOfRuns", "agents"],
   tui: ["ask", "zone", "views", "outputOfRuns", "screen", "memory"],
 };
 

@@ -28,6 +28,7 @@ const outputs = new JsonOutputs(types);
 /** What continues and is for people, or prints a string of its own. */
 const without = [
   "kron top",
+  "kron mcp",
   "kron cluster",
   "kron completion",
   "kron help",
