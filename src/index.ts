@@ -34,9 +34,12 @@ export type { CheckpointOptions, KronOptions, LogOptions } from "./config/kron-o
 export type { OutboxOptions, StoreOptions } from "./config/store-options.ts";
 export type { Isolation, OverlapPolicy } from "./core/definition.ts";
 export { isKronError, KronError, type KronErrorCode } from "./core/errors.ts";
+export type { DeadJob, Notification, NotifiedTimer, NotifyEvent } from "./core/notification.ts";
 export type { AttemptOptions, Job, JobOptions, TaskOptions, WorkerTaskOptions } from "./core/options/job-options.ts";
+export type { NotifyOptions } from "./core/options/notify-options.ts";
 export type { SizeInput } from "./core/options/option-reader.ts";
 export type {
+  ExpectOptions,
   HistoryOptions,
   InstantInput,
   JitterOptions,

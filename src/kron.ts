@@ -41,7 +41,7 @@ import {
 import type { PauseResult, RuntimeView } from "./api/results.ts";
 import { fillPage, readSearchQuery, type SearchQuery } from "./api/search-query.ts";
 import type { ConnectionSettings } from "./client/connection-options.ts";
-import { checkKronOptions, type KronOptions, type KronSettings } from "./config/kron-options.ts";
+import { checkKronOptions, type KronOptions, type KronSettings, ofConfiguration } from "./config/kron-options.ts";
 import { takeCallback, type WorkChoice, withZone } from "./config/schedule-call.ts";
 import type { StoreSettings } from "./config/store-options.ts";
 import { isKronError, KronError } from "./core/errors.ts";
@@ -133,6 +133,7 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
     withCallerStacks(Kron.prototype);
     startPaused = async (kron, drainMs) => {
       kron.#startsPaused = true;
+      kron.#settings = ofConfiguration(kron.#settings);
       kron.#drainMs = drainMs;
       await kron.start();
       return {
@@ -142,7 +143,7 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
     };
   }
 
-  readonly #settings: KronSettings;
+  #settings: KronSettings;
   readonly #recurrences = new Recurrences(systemZones());
   readonly #beforeStart = new BeforeStart(async () => {
     const { FilesCopy } = await import("./runtime/files-engine.ts");

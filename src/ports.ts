@@ -4,7 +4,7 @@
  * Each has one implementation for production, and one for tests that can simulate failures.
  */
 
-import type { TargetSpec } from "./core/definition.ts";
+import type { NotificationFormat, TargetSpec } from "./core/definition.ts";
 import type { KronError } from "./core/errors.ts";
 import type { Ending } from "./core/outcome.ts";
 import type { Entry } from "./core/record.ts";
@@ -292,11 +292,23 @@ export interface AttemptOrder {
   readonly timeoutMs: number;
   /** False if the run is not repeated after an interruption. */
   readonly isRepeatable?: boolean;
+  /** Set for the job of a notification. */
+  readonly notification?: NotificationFormat | undefined;
   readonly payload: unknown;
   /** The same for all attempts of an occurrence; unique to it. */
   readonly idempotencyKey: string;
   /** Grows with every attempt of every timer. A store that remembers the largest token can refuse late writes of old attempts. */
   readonly fencingToken: number;
+}
+
+/** Tells a service outside that a run has begun or ended. */
+export interface Heartbeat {
+  /** The option `heartbeat` of the timer. */
+  readonly url: string;
+  readonly step: "start" | "success" | "failure";
+  readonly timerId: string;
+  /** The same for both steps of a run. */
+  readonly runKey: string;
 }
 
 /** How an attempt ended. `ending` is set if it was ended by force. */

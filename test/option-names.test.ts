@@ -41,6 +41,8 @@ const readers: Readonly<Record<string, (options: never) => unknown>> = {
   RetryOptions: (retry) => hourly({ retry }),
   MisfireOptions: (misfire) => hourly({ misfire }),
   JitterOptions: (jitter) => hourly({ jitter }),
+  ExpectOptions: (expect) => hourly({ expect }),
+  NotifyOptions: (rule: object) => new Kron({ notify: [{ task: "t", ...rule }] }),
   TaskOptions: (options) => new Kron().task("t", options, () => undefined),
   JobOptions: (options) => new Kron().enqueue("t", null, options),
   KronConfig: (exported) => checkConfig({ file: "x.js", exported, flags: {}, environment: {} }, systemZones()),
@@ -182,13 +184,19 @@ test("a flag takes the same kind of value in all commands, and no value is named
 
 test("each option of a timer has the flag of the same name", () => {
   const prefixes = { TimerOptions: "", TargetOptions: "", RetryOptions: "retry.", MisfireOptions: "misfire." };
-  const all = { ...prefixes, JitterOptions: "jitter.", HistoryOptions: "history.", HttpOptions: "http." };
+  const all = {
+    ...prefixes,
+    JitterOptions: "jitter.",
+    ExpectOptions: "expect.",
+    HistoryOptions: "history.",
+    HttpOptions: "http.",
+  };
   const paths = Object.entries(all).flatMap(([owner, prefix]) =>
     options.filter(({ kind }) => kind === owner).map(({ name }) => prefix + name),
   );
   const own = flags.filter(({ path }) => path === "timer add").map(({ flag }) => flag);
   // These are no flags of the command: groups, functions, the words after `--`, and `--tz`, which all commands have.
-  const without = ["timezone", "retry", "history", "command", "retry.when"];
+  const without = ["timezone", "retry", "history", "expect", "command", "retry.when"];
   const wanted = new Set(paths.filter((path) => !without.includes(path)).map(flagOf));
   assert.equal(own.sort(), [...wanted].sort());
 });
@@ -204,7 +212,7 @@ test("only the spellings of Kron for Python and of crontabs are second names of 
 test("an unknown option is refused, whatever takes it", async () => {
   for (const [kind, read] of Object.entries(readers)) {
     const { code, message } = await refusalOf(() => read({ colour: "red" } as never));
-    assert.match(`${code} ${message}`, /^KRON_(OPTION|CONFIG)_INVALID .*got "(\w+\.)?colour"/, kind);
+    assert.match(`${code} ${message}`, /^KRON_(OPTION|CONFIG)_INVALID .*got "([\w[\]]+\.)?colour"/, kind);
   }
 });
 

@@ -58,7 +58,7 @@ export function timerLine(state: State, slot: number, withSecrets: boolean): Tim
   const { timers, definitions } = state;
   const whole = definitions.get(timers.definition.get(slot));
   const definition = withSecrets ? whole : redactDefinition(whole);
-  const redacted = withSecrets ? [] : redactedPlaces(definition.target);
+  const redacted = withSecrets ? [] : redactedPlaces(definition.target, definition.heartbeat);
   const anchorMs = timers.anchorMs.get(slot);
   const payload = givenPayload(timers.payload(slot));
   const status = timers.status.get(slot);

@@ -86,7 +86,9 @@ function timersOf(
   const found = [];
   for (let slot = 0; slot < timers.slotCount; slot++) {
     const id = timers.idOf(slot);
-    if (id !== undefined) found.push({ id, slot, source });
+    // A notification belongs to the rules of its runtime.
+    if (id !== undefined && source.state.definitionOf(slot).notification === undefined)
+      found.push({ id, slot, source });
   }
   return found;
 }

@@ -4,8 +4,8 @@ import { basename } from "node:path";
 import { decodeDefinition } from "../../src/core/definition.ts";
 import { isKronError, messageOf } from "../../src/core/errors.ts";
 import { bytesText } from "../../src/core/figures.ts";
-import { type Entry, kindName, type LogRecord } from "../../src/core/record.ts";
-import { recordFields, refuseLater } from "../../src/core/record-shape.ts";
+import { type Entry, kindName, type LogRecord, type NotifyRule } from "../../src/core/record.ts";
+import { isNotifyRule, recordFields, refuseLater } from "../../src/core/record-shape.ts";
 import { redactDefinition } from "../../src/core/redact.ts";
 import { defaultStateLimits } from "../../src/core/state/state.ts";
 import { formatInstant } from "../../src/core/time/instant.ts";
@@ -147,9 +147,15 @@ function recordJson(record: LogRecord): object {
   const fields = recordFields(kind) ?? [];
   const members = values.map((value, at) => {
     const name = fields[at]?.[0] ?? "";
+    if (name === "rules" && Array.isArray(value) && value.every(isNotifyRule))
+      return [name, value.map(ruleJson)] as const;
     return [name, name === "definition" ? definitionJson(value) : value] as const;
   });
   return { kind: kindName(kind), ...Object.fromEntries(members) };
+}
+
+function ruleJson([definition, on, gatherMs, repeatMs, match, name]: NotifyRule): object {
+  return { definition: definitionJson(definition), on, gatherMs, repeatMs, match, name };
 }
 
 /** A definition with names and without secrets, or the number of an earlier one. */

@@ -1,7 +1,7 @@
 /** `kron server start`: a server node as a process of the command line, from its signals to its exit code. */
 
 import { EventEmitter } from "node:events";
-import { checkKronOptions } from "../../src/config/kron-options.ts";
+import { checkKronOptions, ofConfiguration } from "../../src/config/kron-options.ts";
 import { KronError } from "../../src/core/errors.ts";
 import { logRanks } from "../../src/core/log-levels.ts";
 import type { KronEvents } from "../../src/engine/events.ts";
@@ -41,7 +41,7 @@ export async function serverStart(context: CommandContext, options: ConfigOption
   const logger = runtimeLogger(logLevel, zone);
   if (options.clusterToken !== undefined)
     logger.warn({}, "Other users of this machine can see the token of --cluster-token: use --cluster-token-file");
-  const runtime = checkKronOptions({ ...config.runtime, dataDir, baseDir, logger });
+  const runtime = ofConfiguration(checkKronOptions({ ...config.runtime, dataDir, baseDir, logger }));
   const leaveHeap = ownHeap(runtime.clock);
   const notifier = new ServiceNotifier({ environment: process.env, pid: process.pid, clock: runtime.clock, logger });
   let end: (ending: Ending) => void = () => undefined;

@@ -2,7 +2,7 @@
 
 import { existsSync, readFileSync, type Stats, statSync } from "node:fs";
 import { basename, dirname, join, parse } from "node:path";
-import { checkKronOptions } from "../../src/config/kron-options.ts";
+import { checkKronOptions, ofConfiguration } from "../../src/config/kron-options.ts";
 import { type Config, loadConfigFile } from "../../src/config/read-config.ts";
 import { isKronError, KronError } from "../../src/core/errors.ts";
 import { isPlainObject } from "../../src/core/options/option-reader.ts";
@@ -42,7 +42,7 @@ export async function supervise(
   // Commands and modules run in the current release, as the app does.
   const baseDir = resolveLinked(app.workingDirectory, config.baseDir);
   const logger = defaultLogger({ ...process.env, KRON_LOG_LEVEL: config.logLevel });
-  const runtime = checkKronOptions({ ...config.runtime, dataDir, baseDir, logger });
+  const runtime = ofConfiguration(checkKronOptions({ ...config.runtime, dataDir, baseDir, logger }));
   const format = logFormat(process.env);
   const print: SupervisorParts["print"] = (line, level = "info") => {
     process.stderr.write(`${format === "journal" ? journalPriorities[level] : ""}kron: ${printable(line)}\n`);

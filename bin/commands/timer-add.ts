@@ -141,6 +141,7 @@ type TextOption =
       | "misfireMax"
     )
   | ("jitter" | "jitterMode" | "concurrency" | "historyCount" | "historyAge" | "historySize" | "payload")
+  | ("expectWithin" | "heartbeat" | "onDead")
   | ("module" | "export" | "isolate" | "maxHeap" | "maxRunsPerThread" | "maxMemory")
   | ("http" | "method" | "body" | "success" | "cwd" | "task");
 
@@ -188,6 +189,9 @@ function givenOptions(options: AddOptions, words: readonly string[], zoneName: s
       age: options.historyAge,
       size: options.historySize,
     }),
+    expect: present({ within: options.expectWithin }),
+    heartbeat: options.heartbeat,
+    onDead: options.onDead,
     payload: readPayloadOption(options.payload),
     tags: options.tag,
     ...targetOf(options, words),

@@ -22,6 +22,18 @@ export function addConfigCommands(program: KronCommand): void {
     .example("kron sync --prune", "Change timers, and cancel those that were removed")
     .withoutService()
     .does(() => import("../commands/sync.ts"), "sync");
+  program
+    .command("notify")
+    .description("messages about runs that fail or do not happen")
+    .command("test")
+    .description("send a test to each channel of the option notify")
+    .option("--config <file>", "the configuration (default: kron.config.{ts,js,mjs,json} in the working directory)")
+    .note(
+      "A runtime sends with the rules that it uses. Without one, this command sends with those of the configuration, or else of the last start. It exits with 1 if a test is not delivered.",
+    )
+    .example("kron notify test", "One message to each channel")
+    .withoutService()
+    .does(() => import("../commands/notify-test.ts"), "notifyTest");
   addServiceCommand(program);
 }
 

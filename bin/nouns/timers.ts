@@ -240,6 +240,9 @@ const resettable = [
   "jitter",
   "concurrency",
   "history",
+  "expect",
+  "heartbeat",
+  "onDead",
   "payload",
   "tags",
 ];
@@ -273,6 +276,9 @@ function withTimerOptions(command: KronCommand): KronCommand {
     .option("--history-count <count>", "how many finished occurrences to keep")
     .option("--history-age <duration>", "how long to keep them")
     .option("--history-size <size>", "how much disk space they may take, such as 10MB")
+    .option("--expect-within <duration>", "the timer is late without a success in this time from a due time")
+    .option("--heartbeat <url>", "call this URL of healthchecks.io or Sentry Crons when a run begins and ends")
+    .option("--on-dead <task>", "give each dead run to this task")
     .option("--payload <json>", "the payload of each run")
     .repeated("--tag <tag>", "a word by which the timer and its runs are found; may be given again")
     .optionsGroup("What to execute instead of a command:")

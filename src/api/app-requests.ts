@@ -3,9 +3,12 @@
 import { decodeDefinition, definitionKey, encodeDefinition } from "../core/definition.ts";
 import { isKronError, KronError } from "../core/errors.ts";
 import { isHoldableId, parseScopedId } from "../core/ids.ts";
+import type { RuleSource } from "../core/notification.ts";
 import { isPlainObject, isWhole, type RawOptions } from "../core/options/option-reader.ts";
 import { parseScheduleOptions } from "../core/options/options.ts";
 import { copyPayload, loggedBytes } from "../core/payload.ts";
+import type { NotifyRule } from "../core/record.ts";
+import { isNotifyRule } from "../core/record-shape.ts";
 import { isAppId } from "../core/state/worker-table.ts";
 import { readTags } from "../core/tags.ts";
 import { isTaskLimit, type TaskLimit } from "../core/task-limit.ts";
@@ -145,6 +148,12 @@ export function readOptionsOf(
     parseScheduleOptions("task", { ...own, task, after: 0 }, () => undefined);
     return [task, own];
   });
+}
+
+/** Reads the rules for notifications. Throws `KRON_IPC_PROTOCOL`. */
+export function readRules(params: unknown): readonly [source: RuleSource, rules: readonly NotifyRule[]] {
+  if (!isPlainObject(params) || !Array.isArray(params.rules) || !params.rules.every(isNotifyRule)) throw refusal();
+  return [readChoice(params.source, ["application", "configuration"]), params.rules];
 }
 
 function readDefinition(encoded: unknown) {

@@ -8,6 +8,7 @@
  * | `app.schedule` | a registration, as a tuple   | schedules a timer whose callback this application has        |
  * | `app.register` | `{ ids }`                    | adds callbacks of this application to existing timers        |
  * | `app.tasks`    | `{ tasks, limits, options }` | adds tasks that this application can execute                 |
+ * | `app.notify`   | `{ source, rules }`          | replaces rules for notifications                             |
  * | `app.enqueue`  | `{ jobs }`, as registrations | creates jobs as one change                                   |
  * | `app.ready`    | `{ concurrency }`            | sends it runs from now on                                    |
  * | `app.drain`    | null                         | sends it no more runs                                        |
@@ -16,6 +17,7 @@
 
 import { KronError } from "../core/errors.ts";
 import { Status } from "../core/outcome.ts";
+import { declareRules } from "../engine/alert-watch.ts";
 import type { App } from "../engine/apps.ts";
 import type { Commands, ScheduleResult } from "../engine/commands.ts";
 import type { Engine } from "../engine/engine.ts";
@@ -35,6 +37,7 @@ import {
   readNames,
   readOptionsOf,
   readRegistration,
+  readRules,
 } from "./app-requests.ts";
 
 /** What the service needs. */
@@ -104,6 +107,12 @@ export class AppService {
         const tasks = readNames(params, "tasks");
         for (const [task, options] of readOptionsOf(tasks, params)) engine.taskDefaults.set(task, options);
         engine.apps.addTasks(connection.app, tasks, readLimits(params));
+        return null;
+      }),
+      unary("app.notify", (params) => {
+        const { engine } = this.#options;
+        engine.requireOpen();
+        declareRules(engine.ledger, ...readRules(params));
         return null;
       }),
       unary("app.enqueue", (params) => this.#jobs.enqueue(readJobs(params, this.#options.engine.clock.nowMs()))),

@@ -23,6 +23,7 @@ import { RunCommands } from "../engine/run-commands.ts";
 import { nextDueMs, stateOf } from "../engine/views.ts";
 import { systemClock, systemRandom } from "../system/system.ts";
 import { TimeSlice } from "../system/time-slice.ts";
+import { testNotifications } from "./notify-test.ts";
 import type { AnswerOf, InputOf, MethodName, OutputOf, TimerChange } from "./operations.ts";
 import { listPauses, pauseAll, resumeAll } from "./pause-all.ts";
 import { type Asked, getRun, getTimer, isList, type ListName, wholeList } from "./reads.ts";
@@ -67,6 +68,7 @@ export const implementations = {
     return onOwnRun(asked, input, (runs) => runs.retryRun(input.runId, requestId));
   },
   "run.wait": runEnd,
+  "notify.test": ({ engine }) => testNotifications(engine),
 } satisfies Implementations & Record<TimerChange, unknown>;
 
 /** The name of an operation in this table, or of a list in `reads.ts`. */
@@ -195,6 +197,12 @@ function updateTimer({ engine, commands }: Asked, input: InputOf<"timer.update">
       throw new KronError("KRON_TIMER_STATE", message, { hint: "Add one of cron, every, after and at" });
     }
     const definition = data.definitionOf(slot);
+    if (definition.notification !== undefined) {
+      const hint = "Change the option notify; cancel this notification if it is not to be sent";
+      throw new KronError("KRON_TIMER_STATE", `Timer ${quote(id)} is a notification, which cannot be changed`, {
+        hint,
+      });
+    }
     const payload = givenPayload(data.timers.payload(slot));
     const tags = data.timers.ownTags(slot);
     const before = { ...scheduleOptionsOf(definition, data.timers.anchorMs.get(slot)), payload, tags };
@@ -219,7 +227,15 @@ function read(
 }
 
 /** Throws `KRON_FORBIDDEN` if the caller may not use the kind of target. */
-export function checkTarget({ definition }: Registration, targets: readonly string[] | undefined): void {
+export function checkTarget(
+  { definition }: Pick<Registration, "definition">,
+  targets: readonly string[] | undefined,
+): void {
+  if (definition.heartbeat !== undefined && targets?.includes("http") === false) {
+    const hint =
+      "The server sends it, so it needs the token of an admin without a tenant, and a server with --allow http";
+    throw new KronError("KRON_FORBIDDEN", "Expected options that the server allows, got a heartbeat", { hint });
+  }
   const { kind } = definition.target;
   if (targets === undefined || targets.includes(kind)) return;
   const hint = kind === "callback" ? "Only an application can change its own" : `Start the server with --allow ${kind}`;

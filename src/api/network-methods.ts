@@ -3,12 +3,13 @@
  * can use only the kinds of targets that the server was started with (`--allow`), and what it does is in the audit log.
  */
 
+import { decodeDefinition } from "../core/definition.ts";
 import { FromApp, ToApp } from "../engine/app-protocol.ts";
 import type { Registration } from "../engine/registration.ts";
 import type { IpcMethod } from "../ipc/methods.ts";
 import type { Link } from "../ports.ts";
 import { isThenable } from "../system/waiting.ts";
-import { readJobs, readRegistration } from "./app-requests.ts";
+import { readJobs, readRegistration, readRules } from "./app-requests.ts";
 import type { AllowedTarget } from "./engine-api.ts";
 import { checkTarget } from "./implementations.ts";
 import { type Operation, operations } from "./operations.ts";
@@ -24,10 +25,11 @@ export interface CallAudit {
 
 type Unary = Extract<IpcMethod, { kind: "unary" }>;
 
-/** The timers in the parameters of the methods of applications. */
-const registrationsOf: Readonly<Record<string, (params: unknown) => readonly Registration[]>> = {
+/** The timers in the parameters of the methods of applications. A rule for notifications makes timers, too. */
+const registrationsOf: Readonly<Record<string, (params: unknown) => readonly Pick<Registration, "definition">[]>> = {
   "app.schedule": (params) => [readRegistration(params, 0)],
   "app.enqueue": (params) => readJobs(params, 0),
+  "app.notify": (params) => readRules(params)[1].map(([definition]) => ({ definition: decodeDefinition(definition) })),
 };
 
 /** The `methods` that other machines may call. `targets` are the kinds that the server may execute. */

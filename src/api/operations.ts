@@ -25,6 +25,7 @@ import type {
   RuntimeStats,
   RuntimeStatus,
   TaskView,
+  TestNotification,
   Timeline,
   TimerWindow,
 } from "./results.ts";
@@ -562,6 +563,16 @@ export const operations = {
       readonly cutRuns: readonly CutRun[];
     }>("`{ pid, running, cutRuns }` when runs have ended or were stopped; then the connection is closed"),
     http: "POST /v1/runtime/shutdown",
+  },
+  "notify.test": {
+    ...change,
+    role: "admin",
+    scope: "server",
+    summary: "Send a test to the channel of each rule for notifications",
+    input: object({}),
+    output: gives<readonly TestNotification[]>(
+      "`[{ rule, channel, timerId, error? }]`; `run.wait` tells how each job ends",
+    ),
   },
   "journal.compact": {
     ...change,

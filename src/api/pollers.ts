@@ -7,6 +7,7 @@ import type { Outcome } from "../core/applied.ts";
 import { BusyMap, BusySet } from "../core/busy-map.ts";
 import type { KronError } from "../core/errors.ts";
 import { splitScopedId, type Tenant } from "../core/ids.ts";
+import { payloadToSend } from "../core/notification.ts";
 import { givenPayload, loggedBytes, payloadOfRun } from "../core/payload.ts";
 import { Kind } from "../core/record.ts";
 import { formatRunId, idempotencyKeyOf, lastAttemptOf, type Run } from "../core/run.ts";
@@ -250,7 +251,8 @@ class Claiming {
 /** The attempt of `run` for its worker. The payload belongs to the log and must not be changed. */
 function claimOf(state: State, run: Run): Claim {
   const { timers, workers } = state;
-  const { retry, target, timeoutMs } = state.definitionOf(run.slot);
+  const definition = state.definitionOf(run.slot);
+  const { retry, target, timeoutMs } = definition;
   const id = timers.idOf(run.slot) ?? "";
   const { name, tenant } = splitScopedId(id);
   const { isManual, scheduledAtMs } = run;
@@ -260,7 +262,7 @@ function claimOf(state: State, run: Run): Claim {
     tenantId: tenant,
     runId,
     task: target.kind === "task" ? target.task : "",
-    payload: givenPayload(payloadOfRun(run.payload, timers.payload(run.slot))),
+    payload: givenPayload(payloadOfRun(run.payload, payloadToSend(definition, timers.payload(run.slot)))),
     attempt: run.attempt,
     maxAttempts: lastAttemptOf(run, retry),
     fencingToken: run.token,

@@ -218,7 +218,7 @@ function readCursor(cursor: string | undefined): number | undefined {
  * slots are taken. Undefined if nothing does, or if it waits for a worker or an earlier run.
  */
 export function delayedBy({ data, scheduler, clock }: Engine, slot: number): string | undefined {
-  const pause = data.pauses.holds(data.timers, slot);
+  const pause = data.pauseOf(slot);
   if (pause !== undefined) return pauseText(pause);
   const { tasks } = scheduler;
   const task = tasks.taskOf(slot);

@@ -240,3 +240,15 @@ export interface MissingOnNode {
   /** The first few. */
   readonly timers: readonly { readonly timerId: string; readonly missing: string }[];
 }
+
+/** The test of one rule for notifications. */
+export interface TestNotification {
+  /** The position of the rule, from 1. */
+  readonly rule: number;
+  /** Such as `web hook` or `task alert`. */
+  readonly channel: string;
+  /** The job that sends it. */
+  readonly timerId: string;
+  /** Why it is not delivered. In the answer of `notify.test`: why no job was made. */
+  readonly error?: string;
+}

@@ -61,6 +61,9 @@ const timerOptions = {
   jitter: maybe(either(duration, openObject("`max_delay`, `mode`"))),
   concurrency: maybe(count("Runs at a time, with `overlap: allow`", 1)),
   history: maybe(openObject("`count`, `age`, `size`")),
+  expect: maybe(openObject("`within`: it is late without a success in this time from a due time")),
+  heartbeat: maybe(text("A URL that is called when a run begins and ends. Needs the rights of the target `http`")),
+  onDead: maybe(text("A task that gets a job for each dead run", { max: 200 })),
   tags: maybe(list(text("", { max: tagCharsMax }), "Words by which it is found, such as `customer:4711`", tagsMax)),
   payload: optional(anything("Passed to every run; any JSON of up to 256 KiB")),
 };
@@ -86,7 +89,7 @@ const tenantId = maybe(text("The tenant of the timer. A token with a tenant can 
 const requestId = optional(text("A repeated request with the same id makes no second run", { min: 1, max: 200 }));
 
 const definition = object({ ...timerOptions, ...targetOptions, tenantId });
-const { maxAttempts, retry, timeout, grace, payload, tags } = timerOptions;
+const { maxAttempts, retry, timeout, grace, payload, tags, expect, onDead } = timerOptions;
 
 /** The body of a request with a timer. */
 export type TimerBody = ValueOf<typeof definition>;
@@ -230,6 +233,8 @@ export const timerForms = {
           retry,
           timeout,
           grace,
+          expect,
+          onDead,
         }),
         "Either all are created or none",
         jobsMax,

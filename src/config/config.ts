@@ -18,6 +18,7 @@ export type RuntimeOptions = Pick<
   | "profile"
   | "concurrency"
   | "maxWaiting"
+  | "notify"
   | "checkpoint"
   | "history"
   | "logs"

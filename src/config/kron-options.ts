@@ -3,6 +3,7 @@
 import { availableParallelism } from "node:os";
 import { resolve } from "node:path";
 import { describe } from "../core/describe.ts";
+import { type NotifyOptions, readNotify } from "../core/options/notify-options.ts";
 import {
   asInCode,
   mebi,
@@ -19,6 +20,7 @@ import {
 import { type HistoryOptions, readHistory } from "../core/options/options.ts";
 import { defaultRetention, type Retention } from "../core/state/retention.ts";
 import { type DurationInput, parseDuration } from "../core/time/duration.ts";
+import type { DeclaredRules } from "../engine/alert-watch.ts";
 import type { CheckpointTriggers, Clock, Disk, Durability, Logger, LogSettings, Random } from "../ports.ts";
 import { defaultLogger, unfailing } from "../system/logger.ts";
 import { systemClock, systemRandom } from "../system/system.ts";
@@ -68,6 +70,11 @@ export interface KronOptions {
   readonly orphanGrace?: DurationInput | undefined;
   /** Whether waiting for timers keeps the process running; default true. */
   readonly keepAlive?: boolean | undefined;
+  /**
+   * Who is told when a run is dead, missed, late or slow, and when it is well again. The rules are kept with the timers, so they stay
+   * after a start without this option; `[]` removes them.
+   */
+  readonly notify?: readonly NotifyOptions[] | undefined;
   /** When Kron writes a checkpoint by itself. */
   readonly checkpoint?: CheckpointOptions | undefined;
   /** How much history is kept, unless a timer says otherwise. */
@@ -139,6 +146,7 @@ export interface KronSettings {
   readonly maxWaiting: number;
   readonly orphanGraceMs: number;
   readonly keepAlive: boolean;
+  readonly notify: DeclaredRules;
   readonly checkpoint: CheckpointTriggers;
   readonly retention: Retention;
   readonly logs: LogSettings;
@@ -167,6 +175,7 @@ export const kronOptionNames: ReadonlySet<string> = new Set([
   "maxWaiting",
   "orphanGrace",
   "keepAlive",
+  "notify",
   "checkpoint",
   "history",
   "logs",
@@ -210,6 +219,7 @@ export function checkKronOptions(options: KronOptions, named = asInCode): KronSe
       raw.maxWaiting === undefined ? Number.POSITIVE_INFINITY : readCount(raw.maxWaiting, "maxWaiting", 0, waitingMax),
     orphanGraceMs: parseDuration(options.orphanGrace ?? 5_000, "orphanGrace", { minMs: 0 }),
     keepAlive: readFlag(raw.keepAlive ?? true, "keepAlive"),
+    notify: { source: "application", rules: raw.notify === undefined ? undefined : readNotify(raw.notify) },
     checkpoint: readCheckpoint(raw.checkpoint ?? {}, profile),
     retention: { ...defaultRetention, ...(raw.history !== undefined && readHistory(raw.history)) },
     logs: readLogs(raw.logs ?? {}),
@@ -233,6 +243,11 @@ export function checkKronOptions(options: KronOptions, named = asInCode): KronSe
     random: systemRandom(),
     disk: options.disk,
   };
+}
+
+/** The same settings, for a process that has them from a configuration. Its rules for notifications then stay beside those of applications. */
+export function ofConfiguration(settings: KronSettings): KronSettings {
+  return { ...settings, notify: { ...settings.notify, source: "configuration" } };
 }
 
 /** An undefined `store` is an error: after a missing variable, each machine would run all timers from files of its own. */

@@ -124,7 +124,7 @@ export interface CheckedConfig {
 
 const runtimeNames: readonly (keyof RuntimeOptions)[] = [
   ...(["dataDir", "baseDir", "durability", "profile", "concurrency", "maxWaiting"] as const),
-  ...(["checkpoint", "history", "logs", "threads", "snapshot", "segmentSize"] as const),
+  ...(["notify", "checkpoint", "history", "logs", "threads", "snapshot", "segmentSize"] as const),
 ];
 const ownNames = ["name", "timezone", "logLevel", "drain", "timers"] as const;
 const names: ReadonlySet<string> = new Set([...runtimeNames, ...ownNames]);
@@ -213,7 +213,9 @@ function unknownNames(given: Readonly<Record<string, unknown>>): ConfigProblem[]
 /** The exact place in a file: `checkpoint.every` rather than `checkpoint`. Places of flags and variables do not change. */
 function pathIn(place: string, { details }: KronError): string {
   const option = details?.option;
-  return typeof option === "string" && option.startsWith(`${place}.`) ? option : place;
+  return typeof option === "string" && (option.startsWith(`${place}.`) || option.startsWith(`${place}[`))
+    ? option
+    : place;
 }
 
 function lowerCase(value: unknown): unknown {

@@ -1,4 +1,5 @@
 import type { KronErrorCode } from "./errors.ts";
+import type { NotifiedTimer } from "./notification.ts";
 import type { Run } from "./run.ts";
 
 /** A record was refused, and changed nothing. */
@@ -33,6 +34,10 @@ export interface Applied {
   readonly retired: number[];
   /** Slots whose timers were forgotten. Another timer may get the slot, so data that others keep by slot must be removed. */
   readonly forgotten: number[];
+  /** Slots of jobs that `apply` has made without a record, see `apply-alerts.ts`. */
+  made?: number[];
+  /** Timers that have become late. */
+  late?: NotifiedTimer[];
 }
 
 /** The outcome of a record that changes nothing because of `reason`. */

@@ -100,7 +100,7 @@ function whyNotBegin(
   definition: TimerDefinition,
   { worker, isAhead }: Omit<Start, "attempt">,
 ): Refusal | undefined {
-  if (state.pauses.holds(state.timers, slot) !== undefined) return refused("KRON_CONFLICT", "everything is paused");
+  if (state.pauseOf(slot) !== undefined) return refused("KRON_CONFLICT", "everything is paused");
   if (worker !== 0) {
     if (state.workers.get(worker)?.isLost !== false) return unknownWorker();
     const { kind } = definition.target;

@@ -169,6 +169,7 @@ function define(state: State, slot: number, definition: TimerDefinition, payload
   timers.definition.set(slot, definitions.addUser(definition));
   if (before !== 0) definitions.dropUser(before);
   timers.revision.set(slot, state.recordCount);
+  if (definition.expectMs === undefined) timers.expectedMs.set(slot, 0);
   const hadLarge = timers.payloads.hasLarge(slot);
   timers.payloads.set(slot, payload);
   if (hadLarge || timers.payloads.hasLarge(slot)) state.changes.touchLargePayload(slot);

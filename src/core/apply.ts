@@ -6,6 +6,7 @@
  */
 
 import { type Applied, type Noted, type Outcome, type Refusal, refused } from "./applied.ts";
+import { hasAlerts, noteRecord, passDeadlines } from "./apply-alerts.ts";
 import { applyRun, beginAttempt, endAttempt, giveToWorker, unknownWorker } from "./apply-run.ts";
 import { applyTimer, forgetRetired } from "./apply-timer.ts";
 import { assert, unreachable } from "./assert.ts";
@@ -121,6 +122,12 @@ function readAhead(state: State, record: LogRecord): void {
 }
 
 function applyRecord(state: State, atMs: number, record: LogRecord, applied: Applied): Outcome {
+  const outcome = changeState(state, atMs, record, applied);
+  if (hasAlerts(state)) noteRecord({ state, atMs, applied }, record, outcome);
+  return outcome;
+}
+
+function changeState(state: State, atMs: number, record: LogRecord, applied: Applied): Outcome {
   switch (record[0]) {
     case Kind.RUN_DUE:
     case Kind.RUN_TRIGGERED:
@@ -182,6 +189,14 @@ function applyRecord(state: State, atMs: number, record: LogRecord, applied: App
       return pauseAll(state, atMs, record);
     case Kind.ALL_RESUMED:
       return resumeAll(state, record);
+    case Kind.RULES_DECLARED: {
+      const [, source, rules] = record;
+      state.alerts.declare(source, rules);
+      return noted;
+    }
+    case Kind.DEADLINES_PASSED:
+      passDeadlines({ state, atMs, applied }, record);
+      return noted;
     // `applyRequest` applies the records that it covers. A request within another one covers none.
     case Kind.REQUEST_NOTED:
       return noted;

@@ -76,10 +76,29 @@ export interface TimerDefinition {
   readonly history?: HistoryPolicy;
   /** The options that the task decides, as a sum of `taskDecides`; undefined for none. */
   readonly taskDecides?: number;
+  /** An occurrence is late if the timer has no success within this many milliseconds. */
+  readonly expectMs?: number;
+  /** The URL that is told when a run begins and ends. It is a secret. */
+  readonly heartbeat?: string;
+  /** The task that gets each dead run. */
+  readonly onDead?: string;
+  /** Set for the job of a notification: the format for its web hook. Its target is a secret. */
+  readonly notification?: NotificationFormat;
 }
 
 /** The options that a task decides if the timer does not have them. */
-export const taskDecides = { retry: 1, timeout: 2, grace: 4 } as const;
+export const taskDecides = { retry: 1, timeout: 2, grace: 4, expect: 8, onDead: 16 } as const;
+
+/** Every format of the body for a web hook, in the order of their numbers in the log. With `auto` it follows from the URL. */
+const notificationFormats = ["auto", "json", "slack", "teams", "discord"] as const;
+
+/** One of `notificationFormats`. */
+export type NotificationFormat = (typeof notificationFormats)[number];
+
+/** Whether attempts need no slot. A notification must go out when all slots are taken, and a hook that hangs must delay no timer. */
+export function isSlotless({ notification, target }: TimerDefinition): boolean {
+  return notification !== undefined && target.kind !== "task";
+}
 
 /** Every `DstPolicy`, in the order of their numbers in the log. */
 export const dstPolicies: readonly DstPolicy[] = ["vixie", "fixed", "wildcard", "skip"];
@@ -108,16 +127,20 @@ export function definitionKey(definition: TimerDefinition): string {
   const { schedule, target, overlap, retry, misfire, timeoutMs, graceMs, jitterMs, concurrency } = definition;
   const decides = definition.taskDecides === undefined ? "" : ` ${definition.taskDecides}`;
   const timing = `${timeoutMs},${graceMs},${jitterMs} ${definition.jitterMode},${concurrency}${decides}`;
+  const alerts = encodeAlerts(definition);
   // User text comes last, and as JSON where there are several, so that it cannot look like another field.
-  return `${target.kind},${overlap},${retryKey(retry)},${misfireKey(misfire)},${timing},${historyKey(definition.history)},${targetKey(target)}${scheduleKey(schedule)}`;
+  return `${target.kind},${overlap},${retryKey(retry)},${misfireKey(misfire)},${timing},${historyKey(definition.history)},${alerts === null ? "" : JSON.stringify(alerts)}${targetKey(target)}${scheduleKey(schedule)}`;
 }
 
 /** The definition without the options that its task decides, as these may change at each start of a process. */
 export function ownDefinition(definition: TimerDefinition): TimerDefinition {
   const { taskDecides: decided = 0, target } = definition;
   if (target.kind !== "task") return definition;
+  const { expectMs, onDead, ...others } = definition;
   return {
-    ...definition,
+    ...others,
+    ...(expectMs !== undefined && (decided & taskDecides.expect) === 0 && { expectMs }),
+    ...(onDead !== undefined && (decided & taskDecides.onDead) === 0 && { onDead }),
     target: { kind: "task", task: target.task },
     ...((decided & taskDecides.retry) !== 0 && { retry: defaultRetry }),
     ...((decided & taskDecides.timeout) !== 0 && { timeoutMs: 0 }),
@@ -168,13 +191,15 @@ function scheduleKey(schedule: ScheduleSpec): string {
 
 /**
  * The definition for the log: `[schedule, target, overlap, maxAttempts, backoff, baseMs, maxDelayMs, jittered (0 or 1), [misfire mode,
- * withinMs, max], timeoutMs, graceMs, [jitterMs, jitterMode], concurrency, [count, ageMs, bytes], maxInterruptions, taskDecides]`.
+ * withinMs, max], timeoutMs, graceMs, [jitterMs, jitterMode], concurrency, [count, ageMs, bytes], maxInterruptions, taskDecides,
+ * [expectMs, heartbeat, onDead, notification]]`.
  *
- * The last three fields, and each limit of the history, are null if they are not set. The schedule is `[0, expression, timezone, dst,
+ * The last four fields, and each member of the lists among them, are null if they are not set; but the last is then left out. The schedule is `[0, expression, timezone, dst,
  * dayMatch]`, `[1, everyMs]`, `[2, afterMs]` or `[3]`; see also `encodeTarget`.
  */
 export function encodeDefinition(definition: TimerDefinition): unknown {
   const { schedule, target, overlap, retry, misfire, history } = definition;
+  const alerts = encodeAlerts(definition);
   return [
     encodeSchedule(schedule),
     encodeTarget(target),
@@ -192,15 +217,37 @@ export function encodeDefinition(definition: TimerDefinition): unknown {
     history === undefined ? null : [history.count ?? null, history.ageMs ?? null, history.bytes ?? null],
     retry.maxInterruptions ?? null,
     definition.taskDecides ?? null,
+    ...(alerts === null ? [] : [alerts]),
   ];
+}
+
+function encodeAlerts({ expectMs, heartbeat, onDead, notification }: TimerDefinition): unknown[] | null {
+  if ((expectMs ?? heartbeat ?? onDead ?? notification) === undefined) return null;
+  const format = notification === undefined ? null : notificationFormats.indexOf(notification);
+  return [expectMs ?? null, heartbeat ?? null, onDead ?? null, format];
+}
+
+function decodeAlerts(value: unknown): Partial<TimerDefinition> {
+  const [expectMs, heartbeat, onDead, format] = asTuple(value, 4, "alerts");
+  return {
+    ...(expectMs !== null && { expectMs: asCount(expectMs, "expectMs", 1) }),
+    ...(heartbeat !== null && { heartbeat: asText(heartbeat, "heartbeat") }),
+    ...(onDead !== null && { onDead: asText(onDead, "onDead") }),
+    ...(format !== null && { notification: asChoice(format, notificationFormats, "notification") }),
+  };
 }
 
 /** Reverses `encodeDefinition`. Throws `KRON_JOURNAL_CORRUPT` for a wrong shape, and as `refuseUnreleased` does. */
 export function decodeDefinition(value: unknown): TimerDefinition {
   refuseUnreleased(value);
-  const fields = asTuple(value, fieldCount, "definition");
+  const fields = asTuple(
+    value,
+    Array.isArray(value) && value.length > fieldCount ? fieldCount + 1 : fieldCount,
+    "definition",
+  );
   const [schedule, target, overlap, maxAttempts, backoff, baseMs, maxDelayMs, jittered] = fields;
-  const [misfire, timeoutMs, graceMs, jitter, concurrency, history, maxInterruptions, decided] = fields.slice(8);
+  const [misfire, timeoutMs, graceMs, jitter, concurrency, history, maxInterruptions, decided, alerts] =
+    fields.slice(8);
   const [mode, withinMs, max] = asTuple(misfire, 3, "misfire");
   const [jitterMs, jitterMode] = asTuple(jitter, 2, "jitter");
   return {
@@ -227,6 +274,7 @@ export function decodeDefinition(value: unknown): TimerDefinition {
     concurrency: asCount(concurrency, "concurrency"),
     ...(history !== null && { history: decodeHistory(history) }),
     ...(decided !== null && { taskDecides: asCount(decided, "taskDecides", 1) }),
+    ...(alerts !== undefined && decodeAlerts(alerts)),
   };
 }
 

@@ -11,7 +11,16 @@ import { formatMax, laterVersionError, requireFormat } from "./format.ts";
 import { isLoggedDetails } from "./logged-error.ts";
 import { isWhole } from "./options/option-reader.ts";
 import { isEnding } from "./outcome.ts";
-import { type Entry, Kind, type KindName, kindName, type LogRecord, type RecordOf, timerBefore } from "./record.ts";
+import {
+  type Entry,
+  Kind,
+  type KindName,
+  kindName,
+  type LogRecord,
+  type NotifyRule,
+  type RecordOf,
+  timerBefore,
+} from "./record.ts";
 import { isTaskLimit } from "./task-limit.ts";
 import { instantMsMax } from "./time/instant.ts";
 
@@ -37,7 +46,8 @@ export type FieldType =
   | "note"
   | "ending"
   | "maybe-ending"
-  | "limits";
+  | "limits"
+  | "rules";
 
 /** One field of a record: its name, its type, and whether it may be absent. Optional fields come last. */
 export type Field = readonly [name: string, type: FieldType, isOptional?: true];
@@ -112,6 +122,8 @@ const firstShapes = readShapes({
   WORKER_HEARTBEAT: ["worker: count"],
   WORKER_LOST: ["worker: count"],
   REQUEST_NOTED: ["id: text", "count: count"],
+  RULES_DECLARED: ["source: text", "rules: rules"],
+  DEADLINES_PASSED: ["timers: counts", "runs: counts"],
 });
 
 type Shapes = ReadonlyMap<number, readonly Field[]>;
@@ -195,6 +207,7 @@ const expectations: Readonly<Record<FieldType, string>> = {
   ending: "expected how an attempt was ended by force",
   "maybe-ending": "expected how an attempt was ended by force, or null",
   limits: "expected limits of tasks, each [task, concurrency, count, withinMs]",
+  rules: "expected rules for notifications, each [definition, on, gatherMs, repeatMs, match, name]",
 };
 
 function fits(value: unknown, type: FieldType): boolean {
@@ -237,10 +250,20 @@ function fits(value: unknown, type: FieldType): boolean {
       return true;
     case "limits":
       return Array.isArray(value) && value.every(isTaskLimit);
+    case "rules":
+      return Array.isArray(value) && value.every(isNotifyRule);
     /* c8 ignore next 2 */
     default:
       return unreachable(type);
   }
+}
+
+/** Whether a value from a file or another process is a rule for notifications. */
+export function isNotifyRule(value: unknown): value is NotifyRule {
+  const types = ["definition", "texts", "count", "count", "texts", "text"] as const;
+  const hasShape =
+    Array.isArray(value) && value.length === types.length && types.every((type, at) => fits(value[at], type));
+  return hasShape && !isWhole(value[0]) && decodeDefinition(value[0]).notification !== undefined;
 }
 
 function isTime(value: unknown): boolean {

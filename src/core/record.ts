@@ -14,6 +14,19 @@
 import type { Ending } from "./outcome.ts";
 import type { TaskLimit } from "./task-limit.ts";
 
+/**
+ * A rule for notifications. `definition` is the encoded one of its jobs, and has secrets. An empty `match` stands for all timers, an empty
+ * `name` for none.
+ */
+export type NotifyRule = readonly [
+  definition: unknown,
+  on: readonly string[],
+  gatherMs: number,
+  repeatMs: number,
+  match: readonly string[],
+  name: string,
+];
+
 /** Particulars of an error: plain data, see `detailsBytesMax`. */
 export type LoggedDetails = Readonly<Record<string, unknown>>;
 
@@ -59,6 +72,8 @@ export const Kind = {
   WORKER_HEARTBEAT: 41,
   WORKER_LOST: 42,
   REQUEST_NOTED: 50,
+  RULES_DECLARED: 70,
+  DEADLINES_PASSED: 71,
 } as const;
 
 /** The name of a record kind, as users see it. */
@@ -263,6 +278,14 @@ export type WorkerLost = readonly [kind: typeof Kind.WORKER_LOST, worker: number
  * result, so that a request whose answer was lost can be repeated.
  */
 export type RequestNoted = readonly [kind: typeof Kind.REQUEST_NOTED, id: string, count: number];
+/** These rules for notifications replace those of `source`. */
+export type RulesDeclared = readonly [kind: typeof Kind.RULES_DECLARED, source: string, rules: readonly NotifyRule[]];
+/** These timers may be late now, these runs slow, and troubles may be over. `apply` checks each, see `apply-alerts.ts`. */
+export type DeadlinesPassed = readonly [
+  kind: typeof Kind.DEADLINES_PASSED,
+  timers: readonly number[],
+  runs: readonly number[],
+];
 
 /** Any record. */
 export type LogRecord =
@@ -293,7 +316,9 @@ export type LogRecord =
   | WorkerRegistered
   | WorkerHeartbeat
   | WorkerLost
-  | RequestNoted;
+  | RequestNoted
+  | RulesDeclared
+  | DeadlinesPassed;
 
 /** The records of some kinds, by their names. */
 export type RecordOf<Name extends KindName, Each extends LogRecord = LogRecord> = Each extends unknown

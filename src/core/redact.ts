@@ -15,10 +15,26 @@ export function isSecretName(name: string): boolean {
   return secretName.test(name);
 }
 
-/** The definition with `[redacted]` for values with secret names, and for user names and passwords in URLs. */
+/** The definition with `[redacted]` for values with secret names, for user names and passwords in URLs, and for the URLs of hooks. */
 export function redactDefinition(definition: TimerDefinition): TimerDefinition {
+  const { heartbeat, notification } = definition;
   const target = redactTarget(definition.target);
+  if (notification !== undefined) {
+    const hide: Change = (text, place) => (place.startsWith("http.headers") ? redactedText : withoutUrls(text));
+    return { ...definition, target: mapTexts(target, hide) };
+  }
+  if (heartbeat !== undefined) return { ...definition, target, heartbeat: withoutUrls(heartbeat) };
   return target === definition.target ? definition : { ...definition, target };
+}
+
+/** Whether a text is nothing but a reference to a variable, such as `${env:HOOK}`. */
+export function isReference(text: string): boolean {
+  return /^\$\{env:[A-Za-z_]\w*\}$/.test(text);
+}
+
+/** Any part of the URL of a hook may be its secret, also the host. */
+function withoutUrls(text: string): string {
+  return text.replace(/(https?:\/\/)\S+/gi, `$1${redactedText}`);
 }
 
 /** The target without secrets, see `redactDefinition`. */
@@ -29,9 +45,9 @@ export function redactTarget(target: TargetSpec): TargetSpec {
   });
 }
 
-/** The places of `[redacted]` in a target: `env.TOKEN`, `http.headers.authorization`, `command[2]`, `http.url`. */
-export function redactedPlaces(target: TargetSpec): string[] {
-  const places: string[] = [];
+/** The places of `[redacted]` in a target and a heartbeat: `env.TOKEN`, `http.headers.authorization`, `command[2]`, `http.url`, `heartbeat`. */
+export function redactedPlaces(target: TargetSpec, heartbeat = ""): string[] {
+  const places = heartbeat.includes(redactedText) ? ["heartbeat"] : [];
   mapTexts(target, (text, place) => {
     if (text.includes(redactedText)) places.push(place);
     return text;
@@ -104,6 +120,7 @@ const separateArgument = /(--[A-Za-z][\w-]*)(\s+)("[^"]*"|'[^']*'|[^\s-]\S*)/g;
 
 /** `value`, plain data under `name`, with everything that may be a secret replaced. */
 export function redacted(value: unknown, name = ""): unknown {
+  if ((name === "notify" || name === "heartbeat") && value !== undefined) return redacted(withoutHooks(value));
   if (isSecretName(name) && value !== undefined && value !== null) {
     return typeof value === "string" && onlyReference.test(value) ? value : redactedText;
   }
@@ -111,6 +128,17 @@ export function redacted(value: unknown, name = ""): unknown {
   if (Array.isArray(value)) return redactedArguments(value);
   if (!isPlainObject(value)) return value;
   return Object.fromEntries(Object.entries(value).map(([key, member]) => [key, redacted(member, key)]));
+}
+
+function withoutHooks(value: unknown): unknown {
+  if (typeof value === "string") return withoutUrls(value);
+  if (Array.isArray(value)) return value.map(withoutHooks);
+  if (!isPlainObject(value)) return value;
+  const members = Object.entries(value).map(([key, member]) => [
+    key,
+    key === "headers" ? redactedText : withoutHooks(member),
+  ]);
+  return Object.fromEntries(members);
 }
 
 /** A list of arguments: one that follows the name of a secret is one. */

@@ -136,7 +136,7 @@ function stepFor(declared: DeclaredTimer, { recorded, marks, otherMarks, adopt }
   const hides = there.hidesSecrets === true;
   const shown = hides ? { ...declared, definition: redactDefinition(declared.definition) } : declared;
   if (!isSame(shown, there)) return { kind: "update", id, declared, changes: optionChanges(there, shown), adopts };
-  const isUnsure = hides && redactedPlaces(shown.definition.target).length > 0;
+  const isUnsure = hides && redactedPlaces(shown.definition.target, shown.definition.heartbeat).length > 0;
   return { kind: "unchanged", id, declared, adopts, isUnsure };
 }
 

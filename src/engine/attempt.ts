@@ -5,10 +5,11 @@
  * abandons it. Only a callback that would overlap with another run is waited for.
  */
 
-import { isFunction, type TargetSpec, type TimerDefinition } from "../core/definition.ts";
+import { isFunction, type NotificationFormat, type TargetSpec, type TimerDefinition } from "../core/definition.ts";
 import { TimedSet } from "../core/due-queue.ts";
 import { KronError } from "../core/errors.ts";
 import { toLoggedError, withDetailsOf } from "../core/logged-error.ts";
+import { payloadToSend } from "../core/notification.ts";
 import type { Ending } from "../core/outcome.ts";
 import { payloadOfRun } from "../core/payload.ts";
 import { isOneShot } from "../core/recurrence.ts";
@@ -412,7 +413,11 @@ export class Order implements StoppableOrder {
   }
 
   get payload(): unknown {
-    return payloadOfRun(this.run.payload, this.#timerPayload);
+    return payloadOfRun(this.run.payload, payloadToSend(this.definition, this.#timerPayload));
+  }
+
+  get notification(): NotificationFormat | undefined {
+    return this.definition.notification;
   }
 
   get idempotencyKey(): string {

@@ -6,6 +6,7 @@
  */
 
 import { BusyMap } from "../core/busy-map.ts";
+import { isSlotless } from "../core/definition.ts";
 import type { Run } from "../core/run.ts";
 import type { Clock, Logger, Runner } from "../ports.ts";
 import { type Attempt, AttemptWatch, hasEnded, Order } from "./attempt.ts";
@@ -39,6 +40,8 @@ export class Dispatcher {
   #endingCount = 0;
   /** The runs that execute here, by slot, of timers with their own `concurrency`. */
   readonly #limited = new BusyMap<number, Set<Run>>();
+  /** The runs that execute here without a slot, see `isSlotless`. */
+  readonly #slotless = new Set<Run>();
   #isOpen = true;
 
   constructor(parts: DispatcherParts) {
@@ -80,18 +83,18 @@ export class Dispatcher {
   }
 
   /**
-   * Attempts that count as running but use no slot: those that have ended and wait for the disk, and those that run
-   * beyond their timeout.
+   * Attempts that count as running but use no slot: those that have ended and wait for the disk, those that run
+   * beyond their timeout, and notifications.
    */
   get slotlessCount(): number {
-    return this.#endingCount + this.#watch.overdueCount;
+    return this.#endingCount + this.#watch.overdueCount + this.#slotless.size;
   }
 
   /** Whether a running run uses a slot, see `slotlessCount`. */
   holdsSlot(run: Run): boolean {
     const attempt = this.#attempts.get(run.id);
     if (attempt === undefined) return !this.prefetch.has(run);
-    return attempt.phase === "executing" || attempt.phase === "terminating";
+    return !this.#slotless.has(run) && (attempt.phase === "executing" || attempt.phase === "terminating");
   }
 
   get abandonedCount(): number {
@@ -170,6 +173,7 @@ export class Dispatcher {
   }
 
   #noteNotExecuting(run: Run): void {
+    if (this.#slotless.size > 0) this.#slotless.delete(run);
     const runs = this.#limited.get(run.slot);
     if (runs?.delete(run) === true && runs.size === 0) this.#limited.delete(run.slot);
   }
@@ -182,6 +186,7 @@ export class Dispatcher {
     }
     const attempt = this.#watch.create(new Order(ledger.state, run, clock.nowMs()));
     this.#attempts.set(run.id, attempt);
+    if (isSlotless(attempt.order.definition)) this.#slotless.add(run);
     this.#watch.execute(attempt, runner);
   }
 

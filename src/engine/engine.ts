@@ -21,6 +21,7 @@ import {
 import { formatRunId, type Run } from "../core/run.ts";
 import type { State } from "../core/state/state.ts";
 import type { CancelWait, Clock, Log, Logger, Runner } from "../ports.ts";
+import { AlertWatch, type AlertWatchParts } from "./alert-watch.ts";
 import { type AppSurroundings, Apps } from "./apps.ts";
 import type { Attempt, CutRun } from "./attempt.ts";
 import { Dispatcher } from "./dispatcher.ts";
@@ -48,7 +49,7 @@ const jumpAwareWakeMsMax = 2 ** 31 - 1;
 const raiseAfterMs = 60_000;
 
 /** The parts that an engine needs. */
-export interface EngineOptions {
+export interface EngineOptions extends Pick<AlertWatchParts, "notify" | "sendHeartbeat"> {
   readonly state: State;
   readonly clock: Clock;
   readonly recurrences: Recurrences;
@@ -97,6 +98,7 @@ export class Engine implements LedgerListener {
   readonly #options: EngineOptions;
   #scheduler: Scheduler;
   #workforce: Workforce;
+  #alerts: AlertWatch | undefined;
   #log: Omit<EngineLog, "log"> = { boot: "" };
   readonly #wall: WallWatch;
   readonly #stops = new RunStops();
@@ -302,6 +304,8 @@ export class Engine implements LedgerListener {
     this.#workforce = new Workforce(this.ledger, this.clock, this.ends, this.signals);
     this.dispatcher.open();
     this.ledger.propose(skipped === 0 ? [Kind.RUNTIME_STARTED, boot] : [Kind.RUNTIME_STARTED, boot, skipped]);
+    // The rules come before the runs that this start finds lost.
+    this.#alerts = new AlertWatch(this.ledger, this.#options);
     const { data } = this;
     this.#wall.begin(this.scheduler);
     this.#stalls.countFrom(this.clock.nowMs());
@@ -439,6 +443,7 @@ export class Engine implements LedgerListener {
     if (isFollowing) return;
     // 5. Queue the timers that have changed.
     for (const slot of applied.slots) this.scheduler.arm(slot);
+    this.#alerts?.applied(entry, applied);
     this.#wall.applied();
   }
 
@@ -539,7 +544,9 @@ export class Engine implements LedgerListener {
 
   #pump(): void {
     if (this.#state !== "following" && this.#wall.check(this.scheduler)) this.#stalls.countFrom(this.clock.nowMs());
-    this.scheduler.pump(this.clock.nowMs());
+    const nowMs = this.clock.nowMs();
+    if (this.isInService) this.#alerts?.pump(nowMs);
+    this.scheduler.pump(nowMs);
     if (this.isInService) this.scheduler.tasks.remind(this.clock.monotonicMs());
     this.rearm();
   }
@@ -553,7 +560,8 @@ export class Engine implements LedgerListener {
       return;
     }
     if (!this.isInService && this.#state !== "draining") return;
-    const dueInMs = this.scheduler.nextWakeMs() - this.clock.nowMs();
+    const alertMs = (this.isInService ? this.#alerts?.nextWakeMs() : undefined) ?? Number.POSITIVE_INFINITY;
+    const dueInMs = Math.min(this.scheduler.nextWakeMs(), alertMs) - this.clock.nowMs();
     const expiryMs = Math.min(this.workforce.nextDeadlineMs(), this.#wall.nextDeadlineMs, this.#taskFreeMs());
     const deadlineMs = Math.min(this.dispatcher.nextDeadlineMs(), expiryMs, this.graces.nextEndMs());
     const deadlineInMs = deadlineMs - this.clock.monotonicMs();

@@ -223,7 +223,9 @@ function emitOther(sink: EventSink, state: State, atMs: number, record: LogRecor
 /** Records that cause no event. A correction of the clock, which rewinds timers, has its own. */
 type WithoutEvent =
   | RecordsOf<"RUNTIME_">
-  | RecordOf<"FORMAT_RAISED" | "TIMER_REWOUND" | "TIMERS_FORGOTTEN" | "REQUEST_NOTED">;
+  | RecordOf<
+      "FORMAT_RAISED" | "TIMER_REWOUND" | "TIMERS_FORGOTTEN" | "REQUEST_NOTED" | "RULES_DECLARED" | "DEADLINES_PASSED"
+    >;
 
 type Writable<Item> = { -readonly [Name in keyof Item]: Item[Name] };
 

@@ -311,10 +311,11 @@ function isElsewhere(error: KronError): boolean {
   return error.code === "KRON_NOT_LEADER" || error.code === "KRON_OUTCOME_UNKNOWN";
 }
 
-/** Facts are kept until the log has them: ends of attempts, and the start of the runtime, for `@reboot` timers. */
+/** Facts are kept until the log has them: ends of attempts, rules for notifications, and the start of the runtime, for `@reboot` timers. */
 function mustBeLogged(record: LogRecord): boolean {
   switch (record[0]) {
     case Kind.RUNTIME_STARTED:
+    case Kind.RULES_DECLARED:
     case Kind.RUN_SUCCEEDED:
     case Kind.RUN_FAILED:
     case Kind.RUN_TIMED_OUT:

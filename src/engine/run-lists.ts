@@ -114,7 +114,7 @@ export class RunLists {
   }
 }
 
-/** Runs by the time of their next attempt. */
+/** Runs by a time: by default that of their next attempt. */
 export class RunRetries {
   readonly #runs = new TimedSet<Run>();
   readonly #handles = new Map<number, number>();
@@ -124,9 +124,9 @@ export class RunRetries {
     return this.#runs.peekDueMs();
   }
 
-  add(run: Run): void {
+  add(run: Run, dueMs = run.retryAtMs): void {
     this.drop(run);
-    this.#handles.set(run.id, this.#runs.add(run, run.retryAtMs, run.id));
+    this.#handles.set(run.id, this.#runs.add(run, dueMs, run.id));
   }
 
   drop(run: Run): void {

@@ -13,6 +13,7 @@
  *     #unsettled     timer   one of its records is proposed                  the log commits or refuses that record
  *     no queue       timer   it has no callback, or its last run goes on     `noteCallback`, the end of its grace or its run
  *     #retries       run     an attempt has failed (of a task: in `tasks`)   the time of the next attempt comes
+ *     #slotless      run     the same of a notification, which needs no slot the same
  *     #lists, line   run     other runs of its timer come first              one of them ends or begins: `promote`
  *     #lists, ready  run     it needs only a slot                            a slot is free: `#startOne`
  *     tasks.waiting  either  a task, or a callback of applications, is due   a worker asks, or a process has a slot
@@ -23,7 +24,7 @@
  */
 
 import type { Outcome } from "../core/applied.ts";
-import { encodeDefinition, type TimerDefinition } from "../core/definition.ts";
+import { encodeDefinition, isSlotless, type TimerDefinition } from "../core/definition.ts";
 import { DueQueue } from "../core/due-queue.ts";
 import { tenantOf } from "../core/ids.ts";
 import { oldestToRunMs } from "../core/misfire.ts";
@@ -111,6 +112,7 @@ export class Scheduler implements StartSlots {
   /** Timers whose occurrence is due and has no slot, by due time. */
   readonly #starved = new DueQueue();
   readonly #retries = new RunRetries();
+  readonly #slotless = new RunRetries();
   /** Work that waits for a process with its task, or for an application with its callback. */
   readonly tasks: TaskOffers;
   readonly #lists = new RunLists(
@@ -195,7 +197,7 @@ export class Scheduler implements StartSlots {
 
   /** Whether everything is paused, or everything of the timer's tenant. */
   isInPause(slot: number): boolean {
-    return this.#state.pauses.holds(this.#state.timers, slot) !== undefined;
+    return this.#state.pauseOf(slot) !== undefined;
   }
 
   #isDueInPause(slot: number): boolean {
@@ -323,7 +325,7 @@ export class Scheduler implements StartSlots {
   /** When `pump` has work next; Infinity while it only waits for the log. */
   nextWakeMs(): number {
     if (!this.#isStarting) return Number.POSITIVE_INFINITY;
-    const dueMs = Math.min(this.#nextLookMs, this.tasks.nextRetryMs(), this.#resumeMs);
+    const dueMs = Math.min(this.#nextLookMs, this.tasks.nextRetryMs(), this.#resumeMs, this.#slotless.peekDueMs());
     if (!this.hasFreeSlot) return dueMs;
     return this.#lists.hasReady ? 0 : Math.min(dueMs, this.#starved.peekDueMs(), this.#retries.peekDueMs());
   }
@@ -389,10 +391,12 @@ export class Scheduler implements StartSlots {
     const isInPause = this.isInPause(run.slot);
     if (run.state === "retrying" && !isInPause) {
       this.#lists.drop(run);
-      if (!this.tasks.addRetry(run)) this.#retries.add(run);
+      if (isSlotless(this.#state.definitionOf(run.slot))) this.#slotless.add(run);
+      else if (!this.tasks.addRetry(run)) this.#retries.add(run);
       return;
     }
     this.#retries.drop(run);
+    this.#slotless.drop(run);
     if (run.state !== "waiting" || isInPause) this.#lists.drop(run);
     else if (!this.tasks.offerFree(run)) {
       this.#lists.addWaiting(run);
@@ -487,6 +491,7 @@ export class Scheduler implements StartSlots {
       this.#lists.addParked(run);
       this.#lists.promote(run.slot);
     }
+    while (this.#slotless.peekDueMs() <= nowMs && this.#isStarting) this.#startRetry(nowMs, this.#slotless);
     this.#notStartedCount = 0;
     while (this.#notStartedCount < notStartedMax && this.#isStarting) {
       if (this.#deps.apps.isUsed && this.#startInApp(nowMs)) continue;
@@ -642,11 +647,12 @@ export class Scheduler implements StartSlots {
     this.#deps.ledger.together(undefined, () => this.#begin(job, taker, nowMs));
   }
 
-  /** Whether the occurrence would begin at once. One that overlaps is first skipped, queued, or replaces a run. */
+  /** Whether the occurrence would begin at once in a slot. One that overlaps is first skipped, queued, or replaces a run. */
   #needsSlot(slot: number): boolean {
     const { timers } = this.#state;
     if (!this.#deps.canRun(slot)) return false;
-    return timers.liveRuns.get(slot) === 0 || this.#state.definitionOf(slot).overlap === "allow";
+    const definition = this.#state.definitionOf(slot);
+    return (timers.liveRuns.get(slot) === 0 || definition.overlap === "allow") && !isSlotless(definition);
   }
 
   #startReady(): boolean {
@@ -655,8 +661,8 @@ export class Scheduler implements StartSlots {
     return run !== undefined;
   }
 
-  #startRetry(nowMs: number): void {
-    const run = this.#retries.takeDue(nowMs);
+  #startRetry(nowMs: number, retries = this.#retries): void {
+    const run = retries.takeDue(nowMs);
     if (run === undefined) return;
     if (run.state !== "retrying" || !this.#deps.canRun(run.slot)) return;
     if (this.#mayStart(run)) this.#startRun(run);

@@ -41,7 +41,8 @@ export class TaskDefaults {
     const { definition, key } = asked;
     const { target } = definition;
     if (target.kind !== "task") return asked;
-    const defaults = this.#byTask.get(target.task);
+    // A notification gathers in its payload, which the record of new options would set back.
+    const defaults = definition.notification === undefined ? this.#byTask.get(target.task) : undefined;
     if (defaults === undefined) return asked;
     const cached = defaults.made.get(key);
     if (cached !== undefined) return cached;

@@ -60,7 +60,7 @@ export function timerViewer(state: State, history: HistorySource): (slot: number
       retriesIn7Days: timers.retriesIn7Days(slot, state.atMs),
       fencingToken: timers.lastToken.get(slot),
     };
-    const pause = state.pauses.holds(timers, slot);
+    const pause = state.pauseOf(slot);
     const isInPause = pause !== undefined && timer.state !== "paused" && !isOver(state, slot);
     return { id, definition, anchorMs, timer: isInPause ? { ...timer, delayedBy: pauseText(pause) } : timer };
   };

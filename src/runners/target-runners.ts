@@ -10,6 +10,7 @@ import type {
   AttemptHandle,
   AttemptOrder,
   Clock,
+  Heartbeat,
   Logger,
   LogSettings,
   OutputFiles,
@@ -21,11 +22,13 @@ import type { Reaper } from "../supervisor/reaper.ts";
 import { lazily } from "../system/own-file.ts";
 import { systemClock } from "../system/system.ts";
 import type { OutputSink } from "./callback-context.ts";
+import type { Heartbeats } from "./hooks.ts";
 import type { ModuleHosts } from "./module-hosts.ts";
 import type { RunnerParts } from "./module-runner.ts";
 
 const commandCode = lazily(() => import("./command.ts"));
 const httpCode = lazily(() => import("./http.ts"));
+const hooksCode = lazily(() => import("./hooks.ts"));
 const hostsCode = lazily(() => import("./module-hosts.ts"));
 const runLogsCode = lazily(() => import("../logs/run-logs.ts"));
 const reaperCode = lazily(() => import("../supervisor/reaper.ts"));
@@ -60,6 +63,7 @@ export function makeTargetRunners(parts: TargetParts, tools: TargetTools): Targe
     ),
     command: new LazyRunner(() => loadCommands(parts, tools), clock),
     http: new LazyRunner(loadRequests, clock),
+    hook: new LazyRunner(async () => new (await hooksCode()).HookRunner(), clock),
   };
 }
 
@@ -111,6 +115,7 @@ export class TargetTools {
   readonly #parts: TargetParts;
   #logs: Promise<RunLogs> | undefined;
   #reaper: Promise<Reaper> | undefined;
+  #heartbeats: Promise<Heartbeats> | undefined;
 
   constructor(parts: TargetParts) {
     this.#parts = parts;
@@ -128,15 +133,30 @@ export class TargetTools {
     return this.#reaper;
   }
 
+  /** Sends a heartbeat, and returns at once. */
+  sendHeartbeat(heartbeat: Heartbeat): void {
+    const { logger } = this.#parts;
+    this.#heartbeats ??= hooksCode().then(({ Heartbeats }) => new Heartbeats(systemClock(), logger));
+    this.#heartbeats.then(
+      (heartbeats) => heartbeats.send(heartbeat),
+      (err: unknown) => {
+        this.#heartbeats = undefined;
+        logger.warn({ err }, "The code for heartbeats could not be loaded");
+      },
+    );
+  }
+
   /** Closes the tools that were created. */
   async close(): Promise<void> {
     // A tool that could not be created has nothing to close.
-    const [logs, reaper] = await Promise.all([
+    const [logs, reaper, heartbeats] = await Promise.all([
       this.#logs?.catch(() => undefined),
       this.#reaper?.catch(() => undefined),
+      this.#heartbeats?.catch(() => undefined),
     ]);
     logs?.close();
     reaper?.close();
+    await heartbeats?.close();
   }
 
   async #makeLogs(): Promise<RunLogs> {
@@ -287,8 +307,8 @@ class WaitingAttempt implements AttemptHandle {
   }
 }
 
-/** Runners of targets that are part of definitions, by kind. */
-type TargetRunners = Readonly<Record<Exclude<TargetSpec["kind"], "callback" | "task">, TargetRunner>>;
+/** Runners of targets that are part of definitions, by kind. `hook` has the requests of notifications. */
+type TargetRunners = Readonly<Record<Exclude<TargetSpec["kind"], "callback" | "task"> | "hook", TargetRunner>>;
 
 /** Sends attempts to the runner of their target. */
 export class RunnerSet implements Runner {
@@ -339,7 +359,11 @@ export class RunnerSet implements Runner {
 
   start(order: AttemptOrder, done: (end: AttemptEnd) => void): AttemptHandle {
     const { target } = order;
-    return (isFunction(target) ? this.#functions : this.#targets[target.kind]).start(order, done);
+    if (isFunction(target)) return this.#functions.start(order, done);
+    return this.#targets[target.kind === "http" && order.notification !== undefined ? "hook" : target.kind].start(
+      order,
+      done,
+    );
   }
 
   free(slot: number, reference: number): void {

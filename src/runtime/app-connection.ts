@@ -176,6 +176,12 @@ export class AppConnection implements AppCalls {
     await this.client.call("app.tasks", { tasks: tasks.map(([name]) => name), limits, options });
   }
 
+  /** Gives the runtime the option `notify` of this process, if it has one. */
+  async declareRules(): Promise<void> {
+    const { notify } = this.#options.settings;
+    if (notify.rules !== undefined) await this.client.call("app.notify", notify);
+  }
+
   /** Accepts runs from now on. */
   async ready(): Promise<void> {
     await this.client.call("app.ready", { concurrency: this.#options.settings.concurrency });

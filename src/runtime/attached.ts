@@ -195,7 +195,8 @@ export class Attached implements Runtime {
 
   async ready(): Promise<void> {
     const connection = this.#requireConnection();
-    await connection.registerTasks();
+    // Only once: after a deployment, an old process that connects again must not bring its rules back.
+    await Promise.all([connection.registerTasks(), connection.declareRules()]);
     if (this.#phase === "starting") this.#phase = "ready";
     await Promise.all([connection.ready(), this.#parts.remoteEvents.begun()]);
   }

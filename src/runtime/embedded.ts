@@ -488,6 +488,8 @@ function makeEngine(dataDir: string, state: State, parts: EmbeddedParts): Omit<O
     orphanGraceMs,
     keepAlive,
     surroundings: appSurroundings(dataDir, hasNetwork),
+    notify: settings.notify,
+    sendHeartbeat: (heartbeat) => tools.sendHeartbeat(heartbeat),
     heir:
       heir &&
       ((attempts) => {

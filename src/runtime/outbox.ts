@@ -361,6 +361,9 @@ export class Outbox {
       const got = ownTargets.find((name) => given[name] !== undefined) ?? describe(given.task);
       throw optionError("task", `Expected a task for a job in a transaction, got ${got}`, taskHint);
     }
+    // Other programs than the application can write rows, and must not make it send requests.
+    if (given.heartbeat !== undefined)
+      throw optionError("heartbeat", "Expected no heartbeat in a transaction, got one");
     if (given.payload !== undefined) checkJsonPayload(given.payload);
     const options = withZone(given, settings.timezone) as RawOptions;
     const read = isScheduled(given) ? readRegistration : readJobTimer;

@@ -66,7 +66,7 @@ type MethodOf<Kind extends IpcMethod["kind"]> = Extract<IpcMethod, { kind: Kind 
 
 /** The methods of `AppService`, besides `app.attach`. */
 const appNames = [
-  ...(["app.schedule", "app.register", "app.tasks", "app.alive"] as const),
+  ...(["app.schedule", "app.register", "app.tasks", "app.notify", "app.alive"] as const),
   ...(["app.enqueue", "app.ready", "app.drain"] as const),
 ];
 

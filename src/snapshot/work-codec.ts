@@ -6,10 +6,12 @@
  *     [span, …]     [fromMs, toMs], the wall time in which the log was written
  *     [starts, …]   [task, withinMs, [atMs, …]], when runs of tasks with a rate have begun
  *     [pause, …]    [tenant, sinceMs, untilMs, reason], as in `ALL_PAUSED`
+ *     alerts        what `Alerts.lists` gives, or null
  *
  * The order of each list decides which item is forgotten next. The value is missing if all lists are empty.
  */
 
+import type { AlertLists } from "../core/state/alerts.ts";
 import type { Span } from "../core/state/lived-time.ts";
 import { type Pause, pauseOf } from "../core/state/pauses.ts";
 import type { NotedRequest, Starts, State } from "../core/state/state.ts";
@@ -26,15 +28,17 @@ export interface FrozenWork {
   readonly spans: readonly Span[];
   readonly starts: readonly (readonly [task: string, starts: Starts])[];
   readonly pauses: readonly Pause[];
+  readonly alerts: AlertLists | undefined;
 }
 
 /** The current lists, which may be encoded later. */
-export function freezeWork({ workers, requests, lived, taskStarts, pauses }: State): FrozenWork {
+export function freezeWork({ workers, requests, lived, taskStarts, pauses, alerts }: State): FrozenWork {
   return {
     workers: Array.from(workers.values(), (worker) => ({ ...worker })),
     requests: [...requests.entries()],
     spans: [...lived.spans],
     pauses: pauses.all,
+    alerts: alerts.lists(),
     starts: Array.from(taskStarts.entries(), ([task, { withinMs, timesMs }]) => {
       return [task, { withinMs, timesMs: [...timesMs] }];
     }),
@@ -42,8 +46,9 @@ export function freezeWork({ workers, requests, lived, taskStarts, pauses }: Sta
 }
 
 /** The value, or undefined if all lists are empty. */
-export function encodeWork({ workers, requests, spans, starts, pauses }: FrozenWork): Uint8Array | undefined {
-  if (workers.length + requests.length + spans.length + starts.length + pauses.length === 0) return undefined;
+export function encodeWork({ workers, requests, spans, starts, pauses, alerts }: FrozenWork): Uint8Array | undefined {
+  if (workers.length + requests.length + spans.length + starts.length + pauses.length === 0 && alerts === undefined)
+    return undefined;
   return packCopy([
     workers.map(({ number, id, tasks, leaseMs, registeredAtMs, seenAtMs, isLost, limits }) => {
       const fields = [number, id, tasks, leaseMs, registeredAtMs, seenAtMs, isLost ? 1 : 0];
@@ -53,6 +58,7 @@ export function encodeWork({ workers, requests, spans, starts, pauses }: FrozenW
     spans.map(({ fromMs, toMs }) => [fromMs, toMs]),
     starts.map(([task, { withinMs, timesMs }]) => [task, withinMs, timesMs]),
     pauses.map(({ tenant, sinceMs, untilMs = 0, reason = "" }) => [tenant ?? "", sinceMs, untilMs, reason]),
+    alerts ?? null,
   ]);
 }
 
@@ -62,7 +68,7 @@ type RequestFields = [string, number, readonly number[]];
 /** Restores the result of `encodeWork`. Throws `KRON_SNAPSHOT_CORRUPT` if it is not complete. */
 export function restoreWork(state: State, meta: SnapshotMeta, bytes: Uint8Array | undefined): void {
   // The checksum was good, so the value is as it was written.
-  const [workers, requests, spans = [], starts = [], pauses = []] = (
+  const [workers, requests, spans = [], starts = [], pauses = [], alerts] = (
     bytes === undefined ? [[], []] : unpackValue(bytes, 0, bytes.length)
   ) as [
     WorkerFields[],
@@ -70,6 +76,7 @@ export function restoreWork(state: State, meta: SnapshotMeta, bytes: Uint8Array 
     [number, number][]?,
     [string, number, number[]][]?,
     Parameters<typeof pauseOf>[]?,
+    (AlertLists | null)?,
   ];
   if (workers.length !== meta.workerCount || requests.length !== meta.requestCount) throw missing("its workers");
   state.workers.restore(
@@ -80,5 +87,6 @@ export function restoreWork(state: State, meta: SnapshotMeta, bytes: Uint8Array 
   for (const [id, atMs, runs] of requests) state.requests.note(id, { atMs, runs });
   for (const [task, withinMs, timesMs] of starts) state.taskStarts.restore(task, { withinMs, timesMs });
   for (const fields of pauses) state.pauses.set(pauseOf(...fields));
+  if (alerts) state.alerts.restore(alerts);
   state.lived.restore(spans.map(([fromMs, toMs]) => ({ fromMs, toMs })));
 }

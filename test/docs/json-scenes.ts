@@ -54,6 +54,8 @@ export async function printFromFiles(outputs: JsonOutputs, dataDir: string, dire
   await outputs.print(["journal", "repair", ...here]);
   await outputs.print(["config", "print", "--config", config, ...here]);
   await outputs.print(["sync", "--dry-run", "--config", config, ...here]);
+  const notify = file("notify.json", '{"notify":[{"command":["true"]},{"task":"page"}]}');
+  await outputs.print(["notify", "test", "--config", notify, ...here], 1);
   await outputs.print(["import", "crontab", crontab, "--dry-run", ...here]);
   await outputs.print(["import", "crontab", invalid, ...here], 2);
   await outputs.print(["import", invalid, ...here], 2);

@@ -34,6 +34,13 @@ const golden = join("test", "golden", "journal", "records");
 const policies = [2, 3, 2, 30_000, 3_600_000, 0, [1, 86_400_000, 1_000], 0, 5_000, [0, 0], 0];
 /** The last three fields of a definition that sets none of them. */
 const unset = [null, null, null];
+const notification = [
+  [3],
+  [3, "POST", "https://h/y", [], null, [200, 299]],
+  ...policies,
+  ...unset,
+  [null, null, null, 2],
+];
 const every = [1, 1_000];
 const cron = [0, "0 9 * * 1-5", "Europe/Riga", 0, 0];
 const error = ["Error", "boom", "stack", "E_BOOM"] as const;
@@ -152,6 +159,22 @@ const entries: Entry[] = [
     [Kind.TIMER_UPDATED, 7, [[2, 60_000], [4, "send-mail", "mail"], ...policies, ...unset], 0, -1, null, 0, ["a"]],
   ],
   [2_104, [Kind.ALL_PAUSED, "", 9_000, "move"], [Kind.ALL_PAUSED, "acme", 0, ""], [Kind.ALL_RESUMED, "", 9_000]],
+  // A run dies: `apply` makes a notification and the job of `onDead`. Then the timer is late.
+  [
+    2_200,
+    [Kind.RULES_DECLARED, "application", [[notification, ["dead", "late", "recovered"], 10, 100, ["w*"], "shop"]]],
+    [
+      Kind.TIMER_CREATED,
+      "watched",
+      [every, [0], ...policies, ...unset, [1_000, "https://h/x", "tell", null]],
+      1_200,
+      2_200,
+      null,
+    ],
+    [Kind.RUN_DUE, -1, 2_200, 3_200, 0, 1],
+  ],
+  [2_201, [Kind.RUN_FAILED, 1_068, 1_068, 5, 0, 0, ["Error", 'No row 7 in "stock"', null, null]]],
+  [3_200, [Kind.DEADLINES_PASSED, [10], []]],
 ];
 
 async function write(): Promise<SimDisk> {

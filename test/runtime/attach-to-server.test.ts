@@ -86,7 +86,10 @@ test("it cannot have the server execute what that does not allow", async () => {
   is(await code({ command: ["id"] }), "KRON_FORBIDDEN");
   is(await code({ http: "http://127.0.0.1:1/" }), "KRON_FORBIDDEN");
   is(await code({ module: "./x.js" }), "KRON_FORBIDDEN");
+  is(await code({ task: "x", heartbeat: "http://127.0.0.1:1/" }), "KRON_FORBIDDEN");
   is(await code({ task: "x" }), "none");
+  const notifying = make({ notify: [{ command: ["id"] }] });
+  is(await codeOf(() => notifying.start({ attach: `http://${rig.address}`, token: adminToken })), "KRON_FORBIDDEN");
 });
 
 /** Each token is its name. */

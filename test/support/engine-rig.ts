@@ -7,6 +7,7 @@ import { definitionKey } from "../../src/core/definition.ts";
 import { KronError } from "../../src/core/errors.ts";
 import type { HistorySource } from "../../src/core/history.ts";
 import type { WorkerTaskOptions } from "../../src/core/options/job-options.ts";
+import { type NotifyOptions, readNotify } from "../../src/core/options/notify-options.ts";
 import { parseScheduleOptions, type ScheduleOptions } from "../../src/core/options/options.ts";
 import { loggedPayload } from "../../src/core/payload.ts";
 import { defaultRetention } from "../../src/core/state/retention.ts";
@@ -24,7 +25,7 @@ import { GivenCallbacks, type Registration } from "../../src/engine/registration
 import { historyOf, timerViewer } from "../../src/engine/views.ts";
 import { History } from "../../src/history/history.ts";
 import { RecentBlocks } from "../../src/history/recent-blocks.ts";
-import type { CancelWait, Clock, Logger } from "../../src/ports.ts";
+import type { CancelWait, Clock, Heartbeat, Logger } from "../../src/ports.ts";
 import { CallbackRunner } from "../../src/runners/callback.ts";
 import type { Callback, OutputSink, RunContext } from "../../src/runners/callback-context.ts";
 import { RunnerSet } from "../../src/runners/target-runners.ts";
@@ -62,6 +63,7 @@ export interface RigOptions {
   readonly isNew?: boolean;
   /** Default true. */
   readonly wantsUsualRuns?: boolean;
+  readonly notify?: readonly NotifyOptions[];
 }
 
 /** The default start time of rigs. */
@@ -128,6 +130,9 @@ export class EngineRig {
   readonly apps = new Map<string, { readonly condition: ProcessCondition; readonly left: readonly Message[] }>();
   /** Continues the attempts of the next engine if it yields. */
   heir: AppAttempts | undefined;
+  /** The option `notify` of the next start. */
+  notify: readonly NotifyOptions[] | undefined;
+  readonly heartbeats: Heartbeat[] = [];
   engine!: Engine;
   log!: MemoryLog;
   runner!: CallbackRunner;
@@ -144,6 +149,7 @@ export class EngineRig {
 
   constructor(options: RigOptions = {}) {
     this.#options = options;
+    this.notify = options.notify;
     this.clock = new VirtualClock(options.start ?? rigStart, { quietTurns: options.quietTurns ?? 3 });
     this.clock.onIdle(() => this.log === undefined || this.log.isQuiet);
     this.start();
@@ -175,9 +181,11 @@ export class EngineRig {
         leftBy: (id) => this.apps.get(id)?.left ?? [],
       },
       heir: heir && ((attempts) => heir.adopt(attempts)),
-      runner: new RunnerSet(callbacks, { module: targets, command: targets, http: targets }, targetOf),
+      runner: new RunnerSet(callbacks, { module: targets, command: targets, http: targets, hook: targets }, targetOf),
       recurrences: new Recurrences(zones),
       keepAlive: true,
+      notify: { source: "application", rules: this.notify && readNotify(this.notify) },
+      sendHeartbeat: (heartbeat) => this.heartbeats.push(heartbeat),
       events: {
         has: (_name, isUsual) => isUsual !== true || this.#options.wantsUsualRuns !== false,
         emit: (name, event) => this.#tell(name, event),

@@ -1,6 +1,7 @@
 /** Random records for model tests of the state machine: sensible ones that are mostly taken, and hostile ones. */
 
 import { encodeDefinition, overlapPolicies, type ScheduleSpec } from "../../src/core/definition.ts";
+import { readNotify } from "../../src/core/options/notify-options.ts";
 import type { Ending } from "../../src/core/outcome.ts";
 import { Kind, type LogRecord } from "../../src/core/record.ts";
 import { recordFields } from "../../src/core/record-shape.ts";
@@ -39,6 +40,7 @@ type ProgressKind =
   | typeof Kind.RUN_LOST
   | typeof Kind.RUN_CANCELLED;
 const runKinds = kinds.filter((kind) => kind >= Kind.RUN_DUE && kind < Kind.WORKER_REGISTERED);
+const rules = readNotify([{ task: "alert", gather: 5, repeat: 50 }]);
 const task = { kind: "task", task: "mail" } as const;
 
 /** Draws from a fixed list of numbers, so that fast-check can shrink a log by shrinking its numbers. */
@@ -148,6 +150,10 @@ export class RandomRecords {
       case Kind.WORKER_HEARTBEAT:
       case Kind.WORKER_LOST:
         return [kind, this.#worker(draw)];
+      case Kind.RULES_DECLARED:
+        return [kind, "application", draw.below(3) === 0 ? [] : rules];
+      case Kind.DEADLINES_PASSED:
+        return [kind, [timer], [draw.of(this.#runs)?.id ?? 0]];
       case Kind.REQUEST_NOTED:
         return [kind, `r${draw.below(3)}`, draw.below(3)];
       default:
@@ -268,6 +274,8 @@ export class RandomRecords {
           return draw.of(["", "t1", "\u0000", "requested", "__proto__"]);
         case "texts":
           return draw.of([[], ["mail", ""]]);
+        case "rules":
+          return draw.of([[], rules]);
         case "limits":
           return draw.of([[], [["mail", 0, 1, 1]]]);
         case "note":

@@ -49,7 +49,7 @@ export class TimerAudit {
     this.#state = state;
     this.#findings = findings;
     this.#recurrenceOf = recurrenceOf;
-    for (let slot = 0; slot < state.timers.slotCount; slot++) this.#adopt(slot);
+    for (let slot = 0; slot < state.timers.slotCount; slot++) this.adopt(slot);
   }
 
   /** Checks an applied record and its outcome. */
@@ -95,8 +95,8 @@ export class TimerAudit {
     }
   }
 
-  /** Begins with a timer of the snapshot. */
-  #adopt(slot: number): void {
+  /** Begins with a timer that no record has made: one of the snapshot, or a job that `apply` has made. */
+  adopt(slot: number): void {
     const { timers } = this.#state;
     const nextMs = timers.nextAtMs.get(slot);
     const lastMs = timers.lastScheduledAtMs.get(slot);

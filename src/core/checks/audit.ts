@@ -40,11 +40,12 @@ export class LogAudit {
     // A log whose beginning is lost is audited from where it begins.
     if (this.state.appliedIndex === 0) this.state.appliedIndex = index - 1;
     let wasRunning = this.state.isRunning;
-    apply(this.state, index, term, entry, (record, outcome) => {
+    const { made = [] } = apply(this.state, index, term, entry, (record, outcome) => {
       if (record[0] === Kind.RUNTIME_STARTED && wasRunning) this.crashCount += 1;
       wasRunning = this.state.isRunning;
       this.#takeRecord(index, atMs, record, outcome);
     });
+    for (const slot of made) this.timers.adopt(slot);
   }
 
   /** Call this once, after the last entry. */

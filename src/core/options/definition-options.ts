@@ -16,6 +16,7 @@ import type { TargetOptions } from "./target-options.ts";
 export function scheduleOptionsOf(definition: TimerDefinition, anchorMs: number): ScheduleOptions {
   const { overlap, retry, timeoutMs, graceMs, jitterMs, jitterMode, concurrency, history } = definition;
   const { maxAttempts, maxInterruptions, backoff, baseMs, maxDelayMs, jitter } = retry;
+  const { expectMs, heartbeat, onDead } = definition;
   const isOwn = (option: number): boolean => ((definition.taskDecides ?? 0) & option) === 0;
   return {
     ...ruleOf(definition, anchorMs),
@@ -37,6 +38,9 @@ export function scheduleOptionsOf(definition: TimerDefinition, anchorMs: number)
     ...(jitterMs > 0 && { jitter: { maxDelay: formatDuration(jitterMs), mode: jitterMode } }),
     ...(concurrency > 0 && { concurrency }),
     ...(history !== undefined && { history: historyOf(history) }),
+    ...(expectMs !== undefined && isOwn(taskDecides.expect) && { expect: { within: formatDuration(expectMs) } }),
+    ...(heartbeat !== undefined && { heartbeat }),
+    ...(onDead !== undefined && isOwn(taskDecides.onDead) && { onDead }),
   };
 }
 

@@ -8,7 +8,7 @@ import type { PlainData, RetryOptions, TimerOptions } from "./options.ts";
 import { readTaskName } from "./target-options.ts";
 
 /** How runs are executed. */
-export type AttemptOptions = Pick<TimerOptions, "retry" | "maxAttempts" | "timeout" | "grace">;
+export type AttemptOptions = Pick<TimerOptions, "retry" | "maxAttempts" | "timeout" | "grace" | "expect" | "onDead">;
 
 /** How runs of a task are executed, unless the timer or job says otherwise. */
 export interface TaskOptions extends AttemptOptions {
@@ -55,7 +55,7 @@ interface RandomBytes {
   bytes(count: number): Uint8Array;
 }
 
-const attemptNames = ["retry", "maxAttempts", "timeout", "grace"] as const;
+const attemptNames = ["retry", "maxAttempts", "timeout", "grace", "expect", "onDead"] as const;
 const workerTaskNames: ReadonlySet<string> = new Set(["payload", "concurrency", "rate", "retry"]);
 const taskNames: ReadonlySet<string> = new Set([...workerTaskNames, "tags", ...attemptNames]);
 const optionNames: ReadonlySet<string> = new Set(["id", "tags", ...attemptNames]);

@@ -15,6 +15,7 @@ import {
   type OverlapPolicy,
   oneShotMisfire,
   overlapPolicies,
+  ownDefinition,
   type ScheduleSpec,
   type TimerDefinition,
   taskDecides,
@@ -41,7 +42,7 @@ import {
   readText,
   type SizeInput,
 } from "./option-reader.ts";
-import { readTarget, type TargetOptions, targetOptionNames } from "./target-options.ts";
+import { readHookUrl, readTarget, readTaskName, type TargetOptions, targetOptionNames } from "./target-options.ts";
 
 /** An instant: RFC 3339 text with an offset, milliseconds since 1970, or a `Date`. */
 export type InstantInput = string | number | { getTime(): number };
@@ -106,6 +107,12 @@ export interface HistoryOptions {
   readonly size?: SizeInput | undefined;
 }
 
+/** What a timer is expected to do. */
+export interface ExpectOptions {
+  /** The timer is late if it has no success within this time from a due time; from 1 s. */
+  readonly within: DurationInput;
+}
+
 /** The options of a timer. It executes the callback that is passed with them, or one of `module`, `command`, `http` and `task`. */
 export interface TimerOptions<Payload = unknown> extends TargetOptions {
   /** A cron expression, for instance `"0 9 * * 1-5"`. */
@@ -144,6 +151,12 @@ export interface TimerOptions<Payload = unknown> extends TargetOptions {
   readonly history?: HistoryOptions | undefined;
   /** Words by which `search` and `list` find the timer and its runs: up to 20, each of 1 to 100 characters without spaces, commas and quotes. */
   readonly tags?: readonly string[] | undefined;
+  /** When the timer is late, for `notify`. By default a recurring timer is late if its run has not begun after 15 minutes. */
+  readonly expect?: ExpectOptions | undefined;
+  /** A URL of healthchecks.io, Sentry Crons or the like, or `"${env:NAME}"`. It is called when a run begins and when it ends. */
+  readonly heartbeat?: string | undefined;
+  /** A task that gets a job for each dead run, with a `DeadJob` as its payload. */
+  readonly onDead?: string | undefined;
   /** Given to every run: plain data up to 256 KiB, at most 28 levels deep. */
   readonly payload?: (Payload & PlainData<Payload>) | undefined;
 }
@@ -213,6 +226,9 @@ const scheduleNames: ReadonlySet<string> = new Set([
   "jitter",
   "concurrency",
   "history",
+  "expect",
+  "heartbeat",
+  "onDead",
   "payload",
   "tags",
   ...targetOptionNames,
@@ -227,6 +243,7 @@ const retryNames: ReadonlySet<string> = new Set([
 ]);
 const misfireNames: ReadonlySet<string> = new Set(["mode", "within", "max"]);
 const historyNames: ReadonlySet<string> = new Set(["count", "age", "size"]);
+const expectNames: ReadonlySet<string> = new Set(["within"]);
 const jitterNames: ReadonlySet<string> = new Set(["maxDelay", "mode"]);
 
 /**
@@ -266,6 +283,9 @@ export function parseScheduleOptions(
     concurrency: readConcurrency(raw.concurrency, overlap, named),
     ...(raw.history !== undefined && { history: readHistory(raw.history, named) }),
     ...(raw.task !== undefined && leftToTask(raw)),
+    ...(raw.expect !== undefined && { expectMs: readExpect(raw.expect, named) }),
+    ...(raw.heartbeat !== undefined && { heartbeat: readHookUrl(raw.heartbeat, named("heartbeat")) }),
+    ...(raw.onDead !== undefined && { onDead: readTaskName(raw.onDead, named("onDead")) }),
   };
   const payload = raw.payload;
   const payloadBytes = payload === undefined ? 0 : checkPayload(payload, named("payload"));
@@ -274,11 +294,20 @@ export function parseScheduleOptions(
 }
 
 /** The options that are left to the task. */
-function leftToTask({ retry, maxAttempts, timeout, grace }: RawOptions): Pick<TimerDefinition, "taskDecides"> {
+function leftToTask({
+  retry,
+  maxAttempts,
+  timeout,
+  grace,
+  expect,
+  onDead,
+}: RawOptions): Pick<TimerDefinition, "taskDecides"> {
   const decided =
     (retry === undefined && maxAttempts === undefined ? taskDecides.retry : 0) +
     (timeout === undefined ? taskDecides.timeout : 0) +
-    (grace === undefined ? taskDecides.grace : 0);
+    (grace === undefined ? taskDecides.grace : 0) +
+    (expect === undefined ? taskDecides.expect : 0) +
+    (onDead === undefined ? taskDecides.onDead : 0);
   return decided === 0 ? {} : { taskDecides: decided };
 }
 
@@ -291,14 +320,17 @@ export function withTaskOptions(
   const { schedule, target, taskDecides: decided = 0 } = definition;
   const tags = readTags(options.tags);
   const cron = schedule.kind === "cron" ? compile(schedule) : undefined;
+  const { expect, onDead } = options;
   return {
-    ...definition,
+    ...ownDefinition(definition),
     ...(target.kind === "task" && {
       target: { kind: "task", task: target.task, ...(tags.length > 0 && { tags: Object.freeze(tags) }) },
     }),
     ...((decided & taskDecides.retry) !== 0 && { retry: readRetry(options, intervalMs(schedule, cron), asInCode) }),
     ...((decided & taskDecides.timeout) !== 0 && { timeoutMs: readDuration(options.timeout, "timeout", 0) }),
     ...((decided & taskDecides.grace) !== 0 && { graceMs: readDuration(options.grace, "grace", defaultGraceMs) }),
+    ...((decided & taskDecides.expect) !== 0 && expect !== undefined && { expectMs: readExpect(expect, asInCode) }),
+    ...((decided & taskDecides.onDead) !== 0 && onDead !== undefined && { onDead: readTaskName(onDead, "onDead") }),
   };
 }
 
@@ -469,6 +501,19 @@ export function readHistory(value: unknown, named = asInCode): HistoryPolicy {
     ...(age !== undefined && { ageMs: parseDuration(age, named("history.age"), { minMs: 1 }) }),
     ...(size !== undefined && { bytes: readSize(size, named("history.size"), historyBytesMin) }),
   };
+}
+
+function readExpect(value: unknown, named: Named): number {
+  if (!isPlainObject(value)) {
+    throw optionError(
+      "expect",
+      `Expected expect to be an object, got ${describe(value)}`,
+      'Write expect: { within: "2h" }',
+    );
+  }
+  return parseDuration(readOptions(value, "expect", "expect.", expectNames).within, named("expect.within"), {
+    minMs: 1_000,
+  });
 }
 
 function readDuration(value: unknown, what: string, otherwiseMs: number): number {

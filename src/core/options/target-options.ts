@@ -14,6 +14,7 @@ import {
 import { describe, quote, unsafeCharacterAt } from "../describe.ts";
 import { KronError } from "../errors.ts";
 import { checkPayload } from "../payload.ts";
+import { isReference } from "../redact.ts";
 import {
   asInCode,
   isPlainObject,
@@ -289,7 +290,13 @@ function readUrl(value: unknown, what: string): string {
   return text;
 }
 
-function readHeaders(value: unknown, what: string): [string, string][] {
+/** The URL of a hook, or a reference to a variable that has it. Throws `KRON_OPTION_INVALID`. */
+export function readHookUrl(value: unknown, what: string): string {
+  return typeof value === "string" && isReference(value) ? value : readUrl(value, what);
+}
+
+/** Names in lower case, with their values. Throws `KRON_OPTION_INVALID`. */
+export function readHeaders(value: unknown, what: string): [string, string][] {
   if (!isPlainObject(value)) throw optionError(what, `Expected ${what} to be a plain object, got ${describe(value)}`);
   const given = Object.entries(value);
   if (given.length > headersMax)

@@ -34,6 +34,7 @@ export class DefinitionTable {
   #lastNumber = 0;
   #rebootCount = 0;
   #taskCount = 0;
+  #alertCount = 0;
 
   /** The number under which an equal definition is kept, or 0. */
   numberOf(key: string): number {
@@ -87,6 +88,7 @@ export class DefinitionTable {
     this.#byDefinition.set(shared.definition, shared);
     if (isReboot(shared.definition)) this.#rebootCount += 1;
     if (shared.definition.target.kind === "task") this.#taskCount += 1;
+    if (asksForAlerts(shared.definition)) this.#alertCount += 1;
     return shared;
   }
 
@@ -101,6 +103,7 @@ export class DefinitionTable {
     this.#byDefinition.delete(shared.definition);
     if (isReboot(shared.definition)) this.#rebootCount -= 1;
     if (shared.definition.target.kind === "task") this.#taskCount -= 1;
+    if (asksForAlerts(shared.definition)) this.#alertCount -= 1;
     if (!this.#fresh.delete(number)) this.#gone.push(number);
   }
 
@@ -147,6 +150,11 @@ export class DefinitionTable {
     return this.#taskCount > 0;
   }
 
+  /** Whether any definition has `expect`, `heartbeat` or `onDead`. */
+  get hasAlerts(): boolean {
+    return this.#alertCount > 0;
+  }
+
   /** How many timers share a definition; 0 when it is not kept. */
   usersOf(number: number): number {
     return this.#byNumber.get(number)?.users ?? 0;
@@ -165,6 +173,10 @@ export class DefinitionTable {
   get size(): number {
     return this.#byNumber.size;
   }
+}
+
+function asksForAlerts({ expectMs, heartbeat, onDead }: TimerDefinition): boolean {
+  return (expectMs ?? heartbeat ?? onDead) !== undefined;
 }
 
 /** Whether the schedule is `@reboot`: due once at each start of the runtime. */

@@ -22,6 +22,7 @@ export function digest(state: State): string {
   pourTimers(lanes, state);
   pourRuns(lanes, state);
   pourWork(lanes, state);
+  lanes.value(state.alerts.lists());
   // This order decides which timer is forgotten next and which slot is used next, so it is part of the state.
   lanes.value([...state.retired.keys()]);
   lanes.number(state.format);

@@ -5,12 +5,13 @@ import type { TimerDefinition } from "../definition.ts";
 import type { HistorySink } from "../history.ts";
 import type { Run } from "../run.ts";
 import { taskLimitMax } from "../task-limit.ts";
+import { Alerts } from "./alerts.ts";
 import { Changes } from "./changes.ts";
 import { floatColumn, wordColumn } from "./column.ts";
 import { DefinitionTable } from "./definition-table.ts";
 import { History, type HistoryLimits } from "./history.ts";
 import { LivedTime } from "./lived-time.ts";
-import { Pauses } from "./pauses.ts";
+import { type Pause, Pauses } from "./pauses.ts";
 import { TimerTable } from "./timer-table.ts";
 import { WorkerTable } from "./worker-table.ts";
 
@@ -37,6 +38,7 @@ export class State {
   readonly taskStarts = new TaskStarts();
   readonly lived = new LivedTime();
   readonly pauses = new Pauses();
+  readonly alerts = new Alerts();
   /** Finished occurrences that no checkpoint has written yet. */
   readonly history: History;
   readonly changes = new Changes();
@@ -65,6 +67,12 @@ export class State {
     this.limits = limits;
     this.timers = new TimerTable(limits.timersMax === undefined ? {} : { timersMax: limits.timersMax });
     this.history = new History(limits.history);
+  }
+
+  /** The pause of everything, or of its tenant, that holds the timer in `slot`. No pause holds a notification. */
+  pauseOf(slot: number): Pause | undefined {
+    const pause = this.pauses.holds(this.timers, slot);
+    return pause !== undefined && this.definitionOf(slot).notification === undefined ? pause : undefined;
   }
 
   /** The definition of the timer in `slot`. */

@@ -74,6 +74,10 @@ export class TimerTable {
   /** As `aheadOf`, 0 for none. */
   readonly aheadFromMs = floatColumn();
   readonly aheadToMs = floatColumn();
+  /** Since when a success is owed, see `apply-alerts.ts`; 0 if none is. */
+  readonly expectedMs = floatColumn();
+  /** How long the longest success took, since a rule asks for slow runs. */
+  readonly longestMs = floatColumn();
 
   readonly ids = new IdTable();
   #slotCount = 0;

@@ -1,0 +1,225 @@
+/**
+ * Requests to hooks: notifications and heartbeats. The URL of a hook is its secret. So no error has a part of it, nor of the answer, which may
+ * repeat it. Redirects are not followed: they would turn a POST into a GET that delivers nothing.
+ */
+
+import { createHash } from "node:crypto";
+import { urlToHttpOptions } from "node:url";
+import { assert, unreachable } from "../core/assert.ts";
+import type { NotificationFormat } from "../core/definition.ts";
+import { cutText } from "../core/error-pattern.ts";
+import { KronError, messageOf } from "../core/errors.ts";
+import type { Notification } from "../core/notification.ts";
+import type { AttemptEnd, AttemptHandle, AttemptOrder, Clock, Heartbeat, Logger, TargetRunner } from "../ports.ts";
+import { HttpConnections, readAnswer } from "../system/http-connections.ts";
+import { within } from "../system/waiting.ts";
+import { withReferences } from "./environment.ts";
+
+/** Sends the notifications of web hooks. */
+export class HookRunner implements TargetRunner {
+  readonly #connections = new HttpConnections();
+
+  start(order: AttemptOrder, done: (end: AttemptEnd) => void): AttemptHandle {
+    const stop = new AbortController();
+    this.#send(order, stop.signal).then(
+      (status) => done({ kind: "succeeded", result: { status } }),
+      (error: unknown) => done({ kind: "failed", error }),
+    );
+    return { abort: (reason) => stop.abort(reason) };
+  }
+
+  async close(): Promise<void> {
+    this.#connections.close();
+  }
+
+  async #send({ target, payload, notification, idempotencyKey }: AttemptOrder, signal: AbortSignal): Promise<number> {
+    assert(target.kind === "http" && notification !== undefined, "the runner of hooks is given notifications");
+    const message = payload as Notification;
+    const url = hookUrl(target.url, "notify.http");
+    const body = Buffer.from(JSON.stringify(bodyOf(notification === "auto" ? formatOf(url) : notification, message)));
+    const headers = {
+      "content-type": "application/json",
+      // A notification that has gathered more since its last attempt is no repetition.
+      "idempotency-key": `${idempotencyKey}:${message.count}`,
+      ...Object.fromEntries(
+        target.headers.map(([name, text]) => [name, withReferences(text, process.env, "notify.headers")]),
+      ),
+    };
+    return call(this.#connections, { method: "POST", url, headers, body }, signal);
+  }
+}
+
+type Format = Exclude<NotificationFormat, "auto">;
+
+const hosts: readonly (readonly [Format, RegExp])[] = [
+  ["slack", /^hooks\.slack(-gov)?\.com$/],
+  ["discord", /(^|\.)discord(app)?\.com$/],
+  ["teams", /\.(logic\.azure\.com|api\.powerplatform\.com|webhook\.office\.com)$/],
+];
+
+/** The format that the service at a URL understands. */
+export function formatOf({ hostname }: URL): Format {
+  return hosts.find(([, pattern]) => pattern.test(hostname))?.[0] ?? "json";
+}
+
+/** The body of a notification. Ids and errors come from outside, so they must not become mentions or links with another text. */
+export function bodyOf(format: Format, notification: Notification): object {
+  const { text, event } = notification;
+  switch (format) {
+    case "json":
+      return notification;
+    // https://docs.slack.dev/messaging/formatting-message-text#escaping
+    case "slack":
+      return { text: text.replaceAll("&", "&amp;").replaceAll("<", "&lt;").replaceAll(">", "&gt;"), mrkdwn: false };
+    // https://discord.com/developers/docs/resources/webhook#execute-webhook
+    case "discord":
+      return { content: cutText(text.replace(/[\\*_~`|[\]]/g, "\\$&"), 2_000), allowed_mentions: { parse: [] } };
+    // The trigger "When a Teams webhook request is received" of Workflows. A `TextRun`, unlike a `TextBlock`, reads no Markdown.
+    case "teams": {
+      const headline = { weight: "Bolder", color: event === "recovered" || event === "test" ? "Good" : "Attention" };
+      const body = text.split("\n").map((line, at) => {
+        return { type: "RichTextBlock", inlines: [{ type: "TextRun", text: line, ...(at === 0 && headline) }] };
+      });
+      const $schema = "http://adaptivecards.io/schemas/adaptive-card.json";
+      const content = { $schema, type: "AdaptiveCard", version: "1.4", body };
+      return { type: "message", attachments: [{ contentType: "application/vnd.microsoft.card.adaptive", content }] };
+    }
+    default:
+      return unreachable(format);
+  }
+}
+
+/** How long a heartbeat may take, and the waits before its further attempts. */
+const heartbeatMsMax = 10_000;
+const retriesMs = [1_000, 5_000];
+/** An older heartbeat says nothing about now, and is dropped. */
+const staleMs = 60_000;
+const waitingMax = 10_000;
+/** How long a shutdown waits for heartbeats. */
+const closeMsMax = 2_000;
+
+/**
+ * Sends heartbeats, those of one URL in their order. They are no jobs: one that came after a restart would hide the silence that the
+ * service is to notice.
+ */
+export class Heartbeats {
+  readonly #clock: Clock;
+  readonly #logger: Logger;
+  readonly #connections = new HttpConnections({}, 16);
+  /** The last heartbeat of each URL, until it is sent or dropped. */
+  readonly #lines = new Map<string, Promise<void>>();
+  #waitingCount = 0;
+  #warnedAtMs = Number.NEGATIVE_INFINITY;
+  #isClosed = false;
+
+  /** `clock` has real time. */
+  constructor(clock: Clock, logger: Logger) {
+    this.#clock = clock;
+    this.#logger = logger;
+  }
+
+  /** Returns at once. A failure is logged, at most once a minute. */
+  send(heartbeat: Heartbeat): void {
+    const { url } = heartbeat;
+    if (this.#waitingCount >= waitingMax) return;
+    this.#waitingCount += 1;
+    const staleAtMs = this.#clock.monotonicMs() + staleMs;
+    const line = (this.#lines.get(url) ?? Promise.resolve()).then(async () => {
+      await this.#deliver(heartbeat, staleAtMs);
+      this.#waitingCount -= 1;
+      if (this.#lines.get(url) === line) this.#lines.delete(url);
+    });
+    this.#lines.set(url, line);
+  }
+
+  /** Gives the last heartbeats a moment. */
+  async close(): Promise<void> {
+    await within(this.#clock, Promise.all(this.#lines.values()), closeMsMax);
+    this.#isClosed = true;
+    this.#connections.close();
+  }
+
+  async #deliver(heartbeat: Heartbeat, staleAtMs: number): Promise<void> {
+    for (let tries = 0; !this.#isClosed && this.#clock.monotonicMs() < staleAtMs; tries++) {
+      const stop = new AbortController();
+      const giveUp = (): void => stop.abort(failed("an answer", `none within ${heartbeatMsMax / 1_000} s`));
+      const cancel = this.#clock.wakeAfter(heartbeatMsMax, giveUp, false);
+      try {
+        await call(this.#connections, heartbeatRequest(heartbeat), stop.signal);
+        return;
+      } catch (error) {
+        this.#warn(heartbeat, error);
+      } finally {
+        cancel();
+      }
+      const waitMs = retriesMs[tries];
+      if (waitMs === undefined) return;
+      await new Promise<void>((resolve) => this.#clock.wakeAfter(waitMs, resolve, false));
+    }
+  }
+
+  #warn({ timerId, step }: Heartbeat, error: unknown): void {
+    const nowMs = this.#clock.monotonicMs();
+    if (this.#isClosed || nowMs < this.#warnedAtMs + staleMs) return;
+    this.#warnedAtMs = nowMs;
+    this.#logger.warn({ timerId, step }, `${timerId}: a heartbeat has failed. ${messageOf(error)}`);
+  }
+}
+
+const sentryStatus = { start: "in_progress", success: "ok", failure: "error" } as const;
+const healthchecksPath = { start: "/start", success: "", failure: "/fail" } as const;
+
+/**
+ * The request of a heartbeat: for the URL of a monitor of Sentry Crons as https://docs.sentry.io/product/crons/getting-started/http/ has it,
+ * otherwise as https://healthchecks.io/docs/http_api/ has it. Both pair the two steps by a UUID, which is the same for every leader.
+ */
+function heartbeatRequest({ url: given, step, runKey }: Heartbeat): HookRequest {
+  const url = hookUrl(given, "heartbeat");
+  const digits = createHash("sha256").update(runKey).digest("hex");
+  const uuid = digits.replace(/^(.{8})(.{4}).(.{3}).(.{3})(.{12}).*/, "$1-$2-4$3-8$4-$5");
+  if (/\/api\/\d+\/cron\//.test(url.pathname)) {
+    url.searchParams.set("check_in_id", uuid);
+    url.searchParams.set("status", sentryStatus[step]);
+    return { method: "GET", url, headers: {} };
+  }
+  url.pathname = url.pathname.replace(/\/$/, "") + healthchecksPath[step];
+  url.searchParams.set("rid", uuid);
+  return { method: "POST", url, headers: {} };
+}
+
+interface HookRequest {
+  readonly method: string;
+  readonly url: URL;
+  readonly headers: Readonly<Record<string, string>>;
+  readonly body?: Uint8Array;
+}
+
+function hookUrl(given: string, what: string): URL {
+  const text = withReferences(given, process.env, what);
+  if (/^https?:/i.test(text) && URL.canParse(text)) return new URL(text);
+  throw new KronError("KRON_OPTION_INVALID", `Expected ${what} to be a URL with http or https, got another text`);
+}
+
+/** Resolves with the status of a success. Rejects with `KRON_HTTP_FAILED`, or with the reason of `signal`. */
+async function call(
+  connections: HttpConnections,
+  { url, ...request }: HookRequest,
+  signal: AbortSignal,
+): Promise<number> {
+  const headers = { "user-agent": "kron", ...request.headers };
+  const message = { ...urlToHttpOptions(url), ...request, headers, isSecure: url.protocol === "https:", timeout: 0 };
+  const { status, headers: answered } = await connections
+    .send(message, signal)
+    .then((response) => readAnswer(response, 4_096))
+    .catch((error: { readonly cause?: { readonly code?: string }; readonly code?: string }) => {
+      signal.throwIfAborted();
+      throw failed("an answer", error.cause?.code ?? error.code ?? "none");
+    });
+  if (status >= 200 && status <= 299) return status;
+  const retryAfter = /^\d{1,9}/.exec(answered["retry-after"] ?? "")?.[0];
+  throw failed("status 200-299", `${status}`, { status, ...(retryAfter !== undefined && { retryAfter }) });
+}
+
+function failed(expected: string, got: string, details: Readonly<Record<string, unknown>> = {}): KronError {
+  return new KronError("KRON_HTTP_FAILED", `Expected ${expected} from the hook, got ${got}`, { details });
+}

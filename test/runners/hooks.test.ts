@@ -1,0 +1,140 @@
+import * as assert from "uvu/assert";
+import { decodeDefinition } from "../../src/core/definition.ts";
+import type { Notification } from "../../src/core/notification.ts";
+import { type NotifyOptions, readNotify } from "../../src/core/options/notify-options.ts";
+import type { AttemptEnd, AttemptHandle, AttemptOrder, Heartbeat } from "../../src/ports.ts";
+import { bodyOf, formatOf, Heartbeats, HookRunner } from "../../src/runners/hooks.ts";
+import { VirtualClock } from "../../src/testing.ts";
+import { until } from "../support/deadline.ts";
+import { HookServer } from "../support/hook-server.ts";
+import { quiet } from "../support/quiet.ts";
+import { suite } from "../support/suite.ts";
+
+const test = suite("hooks");
+const text = "Kron: a_b has failed\n<!channel> & [x](y) @everyone";
+const notification: Notification = { event: "dead", text, count: 3, firstAtMs: 1, lastAtMs: 2, timers: [] };
+
+async function send(rule: NotifyOptions, begun?: (handle: AttemptHandle) => void): Promise<AttemptEnd> {
+  const definition = decodeDefinition(readNotify([rule])[0]?.[0]);
+  const order = { ...definition, payload: notification, idempotencyKey: "key" } as unknown as AttemptOrder;
+  const runner = new HookRunner();
+  const end = await new Promise<AttemptEnd>((resolve) => {
+    const handle = runner.start(order, resolve);
+    begun?.(handle);
+  });
+  await runner.close();
+  return end;
+}
+
+test("formatOf() knows the hosts of Slack, Discord and Teams", () => {
+  const hosts = [
+    "hooks.slack.com",
+    "discord.com",
+    "prod-07.westeurope.logic.azure.com",
+    "a1.b2.environment.api.powerplatform.com",
+    "hooks.slack.com.example",
+  ];
+  assert.equal(
+    hosts.map((host) => formatOf(new URL(`https://${host}/x`))),
+    ["slack", "discord", "teams", "teams", "json"],
+  );
+});
+
+test("bodyOf() lets no error become a mention or a link", () => {
+  assert.equal(bodyOf("slack", notification), {
+    text: "Kron: a_b has failed\n&lt;!channel&gt; &amp; [x](y) @everyone",
+    mrkdwn: false,
+  });
+  assert.equal(bodyOf("discord", notification), {
+    content: "Kron: a\\_b has failed\n<!channel> & \\[x\\](y) @everyone",
+    allowed_mentions: { parse: [] },
+  });
+  const long = bodyOf("discord", { ...notification, text: "_".repeat(1_500) }) as { content: string };
+  assert.is(long.content.length, 2_000);
+  assert.match(
+    JSON.stringify(bodyOf("teams", notification)),
+    /^{"type":"message","attachments":\[{"contentType":"application\/vnd.microsoft.card.adaptive","content":{.*"type":"AdaptiveCard".*"type":"TextRun","text":"<!channel>/,
+  );
+});
+
+test("HookRunner posts the notification, with the URL and headers from variables", async () => {
+  const hook = await HookServer.start();
+  process.env.TEST_HOOK = hook.url;
+  const reference = ["$", "{env:TEST_HOOK}"].join("");
+  assert.equal(await send({ http: reference, headers: { "x-from": reference } }), {
+    kind: "succeeded",
+    result: { status: 200 },
+  });
+  const [{ line, headers } = assert.unreachable() as never] = hook.calls;
+  assert.equal([line, headers["x-from"], headers["idempotency-key"]], ["POST /s3cret", hook.url, "key:3"]);
+  assert.equal(hook.notifications, [notification]);
+});
+
+test("HookRunner fails without a word of the URL or the answer", async () => {
+  const hook = await HookServer.start();
+  const failure = async (begun?: (handle: AttemptHandle) => void): Promise<unknown[]> => {
+    const { error } = (await send({ http: hook.url }, begun)) as { error: Error & { details?: object } };
+    return [error.message, error.details, error.cause];
+  };
+  hook.answer = (response) => void response.writeHead(429, { "retry-after": "30" }).end("Cannot POST /s3cret");
+  assert.equal(await failure(), [
+    "Expected status 200-299 from the hook, got 429",
+    { status: 429, retryAfter: "30" },
+    undefined,
+  ]);
+  hook.answer = (response) => void response.writeHead(302, { location: hook.url }).end();
+  assert.equal(await failure(), ["Expected status 200-299 from the hook, got 302", { status: 302 }, undefined]);
+  hook.answer = (response) => void response.destroy();
+  assert.equal(await failure(), ["Expected an answer from the hook, got ECONNRESET", {}, undefined]);
+  const hang = (handle: AttemptHandle): void => {
+    hook.answer = () => handle.abort(new Error("Timed out"));
+  };
+  assert.equal(await failure(hang), ["Timed out", undefined, undefined]);
+});
+
+test("Heartbeats speaks the protocols of healthchecks.io and Sentry Crons, in order", async () => {
+  const hook = await HookServer.start();
+  const heartbeats = new Heartbeats(new VirtualClock("2026-01-01T00:00:00Z"), quiet);
+  for (const [at, url] of [`${hook.url}/?create=1`, `${hook.url}/api/7/cron/import/key/`].entries()) {
+    for (const step of ["start", "success", "failure"] as const)
+      heartbeats.send({ url, step, timerId: "t", runKey: "one" });
+    await hook.called(3 * at + 3);
+  }
+  await heartbeats.close();
+  const [uuid = "none"] =
+    /[\da-f]{8}-[\da-f]{4}-4[\da-f]{3}-8[\da-f]{3}-[\da-f]{12}$/.exec(hook.calls[0]?.line ?? "") ?? [];
+  assert.equal(
+    hook.calls.map(({ line }) => line.replace(uuid, "ID")),
+    [
+      "POST /s3cret/start?create=1&rid=ID",
+      "POST /s3cret?create=1&rid=ID",
+      "POST /s3cret/fail?create=1&rid=ID",
+      "GET /s3cret/api/7/cron/import/key/?check_in_id=ID&status=in_progress",
+      "GET /s3cret/api/7/cron/import/key/?check_in_id=ID&status=ok",
+      "GET /s3cret/api/7/cron/import/key/?check_in_id=ID&status=error",
+    ],
+  );
+});
+
+test("Heartbeats gives up a hook that hangs, and drops old heartbeats", async () => {
+  const hook = await HookServer.start();
+  const clock = new VirtualClock("2026-01-01T00:00:00Z");
+  const warnings: string[] = [];
+  const heartbeats = new Heartbeats(clock, { ...quiet, warn: (_, message) => void warnings.push(message) });
+  const beat: Heartbeat = { url: hook.url, step: "start", timerId: "t", runKey: "one" };
+  hook.answer = () => undefined;
+  for (let n = 0; n < 10; n++) heartbeats.send(beat);
+  await hook.called(1);
+  await clock.advance("10s");
+  await until(() => warnings.length > 0, "the heartbeat has failed");
+  await clock.advance("55s");
+  hook.answer = (response) => void response.end();
+  heartbeats.send({ ...beat, step: "failure" });
+  await clock.advance("20s");
+  await until(() => hook.calls.at(-1)?.line.includes("/fail"), "the new heartbeat has come");
+  await heartbeats.close();
+  assert.ok(hook.calls.length <= 7);
+  assert.is(warnings[0], "t: a heartbeat has failed. Expected an answer from the hook, got none within 10 s");
+});
+
+test.run();

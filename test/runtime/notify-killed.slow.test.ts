@@ -1,0 +1,94 @@
+/** A process is killed between a failure and its message, and another one sends it. */
+
+import { writeFileSync } from "node:fs";
+import { join } from "node:path";
+import * as assert from "uvu/assert";
+import { scratchDirectory } from "../bin/command-line.ts";
+import { KronProcess, kronBeside } from "../bin/kron-process.ts";
+import { Stores } from "../postgres/stores.ts";
+import { until } from "../support/deadline.ts";
+import { HookServer } from "../support/hook-server.ts";
+import { postgresMissing } from "../support/postgres-server.ts";
+import { make } from "../support/runtimes.ts";
+import type { Kron } from "../support/shipped.ts";
+import { suite } from "../support/suite.ts";
+
+const test = suite("notify killed");
+const stores = new Stores(test);
+const fails = { command: [process.execPath, "-e", "process.exit(3)"], after: 0, retry: false } as const;
+
+/** Starts a process whose notifications wait for an hour, so that it sends none. */
+async function start(words: readonly string[], hook: HookServer, cwd: string): Promise<KronProcess> {
+  writeFileSync(join(cwd, "kron.config.json"), JSON.stringify({ notify: [{ http: hook.url, gather: "1h" }] }));
+  const first = new KronProcess(words, { cwd });
+  await until(() => /ready|listening/.test(first.stdout + first.stderr), "it is ready");
+  return first;
+}
+
+async function kill(first: KronProcess): Promise<void> {
+  first.child.kill("SIGKILL");
+  await first.ended();
+}
+
+/** Sends the only notification now, and expects that it is the first to arrive. */
+async function sendOnlyOne(kron: Kron, hook: HookServer): Promise<void> {
+  const [job, ...others] = await kron.list({ prefix: "kron:notify:" });
+  assert.equal([job?.state, others], ["scheduled", []]);
+  assert.is((await (await kron.trigger(job?.id ?? "")).finished()).outcome, "SUCCEEDED");
+  assert.equal(
+    hook.notifications.map(({ event, count, timers }) => [event, count, timers[0]?.timerId]),
+    [["dead", 1, "t"]],
+  );
+  await kron.shutdown();
+}
+
+for (const words of [
+  ["runtime", "start"],
+  ["server", "start", "--http", "127.0.0.1:0"],
+  ["supervise", "app.mjs"],
+]) {
+  test(`a notification outlives kill -9 of kron ${words[0]}`, async () => {
+    const hook = await HookServer.start();
+    const cwd = scratchDirectory();
+    const dataDir = join(cwd, ".kron");
+    writeFileSync(join(cwd, "app.mjs"), "setInterval(() => undefined, 1000)");
+    const first = await start(words, hook, cwd);
+    const client = make({ dataDir });
+    await client.start({ attach: true });
+    await client.schedule("t", fails);
+    await client.finished("t");
+    await client.shutdown();
+    await kill(first);
+    const second = await start(words, hook, cwd);
+    const next = make({ dataDir });
+    await next.start({ attach: true });
+    await sendOnlyOne(next, hook);
+    await kill(second);
+    assert.is((await kronBeside(["doctor", "--data-dir", dataDir])).exitCode, 0);
+  });
+}
+
+if (postgresMissing === undefined) {
+  test("the next owner of a store sends again what the killed one was sending, with the same key", async () => {
+    const hook = await HookServer.start();
+    const next = stores.make()();
+    const cwd = scratchDirectory();
+    writeFileSync(join(cwd, "kron.config.json"), JSON.stringify({ notify: [{ http: hook.url, gather: 0 }] }));
+    const first = new KronProcess(["runtime", "start", "--store", `${stores.url}?schema=${stores.schema}`], { cwd });
+    await first.said(/ready/);
+    await next.start();
+    hook.answer = () => undefined;
+    await next.schedule("t", fails);
+    await hook.called(1);
+    hook.answer = (response) => void response.end();
+    await kill(first);
+    await hook.called(2);
+    const jobs = await until(() => next.list({ prefix: "kron:notify:" }).catch(() => undefined), "it answers");
+    assert.equal([jobs.length, (await next.finished(jobs[0]?.id ?? "")).outcome], [1, "SUCCEEDED"]);
+    const [sent, ...again] = hook.calls.map(({ headers, body }) => [headers["idempotency-key"], body]);
+    assert.equal(again, [sent]);
+    await next.shutdown();
+  });
+}
+
+test.run();

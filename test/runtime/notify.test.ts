@@ -1,0 +1,126 @@
+/** Notifications of real runtimes, and `kron notify test`. */
+
+import { readFileSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import * as assert from "uvu/assert";
+import type { DeadJob, Kron } from "../../src/index.ts";
+import { scratchDirectory } from "../bin/command-line.ts";
+import { kronBeside } from "../bin/kron-process.ts";
+import { until } from "../support/deadline.ts";
+import { HookServer } from "../support/hook-server.ts";
+import { codeOf, freshDirectory, make, silent } from "../support/runtimes.ts";
+import { suite } from "../support/suite.ts";
+
+const test = suite("runtime notify");
+
+function refuse(): never {
+  throw new Error("The card was refused");
+}
+
+async function notificationsOf(kron: Kron) {
+  return kron.list({ prefix: "kron:notify:" });
+}
+
+test("two replicas tell of a dead job once, by the rules of the one that is attached", async () => {
+  const hook = await HookServer.start();
+  const dataDir = freshDirectory();
+  const replicas = [make({ dataDir }), make({ dataDir, notify: [{ http: hook.url, gather: 0 }] })] as const;
+  const told: DeadJob[] = [];
+  for (const [at, kron] of replicas.entries()) {
+    kron.task("charge", { maxAttempts: 1, onDead: "tell" }, refuse);
+    kron.task<DeadJob>("tell", ({ payload }) => void told.push(payload));
+    await kron.start({ attach: at === 1 });
+  }
+  await (await replicas[0].enqueue("charge", { order: 42 }, { id: "charge:42" })).finished();
+  const jobs = await replicas[1].list({ prefix: "kron:" });
+  for (const { id } of jobs) await replicas[1].finished(id);
+  assert.equal([jobs.length, hook.notifications.map(({ event }) => event)], [2, ["dead"]]);
+  assert.equal(
+    told.map(({ payload, error }) => [payload, error.message]),
+    [[{ order: 42 }, "The card was refused"]],
+  );
+  for (const kron of replicas.toReversed()) await kron.shutdown();
+});
+
+test("a snapshot keeps the rules and the troubles", async () => {
+  const hook = await HookServer.start();
+  const dataDir = freshDirectory();
+  const first = make({ dataDir, notify: [{ http: hook.url, gather: 0 }] });
+  await first.schedule("t", { every: "1h", retry: false }, refuse);
+  await first.start();
+  await (await first.trigger("t")).finished();
+  await hook.called(1);
+  await first.checkpoint();
+  await first.shutdown();
+  const second = make({ dataDir });
+  await second.schedule("t", { every: "1h", retry: false }, silent);
+  await second.start();
+  await second.trigger("t");
+  await hook.called(2);
+  await second.shutdown();
+  assert.equal(
+    hook.notifications.map(({ event }) => event),
+    ["dead", "recovered"],
+  );
+});
+
+test("no view, log or error has the URL of a hook that fails", async () => {
+  const hook = await HookServer.start();
+  hook.answer = (response) => void response.writeHead(500).end(hook.url);
+  const seen: unknown[] = [];
+  const log = (...line: unknown[]): void => void seen.push(line);
+  const dataDir = freshDirectory();
+  const kron = make({
+    dataDir,
+    notify: [{ http: hook.url, gather: 0 }],
+    logger: { debug: log, info: log, warn: log, error: log },
+  });
+  await kron.schedule("t", { after: 0, retry: false, heartbeat: hook.url }, refuse);
+  await kron.start();
+  const { id } = await until(
+    async () => (await notificationsOf(kron)).find(({ state }) => state === "retrying"),
+    "it waits",
+  );
+  assert.is(await codeOf(() => kron.update(id, { timeout: "1m" })), "KRON_TIMER_STATE");
+  seen.push(await kron.list(), await kron.runs(), await kron.history("t"));
+  for (const command of [["journal", "dump"], ["export"], ["notify", "test"]]) {
+    seen.push(await kronBeside([...command, "--data-dir", dataDir]));
+  }
+  hook.answer = (response) => void response.end();
+  await kron.shutdown();
+  const all = JSON.stringify(seen);
+  for (const part of [
+    "RULES_DECLARED",
+    "a heartbeat has failed",
+    '"exitCode":1,"stdout":"rule 1, web hook: Expected status',
+  ]) {
+    assert.match(all, part);
+  }
+  assert.not.match(all, /s3cret|127\.0\.0\.1/);
+});
+
+test("kron notify test sends without a runtime, by the rules of the configuration", async () => {
+  const hook = await HookServer.start();
+  const directory = scratchDirectory();
+  const config = join(directory, "kron.config.json");
+  const keep = [process.execPath, "-e", "process.stdin.pipe(fs.createWriteStream('got.json'))"];
+  const notify = [{ http: hook.url, format: "discord", name: "shop" }, { command: keep }, { task: "page" }];
+  writeFileSync(config, JSON.stringify({ dataDir: ".kron", notify }));
+  const { exitCode, stdout } = await kronBeside(["notify", "test", "--config", config]);
+  assert.equal(
+    [exitCode, stdout.split("\n")],
+    [
+      1,
+      [
+        "rule 1, web hook: delivered",
+        `rule 2, command ${process.execPath}: delivered`,
+        "rule 3, task page: No process has this task now",
+        "",
+      ],
+    ],
+  );
+  assert.match(hook.calls[0]?.body ?? "", '{"content":"shop: this is a test.');
+  assert.is(JSON.parse(readFileSync(join(directory, "got.json"), "utf8")).event, "test");
+});
+
+test.run();

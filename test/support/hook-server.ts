@@ -1,0 +1,45 @@
+/** A web hook on loopback that keeps its requests. */
+
+import { createServer, type IncomingHttpHeaders, type ServerResponse } from "node:http";
+import type { AddressInfo } from "node:net";
+import { text } from "node:stream/consumers";
+import type { Notification } from "../../src/index.ts";
+import { until } from "./deadline.ts";
+
+/** One request. */
+export interface HookCall {
+  /** Such as `POST /s3cret/start?rid=…`. */
+  readonly line: string;
+  readonly headers: IncomingHttpHeaders;
+  readonly body: string;
+}
+
+/** It does not keep the process running. */
+export class HookServer {
+  readonly calls: HookCall[] = [];
+  answer: (response: ServerResponse) => void = (response) => void response.end("ok");
+  /** With `s3cret` as its path. */
+  url = "";
+
+  static async start(): Promise<HookServer> {
+    const hook = new HookServer();
+    const server = createServer(async (request, response) => {
+      const body = await text(request).catch(() => "");
+      hook.calls.push({ line: `${request.method} ${request.url}`, headers: request.headers, body });
+      hook.answer(response);
+    });
+    server.on("connection", (socket) => socket.unref());
+    await new Promise<void>((resolve) => server.listen(0, "127.0.0.1", resolve).unref());
+    hook.url = `http://127.0.0.1:${(server.address() as AddressInfo).port}/s3cret`;
+    return hook;
+  }
+
+  /** The bodies as plain JSON has them. */
+  get notifications(): Notification[] {
+    return this.calls.map(({ body }) => JSON.parse(body));
+  }
+
+  async called(count: number): Promise<void> {
+    await until(() => this.calls.length >= count, `the hook has ${count} requests`);
+  }
+}
