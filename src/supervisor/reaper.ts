@@ -160,9 +160,10 @@ export class Reaper {
     this.#startedMs = this.#clock.monotonicMs();
     const tenths = String(Math.ceil(this.#graceMs / 100));
     // A session of its own, so that signals to this process's group or terminal do not reach the shell.
-    const shell = spawn("/bin/sh", ["-c", reaperScript, "kron-reaper", tenths], {
+    // The script is in a variable, as `ps` and `systemctl status` show all arguments.
+    const shell = spawn("/bin/sh", ["-c", 'eval "$SCRIPT"', "kron-reaper", tenths], {
       cwd: "/",
-      env: { PATH: process.env.PATH ?? "/usr/bin:/bin" },
+      env: { PATH: process.env.PATH ?? "/usr/bin:/bin", SCRIPT: reaperScript },
       detached: true,
       stdio: ["pipe", "ignore", "ignore"],
     });
