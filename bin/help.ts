@@ -242,8 +242,12 @@ function usageError(error: CommanderError, command: KronCommand): CommanderError
       );
     case "commander.excessArguments": {
       // An unquoted cron expression or id may have been split into several words.
-      const isOne = command.registeredArguments.length > 0;
-      return usage(parserText(error), isOne ? "Put what belongs together in quotes" : undefined, path);
+      const what = command.registeredArguments.at(-1)?.name();
+      const hint =
+        what === "timer" || what === "run"
+          ? `This command takes one ${what}: call it once for each. Put an id with blanks in quotes`
+          : what && "Put what belongs together in quotes";
+      return usage(parserText(error), hint, path);
     }
     default:
       return usage(parserText(error), undefined, path);

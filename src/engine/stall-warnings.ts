@@ -65,12 +65,14 @@ export class StallWarnings {
     const ids: string[] = [];
     const tasks = new Map<string, number>();
     let count = 0;
+    let hasOneShot = false;
     for (let slot = 0; slot < timers.slotCount; slot++) {
       const isWanted = timers.status.get(slot) === Status.ACTIVE && timers.has(slot);
       const task = isWanted ? offers.taskOf(slot) : undefined;
       if (task !== undefined) tasks.set(task, (tasks.get(task) ?? 0) + 1);
       if (!isWanted || canRun(slot)) continue;
       count += 1;
+      hasOneShot ||= isOneShot(state.definitionOf(slot));
       if (ids.length < namedMax) ids.push(timers.idOf(slot) ?? "");
     }
     for (const [task, timerCount] of tasks) this.#warnOfTask(task, timerCount, offers);
@@ -78,7 +80,9 @@ export class StallWarnings {
     const what = count === 1 ? "A timer has no callback, so it" : `${count} timers have no callback, so they`;
     this.#warn(
       new KronError("KRON_CALLBACK_MISSING", `${what} cannot run: ${listed(ids, count)}`, {
-        hint: "At each start, call schedule() for them; or use module, command or http, which need no callback; or cancel() them",
+        hint: hasOneShot
+          ? "A callback ends with its process. For work that a request makes, define kron.task(name, callback) at each start, and write schedule(id, { task: name, after, payload })"
+          : "At each start, call schedule() for them; or use module, command or http, which need no callback; or cancel() them",
         details: { count, timers: ids },
       }),
     );

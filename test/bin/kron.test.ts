@@ -43,6 +43,7 @@ test("usage errors lead to exit code 2, with a suggestion", () => {
     [["rm", "a"], /hint: Did you mean `kron timer cancel`\?\n$/],
     [["-v"], /got -v\nhint: Did you mean -V\?\n$/],
     [["explain", "5", "4", "*", "*", "*"], /got 5\nhint: Put what belongs together in quotes\n$/],
+    [["timer", "status", "a", "b"], /got 2\nhint: This command takes one timer: call it once for each/],
     [["timer", "list", "all"], /got 1\nhint: `kron help timer list` lists the commands and options\n$/],
     [["frobnicate"], /hint: `kron help` lists the commands and options/],
     [["timer", "list", "--jsno"], /an option of kron timer list, got --jsno\nhint: Did you mean --json\?/],

@@ -15,6 +15,7 @@ test("timers without a callback are reported soon after the start", async () => 
   const [error, ...others] = rig.eventsOf("warning");
   assert.is(error?.code, "KRON_CALLBACK_MISSING");
   assert.match(error?.message ?? "", /^6 timers have no callback, so they cannot run: remind:1, .*, remind:5, …$/);
+  assert.match(error?.hint ?? "", "kron.task(name, callback)");
   assert.is(rig.warnings.length, 1);
   assert.equal(others, []);
   assert.is(rig.view("remind:1").state, "orphaned");

@@ -108,7 +108,7 @@ function invalid(value: unknown, what: string, why: string): KronError {
   return optionError(
     what,
     `Expected ${what} to be an instant such as "2026-03-29T09:30:00+02:00", got ${describe(value)}: ${why}`,
-    'Write date, time and offset, as in "2026-03-29T07:30:00Z", or pass a Date or milliseconds since 1970',
+    'Write date, time and offset, as in "2026-03-29T07:30:00Z". In code, a Date or milliseconds since 1970 work, too',
   );
 }
 
