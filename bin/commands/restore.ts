@@ -3,12 +3,15 @@
 import { randomBytes } from "node:crypto";
 import { rmSync } from "node:fs";
 import { basename, dirname, join, resolve } from "node:path";
+import type { TargetSpec } from "../../src/core/definition.ts";
+import { isDone } from "../../src/core/outcome.ts";
 import { digest } from "../../src/core/state/digest.ts";
 import type { State } from "../../src/core/state/state.ts";
 import { uuidBytes } from "../../src/journal/codec.ts";
 import { nodeDisk } from "../../src/journal/node-disk.ts";
 import { createJournal } from "../../src/journal/opening.ts";
 import type { SnapshotStore } from "../../src/ports.ts";
+import { missingHere } from "../../src/runners/missing-here.ts";
 import type { OpenedDirectory } from "../../src/runtime/open-directory.ts";
 import { everything, metaKey } from "../../src/snapshot/keys.ts";
 import { encodeMeta, type SnapshotMeta } from "../../src/snapshot/meta.ts";
@@ -48,10 +51,30 @@ export async function restore(context: CommandContext, file: string): Promise<vo
       output.message(
         "note: this is a copy. Do not run both it and the original, as each would run every timer. Runs that the original executed after the backup are executed again",
       );
+      noteMissing(context, state);
     });
   } finally {
     await backup.store.close();
   }
+}
+
+const missingShownMax = 10;
+
+/** Names the timers whose folder, program or module is not on this machine. */
+function noteMissing({ output }: CommandContext, state: State): void {
+  const { timers } = state;
+  const here = { baseDir: ".", searchPath: process.env.PATH };
+  const found = new Map<TargetSpec, string | undefined>();
+  let count = 0;
+  for (let slot = 0; slot < timers.slotCount; slot++) {
+    if (!timers.has(slot) || isDone(timers.status.get(slot))) continue;
+    const { target } = state.definitionOf(slot);
+    if (!found.has(target)) found.set(target, missingHere(target, here));
+    const missing = found.get(target);
+    if (missing === undefined || ++count > missingShownMax) continue;
+    output.message(printable(`note: ${timers.idOf(slot)}: ${missing}; the timer fails until it is there`));
+  }
+  if (count > missingShownMax) output.message(`note: the same for ${counted(count - missingShownMax, "more timer")}`);
 }
 
 /** The sequence numbers of a restored directory continue this far above those of the backup. */

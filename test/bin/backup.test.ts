@@ -78,6 +78,20 @@ test("a restored directory shows the same timers and history, and doctor finds n
   for (const name of readdirSync(dataDir)) assert.is(statSync(join(dataDir, name)).mode & 0o777, 0o600, name);
 });
 
+test("restore names the timers whose folder is not on this machine", () => {
+  const source = fresh();
+  for (const [id, cwd] of Object.entries({ here: "/", gone: "/no/such/folder" }))
+    assert.is(
+      kron(["timer", "add", id, "--every", "1h", "--cwd", cwd, "--data-dir", source, "--", "true"]).exitCode,
+      0,
+    );
+  const { stderr } = kron(["restore", backUp(source), "--data-dir", fresh()]);
+  assert.match(
+    stderr,
+    /again\nnote: gone: there is no directory \/no\/such\/folder; the timer fails until it is there\n$/,
+  );
+});
+
 test("a restored directory is restored from a backup of itself", () => {
   const first = fresh();
   const second = fresh();
