@@ -6,7 +6,7 @@ import { isKronError } from "../../src/core/errors.ts";
 import { tookText } from "../../src/core/figures.ts";
 import { loggedPayload } from "../../src/core/payload.ts";
 import { formatDuration, parseDuration } from "../../src/core/time/duration.ts";
-import type { HistoryEntry } from "../../src/core/views.ts";
+import type { AttemptView, HistoryEntry } from "../../src/core/views.ts";
 import { systemClock, waitMsMax } from "../../src/system/system.ts";
 import { pause } from "../../src/system/waiting.ts";
 import { answer } from "../answer.ts";
@@ -103,6 +103,13 @@ export async function timerTrigger(
 const textCharactersMax = 400;
 /** After a runtime has stopped, the time between two checks for a new one. */
 const againMs = 200;
+/** The time between two looks for failed attempts. */
+const lookMs = 1_000;
+
+interface AwaitedRun {
+  readonly timerId: string;
+  readonly runId?: string;
+}
 
 /** The longest wait; undefined without `--wait`. */
 export function readWaitMs({ wait = false, waitTimeout }: WaitOptions): number | undefined {
@@ -111,20 +118,29 @@ export function readWaitMs({ wait = false, waitTimeout }: WaitOptions): number |
   throw new CommandError(ExitCode.USAGE, "Expected --wait-timeout only together with --wait");
 }
 
-/** The end of a run: `runId`, or the one that is due or running, or the latest. If the runtime stops, waits for its next start. */
+/**
+ * The end of a run: `runId`, or the one that is due or running, or the latest. Tells of each attempt that fails meanwhile. If the runtime
+ * stops, waits for its next start.
+ */
 export async function waitForEnd(
   context: CommandContext,
   live: Live,
-  run: { readonly timerId: string; readonly runId?: string },
+  run: AwaitedRun,
   timeoutMs: number,
 ): Promise<HistoryEntry> {
   const clock = systemClock();
   const endMs = clock.monotonicMs() + timeoutMs;
   let client: RuntimeClient | undefined = live.client;
+  const failures = new FailureNotes(context, run);
   for (let leftMs = timeoutMs; leftMs > 0; leftMs = endMs - clock.monotonicMs()) {
+    const waiting = new AbortController();
     try {
       client ??= (await connectLive(context)).client;
-      return await ask(client, "run.wait", { id: run.timerId, runId: run.runId }, { deadlineMs: leftMs });
+      // The wait gets the same error.
+      failures.follow(client, waiting.signal).catch(() => undefined);
+      const end = await ask(client, "run.wait", { id: run.timerId, runId: run.runId }, { deadlineMs: leftMs });
+      failures.tell(end.failures.filter(({ attempt }) => attempt < end.attempts));
+      return end;
     } catch (error) {
       if (isKronError(error, "KRON_DEADLINE")) break;
       const isAway = error instanceof CommandError && error.exitCode === ExitCode.UNREACHABLE;
@@ -133,6 +149,7 @@ export async function waitForEnd(
       client = undefined;
       await pause(clock, againMs);
     } finally {
+      waiting.abort();
       if (client !== live.client) await client?.close();
     }
   }
@@ -141,6 +158,44 @@ export async function waitForEnd(
     `Expected ${run.runId ?? printable(run.timerId)} to end within ${formatDuration(timeoutMs)}, but it has not`,
     "It continues; `kron run list` shows it, and `kron run cancel` ends it",
   );
+}
+
+/** Prints each failed attempt of a run once. */
+class FailureNotes {
+  readonly #context: CommandContext;
+  readonly #run: AwaitedRun;
+  #toldAttempt = 0;
+
+  constructor(context: CommandContext, run: AwaitedRun) {
+    this.#context = context;
+    this.#run = run;
+  }
+
+  /** Looks at the run until `signal` is aborted. */
+  async follow(client: RuntimeClient, signal: AbortSignal): Promise<void> {
+    const { timerId, runId } = this.#run;
+    for (; !signal.aborted; await pause(systemClock(), lookMs, signal)) {
+      const run =
+        runId === undefined
+          ? (await ask(client, "run.list", { timerId, limit: 1 }, { signal }))[0]
+          : await ask(client, "run.status", { runId }, { signal });
+      if (run && !signal.aborted) this.tell(run.failures, run.retryAtMs);
+    }
+  }
+
+  /** `retryAtMs`: when the attempt after the last of them is due. */
+  tell(failures: readonly AttemptView[], retryAtMs?: number): void {
+    const { output, nowMs } = this.#context;
+    for (const failure of failures) {
+      const { attempt, error } = failure;
+      if (attempt <= this.#toldAttempt || output.options.isJson) continue;
+      this.#toldAttempt = attempt;
+      const waitMs = retryAtMs === undefined || failure !== failures.at(-1) ? 0 : retryAtMs - nowMs();
+      const next = waitMs > 0 ? `, next in ${formatDuration(Math.ceil(waitMs / 1_000) * 1_000)}` : "";
+      const why = shortened(`${error.name}: ${error.message}`, textCharactersMax);
+      output.message(`${printable(this.#run.timerId)}: attempt ${attempt} failed${next}: ${why}`);
+    }
+  }
 }
 
 /** 0 if the run has succeeded, or without `--wait`. */

@@ -90,6 +90,19 @@ test("--wait continues when the runtime was killed and started again", async () 
   await second.kill();
 });
 
+test("--wait tells of each failed attempt once, while it waits", async () => {
+  const add = ["timer", "add", "failing", "--every", "1h", "--max-attempts", "3", "--retry-base", "1h"];
+  assert.is(kron([...add, ...at, "--", "false"]).exitCode, 0);
+  const waiting = new KronProcess(["timer", "trigger", "failing", "--wait", ...at]);
+  for (const attempt of [1, 2]) {
+    await until(() => waiting.stderr.includes(`failing: attempt ${attempt} failed, next in `), "it is told");
+    json("timer", "retry", "failing");
+  }
+  assert.is((await waiting.ended()).exitCode, 1);
+  assert.equal(waiting.stderr.match(/attempt \d failed/g), ["attempt 1 failed", "attempt 2 failed"]);
+  assert.match(waiting.stdout, /DEAD in .* at attempt 3/);
+});
+
 test("enqueue makes a job once, and with --wait prints its end", () => {
   const { timerId, action, via, end } = json("enqueue", "double", "21", "--wait");
   assert.match(String(timerId), /^double:/);
