@@ -47,6 +47,10 @@ export const excluded: readonly Exclusion[] = [
     { what: "docker run", why: "needs Docker" },
     { what: "kron --store", why: "needs a database; test/postgres/commands.test.ts has one" },
   ].map((one) => ({ ...one, page: "docs/postgres.md" })),
-  { page: "docs/tui.md", what: "kron top", why: "needs a terminal; test/tui/terminal.test.ts has one" },
+  {
+    page: "docs/guide/recipes.md",
+    what: "import { createServer }",
+    why: "needs a database; test/postgres/recipes.test.ts has one",
+  },
   { page: "docs/tui.md", what: "kron top", why: "needs a terminal; test/tui/terminal.test.ts has one" },
 ];

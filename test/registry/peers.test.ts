@@ -54,7 +54,7 @@ test("they can be installed", () => {
     parentPort.postMessage(data);`,
   );
   const overServers = noServers === undefined ? [...queues, "ioredis@5", "@agendajs/postgres-backend@3"] : [];
-  const all = [...inProcess, ...nest, ...overServers];
+  const all = [...inProcess, ...nest, "graphile-worker@0.17", ...overServers];
   execFileSync("npm", ["install", "--prefer-offline", "--no-audit", "--no-fund", ...all], {
     cwd: folder,
     stdio: "pipe",
@@ -109,6 +109,37 @@ if (noServers === undefined) {
   }
 } else {
   for (const name of queues) test.skip(`${name} and Kron do the same`, noServers);
+}
+
+if (postgresMissing !== undefined) test.skip("waiting jobs move from Graphile Worker", postgresMissing);
+else {
+  test("the statement of the page about Graphile Worker moves the waiting jobs", async () => {
+    postgres ??= await PostgresServer.start("fsync=off");
+    const server = postgres;
+    const add = `import { makeWorkerUtils } from "graphile-worker";
+      const utils = await makeWorkerUtils({ connectionString: process.argv[1] });
+      await utils.migrate();
+      await utils.addJob("moved", { to: "old" }, { runAt: new Date("2020-01-01") });
+      await utils.addJob("moved", { to: "now" });
+      await utils.addJob("moved", { to: "later" }, { runAt: new Date("2099-01-01"), jobKey: "moved:bob" });
+      await utils.permanentlyFailJobs([(await utils.addJob("moved", { to: "dead" })).id], "no");
+      await utils.release();`;
+    execFileSync(process.execPath, ["--input-type=module", "-e", add, server.url], { cwd: folder, stdio: "pipe" });
+    const kron = new Kron({ dataDir: scratchDirectory(), outbox: server.url, logger: quiet });
+    const payloads: unknown[] = [];
+    kron.task("moved", ({ payload }) => void payloads.push(payload));
+    await kron.start();
+    const page = readFileSync(repositoryPath("docs/migrate/graphile-worker.md"), "utf8");
+    await server.sql(/^with moved as [^;]*;/m.exec(page)?.[0] ?? "no statement");
+    await until(() => payloads.length === 2, "the due jobs have run");
+    assert.equal(payloads, [{ to: "old" }, { to: "now" }]);
+    assert.is((await kron.status("moved:bob"))?.nextRunAtMs, Date.parse("2099-01-01"));
+    assert.is(
+      (await server.sql("select count(*) from graphile_worker.jobs where task_identifier = 'moved'")).trim(),
+      "1",
+    );
+    await kron.shutdown();
+  });
 }
 
 /** Compares the results of a scheduler's example with those of Kron. */
@@ -222,23 +253,31 @@ async function runNest(heading: "Before" | "After"): Promise<readonly string[]> 
       ? `const job = app.get(SchedulerRegistry).getCronJob("report");
         await job.fireOnTick();
         console.log(JSON.stringify(job.nextDates(5).map(Number)));`
-      : `const { kron } = app.get(Timers);
-        await (await kron.enqueue("report")).finished();
+      : `const { kron } = app.get(KronService);
+        await (await app.get(ReportsService).request()).finished();
         console.log(JSON.stringify(await kron.nextRuns("report", 5)));`;
+  const [timers, runtime = ""] = exampleOf("nestjs", heading)
+    .split(/^(?=@Injectable)/m)
+    .reverse();
+  // The service that executes the task also makes its jobs.
+  const asks = `constructor(private readonly runtime: KronService) {}
+      request() { return this.runtime.kron.enqueue("report"); }`;
   const program = `
     import "reflect-metadata";
-    import { Injectable, Module, type OnApplicationBootstrap, type OnApplicationShutdown } from "@nestjs/common";
+    import { Injectable, Module, type OnApplicationBootstrap, type OnApplicationShutdown, type OnModuleInit } from "@nestjs/common";
     import { NestFactory } from "@nestjs/core";
     import { Cron, ScheduleModule, SchedulerRegistry } from "@nestjs/schedule";
     import { Kron } from "kron-scheduler";
+    ${runtime}
     @Injectable()
     export class ReportsService {
+      ${runtime && asks}
       send() {
         console.log("report sent");
       }
     }
-    ${exampleOf("nestjs", heading)}
-    @Module({ imports: [ScheduleModule.forRoot()], providers: [Timers, ReportsService] })
+    ${timers}
+    @Module({ imports: [ScheduleModule.forRoot()], providers: [Timers, ReportsService, ${runtime && "KronService"}] })
     class AppModule {}
     const app = await NestFactory.createApplicationContext(AppModule, { logger: false });
     ${look}

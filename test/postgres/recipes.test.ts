@@ -1,0 +1,84 @@
+/** The code of docs/guide/recipes.md that needs a database. */
+
+import { spawn } from "node:child_process";
+import { once } from "node:events";
+import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { pathToFileURL } from "node:url";
+import { transformSync } from "esbuild";
+import { equal, is } from "uvu/assert";
+import type { Query } from "../../src/postgres/database.ts";
+import { blocksOf } from "../docs/shell-session.ts";
+import { until } from "../support/deadline.ts";
+import { freePort } from "../support/free-port.ts";
+import { postgresMissing } from "../support/postgres-server.ts";
+import { freshDirectory, make } from "../support/runtimes.ts";
+import { suite } from "../support/suite.ts";
+import { repositoryPath } from "../tooling/source-files.ts";
+import { Stores } from "./stores.ts";
+
+const test = suite("postgres recipes");
+const stores = new Stores(test);
+const page = readFileSync(repositoryPath("docs/guide/recipes.md"), "utf8");
+
+/** Writes the block of the page that contains `text` to a file, and returns its path. */
+function fileOf(text: string): string {
+  const block = [...blocksOf(page, "ts"), ...blocksOf(page, "js")].find((code) => code.includes(text)) ?? "no block";
+  const shipped = JSON.stringify(pathToFileURL(repositoryPath("dist/lib/index.js")));
+  const folder = freshDirectory();
+  mkdirSync(folder);
+  const path = join(folder, "recipe.mjs");
+  writeFileSync(path, transformSync(block, { loader: "ts" }).code.replace('"kron-scheduler"', shipped));
+  return path;
+}
+
+if (postgresMissing !== undefined) test.skip("all", postgresMissing);
+else {
+  test("a key in the transaction of the work keeps a second attempt from doing it again", async () => {
+    const { pool } = stores;
+    await pool.query(/^create table done .*;$/m.exec(page)?.[0] ?? "no statement");
+    await pool.query("create table account as select 7 as id, 0 as cents");
+    const kron = make();
+    let attempts = 0;
+    const { defineCredit } = await import(fileOf("defineCredit"));
+    const credit = defineCredit(kron, async (work: (query: Query) => Promise<void>) => {
+      await pool.transaction(work);
+      if (++attempts === 1) throw new Error("The answer to the commit is lost");
+    });
+    await kron.start();
+    for (const _ of [1, 2]) await (await credit.enqueue({ customer: 7, cents: 5 }, { retry: { base: 1 } })).finished();
+    equal([attempts, (await pool.query("select cents from account")).rows[0]?.cents], [3, 10]);
+    await kron.shutdown();
+  });
+
+  test("a runtime that is never started makes jobs in a transaction", async () => {
+    const kron = make({ outbox: stores.url });
+    const payloads: unknown[] = [];
+    kron.task("receipt", ({ payload }) => void payloads.push(payload));
+    await kron.start();
+    process.env.DATABASE_URL = stores.url;
+    const { orderReceipt } = await import(fileOf("orderReceipt"));
+    await stores.pool.transaction((query) => orderReceipt((statement: string) => query(statement), 42));
+    await until(() => payloads.length > 0, "the job has run");
+    equal(payloads, [{ order: 42 }]);
+    await kron.shutdown();
+  });
+
+  test("the pod gets ready, and ends at SIGTERM", async () => {
+    const port = await freePort();
+    const env = { ...process.env, DATABASE_URL: `${stores.url}?kron_schema=preview_42`, PORT: String(port) };
+    const pod = spawn(process.execPath, [fileOf("createServer")], { env, stdio: "ignore" });
+    const statusOf = async (path: string) =>
+      (await fetch(`http://127.0.0.1:${port}${path}`).catch(() => undefined))?.status;
+    try {
+      await until(async () => (await statusOf("/ready")) === 200, "it is ready");
+      is(await statusOf("/alive"), 200);
+      is((await stores.pool.query("select from preview_42.space")).rows.length > 0, true);
+    } finally {
+      pod.kill("SIGTERM");
+    }
+    equal(await once(pod, "exit"), [0, null]);
+  });
+}
+
+test.run();
