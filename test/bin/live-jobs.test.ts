@@ -155,7 +155,7 @@ test("trigger and enqueue succeed if the runtime stops right after the change", 
     throw new KronError("KRON_STOPPED", "The runtime has been shut down");
   });
   const { directory, stop } = await serve({
-    "runtime.status": method(() => ({ dataDir: directory })),
+    "runtime.status": method(() => ({ dataDir: directory, pauses: [] })),
     "timer.trigger": method(() => ({ timerId: "t", runId: "run_1", state: "waiting" })),
     "job.enqueue": method(() => [{ timerId: "t", action: "created" }]),
     "timer.get": stopped,
