@@ -167,6 +167,7 @@ const otherNames: Readonly<Record<string, readonly string[]>> = {
   delete: ["cancel", "revoke"],
   remove: ["cancel", "revoke"],
   start: ["trigger", "resume"],
+  dashboard: ["ui"],
   monit: ["top"],
   stop: ["pause", "shutdown"],
   disable: ["pause"],

@@ -22,7 +22,7 @@ const dist = fileURLToPath(new URL("../dist", import.meta.url));
 const folder = `${dist}${sep}lib`;
 const at = (path) => resolve(dist, path);
 
-const entries = ["index", "client", "testing"];
+const entries = ["index", "client", "testing", "ui"];
 /** Threads and processes begin with these. The names stay, as they are looked up beside the file that starts them. */
 const starts = [
   ...["src/runners/module-thread.js", "src/runners/module-host-main.js", "src/runtime/app-speaker-thread.js"],

@@ -59,6 +59,7 @@ import type { KronEvents } from "./engine/events.ts";
 import { Recurrences } from "./engine/recurrences.ts";
 import { type Registration, readRegistration } from "./engine/registration.ts";
 import type { RetryResult, RunCancelResult } from "./engine/run-commands.ts";
+import type { Logger } from "./ports.ts";
 import type { Callback } from "./runners/callback-context.ts";
 import type { Successor } from "./runtime/attached.ts";
 import { BeforeStart } from "./runtime/before-start.ts";
@@ -127,10 +128,20 @@ const supervision = joinSupervision();
  */
 export let startPaused: (kron: Kron, drainMs: () => number) => Promise<Pick<Runtime, "ready" | "ask">>;
 
+/** What the dashboard needs of a runtime: its operations, and where its timers are. */
+export let watch: (
+  kron: Kron,
+) => Pick<Runtime, "ask"> & { readonly source: string | undefined; readonly logger: Logger };
+
 /** A runtime: timers over one data directory, in this process. */
 export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
   static {
     withCallerStacks(Kron.prototype);
+    watch = (kron) => ({
+      ask: (name, input) => kron.#ask((runtime) => runtime.ask(name, input)),
+      source: kron.#settings.store === undefined ? kron.#dataDir : "PostgreSQL",
+      logger: kron.#settings.logger,
+    });
     startPaused = async (kron, drainMs) => {
       kron.#startsPaused = true;
       kron.#settings = ofConfiguration(kron.#settings);

@@ -79,7 +79,8 @@ function requireAll(verb: string, timers: readonly string[], { all }: ResumeOpti
   );
 }
 
-function changePause(
+/** Pauses or resumes in the directory, and in those of the tenants of a store. */
+export function changePause(
   context: CommandContext,
   name: "all.pause" | "all.resume",
   input: InputOf<"all.pause">,

@@ -44,6 +44,17 @@ export function addRuntimeCommands(program: KronCommand): void {
     .example("kron top --data-dir /var/lib/app/.kron --tz Europe/Riga", "The runtime of another directory")
     .does(() => import("../commands/tui.ts"), "tui", undefined);
   program
+    .command("ui")
+    .onStore("itself")
+    .description("open the dashboard in a browser: what ran, what will run, what failed and why")
+    .option("--allow-changes", "also let the browser pause, resume, cancel and run timers")
+    .option("--port <port>", "listen on this port of 127.0.0.1 (default: a free one)")
+    .option("--no-open", "only print the link")
+    .note("Each link works once. While no runtime is running, the dashboard shows the files.")
+    .example("kron ui", "The runtime of this directory, for reading")
+    .example("kron ui --allow-changes --port 7380 --no-open", "For a tunnel such as ssh -L 7380:127.0.0.1:7380")
+    .does(() => import("../commands/ui.ts"), "ui");
+  program
     .command("events")
     .onStore("both")
     .description("show the latest events, or with -f new ones as they happen")

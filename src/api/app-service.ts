@@ -70,6 +70,7 @@ export interface AppView {
   readonly callbacks: number;
   readonly running: number;
   readonly attachedAtMs: number;
+  readonly silentSinceMs?: number;
 }
 
 /** A process with the tasks that it can execute now. */
@@ -135,6 +136,7 @@ export class AppService {
       callbacks: this.#options.engine.apps.callbackCountOf(app),
       running: app.runCount,
       attachedAtMs: sinceMs,
+      ...(app.silentMs > 0 && { silentSinceMs: this.#options.engine.clock.nowMs() - app.silentMs }),
     }));
   }
 

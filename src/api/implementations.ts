@@ -21,8 +21,10 @@ import { Jobs, readJobTimer } from "../engine/jobs.ts";
 import { type Registration, readRegistration } from "../engine/registration.ts";
 import { RunCommands } from "../engine/run-commands.ts";
 import { nextDueMs, stateOf } from "../engine/views.ts";
+import { lazily } from "../system/own-file.ts";
 import { systemClock, systemRandom } from "../system/system.ts";
 import { TimeSlice } from "../system/time-slice.ts";
+import type { InsightName } from "./insight/insight.ts";
 import { testNotifications } from "./notify-test.ts";
 import type { AnswerOf, InputOf, MethodName, OutputOf, TimerChange } from "./operations.ts";
 import { listPauses, pauseAll, resumeAll } from "./pause-all.ts";
@@ -69,6 +71,14 @@ export const implementations = {
   },
   "run.wait": runEnd,
   "notify.test": ({ engine }) => testNotifications(engine),
+  overview: insight("overview"),
+  timeline: insight("timeline"),
+  "timer.table": insight("timer.table"),
+  "failure.list": insight("failure.list"),
+  "run.explain": insight("run.explain"),
+  "process.list": insight("process.list"),
+  "tenant.list": insight("tenant.list"),
+  pulse: insight("pulse"),
 } satisfies Implementations & Record<TimerChange, unknown>;
 
 /** The name of an operation in this table, or of a list in `reads.ts`. */
@@ -87,6 +97,13 @@ export async function carryOut<Name extends ImplementedName>(
   if (isList(name)) return (await wholeList<ListName>(asked, name, input as InputOf<ListName>)) as AnswerOf<Name>;
   const implementation = implementations[name as keyof typeof implementations] as (...given: unknown[]) => unknown;
   return (await implementation(asked, input, signal)) as AnswerOf<Name>;
+}
+
+const insightCode = lazily(() => import("./insight/insight.ts"));
+
+function insight<Name extends InsightName>(name: Name) {
+  return async (asked: Asked, input: InputOf<Name>): Promise<OutputOf<Name>> =>
+    (await insightCode()).insights[name](asked, input);
 }
 
 /** The tenant that an operation is about. */

@@ -17,6 +17,15 @@ import type { ScheduleResult } from "../engine/commands.ts";
 import { type EventType, eventTypeNames } from "../engine/event-types.ts";
 import type { CallOptions, IpcClient, StreamOptions } from "../ipc/client.ts";
 import type {
+  FailureList,
+  Overview,
+  ProcessList,
+  Pulse,
+  RunExplained,
+  TimelineView,
+  TimerTable,
+} from "./insight/answers.ts";
+import type {
   DirectorySizes,
   FeedItem,
   ListPosition,
@@ -106,6 +115,8 @@ const change = {
 } as const;
 /** For operations about the process that answers. */
 const here = { isFresh: false, readsFiles: false } as const;
+/** For screens, which ask each second. */
+const screen = { ...read, isFresh: false } as const;
 const work = { ...change, role: "worker", audit: "all" } as const;
 
 const id = text();
@@ -113,6 +124,7 @@ const timerId = text();
 const runId = text();
 const requestId = optional(text("A repeated request with the same id takes effect only once", { min: 1, max: 200 }));
 const tenant = optional(text("Only of this tenant; empty: only without a tenant"));
+const oneTenant = optional(text("Of this tenant; by default the timers without one"));
 const targets = optional(list(text(), "The kinds of targets that the caller may use; default all", 10));
 const limit = optional(count("Default all", 1));
 const cursor = optional(text("The `next` of a page, to continue after it"));
@@ -354,6 +366,72 @@ export const operations = {
     output: gives<Timeline>(
       "`{ fromMs, bucketMs, counts, overdue, peaks, walkMs }`: the number of due runs over time, and the seconds with the most",
     ),
+  },
+  overview: {
+    ...screen,
+    summary: "What needs somebody and why, what runs now, and how late runs began in the last hour",
+    input: object({ tenant: oneTenant }),
+    output: gives<Overview>("`{ needs, running, processes, lastHour, … }`, see [ui.md](ui.md#the-operations)"),
+  },
+  timeline: {
+    ...screen,
+    summary: "What ran and what is due, as counts by row and step of time",
+    input: object({
+      tenant: oneTenant,
+      fromMs: optional(count("The beginning, in epoch milliseconds; by default now is in the middle", 0, 2 ** 45)),
+      spanMs: optional(count("The whole length; default 48 hours", 10_000, 62 * 86_400_000)),
+      steps: optional(count("Default 200", 1, 500)),
+      match: optional(partOfId),
+    }),
+    output: gives<TimelineView>("`{ fromMs, stepMs, all, rows, starts, off, … }`"),
+  },
+  "timer.table": {
+    ...screen,
+    summary: "Timers with their last runs: failed ones first, then running ones, then by due time",
+    input: object({
+      tenant: oneTenant,
+      match: optional(partOfId),
+      task: optional(text("Only timers and jobs of this task", { max: 200 })),
+      show: optional(choice(["failed", "running", "paused"], "Only these")),
+      after: optional(gives<ListPosition>("The `next` of a page, to continue after it")),
+      limit: optional(count("Default 50", 1, 500)),
+    }),
+    output: gives<TimerTable>("`{ counts, groups, rows, total, next }`"),
+  },
+  "failure.list": {
+    ...screen,
+    summary: "Dead runs, grouped by their error, with what is known about the cause",
+    input: object({
+      tenant: oneTenant,
+      spanMs: optional(count("How far back; default 24 hours", 60_000, 31 * 86_400_000)),
+    }),
+    output: gives<FailureList>("`{ count, groups, … }`"),
+  },
+  "run.explain": {
+    ...screen,
+    summary: "One run with its payload and output, the runs with the same error, and what came before and after it",
+    input: object({ id, runId: optional(text("Default: the run that has not ended, or else the latest")) }),
+    output: gives<RunExplained>("`{ entry, run, payload, output, group, … }`"),
+  },
+  "process.list": {
+    ...screen,
+    summary: "The processes that execute runs, the nodes of the cluster, and the latest starts",
+    input: object({ tenant: oneTenant }),
+    output: gives<ProcessList>("`{ processes, cluster, starts, … }`"),
+  },
+  "tenant.list": {
+    ...screen,
+    scope: "server",
+    summary: "The first 1,000 tenants that have timers",
+    input: object({}),
+    output: gives<readonly string[]>("their names, sorted"),
+  },
+  pulse: {
+    ...screen,
+    audit: "refusals",
+    summary: "The time, and a number that differs after each change",
+    input: object({ tenant: oneTenant }),
+    output: gives<Pulse>("`{ nowMs, revision, isLive, lastAtMs, pause }`"),
   },
   "job.enqueue": {
     ...change,

@@ -148,6 +148,8 @@ export interface ProcessView {
   readonly running?: number;
   readonly startedAtMs?: number | null;
   readonly attachedAtMs?: number;
+  /** Of an application that does not answer, and gets no runs: about when it spoke last. */
+  readonly silentSinceMs?: number;
   /** Only commands add it, as looking it up would cost the runtime time. */
   readonly rssBytes?: number;
 }

@@ -11,6 +11,7 @@ import type { IpcStream } from "../ipc/methods.ts";
 import type { CancelWait } from "../ports.ts";
 import { diskSpace } from "../system/disk-space.ts";
 import { TimeSlice } from "../system/time-slice.ts";
+import { Delays } from "./delays.ts";
 import type { DirectorySizes, Lateness, RuntimeStats } from "./results.ts";
 import { RunTally } from "./run-tally.ts";
 import { directorySizes, runtimeStatus } from "./runtime-methods.ts";
@@ -179,16 +180,13 @@ function emptyStates(): Record<TimerState, number> {
   return Object.fromEntries(timerStates.map((state) => [state, 0])) as Record<TimerState, number>;
 }
 
-/** Up to this value each millisecond has a bucket; above it, each doubling has four. */
-const exactMs = 16;
-const bucketCount = exactMs + 4 * 28;
 /** The minute has this many parts. A new part replaces the oldest. */
 const partCount = 12;
 const partMs = 5_000;
 
 /** How late runs began in the last minute. */
 class RecentDelays {
-  readonly #parts = Array.from({ length: partCount }, () => new Uint32Array(bucketCount));
+  readonly #parts = Array.from({ length: partCount }, () => new Delays());
   #part = 0;
   #partEndsMs: number;
 
@@ -197,54 +195,21 @@ class RecentDelays {
   }
 
   add(ms: number): void {
-    const part = this.#parts[this.#part];
-    const at = bucketOf(ms);
-    if (part !== undefined) part[at] = (part[at] ?? 0) + 1;
+    this.#parts[this.#part]?.add(ms);
   }
 
   /** The delays of the minute before `monotonicMs`. */
   read(monotonicMs: number): Lateness {
     this.#turn(monotonicMs);
-    const sums = new Float64Array(bucketCount);
-    let count = 0;
-    for (const part of this.#parts) {
-      for (let at = 0; at < bucketCount; at++) {
-        const here = part[at] ?? 0;
-        sums[at] = (sums[at] ?? 0) + here;
-        count += here;
-      }
-    }
-    return { count, p50Ms: percentile(sums, count, 0.5), p99Ms: percentile(sums, count, 0.99) };
+    return Delays.lateness(this.#parts);
   }
 
   #turn(monotonicMs: number): void {
     for (let turns = 0; monotonicMs >= this.#partEndsMs && turns < partCount; turns++) {
       this.#part = (this.#part + 1) % partCount;
-      this.#parts[this.#part]?.fill(0);
+      this.#parts[this.#part] = new Delays();
       this.#partEndsMs += partMs;
     }
     if (monotonicMs >= this.#partEndsMs) this.#partEndsMs = monotonicMs + partMs;
   }
-}
-
-/** The bucket of a delay. An early run counts as punctual. */
-function bucketOf(ms: number): number {
-  if (!(ms >= 1)) return 0;
-  if (ms < exactMs) return Math.floor(ms);
-  return Math.min(bucketCount - 1, exactMs + Math.floor(4 * Math.log2(ms / exactMs)));
-}
-
-/** The longest delay of a bucket, in whole milliseconds. */
-function bucketEndMs(at: number): number {
-  return at < exactMs ? at : Math.ceil(exactMs * 2 ** ((at - exactMs + 1) / 4)) - 1;
-}
-
-function percentile(sums: Float64Array, count: number, share: number): number | null {
-  if (count === 0) return null;
-  let left = Math.ceil(count * share);
-  for (let at = 0; at < bucketCount; at++) {
-    left -= sums[at] ?? 0;
-    if (left <= 0) return bucketEndMs(at);
-  }
-  return bucketEndMs(bucketCount - 1);
 }

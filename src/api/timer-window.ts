@@ -37,14 +37,18 @@ const none = Number.MAX_SAFE_INTEGER;
 /** Finds the window. */
 export function findWindow(runtime: ServedRuntime, query: Query, signal: AbortSignal): Promise<TimerWindow> {
   const { sort = "id", descending = false, anchor, shift = 0, limit = 50 } = query;
-  const place = anchor === undefined || anchor === "end" ? anchor : readPlace(anchor);
+  const place = anchor === undefined || anchor === "end" ? anchor : readPosition(anchor, "anchor");
   return new WindowWalk(runtime, { ...query, sort, descending, anchor: place, shift, limit }).find(signal);
 }
 
-function readPlace(value: unknown): ListPosition {
+/** Throws `KRON_OPTION_INVALID`. */
+export function readPosition(value: unknown, what: string): ListPosition {
   const [key, id] = Array.isArray(value) ? value : [];
   if (typeof key === "number" && typeof id === "string") return [key, id];
-  throw optionError("anchor", `Expected anchor to be a key and an id, or "end", got ${describe(value)}`);
+  throw optionError(
+    what,
+    `Expected ${what} to be a key and an id${what === "anchor" ? ', or "end"' : ""}, got ${describe(value)}`,
+  );
 }
 
 /** A walk over all timers. */
@@ -155,7 +159,12 @@ function lastErrorMs(state: State, slot: number): number | undefined {
 }
 
 /** Adds `item` to the first `max` items of a sorted list, unless it comes after them. */
-function addToFirst<Item>(first: Item[], item: Item, max: number, isBefore: (a: Item, b: Item) => boolean): void {
+export function addToFirst<Item>(
+  first: Item[],
+  item: Item,
+  max: number,
+  isBefore: (a: Item, b: Item) => boolean,
+): void {
   if (first.length === max && isBefore(first[max - 1] as Item, item)) return;
   let low = 0;
   let high = first.length;

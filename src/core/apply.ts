@@ -64,7 +64,11 @@ export function apply(state: State, index: number, term: number, entry: Entry, a
   for (let i = 1; i < entry.length; i++) {
     const record = entry[i] as LogRecord;
     state.recordCount += 1;
-    if (record[0] === Kind.RUNTIME_STARTED) state.lived.leap(beforeMs, atMs);
+    if (record[0] === Kind.RUNTIME_STARTED) {
+      const [, boot] = record;
+      state.lived.leap(beforeMs, atMs);
+      state.restarts.noteRuntime(boot, atMs, beforeMs, state.isRunning);
+    }
     const outcome = applyRecord(state, atMs, record, applied);
     applied.outcomes.push(outcome);
     after?.(record, outcome);
@@ -174,6 +178,7 @@ function changeState(state: State, atMs: number, record: LogRecord, applied: App
     }
     case Kind.RUNTIME_STOPPED:
       state.isRunning = false;
+      state.restarts.stoppedAtMs = atMs;
       return noted;
     case Kind.CLOCK_STEPPED: {
       const [, deltaMs] = record;
@@ -288,6 +293,7 @@ function applyWorker(
 function register(state: State, atMs: number, record: WorkerRegistered): Noted | Refusal {
   const [, id, tasks, leaseMs, limits] = record;
   if (!isHoldableId(id)) return refused("KRON_ID_INVALID", "an id has 1 to 200 bytes of well-formed text");
+  if (isAppId(id) && state.workers.withId(id) === undefined) state.restarts.noteApplication(id, atMs);
   const number = state.recordCount;
   const worker = state.workers.register({ number, id, tasks, limits, leaseMs, registeredAtMs: atMs, seenAtMs: atMs });
   return worker === undefined ? refused("KRON_WORKERS_FULL", "there is no room for another worker") : noted;

@@ -139,6 +139,11 @@ export class App {
     this.id = id;
   }
 
+  /** For about how long it has been so silent that it gets no runs; 0 if it is not. */
+  get silentMs(): number {
+    return this.silentChecks > silentChecksMin ? this.silentChecks * checkMs : 0;
+  }
+
   /** Its free slots; 0 or less for one that uses those of the runtime. */
   get freeCount(): number {
     return this.concurrency - this.busyCount;

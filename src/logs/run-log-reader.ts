@@ -12,7 +12,9 @@ import {
   watch,
 } from "node:fs";
 import { join } from "node:path";
+import { stripVTControlCharacters } from "node:util";
 import type { Clock } from "../ports.ts";
+import { RunLogSplitter } from "./run-log-format.ts";
 import { isMissing, runLogsPath, runOfFile, timerFolder } from "./run-log-paths.ts";
 
 interface RunLogInfo {
@@ -58,6 +60,23 @@ export function* readRunLog(path: string): Generator<Uint8Array> {
   if (file === undefined) return;
   try {
     yield* readOn(file, { position: 0 });
+  } finally {
+    closeSync(file);
+  }
+}
+
+/** The last `lines` that a run has printed, as far as they are in its last 64 KiB, without colours. None if there is no log. */
+export function lastLinesOf(path: string, lines: number): string[] {
+  const file = openLog(path);
+  if (file === undefined) return [];
+  try {
+    const [bytes = new Uint8Array()] = readOn(file, { position: Math.max(0, fstatSync(file).size - chunkBytes) });
+    const splitter = new RunLogSplitter();
+    const output = [...splitter.push(bytes), ...splitter.end()].flatMap((piece) =>
+      piece.kind === "output" ? [piece.bytes] : [],
+    );
+    const text = stripVTControlCharacters(Buffer.concat(output).toString("utf8")).trimEnd();
+    return text === "" ? [] : text.split(/\r?\n/).slice(-lines);
   } finally {
     closeSync(file);
   }

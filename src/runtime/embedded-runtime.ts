@@ -58,12 +58,11 @@ export class EmbeddedRuntime implements Runtime {
   private constructor(
     embedded: Embedded,
     serving: Promise<Server | undefined> | undefined,
-    events: EventHub,
+    asked: Asked,
     isShared = false,
   ) {
-    const { engine, commands, history } = embedded;
-    this.#asked = { engine, commands, history, events };
-    this.#jobs = new Jobs(engine);
+    this.#asked = asked;
+    this.#jobs = new Jobs(embedded.engine);
     this.#isShared = isShared;
     this.#embedded = embedded;
     this.#serving = serving;
@@ -89,17 +88,15 @@ export class EmbeddedRuntime implements Runtime {
       heir: attempts,
     });
     (attempts ?? successor?.attempts)?.connectHere(embedded.engine.apps, output);
-    if (!settings.ipc && store === undefined) {
-      return new EmbeddedRuntime(embedded, undefined, events);
-    }
-    const owner = { ...parts, dataDir, output, disk: settings.disk, mode: "embedded" } as const;
-    const serving = listen(embeddedService(embedded, owner), settings.logger, settings.random, store);
+    const service = embeddedService(embedded, { ...parts, dataDir, output, disk: settings.disk, mode: "embedded" });
+    if (!settings.ipc && store === undefined) return new EmbeddedRuntime(embedded, undefined, service);
+    const serving = listen(service, settings.logger, settings.random, store);
     embedded.onWrittenAnew(() => void serving.then((server) => server?.listenAgain()));
     embedded.beforeClosing(async () => {
       store?.stopServing();
       await (await serving)?.close();
     });
-    return new EmbeddedRuntime(embedded, serving, events, store !== undefined);
+    return new EmbeddedRuntime(embedded, serving, service, store !== undefined);
   }
 
   /** The last entry of the log whose events were emitted. */

@@ -3,6 +3,7 @@
 import { createHash } from "node:crypto";
 import type { EventEmitter } from "node:events";
 import { rmSync } from "node:fs";
+import type { RequestListener } from "node:http";
 import { hostname } from "node:os";
 import { join } from "node:path";
 import { openApi, type ServerApi } from "../api/engine-api.ts";
@@ -34,6 +35,7 @@ import type { AttachParts } from "../server/http/attach.ts";
 import { currentCredentials, readCredentials, watchCredentials } from "../server/http/credential-files.ts";
 import { HttpServer } from "../server/http/http-server.ts";
 import { checkIsPrivate, httpLimits, isLoopback, resolveHost, UnavailableServer } from "../server/http/node-server.ts";
+import { lazily } from "../system/own-file.ts";
 import { packageVersion } from "../system/version.ts";
 import { within } from "../system/waiting.ts";
 import { systemZones } from "../system/zone-source.ts";
@@ -63,6 +65,8 @@ export interface ServerNodeParts {
   /** Reads missed events from the journal; without it, readers are told that events may be missing. */
   readonly readPast?: ReadPast;
 }
+
+const dashboardCode = lazily(() => import("../ui/on-server.ts"));
 
 const clusterFileName = "kron.cluster.json";
 
@@ -229,7 +233,7 @@ export class ServerNode {
     };
     const socket = await serveRuntime(service, runtime.logger, runtime.random, [["server.status", status]]);
     this.#embedded.beforeClosing(() => socket.close());
-    const server = await this.#listen(service, api, ip, (connection, { audit, isAllowed }) =>
+    const server = await this.#listen(service, api, socket.methods, ip, (connection, { audit, isAllowed }) =>
       socket.admit(connection, networkMethods(socket.methods, node.targets, audit), isAllowed),
     );
     // Waiting workers and readers of events are answered before their connections are closed.
@@ -247,6 +251,7 @@ export class ServerNode {
   async #listen(
     service: Required<ServedRuntime>,
     api: ServerApi,
+    methods: ReadonlyMap<string, IpcMethod>,
     ip: string,
     attach: AttachParts["attach"],
   ): Promise<HttpServer> {
@@ -268,6 +273,14 @@ export class ServerNode {
     const hostNames = [node.http.host, advertised.host, hostname(), ...node.hostNames];
     const credentials = files === undefined ? undefined : readCredentials(files);
     const version = packageVersion();
+    const gate = {
+      authenticator: new TokenFile({ ...tools, path, random, clusterToken: this.#token.token }),
+      strangers: makeRateLimiter(strangersLimit, clock),
+      callers: makeRateLimiter(callersLimit, clock),
+      // A certificate proves the name already.
+      hostNames: files === undefined ? new Set(hostNames.map((name) => name.toLowerCase())) : undefined,
+    };
+    let dashboard: Promise<RequestListener> | undefined;
     await unavailable?.close();
     const server = await HttpServer.listen(
       {
@@ -282,12 +295,18 @@ export class ServerNode {
         limits: { ...httpLimits, connectionsPerAddressMax: node.connectionsPerAddressMax },
         cluster: service.cluster(),
         removeNode: (id) => clusterOf(service).remove(id),
-        gate: {
-          authenticator: new TokenFile({ ...tools, path, random, clusterToken: this.#token.token }),
-          strangers: makeRateLimiter(strangersLimit, clock),
-          callers: makeRateLimiter(callersLimit, clock),
-          // A certificate proves the name already.
-          hostNames: files === undefined ? new Set(hostNames.map((name) => name.toLowerCase())) : undefined,
+        gate,
+        dashboard: (request, response, closing) => {
+          dashboard ??= dashboardCode().then(({ serverDashboard }) =>
+            serverDashboard({ title: this.#name, dataDir, methods, gate, audit, logger, closing }),
+          );
+          dashboard
+            .then((handle) => handle(request, response))
+            .catch((err: unknown) => {
+              logger.error({ err }, "The dashboard cannot be loaded");
+              dashboard = undefined;
+              response.destroy();
+            });
         },
         credentials,
       },

@@ -117,6 +117,10 @@ export class SpreadRuntime implements Runtime {
 
   async ask<Name extends ImplementedName>(name: Name, input: InputOf<Name>): Promise<AnswerOf<Name>> {
     if (name === "pause.list") return this.#main.ask(name, input);
+    if (name === "tenant.list") {
+      const lists = await Promise.all(this.#all.map((runtime) => runtime.ask("tenant.list", {})));
+      return lists.flat().sort() as unknown as AnswerOf<Name>;
+    }
     if (name !== "all.pause" && name !== "all.resume")
       return (await this.#spaceOf(tenantAsked(input))).ask(name, input);
     const others = async () => (await this.#openUsed()).map(pauseSpace);

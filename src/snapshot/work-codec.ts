@@ -7,6 +7,7 @@
  *     [starts, …]   [task, withinMs, [atMs, …]], when runs of tasks with a rate have begun
  *     [pause, …]    [tenant, sinceMs, untilMs, reason], as in `ALL_PAUSED`
  *     alerts        what `Alerts.lists` gives, or null
+ *     [stoppedAtMs, restart, …]   see `Restarts`
  *
  * The order of each list decides which item is forgotten next. The value is missing if all lists are empty.
  */
@@ -14,6 +15,7 @@
 import type { AlertLists } from "../core/state/alerts.ts";
 import type { Span } from "../core/state/lived-time.ts";
 import { type Pause, pauseOf } from "../core/state/pauses.ts";
+import type { Restart } from "../core/state/restarts.ts";
 import type { NotedRequest, Starts, State } from "../core/state/state.ts";
 import type { Worker } from "../core/state/worker-table.ts";
 import type { TaskLimit } from "../core/task-limit.ts";
@@ -29,16 +31,18 @@ export interface FrozenWork {
   readonly starts: readonly (readonly [task: string, starts: Starts])[];
   readonly pauses: readonly Pause[];
   readonly alerts: AlertLists | undefined;
+  readonly restarts: readonly [stoppedAtMs: number, ...all: Restart[]];
 }
 
 /** The current lists, which may be encoded later. */
-export function freezeWork({ workers, requests, lived, taskStarts, pauses, alerts }: State): FrozenWork {
+export function freezeWork({ workers, requests, lived, taskStarts, pauses, alerts, restarts }: State): FrozenWork {
   return {
     workers: Array.from(workers.values(), (worker) => ({ ...worker })),
     requests: [...requests.entries()],
     spans: [...lived.spans],
     pauses: pauses.all,
     alerts: alerts.lists(),
+    restarts: [restarts.stoppedAtMs, ...restarts.all],
     starts: Array.from(taskStarts.entries(), ([task, { withinMs, timesMs }]) => {
       return [task, { withinMs, timesMs: [...timesMs] }];
     }),
@@ -46,7 +50,15 @@ export function freezeWork({ workers, requests, lived, taskStarts, pauses, alert
 }
 
 /** The value, or undefined if all lists are empty. */
-export function encodeWork({ workers, requests, spans, starts, pauses, alerts }: FrozenWork): Uint8Array | undefined {
+export function encodeWork({
+  workers,
+  requests,
+  spans,
+  starts,
+  pauses,
+  alerts,
+  restarts,
+}: FrozenWork): Uint8Array | undefined {
   if (workers.length + requests.length + spans.length + starts.length + pauses.length === 0 && alerts === undefined)
     return undefined;
   return packCopy([
@@ -59,6 +71,7 @@ export function encodeWork({ workers, requests, spans, starts, pauses, alerts }:
     starts.map(([task, { withinMs, timesMs }]) => [task, withinMs, timesMs]),
     pauses.map(({ tenant, sinceMs, untilMs = 0, reason = "" }) => [tenant ?? "", sinceMs, untilMs, reason]),
     alerts ?? null,
+    restarts,
   ]);
 }
 
@@ -68,7 +81,7 @@ type RequestFields = [string, number, readonly number[]];
 /** Restores the result of `encodeWork`. Throws `KRON_SNAPSHOT_CORRUPT` if it is not complete. */
 export function restoreWork(state: State, meta: SnapshotMeta, bytes: Uint8Array | undefined): void {
   // The checksum was good, so the value is as it was written.
-  const [workers, requests, spans = [], starts = [], pauses = [], alerts] = (
+  const [workers, requests, spans = [], starts = [], pauses = [], alerts, restarts = [0]] = (
     bytes === undefined ? [[], []] : unpackValue(bytes, 0, bytes.length)
   ) as [
     WorkerFields[],
@@ -77,6 +90,7 @@ export function restoreWork(state: State, meta: SnapshotMeta, bytes: Uint8Array 
     [string, number, number[]][]?,
     Parameters<typeof pauseOf>[]?,
     (AlertLists | null)?,
+    [number, ...Restart[]]?,
   ];
   if (workers.length !== meta.workerCount || requests.length !== meta.requestCount) throw missing("its workers");
   state.workers.restore(
@@ -88,5 +102,6 @@ export function restoreWork(state: State, meta: SnapshotMeta, bytes: Uint8Array 
   for (const [task, withinMs, timesMs] of starts) state.taskStarts.restore(task, { withinMs, timesMs });
   for (const fields of pauses) state.pauses.set(pauseOf(...fields));
   if (alerts) state.alerts.restore(alerts);
+  [state.restarts.stoppedAtMs, ...state.restarts.all] = restarts;
   state.lived.restore(spans.map(([fromMs, toMs]) => ({ fromMs, toMs })));
 }

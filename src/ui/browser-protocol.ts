@@ -7,13 +7,14 @@
  *     GET  ?file=kron.js               also kron.css and kron.svg
  *     POST ?login                      { link } → { token }, once for each link of `kron ui`; the link ends in `#link=…`
  *     POST ?session                    → Session
- *     POST ?call=timer.get&tenant=…    the input of an operation → its answer; a list is one `Page`
+ *     POST ?call=timer.get&tenant=…    the input of an operation → its answer; a list is `{ items }`, at most 500
  *     POST ?pulse&tenant=…             → a `Pulse` each second, as lines of JSON; it ends when its token is no longer valid
  *
  * Each POST has the header `x-kron: 1`, which the pages of other sites cannot send, and `authorization: Bearer …` if the browser has a token.
  * Kron sets no cookies. Ids are names within the tenant; without `tenant` they are those of the viewer's own tenant, or of none.
  */
 
+import type { OutputOf } from "../api/operations.ts";
 import type { KronErrorCode } from "../core/errors.ts";
 
 /** How a viewer logs in: with the link of `kron ui`, with a token of the server, or in the application that has the dashboard. */
@@ -33,16 +34,8 @@ export interface Session {
   readonly version: string;
 }
 
-/** A sign of life. */
-export interface Pulse {
-  /** The time of the runtime. */
-  readonly nowMs: number;
-  /** Differs from the one before if anything has changed. */
-  readonly revision: number;
-  /** False while no runtime is up, and answers come from the files. Their last entry is of `lastAtMs`. */
-  readonly isLive: boolean;
-  readonly lastAtMs: number;
-}
+/** A line of the stream. */
+export type Pulse = OutputOf<"pulse">;
 
 /** The body of each answer with a status from 400 on. With 401 it has `login`. A pulse that cannot be made is such a line, and the last. */
 export interface Refused {

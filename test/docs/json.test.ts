@@ -29,6 +29,7 @@ const outputs = new JsonOutputs(types);
 const without = [
   "kron top",
   "kron mcp",
+  "kron ui",
   "kron cluster",
   "kron completion",
   "kron help",

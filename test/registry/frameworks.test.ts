@@ -36,6 +36,7 @@ test("the frameworks can be installed beside Kron", () => {
 test("the NestJS app compiles", () => {
   const modules = repositoryPath("node_modules");
   const decorators = "--experimentalDecorators --emitDecoratorMetadata";
+  writeFileSync(join(folder, "access.d.ts"), "export const authorize: () => boolean;\n");
   const options = `--strict --skipLibCheck --target es2022 --module nodenext --types node --typeRoots ${modules}/@types`;
   run(`${modules}/.bin/tsc ${options} ${decorators} nest-app.ts`);
 });
@@ -113,10 +114,10 @@ function run(commands: string, cwd = folder): void {
   execFileSync("/bin/sh", ["-ec", commands], { cwd, stdio: "pipe" });
 }
 
-/** Starts an app, and asks it for its timers. */
+/** Starts an app, and asks it and its dashboard for its timers. */
 async function serves(cwd: string, command: string, ready = "ready"): Promise<void> {
   const port = await freePort();
-  const shell = new ShellSession(cwd, { PORT: String(port) });
+  const shell = new ShellSession(cwd, { PORT: String(port), DASHBOARD: "open" });
   try {
     await shell.type({ command: `${command} &`, output: [ready] }, stepMsMax);
     const timers = (await (await fetch(`http://127.0.0.1:${port}/timers`)).json()) as { readonly id: string }[];
@@ -124,6 +125,11 @@ async function serves(cwd: string, command: string, ready = "ready"): Promise<vo
       timers.map(({ id }) => id),
       ["cleanup"],
     );
+    const dashboard = `http://127.0.0.1:${port}/kron`;
+    assert.match(await (await fetch(dashboard)).text(), "?file=kron.js");
+    const headers = { "x-kron": "1", "content-type": "application/json" };
+    const answer = await fetch(`${dashboard}?call=timer.get`, { method: "POST", headers, body: '{"id":"cleanup"}' });
+    assert.is(((await answer.json()) as { readonly id: string }).id, "cleanup");
   } finally {
     await shell.end();
   }

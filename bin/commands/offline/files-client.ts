@@ -1,5 +1,6 @@
 /** Answers the methods of a runtime from the files, with an engine that never starts. So both give the same answers. */
 
+import { localCaller } from "../../../src/api/local-caller.ts";
 import { type Caller, methodNames, operations, type RuntimeClient } from "../../../src/api/operations.ts";
 import { serviceMethods } from "../../../src/api/service.ts";
 import { isKronError, KronError } from "../../../src/core/errors.ts";
@@ -7,8 +8,7 @@ import { isPlainObject } from "../../../src/core/options/option-reader.ts";
 import { everyRow } from "../../../src/core/state/retention.ts";
 import { State } from "../../../src/core/state/state.ts";
 import { History } from "../../../src/history/history.ts";
-import type { IpcClient } from "../../../src/ipc/client.ts";
-import type { IpcMethod, IpcPeer, IpcStream } from "../../../src/ipc/methods.ts";
+import type { IpcMethod } from "../../../src/ipc/methods.ts";
 import type { OpenedJournal } from "../../../src/journal/journal.ts";
 import { nodeDisk } from "../../../src/journal/node-disk.ts";
 import { filesEngine } from "../../../src/runtime/files-engine.ts";
@@ -24,7 +24,6 @@ import { type Offline, openOffline, reportReading, retriedBesideWriter, sourceOf
 export type FilesCaller = Caller & Pick<RuntimeClient, "onClose" | "close">;
 
 const readingMethods: ReadonlySet<string> = new Set(methodNames.filter((name) => operations[name].readsFiles));
-const peer: IpcPeer = { id: 0, pid: undefined, close: () => undefined };
 const silent = (): void => undefined;
 
 /** Reads the directory of `context`. Rejects as `openOffline` does. Must be closed. */
@@ -121,80 +120,9 @@ function askOffline(context: CommandContext, files: Files, journal?: OpenedJourn
     if (method === undefined || (journal === undefined && !isRead)) throw notRunning(context);
     return method;
   };
-  const never = new AbortController().signal;
-  const client: Omit<FilesCaller, keyof Caller> & Pick<IpcClient, keyof Caller> = {
-    async call(name, params = null, { signal = never } = {}) {
-      const method = find(name, params);
-      return method.kind === "unary" ? await method.call(params, { peer, signal }) : undefined;
-    },
-    stream(name, params = null, { signal = never } = {}) {
-      const method = find(name, params);
-      const items = new Items(signal);
-      if (method.kind === "stream") void items.fill(() => method.open(params, items));
-      return items.read();
-    },
-    onClose: silent,
-    close: () => files.close(),
-  };
-  return client as FilesCaller;
+  return { ...localCaller(find), onClose: silent, close: () => files.close() };
 }
 
 function notRunning({ dataDir }: CommandContext): KronError {
   return new KronError("KRON_STOPPED", `No Kron runtime is running in ${dataDir}`);
-}
-
-/** The items of one stream. It is always ready for more, as they come from this process. */
-class Items implements IpcStream {
-  readonly signal: AbortSignal;
-  readonly #over = new AbortController();
-  readonly #items: unknown[] = [];
-  #error: KronError | undefined;
-  #wake: () => void = silent;
-
-  constructor(signal: AbortSignal) {
-    this.signal = AbortSignal.any([signal, this.#over.signal]);
-    this.signal.addEventListener("abort", () => this.#wake(), { once: true });
-  }
-
-  async fill(open: () => void | Promise<void>): Promise<void> {
-    try {
-      await open();
-    } catch (error) {
-      this.#error = error as KronError;
-      this.end();
-    }
-  }
-
-  push(item: unknown): boolean {
-    this.#items.push(item);
-    this.#wake();
-    return true;
-  }
-
-  onCredit(): void {
-    // There is always credit.
-  }
-
-  ready(): Promise<void> {
-    return Promise.resolve();
-  }
-
-  end(): void {
-    this.#over.abort();
-  }
-
-  async *read(): AsyncGenerator<unknown> {
-    try {
-      for (;;) {
-        while (this.#items.length > 0) yield this.#items.shift();
-        if (this.#error !== undefined) throw this.#error;
-        if (this.signal.aborted) return;
-        await new Promise<void>((resolve) => {
-          this.#wake = resolve;
-        });
-      }
-    } finally {
-      this.end();
-    }
-  }
 }

@@ -8,6 +8,7 @@
 import type { ClusterView } from "../../cluster/cluster-control.ts";
 import type { TimerDefinition } from "../../core/definition.ts";
 import type { RunOutcome } from "../../core/outcome.ts";
+import type { Pause } from "../../core/state/pauses.ts";
 import type { HistoryEntry, RunView, TimerState, TimerView } from "../../core/views.ts";
 import type { Lateness, ListPosition } from "../results.ts";
 
@@ -44,7 +45,7 @@ export interface OffTime {
   readonly isExact: boolean;
 }
 
-/** One run that failed for good. */
+/** One dead run. */
 export interface FailedRun {
   readonly timerId: string;
   readonly runId: string;
@@ -65,7 +66,7 @@ export interface FailedSubject extends Subject {
   readonly succeedsSinceMs?: number | undefined;
 }
 
-/** Runs that failed for good with the same error. */
+/** Dead runs with the same error. */
 export interface FailureGroup {
   /** Names the error. It is the same on every day and node, so a screen can remember it. */
   readonly key: string;
@@ -94,7 +95,7 @@ export interface FailureGroup {
 /** The answer of `failure.list`. */
 export interface FailureList extends Counted {
   readonly fromMs: number;
-  /** All runs that failed for good, also those of groups that are left out. */
+  /** All dead runs, also those of groups that are left out. */
   readonly count: number;
   readonly groupCount: number;
   /** At most 100: first those that need somebody, then the largest. */
@@ -280,7 +281,7 @@ export interface TableTimer {
   readonly usualMs?: number | undefined;
 }
 
-/** Counts of timers. `failed`: the latest run failed for good. */
+/** Counts of timers. `failed`: the latest run is dead. */
 export type TableCounts = Readonly<Record<"all" | "failed" | Extract<TimerState, "running" | "paused">, number>>;
 
 /** Timers or jobs that share a row of `timer.table`. */
@@ -318,7 +319,7 @@ export interface RunExplained {
   readonly usualMs?: number | undefined;
   /** The last 200 lines that a command or module has printed. */
   readonly output: readonly string[];
-  /** Of a run that failed for good: those with the same error, from 24 hours before it until 24 hours after it. */
+  /** Of a dead run: those with the same error, in the last 24 hours, or else in the 24 hours around it. */
   readonly group?: FailureGroup | undefined;
   /** How many runs of its timer succeeded in a row before it, at most 100. */
   readonly succeededBefore: number;
@@ -326,4 +327,17 @@ export interface RunExplained {
   readonly latest?: HistoryEntry | undefined;
   /** The time without a runtime in which it was due. */
   readonly off?: OffTime | undefined;
+}
+
+/** The answer of `pulse`. */
+export interface Pulse {
+  /** The time of the runtime. */
+  readonly nowMs: number;
+  /** Differs from the one before if anything has changed. */
+  readonly revision: number;
+  /** False while no runtime is up, and answers come from the files. Their last entry is of `lastAtMs`. */
+  readonly isLive: boolean;
+  readonly lastAtMs: number;
+  /** The pause that holds the timers of the tenant. */
+  readonly pause?: Pause | undefined;
 }

@@ -12,6 +12,7 @@ import { DefinitionTable } from "./definition-table.ts";
 import { History, type HistoryLimits } from "./history.ts";
 import { LivedTime } from "./lived-time.ts";
 import { type Pause, Pauses } from "./pauses.ts";
+import { Restarts } from "./restarts.ts";
 import { TimerTable } from "./timer-table.ts";
 import { WorkerTable } from "./worker-table.ts";
 
@@ -37,6 +38,7 @@ export class State {
   readonly requests = new RequestTable();
   readonly taskStarts = new TaskStarts();
   readonly lived = new LivedTime();
+  readonly restarts = new Restarts();
   readonly pauses = new Pauses();
   readonly alerts = new Alerts();
   /** Finished occurrences that no checkpoint has written yet. */

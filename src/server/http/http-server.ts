@@ -1,7 +1,7 @@
 /** The HTTP server of a node. */
 
 import { isUtf8 } from "node:buffer";
-import type { IncomingMessage, Server, ServerResponse } from "node:http";
+import type { IncomingMessage, RequestListener, Server, ServerResponse } from "node:http";
 import type { AddressInfo, Socket } from "node:net";
 import { type FastifyInstance, type FastifyRequest, fastify } from "fastify";
 import type { ServerApi } from "../../api/engine-api.ts";
@@ -46,6 +46,8 @@ export interface HttpServerParts {
   readonly removeNode: (id: number) => Promise<void>;
   /** Serves the connection of an application that has attached. */
   readonly attach?: AttachParts["attach"];
+  /** Answers the requests for `/ui`. `closing` ends those that stay open. */
+  readonly dashboard?: (request: IncomingMessage, response: ServerResponse, closing: AbortSignal) => void;
   /** Undefined: without TLS. */
   readonly credentials?: Credentials | undefined;
   readonly limits?: HttpLimits;
@@ -98,7 +100,7 @@ export class HttpServer {
       caughtUp: () => api.caughtUp(),
       handlers: { ...timerHandlers(api, clock), ...workHandlers(api), ...serverHandlers(facts) },
       makeServer: (handle) => {
-        const server = makeServer(handle, credentials, limits);
+        const server = makeServer(withDashboard(handle, parts, waiting), credentials, limits);
         limitEachAddress(server, limits.connectionsPerAddressMax, (address) =>
           logger.warn({ address }, "An address has the maximum number of connections, and gets no more"),
         );
@@ -168,6 +170,21 @@ export class HttpServer {
       check();
     });
   }
+}
+
+/** The dashboard has a handler of its own, which is the same on a server as elsewhere. */
+function withDashboard(
+  handle: RequestListener,
+  { dashboard }: HttpServerParts,
+  waiting: WaitingCallers,
+): RequestListener {
+  if (dashboard === undefined) return handle;
+  const closing = new AbortController();
+  waiting.add(closing);
+  return (request, response) => {
+    if (/^\/ui\/?(\?|$)/.test(request.url ?? "")) dashboard(request, response, closing.signal);
+    else handle(request, response);
+  };
 }
 
 function cpuSeconds(): number {

@@ -1,0 +1,188 @@
+/** `kron ui`: the dashboard on 127.0.0.1. It asks the runtime of the directory or store, and the files while there is none. */
+
+import { spawn } from "node:child_process";
+import { basename, dirname } from "node:path";
+import { tenantAsked } from "../../src/api/implementations.ts";
+import { operations } from "../../src/api/operations.ts";
+import { ask } from "../../src/api/wire-views.ts";
+import { isKronError, KronError, messageOf } from "../../src/core/errors.ts";
+import { lookupId, type Tenant } from "../../src/core/ids.ts";
+import type { CallableName } from "../../src/ui/handler.ts";
+import { listenOnLoopback } from "../../src/ui/on-loopback.ts";
+import { type CommandContext, type Options, readCount } from "../context.ts";
+import { CommandError, ExitCode } from "../exit-codes.ts";
+import { printable } from "../text/printable.ts";
+import { connectLive, lookAll, withLive } from "./live.ts";
+import type { FilesCaller } from "./offline/files-client.ts";
+
+/** Serves the dashboard until a signal comes. Exits with 3 if there is neither a runtime nor its files. */
+export async function ui(context: CommandContext, options: Options<"port", "allowChanges" | "open">): Promise<void> {
+  const { output, dataDir, store } = context;
+  if (output.options.isJson) throw new CommandError(ExitCode.USAGE, "This command is for people, and has no --json");
+  const port = readCount(options.port, "--port", 0, 0, 65_535);
+  const canChange = options.allowChanges === true;
+  const sources = new Sources(context);
+  const show = (link: string, what: string): void => {
+    output.line(`${what}: ${output.toned("strong", link)}`);
+    output.flush();
+  };
+  try {
+    await sources.check();
+    const title = store === undefined ? basename(basename(dataDir) === ".kron" ? dirname(dataDir) : dataDir) : "";
+    const server = await listenOnLoopback({
+      port,
+      canChange,
+      name: process.env.USER || process.env.USERNAME || null,
+      logger: {
+        error: ({ err }: { readonly err?: unknown }, message) =>
+          output.message(`kron: ${message}: ${printable(messageOf(err))}`),
+      },
+      about: () => ({ title, source: store === undefined ? dataDir : "PostgreSQL" }),
+      ask: (name, input, signal) => sources.ask(name, input, signal),
+      onLink: (link) => show(link, "For another browser"),
+    });
+    const stopped = new Promise((resolve) => process.once("SIGINT", resolve).once("SIGTERM", resolve));
+    show(server.link, "The dashboard");
+    const role = canChange ? "" : " It is for reading; --allow-changes adds the buttons.";
+    output.message(`Each link works once.${role} Ctrl-C ends it.`);
+    if (options.open !== false && process.stdout.isTTY) openBrowser(server.link);
+    await stopped;
+    await server.close();
+  } finally {
+    await sources.close();
+  }
+}
+
+function openBrowser(link: string): void {
+  const { platform, env } = process;
+  const isDesktop = platform === "darwin" || platform === "win32" || Boolean(env.DISPLAY || env.WAYLAND_DISPLAY);
+  if (!isDesktop) return;
+  const commands: Partial<Record<string, string[]>> = {
+    darwin: ["open"],
+    win32: ["rundll32", "url.dll,FileProtocolHandler"],
+  };
+  const [command = "xdg-open", ...words] = commands[platform] ?? [];
+  // If there is no browser, the user has the printed link.
+  spawn(command, [...words, link], { stdio: "ignore", detached: true })
+    .on("error", () => undefined)
+    .unref();
+}
+
+/** A connection to a runtime, or its files as they were read. */
+interface Source {
+  readonly client: FilesCaller;
+  /** When it must be opened again, by `performance.now()`. */
+  staleAtMs: number;
+  readonly calls: Set<Promise<unknown>>;
+  close(): Promise<void>;
+}
+
+/** Files are read again after this time, or after 20 times as long as the reading took. That also finds a runtime that has started. */
+const filesMsMin = 2_000;
+
+/** The sources of the answers: one for a directory, and one for each space of a store. */
+class Sources {
+  readonly #context: CommandContext;
+  readonly #bySpace = new Map<number, Promise<Source>>();
+
+  constructor(context: CommandContext) {
+    this.#context = context;
+  }
+
+  /** Rejects if there is nothing to show. */
+  async check(): Promise<void> {
+    await this.#of(null);
+  }
+
+  async ask(name: CallableName, input: object, signal: AbortSignal, isRepeated = false): Promise<unknown> {
+    try {
+      const { store } = this.#context;
+      const isOverall = name === "tenant.list" || name === "all.pause" || name === "all.resume";
+      if (isOverall && store !== undefined) return await this.#askAllSpaces(store, name, input);
+      const { client, calls } = await this.#of(tenantAsked(input));
+      const call = ask(client, name, input as never, { signal });
+      calls.add(call);
+      return await call.finally(() => calls.delete(call));
+    } catch (error) {
+      if (error instanceof CommandError) throw new KronError("KRON_UNREACHABLE", error.message);
+      const mayRepeat = !isRepeated && operations[name].kind !== "change" && isKronError(error, "KRON_DISCONNECTED");
+      if (!mayRepeat) throw error;
+      return this.ask(name, input, signal, true);
+    }
+  }
+
+  async close(): Promise<void> {
+    await Promise.allSettled([...this.#bySpace.values()].map(async (source) => (await source).close()));
+  }
+
+  async #askAllSpaces(url: string, name: "tenant.list" | "all.pause" | "all.resume", input: object): Promise<unknown> {
+    const [{ atStore }, { changePause }] = await Promise.all([import("./store-place.ts"), import("./pause-all.ts")]);
+    return atStore(url, { way: "asks", spaces: "all" }, this.#context, [], async (context) => {
+      // The dashboard changes nothing while no runtime is running.
+      if (name !== "tenant.list") return withLive(context, () => changePause(context, name, input));
+      return (await lookAll(context, (asked) => asked.call(name))).items.sort();
+    });
+  }
+
+  async #of(tenant: Tenant): Promise<Source> {
+    const isStore = this.#context.store !== undefined;
+    const space = isStore ? (await import("../../src/postgres/tenant-shares.ts")).spaceOf(tenant) : 0;
+    const known = this.#bySpace.get(space);
+    const source = await known?.catch(() => undefined);
+    if (source !== undefined && performance.now() < source.staleAtMs) return source;
+    // Another call may have opened it again meanwhile.
+    const latest = this.#bySpace.get(space);
+    if (latest !== undefined && latest !== known) return latest;
+    const opening = (async () => {
+      await Promise.allSettled(source?.calls ?? []);
+      await source?.close();
+      return this.#open(tenant);
+    })();
+    this.#bySpace.set(space, opening);
+    return opening;
+  }
+
+  /** The directory that stands for a store exists until the source is closed. */
+  async #open(tenant: Tenant): Promise<Source> {
+    const { store } = this.#context;
+    const fromMs = performance.now();
+    if (store === undefined) return openSource(this.#context, fromMs);
+    const { atStore } = await import("./store-place.ts");
+    return new Promise((resolve, reject) => {
+      const use = { way: "asks", spaces: "named" } as const;
+      const used = atStore(store, use, this.#context, [lookupId(tenant, "") ?? ""], async (context) => {
+        const source = await openSource(context, fromMs);
+        const { close } = source;
+        await new Promise((release) => {
+          resolve(
+            Object.assign(source, {
+              close: () =>
+                close()
+                  .finally(() => release(undefined))
+                  .then(() => used),
+            }),
+          );
+        });
+      }).catch(reject);
+    });
+  }
+}
+
+async function openSource(context: CommandContext, fromMs: number): Promise<Source> {
+  const live = context.isOffline ? undefined : await connectLive(context).catch(unlessAway);
+  if (live === undefined) await context.copyStore?.(context.dataDir);
+  const client = live?.client ?? (await (await import("./offline/files-client.ts")).askFiles(context));
+  context.output.progress.clear();
+  const nowMs = performance.now();
+  const staleAtMs = live === undefined ? nowMs + Math.max(filesMsMin, 20 * (nowMs - fromMs)) : Number.POSITIVE_INFINITY;
+  const source = { client, staleAtMs, calls: new Set<Promise<unknown>>(), close: () => client.close() };
+  client.onClose(() => {
+    source.staleAtMs = 0;
+  });
+  return source;
+}
+
+function unlessAway(error: unknown): undefined {
+  if (error instanceof CommandError && error.exitCode === ExitCode.UNREACHABLE) return undefined;
+  throw error;
+}

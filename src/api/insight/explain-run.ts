@@ -1,0 +1,86 @@
+/** `run.explain`: one run, with all that helps to understand it. */
+
+import { quote } from "../../core/describe.ts";
+import { KronError } from "../../core/errors.ts";
+import { type FinishedRun, newestRun } from "../../core/history.ts";
+import { givenPayload } from "../../core/payload.ts";
+import { formatRunId, parseRunId } from "../../core/run.ts";
+import { viewRow, viewRun } from "../../engine/views.ts";
+import { runLogPath } from "../../logs/run-log-paths.ts";
+import { lastLinesOf } from "../../logs/run-log-reader.ts";
+import type { InputOf } from "../operations.ts";
+import { getTimer } from "../reads.ts";
+import type { RunExplained } from "./answers.ts";
+import { errorOf, failureList, lastPeriod } from "./failures.ts";
+import { offTimes, type Watched } from "./processes.ts";
+import type { Subjects } from "./subjects.ts";
+import { dayMs, minuteMs, roundedDown } from "./sums.ts";
+import { lastRunsOf, usualOf } from "./timer-table.ts";
+
+const successesMax = 100;
+const outputLinesMax = 200;
+
+/** Without `runId`: the oldest run of the timer that has not ended, or else its latest. Rejects with `KRON_RUN_NOT_FOUND`. */
+export async function explainRun(
+  watched: Watched,
+  subjects: Subjects,
+  { id, runId }: InputOf<"run.explain">,
+): Promise<RunExplained> {
+  const { engine, history } = watched;
+  const { data } = engine;
+  const timerId = subjects.nameOf(id);
+  const wanted = runId === undefined ? undefined : (parseRunId(runId) ?? -1);
+  const slot = data.timers.slotOf(id);
+  const live = slot === undefined ? undefined : data.runs.ofSlot(slot).find((run) => (wanted ?? run.id) === run.id);
+  // The state changes while the history is read.
+  const now = live && {
+    run: viewRun(engine, live),
+    subject: subjects.ofSlot(data, live.slot),
+    payload: givenPayload(live.payload ?? data.timers.payload(live.slot)),
+  };
+  const row = now === undefined ? await newestRun(history, { timerId: id, run: wanted }) : undefined;
+  const own =
+    now ?? (row && { entry: viewRow(id, row), subject: subjects.ofRow(row), payload: givenPayload(row.payload) });
+  if (own === undefined) {
+    const message = `Expected ${runId === undefined ? "a run" : `the run ${quote(runId)}`} of ${quote(timerId)}, found none`;
+    throw new KronError("KRON_RUN_NOT_FOUND", message, {
+      hint: "It has not run yet, or its history is no longer kept",
+    });
+  }
+  const run = live?.id ?? row?.run ?? 0;
+  const scheduledAtMs = live?.scheduledAtMs ?? row?.scheduledAtMs ?? 0;
+  const latest = row && (await newestRun(history, { timerId: id, above: row.n }));
+  return {
+    ...own,
+    timerId,
+    timer: (await getTimer(watched, { id, orNull: true }))?.timer,
+    usualMs: usualOf(await lastRunsOf(watched, id)),
+    output:
+      run === 0 || watched.dataDir === undefined
+        ? []
+        : lastLinesOf(runLogPath(watched.dataDir, id, formatRunId(run)), outputLinesMax),
+    group: row?.outcome === "DEAD" ? await groupOf(watched, subjects, row) : undefined,
+    succeededBefore: own.subject.kind === "task" ? 0 : await successesBefore(watched, id, row?.n),
+    latest: latest && viewRow(id, latest),
+    off: offTimes(watched).find(({ fromMs, toMs }) => fromMs <= scheduledAtMs && scheduledAtMs < toMs),
+  };
+}
+
+async function groupOf(watched: Watched, subjects: Subjects, row: FinishedRun): Promise<RunExplained["group"]> {
+  const lastDay = lastPeriod(watched, dayMs);
+  const fromMs = roundedDown(row.finishedAtMs - dayMs / 2, minuteMs);
+  const period = row.finishedAtMs >= lastDay.fromMs ? lastDay : { fromMs, toMs: fromMs + dayMs };
+  return (await failureList(watched, subjects, period, errorOf(row).key)).groups[0];
+}
+
+async function successesBefore({ history }: Watched, timerId: string, below: number | undefined): Promise<number> {
+  let count = 0;
+  for await (const { rows } of history.read({ timerId, below })) {
+    for (const { outcome } of rows) {
+      if (outcome === "SKIPPED_OVERLAP") continue;
+      if (outcome !== "SUCCEEDED" || count === successesMax) return count;
+      count += 1;
+    }
+  }
+  return count;
+}

@@ -1,0 +1,292 @@
+/** `overview`: what needs somebody, what runs, and what comes. */
+
+import type { TimerDefinition } from "../../core/definition.ts";
+import { type FinishedRun, newestRun } from "../../core/history.ts";
+import { outcomeCode, Status } from "../../core/outcome.ts";
+import { jitterOf } from "../../core/recurrence.ts";
+import { formatRunId, type Run } from "../../core/run.ts";
+import type { State } from "../../core/state/state.ts";
+import type { Engine } from "../../engine/engine.ts";
+import { nextDueMs, viewRun } from "../../engine/views.ts";
+import { Delays } from "../delays.ts";
+import { type Asked, delayedBy } from "../reads.ts";
+import type { Lateness } from "../results.ts";
+import type { CronTimer, Need, Overview, ProcessRow, RunningSubject, Subject } from "./answers.ts";
+import { failureList, lastPeriod, needsSomebody } from "./failures.ts";
+import { isLive, processesOf, type Watched } from "./processes.ts";
+import { isAlive, isFailed, keyOf, others, type Subjects, taskOfJob, walkTenant } from "./subjects.ts";
+import { dayMs, entryOf, FollowedSum, hourMs, kept, minuteMs, roundedDown, type Sum, walked } from "./sums.ts";
+import { lastRunsOf, usualOf } from "./timer-table.ts";
+
+/** A run that is due for longer needs somebody. */
+export const lateMsMin = minuteMs;
+const crowdMin = 50;
+const subjectsMax = 200;
+const shown = { needs: 20, running: 10, processes: 10, crons: 50 };
+const missed = outcomeCode("MISSED");
+
+/** The overview of a tenant. */
+export async function overview(watched: Watched, subjects: Subjects): Promise<Overview> {
+  const { engine, history } = watched;
+  const { tenant } = subjects;
+  const survey = await surveyOf(watched, subjects);
+  const failures = await failureList(watched, subjects, lastPeriod(watched, dayMs));
+  const { isWhole, lastHour } = await lastHourOf(watched, subjects);
+  const processes = processesOf(watched, tenant);
+  const groups = failures.groups.filter((group) => group.needsSomebody);
+  const missing = await missedNeeds(watched, survey);
+  const needs: Need[] = [
+    ...(isLive(watched) && !engine.ledger.isWritable ? [{ kind: "disk-full" } as const] : []),
+    ...[...survey.waiting.values()].sort((a, b) => a.atMs - b.atMs).map((one) => waitingNeed(watched, one, processes)),
+    ...groups.flatMap((group) =>
+      group.subjects
+        .filter((subject) => needsSomebody(subject, group.isUsual))
+        .map((subject) => ({ kind: "failed", subject, group: { ...group, openIds: [] } }) as const),
+    ),
+    ...missing,
+  ];
+  const { atMs, timerCount, jobCount } = survey;
+  const missedCount = missing.reduce((sum, { subject, count }) => sum + (subject.kind === "task" ? 0 : count), 0);
+  return {
+    atMs,
+    isWhole: isWhole && failures.isWhole,
+    timerCount,
+    troubledCount: Math.min(timerCount, survey.troubledCount + missedCount),
+    jobCount,
+    isEmpty: survey.recordCount === 0 && (await newestRun(history, { tenant, sinceMs: atMs - dayMs })) === undefined,
+    needs: needs.slice(0, shown.needs),
+    needCount: needs.length,
+    failureKeys: groups.map(({ key }) => key),
+    running: await runningOf(watched, survey),
+    runningCount: survey.runningCount,
+    concurrency: engine.concurrency,
+    processes: processes.slice(0, shown.processes),
+    processCount: processes.length,
+    lastHour,
+    crowd: survey.crowd(),
+    zones: [...survey.zones].map(([timezone, timers]) => ({ timezone, timers })),
+  };
+}
+
+/** Timers of one subject with something in common. `atMs`, `slot` and `id` are those of the one with the earliest time. */
+interface Some {
+  readonly subject: Subject;
+  count: number;
+  atMs: number;
+  id: string;
+}
+
+/** One walk over the timers of a tenant. */
+class Survey {
+  readonly atMs: number;
+  readonly waiting = new Map<string, Some>();
+  readonly missed = new Map<string, Some>();
+  readonly running = new Map<string, Some>();
+  readonly zones = new Map<string, CronTimer[]>();
+  recordCount = 0;
+  timerCount = 0;
+  troubledCount = 0;
+  jobCount = 0;
+  runningCount = 0;
+  readonly #state: State;
+  readonly #subjects: Subjects;
+  readonly #isStopped: boolean;
+  readonly #crons = new Set<TimerDefinition>();
+  /** For each minute of the next day: how many timers are due next in it, and their subject if they have one in common. */
+  readonly #minutes = new Uint32Array(dayMs / minuteMs);
+  readonly #minuteSubjects: Subject[] = Array.from(this.#minutes, () => others);
+
+  constructor(watched: Watched, subjects: Subjects) {
+    this.#state = watched.engine.data;
+    this.#subjects = subjects;
+    this.atMs = watched.engine.clock.nowMs();
+    // Without a runtime, and during a pause of everything, all timers wait. The screen says that once.
+    this.#isStopped = !isLive(watched) || this.#state.pauses.of(subjects.tenant) !== undefined;
+  }
+
+  visit(slot: number): void {
+    const state = this.#state;
+    const { timers } = state;
+    const isJob = taskOfJob(state, slot) !== undefined;
+    const isBad = isFailed(state, slot);
+    this.recordCount += 1;
+    const scheduledAtMs = timers.lastScheduledAtMs.get(slot);
+    const hasMissed = timers.lastOutcome.get(slot) === missed && scheduledAtMs > this.atMs - dayMs;
+    if (hasMissed && timers.status.get(slot) !== Status.CANCELLED && timers.liveRuns.get(slot) === 0) {
+      this.#note(this.missed, slot, -scheduledAtMs);
+    }
+    if (!isAlive(state, slot)) return;
+    if (isJob) this.jobCount += 1;
+    else this.timerCount += 1;
+    const sinceMs = this.#isStopped ? undefined : waitingSince(state, slot, this.atMs - lateMsMin);
+    if (sinceMs !== undefined) this.#note(this.waiting, slot, sinceMs);
+    if (!isJob && (isBad || sinceMs !== undefined)) this.troubledCount += 1;
+    for (const run of timers.runningRuns.get(slot) === 0 ? [] : state.runs.ofSlot(slot)) {
+      if (run.state !== "running") continue;
+      this.runningCount += 1;
+      this.#note(this.running, slot, run.startedAtMs);
+    }
+    this.#noteNext(slot);
+  }
+
+  crowd(): Overview["crowd"] {
+    const count = Math.max(...this.#minutes);
+    const minute = this.#minutes.indexOf(count);
+    const { kind, id } = this.#minuteSubjects[minute] as Subject;
+    const atMs = roundedDown(this.atMs, minuteMs) + minute * minuteMs;
+    return count < crowdMin ? undefined : { atMs, count, prefix: kind === "prefix" ? id : undefined };
+  }
+
+  #noteNext(slot: number): void {
+    const state = this.#state;
+    const dueMs = nextDueMs(state, slot);
+    if (dueMs === undefined) return;
+    const definition = state.definitionOf(slot);
+    const { schedule } = definition;
+    if (schedule.kind === "cron" && this.#crons.size < shown.crons && !this.#crons.has(definition)) {
+      this.#crons.add(definition);
+      const id = this.#subjects.nameOf(state.timers.idOf(slot) ?? "");
+      entryOf(this.zones, schedule.timezone, () => []).push({ id, schedule });
+    }
+    const minute = Math.floor((dueMs + jitterOf(state, slot, dueMs)) / minuteMs) - Math.floor(this.atMs / minuteMs);
+    const count = this.#minutes[minute];
+    // Timers that run every few minutes are always due soon. That is their pace, and no crowd.
+    if (count === undefined || (schedule.kind === "every" && schedule.everyMs < hourMs)) return;
+    this.#minutes[minute] = count + 1;
+    const common = this.#minuteSubjects[minute];
+    if (count > 0 && common === others) return;
+    const subject = this.#subjects.ofSlot(state, slot);
+    this.#minuteSubjects[minute] = count === 0 || subject === common ? subject : others;
+  }
+
+  #note(list: Map<string, Some>, slot: number, atMs: number): void {
+    const own = this.#subjects.ofSlot(this.#state, slot);
+    const subject = list.size < subjectsMax || list.has(keyOf(own)) ? own : others;
+    const some = entryOf(list, keyOf(subject), () => ({ subject, count: 0, atMs: Number.POSITIVE_INFINITY, id: "" }));
+    some.count += 1;
+    if (atMs < some.atMs) Object.assign(some, { atMs, id: this.#state.timers.idOf(slot) });
+  }
+}
+
+function surveyOf(watched: Watched, subjects: Subjects): Promise<Survey> {
+  return walked(watched.engine, ["survey", subjects.tenant], async () => {
+    const survey = new Survey(watched, subjects);
+    await walkTenant(watched, subjects.tenant, (slot) => survey.visit(slot));
+    return survey;
+  });
+}
+
+/**
+ * Since when a timer has been due without an attempt, if that is before `beforeMs`. A timer that waits for the end of its own run does
+ * what its overlap policy says, and does not count.
+ */
+export function waitingSince(state: State, slot: number, beforeMs: number): number | undefined {
+  const { timers } = state;
+  if (timers.runningRuns.get(slot) > 0 || timers.status.get(slot) === Status.PAUSED) return undefined;
+  let sinceMs = timers.nextAtMs.get(slot) || beforeMs;
+  if (timers.liveRuns.get(slot) > 0) {
+    const runs = state.runs.ofSlot(slot);
+    const retrying = runs.find((run) => run.state === "retrying");
+    sinceMs = retrying?.retryAtMs ?? (runs[0] as Run).dueAtMs;
+  } else if (sinceMs < beforeMs) sinceMs += jitterOf(state, slot, sinceMs);
+  return sinceMs < beforeMs ? sinceMs : undefined;
+}
+
+function waitingNeed({ engine }: Watched, { subject, count, atMs, id }: Some, processes: readonly ProcessRow[]): Need {
+  const slot = engine.data.timers.slotOf(id);
+  const need = { kind: "waiting", subject, count, sinceMs: atMs, isOrphaned: false, silent: [] } as const;
+  // Only the engine that schedules knows the reason. In a cluster that is the leader.
+  if (slot === undefined || !engine.isInService) return need;
+  const task = engine.scheduler.tasks.taskOf(slot);
+  const holders = processes.filter(({ tasks }) => task !== undefined && tasks.includes(task));
+  return {
+    ...need,
+    delayedBy: delayedBy(engine, slot),
+    isOrphaned: task === undefined && engine.scheduler.prospectOf(slot) === "orphaned",
+    silent: holders.every(({ state }) => state === "silent") ? holders.slice(0, shown.processes) : [],
+  };
+}
+
+/** Occurrences that were missed because somebody paused or changed the timer need nobody. The latest of a subject stands for all. */
+async function missedNeeds({ history }: Asked, survey: Survey): Promise<Extract<Need, { kind: "missed" }>[]> {
+  const needs: Extract<Need, { kind: "missed" }>[] = [];
+  const latest = [...survey.missed.values()].sort((a, b) => a.atMs - b.atMs).slice(0, shown.needs);
+  for (const { subject, count, atMs, id } of latest) {
+    const row = await newestRun(history, { timerId: id, outcomes: ["MISSED"], sinceMs: -atMs });
+    if (row !== undefined && isMissedByFault(row)) needs.push({ kind: "missed", subject, count, atMs: -atMs });
+  }
+  return needs;
+}
+
+/** Whether occurrences were missed without anybody having asked for that. */
+export function isMissedByFault({ outcome, detail }: FinishedRun): boolean {
+  return outcome === "MISSED" && (detail?.reason === "late" || detail?.reason === "orphaned");
+}
+
+async function runningOf(asked: Asked, survey: Survey): Promise<RunningSubject[]> {
+  const { engine } = asked;
+  const running: RunningSubject[] = [];
+  for (const { subject, count, id } of [...survey.running.values()]
+    .sort((a, b) => a.atMs - b.atMs)
+    .slice(0, shown.running)) {
+    const slot = engine.data.timers.slotOf(id);
+    const run = slot === undefined ? undefined : engine.data.runs.ofSlot(slot).find(({ state }) => state === "running");
+    if (run === undefined) continue;
+    const { timerId, fraction } = progressOf(engine, run);
+    const usualMs = subject.kind === "timer" ? usualOf(await lastRunsOf(asked, id)) : undefined;
+    running.push({
+      ...subject,
+      count,
+      timerId,
+      runId: formatRunId(run.id),
+      startedAtMs: run.startedAtMs,
+      fraction,
+      usualMs,
+    });
+  }
+  return running;
+}
+
+function progressOf(engine: Engine, run: Run): { readonly timerId: string; readonly fraction: number | undefined } {
+  const { timerId, progress } = viewRun(engine, run);
+  const fraction = (progress as { readonly fraction?: unknown } | undefined)?.fraction ?? progress;
+  return { timerId, fraction: typeof fraction === "number" && fraction >= 0 && fraction <= 1 ? fraction : undefined };
+}
+
+/** The runs by the minute of their end. */
+class HourSum implements Sum {
+  readonly minutes = new Map<number, { count: number; readonly delays: Delays }>();
+  readonly #state: State;
+
+  constructor(state: State) {
+    this.#state = state;
+  }
+
+  add(row: FinishedRun): void {
+    const minute = entryOf(this.minutes, roundedDown(row.finishedAtMs, minuteMs), () => ({
+      count: 0,
+      delays: new Delays(),
+    }));
+    minute.count += 1;
+    // A row has only the start of its last attempt.
+    if (row.attempts !== 1 || row.isManual) return;
+    const slot = this.#state.timers.slotOf(row.timerId);
+    const jitterMs = slot === undefined ? 0 : jitterOf(this.#state, slot, row.scheduledAtMs);
+    minute.delays.add(row.startedAtMs - row.scheduledAtMs - jitterMs);
+  }
+}
+
+async function lastHourOf(
+  asked: Asked,
+  { tenant }: Subjects,
+): Promise<{ readonly isWhole: boolean; readonly lastHour: Lateness }> {
+  const { fromMs } = lastPeriod(asked, hourMs);
+  const sinceMs = roundedDown(fromMs, hourMs / 2);
+  const followed = kept(asked.engine, ["hour", tenant, sinceMs], () => {
+    return new FollowedSum(new HourSum(asked.engine.data), { tenant, sinceMs, outcomes: ["SUCCEEDED", "DEAD"] });
+  });
+  const isWhole = await followed.catchUp(asked);
+  const minutes = [...followed.sum.minutes].flatMap(([atMs, minute]) => (atMs >= fromMs ? [minute] : []));
+  const count = minutes.reduce((sum, minute) => sum + minute.count, 0);
+  return { isWhole, lastHour: { ...Delays.lateness(minutes.map(({ delays }) => delays)), count } };
+}

@@ -1,0 +1,133 @@
+/**
+ * Keeps the cost of an open screen low, however many timers and runs there are.
+ *
+ * A *sum* counts rows of the history, each of them once. The first request reads the newest rows for as long as it may. Later ones read the
+ * rows that are new, and continue with the older ones. A sum is dropped when nobody has asked for it for some minutes.
+ */
+
+import type { FinishedRun, HistoryFilter } from "../../core/history.ts";
+import type { Engine } from "../../engine/engine.ts";
+import type { CancelWait } from "../../ports.ts";
+import { systemClock } from "../../system/system.ts";
+import { TimeSlice } from "../../system/time-slice.ts";
+import type { Asked } from "../reads.ts";
+
+/** Counts rows. They come in any order. */
+export interface Sum {
+  add(row: FinishedRun): void;
+}
+
+/** One request reads at most about this many rows for a sum. A row with an error counts ten times, as reading it takes longer. */
+const rowsMax = 200_000;
+const keptMax = 32;
+const keptMs = 300_000;
+/** From this many timers on, an answer is used again for `reuseFactor` times as long as it took. So screens take a tenth of the time. */
+const timersMany = 20_000;
+const reuseFactor = 10;
+
+const clock = systemClock();
+const keptOf = new WeakMap<Engine, Map<string, { readonly value: unknown; readonly cancel: CancelWait }>>();
+
+/** The value under `key`, which `make` creates if there is none. The values that were used last are kept for some minutes. */
+export function kept<Value>(engine: Engine, key: readonly unknown[], make: () => Value): Value {
+  const all = keptOf.get(engine) ?? new Map();
+  keptOf.set(engine, all);
+  const text = JSON.stringify(key);
+  const drop = (name: string): void => {
+    all.get(name)?.cancel();
+    all.delete(name);
+  };
+  const value = (all.get(text)?.value ?? make()) as Value;
+  drop(text);
+  all.set(text, { value, cancel: clock.wakeAfter(keptMs, () => drop(text), false) });
+  for (const oldest of all.keys()) if (all.size > keptMax) drop(oldest);
+  return value;
+}
+
+/** The result of `walk`, which looks at all timers. If there are many, requests with the same `key` share it for a while. */
+export function walked<Result>(engine: Engine, key: readonly unknown[], walk: () => Promise<Result>): Promise<Result> {
+  if (engine.data.timers.size < timersMany) return walk();
+  const last = kept<{ result?: Promise<Result>; staleAtMs: number }>(engine, ["walk", ...key], () => ({
+    staleAtMs: 0,
+  }));
+  const fromMs = clock.monotonicMs();
+  if (last.result !== undefined && fromMs < last.staleAtMs) return last.result;
+  last.staleAtMs = Number.POSITIVE_INFINITY;
+  last.result = walk();
+  const note = (factor: number) => (): void => {
+    last.staleAtMs = clock.monotonicMs() + factor * (clock.monotonicMs() - fromMs);
+  };
+  last.result.then(note(reuseFactor), note(0));
+  return last.result;
+}
+
+/** A sum of the rows that match a filter. */
+export class FollowedSum<Own extends Sum> {
+  readonly sum: Own;
+  readonly #filter: HistoryFilter;
+  /** The rows that are not counted yet, the newest last. */
+  readonly #gaps: { readonly above: number; below: number }[] = [];
+  #count = 0;
+  #reading: Promise<unknown> = Promise.resolve();
+
+  constructor(sum: Own, filter: HistoryFilter) {
+    this.sum = sum;
+    this.#filter = filter;
+  }
+
+  /** Counts more rows. Resolves with whether all are counted. Rejects as `HistorySource.read` does. */
+  catchUp({ history }: Pick<Asked, "history">): Promise<boolean> {
+    const reading = this.#reading.then(() => this.#read(history));
+    this.#reading = reading.catch(() => undefined);
+    return reading;
+  }
+
+  async #read(history: Asked["history"]): Promise<boolean> {
+    const slices = new TimeSlice(clock);
+    if (history.count > this.#count) this.#gaps.push({ above: this.#count, below: history.count + 1 });
+    this.#count = history.count;
+    let left = rowsMax;
+    for (let gap = this.#gaps.at(-1); gap !== undefined; gap = this.#gaps.at(-1)) {
+      for await (const { rows, below } of history.read({ ...this.#filter, ...gap })) {
+        for (const row of rows) {
+          this.sum.add(row);
+          left -= row.outcome === "DEAD" ? 10 : 1;
+        }
+        gap.below = below;
+        if (left <= 0) return false;
+        if (slices.isOver) await slices.next();
+      }
+      this.#gaps.pop();
+    }
+    return true;
+  }
+}
+
+/** `ms` rounded down to a multiple of `unitMs`. */
+export function roundedDown(ms: number, unitMs: number): number {
+  return Math.floor(ms / unitMs) * unitMs;
+}
+
+/** The value under `key`, which `make` creates if there is none. */
+export function entryOf<Key, Value>(map: Map<Key, Value>, key: Key, make: () => Value): Value {
+  const known = map.get(key);
+  if (known !== undefined) return known;
+  const made = make();
+  map.set(key, made);
+  return made;
+}
+
+/** Adds `count` to the number under `key`. */
+export function countIn<Key>(map: Map<Key, number>, key: Key, count = 1): void {
+  map.set(key, (map.get(key) ?? 0) + count);
+}
+
+/** The middle one of some numbers; undefined for none. */
+export function median(numbers: readonly number[]): number | undefined {
+  return numbers.toSorted((a, b) => a - b)[numbers.length >> 1];
+}
+
+/** Lengths of time. */
+export const minuteMs = 60_000;
+export const hourMs = 60 * minuteMs;
+export const dayMs = 24 * hourMs;

@@ -1,0 +1,303 @@
+/**
+ * `timeline`: what ran and what is due, as counts by row and step. So the size of the answer does not depend on the number of runs.
+ *
+ * The past is a sum of the history (`sums.ts`). The future comes from one walk over the timers. Both take their rows from the same table, so
+ * that a timer has its own row in both or in none.
+ */
+
+import type { TimerDefinition } from "../../core/definition.ts";
+import type { FinishedRun } from "../../core/history.ts";
+import { Status } from "../../core/outcome.ts";
+import { jitterOf } from "../../core/recurrence.ts";
+import { formatRunId } from "../../core/run.ts";
+import { nextDueMs } from "../../engine/views.ts";
+import { systemClock } from "../../system/system.ts";
+import { TimeSlice } from "../../system/time-slice.ts";
+import { DueCounts, dueTimes } from "../due-counts.ts";
+import type { InputOf } from "../operations.ts";
+import type { Mark, StepCounts, Subject, TimelineRow, TimelineView } from "./answers.ts";
+import { errorOf, failureList, lastPeriod, needsSomebody } from "./failures.ts";
+import { isMissedByFault, lateMsMin, waitingSince } from "./overview.ts";
+import { isLive, offTimes, startsOf, type Watched } from "./processes.ts";
+import { isAlive, keyOf, others, type Subjects, walkTenant } from "./subjects.ts";
+import { countIn, dayMs, entryOf, FollowedSum, kept, median, roundedDown, type Sum, walked } from "./sums.ts";
+
+const timerRowsMax = 120;
+const rowsMax = 199;
+const marksMax = 200;
+const runningMarksMax = 10;
+const errorsMax = 50;
+const startsMax = 50;
+
+/** The finished runs of a row, by step since 1970. */
+class PastRow {
+  readonly subject: Subject;
+  readonly succeeded = new Map<number, number>();
+  readonly missed = new Map<number, number>();
+  /** By the key of the error. */
+  readonly failed = new Map<string, Map<number, number>>();
+  /** Undefined if there are too many, and for rows of several timers. */
+  marks: (Mark & { readonly errorKey: string | undefined })[] | undefined;
+  tag: string | undefined;
+
+  constructor(subject: Subject) {
+    this.subject = subject;
+    this.marks = subject.kind === "timer" ? [] : undefined;
+  }
+}
+
+class PastSum implements Sum {
+  readonly rows = new Map<string, PastRow>();
+  readonly #shared = new Map<Subject, PastRow>();
+  readonly #subjects: Subjects;
+  readonly #stepMs: number;
+  readonly #match: string | undefined;
+
+  constructor(subjects: Subjects, stepMs: number, match: string | undefined) {
+    this.#subjects = subjects;
+    this.#stepMs = stepMs;
+    this.#match = match?.toLowerCase();
+  }
+
+  /** The row of a subject; undefined if it does not match. Tasks, prefixes and what is `important` have some rows to themselves. */
+  rowOf(subject: Subject, isImportant = subject.kind !== "timer"): PastRow | undefined {
+    const known = subject.kind === "timer" ? undefined : this.#shared.get(subject);
+    if (known !== undefined) return known;
+    if (this.#match !== undefined && !subject.id.toLowerCase().includes(this.#match)) return undefined;
+    const hasRow = this.rows.size < (isImportant ? rowsMax : timerRowsMax) || this.rows.has(keyOf(subject));
+    const row = entryOf(this.rows, keyOf(hasRow ? subject : others), () => new PastRow(hasRow ? subject : others));
+    if (subject.kind !== "timer" && this.#shared.size < 1_000) this.#shared.set(subject, row);
+    return row;
+  }
+
+  add(run: FinishedRun): void {
+    const row = this.rowOf(this.#subjects.ofRow(run));
+    const { outcome, count, scheduledAtMs } = run;
+    // A pause, a change or an overlap policy has asked for these.
+    if (row === undefined || (run.run === 0 && !isMissedByFault(run))) return;
+    row.tag ??= run.tags[0];
+    const [fromMs, toMs] =
+      run.run === 0 ? [scheduledAtMs, run.lastScheduledAtMs] : [firstStartOf(run), run.finishedAtMs];
+    const step = Math.floor(fromMs / this.#stepMs);
+    const errorKey = outcome === "DEAD" ? errorOf(run).key : undefined;
+    if (outcome === "SUCCEEDED") countIn(row.succeeded, step);
+    else if (outcome === "MISSED") this.#spread(row.missed, step, Math.floor(toMs / this.#stepMs), count);
+    else if (errorKey !== undefined) {
+      const key = row.failed.size < errorsMax || row.failed.has(errorKey) ? errorKey : "";
+      countIn(
+        entryOf(row.failed, key, () => new Map()),
+        step,
+      );
+    }
+    if (row.marks === undefined) return;
+    const runId = run.run === 0 ? undefined : formatRunId(run.run);
+    const dueAtMs = Math.min(run.isManual ? run.dueAtMs : scheduledAtMs, fromMs);
+    row.marks.push({ outcome, timerId: row.subject.id, runId, dueAtMs, fromMs, toMs, count, errorKey });
+    if (row.marks.length > 2 * marksMax) row.marks = undefined;
+  }
+
+  /** Occurrences that were missed together are one row of the history. No picture has more than the last 1,000 steps of them. */
+  #spread(counts: Map<number, number>, first: number, last: number, count: number): void {
+    const upTo = (step: number): number => Math.ceil((count * (step - first)) / (last - first + 1));
+    for (let step = Math.max(first, last - 1_000); step <= last; step++)
+      countIn(counts, step, upTo(step + 1) - upTo(step));
+  }
+}
+
+function firstStartOf(run: FinishedRun): number {
+  const first = run.attempts > 1 ? run.detail?.failures?.[0] : undefined;
+  return first === undefined ? run.startedAtMs || run.finishedAtMs : Math.round(first.endedAtMs - first.tookUs / 1_000);
+}
+
+/** The timers of a row as they are now. */
+interface PresentRow {
+  readonly due: DueCounts;
+  readonly running: Mark[];
+  timerCount: number;
+  pausedCount: number;
+  waitingCount: number;
+  waitingSinceMs?: number;
+  nextAtMs?: number;
+  tag?: string | undefined;
+  schedule?: TimerDefinition["schedule"];
+  dueMs?: readonly number[] | undefined;
+}
+
+/** The steps of a picture. */
+interface Steps {
+  readonly fromMs: number;
+  readonly stepMs: number;
+  readonly steps: number;
+}
+
+/** The timeline of a tenant. */
+export async function timeline(
+  watched: Watched,
+  subjects: Subjects,
+  input: InputOf<"timeline">,
+): Promise<TimelineView> {
+  const { engine } = watched;
+  const { tenant, prefixes } = subjects;
+  const { spanMs = 2 * dayMs, steps: wanted = 200, match } = input;
+  const atMs = engine.clock.nowMs();
+  const stepMs = Math.ceil(spanMs / wanted);
+  // The first step may begin before the picture, so there is one more.
+  const picture = { fromMs: roundedDown(input.fromMs ?? atMs - spanMs / 2, stepMs), stepMs, steps: wanted + 1 };
+  const toMs = picture.fromMs + picture.steps * stepMs;
+  // A picture that moves with the time keeps its sum for a quarter of its width.
+  const sinceMs = roundedDown(picture.fromMs, Math.ceil(spanMs / 4));
+  const key = ["timeline", tenant, prefixes, stepMs, wanted, sinceMs, match];
+  const followed = kept(engine, key, () => {
+    return new FollowedSum(new PastSum(subjects, stepMs, match), { tenant, sinceMs, beforeMs: toMs + spanMs + dayMs });
+  });
+  const { sum } = followed;
+  const failures = await failureList(watched, subjects, lastPeriod(watched, dayMs));
+  const usual = new Set(failures.groups.flatMap((group) => (group.isUsual ? [group.key] : [])));
+  const troubled = new Set(
+    failures.groups.flatMap(({ subjects: failed, isUsual }) =>
+      failed.filter((one) => needsSomebody(one, isUsual)).map(({ kind, id }) => sum.rowOf({ kind, id }, true)),
+    ),
+  );
+  const present = await walked(engine, [...key, picture.fromMs], () => presentRows(watched, subjects, sum, picture));
+  const isWhole = (await followed.catchUp(watched)) && failures.isWhole;
+  const slices = new TimeSlice(systemClock());
+  const rows: TimelineRow[] = [];
+  for (const past of sum.rows.values()) {
+    const own = past.subject.kind === "timer" && troubled.has(past) ? new Set<string>() : usual;
+    const row = viewOf(past, present.get(past), picture, own);
+    const isLate =
+      (row.waitingSinceMs ?? atMs) < atMs - lateMsMin && isLive(watched) && engine.data.pauses.of(tenant) === undefined;
+    const isShown = present.has(past) || row.runCount > 0 || row.counts.missed !== undefined;
+    if (isShown) rows.push({ ...row, needsSomebody: isLate || troubled.has(past) });
+    if (slices.isOver) await slices.next();
+  }
+  return {
+    atMs,
+    isWhole,
+    ...picture,
+    all: totalOf(rows.map(({ counts }) => counts)),
+    rows: rows.sort(inOrder),
+    starts: startsOf(engine.data, tenant)
+      .filter((start) => start.atMs >= picture.fromMs && start.atMs < toMs)
+      .slice(0, startsMax),
+    off: offTimes(watched).filter((off) => off.toMs > picture.fromMs && off.fromMs < toMs),
+  };
+}
+
+async function presentRows(
+  watched: Watched,
+  subjects: Subjects,
+  sum: PastSum,
+  picture: Steps,
+): Promise<Map<PastRow, PresentRow>> {
+  const { engine } = watched;
+  const { data } = engine;
+  const { timers } = data;
+  const { fromMs, stepMs, steps } = picture;
+  const nowMs = engine.clock.nowMs();
+  const rows = new Map<PastRow, PresentRow>();
+  const newRow = (): PresentRow => {
+    const due = new DueCounts(engine, { fromMs, stepMs, steps, nowMs });
+    return { due, running: [], timerCount: 0, pausedCount: 0, waitingCount: 0 };
+  };
+  await walkTenant(watched, subjects.tenant, (slot) => {
+    const past = isAlive(data, slot) ? sum.rowOf(subjects.ofSlot(data, slot)) : undefined;
+    if (past === undefined) return;
+    const row = entryOf(rows, past, newRow);
+    row.timerCount += 1;
+    if (row.timerCount === 1) row.tag = data.tagsOf(slot)[0];
+    if (timers.status.get(slot) === Status.PAUSED) row.pausedCount += 1;
+    // A run that begins within a second has not waited.
+    const sinceMs = waitingSince(data, slot, nowMs - 1_000);
+    if (sinceMs !== undefined) {
+      row.waitingCount += 1;
+      row.waitingSinceMs = Math.min(sinceMs, row.waitingSinceMs ?? sinceMs);
+    }
+    for (const run of timers.runningRuns.get(slot) === 0 ? [] : data.runs.ofSlot(slot)) {
+      if (run.state !== "running" || row.running.length >= runningMarksMax) continue;
+      const named = { timerId: subjects.nameOf(timers.idOf(slot) ?? ""), runId: formatRunId(run.id) };
+      const dueAtMs = run.attempt === 1 && !run.isManual ? run.scheduledAtMs : run.startedAtMs;
+      row.running.push({ outcome: "RUNNING", ...named, dueAtMs, fromMs: run.startedAtMs, toMs: nowMs, count: 1 });
+    }
+    const dueMs = nextDueMs(data, slot);
+    const nextAtMs = dueMs === undefined ? undefined : dueMs + jitterOf(data, slot, dueMs);
+    if (nextAtMs !== undefined) row.nextAtMs = Math.min(nextAtMs, row.nextAtMs ?? nextAtMs);
+    row.due.add(slot);
+    if (past.subject.kind !== "timer") return;
+    row.schedule = data.definitionOf(slot).schedule;
+    row.dueMs = dueTimes(engine, slot, Math.max(nowMs, fromMs), fromMs + steps * stepMs, marksMax);
+  });
+  const slices = new TimeSlice(systemClock());
+  for (const { due } of rows.values()) await due.finish(slices);
+  return rows;
+}
+
+function viewOf(
+  past: PastRow,
+  present: PresentRow | undefined,
+  picture: Steps,
+  usual: ReadonlySet<string>,
+): Omit<TimelineRow, "needsSomebody"> {
+  const { fromMs, stepMs, steps } = picture;
+  const listOf = (...maps: readonly Map<number, number>[]): number[] =>
+    Array.from({ length: steps }, (_, at) => maps.reduce((sum, map) => sum + (map.get(fromMs / stepMs + at) ?? 0), 0));
+  const failedOf = (isUsual: boolean) =>
+    [...past.failed].flatMap(([key, map]) => (usual.has(key) === isUsual ? [map] : []));
+  const ran = {
+    succeeded: listOf(past.succeeded),
+    failed: listOf(...failedOf(false)),
+    usual: listOf(...failedOf(true)),
+  };
+  const finished = past.marks?.filter((mark) => mark.toMs >= fromMs && mark.fromMs < fromMs + steps * stepMs);
+  const hasAllMarks = finished !== undefined && finished.length <= marksMax;
+  const marks = (hasAllMarks ? finished : []).map(({ errorKey, ...mark }) => ({
+    ...mark,
+    isUsual: usual.has(errorKey ?? "") || undefined,
+  }));
+  const {
+    due,
+    running = [],
+    timerCount = 0,
+    pausedCount = 0,
+    waitingCount = 0,
+    tag = past.tag,
+    ...more
+  } = present ?? {};
+  return {
+    ...past.subject,
+    ...more,
+    timerCount,
+    runCount: Object.values(ran)
+      .flat()
+      .reduce((a, b) => a + b, 0),
+    tag: past.subject.kind === "others" ? undefined : tag,
+    counts: totalOf([{ ...ran, missed: listOf(past.missed), due: due?.counts ?? [] }]),
+    marks: [...marks.sort((a, b) => a.fromMs - b.fromMs), ...running],
+    hasAllMarks,
+    usualMs: median(
+      (past.marks ?? []).flatMap((mark) => (mark.outcome === "SUCCEEDED" ? [mark.toMs - mark.fromMs] : [])),
+    ),
+    pausedCount,
+    waitingCount,
+  };
+}
+
+/** The sum of counts, without the lists that have only zeros. */
+function totalOf(all: readonly StepCounts[]): StepCounts {
+  const total: { -readonly [Name in keyof StepCounts]: StepCounts[Name] } = {};
+  for (const name of ["succeeded", "failed", "usual", "missed", "due"] as const) {
+    const lists = all.map((counts) => counts[name] ?? []).filter((list) => list.some((count) => count > 0));
+    if (lists.length > 0) total[name] = lists.reduce((sums, list) => sums.map((sum, at) => sum + (list[at] as number)));
+  }
+  return total;
+}
+
+function inOrder(a: TimelineRow, b: TimelineRow): number {
+  const [one, other] = [a, b].map(({ needsSomebody: isTroubled, kind, tag, id }) => {
+    const section = isTroubled
+      ? "0"
+      : { others: "4", task: "3", timer: "", prefix: "" }[kind] || (tag === undefined ? "2" : `1${tag}`);
+    return `${section}\n${id}`;
+  }) as [string, string];
+  return one < other ? -1 : 1;
+}

@@ -1,0 +1,112 @@
+/** Connects the handler to the two kinds of requests that frameworks have: those of `node:http`, and those of `fetch`. */
+
+import { once } from "node:events";
+import type { IncomingMessage, Server, ServerResponse } from "node:http";
+import { messageOf } from "../core/errors.ts";
+import { checkIntegers } from "../core/exact-json.ts";
+import { optionError } from "../core/options/option-reader.ts";
+import type { Answer, Arrival } from "./handler.ts";
+
+/** A handler, as far as the adapters need it. */
+interface Answering<Native> {
+  answer(arrival: Arrival<Native>): Promise<Answer>;
+}
+
+/** One request of `node:http`. */
+export interface NodeExchange<Native> {
+  readonly native: Native;
+  readonly request: IncomingMessage;
+  readonly response: ServerResponse;
+  /** What a framework has made of the body, if it has read it. */
+  readonly parsed?: unknown;
+  /** Ends a stream. */
+  readonly closing?: AbortSignal | undefined;
+}
+
+const bodyBytesMax = 1024 * 1024;
+
+/** Answers a request of `node:http`. Never rejects. */
+export async function answerNode<Native>(handler: Answering<Native>, exchange: NodeExchange<Native>): Promise<void> {
+  const { native, request, response, parsed, closing } = exchange;
+  const gone = new AbortController();
+  response.once("close", () => gone.abort());
+  if (response.destroyed) gone.abort();
+  const signal = closing === undefined ? gone.signal : AbortSignal.any([gone.signal, closing]);
+  const { status, headers, body } = await handler.answer({
+    native,
+    signal,
+    method: request.method ?? "GET",
+    query: new URLSearchParams(/\?(.*)/.exec(request.url ?? "")?.[1]),
+    header: (name) =>
+      (request.headers[name] ?? request.headers[`:${name === "host" ? "authority" : name}`])?.toString(),
+    json: async () => (request.readableEnded ? reread(parsed) : readJson(request.iterator({ destroyOnReturn: false }))),
+  });
+  try {
+    response.writeHead(status, headers);
+    if (typeof body === "string" || body instanceof Uint8Array) return void response.end(body);
+    const { socket } = request;
+    const { server } = socket as { readonly server?: Server };
+    for await (const line of body) {
+      // A server that closes waits for its open connections.
+      if (server?.listening === false) return void response.end(() => socket.destroy());
+      if (!response.write(line)) await once(response, "drain", { signal });
+    }
+    response.end();
+  } catch {
+    // The browser has left, or the framework has answered already.
+    response.destroy();
+  }
+}
+
+/** Answers a request of `fetch`. Never rejects. */
+export async function answerFetch(handler: Answering<Request>, request: Request): Promise<Response> {
+  const url = new URL(request.url);
+  const gone = new AbortController();
+  const { status, headers, body } = await handler.answer({
+    native: request,
+    signal: AbortSignal.any([request.signal, gone.signal]),
+    method: request.method,
+    query: url.searchParams,
+    // The framework, or the server in front of it, decides about compression.
+    header: (name) =>
+      name === "accept-encoding" ? undefined : (request.headers.get(name) ?? (name === "host" ? url.host : undefined)),
+    json: () => readJson(request.body ?? []),
+  });
+  if (typeof body === "string" || body instanceof Uint8Array) {
+    return new Response(body.length === 0 || request.method === "HEAD" ? null : body, { status, headers });
+  }
+  const lines = new ReadableStream<Uint8Array>({
+    async pull(controller) {
+      const { done, value } = await body.next();
+      if (gone.signal.aborted) return;
+      if (done === true) controller.close();
+      else controller.enqueue(Buffer.from(value));
+    },
+    async cancel() {
+      gone.abort();
+      await body.return();
+    },
+  });
+  return new Response(lines, { status, headers });
+}
+
+function reread(parsed: unknown): unknown {
+  return typeof parsed === "string" || parsed instanceof Uint8Array ? readJson([Buffer.from(parsed)]) : parsed;
+}
+
+async function readJson(body: AsyncIterable<Uint8Array> | Iterable<Uint8Array>): Promise<unknown> {
+  const chunks: Uint8Array[] = [];
+  let bytes = 0;
+  for await (const chunk of body) {
+    bytes += chunk.length;
+    if (bytes > bodyBytesMax) throw optionError("body", `Expected a body of at most ${bodyBytesMax} bytes, got more`);
+    chunks.push(chunk);
+  }
+  const text = Buffer.concat(chunks).toString("utf8");
+  checkIntegers(text);
+  try {
+    return text === "" ? undefined : JSON.parse(text);
+  } catch (error) {
+    throw optionError("body", `Expected the body to be JSON: ${messageOf(error)}`);
+  }
+}

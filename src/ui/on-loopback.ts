@@ -1,0 +1,99 @@
+/**
+ * The dashboard on 127.0.0.1, for `kron ui`. Other users of the machine can reach the port, so a browser needs a link. It gives the secret of
+ * the link once, and gets a token. Tokens end with the process.
+ */
+
+import { createHash, randomBytes } from "node:crypto";
+import { once } from "node:events";
+import type { IncomingMessage } from "node:http";
+import type { AddressInfo } from "node:net";
+import { KronError, messageOf } from "../core/errors.ts";
+import { makeServer } from "../server/http/node-server.ts";
+import { systemClock } from "../system/system.ts";
+import { answerNode } from "./adapters.ts";
+import { type Backend, Handler } from "./handler.ts";
+
+/** What the server needs. */
+export interface LoopbackParts extends Pick<Backend<IncomingMessage>, "about" | "ask" | "logger"> {
+  /** 0 for a free one. */
+  readonly port: number;
+  /** The user of this machine. */
+  readonly name: string | null;
+  readonly canChange: boolean;
+  /** Gets the next link when one was used. */
+  readonly onLink: (link: string) => void;
+}
+
+/** A server that listens. */
+export interface LoopbackDashboard {
+  /** The first link. */
+  readonly link: string;
+  close(): Promise<void>;
+}
+
+const tokensMax = 100;
+
+/** Rejects with `KRON_LISTEN_FAILED`. */
+export async function listenOnLoopback(parts: LoopbackParts): Promise<LoopbackDashboard> {
+  const { port, name, canChange, onLink } = parts;
+  // Hashes are compared, so the time of a comparison says nothing about a secret.
+  const tokens = new Set<string>();
+  let linkHash = "";
+  const nextLink = (): string => {
+    const secret = newSecret();
+    linkHash = hashOf(secret);
+    return `http://127.0.0.1:${(server.address() as AddressInfo).port}/#link=${secret}`;
+  };
+  const handler = new Handler<IncomingMessage>({
+    ...parts,
+    login: "link",
+    hostNames: new Set(),
+    clock: systemClock(),
+    admit({ header }) {
+      if (tokens.has(hashOf(header("authorization") ?? ""))) return { name, canChange, tenant: null };
+      throw unauthorized("Expected a browser that came by a link");
+    },
+    redeem(secret) {
+      if (typeof secret !== "string" || hashOf(secret) !== linkHash)
+        throw unauthorized("This link was used, or is wrong");
+      const token = newSecret();
+      tokens.add(hashOf(`Bearer ${token}`));
+      for (const oldest of tokens) if (tokens.size > tokensMax) tokens.delete(oldest);
+      onLink(nextLink());
+      return token;
+    },
+  });
+  const server = makeServer(
+    (request, response) => void answerNode(handler, { native: request, request, response }),
+    undefined,
+  );
+  try {
+    await once(server.listen(port, "127.0.0.1"), "listening");
+  } catch (cause) {
+    const hint = "Choose another port with --port";
+    throw new KronError("KRON_LISTEN_FAILED", `Cannot listen on 127.0.0.1:${port}: ${messageOf(cause)}`, {
+      cause,
+      hint,
+    });
+  }
+  return {
+    link: nextLink(),
+    async close() {
+      const closed = once(server.close(), "close");
+      server.closeAllConnections();
+      await closed;
+    },
+  };
+}
+
+function newSecret(): string {
+  return randomBytes(24).toString("base64url");
+}
+
+function hashOf(secret: string): string {
+  return createHash("sha256").update(secret).digest("hex");
+}
+
+function unauthorized(message: string): KronError {
+  return new KronError("KRON_UNAUTHORIZED", message, { hint: "Open the latest link in the terminal. Each works once" });
+}

@@ -1,0 +1,69 @@
+/** The dashboard at `/ui` of a server: with the tokens, roles, tenants, rate limits and audit log of its API. */
+
+import type { IncomingMessage, RequestListener } from "node:http";
+import { localCaller } from "../api/local-caller.ts";
+import { operations } from "../api/operations.ts";
+import { type HttpName, routes } from "../api/routes.ts";
+import { ask } from "../api/wire-views.ts";
+import { KronError } from "../core/errors.ts";
+import type { IpcMethod } from "../ipc/methods.ts";
+import type { Logger } from "../ports.ts";
+import type { AuditLog } from "../server/audit/audit-record.ts";
+import { allows, type Identity } from "../server/auth/identity.ts";
+import { admit, arrivalOf, type GateParts } from "../server/http/gate.ts";
+import { type Refusal, refusalOf } from "../server/http/refusal.ts";
+import { systemClock } from "../system/system.ts";
+import { answerNode } from "./adapters.ts";
+import { Handler, type Viewer } from "./handler.ts";
+
+/** What the dashboard needs of its server. */
+export interface ServerDashboardParts {
+  readonly title: string;
+  readonly dataDir: string;
+  /** Those of its socket, which pass changes on to the leader. */
+  readonly methods: ReadonlyMap<string, IpcMethod>;
+  readonly gate: GateParts;
+  readonly audit: AuditLog;
+  readonly logger: Logger;
+  readonly closing: AbortSignal;
+}
+
+const stranger = { actor: "anonymous", role: "none", tenant: null } as const;
+
+/** The listener for the requests of the dashboard. */
+export function serverDashboard(parts: ServerDashboardParts): RequestListener {
+  const { title, dataDir, methods, gate, audit, logger, closing } = parts;
+  const caller = localCaller((name) => methods.get(name) as IpcMethod);
+  const refused = (action: string, identity: Identity | undefined, { status, audited }: Refusal): void => {
+    if (audited !== null) audit.record({ ...(identity ?? stranger), ...audited, action, status });
+  };
+  const handler = new Handler<IncomingMessage, Viewer & { readonly identity: Identity }>({
+    login: "token",
+    hostNames: gate.hostNames,
+    clock: systemClock(),
+    logger,
+    about: () => ({ title, source: dataDir }),
+    admit({ native }) {
+      const { headers, remoteAddress } = arrivalOf(native);
+      // The handler has checked the origin, also behind a proxy.
+      const arrival = { remoteAddress, headers: { ...headers, origin: undefined } };
+      const { identity, refusal } = admit(gate, arrival, { role: "reader", scope: "tenant" });
+      if (refusal !== undefined) refused("ui", identity, refusal);
+      if (refusal?.status === 429) throw new KronError("KRON_QUEUE_FULL", "There are too many requests");
+      if (refusal !== undefined || identity === undefined) {
+        const hint = "Make one with: kron token create <name> --role reader";
+        throw new KronError("KRON_UNAUTHORIZED", "Expected a token with the role reader, operator or admin", { hint });
+      }
+      return { identity, name: identity.actor, tenant: identity.tenant, canChange: allows(identity.role, "operator") };
+    },
+    ask: (name, input, signal) => ask(caller, name, input as never, { signal }),
+    async record({ identity }, name, error) {
+      const action = routes[name as HttpName]?.action ?? name;
+      const kind = operations[name].audit;
+      if (error !== undefined) refused(action, identity, refusalOf(error));
+      else if (kind !== "refusals") audit.record({ ...identity, action, status: 200, outcome: "ok", reason: null });
+      if (kind === "change") await audit.flushed();
+    },
+  });
+  return (request, response) => void answerNode(handler, { native: request, request, response, closing });
+}

@@ -1,0 +1,69 @@
+/** The page of the dashboard and its files. They are the same for everybody and have no data, so they need no login. */
+
+import { createHash } from "node:crypto";
+import { promisify } from "node:util";
+import { gzip } from "node:zlib";
+import { icon, script, style } from "./assets.js";
+
+/** The headers of each answer. The page loads only its own files, runs no inline script, makes no markup of text, and is in no frame. */
+export const securityHeaders = {
+  "content-security-policy": [
+    ...["default-src 'none'", "script-src 'self'", "style-src 'self'", "img-src 'self'", "connect-src 'self'"],
+    ...["base-uri 'none'", "form-action 'none'", "frame-ancestors 'none'", "require-trusted-types-for 'script'"],
+  ].join("; "),
+  "cross-origin-opener-policy": "same-origin",
+  "cross-origin-resource-policy": "same-origin",
+  "referrer-policy": "same-origin",
+  "x-content-type-options": "nosniff",
+} as const;
+
+const page = `<!doctype html>
+<html lang="en">
+<head>
+<meta charset="utf-8">
+<meta name="viewport" content="width=device-width, initial-scale=1">
+<meta name="color-scheme" content="light dark">
+<meta name="robots" content="noindex">
+<title>Kron</title>
+<link rel="icon" href="?file=kron.svg">
+<link rel="stylesheet" href="?file=kron.css">
+<script type="module" src="?file=kron.js"></script>
+</head>
+<body><div id="app"></div><noscript>The dashboard of Kron needs JavaScript.</noscript></body>
+</html>
+`;
+
+interface File {
+  readonly type: string;
+  readonly text: string;
+  /** Made at the first request. */
+  tag?: string;
+  packed?: Promise<Uint8Array>;
+}
+
+const files = new Map<string | null, File>([
+  [null, { type: "text/html", text: page }],
+  ["kron.js", { type: "text/javascript", text: script }],
+  ["kron.css", { type: "text/css", text: style }],
+  ["kron.svg", { type: "image/svg+xml", text: icon }],
+]);
+
+/** The answer to a request for the file `name`, or for the page if that is null. */
+export async function fileAnswer(
+  name: string | null,
+  { header }: { header(name: string): string | undefined },
+): Promise<{
+  readonly status: number;
+  readonly headers: Readonly<Record<string, string>>;
+  readonly body: string | Uint8Array;
+}> {
+  const file = files.get(name);
+  if (file === undefined) return { status: 404, headers: securityHeaders, body: "" };
+  file.tag ??= `W/"${createHash("sha256").update(file.text).digest("base64url").slice(0, 22)}"`;
+  const caching = { "cache-control": "no-cache", etag: file.tag, vary: "accept-encoding" };
+  const headers = { ...securityHeaders, ...caching, "content-type": `${file.type}; charset=utf-8` };
+  if (header("if-none-match") === file.tag) return { status: 304, headers, body: "" };
+  if (!/\bgzip\b/.test(header("accept-encoding") ?? "")) return { status: 200, headers, body: file.text };
+  file.packed ??= promisify(gzip)(file.text);
+  return { status: 200, headers: { ...headers, "content-encoding": "gzip" }, body: await file.packed };
+}

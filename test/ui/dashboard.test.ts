@@ -1,0 +1,253 @@
+/** `dashboard()`, and with it all that the handler does for each way in. */
+
+import { once } from "node:events";
+import { createServer, type IncomingMessage } from "node:http";
+import { join } from "node:path";
+import { type FastifyRequest, fastify } from "fastify";
+import * as assert from "uvu/assert";
+import type { Overview, ProcessList, RunExplained, TimerTable } from "../../src/api/insight/answers.ts";
+import type { TimerRow } from "../../src/core/views.ts";
+import { Kron } from "../../src/kron.ts";
+import type { Session } from "../../src/ui/browser-protocol.ts";
+import { callable } from "../../src/ui/handler.ts";
+import { type DashboardAccess, dashboard } from "../../src/ui.ts";
+import { ask } from "../server/http/http-rig.ts";
+import { quiet } from "../support/quiet.ts";
+import { codeOf, freshDirectory, silent } from "../support/runtimes.ts";
+import { suite } from "../support/suite.ts";
+import { Page, portOf } from "./browser-rig.ts";
+
+const test = suite("dashboard");
+
+const users: Readonly<Record<string, unknown>> = {
+  reader: true,
+  operator: { role: "operator", name: "ada" },
+  acme: { role: "operator", tenant: "acme" },
+  noTenant: { tenant: undefined },
+  admin: "admin",
+};
+const logged: string[] = [];
+const dataDir = freshDirectory();
+const kron = new Kron({
+  dataDir,
+  snapshot: "file",
+  logger: { ...quiet, error: (_, message) => void logged.push(message) },
+});
+const authorize = ({ headers }: Pick<IncomingMessage, "headers">): DashboardAccess => {
+  if (headers.cookie === "broken") throw new Error("the password is hunter2");
+  return users[headers.cookie ?? ""] as DashboardAccess;
+};
+const handler = dashboard(kron, { authorize, hostNames: ["Shop.test"], title: "shop" });
+const server = createServer((request, response) => void handler(request, response));
+let port = 0;
+const as = (cookie: string): Page => new Page(port, "/admin/kron", { headers: { cookie } });
+const markup = '<img src=x onerror="alert(1)">';
+
+test.before(async () => {
+  await kron.schedule("report", { cron: "0 3 1 1 *", payload: { note: markup } }, silent);
+  const http = { url: "http://127.0.0.1:1/?key=s3cret", headers: { authorization: "s3cret" } };
+  await kron.schedule("hook", { cron: "0 3 1 1 *", http, maxAttempts: 1 });
+  const command = [process.execPath, "-e", "console.log('\\x1b[31mred\\x1b[0m\\nplain')"];
+  await kron.schedule("echo", { cron: "0 3 1 1 *", command, env: { TOKEN: "s3cret" } });
+  await kron.start();
+  await kron.tenant("acme").schedule("own", { cron: "0 3 1 1 *" }, silent);
+  await kron.tenant("other").schedule("foreign", { cron: "0 3 1 1 *" }, silent);
+  port = await portOf(server);
+});
+
+test.after(async () => {
+  server.close();
+  await kron.shutdown();
+});
+
+test("dashboard() needs authorize, and refuses wrong options", async () => {
+  const wrong = [undefined, {}, { authorize, hostNames: "a" }, { authorize, title: 1 }, { authorize, open: true }];
+  for (const options of wrong) assert.is(await codeOf(() => dashboard(kron, options as never)), "KRON_OPTION_INVALID");
+  assert.is(await codeOf(() => dashboard({} as Kron, { authorize })), "KRON_OPTION_INVALID");
+});
+
+test("the page and its files are served under any path, and can be cached", async () => {
+  for (const path of ["/", "/a/b", "/a/b/"]) {
+    const page = new Page(port, path);
+    const files = [...(await page.get()).text.matchAll(/(?:href|src)="(.*?)"/g)].map(([, url]) => url);
+    assert.equal(files, ["?file=kron.svg", "?file=kron.css", "?file=kron.js"]);
+    for (const file of files) assert.is((await page.get(file)).status, 200);
+  }
+  const { headers } = await as("").get("?file=kron.js", { "accept-encoding": "gzip" });
+  assert.is(headers["content-encoding"], "gzip");
+  assert.is((await as("").get("?file=kron.js", { "if-none-match": headers.etag ?? "" })).status, 304);
+  assert.is((await as("").get("?file=../package.json")).status, 404);
+});
+
+test("each answer has a strict Content-Security-Policy, and the page has no inline script", async () => {
+  const page = await as("").get();
+  for (const { headers } of [page, await as("reader").post("session"), await as("").post("session")]) {
+    const policy = String(headers["content-security-policy"]);
+    for (const rule of [
+      "default-src 'none'",
+      "script-src 'self';",
+      "frame-ancestors 'none'",
+      "require-trusted-types",
+    ]) {
+      assert.match(policy, rule);
+    }
+    assert.not.match(policy, /unsafe|\*|https?:/);
+    assert.is(headers["x-content-type-options"], "nosniff");
+    assert.is(headers["set-cookie"], undefined);
+  }
+  assert.not.match(page.text, /<script[^>]*>[^<]|<style| on\w+=/);
+});
+
+test("a stranger gets no data", async () => {
+  for (const query of ["session", "pulse", "login", ...callable.map((name) => `call=${name}`)]) {
+    assert.is(await as("").refusal(query), "401 KRON_UNAUTHORIZED", query);
+  }
+  assert.is((await as("").get("?call=overview")).text, (await as("").get()).text);
+});
+
+test("a mistake in authorize lets nobody in, and its error is only logged", async () => {
+  for (const user of ["noTenant", "admin"]) assert.match(await as(user).refusal("session"), /^400 /);
+  const { status, text } = await as("broken").post("session");
+  assert.equal([status, text.includes("hunter2")], [500, false]);
+  assert.ok(logged.includes("A request of the dashboard failed"));
+});
+
+test("reading is the default role", async () => {
+  const { canChange, title, source } = (await as("reader").post("session")).json as Session;
+  assert.equal([canChange, title, source], [false, "shop", dataDir]);
+  for (const name of ["timer.pause", "timer.trigger", "timer.cancel", "run.cancel", "all.pause"]) {
+    assert.is(await as("reader").refusal(`call=${name}`, { id: "report" }), "403 KRON_FORBIDDEN");
+  }
+  assert.is((await kron.status("report"))?.state, "scheduled");
+  await as("operator").call("timer.pause", { id: "report" });
+  assert.is((await kron.status("report"))?.state, "paused");
+  await as("operator").call("timer.resume", { id: "report" });
+});
+
+test("no viewer can decide what is executed", async () => {
+  for (const name of ["timer.schedule", "timer.update", "job.enqueue", "runtime.shutdown", "constructor"]) {
+    assert.is(await as("operator").refusal(`call=${name}`, { id: "x", options: {} }), "400 KRON_OPTION_INVALID");
+  }
+  assert.is(await as("operator").refusal("call=timer.trigger", { id: "echo", payload: 1 }), "403 KRON_FORBIDDEN");
+  await as("operator").call("timer.trigger", { id: "report", payload: 1 });
+});
+
+test("requests from other sites are refused, also with the viewer's cookie", async () => {
+  const foreign = [
+    { origin: "https://evil.test" },
+    { "sec-fetch-site": "cross-site" },
+    { "sec-fetch-site": "same-site" },
+  ];
+  for (const headers of [...foreign, { origin: "http://127.0.0.1:1" }]) {
+    assert.is(await as("operator").refusal("call=timer.pause", { id: "report" }, headers), "403 KRON_FORBIDDEN");
+  }
+  const form = await ask(port, "POST", "/?call=timer.pause", {
+    body: { id: "report" },
+    headers: { cookie: "operator" },
+  });
+  assert.is(form.status, 403);
+  const preflight = await ask(port, "OPTIONS", "/?call=timer.pause", { headers: { origin: "https://evil.test" } });
+  assert.equal([preflight.status, preflight.headers["access-control-allow-origin"]], [405, undefined]);
+  assert.is.not((await kron.status("report"))?.state, "paused");
+});
+
+test("an unknown host name is refused without HTTPS", async () => {
+  const statusAt = async (origin: string, host = new URL(origin).host): Promise<number> =>
+    (await as("reader").post("session", {}, { host, origin, "sec-fetch-site": "same-origin" })).status;
+  assert.is(await statusAt("http://evil.test"), 421);
+  assert.is(await statusAt("http://evil.test", "127.0.0.1:3000"), 421, "behind a proxy");
+  assert.is(await as("reader").refusal("session", {}, { host: "evil.test" }), "421 KRON_FORBIDDEN");
+  for (const origin of ["http://shop.test:3000", "http://localhost:3000", "https://shop.example"]) {
+    assert.is(await statusAt(origin), 200, origin);
+  }
+});
+
+test("a tenant reaches only its own timers", async () => {
+  const acme = as("acme");
+  const idsOf = ({ rows }: TimerTable): string[] => rows.map(({ timer }) => timer.id);
+  assert.equal(idsOf(await acme.call("timer.table", { tenant: "other" })), ["own"]);
+  assert.equal(idsOf(await as("reader").call("timer.table&tenant=other")), ["foreign"]);
+  assert.equal(await as("reader").call("tenant.list"), ["acme", "other"]);
+  for (const id of ["report", "foreign", "other\u241fforeign"]) {
+    for (const name of ["timer.get", "timer.pause", "run.explain"])
+      assert.match(await acme.refusal(`call=${name}`, { id }), /^404 /);
+  }
+  for (const query of ["call=overview&tenant=other", "pulse&tenant=other", "call=tenant.list"]) {
+    assert.is(await acme.refusal(query), "403 KRON_FORBIDDEN");
+  }
+  assert.equal((await acme.call<ProcessList>("process.list")).processes, []);
+  assert.is(((await acme.post("session")).json as Session).source, null);
+  assert.equal(await acme.call("timer.pause", { id: "own" }), { timerId: "own", changed: true });
+  await acme.call("all.pause", { tenant: "other" });
+  assert.equal(
+    (await kron.pauses()).map(({ tenant }) => tenant),
+    ["acme"],
+  );
+  await acme.call("all.resume");
+});
+
+test("secrets stay redacted in every answer, and markup is only data", async () => {
+  for (const id of ["hook", "echo"]) await (await kron.trigger(id)).finished();
+  const reader = as("reader");
+  const ofTimer = ["timer.get", "timer.history", "run.explain"];
+  const texts = await Promise.all([
+    ...["overview", "timeline", "timer.table", "failure.list"].map((name) => reader.call(name)),
+    ...["hook", "echo"].flatMap((id) => ofTimer.map((name) => reader.call(name, { id }))),
+  ]);
+  assert.match(JSON.stringify(texts), "[redacted]");
+  assert.not.match(JSON.stringify(texts), "s3cret");
+  const { headers, json } = await reader.post("call=timer.get", { id: "report" });
+  assert.equal(
+    [headers["content-type"], (json as TimerRow).timer.payload],
+    ["application/json; charset=utf-8", { note: markup }],
+  );
+  assert.equal((await reader.call<RunExplained>("run.explain", { id: "echo" })).output, ["red", "plain"]);
+});
+
+test("a wrong or large body is refused", async () => {
+  for (const body of ["{", "[]", { limit: 0 }, { after: 1 }, { match: "x".repeat(2 ** 20) }]) {
+    assert.is(await as("reader").refusal("call=timer.table", body), "400 KRON_OPTION_INVALID");
+  }
+});
+
+test("it works in Fastify, which has read the body", async () => {
+  const app = fastify();
+  app.all("/kron", dashboard(kron, { authorize: (request: FastifyRequest) => request.id !== "" }));
+  const address = await app.listen({ host: "127.0.0.1", port: 0 });
+  const page = new Page(Number(new URL(address).port), "/kron");
+  assert.is((await page.call<TimerRow>("timer.get", { id: "report" })).id, "report");
+  assert.match((await page.get()).text, "<!doctype html>");
+  await app.close();
+});
+
+test("fetch gives the page, answers and the stream", async () => {
+  const { fetch } = dashboard(kron, { authorize: (request: Request) => request.headers.has("cookie") });
+  const post = (query: string, body = "", headers: object = { cookie: "1" }): Promise<Response> =>
+    fetch(
+      new Request(`http://localhost/x/kron?${query}`, { method: "POST", body, headers: { "x-kron": "1", ...headers } }),
+    );
+  assert.match(await (await fetch(new Request("http://localhost/x/kron"))).text(), "<!doctype html>");
+  assert.is(((await (await post("call=timer.get", '{"id":"report"}')).json()) as TimerRow).id, "report");
+  assert.is((await post("call=overview", "", {})).status, 401);
+  const reader = (await post("pulse")).body?.getReader();
+  assert.is(JSON.parse(Buffer.from((await reader?.read())?.value).toString()).isLive, true);
+  await reader?.cancel();
+});
+
+test("an attached process shows the same, and an open page lets its server close", async () => {
+  const attached = new Kron({ dataDir: join(dataDir), logger: quiet });
+  const handle = dashboard(attached, { authorize: () => true });
+  const own = createServer((request, response) => void handle(request, response));
+  const page = new Page(await portOf(own), "/");
+  assert.is(await page.refusal("call=overview"), "503 KRON_NOT_STARTED");
+  await attached.start({ attach: true });
+  const { timerCount, processes } = await page.call<Overview>("overview");
+  assert.equal([timerCount, processes.map(({ kind }) => kind)], [3, ["runtime", "application"]]);
+  const pulses = page.pulses();
+  await pulses.next();
+  await once(own.close(), "close");
+  assert.is((await pulses.next()).done, true);
+  await attached.shutdown();
+});
+
+test.run();

@@ -1,0 +1,72 @@
+/** `kron ui`. */
+
+import * as assert from "uvu/assert";
+import type { Overview, Pulse } from "../../src/api/insight/answers.ts";
+import type { Session } from "../../src/ui/browser-protocol.ts";
+import { KronProcess, kronBeside } from "../bin/kron-process.ts";
+import { until } from "../support/deadline.ts";
+import { freshDirectory, make, silent } from "../support/runtimes.ts";
+import { suite } from "../support/suite.ts";
+import { Page } from "./browser-rig.ts";
+
+const test = suite("kron ui");
+
+const dataDir = freshDirectory();
+
+async function startApplication() {
+  const kron = make({ dataDir });
+  await kron.schedule("report", { cron: "0 3 1 1 *" }, silent);
+  await kron.start();
+  return kron;
+}
+
+async function open(...flags: string[]) {
+  const ui = new KronProcess(["ui", "--data-dir", dataDir, ...flags]);
+  const url = new URL((await ui.printed(/The dashboard: (\S+)\n/)) ?? "");
+  const stranger = new Page(Number(url.port), "/");
+  const link = url.hash.replace("#link=", "");
+  const { token } = (await stranger.post("login", { link })).json as { readonly token: string };
+  return { ui, url, link, stranger, page: new Page(stranger.port, "/", { token }) };
+}
+
+test("without a runtime and its files it says so", async () => {
+  const { exitCode, stderr } = await kronBeside(["ui", "--data-dir", freshDirectory()]);
+  assert.is(exitCode, 3, stderr);
+});
+
+test("a link works once, only on this machine, and is for reading", async () => {
+  const kron = await startApplication();
+  const { ui, url, link, stranger, page } = await open();
+  assert.is(url.hostname, "127.0.0.1");
+  for (const body of [{ link }, { link: "" }, {}])
+    assert.is(await stranger.refusal("login", body), "401 KRON_UNAUTHORIZED");
+  for (const token of [undefined, link]) {
+    assert.is(await new Page(page.port, "/", { token }).refusal("call=overview"), "401 KRON_UNAUTHORIZED");
+  }
+  assert.is((await stranger.post("login", { link: await ui.printed(/another browser: .*link=(\S+)\n/) })).status, 200);
+  assert.is(await page.refusal("session", {}, { host: "evil.test" }), "421 KRON_FORBIDDEN");
+  assert.is(((await page.post("session")).json as Session).canChange, false);
+  assert.is(await page.refusal("call=timer.pause", { id: "report" }), "403 KRON_FORBIDDEN");
+  assert.is((await page.call<Overview>("overview")).timerCount, 1);
+  await page.pulses().next();
+  ui.child.kill("SIGINT");
+  assert.is((await ui.ended()).exitCode, 0);
+  await kron.shutdown();
+});
+
+test("it shows the files while no runtime is running, and then changes nothing", async () => {
+  const { ui, page } = await open("--allow-changes");
+  const isLive = async (): Promise<boolean> => (await page.call<Pulse>("pulse")).isLive;
+  assert.equal([await isLive(), (await page.call<Overview>("overview")).timerCount], [false, 1]);
+  assert.is(await page.refusal("call=timer.pause", { id: "report" }), "503 KRON_STOPPED");
+  const kron = await startApplication();
+  await until(isLive, "the runtime is found");
+  await page.call("timer.pause", { id: "report" });
+  assert.is((await kron.status("report"))?.state, "paused");
+  await kron.shutdown();
+  assert.is(await isLive(), false);
+  ui.child.kill();
+  await ui.ended();
+});
+
+test.run();

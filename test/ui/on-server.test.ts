@@ -1,0 +1,89 @@
+/** The dashboard at `/ui` of a server. */
+
+import { readFileSync } from "node:fs";
+import { join } from "node:path";
+import * as assert from "uvu/assert";
+import type { Overview, TimerTable } from "../../src/api/insight/answers.ts";
+import type { Session } from "../../src/ui/browser-protocol.ts";
+import { kronBeside } from "../bin/kron-process.ts";
+import { ServerRig } from "../client/server-rig.ts";
+import { ask } from "../server/http/http-rig.ts";
+import { until } from "../support/deadline.ts";
+import { suite } from "../support/suite.ts";
+import { Page } from "./browser-rig.ts";
+
+const test = suite("dashboard on a server");
+
+const rig = new ServerRig();
+const dataDir = join(rig.directory, "data");
+const tokens = new Map<string, string>();
+const port = (): number => Number(rig.address.split(":")[1]);
+const as = (name: string): Page => new Page(port(), "/ui", { token: tokens.get(name) ?? name });
+const token = (...words: string[]) => kronBeside(["token", ...words, "--json", "--data-dir", dataDir]);
+
+test.before(async () => {
+  await rig.start();
+  const all = {
+    reader: ["reader"],
+    operator: ["operator"],
+    worker: ["worker"],
+    acme: ["operator", "--tenant", "acme"],
+  };
+  for (const [name, role] of Object.entries(all)) {
+    tokens.set(name, JSON.parse((await token("create", name, "--role", ...role)).stdout).token);
+  }
+  await until(async () => (await as("acme").post("session")).status === 200, "the tokens are read");
+  for (const [name, id] of [
+    ["operator", "report"],
+    ["acme", "own"],
+  ] as const) {
+    const made = await ask(port(), "PUT", `/v1/timers/${id}`, {
+      token: tokens.get(name),
+      body: { every: "1h", task: "t" },
+    });
+    assert.is(made.status, 200, made.text);
+  }
+});
+
+test.after(() => rig.end());
+
+test("the page needs no token, and its calls need one that may read", async () => {
+  for (const path of ["/ui", "/ui/"]) assert.is((await new Page(port(), path).get()).status, 200);
+  for (const name of ["wrong", "worker"]) assert.is(await as(name).refusal("call=overview"), "401 KRON_UNAUTHORIZED");
+  assert.is(((await as("wrong").post("session")).json as Session).login, "token");
+  assert.is((await as("reader").call<Overview>("overview")).timerCount, 1);
+  assert.is((await as("reader").get("", { host: "evil.test" })).status, 421);
+  assert.is(await as("reader").refusal("session", {}, { origin: "https://evil.test" }), "403 KRON_FORBIDDEN");
+});
+
+test("a token has its role and its tenant, and its calls are in the audit log", async () => {
+  assert.is(await as("reader").refusal("call=timer.pause", { id: "report" }), "403 KRON_FORBIDDEN");
+  assert.is(await as("acme").refusal("call=timer.pause", { id: "report" }), "404 KRON_TIMER_NOT_FOUND");
+  assert.equal(
+    (await as("acme").call<TimerTable>("timer.table")).rows.map(({ timer }) => timer.id),
+    ["own"],
+  );
+  assert.equal(await as("acme").call("timer.history", { id: "own" }), { items: [] });
+  await as("operator").call("timer.pause", { id: "report" });
+  const records = readFileSync(join(dataDir, "kron.audit.jsonl"), "utf8")
+    .trim()
+    .split("\n")
+    .map((line) => JSON.parse(line));
+  const pauses = records
+    .filter(({ action }) => action === "timer.pause")
+    .map(({ actor, outcome }) => `${actor} ${outcome}`);
+  assert.equal(pauses.sort(), ["acme error", "operator ok", "reader forbidden"]);
+});
+
+test("an open page ends when its token is revoked, and when the server stops", async () => {
+  const [revoked, other] = [as("reader").pulses(), as("operator").pulses()];
+  for (const pulses of [revoked, other]) assert.is((await pulses.next()).value?.isLive, true);
+  await token("revoke", "reader");
+  let last: unknown;
+  for await (const { login } of revoked) last = login;
+  assert.is(last, "token");
+  await rig.stop();
+  for await (const pulse of other) assert.not("error" in pulse);
+});
+
+test.run();
