@@ -189,7 +189,6 @@ const otherFlags: Readonly<Record<string, readonly string[]>> = {
   "--attempts": ["--max-attempts"],
   "--backoff": ["--retry-backoff"],
   "--retry-cap": ["--retry-max-delay"],
-  "--history-bytes": ["--history-size"],
 };
 
 /** What to write for options of pm2 and nodemon, in commands that take an app. */

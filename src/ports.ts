@@ -251,12 +251,6 @@ export interface SnapshotStore {
   close(): Promise<void>;
 }
 
-/**
- * Called for each value with a wrong checksum during a visit. `true` skips the value, `false` makes the visit throw `error`. `key` is valid
- * only during the call.
- */
-export type SkipDamaged = (key: Uint8Array, error: Error) => boolean;
-
 /** How much output of runs is kept: the option `logs` with its defaults. */
 export interface LogSettings {
   readonly runBytes: number;

@@ -30,7 +30,7 @@ const hourly = (options: object) => timer({ every: "1h", ...options });
 const readers: Readonly<Record<string, (options: never) => unknown>> = {
   KronOptions: (options) => new Kron(options),
   CheckpointOptions: (checkpoint) => new Kron({ checkpoint }),
-  HistoryOptions: (history) => [new Kron({ history }), hourly({ history })],
+  HistoryOptions: (history) => new Kron({ history }),
   LogOptions: (logs) => new Kron({ logs }),
   StoreOptions: (store: object) => new Kron({ store: { url: "postgres://localhost/x", ...store } }),
   StartOptions: (options) => new Kron().start(options),
@@ -196,7 +196,7 @@ test("each option of a timer has the flag of the same name", () => {
   );
   const own = flags.filter(({ path }) => path === "timer add").map(({ flag }) => flag);
   // These are no flags of the command: groups, functions, the words after `--`, and `--tz`, which all commands have.
-  const without = ["timezone", "retry", "history", "expect", "command", "retry.when"];
+  const without = ["timezone", "retry", "history", "history.size", "expect", "command", "retry.when"];
   const wanted = new Set(paths.filter((path) => !without.includes(path)).map(flagOf));
   assert.equal(own.sort(), [...wanted].sort());
 });

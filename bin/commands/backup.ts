@@ -4,20 +4,26 @@ import { createHash } from "node:crypto";
 import { createReadStream, realpathSync, rmSync } from "node:fs";
 import { basename, dirname, join, resolve } from "node:path";
 import { pipeline } from "node:stream/promises";
+import { assert } from "../../src/core/assert.ts";
 import { isKronError, KronError, messageOf } from "../../src/core/errors.ts";
 import { digest } from "../../src/core/state/digest.ts";
 import { everyRow } from "../../src/core/state/retention.ts";
+import { type Block, deflatedNow } from "../../src/history/block.ts";
+import { blocksOf } from "../../src/history/examine-history.ts";
+import type { History } from "../../src/history/history.ts";
+import { seriesNames } from "../../src/history/summary.ts";
 import type { Skipped } from "../../src/journal/base.ts";
 import { nodeDisk } from "../../src/journal/node-disk.ts";
-import type { Clock, Disk, Progress, SnapshotStore } from "../../src/ports.ts";
+import type { Clock, Disk, Progress, SnapshotBatch, SnapshotStore } from "../../src/ports.ts";
 import {
   type DirectoryReading,
+  historyOfFiles,
   type ReadingWatch,
   readByOlder,
   readDirectory,
 } from "../../src/runtime/read-directory.ts";
-import { type CheckpointCursor, writeCheckpoint } from "../../src/snapshot/checkpoint.ts";
-import { everything } from "../../src/snapshot/keys.ts";
+import { writeCheckpoint } from "../../src/snapshot/checkpoint.ts";
+import { blockKeyOf, droppedKey, everything } from "../../src/snapshot/keys.ts";
 import { PagesWriter, placeFile } from "../../src/snapshot/pages-file.ts";
 import { textOfKey } from "../../src/snapshot/pages-format.ts";
 import { nextPath } from "../../src/snapshot/snapshot-files.ts";
@@ -52,11 +58,11 @@ export async function backup(
   if (skipped !== undefined) output.message(`note: ${skippedText(skipped)}`);
   if (snapshotCause !== undefined) {
     const why = messageOf(snapshotCause);
-    const missing = isInPart ? "damaged history is missing" : "nothing is missing";
     output.message(
-      `note: parts of the newest snapshot cannot be used (${printable(why)}); ${missing}: run \`kron doctor\``,
+      `note: the newest snapshot cannot be used (${printable(why)}); nothing is missing: run \`kron doctor\``,
     );
   }
+  if (isInPart) output.message("note: damaged history is missing: run `kron doctor`");
   const { asOfEntry, asOfMs, timers, unfinishedRuns, bytes } = written;
   const history = isInPart ? "all readable history" : "all history";
   answer(context, { file: path, ...written, sha256 }, () =>
@@ -120,7 +126,7 @@ interface WrittenBackup {
   readonly bytes: number;
   /** Why the newest snapshot was not used; undefined when it was, or there is none. */
   readonly snapshotCause: unknown;
-  /** Whether damaged history is missing because no other file has it. */
+  /** Whether damaged history is missing. */
   readonly isInPart: boolean;
   readonly skipped: Skipped | undefined;
 }
@@ -137,7 +143,7 @@ const triesMax = 10;
 /** Tries with the newest snapshot; each consists of several. */
 const triesOfNewest = 1;
 
-/** Writes snapshot and journal as one plain file. Does not involve a runtime that uses the directory. */
+/** Writes snapshot, journal and history as one plain file. Does not involve a runtime that uses the directory. */
 async function writeBackup(directory: string, path: string, watch: BackupWatch): Promise<WrittenBackup> {
   // The file has another name until it was read back.
   const unfinished = `${path}.unfinished`;
@@ -154,18 +160,11 @@ async function writeBackup(directory: string, path: string, watch: BackupWatch):
 }
 
 async function writeSettled(directory: string, path: string, watch: BackupWatch): Promise<Source> {
-  let isThorough = false;
   for (let tries = 1; ; tries += 1) {
     try {
-      const isByOlder = tries > triesOfNewest && !isThorough;
-      const source = await writeOnce(directory, path, isByOlder, { ...watch, isThorough });
+      const source = await writeOnce(directory, path, tries > triesOfNewest, watch);
       if (source !== undefined) return source;
     } catch (error) {
-      // Some history is damaged. Another file may have it; otherwise the rest is written.
-      if (!isThorough && isKronError(error, "KRON_SNAPSHOT_CORRUPT")) {
-        isThorough = true;
-        continue;
-      }
       // A failed write would fail again.
       const isChanged = isKronError(error, "KRON_SNAPSHOT_FAILED") && error.details?.path !== path;
       if (tries === triesMax || !isChanged) throw error;
@@ -179,14 +178,17 @@ async function writeOnce(
   directory: string,
   path: string,
   isByOlder: boolean,
-  watch: BackupWatch & Pick<ReadingWatch, "isThorough">,
+  watch: BackupWatch,
 ): Promise<Source | undefined> {
   const clock = systemClock();
-  const reading = await (isByOlder ? readByOlder : readDirectory)(directory, nodeDisk, clock, watch);
+  const reading = await (isByOlder ? readByOlder : readDirectory)(directory, nodeDisk, clock, {
+    ...watch,
+    withHistory: true,
+  });
   if (reading === undefined) return undefined;
   try {
     requireWhole(directory, reading);
-    return await write(reading, path, watch.progress);
+    return await write(directory, reading, path, watch.progress);
   } finally {
     await reading.snapshot.file?.store.close();
   }
@@ -213,6 +215,7 @@ function requireWhole(directory: string, { reading, snapshot }: DirectoryReading
 }
 
 async function write(
+  directory: string,
   { state, snapshot, reading }: DirectoryReading,
   path: string,
   progress: Progress,
@@ -221,17 +224,38 @@ async function write(
   const uuid = file?.meta.uuid ?? reading.uuid;
   // An entry was read, so the head of its segment was read too, and it has the id.
   if (uuid === undefined) throw new CommandError(ExitCode.FAILURE, "Expected a journal with its id");
-  const cursor: CheckpointCursor = {
-    serial: file?.meta.serial ?? 0,
-    historyBytes: file?.meta.historyBytes ?? 0,
-    sweepFrom: undefined,
-  };
   const clock = systemClock();
-  const store = backupStore(path, { disk: nodeDisk, clock, source: file?.store, progress });
-  const context = { state, store, clock, uuid, retention: everyRow, synced: () => Promise.resolve(), progress };
-  await writeCheckpoint(context, cursor);
-  const isInPart = snapshot.cause !== undefined && file?.generation === "newest";
+  const history = historyOfFiles(directory, nodeDisk, { state, retention: everyRow, clock });
+  let isInPart = false;
+  const addHistory = async (batch: SnapshotBatch): Promise<void> => {
+    isInPart = !(await putHistory(history, batch, progress));
+  };
+  const store = backupStore(path, { disk: nodeDisk, clock, source: file?.store, progress, addHistory });
+  await writeCheckpoint(
+    { state, store, clock, uuid, synced: () => Promise.resolve(), progress },
+    file?.meta.serial ?? 0,
+  );
   return { digest: digest(state), snapshotCause: snapshot.cause, isInPart, skipped: reading.skipped };
+}
+
+/** Puts all blocks into the backup. Resolves with false if some are damaged. */
+async function putHistory({ archive, recent }: History, batch: SnapshotBatch, progress: Progress): Promise<boolean> {
+  assert(archive !== undefined, "the history of files has an archive");
+  const put = ({ header, bytes }: Block): void => {
+    batch.put(blockKeyOf(seriesNames.indexOf(header.series), header.lastN), bytes);
+    progress.add(bytes.length, "bytes");
+  };
+  progress.begin("copying the history", "bytes");
+  let isWhole = true;
+  for await (const block of blocksOf(archive, recent.baseCount)) {
+    if ("header" in block) put(block);
+    else isWhole = false;
+  }
+  recent.closeAll();
+  for (const block of recent.waiting) put(deflatedNow(block));
+  const dropped = await archive.readDropped();
+  if (dropped !== undefined) batch.put(droppedKey, Buffer.from(dropped));
+  return isWhole;
 }
 
 async function readBack(path: string, source: Source, progress: Progress): Promise<WrittenBackup> {
@@ -266,10 +290,11 @@ interface BackupStoreOptions {
   readonly source: SnapshotStore | undefined;
   /** Reports the bytes read from `source`. */
   readonly progress: Progress;
+  readonly addHistory: (batch: SnapshotBatch) => Promise<void>;
 }
 
 /** Reads from `source`, and writes everything to a plain file at `path`, once. */
-function backupStore(path: string, { disk, clock, source, progress }: BackupStoreOptions): SnapshotStore {
+function backupStore(path: string, { disk, clock, source, progress, addHistory }: BackupStoreOptions): SnapshotStore {
   return {
     kind: "file",
     bytes: 0,
@@ -285,6 +310,7 @@ function backupStore(path: string, { disk, clock, source, progress }: BackupStor
           if (!writer.decides(textOfKey(key))) writer.put(key, value);
           return true;
         });
+        await addHistory(writer);
         (await writer.finish(new TimeSlice(clock))).close();
         placeFile(disk, path);
       } catch (error) {

@@ -10,6 +10,8 @@ import { redacted } from "../../src/core/redact.ts";
 import { formatRunId, type Run } from "../../src/core/run.ts";
 import { pauseText } from "../../src/core/state/pauses.ts";
 import type { State } from "../../src/core/state/state.ts";
+import type { Dropped } from "../../src/history/dropping.ts";
+import type { Series } from "../../src/history/summary.ts";
 import type { ExaminedSnapshot } from "../../src/snapshot/examine-snapshots.ts";
 import { systemClock } from "../../src/system/system.ts";
 import { answer } from "../answer.ts";
@@ -72,6 +74,8 @@ function print({ dataDir, store, output, nowMs }: CommandContext, examined: Exam
     `${counted(reading.segments, "segment")}, ${reading.entries} entries, ${bytesText(reading.bytes)}: ${verdictText(reading)}`,
   );
   line("snapshots", snapshotsText(snapshots, examined.zone, nowMs()));
+  line("history", keptText(examined, nowMs()));
+  for (const dropped of examined.history.dropped) line("dropped", droppedText(dropped, examined.zone, nowMs()));
   line("next start", startText(start));
   if (disk !== undefined) {
     const { usedBytes, freeBytes, totalBytes } = disk;
@@ -123,6 +127,27 @@ function snapshotsText(snapshots: readonly ExaminedSnapshot[], zone: DisplayZone
       return `${basename(path)} as of entry ${meta.appliedIndex}, ${bytesText(fileBytes)}, written ${when}`;
     })
     .join("; ");
+}
+
+const seriesWords: Readonly<Record<Series, string>> = {
+  dead: "dead runs",
+  jobs: "jobs",
+  timers: "recurring timers",
+  busy: "timers that are due more than twice an hour",
+};
+
+function keptText({ history: { kept, count }, state, zone }: Examined, nowMs: number): string {
+  const parts = kept.map(
+    ({ series, rows, bytes, sinceMs }) =>
+      `${counted(rows, "row")} of ${seriesWords[series]} (${bytesText(bytes)}), the first ${timeInText(sinceMs, zone, nowMs)}`,
+  );
+  if (state.historyCount > count) parts.push(`${counted(state.historyCount - count, "row")} in the journal`);
+  return parts.join("; ") || "none";
+}
+
+function droppedText({ series, reason, rows, untilMs }: Dropped, zone: DisplayZone, nowMs: number): string {
+  const why = reason === "age" ? "they were older than history.age" : "history was larger than history.size";
+  return `${counted(rows, "row")} of ${seriesWords[series]}, the last ${timeInText(untilMs, zone, nowMs)}: ${why}`;
 }
 
 function startText(start: Start): string {
@@ -181,6 +206,13 @@ function reportJson({ nowMs: now }: CommandContext, examined: Examined, own: Own
     runtime: { ...sourceOfFiles(examined), startCount, crashCount, own: ownViewJson(own) },
     journal: readingJson(reading),
     snapshots: snapshotsJson(snapshots),
+    history: {
+      rows: state.historyCount,
+      inJournal: Math.max(0, state.historyCount - examined.history.count),
+      kept: examined.history.kept,
+      dropped: examined.history.dropped.map(({ throughN: _, ...dropped }) => dropped),
+      missing: examined.history.missingRows,
+    },
     start: startJson(start),
     files,
     disk,

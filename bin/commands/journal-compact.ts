@@ -7,7 +7,6 @@ import type { DirectorySizes } from "../../src/api/results.ts";
 import { directorySizes } from "../../src/api/runtime-methods.ts";
 import { isKronError, KronError } from "../../src/core/errors.ts";
 import { bytesText } from "../../src/core/figures.ts";
-import { everyRow } from "../../src/core/state/retention.ts";
 import { nodeDisk } from "../../src/journal/node-disk.ts";
 import { readJournal } from "../../src/journal/reader.ts";
 import { keepSnapshots } from "../../src/runtime/open-directory.ts";
@@ -20,7 +19,7 @@ import { askLive } from "./live.ts";
 import { checkDirectory, checkThere } from "./offline/directory-checks.ts";
 import { withLockedDirectory } from "./offline/locked-directory.ts";
 
-/** A checkpoint of a million timers and their history takes seconds; a slow disk may take minutes. */
+/** A checkpoint of a million timers takes seconds; a slow disk may take minutes. */
 const compactMsMax = 3_600_000;
 
 interface Compacted {
@@ -70,10 +69,9 @@ async function compactFiles(context: CommandContext): Promise<Compacted> {
 /** Resolves with the index of the snapshot. */
 async function compact(context: CommandContext): Promise<number> {
   const { dataDir } = context;
-  // The options of the runtime are unknown here. So the kind of snapshot stays, and no history is dropped that the runtime may want to
-  // keep.
+  // The options of the runtime are unknown here. So the kind of snapshot stays.
   const isPlain = nodeDisk.exists(snapshotPath(dataDir, "file")) && !nodeDisk.exists(snapshotPath(dataDir, "lmdb"));
-  const more = { snapshot: isPlain ? "file" : "auto", retention: everyRow, isThorough: true } as const;
+  const more = { snapshot: isPlain ? "file" : "auto" } as const;
   try {
     return await withLockedDirectory(
       context,

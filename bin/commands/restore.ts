@@ -6,14 +6,17 @@ import { basename, dirname, join, resolve } from "node:path";
 import type { TargetSpec } from "../../src/core/definition.ts";
 import { isDone } from "../../src/core/outcome.ts";
 import { digest } from "../../src/core/state/digest.ts";
+import { everyRow } from "../../src/core/state/retention.ts";
 import type { State } from "../../src/core/state/state.ts";
+import { checkBlock } from "../../src/history/block.ts";
+import { SegmentFiles } from "../../src/history/segment-files.ts";
 import { uuidBytes } from "../../src/journal/codec.ts";
 import { nodeDisk } from "../../src/journal/node-disk.ts";
 import { createJournal } from "../../src/journal/opening.ts";
-import type { SnapshotStore } from "../../src/ports.ts";
+import type { Progress, SnapshotStore } from "../../src/ports.ts";
 import { missingHere } from "../../src/runners/missing-here.ts";
 import type { OpenedDirectory } from "../../src/runtime/open-directory.ts";
-import { everything, metaKey } from "../../src/snapshot/keys.ts";
+import { allOf, droppedKey, everything, isHistoryKey, metaKey } from "../../src/snapshot/keys.ts";
 import { encodeMeta, type SnapshotMeta } from "../../src/snapshot/meta.ts";
 import { openStore } from "../../src/snapshot/open-store.ts";
 import { systemClock, systemRandom } from "../../src/system/system.ts";
@@ -118,6 +121,8 @@ async function makeDirectoryOf(backup: OpenedBackup, context: CommandContext): P
     createJournal(unfinished, nodeDisk, { uuid, firstIndex: backup.meta.appliedIndex + 1 });
     progress.begin("writing the snapshot", "bytes");
     const kind = await writeStore(backup, unfinished, uuid);
+    progress.begin("writing the history", "bytes");
+    await writeHistory(backup, unfinished, progress);
     await checkOpens({ ...context, dataDir: unfinished }, backup);
     nodeDisk.syncDirectory(unfinished);
     place(unfinished, directory);
@@ -134,7 +139,7 @@ async function writeStore(backup: OpenedBackup, directory: string, uuid: Uint8Ar
   try {
     await store.write(async (batch) => {
       backup.store.visit(everything, (key, value) => {
-        batch.put(key, value);
+        if (!isHistoryKey(key)) batch.put(key, value);
         return true;
       });
       batch.put(metaKey, encodeMeta(metaOf(backup.meta, uuid, clock.nowMs())));
@@ -142,6 +147,25 @@ async function writeStore(backup: OpenedBackup, directory: string, uuid: Uint8Ar
     return store.kind;
   } finally {
     await store.close();
+  }
+}
+
+async function writeHistory({ store }: OpenedBackup, directory: string, progress: Progress): Promise<void> {
+  const keys: Uint8Array[] = [];
+  store.visit(allOf("history"), (key) => keys.push(Uint8Array.from(key)) > 0);
+  const files = new SegmentFiles({ directory, disk: nodeDisk, count: 0, retention: everyRow });
+  try {
+    for (const key of keys) {
+      const block = checkBlock(Buffer.from(store.get(key) ?? []));
+      if (block === undefined) throw new CommandError(ExitCode.FAILURE, "The history of the backup is damaged");
+      await files.append(block);
+      progress.add(block.bytes.length, "bytes");
+    }
+    const dropped = store.get(droppedKey);
+    if (dropped !== undefined) files.writeDropped(Buffer.from(dropped).toString());
+    await files.sync();
+  } finally {
+    files.close();
   }
 }
 

@@ -140,7 +140,7 @@ type TextOption =
       | "misfireWithin"
       | "misfireMax"
     )
-  | ("jitter" | "jitterMode" | "concurrency" | "historyCount" | "historyAge" | "historySize" | "payload")
+  | ("jitter" | "jitterMode" | "concurrency" | "historyCount" | "historyAge" | "payload")
   | ("expectWithin" | "heartbeat" | "onDead")
   | ("module" | "export" | "isolate" | "maxHeap" | "maxRunsPerThread" | "maxMemory")
   | ("http" | "method" | "body" | "success" | "cwd" | "task");
@@ -187,7 +187,6 @@ function givenOptions(options: AddOptions, words: readonly string[], zoneName: s
     history: present({
       count: numberIn(options.historyCount),
       age: options.historyAge,
-      size: options.historySize,
     }),
     expect: present({ within: options.expectWithin }),
     heartbeat: options.heartbeat,

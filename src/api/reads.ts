@@ -17,7 +17,7 @@ import type { Commands } from "../engine/commands.ts";
 import type { Engine } from "../engine/engine.ts";
 import type { EventHub } from "../engine/event-hub.ts";
 import { findTimer } from "../engine/find-timer.ts";
-import { historyOf, stateOf, timerViewer, viewRun } from "../engine/views.ts";
+import { stateOf, timerViewer, viewRow, viewRun } from "../engine/views.ts";
 import { systemClock } from "../system/system.ts";
 import { TimeSlice } from "../system/time-slice.ts";
 import type { InputOf, OutputOf, ViewName } from "./operations.ts";
@@ -34,10 +34,10 @@ export interface Asked {
 }
 
 /** A timer. Throws `KRON_TIMER_NOT_FOUND`, unless `orNull` is set. */
-export function getTimer({ engine, history }: Asked, { id, orNull }: InputOf<"timer.get">): TimerRow | null {
+export function getTimer({ engine }: Asked, { id, orNull }: InputOf<"timer.get">): TimerRow | null {
   const slot = orNull === true ? engine.data.timers.slotOf(id) : findTimer(engine.data, id);
   if (slot === undefined) return null;
-  const row = timerViewer(engine.data, history)(slot, engine.scheduler.prospectOf(slot));
+  const row = timerViewer(engine.data)(slot, engine.scheduler.prospectOf(slot));
   const reason = engine.scheduler.isInPause(slot) ? undefined : delayedBy(engine, slot);
   return reason === undefined ? row : { ...row, timer: { ...row.timer, delayedBy: reason } };
 }
@@ -55,8 +55,9 @@ function isOf({ data }: Engine, slot: number, tenant: string | undefined): boole
 /** The name of a list. */
 export type ListName = ViewName<"stream">;
 
-/** The parts of a list, up to its `limit`. Each item has the cursor after it. An empty part is a chance to pause. */
-type Parts<Item> = Iterable<readonly (readonly [item: Item, cursor: string | number])[]>;
+/** A part of a list, which ends at its `limit`. Each item has the cursor after it. An empty part is a chance to pause. */
+type Part<Item> = readonly (readonly [item: Item, cursor: string | number])[];
+type Parts<Item> = Iterable<Part<Item>> | AsyncIterable<Part<Item>>;
 
 const lists: { readonly [Name in ListName]: (asked: Asked, input: InputOf<Name>) => Parts<OutputOf<Name>> } = {
   "timer.list": listTimers,
@@ -89,7 +90,7 @@ export async function* pagesOf<Name extends ListName, Sent>(
   let items: Sent[] = [];
   let bytes = 0;
   let last: string | number = "";
-  for (const part of lists[name](asked, input)) {
+  for await (const part of lists[name](asked, input)) {
     for (const [item, cursor] of part) {
       const sent = write(item);
       const size = Number.isFinite(bytesMax) ? roughBytes(sent) : 0;
@@ -114,7 +115,9 @@ export async function wholeList<Name extends ListName>(
   name: Name,
   input: InputOf<Name>,
 ): Promise<readonly OutputOf<Name>[]> {
-  if (name !== "timer.list") return [...lists[name](asked, input)].flat().map(([item]) => item);
+  if (name === "run.list") {
+    return [...listRuns(asked, input as InputOf<"run.list">)].flat().map(([item]) => item as OutputOf<Name>);
+  }
   const form = { itemsMax: Number.POSITIVE_INFINITY, bytesMax: Number.POSITIVE_INFINITY };
   const { value } = await pagesOf(asked, name, input, { ...form, write: (item) => item }).next();
   return value?.items ?? [];
@@ -124,7 +127,7 @@ export async function wholeList<Name extends ListName>(
 const stepsAtATime = 256;
 
 /** Timers by id. A timer that exists all the time comes exactly once. One that is made or removed meanwhile may be missing. */
-function* listTimers({ engine, history }: Asked, input: InputOf<"timer.list">): Parts<TimerRow> {
+function* listTimers({ engine }: Asked, input: InputOf<"timer.list">): Iterable<Part<TimerRow>> {
   const { tenant, state, prefix, task, tags, since, cursor = "" } = input;
   const { data, scheduler } = engine;
   const { timers } = data;
@@ -140,7 +143,7 @@ function* listTimers({ engine, history }: Asked, input: InputOf<"timer.list">): 
     const id = timers.idOf(slot) ?? "";
     if (id > cursor && (prefix === undefined || splitScopedId(id).name.startsWith(prefix))) ids.push(id);
   }
-  const view = timerViewer(data, history);
+  const view = timerViewer(data);
   let { limit: left = Number.POSITIVE_INFINITY } = input;
   let last = "";
   for (const id of sorted(ids)) {
@@ -182,13 +185,30 @@ function* sorted(ids: string[]): Generator<string | undefined> {
 }
 
 /** Finished occurrences, newest first. The cursor is the number of a row. Throws `KRON_TIMER_NOT_FOUND` and `KRON_OPTION_INVALID`. */
-function listHistory({ engine, history }: Asked, input: InputOf<"timer.history">): Parts<HistoryEntry> {
-  const slot = findTimer(engine.data, input.id);
-  return historyOf(engine.data, history, slot, { ...input, below: readCursor(input.cursor) });
+async function* listHistory(
+  { engine, history }: Asked,
+  input: InputOf<"timer.history">,
+): AsyncIterable<Part<HistoryEntry>> {
+  const { id: timerId, since: sinceMs = 0, before: beforeMs = Number.POSITIVE_INFINITY } = input;
+  const below = readCursor(input.cursor) ?? Number.POSITIVE_INFINITY;
+  let { limit: left = Number.POSITIVE_INFINITY } = input;
+  let shownMax = engine.data.definitionOf(findTimer(engine.data, timerId)).history?.count ?? history.retention.count;
+  // `history.count` counts from the newest row, also on later pages.
+  const filter = Number.isFinite(shownMax) ? { timerId } : { timerId, sinceMs, beforeMs, below };
+  for await (const { rows } of history.read(filter)) {
+    const wanted = rows
+      .slice(0, shownMax)
+      .filter(({ n, finishedAtMs }) => n < below && finishedAtMs >= sinceMs && finishedAtMs < beforeMs)
+      .slice(0, left);
+    yield wanted.map((row) => [viewRow(timerId, row), row.n]);
+    shownMax -= rows.length;
+    left -= wanted.length;
+    if (shownMax <= 0 || left === 0) return;
+  }
 }
 
 /** Runs in the order in which they were made. Runs that begin or end meanwhile may be missing. Throws as `listHistory` does. */
-function* listRuns({ engine }: Asked, input: InputOf<"run.list">): Parts<RunView> {
+function* listRuns({ engine }: Asked, input: InputOf<"run.list">): Iterable<Part<RunView>> {
   const { tenant, state, timerId, cursor } = input;
   let { limit: left = Number.POSITIVE_INFINITY } = input;
   const { data } = engine;

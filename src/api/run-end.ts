@@ -1,7 +1,7 @@
 /** Waits for the end of a run. Any process may ask, also long after the run has ended. */
 
 import { KronError } from "../core/errors.ts";
-import type { HistoryRow, HistorySource } from "../core/history.ts";
+import { type FinishedRun, newestRun } from "../core/history.ts";
 import { splitScopedId } from "../core/ids.ts";
 import { Status } from "../core/outcome.ts";
 import { isOneShot } from "../core/recurrence.ts";
@@ -12,8 +12,6 @@ import type { EventHub } from "../engine/event-hub.ts";
 import type { RunEvent } from "../engine/events.ts";
 import { findTimer } from "../engine/find-timer.ts";
 import { viewRow } from "../engine/views.ts";
-import { systemClock } from "../system/system.ts";
-import { TimeSlice } from "../system/time-slice.ts";
 import type { Asked } from "./reads.ts";
 
 /** Which run. Default: the one that is due or under way, otherwise the latest that has ended. */
@@ -25,9 +23,6 @@ export interface AwaitedRun {
 
 /** Where to look for runs and their events. */
 type AwaitedRuntime = Omit<Asked, "commands">;
-
-/** How many entries of its history are searched for a run. */
-const rowsSearchedMax = 1_000;
 
 /** Calls that wait for an event of a timer, by its id. They share one subscription. */
 class Waiting {
@@ -65,62 +60,56 @@ export async function runEnd(runtime: AwaitedRuntime, awaited: AwaitedRun, signa
   const { engine, history, events } = runtime;
   const { data } = engine;
   const { timers } = data;
-  const { slot, run } = await find(runtime, awaited);
+  const found = find(data, awaited);
+  if (found.slot === undefined) return await endOfRun(runtime, awaited.id, found.run);
+  const { slot, run } = found;
   const timerId = timers.idOf(slot) ?? "";
   const reference = timers.reference(slot);
   while (timers.resolve(reference) === slot && isPending(data, slot, run)) await change(events, timerId, signal);
-  if (timers.resolve(reference) === slot) {
-    const row = rowOf(history, slot, run);
-    const end = row === undefined ? undefined : viewRow(timerId, row);
-    // The history says that the occurrence was missed, but the caller asked about the job.
-    if (end?.outcome === "MISSED" && end.reason === "cancelled") return { ...end, outcome: "CANCELLED" };
-    if (end !== undefined) return end;
-    if (run === undefined && timers.status.get(slot) === Status.CANCELLED && isOneShot(data.definitionOf(slot))) {
-      return cancelledBefore(timerId, timers.anchorMs.get(slot), data.atMs);
-    }
+  const isKnown = timers.resolve(reference) === slot;
+  const lastN = isKnown ? timers.lastRow.get(slot) : history.count;
+  if (isKnown && lastN === 0 && run === undefined) {
+    const isCancelled = timers.status.get(slot) === Status.CANCELLED && isOneShot(data.definitionOf(slot));
+    if (isCancelled) return cancelledBefore(timerId, timers.anchorMs.get(slot), data.atMs);
   }
+  const above = isKnown && run === undefined ? lastN - 1 : 0;
+  const row = await newestRun(history, { timerId, run, below: lastN + 1, above });
+  if (row !== undefined) return endOf(row);
   throw new KronError("KRON_RUN_NOT_FOUND", `The history of timer "${timerId}" has no ${awaited.runId ?? "run"}`, {
     hint: "It may be older than the history that is kept",
   });
 }
 
-/** The timer with this id. For the id of a run, searches the history of all timers. */
-async function find(
-  { engine: { data }, history }: AwaitedRuntime,
+/** The timer with this id, and the run. For the id of a run that has ended, there is no slot. */
+function find(
+  data: State,
   { id, runId }: AwaitedRun,
-): Promise<{ readonly slot: number; readonly run: number | undefined }> {
+): { readonly slot: number; readonly run: number | undefined } | { readonly slot: undefined; readonly run: number } {
   const { timers, runs } = data;
   const { name, tenant } = splitScopedId(id);
-  const isTimer = runId !== undefined || parseRunId(name) === undefined;
-  if (isTimer || timers.slotOf(id) !== undefined) {
-    return { slot: findTimer(data, id), run: runId === undefined ? undefined : (parseRunId(runId) ?? 0) };
+  const run = parseRunId(name);
+  if (runId !== undefined || run === undefined || timers.slotOf(id) !== undefined) {
+    return { slot: findTimer(data, id), run: runId === undefined ? undefined : (parseRunId(runId) ?? -1) };
   }
-  const run = parseRunId(name) ?? 0;
-  const isTheirs = (slot: number): boolean => tenant === null || timers.tenantOf(slot) === tenant;
   const live = runs.get(run);
-  if (live !== undefined && isTheirs(live.slot)) return { slot: live.slot, run };
-  const slices = new TimeSlice(systemClock());
-  // Callers mostly ask about recent jobs, whose timers are the last ones.
-  for (let slot = run > data.recordCount ? -1 : timers.slotCount - 1; slot >= 0; slot--) {
-    if (slices.isOver) await slices.next();
-    if (timers.historyCount.get(slot) === 0 || !isTheirs(slot)) continue;
-    if (rowOf(history, slot, run) !== undefined) return { slot, run };
-  }
+  const isTheirs = live !== undefined && (tenant === null || timers.tenantOf(live.slot) === tenant);
+  return isTheirs ? { slot: live.slot, run } : { slot: undefined, run };
+}
+
+/** The end of the run that `id` names. */
+async function endOfRun({ history }: AwaitedRuntime, id: string, run: number): Promise<HistoryEntry> {
+  const { name, tenant } = splitScopedId(id);
+  const row = await newestRun(history, { run, tenant: tenant ?? undefined });
+  if (row !== undefined && run !== 0) return endOf(row);
   throw new KronError("KRON_RUN_NOT_FOUND", `Run "${name}" is not known`, {
     hint: "It may be older than the history that is kept",
   });
 }
 
-/** The history row of a run, or the newest row. */
-function rowOf(history: HistorySource, slot: number, run: number | undefined): HistoryRow | undefined {
-  let found: HistoryRow | undefined;
-  let rows = 0;
-  history.visit(slot, (row) => {
-    rows += 1;
-    if (run === undefined || row.run === run) found = row;
-    return found === undefined && rows < rowsSearchedMax;
-  });
-  return found;
+function endOf(row: FinishedRun): HistoryEntry {
+  const end = viewRow(row.timerId, row);
+  // The history says that the occurrence was missed, but the caller asked about the job.
+  return end.outcome === "MISSED" && end.reason === "cancelled" ? { ...end, outcome: "CANCELLED" } : end;
 }
 
 /** A one-shot that was cancelled before it was due has no entry in the history. */

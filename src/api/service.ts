@@ -146,19 +146,24 @@ async function timerOutcomes(
   const slices = new TimeSlice(runtime.realClock);
   const texts: string[] = [];
   for (const id of ids) {
-    const slot = runtime.engine.data.timers.slotOf(id);
-    let text = "";
-    if (slot !== undefined) {
-      runtime.history.visit(slot, ({ outcome }) => {
-        text = letters[outcome] + text;
-        return text.length < count;
-      });
-    }
-    texts.push(text);
+    texts.push(await outcomesOf(runtime, id, count));
     if (slices.isOver) await slices.next();
     if (signal.aborted) throw signal.reason;
   }
   return texts;
+}
+
+async function outcomesOf({ engine, history }: ServedRuntime, timerId: string, count: number): Promise<string> {
+  const { timers } = engine.data;
+  const slot = timers.slotOf(timerId);
+  if (slot === undefined || timers.historyCount.get(slot) === 0) return "";
+  const wanted = Math.min(count, timers.historyCount.get(slot));
+  let text = "";
+  for await (const { rows } of history.read({ timerId, below: timers.lastRow.get(slot) + 1 })) {
+    for (const { outcome } of rows.slice(0, wanted - text.length)) text = letters[outcome] + text;
+    if (text.length === wanted) break;
+  }
+  return text;
 }
 
 const listedMax = 10;

@@ -60,7 +60,7 @@ const timerOptions = {
   grace: maybe(duration),
   jitter: maybe(either(duration, openObject("`max_delay`, `mode`"))),
   concurrency: maybe(count("Runs at a time, with `overlap: allow`", 1)),
-  history: maybe(openObject("`count`, `age`, `size`")),
+  history: maybe(openObject("`count`, `age`")),
   expect: maybe(openObject("`within`: it is late without a success in this time from a due time")),
   heartbeat: maybe(text("A URL that is called when a run begins and ends. Needs the rights of the target `http`")),
   onDead: maybe(text("A task that gets a job for each dead run", { max: 200 })),

@@ -129,9 +129,9 @@ class WindowWalk {
   }
 
   #result(): Omit<TimerWindow, "walkMs"> {
-    const { engine, history } = this.#runtime;
+    const { engine } = this.#runtime;
     const { timers } = engine.data;
-    const [view, codec] = [timerViewer(engine.data, history), viewCodecs.timer()];
+    const [view, codec] = [timerViewer(engine.data), viewCodecs.timer()];
     const { shift, limit } = this.#query;
     const around = [...this.#before.reverse(), ...this.#after];
     const anchorAt = around.length - this.#after.length;
@@ -155,7 +155,7 @@ function lastErrorMs(state: State, slot: number): number | undefined {
     const lastMs = Math.max(0, ...ends);
     if (lastMs > 0) return lastMs;
   }
-  return timers.errorRow.get(slot) === 0 ? undefined : timers.lastFinishedAtMs.get(slot);
+  return timers.lastErrors.has(slot) ? timers.lastFinishedAtMs.get(slot) : undefined;
 }
 
 /** Adds `item` to the first `max` items of a sorted list, unless it comes after them. */

@@ -3,6 +3,7 @@
  * contain (see `clustered-journal.ts`), and for one whose files are damaged.
  *
  *     kron.fetched      the snapshot, which may be incomplete; an interrupted transfer is continued
+ *     history/….fetched the history up to the snapshot, or further
  *     kron.behind       the node needs the state. Empty until the state is fetched; then it has the kind of the store, and all
  *                       other files can be removed. After a crash the same steps are repeated
  *
@@ -14,12 +15,14 @@
 
 import { join } from "node:path";
 import { KronError } from "../core/errors.ts";
+import { droppedName, fetchedEnd, historyPath, isHistoryName, listHistory } from "../history/history-files.ts";
 import { activeName, quietly, readSmallFile, removeIfThere, replaceFile, sidecarName } from "../journal/files.ts";
 import { createJournal } from "../journal/opening.ts";
 import type { NodeIdentity } from "../journal/vote-file.ts";
 import type { CancelWait, Clock, Disk, Random, SnapshotStore } from "../ports.ts";
 import type { Members } from "../raft/log/members.ts";
 import {
+  fetchFile,
   fetchSnapshot,
   hashFile,
   type SnapshotFile,
@@ -116,30 +119,53 @@ export async function fetchState(
   leastIndex: number,
 ): Promise<FetchedState | undefined> {
   const answer = await askFromOutside(settings, context, "snapshot", [leastIndex]);
-  const [, from, address, name, bytes, sha256, store] = answer;
+  const [, from, address, name, bytes, sha256, store, history] = answer;
   if (from === undefined) return undefined;
   const isGood = typeof from === "number" && typeof address === "string" && typeof name === "string";
   if (!isGood || typeof bytes !== "number" || !(sha256 instanceof Uint8Array)) throw noAnswer();
   const dialling = { ...context, credentials: credentialsOf(settings, identity) };
   const path = join(directory, fetchedName);
   await fetchSnapshot({ id: from, address }, dialling, { name, bytes, sha256 }, context.disk, path);
+  const { disk } = context;
+  for (const left of fetchedHistory(directory, disk)) disk.remove(left);
+  for (const one of Array.isArray(history) ? (history as unknown[]) : []) {
+    if (typeof one !== "string" || !isHistoryName(one)) throw noAnswer();
+    const to = historyPath(directory, `${one}${fetchedEnd}`);
+    disk.makeDirectory(historyPath(directory));
+    // The other node has dropped an empty one meanwhile.
+    if ((await fetchFile({ id: from, address }, dialling, one, disk, to)) === 0) disk.remove(to);
+    disk.syncDirectory(historyPath(directory));
+  }
   const kind = store === "lmdb" ? "lmdb" : "file";
   return { kind, meta: await metaOf(path, kind, context) };
 }
 
-/** Gives the fetched snapshot its final name and removes all others, unless that was done. */
+/** Gives the fetched snapshot and history their final names and removes all others, unless that was done. */
 export async function placeState(directory: string, context: ReplaceContext, kind: StoreKind): Promise<SnapshotMeta> {
   const { disk } = context;
   const fetched = join(directory, fetchedName);
   const path = snapshotPath(directory, kind);
-  if (!disk.exists(fetched)) return await metaOf(path, kind, context);
-  const meta = await metaOf(fetched, kind, context);
-  for (const one of storeKinds) {
-    for (const old of [snapshotPath(directory, one), olderSnapshotPath(directory, one)]) removeIfThere(disk, old);
+  const syncHistory = (): void => {
+    if (disk.exists(historyPath(directory))) disk.syncDirectory(historyPath(directory));
+  };
+  const meta = await metaOf(disk.exists(fetched) ? fetched : path, kind, context);
+  if (disk.exists(fetched)) {
+    for (const one of storeKinds) {
+      for (const old of [snapshotPath(directory, one), olderSnapshotPath(directory, one)]) removeIfThere(disk, old);
+    }
+    for (const name of listHistory(directory, disk).filter(isHistoryName)) disk.remove(historyPath(directory, name));
+    syncHistory();
+    disk.rename(fetched, path);
+    disk.syncDirectory(directory);
   }
-  disk.rename(fetched, path);
-  disk.syncDirectory(directory);
+  for (const one of fetchedHistory(directory, disk)) disk.rename(one, one.slice(0, -fetchedEnd.length));
+  syncHistory();
   return meta;
+}
+
+function fetchedHistory(directory: string, disk: Disk): string[] {
+  const names = listHistory(directory, disk).filter((name) => name.endsWith(fetchedEnd));
+  return names.map((name) => historyPath(directory, name));
 }
 
 async function metaOf(path: string, kind: StoreKind, { disk, clock }: ReplaceContext): Promise<SnapshotMeta> {
@@ -180,8 +206,14 @@ const offerName = "kron.offer";
 /** A copy is kept for this time after its last use. */
 const keptMs = 600_000;
 
-/** A snapshot to fetch: `[name, bytes, sha256, kind]`. */
-export type Offer = readonly [name: string, bytes: number, sha256: Uint8Array, kind: SnapshotStore["kind"]];
+/** A snapshot to fetch, and the names of the files of history. */
+export type Offer = readonly [
+  name: string,
+  bytes: number,
+  sha256: Uint8Array,
+  kind: StoreKind,
+  history: readonly string[],
+];
 
 interface SnapshotOffersContext {
   readonly directory: string;
@@ -225,8 +257,9 @@ export class SnapshotOffers implements SnapshotSource {
 
   open(name: string): SnapshotFile | undefined {
     const { directory, disk } = this.#context;
-    const path = join(directory, offerName);
-    if (name !== offerName || this.#offer === undefined || !disk.exists(path)) return undefined;
+    if (this.#offer === undefined || (name !== offerName && !isHistoryName(name))) return undefined;
+    const path = name === offerName ? join(directory, name) : historyPath(directory, name);
+    if (!disk.exists(path)) return name === offerName ? undefined : { bytes: 0, read: () => 0, close: () => undefined };
     this.#keep();
     const file = disk.openRead(path);
     return {
@@ -252,7 +285,9 @@ export class SnapshotOffers implements SnapshotSource {
       const bytes = disk.size(file);
       const hash = await hashFile(disk, file, bytes);
       if (hash === undefined) throw new KronError("KRON_SNAPSHOT_FAILED", "The copy of the snapshot ended early");
-      return [offerName, bytes, hash, store.kind];
+      // What was dropped comes last, as more may be dropped during the transfer.
+      const segments = listHistory(directory, disk).filter((name) => isHistoryName(name) && name !== droppedName);
+      return [offerName, bytes, hash, store.kind, [...segments, droppedName]];
     } finally {
       disk.close(file);
     }

@@ -3,6 +3,7 @@
 import { lostNumbersMax } from "../core/record.ts";
 import type { State } from "../core/state/state.ts";
 import type { Engine } from "../engine/engine.ts";
+import type { Archive } from "../history/archive.ts";
 import { type JournalOptions, type LockLog, lockJournal } from "../journal/journal.ts";
 import type { CheckpointedJournal, CheckpointKeeper } from "../snapshot/keeper.ts";
 import type { OpenedSnapshot } from "../snapshot/open-snapshot.ts";
@@ -25,6 +26,8 @@ export interface RuntimeJournal extends CheckpointedJournal {
   readonly pendingCount: number;
   /** Whether the log is in a database, and its directory is removed at the end; default no. */
   readonly isRemote?: boolean;
+  /** Where its history is kept; default its directory. */
+  readonly archive?: Archive;
   /** Names the log in the lines of the logger; default its directory. */
   readonly logFields?: object;
   /** The members of the cluster, for snapshots; undefined without a cluster. */

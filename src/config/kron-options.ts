@@ -17,7 +17,7 @@ import {
   readText,
   type SizeInput,
 } from "../core/options/option-reader.ts";
-import { type HistoryOptions, readHistory } from "../core/options/options.ts";
+import { type HistoryOptions, readRetention } from "../core/options/options.ts";
 import { defaultRetention, type Retention } from "../core/state/retention.ts";
 import { type DurationInput, parseDuration } from "../core/time/duration.ts";
 import type { DeclaredRules } from "../engine/alert-watch.ts";
@@ -221,7 +221,7 @@ export function checkKronOptions(options: KronOptions, named = asInCode): KronSe
     keepAlive: readFlag(raw.keepAlive ?? true, "keepAlive"),
     notify: { source: "application", rules: raw.notify === undefined ? undefined : readNotify(raw.notify) },
     checkpoint: readCheckpoint(raw.checkpoint ?? {}, profile),
-    retention: { ...defaultRetention, ...(raw.history !== undefined && readHistory(raw.history)) },
+    retention: { ...defaultRetention, ...(raw.history !== undefined && readRetention(raw.history)) },
     logs: readLogs(raw.logs ?? {}),
     hostModules: readChoice(raw.isolate ?? "thread", "isolate", ["thread", "process"]) === "process",
     threads: readCount(raw.threads ?? Math.min(threadsDefaultMax, availableParallelism()), "threads", 1, threadsMax),

@@ -333,7 +333,6 @@ function forget(state: State, slot: number, applied: Applied): void {
   state.changes.touch(slot);
   if (timers.payloads.hasLarge(slot)) state.changes.touchLargePayload(slot);
   state.retired.delete(slot);
-  state.history.forget(slot, timers.reference(slot), timers.historyCount.get(slot));
   state.definitions.dropUser(timers.definition.get(slot));
   timers.remove(slot);
   applied.forgotten.push(slot);
@@ -342,16 +341,10 @@ function forget(state: State, slot: number, applied: Applied): void {
 /** Records how an occurrence of the timer in `slot`, which was touched, ended. */
 export function addHistory(state: State, slot: number, row: HistoryRow, ownPayload: unknown = null): void {
   const { timers } = state;
-  const { history } = state.definitionOf(slot);
+  const failure = row.detail?.failures?.at(-1);
+  if (failure !== undefined) timers.lastErrors.set(slot, failure.error);
+  else if (row.outcome === "SUCCEEDED" && timers.lastErrors.size > 0) timers.lastErrors.delete(slot);
   timers.historyCount.add(slot, 1);
-  if (row.detail?.failures !== undefined) timers.errorRow.set(slot, timers.historyCount.get(slot));
-  else if (row.outcome === "SUCCEEDED") timers.errorRow.set(slot, 0);
-  const isDeadWithOwn = row.outcome === "DEAD" && ownPayload !== null;
-  state.history.add(
-    slot,
-    isDeadWithOwn ? { ...row, detail: { ...row.detail, payload: ownPayload } } : row,
-    history?.count,
-  );
   state.historyCount += 1;
   timers.lastRow.set(slot, state.historyCount);
   state.historySink?.add(slot, row, ownPayload);

@@ -16,12 +16,10 @@ import { durationMsMax } from "./time/duration.ts";
 
 /** How much history of one timer is kept. The runtime decides about members that are undefined. */
 export interface HistoryPolicy {
-  /** Finished occurrences kept, from 1. */
+  /** Finished occurrences that its history shows, from 1. */
   readonly count?: number;
   /** Milliseconds after which they are dropped. */
   readonly ageMs?: number;
-  /** Bytes that they may take on the disk. */
-  readonly bytes?: number;
 }
 
 /** The rule that gives due times. The instant of `at` is kept beside the definition. */
@@ -173,7 +171,7 @@ function misfireKey({ mode, withinMs, max }: MisfirePolicy): string {
 }
 
 function historyKey(history: HistoryPolicy | undefined): string {
-  return history === undefined ? "" : `${history.count} ${history.ageMs} ${history.bytes}`;
+  return history === undefined ? "" : `${history.count} ${history.ageMs}`;
 }
 
 function scheduleKey(schedule: ScheduleSpec): string {
@@ -214,7 +212,7 @@ export function encodeDefinition(definition: TimerDefinition): unknown {
     definition.graceMs,
     [definition.jitterMs, jitterModes.indexOf(definition.jitterMode)],
     definition.concurrency,
-    history === undefined ? null : [history.count ?? null, history.ageMs ?? null, history.bytes ?? null],
+    history === undefined ? null : [history.count ?? null, history.ageMs ?? null],
     retry.maxInterruptions ?? null,
     definition.taskDecides ?? null,
     ...(alerts === null ? [] : [alerts]),
@@ -279,11 +277,10 @@ export function decodeDefinition(value: unknown): TimerDefinition {
 }
 
 function decodeHistory(value: unknown): HistoryPolicy {
-  const [count, ageMs, bytes] = asTuple(value, 3, "history");
+  const [count, ageMs] = asTuple(value, 2, "history");
   return {
     ...(count !== null && { count: asCount(count, "history count", 1) }),
     ...(ageMs !== null && { ageMs: asCount(ageMs, "history age", 1) }),
-    ...(bytes !== null && { bytes: asCount(bytes, "history bytes", 1) }),
   };
 }
 

@@ -7,6 +7,7 @@ import type { TimerDefinition } from "./definition.ts";
 import type { Tenant } from "./ids.ts";
 import type { Ending, RunOutcome } from "./outcome.ts";
 import type { AttemptRecord } from "./run.ts";
+import type { Retention } from "./state/retention.ts";
 
 /** Data that only some rows have. It is stored as a map, so a new member needs no other change. No member may be undefined. */
 export interface HistoryDetail {
@@ -21,8 +22,6 @@ export interface HistoryDetail {
   /** The id of the worker that had the last attempt, with its tenant, and the attempt's fencing token. */
   readonly worker?: string;
   readonly token?: number;
-  /** Only from `HistorySource.visit`; see `FinishedRun.payload`. */
-  readonly payload?: unknown;
 }
 
 /** One finished occurrence, or `count` of them that share an outcome without having run. */
@@ -119,16 +118,16 @@ export interface HistoryPart {
 export interface HistorySource {
   /** The `n` of the newest row. */
   readonly count: number;
-  /** Rows of one-shots that finished up to this instant were dropped for lack of space, except dead ones; 0 if none were. */
-  readonly jobsDroppedUntilMs: number;
+  readonly retention: Retention;
+  /** Up to these `n`, all rows of one-shots that did not die, and all rows of dead runs, have been dropped. 0 until the first checkpoint. */
+  readonly droppedThrough: { readonly jobs: number; readonly dead: number };
+  /** Whether `read` has left out damaged rows. */
+  readonly isDamaged: boolean;
   /**
    * The rows that exist at the call, newest first. It works in time slices, so it delays no run. Damaged rows are left out. Rejects with
    * errors of the disk or the database.
    */
   read(filter: HistoryFilter): AsyncIterable<HistoryPart>;
-  /** The rows of a timer by their own numbers, newest first. Use `read` in new code. */
-  visit(slot: number, visit: (row: HistoryRow, number: number) => boolean, below?: number): void;
-  row(slot: number, number: number): HistoryRow | undefined;
 }
 
 /** The newest row that matches. Rejects as `HistorySource.read` does. */

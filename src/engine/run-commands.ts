@@ -1,16 +1,17 @@
 /** Requests of users for single runs: to cancel one, or to repeat a failed one. */
 
 import type { Outcome } from "../core/applied.ts";
-import { isKronError, KronError } from "../core/errors.ts";
-import type { HistorySource } from "../core/history.ts";
+import { KronError } from "../core/errors.ts";
+import { type HistorySource, newestRun } from "../core/history.ts";
 import { outcomeOf } from "../core/outcome.ts";
-import { loggedBytes } from "../core/payload.ts";
+import { loggedBytes, noPayload } from "../core/payload.ts";
 import { Kind, type LogRecord } from "../core/record.ts";
 import { formatRunId, parseRunId, type Run } from "../core/run.ts";
 import type { ChangePlan } from "../core/schedule-plan.ts";
 import { didYouMeanRun } from "../core/suggest.ts";
 import type { Commands } from "./commands.ts";
 import type { Engine } from "./engine.ts";
+import { findTimer } from "./find-timer.ts";
 import { mayBegin } from "./occurrences.ts";
 import { hasDied } from "./views.ts";
 
@@ -94,7 +95,12 @@ export class RunCommands {
     const run = data.runs.ofSlot(slot).find(({ state }) => state === "retrying");
     if (run !== undefined) return this.#hasten(timerId, run, requestId);
     this.#requireDead(timerId, slot);
-    const payload = this.#payloadThatDied(timerId, slot);
+    const lastRow = data.timers.lastRow.get(slot);
+    const payload = await this.#payloadThatDied(timerId);
+    // Another retry may have come first, or the slot may belong to another timer now.
+    if (data.timers.lastRow.get(slot) !== lastRow || data.timers.liveRuns.get(slot) > 0) {
+      return this.retry(timerId, findTimer(data, timerId), requestId);
+    }
     const { runId, state } = await this.#commands.trigger(timerId, payload, loggedBytes(payload), requestId);
     return { timerId, runId, state, isNewRun: true };
   }
@@ -107,7 +113,7 @@ export class RunCommands {
         runs.ofSlot(at).flatMap(({ id, state }) => (state === "retrying" ? [[Kind.RUN_HASTENED, id] as const] : []));
     }
     this.#requireDead(timerId, slot);
-    const trigger = this.#commands.planTrigger(this.#payloadThatDied(timerId, slot));
+    const trigger = this.#commands.planTrigger(await this.#payloadThatDied(timerId));
     return (planning, at) => {
       this.#requireDead(timerId, at);
       return trigger(planning, at);
@@ -127,21 +133,21 @@ export class RunCommands {
    * The payload of the last run that died; undefined if it was that of the timer, or the run is no longer in the history. Throws
    * `KRON_SNAPSHOT_CORRUPT`, as another payload would be worse than no run.
    */
-  #payloadThatDied(timerId: string, slot: number): unknown {
-    let payload: unknown;
-    try {
-      this.#history.visit(slot, ({ outcome, detail }) => {
-        payload = detail?.payload;
-        return outcome !== "DEAD";
-      });
-    } catch (cause) {
-      if (!isKronError(cause, "KRON_SNAPSHOT_CORRUPT")) throw cause;
-      throw new KronError(cause.code, `The history of timer "${timerId}" is damaged, so the payload is unknown`, {
-        hint: "Run the timer with `kron timer trigger --payload …`, or `kron.trigger(id, { payload })`",
-        cause,
-      });
+  async #payloadThatDied(timerId: string): Promise<unknown> {
+    const history = this.#history;
+    const { timers } = this.#engine.data;
+    const finishedAtMs = timers.lastFinishedAtMs.get(findTimer(this.#engine.data, timerId));
+    const row = await newestRun(history, { timerId, outcomes: ["DEAD"] });
+    if (history.isDamaged && row?.finishedAtMs !== finishedAtMs) {
+      throw new KronError(
+        "KRON_SNAPSHOT_CORRUPT",
+        `The history of timer "${timerId}" is damaged, so the payload is unknown`,
+        {
+          hint: "Run the timer with `kron timer trigger --payload …`, or `kron.trigger(id, { payload })`",
+        },
+      );
     }
-    return payload;
+    return row?.hasOwnPayload === true ? (row.payload ?? noPayload) : undefined;
   }
 
   /** Begins the next attempt of a run now. Throws `KRON_TIMER_STATE` for one that is not between two attempts. */

@@ -1,7 +1,7 @@
 /** The state as users see it: timers, runs, history and next due times, as plain objects. */
 
 import type { TimerDefinition } from "../core/definition.ts";
-import type { HistoryRow, HistorySource } from "../core/history.ts";
+import type { HistoryRow } from "../core/history.ts";
 import { splitScopedId } from "../core/ids.ts";
 import { sharedOptions } from "../core/options/definition-options.ts";
 import { outcomeOf, Status } from "../core/outcome.ts";
@@ -21,7 +21,7 @@ import { errorInfo } from "./events.ts";
 export type Prospect = "orphaned" | "unclaimed" | undefined;
 
 /** Returns a function that gives the timer in a slot. It is for one answer: timers with the same definition share its parts. */
-export function timerViewer(state: State, history: HistorySource): (slot: number, prospect: Prospect) => TimerRow {
+export function timerViewer(state: State): (slot: number, prospect: Prospect) => TimerRow {
   const { timers } = state;
   const shown = new Map<TimerDefinition, TimerDefinition>();
   const optionsOf = sharedOptions();
@@ -50,7 +50,7 @@ export function timerViewer(state: State, history: HistorySource): (slot: number
       lastFinishedAtMs: finishedAtMs || undefined,
       lastDurationMs: finishedAtMs === 0 ? undefined : timers.lastTookUs.get(slot) / 1_000,
       lastOutcome: outcomeOf(timers.lastOutcome.get(slot)),
-      lastError: live.error ?? lastErrorOf(state, slot, history),
+      lastError: live.error ?? lastErrorOf(state, slot),
       runningCount: timers.runningRuns.get(slot),
       waitingCount: timers.waitingRuns.get(slot),
       succeededCount: timers.succeededCount.get(slot),
@@ -94,47 +94,6 @@ export function viewRun({ data, workforce, clock }: Engine, run: Run): RunView {
     progress: lease?.progress,
     failures: (run.failures ?? []).map(viewFailure),
   };
-}
-
-/** Selects the newest `limit` entries of a history that finished from `since` on and before `before`, and whose rows are below `below`. */
-export interface HistoryRange {
-  readonly limit?: number | undefined;
-  readonly since?: number | undefined;
-  readonly before?: number | undefined;
-  readonly below?: number | undefined;
-}
-
-const rowsAtATime = 100;
-
-/**
- * The history of a timer, newest first, with the number of each row. It comes in parts, which may be empty. Between two parts the timer may
- * get new rows, or be removed. Throws `KRON_SNAPSHOT_CORRUPT`.
- */
-export function* historyOf(
-  { timers }: State,
-  history: HistorySource,
-  slot: number,
-  range: HistoryRange,
-): Generator<(readonly [entry: HistoryEntry, row: number])[]> {
-  const { since = Number.NEGATIVE_INFINITY, before = Number.POSITIVE_INFINITY } = range;
-  let { limit: left = Number.POSITIVE_INFINITY, below = Number.POSITIVE_INFINITY } = range;
-  const reference = timers.reference(slot);
-  const timerId = timers.idOf(slot) ?? "";
-  while (left > 0 && timers.resolve(reference) === slot) {
-    const part: [HistoryEntry, number][] = [];
-    let rows = 0;
-    const visit = (row: HistoryRow, number: number): boolean => {
-      below = number;
-      rows += 1;
-      // Continues after `since`: if the wall clock was set back, earlier rows can have later times.
-      if (row.finishedAtMs >= since && row.finishedAtMs < before) part.push([viewRow(timerId, row), number]);
-      return rows < rowsAtATime && part.length < left;
-    };
-    history.visit(slot, visit, below);
-    if (rows === 0) return;
-    left -= part.length;
-    yield part;
-  }
 }
 
 /** When the timer in `slot` is due next, without jitter; undefined if it is not due, for instance while it is paused. */
@@ -196,10 +155,9 @@ function liveOf(state: State, slot: number): Live {
   return { retryAtMs: Number.isFinite(retryAtMs) ? retryAtMs : undefined, error };
 }
 
-function lastErrorOf(state: State, slot: number, history: HistorySource): ErrorInfo | undefined {
-  const number = state.timers.errorRow.get(slot);
-  const last = number === 0 ? undefined : history.row(slot, number)?.detail?.failures?.at(-1);
-  return last === undefined ? undefined : errorInfo(last.error);
+function lastErrorOf({ timers }: State, slot: number): ErrorInfo | undefined {
+  const error = timers.lastErrors.get(slot);
+  return error === undefined ? undefined : errorInfo(error);
 }
 
 /** A row of a timer's history as users see it. */

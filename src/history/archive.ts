@@ -16,15 +16,15 @@ export interface Passed {
  */
 export interface Archive {
   /** The blocks of a series that may match, newest first. Each step is short. */
-  find(series: Series, filter: BlockFilter): Iterable<Passed> | AsyncIterable<Passed>;
+  find(series: Series, filter: BlockFilter): AsyncIterable<Passed>;
   /** Adds a block, unless its series has its last row already. One call at a time. */
-  append(block: Block): void | Promise<void>;
+  append(block: Block): Promise<void>;
   /** Resolves when all blocks that were added survive a power failure. */
   sync(): Promise<void>;
   /** The groups of blocks that can be dropped; those of a series oldest first. */
-  segments(): readonly Summary[] | Promise<readonly Summary[]>;
-  /** Removes one of `segments`. */
-  drop(segment: Summary): void | Promise<void>;
+  segments(): Promise<readonly Summary[]>;
+  /** Removes one of `segments`, unless it has changed since. Returns whether it did. */
+  drop(segment: Summary): boolean | Promise<boolean>;
   /** The text that says what was dropped; undefined if nothing was. */
   readDropped(): string | undefined | Promise<string | undefined>;
   writeDropped(text: string): void | Promise<void>;

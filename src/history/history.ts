@@ -3,12 +3,11 @@
  * the next row, so a question about a run that has just ended touches no file.
  */
 
-import type { FinishedRun, HistoryFilter, HistoryPart, HistoryRow } from "../core/history.ts";
+import type { FinishedRun, HistoryFilter, HistoryPart, HistorySource } from "../core/history.ts";
 import { outcomeCode } from "../core/outcome.ts";
 import type { Retention } from "../core/state/retention.ts";
 import type { State } from "../core/state/state.ts";
-import type { Clock, SnapshotStore } from "../ports.ts";
-import { HistoryReader } from "../snapshot/history-reader.ts";
+import type { Clock } from "../ports.ts";
 import { systemClock } from "../system/system.ts";
 import { TimeSlice } from "../system/time-slice.ts";
 import type { Archive } from "./archive.ts";
@@ -22,10 +21,9 @@ export interface HistoryParts {
   readonly state: State;
   /** Without one, all rows stay in memory. */
   readonly archive?: Archive | undefined;
-  readonly store?: SnapshotStore | undefined;
   readonly retention: Retention;
   readonly clock: Pick<Clock, "nowMs">;
-  /** Called for each damaged block that a search leaves out. */
+  /** Called when a search first leaves out a damaged block. */
   readonly onDamaged?: (series: Series, firstN: number) => void;
 }
 
@@ -49,11 +47,12 @@ interface Position {
 const deadBit = 1 << outcomeCode("DEAD");
 
 /** The history of one state. */
-export class History {
+export class History implements HistorySource {
   readonly recent: RecentBlocks;
   readonly archive: Archive | undefined;
   readonly retention: Retention;
-  jobsDroppedUntilMs = 0;
+  droppedThrough = { jobs: 0, dead: 0 };
+  isDamaged = false;
   readonly #parts: HistoryParts;
 
   constructor(parts: HistoryParts) {
@@ -61,19 +60,6 @@ export class History {
     this.recent = RecentBlocks.of(parts.state);
     this.archive = parts.archive;
     this.retention = parts.retention;
-  }
-
-  visit(...[slot, visit, below]: Parameters<HistoryReader["visit"]>): void {
-    this.#reader.visit(slot, visit, below);
-  }
-
-  row(slot: number, number: number): HistoryRow | undefined {
-    return this.#reader.row(slot, number);
-  }
-
-  get #reader(): HistoryReader {
-    const { state, store, retention, clock } = this.#parts;
-    return new HistoryReader(state, store, retention, clock);
   }
 
   get count(): number {
@@ -128,9 +114,14 @@ export class History {
     }
     for await (const { firstN, minMs, bytes } of archive?.find(series, { ...filter, below }) ?? []) {
       const block = bytes && checkBlock(bytes);
-      if (bytes !== undefined && block === undefined) this.#parts.onDamaged?.(series, firstN);
+      if (bytes !== undefined && block === undefined) this.#noteDamage(series, firstN);
       yield pass(firstN, minMs, block && rowsOf(block));
     }
+  }
+
+  #noteDamage(series: Series, firstN: number): void {
+    if (!this.isDamaged) this.#parts.onDamaged?.(series, firstN);
+    this.isDamaged = true;
   }
 }
 

@@ -29,22 +29,17 @@ function table<const Of extends Facts, const Decision extends string>(
 }
 
 /**
- * Where the state comes from. `newest` is the newest snapshot; with `history`, only its history is damaged. `older` is the older snapshot
+ * Where the state comes from. `newest` is the newest snapshot. `older` is the older snapshot
  * with the journal after it, and `journal` is the journal from entry 1: they give `all` entries, a `part` up to some damage, or `none`.
  */
 export const sourceTable = table(
   {
-    newest: ["whole", "history", "damaged", "foreign", "missing"],
+    newest: ["whole", "damaged", "foreign", "missing"],
     older: ["all", "part", "none"],
     journal: ["all", "part", "none"],
   },
   [
     [{ newest: "whole", older: "any", journal: "any" }, "newest"],
-    [{ newest: "history", older: "all", journal: "any" }, "older"],
-    [{ newest: "history", older: "part", journal: "any" }, "newest-in-part"],
-    [{ newest: "history", older: "none", journal: "all" }, "journal"],
-    [{ newest: "history", older: "none", journal: "part" }, "newest-in-part"],
-    [{ newest: "history", older: "none", journal: "none" }, "newest-in-part"],
     [{ newest: "damaged", older: "all", journal: "any" }, "older"],
     [{ newest: "damaged", older: "part", journal: "any" }, "older"],
     [{ newest: "damaged", older: "none", journal: "all" }, "journal"],

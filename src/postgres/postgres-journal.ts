@@ -12,6 +12,7 @@ import type { JournalOptions, LockedLog } from "../journal/journal.ts";
 import type { CancelWait, Disk, SnapshotStore } from "../ports.ts";
 import { olderSnapshotPath, snapshotPath, storeKinds } from "../snapshot/snapshot-files.ts";
 import { throwStoreError } from "./database.ts";
+import { HistoryTable } from "./history-table.ts";
 import { PostgresLog } from "./postgres-log.ts";
 import { type Ahead, askForReader, type ReadAhead } from "./read-ahead.ts";
 import { hasRow, readLog } from "./read-log.ts";
@@ -47,6 +48,7 @@ interface Opened {
 export class PostgresJournal implements RuntimeJournal {
   readonly uuid: Uint8Array;
   readonly lease: OwnerLease;
+  readonly archive: HistoryTable;
   readonly #opened: Opened;
   #log: PostgresLog | undefined;
   /** The last entry of the newest copy of the state. */
@@ -68,6 +70,7 @@ export class PostgresJournal implements RuntimeJournal {
     this.#opened = opened;
     this.uuid = opened.holding.uuid;
     this.lease = opened.lease;
+    this.archive = new HistoryTable(opened.space, opened.lease.epoch);
     this.#copiedSeq = opened.copy?.seq ?? 0;
     this.#copiedBytes = -opened.bytes;
   }
@@ -243,6 +246,7 @@ export class PostgresJournal implements RuntimeJournal {
     this.#isDrained = true;
     this.#cancelCalm?.();
     this.#stopCopying();
+    this.archive.close();
   }
 
   close(): Promise<void> {

@@ -9,13 +9,15 @@
 import { join } from "node:path";
 import { apply } from "../core/apply.ts";
 import { checkEntry } from "../core/record-shape.ts";
-import { State, type StateLimits } from "../core/state/state.ts";
+import { defaultStateLimits, State } from "../core/state/state.ts";
+import { RecentBlocks } from "../history/recent-blocks.ts";
 import { quietly, removeIfThere } from "../journal/files.ts";
 import { nodeDisk as disk } from "../journal/node-disk.ts";
 import type { Clock, Logger } from "../ports.ts";
 import { loadState } from "../snapshot/choose-snapshot.ts";
 import { openKind } from "../snapshot/open-store.ts";
 import { pause, within } from "../system/waiting.ts";
+import { storedCounts } from "./history-table.ts";
 import { type LogCursor, type OnEntry, readLog } from "./read-log.ts";
 import type { Space } from "./space.ts";
 import { downloadCopy, findCopy, type StateCopy } from "./state-copies.ts";
@@ -27,7 +29,6 @@ export interface ReadAheadParts {
   readonly directory: string;
   /** Identifies this process. */
   readonly id: string;
-  readonly limits: StateLimits;
   readonly clock: Clock;
   readonly logger: Logger;
 }
@@ -133,6 +134,7 @@ export class ReadAhead {
     }
     const copy = await findCopy(space);
     const state = await this.#load(copy);
+    const recent = RecentBlocks.of(state);
     const onEntry: OnEntry = (index, term, entry) => apply(state, index, term, checkEntry(entry, `index ${index}`));
     const isWanted = (): boolean => !this.#isClosed;
     let from: LogCursor | undefined = copy;
@@ -143,17 +145,22 @@ export class ReadAhead {
       await pause(clock, pollMs, end);
       if (end.aborted) return { copy, path: this.#path, state, cursor, bytes };
       if (!(await this.#isReader())) return undefined;
+      if (recent.waiting.length === 0) continue;
+      // As the next owner, this process must write only the history that the present one has not.
+      const counts = await storedCounts(space);
+      recent.remove(({ header }) => header.lastN <= (counts.get(header.series) ?? 0));
     }
   }
 
   async #load(copy: StateCopy | undefined): Promise<State> {
-    const { space, limits, clock } = this.#parts;
-    if (copy === undefined) return new State(limits);
+    const { space, clock } = this.#parts;
+    if (copy === undefined) return new State();
     removeIfThere(disk, this.#path);
     await downloadCopy(space, copy, disk, this.#path);
     const store = await openKind(this.#path, copy.kind, { disk, clock });
     try {
-      return loadState(store, limits, { uuid: undefined, firstIndex: copy.seq + 1, hasSegments: true }).state;
+      return loadState(store, defaultStateLimits, { uuid: undefined, firstIndex: copy.seq + 1, hasSegments: true })
+        .state;
     } finally {
       await store.close();
     }

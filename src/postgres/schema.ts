@@ -5,6 +5,7 @@
  *     space       one row for each log: which node may write to it
  *     log         batches of entries, and a row for each new owner
  *     snapshot    copies of the state, in parts
+ *     history     blocks of finished runs: see `history-table.ts`
  *     lease_0, …  a sequence for each space: when the lease of its owner ends
  *     witness     shows whether the database has crashed or was replaced
  *     node        the processes that share the spaces of tenants
@@ -30,7 +31,7 @@ export const tenantSpaceCount = 16;
 /** The schema for Kron's tables. */
 export type SchemaPlace = Pick<OutboxSettings, "schema" | "mayShareSchema">;
 
-const ownTables = "^(store|space|log|snapshot|witness|node|outbox)$";
+const ownTables = "^(store|space|log|snapshot|history|witness|node|outbox)$";
 const spaceIds = Array.from({ length: 1 + tenantSpaceCount }, (_, id) => id);
 const outboxColumns = ["id", "made", "job", "error"];
 const secretBytes = 32;
@@ -157,15 +158,21 @@ function storeStatements(schema: string): readonly string[] {
     `create table "${schema}".store (version int not null, secret bytea not null)`,
     `create unique index on "${schema}".store ((true))`,
     `create table "${schema}".space (id int primary key, uuid bytea not null, epoch bigint not null default 0,
-      seq bigint not null default 0, address text, reader text)`,
+      seq bigint not null default 0, address text, reader text, dropped text)`,
     `create table "${schema}".log (space int not null, position bigint not null, last bigint not null, epoch bigint not null,
       made timestamptz not null default clock_timestamp(), frames bytea, primary key (space, position)) ${unshrunk}`,
     `create index on "${schema}".log (space, epoch) where frames is null`,
     `create table "${schema}".snapshot (space int not null, epoch bigint not null, number int not null, part int not null,
       bytes bytea not null, primary key (space, epoch, number, part)) ${unshrunk}`,
+    `create table "${schema}".history (space int not null, series text collate "C" not null, first_n bigint not null, last_n bigint not null,
+      rows int not null, outcomes int not null, min_ms bigint not null, max_ms bigint not null, min_run bigint not null,
+      max_run bigint not null, age_ms bigint not null, terms int[] not null, block bytea not null,
+      primary key (space, series, last_n)) ${unshrunk}`,
+    `create index on "${schema}".history using gin (terms)`,
     // Compression would cost the server more time than it saves.
     `alter table "${schema}".log alter column frames set storage external`,
     `alter table "${schema}".snapshot alter column bytes set storage external`,
+    `alter table "${schema}".history alter column block set storage external, alter column terms set storage external`,
     spaceIds.map((id) => `create sequence "${schema}".lease_${id} minvalue 0`).join("; "),
     `create unlogged table "${schema}".witness (space int primary key, xact bigint not null default txid_current())`,
     // New statistics would replace rows of the catalog, which ends dumps from a standby.

@@ -1,12 +1,14 @@
 /**
- * Converts a store to files, for commands that read or change a data directory: a copy of the state, and the entries
- * after it. Entries that a command has added are then appended to the store, if it has not changed meanwhile.
+ * Converts a store to files, for commands that read or change a data directory: a copy of the state, the entries
+ * after it, and the history. Entries that a command has added are then appended to the store, if it has not changed meanwhile.
  */
 
 import { join } from "node:path";
 import type { StoreSettings } from "../config/store-options.ts";
 import { isKronError, KronError } from "../core/errors.ts";
 import type { Entry } from "../core/record.ts";
+import { everyRow } from "../core/state/retention.ts";
+import { SegmentFiles } from "../history/segment-files.ts";
 import { openJournal } from "../journal/journal.ts";
 import { nodeDisk } from "../journal/node-disk.ts";
 import { createJournal } from "../journal/opening.ts";
@@ -15,6 +17,7 @@ import type { Clock, LogSink, Random } from "../ports.ts";
 import { snapshotPath } from "../snapshot/snapshot-files.ts";
 import { systemClock } from "../system/system.ts";
 import { type Query, throwStoreError } from "./database.ts";
+import { downloadHistory } from "./history-table.ts";
 import { PostgresLog, type PostgresLogParts } from "./postgres-log.ts";
 import { readLog } from "./read-log.ts";
 import { OwnerLease, Space, termOf } from "./space.ts";
@@ -59,6 +62,8 @@ async function writeFrom(
 ): Promise<number> {
   const copy = await findCopy(space, query);
   if (copy !== undefined) await downloadCopy(space, copy, nodeDisk, snapshotPath(directory, copy.kind), query);
+  const history = new SegmentFiles({ directory, disk: nodeDisk, count: 0, retention: everyRow });
+  await downloadHistory(space, query, history).finally(() => history.close());
   const base = copy === undefined ? undefined : { index: copy.seq, term: termOf(copy.epoch), uuid };
   createJournal(directory, nodeDisk, { uuid, firstIndex: (copy?.seq ?? 0) + 1 });
   const journal = await openJournal(

@@ -19,7 +19,6 @@ import type { LockRuntimeJournal } from "../cluster/runtime-journal.ts";
 import type { StoreSettings } from "../config/store-options.ts";
 import { codeOf, isKronError, KronError, messageOf } from "../core/errors.ts";
 import { addressText, type NetworkAddress } from "../core/options/option-reader.ts";
-import type { StateLimits } from "../core/state/state.ts";
 import { portFileContent, portName, writePrivateFile, writeToken } from "../ipc/endpoint.ts";
 import { namespaceOf } from "../ipc/process-space.ts";
 import { dialSecure } from "../ipc/secure-socket.ts";
@@ -152,13 +151,12 @@ export class StoreNode {
   }
 
   /** From now on this process reads the log ahead if the owner asks for that. Commands do not. */
-  offerToRead(limits: StateLimits, logger: Logger): ReadAhead {
+  offerToRead(logger: Logger): ReadAhead {
     const { id, tools } = this.#shared;
     this.#readAhead = new ReadAhead({
       space: this.space,
       directory: this.directory,
       id,
-      limits,
       clock: tools.clock,
       logger,
     });

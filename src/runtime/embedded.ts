@@ -18,7 +18,6 @@ import { Engine } from "../engine/engine.ts";
 import type { EventSink } from "../engine/events.ts";
 import type { Recurrences } from "../engine/recurrences.ts";
 import { GivenCallbacks, type Registration } from "../engine/registration.ts";
-import { History } from "../history/history.ts";
 import type { Replay } from "../journal/journal.ts";
 import { asOpenError } from "../journal/opening.ts";
 import type { JournalNotice } from "../journal/problems.ts";
@@ -125,13 +124,13 @@ export class Embedded {
     snapshots: CheckpointKeeper,
     { settings, tell = settings.logger.info, waitsForApps = false }: EmbeddedParts,
   ) {
-    const { engine, journal, snapshot } = opened;
-    const { clock, retention } = settings;
+    const { engine, journal } = opened;
+    const { clock } = settings;
     this.#waitsForApps = waitsForApps;
     this.engine = engine;
     this.commands = new Commands(engine, settings.maxWaiting, isHeapFull);
     this.snapshots = snapshots;
-    this.history = new History({ state: snapshot.state, store: snapshot.store, retention, clock });
+    this.history = opened.history;
     this.#directory = directory;
     this.#opened = opened;
     this.#log = (fields, message) => tell({ ...(journal.logFields ?? { dataDir: directory }), ...fields }, message);
@@ -159,7 +158,7 @@ export class Embedded {
       const made = makeEngine(directory, snapshot.state, parts);
       // 4. Apply the entries after the snapshot.
       const replay = replayInto(made.engine, parts.onReplay?.(snapshot.state));
-      opened = { ...(await opening.recover(log, snapshot, replay)), ...made };
+      opened = { ...(await opening.recover(log, snapshot, replay, ({ archive }) => archive)), ...made };
     } catch (error) {
       return await opening.abandon(error);
     }
@@ -175,6 +174,7 @@ export class Embedded {
       await journal.begin({ engine, snapshots, snapshot, boot: parts.heir?.id ?? randomId(settings.random, 8), lead });
     } catch (error) {
       await opened.runners.close();
+      await snapshots.abandon();
       await snapshot.store.close();
       await journal.close();
       throw error;
@@ -520,9 +520,9 @@ const noticeMessages: Readonly<Record<(JournalNotice | SnapshotNotice)["kind"], 
   "drop-failed": "An old file of the journal cannot be removed; Kron tries again",
   "snapshot-in-plain-file": "LMDB does not work here, so a plain file keeps the snapshots",
   "snapshot-set-aside": "A damaged snapshot was set aside; nothing is lost",
-  "history-damaged":
-    "Some history is damaged and not shown; the next start restores it from the journal or the older snapshot",
-  "history-lost": "Some history was damaged and is lost; no timers are lost",
+  "history-damaged": "Some history is damaged and not shown; no timers are lost. Run `kron doctor`, and check the disk",
+  "history-lost": "History could not be written for too long, and some is lost; no timers are lost",
+  "history-not-dropped": "Old history cannot be removed; Kron tries again",
   "checkpoint-failed": "A snapshot cannot be written; Kron tries again, and the journal keeps everything",
 };
 

@@ -15,11 +15,10 @@ import { Engine, type EngineOptions } from "../engine/engine.ts";
 import { EventHub } from "../engine/event-hub.ts";
 import type { Recurrences } from "../engine/recurrences.ts";
 import type { Registration } from "../engine/registration.ts";
-import { History } from "../history/history.ts";
 import { nodeDisk } from "../journal/node-disk.ts";
-import type { Clock, Log, SnapshotStore } from "../ports.ts";
+import type { Clock, Log } from "../ports.ts";
 import { systemClock } from "../system/system.ts";
-import { readDirectory } from "./read-directory.ts";
+import { historyOfFiles, readDirectory } from "./read-directory.ts";
 import type { TimerCalls } from "./runtime.ts";
 
 const nothing = (): void => undefined;
@@ -51,7 +50,9 @@ export class FilesCopy implements TimerCalls {
   readonly #settings: KronSettings;
   readonly #recurrences: Recurrences;
   readonly #spaces = new Map<number, Promise<Asked>>();
-  readonly #stores: SnapshotStore[] = [];
+  /** The files of each space are removed when this is called. */
+  readonly #releases: (() => void)[] = [];
+  readonly #copies: Promise<unknown>[] = [];
   /** All calls wait for the same promise, so they keep their order. */
   #storeCode: ReturnType<typeof loadStoreCode> | undefined;
 
@@ -71,7 +72,8 @@ export class FilesCopy implements TimerCalls {
 
   async close(): Promise<void> {
     await Promise.allSettled(this.#spaces.values());
-    await Promise.allSettled(this.#stores.map((store) => store.close()));
+    for (const release of this.#releases) release();
+    await Promise.allSettled(this.#copies);
   }
 
   /** Rejects as `readDirectory` does. */
@@ -81,7 +83,17 @@ export class FilesCopy implements TimerCalls {
     this.#storeCode ??= loadStoreCode();
     const [{ spaceOf }, { withStoreFiles }] = await this.#storeCode;
     const space = spaceOf(tenant);
-    return this.#once(space, () => withStoreFiles(store, random, space, (files) => this.#read(files)));
+    // History is read from the files when it is asked for, so they stay until `close`.
+    const read = (resolve: (asked: Asked) => void, reject: (error: unknown) => void): void => {
+      const keep = async (files: string): Promise<void> => {
+        const asked = await this.#read(files);
+        const released = new Promise<void>((release) => this.#releases.push(release));
+        resolve(asked);
+        await released;
+      };
+      this.#copies.push(withStoreFiles(store, random, space, keep).catch(reject));
+    };
+    return this.#once(space, () => new Promise(read));
   }
 
   #once(space: number, read: () => Promise<Asked>): Promise<Asked> {
@@ -92,11 +104,12 @@ export class FilesCopy implements TimerCalls {
 
   async #read(directory: string): Promise<Asked> {
     const { disk = nodeDisk, retention, clock } = this.#settings;
-    const read = disk.exists(directory) ? await readDirectory(directory, disk, systemClock()) : undefined;
+    const read = disk.exists(directory)
+      ? await readDirectory(directory, disk, systemClock(), { withHistory: true })
+      : undefined;
     const state = read?.state ?? new State();
-    const store = read?.snapshot.file?.store;
-    if (store !== undefined) this.#stores.push(store);
-    const history = new History({ state, store, retention, clock });
+    await read?.snapshot.file?.store.close();
+    const history = historyOfFiles(directory, disk, { state, retention, clock });
     const asked = filesEngine({ state, history, recurrences: this.#recurrences }, clock);
     asked.engine.ledger.open(memoryLog(asked.engine), asked.engine);
     return asked;

@@ -17,6 +17,7 @@ import { closeSync, type FSWatcher, fstatSync, lstatSync, mkdtempSync, openSync,
 import { tmpdir } from "node:os";
 import { basename, dirname, join } from "node:path";
 import { isKronError, KronError, messageOf } from "../core/errors.ts";
+import { historyPath } from "../history/history-files.ts";
 import { changedDisk } from "../journal/counted-disk.ts";
 import { prepareDirectory } from "../journal/directory.ts";
 import { lockName, quietly } from "../journal/files.ts";
@@ -99,6 +100,10 @@ export class GuardedDirectory {
       openWrite: (path, options) => {
         this.#require();
         return disk.openWrite(path, options);
+      },
+      makeDirectory: (path) => {
+        this.#require();
+        disk.makeDirectory(path);
       },
       rename: (from, to) => {
         this.#require();
@@ -253,7 +258,9 @@ export class GuardedDirectory {
         return undefined;
       }
     };
-    return [this.#directory, runLogsPath(this.#directory)].flatMap((path) => changedMs(path) ?? []).join();
+    return [this.#directory, historyPath(this.#directory), runLogsPath(this.#directory)]
+      .flatMap((path) => changedMs(path) ?? [])
+      .join();
   }
 
   /** Returns the error if that is not possible. */

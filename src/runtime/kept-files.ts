@@ -1,12 +1,13 @@
 /**
- * Keeps the files of journal and snapshot open, also those that nothing reads or writes now. The system keeps the bytes of a deleted file
+ * Keeps the files of journal, snapshot and history open, also those that nothing reads or writes now. The system keeps the bytes of a deleted file
  * while it is open, so such a file can be copied back to its name. `guarded-directory.ts` decides when.
  *
  * All handles of a kept file share one descriptor. After a copy they lead to the new file, and their users notice nothing.
  */
 
 import { fstatSync, lstatSync, type Stats } from "node:fs";
-import { basename, dirname, join } from "node:path";
+import { basename, dirname, join, relative } from "node:path";
+import { historyPath, isHistoryName, listHistory } from "../history/history-files.ts";
 import { changedDisk } from "../journal/counted-disk.ts";
 import { FileWindow } from "../journal/file-window.ts";
 import { quietly, removeIfThere, sidecarName } from "../journal/files.ts";
@@ -67,7 +68,9 @@ export class KeptFiles {
   /** Opens the files that are there. Call it with the lock of the directory. */
   keepAll(): void {
     // The start reports a file that it needs and cannot open.
-    for (const name of nodeDisk.list(this.#directory)) quietly(() => this.#keep(join(this.#directory, name)));
+    const directory = this.#directory;
+    for (const name of nodeDisk.list(directory)) quietly(() => this.#keep(join(directory, name)));
+    for (const name of listHistory(directory, nodeDisk)) quietly(() => this.#keep(historyPath(directory, name)));
   }
 
   /** Follows the files that are not needed, as they are created, replaced and removed. */
@@ -109,7 +112,7 @@ export class KeptFiles {
   /** Copies all files to another directory. Throws errors of the disk. */
   copyTo(directory: string): void {
     for (const [path, { descriptor }] of this.#inOrder()) {
-      nodeDisk.close(copyFile(descriptor, join(directory, basename(path))));
+      nodeDisk.close(copyFile(descriptor, join(directory, relative(this.#directory, path))));
     }
   }
 
@@ -131,6 +134,7 @@ export class KeptFiles {
 
   #isKeptName(path: string): boolean {
     const name = basename(path);
+    if (dirname(path) === historyPath(this.#directory)) return isHistoryName(name);
     return dirname(path) === this.#directory && (neededName.test(name) || spareNames.includes(name));
   }
 
@@ -217,6 +221,7 @@ function copyFile(from: FileHandle, path: string): FileHandle {
   const unfinished = join(dirname(path), "kron.copy");
   let copy: FileHandle | undefined;
   try {
+    if (isHistoryName(basename(path))) nodeDisk.makeDirectory(dirname(path));
     removeIfThere(nodeDisk, unfinished);
     const window = new FileWindow(nodeDisk, from);
     copyAside(nodeDisk, window, 0, window.size, unfinished);

@@ -2,8 +2,12 @@
 
 import type { KronSettings } from "../config/kron-options.ts";
 import { KronError } from "../core/errors.ts";
-import { defaultStateLimits, type StateLimits } from "../core/state/state.ts";
+import { defaultStateLimits } from "../core/state/state.ts";
+import type { Archive } from "../history/archive.ts";
+import { History } from "../history/history.ts";
+import { HistoryWriter } from "../history/history-writer.ts";
 import { RecentBlocks } from "../history/recent-blocks.ts";
+import { SegmentFiles } from "../history/segment-files.ts";
 import { beginJournal, countedDisk } from "../journal/counted-disk.ts";
 import type { LockedLog, LockLog, OpenedJournal, Replay } from "../journal/journal.ts";
 import { nodeDisk } from "../journal/node-disk.ts";
@@ -32,8 +36,6 @@ export interface DirectorySettings
   readonly isTemporary?: boolean | undefined;
   /** Is told of segments and checkpoints, at the level `debug`. */
   readonly logger?: Logger | undefined;
-  /** Whether all history is checked first, which takes as long as reading it. */
-  readonly isThorough?: boolean;
   /** Receives the progress of reading, and later of checkpoints. */
   readonly progress?: Progress;
 }
@@ -42,6 +44,7 @@ export interface DirectorySettings
 export interface OpenedDirectory<Journal = OpenedJournal> {
   readonly journal: Journal;
   readonly snapshot: OpenedSnapshot;
+  readonly history: History;
   /** Whether recovery has skipped damage in the journal. */
   readonly isJournalDamaged: boolean;
 }
@@ -99,7 +102,7 @@ export class DirectoryOpening<Journal> {
 
   /** Loads the newest snapshot that fits the log. Rejects as `openSnapshot` does. */
   async loadSnapshot({ found }: LockedLog<Journal>): Promise<OpenedSnapshot> {
-    const { disk, snapshot, retention, reportSnapshot, isThorough, progress } = this.#settings;
+    const { disk, snapshot, reportSnapshot, progress } = this.#settings;
     progress?.begin("reading the snapshot", "bytes");
     const context: SnapshotContext = {
       directory: this.#directory,
@@ -107,20 +110,39 @@ export class DirectoryOpening<Journal> {
       clock: this.#clock,
       // LMDB writes to the real disk, so it cannot be used with the option `disk`.
       wish: disk === undefined || snapshot !== "auto" ? snapshot : "file",
-      limits: stateLimitsOf(retention),
+      limits: defaultStateLimits,
       report: reportSnapshot,
-      isThorough: isThorough === true,
     };
     this.#snapshot = await openSnapshot(context, found);
-    RecentBlocks.of(this.#snapshot.state);
     return this.#snapshot;
   }
 
-  /** Passes the entries after the snapshot to `replay`. Rejects as `LockedLog.recover` does. */
-  async recover(log: LockedLog<Journal>, snapshot: OpenedSnapshot, replay: Replay): Promise<OpenedDirectory<Journal>> {
+  /** Passes the entries after the snapshot to `replay`. History is in the directory, unless `archiveOf` gives another place. Rejects as `LockedLog.recover` does. */
+  async recover(
+    log: LockedLog<Journal>,
+    snapshot: OpenedSnapshot,
+    replay: Replay,
+    archiveOf?: (journal: Journal) => Archive | undefined,
+  ): Promise<OpenedDirectory<Journal>> {
     beginJournal(this.#settings.progress, this.#directory, this.#disk, snapshot.base);
+    const { state } = snapshot;
+    const count = RecentBlocks.of(state).baseCount;
+    const files = new SegmentFiles({
+      directory: this.#directory,
+      disk: this.#disk,
+      count,
+      retention: this.#settings.retention,
+    });
     const journal = await log.recover(snapshot.base, replay);
-    return { journal, snapshot, isJournalDamaged: this.#isJournalDamaged };
+    const { retention, clock, reportSnapshot } = this.#settings;
+    const history = new History({
+      state,
+      archive: archiveOf?.(journal) ?? files,
+      retention,
+      clock,
+      onDamaged: (series, firstN) => reportSnapshot({ kind: "history-damaged", series, firstN }),
+    });
+    return { journal, snapshot, history, isJournalDamaged: this.#isJournalDamaged };
   }
 
   /** Closes what the steps have opened, and rejects with `error` as an error of Kron. */
@@ -134,21 +156,16 @@ export class DirectoryOpening<Journal> {
   }
 }
 
-/** The limits of the state of a runtime that keeps this much history. */
-export function stateLimitsOf({ count }: DirectorySettings["retention"]): StateLimits {
-  return { ...defaultStateLimits, history: { perTimerMax: count } };
-}
-
 /** The clock for files: wall time from `clock`, but real durations, as a disk takes real time even in tests with a virtual clock. */
 function diskClock(clock: Clock): Clock {
   return { ...systemClock(), nowMs: () => clock.nowMs() };
 }
 
-/** Creates the keeper that writes checkpoints. */
+/** Creates the keeper that writes checkpoints and history. */
 export function keepSnapshots(
   directory: string,
-  { journal, snapshot, isJournalDamaged }: OpenedDirectory<CheckpointedJournal>,
-  { clock, retention, checkpoint, reportSnapshot, progress, logger }: DirectorySettings,
+  { journal, snapshot, history, isJournalDamaged }: OpenedDirectory<CheckpointedJournal>,
+  { clock, checkpoint, reportSnapshot, progress, logger }: DirectorySettings,
   members?: () => Uint8Array,
 ): CheckpointKeeper {
   return new CheckpointKeeper(
@@ -157,11 +174,10 @@ export function keepSnapshots(
       store: snapshot.store,
       journal,
       clock: diskClock(clock),
-      retention,
+      history: new HistoryWriter(history, (cause) => reportSnapshot({ kind: "history-lost", cause })),
       triggers: checkpoint,
       olderPath: (kind) => olderSnapshotPath(directory, kind),
       report: reportSnapshot,
-      damage: snapshot.damage,
       isJournalDamaged,
       members,
       progress,

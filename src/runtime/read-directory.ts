@@ -4,8 +4,10 @@ import type { Applied } from "../core/applied.ts";
 import { apply } from "../core/apply.ts";
 import type { Entry } from "../core/record.ts";
 import { checkEntry } from "../core/record-shape.ts";
-import { defaultStateLimits, State, type StateLimits } from "../core/state/state.ts";
+import { defaultStateLimits, State } from "../core/state/state.ts";
+import { History, type HistoryParts } from "../history/history.ts";
 import { RecentBlocks } from "../history/recent-blocks.ts";
+import { SegmentFiles } from "../history/segment-files.ts";
 import { type Base, emptyBase } from "../journal/base.ts";
 import { beginJournal, countedDisk } from "../journal/counted-disk.ts";
 import { sidecarName } from "../journal/files.ts";
@@ -34,20 +36,14 @@ export interface ReadingWatch {
   /** Called whenever the reading begins; returns what to call for entries after the snapshot. */
   readonly begin?: () => OnApplied;
   readonly progress?: Progress;
-  /** As in `ReadingContext`. */
-  readonly isThorough?: boolean;
+  /** Whether the rows of the entries are kept, for `historyOfFiles`. */
+  readonly withHistory?: boolean;
   /** For a node of a cluster: also applies entries that may not be committed. */
   readonly withUncommitted?: boolean;
 }
 
 /** Tries if a writer drops the next segment meanwhile. */
 const triesMax = 20;
-
-/** A runtime may keep more history than the default, so this is as much as any command shows. */
-const limits: StateLimits = { ...defaultStateLimits, history: { perTimerMax: 100_000 } };
-
-/** A long journal may hold many rows that no snapshot has. */
-const limitsOfOlder: StateLimits = { ...defaultStateLimits, history: { perTimerMax: 2 ** 24, rowsMax: 2 ** 24 } };
 
 /**
  * Reads `directory`. Rejects as `readSnapshot` does, with `KRON_DATA_VERSION`, and with errors of the disk. If the
@@ -59,9 +55,9 @@ export async function readDirectory(
   clock: Clock,
   watch: ReadingWatch = {},
 ): Promise<DirectoryReading> {
-  const { progress, isThorough = false } = watch;
+  const { progress } = watch;
   const disk = countedDisk(uncounted, progress);
-  const context = { directory, disk, clock, limits, isThorough };
+  const context = { directory, disk, clock, limits: defaultStateLimits };
   for (let tries = triesMax; ; tries -= 1) {
     const found = findJournal(directory, disk);
     progress?.begin("reading the snapshot", "bytes");
@@ -90,7 +86,7 @@ export async function readByOlder(
   isLongest = false,
 ): Promise<DirectoryReading | undefined> {
   const disk = countedDisk(uncounted, watch.progress);
-  const context = { directory, disk, clock, limits: limitsOfOlder };
+  const context = { directory, disk, clock, limits: defaultStateLimits };
   watch.progress?.begin("reading the snapshot", "bytes");
   const found = findJournal(directory, disk);
   let snapshot: ReadSnapshot | undefined;
@@ -98,13 +94,19 @@ export async function readByOlder(
     for (const kind of storeKinds) snapshot ??= await readOlder(context, kind, found).catch(ignoreUnusable);
   }
   if (snapshot === undefined && found.firstIndex > 1) return undefined;
-  snapshot ??= { state: new State(limitsOfOlder), file: undefined, cause: undefined };
+  snapshot ??= { state: new State(), file: undefined, cause: undefined };
   const read = await replayBehind(context, snapshot, baseOf(snapshot) ?? emptyBase(found), watch);
   const { kind } = read.reading.verdict;
   // The newest snapshot may have the damaged entries.
   if (kind !== "dropped" && kind !== "corrupt") return read;
   await snapshot.file?.store.close();
   return undefined;
+}
+
+/** The history of a directory that was read `withHistory`. It reads the files when it is asked, and need not be closed. */
+export function historyOfFiles(directory: string, disk: Disk, parts: Omit<HistoryParts, "archive">): History {
+  const count = RecentBlocks.of(parts.state).baseCount;
+  return new History({ ...parts, archive: new SegmentFiles({ directory, disk, count }) });
 }
 
 function ignoreUnusable(error: unknown): undefined {
@@ -127,10 +129,10 @@ async function replayBehind(
   { directory, disk }: Pick<ReadingContext, "directory" | "disk">,
   snapshot: ReadSnapshot,
   base: Base | undefined,
-  { begin = () => () => undefined, progress, withUncommitted = false }: ReadingWatch,
+  { begin = () => () => undefined, progress, withUncommitted = false, withHistory = false }: ReadingWatch,
 ): Promise<DirectoryReading> {
   const { state } = snapshot;
-  RecentBlocks.of(state);
+  if (withHistory) RecentBlocks.of(state);
   let droppedTo: number | undefined;
   try {
     beginJournal(progress, directory, disk, base);

@@ -21,7 +21,6 @@ import { AttachedEvents } from "./attached-events.ts";
 import { shutdownTimeout, stoppedEarly } from "./call-arguments.ts";
 import { EmbeddedRuntime, type EmbeddedRuntimeParts } from "./embedded-runtime.ts";
 import { joinOrHold } from "./join-or-hold.ts";
-import { stateLimitsOf } from "./open-directory.ts";
 import type { NamedFunction, Runtime } from "./runtime.ts";
 
 /** Time after the lease for a new owner to load the state. */
@@ -65,7 +64,7 @@ export class StoreRuntime implements Runtime {
     this.#node = node;
     this.#attempts = new AppAttempts(parts.settings);
     this.#parts = { ...parts, store: node, attempts: this.#attempts };
-    const readAhead = node.offerToRead(stateLimitsOf(parts.settings.retention), parts.settings.logger);
+    const readAhead = node.offerToRead(parts.settings.logger);
     this.#holdInMs = () => readAhead.waitMs(holdInMs());
     this.#remoteEvents = AttachedEvents.withLog(parts.events, parts.settings.logger, node.log);
   }

@@ -9,14 +9,11 @@ import { encodeDefinition } from "../core/definition.ts";
 import type { Run } from "../core/run.ts";
 import { type FrozenChanges, slotsPerPage } from "../core/state/changes.ts";
 import type { DefinitionChanges } from "../core/state/definition-table.ts";
-import type { Retention } from "../core/state/retention.ts";
 import type { State } from "../core/state/state.ts";
 import { packCopy } from "../journal/codec.ts";
 import type { Clock, Progress, SnapshotBatch, SnapshotStore } from "../ports.ts";
 import { TimeSlice } from "../system/time-slice.ts";
 import { ByteWriter } from "./byte-codec.ts";
-import type { HistoryDamage } from "./damage.ts";
-import { HistoryWriter } from "./history-writer.ts";
 import { definitionKeyOf, metaKey, pageKeyOf, payloadKeyOf, workKey } from "./keys.ts";
 import { encodeMeta, type SnapshotMeta } from "./meta.ts";
 import { type BacklogTaker, PageEncoder, packRun } from "./page-codec.ts";
@@ -26,7 +23,17 @@ import { encodeWork, type FrozenWork, freezeWork } from "./work-codec.ts";
 const definitionBytes = 256;
 const keyBytes = 32;
 const pageBytes = 4_096;
-const rowBytes = 64;
+
+/** History, as checkpoints use it. The journal has its rows only until the entries are dropped. */
+export interface CheckpointedHistory {
+  /** Called at the index of a checkpoint, so that a start can cut the history there. */
+  cut(): void;
+  /** Resolves when the first `count` rows survive a power failure. */
+  flush(count: number): Promise<void>;
+  /** Drops what is too old at `nowMs`, or too much. */
+  dropOld(nowMs: number): Promise<void>;
+  close(): Promise<void>;
+}
 
 /** The parts that a checkpoint needs. */
 export interface CheckpointContext {
@@ -34,83 +41,55 @@ export interface CheckpointContext {
   readonly store: SnapshotStore;
   readonly clock: Clock;
   readonly uuid: Uint8Array;
-  readonly retention: Retention;
+  readonly history?: Pick<CheckpointedHistory, "cut" | "flush"> | undefined;
   /** Resolves when the journal has synced everything up to `index`: a snapshot is never ahead of it. */
   synced(index: number): Promise<void>;
   /** In a cluster: its members as of the state's applied index. */
   readonly members?: (() => Uint8Array) | undefined;
   readonly progress?: Progress | undefined;
-  /** Known damage of history; undefined if no mark is to be written. */
-  readonly damage?: HistoryDamage | undefined;
   /** Live runs of a timer that are written at once; 256 unless a test wants another number. */
   readonly runsAtOnce?: number;
-}
-
-/** State for the next checkpoint. */
-export interface CheckpointCursor {
-  readonly serial: number;
-  readonly historyBytes: number;
-  /** Where the next search for old history starts. */
-  readonly sweepFrom: Uint8Array | undefined;
-}
-
-/** The result of a checkpoint. */
-export interface Checkpoint {
-  readonly meta: SnapshotMeta;
-  readonly next: CheckpointCursor;
 }
 
 interface Frozen {
   readonly meta: SnapshotMeta;
   readonly changes: FrozenChanges;
   readonly definitions: DefinitionChanges;
-  readonly forgotten: readonly number[];
   readonly work: FrozenWork;
 }
 
 /**
- * Writes a checkpoint as of the index that is applied when the store is ready. Rejects with errors of the store or the
- * journal. The state is then unchanged.
+ * Writes the checkpoint after that with the number `serial`, as of the index that is applied when the store is ready. Rejects with errors
+ * of the store, the journal or the history. The state is then unchanged.
  */
-export async function writeCheckpoint(context: CheckpointContext, cursor: CheckpointCursor): Promise<Checkpoint> {
+export async function writeCheckpoint(context: CheckpointContext, serial: number): Promise<SnapshotMeta> {
   const { state, store, clock } = context;
   const slice = new TimeSlice(clock);
   let frozen: Frozen | undefined;
-  let history: HistoryWriter | undefined;
-  let checkpoint: Checkpoint | undefined;
   try {
     await store.write(async (batch) => {
-      // Uses the settled time: rows dropped as too old would not return when the clock is corrected.
-      const nowMs = state.lived.settledMs(state.atMs, clock.nowMs());
-      history = new HistoryWriter(state, store, batch, context.retention, nowMs, cursor.historyBytes);
-      const pages = new PageWriter(state, batch, history, new RunBacklogs(context.runsAtOnce));
-      frozen = freeze(context, cursor, pages);
+      const pages = new PageWriter(state, batch, new RunBacklogs(context.runsAtOnce));
+      frozen = freeze(context, serial, pages);
       writeWork(batch, frozen.work);
       await writeDefinitions(batch, frozen.definitions, slice);
       await writePages(context, frozen.changes, pages, slice);
       await pages.backlogs.write(batch, slice);
-      await history.dropForgotten(frozen.forgotten, slice);
-      const sweepFrom = await history.dropOld(cursor.sweepFrom, slice);
-      await history.dropBeyondBytes(slice);
+      await context.history?.flush(frozen.meta.historyCount);
       await context.synced(frozen.meta.appliedIndex);
       pages.check();
-      const meta = { ...frozen.meta, historyBytes: history.bytes };
-      batch.put(metaKey, encodeMeta(meta));
-      context.damage?.write(batch);
-      const next = { serial: meta.serial, historyBytes: meta.historyBytes, sweepFrom };
-      checkpoint = { meta, next };
+      batch.put(metaKey, encodeMeta(frozen.meta));
     });
   } catch (error) {
     if (frozen !== undefined) unfreeze(state, frozen);
     throw error;
   }
-  if (frozen !== undefined) state.changes.thaw(frozen.changes, true);
-  if (history !== undefined) await dropWritten(state, history, slice);
   // The store resolves only after `fill` has run to its end.
-  return checkpoint as unknown as Checkpoint;
+  const { changes, meta } = frozen as unknown as Frozen;
+  state.changes.thaw(changes, true);
+  return meta;
 }
 
-function freeze(context: CheckpointContext, cursor: CheckpointCursor, pages: PageWriter): Frozen {
+function freeze(context: CheckpointContext, serial: number, pages: PageWriter): Frozen {
   const { state, uuid, clock } = context;
   const { timers, definitions, runs } = state;
   const work = freezeWork(state);
@@ -119,6 +98,7 @@ function freeze(context: CheckpointContext, cursor: CheckpointCursor, pages: Pag
     (run) => pages.capture(run),
   );
   pages.begin(changes);
+  context.history?.cut();
   const meta: SnapshotMeta = {
     format: state.format,
     uuid,
@@ -134,20 +114,18 @@ function freeze(context: CheckpointContext, cursor: CheckpointCursor, pages: Pag
     timerCount: timers.size,
     runCount: runs.size,
     historyCount: state.historyCount,
-    historyBytes: 0,
-    serial: cursor.serial + 1,
+    serial: serial + 1,
     writtenAtMs: clock.nowMs(),
     workerCount: work.workers.length,
     requestCount: work.requests.length,
     ...(context.members !== undefined && { members: context.members() }),
   };
-  return { meta, changes, definitions: definitions.takeChanges(), forgotten: state.history.takeForgotten(), work };
+  return { meta, changes, definitions: definitions.takeChanges(), work };
 }
 
-function unfreeze(state: State, { changes, definitions, forgotten }: Frozen): void {
+function unfreeze(state: State, { changes, definitions }: Frozen): void {
   state.changes.thaw(changes, false);
   state.definitions.returnChanges(definitions);
-  state.history.returnForgotten(forgotten);
 }
 
 function writeWork(batch: SnapshotBatch, work: FrozenWork): void {
@@ -186,34 +164,19 @@ async function writePages(
   }
 }
 
-/** Removes written rows from memory, unless their timer was forgotten meanwhile. */
-async function dropWritten(state: State, { written, positions }: HistoryWriter, slice: TimeSlice): Promise<void> {
-  const { timers, history } = state;
-  for (const { slot, reference, lastRow, positionsEnd } of written) {
-    if (timers.reference(slot) === reference) {
-      // Newer rows may have replaced some written ones. They replace the oldest, so the last ones are left.
-      const firstInMemory = timers.historyCount.get(slot) - history.lengthOf(slot) + 1;
-      history.dropOldest(slot, positions, positionsEnd - Math.max(0, lastRow - firstInMemory + 1), positionsEnd);
-    }
-    if (slice.spend(rowBytes)) await slice.next();
-  }
-}
-
 /** Writes each frozen page once: when the checkpoint reaches it, or before `apply` changes it. */
 class PageWriter {
   readonly #state: State;
   readonly #batch: SnapshotBatch;
-  readonly #history: HistoryWriter;
   readonly #bytes = new ByteWriter();
   readonly #encoder: PageEncoder;
   readonly backlogs: RunBacklogs;
   #largePayloads: ReadonlySet<number> = new Set();
   #failure: unknown;
 
-  constructor(state: State, batch: SnapshotBatch, history: HistoryWriter, backlogs: RunBacklogs) {
+  constructor(state: State, batch: SnapshotBatch, backlogs: RunBacklogs) {
     this.#state = state;
     this.#batch = batch;
-    this.#history = history;
     this.backlogs = backlogs;
     this.#encoder = new PageEncoder(state, this.#bytes, backlogs);
   }
@@ -260,7 +223,6 @@ class PageWriter {
     const end = Math.min((page + 1) * slotsPerPage, this.#state.timers.slotCount);
     for (let slot = page * slotsPerPage; slot < end; slot++) {
       if (this.#largePayloads.has(slot) && !large.has(slot)) this.#batch.remove(payloadKeyOf(slot));
-      this.#history.write(slot);
     }
   }
 }

@@ -7,7 +7,6 @@ import type { Base, Damage } from "../journal/base.ts";
 import { readJournal } from "../journal/reader.ts";
 import { decide, type FactsOf, sourceTable } from "../journal/recovery-table.ts";
 import type { Disk, SnapshotStore } from "../ports.ts";
-import { readDamage } from "./damage.ts";
 import { loadSnapshot, readMeta } from "./load.ts";
 import type { SnapshotMeta } from "./meta.ts";
 import { storeKinds } from "./snapshot-files.ts";
@@ -28,8 +27,6 @@ export interface JournalBeside {
 export interface LoadedState {
   readonly state: State;
   readonly meta: SnapshotMeta | undefined;
-  /** Whether damaged history was dropped. */
-  readonly isInPart: boolean;
 }
 
 /** A generation that was loaded. */
@@ -44,15 +41,15 @@ export interface Generation<Opened> {
 export interface Generations<Newest, Older> {
   readonly directory: string;
   readonly disk: Disk;
-  /** Opens the newest snapshot, if there is one. With `isInPart` its history may be damaged. */
-  newest(isInPart: boolean): Promise<Generation<Newest>>;
+  /** Opens the newest snapshot, if there is one. */
+  newest(): Promise<Generation<Newest>>;
   /** Opens the older generation of a kind; undefined if there is none, or the journal does not continue from it. */
   older(kind: SnapshotStore["kind"]): Promise<Generation<Older> | undefined>;
 }
 
 /** The chosen generation. `cause` is the fault of the newest, and `damage` that of the journal after the chosen one, if they were found. */
 export type Choice<Newest, Older> = { readonly cause: unknown; readonly damage?: Damage | undefined } & (
-  | { readonly kind: "newest" | "newest-in-part"; readonly opened: Newest }
+  | { readonly kind: "newest"; readonly opened: Newest }
   | { readonly kind: "older-snapshot"; readonly opened: Older }
   | { readonly kind: "journal" }
 );
@@ -93,30 +90,22 @@ export async function chooseGeneration<Newest, Older>(
     if (decision === "journal" && fact !== "missing") return { kind: "journal", cause, damage };
     if (newest === undefined) throw cause;
     kept = newest;
-    return { kind: decision === "newest-in-part" ? decision : "newest", opened: newest.opened, cause };
+    return { kind: "newest", opened: newest.opened, cause };
   } finally {
     for (const one of [newest, older]) if (one !== kept) await one?.close();
   }
 }
 
-/** The state of the newest snapshot, its fault, and as much of it as can be loaded. */
+/** The state of the newest snapshot, and its fault. */
 async function examineNewest<Newest>(
   generations: Generations<Newest, unknown>,
 ): Promise<{ readonly fact: SourceFacts["newest"]; readonly newest?: Generation<Newest>; readonly cause?: unknown }> {
   try {
-    const newest = await generations.newest(false);
+    const newest = await generations.newest();
     return { fact: newest.base === undefined ? "missing" : "whole", newest };
   } catch (cause) {
     if (isKronError(cause, "KRON_SNAPSHOT_FOREIGN")) return { fact: "foreign", cause };
     if (!isUnusable(cause)) throw cause;
-    try {
-      const newest = await generations.newest(true);
-      if (newest.base !== undefined) return { fact: "history", newest, cause };
-      await newest.close();
-    } catch (error) {
-      // More than history is damaged. The first error says more.
-      if (!isUnusable(error) && !isKronError(error, "KRON_SNAPSHOT_FOREIGN")) throw error;
-    }
     return { fact: "damaged", cause };
   }
 }
@@ -152,25 +141,18 @@ export function isUnusable(error: unknown): boolean {
 
 /**
  * Loads the state in `store`. Throws `KRON_SNAPSHOT_FOREIGN` for a snapshot of another journal, and `KRON_DATA_VERSION`. Throws
- * `KRON_SNAPSHOT_CORRUPT` for damage, and if the store is empty but the journal no longer has its beginning. Unless `isInPart`, it also
- * throws while another source may have the damaged history.
+ * `KRON_SNAPSHOT_CORRUPT` for damage, and if the store is empty but the journal no longer has its beginning.
  */
-export function loadState(
-  store: SnapshotStore | undefined,
-  limits: StateLimits,
-  journal: JournalBeside,
-  isInPart = false,
-): LoadedState {
+export function loadState(store: SnapshotStore | undefined, limits: StateLimits, journal: JournalBeside): LoadedState {
   const state = journal.state ?? new State(limits);
   const meta = store === undefined ? undefined : readMeta(store);
   if (store === undefined || meta === undefined) {
     if (journal.firstIndex > 1) throw missing(journal.firstIndex - 1);
-    return { state, meta: undefined, isInPart };
+    return { state, meta: undefined };
   }
   checkOwner(meta, journal);
-  const isGivenUp = isInPart || readDamage(store);
   if (journal.state === undefined) loadSnapshot(store, meta, state);
-  return { state, meta, isInPart: isGivenUp };
+  return { state, meta };
 }
 
 /**

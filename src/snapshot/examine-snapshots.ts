@@ -6,12 +6,9 @@
 import { isKronError } from "../core/errors.ts";
 import { digest } from "../core/state/digest.ts";
 import type { State } from "../core/state/state.ts";
-import { crc32 } from "../journal/crc32.ts";
 import type { SnapshotStore } from "../ports.ts";
-import { ByteReader } from "./byte-codec.ts";
 import { connects, isUnusable, type JournalBeside, loadState } from "./choose-snapshot.ts";
-import { chunkFinishedAtMs, decodeChunk } from "./history-codec.ts";
-import { chunkKeysBytes, everything, isHistoryKey, isTimeKey, readChunkKey, timeKeyOf } from "./keys.ts";
+import { everything } from "./keys.ts";
 import { readMeta } from "./load.ts";
 import type { SnapshotMeta } from "./meta.ts";
 import { openForReading, type ReadingContext, readSettled } from "./read-snapshot.ts";
@@ -29,7 +26,8 @@ export interface ExaminedSnapshot {
   readonly meta: SnapshotMeta | undefined;
   /** The digest of its state; undefined if it cannot be loaded. */
   readonly digest: string | undefined;
-  readonly verified: VerifiedSnapshot | undefined;
+  /** The number of its values, whose checksums are all right, and their size with their keys. */
+  readonly verified?: { readonly values: number; readonly bytes: number };
 }
 
 /** All snapshot files, the newest generation first, LMDB before the plain file. */
@@ -91,88 +89,18 @@ async function examineFile(
     store = await openForReading(path, kind, context);
     meta = readMeta(store);
     const { state } = loadState(store, context.limits, journal);
-    if (meta === undefined) return { ...file, error: undefined, meta, digest: undefined, verified: undefined };
-    return { ...file, error: undefined, meta, digest: digest(state), verified: verifySnapshot(store, meta, state) };
+    if (meta === undefined) return { ...file, error: undefined, meta, digest: undefined };
+    const verified = { values: 0, bytes: 0 };
+    store.visit(everything, (key, value) => {
+      verified.values += 1;
+      verified.bytes += key.length + value.length;
+      return true;
+    });
+    return { ...file, error: undefined, meta, digest: digest(state), verified };
   } catch (error) {
     if (!isUnusable(error) && !isKronError(error, "KRON_SNAPSHOT_FOREIGN")) throw error;
-    return { ...file, error, meta, digest: undefined, verified: undefined };
+    return { ...file, error, meta, digest: undefined };
   } finally {
     await store?.close();
   }
-}
-
-interface VerifiedSnapshot {
-  /** The number of values with a good checksum, and their size with their keys. */
-  readonly values: number;
-  readonly bytes: number;
-  readonly historyRows: number;
-  /** The size of all chunks of history, with their keys. */
-  readonly historyBytes: number;
-  readonly problems: readonly string[];
-}
-
-const problemsKept = 20;
-
-/** Sums over chunks of history, once from the chunks and once from their index. Equal sets have equal sums. */
-interface Tally {
-  count: number;
-  bytes: number;
-  /** The sum of the checksums of their time keys. */
-  sum: number;
-}
-
-/**
- * Checks the parts of a snapshot that loading does not read: the checksum of each value, the chunks of history, and that their index by
- * time has the same content.
- */
-function verifySnapshot(store: SnapshotStore, meta: SnapshotMeta, { timers }: State): VerifiedSnapshot {
-  const problems: string[] = [];
-  const chunks: Tally = { count: 0, bytes: 0, sum: 0 };
-  const times: Tally = { count: 0, bytes: 0, sum: 0 };
-  let [values, bytes, historyRows] = [0, 0, 0];
-  let last = { reference: -1, lastRow: 0 };
-  const report = (message: string): void => {
-    if (problems.length < problemsKept) problems.push(message);
-  };
-  const takeChunk = (key: Uint8Array, value: Uint8Array): void => {
-    const { reference, lastRow } = readChunkKey(key);
-    const name = `The chunk of history of reference ${reference} up to row ${lastRow}`;
-    const finishedAtMs = chunkFinishedAtMs(new ByteReader(value, name));
-    const rows = decodeChunk(new ByteReader(value, name));
-    historyRows += rows.length;
-    const before = reference === last.reference ? last.lastRow : 0;
-    if (rows.length === 0 || lastRow - rows.length < before) report(`${name} overlaps the one before it`);
-    if (rows.at(-1)?.finishedAtMs !== finishedAtMs) report(`${name} says another time than its newest row`);
-    const slot = timers.resolve(reference);
-    // Rows of a forgotten timer are dropped later.
-    if (slot !== undefined && lastRow > timers.historyCount.get(slot)) report(`${name} is ahead of its timer`);
-    last = { reference, lastRow };
-    tally(chunks, timeKeyOf(finishedAtMs, reference, lastRow), value.length + chunkKeysBytes);
-  };
-  try {
-    store.visit(everything, (key, value) => {
-      values += 1;
-      bytes += key.length + value.length;
-      if (isTimeKey(key)) tally(times, key, new ByteReader(value, "A time of history").number());
-      else if (isHistoryKey(key)) takeChunk(key, value);
-      return true;
-    });
-    if (chunks.count !== times.count || chunks.bytes !== times.bytes || chunks.sum !== times.sum) {
-      const found = `${times.count} of ${times.bytes} bytes`;
-      report(`${chunks.count} chunks of history take ${chunks.bytes} bytes, the index by time has others: ${found}`);
-    }
-    if (chunks.bytes !== meta.historyBytes) {
-      report(`Chunks of history take ${chunks.bytes} bytes, the snapshot says ${meta.historyBytes}`);
-    }
-  } catch (error) {
-    if (!isKronError(error, "KRON_SNAPSHOT_CORRUPT")) throw error;
-    problems.push(error.message);
-  }
-  return { values, bytes, historyRows, historyBytes: chunks.bytes, problems };
-}
-
-function tally(into: Tally, timeKey: Uint8Array, bytes: number): void {
-  into.count += 1;
-  into.bytes += bytes;
-  into.sum += crc32(timeKey, 0, timeKey.length);
 }

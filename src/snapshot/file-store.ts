@@ -7,7 +7,7 @@ import { createHash } from "node:crypto";
 import { dirname } from "node:path";
 import { codeOf } from "../core/errors.ts";
 import { quietly, removeIfThere, synced, writeFully } from "../journal/files.ts";
-import type { Clock, Disk, FileHandle, SkipDamaged, SnapshotBatch, SnapshotRange, SnapshotStore } from "../ports.ts";
+import type { Clock, Disk, FileHandle, SnapshotBatch, SnapshotRange, SnapshotStore } from "../ports.ts";
 import { TimeSlice } from "../system/time-slice.ts";
 import { OneAtATime } from "./one-at-a-time.ts";
 import { openPagesFile, type PagesFile, PagesWriter, placeFile } from "./pages-file.ts";
@@ -19,9 +19,6 @@ import { discard, nextPath } from "./snapshot-files.ts";
 export interface FileStoreOptions {
   readonly disk: Disk;
   readonly clock: Clock;
-  readonly skipDamaged?: SkipDamaged | undefined;
-  /** Whether to open a damaged file too, for the values that are still good. */
-  readonly isInPart?: boolean;
 }
 
 /**
@@ -31,8 +28,8 @@ export interface FileStoreOptions {
  * Rejects with `KRON_SNAPSHOT_CORRUPT`, `KRON_DATA_VERSION`, or `KRON_SNAPSHOT_FAILED`.
  */
 export async function openFileStore(path: string, options: FileStoreOptions): Promise<SnapshotStore> {
-  const { disk, clock, isInPart } = options;
-  const file = disk.exists(path) ? await openPagesFile(disk, clock, path, isInPart) : undefined;
+  const { disk, clock } = options;
+  const file = disk.exists(path) ? await openPagesFile(disk, clock, path) : undefined;
   return new FileStore(path, options, file);
 }
 
@@ -42,11 +39,9 @@ class FileStore implements SnapshotStore {
   readonly #disk: Disk;
   readonly #clock: Clock;
   readonly #turn: OneAtATime;
-  readonly #skipDamaged: SkipDamaged | undefined;
   #file: PagesFile | undefined;
 
-  constructor(path: string, { disk, clock, skipDamaged }: FileStoreOptions, file: PagesFile | undefined) {
-    this.#skipDamaged = skipDamaged;
+  constructor(path: string, { disk, clock }: FileStoreOptions, file: PagesFile | undefined) {
     this.#path = path;
     this.#disk = disk;
     this.#clock = clock;
@@ -66,7 +61,7 @@ class FileStore implements SnapshotStore {
 
   visit(range: SnapshotRange, visit: (key: Uint8Array, value: Uint8Array) => boolean): void {
     this.#turn.requireOpen();
-    this.#file?.visit(range, visit, this.#skipDamaged);
+    this.#file?.visit(range, visit);
   }
 
   write(fill: (batch: SnapshotBatch) => Promise<void>): Promise<void> {

@@ -1,5 +1,5 @@
 /**
- * Decides when to write a checkpoint: after a number of changes, bytes of journal or minutes, when much history is in memory, on request,
+ * Decides when to write a checkpoint: after a number of changes, bytes of journal or minutes, on request,
  * and at the end. After a checkpoint it copies the older generation, and drops segments of the journal that no generation needs.
  *
  *     journal    ├── sealed ──┼── sealed ──┼── sealed ──┼── active ──▶
@@ -12,13 +12,14 @@
 import { assert } from "../core/assert.ts";
 import { isKronError, KronError } from "../core/errors.ts";
 import { doubledMs } from "../core/retry.ts";
-import type { Retention } from "../core/state/retention.ts";
 import type { State } from "../core/state/state.ts";
 import type { CancelWait, CheckpointTriggers, Clock, Logger, Progress, SnapshotStore } from "../ports.ts";
 import { lazily } from "../system/own-file.ts";
 import { waitMsMax } from "../system/system.ts";
-import type { CheckpointCursor } from "./checkpoint.ts";
-import { damagedHistory, HistoryDamage } from "./damage.ts";
+import { TimeSlice } from "../system/time-slice.ts";
+import type { CheckpointedHistory } from "./checkpoint.ts";
+import { everything } from "./keys.ts";
+import { visitInSlices } from "./open-store.ts";
 import type { ReportSnapshot } from "./problems.ts";
 
 const checkpointCode = lazily(() => import("./checkpoint.ts"));
@@ -43,7 +44,7 @@ export interface KeeperContext {
   readonly store: SnapshotStore;
   readonly journal: CheckpointedJournal;
   readonly clock: Clock;
-  readonly retention: Retention;
+  readonly history?: CheckpointedHistory | undefined;
   readonly triggers: CheckpointTriggers;
   /** The path of the older generation for a kind of store. */
   olderPath(kind: SnapshotStore["kind"]): string;
@@ -53,13 +54,13 @@ export interface KeeperContext {
   readonly progress?: Progress | undefined;
   /** Is told of checkpoints, at the level `debug`. */
   readonly logger?: Pick<Logger, "debug"> | undefined;
-  readonly damage?: HistoryDamage;
   /** Whether the start has skipped damage in the journal. The older generation may need those entries, so a new one is made. */
   readonly isJournalDamaged?: boolean;
 }
 
 interface CheckpointBeginning {
-  readonly cursor: CheckpointCursor;
+  /** The number of checkpoints so far. */
+  readonly serial: number;
   readonly index: number;
   readonly recordCount: number;
 }
@@ -70,9 +71,7 @@ const pauseMsMax = 600_000;
 /** Writes checkpoints, one at a time. */
 export class CheckpointKeeper {
   readonly #context: KeeperContext;
-  readonly #historyRowsMax: number;
-  readonly #damage: HistoryDamage;
-  #cursor: CheckpointCursor;
+  #serial: number;
   #lastIndex: number;
   #lastRecords: number;
   #lastBytes = 0;
@@ -88,12 +87,10 @@ export class CheckpointKeeper {
 
   constructor(context: KeeperContext, begin: CheckpointBeginning) {
     this.#context = context;
-    this.#damage = context.damage ?? new HistoryDamage();
     this.#needsOlder = context.isJournalDamaged === true;
-    this.#cursor = begin.cursor;
+    this.#serial = begin.serial;
     this.#lastIndex = begin.index;
     this.#lastRecords = begin.recordCount;
-    this.#historyRowsMax = Math.ceil(context.state.history.limits.rowsMax / 2);
   }
 
   /** Whether a checkpoint is being written. */
@@ -168,12 +165,14 @@ export class CheckpointKeeper {
     this.#stop();
     await this.#running?.catch(() => undefined);
     if (this.#context.state.appliedIndex > this.#lastIndex) await this.#runReported(false);
+    await this.#context.history?.close();
   }
 
   /** Ends without a last checkpoint. */
   async abandon(): Promise<void> {
     this.#stop();
     await this.#running?.catch(() => undefined);
+    await this.#context.history?.close();
   }
 
   /** The longest waiting caller continues first. The others find another checkpoint running and wait again. */
@@ -195,8 +194,7 @@ export class CheckpointKeeper {
     return (
       this.#needsOlder ||
       state.recordCount - this.#lastRecords >= triggers.records ||
-      journal.writtenBytes - this.#lastBytes >= triggers.bytes ||
-      state.history.rowCount >= this.#historyRowsMax
+      journal.writtenBytes - this.#lastBytes >= triggers.bytes
     );
   }
 
@@ -230,30 +228,30 @@ export class CheckpointKeeper {
   }
 
   async #write(isCompacting: boolean): Promise<void> {
-    const { state, store, journal, clock, retention, triggers, progress, logger } = this.#context;
+    const { state, store, journal, clock, history, triggers, progress, logger } = this.#context;
     const beganMs = clock.monotonicMs();
     const bytes = journal.writtenBytes;
     const context = {
       state,
       store,
       clock,
-      retention,
+      history,
       uuid: journal.uuid,
       synced: (index: number) => journal.synced(index),
       members: this.#context.members,
-      damage: this.#damage,
       progress,
     };
     // Loaded by the first checkpoint, as a start should not have to wait for it.
     const { writeCheckpoint } = await checkpointCode();
-    const { meta, next } = await writeCheckpoint(context, this.#cursor);
+    // History is dropped also if the checkpoint fails, as that may be for lack of space.
+    const meta = await writeCheckpoint(context, this.#serial).finally(() => this.#dropHistory());
     const tookMs = Math.round(clock.monotonicMs() - beganMs);
     const entries = meta.appliedIndex - this.#lastIndex;
     logger?.debug(
       { snapshotIndex: meta.appliedIndex, entries, bytes: store.bytes, tookMs },
       "A checkpoint was written",
     );
-    this.#cursor = next;
+    this.#serial = meta.serial;
     this.#lastIndex = meta.appliedIndex;
     this.#lastRecords = meta.recordCount;
     this.#lastBytes = bytes;
@@ -266,24 +264,21 @@ export class CheckpointKeeper {
     // Otherwise a copy should free at least as much space as it takes.
     if (!isWanted && journal.sealedBytes < Math.max(triggers.bytes, store.bytes)) return;
     // After segments were dropped, the copy is the only source, so it is checked first.
-    await this.#damage.check(store, clock);
-    if (this.#damage.isToMend && !(await this.#giveUp())) {
-      if (isCompacting) throw damagedHistory();
-      return;
-    }
+    await visitInSlices(store, everything, new TimeSlice(clock));
     progress?.begin("copying the snapshot", "bytes");
     await store.copyTo(this.#context.olderPath(store.kind));
     logger?.debug({ snapshotIndex: meta.appliedIndex }, "The snapshot was copied, so older entries can be removed");
     await journal.dropBefore(meta.appliedIndex + 1, bytes);
   }
 
-  /** Accepts the loss of damaged history if the disk is full. Returns whether it did. */
-  async #giveUp(): Promise<boolean> {
-    const { store, report } = this.#context;
-    if (!this.#isMakingRoom) return false;
-    this.#damage.giveUp();
-    await store.write(async (batch) => this.#damage.write(batch));
-    report({ kind: "history-lost", cause: damagedHistory() });
-    return true;
+  /** A failure is reported, and must not keep the journal from being dropped. */
+  async #dropHistory(): Promise<void> {
+    const { state, history, clock, report } = this.#context;
+    try {
+      // Uses the settled time: rows dropped as too old would not return when the clock is corrected.
+      await history?.dropOld(state.lived.settledMs(state.atMs, clock.nowMs()));
+    } catch (cause) {
+      if (!isKronError(cause, "KRON_STOPPED")) report({ kind: "history-not-dropped", cause });
+    }
   }
 }

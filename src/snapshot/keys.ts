@@ -3,12 +3,11 @@
  *
  *     01                                                  meta: the index and time of the snapshot
  *     02                                                  workers and handled requests
- *     03                                                  only with damaged history, see `damage.ts`
  *     10 number:6                                         a definition
  *     20 page:4                                           the timers of 32 slots
  *     30 slot:4                                           a payload too large for its page
- *     40 reference:7 last row:6                           history of a timer, a chunk of rows
- *     50 finishedAtMs:7 reference:7 last row:6            the same chunk by time; the value is empty
+ *     40 series:1 last row:7                              only in backups: a block of history
+ *     41                                                  only in backups: what history has dropped
  */
 
 import { KronError } from "../core/errors.ts";
@@ -17,15 +16,14 @@ import type { SnapshotRange } from "../ports.ts";
 const kind = {
   meta: 0x01,
   work: 0x02,
-  damage: 0x03,
   definition: 0x10,
   page: 0x20,
   payload: 0x30,
   history: 0x40,
-  time: 0x50,
+  dropped: 0x41,
 } as const;
 /** Kinds of keys that form a range. */
-export type KeyKind = Exclude<keyof typeof kind, "meta" | "work" | "damage">;
+export type KeyKind = Exclude<keyof typeof kind, "meta" | "work" | "dropped">;
 
 /** The key of the meta value. */
 export const metaKey: Uint8Array = Uint8Array.of(kind.meta);
@@ -33,21 +31,13 @@ export const metaKey: Uint8Array = Uint8Array.of(kind.meta);
 /** The key of workers and requests. */
 export const workKey: Uint8Array = Uint8Array.of(kind.work);
 
-/** The key of the mark for damaged history. */
-export const damageKey: Uint8Array = Uint8Array.of(kind.damage);
+/** The key of what history has dropped, in a backup. */
+export const droppedKey: Uint8Array = Uint8Array.of(kind.dropped);
 
-/** Whether a key is one of the two of a chunk of history. */
+/** Whether a key belongs to the history of a backup. */
 export function isHistoryKey(key: Uint8Array): boolean {
-  return key[0] === kind.history || isTimeKey(key);
+  return key[0] === kind.history || key[0] === kind.dropped;
 }
-
-/** Whether a key is that of a chunk by time. */
-export function isTimeKey(key: Uint8Array): boolean {
-  return key[0] === kind.time;
-}
-
-/** Bytes of the two keys of a chunk of history. */
-export const chunkKeysBytes = 14 + 21;
 
 /** The key of a definition by its number. */
 export function definitionKeyOf(number: number): Uint8Array {
@@ -64,38 +54,16 @@ export function payloadKeyOf(slot: number): Uint8Array {
   return keyOf(kind.payload, slot, 4);
 }
 
-/** The key of the chunk of a timer's history that ends with row `lastRow`. */
-export function chunkKeyOf(reference: number, lastRow: number): Uint8Array {
-  const key = new Uint8Array(14);
-  key[0] = kind.history;
-  writeNumber(key, 1, 7, reference);
-  writeNumber(key, 8, 6, lastRow);
-  return key;
-}
-
-/** The key by which a chunk is found by the time of its newest row. */
-export function timeKeyOf(finishedAtMs: number, reference: number, lastRow: number): Uint8Array {
-  const key = new Uint8Array(21);
-  key[0] = kind.time;
-  writeNumber(key, 1, 7, finishedAtMs);
-  writeNumber(key, 8, 7, reference);
-  writeNumber(key, 15, 6, lastRow);
+/** The key of the block of history that ends with the row `lastN`, in the series with this number. */
+export function blockKeyOf(series: number, lastN: number): Uint8Array {
+  const key = Uint8Array.of(kind.history, series, ...new Uint8Array(7));
+  writeNumber(key, 2, 7, lastN);
   return key;
 }
 
 /** The number in a key of one number: a definition's, a page's or a payload's slot. */
 export function numberOfKey(key: Uint8Array): number {
   return readNumber(key, 1, key.length - 1);
-}
-
-/** The parts of a chunk's key. */
-export function readChunkKey(key: Uint8Array): { reference: number; lastRow: number } {
-  return { reference: readNumber(key, 1, 7), lastRow: readNumber(key, 8, 6) };
-}
-
-/** The parts of a time key. */
-export function readTimeKey(key: Uint8Array): { finishedAtMs: number; reference: number; lastRow: number } {
-  return { finishedAtMs: readNumber(key, 1, 7), reference: readNumber(key, 8, 7), lastRow: readNumber(key, 15, 6) };
 }
 
 /** All keys of a kind. */
@@ -109,11 +77,6 @@ export const definitionsAndPages: SnapshotRange = { from: allOf("definition").fr
 /** Whether a key is a definition's. */
 export function isDefinitionKey(key: Uint8Array): boolean {
   return key[0] === kind.definition;
-}
-
-/** The chunks of a timer that end with row `fromRow` or later, and before `toRow`. */
-export function chunksOf(reference: number, fromRow = 0, toRow = 2 ** 48 - 1): { from: Uint8Array; to: Uint8Array } {
-  return { from: chunkKeyOf(reference, fromRow), to: chunkKeyOf(reference, toRow) };
 }
 
 /** All keys. */

@@ -11,7 +11,7 @@ import { copyFile } from "node:fs/promises";
 import { dirname } from "node:path";
 import { KronError } from "../core/errors.ts";
 import { quietly, synced } from "../journal/files.ts";
-import type { Disk, SkipDamaged, SnapshotBatch, SnapshotRange, SnapshotStore } from "../ports.ts";
+import type { Disk, SnapshotBatch, SnapshotRange, SnapshotStore } from "../ports.ts";
 import { lazily } from "../system/own-file.ts";
 import { compareKeys } from "./keys.ts";
 import { checkOpenFile } from "./lmdb-check.ts";
@@ -31,7 +31,6 @@ export interface LmdbStoreOptions {
   readonly disk: Disk;
   /** Whether to refuse writes, for readers without the lock beside a writer. */
   readonly readOnly?: boolean;
-  readonly skipDamaged?: SkipDamaged | undefined;
 }
 
 /**
@@ -109,11 +108,7 @@ class LmdbStore implements SnapshotStore {
     const take = (page: NodePage, index: number, walk: LmdbWalk): boolean => {
       const key = page.key(index);
       const value = openSealed(key, walk.value(page, index));
-      if (value === undefined) {
-        const fault = file.fault("Bad checksum of a value");
-        if (this.#options.skipDamaged?.(key, fault) === true) return true;
-        throw fault;
-      }
+      if (value === undefined) throw file.fault("Bad checksum of a value");
       try {
         return visit(key, value);
       } catch (error) {

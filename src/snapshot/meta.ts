@@ -25,8 +25,6 @@ export interface SnapshotMeta {
   readonly runCount: number;
   /** Rows of history so far. */
   readonly historyCount: number;
-  /** The size of all chunks of history, with their keys. */
-  readonly historyBytes: number;
   /** Number of checkpoints so far. */
   readonly serial: number;
   /** Wall-clock time of the checkpoint. */
@@ -53,7 +51,6 @@ const names = [
   "timerCount",
   "runCount",
   "historyCount",
-  "historyBytes",
   "serial",
   "writtenAtMs",
   "workerCount",

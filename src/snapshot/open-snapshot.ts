@@ -7,9 +7,7 @@
 import type { State, StateLimits } from "../core/state/state.ts";
 import { corruptError } from "../journal/base.ts";
 import type { Clock, Disk, SnapshotStore } from "../ports.ts";
-import type { CheckpointCursor } from "./checkpoint.ts";
 import { chooseGeneration, type JournalBeside, type LoadedState, loadState } from "./choose-snapshot.ts";
-import { damagedHistory, HistoryDamage } from "./damage.ts";
 import { readMeta } from "./load.ts";
 import { openKind, openStore, type StoreWish } from "./open-store.ts";
 import type { ReportSnapshot } from "./problems.ts";
@@ -24,8 +22,6 @@ export interface SnapshotContext {
   readonly wish: StoreWish;
   readonly limits: StateLimits;
   readonly report: ReportSnapshot;
-  /** Whether all history is checked first, so that damaged rows are restored from another source. */
-  readonly isThorough?: boolean;
 }
 
 /** A snapshot to continue from. */
@@ -34,12 +30,12 @@ export interface OpenedSnapshot {
   readonly state: State;
   /** The entry that the journal must continue from; undefined for its beginning. */
   readonly base: { readonly index: number; readonly term: number; readonly uuid: Uint8Array } | undefined;
-  readonly cursor: CheckpointCursor;
+  /** The number of checkpoints so far. */
+  readonly serial: number;
   /** In a cluster: its members as of the snapshot. */
   readonly members: Uint8Array | undefined;
   readonly index: number;
   readonly recordCount: number;
-  readonly damage: HistoryDamage;
 }
 
 /**
@@ -51,8 +47,8 @@ export async function openSnapshot(context: SnapshotContext, journal: JournalBes
   const generations = {
     directory,
     disk,
-    newest: async (isInPart: boolean) => {
-      const opened = await open(context, journal, isInPart);
+    newest: async () => {
+      const opened = await open(context, journal);
       return { opened, base: opened.base, close: () => opened.store.close() };
     },
     older: async (kind: SnapshotStore["kind"]) => {
@@ -64,11 +60,10 @@ export async function openSnapshot(context: SnapshotContext, journal: JournalBes
   const choice = await chooseGeneration(generations, journal);
   // The start would be refused, so no file is set aside.
   if (choice.damage !== undefined) throw corruptError(directory, choice.damage);
-  if (choice.kind === "newest-in-part") context.report({ kind: "history-lost", cause: choice.cause });
   if (choice.kind === "journal") replace(context, choice.cause, choice.kind);
   else if (choice.kind === "older-snapshot") await putBack(context, choice.opened, choice.cause);
   else return choice.opened;
-  return await open(context, journal, false);
+  return await open(context, journal);
 }
 
 /** Replaces the newest snapshot by the older generation. */
@@ -83,40 +78,28 @@ async function putBack(context: SnapshotContext, kind: SnapshotStore["kind"], ca
   }
 }
 
-async function open(context: SnapshotContext, journal: JournalBeside, isInPart: boolean): Promise<OpenedSnapshot> {
-  const { directory, disk, clock, wish, limits, report, isThorough = false } = context;
-  const damage = new HistoryDamage(report);
-  // The choice reports this damage, once it knows whether another source has the rows.
-  if (isInPart) damage.giveUp();
+async function open(context: SnapshotContext, journal: JournalBeside): Promise<OpenedSnapshot> {
+  const { directory, disk, clock, wish, limits, report } = context;
   const store = await openStore(directory, {
     disk,
     clock,
     wish,
-    isInPart,
-    skipDamaged: damage.skipDamaged,
     age: (one) => readMeta(one)?.appliedIndex ?? 0,
     onPlainFile: (reason) => report({ kind: "snapshot-in-plain-file", reason }),
   });
   try {
-    const loaded = loadState(store, limits, journal, isInPart);
-    if (loaded.isInPart) damage.giveUp();
-    else if (isThorough) await damage.check(store, clock);
-    if (isThorough && damage.isToMend) throw damagedHistory();
-    return openedFrom(store, loaded, damage);
+    return openedFrom(store, loadState(store, limits, journal));
   } catch (error) {
     await store.close();
     throw error;
   }
 }
 
-function openedFrom(store: SnapshotStore, { state, meta }: LoadedState, damage: HistoryDamage): OpenedSnapshot {
-  if (meta === undefined) {
-    const cursor = { serial: 0, historyBytes: 0, sweepFrom: undefined };
-    return { store, state, base: undefined, cursor, members: undefined, index: 0, recordCount: 0, damage };
-  }
-  const { appliedIndex: index, appliedTerm: term, uuid, serial, historyBytes, recordCount, members } = meta;
-  const cursor = { serial, historyBytes, sweepFrom: undefined };
-  return { store, state, base: { index, term, uuid }, cursor, members, index, recordCount, damage };
+function openedFrom(store: SnapshotStore, { state, meta }: LoadedState): OpenedSnapshot {
+  if (meta === undefined)
+    return { store, state, base: undefined, serial: 0, members: undefined, index: 0, recordCount: 0 };
+  const { appliedIndex: index, appliedTerm: term, uuid, serial, recordCount, members } = meta;
+  return { store, state, base: { index, term, uuid }, serial, members, index, recordCount };
 }
 
 function replace(context: SnapshotContext, cause: unknown, rebuiltFrom: "older-snapshot" | "journal"): void {

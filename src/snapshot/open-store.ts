@@ -15,7 +15,6 @@ import { quietly, removeIfThere } from "../journal/files.ts";
 import type { Disk, SnapshotBatch, SnapshotRange, SnapshotStore } from "../ports.ts";
 import { lazily } from "../system/own-file.ts";
 import { TimeSlice } from "../system/time-slice.ts";
-import { visitInSlices } from "./damage.ts";
 import type { FileStoreOptions } from "./file-store.ts";
 import { keyBytesMax } from "./keys.ts";
 import { type LmdbStoreOptions, openLmdbStore } from "./lmdb-store.ts";
@@ -223,4 +222,25 @@ async function copyAll(
     return true;
   });
   await visitInSlices(from, all, slice, (key, value) => batch.put(key, value));
+}
+
+/** Calls `take` with each pair of `range`, a slice at a time. Rejects as `visit` throws. */
+export async function visitInSlices(
+  store: SnapshotStore,
+  range: SnapshotRange,
+  slice: TimeSlice,
+  take: (key: Uint8Array, value: Uint8Array) => void = () => undefined,
+): Promise<void> {
+  let next: Uint8Array | undefined = range.from;
+  while (next !== undefined) {
+    let last: Uint8Array | undefined;
+    store.visit({ from: next, to: range.to }, (key, value) => {
+      take(key, value);
+      if (!slice.spend(key.length + value.length)) return true;
+      last = Uint8Array.from([...key, 0]);
+      return false;
+    });
+    next = last;
+    await slice.next();
+  }
 }

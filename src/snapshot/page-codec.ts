@@ -4,7 +4,7 @@
  *     page   version, then a row per slot up to the last one in use
  *     row    0, generation, position in the free list                     an empty slot
  *            1, bits:4, id, a number per bit set, [retiredBy], [tags], [extras]   a timer
- *     extras [payload or null, retries or null], count of live runs, each run as a block
+ *     extras [payload or null, retries or null, last error?], count of live runs, each run as a block
  *
  * Most numbers of most timers are 0 and cost a bit; times take six bytes.
  */
@@ -79,9 +79,11 @@ export class PageEncoder {
     const isLarge = timers.payloads.hasLarge(slot);
     if (isLarge) onLargePayload(slot, packCopy(payload));
     const retries = timers.retryNumbers(slot);
+    const error = timers.lastErrors.get(slot);
     const live = runs.ofSlot(slot);
     const retiredBy = retired.get(slot);
-    const hasExtras = (payload !== undefined && !isLarge) || retries.length > 0 || live.length > 0;
+    const hasExtras =
+      (payload !== undefined && !isLarge) || retries.length > 0 || error !== undefined || live.length > 0;
     let bits = (retiredBy === undefined ? 0 : bit.retired) | (hasExtras ? bit.extras : 0) | (isLarge ? bit.payload : 0);
     if (timers.tags.has(slot)) bits |= bit.tags;
     for (let i = 0; i < numbers.length; i++) if (numbers[i] !== 0) bits |= 1 << i;
@@ -92,7 +94,8 @@ export class PageEncoder {
     if (retiredBy !== undefined) writer.number(retiredBy);
     if (timers.tags.has(slot)) this.#block(timers.ownTags(slot));
     if (!hasExtras) return;
-    this.#block([isLarge || payload === undefined ? null : payload, retries.length === 0 ? null : retries]);
+    const extras = [isLarge || payload === undefined ? null : payload, retries.length === 0 ? null : retries];
+    this.#block(error === undefined ? extras : [...extras, error]);
     writer.number(live.length);
     if (live.length > this.#backlogs.runsMax) this.#backlogs.add(slot, live, writer.length);
     else for (const run of live) writer.block(packRun(run));
@@ -185,7 +188,8 @@ export class PageDecoder {
     // A small payload of a timer without retries is stored without decoding it.
     const mayBePlain = bytes[start] === 0x92 && bytes[end - 1] === 0xc0;
     if (!mayBePlain || !timers.payloads.restore(slot, reader.view, start + 1, end - 1)) {
-      const [payload, retries] = asArray(reader.unpack(start, length), 2, reader);
+      const [payload, retries, error] = asArray(reader.unpack(start, length), 2, reader, 3);
+      if (error !== undefined) timers.lastErrors.set(slot, asArray(error, 4, reader, 5) as unknown as LoggedError);
       if (payload !== null) restorePayload(this.#state, slot, payload, false);
       if (retries !== null) timers.restoreRetries(slot, asArray(retries, undefined, reader) as number[]);
     }
@@ -258,7 +262,7 @@ function decodeRun(slot: number, timer: number, fields: readonly unknown[], read
 }
 
 /** Attempts that ended badly, as arrays for msgpack. */
-export function encodeFailures(failures: readonly AttemptRecord[]): unknown[] {
+function encodeFailures(failures: readonly AttemptRecord[]): unknown[] {
   return failures.map(({ attempt, outcome, endedAtMs, tookUs, error, worker, ending, token }) => {
     const fields = [attempt, attemptOutcomeCode(outcome), endedAtMs, tookUs, error];
     if (token !== 0) return [...fields, ending, worker, token];
@@ -268,7 +272,7 @@ export function encodeFailures(failures: readonly AttemptRecord[]): unknown[] {
 }
 
 /** Reverses `encodeFailures`. Throws `KRON_SNAPSHOT_CORRUPT`. */
-export function decodeFailures(value: unknown, reader: ByteReader): AttemptRecord[] {
+function decodeFailures(value: unknown, reader: ByteReader): AttemptRecord[] {
   return asArray(value, undefined, reader).map((failure) => {
     const [attempt, code, endedAtMs, tookUs, error, ending = null, worker = null, token = 0] = asArray(
       failure,
@@ -293,7 +297,7 @@ export function decodeFailures(value: unknown, reader: ByteReader): AttemptRecor
 }
 
 /** `value` if it is an array (of `length` to `lengthMax` elements). Throws `KRON_SNAPSHOT_CORRUPT`. */
-export function asArray(
+function asArray(
   value: unknown,
   length: number | undefined,
   reader: ByteReader,

@@ -5,7 +5,7 @@ import { dirname } from "node:path";
 import type { KronError } from "../core/errors.ts";
 import { laterVersionError } from "../core/format.ts";
 import { removeIfThere, synced, writeFully } from "../journal/files.ts";
-import type { Clock, Disk, FileHandle, SkipDamaged, SnapshotRange } from "../ports.ts";
+import type { Clock, Disk, FileHandle, SnapshotRange } from "../ports.ts";
 import { TimeSlice } from "../system/time-slice.ts";
 import { requireKey } from "./keys.ts";
 import {
@@ -63,7 +63,7 @@ export class PagesFile {
   }
 
   /** As `SnapshotStore.visit`. */
-  visit(range: SnapshotRange, visit: (key: Uint8Array, value: Uint8Array) => boolean, skipDamaged?: SkipDamaged): void {
+  visit(range: SnapshotRange, visit: (key: Uint8Array, value: Uint8Array) => boolean): void {
     const first = firstNotBelow(this.keys, textOfKey(range.from));
     const end = firstNotBelow(this.keys, textOfKey(range.to));
     const step = range.reverse === true ? -1 : 1;
@@ -71,9 +71,8 @@ export class PagesFile {
     for (let index = step > 0 ? first : end - 1; index >= first && index < end; index += step) {
       const key = keyOfText(this.keys[index] as string);
       const value = openSealed(key, read(index));
-      const fault = value === undefined ? this.#fault() : undefined;
-      if (fault !== undefined && skipDamaged?.(key, fault) !== true) throw fault;
-      if (value !== undefined && !visit(key, value)) return;
+      if (value === undefined) throw this.#fault();
+      if (!visit(key, value)) return;
     }
   }
 
@@ -114,44 +113,34 @@ export class PagesFile {
 }
 
 /**
- * Opens the plain file at `path` after checking all of it. With `isInPart`, damage is accepted, as each value has its
- * own checksum.
+ * Opens the plain file at `path` after checking all of it.
  *
  * Rejects with `KRON_SNAPSHOT_CORRUPT`, `KRON_DATA_VERSION`, or `KRON_SNAPSHOT_FAILED`.
  */
-export async function openPagesFile(disk: Disk, clock: Clock, path: string, isInPart = false): Promise<PagesFile> {
+export async function openPagesFile(disk: Disk, clock: Clock, path: string): Promise<PagesFile> {
   const file = openToRead(disk, path);
   try {
     const bytes = disk.size(file);
-    return new PagesFile(disk, path, file, bytes, await judgeFile(disk, clock, path, file, bytes, isInPart));
+    return new PagesFile(disk, path, file, bytes, await judgeFile(disk, clock, path, file, bytes));
   } catch (error) {
     disk.close(file);
     throw readError(path, error);
   }
 }
 
-async function judgeFile(
-  disk: Disk,
-  clock: Clock,
-  path: string,
-  file: FileHandle,
-  bytes: number,
-  isInPart: boolean,
-): Promise<PagesIndex> {
+async function judgeFile(disk: Disk, clock: Clock, path: string, file: FileHandle, bytes: number): Promise<PagesIndex> {
   if (bytes < headerBytes + footerBytes) throw corruptError(path, `Expected a whole file, got ${bytes} bytes`);
   const hash = createHash("sha256");
   await streamBytes(disk, path, file, bytes - hashBytes, new TimeSlice(clock), (slice) => hash.update(slice));
   const footer = Buffer.alloc(footerBytes);
   readExactly(disk, path, file, footer, bytes - footerBytes);
   const isWhole = hash.digest().equals(footer.subarray(footerBytes - hashBytes));
-  if (!isWhole && !isInPart) throw corruptError(path, "Bad SHA-256");
+  if (!isWhole) throw corruptError(path, "Bad SHA-256");
   const header = new Uint8Array(headerBytes);
   readExactly(disk, path, file, header, 0);
   const judgement = judgeHeader(header);
   if (judgement === "foreign") throw corruptError(path, "Expected a snapshot, got another file");
   if (judgement !== "ours") {
-    // Without the hash, the number may be damaged.
-    if (!isWhole) throw corruptError(path, "Bad SHA-256");
     throw laterVersionError(`a file of version ${judgement.version} at ${path}`);
   }
   const { indexAt, entries } = readFooter(footer);

@@ -17,10 +17,12 @@ export type SnapshotNotice =
       readonly cause: unknown;
       readonly rebuiltFrom: "older-snapshot" | "journal";
     }
-  /** Some history has a wrong checksum. Its other sources are kept, and the next start creates the snapshot again. Reported once. */
-  | { readonly kind: "history-damaged"; readonly cause: unknown }
-  /** Damaged history is lost: no other source has it, or the disk is full. */
+  /** A block of history is damaged, and its rows are left out. Reported once. */
+  | { readonly kind: "history-damaged"; readonly series: string; readonly firstN: number }
+  /** History could not be written for a long time, and took too much memory. */
   | { readonly kind: "history-lost"; readonly cause: unknown }
+  /** Old history could not be removed. The next checkpoint tries again. */
+  | { readonly kind: "history-not-dropped"; readonly cause: unknown }
   /** A checkpoint failed, and will be repeated. Reported once until one succeeds. The journal keeps everything meanwhile. */
   | { readonly kind: "checkpoint-failed"; readonly cause: unknown };
 

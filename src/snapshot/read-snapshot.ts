@@ -15,7 +15,6 @@ import {
   type JournalBeside,
   loadState,
 } from "./choose-snapshot.ts";
-import { everything, isHistoryKey } from "./keys.ts";
 import { LmdbFile } from "./lmdb-file.ts";
 import { readMeta } from "./load.ts";
 import type { SnapshotMeta } from "./meta.ts";
@@ -28,8 +27,6 @@ export interface ReadingContext {
   readonly disk: Disk;
   readonly clock: Clock;
   readonly limits: StateLimits;
-  /** Whether all history is read first, so that another source is chosen when some is damaged. */
-  readonly isThorough?: boolean;
 }
 
 /** An open snapshot file and its meta value. */
@@ -57,19 +54,19 @@ const triesMax = 20;
  * nor the journal alone can be used, `KRON_DATA_VERSION`, `KRON_SNAPSHOT_FOREIGN`, and `KRON_SNAPSHOT_FAILED`.
  */
 export async function readSnapshot(context: ReadingContext, journal: JournalBeside): Promise<ReadSnapshot> {
-  const readNewest = async (isInPart: boolean): Promise<ReadSnapshot> => {
+  const readNewest = async (): Promise<ReadSnapshot> => {
     const store = await openNewest(context.directory, {
       disk: context.disk,
       age: (one) => readMeta(one)?.appliedIndex ?? 0,
-      open: (path, kind) => openForReading(path, kind, context, isInPart),
+      open: (path, kind) => openForReading(path, kind, context),
     });
-    return await load(store, "newest", context, journal, isInPart);
+    return await load(store, "newest", context, journal);
   };
   const choice = await chooseGeneration(
     {
       directory: context.directory,
       disk: context.disk,
-      newest: async (isInPart) => generationOf(await readSettled(context, () => readNewest(isInPart))),
+      newest: async () => generationOf(await readSettled(context, () => readNewest())),
       older: async (kind) => {
         const older = await readOlder(context, kind, journal);
         return older && generationOf(older);
@@ -96,15 +93,8 @@ export async function openForReading(
   path: string,
   kind: SnapshotStore["kind"],
   { disk, clock }: Pick<ReadingContext, "disk" | "clock">,
-  isInPart = false,
 ): Promise<SnapshotStore> {
-  return await openKind(path, kind, {
-    disk,
-    clock,
-    isInPart,
-    readOnly: true,
-    skipDamaged: isInPart ? isHistoryKey : undefined,
-  });
+  return await openKind(path, kind, { disk, clock, readOnly: true });
 }
 
 /** The older generation of a kind; undefined when there is none, or the journal does not continue from it. */
@@ -125,13 +115,11 @@ export async function readOlder(
 async function load(
   store: SnapshotStore | undefined,
   generation: SnapshotFile["generation"],
-  { limits, isThorough = false }: ReadingContext,
+  { limits }: ReadingContext,
   journal: JournalBeside,
-  isInPart = false,
 ): Promise<ReadSnapshot> {
   try {
-    const { state, meta } = loadState(store, limits, journal, isInPart);
-    if (isThorough) store?.visit(everything, () => true);
+    const { state, meta } = loadState(store, limits, journal);
     if (store !== undefined && meta !== undefined) {
       return { state, file: { store, generation, meta }, cause: undefined };
     }

@@ -15,7 +15,7 @@ async function history(service: ServiceRig, params: unknown) {
 }
 
 test("timer.history gives what kron.history() would, in pages", async () => {
-  const service = new ServiceRig({ limits: { history: { perTimerMax: 2_000 } } });
+  const service = new ServiceRig();
   await service.rig.add("quick", { every: "1s", retry: false }, ({ attempt }) => {
     if (service.rig.clock.nowMs() % 3_000 === 0) throw new Error("boom");
     return { attempt };

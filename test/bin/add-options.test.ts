@@ -56,7 +56,6 @@ test("every option of the schedule and its policies finds its place", () => {
       concurrency: "3",
       historyCount: "10",
       historyAge: "2d",
-      historySize: "100000",
       payload: '{"at":{"$int64":"5"}}',
     },
     "true",
@@ -78,7 +77,7 @@ test("every option of the schedule and its policies finds its place", () => {
   assert.equal(definition.misfire, { mode: "all", withinMs: 7_200_000, max: 9 });
   const { overlap, timeoutMs, graceMs, jitterMs, jitterMode, concurrency, history } = definition;
   assert.equal([overlap, timeoutMs, graceMs, jitterMs, jitterMode], ["allow", 60_000, 2_000, 30_000, "random"]);
-  assert.equal([concurrency, history], [3, { count: 10, ageMs: 172_800_000, bytes: 100_000 }]);
+  assert.equal([concurrency, history], [3, { count: 10, ageMs: 172_800_000 }]);
   assert.equal(payload, { at: 5n });
   assert.equal(read({ at: "2030-01-01T00:00:00Z" }, "true").atMs, Date.UTC(2030, 0));
 });

@@ -4,7 +4,7 @@ import { spawnSync } from "node:child_process";
 import { cpSync, mkdirSync, readdirSync, readFileSync, rmSync, statSync, symlinkSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import * as assert from "uvu/assert";
-import { copyDirectory } from "../support/copy-directory.ts";
+import { copyDirectory, filesBelow } from "../support/copy-directory.ts";
 import { quiet } from "../support/quiet.ts";
 import { Kron, type KronOptions } from "../support/shipped.ts";
 import { suite } from "../support/suite.ts";
@@ -75,7 +75,7 @@ test("a restored directory shows the same timers and history, and doctor finds n
   assert.is(kronJson(["doctor", "--data-dir", dataDir]).verdict, "ok");
   assert.equal(readdirSync(dirname(dataDir)), ["data"]);
   assert.is(statSync(dataDir).mode & 0o777, 0o700);
-  for (const name of readdirSync(dataDir)) assert.is(statSync(join(dataDir, name)).mode & 0o777, 0o600, name);
+  for (const name of filesBelow(dataDir)) assert.is(statSync(join(dataDir, name)).mode & 0o777, 0o600, name);
 });
 
 test("restore names the timers whose folder is not on this machine", () => {
@@ -175,7 +175,7 @@ test("a backup has the snapshot of either kind, and the later journal", async ()
   }
 });
 
-test("backups and commands read damaged history from the journal", async () => {
+test("backups, commands and doctor leave damaged history out, and say so", async () => {
   const dataDir = fresh();
   const source = await runtime(dataDir, { snapshot: "lmdb" });
   await source.schedule("t", { every: "1d" }, () => "needle");
@@ -185,16 +185,20 @@ test("backups and commands read damaged history from the journal", async () => {
   await source.trigger("t");
   await ran;
   await source.shutdown();
-  const path = join(dataDir, "kron.snapshot");
+  const path = join(dataDir, "history", "timers-0000000000000001.seg");
   const bytes = readFileSync(path);
   for (let at = bytes.indexOf("needle"); at !== -1; at = bytes.indexOf("needle")) bytes[at] = 0;
   writeFileSync(path, bytes);
   const to = join(scratchDirectory(), "backup");
   const { exitCode, stderr } = kron(["backup", to, "--data-dir", dataDir]);
   assert.is(exitCode, 0, stderr);
-  assert.match(stderr, /nothing is missing/);
-  assert.ok(readFileSync(to).includes("needle"));
-  assert.match(kron(["timer", "history", "t", "--json", "--data-dir", dataDir]).stdout, /"needle"/);
+  assert.match(stderr, /damaged history is missing/);
+  assert.match(kron(["timer", "history", "t", "--data-dir", dataDir]).stderr, /some history is damaged and not shown/);
+  const { problems } = kronJson(["doctor", "--data-dir", dataDir], 6) as { problems: { code: string }[] };
+  assert.equal(
+    problems.map(({ code }) => code),
+    ["history-damaged"],
+  );
 });
 
 test("backup refuses to replace other files", () => {
@@ -229,7 +233,7 @@ test("a backup that fails because the disk is full leaves no files", () => {
   writeFileSync(join(directory, "old"), "precious");
   for (const name of ["b", "old"]) {
     // A limit on the size of files stands for a disk that is full.
-    const command = `ulimit -f 4; exec "$0" "$@"`;
+    const command = `ulimit -f 1; exec "$0" "$@"`;
     const args = [programPath, "backup", join(directory, name), "--force", "--data-dir", example];
     const { status, stderr } = spawnSync("bash", ["-c", command, process.execPath, ...args], { encoding: "utf8" });
     assert.is(status, 1, stderr);

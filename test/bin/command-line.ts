@@ -2,13 +2,14 @@
 
 import { spawnSync } from "node:child_process";
 import { createHash } from "node:crypto";
-import { mkdtempSync, readdirSync, readFileSync, rmSync, statSync } from "node:fs";
+import { mkdtempSync, readFileSync, rmSync, statSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import * as assert from "uvu/assert";
 import { nodeDisk } from "../../src/journal/node-disk.ts";
 import type { Disk } from "../../src/ports.ts";
 import { VirtualClock } from "../../src/testing.ts";
+import { filesBelow } from "../support/copy-directory.ts";
 import { quiet } from "../support/quiet.ts";
 import { Kron } from "../support/shipped.ts";
 import { repositoryPath } from "../tooling/source-files.ts";
@@ -83,20 +84,18 @@ export function scratchDirectory(): string {
 
 /** Everything about a directory that a reader must not change. */
 export function fingerprint(directory: string): object {
-  const files = readdirSync(directory)
-    .sort()
-    .map((name) => {
-      const path = join(directory, name);
-      const { mtimeMs, ctimeMs, mode, size } = statSync(path);
-      return {
-        name,
-        mtimeMs,
-        ctimeMs,
-        mode,
-        size,
-        sha256: createHash("sha256").update(readFileSync(path)).digest("hex"),
-      };
-    });
+  const files = filesBelow(directory).map((name) => {
+    const path = join(directory, name);
+    const { mtimeMs, ctimeMs, mode, size } = statSync(path);
+    return {
+      name,
+      mtimeMs,
+      ctimeMs,
+      mode,
+      size,
+      sha256: createHash("sha256").update(readFileSync(path)).digest("hex"),
+    };
+  });
   const { mtimeMs, ctimeMs, mode } = statSync(directory);
   return { mtimeMs, ctimeMs, mode, files };
 }

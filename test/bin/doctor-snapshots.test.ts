@@ -10,7 +10,7 @@ import { createJournal } from "../../src/journal/opening.ts";
 import { findJournal } from "../../src/journal/survey.ts";
 import type { SnapshotStore } from "../../src/ports.ts";
 import { openFileStore } from "../../src/snapshot/file-store.ts";
-import { allOf, everything, metaKey } from "../../src/snapshot/keys.ts";
+import { everything, metaKey } from "../../src/snapshot/keys.ts";
 import { openLmdbStore } from "../../src/snapshot/lmdb-store.ts";
 import { readMeta } from "../../src/snapshot/load.ts";
 import { encodeMeta, type SnapshotMeta } from "../../src/snapshot/meta.ts";
@@ -74,7 +74,13 @@ test("a directory that is well is proved from the older generation on, and the n
     const [newest, older] = snapshots;
     assert.equal([newest?.generation, older?.generation], ["newest", "older"]);
     assert.equal([newest?.usable, older?.usable, newest?.error], [true, true, null]);
-    assert.ok((newest?.historyRows ?? 0) > 1_500 && (newest?.values ?? 0) > 10);
+    assert.ok((newest?.values ?? 0) > 3);
+    const { kept, ...history } = report.history as { kept: { rows: number }[] };
+    assert.equal(history, { rows: 1_520, inJournal: 0, dropped: [], missing: 0 });
+    assert.equal(
+      kept.map(({ rows }) => rows),
+      [10, 1_510],
+    );
     assert.equal([replay.behindEntry, replay.snapshotAgrees], [older?.appliedIndex, true]);
     assert.is(startOf(report), "snapshot");
     assert.equal(fingerprint(directory), before);
@@ -86,7 +92,6 @@ interface Snapshot {
   readonly usable: boolean;
   readonly error: unknown;
   readonly appliedIndex: number;
-  readonly historyRows: number;
   readonly values: number;
 }
 
@@ -146,34 +151,6 @@ test("a snapshot that differs from the state of the entries is found", async () 
     assert.is((report.replay as { snapshotAgrees: boolean }).snapshotAgrees, false);
   }
 });
-
-test("history that cannot be decoded, or is not what its index says, is found", async () => {
-  for (const directory of directories) {
-    const cases: ((chunk: Uint8Array, meta: SnapshotMeta) => Change)[] = [
-      (chunk) => ({ put: [[chunk, Uint8Array.of(9, 9, 9)]] }),
-      (chunk) => ({ remove: [chunk] }),
-      (_chunk, meta) => ({ put: [[metaKey, encodeMeta({ ...meta, historyBytes: meta.historyBytes + 1 })]] }),
-    ];
-    for (const change of cases) {
-      const copy = copyOf(directory);
-      await rewrite(copy, (store, meta) => change(firstChunk(store), meta));
-      const report = kronJson(["doctor", "--data-dir", copy], 6);
-      const codes = new Set((report.problems as Finding[]).map(({ code }) => code));
-      assert.equal([...codes], ["history-damaged"]);
-      assert.is(startOf(report), "snapshot");
-    }
-  }
-});
-
-function firstChunk(store: SnapshotStore): Uint8Array {
-  let first: Uint8Array | undefined;
-  store.visit(allOf("history"), (key) => {
-    first = new Uint8Array(key);
-    return false;
-  });
-  assert.ok(first !== undefined);
-  return first;
-}
 
 test("leftovers, renamed files, and a second kind of snapshot are notes", async () => {
   const [lmdb] = directories as [string, string];

@@ -65,10 +65,10 @@ export function snapshotName(directory: string): string {
   return existsSync(join(directory, "kron.snapshot")) ? "kron.snapshot" : "kron.snapshot.pages";
 }
 
-/** Makes the bytes in the middle of the file at `path` other ones. */
+/** Changes bytes all over the file at `path`, except at its beginning. */
 export function damageFile(path: string): void {
   const bytes = readFileSync(path);
-  for (let at = bytes.length >> 1; at < bytes.length; at += 97) bytes[at] = (bytes[at] ?? 0) ^ 0x55;
+  for (let at = bytes.length >> 3; at < bytes.length; at += 97) bytes[at] = (bytes[at] ?? 0) ^ 0x55;
   writeFileSync(path, bytes);
 }
 

@@ -105,10 +105,12 @@ test("export prints a head and the timers sorted by id, and leaves the directory
   assert.equal(fingerprint(example), before);
 });
 
-test("export --history prints the rows of each timer after it", () => {
+test("export --history prints the rows after the timers", () => {
   const lines = linesOf(exportOf(example, "--history"));
-  const at = lines.findIndex(({ id }) => id === "nightly");
-  const rows = lines.slice(at + 1, at + 4);
+  const rows = lines
+    .slice(7)
+    .filter(({ timerId }) => timerId === "nightly")
+    .slice(0, 3);
   assert.equal(
     rows.map(({ kind, timerId, outcome, isManual }) => [kind, timerId, outcome, isManual]),
     [

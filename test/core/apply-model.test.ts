@@ -15,7 +15,9 @@ import { isOneShot } from "../../src/core/recurrence.ts";
 import type { Run } from "../../src/core/run.ts";
 import { digest } from "../../src/core/state/digest.ts";
 import { State, type StateLimits } from "../../src/core/state/state.ts";
+import { RecentBlocks } from "../../src/history/recent-blocks.ts";
 import { Draw, RandomRecords } from "../support/random-records.ts";
+import { recentRows } from "../support/recent-rows.ts";
 import { roundsOf } from "../support/seeded.ts";
 import { suite } from "../support/suite.ts";
 
@@ -35,6 +37,7 @@ class Model {
   constructor(limits: StateLimits) {
     this.limits = limits;
     this.state = new State(limits);
+    RecentBlocks.of(this.state);
     this.#records = new RandomRecords(this.state);
   }
 
@@ -135,14 +138,7 @@ class Model {
 
   #finish(run: Run): void {
     this.#finished.add(run.id);
-    if (this.state.timers.resolve(run.timer) === undefined) return;
-    let found = 0;
-    this.state.history.visit(run.slot, (row) => {
-      if (row.run === run.id) found += 1;
-      return true;
-    });
-    // A later record of the same entry may have pushed it out of a very short history.
-    this.#expect(found === 1 || (found === 0 && !this.#isAlone), "a finished run has one outcome");
+    this.#expect(recentRows(this.state, { run: run.id }).length === 1, "a finished run has one outcome");
   }
 
   /** Each occurrence of a recurring timer is consumed only once. */
@@ -183,7 +179,6 @@ function byNumber(a: number, b: number): number {
 const limitsOf: fc.Arbitrary<StateLimits> = fc.record({
   retiredMax: fc.constantFrom(0, 1, 3),
   timersMax: fc.constantFrom(2, 5),
-  history: fc.record({ perTimerMax: fc.constantFrom(1, 2, 5), rowsMax: fc.constantFrom(1, 3, 20) }),
 });
 const numbersOf = fc.array(fc.nat(1_000_000), { minLength: 16, maxLength: 16 });
 const drawsOf = fc.array(numbersOf, { minLength: 1, maxLength: 100, size: "max" });

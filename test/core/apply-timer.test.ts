@@ -315,13 +315,13 @@ test("a cron rule that has come to its end stays active without a due time", () 
   assert.is(lab.nextAtMs("a"), 0);
 });
 
-test("a timer is forgotten with its history, and its reference is stale", () => {
+test("a timer is forgotten without its history, and its reference is stale", () => {
   const lab = new StateLab({ retiredMax: 2 });
   const timers = ["a", "b", "c"].map((id) => lab.create(id, onceOf(), 10_000));
   const slot = lab.slot("a");
   for (const timer of timers) lab.do([Kind.RUN_MISSED, timer, 10_000, 10_000, 1, 0, "late"]);
   assert.is(lab.state.timers.slotOf("a"), undefined);
-  assert.is(lab.state.history.lengthOf(slot), 0);
+  assert.is(lab.history("a").length, 1);
   lab.refused([Kind.TIMER_CANCELLED, timers[0] as number], "KRON_TIMER_NOT_FOUND");
   const again = lab.create("d", onceOf(), 20_000);
   assert.is(lab.slot("d"), slot);
@@ -349,7 +349,6 @@ test("TIMERS_FORGOTTEN forgets only timers that have ended", () => {
     ["a", "b", "c"].map((id) => lab.state.timers.slotOf(id) !== undefined),
     [false, true, true],
   );
-  assert.is(lab.state.history.lengthOf(slots[0] as number), 0);
   assert.equal(checkState(lab.state), []);
 });
 

@@ -219,14 +219,14 @@ test("decodeDefinition() refuses data of the wrong shape", () => {
 });
 
 test("a history policy is kept, with any of its parts", () => {
-  const policies = [{}, { count: 5 }, { ageMs: 60_000 }, { bytes: 4_096 }, { count: 1, ageMs: 1, bytes: 1 }];
+  const policies = [{}, { count: 5 }, { ageMs: 60_000 }, { count: 1, ageMs: 1 }];
   const definitions = policies.map((history) => ({ ...plain, history }));
   for (const definition of definitions) {
     assert.equal(decodeDefinition(encodeDefinition(definition)), definition);
   }
-  assert.is(new Set([plain, ...definitions].map(definitionKey)).size, 6);
+  assert.is(new Set([plain, ...definitions].map(definitionKey)).size, 5);
   const first = encodeDefinition(plain) as unknown[];
-  for (const history of [[1, 2], [0, null, null], [null, "1d", null], [null, null, -1], 5])
+  for (const history of [[1, 2, 3], [0, null], [null, "1d"], 5])
     assert.throws(
       () => decodeDefinition(first.with(13, history)),
       (error: unknown) => isKronError(error, "KRON_JOURNAL_CORRUPT"),

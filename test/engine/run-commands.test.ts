@@ -1,5 +1,6 @@
+import { Readable } from "node:stream";
 import * as assert from "uvu/assert";
-import { isKronError, KronError, type KronErrorCode } from "../../src/core/errors.ts";
+import { isKronError, type KronErrorCode } from "../../src/core/errors.ts";
 import { formatRunId } from "../../src/core/run.ts";
 import { RunCommands } from "../../src/engine/run-commands.ts";
 import { EngineRig, Work } from "../support/engine-rig.ts";
@@ -143,14 +144,10 @@ test("retry() makes no run if the payload that died cannot be read, and says wha
   const rig = new EngineRig();
   await rig.add("t", { every: "1h", retry: false }, () => Promise.reject(new Error("boom")));
   await rig.clock.advance("1h");
-  const damaged = new KronError("KRON_SNAPSHOT_CORRUPT", "Wrong checksum in kron.snapshot");
-  const visit = (): never => {
-    throw damaged;
-  };
-  const commands = new RunCommands(rig.engine, rig.commands, Object.assign(rig.source, { visit }));
+  const damaged = Object.assign(rig.source, { isDamaged: true, read: () => Readable.from([]) });
+  const commands = new RunCommands(rig.engine, rig.commands, damaged);
   const error = await rig.settle(commands.retry("t", slotOf(rig, "t")).then(String, (thrown: unknown) => thrown));
   assert.ok(isKronError(error, "KRON_SNAPSHOT_CORRUPT"), String(error));
-  assert.is(error.cause, damaged);
   assert.match(error.hint ?? "", /`kron timer trigger --payload …`/);
   assert.is(rig.engine.data.runs.size, 0);
 });

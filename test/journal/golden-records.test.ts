@@ -16,7 +16,6 @@ import { formatMax } from "../../src/core/format.ts";
 import { type Entry, Kind, kindName, type LogRecord } from "../../src/core/record.ts";
 import { checkEntry, recordFields } from "../../src/core/record-shape.ts";
 import { digest } from "../../src/core/state/digest.ts";
-import { everyRow } from "../../src/core/state/retention.ts";
 import { State } from "../../src/core/state/state.ts";
 import { readJournal } from "../../src/journal/reader.ts";
 import { writeCheckpoint } from "../../src/snapshot/checkpoint.ts";
@@ -55,7 +54,7 @@ const errorWithDetails = [
 const entries: Entry[] = [
   [1_000, [Kind.RUNTIME_STARTED, "boot"], [Kind.CLOCK_STEPPED, -5]],
   [1_001, [Kind.TIMER_CREATED, "callback", [every, [0], ...policies, ...unset], 1_000, 2_000, { a: 1 }]],
-  [1_002, [Kind.TIMER_CREATED, "history", [cron, [0], ...policies, [5, null, 4_096], null, null], 1_000, 2_000, null]],
+  [1_002, [Kind.TIMER_CREATED, "history", [cron, [0], ...policies, [5, 4_096], null, null], 1_000, 2_000, null]],
   [
     1_003,
     [
@@ -76,7 +75,7 @@ const entries: Entry[] = [
         every,
         [2, ["pg_dump", "-v", ""], "/tmp", ["PATH", "/bin", "X", ""], 0],
         ...policies,
-        [null, 60_000, null],
+        [null, 60_000],
         null,
         null,
       ],
@@ -269,14 +268,14 @@ async function describeFormat(format: number): Promise<string[]> {
   const state = new State();
   const store = new MemorySnapshots();
   const clock = { ...systemClock(), nowMs: () => 3_000 };
-  const context = { state, store, clock, uuid: new Uint8Array(16), retention: everyRow, synced: async () => undefined };
-  let cursor: Parameters<typeof writeCheckpoint>[1] = { serial: 0, historyBytes: 0, sweepFrom: undefined };
+  const context = { state, store, clock, uuid: new Uint8Array(16), synced: async () => undefined };
+  let serial = 0;
   const runFields = new Set<string>();
   for (const entry of entriesOf(format)) {
     for (const record of entry.slice(1)) probe(record as LogRecord, format, accepted);
     apply(state, state.appliedIndex + 1, 0, checkEntry(entry, "an example", format));
     for (const run of state.runs.values()) for (const name of Object.keys(run)) runFields.add(name);
-    cursor = (await writeCheckpoint(context, cursor)).next;
+    ({ serial } = await writeCheckpoint(context, serial));
     const hash = createHash("sha256");
     for (const key of [...store.values.keys()].sort()) hash.update(key).update(store.values.get(key) as Uint8Array);
     lines.push(`after ${entry[0]}: state ${digest(state)}, snapshot ${hash.digest("hex").slice(0, 16)}`);

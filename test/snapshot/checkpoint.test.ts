@@ -8,14 +8,11 @@ import * as assert from "uvu/assert";
 import { apply } from "../../src/core/apply.ts";
 import { checkState } from "../../src/core/checks/invariants.ts";
 import { encodeDefinition } from "../../src/core/definition.ts";
-import type { HistoryRow } from "../../src/core/history.ts";
 import { type Entry, Kind, type LogRecord } from "../../src/core/record.ts";
 import { checkEntry } from "../../src/core/record-shape.ts";
 import { digest } from "../../src/core/state/digest.ts";
-import type { Retention } from "../../src/core/state/retention.ts";
 import { State } from "../../src/core/state/state.ts";
-import { type CheckpointCursor, writeCheckpoint } from "../../src/snapshot/checkpoint.ts";
-import { HistoryReader } from "../../src/snapshot/history-reader.ts";
+import { writeCheckpoint } from "../../src/snapshot/checkpoint.ts";
 import { loadSnapshot, readMeta } from "../../src/snapshot/load.ts";
 import { MemorySnapshots } from "../support/memory-snapshots.ts";
 import { Draw, RandomRecords } from "../support/random-records.ts";
@@ -26,8 +23,6 @@ const test = suite("checkpoint");
 
 const uuid = new Uint8Array(16).fill(7);
 const limits = { retiredMax: 3 };
-const firstCursor: CheckpointCursor = { serial: 0, historyBytes: 0, sweepFrom: undefined };
-const forever: Retention = { count: 1_000, ageMs: 2 ** 45, bytes: 2 ** 40 };
 
 /** A monotonic clock that continues by a slice with each look, so that every pause there can be is taken. */
 function hastyClock(nowMs = 1_000) {
@@ -48,7 +43,7 @@ class Lab {
   readonly log: Entry[] = [];
   readonly digests: string[] = [digest(this.state)];
   readonly made = new RandomRecords(this.state);
-  cursor = firstCursor;
+  serial = 0;
 
   apply(entry: Entry): void {
     const applied = apply(this.state, this.state.appliedIndex + 1, 0, entry);
@@ -68,21 +63,20 @@ class Lab {
   }
 
   /** A checkpoint with `between` called at each of its pauses. */
-  async checkpoint(between: () => void, retention = forever): Promise<boolean> {
+  async checkpoint(between: () => void): Promise<boolean> {
     const context = {
       state: this.state,
       store: this.store,
       clock: hastyClock(),
       uuid,
-      retention,
       synced: async () => undefined,
       // So that runs are written in both ways.
       runsAtOnce: this.state.appliedIndex % 3,
     };
     let isOver = false;
-    const done = writeCheckpoint(context, this.cursor).then(
+    const done = writeCheckpoint(context, this.serial).then(
       (checkpoint) => {
-        this.cursor = checkpoint.next;
+        this.serial = checkpoint.serial;
         isOver = true;
         return true;
       },
@@ -104,26 +98,12 @@ class Lab {
     if (meta !== undefined) loadSnapshot(this.store, meta, state);
     return state;
   }
-
-  historyOf(state: State, retention = forever): Map<string, HistoryRow[]> {
-    const reader = new HistoryReader(state, this.store, retention, hastyClock());
-    const all = new Map<string, HistoryRow[]>();
-    for (let slot = 0; slot < state.timers.slotCount; slot++) {
-      const id = state.timers.idOf(slot);
-      if (id === undefined) continue;
-      const rows: HistoryRow[] = [];
-      reader.visit(slot, (row) => rows.push(row) > 0);
-      all.set(id, rows);
-    }
-    return all;
-  }
 }
 
 test("a loaded snapshot is the state as of its index, with any later changes", async () => {
   await fc.assert(
     fc.asyncProperty(fc.array(fc.nat(2 ** 20), { minLength: 200, maxLength: 400 }), async (numbers) => {
       const lab = new Lab();
-      const whole = new State({ ...limits, history: { perTimerMax: 1_000 } });
       const draw = new Draw(numbers);
       for (const record of lab.made.prelude(draw)) lab.apply([lab.made.atMs, record]);
       for (let round = 0; round < 6; round++) {
@@ -136,17 +116,11 @@ test("a loaded snapshot is the state as of its index, with any later changes", a
         const loaded = lab.load();
         assert.equal(checkState(loaded), []);
         assert.is(digest(loaded), lab.digests[loaded.appliedIndex]);
-        // Replaying the rest leads to the same state, and to the same history, as having been there all along.
+        // Replaying the rest leads to the same state as having been there all along.
         for (let index = loaded.appliedIndex; index < lab.log.length; index++) {
           apply(loaded, index + 1, 0, lab.log[index] as Entry);
         }
         assert.is(digest(loaded), lab.digests.at(-1));
-        for (let index = whole.appliedIndex; index < lab.log.length; index++) {
-          apply(whole, index + 1, 0, lab.log[index] as Entry);
-        }
-        const expected = new Lab().historyOf(whole);
-        assert.equal(lab.historyOf(loaded), expected);
-        assert.equal(lab.historyOf(lab.state), expected);
       }
     }),
     { numRuns: 150, includeErrorInReport: true },

@@ -9,6 +9,7 @@ import { encodeDefinition } from "../../src/core/definition.ts";
 import { isKronError } from "../../src/core/errors.ts";
 import { type Entry, Kind } from "../../src/core/record.ts";
 import { digest } from "../../src/core/state/digest.ts";
+import { readAll } from "../history/history-lab.ts";
 import { TestClock } from "../journal/harness.ts";
 import { casesOf, Seeded, seedFromEnvironment } from "../support/seeded.ts";
 import { type CrashChoice, diskError, SimDisk } from "../support/sim-disk.ts";
@@ -75,23 +76,14 @@ async function checkAfter(disk: SimDisk, promised: Promised, what: string): Prom
   const expected = stateOf(entries);
   assert.is(machine.digest, digest(expected), what);
   assert.equal(checkState(machine.state), [], what);
-  checkHistory(machine, expected.timers.slotCount, what);
+  const numbers = (await readAll(machine.history)).map(({ n }) => n).reverse();
+  assert.equal(
+    numbers,
+    Array.from({ length: expected.historyCount }, (_, at) => at + 1),
+    `${what}: each row of history once`,
+  );
   await machine.close();
   assert.is(disk.openCount, 0, what);
-}
-
-/** Of every timer the rows are numbered without gaps up to the newest. */
-function checkHistory(machine: Machine, slots: number, what: string): void {
-  const { timers } = machine.state;
-  for (let slot = 0; slot < slots; slot++) {
-    if (!timers.has(slot)) continue;
-    let rows = 0;
-    machine.history.visit(slot, () => {
-      rows += 1;
-      return true;
-    });
-    assert.is(rows, Math.min(100, timers.historyCount.get(slot)), what);
-  }
 }
 
 const fates = ["new", "old", "garbage"] as const;

@@ -159,15 +159,12 @@ test("a destroyed sector, a cut file or a missing file loses nothing that could 
 test("with a damaged entry and a damaged snapshot, the source that keeps most is used", async () => {
   for (const [older, newest] of ages.filter(([, one]) => one > 0)) {
     const { disk, places } = await makeDirectory(older, newest);
-    const inHistory = disk.contents(newestPath).indexOf("in history");
     // Without entry 1 and a snapshot, nothing is left to start with.
     for (const { index, path, offset } of places.filter((one) => one.index > 1 || older > 0)) {
       const check = (damaged: SimDisk, base: number, how: string) =>
         checkKept(damaged, index > base ? index - 1 : entries.length, `${older} and ${newest}, entry ${index}, ${how}`);
       const damaged = flipped(disk, path, offset + (index % 2 === 0 ? 10 : 41));
       await check(flipped(damaged, newestPath, 0), older, "damaged");
-      const notices = await check(flipped(damaged, newestPath, inHistory), newest, "history");
-      equal(notices.includes("history-lost"), index > older && index <= newest);
       damaged.drop(newestPath);
       await check(damaged, older, "missing");
     }

@@ -171,7 +171,7 @@ test("a file of a later version is refused as such, one with a good hash and bad
   disk.put(path, fileOf(later, packFooter(16, 0)));
   await rejects(open(disk), hasCode("KRON_DATA_VERSION"));
   disk.put(path, Buffer.concat([later, packFooter(16, 0), Buffer.alloc(32)]));
-  await rejects(openFileStore(path, { disk, clock, isInPart: true }), hasCode("KRON_SNAPSHOT_CORRUPT"));
+  await rejects(openFileStore(path, { disk, clock }), hasCode("KRON_SNAPSHOT_CORRUPT"));
   const entry = packEntry("a", { position: 16, bytes: 8 });
   for (const bad of [
     fileOf(Buffer.alloc(16), packFooter(16, 0)),

@@ -2,7 +2,6 @@
 
 import { readFileSync } from "node:fs";
 import * as assert from "uvu/assert";
-import { defaultRetention } from "../../src/core/state/retention.ts";
 import { writeCheckpoint } from "../../src/snapshot/checkpoint.ts";
 import { MemorySnapshots } from "../support/memory-snapshots.ts";
 import { definitionOf, StateLab } from "../support/state-lab.ts";
@@ -13,18 +12,18 @@ const test = suite("snapshot-format");
 /** The values of the example by their keys, all as hexadecimal digits. */
 function exampleValues(): Map<string, string> {
   const text = readFileSync("docs/snapshot-format.md", "utf8");
-  const lines = text.slice(text.indexOf("### Example of a page and a chunk")).split("\n");
+  const lines = text.slice(text.indexOf("### Example of a page")).split("\n");
   const values = new Map<string, string>();
   let key = "";
   for (const line of lines.filter((one) => /^[0-9a-f]{2}/.test(one))) {
     const hex = line.split(/ {2,}/)[0]?.replaceAll(" ", "") ?? "";
-    if (/^(20|40)00/.test(hex)) key = hex;
+    if (/^2000/.test(hex)) key = hex;
     else values.set(key, (values.get(key) ?? "") + hex);
   }
   return values;
 }
 
-test("the documented page and chunk are actually written", async () => {
+test("the documented page is actually written", async () => {
   const lab = new StateLab();
   lab.atMs = 1_000_000;
   lab.create("report", definitionOf(), 1_001_000, { to: "a" });
@@ -40,13 +39,12 @@ test("the documented page and chunk are actually written", async () => {
       store,
       clock,
       uuid: new Uint8Array(16),
-      retention: defaultRetention,
       synced: async () => undefined,
     },
-    { serial: 0, historyBytes: 0, sweepFrom: undefined },
+    0,
   );
   const values = exampleValues();
-  assert.is(values.size, 2);
+  assert.is(values.size, 1);
   for (const [key, hex] of values) {
     assert.is(Buffer.from(store.values.get(key) ?? []).toString("hex"), hex, key);
   }

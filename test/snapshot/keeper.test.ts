@@ -1,14 +1,13 @@
 import * as assert from "uvu/assert";
 import { KronError } from "../../src/core/errors.ts";
 import { Kind } from "../../src/core/record.ts";
-import { defaultRetention } from "../../src/core/state/retention.ts";
 import type { CheckpointTriggers } from "../../src/ports.ts";
 import { CheckpointKeeper } from "../../src/snapshot/keeper.ts";
 import { readMeta } from "../../src/snapshot/load.ts";
 import type { SnapshotNotice } from "../../src/snapshot/problems.ts";
 import { VirtualClock } from "../../src/testing.ts";
 import { MemorySnapshots } from "../support/memory-snapshots.ts";
-import { definitionOf, StateLab } from "../support/state-lab.ts";
+import { StateLab } from "../support/state-lab.ts";
 import { suite } from "../support/suite.ts";
 
 const test = suite("checkpoint-keeper");
@@ -40,12 +39,11 @@ class Lab extends StateLab {
         store: this.store,
         journal: this.journal,
         clock: this.clock,
-        retention: defaultRetention,
         triggers,
         olderPath: (kind) => `${kind}.1`,
         report: (notice) => this.notices.push(notice),
       },
-      { cursor: { serial: 0, historyBytes: 0, sweepFrom: undefined }, index: 0, recordCount: 0 },
+      { serial: 0, index: 0, recordCount: 0 },
     );
   }
 
@@ -134,29 +132,6 @@ test("a checkpoint comes some time after the first change, and never without one
   const { puts } = lab.store;
   await lab.clock.advance(600_000);
   assert.is(lab.store.puts, puts);
-});
-
-test("a checkpoint comes when much history waits in memory", async () => {
-  const lab = new Lab();
-  const reference = lab.create("t", definitionOf({ history: { count: 1_000_000 } }), 11_000);
-  const { history } = lab.state;
-  const run = lab.run([Kind.RUN_TRIGGERED, reference, 1, null]);
-  lab.succeed(run);
-  let row: Parameters<typeof history.add>[1] | undefined;
-  history.visit(0, (first) => {
-    row = first;
-    return false;
-  });
-  lab.keeper.note();
-  assert.not.ok(lab.keeper.isBusy);
-  for (let i = history.rowCount; i < history.limits.rowsMax / 2; i++) {
-    if (row !== undefined) history.add(0, row, 1_000_000);
-    lab.state.timers.historyCount.add(0, 1);
-  }
-  lab.keeper.note();
-  assert.ok(lab.keeper.isBusy);
-  await lab.idle();
-  assert.is(history.rowCount, 0);
 });
 
 test("checkpoint() resolves once all that was applied before is written, also beside one under way", async () => {

@@ -2,10 +2,9 @@ import * as assert from "uvu/assert";
 import { isKronError } from "../../src/core/errors.ts";
 import { Kind } from "../../src/core/record.ts";
 import { digest } from "../../src/core/state/digest.ts";
-import { defaultRetention } from "../../src/core/state/retention.ts";
 import { State } from "../../src/core/state/state.ts";
 import { packCopy } from "../../src/journal/codec.ts";
-import { type CheckpointContext, type CheckpointCursor, writeCheckpoint } from "../../src/snapshot/checkpoint.ts";
+import { type CheckpointContext, writeCheckpoint } from "../../src/snapshot/checkpoint.ts";
 import { metaKey, payloadKeyOf } from "../../src/snapshot/keys.ts";
 import { loadSnapshot, readMeta } from "../../src/snapshot/load.ts";
 import { encodeMeta } from "../../src/snapshot/meta.ts";
@@ -19,7 +18,6 @@ import { suite } from "../support/suite.ts";
 const test = suite("load");
 
 const uuid = new Uint8Array(16).fill(7);
-const firstCursor: CheckpointCursor = { serial: 0, historyBytes: 0, sweepFrom: undefined };
 
 /** Objects so many levels deep. */
 function nested(depth: number): unknown {
@@ -53,12 +51,12 @@ function busyLab(): StateLab {
 }
 
 function contextOf(state: State, store: MemorySnapshots): CheckpointContext {
-  return { state, store, clock: systemClock(), uuid, retention: defaultRetention, synced: async () => undefined };
+  return { state, store, clock: systemClock(), uuid, synced: async () => undefined };
 }
 
 async function storeOf(state: State): Promise<MemorySnapshots> {
   const store = new MemorySnapshots();
-  await writeCheckpoint(contextOf(state, store), firstCursor);
+  await writeCheckpoint(contextOf(state, store), 0);
   return store;
 }
 
@@ -94,7 +92,7 @@ test("payloads that another version has kept in the other place are moved by the
   const loaded = load(store);
   assert.is(loaded.timers.payload(0), "small");
   restorePayload(loaded, 1, "y".repeat(5_000), false);
-  await writeCheckpoint(contextOf(loaded, store), firstCursor);
+  await writeCheckpoint(contextOf(loaded, store), 0);
   assert.is(store.get(payloadKeyOf(0)), undefined);
   assert.is(digest(load(store)), digest(loaded));
   assert.is(load(store).changes.pageCount, 0);
@@ -124,8 +122,7 @@ test("a store that was never written holds no snapshot", () => {
 test("every missing value is noticed", async () => {
   const whole = await storeOf(busyLab().state);
   for (const key of whole.values.keys()) {
-    // History is no part of the state, and what of it is there is shown.
-    if (key.startsWith("40") || key.startsWith("50") || key === "01") continue;
+    if (key === "01") continue;
     const store = new MemorySnapshots();
     for (const [other, value] of whole.values) if (other !== key) store.values.set(other, value);
     assert.throws(

@@ -3,13 +3,16 @@
 import { apply } from "../../src/core/apply.ts";
 import type { Entry } from "../../src/core/record.ts";
 import { digest } from "../../src/core/state/digest.ts";
-import { defaultRetention } from "../../src/core/state/retention.ts";
+import { everyRow } from "../../src/core/state/retention.ts";
 import { State } from "../../src/core/state/state.ts";
+import { History } from "../../src/history/history.ts";
+import { HistoryWriter } from "../../src/history/history-writer.ts";
+import { RecentBlocks } from "../../src/history/recent-blocks.ts";
+import { SegmentFiles } from "../../src/history/segment-files.ts";
 import { lockJournal, type OpenedJournal } from "../../src/journal/journal.ts";
 import { asOpenError } from "../../src/journal/opening.ts";
 import type { JournalNotice } from "../../src/journal/problems.ts";
 import type { Clock, Disk, LogSink } from "../../src/ports.ts";
-import { HistoryReader } from "../../src/snapshot/history-reader.ts";
 import { CheckpointKeeper } from "../../src/snapshot/keeper.ts";
 import { type OpenedSnapshot, openSnapshot } from "../../src/snapshot/open-snapshot.ts";
 import type { StoreWish } from "../../src/snapshot/open-store.ts";
@@ -42,6 +45,7 @@ export class Machine implements LogSink {
   readonly state: State;
   readonly journal: OpenedJournal;
   readonly snapshot: OpenedSnapshot;
+  readonly history: History;
   readonly keeper: CheckpointKeeper;
   readonly notices: readonly (JournalNotice | SnapshotNotice)[];
   /** Entries that were found behind the snapshot, by index. */
@@ -50,7 +54,6 @@ export class Machine implements LogSink {
   readonly committedEntries = new Map<number, Entry>();
   refusals = 0;
   failure: unknown;
-  readonly #clock: Clock;
   readonly #tick: () => void;
 
   private constructor(
@@ -65,19 +68,25 @@ export class Machine implements LogSink {
     this.snapshot = snapshot;
     this.replayed = replayed;
     this.notices = notices;
-    this.#clock = options.clock;
     this.#tick = options.tick ?? (() => undefined);
+    const { directory, disk, clock } = options;
+    const archive = new SegmentFiles({
+      directory,
+      disk,
+      count: RecentBlocks.of(this.state).baseCount,
+      retention: everyRow,
+    });
+    this.history = new History({ state: this.state, archive, retention: everyRow, clock });
     this.keeper = new CheckpointKeeper(
       {
         state: snapshot.state,
         store: snapshot.store,
         journal,
         clock: options.clock,
-        retention: defaultRetention,
+        history: new HistoryWriter(this.history, () => undefined),
         triggers: never,
         olderPath: (kind) => olderSnapshotPath(options.directory, kind),
         report: (notice) => notices.push(notice),
-        damage: snapshot.damage,
       },
       snapshot,
     );
@@ -106,6 +115,7 @@ export class Machine implements LogSink {
     try {
       snapshot = await openSnapshot({ directory, disk, clock, wish, limits: { retiredMax: 3 }, report }, locked.found);
       const { state, base } = snapshot;
+      RecentBlocks.of(state);
       const journal = locked.recover(base, (index, term, entry) => {
         replayed.set(index, entry);
         apply(state, index, term, entry);
@@ -137,10 +147,6 @@ export class Machine implements LogSink {
 
   get digest(): string {
     return digest(this.state);
-  }
-
-  get history(): HistoryReader {
-    return new HistoryReader(this.state, this.snapshot.store, defaultRetention, this.#clock);
   }
 
   /** Proposes entries and waits for what becomes of them. */

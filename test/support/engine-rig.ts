@@ -22,7 +22,7 @@ import type { EventSink, KronEvents, RunEvent } from "../../src/engine/events.ts
 import { findTimer } from "../../src/engine/find-timer.ts";
 import { Recurrences } from "../../src/engine/recurrences.ts";
 import { GivenCallbacks, type Registration } from "../../src/engine/registration.ts";
-import { historyOf, timerViewer } from "../../src/engine/views.ts";
+import { timerViewer, viewRow } from "../../src/engine/views.ts";
 import { History } from "../../src/history/history.ts";
 import { RecentBlocks } from "../../src/history/recent-blocks.ts";
 import type { CancelWait, Clock, Heartbeat, Logger } from "../../src/ports.ts";
@@ -34,6 +34,7 @@ import { toDate } from "../../src/system/system.ts";
 import { systemZones } from "../../src/system/zone-source.ts";
 import { VirtualClock } from "../../src/testing.ts";
 import { MemoryLog, MemoryStore } from "./memory-log.ts";
+import { recentRows } from "./recent-rows.ts";
 import { RigCallbacks } from "./rig-callbacks.ts";
 import { RigTargets } from "./rig-targets.ts";
 
@@ -307,19 +308,22 @@ export class EngineRig {
   row(id: string): TimerRow {
     const slot = findTimer(this.engine.data, id);
     const prospect = this.engine.scheduler.prospectOf(slot);
-    return timerViewer(this.engine.data, this.source)(slot, prospect);
+    return timerViewer(this.engine.data)(slot, prospect);
   }
 
   history(id: string): HistoryEntry[] {
     const { data } = this.engine;
-    return [...historyOf(data, this.source, findTimer(data, id), { limit: 1_000 })].flat().map(([entry]) => entry);
+    findTimer(data, id);
+    return recentRows(data, { timerId: id })
+      .slice(0, 1_000)
+      .map((row) => viewRow(id, row));
   }
 
   /** All history, as runtimes keep it. */
   get source(): HistorySource {
     return new History({
       state: this.engine.data,
-      retention: { ...defaultRetention, count: 1_000 },
+      retention: defaultRetention,
       clock: this.clock,
     });
   }

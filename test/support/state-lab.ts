@@ -6,11 +6,13 @@ import { apply } from "../../src/core/apply.ts";
 import { checkState } from "../../src/core/checks/invariants.ts";
 import { defaultMisfire, encodeDefinition, type TimerDefinition } from "../../src/core/definition.ts";
 import type { KronErrorCode } from "../../src/core/errors.ts";
-import type { HistoryRow } from "../../src/core/history.ts";
+import type { FinishedRun } from "../../src/core/history.ts";
 import { Kind, type LoggedDetails, type LoggedError, type LogRecord } from "../../src/core/record.ts";
 import { defaultRetry } from "../../src/core/retry.ts";
 import type { Run } from "../../src/core/run.ts";
 import { State, type StateLimits } from "../../src/core/state/state.ts";
+import { RecentBlocks } from "../../src/history/recent-blocks.ts";
+import { recentRows } from "./recent-rows.ts";
 
 /** What an attempt of the tests fails with. */
 export const boom: LoggedError = ["Error", "boom", null, null];
@@ -63,6 +65,7 @@ export class StateLab {
 
   constructor(limits?: StateLimits) {
     this.state = new State(limits);
+    RecentBlocks.of(this.state);
   }
 
   /** Applies one entry and checks the invariants. A second entry forgets the oldest timers beyond `retiredMax`, as an engine would. */
@@ -121,10 +124,8 @@ export class StateLab {
   }
 
   /** A timer's history, newest first. */
-  history(id: string): HistoryRow[] {
-    const rows: HistoryRow[] = [];
-    this.state.history.visit(this.slot(id), (row) => rows.push(row) > 0);
-    return rows;
+  history(id: string): FinishedRun[] {
+    return recentRows(this.state, { timerId: id });
   }
 
   /** Makes the pending occurrence of a timer a run. */

@@ -14,6 +14,9 @@ import { refuseLater } from "../../../src/core/record-shape.ts";
 import { digest } from "../../../src/core/state/digest.ts";
 import { defaultStateLimits, State } from "../../../src/core/state/state.ts";
 import { Recurrences } from "../../../src/engine/recurrences.ts";
+import { type ExaminedHistory, examineHistory } from "../../../src/history/examine-history.ts";
+import { listHistory } from "../../../src/history/history-files.ts";
+import { SegmentFiles } from "../../../src/history/segment-files.ts";
 import { type Base, emptyBase, type FoundJournal, type Skipped } from "../../../src/journal/base.ts";
 import { beginJournal, countedDisk } from "../../../src/journal/counted-disk.ts";
 import { activeName, nextName, sidecarName } from "../../../src/journal/files.ts";
@@ -42,7 +45,7 @@ import { type DiskSpace, diskSpace } from "../../../src/system/disk-space.ts";
 import { systemClock } from "../../../src/system/system.ts";
 import { systemZones } from "../../../src/system/zone-source.ts";
 import type { CommandContext } from "../../context.ts";
-import { printable } from "../../text/printable.ts";
+import { counted, printable } from "../../text/printable.ts";
 import { besideWriter } from "../audit.ts";
 import { checkDirectory, checkThere } from "../offline/directory-checks.ts";
 import { retriedBesideWriter } from "../offline/offline.ts";
@@ -71,6 +74,8 @@ export interface Examined {
   /** Undefined for the copy of a store, or if it is unknown. */
   readonly disk: DirectorySpace | undefined;
   readonly pending: Pending;
+  /** As of the snapshot that a start uses. The journal has the later rows. */
+  readonly history: ExaminedHistory;
 }
 
 /** Examines the directory of `context`. Rejects with a `CommandError` if there is nothing to examine. */
@@ -117,6 +122,10 @@ async function examineOnce(context: CommandContext): Promise<Examined> {
   const start = await judgeStart(readingContext, found, { reading, baseIndex, failedAt });
   if (start.isPossible) reportSkipped(skipped ?? reading.skipped, isSpareLost, report);
   await reportSnapshots({ directory, found, snapshots, reading, runtime, start }, report);
+  progress.begin("verifying the history", "bytes");
+  const count = (newest?.digest === undefined ? begin : newest).meta?.historyCount ?? 0;
+  const history = await examineHistory(new SegmentFiles({ directory, disk, count }), count);
+  reportHistory(history, report);
   const files = checkFiles(directory, reading, runtime, report);
   const space = context.store === undefined ? checkSpace(directory, files, report) : undefined;
   checkAudit(directory, disk, report);
@@ -137,6 +146,7 @@ async function examineOnce(context: CommandContext): Promise<Examined> {
     files,
     disk: space,
     pending,
+    history,
     zone: displayZone(context, zones),
   };
 }
@@ -241,6 +251,20 @@ function reportSkipped(skipped: Skipped | undefined, isSpareLost: boolean, repor
     );
 }
 
+function reportHistory({ damaged, missingRows }: ExaminedHistory, report: Report): void {
+  const [first] = damaged;
+  if (first !== undefined) {
+    const where = `${counted(damaged.length, "block")} of history cannot be read, one in the series "${first.series}" from row ${first.firstN} on`;
+    report.problem(
+      "history-damaged",
+      `${where}; ${counted(missingRows, "row")} lost, but no timers. Check the disk; a backup may have them`,
+    );
+  } else if (missingRows > 0) {
+    const message = `History lacks ${counted(missingRows, "row")} that Kron has not dropped: files were deleted or damaged. No timers are lost`;
+    report.note("history-missing", message);
+  }
+}
+
 /** Reports a changed or incomplete audit log. */
 function checkAudit(directory: string, disk: Disk, report: Report): void {
   try {
@@ -304,6 +328,10 @@ function checkFiles(directory: string, reading: JournalReading, runtime: Runtime
     if (leftover.test(name) && runtime.state !== "running") {
       report.note("leftover", `${printable(name)} is an unfinished snapshot; Kron removes it`);
     }
+  }
+  for (const name of listHistory(directory, nodeDisk).map((one) => `history/${one}`)) {
+    const found = checkMode(directory, name, keeps, report);
+    if (found !== undefined) files.push({ name, bytes: found.bytes, mode: octal(found.mode) });
   }
   const names = new Set(files.map(({ name }) => name));
   if (names.has(sidecarName)) checkSidecar(directory, report);
@@ -404,9 +432,6 @@ async function reportSnapshots(findings: SnapshotFindings, report: Report): Prom
   for (const snapshot of snapshots) {
     const name = basename(snapshot.path);
     if (snapshot.error !== undefined) reportUnusable(snapshot, start, report);
-    for (const problem of snapshot.verified?.problems ?? []) {
-      report.problem("history-damaged", `${name}: ${problem}; ${historyWayOut(snapshot)}`);
-    }
     const isApart = snapshot.generation === "older" && snapshot.meta !== undefined && !connects(snapshot.meta, found);
     if (isApart && snapshot.error === undefined) {
       const message = `${name} is as of entry ${snapshot.meta?.appliedIndex}, but the journal begins at ${found.firstIndex}; \`kron journal compact\` creates it again`;
@@ -436,14 +461,8 @@ function reportUnusable({ path, generation, error }: ExaminedSnapshot, start: St
 function startText(start: Start): string {
   if (!start.isPossible)
     return "the runtime cannot start without it: put it back, or restore a backup with `kron restore`";
-  if (start.from === "snapshot") return "the next start uses the rest of it; a backup may have the lost history";
   const source = start.from === "older-snapshot" ? "the older snapshot and the journal" : "the journal";
   return `nothing is lost: the next start uses ${source}, and renames the damaged file`;
-}
-
-function historyWayOut({ generation }: ExaminedSnapshot): string {
-  if (generation === "older") return "`kron journal compact` creates it again";
-  return "no timers are lost; stop the runtime and run `kron journal compact`, which restores what the older snapshot and the journal still hold";
 }
 
 function reportMissing({ found, snapshots, start }: SnapshotFindings, report: Report): void {

@@ -104,7 +104,5 @@ export function snapshotsJson(snapshots: readonly ExaminedSnapshot[]): object[] 
     writtenAtMs: meta?.writtenAtMs ?? null,
     digest: digest ?? null,
     values: verified?.values ?? null,
-    historyRows: verified?.historyRows ?? null,
-    historyBytes: verified?.historyBytes ?? null,
   }));
 }

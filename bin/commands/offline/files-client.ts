@@ -3,11 +3,9 @@
 import { localCaller } from "../../../src/api/local-caller.ts";
 import { type Caller, methodNames, operations, type RuntimeClient } from "../../../src/api/operations.ts";
 import { serviceMethods } from "../../../src/api/service.ts";
-import { isKronError, KronError } from "../../../src/core/errors.ts";
+import { KronError } from "../../../src/core/errors.ts";
 import { isPlainObject } from "../../../src/core/options/option-reader.ts";
-import { everyRow } from "../../../src/core/state/retention.ts";
 import { State } from "../../../src/core/state/state.ts";
-import { History } from "../../../src/history/history.ts";
 import type { IpcMethod } from "../../../src/ipc/methods.ts";
 import type { OpenedJournal } from "../../../src/journal/journal.ts";
 import { nodeDisk } from "../../../src/journal/node-disk.ts";
@@ -45,11 +43,11 @@ export async function changeFiles<T>(
   context: CommandContext,
   act: (asked: Caller, state: State) => Promise<T>,
 ): Promise<T> {
-  const result = await withLockedDirectory(context, async ({ journal, snapshot }) => {
-    const { state, store } = snapshot;
+  const result = await withLockedDirectory(context, async ({ journal, snapshot, history }) => {
+    const { state } = snapshot;
     const files = {
       state,
-      history: new History({ state, store, retention: everyRow, clock: { nowMs: context.nowMs } }),
+      history,
       recurrences: makeRecurrences(),
       close: () => Promise.resolve(),
     };
@@ -60,30 +58,23 @@ export async function changeFiles<T>(
 }
 
 /**
- * The answer of `ask`, from the files. `ask` is called again if a writer has changed them meanwhile, or if another file may have damaged
- * history. So it must not print.
+ * The answer of `ask`, from the files. `ask` is called again if a writer has changed them meanwhile.
+ * So it must not print.
  */
 export async function readFiles<T extends object>(
   context: CommandContext,
   ask: (asked: Caller) => Promise<T>,
 ): Promise<With<T>> {
-  const look = (isThorough: boolean): Promise<With<T>> =>
-    retriedBesideWriter(async () => {
-      const offline = await openOffline(context, isThorough);
-      try {
-        const report = (): ExitCodeValue => reportReading(context, offline);
-        const seen = { runtime: sourceOfFiles(offline), report };
-        return { seen, ...(await ask(askOffline(context, offline))) };
-      } finally {
-        await offline.close();
-      }
-    });
-  try {
-    return await look(false);
-  } catch (error) {
-    if (!isKronError(error, "KRON_SNAPSHOT_CORRUPT")) throw error;
-    return await look(true);
-  }
+  return await retriedBesideWriter(async () => {
+    const offline = await openOffline(context);
+    try {
+      const report = (): ExitCodeValue => reportReading(context, offline);
+      const seen = { runtime: sourceOfFiles(offline), report };
+      return { seen, ...(await ask(askOffline(context, offline))) };
+    } finally {
+      await offline.close();
+    }
+  });
 }
 
 type Files = Pick<Offline, "state" | "recurrences" | "history" | "close"> & Partial<Pick<Offline, "runtime">>;

@@ -5,6 +5,7 @@ import { apply } from "../../../src/core/apply.ts";
 import { messageOf } from "../../../src/core/errors.ts";
 import { bytesText } from "../../../src/core/figures.ts";
 import { checkEntry } from "../../../src/core/record-shape.ts";
+import { everyRow } from "../../../src/core/state/retention.ts";
 import { lockJournal, type OpenedJournal } from "../../../src/journal/journal.ts";
 import type { JournalNotice } from "../../../src/journal/problems.ts";
 import { DirectoryOpening, type DirectorySettings, type OpenedDirectory } from "../../../src/runtime/open-directory.ts";
@@ -23,11 +24,20 @@ export async function withLockedDirectory<T>(
   more: Partial<DirectorySettings> = {},
 ): Promise<T> {
   const report = (notice: JournalNotice | SnapshotNotice): void => output.message(`note: ${noticeText(notice)}`);
-  const settings = { ...checkKronOptions({}), reportJournal: report, reportSnapshot: report, progress, ...more };
+  // The options of the runtime are unknown here, so no history is dropped that it may want to keep.
+  const settings = {
+    ...checkKronOptions({}),
+    retention: everyRow,
+    reportJournal: report,
+    reportSnapshot: report,
+    progress,
+    ...more,
+  };
   const directory = await openDirectory(dataDir, settings);
   try {
     return await work(directory, settings);
   } finally {
+    directory.history.archive?.close();
     await directory.snapshot.store.close();
     await directory.journal.close();
   }
@@ -66,8 +76,7 @@ function noticeText(notice: JournalNotice | SnapshotNotice): string {
       return `the newest snapshot could not be used and is now ${printable(notice.path)}; it was created again from ${source} (${why})`;
     }
     case "history-damaged":
-    case "history-lost":
-      return `some history is damaged (${why})`;
+      return "some history is damaged";
     case "snapshot-in-plain-file":
       return `a plain file keeps the snapshot: ${printable(notice.reason)}`;
     case "checkpoint-failed":

@@ -4,9 +4,8 @@ import { isKronError, messageOf } from "../../../src/core/errors.ts";
 import type { HistorySource } from "../../../src/core/history.ts";
 import { everyRow } from "../../../src/core/state/retention.ts";
 import type { Recurrences } from "../../../src/engine/recurrences.ts";
-import { History } from "../../../src/history/history.ts";
 import { nodeDisk } from "../../../src/journal/node-disk.ts";
-import { type DirectoryReading, readDirectory } from "../../../src/runtime/read-directory.ts";
+import { type DirectoryReading, historyOfFiles, readDirectory } from "../../../src/runtime/read-directory.ts";
 import { systemClock } from "../../../src/system/system.ts";
 import type { CommandContext } from "../../context.ts";
 import { ExitCode, type ExitCodeValue } from "../../exit-codes.ts";
@@ -19,7 +18,7 @@ import { checkDirectory, checkThere } from "./directory-checks.ts";
 
 /** The content of a directory: its state, the snapshot, and the later entries of the journal. */
 export interface Offline extends DirectoryReading {
-  /** All rows, from memory and from the snapshot. */
+  /** All rows, from the journal and from the files of history. */
   readonly history: HistorySource;
   readonly recurrences: Recurrences;
   readonly runtime: RuntimePresence;
@@ -32,11 +31,15 @@ export interface Offline extends DirectoryReading {
 const triesMax = 20;
 
 /** Reads the directory of `context`. Rejects with a `CommandError` without a journal, and as `readDirectory` does. */
-export async function openOffline(context: CommandContext, isThorough = false): Promise<Offline> {
+export async function openOffline(context: CommandContext): Promise<Offline> {
   const { dataDir, progress } = context;
   const zone = displayZone(context);
   checkDirectory(dataDir);
-  return offlineOf(context, await readDirectory(dataDir, nodeDisk, systemClock(), { progress, isThorough }), zone);
+  return offlineOf(
+    context,
+    await readDirectory(dataDir, nodeDisk, systemClock(), { progress, withHistory: true }),
+    zone,
+  );
 }
 
 /** A directory that was read, for commands. Throws a `CommandError` if it has no journal. */
@@ -50,7 +53,7 @@ export function offlineOf(context: CommandContext, directory: DirectoryReading, 
     zone,
     recurrences: makeRecurrences(),
     runtime: findRuntime(context.dataDir, state),
-    history: new History({ state, store, retention: everyRow, clock: { nowMs: context.nowMs } }),
+    history: historyOfFiles(context.dataDir, nodeDisk, { state, retention: everyRow, clock: { nowMs: context.nowMs } }),
     close: async () => store?.close(),
   };
 }
@@ -71,19 +74,17 @@ export async function retriedBesideWriter<T>(
 }
 
 /** Prints on standard error what is missing from the answer, and returns the exit code for it. */
-export function reportReading(context: CommandContext, { reading, state, snapshot }: Offline): ExitCodeValue {
+export function reportReading(context: CommandContext, { reading, state, snapshot, history }: Offline): ExitCodeValue {
   const { verdict, skipped } = reading;
   if (skipped !== undefined) context.output.message(`note: ${skippedText(skipped)}`);
   if (snapshot.cause !== undefined) {
     const generation = snapshot.file?.generation;
     const source = generation === undefined ? "the journal" : "the older snapshot and the journal";
     const why = printable(messageOf(snapshot.cause));
-    const message =
-      generation === "newest"
-        ? `some history is lost (${why})`
-        : `the newest snapshot cannot be used (${why}); this comes from ${source}`;
+    const message = `the newest snapshot cannot be used (${why}); this comes from ${source}`;
     context.output.message(`kron: ${message}\nhint: run \`kron doctor\``);
   }
+  if (history.isDamaged) context.output.message("kron: some history is damaged and not shown\nhint: run `kron doctor`");
   if (verdict.kind !== "corrupt") return ExitCode.OK;
   const { segment, offset, firstIndex, lastIndex, fault } = verdict;
   context.output.message(

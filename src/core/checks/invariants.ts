@@ -3,7 +3,6 @@
  * directory. The time is linear in the size of the state.
  */
 
-import type { HistoryRow } from "../history.ts";
 import { isDone, Status } from "../outcome.ts";
 import { isOneShot } from "../recurrence.ts";
 import { failuresMax, firstFailuresKept, lastAttemptOf, type Run } from "../run.ts";
@@ -21,7 +20,6 @@ export function checkState(state: State): string[] {
     else checkTimer(state, slot, tallies.get(slot), problems);
   }
   checkRetired(state, problems);
-  checkHistory(state, problems);
   return problems;
 }
 
@@ -62,7 +60,6 @@ function checkEmptySlot(state: State, slot: number, problems: string[]): void {
   const [, ...numbers] = state.timers.numbers(slot);
   if (numbers.some((number) => number !== 0)) problems.push(`slot ${slot} is empty and has numbers left`);
   if (state.timers.payloads.has(slot)) problems.push(`slot ${slot} is empty and has a payload left`);
-  if (state.history.lengthOf(slot) !== 0) problems.push(`slot ${slot} is empty and has history left`);
 }
 
 function checkTimer(state: State, slot: number, tally: RunTally | undefined, problems: string[]): void {
@@ -147,44 +144,6 @@ function checkWorkers(state: State, problems: string[]): void {
     const count = counts.get(number) ?? 0;
     if (runningCount !== count) problems.push(`worker "${id}" counts ${runningCount} attempts and has ${count}`);
   }
-}
-
-/** Checks the history of every timer. */
-function checkHistory(state: State, problems: string[]): void {
-  const { history, timers } = state;
-  let rows = 0;
-  for (let slot = 0; slot < timers.slotCount; slot++) rows += checkRows(state, slot, problems);
-  if (rows !== history.rowCount) problems.push(`history counts ${history.rowCount} rows and has ${rows}`);
-  if (rows > history.limits.rowsMax) problems.push(`history has ${rows} rows, at most ${history.limits.rowsMax}`);
-}
-
-function checkRows(state: State, slot: number, problems: string[]): number {
-  const { history } = state;
-  const name = `the history of slot ${slot}`;
-  const length = history.lengthOf(slot);
-  const runs = new Set<number>();
-  let rows = 0;
-  history.visit(slot, (row) => {
-    rows += 1;
-    checkRow(state, row, name, problems);
-    if (row.run !== 0 && runs.has(row.run)) problems.push(`${name} has run ${row.run} twice`);
-    runs.add(row.run);
-    // Ends on a list that is a circle.
-    return rows <= length;
-  });
-  if (rows !== length) problems.push(`${name} counts ${length} rows and has ${rows}`);
-  const added = state.timers.historyCount.get(slot);
-  if (length > added) problems.push(`${name} has ${length} rows, ${added} were ever added`);
-  return rows;
-}
-
-function checkRow(state: State, row: HistoryRow, name: string, problems: string[]): void {
-  const isRun = row.outcome !== "MISSED" && row.outcome !== "SKIPPED_OVERLAP";
-  if (isRun !== row.run > 0) problems.push(`${name} has a ${row.outcome} of run ${row.run}`);
-  if (row.run > state.recordCount) problems.push(`${name} has run ${row.run}, which no record made`);
-  if (state.runs.has(row.run)) problems.push(`${name} has run ${row.run}, which is live`);
-  if (isRun && row.count !== 1) problems.push(`${name} has a run for ${row.count} occurrences`);
-  if (row.count < 1 || row.lastScheduledAtMs < row.scheduledAtMs) problems.push(`${name} has a row for no occurrence`);
 }
 
 interface RunTally {

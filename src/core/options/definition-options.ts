@@ -94,15 +94,10 @@ function misfireOf({ misfire: { mode, withinMs, max } }: TimerDefinition): Misfi
   return { mode, ...(mode !== "skip" && { within: formatDuration(withinMs) }), ...(mode === "all" && { max }) };
 }
 
-function historyOf({
-  count,
-  ageMs,
-  bytes,
-}: NonNullable<TimerDefinition["history"]>): NonNullable<ScheduleOptions["history"]> {
+function historyOf({ count, ageMs }: NonNullable<TimerDefinition["history"]>): NonNullable<ScheduleOptions["history"]> {
   return {
     ...(count !== undefined && { count }),
     ...(ageMs !== undefined && { age: formatDuration(ageMs) }),
-    ...(bytes !== undefined && { size: bytes }),
   };
 }
 

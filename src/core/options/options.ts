@@ -24,6 +24,7 @@ import { describe } from "../describe.ts";
 import { parseTimerId } from "../ids.ts";
 import { checkPayload } from "../payload.ts";
 import { defaultRetry, noRetry, type RetryPolicy } from "../retry.ts";
+import type { Retention } from "../state/retention.ts";
 import { readTags } from "../tags.ts";
 import type { Cron, DayMatch, DstPolicy } from "../time/cron.ts";
 import { type DurationInput, formatDuration, parseDuration } from "../time/duration.ts";
@@ -96,14 +97,11 @@ export interface JitterOptions {
 
 /** How much history is kept. A timer takes missing members from its runtime, a runtime from the defaults. */
 export interface HistoryOptions {
-  /** Finished occurrences of each timer, from 1 to 10,000,000; default 100. */
+  /** The most occurrences that the history of one timer shows, from 1 to 10,000,000; default no limit. A search finds all. */
   readonly count?: number | undefined;
   /** Older ones are dropped; from 1 ms, default 30 days. */
   readonly age?: DurationInput | undefined;
-  /**
-   * Space on the disk, from 4 KiB, for all timers together or for one. The oldest entries are dropped first. Default
-   * 256 MiB; for one timer no limit.
-   */
+  /** Only for a runtime: space on the disk, from 4 KiB; default 256 MiB. Above it the oldest are dropped, but never dead runs. */
   readonly size?: SizeInput | undefined;
 }
 
@@ -148,7 +146,7 @@ export interface TimerOptions<Payload = unknown> extends TargetOptions {
   /** Runs of this timer at one time, from 1 to 100,000; default no limit. More than 1 only with `overlap: "allow"`. */
   readonly concurrency?: number | undefined;
   /** How much history is kept of this timer. */
-  readonly history?: HistoryOptions | undefined;
+  readonly history?: Omit<HistoryOptions, "size"> | undefined;
   /** Words by which `search` and `list` find the timer and its runs: up to 20, each of 1 to 100 characters without spaces, commas and quotes. */
   readonly tags?: readonly string[] | undefined;
   /** When the timer is late, for `notify`. By default a recurring timer is late if its run has not begun after 15 minutes. */
@@ -201,8 +199,8 @@ const maxAttemptsMax = 1_000_000;
 /** 2000-01-03T00:00Z, a Monday. */
 const measuredFromMs = 946_857_600_000;
 const concurrencyMax = 100_000;
-const historyCountMax = 10_000_000;
 const historyBytesMin = 4_096;
+const historyCountMax = 10_000_000;
 const defaultGraceMs = 5_000;
 const cronLengthMax = 1_000;
 const zoneLengthMax = 100;
@@ -496,10 +494,26 @@ function readConcurrency(value: unknown, overlap: OverlapPolicy, named: Named): 
 /** Reads the option `history`, of a timer or a runtime. Throws `KRON_OPTION_INVALID` or `KRON_DURATION_INVALID`. */
 export function readHistory(value: unknown, named = asInCode): HistoryPolicy {
   const { count, age, size } = readOptions(value, "history", "history.", historyNames);
+  if (size !== undefined) {
+    const hint = "All timers share the space: write new Kron({ history: { size } })";
+    throw optionError(
+      "history.size",
+      "Expected history.size only among the options of the runtime, got it for a timer",
+      hint,
+    );
+  }
   return {
     ...(count !== undefined && { count: readCount(count, named("history.count"), 1, historyCountMax) }),
     ...(age !== undefined && { ageMs: parseDuration(age, named("history.age"), { minMs: 1 }) }),
-    ...(size !== undefined && { bytes: readSize(size, named("history.size"), historyBytesMin) }),
+  };
+}
+
+/** The option `history` of a runtime. Throws as `readHistory` does. */
+export function readRetention(value: unknown): Partial<Retention> {
+  const { size, ...policy } = readOptions(value, "history", "history.", historyNames);
+  return {
+    ...readHistory(policy),
+    ...(size !== undefined && { bytes: readSize(size, "history.size", historyBytesMin) }),
   };
 }
 

@@ -1,7 +1,7 @@
 /**
  * What has changed since the last checkpoint, by page: 32 neighbouring slots of the timer table are written
  * together. `apply` touches a slot before it changes anything that belongs to it (columns, payload, retries,
- * live runs, history), which marks the page.
+ * live runs), which marks the page.
  *
  * A checkpoint freezes the marked pages and writes them over many turns, while entries continue being applied. A
  * frozen page that is about to change is written at that moment, so that what is written is the state as of

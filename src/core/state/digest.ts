@@ -52,6 +52,7 @@ function pourTimers(lanes: Lanes, state: State): void {
     for (const number of timers.numbers(slot)) lanes.number(number);
     lanes.value(timers.retryNumbers(slot));
     lanes.value(timers.payload(slot));
+    lanes.value(timers.lastErrors.get(slot));
     if (timers.tags.has(slot)) lanes.value(timers.ownTags(slot));
   }
 }

@@ -9,7 +9,6 @@ import { Alerts } from "./alerts.ts";
 import { Changes } from "./changes.ts";
 import { floatColumn, wordColumn } from "./column.ts";
 import { DefinitionTable } from "./definition-table.ts";
-import { History, type HistoryLimits } from "./history.ts";
 import { LivedTime } from "./lived-time.ts";
 import { type Pause, Pauses } from "./pauses.ts";
 import { Restarts } from "./restarts.ts";
@@ -22,10 +21,9 @@ export interface StateLimits {
   readonly retiredMax: number;
   /** The most timers at a time, of any status; default and maximum 2^24. */
   readonly timersMax?: number;
-  readonly history?: Partial<HistoryLimits>;
 }
 
-/** Ten thousand retired timers, and the default history. */
+/** Ten thousand retired timers. */
 export const defaultStateLimits: StateLimits = { retiredMax: 10_000 };
 
 /** The replicated state, as of `appliedIndex`. */
@@ -41,8 +39,6 @@ export class State {
   readonly restarts = new Restarts();
   readonly pauses = new Pauses();
   readonly alerts = new Alerts();
-  /** Finished occurrences that no checkpoint has written yet. */
-  readonly history: History;
   readonly changes = new Changes();
   readonly retired = new RetiredTimers();
   /** The latest format that records and snapshots may use, see `format.ts`. */
@@ -68,7 +64,6 @@ export class State {
   constructor(limits: StateLimits = defaultStateLimits) {
     this.limits = limits;
     this.timers = new TimerTable(limits.timersMax === undefined ? {} : { timersMax: limits.timersMax });
-    this.history = new History(limits.history);
   }
 
   /** The pause of everything, or of its tenant, that holds the timer in `slot`. No pause holds a notification. */

@@ -11,6 +11,7 @@
 import { assert } from "../assert.ts";
 import { writeUtf8 } from "../bytes.ts";
 import { type Tenant, tenantSeparator } from "../ids.ts";
+import type { LoggedError } from "../record.ts";
 import { noTags } from "../tags.ts";
 import { byteColumn, Column, floatColumn, wordColumn } from "./column.ts";
 import { IdTable } from "./id-table.ts";
@@ -63,12 +64,10 @@ export class TimerTable {
   readonly deadCount = floatColumn();
   readonly missedCount = floatColumn();
   readonly skippedCount = floatColumn();
-  /** Rows of history ever added; the newest has this number. */
+  /** Rows of history ever added. */
   readonly historyCount = floatColumn();
   /** The `n` of the newest of them; 0 for none. */
   readonly lastRow = floatColumn();
-  /** The newest of these rows with an error; 0 if a later run has succeeded at its first attempt. */
-  readonly errorRow = floatColumn();
   /** The fencing token of the latest attempt that a worker had; 0 when there was none. */
   readonly lastToken = floatColumn();
   /** As `aheadOf`, 0 for none. */
@@ -85,6 +84,8 @@ export class TimerTable {
   readonly #free: number[] = [];
   readonly #freePosition = wordColumn();
   readonly payloads = new PayloadTable();
+  /** By slot: the last error of the latest run that had one, unless a later run has succeeded at its first attempt. */
+  readonly lastErrors = new Map<number, LoggedError>();
   /** The list of tags of each timer that has some; see `ownTags` and `setTags`. */
   readonly tags = new PayloadTable();
   readonly #retries = new Map<number, RetryWindow>();
@@ -165,6 +166,7 @@ export class TimerTable {
     this.payloads.delete(slot);
     this.tags.delete(slot);
     this.#retries.delete(slot);
+    this.lastErrors.delete(slot);
     for (const column of this.#columns) column.set(slot, 0);
     if (this.#generation.get(slot) >= this.#generationMax) return;
     this.#generation.add(slot, 1);

@@ -3,7 +3,7 @@
 import { createHash } from "node:crypto";
 import { KronError } from "../../core/errors.ts";
 import { packCopy, unpackValue } from "../../journal/codec.ts";
-import { writeFully } from "../../journal/files.ts";
+import { synced, writeFully } from "../../journal/files.ts";
 import { FRAME_KIND } from "../../journal/frame.ts";
 import type { Disk, FileHandle } from "../../ports.ts";
 import { nextTurn } from "../../system/system.ts";
@@ -83,9 +83,18 @@ function sendFrom(link: FrameSocket, file: SnapshotFile, offset: number, isOver:
 // Fetches a snapshot from another node into a file. An interrupted transfer continues where it stopped. The file is
 // used only after its SHA-256 was verified.
 
-interface SnapshotOffer {
+interface Peer {
+  readonly id: number;
+  readonly address: string;
+}
+
+interface Wanted {
   readonly name: string;
+  /** Infinity for all that there are. */
   readonly bytes: number;
+}
+
+interface SnapshotOffer extends Wanted {
   /** SHA-256 of the whole file. */
   readonly sha256: Uint8Array;
 }
@@ -102,7 +111,7 @@ const pauseMs = 200;
  * offer; the file is then removed.
  */
 export async function fetchSnapshot(
-  from: { readonly id: number; readonly address: string },
+  from: Peer,
   context: HandshakeContext,
   offer: SnapshotOffer,
   disk: Disk,
@@ -111,25 +120,8 @@ export async function fetchSnapshot(
   const file = disk.openWrite(path, { create: true });
   try {
     const resumedAt = Math.min(disk.size(file), offer.bytes);
-    let position = resumedAt;
-    for (let attempt = 1; position < offer.bytes; attempt += 1) {
-      const before = position;
-      try {
-        await fetchFrom(from, context, offer, position, (chunk) => {
-          writeFully(disk, file, chunk, position);
-          position += chunk.length;
-        });
-      } catch (error) {
-        if (position > before) attempt = 0;
-        else if (
-          attempt >= attemptsMax ||
-          context.signal?.aborted === true ||
-          (error as NodeJS.ErrnoException).code === "ENOSPC"
-        )
-          throw error;
-        await pause(context.clock, pauseMs);
-      }
-    }
+    if (resumedAt < offer.bytes)
+      await fetchRest(from, context, offer, resumedAt, (chunk, at) => writeFully(disk, file, chunk, at));
     disk.truncate(file, offer.bytes);
     disk.syncDataNow(file);
     const hash = await hashFile(disk, file, offer.bytes);
@@ -146,10 +138,57 @@ export async function fetchSnapshot(
   }
 }
 
-async function fetchFrom(
-  { id: to, address }: { readonly id: number; readonly address: string },
+/**
+ * Fetches a file that may grow meanwhile and has checksums of its own, up to its end, into a new file at `path`. Returns its size. Rejects
+ * with the error that prevented it.
+ */
+export async function fetchFile(
+  from: Peer,
   context: HandshakeContext,
-  { name, bytes }: SnapshotOffer,
+  name: string,
+  disk: Disk,
+  path: string,
+): Promise<number> {
+  const file = disk.openWrite(path, { create: true, exclusive: true });
+  try {
+    const wanted = { name, bytes: Number.POSITIVE_INFINITY };
+    await fetchRest(from, context, wanted, 0, (chunk, at) => writeFully(disk, file, chunk, at));
+    await synced(disk, file);
+    return disk.size(file);
+  } finally {
+    disk.close(file);
+  }
+}
+
+/** Fetches a file from `offset` on, and continues after interruptions. */
+async function fetchRest(
+  from: Peer,
+  context: HandshakeContext,
+  wanted: Wanted,
+  offset: number,
+  write: (chunk: Uint8Array, at: number) => void,
+): Promise<void> {
+  let position = offset;
+  for (let attempt = 1; ; attempt += 1) {
+    const before = position;
+    try {
+      return await fetchFrom(from, context, wanted, position, (chunk) => {
+        if (chunk.length > 0) write(chunk, position);
+        position += chunk.length;
+      });
+    } catch (error) {
+      const isFull = (error as NodeJS.ErrnoException).code === "ENOSPC";
+      if (position > before) attempt = 0;
+      else if (attempt >= attemptsMax || context.signal?.aborted === true || isFull) throw error;
+      await pause(context.clock, pauseMs);
+    }
+  }
+}
+
+async function fetchFrom(
+  { id: to, address }: Peer,
+  context: HandshakeContext,
+  { name, bytes }: Wanted,
   offset: number,
   take: (chunk: Uint8Array) => void,
 ): Promise<void> {
@@ -178,7 +217,7 @@ async function fetchFrom(
           return;
         }
         left -= body.length;
-        if (left === 0) resolve();
+        if (left === 0 || (body.length === 0 && !Number.isFinite(bytes))) resolve();
         else if (body.length === 0) reject(new KronError("KRON_SNAPSHOT_CORRUPT", `${name} is shorter than offered`));
         else cancel = context.clock.wakeAfter(chunkMs, late);
       });

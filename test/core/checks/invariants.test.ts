@@ -1,12 +1,10 @@
 import * as assert from "uvu/assert";
 import { checkState } from "../../../src/core/checks/invariants.ts";
 import { encodeDefinition } from "../../../src/core/definition.ts";
-import type { HistoryRow } from "../../../src/core/history.ts";
 import { Status } from "../../../src/core/outcome.ts";
 import { Kind } from "../../../src/core/record.ts";
 import { noRetry } from "../../../src/core/retry.ts";
 import type { Run } from "../../../src/core/run.ts";
-import type { History } from "../../../src/core/state/history.ts";
 import type { State } from "../../../src/core/state/state.ts";
 import { boom, cronOf, definitionOf, onceOf, StateLab } from "../../support/state-lab.ts";
 import { suite } from "../../support/suite.ts";
@@ -141,12 +139,6 @@ test("definitions counted wrongly or kept for no timer are found", () => {
 test("remains of a forgotten timer are found", () => {
   finds(/slot 1 is empty and has numbers left/, ({ timers }) => timers.nextAtMs.set(1, 5));
   finds(/slot 1 is empty and has a payload left/, ({ timers }) => timers.payloads.set(1, 5));
-  finds(/slot 1 is empty and has history left/, ({ state, slot }) => {
-    state.history.visit(slot, (row) => {
-      state.history.add(1, row);
-      return false;
-    });
-  });
   finds(/the empty slot 1 is retired/, ({ state }) => state.retired.add(1, 1));
 });
 
@@ -169,61 +161,6 @@ test("impossible statuses and due times are found", () => {
     lab.create("once", onceOf(), 11_000);
     lab.state.timers.lastScheduledAtMs.set(lab.slot("once"), 11_000);
   });
-});
-
-test("history that does not add up is found", () => {
-  const row: HistoryRow = {
-    outcome: "SUCCEEDED",
-    run: 3,
-    isManual: false,
-    attempts: 1,
-    scheduledAtMs: 5,
-    lastScheduledAtMs: 5,
-    dueAtMs: 5,
-    startedAtMs: 5,
-    finishedAtMs: 5,
-    tookUs: 5,
-    count: 1,
-    missedCount: 0,
-    process: "",
-    waitedFor: 0,
-    detail: undefined,
-  };
-  const findsRow = (message: RegExp, parts: Partial<HistoryRow>): void =>
-    finds(message, ({ state, slot }) => state.history.add(slot, { ...row, ...parts }));
-  findsRow(/has a MISSED of run 3/, { outcome: "MISSED" });
-  findsRow(/has a DEAD of run 0/, { outcome: "DEAD", run: 0 });
-  findsRow(/has a SKIPPED_OVERLAP of run 3/, { outcome: "SKIPPED_OVERLAP" });
-  findsRow(/which no record made/, { run: 1_000 });
-  findsRow(/has a run for 2 occurrences/, { count: 2 });
-  findsRow(/has a row for no occurrence/, { count: 0 });
-  findsRow(/has a row for no occurrence/, { lastScheduledAtMs: 4 });
-  finds(/which is live/, ({ state, slot, running }) => state.history.add(slot, { ...row, run: running.id }));
-  finds(/has run 3 twice/, ({ state, slot }) => {
-    state.history.add(slot, row);
-    state.history.add(slot, row);
-  });
-});
-
-test("a history with broken lists is found, and the check ends", () => {
-  const broken = (parts: Partial<History>): Partial<History> => ({
-    lengthOf: () => 0,
-    visit: () => undefined,
-    rowCount: 0,
-    limits: { perTimerMax: 1, rowsMax: 2 },
-    ...parts,
-  });
-  const findsHistory = (message: RegExp, parts: Partial<History>): void =>
-    finds(message, ({ state }) => damaged(state, { history: broken(parts) }));
-  findsHistory(/counts 2 rows and has 0/, { lengthOf: () => 2 });
-  findsHistory(/has 2 rows, . were ever added/, { lengthOf: () => 2 });
-  findsHistory(/history counts 7 rows and has 0/, { rowCount: 7 });
-  const circle: History["visit"] = (_slot, visit) => {
-    const row = { outcome: "SUCCEEDED", run: 1, count: 1, scheduledAtMs: 1, lastScheduledAtMs: 1 } as HistoryRow;
-    while (visit(row)) assert.ok(true);
-  };
-  findsHistory(/counts 1 rows and has 2/, { lengthOf: () => 1, visit: circle });
-  findsHistory(/history has .* rows, at most 2/, { lengthOf: () => 1, visit: circle });
 });
 
 test.run();

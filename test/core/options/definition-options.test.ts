@@ -53,9 +53,7 @@ const options: fc.Arbitrary<ScheduleOptions> = fc
     timeout: maybe(ms),
     grace: maybe(ms),
     jitter: maybe(fc.record({ maxDelay: fc.integer({ min: 0, max: 10 }), mode: fc.constantFrom("stable", "random") })),
-    history: maybe(
-      fc.record({ count: maybe(fc.integer({ min: 1, max: 9 })), age: maybe(ms), size: maybe(fc.constant(4_096)) }),
-    ),
+    history: maybe(fc.record({ count: maybe(fc.integer({ min: 1, max: 9 })), age: maybe(ms) })),
     concurrency: maybe(fc.integer({ min: 1, max: 9 })),
     target: targetOptions,
   })

@@ -1,0 +1,85 @@
+/**
+ * Decides which segments are dropped, and counts what was.
+ *
+ * A segment is dropped when all its rows are older than `history.age`. Above `history.size` the oldest segment of one series is dropped: of
+ * busy timers while they have more than an eighth of the space, otherwise of the largest series. Dead runs are never dropped for space, and
+ * the others keep half of it whatever these take.
+ */
+
+import type { Retention } from "../core/state/retention.ts";
+import type { Archive } from "./archive.ts";
+import { type Series, type Summary, seriesNames } from "./summary.ts";
+
+/** The option that a segment was dropped for. */
+export type DropReason = "age" | "size";
+
+/** All rows of a series that were dropped for one reason. */
+export interface Dropped {
+  readonly series: Series;
+  readonly reason: DropReason;
+  readonly rows: number;
+  readonly bytes: number;
+  /** When the latest of them had finished. */
+  readonly untilMs: number;
+  /** The series has no row left up to this `n`. */
+  readonly throughN: number;
+}
+
+const busyShare = 1 / 8;
+
+/** The segments to drop, with the reason. Those of a series are given, and returned, oldest first. */
+export function chooseDropped(
+  segments: readonly Summary[],
+  retention: Retention,
+  nowMs: number,
+): (readonly [Summary, DropReason])[] {
+  const isOld = ({ maxMs, ageMs }: Summary): boolean => maxMs < nowMs - Math.max(ageMs, retention.ageMs);
+  const chosen = segments.filter(isOld).map((segment): readonly [Summary, DropReason] => [segment, "age"]);
+  const kept = (series: Series): Summary[] => segments.filter((one) => one.series === series && !isOld(one));
+  const bytesOf = (list: readonly Summary[]): number => list.reduce((sum, { bytes }) => sum + bytes, 0);
+  const roomBytes = Math.max(retention.bytes - bytesOf(kept("dead")), retention.bytes / 2);
+  const busy = kept("busy");
+  const lists = [busy, kept("jobs"), kept("timers")];
+  while (bytesOf(lists.flat()) > roomBytes) {
+    // The newest segment of a series stays, as it has the runs that have just ended.
+    const [largest] = lists.filter(({ length }) => length > 1).sort((one, other) => bytesOf(other) - bytesOf(one));
+    const segment = (busy.length > 1 && bytesOf(busy) > roomBytes * busyShare ? busy : largest)?.shift();
+    if (segment === undefined) break;
+    chosen.push([segment, "size"]);
+  }
+  return chosen;
+}
+
+/** `dropped` with one more segment. `throughN`: as in `Dropped`. */
+export function withDropped(
+  dropped: readonly Dropped[],
+  { series, rows, bytes, maxMs }: Summary,
+  reason: DropReason,
+  throughN: number,
+): Dropped[] {
+  const before = dropped.find((one) => one.series === series && one.reason === reason);
+  const sum: Dropped = {
+    series,
+    reason,
+    rows: rows + (before?.rows ?? 0),
+    bytes: bytes + (before?.bytes ?? 0),
+    untilMs: Math.max(maxMs, before?.untilMs ?? 0),
+    throughN: Math.max(throughN, before?.throughN ?? 0),
+  };
+  return [...dropped.filter((one) => one !== before), sum];
+}
+
+/** What an archive has dropped; nothing if that note is damaged, as no row depends on it. Rejects as the archive does. */
+export async function readDropped(archive: Archive): Promise<readonly Dropped[]> {
+  const text = (await archive.readDropped()) ?? "[]";
+  const isGood = ({ series, reason, rows, bytes, untilMs, throughN }: Dropped): boolean =>
+    seriesNames.includes(series) &&
+    (reason === "age" || reason === "size") &&
+    [rows, bytes, untilMs, throughN].every(Number.isSafeInteger);
+  try {
+    return (JSON.parse(text) as Dropped[]).filter(isGood);
+  } catch {
+    // `kron doctor` then reports the rows as missing.
+    return [];
+  }
+}

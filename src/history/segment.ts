@@ -1,0 +1,191 @@
+/**
+ * A segment: a file with blocks of one series. Blocks are only appended. A full segment is sealed with an index, so that a search reads a
+ * few bytes of it for each term. docs/history-format.md has the bytes.
+ *
+ *     blocks ┼ entries: term and number of its block ┼ buckets of entries ┼ table: header and position of each block ┼ trailer
+ *
+ * The index only repeats what the blocks say. If it is missing or damaged, the blocks are read instead.
+ */
+
+import { codeOf } from "../core/errors.ts";
+import { crc32 } from "../journal/crc32.ts";
+import { readFully } from "../journal/files.ts";
+import type { Disk, FileHandle } from "../ports.ts";
+import { termsOf } from "./block.ts";
+import {
+  type BlockFilter,
+  blockMark,
+  type Header,
+  headerBytes,
+  mayMatch,
+  readHeader,
+  type Summary,
+  writeHeader,
+} from "./summary.ts";
+
+/** An entry has this many bits for its block, and the lowest bits of its term in the rest. The highest bits of a term choose its bucket. */
+const blockBits = 12;
+/** The most blocks of a segment. */
+export const blocksMax = 1 << blockBits;
+const entriesPerBucket = 64;
+const bucketBytes = 12;
+const tableRowBytes = headerBytes + 4;
+
+/** A block in its file. */
+export interface StoredBlock {
+  readonly header: Header;
+  readonly at: number;
+  /** Undefined until they are needed. */
+  terms?: Int32Array;
+}
+
+/** An open file of a segment. */
+export class SegmentReader {
+  readonly #disk: Disk;
+  readonly #file: FileHandle;
+
+  constructor(disk: Disk, file: FileHandle) {
+    this.#disk = disk;
+    this.#file = file;
+  }
+
+  get size(): number {
+    return this.#disk.size(this.#file);
+  }
+
+  /** Fewer bytes at the end of the file, and none if the medium cannot be read. */
+  read(at: number, count: number): Buffer {
+    const bytes = Buffer.allocUnsafe(count);
+    try {
+      return bytes.subarray(0, readFully(this.#disk, this.#file, bytes, at));
+    } catch (error) {
+      if (codeOf(error) !== "EIO") throw error;
+      return bytes.subarray(0, 0);
+    }
+  }
+
+  /** The trailer; undefined if the segment is not sealed. */
+  trailer(): Header | undefined {
+    const { size } = this;
+    const trailer = readHeader(this.read(Math.max(0, size - headerBytes), headerBytes));
+    return trailer?.kind === "segment" && trailer.bytes === size ? trailer : undefined;
+  }
+
+  /** The blocks, by their own headers. After a damaged header it continues with the next good one. */
+  scan(): StoredBlock[] {
+    const { size } = this;
+    const blocks: StoredBlock[] = [];
+    let whole: Buffer | undefined;
+    for (let at = 0; at >= 0 && at < size; ) {
+      const header = whole === undefined ? readHeader(this.read(at, headerBytes)) : readHeader(whole, at);
+      // The table repeats the headers, but these are not later than the last block.
+      const isNext = header !== undefined && header.lastN > (blocks.at(-1)?.header.lastN ?? 0);
+      if (isNext && header.kind !== "segment" && at + header.bytes <= size) {
+        blocks.push({ header, at });
+        at += header.bytes;
+      } else {
+        whole ??= this.read(0, size);
+        at = whole.indexOf(blockMark, at + 1, "latin1");
+      }
+    }
+    return blocks;
+  }
+
+  termsOf(block: StoredBlock): Int32Array {
+    const bytes = headerBytes + 4 * block.header.count;
+    block.terms ??= termsOf(Buffer.concat([this.read(block.at, bytes)], bytes), block.header);
+    return block.terms;
+  }
+
+  /** Those of `blocks` that may match. */
+  choose(blocks: readonly StoredBlock[], filter: BlockFilter): StoredBlock[] {
+    const hasTerms = (block: StoredBlock): boolean => filter.terms.every((term) => this.termsOf(block).includes(term));
+    return blocks.filter((block) => mayMatch(block.header, filter) && hasTerms(block));
+  }
+
+  /** The blocks of a sealed segment that may match, oldest first. */
+  find(trailer: Header, filter: BlockFilter): StoredBlock[] {
+    let numbers: readonly number[] | undefined;
+    for (const term of filter.terms) {
+      const found = this.#blocksWith(trailer, term);
+      if (found === undefined) return this.choose(this.scan(), filter);
+      numbers = numbers?.filter((number) => found.has(number)) ?? [...found];
+      if (numbers.length === 0) return [];
+    }
+    const table = this.read(trailer.offset, trailer.bytes - headerBytes - trailer.offset);
+    if (crc32(table, 0, table.length) !== trailer.checksum) return this.choose(this.scan(), filter);
+    numbers ??= Array.from({ length: table.length / tableRowBytes }, (_, number) => number);
+    return numbers
+      .map((number) => number * tableRowBytes)
+      .map((at) => ({ header: readHeader(table, at) as Header, at: table.readUInt32LE(at + headerBytes) }))
+      .filter(({ header }) => mayMatch(header, filter));
+  }
+
+  /** The numbers of the blocks that may have a term, in order; undefined if the index is damaged. */
+  #blocksWith({ offset, count }: Header, term: number): ReadonlySet<number> | undefined {
+    const bucket = this.read(offset - (count - bucketOf(term, count)) * bucketBytes, bucketBytes);
+    if (bucket.length < bucketBytes || bucket.readUInt32LE(4) > offset) return undefined;
+    const entries = this.read(bucket.readUInt32LE(0), bucket.readUInt32LE(4));
+    if (checksumOf(entries) !== bucket.readInt32LE(8)) return undefined;
+    const numbers = new Set<number>();
+    for (let at = 0; at < entries.length; at += 4) {
+      const number = entries.readInt32LE(at) ^ (term << blockBits);
+      if (number >>> blockBits === 0) numbers.add(number);
+    }
+    return numbers;
+  }
+
+  /** The bytes that seal a segment with these blocks, whose summary is `summary`. They belong at `summary.bytes`. */
+  seal(blocks: readonly StoredBlock[], summary: Summary): { readonly index: Buffer; readonly trailer: Header } {
+    const terms = blocks.map((block) => this.termsOf(block));
+    const termCount = terms.reduce((sum, { length }) => sum + length, 0);
+    const count = Math.ceil((termCount + 1) / entriesPerBucket);
+    const bucketsAt = 4 * termCount;
+    const tableAt = bucketsAt + count * bucketBytes;
+    const trailerAt = tableAt + blocks.length * tableRowBytes;
+    const index = Buffer.alloc(trailerAt + headerBytes);
+    const ends = writeEntries(terms, count, new DataView(index.buffer, index.byteOffset, bucketsAt));
+    for (const [bucket, end] of ends.entries()) {
+      const from = ends[bucket - 1] ?? 0;
+      const at = bucketsAt + bucket * bucketBytes;
+      index.writeUInt32LE(summary.bytes + from, at);
+      index.writeUInt32LE(end - from, at + 4);
+      index.writeInt32LE(checksumOf(index.subarray(from, end)), at + 8);
+    }
+    for (const [number, { header, at }] of blocks.entries()) {
+      writeHeader(header, index, tableAt + number * tableRowBytes);
+      index.writeUInt32LE(at, tableAt + number * tableRowBytes + headerBytes);
+    }
+    const checksum = crc32(index, tableAt, trailerAt);
+    const [offset, bytes] = [summary.bytes + tableAt, summary.bytes + index.length];
+    const trailer: Header = { ...summary, kind: "segment", checksum, count, offset, bytes };
+    writeHeader(trailer, index, trailerAt);
+    return { index, trailer };
+  }
+}
+
+function bucketOf(term: number, count: number): number {
+  return Math.floor(((term >>> 0) * count) / 2 ** 32);
+}
+
+/** Inverted, so that zeros are no empty bucket. */
+function checksumOf(entries: Buffer): number {
+  return ~crc32(entries, 0, entries.length);
+}
+
+/** Writes the terms of each block to their buckets, by a counting sort. Returns where each bucket ends. */
+function writeEntries(terms: readonly Int32Array[], count: number, entries: DataView): Uint32Array {
+  const sizes = new Uint32Array(count);
+  for (const ofBlock of terms) for (const term of ofBlock) (sizes[bucketOf(term, count)] as number) += 4;
+  const next = new Uint32Array(count);
+  for (let bucket = 1; bucket < count; bucket++)
+    next[bucket] = (next[bucket - 1] as number) + (sizes[bucket - 1] as number);
+  for (const [number, ofBlock] of terms.entries()) {
+    for (const term of ofBlock) {
+      const bucket = bucketOf(term, count);
+      entries.setInt32(next[bucket] as number, (term << blockBits) | number, true);
+      (next[bucket] as number) += 4;
+    }
+  }
+  return next;
+}

@@ -1,0 +1,162 @@
+/**
+ * The archive of a space: each block of history is a row of the table `history`, with its summary and its terms in columns.
+ *
+ * A block is inserted after its entries were committed, and before the copy of the state that replaces them. So every snapshot of the
+ * database has all history, in blocks or in entries. A new owner reads no block before it starts.
+ */
+
+import { KronError } from "../core/errors.ts";
+import type { Archive, Passed } from "../history/archive.ts";
+import { type Block, checkBlock, termsOf } from "../history/block.ts";
+import { type BlockFilter, type Series, type Summary, seriesNames } from "../history/summary.ts";
+import type { PgResult } from "../ports.ts";
+import { type Query, throwStoreError } from "./database.ts";
+import type { Space } from "./space.ts";
+
+/** A search first asks for few blocks, as it may need only one. */
+const firstBlocks = 2;
+const blocksMax = 64;
+/** The blocks of a series are dropped in this many groups. */
+const groups = 32;
+
+/** The blocks of the space that this process owns. */
+export class HistoryTable implements Archive {
+  readonly #space: Space;
+  readonly #epoch: number;
+  readonly #rows: string;
+  readonly #isOwner: string;
+  readonly #waiting = new Set<() => void>();
+  #isClosed = false;
+
+  constructor(space: Space, epoch: number) {
+    this.#space = space;
+    this.#epoch = epoch;
+    this.#rows = rowsOf(space);
+    this.#isOwner = `exists (select from "${space.schema}".space where id = ${space.id} and epoch = ${epoch})`;
+  }
+
+  async *find(series: Series, filter: BlockFilter): AsyncGenerator<Passed, void> {
+    const { terms, outcomes, run = null, sinceMs, beforeMs, below, above } = filter;
+    const text = `select first_n, last_n, min_ms, block ${this.#rows} and series = $1 and last_n < $2 and last_n > $3
+      and first_n < $4 and max_ms >= $5 and min_ms < $6 and outcomes & $7 <> 0 and ($8::bigint is null or $8 between min_run and max_run)
+      ${terms.length > 0 ? `and terms @> array[${terms.join()}]::int[]` : ""} order by last_n desc limit $9`;
+    const numbers = [above, below, sinceMs, beforeMs].map(asBigint);
+    for (let [before, limit] = [Number.MAX_SAFE_INTEGER, firstBlocks]; ; limit = Math.min(4 * limit, blocksMax)) {
+      const { rows } = await this.#query(text, [series, before, ...numbers, outcomes, run, limit]);
+      for (const row of rows)
+        yield { firstN: Number(row.first_n), minMs: Number(row.min_ms), bytes: row.block as Buffer };
+      if (rows.length < limit) return;
+      before = Number(rows.at(-1)?.last_n);
+    }
+  }
+
+  async append({ header, bytes }: Block): Promise<void> {
+    const { schema, id, confirmedSeq } = this.#space;
+    const { series, firstN, lastN, rows, outcomes, minMs, maxMs, minRun, maxRun, ageMs } = header;
+    // A standby that has taken over may lack the entries of these rows.
+    const text = `insert into "${schema}".history
+        (space, series, first_n, last_n, rows, outcomes, min_ms, max_ms, min_run, max_run, age_ms, terms, block)
+      select ${id}, $1::text, $2, $3::bigint, $4, $5, $6, $7, $8, $9, $10, $11, $12
+      where ${this.#isOwner} and not exists (select ${this.#rows} and series = $1 and last_n >= $3)
+        and (select last from "${schema}".log where space = ${id} order by position desc limit 1) >= $13
+      on conflict do nothing`;
+    const terms = `{${termsOf(bytes, header).join()}}`;
+    const summary = [series, firstN, lastN, rows, outcomes, minMs, maxMs, minRun, maxRun, ageMs];
+    await this.#query(text, [...summary, terms, bytes, confirmedSeq]);
+  }
+
+  /** A later commit, which is synced, also syncs these. */
+  sync(): Promise<void> {
+    return Promise.resolve();
+  }
+
+  async segments(): Promise<readonly Summary[]> {
+    const text = `select series, sum(rows) as rows, bit_or(outcomes) as outcomes, min(first_n) as "firstN", max(last_n) as "lastN",
+        min(min_ms) as "minMs", max(max_ms) as "maxMs", min(min_run) as "minRun", max(max_run) as "maxRun", max(age_ms) as "ageMs",
+        sum(bytes) as bytes
+      from (select series, rows, outcomes, first_n, last_n, min_ms, max_ms, min_run, max_run, age_ms, length(block) as bytes,
+        ntile(${groups}) over (partition by series order by last_n) as part ${this.#rows}) blocks
+      group by series, part order by series, part`;
+    return (await this.#query(text)).rows.map(({ series, ...numbers }) => {
+      const read = Object.entries(numbers).map(([name, value]) => [name, Number(value)]);
+      return { series, ...Object.fromEntries(read) } as Summary;
+    });
+  }
+
+  async drop({ series, firstN, lastN }: Summary): Promise<boolean> {
+    const text = `delete ${this.#rows} and series = $1 and first_n >= $2 and last_n <= $3 and ${this.#isOwner}`;
+    return (await this.#query(text, [series, firstN, lastN])).rowCount !== 0;
+  }
+
+  readDropped(): Promise<string | undefined> {
+    return droppedOf(this.#space, (text) => this.#query(text));
+  }
+
+  async writeDropped(dropped: string): Promise<void> {
+    const { schema, id } = this.#space;
+    await this.#query(`update "${schema}".space set dropped = $1 where id = ${id} and epoch = $2`, [
+      dropped,
+      this.#epoch,
+    ]);
+  }
+
+  /** Calls that wait reject with `KRON_STOPPED`, as a shutdown does not wait for the database. */
+  close(): void {
+    this.#isClosed = true;
+    for (const stop of this.#waiting) stop();
+  }
+
+  #query(text: string, values?: unknown[]): Promise<PgResult> {
+    const { database } = this.#space;
+    return new Promise((resolve, reject) => {
+      const stop = (): void => reject(new KronError("KRON_STOPPED", "The log was closed"));
+      if (this.#isClosed) return stop();
+      this.#waiting.add(stop);
+      database
+        .whenThere(() => (this.#isClosed ? Promise.reject(new Error("Closed")) : database.query(text, values)))
+        .catch(throwStoreError)
+        .then(resolve, reject)
+        .finally(() => this.#waiting.delete(stop));
+    });
+  }
+}
+
+/** The `n` of the last row that the database has of each series. Rejects with the error of the driver. */
+export async function storedCounts(space: Space): Promise<ReadonlyMap<Series, number>> {
+  const counts = seriesNames.map(
+    (series) => `(select max(last_n) ${rowsOf(space)} and series = '${series}') as ${series}`,
+  );
+  const [row] = (await space.database.query(`select ${counts.join()}`)).rows;
+  return new Map(seriesNames.map((series) => [series, Number(row?.[series] ?? 0)]));
+}
+
+/** Copies the history of a space to another archive, without damaged blocks. Rejects with errors of the driver and of `to`. */
+export async function downloadHistory(space: Space, query: Query, to: Archive): Promise<void> {
+  const text = `select series, last_n, block ${rowsOf(space)} and (series, last_n) > ($1, $2)
+    order by series, last_n limit ${4 * blocksMax}`;
+  for (let after: unknown[] = ["", 0]; ; ) {
+    const { rows } = await query(text, after);
+    if (rows.length === 0) break;
+    for (const row of rows) {
+      const block = checkBlock(row.block as Buffer);
+      if (block !== undefined) await to.append(block);
+      after = [row.series, row.last_n];
+    }
+  }
+  const dropped = await droppedOf(space, query);
+  if (dropped !== undefined) await to.writeDropped(dropped);
+}
+
+async function droppedOf({ schema, id }: Space, query: Query): Promise<string | undefined> {
+  const [row] = (await query(`select dropped from "${schema}".space where id = ${id}`)).rows;
+  return typeof row?.dropped === "string" ? row.dropped : undefined;
+}
+
+function rowsOf({ schema, id }: Space): string {
+  return `from "${schema}".history where space = ${id}`;
+}
+
+/** A limit of a filter may be infinite, or have a fraction. */
+function asBigint(limit: number): number {
+  return Math.ceil(Math.max(-Number.MAX_SAFE_INTEGER, Math.min(Number.MAX_SAFE_INTEGER, limit)));
+}

@@ -1,0 +1,88 @@
+import { existsSync, readdirSync, rmSync } from "node:fs";
+import { join } from "node:path";
+import * as assert from "uvu/assert";
+import { Kron, type KronOptions } from "../../src/index.ts";
+import { VirtualClock } from "../../src/testing.ts";
+import { kron as command, kronJson, scratchDirectory } from "../bin/command-line.ts";
+import { until } from "../support/deadline.ts";
+import { quiet } from "../support/quiet.ts";
+import { suite } from "../support/suite.ts";
+
+const test = suite("history of a runtime");
+
+async function start(dataDir: string, options: KronOptions = {}): Promise<Kron> {
+  const kron = new Kron({ dataDir, logger: quiet, ...options });
+  await kron.schedule("all", { every: "1d" }, ({ payload }) => payload);
+  await kron.schedule("own", { every: "1d", history: { count: 2 } }, ({ payload }) => payload);
+  await kron.start();
+  return kron;
+}
+
+async function run(kron: Kron, id: string, ...payloads: readonly number[]): Promise<void> {
+  for (const payload of payloads) await (await kron.trigger(id, { payload })).finished();
+}
+
+async function resultsOf(kron: Kron, id: string): Promise<unknown[]> {
+  return (await kron.history(id)).map(({ result }) => result);
+}
+
+test("a timer shows as many rows as the runtime says, or as it says itself", async () => {
+  const kron = await start(scratchDirectory(), { history: { count: 3 } });
+  for (const id of ["all", "own"]) await run(kron, id, 1, 2, 3, 4);
+  assert.equal(
+    [await resultsOf(kron, "all"), await resultsOf(kron, "own")],
+    [
+      [4, 3, 2],
+      [4, 3],
+    ],
+  );
+  await kron.shutdown();
+});
+
+test("a clock that is years ahead drops no row until it has lasted", async () => {
+  const clock = new VirtualClock("2026-01-01T00:00:00Z");
+  const dataDir = scratchDirectory();
+  const kron = await start(dataDir, { clock });
+  await run(kron, "all", 1);
+  await kron.checkpoint();
+  const [first = ""] = readdirSync(join(dataDir, "history"));
+  clock.set("2036-01-01T00:00:00Z");
+  await clock.advance("10s");
+  await kron.pause("own");
+  await kron.checkpoint();
+  assert.ok(existsSync(join(dataDir, "history", first)));
+  await clock.advance("2m");
+  await kron.resume("own");
+  await kron.checkpoint();
+  assert.not.ok(existsSync(join(dataDir, "history", first)));
+  await kron.shutdown();
+  const { stdout } = command(["doctor", "--data-dir", dataDir]);
+  assert.match(
+    stdout.replaceAll(/\s+/g, " "),
+    /dropped 1 row of recurring timers, the last .*: they were older than history\.age/,
+  );
+});
+
+test("a deleted directory gets its history back", async () => {
+  const dataDir = join(scratchDirectory(), "data");
+  const first = await start(dataDir);
+  await run(first, "all", 1);
+  await first.shutdown();
+  const second = await start(dataDir);
+  rmSync(dataDir, { recursive: true });
+  assert.equal(await resultsOf(second, "all"), [1]);
+  await until(() => existsSync(join(dataDir, "history")), "the history is back");
+  await run(second, "all", 2);
+  await second.shutdown();
+  const third = await start(dataDir);
+  assert.equal(await resultsOf(third, "all"), [2, 1]);
+  await third.shutdown();
+  rmSync(join(dataDir, "history"), { recursive: true });
+  const { notes } = kronJson(["doctor", "--data-dir", dataDir]) as { notes: { code: string }[] };
+  assert.equal(
+    notes.map(({ code }) => code),
+    ["history-missing"],
+  );
+});
+
+test.run();

@@ -1,0 +1,302 @@
+import { basename } from "node:path";
+import * as assert from "uvu/assert";
+import type { HistoryFilter } from "../../src/core/history.ts";
+import { tenantOf, tenantSeparator } from "../../src/core/ids.ts";
+import { everyRow, type Retention } from "../../src/core/state/retention.ts";
+import { State } from "../../src/core/state/state.ts";
+import { examineHistory } from "../../src/history/examine-history.ts";
+import { History } from "../../src/history/history.ts";
+import { HistoryWriter } from "../../src/history/history-writer.ts";
+import { SegmentFiles } from "../../src/history/segment-files.ts";
+import { changedDisk } from "../../src/journal/counted-disk.ts";
+import type { Disk } from "../../src/ports.ts";
+import { SimDisk } from "../support/sim-disk.ts";
+import { suite } from "../support/suite.ts";
+import { HistoryLab, type Known, known, readAll } from "./history-lab.ts";
+
+const test = suite("segment files");
+const directory = "/data";
+const dayMs = 86_400_000;
+/** Segments of 8 KiB. */
+const small: Retention = { ...everyRow, bytes: 256 << 10 };
+
+/** A history that is written to a simulated disk. */
+class FilesLab extends HistoryLab {
+  readonly sim = new SimDisk();
+  readonly history: History;
+  readonly writer: HistoryWriter;
+  /** The code with which writes and syncs fail. */
+  faults: { write?: string; sync?: string } = {};
+  writtenBytes = 0;
+
+  constructor(retention = small) {
+    super();
+    const { sim, state, clock } = this;
+    sim.makeDirectory(directory);
+    const failure = (code: string): Error => Object.assign(new Error(code), { code });
+    const disk = changedDisk(sim, {
+      write: (file, from, position) => {
+        const count = sim.write(file, from.subarray(0, this.faults.write === undefined ? undefined : 50), position);
+        if (this.faults.write !== undefined) throw failure(this.faults.write);
+        this.writtenBytes += count;
+        return count;
+      },
+      syncData: (file, done) => {
+        const { sync } = this.faults;
+        sim.syncDataNow(file);
+        queueMicrotask(() => done(sync === undefined ? null : failure(sync)));
+      },
+    });
+    const archive = new SegmentFiles({ directory, disk, count: 0, retention });
+    this.history = new History({ state, archive, retention, clock });
+    this.writer = new HistoryWriter(this.history, () => undefined);
+  }
+
+  async flush(): Promise<void> {
+    this.writer.cut();
+    await this.writer.flush(this.state.historyCount);
+  }
+
+  async checkpoint(): Promise<void> {
+    await this.flush();
+    await this.writer.dropOld(this.atMs);
+  }
+
+  /** Rounds of 30 jobs and some runs of timers, each with blocks of its own. */
+  async fill(rounds: number): Promise<void> {
+    for (let left = 30 * rounds; left > 0; left--) {
+      const i = this.rows.length;
+      // The clock is set back now and then.
+      this.atMs += i % 97 === 0 ? -5_000 : 100;
+      const id = i % 5 === 0 ? `acme${tenantSeparator}job-${i}` : `job-${i}`;
+      this.job(id, {
+        task: `task-${i % 3}`,
+        tags: [`customer:${i % 200}`, "mail"],
+        payload: { i },
+        isDead: i % 41 === 0,
+      });
+      if (left % 10 === 0) this.tick("busy", 1_000);
+      if (left % 30 === 1) await this.flush();
+    }
+  }
+
+  /** The history as another process finds it, after a snapshot with `count` rows. */
+  reopened(count = this.state.historyCount, disk: Disk = this.sim, retention?: Retention): History {
+    const state = Object.assign(new State(), { historyCount: count });
+    const archive = new SegmentFiles({ directory, disk, count, retention });
+    return new History({ state, archive, retention: everyRow, clock: this.clock });
+  }
+
+  examine(): ReturnType<typeof examineHistory> {
+    const count = this.state.historyCount;
+    return examineHistory(new SegmentFiles({ directory, disk: this.sim, count }), count);
+  }
+
+  pathsOf(series: string): string[] {
+    return this.sim
+      .paths()
+      .filter((path) => basename(path).startsWith(series))
+      .sort();
+  }
+}
+
+function matches(row: Known, { tenant, timerId, run, task, tags = [], outcomes, ...range }: HistoryFilter): boolean {
+  const { sinceMs = 0, beforeMs = Number.POSITIVE_INFINITY, above = 0 } = range;
+  const pairs = [
+    [tenant, tenantOf(row.timerId)],
+    [timerId, row.timerId],
+    [run, row.run],
+    [task, row.task],
+  ];
+  return (
+    pairs.every(([wanted, own]) => wanted === undefined || wanted === own) &&
+    tags.every((tag) => row.tags.includes(tag)) &&
+    outcomes?.includes(row.outcome) !== false &&
+    row.finishedAtMs >= sinceMs &&
+    row.finishedAtMs < beforeMs &&
+    row.n > above
+  );
+}
+
+/** All rows, by a new search after each part that has any. */
+async function readInPages(history: History, filter: HistoryFilter): Promise<Known[]> {
+  const all: Known[] = [];
+  for (let below = Number.POSITIVE_INFINITY, before = 0; below !== before; ) {
+    before = below;
+    for await (const part of history.read({ ...filter, below })) {
+      all.push(...part.rows);
+      below = part.below;
+      if (part.rows.length > 0) break;
+    }
+  }
+  return known(all);
+}
+
+test("a search gives what a filter over all rows gives, in pages too, from memory, open and sealed segments", async () => {
+  const lab = new FilesLab();
+  await lab.fill(30);
+  assert.ok(lab.pathsOf("jobs").length > 2);
+  const stored = [...lab.rows];
+  lab.job("in memory", { task: "task-1", tags: ["customer:7"] });
+  const { finishedAtMs, run, timerId } = stored[400] as Known;
+  const filters: HistoryFilter[] = [
+    ...[{}, { timerId }, { timerId: "busy" }, { timerId: "never" }, { run }, { task: "task-1" }, { above: 900 }],
+    ...[
+      { tenant: "acme" },
+      { tenant: null, task: "task-2" },
+      { tags: ["customer:7", "mail"] },
+      { tags: ["customer:7"] },
+    ],
+    ...[{ sinceMs: finishedAtMs }, { sinceMs: finishedAtMs - 4_000, beforeMs: finishedAtMs }],
+    { outcomes: ["DEAD"], task: "task-0" },
+    { outcomes: ["MISSED"] },
+  ];
+  for (const filter of filters) {
+    const what = JSON.stringify(filter);
+    const wanted = (rows: readonly Known[]): Known[] => rows.filter((row) => matches(row, filter));
+    assert.equal(await readInPages(lab.history, filter), wanted(lab.rows), what);
+    assert.equal(known(await readAll(lab.reopened(stored.length), filter)), wanted(stored), what);
+  }
+});
+
+test("a search for an id reads few bytes of the segments", async () => {
+  const lab = new FilesLab();
+  await lab.fill(30);
+  let readBytes = 0;
+  const read: Disk["read"] = (file, into, position) => {
+    readBytes += into.length;
+    return lab.sim.read(file, into, position);
+  };
+  assert.is((await readAll(lab.reopened(undefined, changedDisk(lab.sim, { read })), { timerId: "job-2" })).length, 1);
+  assert.ok(readBytes < lab.writtenBytes / 3, `${readBytes} of ${lab.writtenBytes}`);
+});
+
+test("a start cuts off the rows after its snapshot, also from sealed segments, and a reader changes nothing", async () => {
+  const lab = new FilesLab();
+  await lab.fill(3);
+  const kept = [...lab.rows];
+  const before = lab.sim.paths().map((path) => lab.sim.contents(path));
+  await lab.fill(12);
+  const { length } = lab.sim.paths();
+  assert.equal(known(await readAll(lab.reopened(kept.length))), kept);
+  assert.is(lab.sim.paths().length, length);
+  assert.equal(known(await readAll(lab.reopened(kept.length, lab.sim, small))), kept);
+  assert.equal(
+    lab.sim.paths().map((path) => lab.sim.contents(path)),
+    before,
+  );
+});
+
+test("a damaged byte loses the rows of one block at most, and is reported if it loses any", async () => {
+  const lab = new FilesLab();
+  await lab.fill(10);
+  const outcomes = new Set<string>();
+  for (const path of lab.pathsOf("jobs")) {
+    const whole = lab.sim.contents(path);
+    for (let at = 0; at < whole.length; at += 173) {
+      lab.sim.put(path, Buffer.from(whole).fill((whole[at] as number) ^ 4, at, at + 1));
+      const rows = known(await readAll(lab.reopened(), { tags: ["mail"] }));
+      const found = new Set(rows.map(({ n }) => n));
+      const lost = lab.rows.filter(({ n, tags }) => tags.length > 0 && !found.has(n)).length;
+      assert.equal(
+        rows,
+        lab.rows.filter(({ n }) => found.has(n)),
+      );
+      assert.ok(lost <= 30, `${path}:${at}`);
+      assert.is((await lab.examine()).missingRows, lost, `${path}:${at}`);
+      outcomes.add(lost === 0 ? "index" : "block");
+    }
+    lab.sim.put(path, whole);
+  }
+  assert.is(outcomes.size, 2);
+});
+
+test("rows wait in memory while the disk is full, and none is lost or written twice", async () => {
+  const lab = new FilesLab();
+  for (let round = 0; round < 12; round++) {
+    lab.faults = { write: "ENOSPC" };
+    assert.is(await lab.fill(1).catch(({ code }) => code), "ENOSPC");
+    assert.equal(known(await readAll(lab.history)), lab.rows);
+    lab.faults = {};
+    await lab.flush();
+  }
+  assert.equal(known(await readAll(lab.reopened())), lab.rows);
+});
+
+test("blocks are written again after a sync has failed", async () => {
+  const lab = new FilesLab();
+  lab.faults = { sync: "EIO" };
+  assert.is(await lab.fill(1).catch(({ code }) => code), "EIO");
+  const { writtenBytes } = lab;
+  lab.faults = {};
+  await lab.flush();
+  assert.is(lab.writtenBytes, 2 * writtenBytes);
+});
+
+test("rows that are too old are not shown, and are dropped, unless their timer keeps them longer", async () => {
+  const lab = new FilesLab({ ...everyRow, ageMs: 8 * dayMs });
+  const idsNow = async (): Promise<string[]> => (await readAll(lab.history)).map(({ timerId }) => timerId);
+  lab.job("dead", { isDead: true });
+  lab.job("usual");
+  await lab.checkpoint();
+  lab.atMs += 2 * dayMs;
+  lab.job("long", { definition: { history: { ageMs: 20 * dayMs } } });
+  lab.job("short", { definition: { history: { ageMs: dayMs } } });
+  lab.atMs += 6 * dayMs;
+  await lab.checkpoint();
+  assert.equal(await idsNow(), ["long", "usual", "dead"]);
+  lab.atMs += 10 * dayMs;
+  assert.equal(await idsNow(), ["long"]);
+  await lab.checkpoint();
+  const { kept, dropped, missingRows } = await lab.examine();
+  assert.equal(
+    dropped.map(({ series, reason, rows }) => `${series} ${reason} ${rows}`),
+    ["dead age 1", "jobs age 1"],
+  );
+  assert.equal([kept.length, missingRows, lab.history.droppedThrough], [1, 0, { jobs: 2, dead: 1 }]);
+});
+
+test("above its size, history drops the oldest jobs, and keeps dead runs and a nightly timer", async () => {
+  const lab = new FilesLab({ ...everyRow, bytes: 32 << 10 });
+  lab.job("refund", { isDead: true });
+  lab.tick("nightly", dayMs);
+  for (let round = 0; round < 40; round++) {
+    for (let i = 0; i < 100; i++) lab.job(`mail-${round}-${i}`);
+    await lab.checkpoint();
+  }
+  const { kept, dropped, missingRows } = await lab.examine();
+  assert.ok(kept.reduce((sum, { bytes }) => sum + bytes, 0) <= 32 << 10);
+  assert.equal([dropped.map(({ series, reason }) => `${series} ${reason}`), missingRows], [["jobs size"], 0]);
+  const { jobs } = lab.history.droppedThrough;
+  assert.equal(
+    known(await readAll(lab.history)),
+    lab.rows.filter(({ n }) => n <= 2 || n > jobs),
+  );
+});
+
+test("a busy timer pushes out only its own rows", async () => {
+  const lab = new FilesLab({ ...everyRow, bytes: 16 << 10 });
+  for (let i = 0; i < 1_200; i++) lab.job(`mail-${i}`);
+  lab.tick("nightly", dayMs);
+  for (let round = 0; round < 60; round++) {
+    for (let i = 0; i < 20; i++) lab.tick("busy", 1_000);
+    await lab.checkpoint();
+  }
+  assert.equal(
+    (await lab.examine()).dropped.map(({ series }) => series),
+    ["busy"],
+  );
+});
+
+test("dead runs are not dropped for space, and do not take all of it from jobs", async () => {
+  const lab = new FilesLab({ ...everyRow, bytes: 8 << 10 });
+  for (let round = 0; round < 10; round++) {
+    for (let i = 0; i < 200; i++) lab.job(`refund-${round}-${i}`, { isDead: true });
+    lab.job(`mail-${round}`);
+    await lab.checkpoint();
+  }
+  assert.ok(lab.writtenBytes > 16 << 10);
+  assert.equal(known(await readAll(lab.history)), lab.rows);
+});
+
+test.run();

@@ -1,0 +1,18 @@
+/** Reads history without waiting, for states whose rows are all in memory. */
+
+import type { FinishedRun, HistoryFilter } from "../../src/core/history.ts";
+import type { State } from "../../src/core/state/state.ts";
+import { type BlockRows, rowFinder, rowsOf } from "../../src/history/block.ts";
+import { RecentBlocks } from "../../src/history/recent-blocks.ts";
+import { blockFilterOf, seriesNames } from "../../src/history/summary.ts";
+
+/** The rows that match, newest first. `RecentBlocks.of(state)` must have been called before they were added. */
+export function recentRows(state: State, filter: HistoryFilter = {}): FinishedRun[] {
+  const recent = RecentBlocks.of(state);
+  const finder = rowFinder(filter, blockFilterOf(filter), { nowMs: 0, ageMs: 0 });
+  const find = (rows: BlockRows | undefined): FinishedRun[] =>
+    rows === undefined ? [] : finder(rows, Number.POSITIVE_INFINITY);
+  const closed = recent.waiting.flatMap((block) => find(rowsOf(block)));
+  const open = seriesNames.flatMap((series) => find(recent.openOf(series)?.rows));
+  return [...closed, ...open].sort((one, other) => other.n - one.n);
+}
