@@ -1,7 +1,7 @@
 /** The context of every command: its directory, its output, and the time. */
 
 import { numberIn, readCount as readWhole } from "../src/core/options/option-reader.ts";
-import { type ColourDepth, colourDepth, hasUnicode } from "../src/core/palette.ts";
+import { backgroundOf, type ColourDepth, colourDepth, hasUnicode } from "../src/core/palette.ts";
 import { parseInstant } from "../src/core/time/instant.ts";
 import { dataDirectory } from "../src/journal/ownership.ts";
 import type { Progress } from "../src/ports.ts";
@@ -107,14 +107,16 @@ export function makeOutput(options: SharedOptions): Output {
   const depth = (isTerminal: boolean): ColourDepth => colourDepth(env, isTerminal, options.color);
   const isLines = options.jsonl === true;
   const isJson = isLines || options.json === true;
+  const canRedraw = stderr.isTTY === true && env.TERM !== "dumb";
   return new Output({
     isJson,
     isLines,
     depth: depth(stdout.isTTY === true),
     messageDepth: depth(stderr.isTTY === true),
+    background: backgroundOf(env),
     width: stdout.isTTY === true ? stdout.columns || widthUnknown : undefined,
-    messageWidth: stderr.isTTY === true ? stderr.columns || widthUnknown : undefined,
-    showsProgress: !isJson && (stderr.isTTY === true || options.progress === true),
+    messageWidth: canRedraw ? stderr.columns || widthUnknown : undefined,
+    showsProgress: !isJson && (canRedraw || options.progress === true),
     isUnicode: hasUnicode(env),
   });
 }

@@ -5,7 +5,7 @@
  * `OutputClosed` ends the command without a message.
  */
 
-import { type ColourDepth, type Tone, toneCode } from "../src/core/palette.ts";
+import { type Background, type ColourDepth, type Tone, toneCode, withAsciiSigns } from "../src/core/palette.ts";
 import { type StandardFile, writeStandard } from "../src/system/standard-streams.ts";
 import { noProgress, ProgressLine, type ShownProgress } from "./progress.ts";
 import { printableJson } from "./text/printable.ts";
@@ -21,9 +21,10 @@ export interface OutputOptions {
   /** The colours to use on standard output, and on standard error. */
   readonly depth: ColourDepth;
   readonly messageDepth: ColourDepth;
+  readonly background?: Background;
   /** The width of the terminal; undefined if standard output is not a terminal. */
   readonly width: number | undefined;
-  /** The same for standard error. */
+  /** The same for standard error; also undefined if the terminal cannot move its cursor. */
   readonly messageWidth: number | undefined;
   /** Whether to show the progress of long work, and in which characters. */
   readonly showsProgress: boolean;
@@ -98,7 +99,7 @@ export class Output {
     if (this.#size === 0) return;
     // Output to a file or pipe does not touch the shown progress.
     if (this.options.width !== undefined) this.progress.clear();
-    const bytes = Buffer.from(this.#gathered.join(""), "utf8");
+    const bytes = Buffer.from(this.#fitted(this.#gathered.join(""), this.options.width), "utf8");
     this.#gathered = [];
     this.#size = 0;
     writeFully(1, bytes);
@@ -108,17 +109,23 @@ export class Output {
   message(text: string): void {
     this.flush();
     this.progress.clear();
-    writeMessage(`${text}\n`);
+    writeMessage(`${this.#fitted(text, this.options.messageWidth)}\n`);
   }
 
   /** `text` for a line, in colour if that is enabled. */
   toned(tone: Tone, text: string): string {
-    return painted(tone, text, this.options.depth);
+    return painted(tone, text, this.options.depth, this.options.background);
   }
 
   /** `text` for a message, in colour if that is enabled. */
   tonedMessage(tone: Tone, text: string): string {
-    return painted(tone, text, this.options.messageDepth);
+    return painted(tone, text, this.options.messageDepth, this.options.background);
+  }
+
+  /** `text` as a terminal of this `width` can show it. Files, pipes and JSON get it unchanged. */
+  #fitted(text: string, width: number | undefined): string {
+    const { isUnicode, isJson } = this.options;
+    return isUnicode || isJson || width === undefined ? text : withAsciiSigns(text);
   }
 }
 
@@ -131,8 +138,8 @@ function writeMessage(text: string): void {
   }
 }
 
-function painted(tone: Tone, text: string, depth: ColourDepth): string {
-  const code = depth === "none" ? "" : toneCode(tone, depth);
+function painted(tone: Tone, text: string, depth: ColourDepth, background: Background = "unknown"): string {
+  const code = depth === "none" ? "" : toneCode(tone, depth, background);
   return code === "" ? text : `\u001b[${code}m${text}\u001b[0m`;
 }
 

@@ -39,12 +39,19 @@ const stepsPerUpdate = 8;
 const lineWidth = 100;
 
 /** Shows nothing. */
-export const noProgress: ShownProgress = { begin: () => undefined, add: () => undefined, clear: () => undefined };
+export const noProgress: ShownProgress = {
+  begin: () => undefined,
+  add: () => undefined,
+  clear: () => undefined,
+  end: () => undefined,
+};
 
 /** Progress that may be on the screen. */
 export interface ShownProgress extends Progress {
   /** Removes the line, so that other output can take its place. It returns with the next progress. */
   clear(): void;
+  /** Removes the line for ever. */
+  end(): void;
 }
 
 /** Shows the progress of one command, one part of it after another. */
@@ -68,7 +75,7 @@ export class ProgressLine implements ShownProgress {
     this.#part = { what, unit, total, beganMs: this.#clock.monotonicMs() };
     this.#done = 0;
     this.#update();
-    this.#cancelWake ??= this.#wakeLater();
+    if (Number.isFinite(this.#dueMs)) this.#cancelWake ??= this.#wakeLater();
   }
 
   add(count: number, unit: string): void {
@@ -85,6 +92,11 @@ export class ProgressLine implements ShownProgress {
     this.#isShown = false;
     // CUU, then ED: goes up to the line, and deletes everything below.
     this.#screen.write("\u001b[1A\r\u001b[J");
+  }
+
+  end(): void {
+    this.clear();
+    this.#dueMs = Number.POSITIVE_INFINITY;
   }
 
   /** While the work waits, this updates the line. */

@@ -23,10 +23,17 @@ const niceness = 10;
  */
 export async function tui(context: CommandContext, view: ViewName | undefined): Promise<ExitCodeValue> {
   const { stdin, stdout, env } = process;
-  if (!stdin.isTTY || !stdout.isTTY) {
+  if (!stdin.isTTY || !stdout.isTTY || env.TERM === "dumb") {
     const others =
       view === "cluster" ? "`kron server nodes`" : "`kron runtime status`, `kron timer list` or `kron events -f`";
-    throw new CommandError(ExitCode.USAGE, "This command needs a terminal", `In a script, use ${others}`);
+    if (!stdin.isTTY || !stdout.isTTY) {
+      throw new CommandError(ExitCode.USAGE, "This command needs a terminal", `In a script, use ${others}`);
+    }
+    throw new CommandError(
+      ExitCode.USAGE,
+      "Expected a terminal that can move its cursor, got TERM=dumb",
+      `Use ${others}`,
+    );
   }
   if (context.output.options.isJson) {
     throw new CommandError(ExitCode.USAGE, "This command is for terminals, and has no --json");
@@ -42,7 +49,6 @@ export async function tui(context: CommandContext, view: ViewName | undefined): 
   const files = async (): Promise<LiveSource> => {
     const { askFiles } = await import("./offline/files-client.ts");
     const client = await askFiles(context);
-    context.output.progress.clear();
     return new LiveSource(client, dataDir, zone);
   };
   let isLive = true;
@@ -52,11 +58,14 @@ export async function tui(context: CommandContext, view: ViewName | undefined): 
     isLive = false;
     return files();
   });
+  // The view reads the files again later. A line of progress would then be drawn over it.
+  context.output.progress.end();
   yieldToOthers();
   const clock = systemClock();
   const screen = new BlessedScreen(stdin, stdout, clock, env, context.output.options.depth);
   const holder = (): number | undefined => (context.isOffline ? undefined : findLockHolder(dataDir));
-  const app = new Tui({ clock, zone, screen, connect, holder, view, suspend: suspendProcess });
+  const suspend = process.platform === "win32" ? undefined : suspendProcess;
+  const app = new Tui({ clock, zone, screen, connect, holder, view, suspend });
   const ended = endedBySignal(app);
   await app.run(source, isLive);
   ended.close();
@@ -77,7 +86,8 @@ function endedBySignal(app: Tui): { close(): void } {
     const listener = (): void => {
       app.stop();
       close();
-      process.kill(process.pid, signal);
+      // Windows cannot send SIGHUP.
+      process.kill(process.pid, process.platform === "win32" ? "SIGTERM" : signal);
     };
     process.once(signal, listener);
     return () => process.off(signal, listener);

@@ -9,31 +9,46 @@ export type ColourDepth = "none" | "8" | "256" | "true";
 /** The environment, as far as it says what a terminal can do. */
 export type TerminalEnvironment = Readonly<Record<string, string | undefined>>;
 
-// ECMA-48 SGR: 1 bold, 2 faint, 30-37 colours, 38;5;n of 256, 38;2;r;g;b of all.
-const palettes: Readonly<Record<ColourDepth, Readonly<Record<Tone, string>>>> = {
-  none: { plain: "", dim: "2", strong: "1", title: "1", good: "", warn: "1", bad: "1", info: "", accent: "1" },
-  "8": { plain: "", dim: "2", strong: "1", title: "1;36", good: "32", warn: "33", bad: "31", info: "36", accent: "35" },
-  "256": {
-    plain: "",
-    dim: "38;5;245",
-    strong: "1",
+/** The background of a terminal. */
+export type Background = "dark" | "light" | "unknown";
+
+/** A whole row that is highlighted. */
+export type RowLook = "bar" | "selected";
+
+type Palette = Readonly<Record<Tone | RowLook, string>>;
+
+// ECMA-48 SGR: 1 bold, 2 faint, 7 reverse, 30-37 and 90-97 of 16 colours, 38;5;n and 48;5;n for text and background of 256.
+// Each colour has a contrast of 4.5 or more (WCAG 2), also in highlighted rows. No colour has that on both backgrounds.
+const simple = { plain: "", dim: "2", strong: "1", title: "1", bar: "7", selected: "7" };
+const noColours: Palette = { ...simple, good: "", warn: "1", bad: "1", info: "", accent: "1" };
+const few: Readonly<Record<"dark" | "light", Palette>> = {
+  dark: { ...simple, title: "1;36", good: "32", warn: "93", bad: "91", info: "36", accent: "95" },
+  light: { ...simple, good: "", warn: "35", bad: "31", info: "34", accent: "35" },
+};
+const many: Readonly<Record<"dark" | "light", Palette>> = {
+  dark: {
+    ...simple,
+    dim: "38;5;248",
     title: "1;38;5;80",
     good: "38;5;114",
     warn: "38;5;221",
-    bad: "38;5;203",
+    bad: "38;5;210",
     info: "38;5;80",
-    accent: "38;5;176",
+    accent: "38;5;177",
+    bar: "48;5;236",
+    selected: "48;5;237",
   },
-  true: {
-    plain: "",
-    dim: "38;2;138;143;152",
-    strong: "1",
-    title: "1;38;2;86;200;216",
-    good: "38;2;126;206;138",
-    warn: "38;2;235;203;110",
-    bad: "38;2;240;100;100",
-    info: "38;2;86;200;216",
-    accent: "38;2;214;140;220",
+  light: {
+    ...simple,
+    dim: "38;5;241",
+    title: "1;38;5;25",
+    good: "38;5;22",
+    warn: "38;5;94",
+    bad: "38;5;124",
+    info: "38;5;25",
+    accent: "38;5;90",
+    bar: "48;5;255",
+    selected: "48;5;254",
   },
 };
 
@@ -52,15 +67,48 @@ export function toneOf(word: string): Tone {
   return tones.get(word) ?? "plain";
 }
 
-/** The SGR parameters of a tone, such as `1;36`; empty when it looks like any other text. */
-export function toneCode(tone: Tone, depth: ColourDepth): string {
-  return palettes[depth][tone];
+/**
+ * The SGR parameters of a tone in a line of output, such as `1;36`; empty when it looks like any other text. On an unknown background, a
+ * colour brings a dark one of its own.
+ */
+export function toneCode(tone: Tone, depth: ColourDepth, background: Background): string {
+  const isColourless = tone === "plain" || tone === "dim" || tone === "strong" || tone === "title";
+  return background === "unknown" && isColourless ? noColours[tone] : cellCode(tone, depth, background);
+}
+
+/** The same for a cell of a whole screen. On an unknown background, all cells get a dark one. */
+export function cellCode(tone: Tone, depth: ColourDepth, background: Background, look?: RowLook): string {
+  const palette =
+    depth === "none" ? noColours : (depth === "8" ? few : many)[background === "light" ? "light" : "dark"];
+  const own = background !== "unknown" || depth === "none" ? "" : depth === "8" ? "40;37" : "48;5;234;38;5;252";
+  const row = look === undefined ? "" : palette[look];
+  // In reverse, a colour would become the background.
+  return [own, row, row === "7" ? "" : palette[tone]].filter((code) => code !== "").join(";");
+}
+
+/** The background that the environment names: KRON_THEME, else the last number of COLORFGBG, which is one of the 16 colours. */
+export function backgroundOf({ KRON_THEME, COLORFGBG = "", TERM }: TerminalEnvironment): Background {
+  if (KRON_THEME === "light" || KRON_THEME === "dark") return KRON_THEME;
+  if (/;(7|15)$/.test(COLORFGBG)) return "light";
+  return COLORFGBG.endsWith(";0") || TERM === "linux" ? "dark" : "unknown";
+}
+
+/** The background in a terminal's answer to OSC 11, such as `rgb:ffff/ffff/dddd`. Unknown if neither palette can be read on it. */
+export function answeredBackground(answer: string): Background {
+  const [, ...parts] = /rgba?:([\da-f]{1,4})\/([\da-f]{1,4})\/([\da-f]{1,4})/i.exec(answer) ?? [];
+  const [red = Number.NaN, green = 0, blue = 0] = parts.map(
+    (hex) => (Number.parseInt(hex, 16) / (16 ** hex.length - 1)) ** 2.2,
+  );
+  const luminance = 0.2126 * red + 0.7152 * green + 0.0722 * blue;
+  return luminance <= 0.035 ? "dark" : luminance >= 0.78 ? "light" : "unknown";
 }
 
 /** The colours that a terminal has, from its environment; COLORTERM says all of them. */
-export function terminalDepth({ TERM = "", COLORTERM = "" }: TerminalEnvironment): ColourDepth {
+export function terminalDepth({ TERM = "", COLORTERM = "", OS }: TerminalEnvironment): ColourDepth {
   if (TERM === "dumb" || TERM.startsWith("vt1") || TERM.startsWith("vt2")) return "none";
   if (/^(truecolor|24bit)$/i.test(COLORTERM)) return "true";
+  // The consoles of Windows set no TERM.
+  if (TERM === "" && OS === "Windows_NT") return "256";
   return /256|kitty|alacritty|ghostty/.test(TERM) ? "256" : "8";
 }
 
@@ -69,6 +117,14 @@ export function hasUnicode({ LC_ALL, LC_CTYPE, LANG }: TerminalEnvironment): boo
   const locale = LC_ALL || LC_CTYPE || LANG || "";
   // A locale that says nothing is that of a bare container, whose terminal is most likely a modern one.
   return locale === "" || /utf-?8/i.test(locale);
+}
+
+/** Kron's own signs in ASCII. A text that was cut keeps its width. */
+export function withAsciiSigns(text: string): string {
+  return text
+    .replace(/(?<![^\s"=])…/g, "...")
+    .replaceAll("…", "~")
+    .replaceAll("→", "->");
 }
 
 /** The colours to use. `--color` and `--no-color` go first, then NO_COLOR (https://no-color.org), then FORCE_COLOR. */

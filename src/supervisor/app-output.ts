@@ -4,7 +4,7 @@
  */
 
 import type { Readable, Writable } from "node:stream";
-import type { ColourDepth, TerminalEnvironment } from "../core/palette.ts";
+import { backgroundOf, type ColourDepth, type TerminalEnvironment, toneCode } from "../core/palette.ts";
 import type { Clock } from "../ports.ts";
 import { within } from "../system/waiting.ts";
 
@@ -25,7 +25,7 @@ export interface AppOutputOptions {
 /** Longer lines are shown in parts. */
 const lineBytesMax = 64 * 1024;
 const lineFeed = 0x0a;
-const colors = [36, 33, 32, 35, 34, 31];
+const tones = ["info", "warn", "good", "accent", "bad"] as const;
 // biome-ignore lint/suspicious/noControlCharactersInRegex: it finds escape codes
 const colorCodes = /\u001b\[[\d;:]*m/g;
 /** How long the end waits for streams that a process of the app has left open. */
@@ -109,6 +109,7 @@ export class AppOutput {
   #prefix(instance: number, stream: "stdout" | "stderr"): string {
     const text = `app-${instance} ${stream === "stdout" ? "|" : "!"} `;
     if (!this.#options.useColor) return text;
-    return `\u001b[${colors[instance % colors.length]}m${text}\u001b[0m`;
+    const code = toneCode(tones[instance % tones.length] ?? "info", "8", backgroundOf(process.env));
+    return `\u001b[${code}m${text}\u001b[0m`;
   }
 }

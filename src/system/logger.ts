@@ -8,7 +8,7 @@ import { isatty } from "node:tty";
 import { inspect } from "node:util";
 import { quote, unsafeOnTerminal } from "../core/describe.ts";
 import { type LogLevel, logLevels, logRanks } from "../core/log-levels.ts";
-import { colourDepth, toneCode } from "../core/palette.ts";
+import { backgroundOf, colourDepth, toneCode } from "../core/palette.ts";
 import type { Logger } from "../ports.ts";
 import { outsideRequests } from "./no-request.ts";
 import { ownFile } from "./own-file.ts";
@@ -122,7 +122,8 @@ function lineFormat(environment: Readonly<Record<string, string | undefined>>): 
   return (line) => {
     const [first = "", ...others] = logText(line, { directory: process.cwd(), kron });
     const prefix = isJournal ? journalPriorities[line.level] : "";
-    const code = depth === "none" ? "" : toneCode(line.level === "error" ? "bad" : "warn", depth);
+    const code =
+      depth === "none" ? "" : toneCode(line.level === "error" ? "bad" : "warn", depth, backgroundOf(environment));
     const shown =
       code === "" || line.level === "info" || line.level === "debug" ? first : `\u001b[${code}m${first}\u001b[0m`;
     return [shown, ...others].map((text) => `${prefix}${text}`).join("\n");

@@ -10,7 +10,15 @@ import { EventEmitter } from "node:events";
 import type { ReadStream, WriteStream } from "node:tty";
 import blessed, { type Cell, type Key, type Line, type MouseEvent, type Screen as Window } from "blessed";
 import { displayWidth } from "../core/display-width.ts";
-import { type ColourDepth, hasUnicode, type TerminalEnvironment, toneCode } from "../core/palette.ts";
+import {
+  answeredBackground,
+  type Background,
+  backgroundOf,
+  type ColourDepth,
+  cellCode,
+  hasUnicode,
+  type TerminalEnvironment,
+} from "../core/palette.ts";
 import type { CancelWait, Clock } from "../ports.ts";
 import type { Row } from "./layout/row.ts";
 
@@ -41,15 +49,11 @@ const noColours = (noColour << 9) | noColour;
 /** The first colour that blessed writes as a number. */
 const firstColour = 16;
 const ESC = "\u001b";
+const BEL = "\u0007";
 const colourCodes = new RegExp(`${ESC}\\[38;5;(\\d+)m`, "g");
 
-/** Colours of highlighted rows. Without a background colour, they are shown in reverse, without tones. */
-const backgrounds: Readonly<Record<ColourDepth, { readonly bar: string; readonly selected: string }>> = {
-  none: { bar: "7", selected: "7" },
-  "8": { bar: "7", selected: "7" },
-  "256": { bar: "48;5;237", selected: "48;5;239" },
-  true: { bar: "48;2;38;42;52", selected: "48;2;52;62;84" },
-};
+/** How long the view stays without colours for a terminal that does not name its background. */
+const backgroundMsMax = 200;
 
 const plainLetters: ReadonlyMap<string, string> = new Map(
   ["▁_", "▂.", "▃,", "▄-", "▅=", "▆+", "▇*", "█#", "░.", "─-", "│|", "┌+", "┐+", "└+", "┘+", "●o", "✗x", "◌.", "○-"]
@@ -65,6 +69,10 @@ export class BlessedScreen implements Screen {
   readonly #depth: ColourDepth;
   readonly #isUnicode: boolean;
   readonly #looks = new Looks();
+  /** Undefined until the terminal has answered. */
+  #background: Background | undefined;
+  #cancelAsking: CancelWait | undefined;
+  #rows: readonly Row[] = [];
   #window: Window | undefined;
 
   constructor(stdin: ReadStream, stdout: WriteStream, clock: Clock, env: TerminalEnvironment, depth: ColourDepth) {
@@ -73,6 +81,8 @@ export class BlessedScreen implements Screen {
     this.#clock = clock;
     this.#depth = depth;
     this.#isUnicode = hasUnicode(env);
+    const background = backgroundOf(env);
+    if (background !== "unknown" || depth === "none") this.#background = background;
   }
 
   get columns(): number {
@@ -85,7 +95,9 @@ export class BlessedScreen implements Screen {
 
   enter(input: (input: Input) => void, resized: () => void): void {
     if (this.#window !== undefined) return;
-    const typed = new TypedPieces(this.#stdin, this.#clock, input);
+    const typed = new TypedPieces(this.#stdin, this.#clock, input, (answer) =>
+      this.#useBackground(answeredBackground(answer)),
+    );
     const output = new Output(this.#stdout, this, this.#looks);
     const program = blessed.program({ input: typed, output, terminal, forceUnicode: true, buffer: true });
     // The second character set of terminals, for lines, is not needed.
@@ -108,17 +120,23 @@ export class BlessedScreen implements Screen {
     this.#stdout.on("resize", resize);
     window.once("destroy", () => {
       this.#window = undefined;
+      this.#cancelAsking?.();
       this.#stdout.off("resize", resize);
       program.disableMouse();
       program.resetMode("?2004");
       program.setMode("?7");
     });
     this.#window = window;
+    if (this.#background !== undefined) return;
+    // OSC 11 asks for the colour of the background.
+    this.#stdout.write(`${ESC}]11;?${BEL}`);
+    this.#cancelAsking = this.#clock.wakeAfter(backgroundMsMax, () => this.#useBackground("unknown"));
   }
 
   show(rows: readonly Row[]): void {
     const window = this.#window;
     if (window === undefined) return;
+    this.#rows = rows;
     for (const [at, row] of rows.entries()) {
       const [line, shown] = [window.lines[at], window.olines[at]];
       if (line !== undefined && shown !== undefined) this.#fill(line, shown, row);
@@ -128,6 +146,12 @@ export class BlessedScreen implements Screen {
 
   leave(): void {
     this.#window?.destroy();
+  }
+
+  #useBackground(background: Background): void {
+    this.#cancelAsking?.();
+    this.#background = background;
+    this.show(this.#rows);
   }
 
   /** Writes a row into the cells of a line. `shown` are the cells that the terminal shows. */
@@ -141,11 +165,10 @@ export class BlessedScreen implements Screen {
   }
 
   #cellsOf({ spans, look }: Row): Cell[] {
-    const background = look === undefined ? "" : backgrounds[this.#depth][look];
+    const depth = this.#background === undefined ? "none" : this.#depth;
     const cells: Cell[] = [];
     for (const [text, tone] of spans) {
-      const codes = background === "7" ? [background] : [background, toneCode(tone, this.#depth)];
-      const colour = this.#looks.numberOf(codes.filter((code) => code !== "").join(";"));
+      const colour = this.#looks.numberOf(cellCode(tone, depth, this.#background ?? "unknown", look));
       for (const letter of this.#isUnicode ? text : asciiOf(text)) {
         const width = displayWidth(letter);
         const before = cells.at(-1);
@@ -221,9 +244,11 @@ function keyOf(letter: string | undefined, { name, ctrl, shift }: Key): string {
 /** Escape counts as a key if nothing follows it in this time. */
 const escapeMs = 60;
 const pasteLengthMax = 10_000;
+/** The answer to OSC 11, without its end. */
+const answer = `\\][^${BEL}${ESC}]{0,64}`;
 /** An incomplete sequence. */
-const beginning = new RegExp(`${ESC}(?:\\[[<?]?[\\d;]*|O)?$`);
-const pieces = new RegExp(`${ESC}(?:\\[[<?]?[\\d;]*[@-~]|O[@-~])?|[^${ESC}]`, "gu");
+const beginning = new RegExp(`${ESC}(?:\\[[<?]?[\\d;]*|O|${answer}${ESC}?)?$`);
+const pieces = new RegExp(`${ESC}(?:\\[[<?]?[\\d;]*[@-~]|O[@-~]|${answer}(?:${BEL}|${ESC}\\\\))?|[^${ESC}]`, "gu");
 const known = new RegExp(
   `^(?:[^${ESC}\\0]|${ESC}(?:\\[\\d*(?:;\\d+)?[A-Za-z~^$]|\\[<\\d+;\\d+;\\d+[Mm]|O[A-Za-z])?)$`,
   "u",
@@ -238,17 +263,19 @@ class TypedPieces extends EventEmitter {
   readonly #stdin: ReadStream;
   readonly #clock: Clock;
   readonly #input: (input: Input) => void;
+  readonly #answered: (answer: string) => void;
   readonly #push = (text: string): void => this.#take(text);
   /** The possible beginning of a sequence. */
   #begun = "";
   #paste: string | undefined;
   #cancelWait: CancelWait | undefined;
 
-  constructor(stdin: ReadStream, clock: Clock, input: (input: Input) => void) {
+  constructor(stdin: ReadStream, clock: Clock, input: (input: Input) => void, answered: (answer: string) => void) {
     super();
     this.#stdin = stdin;
     this.#clock = clock;
     this.#input = input;
+    this.#answered = answered;
   }
 
   get isRaw(): boolean {
@@ -290,6 +317,8 @@ class TypedPieces extends EventEmitter {
   #emit(piece: string): void {
     if (piece === `${ESC}[200~`) {
       this.#paste = "";
+    } else if (piece.startsWith(`${ESC}]11;`)) {
+      this.#answered(piece);
     } else if (this.#paste === undefined) {
       if (piece.length === 2 && piece[0] !== ESC) this.#input({ kind: "key", key: piece });
       else if (known.test(piece)) this.emit("data", piece);

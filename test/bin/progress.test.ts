@@ -92,6 +92,16 @@ test("a terminal shows nothing for short work, and otherwise a line that is upda
   assert.is(written.length, count, "nothing comes after that");
 });
 
+test("no line comes after end(), also for new work", async () => {
+  const { clock, written, line } = onScreen(40);
+  line.begin("reading", "bytes", 100);
+  await clock.advance(1_000);
+  line.end();
+  line.begin("reading", "bytes", 100);
+  await clock.advance(1_000);
+  assert.is(written.at(-1), "\u001b[1A\r\u001b[J");
+});
+
 test("work that blocks the process is shown by its own steps", async () => {
   const { clock, written, line } = onScreen(40);
   line.begin("reading", "bytes");

@@ -1,6 +1,17 @@
-import { is } from "uvu/assert";
-import { colourDepth, hasUnicode, terminalDepth, toneCode, toneOf } from "../../src/core/palette.ts";
+import { is, ok } from "uvu/assert";
+import {
+  answeredBackground,
+  backgroundOf,
+  cellCode,
+  colourDepth,
+  hasUnicode,
+  terminalDepth,
+  toneCode,
+  toneOf,
+  withAsciiSigns,
+} from "../../src/core/palette.ts";
 import { suite } from "../support/suite.ts";
+import { xtermColour } from "../tui/xterm-colour.ts";
 
 const test = suite("palette");
 
@@ -12,6 +23,7 @@ test("colours are those that the terminal has", () => {
   is(terminalDepth({ TERM: "vt220" }), "none");
   is(terminalDepth({ TERM: "dumb", COLORTERM: "truecolor" }), "none");
   is(terminalDepth({}), "8");
+  is(terminalDepth({ OS: "Windows_NT" }), "256");
 });
 
 test("colours are used on terminals alone, unless something says otherwise", () => {
@@ -39,12 +51,60 @@ test("a flag has the last word on colours", () => {
 });
 
 test("tones look different, and words have theirs", () => {
-  is(toneCode("bad", "8"), "31");
-  is(toneCode("bad", "256"), "38;5;203");
-  is(toneCode("plain", "true"), "");
+  is(toneCode("bad", "8", "light"), "31");
+  is(toneCode("bad", "256", "dark"), "38;5;210");
+  is(toneCode("plain", "true", "unknown"), "");
+  is(toneCode("bad", "none", "unknown"), "1");
   is(toneOf("DEAD"), "bad");
   is(toneOf("running"), "good");
   is(toneOf("scheduled"), "plain");
+});
+
+test("each tone has a contrast of 4.5 on each background, also in highlighted rows", () => {
+  const tones = ["plain", "dim", "strong", "title", "good", "warn", "bad", "info", "accent"] as const;
+  // The text and background of xterm, VS Code, Nord and Solarized. Only those of xterm go with its 16 colours.
+  const dark = [
+    [0xe5e5e5, 0x000000],
+    [0xcccccc, 0x1e1e1e],
+    [0xd8dee9, 0x2e3440],
+  ] as const;
+  const light = [
+    [0x000000, 0xffffff],
+    [0x333333, 0xfdf6e3],
+  ] as const;
+  const terminals = { dark, light, unknown: [...dark, ...light] };
+  for (const background of ["dark", "light", "unknown"] as const) {
+    for (const depth of ["none", "8", "256", "true"] as const) {
+      for (const [text, behind] of terminals[background]) {
+        if (depth === "8" && text !== 0 && behind !== 0) continue;
+        const codes = tones.flatMap((tone) => [
+          toneCode(tone, depth, background),
+          ...([undefined, "bar", "selected"] as const).map((look) => cellCode(tone, depth, background, look)),
+        ]);
+        for (const code of codes) {
+          const contrast = contrastOf(code, text, behind);
+          ok(contrast >= 4.5, `${code} on ${behind.toString(16)} has ${contrast}`);
+        }
+      }
+    }
+  }
+});
+
+test("the background is known from the environment, or from the terminal's answer", () => {
+  is(backgroundOf({}), "unknown");
+  is(backgroundOf({ COLORFGBG: "0;15" }), "light");
+  is(backgroundOf({ COLORFGBG: "15;default;0" }), "dark");
+  is(backgroundOf({ COLORFGBG: "15;10" }), "unknown");
+  is(backgroundOf({ COLORFGBG: "0;15", KRON_THEME: "dark" }), "dark");
+  is(backgroundOf({ TERM: "linux" }), "dark");
+  is(answeredBackground("rgb:fdfd/f6f6/e3e3"), "light");
+  is(answeredBackground("rgb:2e/34/40"), "dark");
+  is(answeredBackground("rgb:8000/8000/8000"), "unknown");
+  is(answeredBackground("?"), "unknown");
+});
+
+test("withAsciiSigns() keeps the width of a text that was cut", () => {
+  is(withAsciiSigns("… and repo…  1 → 2, … ü"), "... and repo~  1 -> 2, ... ü");
 });
 
 test("letters beyond ASCII are used if the locale has them, or is unset", () => {
@@ -53,5 +113,27 @@ test("letters beyond ASCII are used if the locale has them, or is unset", () => 
   is(hasUnicode({ LANG: "C", LC_CTYPE: "en_US.utf8" }), true);
   is(hasUnicode({ LANG: "C.UTF-8", LC_ALL: "POSIX" }), false);
 });
+
+/** The contrast (WCAG 2) of text with these SGR parameters, in xterm with these own colours. */
+function contrastOf(code: string, ownText: number, ownBackground: number): number {
+  let [text, background] = [ownText, ownBackground];
+  for (const [part, many] of code.matchAll(/[34]8;5;(\d+)|\d+/g)) {
+    const isOfSixteen = part.length === 2;
+    if (many === undefined && !isOfSixteen) continue;
+    const colour = xtermColour(isOfSixteen ? Number(part[1]) + (part[0] === "9" ? 8 : 0) : Number(many));
+    if (part[0] === "4") background = colour;
+    else text = colour;
+  }
+  const [one, other] = [luminanceOf(text) + 0.05, luminanceOf(background) + 0.05];
+  return Math.max(one / other, other / one);
+}
+
+function luminanceOf(colour: number): number {
+  const linear = (shift: number): number => {
+    const part = ((colour >> shift) & 0xff) / 0xff;
+    return part <= 0.04045 ? part / 12.92 : ((part + 0.055) / 1.055) ** 2.4;
+  };
+  return 0.2126 * linear(16) + 0.7152 * linear(8) + 0.0722 * linear(0);
+}
 
 test.run();

@@ -49,7 +49,7 @@ test("AppOutput shows a line without an end in parts, and colours where it may",
   const rig = new OutputRig({ useColor: true });
   rig.stream(1, "stdout").write("x".repeat(70_000));
   await turn();
-  assert.match(rig.shown, "\u001b[33mapp-1 | \u001b[0mxxx");
+  assert.match(rig.shown, "mapp-1 | \u001b[0mxxx");
 });
 
 test("AppOutput keeps the colours of a terminal out of the log", async () => {

@@ -121,16 +121,32 @@ test("tones are shown in the colours of each depth", async () => {
   const line = row(["bad", "bad"], ["dim", "dim"], "xy");
   for (const [depth, bad, dim] of [
     ["none", "1", "2"],
-    ["8", "31", "2"],
-    ["256", "38;5;203", "38;5;245"],
-    ["true", "38;2;240;100;100", "38;2;138;143;152"],
+    ["8", "91", "2"],
+    ["256", "38;5;210", "38;5;248"],
   ] as const) {
-    const one = new Fake(depth);
+    const one = new Fake(depth, { KRON_THEME: "dark" });
     ok((await one.shown(line)).includes(`\u001b[${bad}mbad\u001b[m\u001b[${dim}mdim\u001b[mxy`), depth);
     one.screen.leave();
   }
   // No colours, and yet one can see what is selected.
   ok((await fake.shown({ ...line, look: "selected" })).includes("\u001b[7mbaddimxy\u001b[m"));
+});
+
+test("the terminal is asked for its background, and gets a dark one if it does not answer", async () => {
+  const line = row(["bad", "bad"], "xy   ");
+  for (const [answer, colours] of [
+    [["\u001b]11;rgb:ffff/ff", "ff/ffff\u001b", "\\a"], "38;5;124"],
+    [["\u001b]11;rgb:00/00/00\u0007a"], "38;5;210"],
+    [["a"], "48;5;234;38;5;252;38;5;210"],
+  ] as const) {
+    const one = new Fake("256");
+    ok((await one.written()).includes("\u001b]11;?\u0007"));
+    ok((await one.shown(line)).includes("\u001b[1mbad"));
+    equal(await one.keys(...answer), ["a"]);
+    await one.clock.advance(200);
+    ok((await one.written()).includes(`\u001b[${colours}mbad`), colours);
+    one.screen.leave();
+  }
 });
 
 test("a terminal without Unicode gets ASCII of the same width", async () => {

@@ -1,10 +1,11 @@
 /** Screens of the live view as SVG, for documents: what a terminal of all colours shows, cell by cell. */
 
 import { displayWidth } from "../../src/core/display-width.ts";
-import type { Tone } from "../../src/core/palette.ts";
+import { cellCode, type RowLook, type Tone } from "../../src/core/palette.ts";
 import type { Row } from "../../src/tui/layout/row.ts";
 import { repositoryPath } from "../tooling/source-files.ts";
 import { screenRows } from "./screens.ts";
+import { xtermColour } from "./xterm-colour.ts";
 
 /** The pictures that documents show: which screen, of which size, and the file. */
 export const pictures: readonly {
@@ -22,20 +23,7 @@ const cellHeight = 18;
 const margin = 12;
 const fontSize = 14;
 
-// The tones as terminals with all colours show them, on a dark ground.
-const colours: Readonly<Record<Tone, string>> = {
-  plain: "#d7dae0",
-  strong: "#ffffff",
-  dim: "#8a8f98",
-  title: "#56c8d8",
-  good: "#7ece8a",
-  warn: "#ebcb6e",
-  bad: "#f06464",
-  info: "#56c8d8",
-  accent: "#d68cdc",
-};
 const boldTones: ReadonlySet<Tone> = new Set(["strong", "title"]);
-const looks = { bar: "#262a34", selected: "#343e54" } as const;
 // Blocks are drawn, as fonts leave gaps between them.
 const eighths = "▁▂▃▄▅▆▇█";
 
@@ -66,7 +54,7 @@ function drawRow({ spans, look }: Row, at: number, columns: number): string[] {
   const drawn: string[] = [];
   if (look !== undefined) {
     drawn.push(
-      `<rect x="${margin}" y="${y}" width="${round(columns * cellWidth)}" height="${cellHeight}" fill="${looks[look]}"/>`,
+      `<rect x="${margin}" y="${y}" width="${round(columns * cellWidth)}" height="${cellHeight}" fill="${colourOf("plain", look)}"/>`,
     );
   }
   let column = 0;
@@ -87,7 +75,7 @@ function drawText(text: string, column: number, y: number, tone: Tone): string[]
     const [shown] = words;
     const before = displayWidth(text.slice(0, words.index));
     const place = `x="${xOf(column + before)}" y="${y + 13}" textLength="${round(displayWidth(shown) * cellWidth)}"`;
-    return `<text ${place} fill="${colours[tone]}"${weight}>${escaped(shown)}</text>`;
+    return `<text ${place} fill="${colourOf(tone)}"${weight}>${escaped(shown)}</text>`;
   });
 }
 
@@ -99,8 +87,14 @@ function drawBlocks(text: string, column: number, y: number, tone: Tone): string
     const x = xOf(column + from);
     from += run.length;
     const size = `width="${round(run.length * cellWidth)}" height="${height}"`;
-    return `<rect x="${x}" y="${round(y + cellHeight - height)}" ${size} fill="${colours[tone]}" shape-rendering="crispEdges"/>`;
+    return `<rect x="${x}" y="${round(y + cellHeight - height)}" ${size} fill="${colourOf(tone)}" shape-rendering="crispEdges"/>`;
   });
+}
+
+/** The colour of a tone on a dark background, or that of a highlighted row. */
+function colourOf(tone: Tone, look?: RowLook): string {
+  const [index = tone === "strong" ? 231 : 253] = /(?<=;5;)\d+/.exec(cellCode(tone, "256", "dark", look)) ?? [];
+  return `#${xtermColour(Number(index)).toString(16).padStart(6, "0")}`;
 }
 
 function xOf(column: number): number {

@@ -6,7 +6,7 @@
 import { unsafeOnTerminal } from "../../core/describe.ts";
 import { displayWidth, fitted } from "../../core/display-width.ts";
 import { durationText, groupedNumber } from "../../core/figures.ts";
-import type { Tone } from "../../core/palette.ts";
+import type { RowLook, Tone } from "../../core/palette.ts";
 import { formatInstant } from "../../core/time/instant.ts";
 import type { Zone } from "../../core/time/zone.ts";
 import type { Hit } from "../model/model.ts";
@@ -17,7 +17,7 @@ export type Span = readonly [text: string, tone: Tone];
 /** A row. `bar`: the whole row is highlighted; `selected`: it is the selected one of several. */
 export interface Row {
   readonly spans: readonly Span[];
-  readonly look?: "bar" | "selected";
+  readonly look?: RowLook;
   /** The meaning of a click between two columns, without the second. */
   readonly hits?: readonly (readonly [from: number, to: number, hit: Hit])[];
 }
