@@ -1,0 +1,65 @@
+/** `npm run release`, in a small repository. A script stands in for npm, so nothing can be published. */
+
+import { execFileSync, spawnSync } from "node:child_process";
+import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import * as assert from "uvu/assert";
+import { scratchDirectory } from "../bin/command-line.ts";
+import { suite } from "../support/suite.ts";
+import { repositoryPath } from "./source-files.ts";
+
+const test = suite("release");
+
+let folder = "";
+let tools = "";
+const git = (...args: readonly string[]): string => execFileSync("git", args, { cwd: folder, encoding: "utf8" }).trim();
+
+/** Returns the exit code, the messages, and the calls of the checks and of npm. */
+function release(args: readonly string[], env: Readonly<Record<string, string>> = {}) {
+  const calls = join(tools, "calls");
+  writeFileSync(calls, "");
+  const { status, stderr } = spawnSync(process.execPath, [repositoryPath("scripts/release.mjs"), ...args], {
+    cwd: folder,
+    encoding: "utf8",
+    env: { ...process.env, PATH: `${tools}:${process.env.PATH}`, CALLS: calls, ...env },
+  });
+  return { status, stderr, calls: readFileSync(calls, "utf8").replace(/^(whoami|version).*\n/gm, "") };
+}
+
+test.before(() => {
+  [folder, tools] = [scratchDirectory(), scratchDirectory()];
+  writeFileSync(join(tools, "npm"), '#!/bin/sh\necho "$*" | tee -a "$CALLS"\n', { mode: 0o755 });
+  mkdirSync(join(folder, ".ci"));
+  writeFileSync(join(folder, ".ci/run"), 'echo checks >> "$CALLS"; test -z "$FAILS"\n');
+  writeFileSync(join(folder, "package.json"), '{ "version": "0.9.0", "repository": "somewhere" }');
+  writeFileSync(join(folder, "CHANGELOG.md"), "## Unreleased\n\n- A change.\n");
+  git("init", "--quiet", "--initial-branch=main");
+  git("config", "user.name", "Ada");
+  git("config", "user.email", "ada@example.org");
+  git("add", ".");
+  git("commit", "--quiet", "--message", "first");
+});
+
+test("a dry run and failed checks publish and change nothing", () => {
+  assert.is(release(["0.10.0", "--dry-run"]).calls, "checks\npublish --tag latest --dry-run\n");
+  assert.is(release(["1.0.0-rc.1"], { npm_config_dry_run: "true" }).calls, "checks\npublish --tag next --dry-run\n");
+  const failed = release(["0.10.0"], { FAILS: "1" });
+  assert.equal([failed.status, failed.calls], [1, "checks\n"]);
+  assert.match(release(["0.8.0"]).stderr, "Expected 0.9.0 or a later version");
+  assert.equal([git("log", "--format=%s"), git("tag"), git("status", "--porcelain")], ["first", "", ""]);
+});
+
+test("a release is checked, published, committed and tagged, and cannot be repeated", () => {
+  assert.equal(release(["0.10.0"]), { status: 0, stderr: "", calls: "checks\npublish --tag latest\n" });
+  assert.is(git("describe"), "v0.10.0");
+  assert.match(
+    readFileSync(join(folder, "CHANGELOG.md"), "utf8"),
+    /^## Unreleased\n\n## 0\.10\.0 - [\d-]+\n\n- A change/,
+  );
+  writeFileSync(join(folder, "forgotten.txt"), "");
+  const again = release(["0.10.0"]);
+  assert.match(again.stderr, /tag v0\.10\.0 exists\n.*to be committed\n.*Expected changes below/);
+  assert.is(again.calls, "");
+});
+
+test.run();
