@@ -8,21 +8,11 @@
  * The directory of a node whose runtime is on another machine has only the token and `kron.port`, which then names the host.
  */
 
-import {
-  closeSync,
-  constants,
-  fstatSync,
-  fsyncSync,
-  lstatSync,
-  openSync,
-  readSync,
-  renameSync,
-  rmSync,
-  writeSync,
-} from "node:fs";
+import { closeSync, constants, fstatSync, fsyncSync, lstatSync, openSync, readSync, rmSync, writeSync } from "node:fs";
 import type { Socket } from "node:net";
 import { dirname, join } from "node:path";
 import { KronError } from "../core/errors.ts";
+import { nodeDisk } from "../journal/node-disk.ts";
 import { exposure, keepsModes, userOfProcess } from "../journal/ownership.ts";
 import type { Random } from "../ports.ts";
 
@@ -181,7 +171,7 @@ export function writePrivateFile(path: string, content: Uint8Array): void {
   } finally {
     closeSync(file);
   }
-  renameSync(next, path);
+  nodeDisk.rename(next, path);
 }
 
 /** The file with the token: random bytes, which only users who can read the directory know. The token itself is never sent. */

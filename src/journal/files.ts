@@ -8,6 +8,7 @@
  *     kron.sync                 the durable-index sidecar
  *     kron.vote                 the identity and vote of a cluster's node
  *     kron.lock                 locked by the one process that writes
+ *     kron.lock.pid             only on Windows: what `kron.lock` contains, for others to read
  */
 
 import { dirname, join } from "node:path";

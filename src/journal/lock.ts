@@ -9,10 +9,11 @@
  */
 
 import { type SpawnSyncReturns, spawnSync } from "node:child_process";
-import { closeSync, constants, ftruncateSync, openSync, readFileSync, writeSync } from "node:fs";
+import { closeSync, constants, ftruncateSync, openSync, readFileSync, rmSync, writeFileSync, writeSync } from "node:fs";
 import { delimiter, join } from "node:path";
 import { codeOf, KronError } from "../core/errors.ts";
-import { lockName } from "./files.ts";
+import { lockName, quietly } from "./files.ts";
+import { whenReleased } from "./node-disk.ts";
 
 /** The lock of a directory. */
 export interface DirectoryLock {
@@ -59,18 +60,29 @@ const thisSystem: LockSystem = {
 };
 
 /** Takes the lock. Throws `KRON_DIR_LOCKED`, or `KRON_DIR_UNUSABLE` where locks do not work. */
-export function acquireLock(directory: string, open: (path: string) => number | undefined = openLocked): DirectoryLock {
+export function acquireLock(
+  directory: string,
+  open: (path: string) => number | undefined = openLocked,
+  platform = process.platform,
+): DirectoryLock {
   const path = join(directory, lockName);
   const file = open(path);
   if (file === undefined) throw lockedError(directory, path);
   try {
+    const holder = `${JSON.stringify({ pid: process.pid, bootId: readBootId() })}\n`;
     ftruncateSync(file, 0);
-    writeSync(file, `${JSON.stringify({ pid: process.pid, bootId: readBootId() })}\n`, 0);
+    writeSync(file, holder, 0);
+    if (platform === "win32") whenReleased(() => writeFileSync(holderPath(path, platform), holder));
   } catch (error) {
     closeSync(file);
     throw error;
   }
-  return { release: () => closeSync(file) };
+  return {
+    release: () => {
+      if (platform === "win32") quietly(() => rmSync(holderPath(path, platform)));
+      closeSync(file);
+    },
+  };
 }
 
 /**
@@ -83,7 +95,10 @@ export function openLocked(path: string, system = thisSystem): number | undefine
   const flags = constants.O_RDWR | constants.O_CREAT | constants.O_NOFOLLOW | (locking?.flags ?? 0);
   let file: number;
   try {
-    file = system.open(path, flags, 0o600);
+    const open = (): number => system.open(path, flags, 0o600);
+    // On Windows, a file that a virus scanner reads looks like a locked one.
+    const mayBeScanned = system.platform === "win32" && !isAlive(readHolder(path, system.platform));
+    file = mayBeScanned ? whenReleased(open, system.platform) : open();
   } catch (error) {
     if (locking !== undefined && (error as NodeJS.ErrnoException).code === locking.taken) return undefined;
     throw error;
@@ -131,23 +146,28 @@ export function lockedError(directory: string, path: string): KronError {
   });
 }
 
+/** On Windows no other process can read a locked file. So a second file there has the same content. */
+function holderPath(lockPath: string, platform: string): string {
+  return platform === "win32" ? `${lockPath}.pid` : lockPath;
+}
+
 /** The pid of the process with the lock; undefined if it is unknown, or from an earlier boot. */
-export function readHolder(path: string): number | undefined {
+export function readHolder(path: string, platform = process.platform): number | undefined {
   try {
-    const holder: unknown = JSON.parse(readFileSync(path, "utf8"));
+    const holder: unknown = JSON.parse(readFileSync(holderPath(path, platform), "utf8"));
     if (typeof holder !== "object" || holder === null) return undefined;
     const { pid, bootId } = holder as { pid?: unknown; bootId?: unknown };
     return typeof pid === "number" && bootId === readBootId() ? pid : undefined;
   } catch {
-    // The holder has not written its pid yet, or the system lets no other process read the file.
+    // The holder has not written its pid yet.
     return undefined;
   }
 }
 
 /** Whether there is a process with this id. */
-export function isAlive(pid: number): boolean {
+export function isAlive(pid: number | undefined): boolean {
   try {
-    return process.kill(pid, 0);
+    return pid !== undefined && process.kill(pid, 0);
   } catch (error) {
     return codeOf(error) === "EPERM";
   }

@@ -30,10 +30,10 @@ const { O_CREAT, O_EXCL, O_NOFOLLOW, O_RDONLY, O_RDWR } = constants;
 
 /** A `Disk` on the file system of this machine. */
 export const nodeDisk: Disk = {
-  openRead: (path) => openSync(path, O_RDONLY | O_NOFOLLOW),
+  openRead: (path) => whenReleased(() => openSync(path, O_RDONLY | O_NOFOLLOW)),
   openWrite(path, { create, exclusive = false }) {
     const flags = O_RDWR | O_NOFOLLOW | (create ? O_CREAT : 0) | (exclusive ? O_EXCL : 0);
-    return openSync(path, flags, 0o600);
+    return whenReleased(() => openSync(path, flags, 0o600));
   },
   close: (file) => closeSync(file),
   read: (file, into, position) => readSync(file, into, 0, into.length, position),
@@ -43,13 +43,46 @@ export const nodeDisk: Disk = {
   syncData: (file, done) => fdatasync(file, done),
   syncDataNow: (file) => fdatasyncSync(file),
   syncDirectory: (path) => syncDirectory(path, process.platform),
-  rename: (from, to) => renameSync(from, to),
-  remove: (path) => unlinkSync(path),
+  rename: (from, to) => whenReleased(() => renameSync(from, to)),
+  remove: (path) => whenReleased(() => unlinkSync(path)),
   list: (path) => readdirSync(path),
   exists: (path) => existsSync(path),
   makeDirectory,
   stat,
 };
+
+/** Whether `error` is what Windows says about a file that is open elsewhere. */
+export function isInUse(error: unknown): boolean {
+  const code = codeOf(error);
+  return code === "EPERM" || code === "EACCES" || code === "EBUSY";
+}
+
+/** Two seconds in all. */
+const inUsePausesMs = [5, 15, 30, 50, 100, 200, 400, 600, 600];
+
+/**
+ * Calls `work`, and on Windows again while its file is in use. Virus scanners and indexers there open each new file for a moment. The
+ * thread stands still meanwhile, for at most two seconds. Then the error is thrown.
+ */
+export function whenReleased<Result>(
+  work: () => Result,
+  platform: string = process.platform,
+  pause = standStill,
+): Result {
+  for (const pauseMs of platform === "win32" ? inUsePausesMs : []) {
+    try {
+      return work();
+    } catch (error) {
+      if (!isInUse(error)) throw error;
+      pause(pauseMs);
+    }
+  }
+  return work();
+}
+
+function standStill(ms: number): void {
+  Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, ms);
+}
 
 /** Also makes the folders above. The option `recursive` of Node never returns where nothing can be made, such as below `/proc`. */
 function makeDirectory(path: string): void {

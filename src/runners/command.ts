@@ -21,7 +21,7 @@ import type {
   OutputFiles,
   TargetRunner,
 } from "../ports.ts";
-import type { Expected, Reaper } from "../supervisor/reaper.ts";
+import { type Expected, ownGroup, type Reaper, signalTree } from "../supervisor/reaper.ts";
 import { within } from "../system/waiting.ts";
 import { type Environment, visibleTo, withReferences } from "./environment.ts";
 import { plainBytes } from "./plain-bytes.ts";
@@ -87,7 +87,6 @@ const stdoutBytesMax = 4 * 1024;
 const stderrBytesMax = 1_536;
 /** How long output may stay open after its process has ended. */
 const drainMs = 1_000;
-const hasGroups = process.platform !== "win32";
 
 /**
  * One attempt of a command: a process that leads its own group, so that its child processes can be ended with it.
@@ -164,8 +163,7 @@ class CommandAttempt implements AttemptHandle {
       cwd: this.#directory,
       env,
       shell,
-      detached: hasGroups,
-      windowsHide: true,
+      ...ownGroup,
       stdio: [input.kind === "none" ? "ignore" : "pipe", "pipe", "pipe"],
     });
     // A program need not read its input to the end, or at all.
@@ -226,11 +224,9 @@ class CommandAttempt implements AttemptHandle {
   }
 
   #signal(name: "SIGTERM" | "SIGKILL"): void {
-    const pid = this.#child?.pid;
-    if (pid === undefined || this.#isOver) return;
+    if (this.#child === undefined || this.#isOver) return;
     try {
-      if (hasGroups) process.kill(-pid, name);
-      else this.#child?.kill(name);
+      signalTree(this.#child, name);
     } catch (error) {
       // The group has no process left.
       if ((error as NodeJS.ErrnoException).code === "ESRCH") return;

@@ -11,7 +11,7 @@ import type { ModuleTarget } from "../core/definition.ts";
 import { KronError } from "../core/errors.ts";
 import { doubledMs } from "../core/retry.ts";
 import type { AttemptEnd, AttemptHandle, AttemptOrder, CancelWait, Clock, TargetRunner } from "../ports.ts";
-import type { Reaper } from "../supervisor/reaper.ts";
+import { ownGroup, type Reaper, signalTree } from "../supervisor/reaper.ts";
 import { ownFile } from "../system/own-file.ts";
 import { visibleTo } from "./environment.ts";
 import { type BatchPool, entryPath, type HostReport, type PoolRequest } from "./module-protocol.ts";
@@ -191,7 +191,7 @@ class Host implements BatchPool {
         [...hostArguments(process.execArgv), entryPath(entryName, firstEntry), String(threads)],
         {
           cwd: baseDir,
-          detached: true,
+          ...ownGroup,
           stdio: ["ignore", "pipe", "pipe", "ipc"],
           serialization: "advanced",
           env: { ...visibleTo(process.env), [name]: value },
@@ -212,7 +212,8 @@ class Host implements BatchPool {
       if (sent?.kronReport !== undefined) this.#received(sent.kronReport);
     });
     // Only the process itself keeps this one running, and only while it has attempts.
-    child.channel?.unref();
+    // The channel of Bun has no such method.
+    child.channel?.unref?.();
     for (const stream of [child.stdout, child.stderr] as (Socket | null | undefined)[]) {
       stream
         ?.setEncoding("utf8")
@@ -275,9 +276,9 @@ class Host implements BatchPool {
     const child = this.#child;
     if (child?.pid === undefined || this.#hasEnded) return;
     try {
-      process.kill(-child.pid, signal);
+      signalTree(child, signal);
     } catch {
-      // The group has ended, or the platform has no process groups: signal the process alone.
+      // The group has ended: signal the process alone.
       child.kill(signal);
     }
   }

@@ -366,6 +366,11 @@ function captureOutput(take: (bytes: Uint8Array) => void): void {
     };
     stream.write = write;
   }
+  // The consoles of Bun and Deno do not use these streams.
+  if ("bun" in process.versions || "deno" in process.versions) {
+    const { Console } = process.getBuiltinModule("node:console");
+    globalThis.console = new Console({ stdout: process.stdout, stderr: process.stderr, colorMode: false });
+  }
 }
 
 function toBytes(chunk: unknown): Uint8Array {

@@ -10,8 +10,8 @@ export interface CodePlace {
   /** A path, without the query that reloaders add. */
   readonly file: string;
   readonly position: string;
-  /** Differs between versions of a file. */
-  readonly scriptHash: string;
+  /** Differs between versions of a file. Bun and Deno have none. */
+  readonly scriptHash: string | undefined;
 }
 
 interface Closable {
@@ -42,7 +42,7 @@ export function callingPlace(called: (...args: never[]) => unknown): CodePlace |
     if (site === undefined || !name) return;
     const file = pathOf(name.replace(/\?.*$/, ""));
     const position = `${site.getLineNumber()}:${site.getColumnNumber()}`;
-    place = { file, position, scriptHash: site.getScriptHash() };
+    place = { file, position, scriptHash: site.getScriptHash?.() };
   };
   const holder: { stack?: unknown } = {};
   Error.captureStackTrace(holder, called);

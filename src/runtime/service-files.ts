@@ -37,7 +37,7 @@ export function refuseIfReserved(directory: string): void {
   }
   const lockPath = join(directory, lockName);
   const pid = readHolder(lockPath);
-  if (pid !== undefined && isAlive(pid)) throw lockedError(directory, lockPath);
+  if (isAlive(pid)) throw lockedError(directory, lockPath);
   throw new KronError(
     "KRON_DIR_LOCKED",
     `${directory} belongs to the service \`${command}\`, which may be restarting`,

@@ -5,8 +5,8 @@
 
 import { createHash } from "node:crypto";
 import { dirname } from "node:path";
-import { codeOf } from "../core/errors.ts";
 import { quietly, removeIfThere, synced, writeFully } from "../journal/files.ts";
+import { isInUse } from "../journal/node-disk.ts";
 import type { Clock, Disk, FileHandle, SnapshotBatch, SnapshotRange, SnapshotStore } from "../ports.ts";
 import { TimeSlice } from "../system/time-slice.ts";
 import { OneAtATime } from "./one-at-a-time.ts";
@@ -127,22 +127,23 @@ class FileStore implements SnapshotStore {
   #replace(written: PagesFile): void {
     const old = this.#file;
     const rename = (): void => this.#disk.rename(nextPath(this.#path), this.#path);
-    let isOldClosed = false;
+    // Windows does not replace a file that is open.
+    let mustClose = old !== undefined && process.platform === "win32";
     try {
       try {
-        rename();
+        if (!mustClose) rename();
       } catch (error) {
-        // Windows does not replace a file that is open.
-        if (old === undefined || !isOpenElsewhere(error)) throw error;
-        old.whileClosed(rename);
-        isOldClosed = true;
+        // Nor does a disk of Windows in a container.
+        if (old === undefined || !isInUse(error)) throw error;
+        mustClose = true;
       }
+      if (mustClose) old?.whileClosed(rename);
       this.#disk.syncDirectory(dirname(this.#path));
     } catch (error) {
       throw writeError(this.#path, error);
     }
     this.#file = written;
-    if (old !== undefined && !isOldClosed) quietly(() => old.close());
+    if (old !== undefined && !mustClose) quietly(() => old.close());
   }
 
   /** Copies the whole file, and verifies its checksum. */
@@ -161,9 +162,4 @@ class FileStore implements SnapshotStore {
     });
     if (!hash.digest().equals(tail)) throw corruptError(this.#path, "Bad SHA-256");
   }
-}
-
-function isOpenElsewhere(error: unknown): boolean {
-  const code = codeOf(error);
-  return code === "EPERM" || code === "EACCES" || code === "EBUSY";
 }

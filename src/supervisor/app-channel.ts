@@ -20,6 +20,12 @@ import { randomId } from "../system/system.ts";
 /** The variable with the `ChannelSettings`. */
 export const channelVariable = "KRON_APP_CHANNEL";
 
+/**
+ * Whether the channel has only messages. Shared sockets and a delayed SIGTERM need the internals of Node on a Unix system. So on Windows,
+ * Bun and Deno each process of an app binds by itself.
+ */
+export const isPlain = process.platform === "win32" || "bun" in process.versions || "deno" in process.versions;
+
 /** When a process counts as ready automatically. `kron.start()` and `process.send("ready")` always count. */
 export interface ReadyRule {
   /** When it listens. If it has loaded Kron, `kron.start()` counts instead. */
@@ -38,6 +44,7 @@ export interface ChannelSettings extends ReadyRule {
   readonly parentPid: number | null;
   /** The parent of a package manager that starts the app. That process is idle long before the app is. */
   readonly managerParentPid: number | null;
+  readonly isPlain: boolean;
 }
 
 /** The address that a server binds to, as Node derives it from the arguments. A Unix socket has its path, and port -1. */
@@ -106,9 +113,7 @@ export class AppChannel {
 
   /** `accept` returns undefined for a key that it does not know. */
   constructor(clock: Clock, random: Random, accept: (key: unknown, peer: AppPeer) => AppPeerListener | undefined) {
-    const name = `kron-${randomId(random)}`;
-    // Versions of Node fill a shorter abstract name in different ways.
-    this.path = process.platform === "linux" ? `\0${name}`.padEnd(108, "-") : join(tmpdir(), name);
+    this.path = channelPath(`kron-${randomId(random)}`);
     this.#clock = clock;
     this.#accept = accept;
     this.#server = createServer({ pauseOnConnect: true }, (accepted) => this.#take(accepted));
@@ -120,17 +125,17 @@ export class AppChannel {
   close(): void {
     this.#server.close();
     for (const socket of this.#sockets) socket.destroy();
-    if (!this.path.startsWith("\0")) rmSync(this.path, { force: true });
+    if (this.path.startsWith("/")) rmSync(this.path, { force: true });
   }
 
   #take(accepted: Socket): void {
-    const { socket, sendWith } = passingSockets(accepted);
+    const { socket, sendWith } = isPlain ? { socket: accepted.resume() } : passingSockets(accepted);
     const peer: AppPeer = {
       send: (message, handle) => {
         if (socket.destroyed) return;
         const line = `${JSON.stringify(message)}\n`;
         if (handle === undefined) socket.write(line);
-        else sendWith(line, handle);
+        else sendWith?.(line, handle);
       },
       close: () => socket.destroy(),
     };
@@ -157,6 +162,12 @@ export class AppChannel {
       listener?.closed();
     });
   }
+}
+
+function channelPath(name: string): string {
+  if (process.platform === "win32") return `\\\\.\\pipe\\${name}`;
+  // Versions of Node fill a shorter abstract name in different ways.
+  return process.platform === "linux" && !isPlain ? `\0${name}`.padEnd(108, "-") : join(tmpdir(), name);
 }
 
 function parseLine(line: string): (AppMessage & { readonly key?: unknown }) | undefined {

@@ -75,7 +75,7 @@ class Connection {
 
   /** A connection receives sockets only with a `pipe` that was made for that. */
   constructor(pipe?: Pipe) {
-    this.socket = new net.Socket({ handle: pipe, manualStart: true } as object);
+    this.socket = new net.Socket(settings.isPlain ? {} : ({ handle: pipe, manualStart: true } as object));
     // The system connects a Unix socket at once.
     Reflect.apply(connect, this.socket, [settings.path]);
     this.#pipe = (this.socket as unknown as { _handle: Pipe })._handle;
@@ -85,7 +85,7 @@ class Connection {
       this.socket.on("data", (bytes: Buffer) => {
         // Messages are short, and each is one write.
         for (const line of String(bytes).split("\n").slice(0, -1))
-          this.onMessage(JSON.parse(line), this.#pipe.pendingHandle);
+          this.onMessage(JSON.parse(line), this.#pipe?.pendingHandle);
       });
     });
   }
@@ -98,8 +98,11 @@ class Connection {
   }
 
   send(message: AppMessage): void {
+    if (this.socket.destroyed) return;
+    const line = `${JSON.stringify({ ...message, key: settings.key })}\n`;
     try {
-      if (!this.socket.destroyed) writeSync(this.#pipe.fd, `${JSON.stringify({ ...message, key: settings.key })}\n`);
+      if (settings.isPlain) this.socket.write(line);
+      else writeSync(this.#pipe.fd, line);
     } catch {
       // The supervisor has ended, and the connection closes.
     }
@@ -138,7 +141,9 @@ const mayBeMain = isMainThread && (settings.parentPid === null || settings.paren
 const isClusterWorker = (): boolean => (require("node:cluster") as { isWorker: boolean }).isWorker;
 let stateConnection: Connection | undefined;
 let sigterm: DelayedSigterm | undefined;
-if (settings.key !== undefined) {
+if (settings.isPlain) {
+  watchServers();
+} else if (settings.key !== undefined) {
   shareServers();
   shareUdp();
 }
@@ -209,13 +214,14 @@ function tellListening(connection: Connection): void {
 
 /** An app counts as loaded after one nearly idle second, however slow the machine is. */
 function tellWhenIdle(): void {
-  const { eventLoopUtilization } = performance;
-  let before = eventLoopUtilization();
+  // Bun does not measure this.
+  const activeMs = (): number => performance.eventLoopUtilization?.().active ?? 0;
+  let beforeMs = activeMs();
   state().send({ kron: "loading" });
   const check = setInterval(() => {
-    const { active } = eventLoopUtilization(before);
-    before = eventLoopUtilization();
-    if (active > busyMsMax) return;
+    const busyMs = activeMs() - beforeMs;
+    beforeMs += busyMs;
+    if (busyMs > busyMsMax) return;
     clearInterval(check);
     if (settings.withKron || !usesKron()) state().send({ kron: "up" });
   }, checkMs).unref();
@@ -237,7 +243,11 @@ function delaySigterm(): DelayedSigterm {
   const pass = (): void => {
     phase = "after";
     process.off("SIGTERM", keep);
-    setImmediate(() => process.kill(process.pid, "SIGTERM"));
+    setImmediate(() => {
+      // On Windows a real signal ends the process without calling its listeners.
+      if (process.platform !== "win32") process.kill(process.pid, "SIGTERM");
+      else if (!process.emit("SIGTERM", "SIGTERM")) process.exit(0);
+    });
     // A signal does not keep the process running until its listeners are called.
     setTimeout(keep, 20);
   };
@@ -256,7 +266,7 @@ function delaySigterm(): DelayedSigterm {
   const begin = (): void => {
     if (phase !== "before") return;
     phase = "holding";
-    process.on("SIGTERM", keep);
+    if (!settings.isPlain) process.on("SIGTERM", keep);
     // No child of this process is the main one.
     process.env[channelVariable] = JSON.stringify({ ...settings, parentPid: -1 });
     state().send({ kron: "main", pid: process.pid });
@@ -267,6 +277,18 @@ function delaySigterm(): DelayedSigterm {
   };
   (process as NodeJS.EventEmitter).once(loadedEvent, begin);
   return { hold: begin, expect: () => phase === "holding" && state().socket.ref() };
+}
+
+/** Where sockets cannot be shared, this only reports that a server listens. */
+function watchServers(): void {
+  const { emit } = net.Server.prototype;
+  net.Server.prototype.emit = function (this: NetServer, ...args: unknown[]): boolean {
+    if (args[0] === "listening") {
+      sigterm?.hold();
+      tellListening(state());
+    }
+    return Reflect.apply(emit, this, args);
+  };
 }
 
 function shareServers(): void {

@@ -21,11 +21,12 @@ import {
   type Binding,
   type ChannelSettings,
   channelVariable,
+  isPlain,
 } from "./app-channel.ts";
 import type { AppSockets, BoundSocket } from "./app-sockets.ts";
 import type { ExitInfo } from "./child.ts";
 import type { ChildProcesses, ChildProcessHandle, ChildProcessListener } from "./child-driver.ts";
-import { type Expected, liveGroups, poll, signalGroup } from "./reaper.ts";
+import { type Expected, liveGroups, ownGroup, poll, signalGroup, signalTree } from "./reaper.ts";
 import type { SuperviseSettings } from "./supervise-options.ts";
 import { supervisionVariable } from "./supervision.ts";
 
@@ -243,13 +244,14 @@ export class AppProcess implements ChildProcessHandle {
       this.#isAskedToEnd = true;
       for (const { connection } of mains) connection.send({ kron: "end" });
       if (mains.length === 0) this.#child.kill("SIGTERM");
-    } else if (this.#options.app.isCommand) this.killAll();
+    } else if (this.#options.app.isCommand || !ownGroup.detached) this.killAll();
     else this.#child.kill("SIGKILL");
   }
 
   /** Kills it with all that it has started. */
   killAll(): void {
     for (const group of this.#groups()) signalGroup(group, "SIGKILL");
+    if (!ownGroup.detached) signalTree(this.#child, "SIGKILL");
     this.#child.kill("SIGKILL");
   }
 
@@ -387,28 +389,43 @@ export class AppProcess implements ChildProcessHandle {
     const nodeArgs = ["--require", preload.path(), ...app.nodeArgs];
     const parentPid = app.isCommand ? null : process.pid;
     const managerParentPid = app.isCommand && basename(app.script) !== "node" ? process.pid : null;
-    const channel: ChannelSettings = { ...this.#instance.rule, path: channelPath, key, parentPid, managerParentPid };
+    const channel: ChannelSettings = {
+      ...this.#instance.rule,
+      path: channelPath,
+      key,
+      parentPid,
+      managerParentPid,
+      isPlain,
+    };
     // Only a variable reaches the Node processes of a command. Node reads double quotes and backslashes in it.
     const nodeOptions = [
       environment.NODE_OPTIONS ?? "",
       ...nodeArgs.map((arg) => `"${arg.replace(/["\\]/g, "\\$&")}"`),
     ];
     const [program, ...args] = app.isCommand ? [app.script] : [process.execPath, ...nodeArgs, app.script];
-    const child = spawn(program, [...args, ...app.args], {
-      cwd: app.workingDirectory,
-      env: {
-        ...environment,
-        ...(app.isCommand && { NODE_OPTIONS: nodeOptions.join(" ").trim() }),
-        PWD: app.workingDirectory,
-        [channelVariable]: JSON.stringify(channel),
-        [supervisionVariable]: JSON.stringify({ dataDir, instance, key }),
-        [markName]: mark,
+    const words = [...args, ...app.args];
+    // On Windows a package manager is a batch file, which only a shell can start.
+    const shell = process.platform === "win32" && managerParentPid !== null;
+    const child = spawn(
+      shell ? [program, ...words.map((word) => `"${word}"`)].join(" ") : program,
+      shell ? [] : words,
+      {
+        shell,
+        cwd: app.workingDirectory,
+        env: {
+          ...environment,
+          ...(app.isCommand && { NODE_OPTIONS: nodeOptions.join(" ").trim() }),
+          PWD: app.workingDirectory,
+          [channelVariable]: JSON.stringify(channel),
+          [supervisionVariable]: JSON.stringify({ dataDir, instance, key }),
+          [markName]: mark,
+        },
+        // A process group of its own: the whole group can be ended, and Ctrl-C reaches only the supervisor, which passes
+        // it on.
+        ...ownGroup,
+        stdio: ["ignore", "pipe", "pipe", "ipc"],
       },
-      // A process group of its own: the whole group can be ended, and Ctrl-C reaches only the supervisor, which passes
-      // it on.
-      detached: true,
-      stdio: ["ignore", "pipe", "pipe", "ipc"],
-    });
+    );
     for (const name of ["stdout", "stderr"] as const) {
       const stream = child[name];
       // Missing when the process could not be started.

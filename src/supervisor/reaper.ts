@@ -6,7 +6,7 @@
  * again if it dies. On Windows, which has no process groups, the reaper does nothing and logs that once.
  */
 
-import { type ChildProcess, spawn } from "node:child_process";
+import { type ChildProcess, spawn, spawnSync } from "node:child_process";
 import { readdirSync, readFileSync } from "node:fs";
 import { Socket } from "node:net";
 import { assert } from "../core/assert.ts";
@@ -136,7 +136,10 @@ export class Reaper {
   #start(): void {
     if (this.#isClosed || this.#isWaiting || this.#groups.size + this.#marks.size === 0) return;
     if (!this.#isPosix) {
-      this.#sayOnce(undefined, "This system has no process groups: children continue when this process is killed");
+      this.#sayOnce(
+        undefined,
+        "This system has no process groups: if this process is killed, the children of its children continue",
+      );
       return;
     }
     const livedMs = this.#clock.monotonicMs() - this.#startedMs;
@@ -285,10 +288,27 @@ export function liveGroups(pgid: number, mark: string): number[] {
   return [...new Set(found.map(({ group }) => group))];
 }
 
+/** The options of `spawn` for a child that leads its own group. Windows has no groups. There it gets a hidden console, which Ctrl-C does not reach. */
+export const ownGroup = { detached: process.platform !== "win32", windowsHide: true } as const;
+
+/** Signals a child of `ownGroup` with its descendants. Windows has no signals: there they all end at once. Throws as `process.kill` does. */
+export function signalTree(child: ChildProcess, signal: NodeJS.Signals): void {
+  const { pid, exitCode, signalCode } = child;
+  if (pid === undefined) return;
+  if (ownGroup.detached) {
+    process.kill(-pid, signal);
+  } else if (exitCode === null && signalCode === null) {
+    // Only while the child runs: Windows soon gives its id to another process.
+    const taskkill = `${process.env.SystemRoot}\\System32\\taskkill.exe`;
+    spawnSync(taskkill, ["/pid", String(pid), "/t", "/f"], { stdio: "ignore", windowsHide: true, timeout: 5_000 });
+    child.kill(signal);
+  }
+}
+
 /** Sends a signal to a process group. False when there is none. */
 export function signalGroup(pgid: number, signal: NodeJS.Signals | 0): boolean {
   try {
-    return pgid > 1 && process.kill(-pgid, signal);
+    return ownGroup.detached && pgid > 1 && process.kill(-pgid, signal);
   } catch {
     // The group has ended.
     return false;

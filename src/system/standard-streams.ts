@@ -37,6 +37,12 @@ export function writeSome(file: StandardFile, bytes: Uint8Array): number {
 }
 
 function writeAndWait(file: StandardFile, bytes: Uint8Array): void {
+  // A console of Windows would read the bytes in its own code page. Node's stream converts them, and also writes at once.
+  const stream = process.platform === "win32" ? process[file === 1 ? "stdout" : "stderr"] : undefined;
+  if (stream?.isTTY === true) {
+    stream.write(bytes);
+    return;
+  }
   for (let done = 0; done < bytes.length; ) {
     const count = writeSome(file, bytes.subarray(done));
     if (count === 0) waitForReader();

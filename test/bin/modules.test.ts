@@ -14,7 +14,7 @@ const test = suite("modules of commands");
 /** Modules of `src/`, and packages, that serve one purpose. All may load `core/`, which is small and pure. */
 const purposes = {
   /** To find out whether a runtime has the directory, and listens. */
-  ask: ["ipc/endpoint", "journal/files", "journal/lock", "system/system", "system/waiting"],
+  ask: ["ipc/endpoint", "journal/files", "journal/lock", "journal/node-disk", "system/system", "system/waiting"],
   /** To show times in a zone. */
   zone: ["system/zone-source"],
   /** To read what a runtime answers. */

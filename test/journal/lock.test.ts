@@ -19,8 +19,16 @@ import { equal, is, match, ok, throws } from "uvu/assert";
 import { isKronError, type KronError } from "../../src/core/errors.ts";
 import { prepareDirectory } from "../../src/journal/directory.ts";
 import { type OpenedJournal, openJournal } from "../../src/journal/journal.ts";
-import { acquireLock, isThere, type LockSystem, markProcess, openLocked, readBootId } from "../../src/journal/lock.ts";
-import { nodeDisk, syncDirectory } from "../../src/journal/node-disk.ts";
+import {
+  acquireLock,
+  isThere,
+  type LockSystem,
+  markProcess,
+  openLocked,
+  readBootId,
+  readHolder,
+} from "../../src/journal/lock.ts";
+import { nodeDisk, syncDirectory, whenReleased } from "../../src/journal/node-disk.ts";
 import { createJournal } from "../../src/journal/opening.ts";
 import { dataDirectory } from "../../src/journal/ownership.ts";
 import type { Report } from "../../src/journal/problems.ts";
@@ -292,10 +300,53 @@ test("openLocked() locks with the flags of open() where the system has them", ()
     const system: LockSystem = { ...flockSystem({ status: 1, stderr: "" }), platform, open };
     is(openLocked("x", system), 42);
     answer = taken;
-    is(openLocked("x", system), undefined);
-    answer = "EACCES";
-    throws(() => openLocked("x", system), /EACCES/);
+    const lock = acquireLock(root, openLocked, platform);
+    is(openLocked(join(root, "kron.lock"), system), undefined);
+    lock.release();
+    answer = "EROFS";
+    throws(() => openLocked("x", system), /EROFS/);
   }
+});
+
+test("on Windows the holder is named in a second file, and a lock without a holder is tried again", () => {
+  const path = join(root, "kron.lock");
+  let busyCount = 0;
+  const open: LockSystem["open"] = () => {
+    if (busyCount++ === 0) throw Object.assign(new Error("EBUSY"), { code: "EBUSY" });
+    return 42;
+  };
+  const system: LockSystem = { ...flockSystem({ status: 1, stderr: "" }), platform: "win32", open };
+  const lock = acquireLock(root, openLocked, "win32");
+  is(readHolder(path, "win32"), process.pid);
+  is(openLocked(path, system), undefined);
+  lock.release();
+  is(readHolder(path, "win32"), undefined);
+  busyCount = 0;
+  is(openLocked(path, system), 42);
+});
+
+test("whenReleased() waits on Windows for a file that is in use, at most two seconds", () => {
+  const tried = (platform: string, ...codes: readonly string[]): string => {
+    const left = [...codes];
+    let waitedMs = 0;
+    const work = (): string => {
+      const code = left.shift();
+      if (code === undefined) return "done";
+      throw Object.assign(new Error(code), { code });
+    };
+    const pause = (ms: number): void => {
+      waitedMs += ms;
+    };
+    try {
+      return `${whenReleased(work, platform, pause)} after ${waitedMs}`;
+    } catch (error) {
+      return `${(error as Error).message} after ${waitedMs}`;
+    }
+  };
+  is(tried("win32", "EBUSY", "EPERM", "EACCES"), "done after 50");
+  is(tried("win32", "ENOENT"), "ENOENT after 0");
+  is(tried("win32", ...Array(100).fill("EBUSY")), "EBUSY after 2000");
+  is(tried("linux", "EBUSY"), "EBUSY after 0");
 });
 
 test("the lock of a killed process is free at once, also when children of it continue", async () => {

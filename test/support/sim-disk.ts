@@ -88,13 +88,15 @@ export class SimDisk implements Disk {
   }
 
   /** The bytes of a file as a reader sees them; a copy. */
-  contents(path: string): Buffer {
+  contents(given: string): Buffer {
+    const path = slashed(given);
     const inode = this.#find(path);
     return Buffer.from(inode.data.subarray(0, inode.size));
   }
 
   /** Replaces a file, durably. */
-  put(path: string, bytes: Uint8Array): void {
+  put(given: string, bytes: Uint8Array): void {
+    const path = slashed(given);
     const inode = newInode();
     inode.data = Buffer.from(bytes);
     inode.size = bytes.length;
@@ -104,7 +106,8 @@ export class SimDisk implements Disk {
   }
 
   /** Removes a file, durably. */
-  drop(path: string): void {
+  drop(given: string): void {
+    const path = slashed(given);
     this.#names.delete(path);
     this.#durableNames.delete(path);
   }
@@ -148,12 +151,14 @@ export class SimDisk implements Disk {
 
   // Disk.
 
-  openRead(path: string): FileHandle {
+  openRead(given: string): FileHandle {
+    const path = slashed(given);
     this.#begin("openRead", path);
     return this.#register({ inode: this.#find(path), path, isWritable: false });
   }
 
-  openWrite(path: string, options: { readonly create: boolean; readonly exclusive?: boolean }): FileHandle {
+  openWrite(given: string, options: { readonly create: boolean; readonly exclusive?: boolean }): FileHandle {
+    const path = slashed(given);
     this.#begin("openWrite", path);
     let inode = this.#names.get(path);
     if (inode !== undefined && options.exclusive === true) throw diskError("EEXIST");
@@ -239,13 +244,15 @@ export class SimDisk implements Disk {
     settle(inode, covered);
   }
 
-  syncDirectory(path: string): void {
+  syncDirectory(given: string): void {
+    const path = slashed(given);
     this.#begin("syncDirectory", path);
     this.#durableNames = new Map(this.#names);
     this.#nameChanges = [];
   }
 
-  rename(from: string, to: string): void {
+  rename(givenFrom: string, givenTo: string): void {
+    const [from, to] = [slashed(givenFrom), slashed(givenTo)];
     this.#begin("rename", from);
     const inode = this.#find(from);
     this.#change((names) => {
@@ -254,29 +261,34 @@ export class SimDisk implements Disk {
     });
   }
 
-  remove(path: string): void {
+  remove(given: string): void {
+    const path = slashed(given);
     this.#begin("remove", path);
     this.freeBytes += this.#find(path).size;
     this.#change((names) => names.delete(path));
   }
 
-  list(path: string): string[] {
+  list(given: string): string[] {
+    const path = slashed(given);
     this.#begin("list", path);
     const prefix = `${path}/`;
     return [...this.#names.keys()].filter((name) => name.startsWith(prefix)).map((name) => name.slice(prefix.length));
   }
 
-  exists(path: string): boolean {
+  exists(given: string): boolean {
+    const path = slashed(given);
     this.#begin("exists", path);
     return this.#names.has(path) || this.#directories.has(path);
   }
 
-  makeDirectory(path: string): void {
+  makeDirectory(given: string): void {
+    const path = slashed(given);
     this.#begin("makeDirectory", path);
     this.#directories.add(path);
   }
 
-  stat(path: string): ReturnType<Disk["stat"]> {
+  stat(given: string): ReturnType<Disk["stat"]> {
+    const path = slashed(given);
     this.#begin("stat", path);
     if (this.#directories.has(path)) return { kind: "directory", mode: 0o700, uid, bytes: 0 };
     const inode = this.#names.get(path);
@@ -411,4 +423,9 @@ function garbage(sector: number): Buffer {
     bytes[at] = state >>> 24;
   }
   return bytes;
+}
+
+/** On Windows, `join` writes the paths of the tests with backslashes. */
+function slashed(path: string): string {
+  return process.platform === "win32" ? path.replaceAll("\\", "/") : path;
 }

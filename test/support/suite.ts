@@ -10,6 +10,7 @@ import { writeSync } from "node:fs";
 import { inspect } from "node:util";
 import { suite as uvuSuite } from "uvu";
 import { Deadline } from "./deadline.ts";
+import { whyNotOnWindows } from "./not-on-windows.ts";
 import { END_OF_FILE, REPORT_FD, REPORT_VARIABLE, type TestReport } from "./report.ts";
 
 type TestBody = () => void | Promise<void>;
@@ -56,7 +57,17 @@ export function suite(name: string, deadlineMs = testMs): Suite {
   suitesNotRun.add(key);
   suitesUnfinished += 1;
 
+  const skip = (title: string, why: string): void => {
+    counts.skipped += 1;
+    process.stdout.write(`skipped: ${name}: ${title} (${why})\n`);
+  };
+
   const add = (title: string, body: TestBody): void => {
+    const why = process.platform === "win32" ? whyNotOnWindows(title) : undefined;
+    if (why !== undefined) {
+      skip(title, why);
+      return;
+    }
     counts.registered += 1;
     inner(title, async () => {
       // The runner waits for as long as one test follows another, and can name the one that hangs.
@@ -81,10 +92,7 @@ export function suite(name: string, deadlineMs = testMs): Suite {
   };
 
   return Object.assign(add, {
-    skip(title: string, why: string): void {
-      counts.skipped += 1;
-      process.stdout.write(`skipped: ${name}: ${title} (${why})\n`);
-    },
+    skip,
     before: (hook: TestBody): void => inner.before(guard("before", hook)),
     after: (hook: TestBody): void => inner.after(guard("after", hook)),
     beforeEach: (hook: TestBody): void => inner.before.each(guard("beforeEach", hook)),

@@ -1,0 +1,259 @@
+/**
+ * What a developer does with Kron in the first hour, for Bun, Deno and Windows. `scripts/platforms.mjs` runs this in a folder where the
+ * package is installed. It needs no shell. TEST_PLATFORM_PROGRAM has the words that start a script, as JSON (default: this Node).
+ */
+
+import { type ChildProcess, spawn } from "node:child_process";
+import { once } from "node:events";
+import { mkdtempSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
+import { join, resolve } from "node:path";
+import * as assert from "uvu/assert";
+import { blocksOf, hasLines, stepsOf } from "../docs/shell-session.ts";
+import { until } from "../support/deadline.ts";
+import { freePort } from "../support/free-port.ts";
+import { suite } from "../support/suite.ts";
+import { repositoryPath } from "../tooling/source-files.ts";
+
+const test = suite("tour");
+
+const [program = process.execPath, ...programArgs] = JSON.parse(process.env.TEST_PLATFORM_PROGRAM ?? "[]") as string[];
+const kronPath = resolve("node_modules/kron-scheduler/dist/lib/kron.js");
+/** The binary of LMDB for Windows crashes under Wine. */
+const largeSnapshots = process.env.WINEPREFIX === undefined ? "lmdb" : "auto";
+let folder = "";
+const started: Started[] = [];
+
+/** A script that runs in the folder of the test. */
+class Started {
+  readonly child: ChildProcess;
+  text = "";
+  #hasEnded = false;
+
+  constructor(...args: readonly string[]) {
+    this.child = spawn(program, [...programArgs, ...args], { cwd: folder, stdio: ["ignore", "pipe", "pipe"] });
+    for (const stream of [this.child.stdout, this.child.stderr]) {
+      stream?.setEncoding("utf8").on("data", (text: string) => {
+        this.text += text;
+      });
+    }
+    this.child.once("close", () => {
+      this.#hasEnded = true;
+    });
+    started.push(this);
+  }
+
+  /** Resolves when these lines have come, in this order. `…` stands for any text. */
+  async prints(...lines: readonly string[]): Promise<void> {
+    const what = (): string => `Expected\n${lines.join("\n")}\ngot\n${this.text}`;
+    await until(() => this.#hasEnded || hasLines(lines, this.text), what);
+    assert.ok(hasLines(lines, this.text), what());
+  }
+
+  /** Resolves with the output when the process has ended by itself, with 0. */
+  async succeeds(): Promise<string> {
+    await until(
+      () => this.#hasEnded,
+      () => `the process ends; it printed\n${this.text}`,
+    );
+    assert.is(this.child.exitCode, 0, this.text);
+    return this.text;
+  }
+
+  async kill(): Promise<void> {
+    if (this.child.kill("SIGKILL")) await once(this.child, "exit");
+  }
+}
+
+function write(name: string, code: string): string {
+  writeFileSync(join(folder, name), code);
+  return name;
+}
+
+function kron(...args: readonly string[]): Promise<string> {
+  return new Started(kronPath, ...args).succeeds();
+}
+
+test.beforeEach(() => {
+  folder = mkdtempSync(resolve("ü test "));
+});
+test.afterEach(async () => {
+  for (const one of started.splice(0)) await one.kill();
+});
+
+test("the five minutes of the README work", async () => {
+  const readme = readFileSync(repositoryPath("README.md"), "utf8");
+  write("app.mjs", blocksOf(readme, "js file=app.mjs").join(""));
+  let app: Started | undefined;
+  for (const { command, output } of blocksOf(readme, "console").flatMap(stepsOf)) {
+    if (command === "node app.mjs &") {
+      app = new Started("app.mjs");
+      await app.prints(...output);
+    } else if (command === "kill -9 $!") {
+      await app?.kill();
+    } else {
+      assert.match(command, /^npx kron /);
+      const text = await kron(...command.split(" ").slice(2));
+      assert.ok(hasLines(output, text), `${command} printed\n${text}`);
+    }
+  }
+  await app?.succeeds();
+});
+
+test("tasks, modules, commands and requests run, time out, and are in a backup", async () => {
+  write("job.mjs", "export default ({ payload }) => { console.log('from a module'); return payload + 1; };");
+  write("busy.mjs", "export default () => { for (;;); };");
+  write("command.mjs", "console.log('from a command', process.env.KRON_TIMER_ID);");
+  const app = `
+    import { createServer } from "node:http";
+    import { Kron } from "kron-scheduler";
+    const server = createServer((request, response) => response.end("from a server")).listen(0, "127.0.0.1");
+    await new Promise((listens) => server.once("listening", listens));
+    const kron = new Kron({ snapshot: "${largeSnapshots}", logger: { debug() {}, info() {}, warn() {}, error() {} } });
+    kron.task("double", ({ payload }) => payload * 2);
+    await kron.start();
+    const once = { timeout: "300ms", retry: { maxAttempts: 1 } };
+    const timers = {
+      task: { task: "double", payload: 21 },
+      thread: { module: "./job.mjs", payload: 1 },
+      process: { module: "./job.mjs", payload: 2, isolate: "process" },
+      command: { command: ${JSON.stringify([program, ...programArgs, "command.mjs"])} },
+      shell: { command: "echo from a shell", shell: true },
+      request: { http: { url: "http://127.0.0.1:" + server.address().port } },
+      busy: { module: "./busy.mjs", grace: "100ms", ...once },
+    };
+    await Promise.all(Object.entries(timers).map(([id, options]) => kron.schedule(id, { after: 0, ...options })));
+    for (const id of Object.keys(timers)) {
+      console.log(id, JSON.stringify(await kron.finished(id)));
+    }
+    await kron.checkpoint();
+    await kron.shutdown();
+    server.close();
+  `;
+  const text = await new Started(write("app.mjs", app)).succeeds();
+  const results = [
+    `task …"result":42…`,
+    `thread …"result":2…`,
+    `process …"result":3…`,
+    "command …from a command command…",
+  ];
+  assert.ok(hasLines([...results, "shell …from a shell…", `request …"status":200…`, "busy …DEAD…"], text), text);
+  assert.match(await kron("run", "logs", "thread"), "from a module");
+  assert.match(await kron("timer", "history", "busy"), "TIMED_OUT");
+  await kron("journal", "compact");
+  await kron("backup", "my backup");
+  await kron("restore", "my backup", "--data-dir", join(folder, "my copy"));
+  assert.match(await kron("doctor", "--data-dir", join(folder, "my copy")), "no problems found");
+});
+
+test("a kill during writes and checkpoints loses no job that was confirmed", async () => {
+  const app = `
+    import { Kron } from "kron-scheduler";
+    const [, , snapshot] = process.argv;
+    const kron = new Kron({ snapshot });
+    await kron.start();
+    for (let count = 1; ; count += 1) {
+      await kron.schedule(snapshot + count, { task: "later", after: "1d", payload: "x".repeat(20_000) });
+      console.log("confirmed", snapshot + count);
+      if (count % 20 === 0) void kron.checkpoint();
+    }
+  `;
+  const confirmed: string[] = [];
+  for (const snapshot of ["file", largeSnapshots]) {
+    const writer = new Started(write("app.mjs", app), snapshot);
+    await writer.prints(`confirmed ${snapshot}100`);
+    await writer.kill();
+    confirmed.push(...(writer.text.match(/(?<=confirmed )\w+(?=\n)/g) ?? []));
+  }
+  const listed = await kron("timer", "list", "--jsonl");
+  const ids = new Set(listed.match(/(?<="id":")\w+/g));
+  assert.equal(
+    confirmed.filter((id) => !ids.has(id)),
+    [],
+  );
+  assert.match(await kron("doctor"), "no problems found");
+});
+
+if (process.platform === "win32") {
+  test("a start and a checkpoint wait for files that a virus scanner has open", async () => {
+    const app = `
+      import { Kron } from "kron-scheduler";
+      import { Worker } from "node:worker_threads";
+      import { once } from "node:events";
+      // This flag shares the file with nobody. The thread closes it while the main thread waits.
+      const scanner = \`
+        import { closeSync, openSync } from "node:fs";
+        import { parentPort, workerData } from "node:worker_threads";
+        const file = openSync(workerData, 0x1000_0000);
+        parentPort.postMessage("open");
+        setTimeout(() => closeSync(file), 300);
+      \`;
+      const scan = (workerData) => once(new Worker(new URL("data:text/javascript," + scanner), { workerData }), "message");
+      for (const name of [undefined, "kron.lock", ...process.argv.slice(2)]) {
+        if (name !== undefined) await scan(".kron/" + name);
+        const kron = new Kron();
+        await kron.start();
+        await kron.schedule(String(name), { task: "later", after: "1d" });
+        await kron.checkpoint();
+        await kron.shutdown();
+      }
+    `;
+    await new Started(write("app.mjs", app)).succeeds();
+    await new Started(
+      "app.mjs",
+      ...readdirSync(join(folder, ".kron")).filter((name) => /^kron\./.test(name)),
+    ).succeeds();
+    assert.match(await kron("doctor"), "no problems found");
+  });
+}
+
+test("a second process is refused, attaches, and takes over when the first is killed", async () => {
+  const app = `
+    import { kron } from "kron-scheduler";
+    const [, , task] = process.argv;
+    kron.task(task, ({ payload }) => console.log(task, "runs", payload));
+    await kron.start().catch((error) => {
+      console.log(error.message);
+      return kron.start({ attach: true });
+    });
+    console.log("started");
+  `;
+  const first = new Started(write("app.mjs", app), "first");
+  await first.prints("started");
+  const second = new Started("app.mjs", "second");
+  await second.prints(`… is already in use by process ${first.child.pid}`, "started");
+  await kron("enqueue", "second", "1");
+  await second.prints("second runs 1");
+  await kron("timer", "add", "later", "--task", "second", "--after", "1s", "--payload", "2");
+  await first.kill();
+  await second.prints("second runs 2");
+});
+
+test("kron supervise starts a web application again after a crash, restarts it, and lets it end", async () => {
+  const port = await freePort();
+  const app = `
+    import { createServer } from "node:http";
+    import { kron } from "kron-scheduler";
+    kron.task("crash", ({ attempt }) => (attempt === 1 ? process.exit(1) : console.log("second attempt")));
+    const server = createServer((request, response) => response.setHeader("connection", "close").end(String(process.pid))).listen(${port}, "127.0.0.1");
+    await new Promise((listens) => server.once("listening", listens));
+    await kron.start();
+    console.log("started");
+    process.on("SIGTERM", () => {
+      console.log("asked to end");
+      process.exit();
+    });
+  `;
+  const pid = async (): Promise<string> => (await fetch(`http://127.0.0.1:${port}`)).text();
+  const supervisor = new Started(kronPath, "supervise", write("app.mjs", app));
+  await supervisor.prints("app-0 | started");
+  await kron("enqueue", "crash");
+  await supervisor.prints("… second attempt");
+  const before = await pid();
+  await kron("restart");
+  await supervisor.prints(...Array<string>(3).fill("app-0 | started"));
+  assert.is.not(await pid(), before);
+  await kron("runtime", "shutdown");
+  assert.is((await supervisor.succeeds()).match(/asked to end/g)?.length, 2, supervisor.text);
+});
+
+test.run();
