@@ -29,6 +29,7 @@ import {
   readCall,
   readFilter,
   readHistoryQuery,
+  readInput,
   readPauseCall,
   readSelection,
   type Selection,
@@ -47,7 +48,13 @@ import type { StoreSettings } from "./config/store-options.ts";
 import { isKronError, KronError } from "./core/errors.ts";
 import { lookupId, ofTenant, parseTimerId, splitScopedId, type Tenant, withName } from "./core/ids.ts";
 import type { Job, JobOptions, TaskOptions } from "./core/options/job-options.ts";
-import { defaultDrainMs, optionError, type RawOptions } from "./core/options/option-reader.ts";
+import {
+  defaultDrainMs,
+  type NetworkAddress,
+  optionError,
+  type RawOptions,
+  readOptions,
+} from "./core/options/option-reader.ts";
 import type { PlainData, ScheduleOptions } from "./core/options/options.ts";
 import type { SchemaInput, SchemaOutput, StandardSchema } from "./core/payload-schema.ts";
 import type { Pause } from "./core/state/pauses.ts";
@@ -177,6 +184,7 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
   #startsPaused = false;
   #drainMs = (): number => defaultDrainMs;
   #notesListeners = false;
+  #stopMetrics: (() => void) | undefined;
   #closing: Promise<void> | undefined;
   readonly #calls = new OpenCalls();
   /** After a signal, whether the application still has to close its web servers. Its own call of `shutdown` ends this. */
@@ -599,6 +607,30 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
   }
 
   /**
+   * The metrics of all timers and tasks, as text for Prometheus. Counters of events begin with the first call. `maxTimers` (default 1,000)
+   * limits how many recurring timers have series of their own.
+   */
+  async metrics(options: { readonly maxTimers?: number | undefined } = {}): Promise<string> {
+    const input = readInput(
+      "runtime.metrics",
+      readOptions(options, "the options of metrics()", "", new Set(["maxTimers"])),
+    );
+    const { metricsText, roleMetrics } = await import("./api/metrics-text.ts");
+    const metrics = await this.#ask((runtime) => runtime.ask("runtime.metrics", input));
+    const isWritable = metrics.every(
+      ({ name, samples }) => name !== "kron_journal_writable" || samples[0]?.value === 1,
+    );
+    return metricsText([...roleMetrics(this.state === "running" && isWritable, this.#open().hasEngine), ...metrics]);
+  }
+
+  async #serveMetrics(address: NetworkAddress): Promise<void> {
+    const { serveMetrics } = await import("./runtime/metrics-address.ts");
+    this.#stopMetrics = await serveMetrics(address, (options) => this.metrics(options), this.#settings.logger);
+    // The counters begin before the first run.
+    await this.#open().ask("runtime.metrics", { maxTimers: 0 });
+  }
+
+  /**
    * Opens the data directory and starts to run timers. With `StartOptions.attach` it joins the process that holds the
    * directory instead. Resolves when all timers that were scheduled before are durable. After it rejected, you can call
    * it again. While it is starting or running, another call changes nothing, so modules that share a runtime may each start it.
@@ -651,6 +683,7 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
       hasJoined = how.attaches && this.#mayTakeOver;
       this.#tasks.giveTo(this.#runtime);
       if (this.#outbox !== undefined) await this.#outbox.open();
+      if (this.#settings.metrics !== undefined) await this.#serveMetrics(this.#settings.metrics);
       await this.#beforeStart.carryOut(this.#runtime);
       if (!this.#startsPaused && !this.#isStopped) await this.#runtime.ready();
       if (!this.#isStopped) this.#outbox?.begin();
@@ -797,6 +830,7 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
   /** Scheduled timers stay queued for a later start. */
   async #abandonStart(): Promise<void> {
     this.#phase = "starting";
+    this.#stopMetrics?.();
     try {
       if (this.#outbox !== undefined) await this.#outbox.end();
       await this.#runtime?.closeNow();
@@ -819,6 +853,7 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
       // This process may have taken over meanwhile.
       await this.#open().close(leftMs);
     } finally {
+      this.#stopMetrics?.();
       this.#phase = "stopped";
     }
   }

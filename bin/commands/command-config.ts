@@ -10,7 +10,7 @@ import { counted, printable } from "../text/printable.ts";
 
 /** The options of commands that read a configuration: `--config`, and a flag for each option. */
 export type ConfigOptions = Options<
-  "config" | "dataDir" | "tz" | "logLevel" | "concurrency" | "durability" | "profile" | "drain",
+  "config" | "dataDir" | "tz" | "logLevel" | "concurrency" | "durability" | "profile" | "metrics" | "drain",
   "utc"
 >;
 

@@ -45,7 +45,15 @@ interface Offer {
 }
 
 /** These never end, or their answers are made for screens and Prometheus. */
-const notForAgents: readonly string[] = ["events", "stats", "timer.window", "runtime.metrics"];
+const notForAgents: readonly string[] = [
+  "events",
+  "stats",
+  "pulse",
+  "timeline",
+  "timer.table",
+  "timer.window",
+  "runtime.metrics",
+];
 /** Only Kron's own programs set these members. */
 const ownMembers = ["targets", "imported", "isDeclared", "follow"];
 const itemsDefault = 50;
@@ -149,7 +157,7 @@ async function callTool(context: CommandContext, offer: Offer, given: unknown, s
 async function answerIn(context: CommandContext, { name, tool }: Offer, input: RawOptions, signal: AbortSignal) {
   const get = async (asked: Caller) => ({ answer: await answerOf(asked, name, input, signal) });
   if (operations[name].readsFiles) return (await look(context, get)).answer;
-  const isAboutRuns = /^run\.|trigger|retry/.test(`${name} ${input.action}`);
+  const isAboutRuns = /^(run|notify)\.|trigger|retry/.test(`${name} ${input.action}`);
   // Changes in the files take their lock, which a session that only reads must never do.
   const needsRuntime = isAboutRuns || tool.annotations?.readOnlyHint === true;
   const live = ({ client }: { readonly client: Caller }) => get(client);

@@ -125,6 +125,7 @@ function addSuperviseCommands(program: KronCommand): void {
     .option("--drain <duration>", "how long runs, and then the app, may take to end (KRON_DRAIN; default: 10s)")
     .option("--concurrency <count>", "how many attempts run at a time (default: 64)")
     .hinted("--durability <how>", "always, group:<duration> or everysec (default: always)", durabilityWords)
+    .option("--metrics <address>", "serve metrics for Prometheus there, such as 127.0.0.1:9464 (KRON_METRICS)")
     .option("--config <file>", "the options of the runtime (default: kron.config.* in the working directory)")
     .repeated("--node-arg <arg>", "an option of Node for the app; may be given again")
     .note(
@@ -212,6 +213,7 @@ export function withConfig(command: KronCommand): KronCommand {
     .option("--concurrency <count>", "how many attempts run at a time (KRON_CONCURRENCY)")
     .hinted("--durability <how>", "always, group:<duration> or everysec (KRON_DURABILITY)", durabilityWords)
     .hinted("--profile <name>", "standard, or edge for small boards with SD cards (KRON_PROFILE)", ["standard", "edge"])
+    .option("--metrics <address>", "serve metrics for Prometheus there, such as 127.0.0.1:9464 (KRON_METRICS)")
     .option(
       "--drain <duration>",
       "how long running attempts may take to finish at a shutdown (KRON_DRAIN; default: 10s)",

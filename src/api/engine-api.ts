@@ -13,7 +13,7 @@ import type { ServedRuntime } from "./served-runtime.ts";
 import {
   type ApiMetrics,
   type ApiStatus,
-  Figures,
+  figuresOf,
   statusOf,
   type TenantFigures,
   tenantFigures,
@@ -75,7 +75,7 @@ export function openApi(
 ): ServerApi {
   const work = new EngineWorkApi(runtime.engine, leaseMs);
   const feeds = new EventFeeds(runtime.events, () => runtime.engine.data.appliedIndex, readPast);
-  const figures = new Figures(runtime);
+  const figures = figuresOf(runtime);
   const leader = leaderAnswers(runtime);
   return {
     targets,
@@ -106,7 +106,6 @@ export function openApi(
     close: () => {
       work.close();
       feeds.close();
-      figures.close();
     },
   };
 }

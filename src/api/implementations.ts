@@ -79,6 +79,7 @@ export const implementations = {
   "process.list": insight("process.list"),
   "tenant.list": insight("tenant.list"),
   pulse: insight("pulse"),
+  "runtime.metrics": async (asked, input) => (await import("./metrics.ts")).readMetrics(asked, input),
 } satisfies Implementations & Record<TimerChange, unknown>;
 
 /** The name of an operation in this table, or of a list in `reads.ts`. */

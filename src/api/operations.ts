@@ -29,6 +29,7 @@ import type {
   DirectorySizes,
   FeedItem,
   ListPosition,
+  Metric,
   MissingOnNodes,
   PauseResult,
   RuntimeStats,
@@ -129,6 +130,8 @@ const targets = optional(list(text(), "The kinds of targets that the caller may 
 const limit = optional(count("Default all", 1));
 const cursor = optional(text("The `next` of a page, to continue after it"));
 const tags = optional(list(text("", { min: 1, max: tagCharsMax }), "Only those with all of these tags", tagsMax));
+/** The limit of `runtime.metrics`. */
+export const maxTimers = optional(count("How many timers have series of their own; default 1,000", 0, 100_000));
 const partOfId = text("A part of the id", { min: 1, max: 200 });
 const searchText = text("", { min: 1, max: 1_000 });
 const timerSorts = ["id", "next", "last", "duration", "state", "failed"] as const;
@@ -160,6 +163,9 @@ const pauseResult = object({
 }) as Schema<PauseResult>;
 /** The most timers that one change of a selection changes. They must fit into one entry of the log. */
 export const selectionMax = 10_000;
+
+/** How many timers have metrics of their own, unless the caller says otherwise. */
+export const metricsTimersDefault = 1_000;
 
 /** What can be done with a selection of timers. */
 export const selectionActions = ["pause", "resume", "cancel", "trigger", "retry"] as const;
@@ -627,6 +633,14 @@ export const operations = {
     output: gives<RuntimeStatus>(
       "`{ state, mode, dataDir, uuid, pid, version, startedAtMs, … }`, see [json.md](json.md#runtimes)",
     ),
+  },
+  "runtime.metrics": {
+    ...read,
+    ...here,
+    audit: "refusals",
+    summary: "The metrics of the runtime, of its recurring timers and of its tasks",
+    input: object({ tenant, maxTimers }),
+    output: gives<readonly Metric[]>("`[{ kind, name, help, samples }]`, see [metrics.md](metrics.md)"),
   },
   "runtime.shutdown": {
     ...change,

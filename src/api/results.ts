@@ -103,6 +103,21 @@ export interface TaskView {
   readonly delayedBy: string | null;
 }
 
+/** A metric for Prometheus. */
+export interface Metric {
+  readonly kind: "counter" | "gauge" | "histogram";
+  readonly name: string;
+  readonly help: string;
+  readonly samples: readonly Sample[];
+}
+
+/** One series of a metric. `suffix` follows its name, as `_sum` does for a histogram. */
+export interface Sample {
+  readonly suffix?: string;
+  readonly labels?: Readonly<Record<string, string>> | undefined;
+  readonly value: number;
+}
+
 /** An item of `events`. */
 export type FeedItem = { readonly kind: "begin"; readonly index: number } | EventOrGap;
 

@@ -1,10 +1,11 @@
-/** What a server says about itself: its state, and the figures for its metrics. */
+/** What a server says about its state, and the figures for the metrics of any runtime. */
 
 import type { ClusterView } from "../cluster/cluster-control.ts";
 import type { Outcome } from "../core/applied.ts";
 import type { Tenant } from "../core/ids.ts";
 import { Status } from "../core/outcome.ts";
 import { Kind, type KindName, kindName, type LogRecord } from "../core/record.ts";
+import type { Engine } from "../engine/engine.ts";
 import { walkTimers } from "./reads.ts";
 import { RunTally } from "./run-tally.ts";
 import type { ServedRuntime } from "./served-runtime.ts";
@@ -107,9 +108,26 @@ const phaseStates = {
 const latenessBounds = [0.001, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10, 30, 60, 300, 3_600];
 const attemptBounds = [0.001, 0.005, 0.01, 0.05, 0.1, 0.5, 1, 5, 10, 30, 60, 300, 900, 3_600, 14_400];
 
-/** Counts from its creation on. */
+/** The counts of one task. */
+interface TaskTally {
+  readonly ended: { succeeded: number; dead: number };
+  succeededAtMs: number;
+}
+
+const tasksMax = 10_000;
+const allFigures = new WeakMap<Engine, Figures>();
+
+/** The figures of an engine. They count from the first call on, so an engine whose figures nobody reads counts nothing. */
+export function figuresOf(runtime: Pick<ServedRuntime, "engine" | "events">): Figures {
+  const figures = allFigures.get(runtime.engine) ?? new Figures(runtime);
+  allFigures.set(runtime.engine, figures);
+  return figures;
+}
+
+/** Counts from its creation until its engine has ended. */
 export class Figures {
-  readonly #runtime: ServedRuntime;
+  readonly #runtime: Pick<ServedRuntime, "engine">;
+  readonly #tasks = new Map<string, TaskTally>();
   /** Counts by kind number. */
   readonly #records: number[] = [];
   readonly #lateness = new Buckets(latenessBounds);
@@ -117,7 +135,7 @@ export class Figures {
   readonly #tally: RunTally;
   readonly #stop: () => void;
 
-  constructor(runtime: ServedRuntime) {
+  constructor(runtime: Pick<ServedRuntime, "engine" | "events">) {
     this.#runtime = runtime;
     this.#tally = new RunTally(runtime.engine.data, {
       onStart: (lateMs) => this.#lateness.add(Math.max(0, lateMs) / 1_000),
@@ -126,8 +144,11 @@ export class Figures {
     this.#stop = runtime.events.tapRecords((atMs, record, outcome) => this.#take(atMs, record, outcome));
   }
 
-  close(): void {
-    this.#stop();
+  /** The counts of a task, of all tenants together. */
+  ofTask(task: string): TaskTally {
+    const tally = this.#tasks.get(task) ?? { ended: { succeeded: 0, dead: 0 }, succeededAtMs: 0 };
+    if (this.#tasks.size < tasksMax) this.#tasks.set(task, tally);
+    return tally;
   }
 
   /** Current figures, and counts since the start. */
@@ -159,7 +180,10 @@ export class Figures {
   }
 
   #take(atMs: number, record: LogRecord, outcome: Outcome): void {
-    if (outcome.kind === "refused") return;
+    const { state, scheduler } = this.#runtime.engine;
+    // The next engine of this process has the same events, and another state.
+    if (state === "stopped" || state === "failed") this.#stop();
+    if (outcome.kind === "refused" || state === "stopped" || state === "failed") return;
     this.#records[record[0]] = (this.#records[record[0]] ?? 0) + 1;
     // A worker's first attempt may begin with the record that makes the run.
     const isDue = record[0] === Kind.RUN_DUE && outcome.kind === "run" && outcome.worker !== 0;
@@ -167,6 +191,12 @@ export class Figures {
       this.#records[Kind.RUN_CLAIMED] = (this.#records[Kind.RUN_CLAIMED] ?? 0) + 1;
     }
     this.#tally.take(atMs, record, outcome);
+    const isEnd = outcome.kind === "run" && outcome.state === "finished" && record[0] !== Kind.RUN_CANCELLED;
+    const task = isEnd ? scheduler.tasks.taskOf(outcome.slot) : undefined;
+    if (task === undefined) return;
+    const tally = this.ofTask(task);
+    tally.ended[record[0] === Kind.RUN_SUCCEEDED ? "succeeded" : "dead"] += 1;
+    if (record[0] === Kind.RUN_SUCCEEDED) tally.succeededAtMs = atMs;
   }
 }
 

@@ -1,5 +1,6 @@
 /** Requests and answers about a server and its cluster over HTTP. */
 
+import { maxTimers } from "./operations.ts";
 import {
   anything,
   choice,
@@ -108,7 +109,12 @@ export const serverForms = {
   "runtime.shutdown": { id: "shutdown", answer: object({ shutdown: choice(["requested"]) }) },
   "server.health": { id: "health", answer: object({ status: choice(["ok"]) }) },
   "server.readiness": { id: "readiness", answer: object({ state: serverState, reason }) },
-  "server.metrics": { id: "metrics", answer: text(), mediaType: "text/plain; version=0.0.4; charset=utf-8" },
+  "server.metrics": {
+    id: "metrics",
+    query: object({ maxTimers }),
+    answer: text(),
+    mediaType: "text/plain; version=0.0.4; charset=utf-8",
+  },
   "server.openapi": { id: "openApi", answer: anything("OpenAPI 3.1") },
 } as const;
 

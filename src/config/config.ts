@@ -25,6 +25,7 @@ export type RuntimeOptions = Pick<
   | "threads"
   | "snapshot"
   | "segmentSize"
+  | "metrics"
 >;
 
 /** A timer with a target in its definition: exactly one of `module`, `command`, `http` and `task`. */

@@ -7,7 +7,9 @@ import { type NotifyOptions, readNotify } from "../core/options/notify-options.t
 import {
   asInCode,
   mebi,
+  type NetworkAddress,
   optionError,
+  parseAddress,
   type RawOptions,
   readChoice,
   readCount,
@@ -101,6 +103,8 @@ export interface KronOptions {
    * with the option `disk`.
    */
   readonly ipc?: boolean | undefined;
+  /** An address such as `"127.0.0.1:9464"` at which `GET /metrics` gives the metrics for Prometheus, without a token; default none. */
+  readonly metrics?: string | undefined;
   /**
    * A logger in the shape of pino's. The default writes to stderr: text on a terminal and in systemd's journal, else
    * JSON.
@@ -158,6 +162,7 @@ export interface KronSettings {
   readonly snapshot: "auto" | "lmdb" | "file";
   readonly segmentBytes: number | undefined;
   readonly ipc: boolean;
+  readonly metrics: NetworkAddress | undefined;
   readonly logger: Logger;
   readonly clock: Clock;
   readonly random: Random;
@@ -186,6 +191,7 @@ export const kronOptionNames: ReadonlySet<string> = new Set([
   "snapshot",
   "segmentSize",
   "ipc",
+  "metrics",
   "logger",
   "clock",
   "disk",
@@ -233,6 +239,7 @@ export function checkKronOptions(options: KronOptions, named = asInCode): KronSe
         ? undefined
         : readSize(raw.segmentSize, "segmentSize", journalBytesMin, segmentBytesMax),
     ipc: readFlag(raw.ipc ?? raw.disk === undefined, "ipc"),
+    metrics: raw.metrics === undefined ? undefined : readMetricsAddress(raw.metrics, named("metrics")),
     logger: unfailing(
       raw.logger === undefined ? defaultLogger() : readPort<Logger>(raw.logger, "logger", loggerMethods, "pino()"),
     ),
@@ -256,6 +263,11 @@ function readStoreAlone({ store, dataDir }: RawOptions): StoreSettings {
   if (dataDir === undefined) return settings;
   const hint = "Write new Kron(url ? { store: url } : { dataDir })";
   throw optionError("store", "Expected dataDir or store, got both", hint);
+}
+
+function readMetricsAddress(value: unknown, what: string): NetworkAddress {
+  const text = typeof value === "string" ? value : describe(value);
+  return parseAddress(text, what, "Write 127.0.0.1:9464, or 0.0.0.0:9464 for other machines");
 }
 
 /** An object of the application with these methods. */

@@ -50,6 +50,7 @@ export const ambientOptions: readonly AmbientOption[] = [
   { option: "concurrency", flag: "--concurrency", variable: "KRON_CONCURRENCY", isCount: true },
   { option: "durability", flag: "--durability", variable: "KRON_DURABILITY" },
   { option: "profile", flag: "--profile", variable: "KRON_PROFILE" },
+  { option: "metrics", flag: "--metrics", variable: "KRON_METRICS" },
   { option: "drain", flag: "--drain", variable: "KRON_DRAIN" },
 ];
 
@@ -124,7 +125,7 @@ export interface CheckedConfig {
 
 const runtimeNames: readonly (keyof RuntimeOptions)[] = [
   ...(["dataDir", "baseDir", "durability", "profile", "concurrency", "maxWaiting"] as const),
-  ...(["notify", "checkpoint", "history", "logs", "threads", "snapshot", "segmentSize"] as const),
+  ...(["notify", "checkpoint", "history", "logs", "threads", "snapshot", "segmentSize", "metrics"] as const),
 ];
 const ownNames = ["name", "timezone", "logLevel", "drain", "timers"] as const;
 const names: ReadonlySet<string> = new Set([...runtimeNames, ...ownNames]);

@@ -41,6 +41,7 @@ import { within } from "../system/waiting.ts";
 import { systemZones } from "../system/zone-source.ts";
 import { Embedded } from "./embedded.ts";
 import { embeddedService, outputEvents } from "./embedded-service.ts";
+import { serveOwnMetrics } from "./metrics-address.ts";
 import { type ClusterToken, clusterToken, hasWeakToken, type NodeSettings } from "./node-options.ts";
 import { serveRuntime } from "./serve.ts";
 import { httpFileName, reserve } from "./service-files.ts";
@@ -238,6 +239,8 @@ export class ServerNode {
     );
     // Waiting workers and readers of events are answered before their connections are closed.
     this.#closers.push(() => api.close());
+    if (runtime.metrics !== undefined)
+      this.#closers.push(await serveOwnMetrics(runtime.metrics, service, runtime.logger));
     this.#listensAt = server.address;
     this.#address = addressText({ host: node.http.host, port: server.address.port });
     this.#phase = "running";

@@ -7,8 +7,9 @@
 
 import type { FinishedOptions, RunResult } from "../api/finished.ts";
 import { type ImplementedName, tenantAsked } from "../api/implementations.ts";
-import type { AnswerOf, InputOf } from "../api/operations.ts";
+import { type AnswerOf, type InputOf, metricsTimersDefault } from "../api/operations.ts";
 import { changeInSpaces, copyPauses, type PauseSpace } from "../api/pause-all.ts";
+import type { Metric } from "../api/results.ts";
 import type { StoreSettings } from "../config/store-options.ts";
 import { assert } from "../core/assert.ts";
 import { KronError } from "../core/errors.ts";
@@ -116,6 +117,7 @@ export class SpreadRuntime implements Runtime {
   }
 
   async ask<Name extends ImplementedName>(name: Name, input: InputOf<Name>): Promise<AnswerOf<Name>> {
+    if (name === "runtime.metrics") return (await this.#metrics(input as InputOf<"runtime.metrics">)) as AnswerOf<Name>;
     if (name === "pause.list") return this.#main.ask(name, input);
     if (name === "tenant.list") {
       const lists = await Promise.all(this.#all.map((runtime) => runtime.ask("tenant.list", {})));
@@ -146,6 +148,18 @@ export class SpreadRuntime implements Runtime {
   async #openUsed(): Promise<readonly StoreRuntime[]> {
     const [, ...used] = await findSpaces(this.#node.space.database, this.#store.schema);
     return Promise.all(used.map((id) => this.#space(id)));
+  }
+
+  /** Those of all spaces, one after another. They share the limit of timers. */
+  async #metrics({ maxTimers = metricsTimersDefault }: InputOf<"runtime.metrics">): Promise<Metric[]> {
+    const metrics: Metric[] = [];
+    let left = maxTimers;
+    for (const space of this.#all) {
+      const own = await space.ask("runtime.metrics", { maxTimers: left });
+      left -= own.find(({ name }) => name === "kron_timer_failing")?.samples.length ?? 0;
+      metrics.push(...own);
+    }
+    return metrics;
   }
 
   register(byTimer: ReadonlyMap<string, Callback>): Promise<void> {

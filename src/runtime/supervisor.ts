@@ -18,6 +18,7 @@ import type { IpcServer } from "../ipc/server.ts";
 import { lockName } from "../journal/files.ts";
 import { readHolder } from "../journal/lock.ts";
 import { RotatingLog } from "../logs/rotating-log.ts";
+import type { Logger } from "../ports.ts";
 import { AppChannel } from "../supervisor/app-channel.ts";
 import { AppInstances, Watching } from "../supervisor/app-instances.ts";
 import { AppOutput, colorVariables } from "../supervisor/app-output.ts";
@@ -32,6 +33,7 @@ import { within } from "../system/waiting.ts";
 import { systemZones } from "../system/zone-source.ts";
 import { Embedded } from "./embedded.ts";
 import { embeddedService, outputEvents } from "./embedded-service.ts";
+import { serveOwnMetrics } from "./metrics-address.ts";
 import { serveRuntime } from "./serve.ts";
 import { FailureLog } from "./warnings.ts";
 
@@ -77,6 +79,7 @@ export class Supervisor {
   readonly #preload = new Preload();
   #service: AppService | undefined;
   #server: IpcServer | undefined;
+  #stopMetrics: (() => void) | undefined;
   #phase: Phase = "running";
   /** Whether runs were stopped before their end. */
   #isCutShort = false;
@@ -160,14 +163,15 @@ export class Supervisor {
       },
     });
     const output = outputEvents(events, logger);
+    const tell: Logger["info"] = (fields, message) =>
+      parts.print(`${message.toLowerCase()}: ${fieldsText({ ...fields, dataDir: undefined })}`);
     const embedded = await Embedded.open(dataDir, {
       // Modules run in other processes, so that they cannot end the supervisor.
       settings: { ...runtime, hostModules: true },
       recurrences,
       events,
       output,
-      tell: (fields, message) =>
-        parts.print(`${message.toLowerCase()}: ${fieldsText({ ...fields, dataDir: undefined })}`),
+      tell,
       waitsForApps: true,
     });
     let supervisor: Supervisor | undefined;
@@ -191,6 +195,10 @@ export class Supervisor {
         },
         apps: () => started.#apps(),
       });
+      if (runtime.metrics !== undefined) {
+        const log = { info: tell, warn: logger.warn.bind(logger) };
+        started.#stopMetrics = await serveOwnMetrics(runtime.metrics, service, log);
+      }
       started.#server = await serveRuntime(service, logger, random, started.#methods());
       embedded.onWrittenAnew(() => void started.#server?.listenAgain());
       embedded.beforeClosing(() => started.#closeApps());
@@ -300,6 +308,7 @@ export class Supervisor {
     this.#channel.close();
     this.#preload.close();
     this.#sockets.close();
+    this.#stopMetrics?.();
     await this.#server?.close();
   }
 

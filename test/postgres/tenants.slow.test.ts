@@ -40,6 +40,9 @@ else {
         ["job"],
       );
     }
+    const metrics = await second.metrics();
+    match(metrics, /^kron_timers 10$/m);
+    equal(metrics.match(/^kron_task_runs\{task="greet",state="running"\} 0$/gm)?.length, 1);
     equal([(await second.list()).map(({ id }) => id), (await second.tenant("acme").list()).length], [["own"], 1]);
     await Promise.all([first.shutdown(), second.shutdown()]);
   });

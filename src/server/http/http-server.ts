@@ -80,13 +80,7 @@ export class HttpServer {
     const tally = new RequestTally();
     const waiting = new WaitingCallers();
     const connections = new Set<Socket>();
-    const figures = () => ({
-      version: parts.version,
-      requests: tally,
-      connections: connections.size,
-      residentBytes: process.memoryUsage.rss(),
-      cpuSeconds: cpuSeconds(),
-    });
+    const figures = () => ({ requests: tally, connections: connections.size });
     const facts = { ...parts, httpAddress: parts.httpAddress, figures };
     const passes = new Passes(gate.authenticator, clock);
     const app = makeApp({
@@ -185,11 +179,6 @@ function withDashboard(
     if (/^\/ui\/?(\?|$)/.test(request.url ?? "")) dashboard(request, response, closing.signal);
     else handle(request, response);
   };
-}
-
-function cpuSeconds(): number {
-  const { user, system } = process.cpuUsage();
-  return (user + system) / 1e6;
 }
 
 function listenFailed({ host, port }: NetworkAddress, cause: unknown): KronError {

@@ -13,7 +13,7 @@ import type { CancelWait, Clock } from "../../ports.ts";
 import type { Handlers } from "./call.ts";
 import type { Pass } from "./gate.ts";
 import { Refusal } from "./refusal.ts";
-import { metricsText, type ProcessFigures, tenantMetricsText } from "./server-metrics.ts";
+import { type HttpFigures, serverMetrics } from "./server-metrics.ts";
 
 /** What the handlers need. */
 export interface ServerFacts {
@@ -25,7 +25,7 @@ export interface ServerFacts {
   readonly version: string;
   /** Removes the node with this number from the cluster for good. */
   readonly removeNode: (id: number) => Promise<void>;
-  readonly figures: () => ProcessFigures;
+  readonly figures: () => HttpFigures;
 }
 
 const roles: Readonly<Record<ApiStatus["role"], "Leader" | "Follower" | "Learner">> = {
@@ -46,10 +46,7 @@ export function serverHandlers(facts: ServerFacts): Handlers<ServerRoute> {
       if (state === "ready") return { state, reason };
       throw new Refusal(503, { error: `the server is ${state}`, state, reason }, { "retry-after": "1" });
     },
-    async "server.metrics"({ tenant }) {
-      if (tenant === undefined) return metricsText(api.metrics(), api.status(), figures());
-      return tenantMetricsText(await api.tenantFigures(tenant), api.status());
-    },
+    "server.metrics": ({ tenant, input }) => serverMetrics(api, figures(), tenant, input.maxTimers),
     "server.openapi": () => openApiDocument(version),
     async events({ tenant, input, caller }) {
       const { type, timerId: name, since = caller.lastEventId } = input;

@@ -1,64 +1,47 @@
-/** The metrics of a server in the text format of Prometheus, version 0.0.4. docs/http-api.md lists them. */
+/** The metrics of a server: those of its runtime, and those of its requests. docs/metrics.md lists them. */
 
+import type { ServerApi } from "../../api/engine-api.ts";
+import { loadMetrics } from "../../api/metrics.ts";
+import {
+  counter,
+  gauge,
+  histogram,
+  metricsText,
+  processMetrics,
+  readyMetric,
+  roleMetrics,
+} from "../../api/metrics-text.ts";
+import type { Sample } from "../../api/results.ts";
 import { routes } from "../../api/routes.ts";
-import type { ApiMetrics, ApiStatus, Histogram, TenantFigures } from "../../api/server-figures.ts";
 import { Buckets } from "../../api/server-figures.ts";
+import type { Tenant } from "../../core/ids.ts";
 
-/** Figures of the process and its HTTP server. */
-export interface ProcessFigures {
-  readonly version: string;
+/** Figures of the HTTP server. */
+export interface HttpFigures {
   readonly requests: RequestTally;
   readonly connections: number;
-  readonly residentBytes: number;
-  readonly cpuSeconds: number;
 }
 
-/** The metrics of one tenant. */
-export function tenantMetricsText(figures: TenantFigures, { state }: ApiStatus): string {
-  const { timers, running, waiting, workersAlive, workersWaiting } = figures;
-  return [
-    metric("gauge", "kron_ready", "Whether the server accepts changes.", state === "ready" ? 1 : 0),
-    metric("gauge", "kron_timers", "Timers, also those that have ended.", timers),
-    metric("gauge", "kron_attempts_running", "Running attempts.", running),
-    metric("gauge", "kron_runs_waiting", "Due runs that wait for a worker or a slot.", waiting),
-    metric("gauge", "kron_workers", "Workers that send heartbeats.", workersAlive),
-    metric("gauge", "kron_workers_waiting", "Workers that wait for work.", workersWaiting),
-  ].join("");
-}
-
-/** All metrics. */
-export function metricsText(api: ApiMetrics, status: ApiStatus, own: ProcessFigures): string {
-  const { journal } = api;
-  const events = Object.entries(api.events).map(([type, value]) => ({ labels: { type }, value }));
-  const running = [
-    { labels: { where: "server" }, value: api.runningHere },
-    { labels: { where: "workers" }, value: api.runningWithWorkers },
-  ];
-  const flag = (isSo: boolean): number => (isSo ? 1 : 0);
-  return [
-    metric("gauge", "kron_info", "The version of Kron.", [{ labels: { version: own.version }, value: 1 }]),
-    metric("gauge", "kron_ready", "Whether the server accepts changes.", flag(status.state === "ready")),
-    metric("gauge", "kron_leader", "Whether this node is the leader.", flag(status.role === "leader")),
-    metric("gauge", "kron_timers", "Timers, also those that have ended.", api.timers),
-    metric("gauge", "kron_attempts_running", "Running attempts.", running),
-    metric("gauge", "kron_runs_waiting", "Due runs that wait for a worker or a slot.", api.waiting),
-    metric("counter", "kron_events_total", "Events by type.", events),
-    metric("counter", "kron_missed_occurrences_total", "Occurrences missed or skipped.", api.missedOccurrences),
-    histogram("kron_lateness_seconds", "From the due time to the first attempt.", api.latenessSeconds),
-    histogram("kron_attempt_seconds", "How long attempts took.", api.attemptSeconds),
-    metric("gauge", "kron_workers", "Workers that send heartbeats.", api.workersAlive),
-    metric("gauge", "kron_workers_waiting", "Workers that wait for work.", api.workersWaiting),
-    metric("counter", "kron_journal_entries_total", "Entries in the journal.", journal.entries),
-    metric("gauge", "kron_journal_pending_entries", "Entries that wait for the disk.", journal.pendingEntries),
-    metric("gauge", "kron_journal_pending_bytes", "Bytes that wait for the disk.", journal.pendingBytes),
-    metric("gauge", "kron_journal_writable", "Whether the disk accepts writes.", flag(journal.isWritable)),
-    metric("counter", "kron_http_requests_total", "Requests by route and status.", own.requests.counts),
+/** The text for Prometheus: everything, or only what belongs to a tenant. */
+export async function serverMetrics(
+  api: ServerApi,
+  own: HttpFigures,
+  tenant: Tenant | undefined,
+  maxTimers?: number,
+): Promise<string> {
+  const metrics = await api.ask("runtime.metrics", { tenant: tenant === null ? "" : tenant, maxTimers });
+  const { state, role, startedAtMs } = api.status();
+  if (tenant !== undefined) {
+    return metricsText([readyMetric(state === "ready"), ...loadMetrics(await api.tenantFigures(tenant)), ...metrics]);
+  }
+  return metricsText([
+    ...roleMetrics(state === "ready", role === "leader"),
+    ...metrics,
+    counter("kron_http_requests_total", "Requests by route and status.", own.requests.counts),
     histogram("kron_http_request_seconds", "Requests that do not wait for work.", own.requests.seconds.read()),
-    metric("gauge", "kron_http_connections", "Open connections.", own.connections),
-    metric("gauge", "process_resident_memory_bytes", "Resident memory.", own.residentBytes),
-    metric("counter", "process_cpu_seconds_total", "Time on the processor.", own.cpuSeconds),
-    metric("gauge", "process_start_time_seconds", "When the server started.", status.startedAtMs / 1_000),
-  ].join("");
+    gauge("kron_http_connections", "Open connections.", own.connections),
+    ...processMetrics(startedAtMs),
+  ]);
 }
 
 const boundsSeconds = [0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 5] as const;
@@ -87,40 +70,4 @@ export class RequestTally {
       value: count,
     }));
   }
-}
-
-/** One series of a metric. */
-export interface Sample {
-  readonly labels?: Readonly<Record<string, string>>;
-  readonly value: number;
-}
-
-/** A counter or gauge with its help, and one line for each sample. */
-function metric(kind: "counter" | "gauge", name: string, help: string, samples: number | readonly Sample[]): string {
-  const lines = typeof samples === "number" ? [{ value: samples }] : samples;
-  return heading(kind, name, help) + lines.map((sample) => line(name, sample)).join("");
-}
-
-/** A histogram with cumulative buckets. */
-function histogram(name: string, help: string, { bounds, counts, sum }: Histogram): string {
-  let total = 0;
-  const buckets = counts.map((count, index) => {
-    total += count;
-    return line(`${name}_bucket`, { labels: { le: String(bounds[index] ?? "+Inf") }, value: total });
-  });
-  const ends = line(`${name}_sum`, { value: sum }) + line(`${name}_count`, { value: total });
-  return heading("histogram", name, help) + buckets.join("") + ends;
-}
-
-function heading(kind: string, name: string, help: string): string {
-  return `# HELP ${name} ${help}\n# TYPE ${name} ${kind}\n`;
-}
-
-function line(name: string, { labels = {}, value }: Sample): string {
-  const pairs = Object.entries(labels).map(([label, text]) => `${label}="${escaped(text)}"`);
-  return `${name}${pairs.length === 0 ? "" : `{${pairs.join(",")}}`} ${value}\n`;
-}
-
-function escaped(text: string): string {
-  return text.replace(/[\\"\n]/g, (found) => (found === "\n" ? "\\n" : `\\${found}`));
 }

@@ -1,0 +1,274 @@
+/**
+ * `runtime.metrics`: the metrics of an engine, of each recurring timer, and of each task. Jobs count only for their task, as each has an id
+ * of its own, and Prometheus keeps each series for long.
+ */
+
+import { type HistoryFilter, newestRun } from "../core/history.ts";
+import { splitScopedId } from "../core/ids.ts";
+import { isDone, outcomeOf, Status } from "../core/outcome.ts";
+import { isOneShot, jitterOf } from "../core/recurrence.ts";
+import type { Engine } from "../engine/engine.ts";
+import { nextDueMs } from "../engine/views.ts";
+import { systemClock } from "../system/system.ts";
+import { TimeSlice } from "../system/time-slice.ts";
+import { counter, gauge, histogram } from "./metrics-text.ts";
+import { type InputOf, metricsTimersDefault } from "./operations.ts";
+import { type Asked, walkTimers } from "./reads.ts";
+import type { Metric, Sample } from "./results.ts";
+import { type ApiMetrics, type Figures, figuresOf } from "./server-figures.ts";
+
+/** Timers with this tag have series before all others. */
+const firstTag = "metrics";
+const tasksMax = 1_000;
+/** How long one answer may search the history. The next one continues with what is still unknown. */
+const searchMsMax = 2_000;
+const rememberedMax = 100_000;
+
+/** The metrics. With a `tenant`, only those of its timers and their tasks. */
+export async function readMetrics(asked: Asked, input: InputOf<"runtime.metrics">): Promise<Metric[]> {
+  const { tenant, maxTimers = metricsTimersDefault } = input;
+  const { engine } = asked;
+  const figures = figuresOf(asked);
+  const found = await survey(engine, tenant, maxTimers);
+  const successes = new Successes(asked, figures);
+  const pause = engine.data.pauses.of(tenant || null);
+  return [
+    ...(tenant === undefined ? engineMetrics(figures.read()) : []),
+    gauge("kron_paused", "Whether everything is paused.", pause !== undefined),
+    gauge("kron_timers_failing", "Recurring timers whose last run is dead.", found.failingCount),
+    gauge("kron_timers_omitted", "Recurring timers without series of their own.", found.omittedCount),
+    ...(await taskMetrics(found.tasks, tenant, figures, successes)),
+    ...(await timerMetrics(engine, found.timers, successes)),
+  ];
+}
+
+function engineMetrics(figures: ApiMetrics): Metric[] {
+  const { journal } = figures;
+  const events = Object.entries(figures.events).map(([type, value]) => ({ labels: { type }, value }));
+  const running = [
+    { labels: { where: "server" }, value: figures.runningHere },
+    { labels: { where: "workers" }, value: figures.runningWithWorkers },
+  ];
+  return [
+    ...loadMetrics({ ...figures, running }),
+    counter("kron_events_total", "Events by type.", events),
+    counter("kron_missed_occurrences_total", "Occurrences missed or skipped.", figures.missedOccurrences),
+    histogram("kron_lateness_seconds", "From the due time to the first attempt.", figures.latenessSeconds),
+    histogram("kron_attempt_seconds", "How long attempts took.", figures.attemptSeconds),
+    counter("kron_journal_entries_total", "Entries in the journal.", journal.entries),
+    gauge("kron_journal_pending_entries", "Entries that wait for the disk.", journal.pendingEntries),
+    gauge("kron_journal_pending_bytes", "Bytes that wait for the disk.", journal.pendingBytes),
+    gauge("kron_journal_writable", "Whether the disk accepts writes.", journal.isWritable),
+  ];
+}
+
+type Load = Pick<ApiMetrics, "timers" | "waiting" | "workersAlive" | "workersWaiting">;
+
+/** The metrics that a server also has for each tenant. */
+export function loadMetrics(load: Load & { readonly running: number | readonly Sample[] }): Metric[] {
+  return [
+    gauge("kron_timers", "Timers, also those that have ended.", load.timers),
+    gauge("kron_attempts_running", "Running attempts.", load.running),
+    gauge("kron_runs_waiting", "Due runs that wait for a worker or a slot.", load.waiting),
+    gauge("kron_workers", "Workers that send heartbeats.", load.workersAlive),
+    gauge("kron_workers_waiting", "Workers that wait for work.", load.workersWaiting),
+  ];
+}
+
+/** What the timers of a task are doing. */
+interface TaskLoad {
+  waiting: number;
+  running: number;
+  retrying: number;
+  /** How long the first of them has waited for its first attempt. */
+  waitedMs: number;
+  succeededAtMs: number;
+}
+
+/** One walk over all timers. `timers` are the references of those that get series: tagged ones first, then failing ones, then others. */
+async function survey(engine: Engine, tenant: string | undefined, maxTimers: number) {
+  const { data, scheduler, clock } = engine;
+  const { timers } = data;
+  const nowMs = clock.nowMs();
+  const tasks = new Map<string, TaskLoad>();
+  const loadOf = (task: string): TaskLoad => {
+    const load = tasks.get(task) ?? { waiting: 0, running: 0, retrying: 0, waitedMs: 0, succeededAtMs: 0 };
+    if (tasks.size < tasksMax) tasks.set(task, load);
+    return load;
+  };
+  if (tenant === undefined) for (const task of scheduler.tasks.knownTasks()) loadOf(task);
+  const [tagged, failing, others]: [number[], number[], number[]] = [[], [], []];
+  let [recurringCount, failingCount] = [0, 0];
+  await walkTimers({ engine, realClock: systemClock() }, (slot) => {
+    if (tenant !== undefined && (timers.tenantOf(slot) ?? "") !== tenant) return;
+    const task = scheduler.tasks.taskOf(slot);
+    if (task !== undefined) addLoad(loadOf(task), engine, slot, nowMs);
+    if (isDone(timers.status.get(slot)) || isOneShot(data.definitionOf(slot))) return;
+    const isFailing = outcomeOf(timers.lastOutcome.get(slot)) === "DEAD";
+    recurringCount += 1;
+    failingCount += Number(isFailing);
+    const rank = data.tagsOf(slot).includes(firstTag) ? tagged : isFailing ? failing : others;
+    if (rank.length < maxTimers) rank.push(timers.reference(slot));
+  });
+  const chosen = [...tagged, ...failing, ...others].slice(0, maxTimers);
+  return { tasks, timers: chosen, failingCount, omittedCount: recurringCount - chosen.length };
+}
+
+/** It reads only the state, so each node of a cluster has the same figures. */
+function addLoad(load: TaskLoad, { data }: Engine, slot: number, nowMs: number): void {
+  const { timers, runs } = data;
+  const waitsSince = (sinceMs: number): void => {
+    load.waiting += 1;
+    load.waitedMs = Math.max(load.waitedMs, nowMs - sinceMs);
+  };
+  for (const { state, dueAtMs } of runs.ofSlot(slot)) {
+    if (state === "waiting") waitsSince(dueAtMs);
+    else if (state !== "finished") load[state] += 1;
+  }
+  const dueMs = timers.liveRuns.get(slot) === 0 ? dueWithJitterMs(data, slot) : undefined;
+  if (dueMs !== undefined && dueMs <= nowMs) waitsSince(dueMs);
+  if (outcomeOf(timers.lastOutcome.get(slot)) !== "SUCCEEDED") return;
+  load.succeededAtMs = Math.max(load.succeededAtMs, timers.lastFinishedAtMs.get(slot));
+}
+
+function dueWithJitterMs(state: Engine["data"], slot: number): number | undefined {
+  const dueMs = nextDueMs(state, slot);
+  return dueMs && dueMs + jitterOf(state, slot, dueMs);
+}
+
+/** One sample for each member of `values`, whose name becomes the value of `label`. */
+function samplesBy(label: string, labels: Sample["labels"], values: Readonly<Record<string, number>>): Sample[] {
+  return Object.entries(values).map(([name, value]) => ({ labels: { ...labels, [label]: name }, value }));
+}
+
+/** A sample in seconds; none for undefined. */
+function seconds(labels: Sample["labels"], ms: number | undefined): Sample[] {
+  return ms === undefined ? [] : [{ labels, value: ms / 1_000 }];
+}
+
+async function taskMetrics(
+  tasks: ReadonlyMap<string, TaskLoad>,
+  tenant: string | undefined,
+  figures: Figures,
+  successes: Successes,
+): Promise<Metric[]> {
+  const rows: (TaskLoad & { labels: { task: string }; lastMs: number | undefined; ended: Sample[] })[] = [];
+  for (const [task, load] of tasks) {
+    const labels = { task };
+    // The figures are those of all tenants together.
+    const tally = tenant === undefined ? figures.ofTask(task) : undefined;
+    const knownMs = Math.max(load.succeededAtMs, tally?.succeededAtMs ?? 0);
+    const filter = { task, tenant: tenant === undefined ? undefined : tenant || null };
+    const lastMs = await successes.find(`task ${tenant} ${task}`, filter, 0, knownMs);
+    rows.push({ ...load, labels, lastMs, ended: tally === undefined ? [] : samplesBy("outcome", labels, tally.ended) });
+  }
+  const each = (samples: (row: (typeof rows)[number]) => Sample[]): Sample[] => rows.flatMap(samples);
+  return [
+    gauge(
+      "kron_task_runs",
+      "Runs that have not ended.",
+      each(({ labels, waiting, running, retrying }) => samplesBy("state", labels, { waiting, running, retrying })),
+    ),
+    counter(
+      "kron_task_ended_total",
+      "Runs that have succeeded or died.",
+      each(({ ended }) => ended),
+    ),
+    gauge(
+      "kron_task_waiting_seconds",
+      "How long its oldest due run has waited.",
+      each(({ labels, waitedMs }) => seconds(labels, waitedMs)),
+    ),
+    gauge(
+      "kron_task_last_success_timestamp_seconds",
+      "When a run last succeeded; 0 if none is known.",
+      each(({ labels, lastMs }) => seconds(labels, lastMs)),
+    ),
+  ];
+}
+
+async function timerMetrics({ data }: Engine, references: readonly number[], successes: Successes): Promise<Metric[]> {
+  const { timers } = data;
+  const slices = new TimeSlice(systemClock());
+  const rows: Record<"ended" | "failing" | "paused" | "created" | "next" | "duration" | "success", Sample[]>[] = [];
+  for (const reference of references) {
+    if (slices.isOver) await slices.next();
+    const slot = timers.resolve(reference);
+    if (slot === undefined) continue;
+    const timerId = timers.idOf(slot) ?? "";
+    const { name, tenant } = splitScopedId(timerId);
+    const labels = { timer: name, ...(tenant !== null && { tenant }) };
+    const outcome = outcomeOf(timers.lastOutcome.get(slot));
+    const [succeeded, finishedAtMs] = [timers.succeededCount.get(slot), timers.lastFinishedAtMs.get(slot)];
+    const [dead, missed, skipped] = [
+      timers.deadCount.get(slot),
+      timers.missedCount.get(slot),
+      timers.skippedCount.get(slot),
+    ];
+    const knownMs = outcome === "SUCCEEDED" ? finishedAtMs : 0;
+    rows.push({
+      ended: samplesBy("outcome", labels, { succeeded, dead, missed, skipped }),
+      failing: [{ labels, value: Number(outcome === "DEAD") }],
+      paused: [
+        {
+          labels,
+          value: Number(timers.status.get(slot) === Status.PAUSED || data.pauseOf(slot) !== undefined),
+        },
+      ],
+      created: seconds(labels, timers.createdAtMs.get(slot)),
+      next: seconds(labels, dueWithJitterMs(data, slot)),
+      duration: seconds(labels, finishedAtMs === 0 ? undefined : timers.lastTookUs.get(slot) / 1_000),
+      success: seconds(
+        labels,
+        succeeded === 0 ? 0 : await successes.find(`timer ${timerId}`, { timerId }, succeeded, knownMs),
+      ),
+    });
+  }
+  const each = (member: keyof (typeof rows)[number]): Sample[] => rows.flatMap((row) => row[member]);
+  return [
+    counter("kron_timer_ended_total", "Occurrences that have ended.", each("ended")),
+    gauge("kron_timer_failing", "Whether its last run is dead.", each("failing")),
+    gauge("kron_timer_paused", "Whether it is paused, alone or with everything.", each("paused")),
+    gauge("kron_timer_created_timestamp_seconds", "When it was created.", each("created")),
+    gauge("kron_timer_next_run_timestamp_seconds", "When it is due next.", each("next")),
+    gauge("kron_timer_last_duration_seconds", "How long its last attempt took.", each("duration")),
+    gauge(
+      "kron_timer_last_success_timestamp_seconds",
+      "When a run last succeeded; 0 if none is known.",
+      each("success"),
+    ),
+  ];
+}
+
+/** The last successes that are known of each engine, by timer or task. */
+const remembered = new WeakMap<Figures, Map<string, { readonly count: number; readonly atMs: number }>>();
+
+/** Finds last successes for one answer. The state has only the last end of a timer, so earlier ones are searched once in the history. */
+class Successes {
+  readonly #asked: Asked;
+  readonly #known: Map<string, { readonly count: number; readonly atMs: number }>;
+  readonly #untilMs = systemClock().monotonicMs() + searchMsMax;
+
+  constructor(asked: Asked, figures: Figures) {
+    this.#asked = asked;
+    this.#known = remembered.get(figures) ?? new Map();
+    if (this.#known.size > rememberedMax) this.#known.clear();
+    remembered.set(figures, this.#known);
+  }
+
+  /**
+   * When a run of `filter` last succeeded; 0 if none is known, and undefined if there was no time to search. `knownMs` is the answer if it is
+   * not 0. The history is searched again when `count` has changed.
+   */
+  async find(key: string, filter: HistoryFilter, count: number, knownMs: number): Promise<number | undefined> {
+    const before = this.#known.get(key);
+    let atMs = Math.max(knownMs, before?.atMs ?? 0);
+    if (knownMs === 0 && before?.count !== count) {
+      if (systemClock().monotonicMs() > this.#untilMs) return before?.atMs;
+      const run = await newestRun(this.#asked.history, { ...filter, outcomes: ["SUCCEEDED"] });
+      atMs = run?.finishedAtMs ?? atMs;
+    }
+    this.#known.set(key, { count, atMs });
+    return atMs;
+  }
+}

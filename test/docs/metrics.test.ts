@@ -1,0 +1,102 @@
+/** Compares docs/metrics.md, the alert rules and the dashboard with the actual metrics. promtool reads all of them. */
+
+import { spawnSync } from "node:child_process";
+import { readFileSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { equal, is, ok } from "uvu/assert";
+import { VirtualClock } from "../../src/testing.ts";
+import { scratchDirectory } from "../bin/command-line.ts";
+import { adminToken, ServerRig } from "../client/server-rig.ts";
+import { findProgram } from "../support/postgres-server.ts";
+import { make } from "../support/runtimes.ts";
+import { suite } from "../support/suite.ts";
+import { repositoryPath } from "../tooling/source-files.ts";
+
+const test = suite("docs/metrics.md");
+const read = (name: string): string => readFileSync(repositoryPath(`docs/${name}`), "utf8");
+const rulesPath = repositoryPath("docs/prometheus-alerts.yml");
+const dashboard = JSON.parse(read("grafana-dashboard.json")) as { panels: { targets: { expr: string }[] }[] };
+const queries = dashboard.panels.flatMap(({ targets }) => targets.map(({ expr }) => expr));
+const promtool = findProgram("promtool");
+let ofServer = "";
+
+test.before(async () => {
+  const rig = new ServerRig();
+  await rig.start();
+  const answer = await fetch(`http://${rig.address}/metrics`, { headers: { authorization: `Bearer ${adminToken}` } });
+  ofServer = await answer.text();
+  await rig.end();
+});
+
+/** Runs promtool, which must have nothing to complain of. `file` becomes its last argument, as JSON, which is YAML too. */
+function check(words: readonly string[], { input = "", file }: { input?: string; file?: object }): void {
+  const path = join(scratchDirectory(), "input.yml");
+  if (file !== undefined) writeFileSync(path, JSON.stringify(file));
+  const { status, stdout, stderr } = spawnSync(promtool ?? "", [...words, ...(file ? [path] : [])], { input });
+  is(status, 0, `${stdout}${stderr}`);
+}
+
+/** The metrics of a shop after 30 hours. The clock begins in 1970, as that of promtool does. */
+async function shopMetrics(): Promise<string> {
+  const clock = new VirtualClock(1_000);
+  await using kron = make({ clock, ipc: false });
+  const fail = (): never => {
+    throw new Error("No stock");
+  };
+  kron.task("mail", () => undefined);
+  await kron.schedule("import", { cron: "0 2 * * *", retry: false }, () => clock.nowMs() < 86_400_000 || fail());
+  await kron.schedule("backup", { cron: "0 3 * * *" }, () => undefined);
+  await kron.tenant('a "b" \\').schedule("digest", { cron: "0 4 * * *", task: "missing" });
+  await kron.start();
+  await kron.enqueue("mail");
+  await clock.advance("30h");
+  return await kron.metrics();
+}
+
+test("every metric has its row, and the rules and the dashboard use no others", () => {
+  const rows = read("metrics.md")
+    .split("\n")
+    .filter((line) => line.startsWith("| `"));
+  const described = rows.map((row) => /^\| `(\w+)`.*\| (.*?) +\|$/.exec(row)?.slice(1).join(" "));
+  const told = [...ofServer.matchAll(/^# HELP (\S+) (.*)$/gm)];
+  equal(described.sort(), told.map(([, name, help]) => `${name} ${help}`).sort());
+  const used = [read("prometheus-alerts.yml"), ...queries].join("\n").match(/\bkron_\w+[a-z]\b/g) ?? [];
+  ok(used.length > 20);
+  equal(
+    used.filter((name) => !ofServer.includes(`# HELP ${name.replace(/_bucket$/, "")} `)),
+    [],
+  );
+});
+
+if (promtool === undefined) test.skip("promtool accepts the metrics, rules and queries", "promtool is not installed");
+else {
+  test("promtool accepts the metrics, the rules, and the queries of the dashboard", async () => {
+    for (const input of [ofServer, await shopMetrics()]) check(["check", "metrics"], { input });
+    check(["check", "rules", rulesPath], {});
+    const rules = queries.map((expr, at) => ({
+      record: `panel${at}`,
+      expr: expr.replaceAll("$__rate_interval", "5m"),
+    }));
+    check(["check", "rules"], { file: { groups: [{ name: "dashboard", rules }] } });
+  });
+
+  test("the rules alert on what is wrong in a shop, and on nothing else", async () => {
+    const lines = (await shopMetrics()).split("\n").filter((line) => /^kron_(?!.*_bucket)/.test(line));
+    const series = lines.map((line) => ({
+      series: line.replace(/ \S+$/, ""),
+      values: `${line.split(" ").at(-1)}+0x360`,
+    }));
+    const firing = [
+      'alertname="KronTimerHasNoSuccess", timer="import"',
+      'alertname="KronTimerIsFailing", timer="import"',
+      'alertname="KronTaskHasNoSuccess", task="mail"',
+      'alertname="KronJobsWait", task="missing"',
+      'alertname="KronTimerIsOverdue", timer="digest"',
+    ].map((labels) => ({ labels: `{${labels}}`, value: 1 }));
+    const asked = { expr: "count by (alertname, timer, task) (ALERTS)", eval_time: "30h", exp_samples: firing };
+    const tests = [{ interval: "5m", input_series: series, promql_expr_test: [asked] }];
+    check(["test", "rules"], { file: { rule_files: [rulesPath], evaluation_interval: "1h", tests } });
+  });
+}
+
+test.run();

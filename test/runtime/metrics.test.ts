@@ -1,0 +1,129 @@
+import { writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { equal, is, match, not } from "uvu/assert";
+import { VirtualClock } from "../../src/testing.ts";
+import { scratchDirectory } from "../bin/command-line.ts";
+import { KronProcess } from "../bin/kron-process.ts";
+import { freePort } from "../support/free-port.ts";
+import { codeOf, freshDirectory, make, silent } from "../support/runtimes.ts";
+import { suite } from "../support/suite.ts";
+
+const test = suite("runtime/metrics");
+const startMs = Date.parse("2026-01-01T00:00:00Z");
+
+function fail(): never {
+  throw new Error("No");
+}
+
+/** The value of a series; undefined if the text has none. */
+function numberOf(text: string, series: string): number | undefined {
+  const line = text.split("\n").find((one) => one.startsWith(`${series} `));
+  return line === undefined ? undefined : Number(line.slice(series.length));
+}
+
+test("the last success of a timer and of a task outlasts failures and a restart", async () => {
+  const clock = new VirtualClock(startMs);
+  const dataDir = freshDirectory();
+  const earlyOnly = () => clock.nowMs() < startMs + 7_200_000 || fail();
+  const secondsOf = (text: string) =>
+    ['timer_last_success_timestamp_seconds{timer="own"}', 'task_last_success_timestamp_seconds{task="mail"}'].map(
+      (series) => (numberOf(text, `kron_${series}`) ?? 0) - startMs / 1_000,
+    );
+  for (const hours of ["3h", "1h"]) {
+    await using kron = make({ dataDir, clock });
+    kron.task("mail", earlyOnly);
+    await kron.schedule("own", { cron: "0 * * * *", retry: false }, earlyOnly);
+    await kron.schedule("named", { cron: "30 * * * *", task: "mail", retry: false });
+    await kron.start();
+    await clock.advance(hours);
+    equal(secondsOf(await kron.metrics()), [3_600, 5_400], hours);
+  }
+});
+
+test("tasks count their ends from the first call on, and say what waits", async () => {
+  const clock = new VirtualClock(startMs);
+  await using kron = make({ clock });
+  kron.task("mail", { retry: false }, ({ payload }) => payload === "fine" || fail());
+  await kron.start();
+  is(numberOf(await kron.metrics(), 'kron_task_ended_total{task="mail",outcome="dead"}'), 0);
+  await kron.enqueue([...["fine", "fine", "bad"].map((payload) => ({ task: "mail", payload })), { task: "missing" }]);
+  await clock.advance("90s");
+  const text = await kron.metrics();
+  const series = [
+    'kron_task_ended_total{task="mail",outcome="succeeded"}',
+    'kron_task_ended_total{task="mail",outcome="dead"}',
+    'kron_task_runs{task="missing",state="waiting"}',
+    'kron_task_waiting_seconds{task="missing"}',
+    'kron_events_total{type="RUN_SUCCEEDED"}',
+  ];
+  equal(
+    series.map((one) => numberOf(text, one)),
+    [2, 1, 1, 90, 2],
+  );
+  not.match(text, /timer="|^process_/m);
+});
+
+test("at most maxTimers have series: tagged ones first, then failing ones", async () => {
+  await using kron = make();
+  await kron.start();
+  for (const id of ["a", "b"]) await kron.schedule(id, { every: "1h" }, silent);
+  await kron.schedule("failing", { every: "1h", retry: false }, fail);
+  await kron.schedule("tagged", { every: "1h", tags: ["metrics"] }, silent);
+  await (await kron.trigger("failing")).finished();
+  for (const [maxTimers, expected] of [
+    [0, []],
+    [1, ["tagged"]],
+    [3, ["tagged", "failing", "a"]],
+  ] as const) {
+    const text = await kron.metrics({ maxTimers });
+    equal(
+      [...text.matchAll(/^kron_timer_failing\{timer="(\w+)"/gm)].map(([, id]) => id),
+      expected,
+    );
+    equal([numberOf(text, "kron_timers_omitted"), numberOf(text, "kron_timers_failing")], [4 - maxTimers, 1]);
+  }
+  is(await codeOf(() => kron.metrics({ maxTimers: -1 })), "KRON_OPTION_INVALID");
+});
+
+test("an address serves only the metrics, also those of another process, until the shutdown", async () => {
+  const dataDir = freshDirectory();
+  const metrics = `127.0.0.1:${await freePort()}`;
+  await using owner = make({ dataDir });
+  await owner.schedule("t", { every: "1h" }, silent);
+  await owner.start();
+  const attached = make({ dataDir, metrics });
+  await attached.start({ attach: true });
+  const text = await (await fetch(`http://${metrics}/metrics`)).text();
+  equal(
+    ["kron_ready", "kron_leader", 'kron_timer_failing{timer="t"}'].map((one) => numberOf(text, one)),
+    [1, 0, 0],
+  );
+  match(text, /^process_cpu_seconds_total /m);
+  const statusOf = async (path: string) => (await fetch(`http://${metrics}${path}`)).status;
+  equal([await statusOf("/v1/timers"), await statusOf("/metrics?max_timers=x")], [404, 400]);
+  const second = make({ metrics });
+  is(await codeOf(() => second.start()), "KRON_LISTEN_FAILED");
+  await attached.shutdown();
+  await second.start();
+  await second.shutdown();
+  is(await codeOf(async () => make({ metrics: 9464 as never })), "KRON_OPTION_INVALID");
+});
+
+for (const words of [
+  ["runtime", "start"],
+  ["supervise", "app.mjs"],
+]) {
+  test(`kron ${words[0]} serves the metrics at the address of --metrics`, async () => {
+    const cwd = scratchDirectory();
+    writeFileSync(join(cwd, "app.mjs"), "setInterval(() => undefined, 1000);");
+    const program = new KronProcess([...words, "--data-dir", freshDirectory(), "--metrics", "127.0.0.1:0"], { cwd });
+    await program.said(/ready/);
+    const [url = ""] = /http:\/\/[\d.:]+\/metrics/.exec(program.stderr) ?? [];
+    const text = await (await fetch(url)).text();
+    equal([numberOf(text, "kron_ready"), numberOf(text, "kron_leader"), numberOf(text, "kron_timers")], [1, 1, 0]);
+    program.child.kill("SIGTERM");
+    is((await program.ended()).exitCode, 0);
+  });
+}
+
+test.run();
