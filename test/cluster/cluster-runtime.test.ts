@@ -250,7 +250,14 @@ test("a leader raises the format only when all members read it, and then nodes o
   const [newer, older] = [await Node.make([leader], undefined, next), await Node.make([leader])];
   await until(() => leader.journal.membership?.members.confState.voters.length === 3, "all have a vote");
   const formatAfterWake = async (id: string): Promise<number> => {
-    await new Promise((resolve) => void leader.schedule(id, { after: 20 }, resolve));
+    let hasRun = false;
+    await leader.schedule(id, { after: 20 }, () => {
+      hasRun = true;
+    });
+    await until(
+      () => hasRun,
+      () => `${id} runs. Its node is ${leader.embedded.engine.state}, after:\n${told.slice(-20).join("\n")}`,
+    );
     return leader.embedded.engine.data.format;
   };
   leap();
