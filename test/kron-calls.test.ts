@@ -72,6 +72,27 @@ test("a runtime warns once of a cron without a zone, if this machine is not in U
   assert.equal([others, await warned("Europe/Riga", "UTC"), await warned("UTC")], [[], [], []]);
 });
 
+test("KRON_TZ is the time zone of a runtime that names none", async () => {
+  const zoneWith = async (variable: string, timezone?: string): Promise<string | undefined> => {
+    process.env.KRON_TZ = variable;
+    try {
+      const kron = make({ timezone });
+      await kron.schedule("a", { cron: "0 9 * * *" }, silent);
+      await kron.start();
+      const zone = (await kron.status("a"))?.options.timezone;
+      await kron.shutdown();
+      return zone;
+    } finally {
+      delete process.env.KRON_TZ;
+    }
+  };
+  assert.equal(
+    [await zoneWith("Asia/Tokyo"), await zoneWith("Asia/Tokyo", "Europe/Riga")],
+    ["Asia/Tokyo", "Europe/Riga"],
+  );
+  assert.match((await zoneWith("Mars").catch(String)) ?? "", "Expected KRON_TZ to be an IANA time zone");
+});
+
 test("a runtime has a time zone for cron timers that name none", async () => {
   const kron = make({ timezone: "Asia/Kolkata" });
   await kron.schedule("own", { cron: "0 9 * * *" }, silent);

@@ -6,6 +6,7 @@ import { isPlainObject } from "../../src/core/options/option-reader.ts";
 import { type CancelReason, type MissReason, missReasons } from "../../src/core/record.ts";
 import { formatDuration } from "../../src/core/time/duration.ts";
 import type { EventType } from "../../src/engine/event-types.ts";
+import { dependsOnZone } from "../../src/system/zone-source.ts";
 import { jsonVersion } from "../context.ts";
 import { jsonText, type Output } from "../output.ts";
 import { counted, printable, shortened } from "../text/printable.ts";
@@ -14,10 +15,11 @@ import { type DisplayZone, localTime } from "./times.ts";
 /** `0 9 * * MON-FRI Europe/Rome`, `every 10s`, `after 1h`, `at once`, `at 2026-11-24 07:00:00 CET`. */
 export function scheduleText({ schedule }: TimerDefinition, anchorMs: number, zone: DisplayZone): string {
   switch (schedule.kind) {
-    case "cron":
-      return printable(
-        schedule.timezone === "UTC" ? schedule.expression : `${schedule.expression} ${schedule.timezone}`,
-      );
+    case "cron": {
+      const { expression, timezone } = schedule;
+      const isClear = timezone === "UTC" && (zone.name === "UTC" || !dependsOnZone(expression));
+      return printable(isClear ? expression : `${expression} ${timezone}`);
+    }
     case "every":
       return `every ${formatDuration(schedule.everyMs)}`;
     case "after":

@@ -89,7 +89,7 @@ export interface KronOptions {
   readonly isolate?: "thread" | "process" | undefined;
   /** The directory from which relative paths of `module`, `command` and `cwd` start; default the working directory. */
   readonly baseDir?: string | undefined;
-  /** The time zone of `cron` timers without their own; default `"UTC"`. */
+  /** The time zone of `cron` timers without their own; default `KRON_TZ`, else `"UTC"`. */
   readonly timezone?: string | undefined;
   /**
    * The format of snapshots: `"lmdb"`, a plain `"file"`, or `"auto"` (the default), which uses LMDB from 4 MiB on if it
@@ -232,7 +232,7 @@ export function checkKronOptions(options: KronOptions, named = asInCode): KronSe
     hostModules: readChoice(raw.isolate ?? "thread", "isolate", ["thread", "process"]) === "process",
     threads: readCount(raw.threads ?? Math.min(threadsDefaultMax, availableParallelism()), "threads", 1, threadsMax),
     baseDir: resolve(raw.baseDir === undefined ? "." : readText(raw.baseDir, "baseDir")),
-    timezone: raw.timezone === undefined ? undefined : systemZones().get(readText(raw.timezone, "timezone")).name,
+    timezone: readZone(raw.timezone),
     snapshot: readChoice(raw.snapshot ?? "auto", "snapshot", ["auto", "lmdb", "file"]),
     segmentBytes:
       raw.segmentSize === undefined
@@ -307,4 +307,9 @@ function readDurability(value: unknown, what: string): Durability {
   }
   const expected = `Expected ${what} to be "always", "group:<duration>" or "everysec", got ${describe(value)}`;
   throw optionError(what, expected, 'Write "group:5ms", for instance');
+}
+
+function readZone(given: unknown): string | undefined {
+  if (given !== undefined) return systemZones().get(readText(given, "timezone")).name;
+  return process.env.KRON_TZ ? systemZones().get(process.env.KRON_TZ, "KRON_TZ").name : undefined;
 }

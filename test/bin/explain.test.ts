@@ -78,6 +78,7 @@ test("a command says that it read a cron expression in UTC, unless --tz or KRON_
   assert.is(kron(["explain", "*/5 * * * *"], riga).stderr, "");
   const add = ["timer", "add", "t", "--cron", "0 9 * * *", "--task", "t", "--data-dir", scratchDirectory()];
   assert.match(kron(add, riga).stderr, note);
+  assert.match(kron(["timer", "list", ...add.slice(-2)], riga).stdout, / EES?T .* 0 9 \* \* \* UTC/);
   const { stdout, stderr } = kron(add, { ...riga, KRON_TZ: "Asia/Kolkata" });
   assert.match(stdout, /^t: updated, due \S+ 09:00:00 IST/);
   assert.not.match(stderr, "UTC");
