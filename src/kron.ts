@@ -291,6 +291,13 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
       enqueue: (payload, options) => this.enqueue(task, payload, options),
       schedule: (id, options) => this.schedule(id, { ...options, task }),
       finished: (id, options) => this.finished(id, options),
+      within: (transaction) => {
+        const within = this.within(transaction);
+        return withCallerStacks<ReturnType<Task["within"]>>({
+          enqueue: (payload, options) => within.enqueue(task, payload, options),
+          schedule: (id, options) => within.schedule(id, { ...options, task }),
+        });
+      },
     });
   }
 
@@ -376,6 +383,7 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
       tasks: this.#tasks,
       recurrences: this.#recurrences,
       ask: (question) => this.#ask(question),
+      finished: (id, options) => this.finished(id, options),
       starting: () => this.#starting,
       isResponsible: () => store === undefined || this.#runtime?.hasEngine === true,
     });

@@ -10,6 +10,7 @@
  * or callback. It changes no timer but a one-shot of that task. A row that is refused holds back no other.
  */
 
+import { type EnqueuedJob, enqueued, type FinishedOptions, type RunResult } from "../api/finished.ts";
 import { checkJsonPayload } from "../client/json-value.ts";
 import type { KronSettings } from "../config/kron-options.ts";
 import { type TargetChoice, withZone } from "../config/schedule-call.ts";
@@ -18,7 +19,7 @@ import type { TimerDefinition } from "../core/definition.ts";
 import { describe } from "../core/describe.ts";
 import { isKronError, KronError, type KronErrorCode, messageOf } from "../core/errors.ts";
 import { parseExactJson } from "../core/exact-json.ts";
-import { ofTenant, splitScopedId, type Tenant } from "../core/ids.ts";
+import { lookupId, ofTenant, splitScopedId, type Tenant } from "../core/ids.ts";
 import { type Job, type JobOptions, readEnqueue } from "../core/options/job-options.ts";
 import { isPlainObject, optionError, type RawOptions } from "../core/options/option-reader.ts";
 import { type PlainData, type ScheduleOptions, scheduleChoices } from "../core/options/options.ts";
@@ -55,13 +56,13 @@ import { readTransaction, type Transaction } from "./transactions.ts";
 
 /** Calls that take effect when the transaction of the application commits. Their `action` is `queued`. */
 export interface WithinTransaction {
-  /** As `kron.enqueue`. */
-  enqueue<Payload = unknown>(
+  /** As `kron.enqueue`. Call `finished` of a job only after the commit. */
+  enqueue<Payload = unknown, Result = unknown>(
     task: string,
     payload?: Payload & PlainData<Payload>,
     options?: JobOptions,
-  ): Promise<ScheduleResult>;
-  enqueue(jobs: readonly Job[]): Promise<readonly ScheduleResult[]>;
+  ): Promise<EnqueuedJob<Result>>;
+  enqueue(jobs: readonly Job[]): Promise<readonly EnqueuedJob[]>;
   /** As `kron.schedule` with a `task`. `after` counts from the call. Of existing timers, it changes only one-shots of that task. */
   schedule<Payload = unknown>(id: string, options: ScheduleOptions<Payload> & TaskChoice): Promise<ScheduleResult>;
 }
@@ -76,6 +77,8 @@ export interface OutboxParts {
   readonly recurrences: Recurrences;
   /** Runs a call on the runtime. */
   readonly ask: <Answer>(question: (runtime: Runtime) => Promise<Answer>) => Promise<Answer>;
+  /** As `kron.finished`, for an id with its tenant. */
+  readonly finished: (id: string, options: FinishedOptions) => Promise<RunResult>;
   /** The `start()` that has not ended yet, if there is one. */
   readonly starting: () => Promise<void> | undefined;
   /** Whether this process also takes over the jobs of other processes. */
@@ -147,7 +150,9 @@ export class Outbox {
       const named = timers.filter((_, at) => asked[at]?.id !== undefined);
       const existing = await this.#lookUp(named);
       refuseTakenIds(named, (id) => existing.get(id)?.definition);
-      const written = await write(given, timers);
+      const written = enqueued(await write(given, timers), (name, options) =>
+        this.#parts.finished(lookupId(tenant, name) ?? "", options),
+      );
       return Array.isArray(job[0]) ? written : written[0];
     };
     return {

@@ -22,22 +22,34 @@ import type { Callback } from "../runners/callback-context.ts";
 import { takeRetryWhen } from "../runners/retry-when.ts";
 import { isThenable } from "../system/waiting.ts";
 import type { NamedFunction, Runtime } from "./runtime.ts";
+import type { Transaction } from "./transactions.ts";
 
 /** A defined task. It makes jobs and timers, with the types of its payload and result. */
 export interface Task<Payload = unknown, Result = unknown> {
   readonly name: string;
-  /** As `kron.enqueue`. */
-  enqueue(...job: JobArguments<Payload>): Promise<EnqueuedJob<Result>>;
+  /**
+   * Makes a job, and resolves when it is durable.
+   *
+   * @example
+   * const job = await remind.enqueue({ to: "ada" }, { id: "remind:ada" });
+   * const { outcome, result } = await job.finished();
+   */
+  readonly enqueue: Enqueue<Payload, Result>;
   /** As `kron.schedule`. */
   schedule(id: string, options: TaskTimerOptions<Payload>): Promise<ScheduleResult>;
   /** As `kron.finished`. */
   finished(id: string, options?: FinishedOptions): Promise<RunResult<Result>>;
+  /** As `kron.within`: `await remind.within(tx).enqueue({ to: "ada" })`. */
+  within(transaction: Transaction): Pick<Task<Payload, Result>, "enqueue" | "schedule">;
 }
 
-/** The arguments of a task's `enqueue`. The payload is optional if the task accepts `undefined`. */
-export type JobArguments<Payload> = undefined extends Payload
-  ? [payload?: Payload & PlainData<Payload>, options?: JobOptions]
-  : [payload: Payload & PlainData<Payload>, options?: JobOptions];
+/** The `enqueue` of a task. The payload is optional if the task accepts `undefined`. */
+type Enqueue<Payload, Result> = undefined extends Payload
+  ? (payload?: Checked<Payload>, options?: JobOptions) => Promise<EnqueuedJob<Result>>
+  : (payload: Checked<Payload>, options?: JobOptions) => Promise<EnqueuedJob<Result>>;
+
+/** The type itself if it is plain data, so that an editor shows only that. */
+type Checked<Payload> = [Payload] extends [PlainData<Payload>] ? Payload : Payload & PlainData<Payload>;
 
 /** The options of a task's `schedule`: those of a timer, with a payload if the task needs one. */
 export type TaskTimerOptions<Payload> = ScheduleOptions<Payload> & {

@@ -13,7 +13,7 @@ const test = suite("types");
 
 /** Options that an application reads from elsewhere may be undefined. */
 const code = `
-import run, { Kron, type RunContext, type TimerOptions } from "kron-scheduler";
+import run, { Kron, type RunContext, type TimerOptions, type Transaction } from "kron-scheduler";
 import { Client } from "kron-scheduler/client";
 import { VirtualClock } from "kron-scheduler/testing";
 
@@ -27,6 +27,17 @@ export async function use(shared: typeof run, client: Client, options: TimerOpti
   await kron.resume("a", { catchUp: flag });
   await shared.shutdown({ drain: count });
   await client.history("a", { limit: count });
+}
+
+export async function optional(kron: Kron, tx?: Transaction): Promise<string[]> {
+  const mail = kron.task("mail", ({ payload }: RunContext<{ to: string }>) => payload.to);
+  // @ts-expect-error: the payload has its type in a transaction, too
+  if (tx) await mail.within(tx).enqueue({ to: 5 });
+  const one = await (tx ? kron.within(tx) : kron).enqueue("mail", { to: "ada" }, { id: "a" });
+  const typed = await (tx ? mail.within(tx) : mail).enqueue({ to: "ada" });
+  const ofTenant = await (tx ? kron.tenant("a").within(tx) : kron.tenant("a")).enqueue("mail", { to: "ada" });
+  const later = await (tx ? kron.within(tx) : kron).schedule("b", { task: "mail", after: "1h" });
+  return [one, typed, ofTenant, later].map(({ timerId }) => timerId);
 }
 `;
 
@@ -65,6 +76,16 @@ for (const module of casesOf(["nodenext", "node16"])) {
 test("tasks with schemas of zod, valibot and arktype also compile with TypeScript 6", () => {
   const options = { module: "nodenext", skipLibCheck: true };
   assert.is(compile("@typescript/typescript6/bin/tsc6", { "tasks.mts": schemas }, options), "");
+});
+
+test("the compiler names a Date in a payload, and shows the payload of a task as its own type", () => {
+  const wrong = `import { Kron } from "kron-scheduler";
+    const kron = new Kron();
+    void kron.enqueue("mail", { rows: [{ at: new Date() }] });
+    export const shown: 0 = kron.task<{ to: string }>("mail", () => undefined).enqueue;`;
+  const said = compile("typescript/bin/tsc", { "wrong.mts": wrong }, { module: "nodenext", skipLibCheck: true });
+  assert.match(said, "a Date is not plain data: write date.toISOString()");
+  assert.match(said, "(payload: { to: string; }, options?: JobOptions");
 });
 
 /** What a compiler says of an application with these files. */

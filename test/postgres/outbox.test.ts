@@ -537,6 +537,7 @@ else {
       settings,
       recurrences: new Recurrences(systemZones()),
       tasks: { check: () => undefined },
+      finished: () => Promise.reject(new Error("Not asked for")),
       starting: () => undefined,
       isResponsible: () => true,
       ask: (question) => question({ enqueue } as unknown as Runtime),

@@ -7,6 +7,7 @@ import { join } from "node:path";
 import { pathToFileURL } from "node:url";
 import { transformSync } from "esbuild";
 import { equal, is } from "uvu/assert";
+import type { RunContext } from "../../src/index.ts";
 import type { Query } from "../../src/postgres/database.ts";
 import { blocksOf } from "../docs/shell-session.ts";
 import { until } from "../support/deadline.ts";
@@ -61,6 +62,20 @@ else {
     await stores.pool.transaction((query) => orderReceipt((statement: string) => query(statement), 42));
     await until(() => payloads.length > 0, "the job has run");
     equal(payloads, [{ order: 42 }]);
+    await kron.shutdown();
+  });
+
+  test("a task makes jobs and timers in a transaction, and their end can be awaited after the commit", async () => {
+    const kron = make({ outbox: stores.url });
+    const double = kron.task("double", ({ payload }: RunContext<number>) => 2 * payload);
+    await kron.start();
+    const jobs = await stores.pool.transaction(async (query) => {
+      const tx = (statement: string) => query(statement);
+      await double.within(tx).schedule("double:later", { after: "1h", payload: 1 });
+      return [await double.within(tx).enqueue(21), await kron.tenant("acme").within(tx).enqueue("double", 4)];
+    });
+    equal(await Promise.all(jobs.map(async (job) => (await job.finished()).result)), [42, 8]);
+    is((await kron.status("double:later"))?.payload, 1);
     await kron.shutdown();
   });
 

@@ -170,14 +170,18 @@ export type OneOf<Choices> = {
 export type ScheduleOptions<Payload = unknown> = TimerOptions<Payload> &
   OneOf<Pick<TimerOptions, "cron" | "every" | "after" | "at">>;
 
-/** `Value`, if it is plain data: no member may be a function, as those of a `Date` and a `Map` are. */
+/** `Value`, if it is plain data. In place of a member that is not, it has a text, which the compiler shows in its error. */
 export type PlainData<Value> = Value extends Uint8Array
   ? Value
-  : Value extends ((...args: never) => unknown) | symbol
-    ? never
-    : Value extends object
-      ? { readonly [Name in keyof Value]: PlainData<Value[Name]> }
-      : Value;
+  : Value extends { getTime(): number; toISOString(): string }
+    ? { readonly "a Date is not plain data: write date.toISOString() or date.getTime()": true }
+    : Value extends ReadonlyMap<unknown, unknown> | ReadonlySet<unknown>
+      ? { readonly "a Map or Set is not plain data: write [...values]": true }
+      : Value extends ((...args: never) => unknown) | symbol
+        ? never
+        : Value extends object
+          ? { readonly [Name in keyof Value]: PlainData<Value[Name]> }
+          : Value;
 
 /** A request to make or change a timer. */
 export interface TimerRequest {
