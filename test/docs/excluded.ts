@@ -25,7 +25,6 @@ export const excluded: readonly Exclusion[] = [
     { page: "docs/cluster-runbooks.md", what: "kron " },
   ].map((one) => ({ ...one, why: "run in the situation that its block names, by scenes.slow.test.ts" })),
   { page: "docs/cron-replacement.md", what: "crontab -l >", why: "would remove the crontab of whoever runs the tests" },
-  { page: "docs/cron-replacement.md", what: "kron events -f", why: "does not end, and sends mail" },
   {
     page: "docs/cli.md",
     what: "kron import crontab /etc/crontab",

@@ -312,6 +312,30 @@ test("notify tells each channel once, of the events and timers of its rules", as
   );
 });
 
+test("one failure makes a job for each channel, and one for onDead", async () => {
+  const rig = new Rig({ notify: [{ http }, { http: `${http}/2` }] });
+  await rig.mail("m", "down", { onDead: "tell" });
+  await rig.clock.advance("1m");
+  assert.equal([rig.lines, rig.jobCount], [["00:00:10 dead 1 m", "00:00:10 dead 1 m"], 3]);
+  rig.check();
+});
+
+test("expect of a job counts in place of that of its task, and ends with the option", async () => {
+  const rig = new Rig();
+  rig.engine.taskDefaults.set("nobody", { expect: { within: "1h" } });
+  await rig.enqueue("own", { task: "nobody", expect: { within: "1m" } });
+  await rig.enqueue("of-task", { task: "nobody" });
+  const lateIds = () => rig.warnings.filter((line) => line.includes("is late")).map((line) => line.split(":")[0]);
+  await rig.clock.advance("59m");
+  assert.equal(lateIds(), ["own"]);
+  await rig.clock.advance("2m");
+  assert.equal(lateIds(), ["own", "of-task"]);
+  const other = new Rig();
+  await other.add("t", { every: "1h", expect: { within: "1m" } });
+  await other.add("t", { every: "1h" });
+  assert.is(other.engine.data.definitions.hasAlerts, false);
+});
+
 test("a notification is made with its cause, and sent once by whichever engine leads next", async () => {
   const rig = Rig.with();
   await rig.add("t", { after: 0, retry: false }, failWith("down"));
