@@ -42,7 +42,8 @@ export class Dispatcher {
   readonly #limited = new BusyMap<number, Set<Run>>();
   /** The runs that execute here without a slot, see `isSlotless`. */
   readonly #slotless = new Set<Run>();
-  #isOpen = true;
+  /** Closed until the engine leads: a follower applies the same starts as the leader. */
+  #isOpen = false;
 
   constructor(parts: DispatcherParts) {
     this.#parts = parts;
@@ -71,7 +72,7 @@ export class Dispatcher {
     return [...this.#attempts.values()].filter((attempt) => !hasEnded(attempt));
   }
 
-  /** Begins attempts again after `close`. */
+  /** Begins attempts from now on. */
   open(): void {
     this.#isOpen = true;
   }

@@ -111,4 +111,13 @@ test("lead() uses the current clock after a leader whose clock was a year ahead"
   assert.deepEqual(work.began, [40, 100, 160]);
 });
 
+test("a node that has never led executes no command of the leader", async () => {
+  const leader = new EngineRig();
+  const follower = new EngineRig({ isFollower: true });
+  await leader.add("backup", { after: 0, command: ["backup"] });
+  follower.replicate(leader);
+  await follower.clock.settle();
+  assert.deepEqual([leader.targets.attempts.length, follower.targets.attempts.length], [1, 0]);
+});
+
 test.run();
