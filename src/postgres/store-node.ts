@@ -50,6 +50,14 @@ export interface StoreNodeTools {
   readonly isNewRefused?: boolean;
 }
 
+/** How another thread reaches the owner, as plain data. */
+export interface OwnerRoute {
+  readonly owner: NetworkAddress & { readonly space: number };
+  readonly secret: Uint8Array;
+  /** How it reads the address of a later owner; undefined if only this thread can connect to the database. */
+  readonly lookup: (ReturnType<Database["forThread"]> & { readonly text: string }) | undefined;
+}
+
 /** An owner, as in `space.address`. */
 interface Owner extends NetworkAddress {
   /** A random id of its process. */
@@ -253,13 +261,27 @@ export class StoreNode {
    * Connects to the owner. The connection is cut when the owner has lost its lease, or was replaced. Rejects with `KRON_UNREACHABLE` and
    * `KRON_STORE_FAILED`. Also returns what `dialSecure` needs for another connection.
    */
-  async dial(): Promise<{ socket: Socket; owner: NetworkAddress & { space: number }; secret: Uint8Array }> {
+  async dial(): Promise<OwnerRoute & { readonly socket: Socket }> {
     const found = await this.#reach();
     if (found === undefined) throw this.unreachable;
     this.#joinedEpoch = found.epoch;
     this.#shared.watch.add({ space: this.space, epoch: found.epoch, socket: found.socket, readAhead: this.#readAhead });
     const { host, port } = found.owner;
-    return { socket: found.socket, owner: { host, port, space: this.space.id }, secret: this.#shared.secret };
+    const owner = { host, port, space: this.space.id };
+    return { socket: found.socket, owner, secret: this.#shared.secret, lookup: this.#lookup() };
+  }
+
+  #lookup(): OwnerRoute["lookup"] {
+    const { database, schema, id } = this.space;
+    try {
+      // A function among the options, as for a password, cannot go to a thread.
+      return structuredClone({
+        ...database.forThread(),
+        text: `select address from "${schema}".space where id = ${id}`,
+      });
+    } catch {
+      return undefined;
+    }
   }
 
   /** Writes the address of the owner to the directory, for a command. False if there is no owner. Rejects as `dial` does. */

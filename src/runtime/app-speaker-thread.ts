@@ -3,8 +3,10 @@
  * A frozen process freezes this thread too. It loads the code for connections only then, as most processes never compute for so long.
  */
 
+import { createRequire } from "node:module";
 import { parentPort, workerData } from "node:worker_threads";
 import type { IpcClient } from "../ipc/client.ts";
+import type { OwnerRoute } from "../postgres/store-node.ts";
 import { systemClock } from "../system/system.ts";
 import { pause } from "../system/waiting.ts";
 import type { Listener, Route } from "./app-speaker.ts";
@@ -58,8 +60,25 @@ async function connect(route: Route): Promise<IpcClient> {
   if (route.kind === "directory") return IpcClient.connect(route.dataDir, options);
   if (route.kind === "store") {
     const { dialSecure } = await import("../ipc/secure-socket.ts");
-    return IpcClient.over((await dialSecure(route.owner, route.secret, clock, deadlineMs)).socket, options);
+    return IpcClient.over((await dialSecure(await findOwner(route), route.secret, clock, deadlineMs)).socket, options);
   }
   const { ServerCalls } = await import("../client/server-calls.ts");
   return IpcClient.over(await new ServerCalls({ ...route, token: () => route.token }, clock).attach(), options);
+}
+
+/** The owner may have changed while this process computes. The known one counts if the database is away. */
+async function findOwner({ owner, lookup }: OwnerRoute): Promise<OwnerRoute["owner"]> {
+  if (lookup === undefined) return owner;
+  const { Client } = createRequire(lookup.driver)(lookup.driver);
+  const client = new Client({ ...lookup.options, connectionTimeoutMillis: 2 * lookMs, query_timeout: lookMs });
+  const ignore = (): void => undefined;
+  try {
+    await client.on("error", ignore).connect();
+    const { host, port } = JSON.parse((await client.query(lookup.text)).rows[0].address);
+    return { ...owner, host, port };
+  } catch {
+    return owner;
+  } finally {
+    client.end().catch(ignore);
+  }
 }

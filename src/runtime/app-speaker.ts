@@ -6,8 +6,8 @@
 
 import { Worker } from "node:worker_threads";
 import type { ServerAddress } from "../client/connection-options.ts";
-import type { NetworkAddress } from "../core/options/option-reader.ts";
 import type { CancelWait, Logger } from "../ports.ts";
+import type { OwnerRoute } from "../postgres/store-node.ts";
 import type { TlsOptions } from "../system/http-connections.ts";
 import { leaveDeletedFolder, ownFile } from "../system/own-file.ts";
 import { systemClock } from "../system/system.ts";
@@ -21,11 +21,7 @@ export type Route =
       readonly tls: TlsOptions;
       readonly token: string | undefined;
     }
-  | {
-      readonly kind: "store";
-      readonly owner: NetworkAddress & { readonly space: number };
-      readonly secret: Uint8Array;
-    };
+  | ({ readonly kind: "store" } & OwnerRoute);
 
 /** A runtime that the thread speaks to, and the id of the application there. */
 export interface Listener {

@@ -17,6 +17,7 @@ const { quiet } = await import("../support/quiet.ts");
 const [options, start] = process.argv.slice(2).map((text) => JSON.parse(text));
 const kron = new Kron({ ...options, logger: quiet });
 kron.task("compute", ({ payload }) => {
+  fs.writeSync(1, "computing\n");
   Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, Number(payload));
 });
 kron.task("wait", async ({ signal }) => {

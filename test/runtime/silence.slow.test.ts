@@ -88,6 +88,26 @@ else {
     await server.remove();
   });
 
+  test("a process of a store keeps its run while it computes, also when the owner changes", async () => {
+    const server = await PostgresServer.start("fsync=off");
+    const options = { dataDir: undefined, store: server.url };
+    const [first, second] = [make(options), make(options)];
+    for (const kron of [first, second]) await kron.start();
+    const args = [appPath, JSON.stringify(options), "{}"];
+    const app = new LiveProcess(spawn(process.execPath, args, { stdio: ["ignore", "pipe", "inherit"] }));
+    try {
+      await app.line(/^ready$/);
+      const job = await second.enqueue("compute", appLeaseMs * 1.5, { retry: false });
+      await app.line(/^computing$/);
+      await first.shutdown();
+      is((await job.finished()).outcome, "SUCCEEDED");
+    } finally {
+      await app.kill();
+      await second.shutdown();
+      await server.remove();
+    }
+  });
+
   test("runs go on in the owner and in other processes while the database is away, and their ends are recorded afterwards", async () => {
     const server = await PostgresServer.start("fsync=off");
     const messages: string[] = [];
