@@ -15,6 +15,7 @@ const benches = [
   "memory",
   "snapshot",
   "history",
+  "kept-runs",
   "disk",
   "ipc",
   "http",

@@ -4,6 +4,7 @@ import { join } from "node:path";
 import * as assert from "uvu/assert";
 import { encodeDefinition, type TimerDefinition } from "../../src/core/definition.ts";
 import { type Entry, Kind } from "../../src/core/record.ts";
+import { listHistory } from "../../src/history/history-files.ts";
 import { openJournal } from "../../src/journal/journal.ts";
 import { nodeDisk } from "../../src/journal/node-disk.ts";
 import { systemClock, systemRandom } from "../../src/system/system.ts";
@@ -49,7 +50,19 @@ test("doctor accounts for everything in a directory that is well", async () => {
   assert.match(stdout, /\n\nno problems found\n$/);
   const report = kronJson(["doctor", "--data-dir", directory, "--now", lookedAt]);
   assert.equal(Object.keys(report), [
-    ...["version", "command", "dataDir", "nowMs", "verdict", "runtime", "journal", "snapshots", "start", "files"],
+    ...[
+      "version",
+      "command",
+      "dataDir",
+      "nowMs",
+      "verdict",
+      "runtime",
+      "journal",
+      "snapshots",
+      "history",
+      "start",
+      "files",
+    ],
     ...["disk", "replay", "occurrences", "runs", "pending", "problemCount", "problems", "noteCount", "notes"],
   ]);
   assert.equal([report.verdict, report.problems], ["ok", []]);
@@ -59,7 +72,10 @@ test("doctor accounts for everything in a directory that is well", async () => {
   assert.is((runs.scheduled ?? 0) + (runs.manual ?? 0), (runs.succeeded ?? 0) + (runs.dead ?? 0));
   assert.equal(
     (report.files as { name: string; mode: string }[]).map(({ name, mode }) => `${name} ${mode}`),
-    ["kron.aof 0600", "kron.lock 0600", "kron.snapshot.pages 0600", "kron.sync 0600"],
+    [
+      ...["kron.aof 0600", "kron.lock 0600", "kron.snapshot.pages 0600", "kron.sync 0600"],
+      ...listHistory(directory, nodeDisk).map((name) => `history/${name} 0600`),
+    ],
   );
 });
 

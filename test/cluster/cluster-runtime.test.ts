@@ -19,6 +19,7 @@ import type { Callback } from "../../src/runners/callback-context.ts";
 import { Embedded } from "../../src/runtime/embedded.ts";
 import { systemClock, systemRandom, toDate } from "../../src/system/system.ts";
 import { systemZones } from "../../src/system/zone-source.ts";
+import { readAll } from "../history/history-lab.ts";
 import { copyDirectory } from "../support/copy-directory.ts";
 import { until } from "../support/deadline.ts";
 import { freePort } from "../support/free-port.ts";
@@ -98,6 +99,18 @@ class Node {
     return this.embedded.schedule(readRegistration(id, options, recurrences, engineClock.nowMs()), callback);
   }
 
+  /** Runs a one-shot to its end. */
+  async run(id: string): Promise<void> {
+    const { count } = this.embedded.history;
+    await this.schedule(id, { after: 0 });
+    await until(() => this.embedded.history.count > count, `${id} has run`);
+  }
+
+  /** The number and the timer of each row of its history. */
+  async rows(): Promise<string[]> {
+    return (await readAll(this.embedded.history)).map(({ n, timerId }) => `${n} ${timerId}`);
+  }
+
   get isLeading(): boolean {
     return this.embedded.engine.state === "running";
   }
@@ -118,6 +131,8 @@ test("an embedded directory can start a cluster; other nodes get its state, and 
   });
   const { recurrences } = own.engine;
   await own.schedule(readRegistration("old", { every: "1h" }, recurrences, context.clock.nowMs()), () => undefined);
+  await own.commands.trigger("old", undefined, 0);
+  await until(() => own.history.count === 1, "it has run");
   // So that its first entries are in a snapshot only.
   await own.snapshots.compact();
   await own.close(1_000);
@@ -138,6 +153,7 @@ test("an embedded directory can start a cluster; other nodes get its state, and 
   const nodes = [first, second, third];
   await until(() => new Set(nodes.map((node) => node.digest)).size === 1, "all have the same state");
   ok(second.embedded.engine.data.timers.slotOf("old") !== undefined);
+  equal(await third.rows(), ["1 old"]);
 
   await first.schedule("read", { every: "1h" });
   await third.embedded.cluster?.catchUp(10_000);
@@ -182,16 +198,19 @@ test("a node that was away for longer than the journals reach fetches the state 
   // A cluster of two needs both; the third makes it possible that one is away.
   const third = await Node.make([first]);
   await until(() => first.journal.membership?.members.confState.voters.length === 3, "all have a vote");
+  await first.run("seen");
+  await until(() => third.embedded.history.count === 1, "it has a row of its own");
   await third.embedded.close(5_000);
   await until(() => first.isLeading || second.isLeading, "one leads");
   const leader = first.isLeading ? first : second;
+  await leader.run("unseen");
   for (let round = 0; round < 3; round += 1) {
     const payload = "x".repeat(200_000);
     await Promise.all([1, 2, 3, 4].map((one) => leader.schedule(`t${round}-${one}`, { every: "1h", payload })));
   }
   for (const node of [first, second]) {
     const { embedded } = node;
-    await until(() => embedded.engine.data.timers.size === 12, "it has all timers");
+    await until(() => embedded.engine.data.timers.size === 14, "it has all timers");
     await embedded.snapshots.compact();
   }
   await third.start();
@@ -203,6 +222,8 @@ test("a node that was away for longer than the journals reach fetches the state 
   }
   await until(() => third.digest === leader.digest, "it has the state");
   const failures = third.failures.length;
+  const rows = ["2 unseen", "1 seen"];
+  equal([await third.rows(), await second.rows()], [rows, rows]);
   for (const id of ["acknowledged", "later"]) {
     await leader.schedule(id, { every: "1h" });
     await until(() => third.digest === leader.digest, "it holds the timer");
@@ -216,6 +237,7 @@ test("a node that was away for longer than the journals reach fetches the state 
     for (let number = 0; number < 200; number += 1) await leader.schedule(`${id}-${number}`, { every: "1h" });
     await until(() => third.digest === leader.digest, "it continues from its state");
     equal(third.failures.slice(failures), []);
+    equal(await third.rows(), rows, "the files of history have come with the state");
   }
   const others = leader === first ? [third, second] : [third, first];
   for (const node of [...others, leader]) await node.embedded.close(5_000);

@@ -59,10 +59,11 @@ else {
   test("a dump has all timers of its beginning, however many checkpoints come before it reads", async () => {
     const store = { url: server.url, schema: "dumped", lease: "1h" };
     const kron = make({ dataDir: undefined, store });
+    kron.task("mail", () => undefined);
     await kron.start();
     const snapshots: OpenSnapshot[] = [];
     for (const id of ["a", "b", "c"]) {
-      await kron.schedule(id, { after: "1h", task: "mail" });
+      await (await kron.enqueue("mail", id, { id })).finished();
       snapshots.push((await Promise.all([server.openSnapshot(), kron.checkpoint()]))[0]);
     }
     await kron.shutdown();
@@ -76,6 +77,7 @@ else {
         (await restored.list()).map(({ id }) => id),
         ["a", "b", "c"].slice(0, at + 1),
       );
+      equal((await restored.search()).items.map(({ payload }) => payload).reverse(), ["a", "b", "c"].slice(0, at + 1));
       await restored.shutdown();
     }
   });

@@ -1,0 +1,133 @@
+/**
+ * What kept runs cost: space on the disk, the time and memory of a start, and searches. The runs are real jobs of 20 tasks over 29 days of a
+ * virtual clock, with a payload of some 200 bytes and the tag of one of 50,000 customers; 1 % die. A new process measures.
+ *
+ * `node dist/bench/kept-runs.js [runs …]`, default 1,000,000 and 10,000,000. The second needs 2 GB in the folder for temporary files.
+ */
+
+import { execFileSync } from "node:child_process";
+import { mkdtempSync, readdirSync, rmSync, statSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { monitorEventLoopDelay } from "node:perf_hooks";
+import { fileURLToPath } from "node:url";
+import { Kron, type SearchQuery } from "../src/index.ts";
+import { VirtualClock } from "../src/testing.ts";
+import { median, printTable, quantile, show } from "./support/figures.ts";
+
+const dayMs = 86_400_000;
+const spanMs = 29 * dayMs;
+const jobsAtOnce = 1_000;
+const customers = 50_000;
+const looks = 200;
+const words = "order invoice refund welcome reminder shipped delayed account password receipt".split(" ");
+const silent = (): void => undefined;
+const options = { history: { size: 2 ** 34 }, logger: { debug: silent, info: silent, warn: silent, error: silent } };
+
+/** What the measuring process prints. */
+interface Measured {
+  readonly startMs: number;
+  readonly memoryBytes: number;
+  /** By question: the milliseconds of each look. */
+  readonly searches: Readonly<Record<string, number[]>>;
+  readonly longestPauseMs: number;
+}
+
+function draw(below: number): number {
+  return Math.floor(Math.random() * below);
+}
+
+function jobOf(number: number) {
+  const customer = draw(customers);
+  const text = Array.from({ length: 12 }, () => words[draw(words.length)]).join(" ");
+  const payload = { customer, to: `user${customer}@example.org`, order: draw(1e9), text, fails: draw(100) === 0 };
+  return { id: `job-${number}`, task: `task-${draw(20)}`, tags: [`customer:${customer}`], payload };
+}
+
+async function fill(dataDir: string, runs: number): Promise<void> {
+  const clock = new VirtualClock(Date.now() - spanMs);
+  const kron = new Kron({ ...options, dataDir, clock, durability: "everysec", concurrency: jobsAtOnce });
+  for (let task = 0; task < 20; task++) {
+    kron.task<{ fails: boolean }>(`task-${task}`, { retry: false }, ({ payload }) => {
+      if (payload.fails) throw new Error("The mail server refused the address");
+    });
+  }
+  await kron.start();
+  for (let done = 0; done < runs; done += jobsAtOnce) {
+    await kron.enqueue(Array.from({ length: Math.min(jobsAtOnce, runs - done) }, (_, at) => jobOf(done + at)));
+    await clock.advance(Math.floor((spanMs * Math.min(jobsAtOnce, runs - done)) / runs));
+  }
+  await kron.shutdown();
+}
+
+async function measure(dataDir: string, runs: number): Promise<Measured> {
+  const beganMs = performance.now();
+  const kron = new Kron({ ...options, dataDir });
+  await kron.start();
+  const startMs = performance.now() - beganMs;
+  const questions: Readonly<Record<string, () => SearchQuery>> = {
+    "failures of the last day": () => ({ outcome: "DEAD", since: "24h" }),
+    "a tag": () => ({ tags: [`customer:${draw(customers)}`] }),
+    "an id": () => ({ id: `job-${draw(runs)}` }),
+  };
+  const pauses = monitorEventLoopDelay({ resolution: 1 });
+  pauses.enable();
+  const searches: Record<string, number[]> = {};
+  for (const [name, query] of Object.entries(questions)) {
+    const tooksMs: number[] = [];
+    let found = 0;
+    while (tooksMs.length < looks) {
+      const askedMs = performance.now();
+      found += (await kron.search({ ...query(), limit: 100 })).items.length;
+      tooksMs.push(performance.now() - askedMs);
+      await new Promise((resolve) => setTimeout(resolve, 1));
+    }
+    if (found === 0) throw new Error(`Expected to find ${name}`);
+    searches[name] = tooksMs;
+  }
+  pauses.disable();
+  // Buffers are freed after a collection.
+  for (let left = 3; left > 0; left--) await new Promise((resolve) => setTimeout(resolve, 50, globalThis.gc?.()));
+  const { heapUsed, arrayBuffers } = process.memoryUsage();
+  await kron.shutdown();
+  return { startMs, memoryBytes: heapUsed + arrayBuffers, searches, longestPauseMs: pauses.max / 1e6 };
+}
+
+function bytesIn(directory: string): number {
+  const sizes = readdirSync(directory, { recursive: true }).map((name) => statSync(join(directory, String(name))).size);
+  return sizes.reduce((sum, size) => sum + size, 0);
+}
+
+async function report(counts: readonly number[]): Promise<void> {
+  const costs: string[][] = [];
+  const searches: string[][] = [];
+  for (const runs of counts) {
+    const directory = mkdtempSync(join(tmpdir(), "kron-bench-"));
+    try {
+      const dataDir = join(directory, "data");
+      await fill(dataDir, runs);
+      const [historyBytes, allBytes] = [bytesIn(join(dataDir, "history")), bytesIn(dataDir)];
+      const args = ["--expose-gc", fileURLToPath(import.meta.url), "measure", dataDir, String(runs)];
+      const measured = JSON.parse(execFileSync(process.execPath, args, { encoding: "utf8" })) as Measured;
+      const { startMs, memoryBytes, longestPauseMs } = measured;
+      const figures = [runs, historyBytes / 1e6, historyBytes / runs, allBytes / 1e6, startMs, memoryBytes / 1e6];
+      costs.push([...figures, longestPauseMs].map((figure) => show(figure)));
+      for (const [name, tooksMs] of Object.entries(measured.searches)) {
+        searches.push([
+          show(runs),
+          name,
+          ...[tooksMs[0] ?? 0, median(tooksMs), quantile(tooksMs, 0.99)].map((ms) => show(ms, 1)),
+        ]);
+      }
+    } finally {
+      rmSync(directory, { recursive: true });
+    }
+  }
+  const columns = ["runs", "history MB", "bytes a run", "directory MB", "start ms", "memory MB", "longest pause ms"];
+  printTable("Kept runs; memory and pauses are those of the searching process", columns, costs);
+  printTable("A page of up to 100", ["runs", "search for", "first ms", "p50 ms", "p99 ms"], searches);
+}
+
+const [first, dataDir = "", runs] = process.argv.slice(2);
+if (first === "measure") console.log(JSON.stringify(await measure(dataDir, Number(runs))));
+else await report(first === undefined ? [1_000_000, 10_000_000] : process.argv.slice(2).map(Number));

@@ -1,0 +1,84 @@
+import { equal, is, ok } from "uvu/assert";
+import type { HistoryFilter } from "../../src/core/history.ts";
+import { everyRow } from "../../src/core/state/retention.ts";
+import { examineHistory } from "../../src/history/examine-history.ts";
+import { History } from "../../src/history/history.ts";
+import { HistoryWriter } from "../../src/history/history-writer.ts";
+import { HistoryTable, storedCounts } from "../../src/postgres/history-table.ts";
+import type { Space } from "../../src/postgres/space.ts";
+import { HistoryLab, known, readAll } from "../history/history-lab.ts";
+import { PostgresServer, postgresMissing } from "../support/postgres-server.ts";
+import { suite } from "../support/suite.ts";
+import { freshSpace } from "./spaces.ts";
+
+const test = suite("history in PostgreSQL");
+let server: PostgresServer;
+
+/** An owner of a space. All owners make the same rows, as they would from the same log. */
+async function own(space: Space, ended?: number, retention = everyRow) {
+  const { epoch = 0 } = (await space.take(ended)) ?? {};
+  const lab = new HistoryLab();
+  const archive = new HistoryTable(space, epoch);
+  const history = new History({ state: lab.state, archive, retention, clock: lab.clock });
+  const writer = new HistoryWriter(history, () => undefined);
+  /** Makes blocks with this many jobs each. */
+  const write = async (blocks: number, jobs: number): Promise<void> => {
+    for (let left = blocks * jobs; left > 0; left--) {
+      const i = lab.rows.length;
+      lab.atMs += 1_000;
+      lab.job(`job-${i}`, { task: `task-${i % 3}`, tags: [`customer:${i % 40}`], isDead: i % 25 === 0 });
+      if (left % jobs !== 1) continue;
+      writer.cut();
+      await writer.flush(lab.state.historyCount);
+    }
+  };
+  return { epoch, lab, archive, history, writer, write };
+}
+
+if (postgresMissing !== undefined) test.skip("all", postgresMissing);
+else {
+  test.before(async () => {
+    server = await PostgresServer.start("fsync=off");
+  });
+
+  test.after(() => server.remove());
+
+  test("a search finds each row once, although two owners have ended blocks at different rows", async () => {
+    const space = await freshSpace(server);
+    const first = await own(space);
+    await first.write(10, 10);
+    const { lab, history, archive, write } = await own(space, first.epoch);
+    await write(20, 7);
+    await first.write(10, 10);
+    is((await storedCounts(space)).get("jobs"), 140, "a former owner adds nothing");
+    const { rows } = lab;
+    const cases: readonly (readonly [HistoryFilter, typeof rows])[] = [
+      [{}, rows],
+      [{ timerId: "job-99" }, rows.slice(99, 100)],
+      [{ run: rows[5]?.run }, rows.slice(5, 6)],
+      [{ tags: ["customer:3"], task: "task-0" }, rows.filter(({ n }) => n % 120 === 4)],
+      [{ outcomes: ["DEAD"], above: 1 }, rows.filter(({ n }) => n % 25 === 1 && n > 1)],
+      [{ sinceMs: rows[30]?.finishedAtMs, beforeMs: Number.POSITIVE_INFINITY, below: 104 }, rows.slice(30, 103)],
+    ];
+    for (const [filter, wanted] of cases) equal(known(await readAll(history, filter)), wanted, JSON.stringify(filter));
+    equal(
+      (await examineHistory(archive, 140)).kept.map((kept) => kept.rows),
+      [6, 134],
+    );
+    await space.database.close();
+  });
+
+  test("old blocks are deleted, and counted", async () => {
+    const space = await freshSpace(server);
+    const { lab, history, archive, writer, write } = await own(space, undefined, { ...everyRow, ageMs: 50_000 });
+    await write(10, 10);
+    await writer.dropOld(lab.atMs);
+    equal(known(await readAll(history)), lab.rows.slice(49));
+    const { dropped, missingRows } = await examineHistory(archive, 100);
+    equal([dropped.map(({ series, rows }) => `${series} ${rows}`), missingRows], [["dead 2", "jobs 38"], 0]);
+    ok(history.droppedThrough.jobs === 40);
+    await space.database.close();
+  });
+}
+
+test.run();
