@@ -3,7 +3,7 @@
  * occurrences of a timer have the jitter of its next one.
  *
  * The cost does not grow with the number of occurrences: a short interval is counted as a rate, and cron timers with the same definition
- * and due time are computed once.
+ * that are due in the same step are computed once.
  */
 
 import { Status } from "../core/outcome.ts";
@@ -42,7 +42,7 @@ export class DueCounts {
   readonly #sums: Float64Array;
   /** Runs a step that begin with each step, and continue in all later ones. */
   readonly #rates: Float64Array;
-  readonly #crons = new Map<string, SameCron>();
+  readonly #crons = new Map<number, SameCron>();
 
   constructor(engine: Engine, steps: ForecastSteps) {
     this.#engine = engine;
@@ -64,10 +64,12 @@ export class DueCounts {
     if (schedule.kind === "every") this.#addInterval(dueMs + jitter, periodOf(data, slot, schedule.everyMs));
     else if (schedule.kind !== "cron") this.#note(dueMs + jitter, dueMs + jitter >= this.#firstMs ? 1 : 0);
     else {
-      const key = `${data.timers.definition.get(slot)} ${dueMs} ${this.#stepOf(dueMs + jitter)}`;
+      const key =
+        data.timers.definition.get(slot) * (this.#steps.steps + 1) + Math.max(-1, this.#stepOf(dueMs + jitter));
       const same = this.#crons.get(key) ?? { recurrence: recurrences.of(data, slot), dueMs, jitter, count: 0 };
       same.count += 1;
-      if (this.#crons.size < sharedMax || same.count > 1) this.#crons.set(key, same);
+      if (same.count > 1) return;
+      if (this.#crons.size < sharedMax) this.#crons.set(key, same);
       else this.#addCron(same);
     }
   }

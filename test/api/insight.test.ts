@@ -4,6 +4,7 @@ import * as assert from "uvu/assert";
 import { carryOut } from "../../src/api/implementations.ts";
 import type { FailureGroup, StepCounts } from "../../src/api/insight/answers.ts";
 import type { InsightName } from "../../src/api/insight/insight.ts";
+import { Prefixes } from "../../src/api/insight/prefixes.ts";
 import { FollowedSum } from "../../src/api/insight/sums.ts";
 import type { AnswerOf, InputOf } from "../../src/api/operations.ts";
 import type { FinishedRun, HistorySource } from "../../src/core/history.ts";
@@ -307,6 +308,26 @@ test("the table has failed timers first, groups, filters and pages", async () =>
   assert.equal([await idsOf({ show: "paused" }), await idsOf({ match: "W-19" })], [["renew-3"], ["renew-19"]]);
 });
 
+test("prefixes are found within a tenant, whatever its name has", () => {
+  const prefixOf = (tenant: string | null, id: string): string | undefined => {
+    const prefixes = new Prefixes(tenant);
+    prefixes.readText(id);
+    prefixes.count();
+    return prefixes.found()?.text;
+  };
+  const names = ["a:b:1", "größe/1:2", "daily-report-17", "report17", "-1", "a1-2", "plain"];
+  const expected = ["a:", "größe/", "daily-report-", undefined, undefined, undefined, undefined];
+  assert.equal(
+    names.map((name) => prefixOf(null, name)),
+    expected,
+  );
+  assert.equal(
+    names.map((name) => prefixOf("t:1", `t:1\u241f${name}`)),
+    expected,
+  );
+  assert.equal([prefixOf(null, "t:1\u241fa:b"), prefixOf("t:", "t:1\u241fa:b")], [undefined, undefined]);
+});
+
 test("a run is explained with what came before and after it", async () => {
   const shop = new Shop();
   await shop.add("import", { cron: "0 2 * * *", payload: { mode: "full" } });
@@ -357,7 +378,7 @@ test("a sum reads a long history in several requests, newest first, and each row
   const seen: number[] = [];
   const followed = new FollowedSum({ add: ({ n }: FinishedRun) => void seen.push(n) }, {});
   const catchUp = (): Promise<boolean> => followed.catchUp({ history: history as unknown as HistorySource });
-  assert.equal([await catchUp(), seen.length, seen[0]], [false, 20_000, 50_000]);
+  assert.equal([await catchUp(), seen.length, seen[0]], [false, 10_000, 50_000]);
   history.count += 7;
   assert.equal(await Promise.all([catchUp(), catchUp()]), [false, true]);
   assert.equal([seen.length, new Set(seen).size], [50_007, 50_007]);

@@ -232,7 +232,7 @@ export interface TimelineRow extends Subject {
   readonly timerCount: number;
   readonly runCount: number;
   readonly needsSomebody: boolean;
-  /** The first tag of one of its timers. */
+  /** The first tag without a colon of one of its timers. */
   readonly tag?: string | undefined;
   readonly counts: StepCounts;
   /** Of one timer with at most 200 runs in the picture: all of them, the oldest first. Of other rows: only those that run now, at most 10. */

@@ -35,7 +35,7 @@ export async function explainRun(
   // The state changes while the history is read.
   const now = live && {
     run: viewRun(engine, live),
-    subject: subjects.ofSlot(data, live.slot),
+    subject: subjects.ofSlot(live.slot),
     payload: givenPayload(live.payload ?? data.timers.payload(live.slot)),
   };
   const row = now === undefined ? await newestRun(history, { timerId: id, run: wanted }) : undefined;

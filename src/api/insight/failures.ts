@@ -18,6 +18,7 @@ import { countIn, dayMs, entryOf, FollowedSum, hourMs, kept, median, minuteMs, r
 
 const comparedDays = 7;
 const usualDaysMin = 5;
+const comparedMessagesMax = 8;
 const chartParts = 28;
 const groupsMax = 1_000;
 const subjectsMax = 200;
@@ -41,8 +42,8 @@ interface Group {
   readonly byHour: Map<number, number>;
   readonly tallies: Map<string, Tally>;
   firstAtMs: number;
-  readonly message: string;
-  hasOtherMessages: boolean;
+  /** Some of its messages, to find what differs between them. */
+  readonly messages: Set<string>;
 }
 
 /** The latest failure of a timer or job. */
@@ -87,8 +88,7 @@ class FailureSum implements Sum {
         byHour: new Map(),
         tallies: new Map(),
         firstAtMs: atMs,
-        message,
-        hasOtherMessages: false,
+        messages: new Set<string>(),
       };
     });
     countIn(group.byHour, roundedDown(atMs, hourMs));
@@ -96,7 +96,7 @@ class FailureSum implements Sum {
     const isRecent = atMs >= this.#detailsFromMs;
     // A timer that runs once a week is still failed after some days.
     if (!isRecent && row.isOneShot) return;
-    group.hasOtherMessages ||= message !== group.message;
+    if (group.messages.size < comparedMessagesMax) group.messages.add(cutText(message, shown.messageChars));
     const name = this.#subjects.nameOf(timerId);
     const run = {
       timerId: name,
@@ -223,7 +223,7 @@ function viewOf(
   subjects.sort((a, b) => Math.sign(b.openCount) - Math.sign(a.openCount) || b.last.atMs - a.last.atMs);
   return {
     key: group.key,
-    parts: group.hasOtherMessages ? partsOf(latest.message) : [latest.message],
+    parts: differingParts(latest.message, [...group.messages]),
     errorName: group.errorName,
     count: subjects.reduce((sum, { count }) => sum + count, 0),
     firstAtMs: Math.min(...subjects.map(({ firstAtMs }) => firstAtMs)),
@@ -252,6 +252,17 @@ function isAsOnOtherDays({ key, byHour }: Group, lastDayCount: number, toMs: num
   }
   const isDaily = key !== "others" && days.filter((count) => count > 0).length >= usualDaysMin;
   return isDaily && lastDayCount <= 2 * (median(days) as number);
+}
+
+/** The first line of a message, as `FailureGroup.parts`. */
+function differingParts(message: string, messages: readonly string[]): string[] {
+  const compared = messages.map(partsOf);
+  const parts = [""];
+  for (const [at, part] of partsOf(message).entries()) {
+    if (at % 2 === 1 && compared.some((other) => other[at] !== part)) parts.push(part, "");
+    else parts[parts.length - 1] += part;
+  }
+  return parts;
 }
 
 /** The first line of a message, cut at the places where its pattern has `…`. */

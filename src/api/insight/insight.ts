@@ -6,7 +6,7 @@ import { explainRun } from "./explain-run.ts";
 import { failureList, lastPeriod } from "./failures.ts";
 import { overview } from "./overview.ts";
 import { isLive, processList, type Watched } from "./processes.ts";
-import { subjectsOf, walkTenant } from "./subjects.ts";
+import { Subjects, walkAll } from "./subjects.ts";
 import { dayMs, walked } from "./sums.ts";
 import { timeline } from "./timeline.ts";
 import { timerTable } from "./timer-table.ts";
@@ -26,12 +26,12 @@ export type InsightName =
 export const insights: {
   readonly [Name in InsightName]: (watched: Watched, input: InputOf<Name>) => Promise<OutputOf<Name>>;
 } = {
-  overview: async (watched, input) => overview(watched, await subjectsOf(watched, tenantIn(input))),
-  timeline: async (watched, input) => timeline(watched, await subjectsOf(watched, tenantIn(input)), input),
-  "timer.table": async (watched, input) => timerTable(watched, await subjectsOf(watched, tenantIn(input)), input),
+  overview: async (watched, input) => overview(watched, await Subjects.of(watched, tenantIn(input))),
+  timeline: async (watched, input) => timeline(watched, await Subjects.of(watched, tenantIn(input)), input),
+  "timer.table": async (watched, input) => timerTable(watched, await Subjects.of(watched, tenantIn(input)), input),
   "failure.list": async (watched, input) =>
-    failureList(watched, await subjectsOf(watched, tenantIn(input)), lastPeriod(watched, input.spanMs ?? dayMs)),
-  "run.explain": async (watched, input) => explainRun(watched, await subjectsOf(watched, tenantOf(input.id)), input),
+    failureList(watched, await Subjects.of(watched, tenantIn(input)), lastPeriod(watched, input.spanMs ?? dayMs)),
+  "run.explain": async (watched, input) => explainRun(watched, await Subjects.of(watched, tenantOf(input.id)), input),
   "process.list": (watched, input) => processList(watched, tenantIn(input)),
   "tenant.list": listTenants,
   async pulse(watched, input) {
@@ -56,7 +56,7 @@ function listTenants(watched: Watched): Promise<readonly string[]> {
   const { timers } = watched.engine.data;
   return walked(watched.engine, ["tenants"], async () => {
     const tenants = new Set<string>();
-    await walkTenant(watched, undefined, (slot) => {
+    await walkAll(watched, (slot) => {
       const tenant = timers.tenantOf(slot);
       if (tenant !== null && tenants.size < tenantsMax) tenants.add(tenant);
     });

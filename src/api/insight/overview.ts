@@ -14,7 +14,7 @@ import type { Lateness } from "../results.ts";
 import type { CronTimer, Need, Overview, ProcessRow, RunningSubject, Subject } from "./answers.ts";
 import { failureList, lastPeriod, needsSomebody } from "./failures.ts";
 import { isLive, processesOf, type Watched } from "./processes.ts";
-import { isAlive, isFailed, keyOf, others, type Subjects, taskOfJob, walkTenant } from "./subjects.ts";
+import { isAlive, isFailed, keyOf, others, type Subjects } from "./subjects.ts";
 import { dayMs, entryOf, FollowedSum, hourMs, kept, minuteMs, roundedDown, type Sum, walked } from "./sums.ts";
 import { lastRunsOf, usualOf } from "./timer-table.ts";
 
@@ -104,10 +104,10 @@ class Survey {
     this.#isStopped = !isLive(watched) || this.#state.pauses.of(subjects.tenant) !== undefined;
   }
 
-  visit(slot: number): void {
+  visit(slot: number, shared: Subject | undefined): void {
     const state = this.#state;
     const { timers } = state;
-    const isJob = taskOfJob(state, slot) !== undefined;
+    const isJob = shared?.kind === "task";
     const isBad = isFailed(state, slot);
     this.recordCount += 1;
     const scheduledAtMs = timers.lastScheduledAtMs.get(slot);
@@ -121,12 +121,12 @@ class Survey {
     const sinceMs = this.#isStopped ? undefined : waitingSince(state, slot, this.atMs - lateMsMin);
     if (sinceMs !== undefined) this.#note(this.waiting, slot, sinceMs);
     if (!isJob && (isBad || sinceMs !== undefined)) this.troubledCount += 1;
-    for (const run of timers.runningRuns.get(slot) === 0 ? [] : state.runs.ofSlot(slot)) {
+    for (const run of state.runs.ofSlot(slot)) {
       if (run.state !== "running") continue;
       this.runningCount += 1;
       this.#note(this.running, slot, run.startedAtMs);
     }
-    this.#noteNext(slot);
+    this.#noteNext(slot, shared ?? others);
   }
 
   crowd(): Overview["crowd"] {
@@ -137,7 +137,7 @@ class Survey {
     return count < crowdMin ? undefined : { atMs, count, prefix: kind === "prefix" ? id : undefined };
   }
 
-  #noteNext(slot: number): void {
+  #noteNext(slot: number, subject: Subject): void {
     const state = this.#state;
     const dueMs = nextDueMs(state, slot);
     if (dueMs === undefined) return;
@@ -153,14 +153,11 @@ class Survey {
     // Timers that run every few minutes are always due soon. That is their pace, and no crowd.
     if (count === undefined || (schedule.kind === "every" && schedule.everyMs < hourMs)) return;
     this.#minutes[minute] = count + 1;
-    const common = this.#minuteSubjects[minute];
-    if (count > 0 && common === others) return;
-    const subject = this.#subjects.ofSlot(state, slot);
-    this.#minuteSubjects[minute] = count === 0 || subject === common ? subject : others;
+    this.#minuteSubjects[minute] = count === 0 || subject === this.#minuteSubjects[minute] ? subject : others;
   }
 
   #note(list: Map<string, Some>, slot: number, atMs: number): void {
-    const own = this.#subjects.ofSlot(this.#state, slot);
+    const own = this.#subjects.ofSlot(slot);
     const subject = list.size < subjectsMax || list.has(keyOf(own)) ? own : others;
     const some = entryOf(list, keyOf(subject), () => ({ subject, count: 0, atMs: Number.POSITIVE_INFINITY, id: "" }));
     some.count += 1;
@@ -171,7 +168,7 @@ class Survey {
 function surveyOf(watched: Watched, subjects: Subjects): Promise<Survey> {
   return walked(watched.engine, ["survey", subjects.tenant], async () => {
     const survey = new Survey(watched, subjects);
-    await walkTenant(watched, subjects.tenant, (slot) => survey.visit(slot));
+    await subjects.walk(watched, (slot, shared) => survey.visit(slot, shared));
     return survey;
   });
 }

@@ -1,21 +1,22 @@
 /** Decides under which `Subject` a timer or a run is counted, so that a million timers fit on a screen. */
 
 import type { FinishedRun } from "../../core/history.ts";
-import { type Tenant, tenantOf, tenantSeparator } from "../../core/ids.ts";
+import { lookupId, type Tenant } from "../../core/ids.ts";
 import { isDone, outcomeCode, Status } from "../../core/outcome.ts";
 import { isOneShot } from "../../core/recurrence.ts";
 import type { State } from "../../core/state/state.ts";
 import { systemClock } from "../../system/system.ts";
 import { type Asked, walkTimers } from "../reads.ts";
 import type { Subject } from "./answers.ts";
-import { countIn, walked } from "./sums.ts";
+import { type Prefix, Prefixes } from "./prefixes.ts";
+import { walked } from "./sums.ts";
 
 /** From this many timers on, those with the same prefix are one subject. */
 const sharedFrom = 20;
-const prefixesMax = 10_000;
+/** Notifications have it, and always share a subject. */
+const ownPrefix = "kron:";
 const sharedMax = 100;
-/** A prefix ends with the first colon or slash. Without one, it is the words before a number: `report-` of `report-17`. */
-const prefixPattern = /^[^:/]+[:/]|^\D+[-_.#](?=\d)/;
+const tasksMax = 10_000;
 
 /** The subject of all that finds no room. */
 export const others: Subject = { kind: "others", id: "" };
@@ -25,101 +26,88 @@ export function keyOf({ kind, id }: Subject): string {
   return `${kind} ${id}`;
 }
 
-/** The subjects of one tenant. */
+/** The subjects of one tenant. A task or a prefix is the same object each time. */
 export class Subjects {
   readonly tenant: Tenant;
   /** The prefixes that many timers have, in order. */
-  readonly prefixes: readonly string[];
-  readonly #byPrefix: ReadonlyMap<string, Subject>;
+  prefixes: readonly string[] = [];
+  readonly #state: State;
+  readonly #known: Prefixes;
+  readonly #nameAt: number;
   readonly #byTask = new Map<string, Subject>();
-  /** Neighbours mostly have the same prefix. */
-  #last: Subject | undefined;
 
-  constructor(tenant: Tenant, prefixes: readonly string[]) {
+  private constructor(state: State, tenant: Tenant) {
     this.tenant = tenant;
-    this.prefixes = prefixes;
-    this.#byPrefix = new Map(prefixes.map((id) => [id, { kind: "prefix", id }]));
+    this.#state = state;
+    this.#known = new Prefixes(tenant);
+    this.#nameAt = (lookupId(tenant, "") as string).length;
+  }
+
+  /** Finds the subjects of a tenant. */
+  static of(asked: Asked, tenant: Tenant): Promise<Subjects> {
+    const { data } = asked.engine;
+    return walked(asked.engine, ["subjects", tenant], async () => {
+      const subjects = new Subjects(data, tenant);
+      const known = subjects.#known;
+      await walkAll(asked, (slot) => {
+        if (taskOfJob(data, slot) === undefined && known.read(data.timers.ids, slot)) known.count();
+      });
+      const shared = known.all
+        .filter(({ count, text }) => count >= sharedFrom || text === ownPrefix)
+        .sort((a, b) => b.count - a.count);
+      for (const prefix of shared.slice(0, sharedMax)) prefix.subject = { kind: "prefix", id: prefix.text };
+      subjects.prefixes = shared.flatMap(({ subject }) => subject?.id ?? []).sort();
+      return subjects;
+    });
   }
 
   /** The name of a timer of this tenant, from its id in the log. */
   nameOf(id: string): string {
-    return this.tenant === null ? id : id.slice(this.tenant.length + tenantSeparator.length);
+    return id.slice(this.#nameAt);
   }
 
-  /** The subject of a timer. A task or a prefix is the same object each time. */
-  ofSlot(state: State, slot: number): Subject {
-    const task = taskOfJob(state, slot);
-    return task === undefined ? this.#ofName(this.nameOf(state.timers.idOf(slot) ?? "")) : this.#ofTask(task);
+  /** Calls `visit` for each timer of this tenant, in time slices. `shared` is its subject, unless the timer is a subject of its own. */
+  walk(asked: Asked, visit: (slot: number, shared: Subject | undefined) => void): Promise<unknown> {
+    return walkAll(asked, (slot) => {
+      if (this.#known.read(this.#state.timers.ids, slot)) visit(slot, this.#shared(taskOfJob(this.#state, slot)));
+    });
+  }
+
+  /** The subject of a timer that shares none. */
+  ofTimer(slot: number): Subject {
+    return { kind: "timer", id: this.nameOf(this.#state.timers.idOf(slot) ?? "") };
+  }
+
+  ofSlot(slot: number): Subject {
+    this.#known.read(this.#state.timers.ids, slot);
+    return this.#shared(taskOfJob(this.#state, slot)) ?? this.ofTimer(slot);
   }
 
   ofRow(row: Pick<FinishedRun, "timerId" | "task" | "isOneShot">): Subject {
     const task = row.isOneShot ? row.task : undefined;
-    return task === undefined ? this.#ofName(this.nameOf(row.timerId)) : this.#ofTask(task);
+    if (task === undefined) this.#known.readText(row.timerId);
+    return this.#shared(task) ?? { kind: "timer", id: this.nameOf(row.timerId) };
   }
 
-  #ofTask(id: string): Subject {
-    const subject = this.#byTask.get(id) ?? { kind: "task", id };
-    if (this.#byTask.size < prefixesMax) this.#byTask.set(id, subject);
+  /** The subject of a task, or else of the id that was read last. */
+  #shared(task: string | undefined): Prefix["subject"] {
+    if (task === undefined) return this.#known.found()?.subject;
+    let subject = this.#byTask.get(task);
+    if (subject === undefined) {
+      subject = { kind: "task", id: task };
+      if (this.#byTask.size < tasksMax) this.#byTask.set(task, subject);
+    }
     return subject;
   }
-
-  #ofName(name: string): Subject {
-    if (this.#last === undefined || !hasPrefix(name, this.#last.id)) {
-      this.#last = this.prefixes.length === 0 ? undefined : this.#byPrefix.get(prefixOf(name));
-    }
-    return this.#last ?? { kind: "timer", id: name };
-  }
 }
 
-/** Finds the subjects of a tenant. */
-export function subjectsOf(asked: Asked, tenant: Tenant): Promise<Subjects> {
-  const { data } = asked.engine;
-  return walked(asked.engine, ["subjects", tenant], async () => {
-    const none = new Subjects(tenant, []);
-    const counts = new Map<string, number>();
-    let prefix = "";
-    await walkTenant(asked, undefined, (slot) => {
-      if (taskOfJob(data, slot) !== undefined) return;
-      const id = data.timers.idOf(slot) ?? "";
-      if (tenantOf(id) !== tenant) return;
-      const name = none.nameOf(id);
-      if (!hasPrefix(name, prefix)) prefix = prefixOf(name);
-      if (prefix !== "" && (counts.size < prefixesMax || counts.has(prefix))) countIn(counts, prefix);
-    });
-    const shared = [...counts].filter(([, count]) => count >= sharedFrom).sort(([, a], [, b]) => b - a);
-    return new Subjects(
-      tenant,
-      shared
-        .slice(0, sharedMax)
-        .map(([id]) => id)
-        .sort(),
-    );
-  });
-}
-
-function prefixOf(name: string): string {
-  return prefixPattern.exec(name)?.[0] ?? "";
-}
-
-/** A quick check that `prefixOf` would give `prefix`. It may say no wrongly. */
-function hasPrefix(name: string, prefix: string): boolean {
-  return prefix.endsWith(":") && name.startsWith(prefix);
-}
-
-/** Calls `visit` with the slot of each timer of a tenant, in time slices; with undefined, of all tenants. */
-export async function walkTenant(
-  { engine }: Asked,
-  tenant: Tenant | undefined,
-  visit: (slot: number) => void,
-): Promise<void> {
-  const { timers } = engine.data;
-  await walkTimers({ engine, realClock: systemClock() }, (slot) => {
-    if (tenant === undefined || timers.tenantOf(slot) === tenant) visit(slot);
-  });
+/** Calls `visit` with the slot of each timer, in time slices. */
+export function walkAll({ engine }: Asked, visit: (slot: number) => void): Promise<unknown> {
+  return walkTimers({ engine, realClock: systemClock() }, visit);
 }
 
 /** The task of a job; undefined for other timers. */
-export function taskOfJob(state: State, slot: number): string | undefined {
+function taskOfJob(state: State, slot: number): string | undefined {
   const definition = state.definitionOf(slot);
   return definition.target.kind === "task" && isOneShot(definition) ? definition.target.task : undefined;
 }

@@ -17,13 +17,13 @@ export interface Sum {
   add(row: FinishedRun): void;
 }
 
-/** One request reads at most about this many rows for a sum. A row with an error counts ten times, as reading it takes longer. */
-const rowsMax = 200_000;
+/** The first request reads about this many rows for a sum, and each later one three times as many. A row with an error counts ten times, as reading it takes longer. */
+const rowsMax = 100_000;
 const keptMax = 32;
 const keptMs = 300_000;
-/** From this many timers on, an answer is used again for `reuseFactor` times as long as it took. So screens take a tenth of the time. */
+/** From this many timers on, an answer is used again for `reuseFactor` times as long as it took. So a walk takes 5 % of the time. */
 const timersMany = 20_000;
-const reuseFactor = 10;
+const reuseFactor = 20;
 
 const clock = systemClock();
 const keptOf = new WeakMap<Engine, Map<string, { readonly value: unknown; readonly cancel: CancelWait }>>();
@@ -84,9 +84,9 @@ export class FollowedSum<Own extends Sum> {
 
   async #read(history: Asked["history"]): Promise<boolean> {
     const slices = new TimeSlice(clock);
+    let left = this.#count === 0 ? rowsMax : 3 * rowsMax;
     if (history.count > this.#count) this.#gaps.push({ above: this.#count, below: history.count + 1 });
     this.#count = history.count;
-    let left = rowsMax;
     for (let gap = this.#gaps.at(-1); gap !== undefined; gap = this.#gaps.at(-1)) {
       for await (const { rows, below } of history.read({ ...this.#filter, ...gap })) {
         for (const row of rows) {

@@ -19,13 +19,14 @@ import type { Mark, StepCounts, Subject, TimelineRow, TimelineView } from "./ans
 import { errorOf, failureList, lastPeriod, needsSomebody } from "./failures.ts";
 import { isMissedByFault, lateMsMin, waitingSince } from "./overview.ts";
 import { isLive, offTimes, startsOf, type Watched } from "./processes.ts";
-import { isAlive, keyOf, others, type Subjects, walkTenant } from "./subjects.ts";
+import { isAlive, keyOf, others, type Subjects } from "./subjects.ts";
 import { countIn, dayMs, entryOf, FollowedSum, kept, median, roundedDown, type Sum, walked } from "./sums.ts";
 
 const timerRowsMax = 120;
 const rowsMax = 199;
 const marksMax = 200;
 const runningMarksMax = 10;
+const sharedMax = 10_000;
 const errorsMax = 50;
 const startsMax = 50;
 
@@ -48,6 +49,7 @@ class PastRow {
 
 class PastSum implements Sum {
   readonly rows = new Map<string, PastRow>();
+  /** Spares the key for each of a million timers. */
   readonly #shared = new Map<Subject, PastRow>();
   readonly #subjects: Subjects;
   readonly #stepMs: number;
@@ -66,7 +68,8 @@ class PastSum implements Sum {
     if (this.#match !== undefined && !subject.id.toLowerCase().includes(this.#match)) return undefined;
     const hasRow = this.rows.size < (isImportant ? rowsMax : timerRowsMax) || this.rows.has(keyOf(subject));
     const row = entryOf(this.rows, keyOf(hasRow ? subject : others), () => new PastRow(hasRow ? subject : others));
-    if (subject.kind !== "timer" && this.#shared.size < 1_000) this.#shared.set(subject, row);
+    if (this.#shared.size >= sharedMax) this.#shared.clear();
+    if (subject.kind !== "timer") this.#shared.set(subject, row);
     return row;
   }
 
@@ -75,7 +78,7 @@ class PastSum implements Sum {
     const { outcome, count, scheduledAtMs } = run;
     // A pause, a change or an overlap policy has asked for these.
     if (row === undefined || (run.run === 0 && !isMissedByFault(run))) return;
-    row.tag ??= run.tags[0];
+    row.tag ??= headingOf(run.tags);
     const [fromMs, toMs] =
       run.run === 0 ? [scheduledAtMs, run.lastScheduledAtMs] : [firstStartOf(run), run.finishedAtMs];
     const step = Math.floor(fromMs / this.#stepMs);
@@ -102,6 +105,11 @@ class PastSum implements Sum {
     for (let step = Math.max(first, last - 1_000); step <= last; step++)
       countIn(counts, step, upTo(step + 1) - upTo(step));
   }
+}
+
+/** A tag such as `customer:4711` is about one timer, and no heading for a row. */
+function headingOf(tags: readonly string[]): string | undefined {
+  return tags.find((tag) => !tag.includes(":"));
 }
 
 function firstStartOf(run: FinishedRun): number {
@@ -200,12 +208,12 @@ async function presentRows(
     const due = new DueCounts(engine, { fromMs, stepMs, steps, nowMs });
     return { due, running: [], timerCount: 0, pausedCount: 0, waitingCount: 0 };
   };
-  await walkTenant(watched, subjects.tenant, (slot) => {
-    const past = isAlive(data, slot) ? sum.rowOf(subjects.ofSlot(data, slot)) : undefined;
+  await subjects.walk(watched, (slot, shared) => {
+    const past = isAlive(data, slot) ? sum.rowOf(shared ?? subjects.ofTimer(slot)) : undefined;
     if (past === undefined) return;
     const row = entryOf(rows, past, newRow);
     row.timerCount += 1;
-    if (row.timerCount === 1) row.tag = data.tagsOf(slot)[0];
+    if (row.timerCount === 1) row.tag = headingOf(data.tagsOf(slot));
     if (timers.status.get(slot) === Status.PAUSED) row.pausedCount += 1;
     // A run that begins within a second has not waited.
     const sinceMs = waitingSince(data, slot, nowMs - 1_000);
@@ -213,7 +221,7 @@ async function presentRows(
       row.waitingCount += 1;
       row.waitingSinceMs = Math.min(sinceMs, row.waitingSinceMs ?? sinceMs);
     }
-    for (const run of timers.runningRuns.get(slot) === 0 ? [] : data.runs.ofSlot(slot)) {
+    for (const run of data.runs.ofSlot(slot)) {
       if (run.state !== "running" || row.running.length >= runningMarksMax) continue;
       const named = { timerId: subjects.nameOf(timers.idOf(slot) ?? ""), runId: formatRunId(run.id) };
       const dueAtMs = run.attempt === 1 && !run.isManual ? run.scheduledAtMs : run.startedAtMs;
@@ -270,7 +278,7 @@ function viewOf(
     runCount: Object.values(ran)
       .flat()
       .reduce((a, b) => a + b, 0),
-    tag: past.subject.kind === "others" ? undefined : tag,
+    tag: ["timer", "prefix"].includes(past.subject.kind) ? tag : undefined,
     counts: totalOf([{ ...ran, missed: listOf(past.missed), due: due?.counts ?? [] }]),
     marks: [...marks.sort((a, b) => a.fromMs - b.fromMs), ...running],
     hasAllMarks,

@@ -11,7 +11,7 @@ import { type Asked, getTimer } from "../reads.ts";
 import type { ListPosition } from "../results.ts";
 import { addToFirst, readPosition } from "../timer-window.ts";
 import type { LastRun, Subject, TableCounts, TableTimer, TimerTable } from "./answers.ts";
-import { isAlive, isFailed, type Subjects, walkTenant } from "./subjects.ts";
+import { isAlive, isFailed, type Subjects } from "./subjects.ts";
 import { entryOf, kept, median, walked } from "./sums.ts";
 
 const lastRunsMax = 20;
@@ -64,19 +64,18 @@ async function walk(asked: Asked, subjects: Subjects, input: InputOf<"timer.tabl
   const groups = new Map<Subject, Group>();
   const positions: ListPosition[] = [];
   let total = 0;
-  await walkTenant(asked, subjects.tenant, (slot) => {
+  await subjects.walk(asked, (slot, shared) => {
     const is = {
       failed: isFailed(data, slot),
       running: timers.runningRuns.get(slot) > 0,
       paused: timers.status.get(slot) === Status.PAUSED,
     };
     if (!is.failed && !isAlive(data, slot)) return;
-    const subject = subjects.ofSlot(data, slot);
     const dueMs = dueOf(data, slot);
-    if (subject.kind !== "task") addTo(counts, is);
-    if (isGrouped && subject.kind !== "timer") {
+    if (shared?.kind !== "task") addTo(counts, is);
+    if (isGrouped && shared !== undefined) {
       const { schedule } = data.definitionOf(slot);
-      const group = entryOf(groups, subject, () => ({ counts: noCounts(), nextAtMs: dueMs, schedule }));
+      const group = entryOf(groups, shared, () => ({ counts: noCounts(), nextAtMs: dueMs, schedule }));
       addTo(group.counts, is);
       group.nextAtMs = Math.min(group.nextAtMs, dueMs);
       if (
@@ -90,11 +89,14 @@ async function walk(asked: Asked, subjects: Subjects, input: InputOf<"timer.tabl
     if ((show !== undefined && !is[show]) || (task !== undefined && asked.engine.scheduler.tasks.taskOf(slot) !== task))
       return;
     // Jobs have a list for each task. Here they come only if they are asked for.
-    if (subject.kind === "task" && match === undefined && task === undefined) return;
-    const name = subject.kind === "timer" ? subject.id : subjects.nameOf(timers.idOf(slot) ?? "");
-    if (match !== undefined && !name.toLowerCase().includes(match)) return;
+    if (shared?.kind === "task" && match === undefined && task === undefined) return;
+    const nameOf = (): string => subjects.nameOf(timers.idOf(slot) ?? "");
+    if (match !== undefined && !nameOf().toLowerCase().includes(match)) return;
     total += 1;
-    const position = [is.failed ? -2 : is.running ? -1 : dueMs, name] as const;
+    const key = is.failed ? -2 : is.running ? -1 : dueMs;
+    // The key alone excludes most timers. Reading the id takes longer.
+    if (key > (positions[wanted - 1]?.[0] ?? never)) return;
+    const position = [key, nameOf()] as const;
     if (after === undefined || isBefore(after, position)) addToFirst(positions, position, wanted, isBefore);
   });
   const listed =
