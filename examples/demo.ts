@@ -4,9 +4,13 @@
  * The data is in `.kron/` (or `KRON_HOME`). Ctrl-C lets the jobs that are running finish for five seconds.
  */
 
+import { existsSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
 import { styleText } from "node:util";
 import { isKronError, Kron, type RunEvent } from "../src/index.ts";
+import { watch } from "../src/kron.ts";
+import { listenOnLoopback } from "../src/ui/on-loopback.ts";
+import { openShop, playLastWeek } from "./shop.ts";
 
 type Style = Parameters<typeof styleText>[0];
 
@@ -15,7 +19,26 @@ const barCells = 24;
 let hasGreeted = false;
 let bar = "";
 
+if (!existsSync(process.env.KRON_HOME || ".kron")) {
+  console.log(`\n  ${paint("dim", "The first start plays the last week of a shop, on a virtual clock …")}`);
+  await playLastWeek();
+}
+
 const kron = new Kron();
+await openShop(kron, {
+  work: (ms, signal) => sleep(Math.min(ms, 3_000), undefined, { signal }),
+  isSupplierAway: () => false,
+});
+// This is what `kron ui --allow-changes` serves. An application uses `dashboard()` of `kron-scheduler/ui`.
+const dashboard = await listenOnLoopback({
+  port: 0,
+  name: null,
+  canChange: true,
+  logger: watch(kron).logger,
+  about: () => ({ title: "demo", source: watch(kron).source ?? null }),
+  ask: (name, input) => watch(kron).ask(name, input as never),
+  onLink: (link) => print("cyan", "·", "dashboard", `for another browser: ${link}`),
+});
 kron.on("run", (event) => void showRun(event));
 kron.on("progress", ({ timerId, fraction }) => showProgress(timerId, fraction));
 kron.on("missed", ({ timerId, count }) => print("yellow", "·", timerId, `${count} passed while nothing was running`));
@@ -51,6 +74,7 @@ for (const signal of ["SIGINT", "SIGTERM"] as const) process.once(signal, () => 
 
 async function stop(): Promise<void> {
   print("dim", "·", "kron", "stops when the runs are done, in 5 seconds at most");
+  await dashboard.close();
   await kron.shutdown({ drain: "5s" });
   print("dim", "·", "kron", "has stopped; `npm start` continues from here");
 }
@@ -60,7 +84,7 @@ function greet(): void {
   if (hasGreeted) return;
   hasGreeted = true;
   console.log(`
-  ${paint("bold", "Kron")} is running in process ${process.pid}.
+  ${paint("bold", "Kron")} is running in process ${process.pid}. Its dashboard: ${paint("cyan", dashboard.link)}
 
   Now try: ${paint("cyan", `\`kill -9 ${process.pid}\``)}, then ${paint("cyan", "`npm start`")}: nothing is lost
            ${paint("cyan", "`npx kron top`")} in another terminal
@@ -72,7 +96,7 @@ async function showRun({ type, timerId, attempt, result, error, atMs, retryAtMs 
   switch (type) {
     case "RUN_SUCCEEDED": {
       const run = `run ${(await kron.status(timerId))?.succeededCount}${attempt > 1 ? `, attempt ${attempt}` : ""}`;
-      print("green", "✓", timerId, `${result} ${paint("dim", run)}`);
+      print("green", "✓", timerId, `${result ?? "done"} ${paint("dim", run)}`);
       break;
     }
     case "RUN_FAILED":

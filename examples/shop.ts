@@ -1,0 +1,120 @@
+/** The timers of a small shop, for the dashboard of the demo. Their work is only waiting, and some of them fail. */
+
+import { Kron } from "../src/index.ts";
+import { VirtualClock } from "../src/testing.ts";
+
+const [minuteMs, hourMs, dayMs] = [60_000, 3_600_000, 86_400_000];
+const timezone = Intl.DateTimeFormat().resolvedOptions().timeZone;
+
+/** How the shop is doing. */
+export interface Shop {
+  /** Waits for the time that a piece of work takes. */
+  work(ms: number, signal: AbortSignal): Promise<unknown>;
+  isSupplierAway(): boolean;
+}
+
+const timers = [
+  ["stock-import", "stock", "0 2 * * *", 3_000],
+  ["price-sync", "stock", "*/20 * * * *", 2_000],
+  ["supplier-orders", "stock", "0 6 * * *", 6 * minuteMs],
+  ["bookkeeping-export", "billing", "0 1 * * *", 22 * minuteMs],
+  ["dunning", "billing", "0 8 * * MON", 4 * minuteMs],
+  ["reindex-search", "catalogue", "0 */6 * * *", 35 * minuteMs],
+  ["marketplace-feed", "catalogue", "30 */2 * * *", 11 * minuteMs],
+  ["backup-database", "housekeeping", "30 1 * * *", 52 * minuteMs],
+] as const;
+
+/** Gives `kron` the timers and tasks of the shop. */
+export async function openShop(kron: Kron, shop: Shop): Promise<void> {
+  addTasks(kron);
+  await addTimers(kron, shop);
+}
+
+async function addTimers(kron: Kron, shop: Shop): Promise<void> {
+  for (const [id, tag, cron, ms] of timers) {
+    const needsSupplier = id === "stock-import" || id === "price-sync";
+    const retry = id === "stock-import" && ({ backoff: "linear", base: "5m" } as const);
+    await kron.schedule(id, { cron, timezone, tags: [tag], retry }, async ({ log, signal }) => {
+      if (needsSupplier) log.info("connecting to 10.20.0.14:22");
+      await shop.work(ms, signal);
+      if (needsSupplier && shop.isSupplierAway()) throw new Error("connect ETIMEDOUT 10.20.0.14:22");
+    });
+  }
+  for (let customer = 4_700; customer < 4_760; customer++) {
+    await kron.schedule(`renew:${customer}`, { cron: "0 0 * * *", timezone, tags: ["billing"] }, () => "renewed");
+  }
+}
+
+function addTasks(kron: Kron): void {
+  kron.task<{ readonly to: string }>("mail", { retry: false }, ({ payload: { to } }) => {
+    if (to.endsWith("@gone.example")) throw new Error(`550 <${to}> mailbox unavailable`);
+  });
+  kron.task<{ readonly company?: string }>("invoice-pdf", { retry: false }, ({ payload }) => {
+    if (payload.company === undefined) throw new TypeError("Cannot read properties of undefined (reading 'vatId')");
+  });
+}
+
+/**
+ * Runs the last week of the shop on a virtual clock, so that a new directory has a history. The supplier was away in the last night, and
+ * invoices fail since a deployment.
+ */
+export async function playLastWeek(): Promise<void> {
+  const nowMs = Date.now();
+  const clock = new VirtualClock(nowMs - 7 * dayMs, { quietTurns: 2 });
+  const twoOClockMs = new Date(nowMs - 150 * minuteMs).setHours(2, 0, 0, 0);
+  const shop: Shop = {
+    work: (ms, signal) =>
+      new Promise((resolve) => {
+        clock.wakeAfter(ms, () => resolve(undefined));
+        signal.addEventListener("abort", resolve);
+      }),
+    isSupplierAway: () => Math.abs(clock.nowMs() - twoOClockMs - 20 * minuteMs) < 50 * minuteMs,
+  };
+  const silent = (): void => undefined;
+  const logger = { debug: silent, info: silent, warn: silent, error: silent };
+  const options = { clock, logger, durability: "everysec", ipc: false, checkpoint: { every: "30d" } } as const;
+  let order = 88_000;
+  const sell = (kron: Kron, count: number, company?: string): Promise<unknown> =>
+    kron.enqueue(
+      Array.from({ length: count }, () => {
+        const customer = 4_700 + (++order % 60);
+        const to = `customer${customer}@${order % 40 === 0 ? "gone" : "mail"}.example`;
+        const tags = [`customer:${customer}`];
+        return [
+          { task: "mail", id: `mail:${order}`, payload: { customer, to }, tags },
+          {
+            task: "invoice-pdf",
+            id: `invoice-pdf:${order}`,
+            payload: { customer, company: order % 9 === 0 ? company : "Acme" },
+            tags,
+          },
+        ];
+      }).flat(),
+    );
+
+  let kron = new Kron(options);
+  addTasks(kron);
+  await kron.start();
+  for (let days = 6; days > 1; days--) {
+    await clock.advanceTo(nowMs - (days + 0.5) * dayMs);
+    await sell(kron, 80, "Acme");
+  }
+  await clock.advanceTo(nowMs - 27 * hourMs);
+  await sell(kron, 80, "Acme");
+  await addTimers(kron, shop);
+  const stop = (): Promise<unknown> => Promise.all([kron.shutdown({ drain: 0 }), clock.advance("6s")]);
+  for (let hours = 24; hours > 0; hours -= 0.5) {
+    await clock.advanceTo(nowMs - hours * hourMs);
+    if (hours === 5) {
+      await stop();
+      await clock.advance("20m");
+      kron = new Kron(options);
+      await openShop(kron, shop);
+      await kron.start();
+      await clock.advance("7m");
+    }
+    await sell(kron, hours === 5 ? 9 : 1 + ((hours * 2) % 4), hours > 5 ? "Acme" : undefined);
+  }
+  await clock.advanceTo(nowMs - 10_000);
+  await stop();
+}
