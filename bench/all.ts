@@ -21,6 +21,7 @@ const benches = [
   "http",
   "worker",
   "tui",
+  "ui",
   "cli",
   "cron",
   "due-queue",
