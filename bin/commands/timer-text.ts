@@ -31,7 +31,7 @@ export function scheduleText({ schedule }: TimerDefinition, anchorMs: number, zo
 
 /** The policies in one line. */
 export function policyText(definition: TimerDefinition): string {
-  const { overlap, misfire, retry, timeoutMs, jitterMs, concurrency } = definition;
+  const { overlap, misfire, retry, timeoutMs, jitterMs, concurrency, expectMs, heartbeat, onDead } = definition;
   const parts = [
     `overlap ${overlap}`,
     `misfire ${misfire.mode}${misfire.mode === "skip" ? "" : withinText(misfire.withinMs)}`,
@@ -42,6 +42,9 @@ export function policyText(definition: TimerDefinition): string {
   if (timeoutMs > 0) parts.push(`timeout ${formatDuration(timeoutMs)}`);
   if (jitterMs > 0) parts.push(`jitter ${formatDuration(jitterMs)}`);
   if (concurrency > 0) parts.push(`concurrency ${concurrency}`);
+  if (expectMs !== undefined) parts.push(`expect within ${formatDuration(expectMs)}`);
+  if (heartbeat !== undefined) parts.push("heartbeat");
+  if (onDead !== undefined) parts.push(`on dead ${onDead}`);
   return parts.join("; ");
 }
 

@@ -3,12 +3,13 @@
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import * as assert from "uvu/assert";
-import type { DeadJob, Kron } from "../../src/index.ts";
+import type { DeadJob, Kron, Notification } from "../../src/index.ts";
 import { scratchDirectory } from "../bin/command-line.ts";
 import { kronBeside } from "../bin/kron-process.ts";
 import { until } from "../support/deadline.ts";
 import { HookServer } from "../support/hook-server.ts";
 import { codeOf, freshDirectory, make, silent } from "../support/runtimes.ts";
+import { NonRetriableError } from "../support/shipped.ts";
 import { suite } from "../support/suite.ts";
 
 const test = suite("runtime notify");
@@ -83,7 +84,7 @@ test("no view, log or error has the URL of a hook that fails", async () => {
   );
   assert.is(await codeOf(() => kron.update(id, { timeout: "1m" })), "KRON_TIMER_STATE");
   seen.push(await kron.list(), await kron.runs(), await kron.history("t"));
-  for (const command of [["journal", "dump"], ["export"], ["notify", "test"]]) {
+  for (const command of [["journal", "dump"], ["export"], ["timer", "status", "t"], ["notify", "test"]]) {
     seen.push(await kronBeside([...command, "--data-dir", dataDir]));
   }
   hook.answer = (response) => void response.end();
@@ -91,12 +92,32 @@ test("no view, log or error has the URL of a hook that fails", async () => {
   const all = JSON.stringify(seen);
   for (const part of [
     "RULES_DECLARED",
+    "; heartbeat",
     "a heartbeat has failed",
     '"exitCode":1,"stdout":"rule 1, web hook: Expected status',
   ]) {
     assert.match(all, part);
   }
   assert.not.match(all, /s3cret|127\.0\.0\.1/);
+});
+
+test("a dead notification that is retried has its text again", async () => {
+  const kron = make({ notify: [{ task: "page", gather: 0 }] });
+  const texts: string[] = [];
+  kron.task<Notification>("page", ({ payload }) => {
+    if (texts.push(payload.text) === 1) throw new NonRetriableError("The pager is away");
+  });
+  await kron.schedule("t", { after: 0, retry: false }, refuse);
+  await kron.start();
+  await kron.finished("t");
+  const [{ id } = assert.unreachable() as never] = await notificationsOf(kron);
+  await kron.finished(id);
+  await kron.finished(id, { runId: (await kron.retry(id)).runId });
+  await kron.shutdown();
+  assert.equal(
+    texts.map((text) => text.split("\n")[0]),
+    ["Kron: t has failed", "Kron: t has failed"],
+  );
 });
 
 test("kron notify test sends without a runtime, by the rules of the configuration", async () => {
