@@ -41,12 +41,16 @@ export type { StandardSchema } from "./core/payload-schema.ts";
 export { NonRetriableError, RetryAfterError } from "./core/retry.ts";
 export type {
   HistoryEntry,
+  LogLine,
+  ProcessName,
+  RunFacts,
   RunView,
   SearchItem,
   SearchPage,
   SearchState,
   TimerState,
   TimerView,
+  WaitReason,
 } from "./core/views.ts";
 export type { Callback, RunContext, RunLog } from "./runners/callback-context.ts";
 export type { TlsOptions } from "./system/http-connections.ts";

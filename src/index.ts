@@ -60,12 +60,16 @@ export type {
   AttemptView,
   ErrorInfo,
   HistoryEntry,
+  LogLine,
+  ProcessName,
+  RunFacts,
   RunView,
   SearchItem,
   SearchPage,
   SearchState,
   TimerState,
   TimerView,
+  WaitReason,
 } from "./core/views.ts";
 export type { ChangeResult, ScheduleResult, TriggerResult } from "./engine/commands.ts";
 export type {

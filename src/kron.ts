@@ -451,15 +451,15 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
     return this.#read("pause.list", {});
   }
 
-  /** Runs a timer now, in addition to its schedule. Resolves when the run is durable, not when it has ended. */
+  /** Runs a timer now, in addition to its schedule. Resolves when the run is durable, not when it has ended. `by` says who asks. */
   async trigger<Payload = unknown, Result = unknown>(
     id: string,
-    options: { readonly payload?: (Payload & PlainData<Payload>) | undefined } = {},
+    options: { readonly payload?: (Payload & PlainData<Payload>) | undefined; readonly by?: string | undefined } = {},
   ): Promise<TriggeredRun<Result>> {
     // Read now: during a start the call waits, and the caller may change the object meanwhile.
-    const payload = readTrigger(options);
+    const { payload, by } = readTrigger(options);
     if (payload !== undefined && this.#tasks.haveSchemas) await this.#checkPayload(id, { payload });
-    const run = await this.#ask((runtime) => runtime.ask("timer.trigger", { id: readId(id), payload }));
+    const run = await this.#ask((runtime) => runtime.ask("timer.trigger", { id: readId(id), payload, by }));
     return triggered(run, (...asked) => this.finished(...asked)) as TriggeredRun<Result>;
   }
 

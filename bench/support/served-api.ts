@@ -29,7 +29,6 @@ export async function openServedApi(dataDir: string): Promise<ServedApi> {
     dataDir,
     mode: "embedded",
     events,
-    output,
     disk: nodeDisk,
     phase: () => "running",
     drainMs: () => 0,

@@ -7,6 +7,7 @@ import { tookText } from "../../src/core/figures.ts";
 import { loggedPayload } from "../../src/core/payload.ts";
 import { formatDuration, parseDuration } from "../../src/core/time/duration.ts";
 import type { AttemptView, HistoryEntry } from "../../src/core/views.ts";
+import { userName } from "../../src/system/process-name.ts";
 import { systemClock, waitMsMax } from "../../src/system/system.ts";
 import { pause } from "../../src/system/waiting.ts";
 import { answer } from "../answer.ts";
@@ -50,7 +51,7 @@ export async function timerChange(
 /** Retries a failed run. */
 export function timerRetry(context: CommandContext, id: string): Promise<void> {
   return withLive(context, async (live) => {
-    const result = await live.client.call("timer.retry", { id });
+    const result = await live.client.call("timer.retry", { id, by: userName() });
     const how = result.isNewRun ? "a new run of it" : "the next attempt of";
     print(context, live, result, `${printable(id)}: ${how} ${result.runId} ${begun(result)}`);
   });
@@ -85,7 +86,7 @@ export async function timerTrigger(
   const timeoutMs = readWaitMs(options);
   const payload = readPayloadOption(options.payload);
   return await withLive(context, async (live) => {
-    const asked = { id, ...(payload !== undefined && { payload: loggedPayload(payload) }) };
+    const asked = { id, by: userName(), ...(payload !== undefined && { payload: loggedPayload(payload) }) };
     const triggered = await live.client.call("timer.trigger", asked);
     // The run exists, also if the runtime has stopped since.
     const delayedBy =

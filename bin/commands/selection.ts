@@ -5,6 +5,7 @@ import type { SelectionAction, SelectionResult } from "../../src/api/params.ts";
 import { changedText, selectionText } from "../../src/api/selection-words.ts";
 import { numberIn } from "../../src/core/options/option-reader.ts";
 import type { TimerState } from "../../src/core/views.ts";
+import { userName } from "../../src/system/process-name.ts";
 import { answer } from "../answer.ts";
 import type { CommandContext, Options } from "../context.ts";
 import { CommandError, ExitCode, type ExitCodeValue } from "../exit-codes.ts";
@@ -65,7 +66,7 @@ async function changeOne(context: CommandContext, action: SelectionAction, id: s
 
 /** Runs need a runtime. The other changes are also made in the files. */
 async function changeIn(context: CommandContext, input: InputOf<"selection.change">): Promise<SelectionResult> {
-  const ask = (asked: Caller) => asked.call("selection.change", input, { deadlineMs });
+  const ask = (asked: Caller) => asked.call("selection.change", { ...input, by: userName() }, { deadlineMs });
   if (input.action === "trigger" || input.action === "retry") return withLive(context, ({ client }) => ask(client));
   const { via: _, ...result } = await change(context, ({ client }) => ask(client), ask);
   return result;

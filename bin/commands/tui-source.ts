@@ -14,6 +14,7 @@ import type { EventType } from "../../src/engine/event-types.ts";
 import { RunLogSplitter } from "../../src/logs/run-log-format.ts";
 import { listRunLogs } from "../../src/logs/run-log-reader.ts";
 import { residentBytes } from "../../src/supervisor/memory-guard.ts";
+import { userName } from "../../src/system/process-name.ts";
 import { systemClock } from "../../src/system/system.ts";
 import type {
   Action,
@@ -72,17 +73,17 @@ export class LiveSource implements Source {
     const client = this.#client;
     switch (action.kind) {
       case "timer.trigger": {
-        const { runId } = await client.call(action.kind, { id: action.timerId });
+        const { runId } = await client.call(action.kind, { id: action.timerId, by: userName() });
         return `${printable(action.timerId)}: triggered ${runId}`;
       }
       case "timer.retry": {
-        const { runId } = await client.call(action.kind, { id: action.timerId });
+        const { runId } = await client.call(action.kind, { id: action.timerId, by: userName() });
         return `${printable(action.timerId)}: retries ${runId}`;
       }
       case "selection.change":
         return selectionOutcome(
           action.input,
-          await client.call(action.kind, action.input, { deadlineMs: compactMsMax }),
+          await client.call(action.kind, { ...action.input, by: userName() }, { deadlineMs: compactMsMax }),
         );
       case "run.cancel": {
         const { state } = await client.call(action.kind, { runId: action.runId });

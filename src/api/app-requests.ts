@@ -9,12 +9,13 @@ import { parseScheduleOptions } from "../core/options/options.ts";
 import { copyPayload, loggedBytes } from "../core/payload.ts";
 import type { NotifyRule } from "../core/record.ts";
 import { isNotifyRule } from "../core/record-shape.ts";
+import { lineLevels, nameCharsMax } from "../core/run-notes.ts";
 import { isAppId } from "../core/state/worker-table.ts";
 import { readTags } from "../core/tags.ts";
 import { isTaskLimit, type TaskLimit } from "../core/task-limit.ts";
 import { FromApp, type Message, readChoice, readOptionalText, readText, readWhole } from "../engine/app-protocol.ts";
 import type { Registration } from "../engine/registration.ts";
-import type { ContextOrder, LogLevel, OutputSink } from "../runners/callback-context.ts";
+import type { ContextOrder, OutputSink } from "../runners/callback-context.ts";
 
 /** The application that attaches. `key` and `instance` are set if the runtime has started its process. */
 export interface AppRequest {
@@ -26,6 +27,8 @@ export interface AppRequest {
   readonly format: number;
   readonly key: string | undefined;
   readonly instance: number | undefined;
+  /** See `processText`. */
+  readonly process: string | undefined;
 }
 
 /** Maximum number of ids in one `app.register`. */
@@ -85,12 +88,13 @@ export function readJobs(params: unknown, nowMs: number): readonly Registration[
 /** Reads the parameters of `app.attach`. Throws `KRON_IPC_PROTOCOL`. */
 export function readAttach(params: unknown): AppRequest {
   if (!isPlainObject(params)) throw refusal();
-  const { tokens, format, key, instance } = params;
+  const { tokens, format, key, instance, process } = params;
   const id = readId(params);
   if (!isWhole(format) || !Array.isArray(tokens) || !tokens.every(isWhole)) throw refusal();
-  if (key === undefined && instance === undefined) return { id, tokens, format, key, instance };
+  if (process !== undefined && (typeof process !== "string" || process.length > 3 * nameCharsMax)) throw refusal();
+  if (key === undefined && instance === undefined) return { id, tokens, format, key, instance, process };
   if (typeof key !== "string" || key.length > 100 || typeof instance !== "number") throw refusal();
-  return { id, tokens, format, key, instance };
+  return { id, tokens, format, key, instance, process };
 }
 
 /** Reads the id of an application. Throws `KRON_IPC_PROTOCOL`. */
@@ -107,8 +111,6 @@ export function readConcurrency(params: unknown): number {
   return concurrency;
 }
 
-const levels: readonly LogLevel[] = ["debug", "info", "warn", "error"];
-
 /** Gives the line or progress in a message about `order` to `output`. Throws `KRON_IPC_PROTOCOL`. */
 export function passOutput(output: OutputSink, order: ContextOrder, message: Message): void {
   const [kind, , , atMs, first, text, fields] = message;
@@ -118,7 +120,7 @@ export function passOutput(output: OutputSink, order: ContextOrder, message: Mes
     return;
   }
   if (fields !== null && !isPlainObject(fields)) throw refusal();
-  output.line(order, readChoice(first, levels), readText(text), fields ?? undefined, readWhole(atMs));
+  output.line(order, readChoice(first, lineLevels), readText(text), fields ?? undefined, readWhole(atMs));
 }
 
 /** Reads the ids of timers, or the names of tasks. Throws `KRON_IPC_PROTOCOL`. */

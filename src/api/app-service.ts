@@ -176,6 +176,7 @@ export class AppService {
     const app = engine.apps.connect(id, tokens, {
       link,
       pid: peer.pid,
+      process: request.process,
       isOwn: key !== undefined && isOwn?.(key) === true,
       isAllowed: peer.isAllowed,
       output: (order, message) => passOutput(output, order, message),

@@ -9,7 +9,8 @@ import { optionError, readCount } from "../core/options/option-reader.ts";
 import { readTaskName } from "../core/options/target-options.ts";
 import { checkPayload, copyPayload } from "../core/payload.ts";
 import { Kind, type LoggedError, type LogRecord, tokenOf } from "../core/record.ts";
-import { formatRunId, parseRunId } from "../core/run.ts";
+import { formatRunId, parseRunId, type Run } from "../core/run.ts";
+import { keepLine } from "../core/run-notes.ts";
 import type { Worker } from "../core/state/worker-table.ts";
 import type { TaskLimit } from "../core/task-limit.ts";
 import type { Engine } from "../engine/engine.ts";
@@ -76,15 +77,14 @@ export class EngineWorkApi {
     const renewed = holds && new Set(holds.map((runId) => parseRunId(runId) ?? 0));
     if (worker !== undefined) workforce.hear(worker.number, renewed);
     const lost: StopOrder[] = [];
-    for (const { runId, fencingToken, progress: value } of progress) {
+    for (const report of progress) {
+      const { runId, fencingToken } = report;
       const lease = workforce.leases.of(parseRunId(runId) ?? 0);
       if (lease?.worker !== worker?.number || lease?.token !== fencingToken) {
         lost.push({ runId, fencingToken, reason: "lost" });
         continue;
       }
-      checkPayload(value, "progress", progressBytesMax);
-      // It may be a view into the buffer of the whole request.
-      lease.progress = copyPayload(value);
+      takeOutput(this.#engine, lease.run, report);
     }
     const stopping = worker === undefined ? [] : this.#tellStops(worker.number);
     return { known: worker !== undefined, stop: [...stopping, ...lost] };
@@ -160,6 +160,16 @@ export class EngineWorkApi {
       isWaiting: watch.isWaiting(number),
     };
   }
+}
+
+/** Keeps the lines and the progress in a report. Throws `KRON_PAYLOAD_INVALID` if the progress is too large. */
+function takeOutput({ output }: Engine, run: Run, { log = [], droppedLineCount = 0, progress }: ProgressReport): void {
+  const lines = log.filter(({ level }) => level !== "debug").map((line) => keepLine({ ...line, attempt: run.attempt }));
+  if (lines.length > 0) output.addLines(run, { lines, droppedCount: droppedLineCount });
+  if (progress === undefined) return;
+  checkPayload(progress, "progress", progressBytesMax);
+  // It may be a view into the buffer of the whole request.
+  output.setProgress(run, copyPayload(progress));
 }
 
 type Refused = NonNullable<ReportResult["reason"]>;
@@ -248,6 +258,7 @@ class Reports {
     const { run, token, stopReason } = lease;
     const { leases } = this.#engine.workforce;
     const tookUs = leases.tookUs(lease);
+    takeOutput(this.#engine, run, report);
     if (report.outcome === "released") return { record: [Kind.RUN_RELEASED, run.id, token], weight: 64 };
     if (report.outcome === "succeeded" && stopReason !== "timeout") {
       return this.#ends.of(run, token, { kind: "succeeded", tookUs, result: report.result, note: undefined });
@@ -350,11 +361,18 @@ class KnownWorkers {
     const known = this.#engine.data.workers.withId(lookupId(tenant, id) ?? "");
     if (known?.isLost === false) return known;
     // A lost worker may ask for work before it knows that it is lost. It keeps its earlier registration.
-    return await this.register({ id, tenant, tasks, leaseMs: known?.leaseMs, limits: known?.limits });
+    return await this.register({
+      id,
+      tenant,
+      tasks,
+      leaseMs: known?.leaseMs,
+      limits: known?.limits,
+      process: known?.process,
+    });
   }
 
   /** Writes only changes, as some clients register before each request. */
-  async register({ id, tenant, tasks, leaseMs, limits = [] }: WorkerRegistration): Promise<Worker> {
+  async register({ id, tenant, tasks, leaseMs, limits = [], process }: WorkerRegistration): Promise<Worker> {
     const name = scopedId(tenant, id);
     // Workers of Kron for Python always ask for 30 s and send no heartbeats, so the option of the server must apply to them.
     const isDefault = leaseMs === undefined || leaseMs === defaultLeaseMs;
@@ -363,7 +381,8 @@ class KnownWorkers {
     const existing = this.find(id, tenant);
     const isLimited = (limit: TaskLimit, at: number): boolean => isSame(limit, existing?.limits?.[at] ?? []);
     const hasSameLimits = limits.length === (existing?.limits?.length ?? 0) && limits.every(isLimited);
-    if (existing !== undefined && existing.leaseMs === lease && isSame(existing.tasks, known) && hasSameLimits) {
+    const isSameWorker = existing !== undefined && existing.process === process;
+    if (isSameWorker && existing.leaseMs === lease && isSame(existing.tasks, known) && hasSameLimits) {
       this.#engine.workforce.hear(existing.number);
       return existing;
     }
@@ -371,7 +390,11 @@ class KnownWorkers {
     this.#engine.requireOpen();
     // A limit repeats the name of its task.
     const weight = 64 + known.reduce((sum, task) => sum + 6 * task.length + 32, 0);
-    const outcome = await this.#engine.ledger.ask(limits.length > 0 ? [...record, limits] : record, weight);
+    const limited = limits.length > 0 ? ([...record, limits] as const) : record;
+    const outcome = await this.#engine.ledger.ask(
+      process === undefined ? limited : [...record, limits, process],
+      weight,
+    );
     if (outcome.kind === "refused") throw new KronError(outcome.code, `Worker "${id}" is not known: ${outcome.reason}`);
     const worker = this.find(id, tenant);
     if (worker === undefined) throw new KronError("KRON_CONFLICT", `Worker "${id}" was lost while it registered`);

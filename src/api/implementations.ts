@@ -46,12 +46,12 @@ export const implementations = {
   "timer.pause": ({ commands }, { id }) => commands.pause(id),
   "timer.resume": ({ commands }, { id, catchUp }) => commands.resume(id, catchUp),
   "timer.cancel": ({ commands }, { id, abort = false }) => commands.cancel(id, abort),
-  async "timer.trigger"({ commands }, { id, payload, requestId }) {
+  async "timer.trigger"({ commands }, { id, payload, by, requestId }) {
     const bytes = loggedBytes(payload);
-    return commands.trigger(id, loggedPayload(payload), bytes, requestOn("trigger", id, requestId));
+    return commands.trigger(id, loggedPayload(payload), bytes, requestOn("trigger", id, requestId), by);
   },
-  "timer.retry": (asked, { id, requestId }) =>
-    runCommands(asked).retry(id, findTimer(asked.engine.data, id), requestOn("retry", id, requestId)),
+  "timer.retry": (asked, { id, by, requestId }) =>
+    runCommands(asked).retry(id, findTimer(asked.engine.data, id), requestOn("retry", id, requestId), by),
   async "selection.change"(asked, input) {
     const { changeSelection } = await import("./selection.ts");
     return changeSelection(asked, input, requestKey(`${input.action} selection`, input.tenant, input.requestId));

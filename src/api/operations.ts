@@ -124,6 +124,7 @@ const id = text();
 const timerId = text();
 const runId = text();
 const requestId = optional(text("A repeated request with the same id takes effect only once", { min: 1, max: 200 }));
+const by = optional(text("Who asks for it; a new run has this as `startedBy`", { min: 1, max: 100 }));
 const tenant = optional(text("Only of this tenant; empty: only without a tenant"));
 const oneTenant = optional(text("Of this tenant; by default the timers without one"));
 const targets = optional(list(text(), "The kinds of targets that the caller may use; default all", 10));
@@ -239,14 +240,14 @@ export const operations = {
   "timer.trigger": {
     ...change,
     summary: "Run a timer now, in addition to its schedule",
-    input: object({ id, payload: optional(anything("Replaces the payload of the timer")), requestId }),
+    input: object({ id, payload: optional(anything("Replaces the payload of the timer")), by, requestId }),
     output: object({ timerId, runId, state: runBegun }),
     http: "POST /v1/timers/:id/trigger",
   },
   "timer.retry": {
     ...change,
     summary: "Start the next attempt of a timer's run now. If its last run is dead, start a new run",
-    input: object({ id, requestId }),
+    input: object({ id, by, requestId }),
     output: retried,
     http: "POST /v1/timers/:id/retry",
   },
@@ -266,6 +267,7 @@ export const operations = {
       dryRun: optional(flag("Only say what would change")),
       abort: optional(flag("With cancel: also stop their active runs")),
       catchUp: optional(flag("With resume: apply the misfire policy to occurrences that passed meanwhile")),
+      by,
       requestId,
     }),
     output: object({

@@ -19,7 +19,17 @@ import {
   optional,
   text,
 } from "./schema.ts";
-import { allTenants, cursor, errorInfo, failures, occurrence, pageLimit } from "./timer-forms.ts";
+import {
+  allTenants,
+  cursor,
+  errorInfo,
+  failures,
+  logLine,
+  occurrence,
+  pageLimit,
+  processName,
+  runFacts,
+} from "./timer-forms.ts";
 
 const workerId = text("Unique within its tenant; 1 to 200 bytes", { min: 1, max: 200 });
 const tasks = list(text("", { max: 200 }), "The tasks of the worker", 1_000);
@@ -29,6 +39,12 @@ const requestId = optional(
 );
 const tenantId = optional(nullable(text("Ignored: the token decides")));
 const progress = anything("At most 4 KiB");
+/** What an attempt has reported since the last request about it. */
+const output = {
+  progress: optional(progress),
+  log: optional(list(logLine, "New log lines", 100)),
+  droppedLineCount: optional(count("How many new lines are not in `log`")),
+};
 const done = object({ ok: flag("Always true") });
 
 /** A run that has not ended. */
@@ -50,8 +66,9 @@ const run = object({
   workerId: nullable(text()),
   fencingToken: count(),
   leaseEndsAtMs: nullable(instant()),
-  progress: optional(anything("The last progress that its worker reported")),
+  progress: optional(anything("The last progress that it has reported")),
   failures,
+  ...runFacts,
 });
 
 /** What a search has found. */
@@ -134,6 +151,7 @@ const report = object({
     }),
   ),
   noRetry: optional(flag()),
+  ...output,
 });
 
 /** They are part of `forms`. */
@@ -176,6 +194,7 @@ export const runForms = {
       tasks,
       leaseSeconds: optional(nullable(number("From 1 to 86,400; default 30"))),
       limits: optional(list(taskLimit, "The limits of its tasks", 1_000)),
+      process: optional(processName),
       tenantId,
     }),
     answer: object({ registered: flag("Always true") }),
@@ -185,7 +204,7 @@ export const runForms = {
     body: object({
       workerId,
       holds: optional(list(text(), "All runs that the worker has. The leases of others are not renewed", 10_000)),
-      progress: optional(list(object({ runId: text(), fencingToken, progress }), "", 1_000)),
+      progress: optional(list(object({ runId: text(), fencingToken, ...output }), "", 1_000)),
     }),
     answer: heartbeatAnswer,
   },

@@ -6,13 +6,14 @@
  */
 
 import { describe } from "../core/describe.ts";
-import type { FinishedRun, HistoryFilter } from "../core/history.ts";
+import type { FinishedRun, HistoryDetail, HistoryFilter } from "../core/history.ts";
 import { lookupId, splitScopedId, type Tenant, tenantOf } from "../core/ids.ts";
 import { optionError } from "../core/options/option-reader.ts";
 import { isDone, Status } from "../core/outcome.ts";
 import { givenPayload, payloadOfRun } from "../core/payload.ts";
 import { isOneShot, jitterOf } from "../core/recurrence.ts";
-import { type AttemptRecord, formatRunId, parseRunId, type Run } from "../core/run.ts";
+import { formatRunId, parseRunId, type Run } from "../core/run.ts";
+import { lateMsOf } from "../core/run-notes.ts";
 import { joinFilters, readSearchWords, type SearchFilter } from "../core/search-words.ts";
 import { hasTags } from "../core/tags.ts";
 import { parseInstant } from "../core/time/instant.ts";
@@ -120,7 +121,7 @@ interface Searched {
   readonly task: string | undefined;
   readonly tags: readonly string[];
   readonly payload: unknown;
-  readonly detail: { readonly failures?: readonly AttemptRecord[] | null } | undefined;
+  readonly detail: HistoryDetail | undefined;
 }
 
 /** Decides what fits a filter. */
@@ -185,8 +186,11 @@ class Matcher {
   /** Decides the rest for a row of the history. */
   fitsRow(row: FinishedRun): boolean {
     const { lateMs } = this.filter;
-    if (lateMs !== undefined && (row.startedAtMs === 0 || row.startedAtMs - row.scheduledAtMs < lateMs)) return false;
-    return this.fitsTexts(row);
+    // The detail is read only if the times allow that the run was late.
+    const isLate =
+      lateMs === undefined ||
+      (row.startedAtMs - row.scheduledAtMs >= lateMs && (lateMsOf(row, row.detail) ?? 0) >= lateMs);
+    return isLate && this.fitsTexts(row);
   }
 
   /** Whether the beginning of the id, the error and the text fit. It reads only the members that it needs. */
@@ -198,7 +202,8 @@ class Matcher {
     const { detail } = searched;
     const errors = detail?.failures?.map(({ error }) => errorTexts(error));
     if (!hasText(this.#error, [errors])) return false;
-    return hasText(this.#text, [name, searched.task, searched.tags, errors, givenPayload(searched.payload)]);
+    const lines = detail?.log?.lines.map(({ 3: message, 4: fields }) => [message, fields?.replaceAll('"', "")]);
+    return hasText(this.#text, [name, searched.task, searched.tags, errors, lines, givenPayload(searched.payload)]);
   }
 }
 
@@ -283,13 +288,14 @@ class Unfinished {
       atMs < until &&
       (matcher.run === undefined || run?.id === matcher.run) &&
       (filter.task === undefined || task === filter.task) &&
-      (lateMs === undefined || (run?.startedAtMs || this.#nowMs) - atMs >= lateMs) &&
+      (lateMs === undefined || ((run && lateMsOf(run, run.notes)) ?? this.#nowMs - atMs) >= lateMs) &&
       (matcher.tenant === undefined || data.timers.tenantOf(slot) === matcher.tenant);
     if (!fits) return undefined;
     const tags = data.tagsOf(slot);
     if (!hasTags(tags, filter.tags)) return undefined;
     const payload = payloadOfRun(run?.payload, data.timers.payload(slot));
-    const searched = { timerId: data.timers.idOf(slot) ?? "", task, tags, payload, detail: run };
+    const detail = run && { ...this.#engine.output.notesOf(run), failures: run.failures ?? [] };
+    const searched = { timerId: data.timers.idOf(slot) ?? "", task, tags, payload, detail };
     if (!matcher.fitsTexts(searched)) return undefined;
     const view = run && viewRun(this.#engine, run);
     const delay = state === "running" ? undefined : delayedBy(this.#engine, slot);

@@ -163,7 +163,7 @@ function settled(state: TimerState): TimerState {
 }
 
 async function changePlan({ engine, commands, history }: Asked, id: string, input: Input): Promise<ChangePlan> {
-  const { action, catchUp = false } = input;
+  const { action, catchUp = false, by } = input;
   switch (action) {
     case "pause":
       return planPause;
@@ -172,9 +172,9 @@ async function changePlan({ engine, commands, history }: Asked, id: string, inpu
     case "cancel":
       return planCancel;
     case "trigger":
-      return commands.planTrigger(undefined);
+      return commands.planTrigger(undefined, by);
     case "retry":
-      return new RunCommands(engine, commands, history).planRetry(id, findTimer(engine.data, id));
+      return new RunCommands(engine, commands, history).planRetry(id, findTimer(engine.data, id), by);
     default:
       return unreachable(action);
   }

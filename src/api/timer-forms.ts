@@ -2,8 +2,9 @@
 
 import { dayMatches, dstPolicies, isolations, overlapPolicies } from "../core/definition.ts";
 import { jobsMax } from "../core/options/job-options.ts";
+import { lineLevels, waitReasons } from "../core/run-notes.ts";
 import { tagCharsMax, tagsMax } from "../core/tags.ts";
-import { timerStates } from "../core/views.ts";
+import { timerStates, type WaitReason } from "../core/views.ts";
 import {
   anything,
   choice,
@@ -160,6 +161,28 @@ const timer = object({
 /** A timer in an answer. */
 export type TimerAnswer = ValueOf<typeof timer>;
 
+/** A process that executes runs. */
+export const processName = object({ name: text("", { max: 200 }), host: text("", { max: 300 }), pid: count() });
+
+/** A line that a function has logged. */
+export const logLine = object({
+  atMs: instant(),
+  attempt: count(),
+  level: choice(lineLevels),
+  message: text(),
+  fields: optional(openObject()),
+});
+
+/** The members of `RunFacts`. */
+export const runFacts = {
+  process: optional(processName),
+  lateMs: optional(count("How long after its due time the first attempt began")),
+  waitedFor: optional(choice(Object.keys(waitReasons) as WaitReason[], "Only if it began at least a second late")),
+  startedBy: optional(text("Who has started it by hand")),
+  log: optional(list(logLine, "The first 10 lines and the latest, at most 100 in all")),
+  droppedLineCount: optional(count()),
+};
+
 /** The attempts of a run that did not succeed. */
 export const failures = list(
   object({
@@ -169,6 +192,7 @@ export const failures = list(
     durationMs: number(),
     error: errorInfo,
     ending: optional(text()),
+    process: optional(processName),
     workerId: optional(text()),
     fencingToken: optional(count()),
   }),
@@ -196,6 +220,8 @@ export const occurrence = object({
   ending: optional(text()),
   workerId: optional(text()),
   fencingToken: optional(count()),
+  progress: optional(anything()),
+  ...runFacts,
 });
 
 /** They are part of `forms`. */

@@ -56,18 +56,22 @@ const timerCodec = tupleCodec<TimerView>(
   ],
   ["delayedBy"],
 );
+const factNames = ["process", "lateMs", "waitedFor", "startedBy", "log", "droppedLineCount"] as const;
 const historyCodec = tupleCodec<HistoryEntry>(
   [
     ...(["timerId", "outcome", "runId", "isManual", "scheduledAtMs", "lastScheduledAtMs", "count"] as const),
     ...(["dueAtMs", "startedAtMs", "finishedAtMs", "durationMs", "attempts", "missedCount", "failures"] as const),
   ],
-  ["result", "resultNote", "reason", "ending", "workerId", "fencingToken"],
+  ["result", "resultNote", "reason", "ending", "workerId", "fencingToken", "progress", ...factNames],
 );
-const runCodec = tupleCodec<RunView>([
-  ...(["runId", "timerId", "tenant", "state", "isManual", "attempt", "maxAttempts", "scheduledAtMs"] as const),
-  ...(["dueAtMs", "startedAtMs", "retryAtMs", "missedCount", "target", "task", "workerId"] as const),
-  ...(["fencingToken", "leaseEndsAtMs", "progress", "failures"] as const),
-]);
+const runCodec = tupleCodec<RunView>(
+  [
+    ...(["runId", "timerId", "tenant", "state", "isManual", "attempt", "maxAttempts", "scheduledAtMs"] as const),
+    ...(["dueAtMs", "startedAtMs", "retryAtMs", "missedCount", "target", "task", "workerId"] as const),
+    ...(["fencingToken", "leaseEndsAtMs", "progress", "failures"] as const),
+  ],
+  factNames,
+);
 
 const itemNames = ["timerId", "tenant", "state", "atMs", "tags"] as const;
 const optionalItemNames = ["runId", "outcome", "task", "payload", "error", "delayedBy"] as const;

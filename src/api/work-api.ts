@@ -23,9 +23,11 @@ export interface WorkerRegistration {
   readonly leaseMs?: number | undefined;
   /** The limits of its tasks. */
   readonly limits?: readonly TaskLimit[] | undefined;
+  /** See `processText`. */
+  readonly process?: string | undefined;
 }
 
-/** The progress of a run, which is kept in memory until the attempt ends. */
+/** The progress of an attempt, and its new log lines. */
 export type ProgressReport = NonNullable<RouteInput<"worker.heartbeat">["progress"]>[number];
 
 /** The answer to a heartbeat. */

@@ -31,7 +31,7 @@ import { fillPage, readSearchQuery, type SearchQuery } from "../api/search-query
 import type { TimerAnswer } from "../api/timer-forms.ts";
 import type { WorkerInfo } from "../api/work-api.ts";
 import { type Job, type JobOptions, readEnqueue } from "../core/options/job-options.ts";
-import { readFlag, readOptions, readText, readTriggerPayload } from "../core/options/option-reader.ts";
+import { readFlag, readOptions, readText, readTriggerOptions } from "../core/options/option-reader.ts";
 import type { PlainData, ScheduleOptions } from "../core/options/options.ts";
 import { checkPayload } from "../core/payload.ts";
 import type { Pause } from "../core/state/pauses.ts";
@@ -213,11 +213,11 @@ export class Client implements Disposable {
   /** Starts a run now, in addition to the schedule, with the given payload or that of the timer. A repeated request makes no second run. */
   async trigger<Payload = unknown, Result = unknown>(
     id: string,
-    options: { readonly payload?: (Payload & PlainData<Payload>) | undefined } = {},
+    options: { readonly payload?: (Payload & PlainData<Payload>) | undefined; readonly by?: string | undefined } = {},
   ): Promise<TriggeredRun<Result>> {
-    const payload = readTriggerPayload(options);
+    const { payload, by } = readTriggerOptions(options);
     checkSent(payload);
-    const run = await this.#ask("timer.trigger", { id: readId(id), payload, requestId: randomId(this.#random) });
+    const run = await this.#ask("timer.trigger", { id: readId(id), payload, by, requestId: randomId(this.#random) });
     return triggered(run, (...asked) => this.finished(...asked)) as TriggeredRun<Result>;
   }
 

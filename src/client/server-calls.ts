@@ -194,9 +194,13 @@ export class HttpWorkerWire implements WorkerWire {
     this.#calls = calls;
   }
 
-  async register({ id, tasks, leaseMs, limits = [] }: WorkerIntroduction): Promise<void> {
+  async register({ id, tasks, leaseMs, limits = [], process }: WorkerIntroduction): Promise<void> {
     const more = limits.length > 0 && { limits: limits.map(writeLimit) };
-    await this.#calls.ask("worker.register", { workerId: id, tasks, leaseSeconds: leaseMs / 1_000, ...more }, times);
+    await this.#calls.ask(
+      "worker.register",
+      { workerId: id, tasks, leaseSeconds: leaseMs / 1_000, process, ...more },
+      times,
+    );
   }
 
   async heartbeat(

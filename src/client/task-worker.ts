@@ -22,7 +22,9 @@ import { BusyMap } from "../core/busy-map.ts";
 import { isKronError, KronError } from "../core/errors.ts";
 import { toLoggedError } from "../core/logged-error.ts";
 import { keptResult } from "../core/payload.ts";
+import { joinLogs, type KeptLine, type RunNotes, viewLine } from "../core/run-notes.ts";
 import type { TaskLimit } from "../core/task-limit.ts";
+import type { ProcessName } from "../core/views.ts";
 import type { AttemptEnd, AttemptHandle, CancelWait, Clock, Logger, Random } from "../ports.ts";
 import { randomId } from "../system/system.ts";
 import { pause, within } from "../system/waiting.ts";
@@ -37,6 +39,7 @@ export interface WorkerIntroduction {
   readonly tasks: readonly string[];
   readonly leaseMs: number;
   readonly limits?: readonly TaskLimit[];
+  readonly process?: ProcessName | undefined;
 }
 
 /**
@@ -61,6 +64,7 @@ type Execute = (claim: Claim, done: (end: AttemptEnd) => void) => AttemptHandle;
 /** What `TaskWorker` needs. */
 export interface TaskWorkerParts {
   readonly id: string;
+  readonly process?: ProcessName;
   /** The names of its tasks. */
   readonly tasks: readonly string[];
   /** The limits of its tasks, which the server applies. */
@@ -83,8 +87,11 @@ const claimWaitMs = 5_000;
 const reportsPerSlot = 4;
 /** Maximum number of runs that a heartbeat names. Overdue runs can raise the count above the concurrency. */
 const renewedMax = 10_000;
-/** Progress is sent with a heartbeat, at the latest after this time. */
+/** Progress and log lines are sent with a heartbeat, at the latest after this time. */
 const progressMs = 1_000;
+/** The most runs whose progress and lines a heartbeat has, and about the most bytes of these. The others wait for the next one. */
+const outputsMax = 1_000;
+const outputBytesMax = 512 * 1024;
 /** At a shutdown, runs have this time after their signal was aborted, and then their reports. */
 const lastMs = 2_000;
 /** Errors at registration that repeating cannot fix. */
@@ -95,7 +102,8 @@ export class TaskWorker {
   readonly parts: TaskWorkerParts;
   /** Active runs by fencing token. A run may have two attempts here, if the first does not stop. */
   readonly #runs = new BusyMap<number, TaskRun>();
-  readonly #progress = new Map<number, unknown>();
+  /** What the server does not have yet, by fencing token. */
+  readonly #unsent = new Map<number, Pick<RunNotes, "log" | "progress">>();
   readonly #over = new AbortController();
   readonly #requests: WorkRequests;
   readonly #reports: ReportQueue;
@@ -122,11 +130,11 @@ export class TaskWorker {
 
   /** Registers the worker. Repeats this until it succeeds, or the server refuses the worker for good. */
   async register(): Promise<void> {
-    const { id, tasks, limits = [], leaseMs, wire, clock, random } = this.parts;
+    const { id, tasks, limits = [], leaseMs, process, wire, clock, random } = this.parts;
     const backoff = new Backoff(random);
     while (!this.#over.signal.aborted) {
       try {
-        await wire.register({ id, tasks, leaseMs, limits });
+        await wire.register({ id, tasks, leaseMs, limits, ...(process && { process }) });
         this.#succeeded();
         return;
       } catch (error) {
@@ -182,7 +190,15 @@ export class TaskWorker {
   /** Sends the progress of a run with the next heartbeat. */
   note(fencingToken: number, progress: unknown): void {
     if (!this.#runs.has(fencingToken)) return;
-    this.#progress.set(fencingToken, progress);
+    this.#unsent.set(fencingToken, { ...this.#unsent.get(fencingToken), progress });
+    this.#heartbeats.hurry(progressMs);
+  }
+
+  /** Sends a log line of a run with the next heartbeat, or with the report of its end. */
+  noteLine(fencingToken: number, line: KeptLine): void {
+    if (!this.#runs.has(fencingToken)) return;
+    const before = this.#unsent.get(fencingToken);
+    this.#unsent.set(fencingToken, { ...before, log: joinLogs(before?.log, { lines: [line], droppedCount: 0 }) });
     this.#heartbeats.hurry(progressMs);
   }
 
@@ -246,9 +262,9 @@ export class TaskWorker {
       this.parts.logger.warn({ runId: claim.runId, task: claim.task }, `A result was not sent: ${resultNote}`);
     }
     this.#runs.delete(claim.fencingToken);
-    this.#progress.delete(claim.fencingToken);
+    const unsent = this.#takeUnsent(claim.fencingToken);
     if (run.isOverdue) this.#overdueCount -= 1;
-    this.#reports.add(report, bytes);
+    this.#reports.add(unsent === undefined ? report : { ...report, ...unsent.output }, bytes + (unsent?.bytes ?? 0));
     this.#requests.askForMore();
     if (this.#runs.size === 0) for (const resolve of this.#whenIdle.splice(0)) resolve();
   }
@@ -259,14 +275,29 @@ export class TaskWorker {
     return this.parts.wire.heartbeat(this.parts.id, this.#takeProgress(), runIds);
   }
 
-  #takeProgress(): { readonly runId: string; readonly fencingToken: number; readonly progress: unknown }[] {
-    const reports = [...this.#progress].map(([fencingToken, progress]) => ({
-      runId: this.#runs.get(fencingToken)?.claim.runId ?? "",
-      fencingToken,
-      progress,
-    }));
-    this.#progress.clear();
+  #takeProgress(): ProgressReport[] {
+    const reports: ProgressReport[] = [];
+    let bytes = 0;
+    for (const fencingToken of this.#unsent.keys()) {
+      if (reports.length === outputsMax || bytes > outputBytesMax) break;
+      const unsent = this.#takeUnsent(fencingToken);
+      reports.push({ runId: this.#runs.get(fencingToken)?.claim.runId ?? "", fencingToken, ...unsent?.output });
+      bytes += unsent?.bytes ?? 0;
+    }
     return reports;
+  }
+
+  /** The new lines and the progress of an attempt as members of a request, with their approximate size. */
+  #takeUnsent(fencingToken: number): { readonly output: Partial<ProgressReport>; readonly bytes: number } | undefined {
+    const unsent = this.#unsent.get(fencingToken);
+    if (unsent === undefined) return undefined;
+    this.#unsent.delete(fencingToken);
+    const { log, progress } = unsent;
+    const output = {
+      ...(progress !== undefined && { progress }),
+      ...(log !== undefined && { log: log.lines.map(viewLine), droppedLineCount: log.droppedCount }),
+    };
+    return { output, bytes: Buffer.byteLength(JSON.stringify(output)) };
   }
 
   /** Handles the answer to a heartbeat. */

@@ -4,7 +4,6 @@ import { hostname } from "node:os";
 import type { Claim } from "../api/work-api.ts";
 import { KronError } from "../core/errors.ts";
 import { lookupId } from "../core/ids.ts";
-import { wellFormed } from "../core/logged-error.ts";
 import { readTaskArguments, readTaskOptions, type WorkerTaskOptions } from "../core/options/job-options.ts";
 import {
   isPlainObject,
@@ -17,6 +16,7 @@ import {
 } from "../core/options/option-reader.ts";
 import { loggedPayload } from "../core/payload.ts";
 import type { SchemaOutput, StandardSchema } from "../core/payload-schema.ts";
+import { keepLine, keptProgress } from "../core/run-notes.ts";
 import type { TaskLimit } from "../core/task-limit.ts";
 import { type DurationInput, parseDuration } from "../core/time/duration.ts";
 import type { AttemptEnd, AttemptHandle, Clock, Logger } from "../ports.ts";
@@ -25,6 +25,7 @@ import { type Callback, CallbackContext, type ContextOrder, type OutputSink } fr
 import { takeRetryWhen } from "../runners/retry-when.ts";
 import { withCallerStacks, withStackOfNew } from "../system/caller-stack.ts";
 import { defaultLogger } from "../system/logger.ts";
+import { processName } from "../system/process-name.ts";
 import { randomId, systemClock, systemRandom, toDate } from "../system/system.ts";
 import { type ConnectionOptions, type ConnectionSettings, readConnection } from "./connection-options.ts";
 import type { TaskWorker } from "./task-worker.ts";
@@ -52,8 +53,6 @@ const tasksMax = 1_000;
 const concurrencyMax = 10_000;
 const graceMs = 5_000;
 const waitMsMax = 60_000;
-/** A server keeps 4 KiB of progress. */
-const noteCharsMax = 1_000;
 
 /**
  * Executes tasks of timers that a server has.
@@ -220,6 +219,7 @@ export class Worker implements AsyncDisposable {
     this.#worker = new TaskWorker({
       limits: [...this.#tasks.values()].flatMap(({ limit }) => (limit === undefined ? [] : [limit])),
       id: this.#id,
+      process: processName(),
       tasks: [...this.#tasks.keys()],
       concurrency: this.#concurrency,
       leaseMs: this.#leaseMs,
@@ -255,13 +255,11 @@ export class Worker implements AsyncDisposable {
 
   readonly #output: OutputSink = {
     toDate,
-    line: ({ timerId, runId, attempt }, level, message, fields) =>
-      this.#logger[level]({ timerId, runId, attempt, ...fields }, message),
-    progress: ({ fencingToken }, fraction, note) =>
-      this.#worker?.note(fencingToken, {
-        fraction,
-        ...(note !== undefined && { note: wellFormed(String(note).slice(0, noteCharsMax)) }),
-      }),
+    line: ({ timerId, runId, attempt, fencingToken }, level, message, fields, atMs) => {
+      if (level !== "debug") this.#worker?.noteLine(fencingToken, keepLine({ atMs, attempt, level, message, fields }));
+      this.#logger[level]({ timerId, runId, attempt, ...fields }, message);
+    },
+    progress: ({ fencingToken }, fraction, note) => this.#worker?.note(fencingToken, keptProgress(fraction, note)),
   };
 }
 

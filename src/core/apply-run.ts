@@ -16,7 +16,7 @@ import {
   type RunSucceeded,
   type RunTriggered,
 } from "./record.ts";
-import { isOneShot } from "./recurrence.ts";
+import { isOneShot, jitterOf } from "./recurrence.ts";
 import { interruptionsMaxOf } from "./retry.ts";
 import { failuresMax, firstFailuresKept, lastAttemptOf, type Run } from "./run.ts";
 import type { State } from "./state/state.ts";
@@ -48,7 +48,7 @@ export function applyRun(state: State, atMs: number, record: RunRecord, applied:
 }
 
 function makeDue(state: State, atMs: number, record: RunDue, applied: Applied): Run | Refusal {
-  const [, timer, scheduledAtMs, nextAtMs, missedCount, start, worker = 0] = record;
+  const [, timer, scheduledAtMs, nextAtMs, missedCount, start, worker = 0, waitedFor = 0] = record;
   const { timers } = state;
   const slot = slotOfRecord(state, timer, applied);
   if (slot === undefined) return refused("KRON_TIMER_NOT_FOUND", "the timer has been forgotten");
@@ -67,17 +67,21 @@ function makeDue(state: State, atMs: number, record: RunDue, applied: Applied): 
   timers.nextAtMs.set(slot, nextAtMs);
   timers.lastScheduledAtMs.set(slot, Math.max(scheduledAtMs, timers.lastScheduledAtMs.get(slot)));
   timers.lastDueAtMs.set(slot, atMs);
-  return make(state, atMs, slot, { isManual: false, scheduledAtMs, missedCount, start, worker, payload: null });
+  const run = make(state, atMs, slot, { isManual: false, scheduledAtMs, missedCount, start, worker, payload: null });
+  run.waitedFor = waitedFor;
+  return run;
 }
 
 function makeTriggered(state: State, atMs: number, record: RunTriggered): Run | Refusal {
-  const [, timer, start, payload, worker = 0] = record;
+  const [, timer, start, payload, worker = 0, startedBy] = record;
   const slot = state.timers.resolve(timer);
   if (slot === undefined) return refused("KRON_TIMER_NOT_FOUND", "the timer has been forgotten");
   if (state.timers.status.get(slot) === Status.CANCELLED) return refused("KRON_TIMER_STATE", "the timer is cancelled");
   const obstacle = whyNotNow(state, slot, start, worker);
   if (obstacle !== undefined) return obstacle;
-  return make(state, atMs, slot, { isManual: true, scheduledAtMs: atMs, missedCount: 0, start, worker, payload });
+  const run = make(state, atMs, slot, { isManual: true, scheduledAtMs: atMs, missedCount: 0, start, worker, payload });
+  if (startedBy !== undefined) run.notes = { startedBy };
+  return run;
 }
 
 /** The overlap rule for all proposals: one attempt at a time and one run that waits, unless the policy is `allow`. */
@@ -145,6 +149,9 @@ function make(state: State, atMs: number, slot: number, making: Making): Run {
     retryAtMs: 0,
     interruptions: 0,
     failures: null,
+    process: "",
+    waitedFor: 0,
+    notes: undefined,
   };
   state.runs.add(run);
   // Only a trigger runs a timer that has ended.
@@ -153,15 +160,16 @@ function make(state: State, atMs: number, slot: number, making: Making): Run {
   if (startsNow) addRunning(state, slot, 1);
   else timers.waitingRuns.add(slot, 1);
   if (startsNow && making.worker !== 0) giveToWorker(state, run, making.worker);
+  if (startsNow) noteStart(state, run);
   return run;
 }
 
 function start(state: State, atMs: number, record: RunStarted): Run | Refusal {
-  const [, id, attempt, ahead] = record;
+  const [, id, attempt, ahead, waitedFor] = record;
   const run = state.runs.get(id);
   if (run === undefined) return refused("KRON_CONFLICT", "the run is finished");
   if (state.definitionOf(run.slot).target.kind === "task") return wrongStart();
-  return beginAttempt(state, atMs, run, { attempt, worker: 0, isAhead: ahead === 1 });
+  return beginAttempt(state, atMs, run, { attempt, worker: 0, isAhead: ahead === 1, waitedFor });
 }
 
 interface Start {
@@ -169,6 +177,7 @@ interface Start {
   /** The number of the worker that has the lease; 0 for the runtime. */
   readonly worker: number;
   readonly isAhead?: boolean;
+  readonly waitedFor?: number | undefined;
 }
 
 /** Begins an attempt of a run that waits for one. */
@@ -190,7 +199,16 @@ export function beginAttempt(state: State, atMs: number, run: Run, start: Start)
   run.retryAtMs = 0;
   run.worker = 0;
   if (worker !== 0) giveToWorker(state, run, worker);
+  if (attempt === 1) run.waitedFor = start.waitedFor ?? 0;
+  noteStart(state, run);
   return run;
+}
+
+/** Notes the process of the attempt that has just begun, and how late a first attempt with jitter is. */
+function noteStart(state: State, run: Run): void {
+  run.process = run.worker === 0 ? state.process : (state.workers.get(run.worker)?.process ?? "");
+  const jitterMs = run.attempt === 1 && !run.isManual ? jitterOf(state, run.slot, run.scheduledAtMs) : 0;
+  if (jitterMs > 0) run.notes = { ...run.notes, lateMs: run.startedAtMs - run.scheduledAtMs - jitterMs };
 }
 
 /** Puts the current attempt of a run under a lease of the worker with this number. */
@@ -258,6 +276,7 @@ function fail(state: State, atMs: number, record: RunFailed, applied: Applied): 
     worker,
     ending,
     token: attemptToken,
+    ...(run.process !== "" && { process: run.process }),
   });
   if (run.failures.length > failuresMax) run.failures.splice(firstFailuresKept, 1);
   run.interruptions += interrupted;
@@ -272,6 +291,8 @@ function fail(state: State, atMs: number, record: RunFailed, applied: Applied): 
   endAttempt(state, run);
   timers.noteRetry(run.slot, atMs);
   timers.lastTookUs.set(run.slot, tookUs);
+  // The next attempt replaces the time of the start.
+  run.notes = { lateMs: run.startedAtMs - run.scheduledAtMs, ...run.notes };
   run.state = "retrying";
   run.retryAtMs = retryAtMs;
   return run;
@@ -300,7 +321,8 @@ interface Finish {
 
 function finish(state: State, atMs: number, run: Run, end: Finish, applied: Applied): Run {
   const { timers } = state;
-  const { outcome, tookUs, detail } = end;
+  const { outcome, tookUs } = end;
+  const detail = run.notes === undefined ? end.detail : { ...end.detail, ...run.notes };
   const { slot } = run;
   const worker = workerIdOf(state, run);
   if (run.state === "running") endAttempt(state, run);
@@ -325,8 +347,8 @@ function finish(state: State, atMs: number, run: Run, end: Finish, applied: Appl
     tookUs,
     count: 1,
     missedCount: run.missedCount,
-    process: "",
-    waitedFor: 0,
+    process: run.process,
+    waitedFor: run.waitedFor,
     detail: worker === null ? detail : { ...detail, worker, token: run.token },
   };
   addHistory(state, slot, row, run.payload);

@@ -24,6 +24,7 @@ import {
   type RequestNoted,
   type RunClaimed,
   type RunHastened,
+  type RunLogged,
   type RunReleased,
   runOf,
   skippedNumberMax,
@@ -32,6 +33,7 @@ import {
   type WorkerRegistered,
 } from "./record.ts";
 import type { Run } from "./run.ts";
+import { joinLogs } from "./run-notes.ts";
 import { isReboot } from "./state/definition-table.ts";
 import { pauseOf } from "./state/pauses.ts";
 import type { State } from "./state/state.ts";
@@ -149,6 +151,8 @@ function changeState(state: State, atMs: number, record: LogRecord, applied: App
       return touch(applied, release(state, atMs, record));
     case Kind.RUN_HASTENED:
       return touch(applied, hasten(state, atMs, record));
+    case Kind.RUN_LOGGED:
+      return addLines(state, record);
     case Kind.WORKER_REGISTERED:
     case Kind.WORKER_HEARTBEAT:
     case Kind.WORKER_LOST:
@@ -168,9 +172,10 @@ function changeState(state: State, atMs: number, record: LogRecord, applied: App
       return noted;
     }
     case Kind.RUNTIME_STARTED: {
-      const [, boot, skipped = 0] = record;
+      const [, boot, skipped = 0, process = ""] = record;
       keepAttemptsOfFormer(state, atMs);
       state.boot = boot;
+      state.process = process;
       state.recordCount += Math.min(skipped, Math.max(0, skippedNumberMax - state.recordCount));
       state.isRunning = true;
       makeRebootTimersDue(state, atMs, applied);
@@ -243,7 +248,7 @@ export function outlivesRuntime(state: State, run: Run): boolean {
 function keepAttemptsOfFormer(state: State, atMs: number): void {
   const runs = [...state.runs.values()].filter((run) => outlivesRuntime(state, run));
   if (runs.length === 0) return;
-  register(state, atMs, [Kind.WORKER_REGISTERED, state.boot, [], appLeaseMs]);
+  register(state, atMs, [Kind.WORKER_REGISTERED, state.boot, [], appLeaseMs, [], state.process]);
   const worker = state.workers.withId(state.boot);
   if (worker === undefined) return;
   for (const run of runs) {
@@ -291,25 +296,35 @@ function applyWorker(
 }
 
 function register(state: State, atMs: number, record: WorkerRegistered): Noted | Refusal {
-  const [, id, tasks, leaseMs, limits] = record;
+  const [, id, tasks, leaseMs, given, process] = record;
+  const limits = given?.length === 0 ? undefined : given;
   if (!isHoldableId(id)) return refused("KRON_ID_INVALID", "an id has 1 to 200 bytes of well-formed text");
   if (isAppId(id) && state.workers.withId(id) === undefined) state.restarts.noteApplication(id, atMs);
   const number = state.recordCount;
-  const worker = state.workers.register({ number, id, tasks, limits, leaseMs, registeredAtMs: atMs, seenAtMs: atMs });
+  const worker = state.workers.register({
+    number,
+    id,
+    tasks,
+    limits,
+    process,
+    leaseMs,
+    registeredAtMs: atMs,
+    seenAtMs: atMs,
+  });
   return worker === undefined ? refused("KRON_WORKERS_FULL", "there is no room for another worker") : noted;
 }
 
 /** A worker, or the runtime itself (0), begins an attempt. The number of this record is its fencing token. */
 function claim(state: State, atMs: number, record: RunClaimed): Run | Refusal {
-  const [, id, attempt, number, countsMs] = record;
+  const [, id, attempt, number, countsMs = 0, waitedFor] = record;
   const worker = state.workers.get(number);
   if (number !== 0 && (worker === undefined || worker.isLost)) return unknownWorker();
   // A run is named by the record that made it, so the record before this one made the run of its number.
   const run = state.runs.get(id === 0 ? state.recordCount - 1 : id);
   if (run === undefined) return refused("KRON_CONFLICT", "the run is finished");
   const { target } = state.definitionOf(run.slot);
-  const outcome = beginAttempt(state, atMs, run, { attempt, worker: number });
-  if (countsMs !== undefined && outcome === run && target.kind === "task") {
+  const outcome = beginAttempt(state, atMs, run, { attempt, worker: number, waitedFor });
+  if (countsMs > 0 && outcome === run && target.kind === "task") {
     state.taskStarts.note(countedAs(target.task, worker), atMs, countsMs);
   }
   return outcome;
@@ -327,12 +342,26 @@ function release(state: State, atMs: number, record: RunReleased): Run | Refusal
   run.attempt -= 1;
   if (run.attempt === 0) {
     state.timers.waitingRuns.add(run.slot, 1);
-    Object.assign(run, { state: "waiting", token: 0, startedAtMs: 0, worker: 0 });
+    Object.assign(run, { state: "waiting", token: 0, startedAtMs: 0, worker: 0, process: "", waitedFor: 0 });
   } else {
     // 0 says that there is no other attempt.
     Object.assign(run, { state: "retrying", retryAtMs: Math.max(1, atMs) });
   }
   return run;
+}
+
+/** Keeps log lines and progress with their run. Nothing else changes, so the engine is not told about the run. */
+function addLines(state: State, record: RunLogged): Noted | Refusal {
+  const [, id, lines, droppedCount, progress = null] = record;
+  const run = state.runs.get(id);
+  if (run === undefined) return refused("KRON_CONFLICT", "the run is finished");
+  state.changes.touch(run.slot, run);
+  run.notes = {
+    ...run.notes,
+    ...(lines.length > 0 && { log: joinLogs(run.notes?.log, { lines, droppedCount }) }),
+    ...(progress !== null && { progress }),
+  };
+  return noted;
 }
 
 /** Starts the next attempt of a run earlier. */

@@ -7,10 +7,11 @@ import type { TimerDefinition } from "./definition.ts";
 import type { Tenant } from "./ids.ts";
 import type { Ending, RunOutcome } from "./outcome.ts";
 import type { AttemptRecord } from "./run.ts";
+import type { RunNotes } from "./run-notes.ts";
 import type { Retention } from "./state/retention.ts";
 
 /** Data that only some rows have. It is stored as a map, so a new member needs no other change. No member may be undefined. */
-export interface HistoryDetail {
+export interface HistoryDetail extends RunNotes {
   readonly failures?: readonly AttemptRecord[];
   readonly result?: unknown;
   /** Why a result is not here although there was one. */

@@ -21,6 +21,7 @@ import {
   type RecordOf,
   timerBefore,
 } from "./record.ts";
+import { isKeptLine } from "./run-notes.ts";
 import { isTaskLimit } from "./task-limit.ts";
 import { instantMsMax } from "./time/instant.ts";
 
@@ -46,6 +47,7 @@ export type FieldType =
   | "note"
   | "ending"
   | "maybe-ending"
+  | "lines"
   | "limits"
   | "rules";
 
@@ -69,7 +71,7 @@ const failure = [
 ] as const;
 
 const firstShapes = readShapes({
-  RUNTIME_STARTED: ["boot: text", "skipped?: count"],
+  RUNTIME_STARTED: ["boot: text", "skipped?: count", "process?: text"],
   RUNTIME_STOPPED: [],
   CLOCK_STEPPED: ["deltaMs: delta"],
   FORMAT_RAISED: ["format: format"],
@@ -104,9 +106,10 @@ const firstShapes = readShapes({
     "missedCount: count",
     "start: start",
     "worker?: count",
+    "waitedFor?: count",
   ],
-  RUN_TRIGGERED: ["timer: count", "start: flag", "payload: value", "worker?: count"],
-  RUN_STARTED: ["run: count", "attempt: count", "ahead?: flag"],
+  RUN_TRIGGERED: ["timer: count", "start: flag", "payload: value", "worker?: count", "by?: text"],
+  RUN_STARTED: ["run: count", "attempt: count", "ahead?: flag", "waitedFor?: count"],
   RUN_SUCCEEDED: ["run: count", "token: count", "tookUs: count", "nextAtMs: time", "result: value", "resultNote: note"],
   RUN_FAILED: failure,
   RUN_TIMED_OUT: failure,
@@ -114,11 +117,12 @@ const firstShapes = readShapes({
   RUN_CANCELLED: ["run: count", "reason: text", "nextAtMs: time", "ending?: ending"],
   RUN_MISSED: ["timer: timer", "firstAtMs: time", "lastAtMs: time", "count: count", "nextAtMs: time", "reason: text"],
   RUN_SKIPPED_OVERLAP: ["timer: count", "firstAtMs: time", "lastAtMs: time", "count: count", "nextAtMs: time"],
-  RUN_CLAIMED: ["run: count", "attempt: count", "worker: count", "countsMs?: count"],
+  RUN_CLAIMED: ["run: count", "attempt: count", "worker: count", "countsMs?: count", "waitedFor?: count"],
   RUN_RELEASED: ["run: count", "token: count"],
   RUN_LEASE_EXPIRED: failure,
   RUN_HASTENED: ["run: count"],
-  WORKER_REGISTERED: ["id: text", "tasks: texts", "leaseMs: count", "limits?: limits"],
+  RUN_LOGGED: ["run: count", "lines: lines", "droppedCount: count", "progress?: value"],
+  WORKER_REGISTERED: ["id: text", "tasks: texts", "leaseMs: count", "limits?: limits", "process?: text"],
   WORKER_HEARTBEAT: ["worker: count"],
   WORKER_LOST: ["worker: count"],
   REQUEST_NOTED: ["id: text", "count: count"],
@@ -206,6 +210,7 @@ const expectations: Readonly<Record<FieldType, string>> = {
   note: "expected a string or null",
   ending: "expected how an attempt was ended by force",
   "maybe-ending": "expected how an attempt was ended by force, or null",
+  lines: "expected log lines, each [atMs, attempt, level, message] and perhaps fields",
   limits: "expected limits of tasks, each [task, concurrency, count, withinMs]",
   rules: "expected rules for notifications, each [definition, on, gatherMs, repeatMs, match, name]",
 };
@@ -248,6 +253,8 @@ function fits(value: unknown, type: FieldType): boolean {
       return isWhole(value) || isDefinition(value);
     case "value":
       return true;
+    case "lines":
+      return Array.isArray(value) && value.every(isKeptLine);
     case "limits":
       return Array.isArray(value) && value.every(isTaskLimit);
     case "rules":

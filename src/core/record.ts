@@ -12,6 +12,7 @@
  */
 
 import type { Ending } from "./outcome.ts";
+import type { KeptLine } from "./run-notes.ts";
 import type { TaskLimit } from "./task-limit.ts";
 
 /**
@@ -68,6 +69,7 @@ export const Kind = {
   RUN_RELEASED: 31,
   RUN_LEASE_EXPIRED: 32,
   RUN_HASTENED: 33,
+  RUN_LOGGED: 36,
   WORKER_REGISTERED: 40,
   WORKER_HEARTBEAT: 41,
   WORKER_LOST: 42,
@@ -106,9 +108,14 @@ export const skippedNumberMax = 2 ** 52;
 /**
  * A runtime took over the log; `boot` identifies its process. `skipped` record numbers are not used: lost entries may
  * have given them out as run ids and tokens. If the previous runtime did not stop and its `boot` is the id of an application, its process
- * may live on: its attempts become those of the worker with that id.
+ * may live on: its attempts become those of the worker with that id. `process`: see `processText`.
  */
-export type RuntimeStarted = readonly [kind: typeof Kind.RUNTIME_STARTED, boot: string, skipped?: number];
+export type RuntimeStarted = readonly [
+  kind: typeof Kind.RUNTIME_STARTED,
+  boot: string,
+  skipped?: number,
+  process?: string,
+];
 /** A runtime gave the log back in good order. */
 export type RuntimeStopped = readonly [kind: typeof Kind.RUNTIME_STOPPED];
 /** The wall clock moved `deltaMs` against the monotonic one: set, stepped, or the machine slept. */
@@ -166,7 +173,7 @@ export type TimersForgotten = readonly [kind: typeof Kind.TIMERS_FORGOTTEN, time
 export type RunStart = 0 | 1 | 2;
 /**
  * An occurrence became a run; `timer` may be `timerBefore`. `nextAtMs` 0: the finish decides. `start`: attempt 1 begins now, 1 of any target but a task,
- * 2 of a task. `worker` has the attempt under a lease; without it, the runtime executes it.
+ * 2 of a task. `worker` has the attempt under a lease; without it, or with 0, the runtime executes it. `waitedFor`: see `waitCode`.
  */
 export type RunDue = readonly [
   kind: typeof Kind.RUN_DUE,
@@ -176,20 +183,28 @@ export type RunDue = readonly [
   missedCount: number,
   start: RunStart,
   worker?: number,
+  waitedFor?: number,
 ];
-/** A run that was triggered by hand; it uses no occurrence. `payload` null: that of the timer. `worker` as in `RunDue`. */
+/** A run that was triggered by hand; it uses no occurrence. `payload` null: that of the timer. `worker` as in `RunDue`. `by`: who asked. */
 export type RunTriggered = readonly [
   kind: typeof Kind.RUN_TRIGGERED,
   timer: number,
   start: 0 | 1,
   payload: unknown,
   worker?: number,
+  by?: string,
 ];
 /**
  * A waiting or retrying run begins the attempt of this number. `ahead` 1: the runtime executes it when a slot is free, see `prefetch.ts`. With
  * such attempts, a timer may have twice its `concurrency` under way.
  */
-export type RunStarted = readonly [kind: typeof Kind.RUN_STARTED, run: number, attempt: number, ahead?: 0 | 1];
+export type RunStarted = readonly [
+  kind: typeof Kind.RUN_STARTED,
+  run: number,
+  attempt: number,
+  ahead?: 0 | 1,
+  waitedFor?: number,
+];
 /** `tookUs`: microseconds the attempt took. `nextAtMs`: the fixed delay's next due time, else 0. `result`: see `loggedPayload`. */
 export type RunSucceeded = readonly [
   kind: typeof Kind.RUN_SUCCEEDED,
@@ -245,7 +260,7 @@ export type RunSkippedOverlap = readonly [
 
 /**
  * A worker begins an attempt under a lease; `worker` 0: the runtime does. `run` 0: the run made by the record before.
- * The number of this record is the fencing token. `countsMs`: how long the start counts for the rate of the task.
+ * The number of this record is the fencing token. `countsMs`: how long the start counts for the rate of the task; 0: not at all.
  */
 export type RunClaimed = readonly [
   kind: typeof Kind.RUN_CLAIMED,
@@ -253,11 +268,20 @@ export type RunClaimed = readonly [
   attempt: number,
   worker: number,
   countsMs?: number,
+  waitedFor?: number,
 ];
 /** A worker or the runtime gives an attempt back that it never began: it does not count, and the run waits again. */
 export type RunReleased = readonly [kind: typeof Kind.RUN_RELEASED, run: number, token: number];
 /** The next attempt of a run between two attempts is due now. */
 export type RunHastened = readonly [kind: typeof Kind.RUN_HASTENED, run: number];
+/** A run has written log lines, of which `droppedCount` are not here, and perhaps reported its progress. */
+export type RunLogged = readonly [
+  kind: typeof Kind.RUN_LOGGED,
+  run: number,
+  lines: readonly KeptLine[],
+  droppedCount: number,
+  progress?: unknown,
+];
 /**
  * A worker registered, or its tasks changed. `id` includes its tenant, see `ids.ts`. The number of the record identifies the worker.
  * `limits` are those of its tasks.
@@ -268,6 +292,7 @@ export type WorkerRegistered = readonly [
   tasks: readonly string[],
   leaseMs: number,
   limits?: readonly TaskLimit[],
+  process?: string,
 ];
 /** A worker is alive. This is written now and then for each worker, however many runs it has. */
 export type WorkerHeartbeat = readonly [kind: typeof Kind.WORKER_HEARTBEAT, worker: number];
@@ -313,6 +338,7 @@ export type LogRecord =
   | RunClaimed
   | RunReleased
   | RunHastened
+  | RunLogged
   | WorkerRegistered
   | WorkerHeartbeat
   | WorkerLost

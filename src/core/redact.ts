@@ -150,7 +150,8 @@ function redactedArguments(values: readonly unknown[]): unknown[] {
   });
 }
 
-function redactedInText(text: string): string {
+/** The text without passwords in URLs, and without the values of parameters and arguments that have secret names. */
+export function redactedInText(text: string): string {
   const keep = (whole: string, name: string, secret: string, shown: string): string =>
     isSecretName(name) && !onlyReference.test(secret) ? shown : whole;
   return text

@@ -3,6 +3,7 @@
 import type { AttemptOutcome, Ending } from "./outcome.ts";
 import type { LoggedError } from "./record.ts";
 import type { RetryPolicy } from "./retry.ts";
+import type { RunNotes } from "./run-notes.ts";
 import { formatInstant } from "./time/instant.ts";
 
 /** Where a live run is. `waiting` for its first attempt, `running` one, or `retrying`: waiting for the next. */
@@ -21,6 +22,8 @@ export interface AttemptRecord {
   readonly token: number;
   /** How it was ended by force; null when it ended by itself. */
   readonly ending: Ending | null;
+  /** As `Run.process`; absent if that is not known. */
+  readonly process?: string;
 }
 
 /** Failed attempts that a run remembers: the first and the latest. */
@@ -58,6 +61,12 @@ export interface Run {
   interruptions: number;
   /** Attempts that did not succeed: the first 4 and the last 16, or null before the first. */
   failures: AttemptRecord[] | null;
+  /** The process that has, or had, this attempt, see `processText`; empty if that is not known. */
+  process: string;
+  /** What its first attempt has waited for, see `waitCode`; 0 for nothing. */
+  waitedFor: number;
+  /** Replaced as a whole with each change. */
+  notes: RunNotes | undefined;
 }
 
 /** The number of the last attempt that a run may have, unless more of them are interrupted. */

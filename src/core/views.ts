@@ -88,8 +88,44 @@ export interface TimerRow {
   readonly timer: TimerView;
 }
 
+/** A process that executes runs. */
+export interface ProcessName {
+  readonly name: string;
+  readonly host: string;
+  readonly pid: number;
+}
+
+/** What a late run has waited for, see `waitReasons`. */
+export type WaitReason = "slot" | "process" | "limit" | "run" | "runtime" | "pause";
+
+/** A line that a function has written with `context.log`. */
+export interface LogLine {
+  readonly atMs: number;
+  readonly attempt: number;
+  readonly level: "debug" | "info" | "warn" | "error";
+  readonly message: string;
+  /** As JSON has them. Values with secret names are `[redacted]`. */
+  readonly fields?: Readonly<Record<string, unknown>>;
+}
+
+/** What a run says about itself. Members that are not known are absent. */
+export interface RunFacts {
+  /** The process that has, or had, its latest attempt. */
+  readonly process?: ProcessName;
+  /** How long after its due time, with jitter, the first attempt began. */
+  readonly lateMs?: number;
+  /** Only if it began at least a second late. */
+  readonly waitedFor?: WaitReason;
+  /** Who has started it by hand: the user of a command, the name of a token, or `by` of `trigger`. */
+  readonly startedBy?: string;
+  /** Its lines from the level `info` on: the first 10 and the latest, at most 100 in all. */
+  readonly log?: readonly LogLine[];
+  /** How many lines are missing after the first 10. */
+  readonly droppedLineCount?: number;
+}
+
 /** A run that has not ended. Times are epoch milliseconds, undefined when there is none. */
-export interface RunView {
+export interface RunView extends RunFacts {
   readonly runId: string;
   readonly timerId: string;
   readonly tenant: Tenant;
@@ -113,7 +149,7 @@ export interface RunView {
   readonly fencingToken: number;
   /** When its worker loses it, unless the worker sends a heartbeat. */
   readonly leaseEndsAtMs: number | undefined;
-  /** The last progress that its worker has reported. */
+  /** The latest progress that it has reported: `{ fraction, note }`, or what a worker in another language sends. */
   readonly progress: unknown;
   /** The attempts that have failed so far. */
   readonly failures: readonly AttemptView[];
@@ -134,13 +170,14 @@ export interface AttemptView {
   readonly error: ErrorInfo;
   /** How it was ended by force; absent if it ended by itself. */
   readonly ending?: Ending;
+  readonly process?: ProcessName;
   /** The worker that had it, and its fencing token; only of timers with `task`. */
   readonly workerId?: string;
   readonly fencingToken?: number;
 }
 
 /** One finished occurrence, or `count` of them that share an outcome without having run. */
-export interface HistoryEntry {
+export interface HistoryEntry extends RunFacts {
   readonly timerId: string;
   readonly outcome: RunOutcome;
   /** Undefined when no run was made (MISSED, SKIPPED_OVERLAP). */
@@ -165,6 +202,8 @@ export interface HistoryEntry {
   /** The worker that had the last attempt, and its fencing token; only of timers with `task`. */
   readonly workerId?: string;
   readonly fencingToken?: number;
+  /** The latest progress that it has reported, as in `RunView`. */
+  readonly progress?: unknown;
 }
 
 /** What a search has found: a timer that is `scheduled`, `paused` or `waiting`, a run that has not ended, or a `finished` occurrence. */

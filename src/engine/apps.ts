@@ -82,6 +82,8 @@ export interface AppsParts extends AppSurroundings {
 export interface AppLink {
   readonly link: Link;
   readonly pid: number | undefined;
+  /** See `processText`; undefined if the application has not said. */
+  readonly process?: string | undefined;
   /** Whether its attempts use the slots of this runtime, and are stopped by its shutdown: the runtime has started it, or is in its process. */
   readonly isOwn: boolean;
   /** Whether its token is still valid; undefined if it needs none. */
@@ -651,9 +653,13 @@ export class Apps {
     if (!this.#isLeading || app.isRegistering) return;
     app.isRegistering = true;
     // This is needed even if the state has the worker, as its `WORKER_LOST` may be proposed already.
-    const outcome = await this.#parts.ledger.ask([Kind.WORKER_REGISTERED, app.id, [], appLeaseMs]).catch(() => {
-      // The disk is full. The next check tries again.
-    });
+    const record = [Kind.WORKER_REGISTERED, app.id, [], appLeaseMs] as const;
+    const process = app.session?.connection.process;
+    const outcome = await this.#parts.ledger
+      .ask(process === undefined ? record : [...record, [], process])
+      .catch(() => {
+        // The disk is full. The next check tries again.
+      });
     app.isRegistering = false;
     const worker = this.#state.workers.withId(app.id);
     if (outcome?.kind !== "noted" || worker === undefined || this.#byId.get(app.id) !== app) return;

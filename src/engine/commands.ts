@@ -4,6 +4,7 @@ import { type Outcome, type Refusal, refused } from "../core/applied.ts";
 import { BusyMap } from "../core/busy-map.ts";
 import { encodeDefinition } from "../core/definition.ts";
 import { isKronError, KronError } from "../core/errors.ts";
+import { wellFormed } from "../core/logged-error.ts";
 import { isDone, Status } from "../core/outcome.ts";
 import { Kind, type LogRecord, nextAtMsOf, timerBefore, timerOf } from "../core/record.ts";
 import { isOneShot } from "../core/recurrence.ts";
@@ -302,7 +303,13 @@ export class Commands {
   }
 
   /** Makes a run now, within the overlap policy. It uses no occurrence. The same `requestId` gives the same run again. */
-  async trigger(id: string, payload: unknown, payloadBytes: number, requestId?: string): Promise<TriggerResult> {
+  async trigger(
+    id: string,
+    payload: unknown,
+    payloadBytes: number,
+    requestId?: string,
+    by?: string,
+  ): Promise<TriggerResult> {
     const earlier = requestId === undefined ? undefined : this.#engine.data.requests.get(requestId)?.runs[0];
     if (earlier !== undefined) return this.#triggered(id, earlier);
     const before = this.#turns.before(id);
@@ -314,8 +321,7 @@ export class Commands {
       const worker = this.#engine.scheduler.takerOfNewRun(slot)?.worker;
       const startsNow = worker !== undefined;
       const timer = this.#timers.reference(slot);
-      const trigger = [Kind.RUN_TRIGGERED, timer, startsNow ? 1 : 0, payload ?? null] as const;
-      const record: LogRecord = startsNow && worker !== 0 ? [...trigger, worker] : trigger;
+      const record = triggerRecord(timer, payload, worker, by);
       if (startsNow) this.#engine.scheduler.noteStartProposed(worker);
       else if (this.#engine.data.definitionOf(slot).overlap === "replace") this.#engine.scheduler.makeRoom(slot);
       const outcome = await this.#engine.ledger.ask(record, 64 + payloadBytes, requestId);
@@ -439,7 +445,7 @@ export class Commands {
   }
 
   /** The plan of a trigger whose run begins with a later entry. Throws as `trigger` does. */
-  planTrigger(payload: unknown): ChangePlan {
+  planTrigger(payload: unknown, by?: string): ChangePlan {
     return ({ state }, slot) => {
       const id = this.#timers.idOf(slot) ?? "";
       const { overlap } = state.definitionOf(slot);
@@ -450,7 +456,7 @@ export class Commands {
       if (overlap !== "allow" && overlap !== "replace" && this.#timers.waitingRuns.get(slot) > 0) {
         throw new KronError("KRON_QUEUE_FULL", `A run of timer "${id}" is waiting already`);
       }
-      return [[Kind.RUN_TRIGGERED, this.#timers.reference(slot), 0, payload ?? null]];
+      return [triggerRecord(this.#timers.reference(slot), payload, undefined, by)];
     };
   }
 
@@ -489,6 +495,13 @@ export class Commands {
   get #timers() {
     return this.#engine.data.timers;
   }
+}
+
+/** `worker` begins the first attempt at once; undefined: the run waits. */
+function triggerRecord(timer: number, payload: unknown, worker: number | undefined, by: string | undefined): LogRecord {
+  const record = [Kind.RUN_TRIGGERED, timer, worker === undefined ? 0 : 1, payload ?? null] as const;
+  if (by !== undefined) return [...record, worker ?? 0, wellFormed(by)];
+  return worker ? [...record, worker] : record;
 }
 
 /** The approximate size of a registration's record. With a target, the length of `key` shows the size of the definition. */

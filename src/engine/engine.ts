@@ -32,6 +32,7 @@ import { Graces } from "./graces.ts";
 import { Ledger, type LedgerListener } from "./ledger.ts";
 import type { Recurrences } from "./recurrences.ts";
 import { RunEnds } from "./run-ends.ts";
+import { RunOutput } from "./run-output.ts";
 import { Scheduler } from "./scheduler.ts";
 import { StallWarnings } from "./stall-warnings.ts";
 import { TaskDefaults } from "./task-defaults.ts";
@@ -64,6 +65,8 @@ export interface EngineOptions extends Pick<AlertWatchParts, "notify" | "sendHea
   readonly historyAgeMs?: number;
   /** Whether waiting for the next due time keeps the process running. */
   readonly keepAlive: boolean;
+  /** The name of this process, see `processText`; by default the log has none. */
+  readonly process?: string;
   /** By default nothing is known of applications without a connection. */
   readonly surroundings?: AppSurroundings;
   /** Continues the attempts of callbacks and tasks when another engine leads, see `RuntimeStarted`. Without it they are stopped. */
@@ -94,6 +97,7 @@ export class Engine implements LedgerListener {
   readonly taskDefaults: TaskDefaults;
   /** Creates the records that end attempts. */
   readonly ends: RunEnds;
+  readonly output: RunOutput;
   readonly graces: Graces;
   readonly #options: EngineOptions;
   #scheduler: Scheduler;
@@ -130,7 +134,8 @@ export class Engine implements LedgerListener {
       },
     });
     this.#wall = new WallWatch(options.clock, this.ledger, options.recurrences);
-    this.ends = new RunEnds(options.state, options.clock);
+    this.output = new RunOutput(this.ledger, options.clock);
+    this.ends = new RunEnds(options.state, options.clock, this.output);
     this.apps = new Apps({
       ...(options.surroundings ?? { realClock: options.clock, conditionOf: () => "unknown", leftBy: () => [] }),
       ledger: this.ledger,
@@ -303,7 +308,9 @@ export class Engine implements LedgerListener {
     this.#scheduler = this.#makeScheduler();
     this.#workforce = new Workforce(this.ledger, this.clock, this.ends, this.signals);
     this.dispatcher.open();
-    this.ledger.propose(skipped === 0 ? [Kind.RUNTIME_STARTED, boot] : [Kind.RUNTIME_STARTED, boot, skipped]);
+    const { process } = this.#options;
+    if (process !== undefined) this.ledger.propose([Kind.RUNTIME_STARTED, boot, skipped, process]);
+    else this.ledger.propose(skipped === 0 ? [Kind.RUNTIME_STARTED, boot] : [Kind.RUNTIME_STARTED, boot, skipped]);
     // The rules come before the runs that this start finds lost.
     this.#alerts = new AlertWatch(this.ledger, this.#options);
     const { data } = this;
@@ -409,7 +416,11 @@ export class Engine implements LedgerListener {
     this.dispatcher.prefetch.pause();
     // 1. Free the slots of attempts whose end is durable, so that step 4 can use them.
     //    The log may name a worker for them: a `RUNTIME_STARTED` that it had refused at first gives them to the process before.
-    for (const run of applied.runs) if (run.state !== "running") this.dispatcher.reconcile(run);
+    for (const run of applied.runs) {
+      if (run.state === "running") continue;
+      this.dispatcher.reconcile(run);
+      this.output.forget(run);
+    }
     // 2. Tell scheduler, workers and listeners what each record has done.
     for (let i = 0; i < applied.outcomes.length; i++) {
       const record = entry[i + 1] as LogRecord;

@@ -291,7 +291,7 @@ function emitRun(sink: EventSink, state: State, atMs: number, record: LogRecord,
       break;
     }
     default:
-      record satisfies Exclude<LogRecord, RecordsOf<"RUN_">> | RecordOf<MissedEvent["type"]>;
+      record satisfies Exclude<LogRecord, RecordsOf<"RUN_">> | RecordOf<MissedEvent["type"] | "RUN_LOGGED">;
   }
 }
 

@@ -10,6 +10,7 @@ import type { State } from "../core/state/state.ts";
 import type { Ledger } from "./ledger.ts";
 import type { Recurrences } from "./recurrences.ts";
 import type { TaskOffers, TaskTaker } from "./task-offers.ts";
+import type { Waits } from "./waits.ts";
 
 /** How long a due occurrence of an orphaned timer waits for a callback before it is recorded as missed. */
 export const orphanSweepMs = 60_000;
@@ -27,6 +28,7 @@ export interface OccurrenceDeps {
 /** The slots for attempts: whether one is free, those reserved for proposed starts, and tasks, which need none. */
 export interface StartSlots {
   readonly tasks: TaskOffers;
+  readonly waits: Waits;
   readonly hasFreeSlot: boolean;
   noteStartProposed(worker: number): void;
 }
@@ -107,15 +109,15 @@ export class Occurrences {
     const start = this.#startOf(slot, definition, taker);
     const worker = start === 0 ? 0 : (taker?.worker ?? 0);
     const missedCount = missed?.count ?? 0;
-    const record: RunDue =
-      worker === 0
-        ? [Kind.RUN_DUE, timer, runAtMs, nextAtMs, missedCount, start]
-        : [Kind.RUN_DUE, timer, runAtMs, nextAtMs, missedCount, start, worker];
+    const waitedFor = start === 0 && taker === undefined ? 0 : this.#slots.waits.take(slot, runAtMs);
+    let record: RunDue = [Kind.RUN_DUE, timer, runAtMs, nextAtMs, missedCount, start];
+    if (waitedFor !== 0) record = [Kind.RUN_DUE, timer, runAtMs, nextAtMs, missedCount, start, worker, waitedFor];
+    else if (worker !== 0) record = [Kind.RUN_DUE, timer, runAtMs, nextAtMs, missedCount, start, worker];
     ledger.propose(record, start === 0 ? undefined : taker?.settle);
     if (start === 0 && taker === undefined) return "proposed";
     this.#slots.noteStartProposed(taker?.worker ?? 0);
     // 0 stands for the run of the record before, which has no number yet.
-    if (start === 0 && taker !== undefined) this.#slots.tasks.propose(ledger, slot, 0, 1, taker);
+    if (start === 0 && taker !== undefined) this.#slots.tasks.propose(ledger, slot, 0, 1, taker, waitedFor);
     return "started";
   }
 

@@ -88,7 +88,7 @@ export class RunCommands {
    * Begins the next attempt of the timer's run now or, if its last run died, makes a new run. Throws `KRON_TIMER_STATE`
    * when there is nothing to retry. The same `requestId` has an effect only once.
    */
-  async retry(timerId: string, slot: number, requestId?: string): Promise<RetryResult> {
+  async retry(timerId: string, slot: number, requestId?: string, by?: string): Promise<RetryResult> {
     const { data } = this.#engine;
     const earlier = this.#retried(timerId, requestId);
     if (earlier !== undefined) return earlier;
@@ -99,21 +99,21 @@ export class RunCommands {
     const payload = await this.#payloadThatDied(timerId);
     // Another retry may have come first, or the slot may belong to another timer now.
     if (data.timers.lastRow.get(slot) !== lastRow || data.timers.liveRuns.get(slot) > 0) {
-      return this.retry(timerId, findTimer(data, timerId), requestId);
+      return this.retry(timerId, findTimer(data, timerId), requestId, by);
     }
-    const { runId, state } = await this.#commands.trigger(timerId, payload, loggedBytes(payload), requestId);
+    const { runId, state } = await this.#commands.trigger(timerId, payload, loggedBytes(payload), requestId, by);
     return { timerId, runId, state, isNewRun: true };
   }
 
   /** The plan of `retry` for the timer in `slot`. It reads the history now, so that the plan itself is quick. Both fail as `retry` does. */
-  async planRetry(timerId: string, slot: number): Promise<ChangePlan> {
+  async planRetry(timerId: string, slot: number, by?: string): Promise<ChangePlan> {
     const { runs } = this.#engine.data;
     if (runs.ofSlot(slot).some(({ state }) => state === "retrying")) {
       return (_, at) =>
         runs.ofSlot(at).flatMap(({ id, state }) => (state === "retrying" ? [[Kind.RUN_HASTENED, id] as const] : []));
     }
     this.#requireDead(timerId, slot);
-    const trigger = this.#commands.planTrigger(await this.#payloadThatDied(timerId));
+    const trigger = this.#commands.planTrigger(await this.#payloadThatDied(timerId), by);
     return (planning, at) => {
       this.#requireDead(timerId, at);
       return trigger(planning, at);

@@ -17,6 +17,7 @@ import { delayMs, interruptionDelayMs, interruptionsMaxOf, isNonRetriable, retry
 import { lastAttemptOf, type Run } from "../core/run.ts";
 import type { State } from "../core/state/state.ts";
 import type { Clock } from "../ports.ts";
+import type { RunOutput } from "./run-output.ts";
 
 /** Why an attempt was asked to stop. `lost`: its process has no engine, or the engine counts the attempt as lost. */
 export type AbortReason = "timeout" | CancelReason | "shutdown" | "lost";
@@ -48,12 +49,14 @@ export interface Failure {
   readonly wasStopped?: boolean | undefined;
 }
 
-/** Creates the records that end attempts. */
+/** Creates the records that end attempts. It first proposes the last log lines of the attempt, which the end must follow. */
 export class RunEnds {
   readonly #state: State;
   readonly #clock: Clock;
+  readonly #output: RunOutput;
 
-  constructor(state: State, clock: Clock) {
+  constructor(state: State, clock: Clock, output: RunOutput) {
+    this.#output = output;
     this.#state = state;
     this.#clock = clock;
   }
@@ -87,6 +90,7 @@ export class RunEnds {
     result: unknown,
     noteOfRunner?: string,
   ): { record: RunSucceeded; weight: number } {
+    this.#output.write(run);
     const kept = noteOfRunner === undefined ? keptResult(result) : { note: noteOfRunner };
     const record = (value: unknown, note: string | null): RunSucceeded => [
       Kind.RUN_SUCCEEDED,
@@ -105,6 +109,7 @@ export class RunEnds {
   /** Retried by the policy while attempts are left, dead otherwise. A lost attempt counts as interrupted. */
   failure(run: Run, failure: Failure): RunFailed {
     const { kind, token, tookUs, error, ending, isFinal } = failure;
+    this.#output.write(run);
     const isInterrupted = kind === Kind.RUN_LOST || kind === Kind.RUN_LEASE_EXPIRED;
     const waitMs = isInterrupted ? this.#interruptionMs(run, failure) : this.#retryMs(run, error);
     const isLast = isFinal === true || waitMs === undefined;
@@ -131,6 +136,7 @@ export class RunEnds {
   }
 
   cancellation(run: Run, reason: CancelReason, ending?: Ending): RunCancelled {
+    this.#output.write(run);
     const nextAtMs = this.#fixedDelayMs(run);
     if (ending === undefined) return [Kind.RUN_CANCELLED, run.id, reason, nextAtMs];
     return [Kind.RUN_CANCELLED, run.id, reason, nextAtMs, ending];

@@ -65,6 +65,7 @@ import type { TaskDefaults } from "./task-defaults.ts";
 import type { TaskOffers, TaskRequest, TaskTaker } from "./task-offers.ts";
 import type { Job, WaitingTask } from "./task-queues.ts";
 import type { Prospect } from "./views.ts";
+import { Waits } from "./waits.ts";
 
 /**
  * The most due timers for which `pump` starts no attempt in one turn of the event loop: those that wait for a worker or a slot, and those that
@@ -115,6 +116,7 @@ export class Scheduler implements StartSlots {
   readonly #slotless = new RunRetries();
   /** Work that waits for a process with its task, or for an application with its callback. */
   readonly tasks: TaskOffers;
+  readonly waits: Waits;
   readonly #lists = new RunLists(
     (run, startingCount) => this.#mayStart(run, startingCount),
     (run) => this.tasks.offerRun(run),
@@ -143,6 +145,7 @@ export class Scheduler implements StartSlots {
     this.#deps = deps;
     this.#state = deps.ledger.state;
     this.tasks = deps.tasks;
+    this.waits = new Waits(this.#state, deps.tasks, deps.canRun);
     this.#occurrences = new Occurrences(deps, this);
   }
 
@@ -217,9 +220,14 @@ export class Scheduler implements StartSlots {
     for (let slot = 0; slot < timers.slotCount; slot++) {
       if (!timers.has(slot) || !isIn(slot)) continue;
       if (this.#isDue(slot)) this.#occurrences.notePaused(slot);
+      this.#noteWaitInPause(slot);
       this.arm(slot);
     }
     for (const run of runs.values()) if (isIn(run.slot)) this.noteRun(run);
+  }
+
+  #noteWaitInPause(slot: number): void {
+    if (this.#isDue(slot) || this.#state.timers.waitingRuns.get(slot) > 0) this.waits.note(slot, "pause");
   }
 
   /** When the next pause has to be ended; Infinity if none has. */
@@ -388,6 +396,7 @@ export class Scheduler implements StartSlots {
       return;
     }
     this.tasks.drop(run);
+    if (run.state === "waiting") this.waits.noteQueued(run.slot, run.scheduledAtMs);
     const isInPause = this.isInPause(run.slot);
     if (run.state === "retrying" && !isInPause) {
       this.#lists.drop(run);
@@ -438,6 +447,10 @@ export class Scheduler implements StartSlots {
         break;
       case Kind.TIMER_CREATED:
         if (record === this.#lastWaitingJob) this.#lastWaitingJob = undefined;
+        if (outcome?.kind === "timer") this.waits.note(outcome.slot, undefined);
+        break;
+      case Kind.TIMER_RESUMED:
+        if (outcome?.kind === "timer") this.#noteWaitInPause(outcome.slot);
         break;
       case Kind.TIMER_UPDATED:
         // A job of a task stays, as the entry that starts it may update its options.
@@ -486,6 +499,7 @@ export class Scheduler implements StartSlots {
    * much aside that other work should come first: then `nextWakeMs` is in the past.
    */
   pump(nowMs: number): void {
+    if (this.#isStarting) this.waits.setTime(nowMs);
     if (this.#resumeMs <= nowMs && this.#isStarting) this.#resume();
     for (let run = this.tasks.takeRetry(nowMs); run !== undefined; run = this.tasks.takeRetry(nowMs)) {
       this.#lists.addParked(run);
@@ -504,12 +518,13 @@ export class Scheduler implements StartSlots {
       else if (this.hasFreeSlot || !this.#needsSlot(slot)) this.#fire(slot, nowMs);
       else {
         this.#starved.set(slot, dueMs, this.#rankOf(slot));
-        this.#noteSetAside(slot, "all slots are taken");
+        this.#noteSetAside(slot, dueMs, "all slots are taken");
       }
     }
   }
 
-  #noteSetAside(slot: number, reason: string): void {
+  #noteSetAside(slot: number, dueMs: number, reason: string): void {
+    this.waits.noteQueued(slot, dueMs);
     this.#notStartedCount += 1;
     this.#logWait(slot, reason);
   }
@@ -530,6 +545,7 @@ export class Scheduler implements StartSlots {
       const isTask = this.tasks.taskOf(slot) !== undefined;
       this.#noteSetAside(
         slot,
+        dueMs,
         isTask ? "no process has taken its task yet" : "the processes with its callback are full",
       );
     }
@@ -580,6 +596,7 @@ export class Scheduler implements StartSlots {
       const next = this.#nextJob(nowMs, retryMs);
       if (next === undefined || !this.#outlivesCrash(next)) return count > 0;
       this.tasks.waiting.drop(next);
+      if (next.run === undefined) this.waits.noteQueued(next.slot, this.#state.timers.nextAtMs.get(next.slot));
       if (next.run === undefined && !this.#due.remove(next.slot)) this.#starved.remove(next.slot);
       this.#beginIn(next, this.#ahead, nowMs);
     }
@@ -676,8 +693,15 @@ export class Scheduler implements StartSlots {
     const isAhead =
       hasNoSlot || (isLimited && !mayBegin(this.#state, run, this.#lists.othersStarting(run)) && this.#mayGoAhead(run));
     this.noteStartProposed(0);
-    if (isAhead) ledger.propose([Kind.RUN_STARTED, run.id, run.attempt + 1, 1], this.#ahead.settle);
+    const settle = isAhead ? this.#ahead.settle : undefined;
+    const waitedFor = this.#waitOf(run);
+    if (waitedFor !== 0) ledger.propose([Kind.RUN_STARTED, run.id, 1, isAhead ? 1 : 0, waitedFor], settle);
+    else if (isAhead) ledger.propose([Kind.RUN_STARTED, run.id, run.attempt + 1, 1], settle);
     else ledger.propose([Kind.RUN_STARTED, run.id, run.attempt + 1]);
+  }
+
+  #waitOf({ attempt, slot, scheduledAtMs, isManual }: Run): number {
+    return attempt === 0 ? this.waits.take(slot, scheduledAtMs, isManual) : 0;
   }
 
   /**
@@ -686,6 +710,7 @@ export class Scheduler implements StartSlots {
    */
   claim(request: TaskRequest, nowMs: number): WaitingTask | undefined {
     if (!this.#isStarting) return undefined;
+    this.waits.setTime(nowMs);
     const { waiting, limits } = this.tasks;
     const open = { tasks: limits.open(request.tasks, request.worker), scope: request.scope };
     let missedCount = 0;
@@ -736,7 +761,7 @@ export class Scheduler implements StartSlots {
       return false;
     }
     this.noteStartProposed(taker.worker);
-    this.tasks.propose(this.#deps.ledger, run.slot, run.id, run.attempt + 1, taker);
+    this.tasks.propose(this.#deps.ledger, run.slot, run.id, run.attempt + 1, taker, this.#waitOf(run));
     return true;
   }
 
@@ -772,6 +797,7 @@ export class Scheduler implements StartSlots {
     if (nextAtMs === 0 || timers.status.get(slot) !== Status.ACTIVE || this.isInPause(slot)) return undefined;
     const canRun = this.#deps.canRun(slot);
     const isDue = nextAtMs <= this.#state.atMs;
+    if (!canRun) this.waits.note(slot, "process");
     if (!canRun && isDue) this.#logWait(slot, "no process has its callback");
     if (!canRun && this.#deps.graces.has(slot)) return undefined;
     const definition = this.#state.definitionOf(slot);

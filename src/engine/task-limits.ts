@@ -57,6 +57,7 @@ export class TaskLimits {
   readonly #unconfirmed = new Map<number, (atMs: number) => void>();
   /** Proposed starts, by worker and task. */
   readonly #starting = new Map<string, number>();
+  readonly #reachedAtMs = new Map<string, number>();
 
   constructor(deps: TaskLimitsDeps) {
     this.#deps = deps;
@@ -77,7 +78,7 @@ export class TaskLimits {
     if (record[0] !== Kind.WORKER_REGISTERED && record[0] !== Kind.WORKER_LOST) return;
     const { 4: limits } = record;
     // Most workers have no limits, and thousands may register at once.
-    if (limits !== undefined || this.#rates?.size !== 0) this.changed();
+    if (limits?.length || this.#rates?.size !== 0) this.changed();
   }
 
   /** Those of the tasks of which a worker, or this runtime (0), may begin a run now. */
@@ -90,8 +91,15 @@ export class TaskLimits {
     const name = this.#nameOf(task, worker);
     const rates = this.#limited.get(name);
     if (rates === undefined) return undefined;
-    if (this.#freeAtMs(name, rates) > this.#deps.clock.monotonicMs()) return "rate";
-    return this.#roomOf(task, worker) > 0 ? undefined : "concurrency";
+    const isTooSoon = this.#freeAtMs(name, rates) > this.#deps.clock.monotonicMs();
+    if (!isTooSoon && this.#roomOf(task, worker) > 0) return undefined;
+    this.#reachedAtMs.set(task, this.#deps.clock.nowMs());
+    return isTooSoon ? "rate" : "concurrency";
+  }
+
+  /** When a limit of the task was last found to be reached; 0 if never. */
+  reachedAtMs(task: string): number {
+    return this.#reachedAtMs.get(task) ?? 0;
   }
 
   /** The limit that prevents all processes with the task from beginning its waiting runs: `rate 10/1m`, or `concurrency`. */

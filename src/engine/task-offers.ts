@@ -4,7 +4,7 @@
  */
 
 import type { Tenant } from "../core/ids.ts";
-import { Kind } from "../core/record.ts";
+import { Kind, type RunClaimed } from "../core/record.ts";
 import type { Run } from "../core/run.ts";
 import type { State } from "../core/state/state.ts";
 import type { Runner } from "../ports.ts";
@@ -130,16 +130,25 @@ export class TaskOffers {
   }
 
   /** Proposes the start of an attempt for the timer in a slot. `run` 0: the run that the record before makes. */
-  propose(ledger: Ledger, slot: number, run: number, attempt: number, { worker, settle }: TaskTaker): void {
+  propose(
+    ledger: Ledger,
+    slot: number,
+    run: number,
+    attempt: number,
+    { worker, settle }: TaskTaker,
+    waitedFor = 0,
+  ): void {
     const start = this.limits.isUsed ? this.limits.begin(this.taskOf(slot) ?? "", worker) : undefined;
+    const countsMs = start?.countsMs ?? 0;
+    let record: RunClaimed = [Kind.RUN_CLAIMED, run, attempt, worker];
+    if (waitedFor !== 0) record = [Kind.RUN_CLAIMED, run, attempt, worker, countsMs, waitedFor];
+    else if (countsMs !== 0) record = [Kind.RUN_CLAIMED, run, attempt, worker, countsMs];
     if (start === undefined) {
-      ledger.propose([Kind.RUN_CLAIMED, run, attempt, worker], settle);
+      ledger.propose(record, settle);
       return;
     }
-    const { countsMs, settled } = start;
-    const record = [Kind.RUN_CLAIMED, run, attempt, worker] as const;
-    ledger.propose(countsMs === 0 ? record : [...record, countsMs], (outcome, error) => {
-      settled(outcome?.kind === "run" ? outcome : undefined);
+    ledger.propose(record, (outcome, error) => {
+      start.settled(outcome?.kind === "run" ? outcome : undefined);
       settle?.(outcome, error);
     });
   }

@@ -5,15 +5,25 @@ import type { HistoryRow } from "../core/history.ts";
 import { splitScopedId } from "../core/ids.ts";
 import { sharedOptions } from "../core/options/definition-options.ts";
 import { outcomeOf, Status } from "../core/outcome.ts";
-import { givenPayload } from "../core/payload.ts";
+import { copyPayload, givenPayload } from "../core/payload.ts";
 import { jitterOf } from "../core/recurrence.ts";
 import { redactDefinition } from "../core/redact.ts";
 import { type AttemptRecord, formatRunId, lastAttemptOf, type Run } from "../core/run.ts";
+import { lateMsOf, parseProcess, type RunNotes, viewLine, waitReasonOf } from "../core/run-notes.ts";
 import { isReboot } from "../core/state/definition-table.ts";
 import { pauseText } from "../core/state/pauses.ts";
 import type { State } from "../core/state/state.ts";
 import type { TimerTable } from "../core/state/timer-table.ts";
-import type { AttemptView, ErrorInfo, HistoryEntry, RunView, TimerRow, TimerState, TimerView } from "../core/views.ts";
+import type {
+  AttemptView,
+  ErrorInfo,
+  HistoryEntry,
+  RunFacts,
+  RunView,
+  TimerRow,
+  TimerState,
+  TimerView,
+} from "../core/views.ts";
 import type { Engine } from "./engine.ts";
 import { errorInfo } from "./events.ts";
 
@@ -67,11 +77,12 @@ export function timerViewer(state: State): (slot: number, prospect: Prospect) =>
 }
 
 /** A run that has not ended. */
-export function viewRun({ data, workforce, clock }: Engine, run: Run): RunView {
+export function viewRun({ data, workforce, clock, output }: Engine, run: Run): RunView {
   const { retry, target } = data.definitionOf(run.slot);
   const { name, tenant } = splitScopedId(data.timers.idOf(run.slot) ?? "");
   const lease = workforce.leases.of(run.id);
   const worker = lease === undefined ? undefined : data.workers.get(run.worker);
+  const notes = output.notesOf(run);
   const leftMs = lease === undefined ? 0 : lease.renewedMs + (worker?.leaseMs ?? 0) - clock.monotonicMs();
   return {
     runId: formatRunId(run.id),
@@ -91,8 +102,24 @@ export function viewRun({ data, workforce, clock }: Engine, run: Run): RunView {
     workerId: worker && splitScopedId(worker.id).name,
     fencingToken: run.token,
     leaseEndsAtMs: worker && clock.nowMs() + Math.round(leftMs),
-    progress: lease?.progress,
+    progress: copyPayload(notes?.progress),
     failures: (run.failures ?? []).map(viewFailure),
+    ...viewFacts(run, notes),
+  };
+}
+
+function viewFacts(run: Run | HistoryRow, notes: RunNotes | undefined): RunFacts {
+  const process = parseProcess(run.process);
+  const lateMs = lateMsOf(run, notes);
+  const waitedFor = waitReasonOf(run.waitedFor);
+  const { startedBy, log } = notes ?? {};
+  return {
+    ...(process !== undefined && { process }),
+    ...(lateMs !== undefined && { lateMs }),
+    ...(waitedFor !== undefined && { waitedFor }),
+    ...(startedBy !== undefined && { startedBy }),
+    ...(log !== undefined && { log: log.lines.map(viewLine) }),
+    ...(log !== undefined && log.droppedCount > 0 && { droppedLineCount: log.droppedCount }),
   };
 }
 
@@ -184,11 +211,14 @@ export function viewRow(timerId: string, row: HistoryRow): HistoryEntry {
     ...(detail?.ending !== undefined && { ending: detail.ending }),
     ...(detail?.worker !== undefined && { workerId: splitScopedId(detail.worker).name }),
     ...(detail?.token !== undefined && { fencingToken: detail.token }),
+    ...(detail?.progress !== undefined && { progress: copyPayload(detail.progress) }),
+    ...viewFacts(row, detail),
   };
 }
 
 /** An attempt that did not succeed, as users see it. */
 function viewFailure(failure: AttemptRecord): AttemptView {
+  const process = parseProcess(failure.process ?? "");
   return {
     attempt: failure.attempt,
     outcome: failure.outcome,
@@ -196,6 +226,7 @@ function viewFailure(failure: AttemptRecord): AttemptView {
     durationMs: failure.tookUs / 1_000,
     error: errorInfo(failure.error),
     ...(failure.ending !== null && { ending: failure.ending }),
+    ...(process !== undefined && { process }),
     ...(failure.worker !== null && { workerId: splitScopedId(failure.worker).name }),
     ...(failure.token !== 0 && { fencingToken: failure.token }),
   };

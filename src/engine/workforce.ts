@@ -30,8 +30,6 @@ export interface Lease {
   stopReason: StopReason | undefined;
   /** When the attempt is ended without its worker; Infinity until it must stop. */
   endsByMs: number;
-  /** The latest progress that the worker has reported. */
-  progress: unknown;
   /** Its end was proposed and is not in the log yet. */
   isEnding: boolean;
   /** The handle in the set of deadlines; -1 without a deadline. */
@@ -267,7 +265,6 @@ class Leases {
       renewedMs: nowMs,
       stopReason: undefined,
       endsByMs: Number.POSITIVE_INFINITY,
-      progress: undefined,
       isEnding: false,
       deadline: -1,
     };

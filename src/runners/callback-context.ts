@@ -43,9 +43,9 @@ export interface RunContext<Payload = unknown> {
   readonly fencingToken: number;
   /** Aborted at the timeout, when the run is cancelled or replaced, and when the runtime shuts down. */
   readonly signal: AbortSignal;
-  /** Writes a line to the runtime's `log` event. */
+  /** Writes a line that is kept with the run, and goes to the runtime's `log` event. */
   readonly log: RunLog;
-  /** Reports how far the work is, from 0 to 1, to the runtime's `progress` event. */
+  /** Reports how far the work is, from 0 to 1, to the run and to the runtime's `progress` event. */
   readonly progress: (fraction: number, note?: string) => void;
 }
 

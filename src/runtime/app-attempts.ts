@@ -5,6 +5,7 @@
 
 import { passOutput } from "../api/app-requests.ts";
 import { BusyMap } from "../core/busy-map.ts";
+import { processText } from "../core/run-notes.ts";
 import { appLeaseMs } from "../core/state/worker-table.ts";
 import {
   endMessage,
@@ -31,6 +32,7 @@ import {
   plainFields,
   plainText,
 } from "../runners/callback-context.ts";
+import { processName } from "../system/process-name.ts";
 import { systemClock, toDate } from "../system/system.ts";
 import { within } from "../system/waiting.ts";
 import { newAppId } from "./app-processes.ts";
@@ -160,6 +162,7 @@ export class AppAttempts {
     apps.connect(this.id, this.tokens, {
       link: far,
       pid: process.pid,
+      process: processText(processName()),
       isOwn: true,
       output: (order, message) => passOutput(output, order, message),
       close: () => far.close(),

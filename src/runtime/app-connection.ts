@@ -11,12 +11,14 @@ import { BusyMap } from "../core/busy-map.ts";
 import { KronError } from "../core/errors.ts";
 import { formatMax } from "../core/format.ts";
 import { isPlainObject } from "../core/options/option-reader.ts";
+import { processText } from "../core/run-notes.ts";
 import type { StoppableOrder } from "../engine/attempt.ts";
 import type { ScheduleResult } from "../engine/commands.ts";
 import type { Registration } from "../engine/registration.ts";
 import { IpcClient, type IpcClientOptions } from "../ipc/client.ts";
 import type { Callback } from "../runners/callback-context.ts";
 import type { Supervision } from "../supervisor/supervision.ts";
+import { processName } from "../system/process-name.ts";
 import { systemClock } from "../system/system.ts";
 import type { AppAttempts } from "./app-attempts.ts";
 import { type Route, speakTo } from "./app-speaker.ts";
@@ -89,6 +91,7 @@ export class AppConnection implements AppCalls {
         id,
         tokens,
         format: formatMax,
+        process: processText(processName()),
         ...(supervision && { key: supervision.key, instance: supervision.instance }),
       };
       const { link, reply } = await client.link("app.attach", params);

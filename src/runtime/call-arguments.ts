@@ -15,7 +15,7 @@ import {
   readFlag,
   readOptions,
   readText,
-  readTriggerPayload,
+  readTriggerOptions,
 } from "../core/options/option-reader.ts";
 import { checkPayload, loggedPayload } from "../core/payload.ts";
 import type { DurationInput } from "../core/time/duration.ts";
@@ -72,11 +72,11 @@ export function readId(id: unknown): string {
   return typeof id === "string" ? id : parseTimerId(id);
 }
 
-/** A copy of the payload for one run; undefined for that of the timer. Throws `KRON_OPTION_INVALID`, `KRON_PAYLOAD_INVALID`. */
-export function readTrigger(options: unknown): unknown {
-  const payload = readTriggerPayload(options);
+/** The options of `trigger`, with a copy of the payload; undefined for that of the timer. Throws `KRON_OPTION_INVALID`, `KRON_PAYLOAD_INVALID`. */
+export function readTrigger(options: unknown): ReturnType<typeof readTriggerOptions> {
+  const { payload, by } = readTriggerOptions(options);
   if (payload !== undefined) checkPayload(payload, "payload");
-  return loggedPayload(payload);
+  return { payload: loggedPayload(payload), by };
 }
 
 /** Reads the options of `start`. `ownDir` is the directory of the constructor. Throws `KRON_OPTION_INVALID`. */

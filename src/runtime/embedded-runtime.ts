@@ -87,8 +87,8 @@ export class EmbeddedRuntime implements Runtime {
       hasNetwork: store !== undefined,
       heir: attempts,
     });
-    (attempts ?? successor?.attempts)?.connectHere(embedded.engine.apps, output);
-    const service = embeddedService(embedded, { ...parts, dataDir, output, disk: settings.disk, mode: "embedded" });
+    (attempts ?? successor?.attempts)?.connectHere(embedded.engine.apps, embedded.output);
+    const service = embeddedService(embedded, { ...parts, dataDir, disk: settings.disk, mode: "embedded" });
     if (!settings.ipc && store === undefined) return new EmbeddedRuntime(embedded, undefined, service);
     const serving = listen(service, settings.logger, settings.random, store);
     embedded.onWrittenAnew(() => void serving.then((server) => server?.listenAgain()));

@@ -16,7 +16,6 @@ export interface EmbeddedOwner extends Pick<Attaching, AppListener> {
   readonly dataDir: string;
   readonly mode: ServedRuntime["mode"];
   readonly events: EventHub;
-  readonly output: OutputSink;
   readonly disk: Disk | undefined;
   phase(): RuntimePhase;
   drainMs(): number;
@@ -30,8 +29,8 @@ export interface EmbeddedOwner extends Pick<Attaching, AppListener> {
 
 /** The service for `embedded`. */
 export function embeddedService(embedded: Embedded, owner: EmbeddedOwner): Required<ServedRuntime> {
-  const { engine, commands, history, snapshots, uuid } = embedded;
-  const { dataDir, mode, events, output, isOwn, onReady, onBlocked } = owner;
+  const { engine, commands, history, snapshots, uuid, output } = embedded;
+  const { dataDir, mode, events, isOwn, onReady, onBlocked } = owner;
   let appService: AppService | undefined;
   return {
     dataDir,

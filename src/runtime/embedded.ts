@@ -9,6 +9,7 @@ import type { KronSettings } from "../config/kron-options.ts";
 import { isFunction } from "../core/definition.ts";
 import type { HistorySource } from "../core/history.ts";
 import { Status } from "../core/outcome.ts";
+import { processText } from "../core/run-notes.ts";
 import type { State } from "../core/state/state.ts";
 import type { App } from "../engine/apps.ts";
 import type { Attempt } from "../engine/attempt.ts";
@@ -29,12 +30,14 @@ import { makeTargetRunners, RunnerSet, TargetTools } from "../runners/target-run
 import type { CheckpointKeeper } from "../snapshot/keeper.ts";
 import type { SnapshotNotice } from "../snapshot/problems.ts";
 import type { Reaper } from "../supervisor/reaper.ts";
+import { processName } from "../system/process-name.ts";
 import { nextTurn, randomId, systemClock } from "../system/system.ts";
 import { within, withRealTime } from "../system/waiting.ts";
 import type { AppAttempts } from "./app-attempts.ts";
 import { appSurroundings, removeEnds } from "./app-processes.ts";
 import { shutdownTimeout } from "./call-arguments.ts";
 import type { DirectoryNews } from "./guarded-directory.ts";
+import { keepingOutput } from "./keeping-output.ts";
 import { DirectoryOpening, type DirectorySettings, keepSnapshots, type OpenedDirectory } from "./open-directory.ts";
 import type { OnApplied } from "./read-directory.ts";
 import type { NamedFunction } from "./runtime.ts";
@@ -82,6 +85,7 @@ export interface EmbeddedParts {
 /** An opened directory with the parts that run its timers. */
 interface Opened extends OpenedDirectory<RuntimeJournal> {
   readonly engine: Engine;
+  readonly output: OutputSink;
   readonly callbacks: CallbackRunner;
   readonly runners: RunnerSet;
   readonly tools: TargetTools;
@@ -184,6 +188,11 @@ export class Embedded {
     listeners.writtenAnew = () => embedded.#onWrittenAnew();
     embedded.#log({ ...found, tookMs: Math.round(realClock.monotonicMs() - beganMs) }, "The engine has started");
     return embedded;
+  }
+
+  /** Receives the log lines and the progress of attempts, and keeps them with their runs. */
+  get output(): OutputSink {
+    return this.#opened.output;
   }
 
   /** The processes that execute modules; undefined until a module has needed one. */
@@ -464,7 +473,8 @@ function logDirectoryNews(logger: Logger, dataDir: string, news: DirectoryNews):
 }
 
 function makeEngine(dataDir: string, state: State, parts: EmbeddedParts): Omit<Opened, keyof OpenedDirectory> {
-  const { settings, events, recurrences, output } = parts;
+  const { settings, events, recurrences } = parts;
+  const output: OutputSink = keepingOutput(parts.output, () => engine);
   const { clock, logger, concurrency, orphanGraceMs, keepAlive } = settings;
   const { timers } = state;
   const referenceOf = (slot: number): number => timers.reference(slot);
@@ -487,6 +497,7 @@ function makeEngine(dataDir: string, state: State, parts: EmbeddedParts): Omit<O
     concurrency,
     orphanGraceMs,
     keepAlive,
+    process: processText(processName()),
     surroundings: appSurroundings(dataDir, hasNetwork),
     notify: settings.notify,
     sendHeartbeat: (heartbeat) => tools.sendHeartbeat(heartbeat),
@@ -502,7 +513,7 @@ function makeEngine(dataDir: string, state: State, parts: EmbeddedParts): Omit<O
     const warn = (err: unknown): void => logger.warn({ err }, "The runners of an earlier engine could not be closed");
     heir.closeAfter(inherited, () => void runners.close().catch(warn));
   };
-  return { engine, callbacks, runners, tools, closeRunners };
+  return { engine, output, callbacks, runners, tools, closeRunners };
 }
 
 /** The message for each notice, whose members are logged with it. */

@@ -136,7 +136,6 @@ export class ServerNode {
       dataDir,
       mode: "server",
       events,
-      output,
       disk: runtime.disk,
       phase: () => node.phase,
       drainMs: () => parts.drainMs,

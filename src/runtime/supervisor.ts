@@ -182,7 +182,6 @@ export class Supervisor {
         dataDir,
         mode: "supervised",
         events,
-        output,
         disk: runtime.disk,
         phase: () => (embedded.engine.state === "failed" ? "failed" : started.#phase),
         drainMs: () => parts.app.policy.stopTimeoutMs,

@@ -107,6 +107,7 @@ function freeze(context: CheckpointContext, serial: number, pages: PageWriter): 
     recordCount: state.recordCount,
     atMs: state.atMs,
     boot: state.boot,
+    process: state.process,
     isRunning: state.isRunning,
     lastDefinitionNumber: definitions.lastNumber,
     definitionCount: definitions.size,

@@ -92,6 +92,7 @@ function takeMeta(state: State, meta: SnapshotMeta): void {
   state.historyCount = meta.historyCount;
   state.atMs = meta.atMs;
   state.boot = meta.boot;
+  state.process = meta.process;
   state.isRunning = meta.isRunning;
   state.format = meta.format;
 }

@@ -17,6 +17,7 @@ export interface SnapshotMeta {
   /** The time of the latest entry. */
   readonly atMs: number;
   readonly boot: string;
+  readonly process: string;
   readonly isRunning: boolean;
   readonly lastDefinitionNumber: number;
   readonly definitionCount: number;
@@ -44,6 +45,7 @@ const names = [
   "recordCount",
   "atMs",
   "boot",
+  "process",
   "isRunning",
   "lastDefinitionNumber",
   "definitionCount",
@@ -80,7 +82,7 @@ export function decodeMeta(bytes: Uint8Array): SnapshotMeta {
 
 function isRight(name: string, value: unknown): boolean {
   if (name === "uuid") return value instanceof Uint8Array && value.length === uuidBytes;
-  if (name === "boot") return typeof value === "string";
+  if (name === "boot" || name === "process") return typeof value === "string";
   if (name === "isRunning") return typeof value === "boolean";
   return isWhole(value);
 }

@@ -209,8 +209,8 @@ export function restorePayload(state: State, slot: number, payload: unknown, has
 }
 
 const runFields = 12;
-/** A run of a worker has its number as a 13th field, and an interrupted run the number of interruptions as a 14th. */
-const runFieldsMax = 14;
+/** A run of a worker has its number as a 13th field, and an interrupted run the number of interruptions as a 14th. Process, wait and notes follow. */
+const runFieldsMax = 17;
 
 /** The bytes of a live run, valid until the next one. */
 export function packRun(run: Run): Uint8Array {
@@ -233,6 +233,10 @@ function encodeRun(run: Run): unknown[] {
     run.retryAtMs,
     run.failures === null ? null : encodeFailures(run.failures),
   ];
+  const { process, waitedFor, notes } = run;
+  if (process !== "" || waitedFor !== 0 || notes !== undefined) {
+    return [...fields, run.worker, run.interruptions, process, waitedFor, notes ?? null];
+  }
   if (run.interruptions !== 0) return [...fields, run.worker, run.interruptions];
   return run.worker === 0 ? fields : [...fields, run.worker];
 }
@@ -258,13 +262,17 @@ function decodeRun(slot: number, timer: number, fields: readonly unknown[], read
     retryAtMs: fields[10] as number,
     interruptions: (fields[13] as number | undefined) ?? 0,
     failures: fields[11] === null ? null : decodeFailures(fields[11], reader),
+    process: (fields[14] as string | undefined) ?? "",
+    waitedFor: (fields[15] as number | undefined) ?? 0,
+    notes: (fields[16] as Run["notes"] | null) ?? undefined,
   };
 }
 
 /** Attempts that ended badly, as arrays for msgpack. */
 function encodeFailures(failures: readonly AttemptRecord[]): unknown[] {
-  return failures.map(({ attempt, outcome, endedAtMs, tookUs, error, worker, ending, token }) => {
+  return failures.map(({ attempt, outcome, endedAtMs, tookUs, error, worker, ending, token, process }) => {
     const fields = [attempt, attemptOutcomeCode(outcome), endedAtMs, tookUs, error];
+    if (process !== undefined) return [...fields, ending, worker, token, process];
     if (token !== 0) return [...fields, ending, worker, token];
     if (worker !== null) return [...fields, ending, worker];
     return ending === null ? fields : [...fields, ending];
@@ -274,11 +282,11 @@ function encodeFailures(failures: readonly AttemptRecord[]): unknown[] {
 /** Reverses `encodeFailures`. Throws `KRON_SNAPSHOT_CORRUPT`. */
 function decodeFailures(value: unknown, reader: ByteReader): AttemptRecord[] {
   return asArray(value, undefined, reader).map((failure) => {
-    const [attempt, code, endedAtMs, tookUs, error, ending = null, worker = null, token = 0] = asArray(
+    const [attempt, code, endedAtMs, tookUs, error, ending = null, worker = null, token = 0, process] = asArray(
       failure,
       5,
       reader,
-      8,
+      9,
     );
     const outcome = attemptOutcomeOf(code as number);
     if (outcome === undefined) throw reader.corrupt("has an attempt of an unknown outcome");
@@ -292,6 +300,7 @@ function decodeFailures(value: unknown, reader: ByteReader): AttemptRecord[] {
       worker: worker as string | null,
       ending,
       token: token as number,
+      ...(process !== undefined && { process: process as string }),
     };
   });
 }

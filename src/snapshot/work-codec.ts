@@ -1,7 +1,7 @@
 /**
  * The data of a snapshot besides timers and runs, as one value of msgpack:
  *
- *     [worker, …]   [number, id, tasks, leaseMs, registeredAtMs, seenAtMs, isLost (0 or 1), limits?]
+ *     [worker, …]   [number, id, tasks, leaseMs, registeredAtMs, seenAtMs, isLost (0 or 1), limits or null?, process?]
  *     [request, …]  [id, atMs, [run, token, …]]
  *     [span, …]     [fromMs, toMs], the wall time in which the log was written
  *     [starts, …]   [task, withinMs, [atMs, …]], when runs of tasks with a rate have begun
@@ -62,8 +62,9 @@ export function encodeWork({
   if (workers.length + requests.length + spans.length + starts.length + pauses.length === 0 && alerts === undefined)
     return undefined;
   return packCopy([
-    workers.map(({ number, id, tasks, leaseMs, registeredAtMs, seenAtMs, isLost, limits }) => {
+    workers.map(({ number, id, tasks, leaseMs, registeredAtMs, seenAtMs, isLost, limits, process }) => {
       const fields = [number, id, tasks, leaseMs, registeredAtMs, seenAtMs, isLost ? 1 : 0];
+      if (process !== undefined) return [...fields, limits ?? null, process];
       return limits === undefined ? fields : [...fields, limits];
     }),
     requests.map(([id, { atMs, runs }]) => [id, atMs, runs]),
@@ -75,7 +76,17 @@ export function encodeWork({
   ]);
 }
 
-type WorkerFields = [number, string, readonly string[], number, number, number, 0 | 1, (readonly TaskLimit[])?];
+type WorkerFields = [
+  number,
+  string,
+  readonly string[],
+  number,
+  number,
+  number,
+  0 | 1,
+  (readonly TaskLimit[] | null)?,
+  string?,
+];
 type RequestFields = [string, number, readonly number[]];
 
 /** Restores the result of `encodeWork`. Throws `KRON_SNAPSHOT_CORRUPT` if it is not complete. */
@@ -94,8 +105,19 @@ export function restoreWork(state: State, meta: SnapshotMeta, bytes: Uint8Array 
   ];
   if (workers.length !== meta.workerCount || requests.length !== meta.requestCount) throw missing("its workers");
   state.workers.restore(
-    workers.map(([number, id, tasks, leaseMs, registeredAtMs, seenAtMs, isLost, limits]) => {
-      return { number, id, tasks, limits, leaseMs, registeredAtMs, seenAtMs, isLost: isLost === 1, runningCount: 0 };
+    workers.map(([number, id, tasks, leaseMs, registeredAtMs, seenAtMs, isLost, limits, process]) => {
+      return {
+        number,
+        id,
+        tasks,
+        limits: limits ?? undefined,
+        process,
+        leaseMs,
+        registeredAtMs,
+        seenAtMs,
+        isLost: isLost === 1,
+        runningCount: 0,
+      };
     }),
   );
   for (const [id, atMs, runs] of requests) state.requests.note(id, { atMs, runs });

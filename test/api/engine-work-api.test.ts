@@ -2,7 +2,9 @@ import * as assert from "uvu/assert";
 import type { Claim } from "../../src/api/work-api.ts";
 import { checkState } from "../../src/core/checks/invariants.ts";
 import { isKronError } from "../../src/core/errors.ts";
+import { parseRunId, type Run } from "../../src/core/run.ts";
 import { RunCommands } from "../../src/engine/run-commands.ts";
+import { viewRun } from "../../src/engine/views.ts";
 import { EngineRig } from "../support/engine-rig.ts";
 import { suite } from "../support/suite.ts";
 import { nameOf, WorkerRig } from "../support/worker-rig.ts";
@@ -321,7 +323,7 @@ test("heartbeat() renews only the leases of the runs that the worker lists", asy
     await rig.settle(work.api.heartbeat("w", null, [{ ...nameOf(a), progress: n }], [a.runId]));
   }
   assert.equal([rig.view("a").state, rig.view("b").state], ["running", "retrying"]);
-  assert.is(rig.engine.workforce.leases.of(Number.parseInt(a.runId.slice(4), 36))?.progress, 2);
+  assert.is(viewRun(rig.engine, rig.engine.data.runs.get(parseRunId(a.runId) ?? 0) as Run).progress, 2);
   const { known, stop } = await rig.settle(work.api.heartbeat("w", null, [{ ...nameOf(b), progress: 1 }]));
   assert.equal([known, stop.map(({ reason }) => reason)], [true, ["lost"]]);
   assert.equal(await rig.settle(work.api.heartbeat("nobody", null)), { known: false, stop: [] });

@@ -2,8 +2,9 @@
 
 import { cpSync } from "node:fs";
 import { join } from "node:path";
-import { equal, is } from "uvu/assert";
-import { Client, Worker } from "../../src/client.ts";
+import { equal, is, match } from "uvu/assert";
+import { type Callback, Client, Worker } from "../../src/client.ts";
+import { processName } from "../../src/system/process-name.ts";
 import { kronBeside } from "../bin/kron-process.ts";
 import { adminToken, ServerRig } from "../client/server-rig.ts";
 import { until } from "../support/deadline.ts";
@@ -46,6 +47,7 @@ async function answersOf(way: Way) {
     found: [
       (await way.search("scheduled retrying tag:a")).items,
       (await way.search("tag:a tag:b:1 error:no ab:1")).items,
+      (await way.search("succeeded")).items,
     ],
     ranges: [await way.history("null", { limit: 1, since: 0 }), await way.history("null", { before: new Date(0) })],
     missing: [
@@ -92,7 +94,7 @@ test("timers, runs and history are the same by every way in", async () => {
   );
   equal(
     own.found.map((items) => items.map(({ timerId }) => timerId).join()),
-    ["later,fails", "fails"],
+    ["later,fails", "fails", "null"],
   );
   equal(own.tagged, [2, 1]);
   equal([runs[0]?.failures[0]?.workerId, (timers[0]?.options.retry || undefined)?.base], ["w", "1h 30m"]);
@@ -110,6 +112,38 @@ test("timers, runs and history are the same by every way in", async () => {
   await kron.start();
   equal([await answersOf(kron), await answersOf(kron.tenant("acme"))], expected, "in the process");
   await kron.shutdown();
+});
+
+test("a run has its process, its lines, its progress and who started it, wherever it executes", async () => {
+  const work: Callback = ({ log, progress }) => {
+    log.info("skipped line 17", { token: "hidden", at: new Date(0) });
+    progress(1, "all");
+  };
+  const embedded = make();
+  await embedded.start();
+  const worker = new Worker(rig.address, { token: adminToken, logger: quiet }).task("remote", work);
+  const working = worker.run();
+  using client = new Client(rig.address, { token: adminToken, tenant: "facts" });
+  for (const kron of [embedded, attached]) kron.task("local", work);
+  const ways = [
+    [embedded, "local", /^ada$/],
+    [attached.tenant("facts"), "local", /^ada$/],
+    [client, "remote", /^token \S+ for ada$/],
+  ] as const;
+  for (const [way, task, by] of ways) {
+    await (way as Client).schedule(task, { task, every: "1h" });
+    await (await (way as Client).trigger(task, { by: "ada" })).finished();
+    const { entry } = (await way.search({ task, text: "LINE 17" })).items[0] ?? {};
+    equal(entry?.process, processName());
+    equal(
+      [entry?.log?.map(({ message }) => message), entry?.progress],
+      [["skipped line 17"], { fraction: 1, note: "all" }],
+    );
+    match(entry?.startedBy ?? "", by);
+    match(JSON.stringify(entry?.log), /1970/);
+    is(JSON.stringify(entry).includes("hidden"), false);
+  }
+  await Promise.all([worker.shutdown(), working, embedded.shutdown()]);
 });
 
 test("update() changes only the given options, by every way in", async () => {

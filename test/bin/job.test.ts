@@ -135,7 +135,7 @@ test("timer history --since and --before take instants and how long ago", () => 
   assert.is(count("--before", "2h"), 2);
   assert.is(count("--since", "2026-03-29T00:00Z", "--before", "2026-03-30T00:30:00.000Z"), 2);
   assert.is(count("--since", "2026-03-30T00:30:00Z"), 1);
-  const wrong = kron(look("timer", "history", "nightly", "--since", "yesterday"));
+  const wrong = kron(look("timer", "history", "nightly", "--since", "lately"));
   assert.is(wrong.exitCode, 2);
   assert.match(wrong.stderr, /Expected --since to be an instant/);
   assert.is(kron(look("timer", "history", "nightly", "--limit", "0")).exitCode, 2);

@@ -21,12 +21,15 @@ const purposes = {
   views: ["api/wire-views", "api/selection-words"],
   /** To wait for the end of a run. */
   waiting: ["system/waiting"],
+  /** To say who starts a run. */
+  user: ["system/process-name"],
   /** To measure the memory of a process. */
   memory: ["supervisor/memory-guard"],
   /** To keep a link such as `current` in a path. */
   links: ["supervisor/linked-directory"],
   /** To read schedules. */
   schedules: ["engine/recurrences", "engine/registration", "cron-parser"],
+  jobs: ["engine/jobs", "engine/commands", "engine/find-timer"],
   cron: ["cron-parser"],
   disk: ["journal/node-disk"],
   config: [
@@ -66,14 +69,15 @@ const expected: Readonly<Record<string, readonly Purpose[]>> = {
   "install-service": ["ask", "links", "config", "zone", "disk", "sync"],
   sync: ["config", "zone", "ask", "views", "disk", "sync"],
   timers: ["ask", "zone", "views"],
-  changes: ["ask", "zone", "views", "waiting"],
+  changes: ["ask", "zone", "views", "waiting", "user"],
   "timer-add": ["ask", "zone", "schedules"],
+  enqueue: ["ask", "zone", "views", "waiting", "user", "schedules", "jobs"],
   "run-logs": ["ask", "zone", "views", "disk", "outputOfRuns", "waiting"],
   processes: ["ask", "zone", "waiting", "memory"],
   audit: ["zone", "auditLog", "disk", "outputOfRuns", "ask"],
   token: ["tokens", "disk", "zone", "waiting"],
   mcp: ["ask", "views", "outputOfRuns", "agents"],
-  tui: ["ask", "zone", "views", "outputOfRuns", "screen", "memory"],
+  tui: ["ask", "zone", "views", "outputOfRuns", "screen", "memory", "user"],
 };
 
 /** Source that a command may load which is neither listed nor heavy. */

@@ -2,6 +2,7 @@
 
 import * as assert from "uvu/assert";
 import { isKronError, KronError, type RunContext, Worker, type WorkerOptions } from "../../src/client.ts";
+import { processName } from "../../src/system/process-name.ts";
 import { suite } from "../support/suite.ts";
 import { type Asked, HttpDouble, type Reply } from "./http-double.ts";
 
@@ -75,7 +76,7 @@ test("a task is given the context that callbacks are given, and its result goes 
   assert.equal(reported, [
     { run_id: "run_0000000007", fencing_token: 41, outcome: "succeeded", result: { sent: "ada" } },
   ]);
-  assert.equal(double.asked[0]?.body, { worker_id: "w1", tasks: ["mail"], lease_seconds: 30 });
+  assert.equal(double.asked[0]?.body, { worker_id: "w1", tasks: ["mail"], lease_seconds: 30, process: processName() });
   assert.is(double.asked[0]?.token, "Bearer secret");
 });
 

@@ -48,6 +48,7 @@ const good: readonly (readonly unknown[])[] = [
   [Kind.RUN_RELEASED, 2, 2],
   [Kind.RUN_LEASE_EXPIRED, 1, 1, 0, 0, 0, boom],
   [Kind.RUN_HASTENED, 1],
+  [Kind.RUN_LOGGED, 1, [[5, 1, "info", "line", "{}"]], 0],
   [Kind.WORKER_REGISTERED, "w", ["mail", ""], 1_000],
   [Kind.WORKER_REGISTERED, "w", [], 1_000],
   [Kind.WORKER_HEARTBEAT, 1],

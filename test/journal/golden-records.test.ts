@@ -114,7 +114,7 @@ const entries: Entry[] = [
   [1_007, [Kind.TIMER_CREATED, "shared", 3, 1_000, 2_000, null], [Kind.TIMER_UPDATED, 2, 1, 1_000, -1, null]],
   [1_008, [Kind.TIMER_PAUSED, 1], [Kind.TIMER_RESUMED, 1], [Kind.TIMER_CANCELLED, 4]],
   // Runs have the numbers of their records.
-  [2_000, [Kind.RUN_DUE, 0, 2_000, 3_000, 0, 1], [Kind.RUN_TRIGGERED, 0, 0, { b: 2 }], [Kind.RUN_STARTED, 15, 1, 1]],
+  [2_000, [Kind.RUN_DUE, 0, 2_000, 3_000, 0, 1], [Kind.RUN_TRIGGERED, 0, 0, { b: 2 }], [Kind.RUN_STARTED, 15, 1, 1, 0]],
   [2_001, [Kind.RUN_SUCCEEDED, 14, 14, 500, 0, "ok", null], [Kind.RUN_FAILED, 15, 16, 5, 9_000, 0, error]],
   [2_002, [Kind.RUN_TRIGGERED, 0, 1, null], [Kind.RUN_TRIGGERED, 0, 1, null], [Kind.RUN_TRIGGERED, 0, 1, null]],
   [2_003, [Kind.RUN_TIMED_OUT, 19, 19, 5, 9_000, 0, errorWithDetails, "process-killed"]],
@@ -144,14 +144,18 @@ const entries: Entry[] = [
     2_021,
     [Kind.RUN_CANCELLED, 47, "requested", 0],
     [Kind.RUN_TRIGGERED, 7, 0, null],
-    [Kind.RUN_CLAIMED, 0, 1, 31, 60_000],
+    [Kind.RUN_CLAIMED, 0, 1, 31, 60_000, 3],
   ],
   // A worker begins the run of a task by one record.
-  [2_022, [Kind.RUN_CANCELLED, 52, "requested", 0], [Kind.RUN_DUE, 7, 62_016, 0, 0, 2, 31]],
-  [2_100, [Kind.FORMAT_RAISED, 1], [Kind.RUNTIME_STARTED, "again", 1_000]],
+  [2_022, [Kind.RUN_CANCELLED, 52, "requested", 0], [Kind.RUN_DUE, 7, 62_016, 0, 0, 2, 31, 1]],
+  [2_100, [Kind.FORMAT_RAISED, 1], [Kind.RUNTIME_STARTED, "again", 1_000, "shop@web-1:7"]],
   [2_101, [Kind.TIMER_CREATED, "decided", [[3], [4, "send-mail"], ...policies, null, null, 7], 3_000, 3_000, null]],
   // An application begins the run of a callback, and the next runtime finds it there.
-  [2_102, [Kind.WORKER_REGISTERED, "␟app", [], 10_000], [Kind.RUN_TRIGGERED, 0, 1, null, 1_059]],
+  [
+    2_102,
+    [Kind.WORKER_REGISTERED, "␟app", [], 10_000, [], "app@web-2:8"],
+    [Kind.RUN_TRIGGERED, 0, 1, null, 1_059, "ada"],
+  ],
   [
     2_103,
     [Kind.TIMER_CREATED, "tagged", 3, 1_000, 2_000, null, ["customer:4711"]],
@@ -174,6 +178,7 @@ const entries: Entry[] = [
   ],
   [2_201, [Kind.RUN_FAILED, 1_068, 1_068, 5, 0, 0, ["Error", 'No row 7 in "stock"', null, null]]],
   [3_200, [Kind.DEADLINES_PASSED, [10], []]],
+  [2_900, [Kind.RUN_LOGGED, 1_060, [[2_103, 1, "info", "sent", '{"to":"ada"}']], 2, { fraction: 0.5 }]],
 ];
 
 async function write(): Promise<SimDisk> {

@@ -110,7 +110,7 @@ test("an older version takes a directory back while its format is not raised", a
 test("a record with a field more is refused in the same way, and is no damage", async () => {
   const dataDir = scratchDirectory();
   const opened = open(nodeDisk, { directory: dataDir });
-  opened.journal.propose(looseEntry(1, [Kind.RUNTIME_STARTED, "boot", 0, "new"]));
+  opened.journal.propose(looseEntry(1, [Kind.RUNTIME_STARTED, "boot", 0, "", "new"]));
   await opened.journal.drain();
   await opened.journal.close();
   await checkRefused(dataDir, ["doctor", "journal repair --accept-loss", "timer list"]);

@@ -30,6 +30,7 @@ import { CallbackRunner } from "../../src/runners/callback.ts";
 import type { Callback, OutputSink, RunContext } from "../../src/runners/callback-context.ts";
 import { RunnerSet } from "../../src/runners/target-runners.ts";
 import type { AppAttempts } from "../../src/runtime/app-attempts.ts";
+import { keepingOutput } from "../../src/runtime/keeping-output.ts";
 import { toDate } from "../../src/system/system.ts";
 import { systemZones } from "../../src/system/zone-source.ts";
 import { VirtualClock } from "../../src/testing.ts";
@@ -65,6 +66,8 @@ export interface RigOptions {
   /** Default true. */
   readonly wantsUsualRuns?: boolean;
   readonly notify?: readonly NotifyOptions[];
+  /** Whether the log has the name of each process: `rig@host:1`, `rig@host:2`, …. */
+  readonly hasNames?: boolean;
 }
 
 /** The default start time of rigs. */
@@ -163,7 +166,11 @@ export class EngineRig {
     const state = new State({ ...defaultStateLimits, ...this.#options.limits });
     RecentBlocks.of(state);
     const { heir } = this;
-    const runner = new CallbackRunner(clock, this.output, (slot) => state.timers.reference(slot));
+    const runner = new CallbackRunner(
+      clock,
+      keepingOutput(this.output, () => this.engine),
+      (slot) => state.timers.reference(slot),
+    );
     const callbacks = new RigCallbacks(runner);
     const targets = new RigTargets();
     const targetOf = (slot: number) => state.definitions.get(state.timers.definition.get(slot)).target;
@@ -176,6 +183,7 @@ export class EngineRig {
       concurrency,
       orphanGraceMs,
       ...(this.#options.historyAgeMs !== undefined && { historyAgeMs: this.#options.historyAgeMs }),
+      ...(this.#options.hasNames === true && { process: `rig@host:${this.#boots + 1}` }),
       surroundings: {
         realClock: clock,
         conditionOf: (id) => this.apps.get(id)?.condition ?? "gone",

@@ -33,6 +33,7 @@ type ProgressKind =
   | typeof Kind.RUN_CLAIMED
   | typeof Kind.RUN_RELEASED
   | typeof Kind.RUN_HASTENED
+  | typeof Kind.RUN_LOGGED
   | typeof Kind.RUN_LEASE_EXPIRED
   | typeof Kind.RUN_SUCCEEDED
   | typeof Kind.RUN_FAILED
@@ -201,6 +202,8 @@ export class RandomRecords {
         return [kind, id, token];
       case Kind.RUN_HASTENED:
         return [kind, id];
+      case Kind.RUN_LOGGED:
+        return [kind, id, [[this.atMs, 1, "info", "line"]], draw.below(2), this.#payload(draw)];
       case Kind.RUN_SUCCEEDED:
         return [kind, id, token, 5, finishMs, this.#payload(draw), draw.of([null, "note"]) ?? null];
       case Kind.RUN_CANCELLED:
@@ -276,6 +279,8 @@ export class RandomRecords {
           return draw.of([[], ["mail", ""]]);
         case "rules":
           return draw.of([[], rules]);
+        case "lines":
+          return draw.of([[], [[0, 1, "info", "", "{"]]]);
         case "limits":
           return draw.of([[], [["mail", 0, 1, 1]]]);
         case "note":

@@ -175,11 +175,12 @@ export function optionError(what: string, message: string, hint?: string): KronE
   return new KronError("KRON_OPTION_INVALID", message, hint === undefined ? { details } : { details, hint });
 }
 
-const triggerNames: ReadonlySet<string> = new Set(["payload"]);
+const triggerNames: ReadonlySet<string> = new Set(["payload", "by"]);
 
-/** The payload for the run of `trigger`, not checked; undefined for the timer's own. Throws `KRON_OPTION_INVALID`. */
-export function readTriggerPayload(options: unknown): unknown {
-  return readOptions(options, "the options of trigger()", "", triggerNames).payload;
+/** The options of `trigger`. The payload is not checked; undefined stands for the timer's own. Throws `KRON_OPTION_INVALID`. */
+export function readTriggerOptions(options: unknown): { readonly payload: unknown; readonly by: string | undefined } {
+  const { payload, by } = readOptions(options, "the options of trigger()", "", triggerNames);
+  return { payload, by: by === undefined ? undefined : readText(by, "by", 100) };
 }
 
 /** An address of a machine, and a port there. To listen, port 0 stands for any free port. */

@@ -17,6 +17,7 @@ export function digest(state: State): string {
   }
   lanes.number(state.historyCount);
   lanes.text(state.boot);
+  lanes.text(state.process);
   lanes.number(state.isRunning ? 1 : 0);
   pourDefinitions(lanes, state);
   pourTimers(lanes, state);
@@ -65,7 +66,7 @@ function pourRuns(lanes: Lanes, state: State): void {
 
 function pourWork(lanes: Lanes, { workers, requests, taskStarts, pauses }: State): void {
   for (const pause of pauses.all) lanes.value(pause);
-  for (const { limits, ...worker } of workers.values()) lanes.value([worker, limits]);
+  for (const { limits, process, ...worker } of workers.values()) lanes.value([worker, limits, process]);
   for (const [id, request] of requests.entries()) lanes.value([id, request.atMs, request.runs]);
   for (const [task, { withinMs, timesMs }] of taskStarts.entries()) lanes.value([task, withinMs, timesMs]);
 }
@@ -78,15 +79,15 @@ function pourRun(lanes: Lanes, run: Run): void {
   for (const number of [run.missedCount, run.attempt, run.token, run.startedAtMs, run.retryAtMs]) lanes.number(number);
   lanes.number(run.worker);
   lanes.number(run.interruptions);
-  lanes.value(run.payload);
+  lanes.value([run.payload, run.process, run.waitedFor, run.notes]);
   pourFailures(lanes, run.failures);
 }
 
 function pourFailures(lanes: Lanes, failures: readonly AttemptRecord[] | null | undefined): void {
   lanes.number(failures?.length ?? 0);
-  for (const { attempt, outcome, endedAtMs, tookUs, error, worker, ending } of failures ?? []) {
+  for (const { attempt, outcome, endedAtMs, tookUs, error, worker, ending, process } of failures ?? []) {
     lanes.text(outcome);
-    lanes.value([attempt, endedAtMs, tookUs, error, ending, worker]);
+    lanes.value([attempt, endedAtMs, tookUs, error, ending, worker, process]);
   }
 }
 

@@ -60,6 +60,8 @@ export class State {
   /** Which runtime wrote last, and whether it closed in good order. */
   boot = "";
   isRunning = false;
+  /** The process of that runtime, see `processText`; empty if that is not known. */
+  process = "";
 
   constructor(limits: StateLimits = defaultStateLimits) {
     this.limits = limits;

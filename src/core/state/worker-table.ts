@@ -26,6 +26,8 @@ export interface Worker {
   tasks: readonly string[];
   /** The limits that it has declared for them; undefined for none. */
   limits?: readonly TaskLimit[] | undefined;
+  /** See `processText`; undefined if it has not said. */
+  process?: string | undefined;
   /** A worker that is silent for longer is lost. */
   leaseMs: number;
   readonly registeredAtMs: number;
@@ -118,6 +120,7 @@ export class WorkerTable {
     if (known === undefined) return this.#hold({ ...worker, isLost: false, runningCount: 0 });
     known.tasks = worker.tasks;
     known.limits = worker.limits;
+    known.process = worker.process;
     known.leaseMs = worker.leaseMs;
     known.seenAtMs = worker.seenAtMs;
     known.isLost = false;

@@ -6,7 +6,7 @@
 import type { ServerApi } from "../../api/engine-api.ts";
 import { type ImplementedName, implementations } from "../../api/implementations.ts";
 import { camelName } from "../../api/json-form.ts";
-import type { InputOf, OutputOf } from "../../api/operations.ts";
+import { type InputOf, type OutputOf, operations } from "../../api/operations.ts";
 import type { ListName } from "../../api/reads.ts";
 import type { Page } from "../../api/results.ts";
 import type { HttpName, RouteOutput } from "../../api/routes.ts";
@@ -54,7 +54,8 @@ export function timerHandlers(api: ServerApi, clock: Clock): Handlers<TimerRoute
     const { id, payload } = input as { readonly id?: string; readonly payload?: unknown };
     if (id !== undefined && payload !== undefined) await checkOwner(identity, tenant, id);
     const scoped = { ...input, tenant: tenant ?? undefined, id: id && idOf(tenant, id) };
-    return withName(await api.ask(name, scoped as InputOf<ImplementedName>));
+    const by = "by" in operations[name].input.json.properties && startedBy(identity, input);
+    return withName(await api.ask(name, { ...scoped, ...by } as InputOf<ImplementedName>));
   };
   const others = Object.keys(implementations).map((name) => [
     name,
@@ -84,7 +85,8 @@ export function timerHandlers(api: ServerApi, clock: Clock): Handlers<TimerRoute
       const made = await api.ask("job.enqueue", { jobs: input.jobs, tenant: tenantFor(tenant, input) ?? "" });
       return made.map(withName) as RouteOutput<"job.enqueue">;
     },
-    "selection.change": ({ tenant, input }) => api.ask("selection.change", { ...input, tenant: tenant ?? "" }),
+    "selection.change": ({ identity, tenant, input }) =>
+      api.ask("selection.change", { ...input, ...startedBy(identity, input), tenant: tenant ?? "" }),
     async "timer.get"({ tenant, input, isPython }) {
       const row = await find(tenant, input.id);
       return row && answerOf(row, isPython);
@@ -174,6 +176,12 @@ async function pageOf<Name extends ListName, Sent>(
 async function* itemsOf<Item>(first: Page<Item>, others: AsyncIterable<Page<Item>>): AsyncGenerator<readonly Item[]> {
   yield first.items;
   for await (const { items } of others) yield items;
+}
+
+/** Who starts a run: the token, whatever the request says. A name in the request is added. */
+function startedBy({ actor }: Identity, input: object): { readonly by: string } {
+  const { by } = input as { readonly by?: string };
+  return { by: by === undefined ? `token ${actor}` : `token ${actor} for ${by}` };
 }
 
 function isOwner({ role, tenant }: Identity): boolean {

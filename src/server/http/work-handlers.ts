@@ -7,6 +7,7 @@ import type { HttpName, RouteOutput } from "../../api/routes.ts";
 import { claims as claimsForm } from "../../api/run-forms.ts";
 import type { Claim, ClaimRequest, Report } from "../../api/work-api.ts";
 import type { Tenant } from "../../core/ids.ts";
+import { processText } from "../../core/run-notes.ts";
 import { readTaskLimit } from "../../core/task-limit.ts";
 import type { Handlers } from "./call.ts";
 import type { Pass } from "./gate.ts";
@@ -27,10 +28,17 @@ export function workHandlers(api: ServerApi): Handlers<WorkRoute> {
   };
   return {
     "worker.list": ({ tenant }) => api.workers(tenant),
-    async "worker.register"({ tenant = null, input: { workerId: id, tasks, leaseSeconds, limits = [] } }) {
+    async "worker.register"({ tenant = null, input: { workerId: id, tasks, leaseSeconds, limits = [], process } }) {
       const leaseMs = typeof leaseSeconds === "number" ? Math.round(leaseSeconds * 1_000) : undefined;
       const read = limits.map(({ task, ...limit }) => readTaskLimit(task, limit));
-      await api.registerWorker({ id, tenant, tasks, leaseMs, limits: read.filter((limit) => limit !== undefined) });
+      await api.registerWorker({
+        id,
+        tenant,
+        tasks,
+        leaseMs,
+        process: process && processText(process),
+        limits: read.filter((limit) => limit !== undefined),
+      });
       return { registered: true };
     },
     async "worker.heartbeat"({ tenant = null, input: { workerId, progress, holds } }) {

@@ -33,7 +33,6 @@ export async function openTestApi(options: ApiOptions = {}): Promise<TestApi> {
     dataDir,
     mode: "server",
     events,
-    output,
     disk: undefined,
     phase: () => "running",
     drainMs: () => 0,
