@@ -24,6 +24,7 @@ import { roughBytes } from "./wire-views.ts";
 
 type Input = InputOf<"selection.change">;
 type Answer = OutputOf<"selection.change">;
+type Planner = Asked & { readonly runs: RunCommands };
 type Line = Answer["timers"][number];
 
 /** Without `ids` or `state`, nothing that has ended is selected. A trigger for a task would otherwise repeat all its jobs. */
@@ -87,13 +88,14 @@ async function findChanges(asked: Asked, input: Input) {
   const { limit = selectionMax, tenant, ids } = input;
   const slices = new TimeSlice(systemClock());
   const found = { plans: new Map<string, TimerPlan>(), lines: [] as Line[], matchedCount: 0, leftCount: 0 };
+  const runs = new RunCommands(asked.engine, asked.commands, asked.history);
   let bytes = 0;
   for await (const { id, timer } of candidates(asked, input)) {
     if (slices.isOver) await slices.next();
     if (!fits(timer, input)) continue;
     found.matchedCount += 1;
     const line = { timerId: tenant === undefined ? id : timer.id, changed: true };
-    const plan = await planOf(asked, id, input);
+    const plan = await planOf({ ...asked, runs }, id, input);
     const records = asked.commands.tryPlan(plan);
     if ("kind" in records || records.length === 0) {
       const isNamed = ids !== undefined || found.lines.length - found.plans.size < unchangedMax;
@@ -141,7 +143,7 @@ function fits(timer: TimerView, { prefix = "", tags, task, state, error }: Input
 }
 
 /** The plan for one timer. It throws if the timer cannot be changed, or is no longer in one of the states that were asked for. */
-async function planOf(asked: Asked, id: string, input: Input): Promise<TimerPlan> {
+async function planOf(asked: Planner, id: string, input: Input): Promise<TimerPlan> {
   const { data, scheduler } = asked.engine;
   const states = input.state ?? (input.ids === undefined && input.action !== "retry" ? unendedStates : undefined);
   const plan = await changePlan(asked, id, input).catch((error: unknown) => (): never => {
@@ -162,7 +164,7 @@ function settled(state: TimerState): TimerState {
   return state === "waiting" ? "scheduled" : state;
 }
 
-async function changePlan({ engine, commands, history }: Asked, id: string, input: Input): Promise<ChangePlan> {
+async function changePlan({ engine, commands, runs }: Planner, id: string, input: Input): Promise<ChangePlan> {
   const { action, catchUp = false, by } = input;
   switch (action) {
     case "pause":
@@ -174,7 +176,7 @@ async function changePlan({ engine, commands, history }: Asked, id: string, inpu
     case "trigger":
       return commands.planTrigger(undefined, by);
     case "retry":
-      return new RunCommands(engine, commands, history).planRetry(id, findTimer(engine.data, id), by);
+      return runs.planRetry(id, findTimer(engine.data, id), by);
     default:
       return unreachable(action);
   }

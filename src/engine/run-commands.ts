@@ -41,6 +41,8 @@ export class RunCommands {
   readonly #engine: Engine;
   readonly #commands: Commands;
   readonly #history: HistorySource;
+  /** The rows of history that `planRetry` has read, by their numbers. */
+  #deadRuns: { first: number; readonly last: number; readonly withOwnPayload: Set<number> } | undefined;
 
   constructor(engine: Engine, commands: Commands, history: HistorySource) {
     this.#engine = engine;
@@ -113,11 +115,32 @@ export class RunCommands {
         runs.ofSlot(at).flatMap(({ id, state }) => (state === "retrying" ? [[Kind.RUN_HASTENED, id] as const] : []));
     }
     this.#requireDead(timerId, slot);
-    const trigger = this.#commands.planTrigger(await this.#payloadThatDied(timerId), by);
+    const payload = (await this.#mayHaveOwnPayload(slot)) ? await this.#payloadThatDied(timerId) : undefined;
+    const trigger = this.#commands.planTrigger(payload, by);
     return (planning, at) => {
       this.#requireDead(timerId, at);
       return trigger(planning, at);
     };
+  }
+
+  /**
+   * False if the last run of the timer died with the payload of the timer, as nearly all jobs do. It reads each dead run only once for all
+   * timers, which is much faster than a search for each.
+   */
+  async #mayHaveOwnPayload(slot: number): Promise<boolean> {
+    const { timers } = this.#engine.data;
+    const { count } = this.#history;
+    const n = timers.lastRow.get(slot);
+    this.#deadRuns ??= { first: count + 1, last: count, withOwnPayload: new Set() };
+    const read = this.#deadRuns;
+    if (n > read.last || outcomeOf(timers.lastOutcome.get(slot)) !== "DEAD") return true;
+    if (n < read.first) {
+      for await (const { rows } of this.#history.read({ outcomes: ["DEAD"], below: read.first, above: n - 1 })) {
+        for (const row of rows) if (row.hasOwnPayload) read.withOwnPayload.add(row.n);
+      }
+      read.first = n;
+    }
+    return this.#history.isDamaged || read.withOwnPayload.has(n);
   }
 
   #requireDead(timerId: string, slot: number): void {

@@ -122,6 +122,16 @@ test("retry runs dead jobs again with their payloads, and begins attempts that w
   assertAuditFindsNothing(world.rig.store.entries());
 });
 
+test("retry gives a run that was triggered with a payload the same one again", async () => {
+  const world = await shop();
+  await world.service.call("timer.trigger", { id: "mail:dns", payload: "other" });
+  await world.rig.clock.advance("1s");
+  world.isDown = false;
+  await change(world.service, { action: "retry", state: ["dead"] });
+  await world.rig.clock.advance("1s");
+  equal(world.sent.sort(), ["fine", "other", "smtp"]);
+});
+
 test("retry begins the waiting attempt of a callback", async () => {
   const service = new ServiceRig();
   const { rig } = service;
