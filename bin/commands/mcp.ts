@@ -146,12 +146,22 @@ function unknownTool(name: string, offers: readonly Offer[]): Error {
 async function callTool(context: CommandContext, offer: Offer, given: unknown, signal: AbortSignal): Promise<unknown> {
   const members = new Set(Object.keys(offer.tool.inputSchema.properties ?? {}));
   const input: RawOptions = { ...readOptions(given, "the arguments", "", members), ...offer.fixed };
-  const work = (place: CommandContext) => answerIn(place, offer, input, signal);
-  if (context.store === undefined) return work(context);
+  if (context.store === undefined) return answerIn(context, offer, input, signal);
+  const { name } = offer;
+  // A pause holds in all spaces.
+  const isPause = name === "all.pause" || name === "all.resume";
+  const work = async (place: CommandContext) =>
+    isPause ? (await import("./pause-all.ts")).changePause(place, name, input) : answerIn(place, offer, input, signal);
   const { atStore } = await import("./store-place.ts");
   const ids = [input.id, input.timerId, input.ids, input.tenant && `${input.tenant}${tenantSeparator}`].flat();
   const named = ids.filter((id) => typeof id === "string");
-  return atStore(context.store, { way: "asks", spaces: "named" }, context, named, work);
+  return atStore(
+    context.store,
+    { way: "asks", spaces: isPause ? "all" : "named" },
+    context,
+    isPause ? [] : named,
+    work,
+  );
 }
 
 async function answerIn(context: CommandContext, { name, tool }: Offer, input: RawOptions, signal: AbortSignal) {

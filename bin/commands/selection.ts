@@ -3,6 +3,7 @@
 import type { Caller, InputOf } from "../../src/api/operations.ts";
 import type { SelectionAction, SelectionResult } from "../../src/api/params.ts";
 import { changedText, selectionText } from "../../src/api/selection-words.ts";
+import { tenantOf } from "../../src/core/ids.ts";
 import { numberIn } from "../../src/core/options/option-reader.ts";
 import type { TimerState } from "../../src/core/views.ts";
 import { userName } from "../../src/system/process-name.ts";
@@ -38,6 +39,10 @@ export async function changeTimers(
     return changeOne(context, action, id, options);
   if ((options.payload ?? options.wait ?? options.waitTimeout) !== undefined) {
     throw new CommandError(ExitCode.USAGE, "Expected --payload and --wait only with one timer, got a selection");
+  }
+  if (context.store !== undefined && new Set(ids.map(tenantOf)).size > 1) {
+    const hint = "Their timers may be in different logs: give one command for each tenant";
+    throw new CommandError(ExitCode.USAGE, "Expected the ids of one tenant with --store, got those of several", hint);
   }
   const limit = numberIn(options.limit) as number | undefined;
   const input = { action, ids: id === undefined ? undefined : ids, ...filter, limit, dryRun, abort, catchUp };
