@@ -8,6 +8,7 @@ import { join } from "node:path";
 import * as assert from "uvu/assert";
 import { flagOf } from "../bin/commands/timer-add.ts";
 import { makeProgram } from "../bin/program.ts";
+import { readPauseCall } from "../src/api/params.ts";
 import { checkConfig } from "../src/config/read-config.ts";
 import { KronError } from "../src/core/errors.ts";
 import { optionHint } from "../src/core/options/option-reader.ts";
@@ -47,6 +48,7 @@ const readers: Readonly<Record<string, (options: never) => unknown>> = {
   JobOptions: (options) => new Kron().enqueue("t", null, options),
   KronConfig: (exported) => checkConfig({ file: "x.js", exported, flags: {}, environment: {} }, systemZones()),
   ClientOptions: (options) => new Client(server, options),
+  PauseAllOptions: (options) => readPauseCall("all.pause", options),
   TimersFilter: (filter) => new Client(server).list(filter),
   RunsFilter: (filter) => new Client(server).runs(filter),
   EventsFilter: (filter) => new Client(server).events(filter).next(),
@@ -149,6 +151,7 @@ test("each duration and size of a flag is refused by the one reader, with the na
     "timer trigger": ["t", "--wait"],
     enqueue: ["t", "--wait"],
     supervise: [app],
+    pause: ["--all"],
     "install-service": ["--app", app, "--dry-run"],
     "worker start": [app],
     "server join": ["127.0.0.1:1", "--raft", "127.0.0.1:2"],

@@ -1,7 +1,7 @@
 /** `kron pause --all` and `kron resume --all`: they print what happens to the due times of the pause. */
 
 import type { Caller, InputOf } from "../../src/api/operations.ts";
-import { changeInSpaces, type PauseSpace } from "../../src/api/pause-all.ts";
+import { changeInSpaces, type PauseSpace } from "../../src/api/pause-spaces.ts";
 import type { PauseResult } from "../../src/api/results.ts";
 import { lookupId } from "../../src/core/ids.ts";
 import { pauseText } from "../../src/core/state/pauses.ts";

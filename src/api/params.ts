@@ -12,7 +12,7 @@ import {
 } from "../core/options/option-reader.ts";
 import { type InstantInput, refuseRetryWhen, type TimerOptions } from "../core/options/options.ts";
 import { checkPayload, copyPayload } from "../core/payload.ts";
-import type { DurationInput } from "../core/time/duration.ts";
+import { type DurationInput, parseDuration } from "../core/time/duration.ts";
 import { formatInstant, parseInstant } from "../core/time/instant.ts";
 import type { RunView, TimerState } from "../core/views.ts";
 import { type InputOf, type MethodName, operations, optionsOf, type TimerChange } from "./operations.ts";
@@ -162,8 +162,12 @@ export interface PauseAllOptions {
 export function readPauseCall(name: "all.pause" | "all.resume", options: PauseAllOptions): InputOf<"all.pause"> {
   const members = Object.keys(operations[name].input.json.properties).filter((member) => member !== "tenant");
   readOptions(options, `the options of ${name.slice("all.".length)}All()`, "", new Set(members));
-  const { until } = options;
-  return readInput(name, until === undefined ? options : { ...options, until: parseInstant(until, "until") });
+  const { for: length, until } = options;
+  return readInput(name, {
+    ...options,
+    ...(length !== undefined && { for: parseDuration(length, "for", { minMs: 1 }) }),
+    ...(until !== undefined && { until: parseInstant(until, "until") }),
+  });
 }
 
 /** The options of `update`. Null removes an option, so that it has its default again; only a `payload` can be null. */

@@ -13,19 +13,19 @@ import { optionError } from "../core/options/option-reader.ts";
 import { isDone, Status } from "../core/outcome.ts";
 import { Kind } from "../core/record.ts";
 import { countOccurrences, jitterOf, type Recurrence } from "../core/recurrence.ts";
-import { type Pause, pauseOf } from "../core/state/pauses.ts";
+import { isSamePause, type Pause, pauseOf } from "../core/state/pauses.ts";
 import { parseDuration } from "../core/time/duration.ts";
 import { formatInstant, instantMsMax, parseInstant } from "../core/time/instant.ts";
 import type { Engine } from "../engine/engine.ts";
 import { systemClock } from "../system/system.ts";
 import type { InputOf } from "./operations.ts";
+import { mostMissed, namedMax } from "./pause-spaces.ts";
 import { type Asked, walkTimers } from "./reads.ts";
 import type { PausedTimer, PauseResult } from "./results.ts";
 
 /** The effect of a pause without an end is counted for this time. */
 const openEndMs = 3_600_000;
 const pausesMax = 1_000;
-const namedMax = 20;
 
 /** Begins a pause, or gives it another end and reason. Throws `KRON_OPTION_INVALID`, and `KRON_QUEUE_FULL` with too many pauses. */
 export async function pauseAll({ engine }: Asked, input: InputOf<"all.pause">): Promise<PauseResult> {
@@ -74,10 +74,6 @@ export function listPauses({ engine }: Asked, { tenant }: InputOf<"pause.list">)
 
 function isIn(tenant: Tenant, paused: Tenant): boolean {
   return paused === null || tenant === paused;
-}
-
-function isSamePause(one: Pause | undefined, other: Pause): boolean {
-  return one?.tenant === other.tenant && one.untilMs === other.untilMs && one.reason === other.reason;
 }
 
 function readTenant(tenant: string | undefined): Tenant {
@@ -148,56 +144,4 @@ function passedOf({ data, recurrences }: Engine, slot: number, asOfMs: number): 
   const runCount = runAtMs === undefined ? 0 : countOccurrences(recurrence, runAtMs, lastAtMs);
   const { name, tenant } = splitScopedId(data.timers.idOf(slot) ?? "");
   return { timerId: name, tenant, runCount, missedCount: count - runCount };
-}
-
-function mostMissed(timers: PausedTimer[]): readonly PausedTimer[] {
-  return timers.sort((one, other) => other.missedCount - one.missedCount).slice(0, namedMax);
-}
-
-// A store has several spaces, and each has all pauses. Those of the first space count, and the others are copies.
-
-/** Makes a change of a pause in one space. */
-export type PauseSpace = (name: "all.pause" | "all.resume", input: InputOf<"all.pause">) => Promise<PauseResult>;
-
-/** Makes a change in the first space, then in the others. Resolves with its effect in all of them. */
-export async function changeInSpaces(
-  name: "all.pause" | "all.resume",
-  input: InputOf<"all.pause">,
-  first: PauseSpace,
-  others: () => Promise<readonly PauseSpace[]>,
-): Promise<PauseResult> {
-  const result = await first(name, input);
-  const { tenant, dryRun } = input;
-  const same = { tenant, dryRun, ...(name === "all.pause" && termsOf(result.pause)) };
-  const results = await Promise.all((await others()).map((space) => space(name, same)));
-  return results.reduce(sumOf, result);
-}
-
-/** Gives a space that has the pauses `present` those of the first space. Read `present` first, so that a change in between is not undone. */
-export async function copyPauses(space: PauseSpace, present: readonly Pause[], first: readonly Pause[]): Promise<void> {
-  for (const { tenant } of present) {
-    if (!first.some((pause) => pause.tenant === tenant)) await space("all.resume", { tenant: tenant ?? undefined });
-  }
-  for (const pause of first) {
-    if (present.some((own) => isSamePause(own, pause))) continue;
-    await space("all.pause", { tenant: pause.tenant ?? undefined, ...termsOf(pause) });
-  }
-}
-
-function termsOf(pause: Pause | undefined): InputOf<"all.pause"> {
-  return { until: pause?.untilMs, reason: pause?.reason ?? "" };
-}
-
-function sumOf(one: PauseResult, other: PauseResult): PauseResult {
-  return {
-    ...one,
-    timerCount: one.timerCount + other.timerCount,
-    pausedCount: one.pausedCount + other.pausedCount,
-    runningCount: one.runningCount + other.runningCount,
-    waitingCount: one.waitingCount + other.waitingCount,
-    passedCount: one.passedCount + other.passedCount,
-    runCount: one.runCount + other.runCount,
-    missedCount: one.missedCount + other.missedCount,
-    timers: mostMissed([...one.timers, ...other.timers]),
-  };
 }

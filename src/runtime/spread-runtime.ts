@@ -8,7 +8,7 @@
 import type { FinishedOptions, RunResult } from "../api/finished.ts";
 import { type ImplementedName, tenantAsked } from "../api/implementations.ts";
 import { type AnswerOf, type InputOf, metricsTimersDefault } from "../api/operations.ts";
-import { changeInSpaces, copyPauses, type PauseSpace } from "../api/pause-all.ts";
+import { changeInSpaces, copyPauses, type PauseSpace } from "../api/pause-spaces.ts";
 import type { Metric } from "../api/results.ts";
 import type { StoreSettings } from "../config/store-options.ts";
 import { assert } from "../core/assert.ts";

@@ -167,7 +167,8 @@ test("a client that disconnects before its feed begins gets no listener", async 
 test("every type of event belongs to a name under which kron.on() knows it", () => {
   const names = new Set(Object.values(eventTypes));
   equal([...names].sort(), [
-    ...["clock", "error", "log", "missed", "progress", "run", "shutdown", "timer", "warning", "worker", "writable"],
+    ...["clock", "error", "log", "missed", "pause", "progress"],
+    ...["run", "shutdown", "timer", "warning", "worker", "writable"],
   ]);
 });
 

@@ -1,7 +1,7 @@
 import { equal, is, match } from "uvu/assert";
 import { carryOut } from "../../src/api/implementations.ts";
 import type { InputOf } from "../../src/api/operations.ts";
-import { copyPauses, type PauseSpace } from "../../src/api/pause-all.ts";
+import { copyPauses, type PauseSpace } from "../../src/api/pause-spaces.ts";
 import type { Asked } from "../../src/api/reads.ts";
 import { ofTenant } from "../../src/core/ids.ts";
 import { Kind } from "../../src/core/record.ts";

@@ -72,3 +72,8 @@ export function pauseText({ tenant, untilMs, reason }: Pause, time: (ms: number)
   const end = untilMs === undefined ? "it is resumed" : time(untilMs);
   return `${what} is paused until ${end}${reason === undefined ? "" : `: ${reason}`}`;
 }
+
+/** Whether both have the same tenant, end and reason. */
+export function isSamePause(one: Pause | undefined, other: Pause): boolean {
+  return one?.tenant === other.tenant && one.untilMs === other.untilMs && one.reason === other.reason;
+}
