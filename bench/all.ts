@@ -25,6 +25,7 @@ const benches = [
   "cli",
   "cron",
   "due-queue",
+  "ended-ids",
   "raft-core",
   "raft",
   "cluster",

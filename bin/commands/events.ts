@@ -74,7 +74,7 @@ async function showPast(context: CommandContext, wanted: PastEvents, show: Show)
     show(event);
   });
   // A timer without events prints nothing. If the timer does not exist, that would be misleading.
-  if (count === 0 && wanted.timerId !== undefined) {
+  if (count === 0 && wanted.timerId !== undefined && offline.state.endedIds.get(wanted.timerId) === undefined) {
     (await import("../../src/engine/find-timer.ts")).findTimer(offline.state, wanted.timerId);
   }
   return reportReading(context, offline);

@@ -43,6 +43,12 @@ export async function exportLines(
     const what = unfinished === 1 ? "one run has not ended: it is" : `${unfinished} runs have not ended: they are`;
     output.message(`note: ${what} not in the export; \`kron backup\` keeps them`);
   }
+  const endedCount = sources.reduce((sum, { state }) => sum + state.endedIds.size, 0);
+  if (endedCount > 0) {
+    output.message(
+      `note: older jobs that have ended are not in the export (${endedCount}); \`kron backup\` keeps them`,
+    );
+  }
   if (redacted > 0) {
     output.message(
       `note: ${counted(redacted, "timer")} had secrets, which are not in the export; fill them in before you import it, or export with --secrets`,

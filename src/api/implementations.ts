@@ -16,7 +16,7 @@ import { parseRunId } from "../core/run.ts";
 import type { TimerState } from "../core/views.ts";
 import type { ScheduleResult } from "../engine/commands.ts";
 import type { Engine } from "../engine/engine.ts";
-import { findTimer } from "../engine/find-timer.ts";
+import { findTimer, isForgotten } from "../engine/find-timer.ts";
 import { Jobs, readJobTimer } from "../engine/jobs.ts";
 import { type Registration, readRegistration } from "../engine/registration.ts";
 import { RunCommands } from "../engine/run-commands.ts";
@@ -50,14 +50,14 @@ export const implementations = {
     const bytes = loggedBytes(payload);
     return commands.trigger(id, loggedPayload(payload), bytes, requestOn("trigger", id, requestId), by);
   },
-  "timer.retry": (asked, { id, by, requestId }) =>
-    runCommands(asked).retry(id, findTimer(asked.engine.data, id), requestOn("retry", id, requestId), by),
+  "timer.retry": (asked, { id, by, requestId }) => runCommands(asked).retry(id, requestOn("retry", id, requestId), by),
   async "selection.change"(asked, input) {
     const { changeSelection } = await import("./selection.ts");
     return changeSelection(asked, input, requestKey(`${input.action} selection`, input.tenant, input.requestId));
   },
   "timer.get": getTimer,
-  "timer.next": ({ engine }, { id, count }) => nextRunsInSlices(engine, findTimer(engine.data, id), count),
+  "timer.next": ({ engine }, { id, count }) =>
+    isForgotten(engine.data, id) ? [] : nextRunsInSlices(engine, findTimer(engine.data, id), count),
   "job.enqueue": ({ engine }, { jobs, tenant }) => enqueueJobs(engine, tenant || null, jobs),
   "all.pause": pauseAll,
   "all.resume": resumeAll,

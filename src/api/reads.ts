@@ -9,6 +9,8 @@ import { quote } from "../core/describe.ts";
 import type { HistorySource } from "../core/history.ts";
 import { splitScopedId } from "../core/ids.ts";
 import { optionError } from "../core/options/option-reader.ts";
+import { endStates } from "../core/outcome.ts";
+import { loggedBytes } from "../core/payload.ts";
 import { parseRunId, type Run } from "../core/run.ts";
 import { pauseText } from "../core/state/pauses.ts";
 import { hasTags } from "../core/tags.ts";
@@ -16,7 +18,15 @@ import type { HistoryEntry, RunView, TimerRow } from "../core/views.ts";
 import type { Commands } from "../engine/commands.ts";
 import type { Engine } from "../engine/engine.ts";
 import type { EventHub } from "../engine/event-hub.ts";
-import { findTimer } from "../engine/find-timer.ts";
+import { findTimer, isForgotten } from "../engine/find-timer.ts";
+import {
+  type Forgotten,
+  forgottenOf,
+  forgottenViewer,
+  lastRowOf,
+  lastRowsOf,
+  readForgotten,
+} from "../engine/forgotten-timers.ts";
 import { stateOf, timerViewer, viewRow, viewRun } from "../engine/views.ts";
 import { systemClock } from "../system/system.ts";
 import { TimeSlice } from "../system/time-slice.ts";
@@ -33,8 +43,13 @@ export interface Asked {
   readonly events: EventHub;
 }
 
-/** A timer. Throws `KRON_TIMER_NOT_FOUND`, unless `orNull` is set. */
-export function getTimer({ engine }: Asked, { id, orNull }: InputOf<"timer.get">): TimerRow | null {
+/** A timer, also one that is only in history. Rejects with `KRON_TIMER_NOT_FOUND`, unless `orNull` is set. */
+export async function getTimer(
+  { engine, history }: Asked,
+  { id, orNull }: InputOf<"timer.get">,
+): Promise<TimerRow | null> {
+  const forgotten = isForgotten(engine.data, id) ? await readForgotten(engine.data, history, id) : undefined;
+  if (forgotten !== undefined) return forgottenViewer()(forgotten);
   const slot = orNull === true ? engine.data.timers.slotOf(id) : findTimer(engine.data, id);
   if (slot === undefined) return null;
   const row = timerViewer(engine.data)(slot, engine.scheduler.prospectOf(slot));
@@ -127,7 +142,8 @@ export async function wholeList<Name extends ListName>(
 const stepsAtATime = 256;
 
 /** Timers by id. A timer that exists all the time comes exactly once. One that is made or removed meanwhile may be missing. */
-function* listTimers({ engine }: Asked, input: InputOf<"timer.list">): Iterable<Part<TimerRow>> {
+async function* listTimers(asked: Asked, input: InputOf<"timer.list">): AsyncIterable<Part<TimerRow>> {
+  const { engine, history } = asked;
   const { tenant, state, prefix, task, tags, since, cursor = "" } = input;
   const { data, scheduler } = engine;
   const { timers } = data;
@@ -136,25 +152,74 @@ function* listTimers({ engine }: Asked, input: InputOf<"timer.list">): Iterable<
     (since === undefined || timers.createdAtMs.get(slot) >= since) &&
     (tags === undefined || hasTags(data.tagsOf(slot), tags)) &&
     (state === undefined || state.includes(stateOf(data, slot, scheduler.prospectOf(slot))));
+  const isWanted = (id: string): boolean =>
+    id > cursor && (prefix === undefined || splitScopedId(id).name.startsWith(prefix));
   const ids: string[] = [];
   for (let slot = 0; slot < timers.slotCount; slot++) {
     if (slot % stepsAtATime === 0) yield [];
     if (!timers.has(slot) || !isOf(engine, slot, tenant) || !fits(slot)) continue;
     const id = timers.idOf(slot) ?? "";
-    if (id > cursor && (prefix === undefined || splitScopedId(id).name.startsWith(prefix))) ids.push(id);
+    if (isWanted(id)) ids.push(id);
   }
+  const forgotten = yield* findForgotten(asked, input, isWanted, ids);
   const view = timerViewer(data);
+  const viewForgotten = forgottenViewer();
   let { limit: left = Number.POSITIVE_INFINITY } = input;
   let last = "";
+  let part: [TimerRow, string][] = [];
   for (const id of sorted(ids)) {
+    if (id === undefined || part.length === rowsAtATime) {
+      yield part;
+      part = [];
+    }
     // An id is there twice if its timer was removed and made again during the walk.
-    const slot = id === undefined || id === last ? undefined : timers.slotOf(id);
-    last = id ?? last;
-    const part = slot !== undefined && fits(slot) ? [[view(slot, scheduler.prospectOf(slot)), last] as const] : [];
-    yield part;
-    left -= part.length;
-    if (left === 0) return;
+    if (id === undefined || id === last) continue;
+    last = id;
+    const slot = timers.slotOf(id);
+    const ended = slot === undefined ? (forgotten.get(id) ?? (await readForgotten(data, history, id))) : undefined;
+    const row =
+      slot !== undefined && fits(slot) ? view(slot, scheduler.prospectOf(slot)) : ended && viewForgotten(ended);
+    if (row === undefined || state?.includes(row.timer.state) === false) continue;
+    part.push([row, id]);
+    left -= 1;
+    if (left === 0) break;
   }
+  yield part;
+}
+
+/** The most timers in one part of their list. */
+const rowsAtATime = 16;
+/** How much of the forgotten timers a list keeps in memory. It reads the others again when their turn comes. */
+const forgottenBytesMax = 16 << 20;
+const forgottenBytes = 512;
+
+/**
+ * Adds the ids of forgotten timers to `ids`, and returns some of these timers. A list without any filter has only the dead ones, as
+ * history may have millions of others.
+ */
+async function* findForgotten(
+  { engine: { data }, history }: Asked,
+  { tenant, state, prefix, task, tags, since }: InputOf<"timer.list">,
+  isWanted: (id: string) => boolean,
+  ids: string[],
+): AsyncGenerator<Part<never>, ReadonlyMap<string, Forgotten>> {
+  const isFiltered = [prefix, task, tags, since].some((member) => member !== undefined);
+  const states = endStates.filter((one) => state?.includes(one) ?? (isFiltered || one === "dead"));
+  const filter = { tenant: tenant === "" ? null : tenant, task, tags, sinceMs: since };
+  const found = new Map<string, Forgotten>();
+  let bytes = 0;
+  for await (const rows of lastRowsOf(data, history, states, filter)) {
+    for (const [row, ended] of rows) {
+      if (!isWanted(row.timerId) || row.createdAtMs < (since ?? 0)) continue;
+      ids.push(row.timerId);
+      const forgotten = bytes < forgottenBytesMax && ended.rowCount === 1 ? forgottenOf(ended, [row]) : undefined;
+      if (forgotten === undefined) continue;
+      found.set(row.timerId, forgotten);
+      bytes += forgottenBytes + loggedBytes(row.payload);
+    }
+    yield [];
+  }
+  return found;
 }
 
 /** The most ids that one step sorts. Such a step takes less than a millisecond. */
@@ -192,7 +257,11 @@ async function* listHistory(
   const { id: timerId, since: sinceMs = 0, before: beforeMs = Number.POSITIVE_INFINITY } = input;
   const below = readCursor(input.cursor) ?? Number.POSITIVE_INFINITY;
   let { limit: left = Number.POSITIVE_INFINITY } = input;
-  let shownMax = engine.data.definitionOf(findTimer(engine.data, timerId)).history?.count ?? history.retention.count;
+  // History may also have rows of a timer that the state has forgotten.
+  const last =
+    engine.data.timers.slotOf(timerId) === undefined ? await lastRowOf(engine.data, history, timerId) : undefined;
+  const definition = last === undefined ? engine.data.definitionOf(findTimer(engine.data, timerId)) : last.definition;
+  let shownMax = definition?.history?.count ?? history.retention.count;
   // `history.count` counts from the newest row, also on later pages.
   const filter = Number.isFinite(shownMax) ? { timerId } : { timerId, sinceMs, beforeMs, below };
   for await (const { rows } of history.read(filter)) {
@@ -214,6 +283,7 @@ function* listRuns({ engine }: Asked, input: InputOf<"run.list">): Iterable<Part
   const { data } = engine;
   const after = readCursor(cursor) ?? 0;
   const lastId = data.recordCount;
+  if (timerId !== undefined && isForgotten(data, timerId)) return;
   const isWanted = (run: Run): boolean =>
     run.id > after &&
     run.state !== "finished" &&

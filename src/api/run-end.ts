@@ -10,7 +10,8 @@ import type { State } from "../core/state/state.ts";
 import type { HistoryEntry } from "../core/views.ts";
 import type { EventHub } from "../engine/event-hub.ts";
 import type { RunEvent } from "../engine/events.ts";
-import { findTimer } from "../engine/find-timer.ts";
+import { findTimer, isForgotten } from "../engine/find-timer.ts";
+import { lastRowOf } from "../engine/forgotten-timers.ts";
 import { viewRow } from "../engine/views.ts";
 import type { Asked } from "./reads.ts";
 
@@ -60,6 +61,8 @@ export async function runEnd(runtime: AwaitedRuntime, awaited: AwaitedRun, signa
   const { engine, history, events } = runtime;
   const { data } = engine;
   const { timers } = data;
+  const last = timers.slotOf(awaited.id) === undefined ? await endOfForgotten(runtime, awaited) : undefined;
+  if (last !== undefined) return endOf(last);
   const found = find(data, awaited);
   if (found.slot === undefined) return await endOfRun(runtime, awaited.id, found.run);
   const { slot, run } = found;
@@ -78,6 +81,15 @@ export async function runEnd(runtime: AwaitedRuntime, awaited: AwaitedRun, signa
   throw new KronError("KRON_RUN_NOT_FOUND", `The history of timer "${timerId}" has no ${awaited.runId ?? "run"}`, {
     hint: "It may be older than the history that is kept",
   });
+}
+
+/** The row of a timer that the state has forgotten; undefined if the id may be that of a run. */
+function endOfForgotten(
+  { engine: { data }, history }: AwaitedRuntime,
+  { id, runId }: AwaitedRun,
+): Promise<FinishedRun | undefined> | undefined {
+  if (runId !== undefined) return newestRun(history, { timerId: id, run: parseRunId(runId) ?? -1 });
+  return isForgotten(data, id) ? lastRowOf(data, history, id) : undefined;
 }
 
 /** The timer with this id, and the run. For the id of a run that has ended, there is no slot. */

@@ -3,7 +3,7 @@
  * more, and all records are written as one entry of the log. So a crash leaves all of them changed, or none.
  */
 
-import type { Outcome } from "../core/applied.ts";
+import { type Outcome, type Refusal, refused } from "../core/applied.ts";
 import { unreachable } from "../core/assert.ts";
 import { KronError } from "../core/errors.ts";
 import { lookupId } from "../core/ids.ts";
@@ -13,7 +13,7 @@ import { type ChangePlan, planCancel, planPause, planResume } from "../core/sche
 import { hasTags } from "../core/tags.ts";
 import type { TimerRow, TimerState, TimerView } from "../core/views.ts";
 import type { TimerPlan } from "../engine/commands.ts";
-import { findTimer } from "../engine/find-timer.ts";
+import { findTimer, isForgotten } from "../engine/find-timer.ts";
 import { RunCommands } from "../engine/run-commands.ts";
 import { stateOf } from "../engine/views.ts";
 import { systemClock } from "../system/system.ts";
@@ -43,7 +43,18 @@ const nothingToDo = {
 };
 
 /** Makes the change. Rejects with `KRON_OPTION_INVALID`, and with `KRON_TIMER_NOT_FOUND` for one of `ids`. Then nothing has changed. */
-export async function changeSelection(asked: Asked, input: Input, requestId: string | undefined): Promise<Answer> {
+export function changeSelection(asked: Asked, input: Input, requestId: string | undefined): Promise<Answer> {
+  const kept = new Set<string>();
+  return asked.engine.ended.keeping(kept, () => changeKept(asked, input, requestId, kept));
+}
+
+/** The same. It adds the ended timers that it will change to `kept`, so that the state does not forget them meanwhile. */
+async function changeKept(
+  asked: Asked,
+  input: Input,
+  requestId: string | undefined,
+  kept: Set<string>,
+): Promise<Answer> {
   const { commands, engine } = asked;
   const { action, dryRun: isDryRun = false } = input;
   checkInput(input);
@@ -57,7 +68,7 @@ export async function changeSelection(asked: Asked, input: Input, requestId: str
   };
   const earlier = repeated();
   if (earlier !== undefined) return earlier;
-  const { plans, lines, matchedCount, leftCount } = await findChanges(asked, input);
+  const { plans, lines, matchedCount, leftCount } = await findChanges(asked, input, kept);
   const outcomes = isDryRun || plans.size === 0 ? undefined : await commands.changeMany(plans, requestId);
   let at = 0;
   const timers = lines.map((line) => (line.changed && outcomes ? lineOf(input, line, outcomes[at++]) : line));
@@ -84,19 +95,19 @@ function checkInput({ action, ids, prefix, tags, task, state, error, abort, catc
 }
 
 /** The plan of each timer that would change now, by its id, and the lines of the answer in the same order. */
-async function findChanges(asked: Asked, input: Input) {
+async function findChanges(asked: Asked, input: Input, kept: Set<string>) {
   const { limit = selectionMax, tenant, ids } = input;
   const slices = new TimeSlice(systemClock());
   const found = { plans: new Map<string, TimerPlan>(), lines: [] as Line[], matchedCount: 0, leftCount: 0 };
   const runs = new RunCommands(asked.engine, asked.commands, asked.history);
   let bytes = 0;
-  for await (const { id, timer } of candidates(asked, input)) {
+  for await (const { id, timer } of restored(asked, input, kept)) {
     if (slices.isOver) await slices.next();
     if (!fits(timer, input)) continue;
     found.matchedCount += 1;
     const line = { timerId: tenant === undefined ? id : timer.id, changed: true };
     const plan = await planOf({ ...asked, runs }, id, input);
-    const records = asked.commands.tryPlan(plan);
+    const records = isForgotten(asked.engine.data, id) ? planForgotten(timer, input) : asked.commands.tryPlan(plan);
     if ("kind" in records || records.length === 0) {
       const isNamed = ids !== undefined || found.lines.length - found.plans.size < unchangedMax;
       if (isNamed) found.lines.push(lineOf(input, line, "kind" in records ? records : undefined));
@@ -118,18 +129,46 @@ function tooMany(expected: string, got: string, limit: number): KronError {
   return optionError("selection", `Expected ${expected} in one change, got ${got}`, hint);
 }
 
-/** The timers of `ids` in their order, or those of the list by id. */
-async function* candidates(asked: Asked, input: Input): AsyncGenerator<TimerRow> {
+/** The candidates. Forgotten ones are back in the state if they are to be changed; those of a page with one write. */
+async function* restored(asked: Asked, input: Input, kept: Set<string>): AsyncGenerator<TimerRow> {
+  const { limit = selectionMax, dryRun = false } = input;
+  for await (const rows of candidates(asked, input)) {
+    const ended = dryRun ? [] : rows.filter(({ timer }) => fits(timer, input) && changesEnded(timer, input));
+    const wanted = ended.slice(0, limit - kept.size);
+    for (const { id } of wanted) kept.add(id);
+    await Promise.all(wanted.map(({ id }) => asked.engine.ended.restore(id)));
+    yield* rows;
+  }
+}
+
+/** Whether the timer has ended, and the action changes it. */
+function changesEnded({ state, lastOutcome }: TimerView, { action }: Input): boolean {
+  if (unendedStates.includes(state) || state === "cancelled") return false;
+  return action === "retry" ? state === "dead" || lastOutcome === "DEAD" : action === "cancel" || action === "trigger";
+}
+
+/** Stands for the records of a timer that is only in history, in a dry run or beyond the limit; or says why it stays as it is. */
+function planForgotten(timer: TimerView, input: Input): readonly unknown[] | Refusal {
+  return changesEnded(timer, input) ? [timer.id] : refused("KRON_TIMER_STATE", `It is ${timer.state}`);
+}
+
+const rowsPerPage = 256;
+
+/** The timers of `ids` in their order, or those of the list by id, in pages. */
+async function* candidates(asked: Asked, input: Input): AsyncGenerator<readonly TimerRow[]> {
   const { action, ids, tenant, prefix, tags, task } = input;
   if (ids !== undefined) {
+    const rows: TimerRow[] = [];
     for (const name of new Set(ids)) {
-      yield getTimer(asked, { id: tenant === undefined ? name : (lookupId(tenant || null, name) ?? "") }) as TimerRow;
+      const id = tenant === undefined ? name : (lookupId(tenant || null, name) ?? "");
+      if (rows.push((await getTimer(asked, { id })) as TimerRow) === rowsPerPage) yield rows.splice(0);
     }
+    yield rows;
     return;
   }
   const { state = action === "retry" ? [...unendedStates, "dead" as const] : unendedStates } = input;
-  const form = { itemsMax: 256, bytesMax: Number.POSITIVE_INFINITY, write: (row: TimerRow) => row };
-  for await (const { items } of pagesOf(asked, "timer.list", { tenant, prefix, tags, task, state }, form)) yield* items;
+  const form = { itemsMax: rowsPerPage, bytesMax: Number.POSITIVE_INFINITY, write: (row: TimerRow) => row };
+  for await (const { items } of pagesOf(asked, "timer.list", { tenant, prefix, tags, task, state }, form)) yield items;
 }
 
 function fits(timer: TimerView, { prefix = "", tags, task, state, error }: Input): boolean {

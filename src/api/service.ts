@@ -8,6 +8,7 @@ import { splitScopedId } from "../core/ids.ts";
 import { isDone, type RunOutcome, Status } from "../core/outcome.ts";
 import { formatRunId, parseRunId } from "../core/run.ts";
 import { pauseText } from "../core/state/pauses.ts";
+import { lastRowsOf } from "../engine/forgotten-timers.ts";
 import type { IpcMethod, IpcStream } from "../ipc/methods.ts";
 import { runLogPath } from "../logs/run-log-paths.ts";
 import { followLog, readRunLog } from "../logs/run-log-reader.ts";
@@ -154,12 +155,17 @@ async function timerOutcomes(
 }
 
 async function outcomesOf({ engine, history }: ServedRuntime, timerId: string, count: number): Promise<string> {
-  const { timers } = engine.data;
+  const { timers, endedIds } = engine.data;
   const slot = timers.slotOf(timerId);
-  if (slot === undefined || timers.historyCount.get(slot) === 0) return "";
-  const wanted = Math.min(count, timers.historyCount.get(slot));
+  const known =
+    slot === undefined
+      ? endedIds.get(timerId)
+      : { rowCount: timers.historyCount.get(slot), lastRow: timers.lastRow.get(slot) };
+  if (known === undefined || known.rowCount === 0) return "";
+  const { rowCount, lastRow } = known;
+  const wanted = Math.min(count, rowCount);
   let text = "";
-  for await (const { rows } of history.read({ timerId, below: timers.lastRow.get(slot) + 1 })) {
+  for await (const { rows } of history.read({ timerId, below: lastRow + 1 })) {
     for (const { outcome } of rows.slice(0, wanted - text.length)) text = letters[outcome] + text;
     if (text.length === wanted) break;
   }
@@ -242,6 +248,9 @@ async function listTasks(runtime: ServedRuntime, _input: object, signal: AbortSi
     view.deadCount += timers.deadCount.get(slot);
   };
   await walkTimers(runtime, add, signal);
+  for await (const rows of lastRowsOf(data, runtime.history, ["dead"], {})) {
+    for (const [{ task }] of rows) if (task !== undefined) viewOf(task).deadCount += 1;
+  }
   const pause = data.pauses.get(null);
   for (const view of found.values()) {
     if (pause !== undefined) view.delayedBy = pauseText(pause);

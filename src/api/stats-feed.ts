@@ -5,6 +5,7 @@
  */
 
 import type { ClusterView } from "../cluster/cluster-control.ts";
+import { endStates } from "../core/outcome.ts";
 import { type TimerState, timerStates } from "../core/views.ts";
 import { stateOf } from "../engine/views.ts";
 import type { IpcStream } from "../ipc/methods.ts";
@@ -169,6 +170,7 @@ class StatsWatch {
       if (timers.has(slot)) states[stateOf(data, slot, scheduler.prospectOf(slot))] += 1;
     }
     if (to < timers.slotCount) return true;
+    for (const state of endStates) states[state] += data.endedIds.counts[state];
     this.#states = states;
     this.#isWhole = true;
     this.#sweep = { slot: 0, states: emptyStates() };

@@ -32,8 +32,6 @@ export interface Applied {
   readonly runs: Run[];
   /** Slots whose timers have ended and have no live run left. */
   readonly retired: number[];
-  /** Slots whose timers were forgotten. Another timer may get the slot, so data that others keep by slot must be removed. */
-  readonly forgotten: number[];
   /** Slots of jobs that `apply` has made without a record, see `apply-alerts.ts`. */
   made?: number[];
   /** Timers that have become late. */

@@ -3,6 +3,7 @@
 import { type Applied, type Refusal, refused, type TimerChange } from "./applied.ts";
 import { unreachable } from "./assert.ts";
 import type { TimerDefinition } from "./definition.ts";
+import { taskCheckOf } from "./hash.ts";
 import type { HistoryRow } from "./history.ts";
 import { isHoldableId } from "./ids.ts";
 import { isDone, outcomeCode, type RunOutcome, Status } from "./outcome.ts";
@@ -13,12 +14,14 @@ import {
   type RunMissed,
   type RunSkippedOverlap,
   type TimerCreated,
+  type TimerRestored,
   type TimerRewound,
   type TimerUpdated,
   timerBefore,
   timerOf,
 } from "./record.ts";
 import { isOneShot, isSameRule } from "./recurrence.ts";
+import type { EndedId } from "./state/ended-ids.ts";
 import type { State } from "./state/state.ts";
 import { noTags } from "./tags.ts";
 import { durationMsMax } from "./time/duration.ts";
@@ -32,6 +35,7 @@ export type TimerRecord = RecordsOf<"TIMER_"> | RunMissed | RunSkippedOverlap;
 /** Applies one record about a timer; see `apply`. A refused record has changed nothing. */
 export function applyTimer(state: State, atMs: number, record: TimerRecord, applied: Applied): TimerChange | Refusal {
   if (record[0] === Kind.TIMER_CREATED) return create(state, atMs, record);
+  if (record[0] === Kind.TIMER_RESTORED) return restore(state, record, applied);
   const slot = slotOfRecord(state, timerOf(record), applied);
   if (slot === undefined) return refused("KRON_TIMER_NOT_FOUND", "the timer has been forgotten");
   state.changes.touch(slot);
@@ -76,6 +80,7 @@ function create(state: State, atMs: number, record: TimerCreated): TimerChange |
   state.changes.touch(existing ?? timers.nextSlot);
   const slot = existing ?? timers.insert(id);
   if (existing !== undefined) keepPayload(state, slot);
+  else state.endedIds.delete(id);
   define(state, slot, definition, payload);
   if (existing !== undefined || tags.length > 0) timers.setTags(slot, tags);
   state.retired.delete(slot);
@@ -310,8 +315,8 @@ export function keepGoing(state: State, slot: number, atMs: number): void {
 }
 
 /**
- * Call it when a timer has become done or has lost a run. Once both hold, the timer joins the retired ones. These are remembered for some
- * time, in order, and then forgotten.
+ * Call it when a timer has become done or has lost a run. Once both hold, the timer joins the retired ones. The latest of these stay in the
+ * state, and the others are forgotten.
  */
 export function retireIfDone(state: State, slot: number, applied: Applied): void {
   const { timers, retired } = state;
@@ -321,22 +326,82 @@ export function retireIfDone(state: State, slot: number, applied: Applied): void
 }
 
 /** Forgets those of these timers that are still retired. */
-export function forgetRetired(state: State, references: readonly number[], applied: Applied): void {
+export function forgetRetired(state: State, references: readonly number[]): void {
   for (const reference of references) {
     const slot = state.timers.resolve(reference);
-    if (slot !== undefined && state.retired.has(slot)) forget(state, slot, applied);
+    if (slot !== undefined && state.retired.has(slot)) forget(state, slot);
   }
 }
 
-function forget(state: State, slot: number, applied: Applied): void {
+function forget(state: State, slot: number): void {
   const { timers } = state;
   state.changes.touch(slot);
   if (timers.payloads.hasLarge(slot)) state.changes.touchLargePayload(slot);
+  keepId(state, slot);
   state.retired.delete(slot);
   state.definitions.dropUser(timers.definition.get(slot));
   timers.remove(slot);
-  applied.forgotten.push(slot);
 }
+
+/** Adds the id of a one-shot to the ended ones. Without a row in history, nothing of it is left. */
+function keepId(state: State, slot: number): void {
+  const { timers } = state;
+  const definition = state.definitionOf(slot);
+  const { target } = definition;
+  if (!isOneShot(definition)) return;
+  const ended: EndedId = {
+    lastRow: timers.lastRow.get(slot),
+    status: timers.status.get(slot),
+    lastOutcome: timers.lastOutcome.get(slot),
+    rowCount: timers.historyCount.get(slot),
+    taskCheck: taskCheckOf(target.kind === "task" ? target.task : undefined),
+  };
+  // The id of the runtime is random, and no client sees it.
+  state.endedIds.add(timers.idOf(slot) as string, ended, state.boot);
+}
+
+function restore(state: State, record: TimerRestored, applied: Applied): TimerChange | Refusal {
+  const [, id, definitionField, lastRow] = record;
+  const ended = state.endedIds.get(id);
+  if (ended?.lastRow !== lastRow) return refused("KRON_CONFLICT", "the id has not ended with this row");
+  if (state.timers.isFull) return refused("KRON_TIMERS_FULL", "there is no room for another timer");
+  const definition = state.definitions.read(definitionField);
+  if (definition === undefined || !isOneShot(definition)) return refused("KRON_TIMER_STATE", "it is no one-shot");
+  state.endedIds.delete(id);
+  const slot = restoreTimer(state, record, ended);
+  retireIfDone(state, slot, applied);
+  return { kind: "timer", slot };
+}
+
+/** Inserts the timer of a valid record, and returns its slot. */
+export function restoreTimer(state: State, record: TimerRestored, ended: EndedId): number {
+  const [, id, definition, lastRow, payload, tags, lastError, ...numbers] = record;
+  const { timers } = state;
+  state.changes.touch(timers.nextSlot);
+  const slot = timers.insert(id);
+  define(state, slot, state.definitions.read(definition) as TimerDefinition, payload);
+  timers.setTags(slot, tags);
+  if (lastError !== null) timers.lastErrors.set(slot, lastError);
+  timers.status.set(slot, ended.status);
+  timers.lastOutcome.set(slot, ended.lastOutcome);
+  timers.historyCount.set(slot, ended.rowCount);
+  timers.lastRow.set(slot, lastRow);
+  for (const [at, name] of restoredColumns.entries()) timers[name].set(slot, numbers[at] as number);
+  return slot;
+}
+
+/** The columns for the last fields of `TimerRestored`, in their order. */
+const restoredColumns = [
+  "createdAtMs",
+  "anchorMs",
+  "lastScheduledAtMs",
+  "lastFinishedAtMs",
+  "lastTookUs",
+  "lastToken",
+  "succeededCount",
+  "deadCount",
+  "missedCount",
+] as const;
 
 /** Records how an occurrence of the timer in `slot`, which was touched, ended. */
 export function addHistory(state: State, slot: number, row: HistoryRow, ownPayload: unknown = null): void {

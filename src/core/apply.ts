@@ -52,7 +52,7 @@ export type AfterRecord = (record: LogRecord, outcome: Outcome) => void;
  * `checkEntry` finds that earlier.
  */
 export function apply(state: State, index: number, term: number, entry: Entry, after?: AfterRecord): Applied {
-  const applied: Applied = { outcomes: [], slots: [], runs: [], retired: [], forgotten: [] };
+  const applied: Applied = { outcomes: [], slots: [], runs: [], retired: [] };
   const atMs = entry[0];
   const beforeMs = state.atMs;
   assert(index === state.appliedIndex + 1, "entries are applied in order, without gaps");
@@ -121,7 +121,11 @@ function readAhead(state: State, record: LogRecord): void {
   if (record[0] === Kind.FORMAT_RAISED) {
     const [, format] = record;
     requireFormat(format, "the log");
-  } else if (record[0] === Kind.TIMER_CREATED || record[0] === Kind.TIMER_UPDATED) {
+  } else if (
+    record[0] === Kind.TIMER_CREATED ||
+    record[0] === Kind.TIMER_UPDATED ||
+    record[0] === Kind.TIMER_RESTORED
+  ) {
     const { 2: definition } = record;
     state.definitions.read(definition);
   }
@@ -163,12 +167,18 @@ function changeState(state: State, atMs: number, record: LogRecord, applied: App
     case Kind.TIMER_RESUMED:
     case Kind.TIMER_CANCELLED:
     case Kind.TIMER_REWOUND:
+    case Kind.TIMER_RESTORED:
     case Kind.RUN_MISSED:
     case Kind.RUN_SKIPPED_OVERLAP:
       return touch(applied, applyTimer(state, atMs, record, applied));
     case Kind.TIMERS_FORGOTTEN: {
       const [, timers] = record;
-      forgetRetired(state, timers, applied);
+      forgetRetired(state, timers);
+      return noted;
+    }
+    case Kind.IDS_DROPPED: {
+      const [, jobsThrough, deadThrough] = record;
+      state.endedIds.drop(jobsThrough, deadThrough);
       return noted;
     }
     case Kind.RUNTIME_STARTED: {

@@ -15,3 +15,48 @@ export function stableHash(text: string, seed = 0): number {
   hash = Math.imul(hash ^ (hash >>> 13), 0xc2b2ae35);
   return (hash ^ (hash >>> 16)) >>> 0;
 }
+
+/**
+ * Writes a hash of 64 bits into the two words of `hash`. It cannot be foreseen without the two words of `key`. Snapshots have such hashes,
+ * so it must never change.
+ *
+ * HalfSipHash-2-4 by Aumasson and Bernstein, over the UTF-16 code units, low byte first.
+ */
+export function keyedHash(text: string, key: Uint32Array, hash: Uint32Array): void {
+  let v0 = (key[0] as number) | 0;
+  let v1 = (key[1] as number) ^ 0xee;
+  let v2 = (key[0] as number) ^ 0x6c796765;
+  let v3 = (key[1] as number) ^ 0x74656462;
+  // The last word has the length in bytes. One more step follows for each word of the result.
+  const last = text.length >> 1;
+  for (let step = 0; step <= last + 2; step++) {
+    let word = 0;
+    if (step < last) word = text.charCodeAt(2 * step) | (text.charCodeAt(2 * step + 1) << 16);
+    else if (step === last) word = (text.length << 25) | (text.length % 2 === 1 ? text.charCodeAt(2 * last) : 0);
+    else if (step === last + 1) v2 ^= 0xee;
+    else v1 ^= 0xdd;
+    v3 ^= word;
+    for (let round = step > last ? 4 : 2; round > 0; round--) {
+      v0 = (v0 + v1) | 0;
+      v1 = rotated(v1, 5) ^ v0;
+      v2 = (v2 + v3) | 0;
+      v3 = rotated(v3, 8) ^ v2;
+      v0 = (rotated(v0, 16) + v3) | 0;
+      v3 = rotated(v3, 7) ^ v0;
+      v2 = (v2 + v1) | 0;
+      v1 = rotated(v1, 13) ^ v2;
+      v2 = rotated(v2, 16);
+    }
+    v0 ^= word;
+    if (step > last) hash[step - last - 1] = v1 ^ v3;
+  }
+}
+
+function rotated(word: number, bits: number): number {
+  return (word << bits) | (word >>> (32 - bits));
+}
+
+/** Twelve bits of the name of a task, which tell nearly all tasks apart. An ended id has them in place of the name. */
+export function taskCheckOf(task: string | undefined): number {
+  return stableHash(task ?? "") & 0xfff;
+}

@@ -62,3 +62,19 @@ export const Status = {
 export function isDone(status: number): boolean {
   return status >= Status.COMPLETED;
 }
+
+/** The states of a timer that has ended, as users see them. */
+export type EndState = "completed" | "dead" | "missed" | "cancelled";
+
+/** The state of a timer that has ended with this status and `outcomeCode`. It is `completed` if a later run by hand has succeeded. */
+export function endStateOf(status: number, lastOutcome: number): EndState {
+  const outcome = outcomeOf(lastOutcome);
+  if (status === Status.CANCELLED) return "cancelled";
+  if (outcome === "SUCCEEDED") return "completed";
+  if (status === Status.DEAD) return "dead";
+  if (status === Status.RUN_CANCELLED) return "cancelled";
+  return status === Status.MISSED || outcome === "MISSED" ? "missed" : "completed";
+}
+
+/** All of `EndState`. */
+export const endStates: readonly EndState[] = ["completed", "dead", "missed", "cancelled"];

@@ -44,6 +44,7 @@ export type FieldType =
   | "definition"
   | "value"
   | "error"
+  | "maybe-error"
   | "note"
   | "ending"
   | "maybe-ending"
@@ -99,6 +100,24 @@ const firstShapes = readShapes({
   TIMER_CANCELLED: ["timer: count"],
   TIMER_REWOUND: ["timer: count", "anchorMs: time", "nextAtMs: time", "aheadFromMs: time"],
   TIMERS_FORGOTTEN: ["timers: counts"],
+  TIMER_RESTORED: [
+    "id: text",
+    "definition: definition",
+    "lastRow: count",
+    "payload: value",
+    "tags: texts",
+    "lastError: maybe-error",
+    "createdAtMs: time",
+    "anchorMs: time",
+    "lastScheduledAtMs: time",
+    "lastFinishedAtMs: time",
+    "lastTookUs: count",
+    "lastToken: count",
+    "succeededCount: count",
+    "deadCount: count",
+    "missedCount: count",
+  ],
+  IDS_DROPPED: ["jobsThrough: count", "deadThrough: count"],
   RUN_DUE: [
     "timer: timer",
     "scheduledAtMs: time",
@@ -207,6 +226,7 @@ const expectations: Readonly<Record<FieldType, string>> = {
   definition: "expected a timer definition or the number of one",
   value: "expected any value",
   error: "expected [name, message, stack, code] and perhaps details",
+  "maybe-error": "expected an error or null",
   note: "expected a string or null",
   ending: "expected how an attempt was ended by force",
   "maybe-ending": "expected how an attempt was ended by force, or null",
@@ -245,6 +265,8 @@ function fits(value: unknown, type: FieldType): boolean {
       return value === null || typeof value === "string";
     case "error":
       return isLoggedError(value);
+    case "maybe-error":
+      return value === null || isLoggedError(value);
     case "ending":
       return isEndingOrLater(value);
     case "maybe-ending":

@@ -55,6 +55,8 @@ export const Kind = {
   TIMER_CANCELLED: 14,
   TIMER_REWOUND: 15,
   TIMERS_FORGOTTEN: 16,
+  TIMER_RESTORED: 18,
+  IDS_DROPPED: 19,
   RUN_DUE: 20,
   RUN_TRIGGERED: 21,
   RUN_STARTED: 22,
@@ -167,8 +169,32 @@ export type TimerRewound = readonly [
   nextAtMs: number,
   aheadFromMs: number,
 ];
-/** These timers have ended and are forgotten. */
+/** These timers have ended and leave the state. Of a one-shot with history, its id stays; see `ended-ids.ts`. */
 export type TimersForgotten = readonly [kind: typeof Kind.TIMERS_FORGOTTEN, timers: readonly number[]];
+/**
+ * A forgotten one-shot is in the state again, as it has ended. The fields come from its rows in history, which `apply` cannot read.
+ * `lastRow` must be that of its ended id.
+ */
+export type TimerRestored = readonly [
+  kind: typeof Kind.TIMER_RESTORED,
+  id: string,
+  definition: unknown,
+  lastRow: number,
+  payload: unknown,
+  tags: readonly string[],
+  lastError: LoggedError | null,
+  createdAtMs: number,
+  anchorMs: number,
+  lastScheduledAtMs: number,
+  lastFinishedAtMs: number,
+  lastTookUs: number,
+  lastToken: number,
+  succeededCount: number,
+  deadCount: number,
+  missedCount: number,
+];
+/** History has dropped the rows of one-shots up to `jobsThrough`, and those of dead runs up to `deadThrough`. Their ids are free again. */
+export type IdsDropped = readonly [kind: typeof Kind.IDS_DROPPED, jobsThrough: number, deadThrough: number];
 /** Whether the first attempt begins with a run, see `RunDue`. */
 export type RunStart = 0 | 1 | 2;
 /**
@@ -327,6 +353,8 @@ export type LogRecord =
   | TimerCancelled
   | TimerRewound
   | TimersForgotten
+  | TimerRestored
+  | IdsDropped
   | RunDue
   | RunTriggered
   | RunStarted
@@ -376,7 +404,12 @@ export function kindName(kind: number): KindName | undefined {
 
 /** The reference of the timer that a record is about; may be `timerBefore`. */
 export function timerOf(
-  record: Exclude<RecordsOf<"TIMER_">, TimerCreated> | RunDue | RunTriggered | RunMissed | RunSkippedOverlap,
+  record:
+    | Exclude<RecordsOf<"TIMER_">, TimerCreated | TimerRestored>
+    | RunDue
+    | RunTriggered
+    | RunMissed
+    | RunSkippedOverlap,
 ): number {
   return record[1];
 }

@@ -21,7 +21,14 @@ import {
 import { isReboot } from "../core/state/definition-table.ts";
 import type { Engine } from "./engine.ts";
 import { findTimer } from "./find-timer.ts";
-import { type GivenCallbacks, type Registration, taskOf, whyRowMayNotChange, whyTaken } from "./registration.ts";
+import {
+  type GivenCallbacks,
+  type Registration,
+  taskOf,
+  weightOf,
+  whyRowMayNotChange,
+  whyTaken,
+} from "./registration.ts";
 
 /** The result of `schedule`. `queued`: kept in memory until `start`. `replaced`: a later call for the timer took its place. */
 export interface ScheduleResult {
@@ -148,6 +155,21 @@ export class Commands {
     resolve: (result: ScheduleResult) => void,
     reject: (error: KronError | undefined) => void,
     tries = 0,
+  ): boolean {
+    const restoring = this.#engine.ended.restore(call.registration.id);
+    if (restoring === undefined) return this.#scheduleNow(call, resolve, reject, tries);
+    const next = (isRestored: boolean): boolean =>
+      isRestored ? this.#schedule(call, resolve, reject, tries) : this.#scheduleNow(call, resolve, reject, tries);
+    restoring.then(next).catch(reject);
+    return true;
+  }
+
+  /** The same for a timer that is in the state, or new. */
+  #scheduleNow(
+    call: ScheduleCall,
+    resolve: (result: ScheduleResult) => void,
+    reject: (error: KronError | undefined) => void,
+    tries: number,
   ): boolean {
     const { registration, caller } = call;
     const { id } = registration;
@@ -314,6 +336,8 @@ export class Commands {
     if (earlier !== undefined) return this.#triggered(id, earlier);
     const before = this.#turns.before(id);
     if (before !== undefined) await before;
+    const restoring = this.#engine.ended.restore(id);
+    if (restoring !== undefined) await restoring;
     for (let tries = 0; ; tries++) {
       const slot = findTimer(this.#engine.data, id);
       this.#engine.requireOpen();
@@ -475,7 +499,7 @@ export class Commands {
         this.#beforeChange.delete(id);
         this.#engine.scheduler.endChange(slot);
       }
-      return change();
+      return this.#engine.ended.restore(id)?.then(change) ?? change();
     });
   }
 
@@ -502,11 +526,6 @@ function triggerRecord(timer: number, payload: unknown, worker: number | undefin
   const record = [Kind.RUN_TRIGGERED, timer, worker === undefined ? 0 : 1, payload ?? null] as const;
   if (by !== undefined) return [...record, worker ?? 0, wellFormed(by)];
   return worker ? [...record, worker] : record;
-}
-
-/** The approximate size of a registration's record. With a target, the length of `key` shows the size of the definition. */
-export function weightOf({ key, payloadBytes, tags }: Registration): number {
-  return 256 + payloadBytes + 3 * (tags?.join().length ?? 0) + (key.length > 256 ? 3 * key.length : 0);
 }
 
 /** The id of the request in the log; undefined if a repetition does no harm. It includes the id of the timer, and with it the tenant. */

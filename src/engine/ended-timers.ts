@@ -1,18 +1,28 @@
 /**
- * Timers that have ended: how long they are remembered, and when their callbacks are freed. Those of the latest are
+ * Timers that have ended. The latest stay in the state, where looking at them costs nothing. The others are forgotten: of a one-shot the
+ * state then keeps only its id (`core/state/ended-ids.ts`), and a change restores it from history first. The callbacks of the latest are
  * kept for `trigger` and `retry`.
  */
 
 import type { Applied } from "../core/applied.ts";
-import type { Tenant } from "../core/ids.ts";
+import { KronError } from "../core/errors.ts";
+import type { HistorySource } from "../core/history.ts";
+import { endStateOf } from "../core/outcome.ts";
+import { loggedBytes } from "../core/payload.ts";
 import { Kind } from "../core/record.ts";
-import { floatColumn, wordColumn } from "../core/state/column.ts";
-import { defaultRetention } from "../core/state/retention.ts";
+import { floatColumn } from "../core/state/column.ts";
 import type { State } from "../core/state/state.ts";
-import type { Clock } from "../ports.ts";
+import { type Forgotten, readForgotten } from "./forgotten-timers.ts";
 import type { Ledger } from "./ledger.ts";
 
-const keptMax = 1_000;
+const callbacksMax = 1_000;
+/** The most bytes of payloads that the latest timers of one group take. */
+const bytesMax = 32 << 20;
+const checkedEvery = 1_000;
+/** More than end between two checks, so that a surplus gets smaller. */
+const forgottenMax = 2 * checkedEvery;
+/** The approximate size of a record that restores a timer, without its payload: it may have a definition and an error. */
+const restoredBytes = 4_096;
 
 interface Ended {
   readonly slot: number;
@@ -22,31 +32,141 @@ interface Ended {
 }
 
 interface EndedOptions {
-  readonly clock: Clock;
+  readonly history: () => HistorySource;
   /** Frees the callbacks of a timer, in all processes. */
   readonly free: (slot: number, reference: number) => void;
-  readonly historyAgeMs?: number;
+  /** Throws if no change can be made now. */
+  readonly requireOpen: () => void;
 }
 
 /** Timers that have ended. */
 export class EndedTimers {
+  readonly #ledger: Ledger;
   readonly #state: State;
-  readonly #freeCallbacks: EndedOptions["free"];
-  readonly #remembered: RememberedTimers;
+  readonly #options: EndedOptions;
   /** The latest, whose callbacks are kept. */
   readonly #latest: Ended[] = [];
   #next = 0;
+  /** The number of ended timers at which to check again. */
+  #checkAt: number;
+  /** The references of the timers that a proposed record forgets, and when the log has settled it. */
+  #forgetting: { readonly timers: readonly number[]; readonly settled: Promise<unknown> } | undefined;
+  #isDropping = false;
+  /** By slot: the size of a payload, and the revision of the timer that had it. */
+  readonly #bytes = floatColumn();
+  readonly #measured = floatColumn();
+  /** The ids of the calls of `keeping`. */
+  readonly #kept = new Set<ReadonlySet<string>>();
+  /** History is read for one timer at a time, as an application may schedule thousands of them at its start. */
+  #reading: Promise<unknown> = Promise.resolve();
 
-  constructor(ledger: Ledger, { clock, free, historyAgeMs = defaultRetention.ageMs }: EndedOptions) {
+  constructor(ledger: Ledger, options: EndedOptions) {
+    this.#ledger = ledger;
     this.#state = ledger.state;
-    this.#freeCallbacks = free;
-    this.#remembered = new RememberedTimers(ledger, clock, historyAgeMs);
+    this.#options = options;
+    this.#checkAt = Math.min(checkedEvery, ledger.state.limits.retiredMax + 1);
   }
 
   /** Handles an applied entry. `isLeading`: whether this runtime decides which timers are forgotten. */
   applied(applied: Applied, isLeading: boolean): void {
     for (const slot of applied.retired) this.#keepCallback(slot);
-    this.#remembered.applied(applied, isLeading);
+    if (!isLeading) return;
+    if (this.#state.retired.size >= this.#checkAt && this.#forgetting === undefined) this.#forget();
+    this.followHistory();
+  }
+
+  /** Drops the ended ids whose rows history has dropped. Only the leader calls it. The record gives all nodes the same ids. */
+  followHistory(): void {
+    const { endedIds } = this.#state;
+    if (endedIds.size === 0 || this.#isDropping || !this.#ledger.isWritable) return;
+    const { jobs, dead } = this.#options.history().droppedThrough;
+    if (!endedIds.isBehind(jobs, dead)) return;
+    this.#isDropping = true;
+    this.#ledger.propose([Kind.IDS_DROPPED, jobs, dead], () => {
+      this.#isDropping = false;
+    });
+  }
+
+  /**
+   * Puts a forgotten timer back into the state; call it before each change by an id. Undefined if there is nothing to do, which is usual.
+   * Resolves with false if history no longer has the timer. Rejects as `readForgotten` does, and if the log refuses changes.
+   */
+  restore(id: string): Promise<boolean> | undefined {
+    const { timers, endedIds, retired } = this.#state;
+    const slot = timers.slotOf(id);
+    if (slot === undefined) return endedIds.get(id) === undefined ? undefined : this.#restore(id);
+    if (!retired.has(slot) || this.#forgetting?.timers.includes(timers.reference(slot)) !== true) return undefined;
+    return this.#forgetting.settled.then(() => this.restore(id) ?? true);
+  }
+
+  /** Forgets no timer of `ids` until `work` has ended. It may add further ids. */
+  async keeping<Result>(ids: ReadonlySet<string>, work: () => Promise<Result>): Promise<Result> {
+    this.#kept.add(ids);
+    try {
+      return await work();
+    } finally {
+      this.#kept.delete(ids);
+    }
+  }
+
+  async #restore(id: string): Promise<boolean> {
+    const read = this.#reading.then(
+      (): Promise<Forgotten | undefined> => readForgotten(this.#state, this.#options.history(), id),
+    );
+    // The caller gets the error.
+    this.#reading = read.catch(() => undefined);
+    const record = (await read)?.record;
+    if (record === undefined) return this.#state.timers.slotOf(id) !== undefined;
+    this.#options.requireOpen();
+    const { 4: payload } = record;
+    const outcome = await this.#ledger.ask(record, restoredBytes + loggedBytes(payload));
+    if (outcome.kind !== "refused") return true;
+    // Another call has restored it first.
+    if (outcome.code === "KRON_CONFLICT") return this.restore(id) ?? true;
+    throw new KronError(outcome.code, `Timer "${id}" was not changed: ${outcome.reason}`);
+  }
+
+  #forget(): void {
+    const timers = this.#surplus().slice(0, forgottenMax);
+    this.#checkAt = this.#state.retired.size - timers.length + (timers.length < forgottenMax ? checkedEvery : 0);
+    if (timers.length === 0) return;
+    const settled = new Promise<void>((resolve) => {
+      const settle = (): void => {
+        this.#forgetting = undefined;
+        resolve();
+      };
+      this.#ledger.propose([Kind.TIMERS_FORGOTTEN, timers], settle, 9 * timers.length);
+    });
+    this.#forgetting = { timers, settled };
+  }
+
+  /**
+   * The references of all but the latest timers, the oldest first. Dead and cancelled timers are groups of their own, so that jobs which
+   * succeed take no room from them.
+   */
+  #surplus(): number[] {
+    const { timers, retired, limits } = this.#state;
+    const room = () => ({ count: limits.retiredMax, bytes: bytesMax });
+    const others = room();
+    const rooms = { dead: room(), cancelled: room(), completed: others, missed: others };
+    const kept = [...this.#kept];
+    const surplus: number[] = [];
+    for (let slot = retired.newest; slot !== undefined; slot = retired.before(slot)) {
+      const left = rooms[endStateOf(timers.status.get(slot), timers.lastOutcome.get(slot))];
+      left.count -= 1;
+      if (left.count >= 0 && left.bytes >= 0) left.bytes -= this.#bytesOf(slot);
+      if (left.count >= 0 && left.bytes >= 0) continue;
+      if (!kept.some((ids) => ids.has(timers.idOf(slot) as string))) surplus.push(timers.reference(slot));
+    }
+    return surplus.reverse();
+  }
+
+  /** The size of the payload of a timer that has ended. It is measured once, as that takes long for a large one. */
+  #bytesOf(slot: number): number {
+    const { payloads, revision } = this.#state.timers;
+    if (this.#measured.get(slot) !== revision.get(slot)) this.#bytes.set(slot, payloads.bytesOf(slot));
+    this.#measured.set(slot, revision.get(slot));
+    return this.#bytes.get(slot);
   }
 
   #keepCallback(slot: number): void {
@@ -56,135 +176,18 @@ export class EndedTimers {
     if (record === undefined) return;
     const reference = timers.reference(slot);
     if (this.#state.definitionOf(slot).target.kind !== "callback") {
-      this.#freeCallbacks(slot, reference);
+      this.#options.free(slot, reference);
       return;
     }
     const oldest = this.#latest[this.#next];
     this.#latest[this.#next] = { slot, reference, record };
-    this.#next = (this.#next + 1) % keptMax;
+    this.#next = (this.#next + 1) % callbacksMax;
     if (oldest !== undefined) this.#free(oldest);
   }
 
   #free({ slot, reference, record }: Ended): void {
     const { timers, retired } = this.#state;
     const isKnown = timers.resolve(reference) !== undefined;
-    if (!isKnown || retired.get(slot) === record) this.#freeCallbacks(slot, reference);
-  }
-}
-
-const bytesMax = 32 << 20;
-/** For the latest: 10,000 payloads of 256 KiB would fill the heap. */
-const latestBytesMax = 128 << 20;
-/** About what a timer takes besides its payload. */
-const timerBytes = 250;
-const forgottenAtATime = 1_000;
-
-/**
- * Decides how long ended timers are remembered, so that they can be looked at and are not repeated when scheduled
- * again.
- *
- * They are kept as long as their history, in 32 MiB. When that is full, tenants above their share lose their oldest.
- * The last 10,000 are always kept, up to 128 MiB.
- */
-class RememberedTimers {
-  readonly #ledger: Ledger;
-  readonly #clock: Clock;
-  readonly #ageMs: number;
-  /** Bytes of each timer that has ended, by slot, and the number of its tenant. Empty until there are many ended timers. */
-  readonly #bytes = floatColumn();
-  readonly #tenants = wordColumn();
-  readonly #tenantNumbers = new Map<Tenant, number>();
-  /** Sums of `#bytes`, of each tenant by its number, and of all. */
-  readonly #tenantBytes: number[] = [];
-  #allBytes = 0;
-  #isCounted = false;
-  /** The number of ended timers at which to check again. */
-  #checkAt: number;
-  #isProposed = false;
-
-  /** `ageMs`: how long history is kept, unless a timer says otherwise. */
-  constructor(ledger: Ledger, clock: Clock, ageMs: number) {
-    this.#ledger = ledger;
-    this.#clock = clock;
-    this.#ageMs = ageMs;
-    this.#checkAt = Math.min(forgottenAtATime, ledger.state.limits.retiredMax + 1);
-  }
-
-  /** Takes note of an entry that was applied, and forgets timers if `isLeading`. */
-  applied({ slots, retired, forgotten }: Applied, isLeading: boolean): void {
-    if (this.#isCounted) {
-      // Those that were counted may have begun again, or belong to another timer now.
-      for (const slot of slots) if (this.#bytes.get(slot) !== 0) this.#count(slot);
-      for (const slot of forgotten) this.#count(slot);
-      for (const slot of retired) this.#count(slot);
-    }
-    if (isLeading && this.#state.retired.size >= this.#checkAt && !this.#isProposed) this.#forget();
-  }
-
-  #forget(): void {
-    const { retired, limits } = this.#state;
-    const timers = this.#choose(retired.size - limits.retiredMax);
-    this.#checkAt = retired.size - timers.length + forgottenAtATime;
-    if (timers.length === 0) return;
-    this.#isProposed = true;
-    const settle = (): void => {
-      this.#isProposed = false;
-    };
-    this.#ledger.propose([Kind.TIMERS_FORGOTTEN, timers], settle, timerBytes + 9 * timers.length);
-  }
-
-  /** References of the timers to forget, the oldest first. `olderCount`: how many there are besides the latest. */
-  #choose(olderCount: number): number[] {
-    const { timers, retired } = this.#state;
-    if (!this.#isCounted) for (const slot of retired.keys()) this.#count(slot);
-    this.#isCounted = true;
-    const tenantBytes = [...this.#tenantBytes];
-    let allBytes = this.#allBytes;
-    const shareBytes = bytesMax / tenantBytes.filter((bytes) => bytes > 0).length;
-    const chosen: number[] = [];
-    for (const slot of retired.keys()) {
-      const isLatest = chosen.length >= olderCount;
-      if (chosen.length >= forgottenAtATime || (isLatest && allBytes <= latestBytesMax)) break;
-      const tenant = this.#tenants.get(slot);
-      const isFull = allBytes > bytesMax;
-      const isOver = isFull && (tenantBytes[tenant] as number) > shareBytes;
-      if (!isOver && !this.#isOutdated(slot)) {
-        if (isFull) continue;
-        break;
-      }
-      chosen.push(timers.reference(slot));
-      allBytes -= this.#bytes.get(slot);
-      tenantBytes[tenant] = (tenantBytes[tenant] as number) - this.#bytes.get(slot);
-    }
-    return chosen;
-  }
-
-  #isOutdated(slot: number): boolean {
-    const { timers } = this.#state;
-    const ageMs = this.#state.definitionOf(slot).history?.ageMs ?? this.#ageMs;
-    return Math.max(timers.lastFinishedAtMs.get(slot), timers.createdAtMs.get(slot)) < this.#clock.nowMs() - ageMs;
-  }
-
-  /** Counts the timer in a slot, or no longer. */
-  #count(slot: number): void {
-    const { timers, retired } = this.#state;
-    this.#add(this.#tenants.get(slot), -this.#bytes.get(slot));
-    this.#bytes.set(slot, 0);
-    if (!retired.has(slot)) return;
-    const tenant = timers.tenantOf(slot);
-    const number = this.#tenantNumbers.get(tenant) ?? this.#tenantNumbers.size;
-    this.#tenantNumbers.set(tenant, number);
-    this.#tenants.set(slot, number);
-    this.#bytes.set(slot, timerBytes + timers.payloads.bytesOf(slot));
-    this.#add(number, this.#bytes.get(slot));
-  }
-
-  #add(tenant: number, bytes: number): void {
-    this.#tenantBytes[tenant] = (this.#tenantBytes[tenant] ?? 0) + bytes;
-    this.#allBytes += bytes;
-  }
-
-  get #state(): State {
-    return this.#ledger.state;
+    if (!isKnown || retired.get(slot) === record) this.#options.free(slot, reference);
   }
 }

@@ -10,6 +10,7 @@ import { outlivesRuntime } from "../core/apply.ts";
 import { unreachable } from "../core/assert.ts";
 import type { KronError } from "../core/errors.ts";
 import { formatMax } from "../core/format.ts";
+import type { HistorySource } from "../core/history.ts";
 import {
   type CancelReason,
   type Entry,
@@ -61,8 +62,8 @@ export interface EngineOptions extends Pick<AlertWatchParts, "notify" | "sendHea
   readonly concurrency: number;
   /** How long a timer may be without a callback before it is orphaned. */
   readonly orphanGraceMs: number;
-  /** How long history is kept, unless a timer says otherwise; default 30 days. */
-  readonly historyAgeMs?: number;
+  /** Gives the history, which has the timers that were forgotten. It is first called when the engine has its log. */
+  readonly history: () => HistorySource;
   /** Whether waiting for the next due time keeps the process running. */
   readonly keepAlive: boolean;
   /** The name of this process, see `processText`; by default the log has none. */
@@ -99,6 +100,7 @@ export class Engine implements LedgerListener {
   readonly ends: RunEnds;
   readonly output: RunOutput;
   readonly graces: Graces;
+  readonly ended: EndedTimers;
   readonly #options: EngineOptions;
   #scheduler: Scheduler;
   #workforce: Workforce;
@@ -106,7 +108,6 @@ export class Engine implements LedgerListener {
   #log: Omit<EngineLog, "log"> = { boot: "" };
   readonly #wall: WallWatch;
   readonly #stops = new RunStops();
-  readonly #ended: EndedTimers;
   readonly #stalls: StallWarnings;
   #state: EngineState = "new";
   readonly #wakeMsMax: number;
@@ -126,8 +127,9 @@ export class Engine implements LedgerListener {
     this.#wakeMsMax = this.#forgetJumps === undefined ? wakeMsMax : jumpAwareWakeMsMax;
     this.ledger = new Ledger(options.state, options.clock);
     this.graces = new Graces(options.clock, options.orphanGraceMs);
-    this.#ended = new EndedTimers(this.ledger, {
-      ...options,
+    this.ended = new EndedTimers(this.ledger, {
+      history: options.history,
+      requireOpen: () => this.requireOpen(),
       free: (slot, reference) => {
         options.runner.free?.(slot, reference);
         this.apps.free(slot, reference);
@@ -436,7 +438,7 @@ export class Engine implements LedgerListener {
       emitRecord(events, this.data, entry[0], record, outcome);
     }
     // 3. Forget old timers. This must be in the log before the ends of the runs that step 4 begins, see `TimersForgotten`.
-    this.#ended.applied(applied, this.isInService);
+    this.ended.applied(applied, this.isInService);
     // 4. Begin and stop attempts.
     for (const run of applied.runs) {
       const reason = this.#stops.take(run);
@@ -535,6 +537,7 @@ export class Engine implements LedgerListener {
     const monotonicMs = this.clock.monotonicMs();
     if (this.scheduler.endGraces(monotonicMs)) this.#stalls.warnOfCallbacks(this.scheduler.tasks);
     if (this.data.format < formatMax && this.isInService) this.#raiseFormat(monotonicMs);
+    if (this.isInService) this.ended.followHistory();
     this.dispatcher.expire(monotonicMs);
     if (this.#state !== "following") this.workforce.expire(monotonicMs);
     this.#pump();

@@ -224,7 +224,14 @@ function emitOther(sink: EventSink, state: State, atMs: number, record: LogRecor
 type WithoutEvent =
   | RecordsOf<"RUNTIME_">
   | RecordOf<
-      "FORMAT_RAISED" | "TIMER_REWOUND" | "TIMERS_FORGOTTEN" | "REQUEST_NOTED" | "RULES_DECLARED" | "DEADLINES_PASSED"
+      | "FORMAT_RAISED"
+      | "TIMER_REWOUND"
+      | "TIMERS_FORGOTTEN"
+      | "TIMER_RESTORED"
+      | "IDS_DROPPED"
+      | "REQUEST_NOTED"
+      | "RULES_DECLARED"
+      | "DEADLINES_PASSED"
     >;
 
 type Writable<Item> = { -readonly [Name in keyof Item]: Item[Name] };

@@ -10,11 +10,19 @@ import { Status } from "../core/outcome.ts";
 import { checkPayload, loggedPayload } from "../core/payload.ts";
 import { Kind } from "../core/record.ts";
 import { planSchedule } from "../core/schedule-plan.ts";
+import type { EndedId } from "../core/state/ended-ids.ts";
 import { readTags } from "../core/tags.ts";
-import { type ScheduleResult, weightOf } from "./commands.ts";
+import type { ScheduleResult } from "./commands.ts";
 import type { Engine } from "./engine.ts";
 import type { Recurrences } from "./recurrences.ts";
-import { type Registration, readRegistration, refuseTakenIds, whyTaken } from "./registration.ts";
+import {
+  type Registration,
+  readRegistration,
+  refuseTakenIds,
+  weightOf,
+  whyEndedIdTaken,
+  whyTaken,
+} from "./registration.ts";
 
 /** The most bytes of payloads in one call; they must fit into one entry of the log. */
 const payloadBytesMax = 8 * 1024 * 1024;
@@ -90,7 +98,13 @@ export class Jobs {
     }
     this.#engine.requireOpen();
     // No job of a list is made if one of them is refused.
-    if (jobs.length > 1) refuseTakenIds(jobs, (id) => this.#definitionOf(id));
+    if (jobs.length > 1) {
+      refuseTakenIds(jobs, (id) => this.#definitionOf(id));
+      for (const job of jobs) {
+        const taken = whyEndedIdTaken(this.#endedWith(job.id), job);
+        if (taken !== undefined) throw taken;
+      }
+    }
     const results: Promise<ScheduleResult>[] = [];
     this.#engine.ledger.together(undefined, () => {
       for (const job of jobs) results.push(this.#make(job));
@@ -101,8 +115,9 @@ export class Jobs {
   #make(job: Registration): Promise<ScheduleResult> {
     const { id } = job;
     const existing = this.#definitionOf(id);
-    if (existing !== undefined) {
-      const taken = whyTaken(existing, job, "enqueue");
+    const ended = existing === undefined ? this.#endedWith(id) : undefined;
+    if (existing !== undefined || ended !== undefined) {
+      const taken = existing === undefined ? whyEndedIdTaken(ended, job) : whyTaken(existing, job, "enqueue");
       return taken === undefined ? Promise.resolve({ timerId: id, action: "unchanged" }) : Promise.reject(taken);
     }
     return new Promise((resolve, reject) => {
@@ -123,6 +138,12 @@ export class Jobs {
       this.#engine.ledger.propose(plan.change, settle, weightOf(job));
       if (plan.change[0] === Kind.TIMER_CREATED) this.#engine.scheduler.noteNewJob(definition, plan.change, nowMs);
     });
+  }
+
+  /** The forgotten timer that has this id; undefined if there is none, or it was cancelled. */
+  #endedWith(id: string): EndedId | undefined {
+    const ended = this.#engine.data.endedIds.get(id);
+    return ended?.status === Status.CANCELLED ? undefined : ended;
   }
 
   /** The definition of the timer with this id; undefined if the id is free. */

@@ -2,6 +2,7 @@
 
 import { definitionKey, type TimerDefinition } from "../core/definition.ts";
 import { KronError } from "../core/errors.ts";
+import { taskCheckOf } from "../core/hash.ts";
 import { splitScopedId } from "../core/ids.ts";
 import { optionError } from "../core/options/option-reader.ts";
 import { parseScheduleOptions } from "../core/options/options.ts";
@@ -10,6 +11,7 @@ import { isOneShot } from "../core/recurrence.ts";
 import { refuseRedacted } from "../core/redact.ts";
 import type { TimerRequest } from "../core/schedule-plan.ts";
 import { floatColumn } from "../core/state/column.ts";
+import type { EndedId } from "../core/state/ended-ids.ts";
 import { formatInstant } from "../core/time/instant.ts";
 import type { Recurrences } from "./recurrences.ts";
 
@@ -129,10 +131,21 @@ export function whyTaken(
   const mayChange =
     isDeclared === true || existingTask === undefined || !(isOneShot(existing) || isOneShot(definition));
   if (call === "schedule" && mayChange) return undefined;
-  const { name } = splitScopedId(id);
   const kind = isOneShot(existing) ? "a one-shot" : "a recurring timer";
   const whose = existingTask === undefined ? "without a task" : `of the task "${existingTask}"`;
-  return new KronError("KRON_ID_TAKEN", `The id "${name}" belongs to ${kind} ${whose}, so "${task}" cannot have it`, {
+  return idTaken(id, `${kind} ${whose}`, task);
+}
+
+/** The same for a job with the id of a forgotten timer. Its task is known only by `taskCheckOf`, so the answer needs no history. */
+export function whyEndedIdTaken(ended: EndedId | undefined, { id, definition }: Registration): KronError | undefined {
+  const task = taskOf(definition);
+  if (ended === undefined || ended.taskCheck === taskCheckOf(task)) return undefined;
+  return idTaken(id, "an ended one-shot of another task", task);
+}
+
+function idTaken(id: string, owner: string, task: string | undefined): KronError {
+  const { name } = splitScopedId(id);
+  return new KronError("KRON_ID_TAKEN", `The id "${name}" belongs to ${owner}, so "${task}" cannot have it`, {
     hint: `Give the job another id, such as "${task}:${name}", or cancel the timer first`,
   });
 }
@@ -149,4 +162,9 @@ export function refuseTakenIds(
     if (taken !== undefined) throw taken;
     earlier.set(job.id, job.definition);
   }
+}
+
+/** The approximate size of a registration's record. With a target, the length of `key` shows the size of the definition. */
+export function weightOf({ key, payloadBytes, tags }: Registration): number {
+  return 256 + payloadBytes + 3 * (tags?.join().length ?? 0) + (key.length > 256 ? 3 * key.length : 0);
 }

@@ -90,8 +90,18 @@ export class RunCommands {
    * Begins the next attempt of the timer's run now or, if its last run died, makes a new run. Throws `KRON_TIMER_STATE`
    * when there is nothing to retry. The same `requestId` has an effect only once.
    */
-  async retry(timerId: string, slot: number, requestId?: string, by?: string): Promise<RetryResult> {
+  retry(timerId: string, requestId?: string, by?: string): Promise<RetryResult> {
+    const { ended } = this.#engine;
+    return ended.keeping(new Set([timerId]), async () => {
+      const restoring = ended.restore(timerId);
+      if (restoring !== undefined) await restoring;
+      return this.#retry(timerId, requestId, by);
+    });
+  }
+
+  async #retry(timerId: string, requestId?: string, by?: string): Promise<RetryResult> {
     const { data } = this.#engine;
+    const slot = findTimer(data, timerId);
     const earlier = this.#retried(timerId, requestId);
     if (earlier !== undefined) return earlier;
     const run = data.runs.ofSlot(slot).find(({ state }) => state === "retrying");
@@ -99,9 +109,9 @@ export class RunCommands {
     this.#requireDead(timerId, slot);
     const lastRow = data.timers.lastRow.get(slot);
     const payload = await this.#payloadThatDied(timerId);
-    // Another retry may have come first, or the slot may belong to another timer now.
+    // Another retry may have come first.
     if (data.timers.lastRow.get(slot) !== lastRow || data.timers.liveRuns.get(slot) > 0) {
-      return this.retry(timerId, findTimer(data, timerId), requestId, by);
+      return this.#retry(timerId, requestId, by);
     }
     const { runId, state } = await this.#commands.trigger(timerId, payload, loggedBytes(payload), requestId, by);
     return { timerId, runId, state, isNewRun: true };

@@ -4,7 +4,7 @@ import type { TimerDefinition } from "../core/definition.ts";
 import type { HistoryRow } from "../core/history.ts";
 import { splitScopedId } from "../core/ids.ts";
 import { sharedOptions } from "../core/options/definition-options.ts";
-import { outcomeOf, Status } from "../core/outcome.ts";
+import { endStateOf, outcomeOf, Status } from "../core/outcome.ts";
 import { copyPayload, givenPayload } from "../core/payload.ts";
 import { jitterOf } from "../core/recurrence.ts";
 import { redactDefinition } from "../core/redact.ts";
@@ -145,19 +145,10 @@ export function stateOf(state: State, slot: number, prospect: Prospect): TimerSt
   if (status === Status.PAUSED) return "paused";
   if (timers.runningRuns.get(slot) > 0) return "running";
   if (status === Status.CANCELLED) return "cancelled";
-  if (isOver(state, slot)) return endOf(timers, slot);
+  if (isOver(state, slot)) return endStateOf(status, timers.lastOutcome.get(slot));
   if (prospect === "orphaned") return "orphaned";
   if (timers.liveRuns.get(slot) > waiting) return "retrying";
   return waiting > 0 || prospect === "unclaimed" ? "waiting" : "scheduled";
-}
-
-/** The state of a timer that has ended. It is `completed` if a later run by hand succeeds. */
-function endOf(timers: TimerTable, slot: number): TimerState {
-  if (hasDied(timers, slot)) return "dead";
-  const outcome = outcomeOf(timers.lastOutcome.get(slot));
-  if (timers.status.get(slot) === Status.RUN_CANCELLED && outcome !== "SUCCEEDED") return "cancelled";
-  const isMissed = timers.status.get(slot) === Status.MISSED ? outcome !== "SUCCEEDED" : outcome === "MISSED";
-  return isMissed ? "missed" : "completed";
 }
 
 /** Whether the schedule has no more due times, and no run is left that could set one. */

@@ -159,7 +159,7 @@ export class Embedded {
       // 2. Load the state from the snapshot.
       const snapshot = await opening.loadSnapshot(log);
       // 3. Make an engine with this state, and its runners.
-      const made = makeEngine(directory, snapshot.state, parts);
+      const made = makeEngine(directory, snapshot.state, () => opened.history, parts);
       // 4. Apply the entries after the snapshot.
       const replay = replayInto(made.engine, parts.onReplay?.(snapshot.state));
       opened = { ...(await opening.recover(log, snapshot, replay, ({ archive }) => archive)), ...made };
@@ -472,7 +472,12 @@ function logDirectoryNews(logger: Logger, dataDir: string, news: DirectoryNews):
   } else logger.error({ code: news.error.code, hint: news.error.hint }, `Timers stop. ${news.error.message}`);
 }
 
-function makeEngine(dataDir: string, state: State, parts: EmbeddedParts): Omit<Opened, keyof OpenedDirectory> {
+function makeEngine(
+  dataDir: string,
+  state: State,
+  history: () => HistorySource,
+  parts: EmbeddedParts,
+): Omit<Opened, keyof OpenedDirectory> {
   const { settings, events, recurrences } = parts;
   const output: OutputSink = keepingOutput(parts.output, () => engine);
   const { clock, logger, concurrency, orphanGraceMs, keepAlive } = settings;
@@ -487,7 +492,7 @@ function makeEngine(dataDir: string, state: State, parts: EmbeddedParts): Omit<O
   const { heir, hasNetwork = false } = parts;
   let inherited: readonly Attempt[] = [];
   const engine = new Engine({
-    historyAgeMs: settings.retention.ageMs,
+    history,
     state,
     clock,
     runner: runners,

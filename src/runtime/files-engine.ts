@@ -31,6 +31,7 @@ export function filesEngine(
   const events = new EventHub({ has: () => false, emit: nothing });
   const engine = new Engine({
     state,
+    history: () => history,
     recurrences,
     events,
     // The runtime logs warnings of the same changes when it starts.

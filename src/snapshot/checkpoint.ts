@@ -14,6 +14,7 @@ import { packCopy } from "../journal/codec.ts";
 import type { Clock, Progress, SnapshotBatch, SnapshotStore } from "../ports.ts";
 import { TimeSlice } from "../system/time-slice.ts";
 import { ByteWriter } from "./byte-codec.ts";
+import { type FrozenIds, writeEndedIds } from "./ended-ids-codec.ts";
 import { definitionKeyOf, metaKey, pageKeyOf, payloadKeyOf, workKey } from "./keys.ts";
 import { encodeMeta, type SnapshotMeta } from "./meta.ts";
 import { type BacklogTaker, PageEncoder, packRun } from "./page-codec.ts";
@@ -56,6 +57,7 @@ interface Frozen {
   readonly changes: FrozenChanges;
   readonly definitions: DefinitionChanges;
   readonly work: FrozenWork;
+  readonly ids: FrozenIds;
 }
 
 /**
@@ -74,6 +76,7 @@ export async function writeCheckpoint(context: CheckpointContext, serial: number
       await writeDefinitions(batch, frozen.definitions, slice);
       await writePages(context, frozen.changes, pages, slice);
       await pages.backlogs.write(batch, slice);
+      await writeEndedIds(batch, frozen.ids, slice);
       await context.history?.flush(frozen.meta.historyCount);
       await context.synced(frozen.meta.appliedIndex);
       pages.check();
@@ -121,12 +124,14 @@ function freeze(context: CheckpointContext, serial: number, pages: PageWriter): 
     requestCount: work.requests.length,
     ...(context.members !== undefined && { members: context.members() }),
   };
-  return { meta, changes, definitions: definitions.takeChanges(), work };
+  const ids = { head: state.endedIds.head, parts: state.endedIds.takeChanges() };
+  return { meta, changes, definitions: definitions.takeChanges(), work, ids };
 }
 
-function unfreeze(state: State, { changes, definitions }: Frozen): void {
+function unfreeze(state: State, { changes, definitions, ids }: Frozen): void {
   state.changes.thaw(changes, false);
   state.definitions.returnChanges(definitions);
+  state.endedIds.returnChanges(ids.parts);
 }
 
 function writeWork(batch: SnapshotBatch, work: FrozenWork): void {

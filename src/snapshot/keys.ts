@@ -8,6 +8,8 @@
  *     30 slot:4                                           a payload too large for its page
  *     40 series:1 last row:7                              only in backups: a block of history
  *     41                                                  only in backups: what history has dropped
+ *     60                                                  ended ids: the key of their hashes, their limits and their number
+ *     61 part:2                                           a part of them
  */
 
 import { KronError } from "../core/errors.ts";
@@ -21,9 +23,11 @@ const kind = {
   payload: 0x30,
   history: 0x40,
   dropped: 0x41,
+  idsHead: 0x60,
+  idsPart: 0x61,
 } as const;
 /** Kinds of keys that form a range. */
-export type KeyKind = Exclude<keyof typeof kind, "meta" | "work" | "dropped">;
+export type KeyKind = Exclude<keyof typeof kind, "meta" | "work" | "idsHead" | "dropped">;
 
 /** The key of the meta value. */
 export const metaKey: Uint8Array = Uint8Array.of(kind.meta);
@@ -37,6 +41,14 @@ export const droppedKey: Uint8Array = Uint8Array.of(kind.dropped);
 /** Whether a key belongs to the history of a backup. */
 export function isHistoryKey(key: Uint8Array): boolean {
   return key[0] === kind.history || key[0] === kind.dropped;
+}
+
+/** The key of the head of the ended ids. */
+export const idsHeadKey: Uint8Array = Uint8Array.of(kind.idsHead);
+
+/** The key of a part of the ended ids. */
+export function idsPartKeyOf(part: number): Uint8Array {
+  return keyOf(kind.idsPart, part, 2);
 }
 
 /** The key of a definition by its number. */

@@ -7,6 +7,7 @@ import type { State } from "../core/state/state.ts";
 import { unpackValue } from "../journal/codec.ts";
 import type { SnapshotStore } from "../ports.ts";
 import { ByteReader } from "./byte-codec.ts";
+import { loadEndedIds } from "./ended-ids-codec.ts";
 import { definitionsAndPages, isDefinitionKey, metaKey, numberOfKey, payloadKeyOf, workKey } from "./keys.ts";
 import { decodeMeta, type SnapshotMeta } from "./meta.ts";
 import { PageDecoder, restorePayload } from "./page-codec.ts";
@@ -51,6 +52,7 @@ export function loadSnapshot(store: SnapshotStore, meta: SnapshotMeta, state: St
   restoreWork(state, meta, store.get(workKey));
   for (const run of runs.sort((a, b) => a.id - b.id)) addRun(state, run);
   countUsers(state);
+  loadEndedIds(store, state.endedIds);
   takeMeta(state, meta);
 }
 

@@ -78,7 +78,7 @@ class Model {
     if (isRefused && applied.outcomes.length > 0) this.#expectUnchanged(before);
     if (entry.length === 2) this.#expectDueTimesGrow(entry[1] as LogRecord, nexts);
     assert.equal([...state.runs.keys()].sort(byNumber), this.#liveRuns(), "a run is live until its one outcome");
-    for (const slot of applied.forgotten) this.#consumed.delete(slot);
+    for (const slot of this.#consumed.keys()) if (!state.timers.has(slot)) this.#consumed.delete(slot);
   }
 
   /** Refused records count as records and change nothing else. */

@@ -343,8 +343,7 @@ test("TIMERS_FORGOTTEN forgets only timers that have ended", () => {
   for (const timer of [a, b]) miss(timer);
   assert.is(lab.state.retired.size, 2);
   // One that has not ended, or ended and was forgotten, is left as it is.
-  const slots = [lab.slot("a"), lab.slot("c")];
-  assert.equal(lab.entry([Kind.TIMERS_FORGOTTEN, [a, c, a]]).forgotten, slots.slice(0, 1));
+  lab.entry([Kind.TIMERS_FORGOTTEN, [a, c, a]]);
   assert.equal(
     ["a", "b", "c"].map((id) => lab.state.timers.slotOf(id) !== undefined),
     [false, true, true],
@@ -352,16 +351,12 @@ test("TIMERS_FORGOTTEN forgets only timers that have ended", () => {
   assert.equal(checkState(lab.state), []);
 });
 
-test("apply reports forgotten slots, so that data by slot is removed with its timer", () => {
+test("a timer that is forgotten leaves only its id", () => {
   const lab = new StateLab();
   const timer = lab.create("a", onceOf(), 10_000);
-  const slot = lab.slot("a");
   const run = lab.due(timer, 10_000, 0);
-  const applied = lab.entry(
-    [Kind.RUN_SUCCEEDED, run.id, run.token, 1, 0, null, null],
-    [Kind.TIMERS_FORGOTTEN, [timer]],
-  );
-  assert.equal(applied.forgotten, [slot]);
+  lab.entry([Kind.RUN_SUCCEEDED, run.id, run.token, 1, 0, null, null], [Kind.TIMERS_FORGOTTEN, [timer]]);
+  assert.is(lab.state.endedIds.get("a")?.lastRow, 1);
   assert.is(lab.state.timers.size, 0);
   assert.is(lab.state.definitions.size, 0);
 });

@@ -23,6 +23,8 @@ const good: readonly (readonly unknown[])[] = [
   [Kind.FORMAT_RAISED, formatMax],
   [Kind.ALL_PAUSED, "acme", 5, "move"],
   [Kind.ALL_RESUMED, "", 0],
+  [Kind.TIMER_RESTORED, "a", definition, 1, null, [], null, 1, 2, 3, 4, 5, 6, 1, 0, 0],
+  [Kind.IDS_DROPPED, 5, 0],
   [Kind.TIMER_CREATED, "a", definition, 0, instantMsMax, { a: 1 }],
   [Kind.TIMER_CREATED, "a", 7, 0, 0, null],
   [Kind.TIMER_UPDATED, 1, definition, 0, -1, null],

@@ -417,7 +417,7 @@ test("the timers of an application that has gone are orphaned, unless another pr
 });
 
 test("a timer that takes the slot of a forgotten one does not get its applications", async () => {
-  const rig = new EngineRig({ limits: { retiredMax: 1 }, historyAgeMs: 1 });
+  const rig = new EngineRig({ limits: { retiredMax: 1 } });
   const app = await RigApp.start(rig);
   const ids = Array.from({ length: 1_300 }, (_, number) => `t${number}`);
   await rig.settle(Promise.all(ids.map((id, number) => app.schedule(id, { after: number }, () => undefined))));

@@ -228,7 +228,7 @@ test("noteRunners() ignores timers that can still be executed, and ids without a
 });
 
 test("a slot whose timer is forgotten without its runner does not delay the next timer in it", async () => {
-  const rig = new EngineRig({ limits: { retiredMax: 0 }, historyAgeMs: 1 });
+  const rig = new EngineRig({ limits: { retiredMax: 0 } });
   await rig.add("old", { every: "1h" });
   const slot = rig.engine.data.timers.slotOf("old");
   rig.leave("old");

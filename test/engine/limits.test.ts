@@ -53,7 +53,7 @@ test("the run that has been due longest gets the next slot, retries included", a
 });
 
 test("a timer above the maximum is refused, and accepted after another was forgotten", async () => {
-  const rig = new EngineRig({ limits: { timersMax: 2, retiredMax: 0 }, historyAgeMs: 1 });
+  const rig = new EngineRig({ limits: { timersMax: 2, retiredMax: 0 } });
   await rig.add("a", { every: "1h" });
   await rig.add("b", { every: "1h" });
   const { length } = rig.store.entries();

@@ -1,7 +1,6 @@
 import * as assert from "uvu/assert";
 import type { KronError } from "../../src/core/errors.ts";
 import type { ScheduleOptions } from "../../src/core/options/options.ts";
-import { findTimer } from "../../src/engine/find-timer.ts";
 import { Jobs, readJobTimer } from "../../src/engine/jobs.ts";
 import { GivenCallbacks, readRegistration } from "../../src/engine/registration.ts";
 import { RunCommands } from "../../src/engine/run-commands.ts";
@@ -199,7 +198,7 @@ test("retry() repeats a dead run without a payload, or with null, when its id ha
     await rig.add("mail", { task: "mail", after: "1h", retry: false, payload: "next" });
     await rig.clock.advance("2s");
     const runs = new RunCommands(rig.engine, rig.commands, rig.source);
-    await rig.settle(runs.retry("mail", findTimer(rig.engine.data, "mail")));
+    await rig.settle(runs.retry("mail"));
     assert.equal(seen, [payload, payload]);
   }
 });

@@ -104,7 +104,7 @@ test("retry() of a run that died makes a new one by hand, with the same payload"
   });
   const died = await rig.settle(rig.commands.trigger("t", "given", 8));
   await rig.clock.advance(0);
-  const result = await rig.settle(commandsOf(rig).retry("t", slotOf(rig, "t")));
+  const result = await rig.settle(commandsOf(rig).retry("t"));
   assert.equal([result.isNewRun, result.state, result.runId === died.runId], [true, "running", false]);
   await rig.clock.advance(0);
   assert.equal(payloads, [
@@ -115,7 +115,7 @@ test("retry() of a run that died makes a new one by hand, with the same payload"
     rig.history("t").map(({ outcome }) => outcome),
     ["SUCCEEDED", "DEAD"],
   );
-  await refused(rig, commandsOf(rig).retry("t", slotOf(rig, "t")), "KRON_TIMER_STATE");
+  await refused(rig, commandsOf(rig).retry("t"), "KRON_TIMER_STATE");
 });
 
 test("retry() repeats the payload that died, not that of a run that succeeded or was cancelled", async () => {
@@ -131,11 +131,11 @@ test("retry() repeats the payload that died, not that of a run that succeeded or
   const { runId } = await rig.settle(rig.commands.trigger("t", "cancelled", 8));
   await rig.clock.advance(0);
   await rig.settle(commandsOf(rig).cancel(runId));
-  await refused(rig, commandsOf(rig).retry("t", slotOf(rig, "t")), "KRON_TIMER_STATE");
+  await refused(rig, commandsOf(rig).retry("t"), "KRON_TIMER_STATE");
   await rig.settle(rig.commands.trigger("t", "other", 8));
   await rig.clock.advance("2h");
   payloads.length = 0;
-  await rig.settle(commandsOf(rig).retry("t", slotOf(rig, "t")));
+  await rig.settle(commandsOf(rig).retry("t"));
   await rig.clock.advance(0);
   assert.equal(payloads, ["other"]);
 });
@@ -146,7 +146,7 @@ test("retry() makes no run if the payload that died cannot be read, and says wha
   await rig.clock.advance("1h");
   const damaged = Object.assign(rig.source, { isDamaged: true, read: () => Readable.from([]) });
   const commands = new RunCommands(rig.engine, rig.commands, damaged);
-  const error = await rig.settle(commands.retry("t", slotOf(rig, "t")).then(String, (thrown: unknown) => thrown));
+  const error = await rig.settle(commands.retry("t").then(String, (thrown: unknown) => thrown));
   assert.ok(isKronError(error, "KRON_SNAPSHOT_CORRUPT"), String(error));
   assert.match(error.hint ?? "", /`kron timer trigger --payload …`/);
   assert.is(rig.engine.data.runs.size, 0);
@@ -161,10 +161,10 @@ test("retry() of a one-shot that died completes it, and is then refused", async 
   await rig.clock.advance("1s");
   assert.is(rig.view("t").state, "dead");
   isDown = false;
-  await rig.settle(commandsOf(rig).retry("t", slotOf(rig, "t")));
+  await rig.settle(commandsOf(rig).retry("t"));
   await rig.clock.advance("1s");
   assert.is(rig.view("t").state, "completed");
-  await refused(rig, commandsOf(rig).retry("t", slotOf(rig, "t")), "KRON_TIMER_STATE");
+  await refused(rig, commandsOf(rig).retry("t"), "KRON_TIMER_STATE");
 });
 
 test("retry() of a one-shot that died is refused after any later success, as that may have been a payment", async () => {
@@ -175,7 +175,7 @@ test("retry() of a one-shot that died is refused after any later success, as tha
   await rig.clock.advance("1s");
   await rig.settle(rig.commands.trigger("t", 2, 1));
   await rig.clock.advance("1s");
-  await refused(rig, commandsOf(rig).retry("t", slotOf(rig, "t")), "KRON_TIMER_STATE");
+  await refused(rig, commandsOf(rig).retry("t"), "KRON_TIMER_STATE");
   await rig.settle(rig.commands.trigger("t", undefined, 0));
   await rig.clock.advance("1s");
   assert.is(rig.view("t").state, "dead", "its own payload can be triggered");
@@ -189,7 +189,7 @@ test("retry() with the same request id has one effect, even after later changes"
     throw new Error("no");
   });
   await rig.clock.advance("1s");
-  const ask = (requestId: string) => commandsOf(rig).retry("t", slotOf(rig, "t"), requestId);
+  const ask = (requestId: string) => commandsOf(rig).retry("t", requestId);
   const both = await rig.settle(Promise.all([ask("a"), ask("a")]));
   assert.equal(both[0], both[1]);
   assert.is(both[0]?.isNewRun, false);
@@ -219,7 +219,7 @@ test("retry() during a shutdown makes the next attempt due, and does not begin i
   rig.engine.step("drain", () => {
     isIdle = true;
   });
-  const { runId, state } = await rig.settle(commandsOf(rig).retry("t", slotOf(rig, "t")));
+  const { runId, state } = await rig.settle(commandsOf(rig).retry("t"));
   const run = commandsOf(rig).find(runId);
   assert.equal([state, run.state, run.retryAtMs <= rig.clock.nowMs()], ["waiting", "retrying", true]);
   assert.equal([isIdle, rig.engine.scheduler.startsProposed], [true, 0]);
@@ -232,7 +232,7 @@ test("retry() of a run without its runner is refused, and the run stays", async 
   });
   await rig.clock.advance("1s");
   rig.leave("t");
-  await refused(rig, commandsOf(rig).retry("t", slotOf(rig, "t")), "KRON_TIMER_STATE");
+  await refused(rig, commandsOf(rig).retry("t"), "KRON_TIMER_STATE");
   assert.is(rig.engine.data.runs.size, 1);
   assert.is(rig.engine.scheduler.startsProposed, 0);
 });

@@ -142,7 +142,7 @@ class Simulation implements WorkersHost {
         rig.clock.jumpWall(random.pick([-3_600_000, 3_600_000]));
         return;
       case 19:
-        void this.#runs.retry(id, rig.engine.data.timers.slotOf(id) ?? 0, `${random.int(0, 20)}`).catch(ignore);
+        void this.#runs.retry(id, `${random.int(0, 20)}`).catch(ignore);
         return;
       case 20:
         for (const run of rig.engine.data.runs.keys()) void this.#runs.cancel(formatRunId(run)).catch(ignore);

@@ -51,6 +51,8 @@ const errorWithDetails = [
   { exitCode: 2, stderr: "no space", at: [1, null] },
 ] as const;
 
+const oneShot = [[3], [0], ...policies, ...unset];
+
 const entries: Entry[] = [
   [1_000, [Kind.RUNTIME_STARTED, "boot"], [Kind.CLOCK_STEPPED, -5]],
   [1_001, [Kind.TIMER_CREATED, "callback", [every, [0], ...policies, ...unset], 1_000, 2_000, { a: 1 }]],
@@ -179,6 +181,15 @@ const entries: Entry[] = [
   [2_201, [Kind.RUN_FAILED, 1_068, 1_068, 5, 0, 0, ["Error", 'No row 7 in "stock"', null, null]]],
   [3_200, [Kind.DEADLINES_PASSED, [10], []]],
   [2_900, [Kind.RUN_LOGGED, 1_060, [[2_103, 1, "info", "sent", '{"to":"ada"}']], 2, { fraction: 0.5 }]],
+  // A one-shot is missed, and leaves the state. It is restored, and leaves again.
+  [
+    3_300,
+    [Kind.TIMER_CREATED, "ended", oneShot, 5, 5, null],
+    [Kind.RUN_MISSED, -1, 5, 5, 1, 0, "late"],
+    [Kind.TIMERS_FORGOTTEN, [14]],
+  ],
+  [3_301, [Kind.TIMER_RESTORED, "ended", oneShot, 11, "payload", ["tag"], error, 3_300, 5, 5, 0, 0, 0, 0, 0, 1]],
+  [3_302, [Kind.TIMERS_FORGOTTEN, [2 ** 24 + 14]], [Kind.IDS_DROPPED, 10, 1]],
 ];
 
 async function write(): Promise<SimDisk> {

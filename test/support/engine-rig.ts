@@ -5,7 +5,6 @@
 
 import { definitionKey } from "../../src/core/definition.ts";
 import { KronError } from "../../src/core/errors.ts";
-import type { HistorySource } from "../../src/core/history.ts";
 import type { WorkerTaskOptions } from "../../src/core/options/job-options.ts";
 import { type NotifyOptions, readNotify } from "../../src/core/options/notify-options.ts";
 import { parseScheduleOptions, type ScheduleOptions } from "../../src/core/options/options.ts";
@@ -24,7 +23,6 @@ import { Recurrences } from "../../src/engine/recurrences.ts";
 import { GivenCallbacks, type Registration } from "../../src/engine/registration.ts";
 import { timerViewer, viewRow } from "../../src/engine/views.ts";
 import { History } from "../../src/history/history.ts";
-import { RecentBlocks } from "../../src/history/recent-blocks.ts";
 import type { CancelWait, Clock, Heartbeat, Logger } from "../../src/ports.ts";
 import { CallbackRunner } from "../../src/runners/callback.ts";
 import type { Callback, OutputSink, RunContext } from "../../src/runners/callback-context.ts";
@@ -53,7 +51,6 @@ export interface RigOptions {
   /** Methods that replace those of the rig's logger. */
   readonly logger?: Partial<Logger>;
   readonly isHeapFull?: () => boolean;
-  readonly historyAgeMs?: number;
   readonly start?: string;
   readonly quietTurns?: number;
   readonly limits?: Partial<StateLimits>;
@@ -143,6 +140,8 @@ export class EngineRig {
   /** Executes timers whose target is no callback. */
   targets!: RigTargets;
   commands!: Commands;
+  /** All history, as runtimes keep it. */
+  source!: History;
   processClock!: ProcessClock;
   /** What the process of now has scheduled. */
   scheduled!: GivenCallbacks;
@@ -164,7 +163,7 @@ export class EngineRig {
     const { concurrency = 64, orphanGraceMs = 5_000, maxWaiting = 10_000 } = this.#options;
     const clock = new ProcessClock(this.clock);
     const state = new State({ ...defaultStateLimits, ...this.#options.limits });
-    RecentBlocks.of(state);
+    this.source = new History({ state, retention: defaultRetention, clock: this.clock });
     const { heir } = this;
     const runner = new CallbackRunner(
       clock,
@@ -182,8 +181,8 @@ export class EngineRig {
       logger,
       concurrency,
       orphanGraceMs,
-      ...(this.#options.historyAgeMs !== undefined && { historyAgeMs: this.#options.historyAgeMs }),
       ...(this.#options.hasNames === true && { process: `rig@host:${this.#boots + 1}` }),
+      history: () => this.source,
       surroundings: {
         realClock: clock,
         conditionOf: (id) => this.apps.get(id)?.condition ?? "gone",
@@ -325,15 +324,6 @@ export class EngineRig {
     return recentRows(data, { timerId: id })
       .slice(0, 1_000)
       .map((row) => viewRow(id, row));
-  }
-
-  /** All history, as runtimes keep it. */
-  get source(): HistorySource {
-    return new History({
-      state: this.engine.data,
-      retention: defaultRetention,
-      clock: this.clock,
-    });
   }
 
   /** The history, oldest first, as `OUTCOME count@seconds since the start`. */

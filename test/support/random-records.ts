@@ -101,6 +101,15 @@ export class RandomRecords {
     return records;
   }
 
+  /** Restores an ended id if there is one. */
+  #restoring(draw: Draw): LogRecord {
+    const { endedIds } = this.#state;
+    const id = Array.from({ length: 6 }, (_, n) => `t${n}`).find((one) => endedIds.get(one) !== undefined) ?? "t0";
+    const definition = encodeDefinition(definitionOf({ schedule: { kind: "at" } }));
+    const lastRow = endedIds.get(id)?.lastRow ?? 0;
+    return [Kind.TIMER_RESTORED, id, definition, lastRow, this.#payload(draw), [], null, 1, 1, 1, 1, 0, 0, 0, 0, 1];
+  }
+
   /** A record that is likely to be taken, though by no means always. */
   sensible(draw: Draw): LogRecord {
     const timer = draw.of(this.#references.slice(-5)) ?? 0;
@@ -139,6 +148,10 @@ export class RandomRecords {
         return [kind, timer, this.atMs, this.#dueMs(draw), draw.below(2) * this.atMs];
       case Kind.TIMERS_FORGOTTEN:
         return [kind, [timer, draw.of(this.#references) ?? 0]];
+      case Kind.TIMER_RESTORED:
+        return this.#restoring(draw);
+      case Kind.IDS_DROPPED:
+        return [kind, draw.below(3), draw.below(2)];
       case Kind.RUN_DUE:
       case Kind.RUN_TRIGGERED:
       case Kind.RUN_MISSED:
@@ -285,6 +298,7 @@ export class RandomRecords {
           return draw.of([[], [["mail", 0, 1, 1]]]);
         case "note":
           return draw.of([null, "", "note"]);
+        case "maybe-error":
         case "error":
           return draw.of([boom, boomWith({ exitCode: 1 })]);
         case "ending":

@@ -8,6 +8,7 @@ import { stableHash } from "../../core/hash.ts";
 import { type FinishedRun, newestRun } from "../../core/history.ts";
 import { lookupId } from "../../core/ids.ts";
 import { formatRunId } from "../../core/run.ts";
+import { stateOfEnded } from "../../core/state/ended-ids.ts";
 import { systemClock } from "../../system/system.ts";
 import { TimeSlice } from "../../system/time-slice.ts";
 import type { Asked } from "../reads.ts";
@@ -182,8 +183,14 @@ async function stillOpen(
   const open = new Map<Tally, FailedRun[]>();
   for (const [id, { n, tally, run }] of sum.open) {
     const slot = data.timers.slotOf(id);
-    if (slot === undefined || !isFailed(data, slot) || data.timers.lastRow.get(slot) !== n) sum.open.delete(id);
-    else if (run.atMs < period.toMs && (run.atMs >= period.fromMs || data.timers.nextAtMs.get(slot) !== 0)) {
+    const ended = slot === undefined ? data.endedIds.get(id) : undefined;
+    const isOpen =
+      slot === undefined
+        ? ended?.lastRow === n && stateOfEnded(ended) === "dead"
+        : isFailed(data, slot) && data.timers.lastRow.get(slot) === n;
+    const isDueAgain = slot !== undefined && data.timers.nextAtMs.get(slot) !== 0;
+    if (!isOpen) sum.open.delete(id);
+    else if (run.atMs < period.toMs && (run.atMs >= period.fromMs || isDueAgain)) {
       entryOf(open, tally, () => []).push(run);
     }
     if (slices.isOver) await slices.next();

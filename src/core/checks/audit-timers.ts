@@ -72,6 +72,9 @@ export class TimerAudit {
         if (aheadFromMs !== 0) this.#checkNext(index, slot, nextAtMs - 1, nextAtMs);
         break;
       }
+      case Kind.TIMER_RESTORED:
+        this.adopt(slot);
+        break;
       case Kind.TIMER_CANCELLED:
         this.#checkDropped(index, atMs, slot, "cancellation");
         this.#expectedMs.set(slot, 0);

@@ -26,6 +26,8 @@ export function digest(state: State): string {
   lanes.value(state.alerts.lists());
   // This order decides which timer is forgotten next and which slot is used next, so it is part of the state.
   lanes.value([...state.retired.keys()]);
+  lanes.value(state.endedIds.head);
+  for (const part of state.endedIds.parts()) lanes.value(part);
   lanes.number(state.format);
   lanes.value(state.timers.freeSlots);
   return lanes.end();

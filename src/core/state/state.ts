@@ -9,6 +9,7 @@ import { Alerts } from "./alerts.ts";
 import { Changes } from "./changes.ts";
 import { floatColumn, wordColumn } from "./column.ts";
 import { DefinitionTable } from "./definition-table.ts";
+import { EndedIds } from "./ended-ids.ts";
 import { LivedTime } from "./lived-time.ts";
 import { type Pause, Pauses } from "./pauses.ts";
 import { Restarts } from "./restarts.ts";
@@ -17,7 +18,7 @@ import { WorkerTable } from "./worker-table.ts";
 
 /** Limits that are part of how the log is read: every node of a cluster must use the same. */
 export interface StateLimits {
-  /** Finished one-shots and cancelled timers that the engine always remembers. */
+  /** How many ended timers the engine keeps in the state: so many dead ones, cancelled ones, and others. */
   readonly retiredMax: number;
   /** The most timers at a time, of any status; default and maximum 2^24. */
   readonly timersMax?: number;
@@ -41,6 +42,7 @@ export class State {
   readonly alerts = new Alerts();
   readonly changes = new Changes();
   readonly retired = new RetiredTimers();
+  readonly endedIds = new EndedIds();
   /** The latest format that records and snapshots may use, see `format.ts`. */
   format = 1;
   appliedIndex = 0;
@@ -200,6 +202,17 @@ export class RetiredTimers {
     this.#records.set(slot, 0);
     this.#after.set(slot, 0);
     this.#size -= 1;
+  }
+
+  /** The slot that ended last; undefined if there is none. */
+  get newest(): number | undefined {
+    return this.#last === 0 ? undefined : this.#last - 1;
+  }
+
+  /** The slot that ended before this one; undefined for the first. */
+  before(slot: number): number | undefined {
+    const before = this.#before.get(slot);
+    return before === 0 ? undefined : before - 1;
   }
 
   /** All slots, the one that ended first at the beginning. Nothing may change meanwhile. */

@@ -1,0 +1,51 @@
+/**
+ * What the ids of ended jobs cost: `node --expose-gc dist/bench/ended-ids.js [ids]` (default 1,000,000).
+ *
+ * Prints their memory, the time of one operation, and that of the passes over all of them.
+ */
+
+import { outcomeCode, Status } from "../src/core/outcome.ts";
+import { EndedIds } from "../src/core/state/ended-ids.ts";
+
+const count = Number(process.argv[2] ?? 1_000_000);
+const ids = new EndedIds();
+const idOf = (n: number): string => `invoice:${n}`;
+
+async function usedBytes(): Promise<number> {
+  globalThis.gc?.();
+  // The memory of arrays is freed a moment after the collection.
+  await new Promise((resolve) => setTimeout(resolve, 100));
+  globalThis.gc?.();
+  const { heapUsed, arrayBuffers } = process.memoryUsage();
+  return heapUsed + arrayBuffers;
+}
+
+function millisecondsOf(work: () => void): number {
+  const startedAt = performance.now();
+  work();
+  return performance.now() - startedAt;
+}
+
+function printEach(name: string, work: (n: number) => void): void {
+  const ms = millisecondsOf(() => {
+    for (let n = 1; n <= count; n++) work(n);
+  });
+  console.log(`${name.padEnd(18)} ${((ms * 1_000) / count).toFixed(2)} µs`);
+}
+
+function printOnce(name: string, work: () => void): void {
+  console.log(`${name.padEnd(18)} ${millisecondsOf(work).toFixed(1)} ms`);
+}
+
+console.log(`${count} ended ids, node ${process.version}`);
+const before = await usedBytes();
+const [status, lastOutcome] = [Status.COMPLETED, outcomeCode("SUCCEEDED")];
+printEach("add", (n) => ids.add(idOf(n), { lastRow: n, status, lastOutcome, rowCount: 1, taskCheck: 0 }, "secret"));
+console.log(`${"memory".padEnd(18)} ${(((await usedBytes()) - before) / 1e6).toFixed(1)} MB`);
+printEach("find", (n) => ids.get(idOf(n)));
+printEach("miss", (n) => ids.get(idOf(count + n)));
+printOnce("load all", () => {
+  const loaded = new EndedIds();
+  for (const part of ids.parts()) loaded.restorePart(...part);
+});
+printOnce("drop a thirtieth", () => ids.drop(count / 30, 0));

@@ -1,0 +1,231 @@
+import { equal, is, not, ok } from "uvu/assert";
+import { carryOut, type ImplementedName } from "../../src/api/implementations.ts";
+import type { AnswerOf, InputOf } from "../../src/api/operations.ts";
+import { Kind } from "../../src/core/record.ts";
+import { digest } from "../../src/core/state/digest.ts";
+import { EventHub } from "../../src/engine/event-hub.ts";
+import { assertAuditFindsNothing } from "../support/audit-check.ts";
+import { EngineRig } from "../support/engine-rig.ts";
+import { codeOf } from "../support/runtimes.ts";
+import { suite } from "../support/suite.ts";
+
+const test = suite("engine/forgotten-timers");
+
+/** A shop whose state keeps 5 ended timers of each group. Its refunds die while the bank is down. */
+class Shop {
+  readonly rig = new EngineRig({ limits: { retiredMax: 5 }, wantsUsualRuns: false });
+  readonly refunded: unknown[] = [];
+  isBankDown = true;
+  #count = 0;
+
+  constructor() {
+    this.giveTasks();
+  }
+
+  giveTasks(): void {
+    this.rig.task("mail", ({ payload }) => payload);
+    this.rig.task("refund", ({ payload }) => {
+      if (this.isBankDown) throw new Error("the bank refuses");
+      this.refunded.push(payload);
+    });
+  }
+
+  ask<Name extends ImplementedName>(name: Name, input: InputOf<Name>): Promise<AnswerOf<Name>> {
+    const { engine, commands, source: history } = this.rig;
+    const events = new EventHub({ has: () => false, emit: () => undefined });
+    return this.rig.settle(carryOut({ engine, commands, history, events }, name, input));
+  }
+
+  async enqueue(task: string, id: string, options: object = {}, tenant?: string): Promise<string | undefined> {
+    const [made] = await this.ask("job.enqueue", { jobs: [{ task, id, retry: false, ...options }], tenant });
+    return made?.action;
+  }
+
+  /** Ends enough jobs of another tenant that all earlier ones of their group are forgotten. Ten of them are refunds. */
+  async goOn(): Promise<void> {
+    for (const [task, length] of [
+      ["refund", 10],
+      ["mail", 1_000],
+      ["mail", 10],
+    ] as const) {
+      const jobs = Array.from({ length }, () => ({ task, id: `${task}:${this.#count++}`, retry: false }));
+      await this.ask("job.enqueue", { jobs, tenant: "busy" });
+    }
+  }
+
+  isInState(id: string): boolean {
+    return this.rig.engine.data.timers.slotOf(id) !== undefined;
+  }
+
+  async ids(filter: InputOf<"timer.list">): Promise<string[]> {
+    return (await this.ask("timer.list", { tenant: "", ...filter })).map(({ id }) => id);
+  }
+}
+
+test("a dead job stays listed, is not made again, and is retried with its payload, however many jobs end after it", async () => {
+  const shop = new Shop();
+  await shop.enqueue("refund", "refund:42", { payload: { order: 42 } });
+  await shop.goOn();
+  shop.rig.restart();
+  shop.giveTasks();
+  not(shop.isInState("refund:42"));
+  equal([await shop.ids({}), await shop.ids({ state: ["dead"] })], [["refund:42"], ["refund:42"]]);
+  is(await shop.enqueue("refund", "refund:42", { payload: { order: 42 } }), "unchanged");
+  is(await codeOf(() => shop.enqueue("mail", "refund:42")), "KRON_ID_TAKEN");
+  shop.isBankDown = false;
+  const retries = await Promise.allSettled([1, 2].map(() => shop.ask("timer.retry", { id: "refund:42" })));
+  equal([retries.map(({ status }) => status), shop.refunded], [["fulfilled", "rejected"], [{ order: 42 }]]);
+  shop.isBankDown = true;
+  await shop.goOn();
+  not(shop.isInState("refund:42"));
+  equal([await shop.ids({ state: ["dead"] }), await shop.ids({ state: ["completed"] })], [[], ["refund:42"]]);
+  is(await codeOf(() => shop.ask("timer.retry", { id: "refund:42" })), "KRON_TIMER_STATE");
+  assertAuditFindsNothing(shop.rig.store.entries());
+});
+
+test("each question about a job has the same answer after it has left the state, and after it is back", async () => {
+  const shop = new Shop();
+  await shop.enqueue("mail", "sent", { payload: [1], tags: ["customer:4711"], timeout: "1m" });
+  await shop.enqueue("refund", "dead", { payload: "own" });
+  await shop.enqueue("refund", "twice", { payload: "first" });
+  await shop.rig.clock.advance("1m");
+  await shop.ask("timer.trigger", { id: "twice", payload: "second" });
+  const options = { task: "mail", at: "2025-01-01T00:00:00Z", misfire: "skip" };
+  await shop.ask("timer.schedule", { id: "missed", options });
+  const ids = ["dead", "missed", "sent", "twice"];
+  const answers = async () => ({
+    each: await Promise.all(
+      ids.map(async (id) => [
+        await shop.ask("timer.get", { id }),
+        await shop.ask("timer.history", { id }),
+        await shop.ask("run.wait", { id }),
+        await shop.ask("timer.next", { id }),
+        await shop.ask("run.list", { timerId: id }),
+      ]),
+    ),
+    all: await shop.ask("timer.list", { tenant: "", prefix: "" }),
+    tagged: await shop.ids({ tags: ["customer:4711"] }),
+    page: await shop.ids({ task: "refund", cursor: "dead", limit: 1 }),
+    missed: await shop.ids({ state: ["missed"] }),
+  });
+  const before = await answers();
+  equal([before.all.length, before.tagged, before.page, before.missed], [4, ["sent"], ["twice"], ["missed"]]);
+  await shop.goOn();
+  not(ids.some((id) => shop.isInState(id)));
+  equal(await answers(), before);
+  for (const id of ids) await shop.rig.settle(Promise.resolve(shop.rig.engine.ended.restore(id)));
+  ok(ids.every((id) => shop.isInState(id)));
+  equal(await answers(), before);
+  shop.isBankDown = false;
+  await shop.ask("timer.retry", { id: "twice" });
+  equal(shop.refunded, ["second"]);
+});
+
+test("a one-shot that is done is remembered however many others end, and not repeated", async () => {
+  const shop = new Shop();
+  let charged = 0;
+  const charge = () => shop.rig.add("charge", { at: "2026-01-01T00:00:01Z" }, () => charged++);
+  await charge();
+  await shop.rig.clock.advance("2s");
+  await shop.goOn();
+  not(shop.isInState("charge"));
+  is((await charge()).action, "unchanged");
+  await shop.rig.clock.advance("1m");
+  is(charged, 1);
+});
+
+test("cancel frees an ended id, and tenants do not share them", async () => {
+  const shop = new Shop();
+  await shop.enqueue("mail", "job");
+  await shop.goOn();
+  is(await shop.enqueue("mail", "job", {}, "acme"), "created");
+  const jobs = [
+    { task: "mail", id: "new" },
+    { task: "refund", id: "job" },
+  ];
+  equal([await codeOf(() => shop.ask("job.enqueue", { jobs })), shop.isInState("new")], ["KRON_ID_TAKEN", false]);
+  is((await shop.ask("timer.cancel", { id: "job" })).changed, true);
+  is(await shop.enqueue("refund", "job"), "created");
+});
+
+test("a selection retries dead jobs that have left the state, and its dry run writes nothing", async () => {
+  const shop = new Shop();
+  for (let n = 0; n < 8; n++) await shop.enqueue("refund", `refund:${n}`, { payload: n });
+  await shop.goOn();
+  shop.isBankDown = false;
+  const selection = { action: "retry", error: "bank", tenant: "" } as const;
+  const entries = shop.rig.store.length;
+  is((await shop.ask("selection.change", { ...selection, dryRun: true })).changedCount, 8);
+  is(shop.rig.store.length, entries);
+  is((await shop.ask("selection.change", { ...selection, ids: ["refund:7"] })).changedCount, 1);
+  is((await shop.ask("selection.change", selection)).changedCount, 7);
+  equal(shop.refunded, [7, 0, 1, 2, 3, 4, 5, 6]);
+});
+
+test("ids are free when history has dropped their rows, dead ones last, and on a follower alike", async () => {
+  const shop = new Shop();
+  const { rig } = shop;
+  await shop.enqueue("mail", "sent");
+  await shop.enqueue("refund", "dead");
+  await shop.goOn();
+  const again = async () => [await shop.enqueue("mail", "sent"), await shop.enqueue("refund", "dead")];
+  rig.source.droppedThrough = { jobs: 500, dead: 1 };
+  await rig.clock.advance("1m");
+  equal(await again(), ["created", "unchanged"]);
+  rig.source.droppedThrough = { jobs: 500, dead: 2 };
+  await rig.clock.advance("1m");
+  equal(await again(), ["unchanged", "created"]);
+  const follower = new EngineRig({ limits: { retiredMax: 5 }, isFollower: true });
+  follower.replicate(rig);
+  is(digest(follower.engine.data), digest(rig.engine.data));
+});
+
+test("a change waits for the record that forgets its timer, and then restores it", async () => {
+  const shop = new Shop();
+  const { rig } = shop;
+  for (let n = 0; n < 5; n++) await shop.enqueue("refund", `refund:${n}`, { payload: n });
+  rig.log.isHeld = true;
+  const sixth = shop.enqueue("refund", "refund:5");
+  while (rig.engine.data.retired.size < 6) {
+    await rig.clock.settle();
+    rig.log.commit();
+  }
+  shop.isBankDown = false;
+  ok(shop.isInState("refund:0"));
+  const retried = shop.ask("timer.retry", { id: "refund:0" });
+  await rig.clock.settle();
+  rig.log.isHeld = false;
+  rig.log.commit();
+  await rig.settle(Promise.all([sixth, retried]));
+  ok(rig.store.entries().some(([, first]) => first?.[0] === Kind.TIMER_RESTORED));
+  equal(shop.refunded, [0]);
+});
+
+test("jobs that succeed push no dead or cancelled timer out of the state, and large payloads leave it early", async () => {
+  const shop = new Shop();
+  const rig = new EngineRig();
+  Object.assign(shop, { rig });
+  shop.giveTasks();
+  await shop.enqueue("refund", "dead");
+  await rig.add("cancelled", { every: "1h" });
+  await shop.ask("timer.cancel", { id: "cancelled" });
+  rig.task("store", () => undefined);
+  const payload = new Uint8Array(40_000);
+  for (let from = 0; from < 1_000; from += 200) {
+    const jobs = Array.from({ length: 200 }, (_, n) => ({ task: "store", id: `t${from + n}`, payload }));
+    await shop.ask("job.enqueue", { jobs });
+  }
+  equal(
+    ["dead", "cancelled", "t0", "t999"].map((id) => shop.isInState(id)),
+    [true, true, false, true],
+  );
+});
+
+test("a log with few ended timers has no record about them", async () => {
+  const shop = new Shop();
+  for (let n = 0; n < 5; n++) await shop.enqueue("mail", `mail:${n}`);
+  const kinds = shop.rig.store.entries().flatMap(([, ...records]) => records.map(([kind]) => kind));
+  not(kinds.includes(Kind.TIMERS_FORGOTTEN));
+});
+
+test.run();
