@@ -3,7 +3,8 @@
 import type { BitSet } from "../../src/core/bit-set.ts";
 import { isKronError } from "../../src/core/errors.ts";
 import { stableHash } from "../../src/core/hash.ts";
-import { type Cron, compileCron, type DayMatch, type DstPolicy } from "../../src/core/time/cron.ts";
+import { type ClockChange, effectOf, effectWords, zoneChanges } from "../../src/core/time/clock-changes.ts";
+import { compileCron, type DayMatch, type DstPolicy } from "../../src/core/time/cron.ts";
 import { type CronFields, yearMax, yearMin } from "../../src/core/time/cron-fields.ts";
 import { parseCron, refuseOpenWeek } from "../../src/core/time/cron-parse.ts";
 import { formatDuration, parseDuration } from "../../src/core/time/duration.ts";
@@ -72,8 +73,9 @@ function work(
   const parsed = parseCron(expression, asked.hashSeed);
   const base = { ...asked, expression, zone, description: cron.describe(), next, nowMs };
   if (parsed.kind === "reboot") return { ...base, fields: undefined, changes: [] };
-  const local = compileCron(expression, { ...asked, zone: zones.get("UTC") });
-  const changes = findClockChanges(local, zone, asked.dst, parsed.fields.wildcard, nowMs, nowMs + yearMs);
+  const changes = zoneChanges(zone, nowMs, nowMs + yearMs).flatMap(
+    (change) => effectOf(change, expression, { ...asked, zone: zones.get("UTC") }) ?? [],
+  );
   return { ...base, fields: cronFieldTexts(parsed.fields), changes };
 }
 
@@ -123,19 +125,8 @@ function print({ output }: CommandContext, explained: Explained): void {
 }
 
 function changeText(change: ClockChange, zone: DisplayZone): string {
-  const { kind, atMs, count, firstLocalMs, effect } = change;
-  const clock = formatInstant(firstLocalMs).slice(11, 19);
-  const what = count === 1 ? clock : `${count} due times from ${clock} on`;
-  const happens = kind === "gap" ? "do not exist" : "come twice";
-  const verb = count === 1 ? happens.replace("do not", "does not").replace("come", "comes") : happens;
-  const effects = {
-    "made up": `there is one run at ${localTime(atMs, zone).slice(11, 19)} instead`,
-    "left out": count === 1 ? "it is left out" : "they are left out",
-    "run twice": count === 1 ? "it runs both times" : "they run both times",
-    "run once": count === 1 ? "it runs the first time only" : "they run the first time only",
-  };
-  const date = localTime(atMs, zone).slice(0, 10);
-  return `${date}  ${zone.label(atMs - 1)} to ${zone.label(atMs)}: ${what} ${verb}; ${effects[effect]}`;
+  const { atMs } = change;
+  return `${localTime(atMs, zone).slice(0, 10)}  ${zone.label(atMs - 1)} to ${zone.label(atMs)}: ${effectWords(change)}`;
 }
 
 function printJson({ output }: CommandContext, explained: Explained): void {
@@ -156,61 +147,6 @@ function printJson({ output }: CommandContext, explained: Explained): void {
       firstLocal: formatInstant(firstLocalMs).slice(0, 19),
     })),
   });
-}
-
-interface ClockChange {
-  /** `gap`: local times that no clock shows. `overlap`: local times that are shown twice. */
-  readonly kind: "gap" | "overlap";
-  readonly atMs: number;
-  readonly offsetBeforeMs: number;
-  readonly offsetAfterMs: number;
-  /** The number of due times in the gap or overlap, and the first of them, as local milliseconds. */
-  readonly count: number;
-  readonly firstLocalMs: number;
-  readonly effect: "made up" | "left out" | "run twice" | "run once";
-}
-
-const changesMax = 100;
-
-/**
- * Changes of `zone` in (fromMs, untilMs] that touch due times. `local` is the expression in UTC; `isWildcard` is for
- * `vixie`.
- */
-function findClockChanges(
-  local: Cron,
-  zone: Zone,
-  policy: DstPolicy,
-  isWildcard: boolean,
-  fromMs: number,
-  untilMs: number,
-): ClockChange[] {
-  const changes: ClockChange[] = [];
-  const rule = policy === "vixie" ? (isWildcard ? "wildcard" : "fixed") : policy;
-  let span = zone.spanAt(Math.floor(fromMs / 1_000));
-  for (let steps = 0; steps < changesMax && span.end * 1_000 <= untilMs; steps++) {
-    const before = span;
-    span = zone.spanAt(before.end);
-    const shown = span.start + span.offset;
-    const { reached } = span;
-    // Spans may also end without a change.
-    if (reached === shown) continue;
-    const isGap = reached < shown;
-    const fromLocalMs = Math.min(reached, shown) * 1_000;
-    const toLocalMs = Math.max(reached, shown) * 1_000;
-    const count = local.count(fromLocalMs - 1, toLocalMs - 1);
-    const firstLocalMs = local.next(fromLocalMs - 1);
-    if (count === 0 || firstLocalMs === undefined) continue;
-    changes.push({
-      kind: isGap ? "gap" : "overlap",
-      atMs: span.start * 1_000,
-      offsetBeforeMs: before.offset * 1_000,
-      offsetAfterMs: span.offset * 1_000,
-      count,
-      firstLocalMs,
-      effect: isGap ? (rule === "fixed" ? "made up" : "left out") : rule === "wildcard" ? "run twice" : "run once",
-    });
-  }
-  return changes;
 }
 
 const weekdays = ["SUN", "MON", "TUE", "WED", "THU", "FRI", "SAT"];

@@ -1,0 +1,79 @@
+/** When the clocks of a zone change, and what that does to a cron expression. For `kron explain` and the dashboard. */
+
+import { type CronOptions, compileCron, type DstPolicy } from "./cron.ts";
+import { parseCron } from "./cron-parse.ts";
+import { formatInstant } from "./instant.ts";
+import type { Zone } from "./zone.ts";
+
+/** A change of the offset of a zone. */
+export interface ZoneChange {
+  /** `gap`: local times that no clock shows. `overlap`: local times that are shown twice. */
+  readonly kind: "gap" | "overlap";
+  readonly atMs: number;
+  readonly offsetBeforeMs: number;
+  readonly offsetAfterMs: number;
+}
+
+/** A change that touches due times. */
+export interface ClockChange extends ZoneChange {
+  /** The number of due times in the gap or overlap, and the first of them, as local milliseconds. */
+  readonly count: number;
+  readonly firstLocalMs: number;
+  readonly effect: "made up" | "left out" | "run twice" | "run once";
+}
+
+/** The changes of `zone` in (fromMs, untilMs]. */
+export function zoneChanges(zone: Zone, fromMs: number, untilMs: number): ZoneChange[] {
+  const changes: ZoneChange[] = [];
+  for (let span = zone.spanAt(Math.floor(fromMs / 1_000)); span.end * 1_000 <= untilMs; ) {
+    const offsetBeforeMs = span.offset * 1_000;
+    span = zone.spanAt(span.end);
+    const offsetAfterMs = span.offset * 1_000;
+    // Spans may also end without a change.
+    if (offsetAfterMs === offsetBeforeMs) continue;
+    const kind = offsetAfterMs > offsetBeforeMs ? "gap" : "overlap";
+    changes.push({ kind, atMs: span.start * 1_000, offsetBeforeMs, offsetAfterMs });
+  }
+  return changes;
+}
+
+/** What `change` does to `expression`; undefined if it touches no due time. The zone of `inUtc` must be UTC. */
+export function effectOf(
+  change: ZoneChange,
+  expression: string,
+  inUtc: Required<CronOptions>,
+): ClockChange | undefined {
+  const { kind, atMs, offsetBeforeMs, offsetAfterMs } = change;
+  const local = compileCron(expression, inUtc);
+  const beforeMs = atMs + Math.min(offsetBeforeMs, offsetAfterMs) - 1;
+  const count = local.count(beforeMs, beforeMs + Math.abs(offsetAfterMs - offsetBeforeMs));
+  const firstLocalMs = local.next(beforeMs);
+  if (firstLocalMs === undefined || count === 0) return undefined;
+  const rule = ruleOf(expression, inUtc.dst);
+  if (kind === "gap") return { ...change, count, firstLocalMs, effect: rule === "fixed" ? "made up" : "left out" };
+  return { ...change, count, firstLocalMs, effect: rule === "wildcard" ? "run twice" : "run once" };
+}
+
+/** The policy that applies to `expression`: `vixie` is one of the others. */
+export function ruleOf(expression: string, dst: DstPolicy): Exclude<DstPolicy, "vixie"> {
+  if (dst !== "vixie") return dst;
+  const parsed = parseCron(expression, 0);
+  return parsed.kind === "fields" && parsed.fields.wildcard ? "wildcard" : "fixed";
+}
+
+/** Such as `02:30:00 comes twice; it runs the first time only`. */
+export function effectWords({ kind, atMs, offsetAfterMs, count, firstLocalMs, effect }: ClockChange): string {
+  const clock = (localMs: number): string => formatInstant(localMs).slice(11, 19);
+  const [what, s, it, is] =
+    count === 1
+      ? [clock(firstLocalMs), "s", "it", "is"]
+      : [`${count} due times from ${clock(firstLocalMs)} on`, "", "they", "are"];
+  const happens = kind === "gap" ? `${s === "s" ? "does" : "do"} not exist` : `come${s} twice`;
+  const effects = {
+    "made up": `there is one run at ${clock(atMs + offsetAfterMs)} instead`,
+    "left out": `${it} ${is} left out`,
+    "run twice": `${it} run${s} both times`,
+    "run once": `${it} run${s} the first time only`,
+  };
+  return `${what} ${happens}; ${effects[effect]}`;
+}
