@@ -16,7 +16,7 @@ const { outputFiles } = await build({
   bundle: true,
   minify: true,
   format: "esm",
-  target: ["chrome123", "firefox120", "safari17.5"],
+  target: ["chrome123", "firefox121", "safari17.5"],
   logLevel: "warning",
   plugins: [withoutRequire({ ...cronParser.leftOut, "cron-parser": cronParser.exported }, at(""))],
 });

@@ -3,7 +3,7 @@
  * (layers, lengths, `any`, clocks, cycles …) stands in `biome.json` and is proven in `tooling/lint.test.ts`.
  */
 
-import { readFileSync } from "node:fs";
+import { existsSync, readFileSync } from "node:fs";
 import { dirname, posix } from "node:path";
 import { pathToFileURL } from "node:url";
 import * as assert from "uvu/assert";
@@ -89,8 +89,9 @@ test("the fields of a record are read by name, not by position", () => {
   assert.equal(violations(others, linesWith(/\brecord\[[1-9]/)), []);
 });
 
-test("every export of src and bin has a docstring", () => {
-  assert.equal(violations(shipped, undocumentedExports), []);
+test("every export of src, bin and browser has a docstring", () => {
+  const ofBrowser = files.filter(({ path }) => /^browser\/.*\.tsx?$/.test(path));
+  assert.equal(violations([...shipped, ...ofBrowser], undocumentedExports), []);
 });
 
 test("an export without a docstring is found", () => {
@@ -346,5 +347,7 @@ function plain(path: string): string {
 
 function isPathOfRepository(target: string): boolean {
   const folder = target.endsWith("/") ? target : `${target}/`;
+  // `paths` has only text files.
+  if (target.endsWith(".png")) return existsSync(repositoryPath(target));
   return paths.has(target) || [...paths].some((path) => path.startsWith(folder));
 }

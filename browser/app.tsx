@@ -1,0 +1,220 @@
+/**
+ * The dashboard: the login, the head, the banners, and the screen that the address names.
+ *
+ * `connection.ts` hears a pulse each second. After a pulse that tells of a change, `useLive` asks for the screen again, and Preact changes
+ * only what differs. The server gives facts; all sentences are made here, in the zone of the viewer.
+ */
+
+import type { VNode } from "preact";
+import { useEffect, useLayoutEffect, useRef, useState } from "preact/hooks";
+import { localZoneName } from "../src/system/zone-source.ts";
+import { connection, type Loss, type Refusal } from "./connection.ts";
+import { Head, tabs } from "./head.tsx";
+import { kept } from "./kept.ts";
+import { useEvent, useLive, useRedraw, useViewing, ViewingContext } from "./live.ts";
+import { refusalWords, type Shown } from "./parts.tsx";
+import { PauseBanner } from "./pause-all.tsx";
+import { href, type Route, readRoute } from "./route.ts";
+import { knownZone } from "./schedule-words.ts";
+import { cronScreen } from "./screens/cron.tsx";
+import { failuresScreen } from "./screens/failures.tsx";
+import { LoginScreen } from "./screens/login.tsx";
+import { nowScreen } from "./screens/now.tsx";
+import { processesScreen } from "./screens/processes.tsx";
+import { runScreen } from "./screens/run.tsx";
+import { searchScreen } from "./screens/search.tsx";
+import { timerScreen } from "./screens/timer.tsx";
+import { timersScreen } from "./screens/timers.tsx";
+import { Hatches } from "./timeline/legend.tsx";
+import { timelineScreen } from "./timeline/screen.tsx";
+import { roughly, Times, zones } from "./words.ts";
+
+const screens = new Map<string, (route: Route, zoneName: string) => Promise<Shown>>([
+  ["now", nowScreen],
+  ["timeline", timelineScreen],
+  ["timers", timersScreen],
+  ["failures", failuresScreen],
+  ["processes", processesScreen],
+  ["cron", cronScreen],
+  ["timer", timerScreen],
+  ["run", runScreen],
+  ["search", searchScreen],
+]);
+
+/** The whole page. */
+export function App(): VNode | null {
+  const redraw = useRedraw();
+  useEvent(connection, "change", redraw);
+  useEvent(window, "querychange", redraw);
+  useEvent(window, "storage", redraw);
+  useEvent(window, "hashchange", () => (location.hash.startsWith("#link=") ? connection.open() : redraw()));
+  const { session, pulse, loss, login } = connection;
+  const isLost = loss !== undefined;
+  useEffect(() => {
+    // No pulse moves the times now.
+    const ticks = isLost ? setInterval(redraw, 1_000) : undefined;
+    return () => clearInterval(ticks);
+  }, [isLost]);
+  const route = readRoute();
+  const tenant = route.query.get("tenant");
+  const pulsedTenant = useRef(tenant);
+  useEffect(() => {
+    if (pulsedTenant.current !== tenant) connection.open();
+    pulsedTenant.current = tenant;
+  }, [tenant]);
+  document.documentElement.dataset.theme = kept("theme");
+
+  if (login !== undefined) return <LoginScreen {...login} />;
+  if (session === undefined || pulse === undefined) {
+    return loss === undefined ? <div class="loading" /> : <main>{problemScreen(loss.refusal).content}</main>;
+  }
+  const zone = knownZone(route.query.get("zone")) ?? knownZone(localZoneName()) ?? zones.get("UTC");
+  // Without a connection the page shows the past, so its time stands still.
+  const times = new Times(zone, pulse.nowMs);
+  return (
+    <ViewingContext.Provider value={{ session, pulse, times, isLost }}>
+      <Page route={route} />
+    </ViewingContext.Provider>
+  );
+}
+
+function Page({ route }: { readonly route: Route }): VNode {
+  const { pulse, times } = useViewing();
+  const main = useRef<HTMLElement>(null);
+  const address = location.hash;
+  // The state of a screen, such as an open dialog, lasts as long as it shows the same thing.
+  const thing = JSON.stringify([route.screen, route.id, route.query.get("run"), route.query.get("tenant")]);
+  const live = useLive(address, async () => ({
+    ...(await (screens.get(route.screen) ?? nowScreen)(route, times.zone.name)),
+    thing,
+  }));
+  const refusal = live.error?.key === address ? live.error.refusal : undefined;
+  const isMissing = live.key !== address && refusal?.code !== undefined;
+  const shown = isMissing ? { ...problemScreen(refusal), thing: "" } : live.value;
+  const hasArrived = live.key === address || isMissing;
+
+  useEffect(() => {
+    document.title = shown === undefined ? "Kron" : `${shown.title} · Kron`;
+  }, [shown?.title]);
+  useKeptPosition(main, shown?.thing, hasArrived ? address : undefined);
+  useEvent(window, "keydown", pressKey);
+  return (
+    <>
+      <header>
+        <button type="button" class="skip" onClick={() => main.current?.focus()}>
+          To the content
+        </button>
+        <Head route={route} />
+        <div role="status">
+          {connection.loss !== undefined && <LossBanner loss={connection.loss} />}
+          {!pulse.isLive && (
+            <div class="banner">
+              <p>
+                <strong>Kron is not running.</strong> You see its files, as they were {times.at(pulse.lastAtMs)}.
+                Nothing can be changed until it starts.
+              </p>
+            </div>
+          )}
+          {pulse.pause && <PauseBanner pause={pulse.pause} />}
+          {connection.loss === undefined && refusal !== undefined && !isMissing && (
+            <div class="banner">
+              <p>
+                <strong>This view is not up to date.</strong> {refusalWords(refusal)}
+              </p>
+            </div>
+          )}
+        </div>
+      </header>
+      {!hasArrived && refusal === undefined && <div class="loading" />}
+      <main ref={main} tabIndex={-1} class={shown?.isWide ? "" : "text"} aria-busy={!hasArrived}>
+        <div key={shown?.thing}>{shown?.content}</div>
+      </main>
+      <Hatches />
+    </>
+  );
+}
+
+function LossBanner({ loss }: { readonly loss: Loss }): VNode {
+  const { times } = useViewing();
+  const nowMs = connection.nowMs();
+  const next = loss.retryAtMs > nowMs ? `Trying again in ${roughly(loss.retryAtMs - nowMs)}.` : "Trying again now.";
+  return (
+    <div class="banner">
+      <p>
+        <strong>No connection to Kron since {times.when(times.nowMs, true)}.</strong>{" "}
+        <span aria-live="off">
+          You see the state of {roughly(nowMs - times.nowMs)} ago. {next}
+        </span>
+      </p>
+      <button type="button" onClick={() => connection.open()}>
+        Try now
+      </button>
+    </div>
+  );
+}
+
+function problemScreen(refusal: Refusal): Shown {
+  const isUnknown = refusal.code?.endsWith("_NOT_FOUND") === true;
+  const title = isUnknown
+    ? "Not found"
+    : refusal.code === undefined
+      ? "No connection to Kron"
+      : "Kron cannot show this";
+  const content = (
+    <div class="alone">
+      <h1 class="lead">{title}.</h1>
+      <p class="soft">{refusalWords(refusal)}</p>
+      <p>
+        <a href={href("now", { tenant: connection.session === undefined ? "" : undefined })}>To the first page</a>
+      </p>
+    </div>
+  );
+  return { title, content };
+}
+
+/** A new screen begins at its top, with the focus. Back returns to the place where the viewer was. */
+function useKeptPosition(
+  main: { readonly current: HTMLElement | null },
+  thing: string | undefined,
+  address: string | undefined,
+): void {
+  const before = useRef(thing);
+  const [positions] = useState(() => new Map<string, { readonly top: number; readonly link: string | null }>());
+  const remember = ({ target }: Event): void => {
+    if (address !== location.hash || history.state === null) return;
+    const link = target instanceof Element ? (target.closest("main a")?.getAttribute("href") ?? null) : null;
+    positions.set(history.state, { top: scrollY, link });
+  };
+  useEvent(window, "scroll", remember);
+  useEvent(window, "click", remember);
+  useLayoutEffect(() => {
+    if (address === undefined) return;
+    const isNewStep = history.state === null;
+    if (isNewStep) history.replaceState(String(Math.random()), "");
+    const { top = isNewStep ? 0 : scrollY, link } = positions.get(history.state) ?? {};
+    if (before.current !== thing && before.current !== undefined) {
+      const left = link ? main.current?.querySelector<HTMLElement>(`a[href="${CSS.escape(link)}"]`) : undefined;
+      (left ?? main.current)?.focus({ preventScroll: true });
+    }
+    scrollTo(0, top);
+    before.current = thing;
+  }, [address, thing]);
+}
+
+/** `1` to `6` open the views, `/` goes to the search, `j` and `k` to the next and the previous row. */
+function pressKey(event: KeyboardEvent): void {
+  const { key, target } = event;
+  const isTyping = target instanceof Element && target.closest("input, textarea, select, dialog") !== null;
+  if (isTyping || event.metaKey || event.ctrlKey || event.altKey) return;
+  const [tab] = tabs[Number(key) - 1] ?? [];
+  if (tab !== undefined) location.hash = href(tab);
+  if (key === "/") {
+    event.preventDefault();
+    document.querySelector<HTMLInputElement>(".find input")?.select();
+  }
+  if (key === "j" || key === "k") {
+    const rows = [...document.querySelectorAll("main :is(ul > li, tbody > tr):has(a)")];
+    const at = rows.findIndex((row) => row.contains(document.activeElement));
+    rows[Math.max(0, at + (key === "j" ? 1 : -1))]?.querySelector("a")?.focus();
+  }
+}

@@ -1,0 +1,194 @@
+/** The only way to the server: the login, calls of operations, and the stream of pulses. `src/ui/browser-protocol.ts` has the requests. */
+
+import type { InputOf, MethodName, OutputOf } from "../src/api/operations.ts";
+import type { Login, Pulse, Refused, Session } from "../src/ui/browser-protocol.ts";
+import type { CallableName } from "../src/ui/handler.ts";
+import { keep, kept } from "./kept.ts";
+import { readRoute } from "./route.ts";
+
+/** What the server has refused, with its hint. Without a `code`, no answer of Kron has come. */
+export class Refusal extends Error {
+  readonly code: Refused["error"]["code"] | undefined;
+  readonly hint: string | undefined;
+  readonly login: Login | undefined;
+
+  constructor({ error, login }: Partial<Refused> = {}) {
+    super(error?.message ?? "Kron has not answered");
+    this.code = error?.code;
+    this.hint = error?.hint;
+    this.login = login;
+  }
+}
+
+/** The pulses have stopped. */
+export interface Loss {
+  readonly retryAtMs: number;
+  readonly refusal: Refusal;
+}
+
+type Answer<Name extends CallableName> =
+  Name extends MethodName<"stream"> ? { readonly items: readonly OutputOf<Name>[] } : OutputOf<Name>;
+
+const callMsMax = 65_000;
+/** After this time without a pulse, the connection counts as lost. */
+const silenceMsMax = 10_000;
+const retryDelaysMs = [1_000, 2_000, 4_000, 8_000];
+const retryMsMax = 15_000;
+
+/** Sends the event `change` when one of its members has changed. */
+class Connection extends EventTarget {
+  session: Session | undefined;
+  /** The latest one. It stays when the connection is lost. */
+  pulse: Pulse | undefined;
+  loss: Loss | undefined;
+  /** Set while the viewer has to log in. `isRefused`: a token or link was not accepted. */
+  login: { readonly kind: Login; readonly isRefused: boolean } | undefined;
+  #clockOffsetMs = 0;
+  #failureCount = 0;
+  #stream = new AbortController();
+  #retry: ReturnType<typeof setTimeout> | undefined;
+
+  constructor() {
+    super();
+    // A hidden tab asks for nothing.
+    document.addEventListener("visibilitychange", () => this.open());
+    addEventListener("online", () => this.open());
+  }
+
+  /** The time of the runtime. The clock of the viewer may be wrong. */
+  nowMs(): number {
+    return Date.now() + this.#clockOffsetMs;
+  }
+
+  /** Begins anew to listen to pulses, and does so again after each loss. */
+  open(): void {
+    clearTimeout(this.#retry);
+    this.#stream.abort();
+    if (document.hidden) return;
+    this.#stream = new AbortController();
+    const { signal } = this.#stream;
+    this.#listen(signal).catch((error: unknown) => signal.aborted || this.#fail(refusalOf(error)));
+  }
+
+  /** Continues with another token, or with none. Nothing that the former one has shown stays. */
+  useToken(token: string): void {
+    keep("token", token);
+    this.session = undefined;
+    this.pulse = undefined;
+    this.open();
+  }
+
+  async #listen(stopped: AbortSignal): Promise<never> {
+    const silence = new AbortController();
+    const signal = AbortSignal.any([stopped, silence.signal]);
+    const watch = () => setTimeout(() => silence.abort(), silenceMsMax);
+    let deadline = watch();
+    try {
+      await redeemLink(signal);
+      const session: Session = await (await post("session", {}, signal)).json();
+      for await (const line of linesOf(await post("pulse", {}, signal))) {
+        const said: Pulse | Refused = JSON.parse(line);
+        if ("error" in said) throw new Refusal(said);
+        clearTimeout(deadline);
+        deadline = watch();
+        this.#hear(session, said);
+      }
+      throw new Refusal();
+    } finally {
+      clearTimeout(deadline);
+      silence.abort();
+    }
+  }
+
+  #hear(session: Session, pulse: Pulse): void {
+    this.session = session;
+    this.pulse = pulse;
+    this.loss = undefined;
+    this.login = undefined;
+    this.#clockOffsetMs = pulse.nowMs - Date.now();
+    this.#failureCount = 0;
+    this.dispatchEvent(new Event("change"));
+  }
+
+  #fail(refusal: Refusal): void {
+    if (refusal.login === undefined) {
+      const delayMs = retryDelaysMs[this.#failureCount++] ?? retryMsMax;
+      this.loss = { retryAtMs: this.nowMs() + delayMs, refusal };
+      this.#retry = setTimeout(() => this.open(), delayMs);
+    } else {
+      this.login = { kind: refusal.login, isRefused: kept("token") !== "" };
+      this.session = undefined;
+      this.pulse = undefined;
+      this.loss = undefined;
+      keep("token", "");
+    }
+    this.dispatchEvent(new Event("change"));
+  }
+}
+
+/** The connection of this page. */
+export const connection = new Connection();
+
+const callsUnderWay = new Map<string, Promise<unknown>>();
+
+/** Calls an operation. Equal calls at the same time share one request. Rejects with a `Refusal`. */
+export function ask<Name extends CallableName>(name: Name, input: InputOf<Name>): Promise<Answer<Name>> {
+  const key = JSON.stringify([name, input, readRoute().query.get("tenant")]);
+  const answer =
+    callsUnderWay.get(key) ??
+    post(`call=${name}`, input, AbortSignal.timeout(callMsMax))
+      .then((response) => response.json())
+      .catch((error: unknown) => Promise.reject(refusalOf(error)))
+      .finally(() => callsUnderWay.delete(key));
+  callsUnderWay.set(key, answer);
+  return answer as Promise<Answer<Name>>;
+}
+
+/** An id with which a repeated change takes effect only once. `crypto.randomUUID()` would need HTTPS. */
+export function newRequestId(): string {
+  return crypto.getRandomValues(new Uint32Array(4)).join("-");
+}
+
+/** Any error as a `Refusal`. */
+export function refusalOf(error: unknown): Refusal {
+  return error instanceof Refusal ? error : new Refusal();
+}
+
+/** Exchanges the link of `kron ui` for a token, and takes it out of the address. */
+async function redeemLink(signal: AbortSignal): Promise<void> {
+  const [, link] = /^#link=([^&]+)/.exec(location.hash) ?? [];
+  if (link === undefined) return;
+  try {
+    keep("token", (await (await post("login", { link }, signal)).json()).token);
+  } catch (error) {
+    // The link is used up. This browser may still have its token.
+    if (refusalOf(error).code === undefined) throw error;
+  }
+  location.replace("#/now");
+}
+
+async function post(what: string, body: unknown, signal: AbortSignal): Promise<Response> {
+  const tenant = readRoute().query.get("tenant");
+  const token = kept("token");
+  const response = await fetch(`?${what}${tenant ? `&tenant=${encodeURIComponent(tenant)}` : ""}`, {
+    method: "POST",
+    headers: { "x-kron": "1", "content-type": "application/json", ...(token && { authorization: `Bearer ${token}` }) },
+    body: JSON.stringify(body),
+    signal,
+  });
+  if (response.ok) return response;
+  // The application in front of the dashboard may refuse in a form of its own.
+  const refused: Partial<Refused> | null = await response.json().catch(() => null);
+  if (refused?.error?.code !== undefined) throw new Refusal(refused);
+  throw new Refusal(response.status === 401 || response.status === 403 ? { login: "application" } : {});
+}
+
+async function* linesOf({ body }: Response): AsyncGenerator<string, void> {
+  const reader = body?.pipeThrough(new TextDecoderStream()).getReader();
+  let rest = "";
+  for (let part = await reader?.read(); part?.value !== undefined; part = await reader?.read()) {
+    const lines = (rest + part.value).split("\n");
+    rest = lines.pop() ?? "";
+    yield* lines;
+  }
+}

@@ -1,0 +1,103 @@
+/** Hooks that keep the page up to date. */
+
+import { createContext, type RefObject } from "preact";
+import { useContext, useEffect, useLayoutEffect, useReducer, useRef, useState } from "preact/hooks";
+import { assert } from "../src/core/assert.ts";
+import type { Pulse, Session } from "../src/ui/browser-protocol.ts";
+import { connection, type Refusal, refusalOf } from "./connection.ts";
+import type { Times } from "./words.ts";
+
+/** What all parts of the page know. It is made anew with each pulse. */
+export interface Viewing {
+  readonly session: Session;
+  readonly pulse: Pulse;
+  readonly times: Times;
+  readonly isLost: boolean;
+}
+
+/** `App` provides it. */
+export const ViewingContext = createContext<Viewing | undefined>(undefined);
+
+/** The present `Viewing`. */
+export function useViewing(): Viewing {
+  const viewing = useContext(ViewingContext);
+  assert(viewing !== undefined, "screens are inside of App");
+  return viewing;
+}
+
+/** The latest answer, and the latest error if none has come since. */
+export interface Live<Value> {
+  readonly value?: Value | undefined;
+  /** The key to which `value` belongs. It is an earlier one while the first answer for a key is missing. */
+  readonly key?: string | undefined;
+  readonly error?: { readonly key: string; readonly refusal: Refusal } | undefined;
+}
+
+/** Some answers change with the time alone. */
+const answerMsMax = 5_000;
+/** After an answer the page waits this many times as long as it took, so that open dashboards cannot keep a runtime busy. */
+const restFactor = 4;
+
+/** Calls `load` when `key` changes, and again at a pulse if something has changed. Without a key it loads nothing. */
+export function useLive<Value>(key: string | undefined, load: () => Promise<Value>): Live<Value> {
+  const [live, setLive] = useState<Live<Value>>({});
+  const latestLoad = useRef(load);
+  latestLoad.current = load;
+  useEffect(() => {
+    if (key === undefined) return undefined;
+    let isWanted = true;
+    let restsUntilMs = 0;
+    let loaded = { atMs: 0, revision: Number.NaN };
+    const renew = async (): Promise<void> => {
+      const atMs = Date.now();
+      loaded = { atMs, revision: connection.pulse?.revision ?? Number.NaN };
+      restsUntilMs = Number.POSITIVE_INFINITY;
+      try {
+        const value = await latestLoad.current();
+        if (isWanted) setLive({ value, key });
+      } catch (error) {
+        if (error !== refusalOf(error)) reportError(error);
+        if (isWanted) setLive((before) => ({ ...before, error: { key, refusal: refusalOf(error) } }));
+      }
+      restsUntilMs = Date.now() + Math.min(restFactor * (Date.now() - atMs), 30_000);
+    };
+    const onPulse = (): void => {
+      const isOld = connection.pulse?.revision !== loaded.revision || Date.now() - loaded.atMs > answerMsMax;
+      if (isOld && connection.loss === undefined && Date.now() >= restsUntilMs) void renew();
+    };
+    void renew();
+    connection.addEventListener("change", onPulse);
+    return () => {
+      isWanted = false;
+      connection.removeEventListener("change", onPulse);
+    };
+  }, [key]);
+  return live;
+}
+
+/** Calls `listener` at each event `name` of `target`. */
+export function useEvent<Sent extends Event>(target: EventTarget, name: string, listener: (event: Sent) => void): void {
+  const latest = useRef(listener);
+  latest.current = listener;
+  useLayoutEffect(() => {
+    const call = (event: Event): void => latest.current(event as Sent);
+    target.addEventListener(name, call);
+    return () => target.removeEventListener(name, call);
+  }, [target, name]);
+}
+
+/** A function that draws the component again. */
+export function useRedraw(): () => void {
+  const [, dispatch] = useReducer((count: number, _: undefined) => count + 1, 0);
+  return () => dispatch(undefined);
+}
+
+/** A reference for an element, and the width of that element in pixels; 0 until it is known. */
+export function useWidth(): readonly [RefObject<HTMLDivElement | null>, number] {
+  const element = useRef<HTMLDivElement>(null);
+  const [width, setWidth] = useState(0);
+  const measure = (): void => setWidth(element.current?.clientWidth ?? 0);
+  useLayoutEffect(measure, []);
+  useEvent(window, "resize", measure);
+  return [element, width];
+}

@@ -1,0 +1,208 @@
+/** The cron workbench: an expression in words, its errors where they are, its next runs, and what clock changes do to it. */
+
+import type { VNode } from "preact";
+import { type CronSpec, dstPolicies } from "../../src/core/definition.ts";
+import { isKronError } from "../../src/core/errors.ts";
+import { effectWords } from "../../src/core/time/clock-changes.ts";
+import type { Cron } from "../../src/core/time/cron.ts";
+import { refuseOpenWeek } from "../../src/core/time/cron-parse.ts";
+import { useViewing } from "../live.ts";
+import { Code, Facts, refusalWords, Section, type Shown, Time, Title, useQueryText } from "../parts.tsx";
+import { href, type Route, replaceQuery } from "../route.ts";
+import { changesOf, changeWords, cronOf, knownZone, scheduleWords } from "../schedule-words.ts";
+import { cityOf, dayMs, minuteMs, Times, zones } from "../words.ts";
+
+const firstExpression = "30 2 * * *";
+const examples = ["*/15 * * * *", "0 9 * * MON-FRI", "0 0 L * *", "0 8 * * MON#1", "H 3 * * *"];
+
+/** `#/cron?cron=0 2 * * *&in=Europe/Rome&dst=skip`. It asks the server nothing. */
+export async function cronScreen({ query }: Route, zoneName: string): Promise<Shown> {
+  const timezone = knownZone(query.get("in"))?.name ?? zoneName;
+  const dst = dstPolicies.find((name) => name === query.get("dst")) ?? "vixie";
+  return { title: "Cron", content: <Workbench timezone={timezone} dst={dst} /> };
+}
+
+function Workbench({ timezone, dst }: Pick<CronSpec, "timezone" | "dst">): VNode {
+  const { times } = useViewing();
+  const [expression, type] = useQueryText("cron", firstExpression);
+  const schedule: CronSpec = { kind: "cron", expression, timezone, dst, dayMatch: "or" };
+  const tried = tryCron(schedule, "");
+  const local = new Times(zones.get(timezone), times.nowMs);
+  const changes = tried.cron === undefined ? [] : changesOf(schedule, "", times.nowMs, times.nowMs + 731 * dayMs);
+  const options = `cron: ${JSON.stringify(expression.trim())},\n  timezone: ${JSON.stringify(timezone)},${dst === "vixie" ? "" : `\n  dst: "${dst}",`}`;
+  return (
+    <>
+      <Title name="Cron" says="Type an expression, and see when it runs. Nothing here changes a timer." />
+      <div class="columns">
+        <div>
+          <div class="try large">
+            <CronField expression={expression} type={type} isWrong={tried.cron === undefined} />
+            <select
+              aria-label="Zone of the expression"
+              value={timezone}
+              onChange={({ currentTarget }) => replaceQuery({ in: currentTarget.value })}
+            >
+              {[...new Set([timezone, "UTC", ...Intl.supportedValuesOf("timeZone")])].map((name) => (
+                <option key={name}>{name}</option>
+              ))}
+            </select>
+          </div>
+          <div class="verdict below" role="status">
+            {tried.cron === undefined ? tried.problem : <h2>{scheduleWords(schedule, "")}</h2>}
+          </div>
+          {tried.cron?.isReboot === false && (
+            <>
+              <Section name="Next runs" note={`in ${cityOf(timezone)}`}>
+                <NextRuns dueMs={nextOf(tried.cron, times.nowMs, 10)} schedule={schedule} id="" times={local} />
+              </Section>
+              <Section name="Clock changes in the next two years">
+                {changes.length === 0 && <p class="soft">No clock change touches its due times.</p>}
+                <ol class="lines next">
+                  {changes.map((change) => (
+                    <li key={change.atMs}>
+                      <span class="nowrap day long">{local.date(change.atMs)}</span>
+                      <span class="rest soft">
+                        Clocks {changeWords(change)}. {effectWords(change).replace(/(\d\d:\d\d):00/g, "$1")}.
+                      </span>
+                    </li>
+                  ))}
+                </ol>
+              </Section>
+            </>
+          )}
+        </div>
+        <div>
+          <Section name="The five fields">
+            <Facts
+              facts={[
+                ["Minute", "0 to 59"],
+                ["Hour", "0 to 23"],
+                ["Day", "1 to 31; L is the last"],
+                ["Month", "1 to 12, or JAN to DEC"],
+                ["Weekday", "0 to 7, or SUN to SAT"],
+              ]}
+            />
+            <p class="soft below">
+              <code>*</code> is each, <code>1,15</code> a list, <code>9-17</code> a range, <code>*/5</code> every fifth.{" "}
+              <code>H</code> is another value for each timer. A sixth field in front is the second.
+            </p>
+          </Section>
+          <Section name="Examples">
+            <div class="actions">
+              {examples.map((cron) => (
+                <a key={cron} class="button" href={href("cron", { cron, in: timezone })}>
+                  <code>{cron}</code>
+                </a>
+              ))}
+            </div>
+          </Section>
+          {tried.cron !== undefined && (
+            <Section name="In your code">
+              <Code wraps>{`await kron.schedule("id", {\n  ${options}\n}, callback);`}</Code>
+            </Section>
+          )}
+        </div>
+      </div>
+    </>
+  );
+}
+
+/** The field for an expression. */
+export function CronField({
+  expression,
+  type,
+  isWrong,
+}: {
+  readonly expression: string;
+  readonly type: (text: string) => void;
+  readonly isWrong: boolean;
+}): VNode {
+  return (
+    <input
+      class="mono"
+      aria-label="Cron expression"
+      aria-invalid={isWrong}
+      spellcheck={false}
+      autocapitalize="off"
+      autocomplete="off"
+      maxLength={1_000}
+      value={expression}
+      onInput={({ currentTarget }) => type(currentTarget.value)}
+    />
+  );
+}
+
+/** The schedule, or what is wrong with it. The wrong part is underlined. */
+export function tryCron(schedule: CronSpec, id: string): { readonly cron?: Cron; readonly problem?: VNode } {
+  const { expression } = schedule;
+  try {
+    refuseOpenWeek(expression);
+    return { cron: cronOf(schedule, id) };
+  } catch (error) {
+    if (!isKronError(error)) throw error;
+    const from = Number(error.details?.offset ?? 0);
+    const to = from + Number(error.details?.length ?? 0);
+    const problem = (
+      <p>
+        <code class="spaces">
+          {expression.slice(0, from)}
+          <mark class="wrong">{expression.slice(from, to)}</mark>
+          {expression.slice(to)}
+        </code>
+        <span class="bad block">
+          {refusalWords({ message: error.message.replace(/ in cron expression .*/, ""), hint: error.hint })}
+        </span>
+      </p>
+    );
+    return { problem };
+  }
+}
+
+/** The next `count` due times. */
+export function nextOf(cron: Cron, afterMs: number, count: number): number[] {
+  const dueMs: number[] = [];
+  for (let atMs = cron.next(afterMs); atMs !== undefined && dueMs.length < count; atMs = cron.next(atMs))
+    dueMs.push(atMs);
+  return dueMs;
+}
+
+const notes = {
+  "run once": "this time comes twice; it runs the first time",
+  "run twice": "this time comes twice; it runs both times",
+  "made up": "clocks skip its time; it runs right after",
+} as const;
+
+/** Due times, with a note where a clock change touches one. */
+export function NextRuns(props: {
+  readonly dueMs: readonly number[];
+  readonly schedule: Parameters<typeof changesOf>[0];
+  readonly id: string;
+  readonly times: Times;
+}): VNode {
+  const { dueMs, schedule, id, times } = props;
+  const [firstMs, lastMs = 0] = [dueMs[0], dueMs.at(-1)];
+  if (firstMs === undefined) return <p class="soft">It is not due again.</p>;
+  const changes = changesOf(schedule, id, firstMs - dayMs, Math.min(lastMs, firstMs + 3_660 * dayMs) + dayMs);
+  const hasSeconds = dueMs.some((atMs) => atMs % minuteMs >= 1_000);
+  const noteOf = (dueAtMs: number): string | undefined => {
+    const { effect } =
+      changes.find(({ kind, atMs, offsetBeforeMs, offsetAfterMs }) => {
+        const lengthMs = offsetBeforeMs - offsetAfterMs;
+        return kind === "gap" ? dueAtMs === atMs : dueAtMs >= atMs - lengthMs && dueAtMs < atMs + lengthMs;
+      }) ?? {};
+    return effect === undefined || effect === "left out" ? undefined : notes[effect];
+  };
+  const isLong = dueMs.some((atMs) => times.date(atMs).length > 10);
+  return (
+    <ol class="lines next">
+      {dueMs.map((atMs) => (
+        <li key={atMs}>
+          <span class={isLong ? "day long" : "day"}>{times.date(atMs)}</span>
+          <Time atMs={atMs}>{times.clock(atMs, hasSeconds)}</Time>
+          {noteOf(atMs) && <span class="rest soft">{noteOf(atMs)}</span>}
+          <span class="end faint">{times.away(atMs)}</span>
+        </li>
+      ))}
+    </ol>
+  );
+}

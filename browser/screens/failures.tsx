@@ -1,0 +1,155 @@
+/** Failures: the runs that failed for good in the last 24 hours, one row for each error. */
+
+import { Fragment, type VNode } from "preact";
+import { useState } from "preact/hooks";
+import type { FailureGroup, FailureList } from "../../src/api/insight/answers.ts";
+import { groupedNumber } from "../../src/core/figures.ts";
+import { afterStartWords, namesOf } from "../causes.ts";
+import { Asks, Question } from "../changes.tsx";
+import { ask, newRequestId } from "../connection.ts";
+import { mutedKeys, setMuted } from "../kept.ts";
+import { useViewing } from "../live.ts";
+import { type Shown, Sign, Steady, Title } from "../parts.tsx";
+import { runHref, searchHref, searchWord, subjectWord } from "../route.ts";
+import { FailureCounts } from "../small-charts.tsx";
+import { counted, sentences, type Times } from "../words.ts";
+
+/** `#/failures`. */
+export async function failuresScreen(): Promise<Shown> {
+  return { title: "Failures", content: <Failures list={await ask("failure.list", {})} /> };
+}
+
+function Failures({ list: { count, groupCount, groups, isWhole } }: { readonly list: FailureList }): VNode {
+  const muted = mutedKeys();
+  const urgent = groups.filter(({ needsSomebody, key }) => needsSomebody && !muted.includes(key));
+  const needs =
+    groupCount === 1 ? "It needs somebody." : `${counted(urgent.length, "of them needs", "of them need")} somebody.`;
+  const says = sentences(
+    count === 0
+      ? "No run failed in the last 24 hours."
+      : `${counted(count, "run")} failed in the last 24 hours, for ${counted(groupCount, "reason")}.`,
+    count > 0 && (urgent.length === 0 ? "Nothing needs anybody." : needs),
+    !isWhole && "Kron still counts older runs.",
+  );
+  return (
+    <>
+      <Title name="Failures" says={says} />
+      <Steady rows={[...urgent, ...groups.filter((group) => !urgent.includes(group))]} keyOf={({ key }) => key}>
+        {(shown) =>
+          shown.length > 0 && (
+            <>
+              <p class="above-failures medium" aria-hidden="true">
+                Last 24 hours
+              </p>
+              <ul class="items failures">
+                {shown.map((group) => (
+                  <Group key={group.key} group={group} isMuted={muted.includes(group.key)} />
+                ))}
+              </ul>
+            </>
+          )
+        }
+      </Steady>
+      <p class="faint below">
+        {groupCount > groups.length &&
+          `${counted(groupCount - groups.length, "smaller group is", "smaller groups are")} left out. `}
+        A run counts here when its last attempt has failed. <a href={searchHref("is:failed")}>Search all failed runs</a>
+      </p>
+    </>
+  );
+}
+
+function Group({ group, isMuted }: { readonly group: FailureGroup; readonly isMuted: boolean }): VNode {
+  const { times } = useViewing();
+  const [result, setResult] = useState("");
+  const { key, parts, errorName, count, counts, subjects, subjectCount, openIds, openCount } = group;
+  const isCalm = isMuted || !group.needsSomebody;
+  const latest = subjects
+    .toSorted((one, other) => other.last.atMs - one.last.atMs)
+    .find((one) => one.openCount > 0 || openCount === 0)?.last;
+  const again = `Run ${groupedNumber(openIds.length)} again`;
+  const retry = async (requestId: string): Promise<void> => {
+    const { changedCount, timers } = await ask("selection.change", { action: "retry", ids: [...openIds], requestId });
+    const reason = timers.find(({ changed }) => !changed)?.reason;
+    const left =
+      changedCount < openIds.length &&
+      `${groupedNumber(openIds.length - changedCount)} could not be started${reason ? `: ${reason}` : ""}.`;
+    setResult(sentences(`You started ${counted(changedCount, "run")} ${times.at(times.nowMs)}.`, left));
+  };
+  const [requestId] = useState(newRequestId);
+  return (
+    <li class={isCalm ? "calm" : undefined}>
+      <Sign name={isCalm ? "none" : "failed"} />
+      <div>
+        <h2 class="clamped" dir="auto">
+          <a href={latest ? runHref(latest.timerId, latest.runId) : groupHref(group)}>
+            {parts.join("") === ""
+              ? errorName
+              : parts.map((part, index) => (
+                  <Fragment key={part + String(index)}>{index % 2 === 0 ? part : <mark>{part}</mark>}</Fragment>
+                ))}
+          </a>
+        </h2>
+        <p class="says">
+          {counted(count, subjects.every(({ kind }) => kind === "task") ? "job" : "run")} of{" "}
+          <a href={groupHref(group)}>{namesOf(subjects, subjectCount)}</a>.{" "}
+          {sentences(causeWords(group, times), isMuted && "Muted in this browser.")}{" "}
+          <span class="live" role="status">
+            {result}
+          </span>
+        </p>
+      </div>
+      <FailureCounts counts={counts} isCalm={isCalm} />
+      <div class="actions">
+        {openIds.length > 0 && (
+          <Asks
+            look={isCalm ? "bare" : undefined}
+            question={(close) => (
+              <Question
+                title={`${again}?`}
+                says={sentences(
+                  `Each gets a new run with the payload that failed: ${namesOf(openIds.map((id) => ({ kind: "timer", id })))}.`,
+                  openCount > openIds.length &&
+                    `The other ${groupedNumber(openCount - openIds.length)} can follow afterwards.`,
+                )}
+                yes={again}
+                close={close}
+                change={() => retry(`${requestId}-${group.lastAtMs}-${openCount}`)}
+              />
+            )}
+          >
+            {again}…
+          </Asks>
+        )}
+        <button type="button" class="bare" onClick={() => setMuted(key, !isMuted)}>
+          {isMuted ? "Unmute" : "Mute"}
+        </button>
+      </div>
+    </li>
+  );
+}
+
+/** The search for the runs of a group: by the longest part of the message that they share. */
+export function groupHref({ parts, subjects, subjectCount, firstAtMs }: FailureGroup): string {
+  const shared = parts.filter((_, index) => index % 2 === 0).flatMap((part) => part.split(/["\n]/));
+  const [longest = ""] = shared.map((part) => part.trim().slice(0, 80)).sort((one, other) => other.length - one.length);
+  const [only] = subjectCount === 1 ? subjects : [];
+  const since = `since:${new Date(firstAtMs).toISOString().slice(0, 19)}Z`;
+  return searchHref("is:failed", only ? subjectWord(only) : "", longest && searchWord("error", longest), since);
+}
+
+function causeWords(group: FailureGroup, times: Times): string {
+  const { subjects, isUsual, openCount, lastAtMs } = group;
+  if (isUsual) return "As on other days.";
+  const open = subjects.filter((one) => one.openCount > 0);
+  const over = subjects.filter(({ openCount, succeedsSinceMs }) => openCount === 0 && succeedsSinceMs !== undefined);
+  const verb = (count: number): string => (count === 1 ? "has" : "have");
+  return sentences(
+    afterStartWords(group, times),
+    `${group.count === 1 ? "It" : "The last"} failed ${times.at(lastAtMs)}.`,
+    openCount === 0 && "Nothing is left to run again.",
+    openCount > 0 &&
+      over.length > 0 &&
+      `${namesOf(over)} ${verb(over.length)} succeeded since; ${namesOf(open)} ${verb(open.length)} not.`,
+  );
+}

@@ -1,0 +1,145 @@
+/** Processes and nodes: who is there, what each does, and who has gone silent. */
+
+import type { VNode } from "preact";
+import type { ProcessList, ProcessRow } from "../../src/api/insight/answers.ts";
+import type { ClusterView } from "../../src/cluster/cluster-control.ts";
+import { groupedNumber } from "../../src/core/figures.ts";
+import { processState } from "../causes.ts";
+import { ask } from "../connection.ts";
+import { useViewing } from "../live.ts";
+import { Section, type Shown, Sign, Steady, Time, Title } from "../parts.tsx";
+import { capital, counted, duration, sentences, startWords } from "../words.ts";
+
+/** `#/processes`. */
+export async function processesScreen(): Promise<Shown> {
+  return { title: "Processes", content: <Processes list={await ask("process.list", {})} /> };
+}
+
+const kinds = { runtime: "runtime", application: "application", host: "host of modules", worker: "worker" } as const;
+
+function Processes({ list: { processes, processCount, cluster, starts } }: { readonly list: ProcessList }): VNode {
+  const { times } = useViewing();
+  const silentCount = processes.filter(({ state }) => state === "silent").length;
+  const says = sentences(
+    processCount === 0 ? "No process is there." : `${counted(processCount, "process is", "processes are")} known.`,
+    processCount > 0 && (silentCount === 0 ? "None is silent." : `${counted(silentCount, "is", "are")} silent.`),
+    cluster !== null &&
+      `The cluster has ${counted(cluster.nodes.length, "node")}, and ${cluster.leaderId === null ? "none leads" : `node ${cluster.leaderId} leads`}.`,
+    processCount > processes.length && `The table has the first ${processes.length}.`,
+  );
+  return (
+    <>
+      <Title name="Processes" says={says} />
+      <Steady rows={processes} keyOf={keyOf}>
+        {(shown) =>
+          shown.length > 0 && (
+            <table class="fixed" aria-label="Processes">
+              <thead>
+                <tr>
+                  <th>Process</th>
+                  <th class="medium">Kind</th>
+                  <th>State</th>
+                  <th class="medium">Tasks</th>
+                  <th class="wide">Started</th>
+                  <th class="right slim">Running</th>
+                </tr>
+              </thead>
+              <tbody>
+                {shown.map((process) => (
+                  <tr key={keyOf(process)}>
+                    <td>
+                      <div class="named">
+                        <Sign name={process.state === "silent" ? "waits" : "none"} />
+                        <b class="cut" title={process.name}>
+                          {process.name}
+                        </b>
+                      </div>
+                    </td>
+                    <td class="medium soft">
+                      {kinds[process.kind]}
+                      {process.pid !== undefined && !process.name.includes(String(process.pid)) && (
+                        <span class="faint">, pid {process.pid}</span>
+                      )}
+                    </td>
+                    <td class={process.state === "silent" ? "warn" : "soft"}>{processState(process, times)}</td>
+                    <td class="medium soft cut" title={process.tasks.join(", ")}>
+                      {process.tasks.join(", ")}
+                    </td>
+                    <td class="wide soft">
+                      {process.startedAtMs !== undefined && <Time atMs={process.startedAtMs} />}
+                    </td>
+                    <td class="right">{groupedNumber(process.runningCount)}</td>
+                  </tr>
+                ))}
+              </tbody>
+            </table>
+          )
+        }
+      </Steady>
+      {cluster !== null && <Nodes cluster={cluster} />}
+      {starts.length > 0 && (
+        <Section name="Latest starts">
+          <ol class="lines">
+            {starts.slice(0, 10).map((start) => (
+              <li key={`${start.atMs} ${start.name}`}>
+                <Sign name="started" />
+                <span class="rest">
+                  {start.kind === "runtime" || start.name ? startWords(start) : capital(startWords(start))}{" "}
+                  {times.at(start.atMs)}
+                </span>
+                <span class="end faint">{times.away(start.atMs)}</span>
+              </li>
+            ))}
+          </ol>
+        </Section>
+      )}
+    </>
+  );
+}
+
+function Nodes({ cluster }: { readonly cluster: ClusterView }): VNode {
+  return (
+    <Section name="Nodes" note={`node ${cluster.nodeId} answers`}>
+      <table class="fixed" aria-label="Nodes">
+        <thead>
+          <tr>
+            <th>Node</th>
+            <th>Role</th>
+            <th>State</th>
+            <th class="medium">Address</th>
+            <th class="wide">Its clock</th>
+            <th class="right slim medium">Behind by</th>
+          </tr>
+        </thead>
+        <tbody>
+          {cluster.nodes.map(({ id, role, isUp, health, address, lag, clockOffsetMs }) => {
+            const state = isUp ? (health === "ok" || health === null ? "ready" : health) : "not connected";
+            return (
+              <tr key={id}>
+                <td>
+                  <div class="named">
+                    <Sign name={state === "ready" ? "none" : "waits"} />
+                    <b>Node {id}</b>
+                  </div>
+                </td>
+                <td class="soft">{role}</td>
+                <td class={state === "ready" ? "soft" : "warn"}>{state}</td>
+                <td class="medium soft cut">{address}</td>
+                <td class="wide soft">
+                  {clockOffsetMs !== null &&
+                    Math.abs(clockOffsetMs) >= 1 &&
+                    `${duration(Math.abs(clockOffsetMs))} ${clockOffsetMs > 0 ? "ahead" : "behind"}`}
+                </td>
+                <td class="right medium">{lag !== null && groupedNumber(lag)}</td>
+              </tr>
+            );
+          })}
+        </tbody>
+      </table>
+    </Section>
+  );
+}
+
+function keyOf({ kind, name, pid }: ProcessRow): string {
+  return `${kind} ${name} ${pid}`;
+}

@@ -1,0 +1,477 @@
+/** One run: its attempts, its error, what else happened around it, and how to run it again. */
+
+import type { VNode } from "preact";
+import { useState } from "preact/hooks";
+import type { RunExplained } from "../../src/api/insight/answers.ts";
+import { waitReasons } from "../../src/core/run-notes.ts";
+import type { AttemptView, ErrorInfo, HistoryEntry, RunView } from "../../src/core/views.ts";
+
+import { afterStartWords, othersOf } from "../causes.ts";
+import { Asks, ChangeButton, type Closing, Question, Result, type Started, useStarted } from "../changes.tsx";
+import { ask, newRequestId } from "../connection.ts";
+import { useViewing } from "../live.ts";
+import {
+  Code,
+  Crumbs,
+  Facts,
+  jsonText,
+  Section,
+  ShellCommand,
+  type Shown,
+  Sign,
+  type SignName,
+  Title,
+} from "../parts.tsx";
+import { href, type Route, readRoute, replaceQuery, runHref, subjectHref, timerHref } from "../route.ts";
+import { type Attempt, Attempts } from "../small-charts.tsx";
+import {
+  capital,
+  counted,
+  duration,
+  isolated,
+  outcomeWords,
+  sentence,
+  sentences,
+  someOf,
+  subjectName,
+  type Times,
+} from "../words.ts";
+import { groupHref } from "./failures.tsx";
+
+/** `#/run/report?run=…`. Without a run it shows the latest. */
+export async function runScreen({ id, query }: Route): Promise<Shown> {
+  const runId = query.get("run");
+  const explained = await ask("run.explain", { id, ...(runId && { runId }) });
+  return { title: `Run of ${id}`, content: <Run explained={explained} /> };
+}
+
+function Run({ explained }: { readonly explained: RunExplained }): VNode | null {
+  const { times, session } = useViewing();
+  const { timerId: id, entry, run, timer, subject, payload, output } = explained;
+  const started = useStarted(id);
+  const view = entry ?? run;
+  if (view === undefined) return null;
+  const attempts = attemptsOf(view, times.nowMs);
+  const happenings = happeningsOf(explained, times);
+  const tenant = session.tenant ?? readRoute().query.get("tenant");
+  const shell = ["kron", ...commandOf(explained), ...(tenant ? ["--tenant", tenant] : [])];
+  const { log = [], droppedLineCount = 0 } = view;
+  return (
+    <>
+      <Crumbs
+        steps={[
+          subject.kind === "task" ? [`Task ${subjectName(subject)}`, subjectHref(subject)] : ["Timers", href("timers")],
+          timer === undefined ? [isolated(id)] : [isolated(id), timerHref(id)],
+          [`${times.date(view.dueAtMs)}, ${times.clock(view.dueAtMs)}`],
+        ]}
+      />
+      <Title
+        name={headline(explained, times)}
+        says={<Result words={started.words}>{summary(explained, times)}</Result>}
+      >
+        <div class="actions">
+          <Actions explained={explained} started={started} />
+        </div>
+      </Title>
+      <div class="columns">
+        <div>
+          {attempts.length > 0 && <Attempts attempts={attempts} />}
+          <Errors failures={view.failures} isOver={entry?.outcome === "SUCCEEDED"} />
+          {happenings.length > 0 && (
+            <Section name="What else happened">
+              <ul class="lines">
+                {happenings.map(({ sign, text, link }) => (
+                  <li key={text}>
+                    <Sign name={sign} />
+                    <span class="rest">{text}</span>
+                    {link && (
+                      <a class="link nowrap" href={link[1]}>
+                        {link[0]}
+                      </a>
+                    )}
+                  </li>
+                ))}
+              </ul>
+            </Section>
+          )}
+          {log.length > 0 && (
+            <Section
+              name="Log"
+              note={droppedLineCount > 0 && `without ${counted(droppedLineCount, "line")} after the first 10`}
+            >
+              <Code wraps>
+                {log.map(({ atMs, level, message, fields }, index) => (
+                  <span key={String(index)} class="block">
+                    <span class="faint">{times.clock(atMs, true)}</span>
+                    {`  ${level === "info" ? "" : `${level}: `}${message}`}
+                    {fields && <span class="soft"> {JSON.stringify(fields)}</span>}
+                  </span>
+                ))}
+              </Code>
+            </Section>
+          )}
+          {output.length > 0 && (
+            <Section name="Output" note={output.length >= 200 && "the last 200 lines"}>
+              <Code wraps>{output.join("\n")}</Code>
+            </Section>
+          )}
+          {entry?.result !== undefined && (
+            <Section name="Result">
+              <Code wraps>{jsonText(entry.result)}</Code>
+            </Section>
+          )}
+        </div>
+        <div>
+          <Section name="This run">
+            <Facts facts={factsOf(view, attempts, subject.kind === "task", times)} />
+          </Section>
+          {payload !== undefined && payload !== null && (
+            <Section name="Payload">
+              <Code wraps>{jsonText(payload)}</Code>
+            </Section>
+          )}
+          {timer?.state !== "cancelled" && <ShellCommand words={shell} />}
+        </div>
+      </div>
+    </>
+  );
+}
+
+function Actions({
+  explained,
+  started,
+}: {
+  readonly explained: RunExplained;
+  readonly started: Started;
+}): VNode | null {
+  const { timerId: id, run, timer, payload } = explained;
+  const requestId = newRequestId();
+  if (run !== undefined) {
+    const { runId, state } = run;
+    const says =
+      state === "running" ? "Its attempt is asked to stop, and it is not tried again." : "It is not tried again.";
+    const cancel = (close: () => void): VNode => (
+      <Question
+        title="Cancel this run?"
+        says={says}
+        yes="Cancel the run"
+        close={close}
+        change={() => ask("run.cancel", { runId })}
+      />
+    );
+    return (
+      <>
+        <Asks question={cancel}>Cancel…</Asks>
+        {state === "retrying" && (
+          <ChangeButton look="main" onClick={() => started.start(() => ask("run.retry", { runId, requestId }))}>
+            Try now
+          </ChangeButton>
+        )}
+      </>
+    );
+  }
+  if (timer?.state === "cancelled") return null;
+  // The server lets no viewer give a payload to a command, a module or a request.
+  const takesPayload = [timer?.options.command, timer?.options.module, timer?.options.http].every(
+    (target) => target === undefined,
+  );
+  const again = (): void => {
+    keepRunInAddress(explained);
+    started.start(() =>
+      isRetried(explained)
+        ? ask("timer.retry", { id, requestId })
+        : ask("timer.trigger", { id, requestId, ...(hasOwnPayload(explained) && { payload }) }),
+    );
+  };
+  return (
+    <>
+      {takesPayload && (
+        <Asks
+          isBusy={started.isBusy}
+          question={(close) => <ChangesQuestion explained={explained} started={started} close={close} />}
+        >
+          Run with changes…
+        </Asks>
+      )}
+      <ChangeButton look="main" isBusy={started.isBusy} onClick={again}>
+        {started.isBusy ? "Running…" : "Run again"}
+      </ChangeButton>
+    </>
+  );
+}
+
+/** An address without a run would show the new one. */
+function keepRunInAddress({ entry }: RunExplained): void {
+  if (!readRoute().query.has("run")) replaceQuery({ run: entry?.runId });
+}
+
+/** A retry takes the payload on the server, where it has all its types. It works only for the latest run. */
+function isRetried({ entry, latest, timer }: RunExplained): boolean {
+  const isBusy = timer?.state === "running" || timer?.state === "retrying" || timer?.state === "waiting";
+  return entry?.outcome === "DEAD" && latest === undefined && !isBusy;
+}
+
+function hasOwnPayload({ payload, timer }: RunExplained): boolean {
+  return payload !== undefined && jsonText(payload) !== jsonText(timer?.payload);
+}
+
+function commandOf(explained: RunExplained): readonly string[] {
+  const { timerId, run, payload } = explained;
+  if (run !== undefined) return ["run", run.state === "retrying" ? "retry" : "cancel", run.runId];
+  if (isRetried(explained)) return ["timer", "retry", timerId];
+  return ["timer", "trigger", timerId, ...(hasOwnPayload(explained) ? ["--payload", JSON.stringify(payload)] : [])];
+}
+
+function ChangesQuestion({
+  explained,
+  started,
+  close,
+}: Closing & { readonly explained: RunExplained; readonly started: Started }): VNode {
+  const [text, setText] = useState(jsonText(explained.payload ?? {}));
+  const change = async (): Promise<void> => {
+    const payload: unknown = JSON.parse(text);
+    keepRunInAddress(explained);
+    started.follow((await ask("timer.trigger", { id: explained.timerId, payload, requestId: newRequestId() })).runId);
+  };
+  return (
+    <Question
+      title="Run again with changes"
+      says="They apply to this one run. The timer stays as it is."
+      yes="Run"
+      close={close}
+      change={change}
+    >
+      <label class="field">
+        <span>Payload, as JSON</span>
+        <textarea
+          rows={8}
+          spellcheck={false}
+          value={text}
+          onInput={({ currentTarget }) => setText(currentTarget.value)}
+        />
+      </label>
+    </Question>
+  );
+}
+
+/** The last error with its stack, and the earlier ones if they differ. */
+function Errors({
+  failures,
+  isOver,
+}: {
+  readonly failures: readonly AttemptView[];
+  readonly isOver: boolean;
+}): VNode | null {
+  const last = failures.at(-1);
+  if (last === undefined) return null;
+  const { error, attempt } = last;
+  const others = failures.filter((other) => other.error.message !== error.message);
+  const where =
+    others.length === 0 && failures.length > 1
+      ? `the same in ${isOver ? "" : "all "}${failures.length} attempts`
+      : `in attempt ${attempt}`;
+  return (
+    <section aria-label="Error">
+      <div class={isOver ? "error past" : "error"}>
+        <strong dir="auto">{error.message || error.name}</strong>
+        <p class="soft">
+          {sentence(
+            error.name !== "Error" && error.name,
+            !error.message.includes(error.code ?? "") && error.code,
+          ).replace(/\.$/, ". ")}
+          {capital(where)}
+        </p>
+      </div>
+      <Stack error={error} />
+      {error.details !== undefined && (
+        <div class="below">
+          <Code wraps>{jsonText(error.details)}</Code>
+        </div>
+      )}
+      {others.length > 0 && (
+        <ul class="lines below" aria-label="Other errors">
+          {others.map((other) => (
+            <li key={other.attempt}>
+              <span class="faint nowrap">Attempt {other.attempt}</span>
+              <span class="rest clamped" dir="auto">
+                {other.error.message}
+              </span>
+            </li>
+          ))}
+        </ul>
+      )}
+    </section>
+  );
+}
+
+/** The lines of the application's own code come first. The others are behind a click. */
+function Stack({ error }: { readonly error: ErrorInfo }): VNode | null {
+  const [isWhole, setWhole] = useState(false);
+  const lines = (error.stack ?? "")
+    .split("\n")
+    .filter((line) => /^\s+at /.test(line))
+    .map((line) => line.trim().replace("file://", ""));
+  const own = lines.filter((line) => !/node_modules|\bnode:|<anonymous>\)$/.test(line));
+  if (lines.length === 0) return null;
+  const shown = isWhole || own.length === 0 ? lines : own;
+  return (
+    <div class="below">
+      <Code>
+        {shown.join("\n")}
+        {shown.length < lines.length && (
+          <button type="button" class="inline" onClick={() => setWhole(true)}>
+            {counted(lines.length - shown.length, "more line")} in Node.js and libraries
+          </button>
+        )}
+      </Code>
+    </div>
+  );
+}
+
+function headline({ timerId, entry, run }: RunExplained, times: Times): string {
+  const id = isolated(timerId);
+  if (entry === undefined)
+    return `${id} ${{ running: "is running", waiting: "waits", retrying: "waits for its next attempt" }[run?.state ?? "waiting"]}`;
+  const verb = entry.outcome === "SUCCEEDED" || entry.outcome === "DEAD" ? "" : "was ";
+  return `${id} ${verb}${outcomeWords[entry.outcome]} ${times.recently(entry.runId === undefined ? entry.dueAtMs : entry.finishedAtMs)}`;
+}
+
+function summary({ entry, run, timer, usualMs }: RunExplained, times: Times): string {
+  const { isManual, dueAtMs = 0 } = entry ?? run ?? {};
+  const due = `${isManual ? "Started by hand" : "Due"} ${times.at(dueAtMs)}`;
+  const usually = usualMs !== undefined && `It usually takes ${duration(usualMs)}.`;
+  if (run?.retryAtMs !== undefined)
+    return `${due}. Attempt ${run.attempt} of ${run.maxAttempts} failed, and the next is ${times.away(run.retryAtMs)}.`;
+  if (run?.state === "waiting")
+    return sentences(sentence(due), timer?.delayedBy && sentence(`It waits because ${timer.delayedBy}`));
+  if (entry === undefined)
+    return sentences(sentence(due, `running for ${duration(times.nowMs - (run?.startedAtMs ?? dueAtMs))}`), usually);
+  const { outcome, finishedAtMs, attempts, reason } = entry;
+  const next =
+    timer?.nextRunAtMs !== undefined && timer.state !== "paused" && `Next run: ${times.when(timer.nextRunAtMs)}.`;
+  if (outcome === "DEAD")
+    return sentences(sentence(due, `given up ${times.at(finishedAtMs)} after ${counted(attempts, "attempt")}`), next);
+  return sentences(
+    sentence(due, attempts > 1 && `ended after ${attempts} attempts`, reason),
+    outcome === "SUCCEEDED" && usually,
+    next,
+  );
+}
+
+function attemptsOf(view: HistoryEntry | RunView, nowMs: number): Attempt[] {
+  const all: Attempt[] = view.failures.map(({ attempt, outcome, endedAtMs, durationMs }) => ({
+    attempt,
+    outcome,
+    fromMs: endedAtMs - durationMs,
+    toMs: endedAtMs,
+  }));
+  if ("state" in view) {
+    if (view.state === "running")
+      all.push({ attempt: view.attempt, outcome: "RUNNING", fromMs: view.startedAtMs ?? nowMs, toMs: nowMs });
+  } else if (view.attempts > (all.at(-1)?.attempt ?? 0)) {
+    const { attempts: attempt, outcome, finishedAtMs: toMs, durationMs = 0 } = view;
+    all.push({ attempt, outcome: outcome === "SUCCEEDED" ? outcome : "CANCELLED", fromMs: toMs - durationMs, toMs });
+  }
+  return all;
+}
+
+function factsOf(
+  view: HistoryEntry | RunView,
+  attempts: readonly Attempt[],
+  isJob: boolean,
+  times: Times,
+): (readonly [string, VNode | string | false | undefined])[] {
+  const { isManual, startedBy, lateMs = 0, waitedFor, process, workerId, missedCount, runId, progress } = view;
+  const [first, last] = [attempts[0], attempts.at(-1)];
+  const wholeMs = (last?.toMs ?? 0) - (first?.fromMs ?? 0);
+  const waitMs = wholeMs - attempts.reduce((sum, { fromMs, toMs }) => sum + toMs - fromMs, 0);
+  const hasAll = attempts.length === last?.attempt;
+  return [
+    [
+      "Why",
+      isManual
+        ? `started by ${startedBy ? isolated(startedBy) : "hand"}`
+        : `${isJob ? "it is a job of a task" : "by its schedule"}${missedCount > 0 ? `, also for ${counted(missedCount, "earlier due time")}` : ""}`,
+    ],
+    ["Began", first && `${times.when(first.fromMs, true)}, ${lateMs >= 1 ? `${duration(lateMs)} late` : "at once"}`],
+    ["Waited for", waitedFor && waitReasons[waitedFor]],
+    [
+      "Took",
+      first && `${duration(wholeMs)}${hasAll && attempts.length > 1 ? `, of which ${duration(waitMs)} waiting` : ""}`,
+    ],
+    ["Progress", progressWords(progress)],
+    ["Process", process ? `${process.name}${process.host ? ` on ${process.host}` : ""}` : workerId],
+    ["Id", runId && <code>{runId}</code>],
+  ];
+}
+
+/** A worker in another language may report anything. */
+function progressWords(progress: unknown): string {
+  if (progress === undefined || progress === null) return "";
+  const { fraction, note } = progress as { readonly fraction?: unknown; readonly note?: unknown };
+  if (typeof fraction !== "number") return JSON.stringify(progress);
+  return `${Math.floor(fraction * 100)} %${typeof note === "string" && note !== "" ? `, ${isolated(note)}` : ""}`;
+}
+
+interface Happening {
+  readonly sign: SignName;
+  readonly text: string | undefined;
+  readonly link?: readonly [name: string, address: string];
+}
+
+function happeningsOf(
+  { timerId, group, subject, off, succeededBefore, latest, entry }: RunExplained,
+  times: Times,
+): Happening[] {
+  const all: Happening[] = [];
+  if (off !== undefined)
+    all.push({
+      sign: "waits",
+      text: `Kron was off when it was due, from ${off.isExact ? "" : "about "}${times.when(off.fromMs)} to ${times.when(off.toMs)}`,
+    });
+  if (group !== undefined) {
+    const link = [`All ${counted(group.count, "", "").trim()}`, groupHref(group)] as const;
+    const own = group.subjects.find(({ kind, id }) => kind === subject.kind && id === subject.id);
+    const between = ({ firstAtMs, last }: (typeof group.subjects)[number]): string =>
+      firstAtMs === last.atMs ? times.at(firstAtMs) : `from ${times.when(firstAtMs)} to ${times.when(last.atMs)}`;
+    all.push({ sign: "started", text: afterStartWords(group, times)?.slice(0, -1) });
+    if (own !== undefined && own.count > 1) {
+      const what = `${counted(own.count, subject.kind === "task" ? "job" : "run")} of ${subjectName(own)}`;
+      all.push({
+        sign: group.isUsual ? "scheduled" : "failed",
+        text: `${what} failed like this ${between(own)}${group.isUsual ? ", as on other days" : ""}`,
+        link,
+      });
+    }
+    for (const other of othersOf(group, subject).slice(0, 3)) {
+      all.push({
+        sign: "failed",
+        text: `${someOf(other, other.count)} failed with the same error ${between(other)}`,
+        link,
+      });
+      if (other.succeedsSinceMs !== undefined)
+        all.push({
+          sign: "succeeded",
+          text: `${subjectName(other)} succeeds again since ${times.when(other.succeedsSinceMs)}`,
+        });
+    }
+  }
+  if (succeededBefore > 0 && entry?.outcome === "DEAD") {
+    const runs = succeededBefore === 1 ? "run" : `${succeededBefore} runs`;
+    all.push({
+      sign: "succeeded",
+      text: `The ${runs} before this one succeeded`,
+      link: ["History", timerHref(timerId)],
+    });
+  }
+  if (latest !== undefined) {
+    const word = outcomeWords[latest.outcome];
+    const verb = word === "succeeded" || word === "failed" ? word : `was ${word}`;
+    all.push({
+      sign: word,
+      text: `Its latest run ${verb} ${times.at(latest.finishedAtMs)}`,
+      ...(latest.runId && { link: ["See it", runHref(timerId, latest.runId)] }),
+    });
+  }
+  return all.filter(({ text }) => text !== undefined);
+}

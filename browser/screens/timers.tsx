@@ -1,0 +1,210 @@
+/** Timers: a table, first those that failed, then those that run, then by their next due time. */
+
+import type { VNode } from "preact";
+import type { TableGroup, TableTimer, TimerTable } from "../../src/api/insight/answers.ts";
+import type { ListPosition } from "../../src/api/results.ts";
+import { groupedNumber } from "../../src/core/figures.ts";
+import { ask } from "../connection.ts";
+import { useViewing } from "../live.ts";
+import { Choice, Filter, type Shown, Sign, type SignName, Steady, Time, Title } from "../parts.tsx";
+import { changedHref, type Route, subjectHref, timerHref } from "../route.ts";
+import { scheduleWords } from "../schedule-words.ts";
+import { LastRuns } from "../small-charts.tsx";
+import { capital, counted, duration, sentence, sentences, subjectName } from "../words.ts";
+
+const shows = ["failed", "running", "paused"] as const;
+const pageRows = 100;
+
+/** `#/timers?show=failed&q=renew&after=…`. */
+export async function timersScreen({ query }: Route): Promise<Shown> {
+  const show = shows.find((name) => name === query.get("show"));
+  const match = query.get("q") ?? "";
+  const [, key, id = ""] = /^(-?[\d.e+]+),(.*)$/s.exec(query.get("after") ?? "") ?? [];
+  const after: ListPosition | undefined = key === undefined ? undefined : [Number(key), id];
+  const table = await ask("timer.table", {
+    limit: pageRows,
+    ...(show && { show }),
+    ...(match && { match }),
+    ...(after && { after }),
+  });
+  return {
+    title: "Timers",
+    isWide: true,
+    content: <Timers table={table} show={show ?? ""} match={match} page={after?.join() ?? ""} />,
+  };
+}
+
+function Timers({
+  table,
+  show,
+  match,
+  page,
+}: { readonly table: TimerTable } & Readonly<Record<"show" | "match" | "page", string>>): VNode {
+  const { counts, groups, rows, total, next } = table;
+  const says = sentences(
+    `${groupedNumber(counts.all)} in all.`,
+    sentence(
+      counts.failed > 0 && `${groupedNumber(counts.failed)} failed`,
+      counts.running > 0 && counted(counts.running, "is running", "are running"),
+      counts.paused > 0 && counted(counts.paused, "is paused", "are paused"),
+    ),
+    match !== "" && `${counted(total, "matches", "match")} the filter.`,
+  );
+  const urgentCount = rows.filter(({ isFailed, timer }) => isFailed || timer.state === "running").length;
+  const nextMs = (row: TableTimer | TableGroup): number =>
+    ("timer" in row
+      ? row.timer.state === "paused"
+        ? undefined
+        : (row.timer.nextRetryAtMs ?? row.timer.nextRunAtMs)
+      : row.nextAtMs) ?? Number.MAX_VALUE;
+  const all = [
+    ...rows.slice(0, urgentCount),
+    ...[...rows.slice(urgentCount), ...groups].sort((one, other) => nextMs(one) - nextMs(other)),
+  ];
+  return (
+    <>
+      <Title name="Timers" says={says}>
+        <div class="filters">
+          <Filter label="Filter by id" />
+          <Choice
+            label="Show"
+            name="show"
+            chosen={show}
+            choices={[["", "All"], ...shows.map((name) => [name, capital(name)] as const)]}
+          />
+        </div>
+      </Title>
+      <Steady key={`${show} ${match} ${page}`} rows={all} keyOf={keyOf}>
+        {(shown) =>
+          shown.length === 0 ? (
+            <p class="soft">
+              {show === "" && match === "" ? "There is no timer that has not ended." : "No timer matches."}
+            </p>
+          ) : (
+            <table class="timers">
+              <thead>
+                <tr>
+                  <th>Timer</th>
+                  <th class="medium">Schedule</th>
+                  <th class="right">Next</th>
+                  <th class="wide">
+                    <span class="spoken">From now</span>
+                  </th>
+                  <th class="wide">Usually takes</th>
+                  <th class="medium">Last 20 runs</th>
+                </tr>
+              </thead>
+              <tbody>
+                {shown.map((row) =>
+                  "timer" in row ? <TimerRow key={keyOf(row)} row={row} /> : <GroupRow key={keyOf(row)} group={row} />,
+                )}
+              </tbody>
+            </table>
+          )
+        }
+      </Steady>
+      {(next !== null || page !== "") && (
+        <div class="actions below">
+          {page !== "" && (
+            <a class="button" href={changedHref({ after: "" })}>
+              First page
+            </a>
+          )}
+          {next !== null && (
+            <a class="button" href={changedHref({ after: next.join() })}>
+              Next {pageRows} of {groupedNumber(total)}
+            </a>
+          )}
+        </div>
+      )}
+    </>
+  );
+}
+
+const stateSigns: Partial<Record<TableTimer["timer"]["state"], readonly [SignName, string]>> = {
+  running: ["running", "running"],
+  retrying: ["waits", "waits for a retry"],
+  waiting: ["waits", "waits"],
+  orphaned: ["waits", "waits for a process"],
+  paused: ["paused", "paused"],
+};
+
+function TimerRow({ row: { timer, schedule, isFailed, lastRuns, usualMs } }: { readonly row: TableTimer }): VNode {
+  const { times } = useViewing();
+  const [sign, state] =
+    isFailed && timer.state !== "running"
+      ? (["failed", "failed"] as const)
+      : (stateSigns[timer.state] ?? (["none", ""] as const));
+  const words = scheduleWords(schedule, timer.id, times.zone.name);
+  return (
+    <tr>
+      <td>
+        <div class="named">
+          <Sign name={sign} />
+          <a class="cut" href={timerHref(timer.id)} title={sentences(timer.id, state && `(${state})`)} dir="auto">
+            <b>{timer.id}</b>
+          </a>
+          <span class="spoken">{state}</span>
+        </div>
+      </td>
+      <td class="medium soft cut" title={words}>
+        {words}
+      </td>
+      <NextCells
+        atMs={timer.state === "paused" ? undefined : (timer.nextRetryAtMs ?? timer.nextRunAtMs)}
+        otherwise={timer.state === "dead" ? "never" : state}
+      />
+      <td class="wide soft">{usualMs !== undefined && duration(usualMs)}</td>
+      <td class="medium">
+        <LastRuns runs={lastRuns} isRunning={timer.runningCount > 0} />
+      </td>
+    </tr>
+  );
+}
+
+function GroupRow({ group }: { readonly group: TableGroup }): VNode {
+  const { times } = useViewing();
+  const { kind, counts, schedule, nextAtMs } = group;
+  // `H` has another value for each timer.
+  const isShared = schedule !== undefined && (schedule.kind !== "cron" || !/\bH\b/i.test(schedule.expression));
+  const words =
+    kind === "task"
+      ? "Jobs of this task"
+      : isShared
+        ? scheduleWords(schedule, "", times.zone.name)
+        : "Each has its own";
+  const states = (["failed", "running", "paused"] as const).map(
+    (name) => counts[name] > 0 && `${groupedNumber(counts[name])} ${name}`,
+  );
+  return (
+    <tr>
+      <td>
+        <div class="named">
+          <Sign name="none" />
+          <a class="cut" href={subjectHref(group)}>
+            <b>{subjectName(group)}</b>
+          </a>
+          <span class="faint">{groupedNumber(counts.all)}</span>
+        </div>
+      </td>
+      <td class="medium soft cut">{words}</td>
+      <NextCells atMs={nextAtMs} otherwise="" />
+      <td class="wide" />
+      <td class="medium soft cut">{states.filter(Boolean).join(", ")}</td>
+    </tr>
+  );
+}
+
+function NextCells({ atMs, otherwise }: { readonly atMs: number | undefined; readonly otherwise: string }): VNode {
+  const { times } = useViewing();
+  return (
+    <>
+      <td class="right cut">{atMs === undefined ? <span class="faint">{otherwise}</span> : <Time atMs={atMs} />}</td>
+      <td class="wide faint cut">{atMs !== undefined && times.away(atMs)}</td>
+    </>
+  );
+}
+
+function keyOf(row: TableTimer | TableGroup): string {
+  return "timer" in row ? `timer ${row.timer.id}` : `${row.kind} ${row.id}`;
+}

@@ -1,0 +1,201 @@
+/** The charts beside texts. Each answers one question, and has that answer as its label. */
+
+import type { VNode } from "preact";
+import type { LastRun } from "../src/api/insight/answers.ts";
+import type { AttemptOutcome } from "../src/core/outcome.ts";
+import type { HistoryEntry } from "../src/core/views.ts";
+import { useViewing, useWidth } from "./live.ts";
+import { runHref } from "./route.ts";
+import { textWidth } from "./timeline/shapes.tsx";
+import { counted, dayMs, duration, listed, minuteMs, outcomeWords, sentence } from "./words.ts";
+
+/** How did the last runs end, and how long did they take? */
+export function LastRuns({
+  runs,
+  isRunning,
+}: {
+  readonly runs: readonly LastRun[];
+  readonly isRunning: boolean;
+}): VNode | null {
+  const all = [...runs, ...(isRunning ? [{ outcome: "RUNNING" as const, durationMs: undefined }] : [])].slice(-20);
+  if (all.length === 0) return null;
+  const longestMs = Math.max(1, ...runs.map(({ durationMs = 0 }) => durationMs));
+  return (
+    <svg class="chart small" width={120} height={16} role="img" aria-label={outcomesWords(all)}>
+      {all.map(({ outcome, durationMs = 0 }, index) => {
+        const height =
+          outcome === "SUCCEEDED"
+            ? Math.max(3, Math.round((13 * durationMs) / longestMs))
+            : outcome === "SKIPPED_OVERLAP"
+              ? 2
+              : 14;
+        const x = (20 - all.length + index) * 6;
+        return <rect key={x} class={lookOf(outcome)} x={x + 0.5} y={15.5 - height} width={4} height={height} rx={1} />;
+      })}
+    </svg>
+  );
+}
+
+/** When did this error come? */
+export function FailureCounts({
+  counts,
+  isCalm,
+}: {
+  readonly counts: readonly number[];
+  readonly isCalm: boolean;
+}): VNode {
+  const countMax = Math.max(3, ...counts);
+  return (
+    <svg class="chart medium" width={168} height={28} aria-hidden="true">
+      {counts.map((count, index) => {
+        const height = count === 0 ? 1 : Math.max(4, Math.round(28 * Math.sqrt(count / countMax)));
+        const x = index * 6;
+        return (
+          <rect
+            key={x}
+            class={count === 0 ? "none" : isCalm ? "calm" : "failed"}
+            x={x}
+            y={28 - height}
+            width={5}
+            height={height}
+            rx={1}
+          />
+        );
+      })}
+    </svg>
+  );
+}
+
+/** Does this timer get slower, and when did it fail? Each bar leads to its run. `entries`: the oldest first. */
+export function RunHistory({ entries }: { readonly entries: readonly HistoryEntry[] }): VNode {
+  const { times } = useViewing();
+  const [element, width] = useWidth();
+  const step = width / entries.length;
+  const longestMs = Math.max(1, ...entries.map(({ durationMs = 0 }) => durationMs));
+  const spanMs = (entries.at(-1)?.scheduledAtMs ?? 0) - (entries[0]?.scheduledAtMs ?? 0);
+  const labelEvery = Math.ceil(84 / Math.max(1, step));
+  return (
+    <div ref={element}>
+      <svg class="chart" width={width} height={80} role="img" aria-label={outcomesWords(entries)}>
+        {entries.map(({ timerId, runId, outcome, scheduledAtMs, durationMs }, index) => {
+          const left = index * step;
+          const fromEnd = entries.length - 1 - index;
+          const height = Math.max(
+            outcome === "DEAD" || outcome === "MISSED" ? 20 : 4,
+            (44 * (durationMs ?? 0)) / longestMs,
+          );
+          const barWidth = Math.min(10, step - 3);
+          const isLabelled = fromEnd % labelEvery === 0 && left + step / 2 > 24;
+          return (
+            <g key={`${scheduledAtMs} ${runId}`}>
+              <g class={runId && "opens"} onPointerUp={() => runId && location.assign(runHref(timerId, runId))}>
+                <title>
+                  {sentence(
+                    times.when(scheduledAtMs, true),
+                    outcomeWords[outcome],
+                    durationMs !== undefined && duration(durationMs),
+                  )}
+                </title>
+                <rect class="target" x={left} width={step} height={52} rx={3} />
+                <rect
+                  class={lookOf(outcome)}
+                  x={left + (step - barWidth) / 2}
+                  y={48 - height}
+                  width={Math.max(0, barWidth)}
+                  height={height}
+                  rx={2}
+                />
+              </g>
+              {isLabelled && (
+                <text class="faint" x={Math.min(left + step / 2, width - 24)} y={66} text-anchor="middle">
+                  {spanMs > 3 * dayMs
+                    ? times.dayAndMonth(scheduledAtMs)
+                    : times.clock(scheduledAtMs, spanMs < 10 * minuteMs)}
+                </text>
+              )}
+            </g>
+          );
+        })}
+      </svg>
+    </div>
+  );
+}
+
+/** One attempt of a run. */
+export interface Attempt {
+  readonly attempt: number;
+  readonly outcome: AttemptOutcome | "RUNNING";
+  readonly fromMs: number;
+  readonly toMs: number;
+}
+
+const attemptWidthMin = 20;
+
+/** Where did the time of this run go? Attempts are to scale, but never narrower than their sign. The waits between them are hatched. */
+export function Attempts({ attempts }: { readonly attempts: readonly Attempt[] }): VNode {
+  const { times } = useViewing();
+  const [element, width] = useWidth();
+  const fromMs = attempts[0]?.fromMs ?? 0;
+  const spanMs = Math.max(1, (attempts.at(-1)?.toMs ?? 0) - fromMs);
+  const ownWidth = Math.min(attemptWidthMin, width / attempts.length - 2);
+  const pixels = (ms: number): number => (Math.max(0, ms) / spanMs) * (width - attempts.length * (ownWidth + 2));
+  const leftOf = (index: number): number => pixels((attempts[index]?.fromMs ?? 0) - fromMs) + index * (ownWidth + 2);
+  const clock = (atMs: number): string => times.clock(atMs, spanMs < 5 * minuteMs);
+  const label = `${counted(attempts.length, "attempt")}: ${listed(attempts.map(({ fromMs }) => clock(fromMs)))}`;
+  const lastLeft = leftOf(attempts.length - 1);
+  let freeFrom = 0;
+  return (
+    <div ref={element}>
+      <svg class="chart" width={width} height={62} role="img" aria-label={label}>
+        {width > 0 &&
+          attempts.map(({ attempt, outcome, fromMs, toMs }, index) => {
+            const next = attempts[index + 1];
+            const left = leftOf(index);
+            const right = left + ownWidth + pixels(toMs - fromMs);
+            const isLabelled = next === undefined || (left >= freeFrom && left + 70 < Math.min(lastLeft, width - 64));
+            if (isLabelled) freeFrom = left + 70;
+            const at = left + 64 > width ? ({ x: width, "text-anchor": "end" } as const) : { x: left };
+            const waits = `waits ${duration((next?.fromMs ?? 0) - toMs)}`;
+            const waitWidth = next === undefined ? 0 : leftOf(index + 1) - right;
+            const look =
+              outcome === "SUCCEEDED" || outcome === "RUNNING" || outcome === "CANCELLED"
+                ? outcomeWords[outcome]
+                : "failed";
+            return (
+              <g key={attempt}>
+                <rect class={look} x={left} y={20} width={right - left} height={20} rx={4} />
+                {look === "failed" && <path class="cross" d={`M${(left + right) / 2 - 3} 27l6 6m0-6l-6 6`} />}
+                {waitWidth > 4 && <rect class="waited" x={right + 2} y={24} width={waitWidth - 4} height={12} />}
+                {waitWidth > textWidth(waits) + 100 && (
+                  <text class="faint" x={right + waitWidth / 2} y={57} text-anchor="middle">
+                    {waits}
+                  </text>
+                )}
+                {isLabelled && (
+                  <text class="faint" y={12} {...at}>
+                    Attempt {attempt}
+                  </text>
+                )}
+                {isLabelled && (
+                  <text class="faint" y={57} {...at}>
+                    {clock(fromMs)}
+                  </text>
+                )}
+              </g>
+            );
+          })}
+      </svg>
+    </div>
+  );
+}
+
+function lookOf(outcome: keyof typeof outcomeWords): string {
+  return outcome === "SKIPPED_OVERLAP" ? "calm" : outcomeWords[outcome];
+}
+
+function outcomesWords(runs: readonly { readonly outcome: keyof typeof outcomeWords }[]): string {
+  const counts = Object.entries(outcomeWords).map(
+    ([name, word]) => [runs.filter(({ outcome }) => outcome === name).length, word] as const,
+  );
+  return sentence(...counts.map(([count, word]) => count > 0 && `${count} ${word}`));
+}

@@ -1,0 +1,208 @@
+/** What concerns all rows of the timeline: days and hours, all starts, times without Kron, restarts, clock changes, and now. */
+
+import type { VNode } from "preact";
+import type { TimelineView } from "../../src/api/insight/answers.ts";
+import { groupedNumber } from "../../src/core/figures.ts";
+import { type ZoneChange, zoneChanges } from "../../src/core/time/clock-changes.ts";
+import type { Zone } from "../../src/core/time/zone.ts";
+import { useViewing } from "../live.ts";
+import { knownZone } from "../schedule-words.ts";
+import { cityOf, clockOfLocal, dayMs, minuteMs, startWords } from "../words.ts";
+import { type Picture, peakOf } from "./row.tsx";
+import { largestCount, steppedArea, textWidth } from "./shapes.tsx";
+
+const axisHeight = 100;
+const groundTop = 46;
+const tickChoicesMs = [1, 2, 5, 15, 30, 60, 120, 180, 360, 720].map((minutes) => minutes * minuteMs);
+
+/** The axis above the rows. It stays in sight. */
+export function Axis({ picture }: { readonly picture: Picture }): VNode {
+  const { view, scale, times } = picture;
+  const { succeeded, failed, usual, due } = view.all;
+  const past = scale.steps(view, "past", succeeded, failed, usual);
+  const future = scale.steps(view, "future", due);
+  const size = { countMax: largestCount([...past, ...future], 4), bottom: axisHeight, height: 30 };
+  const hours = ticksOf(picture).filter(
+    ({ x }) => Math.abs(x - scale.middle) > 44 && x > scale.left + 16 && x < scale.right - 16,
+  );
+  return (
+    <div class="axis">
+      <svg class="chart" width={scale.right} height={axisHeight} aria-hidden="true">
+        <Ground picture={picture} top={groundTop} />
+        {daysOf(picture).map(({ x, text }) => (
+          <text key={text} class="day" x={x} y={18}>
+            {text}
+          </text>
+        ))}
+        {hours.map(({ x, atMs }) => (
+          <text key={atMs} class="faint" x={x} y={38} text-anchor="middle">
+            {times.clock(atMs)}
+          </text>
+        ))}
+        {!scale.isNarrow && (
+          <text class="faint" y={axisHeight - 6}>
+            All starts
+          </text>
+        )}
+        {steppedArea({ look: "past", steps: past, ...size }, scale)}
+        {steppedArea({ look: "later", steps: future, ...size }, scale)}
+        <NowLine x={scale.middle} top={groundTop - 4}>
+          <rect x={scale.middle - 23} y={25} width={46} height={18} rx={9} />
+          <text class="on-colour" x={scale.middle} y={38}>
+            {times.clock(times.nowMs)}
+          </text>
+        </NowLine>
+        {notesOf(picture).map(({ x, text }) => (
+          <text key={x} x={x} y={62}>
+            {text}
+          </text>
+        ))}
+      </svg>
+    </div>
+  );
+}
+
+/** What lies behind the marks, from `top` to the bottom of its SVG. */
+export function Ground({ picture, top = 0 }: { readonly picture: Picture; readonly top?: number }): VNode {
+  const { view, scale, times } = picture;
+  const column = (look: string, fromMs: number, toMs: number): VNode => (
+    <rect
+      class={look}
+      x={scale.x(fromMs)}
+      width={Math.max(2, scale.x(toMs) - scale.x(fromMs))}
+      y={top}
+      height={top ? axisHeight - top : "100%"}
+    />
+  );
+  const line = (look: string, x: number): VNode => <line class={look} x1={x} x2={x} y1={top} y2="100%" />;
+  return (
+    <g>
+      {column("future", (scale.fromMs + scale.toMs) / 2, scale.toMs)}
+      {changesIn(view, times.zone, scale.fromMs, scale.toMs).map(({ atMs, offsetBeforeMs, offsetAfterMs }) => {
+        const lengthMs = Math.max(0, offsetBeforeMs - offsetAfterMs);
+        return [column("change", atMs - lengthMs, atMs + lengthMs), line("seam", scale.x(atMs))];
+      })}
+      {view.off
+        .filter(({ fromMs, toMs }) => scale.shows(fromMs, toMs))
+        .map(({ fromMs, toMs }) => column("off", fromMs, toMs))}
+      {ticksOf(picture).map(({ x, atMs }) =>
+        line(times.localMs(atMs) % dayMs === 0 ? "midnight" : "grid", Math.round(x) + 0.5),
+      )}
+      {view.starts.filter(({ atMs }) => scale.shows(atMs)).map(({ atMs }) => line("restart", scale.x(atMs)))}
+    </g>
+  );
+}
+
+/** The line of now. It is amber and dashed while the picture is not live. */
+export function NowLine({
+  x,
+  top = 0,
+  children,
+}: {
+  readonly x: number;
+  readonly top?: number;
+  readonly children?: VNode[];
+}): VNode {
+  return (
+    <g class={useViewing().isLost ? "now lost" : "now"}>
+      <line x1={x} x2={x} y1={top} y2="100%" />
+      {children}
+    </g>
+  );
+}
+
+/** The clock changes of the viewer's zone and of the zones of the rows, each instant once. */
+export function changesIn(
+  view: TimelineView,
+  viewed: Zone,
+  fromMs: number,
+  toMs: number,
+): (ZoneChange & { readonly zone: Zone })[] {
+  const names = new Set(view.rows.flatMap(({ schedule }) => (schedule?.kind === "cron" ? schedule.timezone : [])));
+  return [viewed, ...[...names].flatMap((name) => knownZone(name) ?? [])]
+    .flatMap((zone) => zoneChanges(zone, fromMs, toMs).map((change) => ({ ...change, zone })))
+    .filter(({ atMs }, index, all) => all.findIndex((other) => other.atMs === atMs) === index);
+}
+
+/** The instants in the picture at which the clocks of the viewer show a multiple of `everyMs`. */
+function roundTimes({ scale, times }: Picture, everyMs: number): { readonly x: number; readonly atMs: number }[] {
+  const found = [];
+  // Each offset of a zone is a multiple of a quarter of an hour.
+  const stepMs = Math.min(everyMs, 15 * minuteMs);
+  for (let atMs = Math.ceil(scale.fromMs / stepMs) * stepMs; atMs < scale.toMs; atMs += stepMs) {
+    if (times.localMs(atMs) % everyMs === 0) found.push({ x: scale.x(atMs), atMs });
+  }
+  return found;
+}
+
+function ticksOf(picture: Picture): ReturnType<typeof roundTimes> {
+  const { scale } = picture;
+  return roundTimes(
+    picture,
+    tickChoicesMs.find((everyMs) => scale.pixels(everyMs) > (scale.isNarrow ? 40 : 52)) ?? dayMs,
+  );
+}
+
+interface Label {
+  readonly x: number;
+  readonly text: string;
+}
+
+function daysOf(picture: Picture): Label[] {
+  const { scale, times } = picture;
+  const days = [{ x: scale.left - 6, atMs: Math.ceil(scale.fromMs) }, ...roundTimes(picture, dayMs)];
+  return days.flatMap(({ x, atMs }, index) => {
+    const room = (days[index + 1]?.x ?? scale.right) - x - 10;
+    const texts = [
+      `${times.weekday(atMs)} ${times.dayAndMonth(atMs)}`,
+      times.date(atMs),
+      times.weekday(atMs).slice(0, 3),
+    ];
+    const text = texts.find((one) => textWidth(one) < room);
+    return text === undefined ? [] : { x: x + 6, text };
+  });
+}
+
+/** Each note stands at the right or the left of its column, with its long or its short text. One without room is left out. */
+function notesOf({ view, scale, times }: Picture): Label[] {
+  const wanted: { readonly fromMs: number; readonly toMs: number; readonly texts: readonly string[] }[] = [];
+  for (const { kind, atMs, offsetBeforeMs, offsetAfterMs, zone } of changesIn(
+    view,
+    times.zone,
+    scale.fromMs,
+    scale.toMs,
+  )) {
+    const [before, after] = [offsetBeforeMs, offsetAfterMs].map((offsetMs) =>
+      clockOfLocal(atMs + offsetMs).replace(":00", ""),
+    );
+    const own = kind === "gap" ? `${before}–${after} is left out` : `${after}–${before} comes twice`;
+    const long =
+      zone.name === times.zone.name ? own : `${cityOf(zone.name)}: clocks go ${kind === "gap" ? "forward" : "back"}`;
+    const lengthMs = Math.max(0, offsetBeforeMs - offsetAfterMs);
+    wanted.push({ fromMs: atMs - lengthMs, toMs: atMs + lengthMs, texts: [long, kind === "gap" ? "gap" : "twice"] });
+  }
+  const peak = peakOf(scale.steps(view, "future", view.all.due));
+  if (peak !== undefined) {
+    const count = groupedNumber(peak.count);
+    wanted.push({ ...peak, texts: [`${count} from ${times.clock(peak.fromMs)}`, count] });
+  }
+  for (const off of view.off) wanted.push({ ...off, texts: ["Kron was off", "off"] });
+  for (const start of view.starts) {
+    if (!view.off.some(({ toMs }) => Math.abs(toMs - start.atMs) < view.stepMs)) {
+      wanted.push({ fromMs: start.atMs, toMs: start.atMs, texts: [startWords(start), "start"] });
+    }
+  }
+  const taken = [{ from: scale.middle - 2, to: scale.middle + 2 }];
+  return wanted.flatMap(({ fromMs, toMs, texts }) => {
+    if (!scale.shows(fromMs, toMs)) return [];
+    const choices = texts.flatMap((text) =>
+      [scale.x(toMs) + 5, scale.x(fromMs) - 5 - textWidth(text)].map((x) => ({ x, text, end: x + textWidth(text) })),
+    );
+    const note = choices.find(
+      ({ x, end }) => x >= scale.left && end <= scale.right && taken.every(({ from, to }) => end < from || x > to),
+    );
+    if (note !== undefined)
+      taken.push({ from: Math.min(note.x, scale.x(fromMs)) - 4, to: Math.max(note.end, scale.x(toMs)) + 4 });
+    return note ?? [];
+  });
+}

@@ -1,0 +1,58 @@
+/** What the marks of the timeline mean. */
+
+import type { VNode } from "preact";
+import { bar, failedBlock, rowMiddle } from "./shapes.tsx";
+
+/** The legend. */
+export function Legend(): VNode {
+  const entries = [
+    ["succeeded", 22, bar("succeeded", 0, 22)],
+    [
+      "many runs, by number",
+      22,
+      <g key="" class="ran">
+        <path class="area" d="M1 18V10H8V7H15V12H21V18" />
+        <path class="outline" d="M1 18V10H8V7H15V12H21V18" />
+      </g>,
+    ],
+    ["running", 22, bar("running", 0, 22)],
+    ["failed", 16, failedBlock(0, 16, 1)],
+    ["failed, as on other days", 8, bar("usual", 0, 8, 4)],
+    ["missed", 16, bar("missed", 1, 14)],
+    ["waits", 22, bar("waits", 0, 22)],
+    ["due, with its usual length", 22, [bar("length", 0, 22), bar("due", 0, 2)]],
+    ["comes twice, runs once", 8, <circle key="" class="once" cx={4} cy={rowMiddle} r={3} />],
+  ] as const;
+  return (
+    <ul class="legend" aria-label="Marks">
+      {entries.map(([name, width, shape]) => (
+        <li key={name}>
+          <svg class="chart" width={width} height={24} aria-hidden="true">
+            {shape}
+          </svg>
+          {name}
+        </li>
+      ))}
+    </ul>
+  );
+}
+
+/** The patterns to which `charts.css` refers. The page has them once. */
+export function Hatches(): VNode {
+  return (
+    <svg class="hatches" width={0} height={0} aria-hidden="true">
+      {Object.entries({ waits: 4, waited: 4, off: 5 }).map(([id, size]) => (
+        <pattern
+          key={id}
+          id={id}
+          width={size}
+          height={size}
+          patternUnits="userSpaceOnUse"
+          patternTransform="rotate(45)"
+        >
+          <line y2={size} />
+        </pattern>
+      ))}
+    </svg>
+  );
+}

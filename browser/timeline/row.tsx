@@ -1,0 +1,413 @@
+/** Draws one row of the timeline, and says what each of its marks means. One timer gets a mark for each run; many get an area. */
+
+import type { VNode } from "preact";
+import type { Mark, TimelineRow, TimelineView } from "../../src/api/insight/answers.ts";
+import { groupedNumber } from "../../src/core/figures.ts";
+import { runHref, searchHref, subjectWord } from "../route.ts";
+import { changesOf, scheduleWords } from "../schedule-words.ts";
+import {
+  capital,
+  counted,
+  dayMs,
+  duration,
+  minuteMs,
+  outcomeWords,
+  sentence,
+  sentences,
+  type Times,
+} from "../words.ts";
+import type { Scale, Step } from "./scale.ts";
+import {
+  bar,
+  blockWidth,
+  failedBlock,
+  label,
+  largestCount,
+  rowHeight,
+  rowMiddle,
+  steppedArea,
+  textWidth,
+} from "./shapes.tsx";
+
+/** A mark that the pointer and the arrow keys can read. */
+export interface Spot {
+  readonly left: number;
+  readonly right: number;
+  readonly title: string;
+  readonly text?: string;
+  /** Set if something went wrong. */
+  readonly tone?: "bad" | "warn" | undefined;
+  readonly href?: string | undefined;
+  /** A run whose error can be asked for. */
+  readonly failed?: Mark | undefined;
+}
+
+/** What all rows share. */
+export interface Picture {
+  readonly view: TimelineView;
+  readonly scale: Scale;
+  readonly times: Times;
+}
+
+/** A row, drawn. Its spots go from left to right. */
+export interface DrawnRow {
+  readonly row: TimelineRow;
+  readonly chart: VNode;
+  readonly spots: readonly Spot[];
+}
+
+interface Drawing extends Picture {
+  readonly row: TimelineRow;
+  readonly shapes: (VNode | null)[];
+  readonly spots: Spot[];
+}
+
+/** A run, or all runs of a step. */
+interface Stretch extends Omit<Step, "index"> {
+  readonly mark?: Mark | undefined;
+}
+
+/** Runs that are closer than this become a line, and failures that are closer than the second become one block. */
+const runGapMin = 8;
+const failureGapMin = 12;
+/** A step of this many timers gets its number, if it stands out. */
+const crowdMin = 100;
+
+/** Draws `row`. */
+export function drawRow(row: TimelineRow, picture: Picture): DrawnRow {
+  const drawing: Drawing = { ...picture, row, shapes: [], spots: [] };
+  if (row.kind === "timer") {
+    drawDueTimes(drawing);
+    drawRuns(drawing);
+    drawMissed(drawing);
+    drawFailures(drawing);
+  } else drawCounts(drawing);
+  drawPresent(drawing);
+  const chart = (
+    <svg class="chart" width={picture.scale.right} height={rowHeight} aria-hidden="true">
+      {drawing.shapes}
+    </svg>
+  );
+  return { row, chart, spots: drawing.spots.sort((one, other) => one.left - other.left) };
+}
+
+function drawRuns(drawing: Drawing): void {
+  const { row, scale, times, shapes, spots } = drawing;
+  const runs = stretchesOf(drawing, "succeeded", ({ outcome }) => outcome === "SUCCEEDED");
+  const gap = row.hasAllMarks ? usualGap(runs.map(({ left }) => left)) : 1;
+  if (gap < runGapMin) {
+    for (const { left, right } of joined(runs, gap * 1.5 + 1)) {
+      const from = left - scale.left < gap ? scale.left : left;
+      const to = scale.middle - right < gap && row.pausedCount === 0 ? scale.middle : right + 1;
+      shapes.push(bar("succeeded", from, Math.max(3, to - from), 4));
+    }
+  }
+  const others = row.marks.filter(({ outcome }) => outcome === "CANCELLED" || outcome === "SKIPPED_OVERLAP");
+  for (const run of [...runs, ...stretchesOfMarks(others, scale)]) {
+    const { left, right, count, mark } = run;
+    if (mark === undefined) {
+      spots.push({
+        left,
+        right,
+        title: `${counted(count, "run")} succeeded`,
+        text: spanWords(run, times),
+        href: foundHref(drawing, run),
+      });
+      continue;
+    }
+    const { outcome, dueAtMs, fromMs, toMs, runId } = mark;
+    const hasWaited = scale.pixels(fromMs - dueAtMs) > 3;
+    if (gap >= runGapMin && runId !== undefined) {
+      if (hasWaited) shapes.push(bar("waited", scale.x(dueAtMs), left - scale.x(dueAtMs) - 1));
+      shapes.push(bar(outcomeWords[outcome], left, Math.max(3, right - left)));
+    }
+    const text = sentences(
+      runId !== undefined && `Took ${duration(toMs - fromMs)}.`,
+      hasWaited && `It was due ${times.at(dueAtMs)}.`,
+    );
+    spots.push({
+      left,
+      right,
+      title: `${capital(whenOf(drawing, fromMs))}, ${outcomeWords[outcome]}`,
+      text,
+      href: runId && runHref(mark.timerId, runId),
+    });
+  }
+}
+
+function drawMissed(drawing: Drawing): void {
+  const { view, times, shapes, spots } = drawing;
+  for (const missed of joined(
+    stretchesOf(drawing, "missed", ({ outcome }) => outcome === "MISSED"),
+    failureGapMin + 14,
+  )) {
+    const { count, fromMs, toMs } = missed;
+    const { left, right } = widened(missed, 14, drawing);
+    shapes.push(bar("missed", left, right - left));
+    const wasOff = view.off.some((off) => off.fromMs <= fromMs && toMs <= off.toMs);
+    const title =
+      count === 1 && missed.mark
+        ? `${capital(whenOf(drawing, fromMs))}, missed`
+        : `${counted(count, "due time")} missed, ${spanWords(missed, times)}`;
+    const text = sentences(wasOff && "Kron was not running.", "Nothing makes up for it.");
+    spots.push({ left, right, title, text, tone: "warn", href: searchHref(subjectWord(drawing.row), "is:missed") });
+  }
+}
+
+function drawFailures(drawing: Drawing): void {
+  const { times, shapes, spots } = drawing;
+  for (const isUsual of [true, false]) {
+    const runs = stretchesOf(
+      drawing,
+      isUsual ? "usual" : "failed",
+      (mark) => mark.outcome === "DEAD" && (mark.isUsual ?? false) === isUsual,
+    );
+    for (const failed of joined(runs, isUsual ? 1 : failureGapMin + 4)) {
+      const { count, mark } = failed;
+      const { left, right } = widened(failed, isUsual ? 4 : blockWidth(count), drawing);
+      shapes.push(isUsual ? bar("usual", left, right - left, 6) : failedBlock(left, right - left, count));
+      const isOne = count === 1 && mark !== undefined;
+      spots.push({
+        left,
+        right,
+        title: isOne
+          ? `${capital(whenOf(drawing, mark.fromMs))}, failed`
+          : `${counted(count, "run")} failed, ${spanWords(failed, times)}`,
+        text: isUsual ? "As on other days." : "",
+        tone: isUsual ? undefined : "bad",
+        href: isOne ? runHref(mark.timerId, mark.runId) : foundHref(drawing, failed, "is:failed"),
+        failed: mark,
+      });
+    }
+  }
+}
+
+function drawDueTimes(drawing: Drawing): void {
+  const { row, view, scale, times, shapes, spots } = drawing;
+  const { id, nextAtMs, usualMs, schedule } = row;
+  if (row.pausedCount > 0) shapes.push(label("", scale.middle + 8, "paused"));
+  if (row.pausedCount > 0 || nextAtMs === undefined) return;
+  const usually = usualMs !== undefined && `It usually takes ${duration(usualMs)}.`;
+  const due = (atMs: number): Spot => ({
+    left: Math.max(scale.middle, scale.x(atMs)),
+    right: Math.max(scale.middle, scale.x(atMs + (usualMs ?? 0))),
+    title: `Due ${whenOf(drawing, atMs)}`,
+    text: sentences(sentence(capital(times.away(atMs))), usually),
+  });
+  if (nextAtMs >= scale.toMs) {
+    shapes.push(beyondLabel(nextAtMs, drawing));
+    spots.push({ ...due(nextAtMs), left: scale.right - 80 });
+    return;
+  }
+  const ticks = row.dueMs?.filter((atMs) => scale.shows(atMs)).map(due);
+  const gap = ticks === undefined ? 1 : usualGap(ticks.map(({ left }) => left));
+  if (ticks === undefined || gap < runGapMin) {
+    const stretches =
+      ticks?.map((tick) => ({ ...tick, fromMs: 0, toMs: 0, count: 1 })) ?? scale.steps(view, "future", row.counts.due);
+    for (const { left, right } of joined(stretches, gap * 1.5 + 1)) {
+      const [from, to] = [
+        left - scale.middle < gap + 4 ? scale.middle + 4 : left,
+        scale.right - right < gap ? scale.right : right,
+      ];
+      shapes.push(<line class="dots" x1={from} x2={Math.max(from + 2, to)} y1={rowMiddle} y2={rowMiddle} />);
+      const title = schedule === undefined ? "Due" : scheduleWords(schedule, id, times.zone.name);
+      spots.push({ left: from, right: to, title, text: sentences(`Next ${times.at(nextAtMs)}.`, usually) });
+    }
+    return;
+  }
+  for (const tick of ticks) {
+    if (tick.right - tick.left > 4) shapes.push(bar("length", tick.left, tick.right - tick.left));
+    shapes.push(bar("due", tick.left, 2));
+    spots.push(tick);
+  }
+  for (const { effect, firstLocalMs, offsetAfterMs } of changesOf(schedule, id, times.nowMs, scale.toMs)) {
+    const againMs = firstLocalMs - offsetAfterMs;
+    if (effect !== "run once" || !scale.shows(againMs)) continue;
+    const x = scale.x(againMs) + 1;
+    shapes.push(<circle class="once" cx={x} cy={rowMiddle} r={3} />);
+    spots.push({
+      left: x - 3,
+      right: x + 3,
+      title: "Its time comes again",
+      text: "Clocks go back. It runs the first time only.",
+    });
+  }
+}
+
+function drawCounts(drawing: Drawing): void {
+  const { row, view, scale, times, shapes, spots } = drawing;
+  const { succeeded, failed, usual, missed, due } = row.counts;
+  const past = scale.steps(view, "past", succeeded, failed, usual, missed);
+  const future = scale.steps(view, "future", due);
+  const size = { countMax: largestCount([...past, ...future], 4), bottom: rowHeight - 4, height: rowHeight - 9 };
+  const ran = scale.steps(view, "past", succeeded, failed, usual);
+  shapes.push(
+    steppedArea({ look: "ran", steps: ran, ...size }, scale),
+    steppedArea({ look: "later", steps: future, ...size }, scale),
+  );
+  const noun = row.kind === "task" ? "job" : "run";
+  for (const step of past) {
+    const { index, left, right, count } = step;
+    const [failedCount = 0, usualCount = 0, missedCount = 0] = [failed, usual, missed].map((list) => list?.[index]);
+    const foot = (look: string, height: number): VNode => (
+      <rect
+        class={look}
+        x={left + 0.5}
+        y={size.bottom - height}
+        width={Math.max(3, right - left - 1)}
+        height={height}
+        rx={1}
+      />
+    );
+    if (missedCount > 0) shapes.push(foot("missed", 9));
+    if (failedCount + usualCount > 0) shapes.push(failedCount > 0 ? foot("failed", 7) : foot("usual", 3));
+    const title = sentence(
+      counted(count, noun),
+      failedCount > 0 && `${groupedNumber(failedCount)} failed`,
+      usualCount > 0 && `${groupedNumber(usualCount)} failed as on other days`,
+      missedCount > 0 && `${groupedNumber(missedCount)} missed`,
+    ).slice(0, -1);
+    const tone = failedCount > 0 ? "bad" : missedCount > 0 ? "warn" : undefined;
+    spots.push({
+      left,
+      right,
+      title,
+      text: spanWords(step, times),
+      tone,
+      href: foundHref(drawing, step, failedCount > 0 ? "is:failed" : ""),
+    });
+  }
+  for (const step of future)
+    spots.push({ ...step, title: `${counted(step.count, noun)} due`, text: spanWords(step, times) });
+  for (const steps of [ran, future]) {
+    const peak = peakOf(steps);
+    const isAlone = peak !== undefined && !steps.some(({ left }) => left > peak.left && left < peak.right + 50);
+    const hasRoom = peak !== undefined && peak.right + 50 < (steps === ran ? scale.middle : scale.right);
+    if (isAlone && hasRoom) shapes.push(label("", peak.right + 5, groupedNumber(peak.count)));
+  }
+  if (row.nextAtMs !== undefined && row.nextAtMs >= scale.toMs) shapes.push(beyondLabel(row.nextAtMs, drawing));
+  if (row.pausedCount > 0 && row.pausedCount === row.timerCount) shapes.push(label("", scale.middle + 8, "paused"));
+}
+
+/** `Mon 06:30 →`, for a due time that lies beyond the picture. */
+function beyondLabel(atMs: number, { scale, times }: Picture): VNode {
+  const day = atMs - times.nowMs < 6 * dayMs ? times.weekday(atMs).slice(0, 3) : times.dayAndMonth(atMs);
+  const clock = times.clock(atMs);
+  return label("faint", scale.right - 6, `${times.when(atMs) === clock ? "" : `${day} `}${clock} →`, "end");
+}
+
+/** What runs or waits now. */
+function drawPresent({ row, scale, times, shapes, spots }: Drawing): void {
+  const { usualMs, waitingCount, waitingSinceMs = times.nowMs } = row;
+  for (const { timerId, runId, fromMs } of row.kind === "timer"
+    ? row.marks.filter(({ outcome }) => outcome === "RUNNING")
+    : []) {
+    const left = Math.min(scale.x(fromMs), scale.middle - 3);
+    shapes.push(bar("rest", left, scale.x(fromMs + (usualMs ?? 0)) - left), bar("running", left, scale.middle - left));
+    const text = sentences(usualMs !== undefined && `It usually takes ${duration(usualMs)}.`);
+    spots.push({
+      left,
+      right: scale.middle,
+      title: `Running since ${times.when(fromMs)}`,
+      text,
+      href: runHref(timerId, runId),
+    });
+  }
+  // In a busy queue some jobs always wait for a moment.
+  if (waitingCount === 0 || times.nowMs - waitingSinceMs < 5_000) return;
+  const left = Math.min(scale.x(waitingSinceMs), scale.middle - 6);
+  const words = counted(waitingCount, "waits", "wait");
+  shapes.push(bar("waits", left, scale.middle - left, 14), label("warn halo", scale.middle + 8, words));
+  spots.push({
+    left,
+    right: scale.middle + 8 + textWidth(words),
+    title: words,
+    text: `Since ${times.when(waitingSinceMs)}.`,
+    tone: "warn",
+    href: searchHref(subjectWord(row), "is:waiting"),
+  });
+}
+
+/** The highest step, if it is large and at least twice the usual one. */
+export function peakOf(steps: readonly Step[]): Step | undefined {
+  const sorted = steps.toSorted((one, other) => other.count - one.count);
+  const [peak] = sorted;
+  const usualCount = sorted.length < 4 ? 0 : (sorted[sorted.length >> 1]?.count ?? 0);
+  return peak !== undefined && peak.count >= Math.max(crowdMin, 2 * usualCount) ? peak : undefined;
+}
+
+/** The runs of one kind: each of them if the server has sent all, and otherwise their steps. */
+function stretchesOf(
+  { row, view, scale }: Drawing,
+  list: "succeeded" | "failed" | "usual" | "missed",
+  isWanted: (mark: Mark) => boolean,
+): Stretch[] {
+  return row.hasAllMarks
+    ? stretchesOfMarks(row.marks.filter(isWanted), scale)
+    : scale.steps(view, "past", row.counts[list]);
+}
+
+function stretchesOfMarks(marks: readonly Mark[], scale: Scale): Stretch[] {
+  return marks
+    .filter(({ fromMs, toMs }) => scale.shows(fromMs, toMs))
+    .map((mark) => ({
+      fromMs: mark.fromMs,
+      toMs: mark.toMs,
+      count: mark.count,
+      left: scale.x(mark.fromMs),
+      right: scale.x(mark.toMs),
+      mark,
+    }))
+    .sort((one, other) => one.left - other.left);
+}
+
+/** Makes one stretch of neighbours that are closer than `gap`. It has the mark of the last. */
+function joined(stretches: readonly Stretch[], gap: number): Stretch[] {
+  const all: Stretch[] = [];
+  for (const next of stretches) {
+    const last = all.at(-1);
+    if (last === undefined || next.left - last.right >= gap) all.push(next);
+    else
+      all[all.length - 1] = {
+        ...next,
+        fromMs: last.fromMs,
+        left: last.left,
+        right: Math.max(last.right, next.right),
+        count: last.count + next.count,
+      };
+  }
+  return all;
+}
+
+/** A stretch of the past with at least `widthMin`. It does not reach into the future. */
+function widened({ left, right }: Stretch, widthMin: number, { scale }: Drawing): Pick<Stretch, "left" | "right"> {
+  const width = Math.max(widthMin, right - left);
+  const from = Math.min(left, scale.middle - width);
+  return { left: from, right: from + width };
+}
+
+/** The median distance of neighbours. A few runs are always drawn one by one. */
+function usualGap(positions: readonly number[]): number {
+  const gaps = positions.slice(1).map((x, index) => x - (positions[index] ?? 0));
+  return gaps.length < 4 ? Number.POSITIVE_INFINITY : (gaps.sort((one, other) => one - other)[gaps.length >> 1] ?? 0);
+}
+
+function whenOf({ view, times }: Drawing, atMs: number): string {
+  return times.when(atMs, view.stepMs < minuteMs);
+}
+
+function spanWords({ fromMs, toMs }: Stretch, times: Times): string {
+  const hasSeconds = toMs - fromMs < minuteMs;
+  return `${times.when(fromMs, hasSeconds)} to ${times.clock(toMs, hasSeconds)}`;
+}
+
+/** The search for the runs of a stretch. Steps count a run at its start, and the search at its end, so it looks a little further. */
+function foundHref({ row, view }: Drawing, { fromMs, toMs }: Stretch, word = ""): string {
+  const instant = (atMs: number): string => `${new Date(atMs).toISOString().slice(0, 19)}Z`;
+  return searchHref(
+    subjectWord(row),
+    word,
+    `since:${instant(fromMs)}`,
+    `until:${instant(toMs + view.stepMs + (row.usualMs ?? 0))}`,
+  );
+}

@@ -1,0 +1,283 @@
+/** The timeline: what ran, what will run, and what did not. Each row is a link for the keyboard, and an SVG for the eye. */
+
+import { Fragment, type VNode } from "preact";
+import { useMemo, useState } from "preact/hooks";
+import type { TimelineRow, TimelineView } from "../../src/api/insight/answers.ts";
+import { groupedNumber } from "../../src/core/figures.ts";
+import { ask } from "../connection.ts";
+import { useLive, useViewing, useWidth } from "../live.ts";
+import { Choice, Filter, type Shown, Steady, Title } from "../parts.tsx";
+import { type Route, subjectHref } from "../route.ts";
+import {
+  capital,
+  cityOf,
+  counted,
+  hourMs,
+  isolated,
+  minuteMs,
+  sentence,
+  sentences,
+  subjectName,
+  type Times,
+} from "../words.ts";
+import { Axis, changesIn, Ground, NowLine } from "./axis.tsx";
+import { Legend } from "./legend.tsx";
+import { type DrawnRow, drawRow, type Spot } from "./row.tsx";
+import { Scale, stepMsOf } from "./scale.ts";
+
+const wholeDay = { name: "24h", words: "24 hours", halfMs: 24 * hourMs };
+const spans = [
+  { name: "5m", words: "5 min", halfMs: 5 * minuteMs },
+  { name: "1h", words: "1 hour", halfMs: hourMs },
+  { name: "6h", words: "6 hours", halfMs: 6 * hourMs },
+  wholeDay,
+];
+
+/** The pointer reads a mark from this distance. */
+const reach = 12;
+
+/** `#/timeline?span=6h&q=mail`. */
+export async function timelineScreen({ query }: Route): Promise<Shown> {
+  const span = spans.find(({ name }) => name === query.get("span")) ?? wholeDay;
+  const match = query.get("q") ?? "";
+  const stepMs = stepMsOf(2 * span.halfMs, document.body.clientWidth - 48);
+  // The picture moves on between two answers, so they reach beyond its edges.
+  const steps = (2 * span.halfMs) / stepMs + 4;
+  const view = await ask("timeline", { spanMs: steps * stepMs, steps, ...(match && { match }) });
+  return { title: "Timeline", isWide: true, content: <Timeline view={view} span={span} match={match} /> };
+}
+
+function Timeline({
+  view,
+  span,
+  match,
+}: {
+  readonly view: TimelineView;
+  readonly span: typeof wholeDay;
+  readonly match: string;
+}): VNode {
+  const { times } = useViewing();
+  const [element, width] = useWidth();
+  const scale = new Scale(width, 2 * span.halfMs, times.nowMs);
+  const picture = { view, scale, times };
+  const rows = useMemo(
+    () => (width === 0 ? [] : view.rows.map((row) => drawRow(row, picture))),
+    [view, width, scale.fromMs, times.zone],
+  );
+  return (
+    <>
+      <Title name="Timeline" says={summary(view, scale, span.words, times)}>
+        <div class="filters">
+          <Filter label="Filter rows" />
+          <Choice
+            label="Span"
+            name="span"
+            chosen={span.name}
+            choices={spans.map(({ name, words }) => [name, `± ${words}`])}
+          />
+        </div>
+      </Title>
+      <div ref={element} class={scale.isNarrow ? "timeline narrow" : "timeline"}>
+        {width > 0 && <Axis picture={picture} />}
+        <div class="field">
+          <svg class="chart layer" aria-hidden="true">
+            {width > 0 && <Ground picture={picture} />}
+          </svg>
+          <Steady key={match} rows={rows} keyOf={({ row }) => keyOf(row)}>
+            {(shown) => <Rows rows={shown} width={width} />}
+          </Steady>
+          <svg class="chart layer" aria-hidden="true">
+            <NowLine x={scale.middle} />
+          </svg>
+        </div>
+        {view.rows.length === 0 && (
+          <p class="soft below">
+            {match === "" ? "Nothing ran in this time, and nothing is due." : `No row has “${match}” in its name.`}
+          </p>
+        )}
+      </div>
+      <Legend />
+      <p class="faint below medium">
+        On a row, ← and → go from mark to mark, with Shift only to what went wrong. Enter opens the mark.
+      </p>
+    </>
+  );
+}
+
+/** The mark that is being read. */
+interface Reading {
+  readonly key: string;
+  readonly spot: Spot;
+  readonly isByKey: boolean;
+}
+
+function Rows({ rows, width }: { readonly rows: readonly DrawnRow[]; readonly width: number }): VNode {
+  const [reading, setReading] = useState<Reading>();
+  const error = useErrorOf(reading?.spot);
+  const groups = new Map<string, DrawnRow[]>();
+  const hasTags = rows.some(({ row }) => row.tag !== undefined && row.kind !== "task");
+  for (const drawn of rows) {
+    const name = groupOf(drawn.row, hasTags);
+    groups.set(name, [...(groups.get(name) ?? []), drawn]);
+  }
+  const { title, text } = reading?.spot ?? {};
+  return (
+    <>
+      {[...groups].map(([name, members]) => (
+        <Fragment key={name}>
+          <h2>
+            <span class="cut">{name}</span>
+            {members[0]?.row.kind === "task" && name === "Tasks" && <small>jobs</small>}
+          </h2>
+          <ul>
+            {members.map((drawn) => (
+              <Row
+                key={keyOf(drawn.row)}
+                drawn={drawn}
+                width={width}
+                error={error}
+                reading={reading?.key === keyOf(drawn.row) ? reading : undefined}
+                read={setReading}
+              />
+            ))}
+          </ul>
+        </Fragment>
+      ))}
+      <p class="spoken" role="status">
+        {reading?.isByKey && sentences(sentence(title), text, error)}
+      </p>
+    </>
+  );
+}
+
+function Row(props: {
+  readonly drawn: DrawnRow;
+  readonly width: number;
+  readonly reading: Reading | undefined;
+  readonly error: string | undefined;
+  readonly read: (reading: Reading | undefined) => void;
+}): VNode {
+  const { drawn, width, reading, error, read } = props;
+  const { row, chart, spots } = drawn;
+  const key = keyOf(row);
+  const spot = reading?.spot;
+  const point = ({ clientX, currentTarget, target }: PointerEvent & { readonly currentTarget: HTMLElement }): void => {
+    const near =
+      target instanceof HTMLAnchorElement
+        ? undefined
+        : nearestSpot(spots, clientX - currentTarget.getBoundingClientRect().left);
+    if (near !== spot) read(near && { key, spot: near, isByKey: false });
+  };
+  const press = (event: KeyboardEvent): void => {
+    if (event.key === "Escape") read(undefined);
+    if (event.key === "Enter" && reading?.isByKey && spot?.href !== undefined) {
+      event.preventDefault();
+      location.assign(spot.href);
+    }
+    if ((event.key !== "ArrowLeft" && event.key !== "ArrowRight") || event.altKey || event.metaKey) return;
+    event.preventDefault();
+    const wanted = spots.filter(({ tone }) => tone !== undefined || !event.shiftKey);
+    const from = spot?.left ?? new Scale(width, 1, 0).middle - 0.01;
+    const next =
+      event.key === "ArrowRight" ? wanted.find(({ left }) => left > from) : wanted.findLast(({ left }) => left < from);
+    if (next !== undefined) read({ key, spot: next, isByKey: true });
+  };
+  const open = (event: PointerEvent): void => {
+    // A finger has no other way to read a mark, so its first tap only shows it.
+    if (spot?.href !== undefined && event.button === 0 && !(event.target instanceof HTMLAnchorElement))
+      location.assign(spot.href);
+    else point(event as Parameters<typeof point>[0]);
+  };
+  const wrong = spots.filter(({ tone }) => tone !== undefined);
+  const told = wrong.length > 0 ? wrong.slice(-3) : spots.filter(({ href }) => href === undefined).slice(0, 1);
+  const count = row.kind === "task" ? row.runCount : row.timerCount;
+  return (
+    <li
+      class={spot?.href === undefined ? undefined : "points"}
+      onPointerMove={(event) => event.pointerType === "mouse" && point(event)}
+      onPointerUp={(event) =>
+        event.pointerType === "mouse" ||
+        nearestSpot(spots, event.clientX - event.currentTarget.getBoundingClientRect().left)?.left === spot?.left
+          ? open(event)
+          : point(event)
+      }
+      onPointerLeave={(event) => event.pointerType === "mouse" && read(undefined)}
+    >
+      <div class="name">
+        <a class="cut" href={subjectHref(row)} title={row.id} onKeyDown={press} onBlur={() => read(undefined)}>
+          {subjectName(row)}
+        </a>
+        {row.kind !== "timer" && count > 0 && <small>{groupedNumber(count)}</small>}
+      </div>
+      <span class="spoken">{sentences(...told.map(({ title }) => sentence(title)))}</span>
+      {chart}
+      {spot !== undefined && (
+        <div
+          class="card"
+          aria-hidden="true"
+          style={
+            spot.left < width - 300
+              ? { left: `${Math.max(0, spot.left - 16)}px` }
+              : { right: `${Math.max(0, Math.min(width - 300, width - spot.right - 16))}px` }
+          }
+        >
+          <p class="faint cut">{subjectName(row)}</p>
+          <strong class={spot.tone}>{spot.title}</strong>
+          <p class="soft clamped">{sentences(spot.text, error)}</p>
+        </div>
+      )}
+      {spot !== undefined && reading?.isByKey && (
+        <div
+          class="ring"
+          style={{ left: `${spot.left - 4}px`, width: `${Math.max(3, spot.right - spot.left) + 8}px` }}
+        />
+      )}
+    </li>
+  );
+}
+
+/** The timeline has no error texts, so the one of a mark is asked for when somebody reads it. */
+function useErrorOf(spot: Spot | undefined): string | undefined {
+  const { timerId = "", runId } = spot?.failed ?? {};
+  const { key, value } = useLive(runId, () => ask("run.explain", { id: timerId, runId: runId ?? "" }));
+  const message = runId !== undefined && key === runId ? value?.entry?.failures.at(-1)?.error.message : undefined;
+  return message && isolated(message.slice(0, 300));
+}
+
+/** Of marks at the same distance, one that went wrong comes first. */
+function nearestSpot(spots: readonly Spot[], x: number): Spot | undefined {
+  const distance = ({ left, right, tone }: Spot): number =>
+    Math.max(0, left - x, x - right) - (tone === undefined ? 0 : 2);
+  return spots.filter((spot) => distance(spot) < reach).sort((one, other) => distance(one) - distance(other))[0];
+}
+
+function keyOf({ kind, id }: TimelineRow): string {
+  return `${kind} ${id}`;
+}
+
+function groupOf({ needsSomebody, kind, tag }: TimelineRow, hasTags: boolean): string {
+  if (needsSomebody) return "Needs somebody";
+  if (kind === "task") return "Tasks";
+  if (kind === "others") return "More";
+  return tag === undefined ? (hasTags ? "Without a tag" : "Timers") : capital(tag);
+}
+
+function summary(view: TimelineView, scale: Scale, spanWords: string, times: Times): string {
+  const { succeeded, failed, usual, missed } = view.all;
+  const sum = (...lists: readonly (readonly number[] | undefined)[]): number =>
+    scale.steps(view, "past", ...lists).reduce((total, { count }) => total + count, 0);
+  const [failedCount, usualCount, missedCount] = [sum(failed), sum(usual), sum(missed)];
+  const wrong = [
+    failedCount > 0 && `${counted(failedCount, "run")} failed`,
+    missedCount > 0 && counted(missedCount, "due time was missed", "due times were missed"),
+  ].filter(Boolean);
+  const well =
+    usualCount > 0 ? "runs failed only as on other days" : sum(succeeded) > 0 ? "no run failed" : "nothing ran";
+  const [change] = changesIn(view, times.zone, times.nowMs, scale.toMs);
+  const where = change?.zone.name === times.zone.name ? "" : ` in ${cityOf(change?.zone.name ?? "")}`;
+  return sentences(
+    `In the last ${spanWords.replace(/^1 /, "")}, ${wrong.length === 0 ? well : wrong.join(" and ")}.`,
+    change && `Clocks go ${change.kind === "gap" ? "forward" : "back"}${where} ${times.away(change.atMs)}.`,
+    !view.isWhole && "Kron still counts older runs.",
+  );
+}

@@ -1,0 +1,92 @@
+/** The marks of the timeline, as SVG. A row is 24 pixels high. */
+
+import type { VNode } from "preact";
+import { groupedNumber } from "../../src/core/figures.ts";
+import type { Scale, Step } from "./scale.ts";
+
+/** The height of a row, and its middle. */
+export const rowHeight = 24;
+export const rowMiddle = 12;
+
+/** A bar around the middle of the row. `look` is a class of `charts.css`. */
+export function bar(look: string, left: number, width: number, height = 12): VNode {
+  const radius = look.startsWith("wait") ? 0 : Math.min(width / 2, height / 4 + 0.5);
+  return (
+    <rect class={look} x={left} y={rowMiddle - height / 2} width={Math.max(0, width)} height={height} rx={radius} />
+  );
+}
+
+/** The width that a red block needs for its number. */
+export function blockWidth(count: number): number {
+  return Math.max(16, 8 + 6.5 * groupedNumber(count).length);
+}
+
+/** A red block: a cross for one run, a number for several. */
+export function failedBlock(left: number, width: number, count: number): VNode {
+  const middle = left + width / 2;
+  return (
+    <g>
+      {bar("failed", left, width, 16)}
+      {count === 1 ? (
+        <path class="cross" d={`M${middle - 3} ${rowMiddle - 3}l6 6m0-6l-6 6`} />
+      ) : (
+        label("on-colour", middle, groupedNumber(count))
+      )}
+    </g>
+  );
+}
+
+/** A text in the middle of the row. */
+export function label(look: string, x: number, text: string, anchor?: "end"): VNode {
+  return (
+    <text class={look} x={x} y={rowMiddle + 4} text-anchor={anchor}>
+      {text}
+    </text>
+  );
+}
+
+/** The area that the steps cover, as in a histogram. */
+export interface Area {
+  readonly look: "ran" | "past" | "later";
+  readonly steps: readonly Step[];
+  /** The count that fills `height`. Heights follow the square root, so that small counts stay visible. */
+  readonly countMax: number;
+  readonly bottom: number;
+  readonly height: number;
+}
+
+/** Counts as a stepped line with a pale body. It has no side where the picture ends, or the past. */
+export function steppedArea({ look, steps, countMax, bottom, height }: Area, scale: Scale): VNode | null {
+  if (steps.length === 0) return null;
+  const isCut = (x: number): boolean => [scale.left, scale.middle, scale.right].some((edge) => Math.abs(edge - x) < 1);
+  let body = "";
+  let outline = "";
+  steps.forEach(({ index, left, right, count }, at) => {
+    const top = (bottom - Math.max(2, Math.sqrt(count / countMax) * height)).toFixed(1);
+    if (steps[at - 1]?.index !== index - 1) {
+      body += `M${left} ${bottom}`;
+      outline += `M${left} ${isCut(left) ? top : bottom}`;
+    }
+    body += `V${top}H${right}`;
+    outline += `V${top}H${right}`;
+    if (steps[at + 1]?.index === index + 1) return;
+    body += `V${bottom}Z`;
+    if (!isCut(right)) outline += `V${bottom}`;
+  });
+  return (
+    <g class={look}>
+      <path class="area" d={body} />
+      <path class="outline" d={outline} />
+    </g>
+  );
+}
+
+/** The largest count, but at least `min`. */
+export function largestCount(steps: readonly Step[], min: number): number {
+  return Math.max(min, ...steps.map(({ count }) => count));
+}
+
+/** About how wide a label is. */
+export function textWidth(text: string): number {
+  return text.length * 6.6;
+}
