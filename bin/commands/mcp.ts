@@ -30,6 +30,7 @@ import { ownTargets } from "../../src/core/options/target-options.ts";
 import { didYouMean } from "../../src/core/suggest.ts";
 import type { TimerRow } from "../../src/core/views.ts";
 import { RunLogSplitter } from "../../src/logs/run-log-format.ts";
+import { userName } from "../../src/system/process-name.ts";
 import { packageVersion } from "../../src/system/version.ts";
 import type { CommandContext, Options } from "../context.ts";
 import { CommandError, ExitCode, hintOf } from "../exit-codes.ts";
@@ -55,7 +56,7 @@ const notForAgents: readonly string[] = [
   "runtime.metrics",
 ];
 /** Only Kron's own programs set these members. */
-const ownMembers = ["targets", "imported", "isDeclared", "follow"];
+const ownMembers = ["targets", "imported", "isDeclared", "follow", "by", "traceparent"];
 const itemsDefault = 50;
 const itemsMax = 1_000;
 /** An agent has to read the whole answer. */
@@ -126,7 +127,8 @@ function offerOf(name: MethodName, mayChange: boolean, targets: readonly string[
     inputSchema: { ...json, properties } as unknown as Tool["inputSchema"],
     annotations: { readOnlyHint: kind !== "change" || isDryRun },
   };
-  return { name, tool, fixed: { ...(isDryRun && { dryRun: true }), ...("targets" in json.properties && { targets }) } };
+  const own = { targets, by: `agent of ${userName()}`.slice(0, 100), ...(isDryRun && { dryRun: true }) };
+  return { name, tool, fixed: Object.fromEntries(Object.entries(own).filter(([member]) => member in json.properties)) };
 }
 
 function unknownTool(name: string, offers: readonly Offer[]): Error {

@@ -81,7 +81,9 @@ test("with --allow-changes an agent plans work, also while no runtime is running
   kron.task<number>("double", ({ payload }) => 2 * payload);
   await kron.start();
   const { runId } = await call("timer_trigger", { id: "double" });
-  is((await call("run_wait", { id: "double", runId })).result, 8);
+  const { result, startedBy } = await call("run_wait", { id: "double", runId });
+  is(result, 8);
+  match(startedBy, /^agent of /);
   const command = { id: "shell", options: { after: 0, command: ["true"] } };
   is((await call("timer_schedule", command)).error.code, "KRON_FORBIDDEN");
   is((await call("timer_schedule", { ...command, targets: ["command"] })).error.code, "KRON_OPTION_INVALID");

@@ -44,7 +44,7 @@ const purposes = {
   sync: ["config/sync", "config/config-timers", "config/schedule-call", "runners/retry-when"],
   outputOfRuns: ["logs/*"],
   journal: ["journal/*", "msgpackr/*"],
-  agents: ["@modelcontextprotocol/*"],
+  agents: ["@modelcontextprotocol/*", "system/process-name"],
   screen: ["tui/*", "blessed"],
   /** To read the files of a server, and their permissions. */
   auditLog: ["server/audit/*", "journal/files"],
