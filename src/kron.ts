@@ -66,6 +66,7 @@ import type { KronEvents } from "./engine/events.ts";
 import { Recurrences } from "./engine/recurrences.ts";
 import { type Registration, readRegistration } from "./engine/registration.ts";
 import type { RetryResult, RunCancelResult } from "./engine/run-commands.ts";
+import { withActiveTrace } from "./engine/tracing.ts";
 import type { Logger } from "./ports.ts";
 import type { Callback } from "./runners/callback-context.ts";
 import type { Successor } from "./runtime/attached.ts";
@@ -242,7 +243,7 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
       this.#notes.noteZone(id, completed);
       const isDeclared = this.#phase === "new" || this.#startsPaused;
       const read = readRegistration(id, completed, this.#recurrences, this.#settings.clock.nowMs(), isDeclared);
-      const registration = ofTenant(tenant, read);
+      const registration = withActiveTrace(ofTenant(tenant, read));
       const checked = checkCallback(registration, given.callback);
       const checking = this.#tasks.check(registration);
       return checking === undefined
@@ -320,7 +321,7 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
     first: string | readonly Job[],
     more: readonly unknown[],
   ): Promise<EnqueuedJob | readonly EnqueuedJob[]> {
-    const jobs = this.#tasks.readJobs(first, more).map((job) => ofTenant(tenant, job));
+    const jobs = this.#tasks.readJobs(first, more).map((job) => withActiveTrace(ofTenant(tenant, job)));
     for (const job of jobs) {
       const checking = this.#tasks.check(job);
       if (checking !== undefined) await checking;
@@ -459,7 +460,9 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
     // Read now: during a start the call waits, and the caller may change the object meanwhile.
     const { payload, by } = readTrigger(options);
     if (payload !== undefined && this.#tasks.haveSchemas) await this.#checkPayload(id, { payload });
-    const run = await this.#ask((runtime) => runtime.ask("timer.trigger", { id: readId(id), payload, by }));
+    const run = await this.#ask((runtime) =>
+      runtime.ask("timer.trigger", withActiveTrace({ id: readId(id), payload, by })),
+    );
     return triggered(run, (...asked) => this.finished(...asked)) as TriggeredRun<Result>;
   }
 

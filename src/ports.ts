@@ -6,8 +6,8 @@
 
 import type { NotificationFormat, TargetSpec } from "./core/definition.ts";
 import type { KronError } from "./core/errors.ts";
-import type { Ending } from "./core/outcome.ts";
-import type { Entry } from "./core/record.ts";
+import type { AttemptOutcome, Ending } from "./core/outcome.ts";
+import type { Entry, LoggedError } from "./core/record.ts";
 import type { TaskLimit } from "./core/task-limit.ts";
 
 export type { Ending } from "./core/outcome.ts";
@@ -293,6 +293,20 @@ export interface AttemptOrder {
   readonly idempotencyKey: string;
   /** Grows with every attempt of every timer. A store that remembers the largest token can refuse late writes of old attempts. */
   readonly fencingToken: number;
+  /** The span that has handed the work over, as in W3C Trace Context. */
+  readonly traceparent?: string | undefined;
+  /** Set when the attempt begins, if the application uses OpenTelemetry. */
+  span?: AttemptSpan | undefined;
+}
+
+/** The span of an attempt, see `src/engine/tracing.ts`. */
+export interface AttemptSpan {
+  /** For the commands and requests of the attempt. */
+  readonly traceparent: string | undefined;
+  /** Calls a function with this span as the active one. */
+  around<Result>(call: () => Result): Result;
+  /** Call it once. */
+  end(outcome: AttemptOutcome, error?: LoggedError): void;
 }
 
 /** Tells a service outside that a run has begun or ended. */

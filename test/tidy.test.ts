@@ -325,7 +325,12 @@ function misplacedImports(within: readonly SourceFile[]): string[] {
   const users = new Map<string, string[]>();
   for (const { path, text } of within) {
     for (const name of importedModules(text)) {
-      if (/^(\.|node:)/.test(name)) continue;
+      // Of OpenTelemetry only types are used, which the build removes.
+      if (
+        /^(\.|node:)/.test(name) ||
+        /^import type .* from "@opentelemetry\/api";$/m.exec(text)?.[0].includes(`"${name}"`)
+      )
+        continue;
       const packageName = name.split("/", name.startsWith("@") ? 2 : 1).join("/");
       users.set(packageName, [...(users.get(packageName) ?? []), path]);
     }

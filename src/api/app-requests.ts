@@ -15,6 +15,7 @@ import { readTags } from "../core/tags.ts";
 import { isTaskLimit, type TaskLimit } from "../core/task-limit.ts";
 import { FromApp, type Message, readChoice, readOptionalText, readText, readWhole } from "../engine/app-protocol.ts";
 import type { Registration } from "../engine/registration.ts";
+import { readTraceparent } from "../engine/tracing.ts";
 import type { ContextOrder, OutputSink } from "../runners/callback-context.ts";
 
 /** The application that attaches. `key` and `instance` are set if the runtime has started its process. */
@@ -35,7 +36,7 @@ export interface AppRequest {
 export const idsMax = 5_000;
 
 /**
- * The form of a registration on the socket: `[id, definition, atMs, payload, ageMs, isRow, isDeclared, requestId, tags]`. `ageMs` is the time
+ * The form of a registration on the socket: `[id, definition, atMs, payload, ageMs, isRow, isDeclared, requestId, tags, traceparent]`. `ageMs` is the time
  * since the call, as the runtime may have another clock.
  */
 export function packRegistration(registration: Registration, nowMs: number): readonly unknown[] {
@@ -51,13 +52,14 @@ export function packRegistration(registration: Registration, nowMs: number): rea
     isDeclared,
     requestId,
     registration.tags ?? null,
+    registration.traceparent ?? null,
   ];
 }
 
 /** Reads a registration. Throws `KRON_IPC_PROTOCOL`, `KRON_ID_INVALID` or `KRON_PAYLOAD_INVALID`. */
 export function readRegistration(params: unknown, nowMs: number): Registration {
   if (!Array.isArray(params) || params.length < 5) throw refusal();
-  const [id, encoded, atMs, payload, ageMs, isRow, isDeclared, requestId = null, tags = null] =
+  const [id, encoded, atMs, payload, ageMs, isRow, isDeclared, requestId = null, tags = null, traceparent] =
     params as readonly unknown[];
   if (atMs !== null && !isInstant(atMs)) throw refusal();
   if (!isWhole(ageMs)) throw refusal();
@@ -71,6 +73,7 @@ export function readRegistration(params: unknown, nowMs: number): Registration {
     payload: copyPayload(payload),
     payloadBytes: loggedBytes(payload),
     tags: tags === null ? undefined : readTags(tags),
+    traceparent: readTraceparent(traceparent),
     askedAtMs: Math.max(0, nowMs - ageMs),
     isRow: isRow === true,
     isDeclared: isDeclared === true,

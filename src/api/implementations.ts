@@ -20,6 +20,7 @@ import { findTimer, isForgotten } from "../engine/find-timer.ts";
 import { Jobs, readJobTimer } from "../engine/jobs.ts";
 import { type Registration, readRegistration } from "../engine/registration.ts";
 import { RunCommands } from "../engine/run-commands.ts";
+import { readTraceparent } from "../engine/tracing.ts";
 import { nextDueMs, stateOf } from "../engine/views.ts";
 import { lazily } from "../system/own-file.ts";
 import { systemClock, systemRandom } from "../system/system.ts";
@@ -46,9 +47,10 @@ export const implementations = {
   "timer.pause": ({ commands }, { id }) => commands.pause(id),
   "timer.resume": ({ commands }, { id, catchUp }) => commands.resume(id, catchUp),
   "timer.cancel": ({ commands }, { id, abort = false }) => commands.cancel(id, abort),
-  async "timer.trigger"({ commands }, { id, payload, by, requestId }) {
+  async "timer.trigger"({ commands }, { id, payload, by, requestId, traceparent }) {
     const bytes = loggedBytes(payload);
-    return commands.trigger(id, loggedPayload(payload), bytes, requestOn("trigger", id, requestId), by);
+    const request = requestOn("trigger", id, requestId);
+    return commands.trigger(id, loggedPayload(payload), bytes, request, by, readTraceparent(traceparent));
   },
   "timer.retry": (asked, { id, by, requestId }) => runCommands(asked).retry(id, requestOn("retry", id, requestId), by),
   async "selection.change"(asked, input) {
@@ -58,7 +60,7 @@ export const implementations = {
   "timer.get": getTimer,
   "timer.next": ({ engine }, { id, count }) =>
     isForgotten(engine.data, id) ? [] : nextRunsInSlices(engine, findTimer(engine.data, id), count),
-  "job.enqueue": ({ engine }, { jobs, tenant }) => enqueueJobs(engine, tenant || null, jobs),
+  "job.enqueue": ({ engine }, input) => enqueueJobs(engine, input),
   "all.pause": pauseAll,
   "all.resume": resumeAll,
   "pause.list": listPauses,
@@ -135,12 +137,15 @@ async function onOwnRun<Result>(
 }
 
 /** Makes jobs of a tenant, all or none. Rejects if one of them is invalid. */
-async function enqueueJobs(engine: Engine, tenant: Tenant, jobs: unknown): Promise<readonly ScheduleResult[]> {
+async function enqueueJobs(engine: Engine, input: InputOf<"job.enqueue">): Promise<readonly ScheduleResult[]> {
   const { recurrences, clock } = engine;
-  const read = readJobs(jobs, systemRandom()).map(({ id, options }) =>
+  const read = readJobs(input.jobs, systemRandom()).map(({ id, options }) =>
     readJobTimer(id, options, recurrences, clock.nowMs()),
   );
-  return new Jobs(engine).enqueue(read.map((job) => ofTenant(tenant, job)));
+  const traceparent = readTraceparent(input.traceparent);
+  return new Jobs(engine).enqueue(
+    read.map((job) => ofTenant(input.tenant || null, traceparent ? { ...job, traceparent } : job)),
+  );
 }
 
 /** The id of a request about a timer in the log. The ids of different tenants never collide. */
@@ -195,7 +200,7 @@ function scheduleTimer({ engine, commands }: Asked, input: InputOf<"timer.schedu
     if (ifAbsent === true && slot !== undefined && engine.data.timers.status.get(slot) !== Status.CANCELLED) {
       throw new KronError("KRON_CONFLICT", `Timer ${quote(splitScopedId(id).name)} exists already`);
     }
-    return { ...registration, isDeclared, imported };
+    return { ...registration, isDeclared, imported, traceparent: readTraceparent(input.traceparent) };
   });
 }
 

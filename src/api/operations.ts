@@ -133,6 +133,10 @@ const cursor = optional(text("The `next` of a page, to continue after it"));
 const tags = optional(list(text("", { min: 1, max: tagCharsMax }), "Only those with all of these tags", tagsMax));
 /** The limit of `runtime.metrics`. */
 export const maxTimers = optional(count("How many timers have series of their own; default 1,000", 0, 100_000));
+/** In changes that hand work over. */
+export const traceparent = optional(
+  text("The span of the caller, as in W3C Trace Context; a wrong one is ignored", { max: 200 }),
+);
 const partOfId = text("A part of the id", { min: 1, max: 200 });
 const searchText = text("", { min: 1, max: 1_000 });
 const timerSorts = ["id", "next", "last", "duration", "state", "failed"] as const;
@@ -185,6 +189,7 @@ export const operations = {
       ifAbsent: optional(flag("Refuse if the timer exists")),
       requestId,
       targets,
+      traceparent,
       imported: optional(
         object({
           fromMs: optional(count("The instant from which the schedule counts; by default now")),
@@ -240,7 +245,7 @@ export const operations = {
   "timer.trigger": {
     ...change,
     summary: "Run a timer now, in addition to its schedule",
-    input: object({ id, payload: optional(anything("Replaces the payload of the timer")), by, requestId }),
+    input: object({ id, payload: optional(anything("Replaces the payload of the timer")), by, requestId, traceparent }),
     output: object({ timerId, runId, state: runBegun }),
     http: "POST /v1/timers/:id/trigger",
   },
@@ -447,6 +452,7 @@ export const operations = {
     input: object({
       jobs: list(openObject(), "With `task`, `payload`, `id` and options, as of `enqueue()`", jobsMax),
       tenant,
+      traceparent,
     }),
     output: gives<readonly ScheduleResult[]>(
       "`[{ timerId, action }]`: `created`, or `unchanged` where a timer had the id",

@@ -267,6 +267,7 @@ function claimOf(state: State, run: Run): Claim {
     maxAttempts: lastAttemptOf(run, retry),
     fencingToken: run.token,
     idempotencyKey: idempotencyKeyOf({ timerId: id, runId, isManual, scheduledAtMs }),
+    traceparent: run.notes?.traceparent,
     isManual,
     scheduledAtMs,
     dueAtMs: run.dueAtMs,

@@ -102,6 +102,7 @@ export const claim = object({
   maxAttempts: count("", 1),
   fencingToken: count("Greater than all earlier ones; send it with every report"),
   idempotencyKey: text("The same for all attempts of an occurrence; unique to it"),
+  traceparent: optional(text("The span that has handed the work over, as in W3C Trace Context")),
   isManual: flag(),
   scheduledAtMs: instant(),
   dueAtMs: instant(),

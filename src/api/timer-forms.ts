@@ -5,6 +5,7 @@ import { jobsMax } from "../core/options/job-options.ts";
 import { lineLevels, waitReasons } from "../core/run-notes.ts";
 import { tagCharsMax, tagsMax } from "../core/tags.ts";
 import { timerStates, type WaitReason } from "../core/views.ts";
+import { traceparent } from "./operations.ts";
 import {
   anything,
   choice,
@@ -240,6 +241,7 @@ export const timerForms = {
     id: "defineTimer",
     query: object({
       ifAbsent: optional(flag("Refuse if the timer exists")),
+      traceparent,
       requestId,
     }),
     body: definition,
@@ -266,6 +268,7 @@ export const timerForms = {
         jobsMax,
       ),
       tenantId,
+      traceparent,
     }),
     answer: list(object({ timerId: text(), action: choice(["created", "unchanged"]) })),
   },

@@ -39,6 +39,7 @@ import { type DurationInput, parseDuration } from "../core/time/duration.ts";
 import type { HistoryEntry, RunView, SearchPage, TimerView } from "../core/views.ts";
 import type { ChangeResult } from "../engine/commands.ts";
 import type { RetryResult, RunCancelResult } from "../engine/run-commands.ts";
+import { withActiveTrace } from "../engine/tracing.ts";
 import { withCallerStacks, withStackOfNew } from "../system/caller-stack.ts";
 import { randomId, systemClock, systemRandom } from "../system/system.ts";
 import { pause } from "../system/waiting.ts";
@@ -150,7 +151,7 @@ export class Client implements Disposable {
     const ifAbsent = readFlag(isOnlyNew, "ifAbsent") || undefined;
     // Without an id, a repeated request would ask for another run.
     const requestId = options?.after === undefined ? undefined : randomId(this.#random);
-    const asked = { ...definitionOf(options), id: readId(id), ifAbsent, requestId };
+    const asked = withActiveTrace({ ...definitionOf(options), id: readId(id), ifAbsent, requestId });
     // A repeated request would find the timer that the first one created.
     const answer = await this.#ask("timer.define", asked, { isRepeatable: ifAbsent === undefined });
     return { timerId: answer.id, action: answer.action ?? "updated", timer: readTimer(answer) };
@@ -169,7 +170,7 @@ export class Client implements Disposable {
   async enqueue(first: string | readonly Job[], ...more: unknown[]): Promise<EnqueuedJob | readonly EnqueuedJob[]> {
     const jobs = readEnqueue([first, ...more], this.#random);
     const sent = jobs.map((job) => ({ ...definitionOf(job.options), id: job.id }));
-    const answer = await this.#ask("job.enqueue", { jobs: sent as RouteInput<"job.enqueue">["jobs"] });
+    const answer = await this.#ask("job.enqueue", withActiveTrace({ jobs: sent as RouteInput<"job.enqueue">["jobs"] }));
     const made = enqueued(answer, (...asked) => this.finished(...asked));
     return typeof first === "string" ? (made[0] as EnqueuedJob) : made;
   }
@@ -217,7 +218,10 @@ export class Client implements Disposable {
   ): Promise<TriggeredRun<Result>> {
     const { payload, by } = readTriggerOptions(options);
     checkSent(payload);
-    const run = await this.#ask("timer.trigger", { id: readId(id), payload, by, requestId: randomId(this.#random) });
+    const run = await this.#ask(
+      "timer.trigger",
+      withActiveTrace({ id: readId(id), payload, by, requestId: randomId(this.#random) }),
+    );
     return triggered(run, (...asked) => this.finished(...asked)) as TriggeredRun<Result>;
   }
 

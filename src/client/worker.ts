@@ -2,8 +2,9 @@
 
 import { hostname } from "node:os";
 import type { Claim } from "../api/work-api.ts";
-import { KronError } from "../core/errors.ts";
+import { isKronError, KronError } from "../core/errors.ts";
 import { lookupId } from "../core/ids.ts";
+import { toLoggedError } from "../core/logged-error.ts";
 import { readTaskArguments, readTaskOptions, type WorkerTaskOptions } from "../core/options/job-options.ts";
 import {
   isPlainObject,
@@ -19,7 +20,8 @@ import type { SchemaOutput, StandardSchema } from "../core/payload-schema.ts";
 import { keepLine, keptProgress } from "../core/run-notes.ts";
 import type { TaskLimit } from "../core/task-limit.ts";
 import { type DurationInput, parseDuration } from "../core/time/duration.ts";
-import type { AttemptEnd, AttemptHandle, Clock, Logger } from "../ports.ts";
+import { beginSpan, readTraceparent } from "../engine/tracing.ts";
+import type { AttemptEnd, AttemptHandle, AttemptSpan, Clock, Logger } from "../ports.ts";
 import { executeCallback, withSchema } from "../runners/callback.ts";
 import { type Callback, CallbackContext, type ContextOrder, type OutputSink } from "../runners/callback-context.ts";
 import { takeRetryWhen } from "../runners/retry-when.ts";
@@ -249,7 +251,13 @@ export class Worker implements AsyncDisposable {
       fencingToken: claim.fencingToken,
     };
     const context = new CallbackContext(order, this.#clock, this.#output);
-    executeCallback(this.#tasks.get(claim.task)?.callback, context, done);
+    const { task, traceparent } = claim;
+    const span = beginSpan({ ...order, target: { kind: "task", task }, traceparent: readTraceparent(traceparent) });
+    const ended = (end: AttemptEnd): void => {
+      if (span !== undefined) endSpan(span, end, context.signal);
+      done(end);
+    };
+    executeCallback(this.#tasks.get(task)?.callback, context, ended, span);
     return context;
   }
 
@@ -269,4 +277,12 @@ function stopped(): KronError {
 
 function newWorkerId(): string {
   return `${hostname().slice(0, 100)}-${process.pid}-${randomId(systemRandom(), 4)}`;
+}
+
+/** The reason of `signal` says why an attempt was asked to stop. */
+function endSpan(span: AttemptSpan, end: AttemptEnd, { aborted, reason }: AbortSignal): void {
+  if (isKronError(reason, "KRON_RUN_TIMEOUT")) span.end("TIMED_OUT", toLoggedError(reason));
+  else if (end.kind === "succeeded") span.end("SUCCEEDED");
+  else if (!aborted) span.end("FAILED", toLoggedError(end.error));
+  else span.end(isKronError(reason, "KRON_CANCELLED") ? "CANCELLED" : "LOST", toLoggedError(end.error));
 }

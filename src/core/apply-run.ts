@@ -73,14 +73,15 @@ function makeDue(state: State, atMs: number, record: RunDue, applied: Applied): 
 }
 
 function makeTriggered(state: State, atMs: number, record: RunTriggered): Run | Refusal {
-  const [, timer, start, payload, worker = 0, startedBy] = record;
+  const [, timer, start, payload, worker = 0, startedBy = "", traceparent] = record;
   const slot = state.timers.resolve(timer);
   if (slot === undefined) return refused("KRON_TIMER_NOT_FOUND", "the timer has been forgotten");
   if (state.timers.status.get(slot) === Status.CANCELLED) return refused("KRON_TIMER_STATE", "the timer is cancelled");
   const obstacle = whyNotNow(state, slot, start, worker);
   if (obstacle !== undefined) return obstacle;
   const run = make(state, atMs, slot, { isManual: true, scheduledAtMs: atMs, missedCount: 0, start, worker, payload });
-  if (startedBy !== undefined) run.notes = { startedBy };
+  if (startedBy !== "") run.notes = { startedBy };
+  if (traceparent !== undefined) run.notes = { ...run.notes, traceparent };
   return run;
 }
 
@@ -154,6 +155,7 @@ function make(state: State, atMs: number, slot: number, making: Making): Run {
     notes: undefined,
   };
   state.runs.add(run);
+  if (timers.traceparents.size > 0 && !making.isManual) takeTraceparent(state, run);
   // Only a trigger runs a timer that has ended.
   if (making.isManual) state.retired.delete(slot);
   timers.liveRuns.add(slot, 1);
@@ -162,6 +164,12 @@ function make(state: State, atMs: number, slot: number, making: Making): Run {
   if (startsNow && making.worker !== 0) giveToWorker(state, run, making.worker);
   if (startsNow) noteStart(state, run);
   return run;
+}
+
+function takeTraceparent({ timers }: State, run: Run): void {
+  const traceparent = timers.traceparents.get(run.slot);
+  if (traceparent !== undefined) run.notes = { traceparent };
+  timers.setTraceparent(run.slot, undefined);
 }
 
 function start(state: State, atMs: number, record: RunStarted): Run | Refusal {

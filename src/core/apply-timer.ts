@@ -66,7 +66,7 @@ export function slotOfRecord(state: State, timer: number, { outcomes }: Applied)
 }
 
 function create(state: State, atMs: number, record: TimerCreated): TimerChange | Refusal {
-  const [, id, definitionField, anchorMs, nextAtMs, payload, tags = noTags] = record;
+  const [, id, definitionField, anchorMs, nextAtMs, payload, tags = noTags, traceparent] = record;
   const { timers, definitions } = state;
   if (!isHoldableId(id)) return refused("KRON_ID_INVALID", "an id has 1 to 200 bytes of well-formed text");
   const existing = timers.slotOf(id);
@@ -83,6 +83,7 @@ function create(state: State, atMs: number, record: TimerCreated): TimerChange |
   else state.endedIds.delete(id);
   define(state, slot, definition, payload);
   if (existing !== undefined || tags.length > 0) timers.setTags(slot, tags);
+  if (existing !== undefined || traceparent !== undefined) timers.setTraceparent(slot, traceparent);
   state.retired.delete(slot);
   timers.status.set(slot, Status.ACTIVE);
   timers.createdAtMs.set(slot, atMs);
@@ -109,7 +110,7 @@ function update(
   record: TimerUpdated,
   applied: Applied,
 ): TimerChange | Refusal {
-  const [, , definitionField, anchorMs, nextAtMs, payload, another = 0, tags] = record;
+  const [, , definitionField, anchorMs, nextAtMs, payload, another = 0, tags, traceparent] = record;
   const { timers, definitions } = state;
   if (timers.status.get(slot) === Status.CANCELLED) return refused("KRON_TIMER_STATE", "the timer is cancelled");
   if (nextAtMs !== -1 && isDue(state, atMs, slot)) return dueFirst();
@@ -123,6 +124,7 @@ function update(
   if (another === 1) keepPayload(state, slot);
   define(state, slot, definition, payload);
   if (tags !== undefined) timers.setTags(slot, tags);
+  if (nextAtMs !== -1 || traceparent !== undefined) timers.setTraceparent(slot, traceparent);
   if (nextAtMs === -1) return { kind: "timer", slot };
   timers.anchorMs.set(slot, anchorMs);
   if (isOneShot(definition) && nextAtMs === timers.lastScheduledAtMs.get(slot)) {

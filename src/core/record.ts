@@ -128,7 +128,7 @@ export type FormatRaised = readonly [kind: typeof Kind.FORMAT_RAISED, format: nu
 export type AllPaused = readonly [kind: typeof Kind.ALL_PAUSED, tenant: string, untilMs: number, reason: string];
 /** Ends a pause. `untilMs`: the end that it must have, as another record may have moved it; 0 for any. */
 export type AllResumed = readonly [kind: typeof Kind.ALL_RESUMED, tenant: string, untilMs: number];
-/** `definition` is its number when the state already holds it, else its encoded shape. */
+/** `definition` is its number when the state already holds it, else its encoded shape. `traceparent` is for the next run. */
 export type TimerCreated = readonly [
   kind: typeof Kind.TIMER_CREATED,
   id: string,
@@ -137,6 +137,7 @@ export type TimerCreated = readonly [
   nextAtMs: number,
   payload: unknown,
   tags?: readonly string[],
+  traceparent?: string,
 ];
 /**
  * As `TimerCreated`, for a timer that exists; `nextAtMs` -1 keeps anchor, due time and status. `another` 1: new
@@ -151,6 +152,7 @@ export type TimerUpdated = readonly [
   payload: unknown,
   another?: 0 | 1,
   tags?: readonly string[],
+  traceparent?: string,
 ];
 /** The timer starts no runs until it is resumed. A trigger still does. `timer` may be `timerBefore`. */
 export type TimerPaused = readonly [kind: typeof Kind.TIMER_PAUSED, timer: number];
@@ -219,6 +221,7 @@ export type RunTriggered = readonly [
   payload: unknown,
   worker?: number,
   by?: string,
+  traceparent?: string,
 ];
 /**
  * A waiting or retrying run begins the attempt of this number. `ahead` 1: the runtime executes it when a slot is free, see `prefetch.ts`. With

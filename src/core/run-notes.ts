@@ -67,6 +67,8 @@ export interface KeptLog {
 export interface RunNotes {
   /** Who has started it by hand. */
   readonly startedBy?: string;
+  /** The span that has handed it over, as in W3C Trace Context. */
+  readonly traceparent?: string;
   /** How late its first attempt began. It is here only if the other times of the run do not tell: with jitter, and after a failure. */
   readonly lateMs?: number;
   readonly log?: KeptLog;

@@ -40,6 +40,8 @@ export interface TimerRequest {
   readonly payload: unknown;
   /** Undefined for none. */
   readonly tags?: readonly string[] | undefined;
+  /** The span of the caller. The run of a one-shot is linked to it. */
+  readonly traceparent?: string | undefined;
   /** When it was asked for; `after` counts from it. */
   readonly askedAtMs: number;
   /** Whether the call is a declaration; by default it is a request. */
@@ -73,6 +75,16 @@ export function planSchedule(
   request: TimerRequest,
   definitionField: unknown,
 ): SchedulePlan | undefined {
+  const plan = planChange(planning, request, definitionField);
+  const { traceparent, definition, tags = noTags } = request;
+  if (plan === undefined || traceparent === undefined || !isOneShot(definition)) return plan;
+  // The fields before it can no longer be absent.
+  const { change } = plan;
+  const before = change.slice(0, change[0] === Kind.TIMER_CREATED ? 6 : 7);
+  return { ...plan, change: [...before, tags, traceparent] as unknown as SchedulePlan["change"] };
+}
+
+function planChange(planning: Planning, request: TimerRequest, definitionField: unknown): SchedulePlan | undefined {
   const { state } = planning;
   const { timers } = state;
   const { id, definition, key, atMs, tags = noTags, isDeclared = false } = request;

@@ -32,9 +32,10 @@ import { isEnding } from "../core/outcome.ts";
 import { keptResult } from "../core/payload.ts";
 import type { LoggedError } from "../core/record.ts";
 import { formatRunId, idempotencyKeyOf } from "../core/run.ts";
-import type { CancelWait, Clock, Link } from "../ports.ts";
+import type { AttemptSpan, CancelWait, Clock, Link } from "../ports.ts";
 import type { StoppableOrder } from "./attempt.ts";
 import type { AbortReason, EndReport } from "./run-ends.ts";
+import { readTraceparent } from "./tracing.ts";
 
 /** Kinds of messages from the engine. */
 export const ToApp = { START: 1, STOP: 2, OVER: 3, FREE: 4, PING: 5, CONFIRMED: 6 } as const;
@@ -85,6 +86,7 @@ export function startMessage(order: StoppableOrder): Message {
     order.graceMs,
     order.wouldOverlap,
     order.payload ?? null,
+    order.traceparent ?? null,
   ];
 }
 
@@ -107,6 +109,8 @@ export class ReceivedOrder implements StoppableOrder {
   readonly graceMs: number;
   readonly wouldOverlap: boolean;
   readonly payload: unknown;
+  readonly traceparent: string | undefined;
+  span: AttemptSpan | undefined;
 
   /** Throws `KRON_IPC_PROTOCOL`. */
   constructor(message: Message) {
@@ -125,6 +129,7 @@ export class ReceivedOrder implements StoppableOrder {
     this.graceMs = readWhole(message[13]);
     this.wouldOverlap = message[14] === true;
     this.payload = message[15] ?? undefined;
+    this.traceparent = readTraceparent(message[16]);
   }
 
   get runId(): string {

@@ -10,15 +10,16 @@ import { TimedSet } from "../core/due-queue.ts";
 import { KronError } from "../core/errors.ts";
 import { toLoggedError, withDetailsOf } from "../core/logged-error.ts";
 import { payloadToSend } from "../core/notification.ts";
-import type { Ending } from "../core/outcome.ts";
+import type { AttemptOutcome, Ending } from "../core/outcome.ts";
 import { payloadOfRun } from "../core/payload.ts";
 import { isOneShot } from "../core/recurrence.ts";
 import { interruptionsMaxOf } from "../core/retry.ts";
 import { formatRunId, idempotencyKeyOf, lastAttemptOf, type Run } from "../core/run.ts";
 import { ReadingTime } from "../core/standstill.ts";
 import type { State } from "../core/state/state.ts";
-import type { AttemptEnd, AttemptHandle, AttemptOrder, Clock, Logger, Runner } from "../ports.ts";
+import type { AttemptEnd, AttemptHandle, AttemptOrder, AttemptSpan, Clock, Logger, Runner } from "../ports.ts";
 import type { AbortReason, EndReport } from "./run-ends.ts";
+import { beginSpan } from "./tracing.ts";
 
 /** How long an attempt may take to end after force; then it is abandoned. */
 export const killMsMax = 5_000;
@@ -145,6 +146,7 @@ export class AttemptWatch<Given extends StoppableOrder = StoppableOrder> {
 
   /** Has `runner` begin the attempt. */
   execute(attempt: Attempt<Given>, runner: Pick<Runner, "start">): void {
+    attempt.order.span = beginSpan(attempt.order);
     attempt.handle = runner.start(attempt.order, (end) => attempt.watch.ended(attempt, end));
     // The target may have requested the abort during the call.
     if (attempt.abortError !== undefined) attempt.handle.abort(attempt.abortError);
@@ -208,6 +210,7 @@ export class AttemptWatch<Given extends StoppableOrder = StoppableOrder> {
   /** Something else has ended the run. The target is asked to stop, and its result is ignored. */
   drop(attempt: Attempt<Given>, reason: AbortReason): void {
     const { phase, handle, order } = attempt;
+    if (!hasEnded(attempt)) order.span?.end(reason === "lost" ? "LOST" : "CANCELLED");
     this.#enter(attempt, "ended");
     if (handle?.terminate !== undefined && phase === "executing") {
       this.#setDeadline(attempt, this.#clock.monotonicMs() + order.graceMs);
@@ -291,6 +294,7 @@ export class AttemptWatch<Given extends StoppableOrder = StoppableOrder> {
   #report(attempt: Attempt<Given>, report: EndReport, phase: "ended" | "abandoned"): void {
     this.#enter(attempt, phase);
     attempt.report = report;
+    attempt.order.span?.end(outcomeOf(report), report.kind === "succeeded" ? undefined : report.error);
     this.#parts.onEnd(attempt, report);
   }
 
@@ -315,6 +319,14 @@ export class AttemptWatch<Given extends StoppableOrder = StoppableOrder> {
     if (attempt.deadline !== -1) this.#deadlines.remove(attempt.deadline);
     attempt.deadline = -1;
   }
+}
+
+function outcomeOf(report: EndReport): AttemptOutcome {
+  if (report.kind === "succeeded") return "SUCCEEDED";
+  const { kind, abortReason } = report;
+  if (abortReason === undefined) return kind === "lost" ? "LOST" : "FAILED";
+  if (abortReason === "timeout") return "TIMED_OUT";
+  return abortReason === "shutdown" || abortReason === "lost" ? "LOST" : "CANCELLED";
 }
 
 /** The error with which an attempt is asked to stop. `waitedMs`: how long it had waited before it began to execute. */
@@ -348,6 +360,7 @@ export class Order implements StoppableOrder {
   readonly startedAtMs: number;
   readonly run: Run;
   readonly definition: TimerDefinition;
+  span: AttemptSpan | undefined;
   readonly #timerPayload: unknown;
 
   constructor(state: State, run: Run, startedAtMs: number) {
@@ -418,6 +431,10 @@ export class Order implements StoppableOrder {
 
   get notification(): NotificationFormat | undefined {
     return this.definition.notification;
+  }
+
+  get traceparent(): string | undefined {
+    return this.run.notes?.traceparent;
   }
 
   get idempotencyKey(): string {

@@ -331,6 +331,7 @@ export class Commands {
     payloadBytes: number,
     requestId?: string,
     by?: string,
+    traceparent?: string,
   ): Promise<TriggerResult> {
     const earlier = requestId === undefined ? undefined : this.#engine.data.requests.get(requestId)?.runs[0];
     if (earlier !== undefined) return this.#triggered(id, earlier);
@@ -345,7 +346,7 @@ export class Commands {
       const worker = this.#engine.scheduler.takerOfNewRun(slot)?.worker;
       const startsNow = worker !== undefined;
       const timer = this.#timers.reference(slot);
-      const record = triggerRecord(timer, payload, worker, by);
+      const record = triggerRecord(timer, payload, worker, by, traceparent);
       if (startsNow) this.#engine.scheduler.noteStartProposed(worker);
       else if (this.#engine.data.definitionOf(slot).overlap === "replace") this.#engine.scheduler.makeRoom(slot);
       const outcome = await this.#engine.ledger.ask(record, 64 + payloadBytes, requestId);
@@ -522,8 +523,15 @@ export class Commands {
 }
 
 /** `worker` begins the first attempt at once; undefined: the run waits. */
-function triggerRecord(timer: number, payload: unknown, worker: number | undefined, by: string | undefined): LogRecord {
+function triggerRecord(
+  timer: number,
+  payload: unknown,
+  worker: number | undefined,
+  by: string | undefined,
+  traceparent?: string,
+): LogRecord {
   const record = [Kind.RUN_TRIGGERED, timer, worker === undefined ? 0 : 1, payload ?? null] as const;
+  if (traceparent !== undefined) return [...record, worker ?? 0, wellFormed(by ?? ""), traceparent];
   if (by !== undefined) return [...record, worker ?? 0, wellFormed(by)];
   return worker ? [...record, worker] : record;
 }

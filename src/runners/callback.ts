@@ -8,7 +8,7 @@ import { parsePayload, type StandardSchema } from "../core/payload-schema.ts";
 import { NonRetriableError } from "../core/retry.ts";
 import { floatColumn } from "../core/state/column.ts";
 import type { TaskLimit } from "../core/task-limit.ts";
-import type { AttemptEnd, AttemptHandle, AttemptOrder, Clock, Runner } from "../ports.ts";
+import type { AttemptEnd, AttemptHandle, AttemptOrder, AttemptSpan, Clock, Runner } from "../ports.ts";
 import { outsideRequests } from "../system/no-request.ts";
 import { isThenable } from "../system/waiting.ts";
 import { type Callback, CallbackContext, forCallback, type OutputSink } from "./callback-context.ts";
@@ -82,11 +82,11 @@ export class CallbackRunner implements Runner {
     const { target } = order;
     const ended = target.kind === "task" && this.#limits.has(target.task) ? this.#counted(target.task, done) : done;
     const callback = this.#callbackOf(order);
-    if (this.#clock.watch === undefined) executeCallback(callback, context, ended);
+    if (this.#clock.watch === undefined) executeCallback(callback, context, ended, order.span);
     else
       this.#watched.set(
         context,
-        this.#clock.watch(() => executeCallback(callback, context, ended)),
+        this.#clock.watch(() => executeCallback(callback, context, ended, order.span)),
       );
     return context;
   }
@@ -111,13 +111,14 @@ export class CallbackRunner implements Runner {
   }
 }
 
-/** Calls `callback` and reports how it ended, synchronously or later. Without a callback, the attempt fails. */
+/** Calls `callback` and reports how it ended, synchronously or later. Without a callback, the attempt fails. `span` is active in it. */
 export function executeCallback(
   callback: Callback | undefined,
   context: CallbackContext,
   done: (end: AttemptEnd) => void,
+  span?: AttemptSpan,
 ): void {
-  const end = call(callback, context);
+  const end = call(span && callback ? (given) => span.around(() => callback(given)) : callback, context);
   if (end instanceof Promise) {
     end.then(
       (result) => done({ kind: "succeeded", result }),

@@ -275,6 +275,7 @@ function runVariables(order: AttemptOrder): Record<string, string> {
     KRON_MISSED_COUNT: String(order.missedCount),
     KRON_IDEMPOTENCY_KEY: order.idempotencyKey,
     KRON_FENCING_TOKEN: String(order.fencingToken),
+    ...(order.span?.traceparent !== undefined && { TRACEPARENT: order.span.traceparent }),
   };
 }
 

@@ -250,6 +250,7 @@ function httpRequest(target: HttpTarget, order: AttemptOrder, environment: Envir
       "user-agent": "kron",
       ...(body.kind !== "none" && { "content-type": bodyTypes[body.kind] }),
       "idempotency-key": headerText(order.idempotencyKey),
+      ...(order.span?.traceparent !== undefined && { traceparent: order.span.traceparent }),
       ...Object.fromEntries(own),
       ...(body.kind !== "none" && { "content-length": String(body.bytes.length) }),
       "x-kron-timer": headerText(order.timerId),

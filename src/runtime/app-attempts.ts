@@ -124,7 +124,7 @@ export class AppAttempts {
   connect(link: Link, source: AttemptSource): void {
     const start: Runner["start"] = (order, done) => {
       const context = new CallbackContext(order, this.#clock, this.#output);
-      executeCallback(source.callbackOf(order as StoppableOrder), context, done);
+      executeCallback(source.callbackOf(order as StoppableOrder), context, done, order.span);
       return context;
     };
     const sender = new MessageSender(link, this.#realClock);

@@ -37,6 +37,7 @@ import {
   whyRowMayNotChange,
   whyTaken,
 } from "../engine/registration.ts";
+import { readTraceparent, withActiveTrace } from "../engine/tracing.ts";
 import type { CancelWait, Clock } from "../ports.ts";
 import type { Database } from "../postgres/database.ts";
 import {
@@ -135,7 +136,7 @@ export class Outbox {
     const execute = readTransaction(transaction);
     const { settings, outbox, tasks } = this.#parts;
     const write = async (given: readonly RawOptions[], timers: readonly Registration[]): Promise<ScheduleResult[]> => {
-      const jobs = tenant === null ? given : given.map((job) => ({ ...job, tenant }));
+      const jobs = given.map((job) => withActiveTrace(tenant === null ? job : { ...job, tenant }));
       for (const timer of timers) await tasks.check(timer);
       const statement = insertIntoOutbox(outbox.schema, jobs.map(toJson));
       await this.#untilTable();
@@ -327,8 +328,12 @@ export class Outbox {
       const job = parseExactJson(text);
       if (!isPlainObject(job)) throw optionError("job", `Expected a job to be an object, got ${describe(job)}`);
       const isJob = !isScheduled(job);
-      const { tenant = null, ...given }: RawOptions = isJob ? { id: `${String(job.task)}:${key}`, ...job } : job;
-      const timer = this.#read(given, tenant as Tenant);
+      const {
+        tenant = null,
+        traceparent,
+        ...given
+      }: RawOptions = isJob ? { id: `${String(job.task)}:${key}`, ...job } : job;
+      const timer = { ...this.#read(given, tenant as Tenant), traceparent: readTraceparent(traceparent) };
       if (isJob) return { timer, isJob };
       // A virtual clock has not moved since the transaction.
       const waitedMs = this.#parts.settings.clock.onQuiet === undefined ? ageMs : 0;

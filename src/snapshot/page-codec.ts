@@ -80,10 +80,14 @@ export class PageEncoder {
     if (isLarge) onLargePayload(slot, packCopy(payload));
     const retries = timers.retryNumbers(slot);
     const error = timers.lastErrors.get(slot);
+    const traceparent = timers.traceparents.get(slot);
     const live = runs.ofSlot(slot);
     const retiredBy = retired.get(slot);
     const hasExtras =
-      (payload !== undefined && !isLarge) || retries.length > 0 || error !== undefined || live.length > 0;
+      (payload !== undefined && !isLarge) ||
+      retries.length > 0 ||
+      (error ?? traceparent) !== undefined ||
+      live.length > 0;
     let bits = (retiredBy === undefined ? 0 : bit.retired) | (hasExtras ? bit.extras : 0) | (isLarge ? bit.payload : 0);
     if (timers.tags.has(slot)) bits |= bit.tags;
     for (let i = 0; i < numbers.length; i++) if (numbers[i] !== 0) bits |= 1 << i;
@@ -95,7 +99,8 @@ export class PageEncoder {
     if (timers.tags.has(slot)) this.#block(timers.ownTags(slot));
     if (!hasExtras) return;
     const extras = [isLarge || payload === undefined ? null : payload, retries.length === 0 ? null : retries];
-    this.#block(error === undefined ? extras : [...extras, error]);
+    if (traceparent !== undefined) this.#block([...extras, error ?? null, traceparent]);
+    else this.#block(error === undefined ? extras : [...extras, error]);
     writer.number(live.length);
     if (live.length > this.#backlogs.runsMax) this.#backlogs.add(slot, live, writer.length);
     else for (const run of live) writer.block(packRun(run));
@@ -188,8 +193,9 @@ export class PageDecoder {
     // A small payload of a timer without retries is stored without decoding it.
     const mayBePlain = bytes[start] === 0x92 && bytes[end - 1] === 0xc0;
     if (!mayBePlain || !timers.payloads.restore(slot, reader.view, start + 1, end - 1)) {
-      const [payload, retries, error] = asArray(reader.unpack(start, length), 2, reader, 3);
-      if (error !== undefined) timers.lastErrors.set(slot, asArray(error, 4, reader, 5) as unknown as LoggedError);
+      const [payload, retries, error = null, traceparent] = asArray(reader.unpack(start, length), 2, reader, 4);
+      if (typeof traceparent === "string") timers.setTraceparent(slot, traceparent);
+      if (error !== null) timers.lastErrors.set(slot, asArray(error, 4, reader, 5) as unknown as LoggedError);
       if (payload !== null) restorePayload(this.#state, slot, payload, false);
       if (retries !== null) timers.restoreRetries(slot, asArray(retries, undefined, reader) as number[]);
     }

@@ -30,6 +30,7 @@ const test = suite("journal golden records");
 const golden = join("test", "golden", "journal", "records");
 
 /** The fields of a definition between its target and its history. */
+const traceparent = `00-${"a".repeat(32)}-${"b".repeat(16)}-01`;
 const policies = [2, 3, 2, 30_000, 3_600_000, 0, [1, 86_400_000, 1_000], 0, 5_000, [0, 0], 0];
 /** The last three fields of a definition that sets none of them. */
 const unset = [null, null, null];
@@ -156,12 +157,22 @@ const entries: Entry[] = [
   [
     2_102,
     [Kind.WORKER_REGISTERED, "␟app", [], 10_000, [], "app@web-2:8"],
-    [Kind.RUN_TRIGGERED, 0, 1, null, 1_059, "ada"],
+    [Kind.RUN_TRIGGERED, 0, 1, null, 1_059, "ada", traceparent],
   ],
   [
     2_103,
-    [Kind.TIMER_CREATED, "tagged", 3, 1_000, 2_000, null, ["customer:4711"]],
-    [Kind.TIMER_UPDATED, 7, [[2, 60_000], [4, "send-mail", "mail"], ...policies, ...unset], 0, -1, null, 0, ["a"]],
+    [Kind.TIMER_CREATED, "tagged", 3, 1_000, 2_000, null, ["customer:4711"], traceparent],
+    [
+      Kind.TIMER_UPDATED,
+      7,
+      [[2, 60_000], [4, "send-mail", "mail"], ...policies, ...unset],
+      0,
+      -1,
+      null,
+      0,
+      ["a"],
+      traceparent,
+    ],
   ],
   [2_104, [Kind.ALL_PAUSED, "", 9_000, "move"], [Kind.ALL_PAUSED, "acme", 0, ""], [Kind.ALL_RESUMED, "", 9_000]],
   // A run dies: `apply` makes a notification and the job of `onDead`. Then the timer is late.

@@ -56,6 +56,7 @@ function pourTimers(lanes: Lanes, state: State): void {
     lanes.value(timers.retryNumbers(slot));
     lanes.value(timers.payload(slot));
     lanes.value(timers.lastErrors.get(slot));
+    if (timers.traceparents.has(slot)) lanes.value(timers.traceparents.get(slot));
     if (timers.tags.has(slot)) lanes.value(timers.ownTags(slot));
   }
 }

@@ -86,6 +86,8 @@ export class TimerTable {
   readonly payloads = new PayloadTable();
   /** By slot: the last error of the latest run that had one, unless a later run has succeeded at its first attempt. */
   readonly lastErrors = new Map<number, LoggedError>();
+  /** The span that has scheduled a one-shot, until its run takes it over; see `setTraceparent`. */
+  readonly traceparents = new Map<number, string>();
   /** The list of tags of each timer that has some; see `ownTags` and `setTags`. */
   readonly tags = new PayloadTable();
   readonly #retries = new Map<number, RetryWindow>();
@@ -167,6 +169,7 @@ export class TimerTable {
     this.tags.delete(slot);
     this.#retries.delete(slot);
     this.lastErrors.delete(slot);
+    if (this.traceparents.size > 0) this.traceparents.delete(slot);
     for (const column of this.#columns) column.set(slot, 0);
     if (this.#generation.get(slot) >= this.#generationMax) return;
     this.#generation.add(slot, 1);
@@ -192,6 +195,11 @@ export class TimerTable {
 
   setTags(slot: number, tags: readonly string[]): void {
     this.tags.set(slot, tags.length === 0 ? undefined : tags);
+  }
+
+  setTraceparent(slot: number, traceparent: string | undefined): void {
+    if (traceparent === undefined) this.traceparents.delete(slot);
+    else this.traceparents.set(slot, traceparent);
   }
 
   noteRetry(slot: number, atMs: number): void {

@@ -43,12 +43,15 @@ export function timerHandlers(api: ServerApi, clock: Clock): Handlers<TimerRoute
     return { ...answerOf(row, isPython), action } as TimerAnswer;
   };
   const define = async ({ identity, tenant, input, isPython }: Call<"timer.define">): Promise<TimerAnswer> => {
-    const { id: name, ifAbsent, requestId, tenantId, ...options } = input;
+    const { id: name, ifAbsent, requestId, traceparent, tenantId, ...options } = input;
     const id = scopedId(tenantFor(tenant, input), name);
     if (scheduleChoices.filter((choice) => options[choice] !== undefined).length !== 1) throw noSchedule();
     checkRole(identity, options);
     const targets = targetsOf(identity);
-    return scheduled(await api.ask("timer.schedule", { id, options, ifAbsent, requestId, targets }), isPython);
+    return scheduled(
+      await api.ask("timer.schedule", { id, options, ifAbsent, requestId, targets, traceparent }),
+      isPython,
+    );
   };
   const plain = async (name: ImplementedName, { identity, tenant, input }: Call<TimerRoute>): Promise<unknown> => {
     const { id, payload } = input as { readonly id?: string; readonly payload?: unknown };
@@ -82,7 +85,11 @@ export function timerHandlers(api: ServerApi, clock: Clock): Handlers<TimerRoute
       return scheduled(made, isPython);
     },
     async "job.enqueue"({ tenant, input }) {
-      const made = await api.ask("job.enqueue", { jobs: input.jobs, tenant: tenantFor(tenant, input) ?? "" });
+      const made = await api.ask("job.enqueue", {
+        jobs: input.jobs,
+        traceparent: input.traceparent,
+        tenant: tenantFor(tenant, input) ?? "",
+      });
       return made.map(withName) as RouteOutput<"job.enqueue">;
     },
     "selection.change": ({ identity, tenant, input }) =>
