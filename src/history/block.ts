@@ -346,7 +346,7 @@ function readEnds(reader: ByteReader): number[] {
 }
 
 function packTerms(terms: readonly number[]): Uint8Array {
-  const sorted = Int32Array.from(terms).sort();
+  const sorted = new Int32Array(terms).sort();
   const view = new DataView(new ArrayBuffer(4 * sorted.length));
   let end = 0;
   for (let at = 0; at < sorted.length; at++) {
@@ -412,9 +412,10 @@ function isToDeflate({ header }: Block): boolean {
 export async function deflated(block: Block): Promise<Block> {
   if (!isToDeflate(block)) return block;
   const deflate = (bytes: Buffer): Promise<Buffer> =>
-    new Promise((resolve, reject) =>
-      deflateRaw(bytes, zlibOptions, (error, result) => (error === null ? resolve(result) : reject(error))),
-    );
+    new Promise((resolve, reject) => {
+      if (bytes.length === 0) resolve(bytes);
+      else deflateRaw(bytes, zlibOptions, (error, result) => (error === null ? resolve(result) : reject(error)));
+    });
   const [terms, head, body] = partsOf(block.bytes, block.header);
   return madeBlock(assemble(block.header, "deflated", terms, ...(await Promise.all([deflate(head), deflate(body)]))));
 }
@@ -432,7 +433,8 @@ let readNumbers: Float64Array | undefined;
 /** Reads the head of a block. The body is read when it is first needed. */
 export function rowsOf({ header, bytes }: Block): BlockRows {
   const [, storedHead, storedBody] = partsOf(bytes, header);
-  const inflate = (stored: Buffer): Buffer => (header.kind === "plain" ? stored : inflateRawSync(stored));
+  const inflate = (stored: Buffer): Buffer =>
+    header.kind === "plain" || stored.length === 0 ? stored : inflateRawSync(stored);
   const head = inflate(storedHead);
   const reader = new ByteReader(head, "a block of history");
   readNumbers ??= new Float64Array(numberCount);
