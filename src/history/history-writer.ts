@@ -3,6 +3,7 @@
 import { assert } from "../core/assert.ts";
 import { KronError } from "../core/errors.ts";
 import type { CheckpointedHistory } from "../snapshot/checkpoint.ts";
+import { writeError } from "../snapshot/problems.ts";
 import type { Archive } from "./archive.ts";
 import { type Block, deflated } from "./block.ts";
 import { chooseDropped, type Dropped, readDropped, withDropped } from "./dropping.ts";
@@ -40,8 +41,12 @@ export class HistoryWriter implements CheckpointedHistory {
   }
 
   async flush(count: number): Promise<void> {
-    while (this.#history.recent.waiting.some(({ header }) => header.firstN <= count)) await this.#writeSome();
-    await this.#archive.sync();
+    try {
+      while (this.#history.recent.waiting.some(({ header }) => header.firstN <= count)) await this.#writeSome();
+      await this.#archive.sync();
+    } catch (error) {
+      throw writeError("the history", error);
+    }
   }
 
   async dropOld(nowMs: number): Promise<void> {

@@ -11,6 +11,7 @@ import { codeOf } from "../core/errors.ts";
 import { defaultRetention, type Retention } from "../core/state/retention.ts";
 import { quietly, readSmallFile, removeIfThere, replaceFile, synced, writeFully } from "../journal/files.ts";
 import type { Disk, FileHandle } from "../ports.ts";
+import { readError } from "../snapshot/problems.ts";
 import { systemClock } from "../system/system.ts";
 import { TimeSlice } from "../system/time-slice.ts";
 import type { Archive, Passed } from "./archive.ts";
@@ -194,17 +195,15 @@ export class SegmentFiles implements Archive {
   /** Undefined if the file was dropped. */
   #read<Result>(path: string, read: (reader: SegmentReader) => Result): Result | undefined {
     const { disk } = this.#parts;
-    let file: FileHandle;
+    let file: FileHandle | undefined;
     try {
       file = disk.openRead(path);
+      return read(new SegmentReader(disk, file));
     } catch (error) {
       if (codeOf(error) === "ENOENT") return undefined;
-      throw error;
-    }
-    try {
-      return read(new SegmentReader(disk, file));
+      throw readError(path, error);
     } finally {
-      disk.close(file);
+      if (file !== undefined) disk.close(file);
     }
   }
 

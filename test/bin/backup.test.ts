@@ -175,7 +175,7 @@ test("a backup has the snapshot of either kind, and the later journal", async ()
   }
 });
 
-test("backups, commands and doctor leave damaged history out, and say so", async () => {
+test("backups, commands and doctor say that history is damaged, and journal compact restores it", async () => {
   const dataDir = fresh();
   const source = await runtime(dataDir, { snapshot: "lmdb" });
   await source.schedule("t", { every: "1d" }, () => "needle");
@@ -199,6 +199,13 @@ test("backups, commands and doctor leave damaged history out, and say so", async
     problems.map(({ code }) => code),
     ["history-damaged"],
   );
+  assert.match(kron(["journal", "compact", "--data-dir", dataDir]).stderr, /has restored 1 row, and 0 are lost/);
+  const { entries } = kronJson(["timer", "history", "t", "--data-dir", dataDir]) as { entries: { result: unknown }[] };
+  assert.equal(
+    entries.map(({ result }) => result),
+    ["needle"],
+  );
+  assert.is(kronJson(["doctor", "--data-dir", dataDir]).verdict, "ok");
 });
 
 test("backup refuses to replace other files", () => {

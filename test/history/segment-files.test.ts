@@ -215,7 +215,7 @@ test("rows wait in memory while the disk is full, and none is lost or written tw
   const lab = new FilesLab();
   for (let round = 0; round < 12; round++) {
     lab.faults = { write: "ENOSPC" };
-    assert.is(await lab.fill(1).catch(({ code }) => code), "ENOSPC");
+    assert.is(await lab.fill(1).catch(({ code }) => code), "KRON_DISK_FULL");
     assert.equal(known(await readAll(lab.history)), lab.rows);
     lab.faults = {};
     await lab.flush();
@@ -226,7 +226,7 @@ test("rows wait in memory while the disk is full, and none is lost or written tw
 test("blocks are written again after a sync has failed", async () => {
   const lab = new FilesLab();
   lab.faults = { sync: "EIO" };
-  assert.is(await lab.fill(1).catch(({ code }) => code), "EIO");
+  assert.is(await lab.fill(1).catch(({ code }) => code), "KRON_SNAPSHOT_FAILED");
   const { writtenBytes } = lab;
   lab.faults = {};
   await lab.flush();

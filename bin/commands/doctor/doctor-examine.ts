@@ -253,14 +253,15 @@ function reportSkipped(skipped: Skipped | undefined, isSpareLost: boolean, repor
 
 function reportHistory({ damaged, missingRows }: ExaminedHistory, report: Report): void {
   const [first] = damaged;
+  const wayOut = "stop the runtime and run `kron journal compact`, which restores what the journal still has";
   if (first !== undefined) {
     const where = `${counted(damaged.length, "block")} of history cannot be read, one in the series "${first.series}" from row ${first.firstN} on`;
     report.problem(
       "history-damaged",
-      `${where}; ${counted(missingRows, "row")} lost, but no timers. Check the disk; a backup may have them`,
+      `${where}; ${counted(missingRows, "row")} missing, but no timers. Check the disk; ${wayOut}`,
     );
   } else if (missingRows > 0) {
-    const message = `History lacks ${counted(missingRows, "row")} that Kron has not dropped: files were deleted or damaged. No timers are lost`;
+    const message = `History lacks ${counted(missingRows, "row")} that Kron has not dropped: files were deleted or damaged. No timers are lost; ${wayOut}`;
     report.note("history-missing", message);
   }
 }
