@@ -7,6 +7,7 @@ import { operations } from "../../src/api/operations.ts";
 import { ask } from "../../src/api/wire-views.ts";
 import { isKronError, KronError, messageOf } from "../../src/core/errors.ts";
 import { lookupId, type Tenant } from "../../src/core/ids.ts";
+import { userName } from "../../src/system/process-name.ts";
 import type { CallableName } from "../../src/ui/handler.ts";
 import { listenOnLoopback } from "../../src/ui/on-loopback.ts";
 import { type CommandContext, type Options, readCount } from "../context.ts";
@@ -32,7 +33,7 @@ export async function ui(context: CommandContext, options: Options<"port", "allo
     const server = await listenOnLoopback({
       port,
       canChange,
-      name: process.env.USER || process.env.USERNAME || null,
+      name: userName(),
       logger: {
         error: ({ err }: { readonly err?: unknown }, message) =>
           output.message(`kron: ${message}: ${printable(messageOf(err))}`),

@@ -18,6 +18,8 @@
 import { KronError } from "../core/errors.ts";
 import { Status } from "../core/outcome.ts";
 import { declareRules } from "../engine/alert-watch.ts";
+import { parseProcess } from "../core/run-notes.ts";
+import type { ProcessName } from "../core/views.ts";
 import type { App } from "../engine/apps.ts";
 import type { Commands, ScheduleResult } from "../engine/commands.ts";
 import type { Engine } from "../engine/engine.ts";
@@ -70,6 +72,8 @@ export interface AppView {
   readonly callbacks: number;
   readonly running: number;
   readonly attachedAtMs: number;
+  readonly process: ProcessName | null;
+  readonly tasks: readonly string[];
   readonly silentSinceMs?: number;
 }
 
@@ -136,6 +140,8 @@ export class AppService {
       callbacks: this.#options.engine.apps.callbackCountOf(app),
       running: app.runCount,
       attachedAtMs: sinceMs,
+      process: parseProcess(request.process ?? "") ?? null,
+      tasks: [...app.tasks.keys()],
       ...(app.silentMs > 0 && { silentSinceMs: this.#options.engine.clock.nowMs() - app.silentMs }),
     }));
   }

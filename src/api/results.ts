@@ -7,7 +7,7 @@
 import type { ClusterView } from "../cluster/cluster-control.ts";
 import type { Tenant } from "../core/ids.ts";
 import type { Pause } from "../core/state/pauses.ts";
-import type { TimerState } from "../core/views.ts";
+import type { ProcessName, TimerState } from "../core/views.ts";
 import type { EventName } from "../engine/event-hub.ts";
 import type { EventType } from "../engine/event-types.ts";
 
@@ -163,6 +163,9 @@ export interface ProcessView {
   readonly running?: number;
   readonly startedAtMs?: number | null;
   readonly attachedAtMs?: number;
+  /** Of an application. */
+  readonly process?: ProcessName | null;
+  readonly tasks?: readonly string[];
   /** Of an application that does not answer, and gets no runs: about when it spoke last. */
   readonly silentSinceMs?: number;
   /** Only commands add it, as looking it up would cost the runtime time. */

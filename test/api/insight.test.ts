@@ -193,7 +193,7 @@ test("a time without a runtime is shown with what was missed in it", async () =>
   await shop.rig.clock.advance("1m");
   const { off, starts, rows } = await shop.ask("timeline");
   assert.equal(off, [{ fromMs: startMs + hour, toMs: startMs + 210 * minute, isExact: false }]);
-  assert.equal(starts, [{ kind: "runtime", atMs: startMs + 210 * minute }]);
+  assert.equal(starts, [{ kind: "runtime", atMs: startMs + 210 * minute, name: undefined }]);
   assert.equal(
     rows[0]?.marks.map(({ outcome, count }) => [outcome, count]),
     [

@@ -4,7 +4,9 @@ import { equal, is, match, ok } from "uvu/assert";
 import { kronBeside } from "../bin/kron-process.ts";
 import { suite } from "../support/suite.ts";
 import { hasTmux, Terminal } from "../tui/tmux.ts";
-import { leaderOf, type ServerProcess, startCluster } from "./server-cluster.ts";
+import { leaderOf, type ServerProcess, startCluster, token } from "./server-cluster.ts";
+import { Page } from "../ui/browser-rig.ts";
+import type { ProcessList, TimerTable } from "../../src/api/insight/answers.ts";
 
 const test = suite("commands in a cluster");
 
@@ -42,6 +44,15 @@ test("a follower passes changes on to the leader, and sees them at once", async 
   const refused = await kronBeside(["timer", "trigger", "raport", "--data-dir", follower.dataDir]);
   is(refused.exitCode, 3);
   match(refused.stderr, /"raport" is not known[\s\S]*hint: .*"report"/);
+});
+
+test("the dashboard of a follower shows the cluster, and passes changes on", async () => {
+  const page = new Page(Number(new URL(follower.url).port), "/ui", { token });
+  equal((await page.call<ProcessList>("process.list")).cluster?.nodes.length, 3);
+  await page.call("timer.resume", { id: "report" });
+  equal((await page.call<TimerTable>("timer.table")).counts, { all: 1, failed: 0, running: 0, paused: 0 });
+  await page.call("timer.pause", { id: "report" });
+  equal(await timersAt(leader), [["report", "paused"]]);
 });
 
 test("a command starts in a directory that every node has, unless one is named", async () => {

@@ -20,15 +20,15 @@ test("a start says when the runtime before it stopped, or wrote last, and a snap
     [1, [Kind.RUNTIME_STARTED, "a"]],
     [2, [Kind.RUNTIME_STOPPED]],
     [3, [Kind.CLOCK_STEPPED, 0]],
-    [4, [Kind.RUNTIME_STARTED, "b"]],
+    [4, [Kind.RUNTIME_STARTED, "b", 0, "shop@web-1:7"]],
     [5, [Kind.CLOCK_STEPPED, 0]],
     [6, [Kind.RUNTIME_STARTED, "c"]],
     [7, [Kind.RUNTIME_STOPPED]],
   ]);
   assert.equal(state.restarts.all, [
-    ["after-stop", "a", 1, 0],
-    ["after-stop", "b", 4, 2],
-    ["after-crash", "c", 6, 5],
+    ["after-stop", "a", 1, 0, ""],
+    ["after-stop", "b", 4, 2, "shop@web-1:7"],
+    ["after-crash", "c", 6, 5, ""],
   ]);
   const restored = new State();
   restoreWork(restored, { workerCount: 0, requestCount: 0 } as SnapshotMeta, encodeWork(freezeWork(state)));
@@ -44,7 +44,9 @@ test("an application starts once, however often it attaches", () => {
     [4, attach],
     [5, [Kind.WORKER_REGISTERED, "worker", [], 1_000]],
   ]);
-  assert.equal(restarts.all, [["application", `${appIdPrefix}web`, 1, 0]]);
+  assert.equal(restarts.all, [["application", `${appIdPrefix}web`, 1, 0, ""]]);
+  const named = stateAfter([[1, [Kind.WORKER_REGISTERED, `${appIdPrefix}web`, [], 1_000, [], "shop@web-1:7"]]]);
+  assert.is(named.restarts.all[0]?.[4], "shop@web-1:7");
 });
 
 test("the latest 100 starts are kept", () => {

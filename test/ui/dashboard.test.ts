@@ -129,7 +129,10 @@ test("no viewer can decide what is executed", async () => {
     assert.is(await as("operator").refusal(`call=${name}`, { id: "x", options: {} }), "400 KRON_OPTION_INVALID");
   }
   assert.is(await as("operator").refusal("call=timer.trigger", { id: "echo", payload: 1 }), "403 KRON_FORBIDDEN");
-  await as("operator").call("timer.trigger", { id: "report", payload: 1 });
+  const { runId } = await as("operator").call<{ runId: string }>("timer.trigger", { id: "report", payload: 1, by: "eve" });
+  await kron.finished(runId);
+  const { entry, payload } = await as("reader").call<RunExplained>("run.explain", { id: "report", runId });
+  assert.equal([entry?.startedBy, payload], ["ada", 1]);
 });
 
 test("requests from other sites are refused, also with the viewer's cookie", async () => {
@@ -175,6 +178,10 @@ test("a tenant reaches only its own timers", async () => {
   for (const query of ["call=overview&tenant=other", "pulse&tenant=other", "call=tenant.list"]) {
     assert.is(await acme.refusal(query), "403 KRON_FORBIDDEN");
   }
+  assert.not.match(JSON.stringify(await acme.call("search", { tenant: "other" })), /foreign|report/);
+  assert.not.match((await acme.post("call=search", { words: "id:other\u241fforeign" })).text, '"timerId"');
+  const all = { action: "pause", state: ["scheduled"], dryRun: true, tenant: "other" };
+  assert.equal((await acme.call<{ timers: unknown }>("selection.change", all)).timers, [{ timerId: "own", changed: true }]);
   assert.equal((await acme.call<ProcessList>("process.list")).processes, []);
   assert.is(((await acme.post("session")).json as Session).source, null);
   assert.equal(await acme.call("timer.pause", { id: "own" }), { timerId: "own", changed: true });
@@ -191,7 +198,7 @@ test("secrets stay redacted in every answer, and markup is only data", async () 
   const reader = as("reader");
   const ofTimer = ["timer.get", "timer.history", "run.explain"];
   const texts = await Promise.all([
-    ...["overview", "timeline", "timer.table", "failure.list"].map((name) => reader.call(name)),
+    ...["overview", "timeline", "timer.table", "failure.list", "search"].map((name) => reader.call(name)),
     ...["hook", "echo"].flatMap((id) => ofTimer.map((name) => reader.call(name, { id }))),
   ]);
   assert.match(JSON.stringify(texts), "[redacted]");

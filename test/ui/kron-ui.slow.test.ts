@@ -4,6 +4,8 @@ import * as assert from "uvu/assert";
 import type { Overview, Pulse } from "../../src/api/insight/answers.ts";
 import type { Session } from "../../src/ui/browser-protocol.ts";
 import { KronProcess, kronBeside } from "../bin/kron-process.ts";
+import { Stores } from "../postgres/stores.ts";
+import { postgresMissing } from "../support/postgres-server.ts";
 import { until } from "../support/deadline.ts";
 import { freshDirectory, make, silent } from "../support/runtimes.ts";
 import { suite } from "../support/suite.ts";
@@ -11,6 +13,7 @@ import { Page } from "./browser-rig.ts";
 
 const test = suite("kron ui");
 
+const stores = new Stores(test);
 const dataDir = freshDirectory();
 
 async function startApplication() {
@@ -21,7 +24,7 @@ async function startApplication() {
 }
 
 async function open(...flags: string[]) {
-  const ui = new KronProcess(["ui", "--data-dir", dataDir, ...flags]);
+  const ui = new KronProcess(["ui", ...(flags.includes("--store") ? [] : ["--data-dir", dataDir]), ...flags]);
   const url = new URL((await ui.printed(/The dashboard: (\S+)\n/)) ?? "");
   const stranger = new Page(Number(url.port), "/");
   const link = url.hash.replace("#link=", "");
@@ -68,5 +71,30 @@ test("it shows the files while no runtime is running, and then changes nothing",
   ui.child.kill();
   await ui.ended();
 });
+
+const inStore = "with a store it shows each tenant, pauses all spaces, and reads the database after the application has ended";
+if (postgresMissing !== undefined) test.skip(inStore, postgresMissing);
+else {
+  test(inStore, async () => {
+    const kron = stores.make()();
+    await kron.start();
+    await kron.tenant("acme").schedule("own", { cron: "0 3 1 1 *" }, silent);
+    await (await kron.tenant("acme").trigger("own")).finished();
+    const { ui, page } = await open("--allow-changes", "--store", `${stores.url}?kron_schema=${stores.schema}`);
+    const countsOf = async (query: string): Promise<number[]> => {
+      const { timerCount, lastHour } = await page.call<Overview>(query);
+      return [timerCount, lastHour.count];
+    };
+    assert.equal(await page.call("tenant.list"), ["acme"]);
+    assert.equal([await countsOf("overview"), await countsOf("overview&tenant=acme")], [[0, 0], [1, 1]]);
+    await page.call("all.pause", { reason: "move" });
+    assert.is((await page.call<Pulse>("pulse&tenant=acme")).pause?.reason, "move");
+    await kron.shutdown();
+    assert.equal(await countsOf("overview&tenant=acme"), [1, 1]);
+    assert.match(await page.refusal("call=all.resume"), /^503 /);
+    ui.child.kill();
+    assert.is((await ui.ended()).exitCode, 0, ui.stderr);
+  });
+}
 
 test.run();

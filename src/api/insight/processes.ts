@@ -2,6 +2,9 @@
 
 import { splitScopedId, type Tenant } from "../../core/ids.ts";
 import type { State } from "../../core/state/state.ts";
+import { parseProcess } from "../../core/run-notes.ts";
+import type { ProcessName } from "../../core/views.ts";
+import { processName } from "../../system/process-name.ts";
 import type { Asked } from "../reads.ts";
 import type { ProcessView } from "../results.ts";
 import type { ServedRuntime } from "../served-runtime.ts";
@@ -40,13 +43,12 @@ export function processesOf(watched: Watched, tenant: Tenant): ProcessRow[] {
 }
 
 function localProcesses({ engine, phase, startedAtMs, apps, hosts, taskHolders }: Watched): ProcessRow[] {
-  const holders = taskHolders?.() ?? [];
   const rowOf = (kind: ProcessRow["kind"], view: ProcessView): ProcessRow => ({
     kind,
-    name: view.key ?? `pid ${view.pid ?? "?"}`,
+    name: nameOf(view.process) ?? view.key ?? `pid ${view.pid ?? "?"}`,
     state: view.silentSinceMs === undefined ? view.state : "silent",
     pid: view.pid ?? undefined,
-    tasks: holders.find(({ pid }) => pid === view.pid)?.tasks ?? [],
+    tasks: view.tasks ?? [],
     runningCount: view.running ?? 0,
     startedAtMs: view.startedAtMs ?? view.attachedAtMs,
     silentSinceMs: view.silentSinceMs,
@@ -54,6 +56,8 @@ function localProcesses({ engine, phase, startedAtMs, apps, hosts, taskHolders }
   const state = phase?.() ?? "running";
   const own = {
     pid: process.pid,
+    process: processName(),
+    tasks: taskHolders?.()[0]?.tasks ?? [],
     state: state === "running" ? "ready" : state,
     running: engine.ownRunCount,
     startedAtMs: startedAtMs ?? null,
@@ -63,6 +67,12 @@ function localProcesses({ engine, phase, startedAtMs, apps, hosts, taskHolders }
     ...(apps?.() ?? []).map((view) => rowOf("application", view)),
     ...(hosts?.() ?? []).map((view) => rowOf("host", view)),
   ];
+}
+
+/** With its host, if that is another machine. */
+function nameOf(named: ProcessName | null | undefined): string | undefined {
+  if (named === undefined || named === null) return undefined;
+  return named.host === processName().host ? named.name : `${named.name} on ${named.host}`;
 }
 
 /** Workers that end are lost too. So a lost one counts as silent only for a day, and only if no other worker has taken over its tasks. */
@@ -85,9 +95,10 @@ function workersOf({ engine }: Watched, tenant: Tenant): ProcessRow[] {
 
 /** The starts that are on record, newest first. The very first start of a log is no restart, and is left out. */
 export function startsOf({ restarts, workers }: State, tenant: Tenant): Start[] {
-  const starts = restarts.all.flatMap(([kind, , atMs, lastMs]): Start[] => {
-    if (kind === "application") return [{ kind, atMs }];
-    return lastMs === 0 ? [] : [{ kind: "runtime", atMs }];
+  const starts = restarts.all.flatMap(([kind, , atMs, lastMs, process]): Start[] => {
+    const name = tenant === null ? nameOf(parseProcess(process)) : undefined;
+    if (kind === "application") return [{ kind, atMs, name }];
+    return lastMs === 0 ? [] : [{ kind: "runtime", atMs, name }];
   });
   for (const { id, number, registeredAtMs } of workers.values()) {
     const { name, tenant: own } = splitScopedId(id);
