@@ -2,9 +2,9 @@
 
 import type { IncomingMessage, ServerResponse } from "node:http";
 import { describe } from "./core/describe.ts";
-import { KronError } from "./core/errors.ts";
+import { KronError, messageOf } from "./core/errors.ts";
 import { parseTimerId } from "./core/ids.ts";
-import { isPlainObject, optionError, readChoice, readOptions } from "./core/options/option-reader.ts";
+import { isPlainObject, optionError, readChoice, readOptions, readText } from "./core/options/option-reader.ts";
 import { Kron, watch } from "./kron.ts";
 import { systemClock } from "./system/system.ts";
 import { answerFetch, answerNode } from "./ui/adapters.ts";
@@ -103,11 +103,18 @@ function viewerOf(access: DashboardAccess): Viewer {
     throw new KronError("KRON_UNAUTHORIZED", "The application does not let you see the dashboard", {
       hint: "Log in to it",
     });
-  const given = isPlainObject(access) ? access : { role: access === true ? "reader" : access };
-  const user = readOptions(given, "the result of authorize", "", new Set(["role", "name", "tenant"]));
-  return {
-    canChange: readChoice(user.role ?? "reader", "the role from authorize", ["reader", "operator"]) === "operator",
-    name: user.name === undefined ? null : parseTimerId(user.name),
-    tenant: "tenant" in given ? parseTimerId(given.tenant) : null,
-  };
+  try {
+    const given = isPlainObject(access) ? access : { role: access === true ? "reader" : access };
+    const user = readOptions(given, "the result", "", new Set(["role", "name", "tenant"]));
+    return {
+      canChange: readChoice(user.role ?? "reader", "role", ["reader", "operator"]) === "operator",
+      name: user.name === undefined ? null : readText(user.name, "name"),
+      tenant: "tenant" in given ? parseTimerId(given.tenant) : null,
+    };
+  } catch (cause) {
+    // This is no `KronError`, so it is logged, and the viewer does not see it.
+    throw new TypeError(`Expected authorize to give a boolean, a role or { role, name, tenant }: ${messageOf(cause)}`, {
+      cause,
+    });
+  }
 }

@@ -1,7 +1,8 @@
 /** `kron ui`: the dashboard on 127.0.0.1. It asks the runtime of the directory or store, and the files while there is none. */
 
 import { spawn } from "node:child_process";
-import { basename, dirname } from "node:path";
+import { existsSync, readdirSync, statSync } from "node:fs";
+import { basename, dirname, join } from "node:path";
 import { tenantAsked } from "../../src/api/implementations.ts";
 import { operations } from "../../src/api/operations.ts";
 import { ask } from "../../src/api/wire-views.ts";
@@ -74,11 +75,13 @@ interface Source {
   readonly client: FilesCaller;
   /** When it must be opened again, by `performance.now()`. */
   staleAtMs: number;
+  /** Whether the files are as they were when they were read. */
+  isCurrent(): boolean;
   readonly calls: Set<Promise<unknown>>;
   close(): Promise<void>;
 }
 
-/** Files are read again after this time, or after 20 times as long as the reading took. That also finds a runtime that has started. */
+/** Files that have changed are read again after this time, or after 20 times as long as the reading took. That also finds a runtime that has started. */
 const filesMsMin = 2_000;
 
 /** The sources of the answers: one for a directory, and one for each space of a store. */
@@ -130,7 +133,7 @@ class Sources {
     const space = isStore ? (await import("../../src/postgres/tenant-shares.ts")).spaceOf(tenant) : 0;
     const known = this.#bySpace.get(space);
     const source = await known?.catch(() => undefined);
-    if (source !== undefined && performance.now() < source.staleAtMs) return source;
+    if (source !== undefined && (performance.now() < source.staleAtMs || source.isCurrent())) return source;
     // Another call may have opened it again meanwhile.
     const latest = this.#bySpace.get(space);
     if (latest !== undefined && latest !== known) return latest;
@@ -170,17 +173,26 @@ class Sources {
 }
 
 async function openSource(context: CommandContext, fromMs: number): Promise<Source> {
+  const before = filesText(context.dataDir);
   const live = context.isOffline ? undefined : await connectLive(context).catch(unlessAway);
   if (live === undefined) await context.copyStore?.(context.dataDir);
   const client = live?.client ?? (await (await import("./offline/files-client.ts")).askFiles(context));
   context.output.progress.clear();
   const nowMs = performance.now();
   const staleAtMs = live === undefined ? nowMs + Math.max(filesMsMin, 20 * (nowMs - fromMs)) : Number.POSITIVE_INFINITY;
-  const source = { client, staleAtMs, calls: new Set<Promise<unknown>>(), close: () => client.close() };
+  const isCurrent = (): boolean =>
+    live === undefined && context.store === undefined && filesText(context.dataDir) === before;
+  const source = { client, staleAtMs, isCurrent, calls: new Set<Promise<unknown>>(), close: () => client.close() };
   client.onClose(() => {
     source.staleAtMs = 0;
   });
   return source;
+}
+
+/** Differs after each change of the files in a directory. */
+function filesText(dataDir: string): string {
+  const names = existsSync(dataDir) ? readdirSync(dataDir) : [];
+  return names.map((name) => `${name} ${statSync(join(dataDir, name), { throwIfNoEntry: false })?.mtimeMs}`).join();
 }
 
 function unlessAway(error: unknown): undefined {

@@ -17,9 +17,9 @@
 
 import { KronError } from "../core/errors.ts";
 import { Status } from "../core/outcome.ts";
-import { declareRules } from "../engine/alert-watch.ts";
 import { parseProcess } from "../core/run-notes.ts";
 import type { ProcessName } from "../core/views.ts";
+import { declareRules } from "../engine/alert-watch.ts";
 import type { App } from "../engine/apps.ts";
 import type { Commands, ScheduleResult } from "../engine/commands.ts";
 import type { Engine } from "../engine/engine.ts";

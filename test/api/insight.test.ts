@@ -1,14 +1,16 @@
 /** The operations for screens, over an engine with virtual time. */
 
 import * as assert from "uvu/assert";
+import { EngineWorkApi } from "../../src/api/engine-work-api.ts";
 import { carryOut } from "../../src/api/implementations.ts";
 import type { FailureGroup, StepCounts } from "../../src/api/insight/answers.ts";
 import type { InsightName } from "../../src/api/insight/insight.ts";
 import { Prefixes } from "../../src/api/insight/prefixes.ts";
-import { FollowedSum } from "../../src/api/insight/sums.ts";
+import { FollowedSum, walked } from "../../src/api/insight/sums.ts";
 import type { AnswerOf, InputOf } from "../../src/api/operations.ts";
 import type { FinishedRun, HistorySource } from "../../src/core/history.ts";
 import type { ScheduleOptions } from "../../src/core/options/options.ts";
+import type { Engine } from "../../src/engine/engine.ts";
 import { type EngineRig, rigStart } from "../support/engine-rig.ts";
 import { codeOf } from "../support/runtimes.ts";
 import { ServiceRig } from "../support/service-rig.ts";
@@ -157,6 +159,36 @@ test("an error is usual after five days, unless it comes more than twice as ofte
     [isUsual, needsSomebody, subjects.map(({ kind, id, openCount }) => [kind, id, openCount])],
     [false, true, [["task", "mail", 3]]],
   );
+});
+
+test("jobs that wait for a silent worker name it, until another one has its task", async () => {
+  const shop = new Shop();
+  const work = new EngineWorkApi(shop.rig.engine, 30_000);
+  const register = (id: string) => shop.rig.settle(work.registerWorker({ id, tenant: null, tasks: ["erp"] }));
+  await register("worker-2");
+  await shop.rig.add("order", { task: "erp", after: "1m" });
+  await shop.rig.clock.advance("5m");
+  const [need] = (await shop.ask("overview")).needs;
+  assert.equal(need?.kind === "waiting" && need.silent.map(({ name, silentSinceMs }) => [name, silentSinceMs]), [
+    ["worker-2", startMs],
+  ]);
+  await register("worker-3");
+  const { processes, starts } = await shop.ask("process.list");
+  assert.equal(
+    [processes.map(({ kind }) => kind), processes[1]?.name, starts[0]?.name],
+    [["runtime", "worker"], "worker-3", "worker-3"],
+  );
+  work.close();
+});
+
+test("with very many timers, requests at the same time share one walk", async () => {
+  const counts = async (size: number): Promise<number> => {
+    const engine = { data: { timers: { size } } } as Engine;
+    let count = 0;
+    await Promise.all([1, 2].map(() => walked(engine, [], async () => ++count)));
+    return count;
+  };
+  assert.equal([await counts(19_999), await counts(20_000)], [2, 1]);
 });
 
 test("a timer that fails each night needs somebody all the same", async () => {

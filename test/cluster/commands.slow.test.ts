@@ -1,12 +1,12 @@
 /** Commands beside any node of a cluster do what they would do beside its leader. */
 
 import { equal, is, match, ok } from "uvu/assert";
+import type { ProcessList, TimerTable } from "../../src/api/insight/answers.ts";
 import { kronBeside } from "../bin/kron-process.ts";
 import { suite } from "../support/suite.ts";
 import { hasTmux, Terminal } from "../tui/tmux.ts";
-import { leaderOf, type ServerProcess, startCluster, token } from "./server-cluster.ts";
 import { Page } from "../ui/browser-rig.ts";
-import type { ProcessList, TimerTable } from "../../src/api/insight/answers.ts";
+import { leaderOf, type ServerProcess, startCluster, token } from "./server-cluster.ts";
 
 const test = suite("commands in a cluster");
 

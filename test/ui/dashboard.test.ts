@@ -106,7 +106,7 @@ test("a stranger gets no data", async () => {
 });
 
 test("a mistake in authorize lets nobody in, and its error is only logged", async () => {
-  for (const user of ["noTenant", "admin"]) assert.match(await as(user).refusal("session"), /^400 /);
+  for (const user of ["noTenant", "admin"]) assert.is(await as(user).refusal("session"), "500 KRON_INTERNAL");
   const { status, text } = await as("broken").post("session");
   assert.equal([status, text.includes("hunter2")], [500, false]);
   assert.ok(logged.includes("A request of the dashboard failed"));
@@ -129,7 +129,11 @@ test("no viewer can decide what is executed", async () => {
     assert.is(await as("operator").refusal(`call=${name}`, { id: "x", options: {} }), "400 KRON_OPTION_INVALID");
   }
   assert.is(await as("operator").refusal("call=timer.trigger", { id: "echo", payload: 1 }), "403 KRON_FORBIDDEN");
-  const { runId } = await as("operator").call<{ runId: string }>("timer.trigger", { id: "report", payload: 1, by: "eve" });
+  const { runId } = await as("operator").call<{ runId: string }>("timer.trigger", {
+    id: "report",
+    payload: 1,
+    by: "eve",
+  });
   await kron.finished(runId);
   const { entry, payload } = await as("reader").call<RunExplained>("run.explain", { id: "report", runId });
   assert.equal([entry?.startedBy, payload], ["ada", 1]);
@@ -181,7 +185,9 @@ test("a tenant reaches only its own timers", async () => {
   assert.not.match(JSON.stringify(await acme.call("search", { tenant: "other" })), /foreign|report/);
   assert.not.match((await acme.post("call=search", { words: "id:other\u241fforeign" })).text, '"timerId"');
   const all = { action: "pause", state: ["scheduled"], dryRun: true, tenant: "other" };
-  assert.equal((await acme.call<{ timers: unknown }>("selection.change", all)).timers, [{ timerId: "own", changed: true }]);
+  assert.equal((await acme.call<{ timers: unknown }>("selection.change", all)).timers, [
+    { timerId: "own", changed: true },
+  ]);
   assert.equal((await acme.call<ProcessList>("process.list")).processes, []);
   assert.is(((await acme.post("session")).json as Session).source, null);
   assert.equal(await acme.call("timer.pause", { id: "own" }), { timerId: "own", changed: true });

@@ -5,8 +5,8 @@ import type { Overview, Pulse } from "../../src/api/insight/answers.ts";
 import type { Session } from "../../src/ui/browser-protocol.ts";
 import { KronProcess, kronBeside } from "../bin/kron-process.ts";
 import { Stores } from "../postgres/stores.ts";
-import { postgresMissing } from "../support/postgres-server.ts";
 import { until } from "../support/deadline.ts";
+import { postgresMissing } from "../support/postgres-server.ts";
 import { freshDirectory, make, silent } from "../support/runtimes.ts";
 import { suite } from "../support/suite.ts";
 import { Page } from "./browser-rig.ts";
@@ -72,7 +72,8 @@ test("it shows the files while no runtime is running, and then changes nothing",
   await ui.ended();
 });
 
-const inStore = "with a store it shows each tenant, pauses all spaces, and reads the database after the application has ended";
+const inStore =
+  "with a store it shows each tenant, pauses all spaces, and reads the database after the application has ended";
 if (postgresMissing !== undefined) test.skip(inStore, postgresMissing);
 else {
   test(inStore, async () => {
@@ -86,7 +87,13 @@ else {
       return [timerCount, lastHour.count];
     };
     assert.equal(await page.call("tenant.list"), ["acme"]);
-    assert.equal([await countsOf("overview"), await countsOf("overview&tenant=acme")], [[0, 0], [1, 1]]);
+    assert.equal(
+      [await countsOf("overview"), await countsOf("overview&tenant=acme")],
+      [
+        [0, 0],
+        [1, 1],
+      ],
+    );
     await page.call("all.pause", { reason: "move" });
     assert.is((await page.call<Pulse>("pulse&tenant=acme")).pause?.reason, "move");
     await kron.shutdown();

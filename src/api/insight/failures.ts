@@ -32,7 +32,8 @@ interface Tally {
   readonly subject: Subject;
   readonly byMinute: Map<number, { count: number; firstAtMs: number }>;
   last: FailedRun;
-  succeeds?: { readonly after: FailedRun; readonly sinceMs: number | undefined };
+  /** What `recoveryOf` has found, while the timer had that many dead runs. */
+  recovery?: { readonly deadCount: number; readonly sinceMs: number | undefined };
 }
 
 /** The failures with one error. */
@@ -45,6 +46,8 @@ interface Group {
   firstAtMs: number;
   /** Some of its messages, to find what differs between them. */
   readonly messages: Set<string>;
+  /** What `startBefore` has found about the time before a start. */
+  before?: { readonly startMs: number; readonly hadSucceeded: boolean };
 }
 
 /** The latest failure of a timer or job. */
@@ -109,7 +112,7 @@ class FailureSum implements Sum {
     const own = this.#subjects.ofRow(row);
     const subject = group.tallies.size < subjectsMax || group.tallies.has(keyOf(own)) ? own : others;
     const tally = entryOf(group.tallies, keyOf(subject), () => ({ subject, byMinute: new Map(), last: run }));
-    if (atMs > tally.last.atMs) tally.last = run;
+    if (atMs > tally.last.atMs) Object.assign(tally, { last: run, recovery: undefined });
     const known = this.open.get(timerId);
     if (known === undefined ? this.open.size < openMax : known.n < n) this.open.set(timerId, { n, group, tally, run });
     if (!isRecent) return;
@@ -163,7 +166,8 @@ export async function failureList(
   for (const [group, view] of found.slice(0, shown.groups)) {
     const withCauses: FailedSubject[] = [];
     for (const subject of view.subjects) {
-      const succeedsSinceMs = await recoveryOf(asked, tenant, group.tallies.get(keyOf(subject)) as Tally);
+      const tally = group.tallies.get(keyOf(subject)) as Tally;
+      const succeedsSinceMs = isWhole ? await recoveryOf(asked, tenant, tally) : undefined;
       withCauses.push({ ...subject, succeedsSinceMs });
     }
     groups.push({ ...view, subjects: withCauses, afterStart: await startBefore(asked, subjects, group, view, starts) });
@@ -300,25 +304,25 @@ async function recoveryOf(
   const timerId = lookupId(tenant, last.timerId) as string;
   const slot = engine.data.timers.slotOf(timerId);
   if (subject.kind !== "timer" || slot === undefined || isFailed(engine.data, slot)) return undefined;
+  const deadCount = engine.data.timers.deadCount.get(slot);
+  if (tally.recovery?.deadCount === deadCount) return tally.recovery.sinceMs;
+  const lastMs = engine.data.timers.lastFinishedAtMs.get(slot);
+  const found = (sinceMs: number | undefined): number | undefined => {
+    tally.recovery = { deadCount, sinceMs };
+    return sinceMs;
+  };
   const sinceMs = last.atMs + 1;
-  if ((await newestRun(history, { timerId, sinceMs, outcomes: ["DEAD"] })) !== undefined) return undefined;
-  if (tally.succeeds?.after === last) return tally.succeeds.sinceMs;
+  if ((await newestRun(history, { timerId, sinceMs, outcomes: ["DEAD"] })) !== undefined) return found(undefined);
   // History is read from its end. So a timer that runs often is asked for a short time first.
-  for (let withinMs = minuteMs; sinceMs + withinMs / 16 <= engine.data.atMs || withinMs === minuteMs; withinMs *= 16) {
+  for (let [fromMs, withinMs] = [sinceMs, minuteMs]; fromMs <= lastMs; fromMs += withinMs, withinMs *= 16) {
     let [count, firstMs]: [number, number | undefined] = [0, undefined];
-    for await (const { rows } of history.read({
-      timerId,
-      sinceMs,
-      beforeMs: sinceMs + withinMs,
-      outcomes: ["SUCCEEDED"],
-    })) {
+    const successes = history.read({ timerId, sinceMs: fromMs, beforeMs: fromMs + withinMs, outcomes: ["SUCCEEDED"] });
+    for await (const { rows } of successes) {
       count += rows.length;
-      firstMs = count > successesMax ? undefined : (rows.at(-1)?.finishedAtMs ?? firstMs);
-      if (count > successesMax) break;
+      if (count > successesMax) return found(undefined);
+      firstMs = rows.at(-1)?.finishedAtMs ?? firstMs;
     }
-    if (count === 0) continue;
-    tally.succeeds = { after: last, sinceMs: firstMs };
-    return firstMs;
+    if (count > 0) return found(firstMs);
   }
   return undefined;
 }
@@ -343,5 +347,11 @@ async function startBefore(
     beforeMs: start.atMs,
     outcomes: ["SUCCEEDED"],
   } as const;
-  return (await newestRun(history, { ...before, ...whose })) && start;
+  if (group.before?.startMs !== start.atMs) {
+    group.before = {
+      startMs: start.atMs,
+      hadSucceeded: (await newestRun(history, { ...before, ...whose })) !== undefined,
+    };
+  }
+  return group.before.hadSucceeded ? start : undefined;
 }

@@ -1,8 +1,8 @@
 /** `process.list`: who executes runs, who has gone silent, and when processes started. */
 
 import { splitScopedId, type Tenant } from "../../core/ids.ts";
-import type { State } from "../../core/state/state.ts";
 import { parseProcess } from "../../core/run-notes.ts";
+import type { State } from "../../core/state/state.ts";
 import type { ProcessName } from "../../core/views.ts";
 import { processName } from "../../system/process-name.ts";
 import type { Asked } from "../reads.ts";

@@ -26,22 +26,29 @@ const timersMany = 20_000;
 const reuseFactor = 20;
 
 const clock = systemClock();
-const keptOf = new WeakMap<Engine, Map<string, { readonly value: unknown; readonly cancel: CancelWait }>>();
+type Kept = Map<string, { readonly value: unknown; readonly cancel: CancelWait }>;
+const keptOf = new WeakMap<Engine, Kept>();
 
 /** The value under `key`, which `make` creates if there is none. The values that were used last are kept for some minutes. */
 export function kept<Value>(engine: Engine, key: readonly unknown[], make: () => Value): Value {
-  const all = keptOf.get(engine) ?? new Map();
+  const all: Kept = keptOf.get(engine) ?? new Map();
   keptOf.set(engine, all);
-  const text = JSON.stringify(key);
-  const drop = (name: string): void => {
-    all.get(name)?.cancel();
-    all.delete(name);
-  };
-  const value = (all.get(text)?.value ?? make()) as Value;
-  drop(text);
-  all.set(text, { value, cancel: clock.wakeAfter(keptMs, () => drop(text), false) });
-  for (const oldest of all.keys()) if (all.size > keptMax) drop(oldest);
+  const name = JSON.stringify(key);
+  const value = (all.get(name)?.value ?? make()) as Value;
+  drop(all, name);
+  all.set(name, { value, cancel: dropLater(new WeakRef(all), name) });
+  for (const oldest of all.keys()) if (all.size > keptMax) drop(all, oldest);
   return value;
+}
+
+function drop(all: Kept | undefined, name: string): void {
+  all?.get(name)?.cancel();
+  all?.delete(name);
+}
+
+/** The wait must not keep the state of an engine that has ended. */
+function dropLater(all: WeakRef<Kept>, name: string): CancelWait {
+  return clock.wakeAfter(keptMs, () => drop(all.deref(), name), false);
 }
 
 /** The result of `walk`, which looks at all timers. If there are many, requests with the same `key` share it for a while. */

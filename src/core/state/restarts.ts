@@ -23,7 +23,9 @@ export class Restarts {
 
   /** `beforeMs`: the time of the entry before. `wasRunning`: whether the runtime before has not stopped. */
   noteRuntime(id: string, process: string, atMs: number, beforeMs: number, wasRunning: boolean): void {
-    this.#add(wasRunning ? ["after-crash", id, atMs, beforeMs, process] : ["after-stop", id, atMs, this.stoppedAtMs, process]);
+    this.#add(
+      wasRunning ? ["after-crash", id, atMs, beforeMs, process] : ["after-stop", id, atMs, this.stoppedAtMs, process],
+    );
     this.stoppedAtMs = 0;
   }
 
