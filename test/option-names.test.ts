@@ -67,6 +67,7 @@ const readers: Readonly<Record<string, (options: never) => unknown>> = {
 /** The options that take a number, and are neither a duration nor a size. */
 const counts: ReadonlySet<string> = new Set([
   ...["concurrency", "count", "limit", "max", "maxAttempts", "maxInterruptions", "maxRunsPerThread", "maxWaiting"],
+  "maxTimers",
   ...["quietTurns", "records", "runs", "success", "threads"],
 ]);
 

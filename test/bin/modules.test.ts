@@ -44,7 +44,7 @@ const purposes = {
   sync: ["config/sync", "config/config-timers", "config/schedule-call", "runners/retry-when"],
   outputOfRuns: ["logs/*"],
   journal: ["journal/*", "msgpackr/*"],
-  agents: ["@modelcontextprotocol/*", "system/process-name"],
+  agents: ["@modelcontextprotocol/*"],
   screen: ["tui/*", "blessed"],
   /** To read the files of a server, and their permissions. */
   auditLog: ["server/audit/*", "journal/files"],
@@ -76,7 +76,7 @@ const expected: Readonly<Record<string, readonly Purpose[]>> = {
   processes: ["ask", "zone", "waiting", "memory"],
   audit: ["zone", "auditLog", "disk", "outputOfRuns", "ask"],
   token: ["tokens", "disk", "zone", "waiting"],
-  mcp: ["ask", "views", "outputOfRuns", "agents"],
+  mcp: ["ask", "views", "outputOfRuns", "agents", "user"],
   tui: ["ask", "zone", "views", "outputOfRuns", "screen", "memory", "user"],
 };
 
