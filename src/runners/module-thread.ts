@@ -450,7 +450,7 @@ function exportOf(namespace: Readonly<Record<string, unknown>>, exportName: stri
 function lineOf(cause: unknown, path: string): string {
   if (!(cause instanceof SyntaxError) || !/\.[cm]?js$/.test(path)) return "";
   const { stderr } = spawnSync(process.execPath, ["--check", path], { encoding: "utf8", timeout: checkMsMax });
-  const [first = ""] = String(stderr).split("\n", 1);
+  const [first = ""] = String(stderr).split(/\r?\n/, 1);
   const line = /:(\d+)$/.exec(first)?.[1];
   return line === undefined ? "" : `, line ${line}`;
 }

@@ -1,5 +1,6 @@
 /** Starting from a snapshot: what is read, what need not be, and everything that does not fit refused. */
 
+import { normalize } from "node:path";
 import { equal, instance, is, ok } from "uvu/assert";
 import { isKronError, KronError } from "../../src/core/errors.ts";
 import { type Base, emptyBase } from "../../src/journal/base.ts";
@@ -269,7 +270,7 @@ test("a lost or damaged sidecar is created again if the base covers the dropped 
       if (isLost) after.drop(sidecar);
       else after.put(sidecar, after.contents(sidecar).fill(0x55));
       const opened: Opened = open(after, {}, baseAt(count - 1));
-      equal(opened.notices, [{ kind: "sidecar-rebuilt", path: sidecar }]);
+      equal(opened.notices, [{ kind: "sidecar-rebuilt", path: normalize(sidecar) }]);
       is(opened.journal.firstIndex, first);
       equal(numbersOf(opened.replayed), [count]);
       await commitAll(opened, count + 1, count + 4);

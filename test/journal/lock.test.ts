@@ -300,7 +300,7 @@ test("openLocked() locks with the flags of open() where the system has them", ()
     const system: LockSystem = { ...flockSystem({ status: 1, stderr: "" }), platform, open };
     is(openLocked("x", system), 42);
     answer = taken;
-    const lock = acquireLock(root, openLocked, platform);
+    const lock = acquireLock(root, openLocked, "win32");
     is(openLocked(join(root, "kron.lock"), system), undefined);
     lock.release();
     answer = "EROFS";

@@ -6,7 +6,9 @@
 import { type ChildProcess, spawn } from "node:child_process";
 import { once } from "node:events";
 import { mkdtempSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
+import { request } from "node:http";
 import { join, resolve } from "node:path";
+import { text as textOf } from "node:stream/consumers";
 import * as assert from "uvu/assert";
 import { blocksOf, hasLines, stepsOf } from "../docs/shell-session.ts";
 import { until } from "../support/deadline.ts";
@@ -73,6 +75,25 @@ function kron(...args: readonly string[]): Promise<string> {
   return new Started(kronPath, ...args).succeeds();
 }
 
+/** Starts `kron ui`, logs in with its link as a browser does, and returns the answer to `query`. */
+async function askDashboard(query: string): Promise<string> {
+  const ui = new Started(kronPath, "ui", "--no-open");
+  await ui.prints("…#link=…");
+  const [, url, link] = /(http:\S+)#link=(\S+)/.exec(ui.text) ?? [];
+  const { token } = JSON.parse(await post(`${url}?login`, { link })) as { token: string };
+  return post(`${url}?${query}`, {}, { authorization: `Bearer ${token}` });
+}
+
+/** Returns the body of the answer. `fetch` sets an option of sockets that Wine lacks. */
+async function post(url: string, body: object, more = {}): Promise<string> {
+  const headers = { "x-kron": "1", "content-type": "application/json", ...more };
+  const [response] = await once(
+    request(url, { method: "POST", headers, agent: false }).end(JSON.stringify(body)),
+    "response",
+  );
+  return textOf(response);
+}
+
 test.beforeEach(() => {
   folder = mkdtempSync(resolve("ü test "));
 });
@@ -99,10 +120,11 @@ test("the five minutes of the README work", async () => {
   await app?.succeeds();
 });
 
-test("tasks, modules, commands and requests run, time out, and are in a backup", async () => {
+test("tasks, modules, commands and requests run, time out, and are in the history and in a backup", async () => {
   write("job.mjs", "export default ({ payload }) => { console.log('from a module'); return payload + 1; };");
   write("busy.mjs", "export default () => { for (;;); };");
-  write("command.mjs", "console.log('from a command', process.env.KRON_TIMER_ID);");
+  write("command.mjs", "console.log('from a command', process.env.KRON_TIMER_ID); process.stdin.pipe(process.stdout);");
+  write("endless.mjs", "setInterval(() => undefined, 1000);");
   const app = `
     import { createServer } from "node:http";
     import { Kron } from "kron-scheduler";
@@ -116,7 +138,8 @@ test("tasks, modules, commands and requests run, time out, and are in a backup",
       task: { task: "double", payload: 21 },
       thread: { module: "./job.mjs", payload: 1 },
       process: { module: "./job.mjs", payload: 2, isolate: "process" },
-      command: { command: ${JSON.stringify([program, ...programArgs, "command.mjs"])} },
+      command: { command: ${JSON.stringify([program, ...programArgs, "command.mjs"])}, payload: "its input" },
+      endless: { command: ${JSON.stringify([program, ...programArgs, "endless.mjs"])}, ...once },
       shell: { command: "echo from a shell", shell: true },
       request: { http: { url: "http://127.0.0.1:" + server.address().port } },
       busy: { module: "./busy.mjs", grace: "100ms", ...once },
@@ -134,12 +157,14 @@ test("tasks, modules, commands and requests run, time out, and are in a backup",
     `task …"result":42…`,
     `thread …"result":2…`,
     `process …"result":3…`,
-    "command …from a command command…",
+    "command …from a command command…its input…",
+    "endless …DEAD…",
   ];
   assert.ok(hasLines([...results, "shell …from a shell…", `request …"status":200…`, "busy …DEAD…"], text), text);
   assert.match(await kron("run", "logs", "thread"), "from a module");
   assert.match(await kron("timer", "history", "busy"), "TIMED_OUT");
   await kron("journal", "compact");
+  assert.match(await askDashboard("call=search"), "from a command");
   await kron("backup", "my backup");
   await kron("restore", "my backup", "--data-dir", join(folder, "my copy"));
   assert.match(await kron("doctor", "--data-dir", join(folder, "my copy")), "no problems found");
@@ -234,7 +259,7 @@ test("kron supervise starts a web application again after a crash, restarts it, 
     import { createServer } from "node:http";
     import { kron } from "kron-scheduler";
     kron.task("crash", ({ attempt }) => (attempt === 1 ? process.exit(1) : console.log("second attempt")));
-    const server = createServer((request, response) => response.setHeader("connection", "close").end(String(process.pid))).listen(${port}, "127.0.0.1");
+    const server = createServer((request, response) => response.end(String(process.pid))).listen(${port}, "127.0.0.1");
     await new Promise((listens) => server.once("listening", listens));
     await kron.start();
     console.log("started");
@@ -243,7 +268,7 @@ test("kron supervise starts a web application again after a crash, restarts it, 
       process.exit();
     });
   `;
-  const pid = async (): Promise<string> => (await fetch(`http://127.0.0.1:${port}`)).text();
+  const pid = (): Promise<string> => post(`http://127.0.0.1:${port}`, {});
   const supervisor = new Started(kronPath, "supervise", write("app.mjs", app));
   await supervisor.prints("app-0 | started");
   await kron("enqueue", "crash");
