@@ -4,7 +4,7 @@ import type { ComponentChildren, VNode } from "preact";
 import { useId, useLayoutEffect, useRef, useState } from "preact/hooks";
 import type { RunExplained } from "../src/api/insight/answers.ts";
 import { ask, refusalOf } from "./connection.ts";
-import { useLive, useViewing } from "./live.ts";
+import { ownChange, useLive, useViewing } from "./live.ts";
 import { type Around, refusalWords } from "./parts.tsx";
 import { runHref } from "./route.ts";
 import { duration, isolated, outcomeWords, sentence, sentences, type Times } from "./words.ts";
@@ -71,7 +71,7 @@ export function Question(
     event.preventDefault();
     if (isBusy || isLost) return;
     setBusy(true);
-    props.change().then(
+    ownChange(props.change()).then(
       () => dialog.current?.close(),
       (error: unknown) => {
         setProblem(error instanceof SyntaxError ? sentence(error.message) : refusalWords(refusalOf(error)));
@@ -104,6 +104,33 @@ export function Question(
         </div>
       </form>
     </dialog>
+  );
+}
+
+/** "Run again" for work that has not failed. It asks first, as doing it twice may do harm. */
+export function AsksToRepeat({
+  id,
+  isBusy,
+  run,
+}: {
+  readonly id: string;
+  readonly isBusy: boolean;
+  readonly run: () => void;
+}): VNode {
+  const says = "Its latest run has not failed, so its work may be done a second time.";
+  const question = (close: () => void): VNode => (
+    <Question
+      title={`Run ${isolated(id)} again?`}
+      says={says}
+      yes="Run again"
+      close={close}
+      change={async () => run()}
+    />
+  );
+  return (
+    <Asks isBusy={isBusy} question={question}>
+      {isBusy ? "Running…" : "Run again…"}
+    </Asks>
   );
 }
 
@@ -150,7 +177,7 @@ export function useStarted(id: string): Started {
     follow,
     start(call) {
       setState({ kind: "sent" });
-      call().then(
+      ownChange(call()).then(
         ({ runId }) => follow(runId),
         (error: unknown) => setState({ kind: "refused", why: refusalWords(refusalOf(error)) }),
       );

@@ -31,11 +31,11 @@ type Answer<Name extends CallableName> =
 
 const callMsMax = 65_000;
 /** After this time without a pulse, the connection counts as lost. */
-const silenceMsMax = 10_000;
-const retryDelaysMs = [1_000, 2_000, 4_000, 8_000];
+const silenceMsMax = 8_000;
+const retryDelaysMs = [1_000, 1_000, 2_000, 4_000, 8_000];
 const retryMsMax = 15_000;
 
-/** Sends the event `change` when one of its members has changed. */
+/** Sends the event `change` when one of its members has changed. `ownChange()` sends `ownchange`. */
 class Connection extends EventTarget {
   session: Session | undefined;
   /** The latest one. It stays when the connection is lost. */
@@ -85,8 +85,9 @@ class Connection extends EventTarget {
     let deadline = watch();
     try {
       await redeemLink(signal);
-      const session: Session = await (await post("session", {}, signal)).json();
-      for await (const line of linesOf(await post("pulse", {}, signal))) {
+      const [about, pulses] = await Promise.all([post("session", {}, signal), post("pulse", {}, signal)]);
+      const session: Session = await about.json();
+      for await (const line of linesOf(pulses)) {
         const said: Pulse | Refused = JSON.parse(line);
         if ("error" in said) throw new Refusal(said);
         clearTimeout(deadline);
@@ -111,6 +112,12 @@ class Connection extends EventTarget {
   }
 
   #fail(refusal: Refusal): void {
+    if (refusal.login === undefined && this.pulse !== undefined && this.#failureCount === 0) {
+      // Proxies end long requests. That is no loss if the next one works.
+      this.#failureCount = 1;
+      this.#retry = setTimeout(() => this.open(), 200);
+      return;
+    }
     if (refusal.login === undefined) {
       const delayMs = retryDelaysMs[this.#failureCount++] ?? retryMsMax;
       this.loss = { retryAtMs: this.nowMs() + delayMs, refusal };

@@ -27,7 +27,11 @@ export const tabs = [
 export function Head({ route }: { readonly route: Route }): VNode {
   const { session, pulse, times, isLost } = useViewing();
   const tenant = route.query.get("tenant") ?? "";
-  const overview = useLive(tenant, () => ask("overview", {})).value;
+  const overview = useLive(
+    `${route.screen === "now"} ${tenant}`,
+    () => ask("overview", {}),
+    route.screen === "now" ? 0 : 5_000,
+  ).value;
   const muted = mutedKeys();
   const failureCount = overview?.failureKeys.filter((key) => !muted.includes(key)).length ?? 0;
   const current = route.screen === "timer" || route.screen === "run" ? "timers" : route.screen;
@@ -124,7 +128,7 @@ function SearchField({ words }: { readonly words: string }): VNode {
 
 /** It appears only if there are tenants. */
 function TenantSwitch({ tenant }: { readonly tenant: string }): VNode | null {
-  const tenants = new Set([...(useLive("", () => ask("tenant.list", {})).value ?? []), tenant]);
+  const tenants = new Set([...(useLive("", () => ask("tenant.list", {}), 60_000).value ?? []), tenant]);
   tenants.delete("");
   if (tenants.size === 0) return null;
   return (

@@ -37,42 +37,73 @@ export interface Live<Value> {
 const answerMsMax = 5_000;
 /** After an answer the page waits this many times as long as it took, so that open dashboards cannot keep a runtime busy. */
 const restFactor = 4;
+const restMsMax = 20_000;
 
-/** Calls `load` when `key` changes, and again at a pulse if something has changed. Without a key it loads nothing. */
-export function useLive<Value>(key: string | undefined, load: () => Promise<Value>): Live<Value> {
+/**
+ * Calls `load` when `key` changes, after a change by the viewer, and at a pulse if something has changed, but then at most once in `restMs`.
+ * Without a key it loads nothing.
+ */
+export function useLive<Value extends object>(
+  key: string | undefined,
+  load: () => Promise<Value>,
+  restMs = 0,
+): Live<Value> {
   const [live, setLive] = useState<Live<Value>>({});
   const latestLoad = useRef(load);
   latestLoad.current = load;
   useEffect(() => {
     if (key === undefined) return undefined;
     let isWanted = true;
+    let isLoading = false;
     let restsUntilMs = 0;
-    let loaded = { atMs: 0, revision: Number.NaN };
+    let freshUntilMs = 0;
+    let revision: number | undefined;
     const renew = async (): Promise<void> => {
-      const atMs = Date.now();
-      loaded = { atMs, revision: connection.pulse?.revision ?? Number.NaN };
-      restsUntilMs = Number.POSITIVE_INFINITY;
+      const beganAtMs = performance.now();
+      const isFirst = freshUntilMs === 0;
+      isLoading = true;
+      revision = connection.pulse?.revision;
+      freshUntilMs = beganAtMs + answerMsMax;
+      restsUntilMs = beganAtMs + restMs;
       try {
         const value = await latestLoad.current();
+        if ("isWhole" in value && value.isWhole === false) revision = undefined;
         if (isWanted) setLive({ value, key });
       } catch (error) {
         if (error !== refusalOf(error)) reportError(error);
         if (isWanted) setLive((before) => ({ ...before, error: { key, refusal: refusalOf(error) } }));
       }
-      restsUntilMs = Date.now() + Math.min(restFactor * (Date.now() - atMs), 30_000);
+      isLoading = false;
+      // The first answer takes longest, as the server has counted nothing yet.
+      const ownRestMs = isFirst ? 0 : Math.min(restFactor * (performance.now() - beganAtMs), restMsMax);
+      if (restsUntilMs > 0) restsUntilMs = Math.max(restsUntilMs, performance.now() + ownRestMs);
     };
     const onPulse = (): void => {
-      const isOld = connection.pulse?.revision !== loaded.revision || Date.now() - loaded.atMs > answerMsMax;
-      if (isOld && connection.loss === undefined && Date.now() >= restsUntilMs) void renew();
+      const isOld = connection.pulse?.revision !== revision || performance.now() > freshUntilMs;
+      if (isOld && !isLoading && connection.loss === undefined && performance.now() >= restsUntilMs) void renew();
+    };
+    const onOwnChange = (): void => {
+      restsUntilMs = 0;
+      revision = undefined;
+      onPulse();
     };
     void renew();
     connection.addEventListener("change", onPulse);
+    connection.addEventListener("ownchange", onOwnChange);
     return () => {
       isWanted = false;
       connection.removeEventListener("change", onPulse);
+      connection.removeEventListener("ownchange", onOwnChange);
     };
   }, [key]);
   return live;
+}
+
+/** Waits for a change that the viewer has asked for, and then renews the page at once. */
+export async function ownChange<Value>(change: Promise<Value>): Promise<Value> {
+  const value = await change;
+  connection.dispatchEvent(new Event("ownchange"));
+  return value;
 }
 
 /** Calls `listener` at each event `name` of `target`. */

@@ -13,6 +13,8 @@ export interface Shown {
   readonly title: string;
   /** Whether it uses the whole width of the window. */
   readonly isWide?: boolean;
+  /** False while the server still counts. */
+  readonly isWhole?: boolean;
   readonly content: VNode;
 }
 

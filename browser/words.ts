@@ -47,7 +47,7 @@ export type Part = string | false | undefined;
 /** The parts that exist, with commas between them and a full stop. Empty without any. */
 export function sentence(...parts: readonly Part[]): string {
   const text = parts.filter(Boolean).join(", ");
-  return text && `${text.replace(/\.$/, "")}.`;
+  return text === "" || /[.…!?]$/.test(text) ? text : `${text}.`;
 }
 
 /** The sentences that exist, as one text. */
@@ -130,7 +130,7 @@ export class Times {
   /** `26 Oct`, and in another year `26 Oct 2027`. */
   dayAndMonth(atMs: number): string {
     const { year, month, day } = dateOfDay(this.#day(atMs));
-    return `${day} ${months[month - 1]}${year === dateOfDay(this.#day(this.nowMs)).year ? "" : ` ${year}`}`;
+    return `${day} ${months[month - 1]}${this.#isThisYear(atMs) ? "" : ` ${year}`}`;
   }
 
   /** `Mon 26 Oct`. */
@@ -143,7 +143,8 @@ export class Times {
     const near = this.#nearDay(atMs);
     const clock = this.clock(atMs, hasSeconds);
     if (near === "today") return clock;
-    return near === undefined ? `${this.date(atMs)}, ${clock}` : `${near} ${clock}`;
+    if (near !== undefined) return `${near} ${clock}`;
+    return `${this.#isThisYear(atMs) ? this.date(atMs) : this.dayAndMonth(atMs)}, ${clock}`;
   }
 
   /** `at 02:00`, `tomorrow at 02:00`, `on Mon 26 Oct at 02:00`. */
@@ -172,6 +173,10 @@ export class Times {
 
   #day(atMs: number): number {
     return Math.floor(this.localMs(atMs) / dayMs);
+  }
+
+  #isThisYear(atMs: number): boolean {
+    return dateOfDay(this.#day(atMs)).year === dateOfDay(this.#day(this.nowMs)).year;
   }
 
   #nearDay(atMs: number): string | undefined {

@@ -16,7 +16,8 @@ import { counted, sentences, type Times } from "../words.ts";
 
 /** `#/failures`. */
 export async function failuresScreen(): Promise<Shown> {
-  return { title: "Failures", content: <Failures list={await ask("failure.list", {})} /> };
+  const list = await ask("failure.list", {});
+  return { title: "Failures", isWhole: list.isWhole, content: <Failures list={list} /> };
 }
 
 function Failures({ list: { count, groupCount, groups, isWhole } }: { readonly list: FailureList }): VNode {

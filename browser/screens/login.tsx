@@ -43,12 +43,12 @@ export function LoginScreen({ kind, isRefused }: { readonly kind: Login; readonl
               </div>
             </form>
             <p class="soft below">The administrator of the server makes a token with this command:</p>
-            <Code wraps>kron token create --role reader</Code>
+            <Code wraps>kron token create ada --role reader</Code>
           </>
         )}
         {kind === "link" && (
           <>
-            <p class="soft">Open the link that this command has printed. Each link works once.</p>
+            <p class="soft">Open the link that this command prints. Each link works once.</p>
             <Code wraps>npx kron ui</Code>
           </>
         )}

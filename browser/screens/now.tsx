@@ -31,7 +31,11 @@ import {
 /** `#/now`. */
 export async function nowScreen(): Promise<Shown> {
   const overview = await ask("overview", {});
-  return { title: "Now", content: overview.isEmpty ? <Empty /> : <Now overview={overview} /> };
+  return {
+    title: "Now",
+    isWhole: overview.isWhole,
+    content: overview.isEmpty ? <Empty /> : <Now overview={overview} />,
+  };
 }
 
 function Now({ overview }: { readonly overview: Overview }): VNode {

@@ -7,7 +7,16 @@ import { waitReasons } from "../../src/core/run-notes.ts";
 import type { AttemptView, ErrorInfo, HistoryEntry, RunView } from "../../src/core/views.ts";
 
 import { afterStartWords, othersOf } from "../causes.ts";
-import { Asks, ChangeButton, type Closing, Question, Result, type Started, useStarted } from "../changes.tsx";
+import {
+  Asks,
+  AsksToRepeat,
+  ChangeButton,
+  type Closing,
+  Question,
+  Result,
+  type Started,
+  useStarted,
+} from "../changes.tsx";
 import { ask, newRequestId } from "../connection.ts";
 import { useViewing } from "../live.ts";
 import {
@@ -175,6 +184,7 @@ function Actions({
   const takesPayload = [timer?.options.command, timer?.options.module, timer?.options.http].every(
     (target) => target === undefined,
   );
+  const isOpen = explained.entry?.outcome === "DEAD" && explained.latest?.outcome !== "SUCCEEDED";
   const again = (): void => {
     keepRunInAddress(explained);
     started.start(() =>
@@ -193,9 +203,13 @@ function Actions({
           Run with changes…
         </Asks>
       )}
-      <ChangeButton look="main" isBusy={started.isBusy} onClick={again}>
-        {started.isBusy ? "Running…" : "Run again"}
-      </ChangeButton>
+      {isOpen ? (
+        <ChangeButton look="main" isBusy={started.isBusy} onClick={again}>
+          {started.isBusy ? "Running…" : "Run again"}
+        </ChangeButton>
+      ) : (
+        <AsksToRepeat id={id} isBusy={started.isBusy} run={again} />
+      )}
     </>
   );
 }
@@ -272,7 +286,7 @@ function Errors({
       : `in attempt ${attempt}`;
   return (
     <section aria-label="Error">
-      <div class={isOver ? "error past" : "error"}>
+      <div class={`error ${isOver ? "past" : ""} ${error.message.length > 200 ? "long" : ""}`}>
         <strong dir="auto">{error.message || error.name}</strong>
         <p class="soft">
           {sentence(

@@ -4,7 +4,7 @@ import type { VNode } from "preact";
 import { useState } from "preact/hooks";
 import type { CronSpec, TargetSpec } from "../../src/core/definition.ts";
 import type { HistoryEntry, RunView, TimerRow, TimerView } from "../../src/core/views.ts";
-import { Asks, ChangeButton, type Closing, Question, Result, useStarted } from "../changes.tsx";
+import { Asks, AsksToRepeat, ChangeButton, type Closing, Question, Result, useStarted } from "../changes.tsx";
 import { ask, newRequestId, Refusal } from "../connection.ts";
 import { useViewing } from "../live.ts";
 import {
@@ -91,7 +91,8 @@ function Timer(known: Known): VNode {
               {state === "paused" ? "Resume…" : "Pause…"}
             </Asks>
           )}
-          {state !== "cancelled" && (
+          {state === "completed" && <AsksToRepeat id={id} isBusy={started.isBusy} run={run} />}
+          {state !== "cancelled" && state !== "completed" && (
             <ChangeButton look="main" isBusy={started.isBusy} onClick={run}>
               {started.isBusy ? "Running…" : hasEnded ? "Run again" : "Run now"}
             </ChangeButton>
@@ -113,7 +114,7 @@ function Timer(known: Known): VNode {
               )
             }
           >
-            {entries.length === 0 && <p class="soft">It has not run yet.</p>}
+            {entries.length === 0 && <p class="soft">No run has ended yet.</p>}
             {entries.length > 3 && <RunHistory entries={entries.toReversed()} />}
             <ul class="lines">
               {entries.slice(0, 3).map((entry, index) => (

@@ -146,6 +146,7 @@ function TimerRow({ row: { timer, schedule, isFailed, lastRuns, usualMs } }: { r
           </a>
           <span class="spoken">{state}</span>
         </div>
+        <p class="second soft cut">{words}</p>
       </td>
       <td class="medium soft cut" title={words}>
         {words}
@@ -173,9 +174,10 @@ function GroupRow({ group }: { readonly group: TableGroup }): VNode {
       : isShared
         ? scheduleWords(schedule, "", times.zone.name)
         : "Each has its own";
-  const states = (["failed", "running", "paused"] as const).map(
-    (name) => counts[name] > 0 && `${groupedNumber(counts[name])} ${name}`,
-  );
+  const states = (["failed", "running", "paused"] as const)
+    .map((name) => counts[name] > 0 && `${groupedNumber(counts[name])} ${name}`)
+    .filter(Boolean)
+    .join(", ");
   return (
     <tr>
       <td>
@@ -186,11 +188,12 @@ function GroupRow({ group }: { readonly group: TableGroup }): VNode {
           </a>
           <span class="faint">{groupedNumber(counts.all)}</span>
         </div>
+        <p class="second soft cut">{states || words}</p>
       </td>
       <td class="medium soft cut">{words}</td>
       <NextCells atMs={nextAtMs} otherwise="" />
       <td class="wide" />
-      <td class="medium soft cut">{states.filter(Boolean).join(", ")}</td>
+      <td class="medium soft cut">{states}</td>
     </tr>
   );
 }

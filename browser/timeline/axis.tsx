@@ -198,8 +198,10 @@ function notesOf({ view, scale, times }: Picture): Label[] {
     const choices = texts.flatMap((text) =>
       [scale.x(toMs) + 5, scale.x(fromMs) - 5 - textWidth(text)].map((x) => ({ x, text, end: x + textWidth(text) })),
     );
+    // A note about the past does not stand in the future.
+    const rightMax = toMs <= times.nowMs ? scale.middle : scale.right;
     const note = choices.find(
-      ({ x, end }) => x >= scale.left && end <= scale.right && taken.every(({ from, to }) => end < from || x > to),
+      ({ x, end }) => x >= scale.left && end <= rightMax && taken.every(({ from, to }) => end < from || x > to),
     );
     if (note !== undefined)
       taken.push({ from: Math.min(note.x, scale.x(fromMs)) - 4, to: Math.max(note.end, scale.x(toMs)) + 4 });

@@ -52,6 +52,7 @@ export interface Picture {
 /** A row, drawn. Its spots go from left to right. */
 export interface DrawnRow {
   readonly row: TimelineRow;
+  readonly scale: Scale;
   readonly chart: VNode;
   readonly spots: readonly Spot[];
 }
@@ -88,7 +89,7 @@ export function drawRow(row: TimelineRow, picture: Picture): DrawnRow {
       {drawing.shapes}
     </svg>
   );
-  return { row, chart, spots: drawing.spots.sort((one, other) => one.left - other.left) };
+  return { row, scale: picture.scale, chart, spots: drawing.spots.sort((one, other) => one.left - other.left) };
 }
 
 function drawRuns(drawing: Drawing): void {
@@ -186,7 +187,7 @@ function drawDueTimes(drawing: Drawing): void {
   const { row, view, scale, times, shapes, spots } = drawing;
   const { id, nextAtMs, usualMs, schedule } = row;
   if (row.pausedCount > 0) shapes.push(label("", scale.middle + 8, "paused"));
-  if (row.pausedCount > 0 || nextAtMs === undefined) return;
+  if (row.pausedCount > 0) return;
   const usually = usualMs !== undefined && `It usually takes ${duration(usualMs)}.`;
   const due = (atMs: number): Spot => ({
     left: Math.max(scale.middle, scale.x(atMs)),
@@ -194,7 +195,8 @@ function drawDueTimes(drawing: Drawing): void {
     title: `Due ${whenOf(drawing, atMs)}`,
     text: sentences(sentence(capital(times.away(atMs))), usually),
   });
-  if (nextAtMs >= scale.toMs) {
+  // A timer that counts from the end of its run has no next due time while it runs, but an estimate.
+  if (nextAtMs !== undefined && nextAtMs >= scale.toMs) {
     shapes.push(beyondLabel(nextAtMs, drawing));
     spots.push({ ...due(nextAtMs), left: scale.right - 80 });
     return;
@@ -211,7 +213,12 @@ function drawDueTimes(drawing: Drawing): void {
       ];
       shapes.push(<line class="dots" x1={from} x2={Math.max(from + 2, to)} y1={rowMiddle} y2={rowMiddle} />);
       const title = schedule === undefined ? "Due" : scheduleWords(schedule, id, times.zone.name);
-      spots.push({ left: from, right: to, title, text: sentences(`Next ${times.at(nextAtMs)}.`, usually) });
+      spots.push({
+        left: from,
+        right: to,
+        title,
+        text: sentences(nextAtMs !== undefined && `Next ${times.at(nextAtMs)}.`, usually),
+      });
     }
     return;
   }

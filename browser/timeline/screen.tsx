@@ -1,6 +1,6 @@
 /** The timeline: what ran, what will run, and what did not. Each row is a link for the keyboard, and an SVG for the eye. */
 
-import { Fragment, type VNode } from "preact";
+import { Fragment, type TargetedPointerEvent, type VNode } from "preact";
 import { useMemo, useState } from "preact/hooks";
 import type { TimelineRow, TimelineView } from "../../src/api/insight/answers.ts";
 import { groupedNumber } from "../../src/core/figures.ts";
@@ -44,7 +44,12 @@ export async function timelineScreen({ query }: Route): Promise<Shown> {
   // The picture moves on between two answers, so they reach beyond its edges.
   const steps = (2 * span.halfMs) / stepMs + 4;
   const view = await ask("timeline", { spanMs: steps * stepMs, steps, ...(match && { match }) });
-  return { title: "Timeline", isWide: true, content: <Timeline view={view} span={span} match={match} /> };
+  return {
+    title: "Timeline",
+    isWide: true,
+    isWhole: view.isWhole,
+    content: <Timeline view={view} span={span} match={match} />,
+  };
 }
 
 function Timeline({
@@ -84,7 +89,7 @@ function Timeline({
             {width > 0 && <Ground picture={picture} />}
           </svg>
           <Steady key={match} rows={rows} keyOf={({ row }) => keyOf(row)}>
-            {(shown) => <Rows rows={shown} width={width} />}
+            {(shown) => <Rows rows={shown} />}
           </Steady>
           <svg class="chart layer" aria-hidden="true">
             <NowLine x={scale.middle} />
@@ -108,10 +113,12 @@ function Timeline({
 interface Reading {
   readonly key: string;
   readonly spot: Spot;
+  /** The picture in which the spot was found. It has moved on since. */
+  readonly scale: Scale;
   readonly isByKey: boolean;
 }
 
-function Rows({ rows, width }: { readonly rows: readonly DrawnRow[]; readonly width: number }): VNode {
+function Rows({ rows }: { readonly rows: readonly DrawnRow[] }): VNode {
   const [reading, setReading] = useState<Reading>();
   const error = useErrorOf(reading?.spot);
   const groups = new Map<string, DrawnRow[]>();
@@ -134,7 +141,6 @@ function Rows({ rows, width }: { readonly rows: readonly DrawnRow[]; readonly wi
               <Row
                 key={keyOf(drawn.row)}
                 drawn={drawn}
-                width={width}
                 error={error}
                 reading={reading?.key === keyOf(drawn.row) ? reading : undefined}
                 read={setReading}
@@ -152,21 +158,30 @@ function Rows({ rows, width }: { readonly rows: readonly DrawnRow[]; readonly wi
 
 function Row(props: {
   readonly drawn: DrawnRow;
-  readonly width: number;
   readonly reading: Reading | undefined;
   readonly error: string | undefined;
   readonly read: (reading: Reading | undefined) => void;
 }): VNode {
-  const { drawn, width, reading, error, read } = props;
-  const { row, chart, spots } = drawn;
+  const { drawn, reading, error, read } = props;
+  const { row, scale, chart, spots } = drawn;
   const key = keyOf(row);
-  const spot = reading?.spot;
-  const point = ({ clientX, currentTarget, target }: PointerEvent & { readonly currentTarget: HTMLElement }): void => {
-    const near =
-      target instanceof HTMLAnchorElement
-        ? undefined
-        : nearestSpot(spots, clientX - currentTarget.getBoundingClientRect().left);
-    if (near !== spot) read(near && { key, spot: near, isByKey: false });
+  const width = scale.right;
+  const shift = reading === undefined ? 0 : scale.pixels(reading.scale.fromMs - scale.fromMs);
+  const spot = reading && { ...reading.spot, left: reading.spot.left + shift, right: reading.spot.right + shift };
+  const isRead = (other: Spot): boolean => spot?.title === other.title && Math.abs(spot.left - other.left) < 1;
+  const pointed = ({ clientX, currentTarget, target }: TargetedPointerEvent<HTMLElement>): Spot | undefined =>
+    target instanceof HTMLAnchorElement
+      ? undefined
+      : nearestSpot(spots, clientX - currentTarget.getBoundingClientRect().left);
+  const point = (event: TargetedPointerEvent<HTMLElement>): void => {
+    const near = pointed(event);
+    if (near !== reading?.spot) read(near && { key, scale, spot: near, isByKey: false });
+  };
+  // A finger has no other way to read a mark, so its first tap only shows it.
+  const open = (event: TargetedPointerEvent<HTMLElement>): void => {
+    const near = pointed(event);
+    if (near?.href !== undefined && isRead(near) && event.button === 0) location.assign(near.href);
+    else point(event);
   };
   const press = (event: KeyboardEvent): void => {
     if (event.key === "Escape") read(undefined);
@@ -176,17 +191,12 @@ function Row(props: {
     }
     if ((event.key !== "ArrowLeft" && event.key !== "ArrowRight") || event.altKey || event.metaKey) return;
     event.preventDefault();
-    const wanted = spots.filter(({ tone }) => tone !== undefined || !event.shiftKey);
-    const from = spot?.left ?? new Scale(width, 1, 0).middle - 0.01;
-    const next =
-      event.key === "ArrowRight" ? wanted.find(({ left }) => left > from) : wanted.findLast(({ left }) => left < from);
-    if (next !== undefined) read({ key, spot: next, isByKey: true });
-  };
-  const open = (event: PointerEvent): void => {
-    // A finger has no other way to read a mark, so its first tap only shows it.
-    if (spot?.href !== undefined && event.button === 0 && !(event.target instanceof HTMLAnchorElement))
-      location.assign(spot.href);
-    else point(event as Parameters<typeof point>[0]);
+    const at = spots.findIndex(isRead);
+    const firstAfter = at >= 0 ? at + 1 : spots.filter(({ left }) => left < (spot?.left ?? scale.middle)).length;
+    const ahead =
+      event.key === "ArrowRight" ? spots.slice(firstAfter) : spots.slice(0, at >= 0 ? at : firstAfter).reverse();
+    const next = ahead.find(({ tone }) => tone !== undefined || !event.shiftKey);
+    if (next !== undefined) read({ key, scale, spot: next, isByKey: true });
   };
   const wrong = spots.filter(({ tone }) => tone !== undefined);
   const told = wrong.length > 0 ? wrong.slice(-3) : spots.filter(({ href }) => href === undefined).slice(0, 1);
@@ -195,12 +205,7 @@ function Row(props: {
     <li
       class={spot?.href === undefined ? undefined : "points"}
       onPointerMove={(event) => event.pointerType === "mouse" && point(event)}
-      onPointerUp={(event) =>
-        event.pointerType === "mouse" ||
-        nearestSpot(spots, event.clientX - event.currentTarget.getBoundingClientRect().left)?.left === spot?.left
-          ? open(event)
-          : point(event)
-      }
+      onPointerUp={open}
       onPointerLeave={(event) => event.pointerType === "mouse" && read(undefined)}
     >
       <div class="name">
