@@ -1,0 +1,486 @@
+/**
+ * The dashboard in a real Chromium, against a real Kron (`shop.ts`). One browser and one shop serve all tests, in their order. Each test
+ * also fails if the page has thrown, has broken its Content-Security-Policy, or has asked another server.
+ */
+
+import { readFileSync } from "node:fs";
+import { createRequire } from "node:module";
+import { join } from "node:path";
+import type { Browser, Locator, Page, Request } from "playwright-core";
+import * as assert from "uvu/assert";
+import type { ProcessList } from "../../src/api/insight/answers.ts";
+import { KronProcess, kronBeside } from "../bin/kron-process.ts";
+import { ServerRig } from "../client/server-rig.ts";
+import { ask } from "../server/http/http-rig.ts";
+import { until } from "../support/deadline.ts";
+import { freshDirectory, make, removeDirectories, silent } from "../support/runtimes.ts";
+import { suite } from "../support/suite.ts";
+import { chromiumPath, inBerlin, startChromium } from "./chromium.ts";
+import { Shop } from "./shop.ts";
+
+const all = suite("dashboard in a browser", 240_000);
+const test = (name: string, body: () => Promise<void>): void =>
+  chromiumPath === undefined
+    ? all.skip(name, "Chromium is not installed")
+    : all(name, async () => {
+        await body();
+        assert.equal(troubles.splice(0), []);
+      });
+
+const axeSource = readFileSync(createRequire(import.meta.url).resolve("axe-core/axe.min.js"), "utf8");
+const troubles: string[] = [];
+const shop = new Shop();
+let browser: Browser;
+let page: Page;
+
+if (chromiumPath !== undefined) {
+  all.before(async () => {
+    [browser] = await Promise.all([startChromium(), shop.open().then(() => shop.grow(1_000))]);
+    page = await browser.newPage({ ...inBerlin, viewport: { width: 1_280, height: 720 } });
+    page.setDefaultTimeout(90_000);
+    page.on("pageerror", (error) => troubles.push(String(error.stack)));
+    page.on("request", (request) => request.url().startsWith("http://127.0.0.1:") || troubles.push(request.url()));
+    page.on("console", (line) => /Content Security|Trusted/.test(line.text()) && troubles.push(line.text()));
+    await page.addInitScript(axeSource);
+  });
+  all.after(async () => {
+    await browser.close();
+    await shop.close();
+    removeDirectories();
+  });
+}
+
+const screens: readonly (readonly [route: string, ...texts: string[]])[] = [
+  [
+    "now",
+    "3 things need somebody. 999 of 1,000 timers are on time.",
+    "price-sync had the same error, and succeeds again since 03:15.",
+    "4 jobs of invoice-pdf failed",
+    "jobs of erp-order wait",
+    "timers of renew:* are due in the same minute",
+    "Clocks go back from 03:00 to 02:00. stock-import runs once.",
+  ],
+  [
+    "timeline",
+    "11 runs failed and 3 due times were missed",
+    "Needs somebody",
+    "Kron was off",
+    "02–03 comes twice",
+    "Mon 16:05 →",
+    "renew:*",
+  ],
+  ["timers", "1,000 in all. 1 failed, 1 is running, 1 is paused.", "Monday to Saturday at 06:30", "Every 15 minutes"],
+  [
+    "failures",
+    "for 3 reasons. 2 of them need somebody.",
+    "As on other days.",
+    "price-sync has succeeded since; stock-import has not.",
+  ],
+  [
+    "timer/stock-import",
+    "Every day at 02:00, Berlin time. Failed last night.",
+    "3 attempts, 4 min and 8 min apart",
+    "this time comes twice; it runs the first time",
+  ],
+  [
+    "run/stock-import",
+    "after 3 attempts. Next run: tomorrow 02:00.",
+    "the same in all 3 attempts",
+    "kron timer retry stock-import",
+  ],
+  ["search?q=4711", "1 job mentions 4711", "order-shipped", "mailbox unavailable"],
+  ["processes", "1 process is known.", "Kron started at 04:47"],
+  ["cron", "Every day at 02:30, Berlin time", "02:30 does not exist; there is one run at 03:00 instead"],
+  ["timer/nobody", "Not found"],
+  ["now?tenant=new", "No timers yet."],
+];
+
+for (const [route, ...texts] of screens) {
+  test(`#/${route} says what has happened, fits 360 pixels, and axe-core finds nothing in either theme`, async () => {
+    await open(route);
+    for (const text of texts) await sees(text);
+    await isAccessible();
+    await page.emulateMedia({ colorScheme: "dark" });
+    await page.setViewportSize({ width: 360, height: 720 });
+    await page.waitForFunction("() => document.documentElement.scrollWidth <= 360");
+    await isAccessible();
+    await page.emulateMedia({ colorScheme: "light" });
+    await page.setViewportSize({ width: 1_280, height: 720 });
+  });
+}
+
+test("silent workers and the nodes of a cluster are shown", async () => {
+  const node = { address: "10.0.0.1:7380", http: "", isUp: true, term: 2, match: 9, lag: 0, clockOffsetMs: 0 };
+  const json: ProcessList = {
+    processes: [
+      {
+        kind: "worker",
+        name: "worker-2",
+        state: "silent",
+        tasks: ["mail"],
+        runningCount: 0,
+        silentSinceMs: shop.clock.nowMs() - 23 * 60_000,
+      },
+    ],
+    processCount: 1,
+    starts: [],
+    cluster: {
+      nodeId: 1,
+      leaderId: 1,
+      term: 2,
+      commitIndex: 9,
+      appliedIndex: 9,
+      nodes: [
+        { ...node, id: 1, role: "leader", health: "ok" },
+        { ...node, id: 2, role: "voter", health: "behind", lag: 1_000_000, clockOffsetMs: -40 },
+      ],
+    },
+  };
+  // A real cluster would take longer to start than all other tests here.
+  await page.route(/call=process\.list/, (route) => route.fulfill({ json }));
+  await open("processes");
+  for (const text of [
+    "1 is silent. The cluster has 2 nodes, and node 1 leads.",
+    "silent for 23 min",
+    "40 ms behind",
+    "1,000,000",
+  ])
+    await sees(text);
+  await isAccessible();
+  await page.unrouteAll();
+});
+
+test("the keyboard alone opens views, rows, the search, and the marks of the timeline", async () => {
+  await open("now");
+  await page.keyboard.press("3");
+  await sees("1,000 in all");
+  for (const key of ["j", "j", "k", "Enter"]) await page.keyboard.press(key);
+  await heading("stock-import");
+  await page.keyboard.press("2");
+  await link("price-sync").focus();
+  await page.keyboard.press("Shift+ArrowLeft");
+  await sees("2 due times missed");
+  await page.keyboard.press("Shift+ArrowLeft");
+  await page
+    .getByRole("status")
+    .getByText(/6 runs failed, 01:45 to 03:0\d\. connect ETIMEDOUT/)
+    .waitFor({ state: "attached" });
+  await page.keyboard.press("Enter");
+  await heading("6 runs match");
+  await page.keyboard.press("/");
+  await page.keyboard.type("is:missed feed\n");
+  await heading("1 run matches");
+  await link("marketplace-feed").waitFor();
+});
+
+test("the address has the zone and the filters, and Back returns to the place in a list", async () => {
+  await open("timers");
+  await page.getByLabel("Time zone").selectOption("UTC");
+  await sees("Every day at 02:00, Berlin time");
+  await page.getByLabel("Filter by id").fill("renew:");
+  await sees("987 match the filter");
+  await link("Next 100 of 987").click();
+  await link("First page").waitFor();
+  const row = page.locator("tbody a").nth(80);
+  const id = (await row.textContent()) ?? "";
+  await row.scrollIntoViewIfNeeded();
+  const [address, top] = [page.url(), await page.evaluate("scrollY")];
+  assert.match(address, /#\/timers\?zone=UTC&q=renew:&after=/);
+  await row.click();
+  await heading(id);
+  await sees("22:00");
+  await page.goBack();
+  await heading("Timers");
+  assert.equal(
+    [page.url(), await page.evaluate("scrollY"), await page.locator(":focus").textContent()],
+    [address, top, id],
+  );
+});
+
+test("the theme that the viewer has chosen stays", async () => {
+  const paper = () => page.evaluate("getComputedStyle(document.documentElement).backgroundColor");
+  await button("Dark or light").click();
+  await page.reload();
+  await heading("Timers");
+  assert.is(await paper(), "rgb(17, 19, 20)");
+  await button("Dark or light").click();
+  assert.is(await paper(), "rgb(251, 251, 250)");
+});
+
+test("the workbench marks the wrong part of an expression", async () => {
+  await open("cron?in=America/New_York");
+  await page.getByLabel("Cron expression").fill("0 25 * * *");
+  assert.is(await page.locator("mark").textContent(), "25");
+  await page.getByLabel("Cron expression").fill("0 9 * * MON-FRI");
+  await heading("Monday to Friday at 09:00, New York time");
+  await sees("Mon 26 Oct");
+  await page.waitForURL(/cron=0%209/);
+});
+
+test("ids, payloads, errors and log lines are text, never markup", async () => {
+  const markup = `<img src=x onerror="document.title='broken'">`;
+  const id = "<b>#?%&מחר";
+  await shop.kron.schedule(id, { cron: "0 0 1 1 *", retry: false, payload: { markup } }, ({ log }) => {
+    log.info(markup);
+    throw new Error(markup);
+  });
+  await shop.kron.trigger(id);
+  await shop.clock.advance("1s");
+  for (const route of ["now", "failures", "search?q=onerror", `run/${encodeURIComponent(id)}`]) {
+    await open(route);
+    await sees(markup);
+    assert.is(await page.locator("main img, main h1 b").count(), 0);
+  }
+  await page.getByRole("navigation", { name: "Way to this page" }).getByRole("link", { name: "מחר" }).click();
+  await confirm("Cancel…", "Cancel the timer");
+  await sees("It was cancelled.");
+});
+
+test("a new row waits behind a button while the pointer is in the list, and the old rows stay the same elements", async () => {
+  await open("timers?q=s");
+  const row = await page.locator("tbody tr").nth(3).elementHandle();
+  await row?.hover();
+  await shop.kron.schedule("soon", { after: "30s" }, silent);
+  await button("1 new").waitFor();
+  assert.is(await link("soon").count(), 0);
+  await button("1 new").click();
+  await link("soon").waitFor();
+  assert.is(await row?.evaluate((element) => element.isConnected), true);
+  await shop.kron.cancel("soon");
+});
+
+test("a timer is paused, resumed and run, and its run is cancelled", async () => {
+  await open("timer/vacuum");
+  await confirm("Pause…", "Pause");
+  await sees("It is paused.");
+  await confirm("Resume…", "Resume");
+  await button("Run now").click();
+  await link("See the run").click();
+  await heading("vacuum is running");
+  await sees("started by ada");
+  await confirm("Cancel…", "Cancel the run");
+  await shop.clock.advance("6s");
+  await heading("vacuum was cancelled");
+});
+
+test("everything is paused and resumed, with the effect in numbers before each click", async () => {
+  await open("now");
+  await button("Pause all…").click();
+  const { passedCount, runCount } = await shop.kron.pauseAll({ until: "2026-10-24T10:41:00+02:00", dryRun: true });
+  await sees(`Until 10:41, ${passedCount} due times pass. Afterwards ${runCount} of them run, and 4 are missed.`);
+  await isAccessible();
+  await page.getByLabel("Reason").fill("Warehouse moves");
+  await button("Pause all").click();
+  await heading("Paused until 10:41.");
+  await sees("Warehouse moves.");
+  await shop.clock.advance("5m");
+  await button("Resume…").click();
+  await sees(`Since 09:41, ${passedCount - 5} due times have passed.`);
+  await button("Resume").click();
+  await button("Pause all…").waitFor();
+  assert.equal(await shop.kron.pauses(), []);
+});
+
+test("a group of failures is muted, and run again", async () => {
+  await open("failures");
+  const group = page.getByRole("listitem").filter({ hasText: "vatId" });
+  await group.getByRole("button", { name: "Mute" }).click();
+  await sees("1 of them needs somebody");
+  await group.getByRole("button", { name: "Unmute" }).click();
+  shop.isMended = true;
+  await confirm("Run 4 again…", "Run 4 again");
+  await sees("You started 4 runs");
+  await shop.clock.advance("5s");
+  await group.getByText("Nothing is left to run again.").waitFor();
+});
+
+test("a run is repeated with another payload, and wrong JSON is refused in the dialog", async () => {
+  await open("search?q=4711");
+  await page.locator("main li a").click();
+  await button("Run with changes…").click();
+  await page.getByLabel("Payload").fill("{");
+  await button("Run").click();
+  await page.getByRole("alert").getByText("JSON").waitFor();
+  await page.getByLabel("Payload").fill('{ "to": "ada@mail.example" }');
+  await button("Run").click();
+  await sees("Started by you");
+  await shop.clock.advance("1s");
+  await sees("Succeeded at");
+  await link("See the run").click();
+  await confirm("Run again…", "Run again");
+  await sees("Started by you");
+  assert.is((await shop.kron.search("ada@mail.example succeeded")).items.length, 1);
+  await button("Copy").click();
+  await button("Copied").waitFor();
+});
+
+test("without a connection nothing is cleared and nothing can be changed, until it is back", async () => {
+  await open("timer/vacuum");
+  await shop.unplug();
+  await sees("No connection to Kron since 09:4");
+  await heading("vacuum");
+  assert.ok(await button("Run now").isDisabled());
+  await isAccessible();
+  await shop.listen();
+  await page.getByText("Live", { exact: true }).waitFor();
+  assert.ok(await button("Run now").isEnabled());
+});
+
+test("a hidden tab ends its stream, and continues when it is seen again", async () => {
+  const show = (isShown: boolean) =>
+    page.evaluate(`Object.defineProperty(document, "hidden", { value: ${!isShown}, configurable: true });
+      document.dispatchEvent(new Event("visibilitychange"))`);
+  const isPulse = (request: Request): boolean => request.url().endsWith("?pulse");
+  await Promise.all([page.waitForEvent("requestfailed", isPulse), show(false)]);
+  await Promise.all([page.waitForRequest(isPulse), show(true)]);
+});
+
+test("a reader has no buttons that change something, and a stranger sees only the login", async () => {
+  shop.access = "reader";
+  await page.reload();
+  for (const route of ["now", "failures", "timer/stock-import", "run/stock-import"]) {
+    await open(route);
+    assert.equal(await page.getByRole("button", { name: /Run|Pause|Cancel/ }).allInnerTexts(), []);
+  }
+  shop.access = false;
+  await page.reload();
+  await heading("Log in to Kron");
+  await isAccessible();
+  shop.access = { role: "operator", name: "ada" };
+  await button("Try again").click();
+  await heading("stock-import failed");
+});
+
+test("a job failed last night: somebody finds it among 1,000 timers, understands it, and runs it again", async () => {
+  await tour();
+});
+
+test("the same among 100,000 timers, a night later", async () => {
+  await shop.failAgain();
+  await shop.grow(100_000);
+  await open("timers");
+  await sees(" in all. 1 failed");
+  await tour();
+});
+
+test("kron ui lets in who has its link, and shows the files while no runtime is running", async () => {
+  const dataDir = freshDirectory();
+  const kron = make({ dataDir });
+  await kron.schedule("report", { cron: "0 3 1 1 *" }, silent);
+  await kron.start();
+  await kron.shutdown();
+  const ui = new KronProcess(["ui", "--data-dir", dataDir, "--allow-changes"]);
+  const url = new URL((await ui.printed(/The dashboard: (\S+)\n/)) ?? "");
+  await page.goto(url.origin);
+  await sees("Each link works once.");
+  await page.goto(url.href);
+  await heading("Kron is not running.");
+  assert.is(page.url(), `${url.origin}/#/now`);
+  assert.ok(await button("Pause all…").isDisabled());
+  await page.reload();
+  await link("Timers").click();
+  await link("report").waitFor();
+  ui.child.kill("SIGINT");
+  await ui.ended();
+});
+
+test("a server asks for a token, and then shows the view that was shared", async () => {
+  const rig = new ServerRig();
+  try {
+    await rig.start();
+    const made = await kronBeside([
+      "token",
+      "create",
+      "ada",
+      "--role",
+      "reader",
+      "--json",
+      "--data-dir",
+      join(rig.directory, "data"),
+    ]);
+    const { token } = JSON.parse(made.stdout);
+    const port = Number(rig.address.split(":")[1]);
+    await until(async () => (await ask(port, "GET", "/v1/timers", { token })).status === 200, "the token is read");
+    await page.goto(`http://127.0.0.1:${port}/ui#/processes`);
+    await page.getByLabel("Token").fill("wrong");
+    await button("Log in").click();
+    await sees("The server does not accept this token.");
+    await isAccessible();
+    await page.getByLabel("Token").fill(token);
+    await button("Log in").click();
+    await heading("Processes");
+    await button("Log out").click();
+    await heading("Log in to Kron");
+    assert.is(await page.evaluate("localStorage.length"), 0);
+  } finally {
+    await rig.end();
+  }
+});
+
+all.run();
+
+async function tour(): Promise<void> {
+  const importCount = shop.imported.length;
+  await open("timeline");
+  await page
+    .getByRole("list")
+    .filter({ has: link("erp-order") })
+    .getByRole("link", { name: "stock-import" })
+    .waitFor();
+  await link("Now").click();
+  const item = page.getByRole("listitem").filter({ hasText: "stock-import failed last night" });
+  await item.getByRole("link", { name: "See why" }).click();
+  await heading("stock-import failed last night");
+  for (const text of [
+    "connect ETIMEDOUT 10.20.0.14:22",
+    "price-sync succeeds again since 03:15",
+    "connecting to the supplier",
+  ])
+    await sees(text);
+  await page.goBack();
+  await item.getByRole("button", { name: "Run again" }).click();
+  await item.getByText(/Started by you at .*\. It usually takes 1\d min\./).waitFor();
+  assert.ok(await button("Running…").isDisabled());
+  await shop.clock.advance("17m");
+  await item.getByText("Succeeded at").waitFor();
+  assert.equal(shop.imported.slice(importCount), [{ supplier: "nord", mode: "full" }]);
+  await page.getByRole("heading", { level: 1 }).click();
+  await item.waitFor({ state: "detached" });
+}
+
+async function open(route: string): Promise<void> {
+  // A test that has failed may have left a dialog.
+  await page.keyboard.press("Escape");
+  await page.mouse.move(0, 0);
+  await page.goto(`${shop.url}#/${route}`);
+  await page.locator("main:not([aria-busy=true]) h1").waitFor();
+}
+
+function sees(text: string): Promise<void> {
+  return page.getByText(text).filter({ visible: true }).first().waitFor();
+}
+
+function heading(name: string): Promise<void> {
+  return page.getByRole("heading", { name }).first().waitFor();
+}
+
+function button(name: string): Locator {
+  return page.getByRole("button", { name, exact: true });
+}
+
+function link(name: string): Locator {
+  return page.getByRole("link", { name, exact: true });
+}
+
+/** Opens a dialog, says yes, and waits until it has closed. */
+async function confirm(opener: string, yes: string): Promise<void> {
+  await button(opener).click();
+  await button(yes).click();
+  await page.getByRole("dialog").waitFor({ state: "detached" });
+}
+
+async function isAccessible(): Promise<void> {
+  const found =
+    "({ violations }) => violations.map(({ id, nodes }) => [id, ...nodes.slice(0, 3).map(({ html }) => html)].join(' '))";
+  assert.equal(await page.evaluate(`axe.run({ resultTypes: ["violations"], preload: false }).then(${found})`), []);
+}
