@@ -9,7 +9,9 @@ const parts =
 /** The first line of a message, with `…` in place of what differs from job to job: numbers, ids, quoted texts and mail addresses. */
 export function errorPattern(message: string): string {
   const [line] = cutText(message, charsMax).split("\n") as [string];
-  return line.replace(parts, (_, kept: string | undefined) => kept ?? "…");
+  // The error of a command has the program and its last words in quotes. These are the cause.
+  const text = line.startsWith("Expected exit code 0 of ") ? line.replace(/\\(")|"/g, "$1") : line;
+  return text.replace(parts, (_, kept: string | undefined) => kept ?? "…");
 }
 
 /** At most `lengthMax` UTF-16 units of a text, without half of a character at its end. */

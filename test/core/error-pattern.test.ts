@@ -15,6 +15,13 @@ test("errorPattern() keeps status codes and exit codes", () => {
   assert.is(errorPattern("Expected exit code 0, got 2"), "Expected exit code 0, got 2");
 });
 
+test("errorPattern() tells commands apart, and what they have said", () => {
+  assert.is(
+    errorPattern('Expected exit code 0 of "./backup.sh", got exit code 1: "No room for \\"shop\\" on sda1"'),
+    "Expected exit code 0 of ./backup.sh, got exit code 1: No room for … on …",
+  );
+});
+
 test("cutText() cuts no character in two", () => {
   assert.is(cutText("abcd", 4), "abcd");
   assert.is(cutText("ab😀cd", 4), "ab…");
