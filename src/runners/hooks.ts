@@ -49,6 +49,9 @@ export class HookRunner implements TargetRunner {
   }
 }
 
+/** A flag of a message in Discord. */
+const suppressEmbeds = 4;
+
 type Format = Exclude<NotificationFormat, "auto">;
 
 const hosts: readonly (readonly [Format, RegExp])[] = [
@@ -62,18 +65,25 @@ export function formatOf({ hostname }: URL): Format {
   return hosts.find(([, pattern]) => pattern.test(hostname))?.[0] ?? "json";
 }
 
-/** The body of a notification. Ids and errors come from outside, so they must not become mentions or links with another text. */
+/**
+ * The body of a notification. Ids and errors come from outside, so they must not become mentions or links with another text. And the
+ * service must not call a URL in an error to show a preview.
+ */
 export function bodyOf(format: Format, notification: Notification): object {
   const { text, event } = notification;
   switch (format) {
     case "json":
       return notification;
     // https://docs.slack.dev/messaging/formatting-message-text#escaping
-    case "slack":
-      return { text: text.replaceAll("&", "&amp;").replaceAll("<", "&lt;").replaceAll(">", "&gt;"), mrkdwn: false };
+    case "slack": {
+      const escaped = text.replaceAll("&", "&amp;").replaceAll("<", "&lt;").replaceAll(">", "&gt;");
+      return { text: escaped, mrkdwn: false, unfurl_links: false, unfurl_media: false };
+    }
     // https://discord.com/developers/docs/resources/webhook#execute-webhook
-    case "discord":
-      return { content: cutText(text.replace(/[\\*_~`|[\]]/g, "\\$&"), 2_000), allowed_mentions: { parse: [] } };
+    case "discord": {
+      const content = cutText(text.replace(/[\\*_~`|[\]<>#]/g, "\\$&"), 2_000);
+      return { content, flags: suppressEmbeds, allowed_mentions: { parse: [] } };
+    }
     // The trigger "When a Teams webhook request is received" of Workflows. A `TextRun`, unlike a `TextBlock`, reads no Markdown.
     case "teams": {
       const headline = { weight: "Bolder", color: event === "recovered" || event === "test" ? "Good" : "Attention" };

@@ -44,9 +44,12 @@ test("bodyOf() lets no error become a mention or a link", () => {
   assert.equal(bodyOf("slack", notification), {
     text: "Kron: a_b has failed\n&lt;!channel&gt; &amp; [x](y) @everyone",
     mrkdwn: false,
+    unfurl_links: false,
+    unfurl_media: false,
   });
   assert.equal(bodyOf("discord", notification), {
-    content: "Kron: a\\_b has failed\n<!channel> & \\[x\\](y) @everyone",
+    content: "Kron: a\\_b has failed\n\\<!channel\\> & \\[x\\](y) @everyone",
+    flags: 4,
     allowed_mentions: { parse: [] },
   });
   const long = bodyOf("discord", { ...notification, text: "_".repeat(1_500) }) as { content: string };
