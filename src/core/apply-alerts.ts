@@ -7,8 +7,8 @@
  * No record says by itself that a timer is late, a run slow, or a trouble over. These have deadlines, which follow from the state. The
  * leader writes `DEADLINES_PASSED` at such a time (`engine/alert-watch.ts`), and `apply` checks it again.
  *
- * A notification waits a moment, and gathers all that has the same cause. It goes on gathering between its attempts. The next one of that
- * cause waits longer, and the number of causes is limited. So neither a storm nor a channel that fails makes many jobs.
+ * A notification waits a moment, and gathers all that has the same cause. It goes on gathering until it is delivered, so a cause has one job
+ * at a time. The next one waits longer, and the number of causes is limited. So neither a storm nor a channel that fails makes many jobs.
  */
 
 import type { Applied, Outcome } from "./applied.ts";
@@ -85,8 +85,9 @@ export function noteRecord(step: Step, record: LogRecord, outcome: Outcome): voi
   if (outcome.kind !== "run" && outcome.kind !== "timer") return;
   const { slot } = outcome;
   // A notification causes no other one.
-  if (step.state.definitionOf(slot).notification !== undefined) return;
-  if (outcome.kind === "run" && outcome.state === "finished") noteEnd(step, record, outcome);
+  if (step.state.definitionOf(slot).notification !== undefined) {
+    if (outcome.kind === "run" && outcome.state !== "running") noteAttemptEnd(step, outcome);
+  } else if (outcome.kind === "run" && outcome.state === "finished") noteEnd(step, record, outcome);
   else if (record[0] === Kind.RUN_DUE) noteDue(step.state, slot, record);
   else if (record[0] === Kind.RUN_MISSED && !isMissedByChange(record)) noteMissed(step, record, slot);
   else if (record[0] === Kind.RUN_MISSED || record[0] === Kind.RUN_SKIPPED_OVERLAP) excuse(step.state, slot, record);
@@ -181,17 +182,18 @@ function noteSuccess(step: Step, slot: number, tookUs: number): void {
     else alerts.noteLongest(task, tookMs);
   }
   if (alerts.troubles.size === 0) return;
-  noteWell(step, timerSubject(state, slot), slot, 0);
+  noteWell(step, timerSubject(state, slot), slot, false);
   const task = jobSubject(state, slot);
-  if (task !== undefined) noteWell(step, task, slot, taskWellMs);
+  if (task !== undefined) noteWell(step, task, slot, true);
 }
 
 /** "Well again" comes after the notification of the trouble. A new trouble before then takes it back. */
-function noteWell({ state, atMs }: Step, subject: string, slot: number, waitMs: number): void {
+function noteWell({ state, atMs }: Step, subject: string, slot: number, isTask: boolean): void {
   const trouble = state.alerts.troubles.get(subject);
   if (trouble === undefined || trouble.well !== undefined) return;
-  const wellMs = Math.max(atMs + waitMs, Math.min(trouble.toldAtMs + 1_000, atMs + quietMsMax));
-  state.alerts.noteTrouble(subject, { ...trouble, well: { timer: named(state, slot, trouble.sinceMs), atMs: wellMs } });
+  const timer = { ...named(state, slot, trouble.sinceMs), ...(isTask && { isTask }) };
+  const wellMs = Math.max(atMs + (isTask ? taskWellMs : 0), Math.min(trouble.toldAtMs + 1_000, atMs + quietMsMax));
+  state.alerts.noteTrouble(subject, { ...trouble, well: { timer, atMs: wellMs } });
 }
 
 // Deadlines.
@@ -362,16 +364,6 @@ function gather(step: Step, channel: string, rule: NotifyRule, news: News): numb
   const found = gatherings.get(key);
   // A later time comes from a clock that was ahead.
   const last = found !== undefined && found.dueMs <= atMs + Math.max(gatherMs, repeatMs) ? found : undefined;
-  const slot = last && openSlotOf(state, last);
-  if (last !== undefined && slot !== undefined) {
-    const facts = state.timers.payload(slot) as NotificationFacts;
-    const more = { count: facts.count + count, lastAtMs: atMs, ...(isOneTooMany && { hasOtherErrors: true as const }) };
-    changeFacts(step, slot, { ...facts, ...withTimer(facts.timers, timer), ...more });
-    return last.dueMs;
-  }
-  // The end of a trouble has waited for the notification of that trouble already.
-  const dueMs = Math.max(atMs + gatherMs, event === "recovered" ? 0 : (last?.quietUntilMs ?? 0));
-  const id = `${notificationPrefix}${state.recordCount.toString(36)}-${step.applied.made?.length ?? 0}`;
   const facts: NotificationFacts = {
     event,
     ...(name !== "" && { name }),
@@ -380,11 +372,51 @@ function gather(step: Step, channel: string, rule: NotifyRule, news: News): numb
     lastAtMs: atMs,
     timers: [timer],
     ...(error && { error }),
+    ...(isOneTooMany && { hasOtherErrors: true }),
     ...(reason && { reason }),
   };
-  makeJob(step, id, definition, dueMs, facts);
-  gatherings.set(key, { channel, id, dueMs, quietUntilMs: dueMs + repeatMs });
-  return dueMs;
+  const dueMs = Math.max(atMs + gatherMs, last === undefined ? 0 : last.dueMs + last.repeatMs);
+  const slot = last && liveSlotOf(state, last);
+  if (last === undefined || slot === undefined) {
+    // The end of a trouble has waited for the notification of that trouble already.
+    makeNotification(step, key, { channel, dueMs, repeatMs: event === "recovered" ? 0 : repeatMs }, definition, facts);
+    return dueMs;
+  }
+  if (state.timers.runningRuns.get(slot) === 0) {
+    addFacts(step, slot, facts);
+    return last.dueMs;
+  }
+  const unsent =
+    last.unsent === undefined ? { dueMs, facts } : { ...last.unsent, facts: joined(last.unsent.facts, facts) };
+  gatherings.set(key, { ...last, unsent });
+  return unsent.dueMs;
+}
+
+/** What has happened during an attempt joins the notification if that is tried again. Otherwise it becomes the next one. */
+function noteAttemptEnd(step: Step, { slot, state: phase, startedAtMs }: Run): void {
+  const { timers, alerts } = step.state;
+  const id = timers.idOf(slot);
+  for (const [key, { unsent, ...last }] of alerts.gatherings) {
+    if (last.id !== id) continue;
+    const dueMs = Math.max(last.dueMs, startedAtMs);
+    alerts.gatherings.set(key, { ...last, dueMs });
+    if (unsent === undefined) continue;
+    const next = { ...last, dueMs: Math.max(unsent.dueMs, dueMs + last.repeatMs) };
+    if (phase === "finished") makeNotification(step, key, next, timers.definition.get(slot), unsent.facts);
+    else addFacts(step, slot, unsent.facts);
+  }
+}
+
+function makeNotification(
+  step: Step,
+  key: string,
+  gathering: Omit<Gathering, "id">,
+  definition: unknown,
+  facts: NotificationFacts,
+): void {
+  const id = `${notificationPrefix}${step.state.recordCount.toString(36)}-${step.applied.made?.length ?? 0}`;
+  makeJob(step, id, definition, gathering.dueMs, facts);
+  step.state.alerts.gatherings.set(key, { ...gathering, id });
 }
 
 /** How many causes a channel has now. Forgets those that are over, of all channels. */
@@ -392,7 +424,8 @@ function countCauses({ state, atMs }: Step, channel: string): number {
   const { gatherings } = state.alerts;
   let count = 0;
   for (const [key, gathering] of gatherings) {
-    if (gathering.quietUntilMs <= atMs && liveSlotOf(state, gathering) === undefined) gatherings.delete(key);
+    const isOver = gathering.dueMs + gathering.repeatMs <= atMs && liveSlotOf(state, gathering) === undefined;
+    if (isOver) gatherings.delete(key);
     else if (gathering.channel === channel) count += 1;
   }
   return count;
@@ -406,25 +439,24 @@ function liveSlotOf(state: State, { id }: Gathering): number | undefined {
   return state.definitionOf(slot).notification === undefined ? undefined : slot;
 }
 
-/** The same, unless an attempt sends it at this moment. */
-function openSlotOf(state: State, gathering: Gathering): number | undefined {
-  const slot = liveSlotOf(state, gathering);
-  return slot !== undefined && state.timers.runningRuns.get(slot) === 0 ? slot : undefined;
-}
-
-function withTimer(timers: readonly NotifiedTimer[], timer: NotifiedTimer): Partial<NotificationFacts> {
-  if (timers.some(({ timerId, tenant }) => timerId === timer.timerId && tenant === timer.tenant)) return {};
-  return timers.length < timersMax ? { timers: [...timers, timer] } : { hasMoreTimers: true };
-}
-
-function changeFacts({ state, atMs, applied }: Step, slot: number, facts: NotificationFacts): void {
+function addFacts({ state, atMs, applied }: Step, slot: number, more: NotificationFacts): void {
   const { timers } = state;
-  applyTimer(
-    state,
-    atMs,
-    [Kind.TIMER_UPDATED, timers.reference(slot), timers.definition.get(slot), 0, -1, facts],
-    applied,
-  );
+  const facts = joined(timers.payload(slot) as NotificationFacts, more);
+  const definition = timers.definition.get(slot);
+  applyTimer(state, atMs, [Kind.TIMER_UPDATED, timers.reference(slot), definition, 0, -1, facts], applied);
+}
+
+function joined(first: NotificationFacts, more: NotificationFacts): NotificationFacts {
+  const isNew = ({ timerId, tenant }: NotifiedTimer): boolean =>
+    !first.timers.some((one) => one.timerId === timerId && one.tenant === tenant);
+  const timers = [...first.timers, ...more.timers.filter(isNew)];
+  return {
+    ...first,
+    count: first.count + more.count,
+    lastAtMs: more.lastAtMs,
+    timers: timers.slice(0, timersMax),
+    ...((more.hasMoreTimers || timers.length > timersMax) && { hasMoreTimers: true }),
+  };
 }
 
 /** Makes a one-shot as its record would. Nothing is made if the id is taken, or if there is no room for another timer. */

@@ -7,7 +7,7 @@
 import type { TimerDefinition } from "./definition.ts";
 import { durationText, groupedNumber } from "./figures.ts";
 import { type MissReason, missReasons } from "./record.ts";
-import { redacted } from "./redact.ts";
+import { redactedInText } from "./redact.ts";
 import { formatInstant } from "./time/instant.ts";
 import type { ErrorInfo } from "./views.ts";
 
@@ -36,6 +36,8 @@ export interface NotifiedTimer {
   readonly withinMs?: number;
   /** With `slow`: how long its longest success took. */
   readonly longestMs?: number;
+  /** With `recovered`: set if the task is well again. Then `timerId` is the job that has succeeded. */
+  readonly isTask?: true;
 }
 
 /** What a web hook with the format `json`, a command and a task get. */
@@ -69,8 +71,13 @@ export type NotificationFacts = Omit<Notification, "text">;
 export function payloadToSend({ notification }: TimerDefinition, payload: unknown): unknown {
   if (notification === undefined) return payload;
   const { error, ...facts } = payload as NotificationFacts;
-  const shown = { ...facts, ...(error && { error: { ...error, message: String(redacted(error.message)) } }) };
+  const shown = { ...facts, ...(error && { error: { ...error, message: withoutSecrets(error.message) } }) };
   return { ...shown, text: textOf(shown) };
+}
+
+/** A long message was cut. If that was within a URL, its password cannot be recognised any more. */
+function withoutSecrets(message: string): string {
+  return redactedInText(message).replace(/:\/\/\S*…$/, "://…");
 }
 
 /** What has happened to one timer, and to a number of them. */
@@ -99,12 +106,13 @@ function textOf(facts: NotificationFacts): string {
   if (error !== undefined) {
     const errorLine = `${error.name}: ${error.message}`;
     // The error comes before the list, as a long text may be cut.
-    lines.splice(1, 0, facts.hasOtherErrors ? `Several errors, the first is ${errorLine}` : errorLine);
+    lines.splice(1, 0, facts.hasOtherErrors && count > 1 ? `Several errors, the first is ${errorLine}` : errorLine);
   }
   return lines.join("\n");
 }
 
-function labelOf({ timerId, tenant, task }: NotifiedTimer): string {
+function labelOf({ timerId, tenant, task, isTask }: NotifiedTimer): string {
+  if (isTask) return `task ${task}`;
   const more = [...(task === undefined ? [] : [`task ${task}`]), ...(tenant === undefined ? [] : [`tenant ${tenant}`])];
   return more.length === 0 ? timerId : `${timerId} (${more.join(", ")})`;
 }

@@ -90,6 +90,13 @@ test("notify tells of a dead run after its last attempt, and of the next success
   rig.check();
 });
 
+test("notify shows no part of a password at the end of an error that it cuts", async () => {
+  const rig = Rig.with();
+  await rig.mail("m", `${"x".repeat(470)} postgres://ada:s3cret-and-long@db/shop`);
+  await rig.clock.advance("1m");
+  assert.match(rig.sent[0]?.text ?? "", "x postgres://…\n");
+});
+
 test("notify gathers a hundred failures of one cause in one message", async () => {
   const rig = Rig.with();
   for (let n = 0; n < 100; n++) await rig.mail(`m${n}`, `Mailbox ${n} is full`);
@@ -147,6 +154,7 @@ test("notify counts a task as well a minute after a success, unless a job dies",
     "00:15:10 dead 1 c",
     "00:31:40 recovered 1 d",
   ]);
+  assert.match(rig.sent[3]?.text ?? "", "Kron: task mail is well again");
 });
 
 test("expect tells once of a timer without a success in time, whatever the reason", async () => {
@@ -379,17 +387,49 @@ test("a hook that fails for a day makes one job, which has the whole count in th
   rig.check();
 });
 
+test("a hook that hangs for hours makes one job, also if runs die while it is sent", async () => {
+  const rig = Rig.with({ on: ["dead"] });
+  rig.hook = "hangs";
+  await rig.add("t", { every: "9s", retry: false }, failWith("down"));
+  await rig.clock.advance("1h");
+  assert.is(rig.jobCount, 1);
+  await rig.settle(rig.commands.cancel("t", false));
+  rig.hook = "answers";
+  await rig.clock.advance("1h");
+  assert.equal(
+    rig.sent.map(({ count }) => count),
+    [400],
+  );
+  rig.check();
+});
+
+test("what happens while a notification is sent is in the next one, which waits from the last attempt", async () => {
+  const rig = Rig.with({ on: ["dead"] });
+  rig.hook = "fails";
+  await rig.mail("a", "down");
+  await rig.clock.advance("11s");
+  rig.hook = "hangs";
+  await rig.clock.advance("5s");
+  await rig.mail("b", "down");
+  await rig.mail("c", "down");
+  rig.targets.attempts.at(-1)?.end({ kind: "succeeded", result: undefined });
+  rig.hook = "answers";
+  await rig.clock.advance("1h");
+  assert.equal(rig.lines, ["00:15:15 dead 2 b,c"]);
+  rig.check();
+});
+
 test("a hook that hangs delays no timer, and a notification needs no free slot", async () => {
   const rig = Rig.with({ on: ["dead"] }, { concurrency: 1 });
   rig.hook = "hangs";
   await rig.add("t", { after: 0, retry: false }, failWith("down"));
-  await rig.add("u", { after: "11s", retry: false }, failWith("down"));
+  await rig.add("u", { after: "11s", retry: false }, failWith("timeout"));
   await rig.add("holds-the-slot", { after: "12s" }, never);
   await rig.clock.advance("12s");
   assert.equal([rig.targets.attempts.length, rig.view("holds-the-slot").state], [1, "running"]);
   rig.hook = "answers";
   await rig.clock.advance("20m");
-  assert.equal(rig.lines, ["00:00:25 dead 1 t", "00:15:10 dead 1 u"]);
+  assert.equal(rig.lines, ["00:00:21 dead 1 u", "00:00:25 dead 1 t"]);
 });
 
 test("a notification that dies causes no other one", async () => {

@@ -1,7 +1,7 @@
 /** What the state keeps for notifications, besides their jobs. Changed by `apply` alone: see `apply-alerts.ts`. */
 
 import { stableHash } from "../hash.ts";
-import type { NotifiedTimer } from "../notification.ts";
+import type { NotificationFacts, NotifiedTimer } from "../notification.ts";
 import type { NotifyRule } from "../record.ts";
 
 /** The latest notification of one cause on one channel. */
@@ -9,9 +9,12 @@ export interface Gathering {
   readonly channel: string;
   /** The id of its job. */
   readonly id: string;
+  /** When it is due, or when its last attempt began. */
   readonly dueMs: number;
-  /** The next one of this cause is not sent before. */
-  readonly quietUntilMs: number;
+  /** The next one of this cause comes this much later, at the earliest. */
+  readonly repeatMs: number;
+  /** What has happened since its running attempt began. */
+  readonly unsent?: { readonly dueMs: number; readonly facts: NotificationFacts };
 }
 
 /** A timer or task that was reported, and not yet as well again. */
