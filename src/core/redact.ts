@@ -32,8 +32,8 @@ export function isReference(text: string): boolean {
   return /^\$\{env:[A-Za-z_]\w*\}$/.test(text);
 }
 
-/** Any part of the URL of a hook may be its secret, also the host. */
-function withoutUrls(text: string): string {
+/** The text without its URLs. Any part of the URL of a hook may be its secret, also the host. */
+export function withoutUrls(text: string): string {
   return text.replace(/(https?:\/\/)\S+/gi, `$1${redactedText}`);
 }
 

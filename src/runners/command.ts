@@ -8,7 +8,7 @@ import { assert } from "../core/assert.ts";
 import type { CommandTarget } from "../core/definition.ts";
 import { quote } from "../core/describe.ts";
 import { KronError } from "../core/errors.ts";
-import { redacted } from "../core/redact.ts";
+import { redacted, withoutUrls } from "../core/redact.ts";
 import { formatInstant } from "../core/time/instant.ts";
 import { RunLogWriter } from "../logs/run-log-writer.ts";
 import type {
@@ -201,7 +201,7 @@ class CommandAttempt implements AttemptHandle {
   #ended(): void {
     if (this.#exit === undefined || this.#isOver) return;
     this.#signal("SIGKILL");
-    const end = attemptEnd(this.#target, {
+    const end = attemptEnd(shownTarget(this.#target, this.#order), {
       ...this.#exit,
       abortReason: this.#abortReason,
       wasKilled: this.#wasKilled,
@@ -288,6 +288,11 @@ interface CommandEnd {
   readonly wasKilled: boolean;
   readonly stdout: TailBuffer;
   readonly stderr: TailBuffer;
+}
+
+/** The target as an error may show it. The command of a notification may have the URL of a hook, as with `curl`. */
+function shownTarget(target: CommandTarget, { notification }: AttemptOrder): CommandTarget {
+  return notification === undefined ? target : { ...target, command: target.command.map(withoutUrls) };
 }
 
 /** The end of the attempt, from the end of its process. */

@@ -73,7 +73,10 @@ test("no view, log or error has the URL of a hook that fails", async () => {
   const dataDir = freshDirectory();
   const kron = make({
     dataDir,
-    notify: [{ http: hook.url, gather: 0 }],
+    notify: [
+      { http: hook.url, gather: 0 },
+      { on: ["late"], command: ["sh", "-c", `false ${hook.url}`] },
+    ],
     logger: { debug: log, info: log, warn: log, error: log },
   });
   await kron.schedule("t", { after: 0, retry: false, heartbeat: hook.url }, refuse);
