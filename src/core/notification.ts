@@ -92,15 +92,7 @@ const headlines: Readonly<Record<NotifyEvent, readonly [one: string, many: strin
 function textOf(facts: NotificationFacts): string {
   const { event, name = "Kron", count, timers, error, reason } = facts;
   if (event === "test") return `${name}: this is a test. Notifications arrive here.`;
-  const [one, many] = headlines[event];
-  const [first] = timers as [NotifiedTimer];
-  const lines =
-    count === 1
-      ? [`${name}: ${labelOf(first)} ${one}`, detailOf(event, first)]
-      : [
-          `${name}: ${groupedNumber(count)} ${many}`,
-          ...timers.map((each) => `${labelOf(each)}: ${detailOf(event, each)}`),
-        ];
+  const lines = linesOf(event, name, count, timers);
   if (facts.hasMoreTimers) lines.push("and more");
   if (reason !== undefined) lines.push(`Reason: ${missReasons[reason]}`);
   if (error !== undefined) {
@@ -109,6 +101,18 @@ function textOf(facts: NotificationFacts): string {
     lines.splice(1, 0, facts.hasOtherErrors && count > 1 ? `Several errors, the first is ${errorLine}` : errorLine);
   }
   return lines.join("\n");
+}
+
+/** The first line names the timer if there is only one, as a phone may show no more than that line. */
+function linesOf(event: NotifyEvent, name: string, count: number, timers: readonly NotifiedTimer[]): string[] {
+  const [one, many] = headlines[event];
+  if (timers.length > 1) {
+    const details = timers.map((each) => `${labelOf(each)}: ${detailOf(event, each)}`);
+    return [`${name}: ${groupedNumber(count)} ${many}`, ...details];
+  }
+  const [timer] = timers as [NotifiedTimer];
+  const [headline, detail] = [`${name}: ${labelOf(timer)} ${one}`, detailOf(event, timer)];
+  return count === 1 ? [headline, detail] : [`${headline}, ${groupedNumber(count)} times`, `first: ${detail}`];
 }
 
 function labelOf({ timerId, tenant, task, isTask }: NotifiedTimer): string {

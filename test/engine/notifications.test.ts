@@ -220,7 +220,7 @@ test("notify tells of runs that come late or not at all, as the machine was off"
     "09:30:10 recovered 1 hourly",
   ]);
   assert.match(rig.sent[0]?.text ?? "", "due 2026-01-01 02:00:00 UTC, did not begin in time");
-  assert.match(rig.sent[1]?.text ?? "", /9 runs were missed.*Reason: too late to run/s);
+  assert.match(rig.sent[1]?.text ?? "", /hourly did not run, 9 times\nfirst: due .*Reason: too late to run/s);
   rig.check();
 });
 
