@@ -136,7 +136,7 @@ async function* restored(asked: Asked, input: Input, kept: Set<string>): AsyncGe
     const ended = dryRun ? [] : rows.filter(({ timer }) => fits(timer, input) && changesEnded(timer, input));
     const wanted = ended.slice(0, limit - kept.size);
     for (const { id } of wanted) kept.add(id);
-    await Promise.all(wanted.map(({ id }) => asked.engine.ended.restore(id)));
+    await Promise.all(wanted.map((row) => asked.engine.ended.restore(row.id, row)));
     yield* rows;
   }
 }

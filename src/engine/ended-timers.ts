@@ -12,7 +12,8 @@ import { loggedBytes } from "../core/payload.ts";
 import { Kind } from "../core/record.ts";
 import { floatColumn } from "../core/state/column.ts";
 import type { State } from "../core/state/state.ts";
-import { type Forgotten, readForgotten } from "./forgotten-timers.ts";
+import type { TimerRow } from "../core/views.ts";
+import { type Forgotten, readForgotten, sourceOfView } from "./forgotten-timers.ts";
 import type { Ledger } from "./ledger.ts";
 
 const callbacksMax = 1_000;
@@ -90,11 +91,12 @@ export class EndedTimers {
   /**
    * Puts a forgotten timer back into the state; call it before each change by an id. Undefined if there is nothing to do, which is usual.
    * Resolves with false if history no longer has the timer. Rejects as `readForgotten` does, and if the log refuses changes.
+   * `viewed`: the timer as a read has just given it, which saves reading it again.
    */
-  restore(id: string): Promise<boolean> | undefined {
+  restore(id: string, viewed?: TimerRow): Promise<boolean> | undefined {
     const { timers, endedIds, retired } = this.#state;
     const slot = timers.slotOf(id);
-    if (slot === undefined) return endedIds.get(id) === undefined ? undefined : this.#restore(id);
+    if (slot === undefined) return endedIds.get(id) === undefined ? undefined : this.#restore(id, viewed);
     if (!retired.has(slot) || this.#forgetting?.timers.includes(timers.reference(slot)) !== true) return undefined;
     return this.#forgetting.settled.then(() => this.restore(id) ?? true);
   }
@@ -109,13 +111,15 @@ export class EndedTimers {
     }
   }
 
-  async #restore(id: string): Promise<boolean> {
-    const read = this.#reading.then(
-      (): Promise<Forgotten | undefined> => readForgotten(this.#state, this.#options.history(), id),
-    );
+  #read(id: string): Promise<Forgotten | undefined> {
+    const read = this.#reading.then(() => readForgotten(this.#state, this.#options.history(), id));
     // The caller gets the error.
     this.#reading = read.catch(() => undefined);
-    const record = (await read)?.record;
+    return read;
+  }
+
+  async #restore(id: string, viewed: TimerRow | undefined): Promise<boolean> {
+    const record = ((viewed && sourceOfView(viewed)) ?? (await this.#read(id)))?.record;
     if (record === undefined) return this.#state.timers.slotOf(id) !== undefined;
     this.#options.requireOpen();
     const { 4: payload } = record;
@@ -152,11 +156,12 @@ export class EndedTimers {
     const kept = [...this.#kept];
     const surplus: number[] = [];
     for (let slot = retired.newest; slot !== undefined; slot = retired.before(slot)) {
+      // Timers that were restored for a change take no room from others, which it may need next.
+      if (kept.length > 0 && kept.some((ids) => ids.has(timers.idOf(slot) as string))) continue;
       const left = rooms[endStateOf(timers.status.get(slot), timers.lastOutcome.get(slot))];
       left.count -= 1;
       if (left.count >= 0 && left.bytes >= 0) left.bytes -= this.#bytesOf(slot);
-      if (left.count >= 0 && left.bytes >= 0) continue;
-      if (!kept.some((ids) => ids.has(timers.idOf(slot) as string))) surplus.push(timers.reference(slot));
+      if (left.count < 0 || left.bytes < 0) surplus.push(timers.reference(slot));
     }
     return surplus.reverse();
   }

@@ -73,14 +73,22 @@ export function forgottenOf(ended: EndedId, rows: readonly FinishedRun[]): Forgo
 
 /** A state with so many timers is replaced, so that a long list takes no memory. */
 const viewedMax = 256;
+const sources = new WeakMap<TimerRow, Forgotten>();
 
 /** Returns a function that gives a forgotten timer as users see it. It is for one answer. */
 export function forgottenViewer(): (forgotten: Forgotten) => TimerRow {
   let state: State | undefined;
-  return ({ ended, record }) => {
+  return (forgotten) => {
     if (state === undefined || state.timers.size === viewedMax) state = new State();
-    return timerViewer(state)(restoreTimer(state, record, ended), undefined);
+    const row = timerViewer(state)(restoreTimer(state, forgotten.record, forgotten.ended), undefined);
+    sources.set(row, forgotten);
+    return row;
   };
+}
+
+/** What `forgottenViewer` has made a timer from; undefined for other timers. The view itself lacks the secrets. */
+export function sourceOfView(row: TimerRow): Forgotten | undefined {
+  return sources.get(row);
 }
 
 /** The newest row of a timer that is not in the state. History is searched if it is no ended id, as it may have been a recurring timer. */

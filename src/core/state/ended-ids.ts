@@ -115,18 +115,21 @@ export class EndedIds {
     this.#jobsThrough = Math.max(this.#jobsThrough, jobsThrough);
     this.#deadThrough = Math.max(this.#deadThrough, deadThrough);
     const through = Math.max(this.#jobsThrough, this.#deadThrough);
-    for (const [number, part] of this.#parts) {
-      const dropped: number[] = [];
-      for (let at = 0; at < part.length; at += entryBytes) {
-        if (part.lastRowAt(at) > through) continue;
-        const ended = part.read(at);
-        if (!this.#isDropped(ended)) continue;
-        dropped.push(at);
-        this.#count(ended, -1);
+    const isDropped = (part: Part, at: number): boolean =>
+      part.lastRowAt(at) <= through && this.#isDropped(part.read(at));
+    for (const [number, present] of this.#parts) {
+      let kept = 0;
+      while (kept < present.length && !isDropped(present, kept)) kept += entryBytes;
+      if (kept === present.length) continue;
+      const part = this.#toChange(number);
+      for (let at = kept; at < part.length; at += entryBytes) {
+        if (isDropped(part, at)) this.#count(part.read(at), -1);
+        else {
+          part.copy(at, kept);
+          kept += entryBytes;
+        }
       }
-      if (dropped.length === 0) continue;
-      this.#parts.set(number, part.without(dropped));
-      this.#changed.add(number);
+      part.cut(kept);
     }
   }
 
@@ -262,11 +265,7 @@ class Part {
 
   /** Makes room for an entry. */
   insert(at: number): void {
-    if (this.length + entryBytes > this.#bytes.length) {
-      const grown = new Part(this.bytes, roomFor(this.length));
-      this.#bytes = grown.#bytes;
-      this.#view = grown.#view;
-    }
+    if (this.length + entryBytes > this.#bytes.length) this.#fit();
     this.#bytes.copyWithin(at + entryBytes, at, this.length);
     this.length += entryBytes;
   }
@@ -276,15 +275,21 @@ class Part {
     this.length -= entryBytes;
   }
 
-  /** A copy without the entries at these rising positions. */
-  without(positions: readonly number[]): Part {
-    const copy = new Part(new Uint8Array(0), roomFor(this.length - positions.length * entryBytes));
-    let from = 0;
-    for (const to of [...positions, this.length]) {
-      if (to > from) copy.#bytes.set(this.#bytes.subarray(from, to), copy.length);
-      copy.length += to - from;
-      from = to + entryBytes;
-    }
-    return copy;
+  /** Copies one entry. For 16 bytes this is faster than `copyWithin`. */
+  copy(from: number, to: number): void {
+    const view = this.#view;
+    for (let at = 0; at < entryBytes; at += 4) view.setInt32(to + at, view.getInt32(from + at, true), true);
+  }
+
+  /** Keeps only the first `length` bytes, and frees the memory if that is less than half of it. */
+  cut(length: number): void {
+    this.length = length;
+    if (2 * roomFor(length) < this.#bytes.length) this.#fit();
+  }
+
+  #fit(): void {
+    const fitted = new Part(this.bytes, roomFor(this.length));
+    this.#bytes = fitted.#bytes;
+    this.#view = fitted.#view;
   }
 }

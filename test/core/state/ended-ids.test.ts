@@ -48,6 +48,9 @@ test("get() finds each id that was added, and no other", () => {
     is(JSON.stringify(ids.get(`job:${n}`)), JSON.stringify(n % 2 === 0 && n <= 40_000 ? endedAt(n) : undefined));
   }
   equal([ids.size, ids.counts], [20_000, { completed: 16_000, dead: 4_000, missed: 0, cancelled: 0 }]);
+  ids.drop(39_990, 39_990);
+  equal([ids.size, ids.get("job:39992")], [5, endedAt(39_992)]);
+  ok(ids.parts().every(([, bytes]) => bytes.buffer.byteLength < 200));
 });
 
 test("an entry holds rows beyond 2^32, and the later of two equal hashes", () => {
@@ -121,6 +124,7 @@ test("TIMER_RESTORED needs the last row of an ended id, a one-shot, and room", (
 
 test("an id is a timer or an ended id, never both, and the digest has the ended ones", () => {
   const { state } = labWithEndedId();
+  is(state.retired.newest, undefined);
   const before = digest(state);
   state.endedIds.add("job", endedAt(1), "");
   ok(digest(state) !== before);
