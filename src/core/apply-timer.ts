@@ -80,7 +80,6 @@ function create(state: State, atMs: number, record: TimerCreated): TimerChange |
   state.changes.touch(existing ?? timers.nextSlot);
   const slot = existing ?? timers.insert(id);
   if (existing !== undefined) keepPayload(state, slot);
-  else state.endedIds.delete(id);
   define(state, slot, definition, payload);
   if (existing !== undefined || tags.length > 0) timers.setTags(slot, tags);
   if (existing !== undefined || traceparent !== undefined) timers.setTraceparent(slot, traceparent);
@@ -350,7 +349,12 @@ function keepId(state: State, slot: number): void {
   const { timers } = state;
   const definition = state.definitionOf(slot);
   const { target } = definition;
-  if (!isOneShot(definition)) return;
+  const id = timers.idOf(slot) as string;
+  if (!isOneShot(definition) || timers.lastRow.get(slot) === 0) {
+    // An earlier timer may have left the id there.
+    state.endedIds.delete(id);
+    return;
+  }
   const ended: EndedId = {
     lastRow: timers.lastRow.get(slot),
     status: timers.status.get(slot),
@@ -359,13 +363,15 @@ function keepId(state: State, slot: number): void {
     taskCheck: taskCheckOf(target.kind === "task" ? target.task : undefined),
   };
   // The id of the runtime is random, and no client sees it.
-  state.endedIds.add(timers.idOf(slot) as string, ended, state.boot);
+  state.endedIds.add(id, ended, state.boot);
 }
 
 function restore(state: State, record: TimerRestored, applied: Applied): TimerChange | Refusal {
   const [, id, definitionField, lastRow] = record;
   const ended = state.endedIds.get(id);
-  if (ended?.lastRow !== lastRow) return refused("KRON_CONFLICT", "the id has not ended with this row");
+  if (ended?.lastRow !== lastRow || state.timers.slotOf(id) !== undefined) {
+    return refused("KRON_CONFLICT", "the id has not ended with this row");
+  }
   if (state.timers.isFull) return refused("KRON_TIMERS_FULL", "there is no room for another timer");
   const definition = state.definitions.read(definitionField);
   if (definition === undefined || !isOneShot(definition)) return refused("KRON_TIMER_STATE", "it is no one-shot");

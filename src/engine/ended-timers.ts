@@ -166,9 +166,10 @@ export class EndedTimers {
     return surplus.reverse();
   }
 
-  /** The size of the payload of a timer that has ended. It is measured once, as that takes long for a large one. */
+  /** The size of the payload of a timer that has ended; 0 for a small one. It is measured once, as that takes long. */
   #bytesOf(slot: number): number {
     const { payloads, revision } = this.#state.timers;
+    if (!payloads.hasLarge(slot)) return 0;
     if (this.#measured.get(slot) !== revision.get(slot)) this.#bytes.set(slot, payloads.bytesOf(slot));
     this.#measured.set(slot, revision.get(slot));
     return this.#bytes.get(slot);

@@ -10,7 +10,6 @@ import { Status } from "../core/outcome.ts";
 import { checkPayload, loggedPayload } from "../core/payload.ts";
 import { Kind } from "../core/record.ts";
 import { planSchedule } from "../core/schedule-plan.ts";
-import type { EndedId } from "../core/state/ended-ids.ts";
 import { readTags } from "../core/tags.ts";
 import type { ScheduleResult } from "./commands.ts";
 import type { Engine } from "./engine.ts";
@@ -98,16 +97,13 @@ export class Jobs {
     }
     this.#engine.requireOpen();
     // No job of a list is made if one of them is refused.
-    if (jobs.length > 1) {
-      refuseTakenIds(jobs, (id) => this.#definitionOf(id));
-      for (const job of jobs) {
-        const taken = whyEndedIdTaken(this.#endedWith(job.id), job);
-        if (taken !== undefined) throw taken;
-      }
-    }
+    if (jobs.length > 1) refuseTakenIds(jobs, (id) => this.#definitionOf(id));
+    const haveEnded = jobs.map((job) => this.#hasEnded(job));
     const results: Promise<ScheduleResult>[] = [];
     this.#engine.ledger.together(undefined, () => {
-      for (const job of jobs) results.push(this.#make(job));
+      for (const [at, job] of jobs.entries()) {
+        results.push(haveEnded[at] ? Promise.resolve({ timerId: job.id, action: "unchanged" }) : this.#make(job));
+      }
     });
     return Promise.all(results);
   }
@@ -115,9 +111,8 @@ export class Jobs {
   #make(job: Registration): Promise<ScheduleResult> {
     const { id } = job;
     const existing = this.#definitionOf(id);
-    const ended = existing === undefined ? this.#endedWith(id) : undefined;
-    if (existing !== undefined || ended !== undefined) {
-      const taken = existing === undefined ? whyEndedIdTaken(ended, job) : whyTaken(existing, job, "enqueue");
+    if (existing !== undefined) {
+      const taken = whyTaken(existing, job, "enqueue");
       return taken === undefined ? Promise.resolve({ timerId: id, action: "unchanged" }) : Promise.reject(taken);
     }
     return new Promise((resolve, reject) => {
@@ -140,10 +135,14 @@ export class Jobs {
     });
   }
 
-  /** The forgotten timer that has this id; undefined if there is none, or it was cancelled. */
-  #endedWith(id: string): EndedId | undefined {
-    const ended = this.#engine.data.endedIds.get(id);
-    return ended?.status === Status.CANCELLED ? undefined : ended;
+  /** Whether a forgotten timer has done this job. Throws `KRON_ID_TAKEN` if that was of another task. */
+  #hasEnded(job: Registration): boolean {
+    const { endedIds, timers } = this.#engine.data;
+    const ended = endedIds.get(job.id);
+    if (ended === undefined || ended.status === Status.CANCELLED || timers.slotOf(job.id) !== undefined) return false;
+    const taken = whyEndedIdTaken(ended, job);
+    if (taken !== undefined) throw taken;
+    return true;
   }
 
   /** The definition of the timer with this id; undefined if the id is free. */

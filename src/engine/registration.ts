@@ -137,9 +137,9 @@ export function whyTaken(
 }
 
 /** The same for a job with the id of a forgotten timer. Its task is known only by `taskCheckOf`, so the answer needs no history. */
-export function whyEndedIdTaken(ended: EndedId | undefined, { id, definition }: Registration): KronError | undefined {
+export function whyEndedIdTaken(ended: EndedId, { id, definition }: Registration): KronError | undefined {
   const task = taskOf(definition);
-  if (ended === undefined || ended.taskCheck === taskCheckOf(task)) return undefined;
+  if (ended.taskCheck === taskCheckOf(task)) return undefined;
   return idTaken(id, "an ended one-shot of another task", task);
 }
 

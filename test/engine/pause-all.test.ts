@@ -147,6 +147,7 @@ test("the pause of a tenant holds only its timers, and outlasts that of everythi
   match(rig.view(ofTenant("acme", { id: "one" }).id).delayedBy ?? "", 'everything of the tenant "acme" is paused');
   await pause(rig);
   await enqueue(rig, "globex", "two");
+  is(rig.view(ofTenant("globex", { id: "two" }).id).delayedBy, "everything is paused until it is resumed");
   const refused = await resume(rig, { tenant: "globex" });
   equal([refused.changed, refused.pause?.tenant, ran], [false, null, []]);
   const seen = await carryOut(askedOf(rig), "pause.list", { tenant: "acme" });

@@ -1,6 +1,7 @@
 /**
  * The ids of one-shots that have ended and left the table of timers. An id stays here until history has dropped its last row, so it
  * protects from repeats for as long. Everything else about such a timer is in its rows.
+ * A new timer with such an id, as after a cancellation, comes first. The old entry stays until that timer is forgotten, which saves each new job a search.
  *
  * An id is kept as its keyed hash of 64 bits, in 16 bytes. With 10 million ids here and as many new ones each month, a new id is taken for
  * an ended one once in 15,000 years. The first 12 bits of the hash choose one of the parts, which are sorted arrays:
@@ -56,7 +57,8 @@ export function stateOfEnded({ status, lastOutcome }: EndedId): EndState {
 export class EndedIds {
   /** How many ids are in each state. */
   readonly counts: Record<EndState, number> = { completed: 0, dead: 0, missed: 0, cancelled: 0 };
-  readonly #parts = new Map<number, Part>();
+  /** By their numbers; empty until the first id is added. */
+  #parts: (Part | undefined)[] = [];
   /** The numbers of the parts that no checkpoint has taken since their last change. */
   #changed = new Set<number>();
   /** 0 and 0 until the first id is added. */
@@ -76,21 +78,23 @@ export class EndedIds {
 
   get(id: string): EndedId | undefined {
     if (this.#size === 0) return undefined;
-    const part = this.#parts.get(this.#numberOf(id));
+    const part = this.#parts[this.#numberOf(id)];
     const at = part?.find(this.#hash) ?? -1;
     return at < 0 ? undefined : part?.read(at);
   }
 
   /**
-   * Adds an id that is not here, unless its row was dropped already. An empty table takes its key from `secret`, so that a tenant cannot
+   * Adds or replaces an id, unless its row was dropped already. An empty table takes its key from `secret`, so that a tenant cannot
    * choose ids with the hashes of others.
    */
   add(id: string, ended: EndedId, secret: string): void {
-    if (this.#isDropped(ended)) return;
+    if (this.#isDropped(ended)) {
+      this.delete(id);
+      return;
+    }
     if (this.#size === 0) this.#key.set([stableHash(secret, 1), stableHash(secret, 2)]);
     const part = this.#toChange(this.#numberOf(id));
     const at = part.find(this.#hash);
-    // Of two ids with the same hash, the later one stays.
     if (at >= 0) this.#count(part.read(at), -1);
     else part.insert(~at);
     part.write(at < 0 ? ~at : at, this.#hash, ended);
@@ -117,7 +121,8 @@ export class EndedIds {
     const through = Math.max(this.#jobsThrough, this.#deadThrough);
     const isDropped = (part: Part, at: number): boolean =>
       part.lastRowAt(at) <= through && this.#isDropped(part.read(at));
-    for (const [number, present] of this.#parts) {
+    for (const [number, present] of this.#parts.entries()) {
+      if (present === undefined) continue;
       let kept = 0;
       while (kept < present.length && !isDropped(present, kept)) kept += entryBytes;
       if (kept === present.length) continue;
@@ -135,12 +140,12 @@ export class EndedIds {
 
   /** All parts that have ids, by their numbers. */
   parts(): NumberedPart[] {
-    return this.#numbered([...this.#parts.keys()].sort((a, b) => a - b)).filter(([, bytes]) => bytes.length > 0);
+    return this.#parts.flatMap((part, number): NumberedPart[] => (part?.length ? [[number, part.bytes]] : []));
   }
 
   /** The parts that have changed since the last call, also empty ones. Later changes leave their bytes as they are. */
   takeChanges(): NumberedPart[] {
-    const taken = this.#numbered([...this.#changed]);
+    const taken = [...this.#changed].map((number): NumberedPart => [number, (this.#parts[number] as Part).bytes]);
     this.#changed = new Set();
     return taken;
   }
@@ -160,12 +165,13 @@ export class EndedIds {
   /** Restores a copy of one of `parts`. */
   restorePart(number: number, bytes: Uint8Array): void {
     const part = new Part(bytes, bytes.length);
-    this.#parts.set(number, part);
+    this.#setPart(number, part);
     for (let at = 0; at < part.length; at += entryBytes) this.#count(part.read(at), 1);
   }
 
-  #numbered(numbers: readonly number[]): NumberedPart[] {
-    return numbers.map((number) => [number, (this.#parts.get(number) as Part).bytes]);
+  #setPart(number: number, part: Part): void {
+    if (this.#parts.length === 0) this.#parts = Array.from({ length: 1 << checkBits });
+    this.#parts[number] = part;
   }
 
   /** The number of the part of an id. The rest of its hash is in `#hash` afterwards, as in an entry. */
@@ -179,11 +185,11 @@ export class EndedIds {
 
   /** A part that may be changed. A checkpoint may still be writing the bytes that it has taken, so the first change after it copies them. */
   #toChange(number: number): Part {
-    const present = this.#parts.get(number);
+    const present = this.#parts[number];
     if (present !== undefined && this.#changed.has(number)) return present;
     const bytes = present?.bytes ?? new Uint8Array(0);
     const part = new Part(bytes, roomFor(bytes.length));
-    this.#parts.set(number, part);
+    this.#setPart(number, part);
     this.#changed.add(number);
     return part;
   }

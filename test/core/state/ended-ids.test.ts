@@ -53,7 +53,7 @@ test("get() finds each id that was added, and no other", () => {
   ok(ids.parts().every(([, bytes]) => bytes.buffer.byteLength < 200));
 });
 
-test("an entry holds rows beyond 2^32, and the later of two equal hashes", () => {
+test("an entry holds rows beyond 2^32, and is replaced by a later one", () => {
   const ids = filled(1);
   ids.add("job:1", { ...endedAt(2 ** 47 + 2), rowCount: 300 }, "");
   equal([ids.size, ids.get("job:1")], [1, { ...endedAt(2 ** 47 + 2), rowCount: 255 }]);
@@ -122,7 +122,7 @@ test("TIMER_RESTORED needs the last row of an ended id, a one-shot, and room", (
   is(codeOf(restoring(1)), "KRON_CONFLICT");
 });
 
-test("an id is a timer or an ended id, never both, and the digest has the ended ones", () => {
+test("a new timer comes before an ended id, and the digest has the ended ones", () => {
   const { state } = labWithEndedId();
   is(state.retired.newest, undefined);
   const before = digest(state);
@@ -130,7 +130,9 @@ test("an id is a timer or an ended id, never both, and the digest has the ended 
   ok(digest(state) !== before);
   const lab = labWithEndedId();
   lab.entry([Kind.TIMER_CREATED, "job", encodeDefinition(onceOf()), 50_000, 50_000, null]);
-  is(lab.state.endedIds.size, 0);
+  is(lab.entry(restoring(1)).outcomes[0]?.kind, "refused");
+  lab.entry([Kind.TIMER_CANCELLED, lab.state.timers.reference(lab.slot("job"))]);
+  equal([lab.state.timers.size, lab.state.endedIds.size], [0, 0]);
 });
 
 test.run();
