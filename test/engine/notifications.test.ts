@@ -466,7 +466,7 @@ test("notify makes no job where there is no room for a timer", async () => {
   assert.equal([rig.view("a").state, rig.jobCount], ["dead", 0]);
 });
 
-test("Alerts keeps the latest 10,000 troubles, and restores its lists", async () => {
+test("Alerts keeps at most 10,000 troubles, and restores its lists", async () => {
   const rig = Rig.with();
   await rig.mail("a", "down");
   await rig.mail("b");
@@ -475,8 +475,14 @@ test("Alerts keeps the latest 10,000 troubles, and restores its lists", async ()
   const copy = new Alerts();
   copy.restore(alerts.lists() ?? [[], [], [], [], []]);
   assert.equal([copy.lists(), copy.nextWellMs, copy.rules], [alerts.lists(), alerts.nextWellMs, alerts.rules]);
-  for (let n = 0; n < 10_000; n++) copy.noteTrouble(`timer ${n}`, { sinceMs: 1, events: [], toldAtMs: 1 });
-  assert.equal([copy.troubles.size, copy.troubles.has("task mail")], [10_000, false]);
+  const trouble = { sinceMs: 1, events: [], toldAtMs: 1 };
+  for (let n = 1; n < 10_000; n++) copy.noteTrouble(`timer ${n}`, trouble);
+  assert.is(copy.troubles.size, 10_000);
+  copy.noteTrouble("one more", trouble);
+  assert.equal(
+    [copy.troubles.size, copy.troubles.has("task mail"), copy.troubles.has("one more")],
+    [9_000, false, true],
+  );
 });
 
 test("onDead gives a dead job with its error to another task once, also after a crash", async () => {

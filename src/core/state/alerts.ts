@@ -42,6 +42,8 @@ export type AlertLists = readonly [
 
 /** The most troubles, and the most tasks whose longest run is known. */
 const entriesMax = 10_000;
+/** Many are forgotten at once, as a `Map` passes all deleted keys each time it looks for its first one. */
+const entriesKept = 9_000;
 
 /** Rules, and what was reported. Values are replaced and never changed, so a snapshot need not copy them. */
 export class Alerts {
@@ -117,5 +119,9 @@ function channelOf([definition]: NotifyRule): string {
 function setLatest<Value>(map: Map<string, Value>, key: string, value: Value): void {
   map.delete(key);
   map.set(key, value);
-  if (map.size > entriesMax) map.delete(map.keys().next().value as string);
+  if (map.size <= entriesMax) return;
+  for (const oldest of map.keys()) {
+    map.delete(oldest);
+    if (map.size <= entriesKept) break;
+  }
 }
