@@ -108,8 +108,8 @@ async function measure(dataDir: string): Promise<void> {
 
   await order("busy");
   const runsPerSecond = async (screen?: string): Promise<number> => {
-    // The screen has been open for a while.
-    while (screen !== undefined && !(await ask(screen)).isWhole);
+    // The first answer walks over all timers.
+    if (screen !== undefined) await ask(screen);
     const before = await order("figures");
     for (const endMs = performance.now() + sliceMs; performance.now() < endMs; await wait(1_000)) {
       if (screen !== undefined) await ask(screen);

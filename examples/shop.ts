@@ -85,13 +85,14 @@ export async function playLastWeek(): Promise<void> {
           {
             task: "invoice-pdf",
             id: `invoice-pdf:${order}`,
-            payload: { customer, company: order % 9 === 0 ? company : "Acme" },
+            payload: { customer, company: order % 18 === 0 ? company : "Acme" },
             tags,
           },
         ];
       }).flat(),
     );
 
+  const deployedMinutes = 300;
   let kron = new Kron(options);
   addTasks(kron);
   await kron.start();
@@ -103,9 +104,9 @@ export async function playLastWeek(): Promise<void> {
   await sell(kron, 80, "Acme");
   await addTimers(kron, shop);
   const stop = (): Promise<unknown> => Promise.all([kron.shutdown({ drain: 0 }), clock.advance("6s")]);
-  for (let hours = 24; hours > 0; hours -= 0.5) {
-    await clock.advanceTo(nowMs - hours * hourMs);
-    if (hours === 5) {
+  for (let minutes = 24 * 60; minutes > 0; minutes -= 12) {
+    await clock.advanceTo(Math.max(clock.nowMs(), nowMs - minutes * minuteMs));
+    if (minutes === deployedMinutes) {
       await stop();
       await clock.advance("20m");
       kron = new Kron(options);
@@ -113,8 +114,9 @@ export async function playLastWeek(): Promise<void> {
       await kron.start();
       await clock.advance("7m");
     }
-    await sell(kron, hours === 5 ? 9 : 1 + ((hours * 2) % 4), hours > 5 ? "Acme" : undefined);
+    const count = minutes === deployedMinutes ? 18 : 1 + Math.round(Math.sin(minutes / 200) ** 2);
+    await sell(kron, count, minutes > deployedMinutes ? "Acme" : undefined);
   }
-  await clock.advanceTo(nowMs - 10_000);
+  await clock.advanceTo(Date.now() - 6_000);
   await stop();
 }

@@ -147,7 +147,7 @@ export function dueTimes(
 }
 
 /** A timer with a fixed delay has no next due time while it runs. It will get one. */
-function expectedDueMs(state: State, slot: number): number | undefined {
+export function expectedDueMs(state: State, slot: number): number | undefined {
   const dueMs = nextDueMs(state, slot);
   if (dueMs !== undefined || state.timers.status.get(slot) !== Status.ACTIVE) return dueMs;
   const definition = state.definitionOf(slot);

@@ -19,6 +19,9 @@ export interface Sum {
 
 /** The first request reads about this many rows for a sum, and each later one three times as many. A row with an error counts ten times, as reading it takes longer. */
 const rowsMax = 100_000;
+/** A busy runtime leaves little time for reading. So a request also ends after this time, once it has read `rowsMin`. */
+const readMsMax = 500;
+const rowsMin = 30_000;
 const keptMax = 32;
 const keptMs = 300_000;
 /** From this many timers on, an answer is used again for `reuseFactor` times as long as it took. So a walk takes 5 % of the time. */
@@ -91,17 +94,19 @@ export class FollowedSum<Own extends Sum> {
 
   async #read(history: Asked["history"]): Promise<boolean> {
     const slices = new TimeSlice(clock);
-    let left = this.#count === 0 ? rowsMax : 3 * rowsMax;
+    const countMax = this.#count === 0 ? rowsMax : 3 * rowsMax;
+    const endMs = clock.monotonicMs() + readMsMax;
+    let count = 0;
     if (history.count > this.#count) this.#gaps.push({ above: this.#count, below: history.count + 1 });
     this.#count = history.count;
     for (let gap = this.#gaps.at(-1); gap !== undefined; gap = this.#gaps.at(-1)) {
       for await (const { rows, below } of history.read({ ...this.#filter, ...gap })) {
         for (const row of rows) {
           this.sum.add(row);
-          left -= row.outcome === "DEAD" ? 10 : 1;
+          count += row.outcome === "DEAD" ? 10 : 1;
         }
         gap.below = below;
-        if (left <= 0) return false;
+        if (count >= countMax || (count >= rowsMin && clock.monotonicMs() > endMs)) return false;
         if (slices.isOver) await slices.next();
       }
       this.#gaps.pop();

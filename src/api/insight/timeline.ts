@@ -10,10 +10,9 @@ import type { FinishedRun } from "../../core/history.ts";
 import { Status } from "../../core/outcome.ts";
 import { jitterOf } from "../../core/recurrence.ts";
 import { formatRunId } from "../../core/run.ts";
-import { nextDueMs } from "../../engine/views.ts";
 import { systemClock } from "../../system/system.ts";
 import { TimeSlice } from "../../system/time-slice.ts";
-import { DueCounts, dueTimes } from "../due-counts.ts";
+import { DueCounts, dueTimes, expectedDueMs } from "../due-counts.ts";
 import type { InputOf } from "../operations.ts";
 import type { Mark, StepCounts, Subject, TimelineRow, TimelineView } from "./answers.ts";
 import { errorOf, failureList, lastPeriod, needsSomebody } from "./failures.ts";
@@ -227,7 +226,7 @@ async function presentRows(
       const dueAtMs = run.attempt === 1 && !run.isManual ? run.scheduledAtMs : run.startedAtMs;
       row.running.push({ outcome: "RUNNING", ...named, dueAtMs, fromMs: run.startedAtMs, toMs: nowMs, count: 1 });
     }
-    const dueMs = nextDueMs(data, slot);
+    const dueMs = expectedDueMs(data, slot);
     const nextAtMs = dueMs === undefined ? undefined : dueMs + jitterOf(data, slot, dueMs);
     if (nextAtMs !== undefined) row.nextAtMs = Math.min(nextAtMs, row.nextAtMs ?? nextAtMs);
     row.due.add(slot);
