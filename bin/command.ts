@@ -24,10 +24,10 @@ export interface StoreUse {
    */
   readonly way: "asks" | "copy" | "both" | "itself" | "never";
   /**
-   * Its spaces, unless the URL names one. `named`: that of the timer that it is given. `all`: all, if it is given no timer.
+   * Its spaces, unless the URL names one. `named`: that of the timer that it is given. `all`: all, if it is given no timer. `always`: all.
    * `one`: the only one that has timers. `each`: that of each timer that it makes.
    */
-  readonly spaces: "named" | "all" | "one" | "each";
+  readonly spaces: "named" | "all" | "always" | "one" | "each";
 }
 
 type Words = readonly string[];

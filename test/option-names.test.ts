@@ -9,6 +9,7 @@ import * as assert from "uvu/assert";
 import { flagOf } from "../bin/commands/timer-add.ts";
 import { makeProgram } from "../bin/program.ts";
 import { readPauseCall } from "../src/api/params.ts";
+import { readSearchQuery } from "../src/api/search-query.ts";
 import { checkConfig } from "../src/config/read-config.ts";
 import { KronError } from "../src/core/errors.ts";
 import { optionHint } from "../src/core/options/option-reader.ts";
@@ -52,6 +53,7 @@ const readers: Readonly<Record<string, (options: never) => unknown>> = {
   TimersFilter: (filter) => new Client(server).list(filter),
   RunsFilter: (filter) => new Client(server).runs(filter),
   EventsFilter: (filter) => new Client(server).events(filter).next(),
+  SearchQuery: (query) => readSearchQuery(query),
   HistoryQuery: (query) => new Client(server).history("t", query),
   "Client.schedule": (more) => new Client(server).schedule("t", { every: "1h", task: "t" }, more),
   WorkerOptions: (options) => new Worker(server, options),

@@ -36,8 +36,9 @@ export async function atStore<T>(
   try {
     const { database, schema } = main.space;
     const used = await findSpaces(database, schema);
-    const named = spaceIn(url) ?? spaceOf(given.map(tenantOf).find((tenant) => tenant !== null) ?? null);
-    const isOverall = spaces === "all" && given.length === 0 && spaceIn(url) === undefined;
+    const ids = spaces === "always" ? [] : given;
+    const named = spaceIn(url) ?? spaceOf(ids.map(tenantOf).find((tenant) => tenant !== null) ?? null);
+    const isOverall = (spaces === "always" || (spaces === "all" && given.length === 0)) && spaceIn(url) === undefined;
     if (spaces === "one" && used.length > 1 && spaceIn(url) === undefined) {
       const message = `A backup holds one space, but the timers are in spaces ${used.join(", ")}: name one in the URL`;
       const hint =

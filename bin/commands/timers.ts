@@ -13,10 +13,18 @@ import { type CommandContext, jsonVersion, type Options, readCount } from "../co
 import type { ExitCodeValue } from "../exit-codes.ts";
 import { jsonText } from "../output.ts";
 import { counted, printable, shortened } from "../text/printable.ts";
-import { type Cell, type Column, type LabelledText, printLabelled, type Table } from "../text/table.ts";
+import {
+  type Cell,
+  type Column,
+  type LabelledText,
+  printLabelled,
+  type Table,
+  withoutEmptyColumns,
+} from "../text/table.ts";
 import { look, lookAll, noteNoRuntime } from "./live.ts";
+import { entryDetail, errorHead, payloadHead } from "./run-text.ts";
 import type { Seen, With } from "./runtime-presence.ts";
-import { commandText, policyText, reasonText, scheduleText, targetText } from "./timer-text.ts";
+import { commandText, policyText, scheduleText, targetText } from "./timer-text.ts";
 import {
   type DisplayZone,
   displayZone,
@@ -28,7 +36,6 @@ import {
   timeInText,
 } from "./times.ts";
 
-const detailCharactersMax = 120;
 const shownCharactersMax = 200;
 /** `kron run list` shows all runs. */
 const runsShownMax = 100;
@@ -38,15 +45,29 @@ const pythonLabels: Readonly<Record<string, string>> = { "state:": "status:", "l
 /** Lists the timers, sorted by id. */
 export async function timerList(
   context: CommandContext,
-  { state }: { readonly state?: readonly TimerState[] },
+  options: Options<"task" | "prefix" | "since" | "limit"> & {
+    readonly state?: readonly TimerState[];
+    readonly tag?: readonly string[];
+  },
 ): Promise<ExitCodeValue> {
-  const { seen, items: rows } = await lookAll(context, (asked) => ask(asked, "timer.list", { state }));
-  if (context.tenantDirs?.length) rows.sort((one, other) => (one.id < other.id ? -1 : 1));
+  const { state, task, prefix, tag: tags } = options;
+  const since = options.since === undefined ? undefined : readMoment(options.since, "--since", context);
+  const limit = options.limit === undefined ? undefined : readCount(options.limit, "--limit", 1, 1, 100_000_000);
+  // One more shows whether the list is complete.
+  const query = { state, task, prefix, tags, since, limit: limit && limit + 1 };
+  const { seen, items: all } = await lookAll(context, (asked) => ask(asked, "timer.list", query));
+  if (context.tenantDirs?.length) all.sort((one, other) => (one.id < other.id ? -1 : 1));
+  const rows = all.slice(0, limit);
   const timers = rows.map(({ timer }) => timer);
-  const none = state === undefined ? "(no timers registered)" : "(no timers in that state)";
+  let none = state === undefined ? "(no timers registered)" : "(no timers in that state)";
+  if ([task, prefix, tags, since].some((given) => given !== undefined))
+    none = "(no such timers; `kron search` also finds earlier jobs)";
   answerList(context, { runtime: seen.runtime }, ["timers", timers], none, () =>
     timersTable(rows, displayZone(context), context.nowMs()),
   );
+  if (rows.length < all.length && !context.output.options.isJson) {
+    context.output.message("note: these are the first by id, and there are more; `kron search` shows the newest first");
+  }
   const cut = seen.runtime.state === "ended" ? timers.filter((timer) => timer.runningCount > 0).length : 0;
   const what = cut === 0 ? undefined : `${counted(cut, "timer")} ${cut === 1 ? "was" : "were"} running when it ended`;
   notePauses(context, seen);
@@ -70,15 +91,28 @@ const timerColumns: readonly Column[] = [
   { heading: "OUTCOME", priority: 1 },
   { heading: "SCHEDULE", widthMin: 12, priority: 2 },
 ];
-/** Only shown if there are commands, as users know these better than ids from an import. */
-const commandColumn: Column = { heading: "COMMAND", widthMin: 12, priority: 5 };
+/** Each is shown only if a timer has a value for it. Users know commands better than ids from an import. */
+const optionalColumns: readonly Column[] = [
+  { heading: "COMMAND", widthMin: 12, priority: 5 },
+  { heading: "TASK", widthMin: 8, priority: 1 },
+  { heading: "TAGS", widthMin: 12, priority: 5 },
+  { heading: "PAYLOAD", widthMin: 16, priority: 2 },
+  { heading: "ERROR", widthMin: 16, priority: 2 },
+];
 
 /** Timers in one line each, times as of `nowMs`. */
 export function timersTable(rows: readonly TimerRow[], zone: DisplayZone, nowMs: number): Table {
-  const cells = rows.map((row) => timerCells(row, zone, nowMs));
-  const commands = rows.map(({ definition }) => commandText(definition.target));
-  if (commands.every((command) => command === undefined)) return { columns: timerColumns, rows: cells };
-  return { columns: [...timerColumns, commandColumn], rows: cells.map((row, at) => [...row, commands[at] ?? "-"]) };
+  const cells = rows.map((row) => [...timerCells(row, zone, nowMs), ...optionalCells(row)]);
+  return withoutEmptyColumns({ columns: [...timerColumns, ...optionalColumns], rows: cells }, timerColumns.length);
+}
+
+function optionalCells({ definition, timer: { options, tags, payload, lastError, state } }: TimerRow): Cell[] {
+  const isJob = options.task !== undefined;
+  const isFailedJob = isJob && (state === "dead" || state === "retrying");
+  const error = isFailedJob && lastError !== undefined ? errorHead(lastError) : undefined;
+  return [commandText(definition.target), options.task, tags.join(","), isJob && payloadHead(payload), error].map(
+    (text) => text || "-",
+  );
 }
 
 function timerCells({ id, definition, anchorMs, timer }: TimerRow, zone: DisplayZone, nowMs: number): Cell[] {
@@ -177,20 +211,23 @@ function runText(run: RunView, time: (ms: number) => string): string {
   return run.state === "running" ? `${name}, attempt ${run.attempt} running` : `${name}, waiting`;
 }
 
-/** Lists the finished occurrences of a timer, the newest first. */
+/** Lists the finished occurrences of a timer, or of all timers, the newest first. */
 export async function timerHistory(
   context: CommandContext,
-  id: string,
+  id: string | undefined,
   { limit, since, before }: Options<"limit" | "since" | "before">,
 ): Promise<ExitCodeValue> {
-  const query = {
-    id,
+  const range = {
     limit: readCount(limit, "--limit", 100, 1, 100_000),
     ...(since !== undefined && { since: readMoment(since, "--since", context) }),
     ...(before !== undefined && { before: readMoment(before, "--before", context) }),
   };
+  if (id === undefined) {
+    const { before: until, ...others } = range;
+    return (await import("./search.ts")).historyOfAll(context, { ...others, until });
+  }
   const { seen, entries } = await look(context, async (asked) => ({
-    entries: await ask(asked, "timer.history", query),
+    entries: await ask(asked, "timer.history", { ...range, id }),
   }));
   const facts = { runtime: seen.runtime, timerId: id };
   answerList(context, facts, ["entries", entries], "(no finished occurrences)", () =>
@@ -223,26 +260,6 @@ export function historyTable(entries: readonly HistoryEntry[], zone: DisplayZone
     entryDetail(entry),
   ]);
   return { columns: historyColumns, rows };
-}
-
-function entryDetail(entry: HistoryEntry): string {
-  const parts: string[] = [];
-  if (entry.isManual) parts.push("by hand");
-  if (entry.count > 1) parts.push(`${entry.count} occurrences`);
-  if (entry.missedCount > 0) parts.push(`after ${entry.missedCount} missed`);
-  if (entry.reason !== undefined) parts.push(reasonText(entry.reason));
-  const failure = entry.failures.at(-1);
-  if (failure !== undefined) {
-    const { outcome, error } = failure;
-    parts.push(shortened(`${outcome}: ${error.name}: ${error.message}`, detailCharactersMax));
-    // Strings are quoted, so that they stay on one line: `exitCode=2 stderr="…"`.
-    const details = Object.entries(error.details ?? {}).map(([name, value]) => `${name}=${jsonText(value)}`);
-    if (details.length > 0) parts.push(shortened(details.join(" "), detailCharactersMax));
-  }
-  const ending = entry.ending ?? failure?.ending;
-  if (ending !== undefined) parts.push(ending);
-  if (entry.resultNote !== undefined) parts.push(shortened(entry.resultNote, detailCharactersMax));
-  return parts.join(", ");
 }
 
 /** Prints the next due times of a timer, with jitter. */

@@ -3,13 +3,15 @@
 import { closeSync, constants, fstatSync, openSync, readSync } from "node:fs";
 import { type InputOf, type OutputOf, operations } from "../../src/api/operations.ts";
 import type { DirectorySizes, EventOrGap, ProcessView, RuntimeStats } from "../../src/api/results.ts";
+import { fillPage } from "../../src/api/search-query.ts";
 import { selectionText, timersText } from "../../src/api/selection-words.ts";
 import { ask, askTimer, viewCodecs } from "../../src/api/wire-views.ts";
+import { isKronError } from "../../src/core/errors.ts";
 import { bytesText } from "../../src/core/figures.ts";
 import { lookupId } from "../../src/core/ids.ts";
 import { isPlainObject } from "../../src/core/options/option-reader.ts";
 import { isFixedDelay } from "../../src/core/recurrence.ts";
-import type { ErrorInfo, HistoryEntry, RunView, TimerRow } from "../../src/core/views.ts";
+import type { ErrorInfo, HistoryEntry, RunView, SearchItem, TimerRow } from "../../src/core/views.ts";
 import type { EventType } from "../../src/engine/event-types.ts";
 import { RunLogSplitter } from "../../src/logs/run-log-format.ts";
 import { listRunLogs } from "../../src/logs/run-log-reader.ts";
@@ -23,6 +25,7 @@ import type {
   EventFacts,
   EventsQuery,
   FailureFacts,
+  FoundFacts,
   HistoryFacts,
   OutputFacts,
   Query,
@@ -33,8 +36,9 @@ import type {
 import { jsonText } from "../output.ts";
 import { printable, shortened, TerminalText } from "../text/printable.ts";
 import type { FilesCaller } from "./offline/files-client.ts";
+import { itemDetail, itemLines, payloadHead, scopedIdOf } from "./run-text.ts";
 import { eventDetail, policyText, reasonText, resultText, scheduleText, targetText } from "./timer-text.ts";
-import type { DisplayZone } from "./times.ts";
+import { type DisplayZone, localTime } from "./times.ts";
 
 const nextRuns = 10;
 const historyEntries = 50;
@@ -154,6 +158,16 @@ function asksOf(client: FilesCaller, dataDir: string, zone: DisplayZone): Asks {
         errorLines: errorLines(row.timer.lastError),
       };
     },
+    async search({ words }, signal) {
+      try {
+        const input = { words, timezone: zone.name, limit: foundMax };
+        const { items, next } = await fillPage((part) => ask(client, "search", part, { signal }), input);
+        return { items: items.map((item) => foundFacts(item, zone)), isPart: next !== undefined };
+      } catch (error) {
+        if (!isKronError(error, "KRON_OPTION_INVALID") && !isKronError(error, "KRON_DURATION_INVALID")) throw error;
+        return { items: [], isPart: false, trouble: printable(error.message) };
+      }
+    },
     async runs(_all, signal) {
       const runs = await ask(client, "run.list", { limit: runsMax }, { signal });
       return { runs: runs.map(withTenant), isPart: runs.length === runsMax };
@@ -173,6 +187,19 @@ function asksOf(client: FilesCaller, dataDir: string, zone: DisplayZone): Asks {
 
 /** Only the oldest runs are shown, as there may be very many. */
 const runsMax = 500;
+
+const foundMax = 200;
+
+function foundFacts(item: SearchItem, zone: DisplayZone): FoundFacts {
+  return {
+    timerId: scopedIdOf(item),
+    state: item.outcome ?? item.state,
+    atMs: item.atMs,
+    detail: itemDetail(item),
+    payload: payloadHead(item.payload) ?? "",
+    lines: itemLines(item, (ms) => localTime(ms, zone)).map(([label, text]) => label.padEnd(12) + text),
+  };
+}
 
 /** The live view names a timer by its id in the log. */
 function withTenant(run: RunView): RunView {
@@ -288,6 +315,7 @@ function definitionLines(
   return [
     ["schedule", scheduleText(definition, anchorMs, zone)],
     ["executes", targetText(definition.target) ?? "a callback of the application"],
+    ...(timer.tags.length === 0 ? [] : [["tags", printable(timer.tags.join(", "))] as const]),
     ["so far", counts.join(", ")],
     ...(lastError === undefined ? [] : [["last error", errorText(lastError)] as const]),
     ...policyText(definition)

@@ -27,6 +27,7 @@ export function addTimerCommands(program: KronCommand): void {
   addSchedule(timer);
   // The command takes a timer, so people also look for it here.
   addLogs(timer.command("logs <timer>", { hidden: true }));
+  addSearch(program);
   addRuns(program);
   addPauses(program);
   withCronReading(program.command("explain <cron>"))
@@ -39,14 +40,56 @@ export function addTimerCommands(program: KronCommand): void {
     .does(() => import("../commands/explain.ts"), "explain");
 }
 
+function withHistory(command: KronCommand): KronCommand {
+  return command
+    .onStore("asks", "all")
+    .description("show how the occurrences of a timer, or of all, ended, the newest first")
+    .option("-n, --limit <count>", "how many at most (default: 100)")
+    .option("--since <when>", "finished at or after an instant, a day, or this long ago: 2026-11-24T00:00Z, 24h")
+    .option("--before <when>", "finished before an instant, a day, or this long ago")
+    .does(timers, "timerHistory");
+}
+
+function addSearch(program: KronCommand): void {
+  program
+    .command("search [words...]")
+    .onStore("asks", "always")
+    .description("find runs and jobs of all timers, the newest first")
+    .option("-n, --limit <count>", "how many at most (default: 50)")
+    .option("-l, --long", "show everything about each: attempts, process, log lines")
+    .option("--cursor <cursor>", "continue an earlier search")
+    .note(
+      "Words: dead, succeeded, cancelled, missed, skipped, finished, scheduled, paused, waiting, running, retrying, late.",
+    )
+    .note(
+      "With a value: task:mail tag:customer:4711 id:mail:17 id:mail:* error:timeout since:yesterday until:2h late:5m.",
+    )
+    .note(
+      "Any other word is looked for in ids, tags, errors, payloads and log lines. A single result is shown in full.",
+    )
+    .example("kron search 4711", "All that mentions 4711")
+    .example('kron search "dead mail since:yesterday"', "What has failed for good, and mentions mail")
+    .example("kron search tag:customer:4711 --long", "Everything about the jobs with this tag")
+    .does(() => import("../commands/search.ts"), "search");
+  withHistory(program.command("history [timer]"))
+    .example("kron history --since 12h", "What ran last night")
+    .example("kron history nightly-report", "The same as kron timer history");
+}
+
 function addReads(timer: KronCommand): void {
   timer
     .command("list")
     .onStore("asks", "all")
     .description("list all timers, sorted by id")
     .choices("--state <states>", "only those in these states, separated by commas", timerStates)
+    .option("--task <name>", "only the jobs and timers of this task")
+    .repeated("--tag <tag>", "only those with this tag; may be given again")
+    .option("--prefix <text>", "only those whose id begins with this")
+    .option("--since <when>", "only those created at or after an instant, a day, or this long ago: yesterday, 24h")
+    .option("-n, --limit <count>", "how many at most (default: all)")
     .example("kron timer list", "All timers of .kron, or of KRON_HOME")
     .example("kron timer list --state dead,orphaned", "Only those that need attention")
+    .example("kron timer list --task mail --since 1h --limit 20", "Jobs of the last hour, with their payloads")
     .example("kron timer list --data-dir /var/lib/app/.kron --tz Europe/Riga", "The timers of another directory")
     .does(timers, "timerList");
   timer
@@ -54,15 +97,9 @@ function addReads(timer: KronCommand): void {
     .description("show a timer, with its unfinished runs")
     .example("kron timer status nightly-report", "Its schedule, options, counts and runs")
     .does(timers, "timerStatus");
-  timer
-    .command("history <timer>")
-    .description("show how the occurrences of a timer ended, the newest first")
-    .option("-n, --limit <count>", "how many at most (default: 100)")
-    .option("--since <when>", "finished at or after an instant, a day, or this long ago: 2026-11-24T00:00Z, 24h")
-    .option("--before <when>", "finished before an instant, a day, or this long ago")
+  withHistory(timer.command("history [timer]"))
     .example("kron timer history nightly-report --limit 5", "The last five")
-    .example("kron timer history nightly-report --since 24h --json", "The last day, as JSON")
-    .does(timers, "timerHistory");
+    .example("kron timer history nightly-report --since 24h --json", "The last day, as JSON");
   timer
     .command("next <timer>")
     .description("show the next due times of a timer")

@@ -35,6 +35,13 @@ export type Paint = (tone: Tone, text: string) => string;
 
 const gap = "  ";
 
+/** The table without the columns from `from` on that have only `-`. */
+export function withoutEmptyColumns({ columns, rows }: Table, from = 0): Table {
+  const isKept = columns.map((_, at) => at < from || rows.some((row) => row[at] !== "-"));
+  const kept = <Item>(items: readonly Item[]): Item[] => items.filter((_, at) => isKept[at]);
+  return { columns: kept(columns), rows: rows.map(kept) };
+}
+
 /** Prints the table in the width of the terminal, with the headings first. Throws `OutputClosed`. */
 export function printTable(output: Output, table: Table, indent = ""): void {
   const { width } = output.options;

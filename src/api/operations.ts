@@ -175,6 +175,9 @@ export const metricsTimersDefault = 1_000;
 /** What can be done with a selection of timers. */
 export const selectionActions = ["pause", "resume", "cancel", "trigger", "retry"] as const;
 
+/** The most items in one answer of `search`. */
+export const searchItemsMax = 1_000;
+
 /** All operations. */
 export const operations = {
   "timer.schedule": {
@@ -518,7 +521,7 @@ export const operations = {
       lateMs: optional(count("Began at least this long after its due time", 1)),
       timezone: optional(text("In which days begin; default UTC", { max: 100 })),
       tenant,
-      limit: optional(count("Default 100", 1, 1_000)),
+      limit: optional(count("Default 100", 1, searchItemsMax)),
       cursor,
     }),
     output: gives<SearchPage>("`[next, searchedToMs, …items]`; with `next` there may be more, even after few items"),

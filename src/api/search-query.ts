@@ -7,7 +7,7 @@ import type { RunOutcome } from "../core/outcome.ts";
 import { type DurationInput, parseDuration } from "../core/time/duration.ts";
 import { formatInstant, parseInstant } from "../core/time/instant.ts";
 import { lateMsMin, type SearchItem, type SearchPage, type SearchState } from "../core/views.ts";
-import type { InputOf } from "./operations.ts";
+import { type InputOf, searchItemsMax } from "./operations.ts";
 import { readInput } from "./params.ts";
 
 /** What a search looks for. All members that are given must match; of `outcome` and `state` together, one is enough. */
@@ -81,7 +81,7 @@ export async function fillPage(
   const items: SearchItem[] = [];
   let reached: Pick<SearchPage, "searchedToMs"> = {};
   for (let { cursor } = input; ; ) {
-    const page = await ask({ ...input, limit: limit - items.length, cursor });
+    const page = await ask({ ...input, limit: Math.min(searchItemsMax, limit - items.length), cursor });
     items.push(...page.items);
     if (page.searchedToMs !== undefined) reached = { searchedToMs: page.searchedToMs };
     if (page.next === undefined || items.length >= limit) return { ...reached, ...page, items };

@@ -85,7 +85,8 @@ export function lateMsOf(
 }
 
 const linesMax = 100;
-const firstLinesKept = 10;
+/** So many first lines of a run are never dropped. */
+export const firstLinesKept = 10;
 const logCharsMax = 32_000;
 const lineCharsMax = 1_000;
 /** The fields of a line are deep in an answer, whose levels are limited. */

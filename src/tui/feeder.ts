@@ -26,6 +26,8 @@ const everyMs: Readonly<Record<DataName, number>> = {
   runs: 1_000,
   tasks: 1_000,
   detail: 1_000,
+  // The results must not move while they are read.
+  search: 86_400_000,
 };
 
 /** Supplies the model with data. */

@@ -39,6 +39,8 @@ export interface Answers {
   runs(all: true): { readonly runs: readonly RunFacts[]; readonly isPart: boolean };
   tasks(all: true): { readonly tasks: readonly TaskFacts[]; readonly walkMs: number };
   detail(timerId: string): DetailFacts;
+  /** `serial` makes the same words another search. */
+  search(query: { readonly words: string; readonly serial: number }): FoundList;
 }
 
 /** A kind of data. */
@@ -131,6 +133,28 @@ export interface DetailFacts {
   readonly output: OutputFacts | undefined;
   /** The whole last error, with its stack; empty without one. */
   readonly errorLines: readonly string[];
+}
+
+/** What a search has found. */
+export interface FoundList {
+  readonly items: readonly FoundFacts[];
+  /** Whether there may be more. */
+  readonly isPart: boolean;
+  /** What is wrong with the words. */
+  readonly trouble?: string;
+}
+
+/** One run or job that a search has found. */
+export interface FoundFacts {
+  readonly timerId: string;
+  /** Its outcome, or its state until it has one. */
+  readonly state: string;
+  readonly atMs: number;
+  /** Its error or delay in one line, and the beginning of its payload. */
+  readonly detail: string;
+  readonly payload: string;
+  /** Everything about it. */
+  readonly lines: readonly string[];
 }
 
 /** The end of a run's output. */

@@ -23,6 +23,8 @@ const purposes = {
   waiting: ["system/waiting"],
   /** To say who starts a run. */
   user: ["system/process-name"],
+  /** To fill a page of a search. */
+  search: ["api/search-query", "api/params"],
   /** To measure the memory of a process. */
   memory: ["supervisor/memory-guard"],
   /** To keep a link such as `current` in a path. */
@@ -72,12 +74,13 @@ const expected: Readonly<Record<string, readonly Purpose[]>> = {
   changes: ["ask", "zone", "views", "waiting", "user"],
   "timer-add": ["ask", "zone", "schedules"],
   enqueue: ["ask", "zone", "views", "waiting", "user", "schedules", "jobs"],
-  "run-logs": ["ask", "zone", "views", "disk", "outputOfRuns", "waiting"],
+  "run-logs": ["ask", "zone", "views", "disk", "outputOfRuns", "waiting", "search"],
+  search: ["ask", "zone", "views", "search"],
   processes: ["ask", "zone", "waiting", "memory"],
   audit: ["zone", "auditLog", "disk", "outputOfRuns", "ask"],
   token: ["tokens", "disk", "zone", "waiting"],
   mcp: ["ask", "views", "outputOfRuns", "agents", "user"],
-  tui: ["ask", "zone", "views", "outputOfRuns", "screen", "memory", "user"],
+  tui: ["ask", "zone", "views", "outputOfRuns", "screen", "memory", "user", "search"],
 };
 
 /** Source that a command may load which is neither listed nor heavy. */

@@ -72,7 +72,7 @@ test("a timer without output, an unknown one, and an unknown run", async () => {
   const none = kron(["run", "logs", "fixed", "--data-dir", dataDir]);
   assert.equal(
     [none.exitCode, none.stdout],
-    [0, "(Kron keeps no output of callbacks and tasks; look at the output of your application, or at `kron logs`)\n"],
+    [0, "(no run has written with context.log; for console.log, look at your application or at `kron logs`)\n"],
   );
   const unknown = kron(["run", "logs", "fixd", "--data-dir", dataDir]);
   assert.is(unknown.exitCode, 3);

@@ -43,6 +43,10 @@ export async function printFromFiles(outputs: JsonOutputs, dataDir: string, dire
   await outputs.print(["timer", "status", "nightly", ...here]);
   await outputs.print(["timer", "history", "flaky", ...here]);
   await outputs.printLines(["timer", "history", "fixed", ...here]);
+  await outputs.print(["history", ...here]);
+  await outputs.printLines(["history", ...here]);
+  await outputs.print(["search", "-n", "5", ...here]);
+  await outputs.printLines(["search", "dead", ...here]);
   await outputs.print(["timer", "next", "nightly", ...here]);
   await outputs.printLines(["timer", "next", "nightly", ...here]);
   await outputs.print(["pause", "--all", "--for", "2h", "--reason", "move", "--dry-run", ...here]);
@@ -154,6 +158,7 @@ export async function printBesideServer(outputs: JsonOutputs, directory: string)
   await outputs.print(["timer", "history", "job", ...here]);
   await outputs.print(["timer", "add", "waits", "--every", "1h", "--task", "missing", ...here]);
   await outputs.print(["timer", "trigger", "waits", ...here]);
+  await outputs.print(["search", ...here]);
   await outputs.print(["run", "list", ...here]);
   await outputs.print(["events", ...here]);
   worker.child.kill();

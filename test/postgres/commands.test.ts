@@ -55,6 +55,10 @@ else {
     const application = await startApplication(server.url, "tenants", "2s", ["acme", "globex"]);
     const check = (): void => {
       equal(idsAt(store), ["acme\u241ftick", "globex\u241ftick"]);
+      const { items } = kronJson(["search", "scheduled waiting running", "--store", store]) as {
+        items: { tenant: string }[];
+      };
+      equal([...new Set(items.map(({ tenant }) => tenant))].sort(), ["acme", "globex"]);
       const { verdict, tenants } = kronJson(["doctor", "--store", store]) as Record<string, unknown>;
       const { spaces } = kronJson(["store", "status", "--store", store]) as { spaces: { space: number }[] };
       equal(

@@ -151,6 +151,18 @@ test("an answer that is no longer needed is dropped", () => {
   is(after(other, { kind: "timers", query, answer: window }), other);
 });
 
+test("a search begins with Enter, drops the answers of earlier ones, and shows an item in full", () => {
+  const typing = after(listed(), ...keys("4", "/", ..."dead"));
+  is(typing.view, "runs");
+  const asked = after(typing, ...keys("enter"));
+  const item = { timerId: "a", state: "DEAD", atMs: 0, detail: "", payload: "", lines: ["all about a"] };
+  const answer = { items: [item, { ...item, lines: ["all about b"] }], isPart: false };
+  const told = (serial: number) => after(asked, { kind: "search", query: { words: "dead", serial }, answer });
+  is(told(0).search.found, undefined);
+  is(JSON.stringify(after(told(1), ...keys("j", "j", "enter")).overlay).includes("all about b"), true);
+  is(after(told(1), ...keys("/", "enter", "escape")).view, "runs");
+});
+
 test("a filter is typed, kept, and taken back", () => {
   const model = after(listed(), ...keys("/", "a", "q", "backspace", "b"));
   equal([model.timers.filter, timersQuery(model).match], ["ab", "ab"]);

@@ -55,9 +55,19 @@ export const screens: Readonly<Record<string, Make>> = {
   "overview-lost": told({ kind: "lost", why: "The connection was closed" }, { kind: "tick", nowMs: nowMs + 65_000 }),
   timers: timersLive,
   "timers-filter": (columns, rows) => {
-    const model = after(live(columns, rows), ...keys("/", ..."tenant-00"));
+    const model = after(live(columns, rows), ...keys("2", "/", ..."tenant-00"));
     const rowsFound = timersTold(model);
     return after(model, ...rowsFound);
+  },
+  search: (columns, rows) => {
+    const job = { timerId: "invoice:4711", atMs: nowMs - 3_600_000, payload: '{"to":"bob@example.org"}', lines: [] };
+    const items = [
+      { ...job, state: "retrying", detail: "Error: 451 try again later" },
+      { ...job, state: "DEAD", detail: "Error: 550 no such mailbox" },
+    ];
+    const query = { words: "4711", serial: 1 };
+    const asked = after(live(columns, rows), ...keys("/", ..."4711", "enter"));
+    return after(asked, { kind: "search", query, answer: { items, isPart: false } });
   },
   "timers-confirm": (columns, rows) => after(timersLive(columns, rows), ...keys("t")),
   timeline: (columns, rows) => {

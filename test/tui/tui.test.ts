@@ -87,7 +87,7 @@ realTerminal("kron cluster says when the runtime is no node of one", async () =>
 realTerminal("it triggers, pauses and resumes, and shows what came of it", async () => {
   terminal = new Terminal(["top", "--data-dir", dataDir]);
   await terminal.shows(/● live/);
-  terminal.type("/quick");
+  terminal.type("2/quick");
   terminal.press("Enter");
   await terminal.shows(/› quick +every 1h +scheduled/);
   terminal.press("p");
@@ -107,7 +107,7 @@ realTerminal("it triggers, pauses and resumes, and shows what came of it", async
 realTerminal("it cancels a run, and has a timer's last run tried again", async () => {
   terminal = new Terminal(tui);
   await terminal.shows(/● live/);
-  terminal.type("/endless");
+  terminal.type("2/endless");
   terminal.press("Enter");
   await terminal.shows(/› endless .*scheduled/);
   terminal.press("t");
@@ -121,7 +121,7 @@ realTerminal("it cancels a run, and has a timer's last run tried again", async (
   terminal.press("x", "y");
   await terminal.shows(/History[\s\S]*CANCELLED/);
   // It fails at its first attempt, and would wait an hour for its second.
-  terminal.type("/");
+  terminal.type("2/");
   terminal.press("C-u");
   terminal.type("flaky");
   terminal.press("Enter");

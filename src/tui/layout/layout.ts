@@ -10,6 +10,7 @@ import { overviewRows } from "./overview.ts";
 import { appsRows, clusterRows } from "./processes.ts";
 import { clockTime, filled, type Row, row, type Span, span, textOf } from "./row.ts";
 import { runsRows } from "./runs.ts";
+import { searchRows } from "./search.ts";
 import { timelineRows } from "./timeline.ts";
 import { timersRows } from "./timers.ts";
 
@@ -44,6 +45,8 @@ function bodyOf(model: Model, columns: number, height: number): Row[] {
       return eventsRows(model, columns, height);
     case "cluster":
       return clusterRows(model, columns);
+    case "search":
+      return searchRows(model, columns, height);
     case "detail":
       return detailRows(model, columns, height);
     default:
@@ -110,6 +113,7 @@ function tabRow(model: Model): Row {
     });
   }
   if (model.view === "detail") add(`[${model.detail?.id ?? ""}]`, "title");
+  if (model.view === "search") add("[Search]", "title");
   return { spans, hits };
 }
 
@@ -117,6 +121,10 @@ function tabRow(model: Model): Row {
 function messageRow(model: Model): Row {
   const { overlay, link, notice, zone, nowMs, timers } = model;
   if (overlay.kind === "filter") return row(["/", "accent"], [`${timers.filter}▏`, "strong"]);
+  if (overlay.kind === "search") {
+    const example = overlay.text === "" ? " such as: dead mail since:yesterday" : "";
+    return row(["/", "accent"], [`${overlay.text}▏`, "strong"], [example, "dim"]);
+  }
   if (link.kind === "lost") {
     const since = `since ${clockTime(link.sinceMs, zone)} (${span(nowMs - link.sinceMs)})`;
     const shown = model.stats === undefined ? "" : "this is its last state; ";

@@ -27,6 +27,11 @@ export function keysOf({ view, overlay, events }: Model): readonly KeyHint[] {
         ["↵", "keep"],
         ["Esc", "back to all"],
       ];
+    case "search":
+      return [
+        ["↵", "search"],
+        ["Esc", "close"],
+      ];
     case "palette":
       return [
         ["↵", "do it"],
@@ -63,6 +68,12 @@ function viewKeys(view: Model["view"], isPaused: boolean): readonly KeyHint[] {
         ["↵", "timer"],
         ["x", "cancel run"],
       ];
+    case "search":
+      return [
+        ["↵", "all about it"],
+        ["/", "change"],
+        ["Esc", "back"],
+      ];
     case "apps":
       return [["L", "reload app"]];
     case "events":
@@ -90,7 +101,7 @@ const allKeys: readonly (readonly [about: string, keys: readonly KeyHint[]])[] =
       ["↑ ↓  j k", "one line"],
       ["PgUp PgDn", "one page"],
       ["g G  Home End", "first, last"],
-      ["/", "find a timer"],
+      ["/", "search runs and jobs"],
       [":", "commands"],
       ["C", "compact the journal"],
       ["L", "reload the app"],
@@ -102,7 +113,7 @@ const allKeys: readonly (readonly [about: string, keys: readonly KeyHint[]])[] =
     [
       ["↵", "open"],
       ["s S", "order, reverse order"],
-      ["f", "only one state"],
+      ["/  f", "by id, by state"],
       ["Esc", "all again"],
       ...timerKeys.map(([key, , , help]) => [key, help] as const),
       ["x", "cancel a run"],
@@ -132,10 +143,10 @@ export function overlayRows(model: Model, body: readonly Row[], columns: number)
 }
 
 /** The part of an error that fits, from the scroll position. */
-function errorRows({ overlay }: Model, room: number, width: number): Row[] {
+function errorRows({ overlay, view }: Model, room: number, width: number): Row[] {
   if (overlay.kind !== "error") return [];
   const lines = overlay.lines.slice(overlay.scroll).flatMap((line, at) => {
-    const isFirst = overlay.scroll + at === 0;
+    const isFirst = overlay.scroll + at === 0 && view !== "search";
     return wrapped(line, width, true).map((part) => row([part, isFirst ? "bad" : "plain"]));
   });
   return lines.slice(0, Math.max(1, room));

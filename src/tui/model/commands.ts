@@ -37,6 +37,8 @@ export function pressed(model: Model, key: string): Step {
       return answered(model, key);
     case "filter":
       return only(typedFilter(model, key));
+    case "search":
+      return only(typedSearch(model, model.overlay.text, key));
     case "palette":
       return typedCommand(model, key);
     default:
@@ -79,6 +81,30 @@ function typedFilter(model: Model, key: string): Model {
 
 function filtered(model: Model, filter: string): Model {
   return { ...model, timers: reordered(model.timers, { filter }) };
+}
+
+/** A search may read the whole history, so it begins only with Enter. */
+function typedSearch(model: Model, text: string, key: string): Model {
+  if (key === "escape") return { ...model, overlay: { kind: "none" } };
+  if (key !== "enter") return { ...model, overlay: { kind: "search", text: typed(text, key) } };
+  const { view, search, detail } = model;
+  // Esc leads back to a view with a tab.
+  const from =
+    [view, view === "detail" ? detail?.from : undefined, search.from].find(
+      (one) => one !== undefined && one !== "search" && one !== "detail",
+    ) ?? "overview";
+  return {
+    ...viewChanged(model, "search"),
+    search: { words: text, serial: search.serial + 1, found: undefined, cursor: 0, from },
+  };
+}
+
+function inSearch(model: Model, key: string, by: number): Model {
+  const { search } = model;
+  if (key === "escape" || key === "backspace") return viewChanged(model, search.from);
+  if (key === "enter") return errorShown(model);
+  const cursor = Math.max(0, Math.min((search.found?.items.length ?? 0) - 1, search.cursor + by));
+  return cursor === search.cursor ? model : { ...model, search: { ...search, cursor } };
 }
 
 function typedCommand(model: Model, key: string): Step {
@@ -126,7 +152,9 @@ function anywhere(model: Model, key: string): Step | undefined {
     case "left":
       return only(viewChanged(model, tabAfter(model, -1)));
     case "/":
-      return only({ ...viewChanged(model, "timers"), overlay: { kind: "filter", before: model.timers.filter } });
+      return model.view === "timers"
+        ? only({ ...model, overlay: { kind: "filter", before: model.timers.filter } })
+        : askWords(model);
     case "C":
       return asked(model, { kind: "journal.compact" });
     case "L":
@@ -134,6 +162,10 @@ function anywhere(model: Model, key: string): Step | undefined {
     default:
       return undefined;
   }
+}
+
+function askWords(model: Model): Step {
+  return only({ ...model, overlay: { kind: "search", text: model.view === "search" ? model.search.words : "" } });
 }
 
 function inView(model: Model, key: string): Step {
@@ -149,6 +181,8 @@ function inView(model: Model, key: string): Step {
       return only(inTimeline(model, key, by));
     case "runs":
       return inRuns(model, key, by);
+    case "search":
+      return only(inSearch(model, key, by));
     case "events":
       return only(inEvents(model, key, by));
     default:
@@ -382,6 +416,7 @@ const palette: readonly PaletteEntry[] = [
   goTo("apps", "apps", "applications and hosts"),
   goTo("events", "events", "what happens"),
   goTo("cluster", "cluster", "its nodes"),
+  { name: "search", what: "find runs and jobs of all timers", run: askWords },
   { name: "trigger", what: "run the selected timer now", run: (model) => actOnTimer(model, "timer.trigger") },
   { name: "retry", what: "retry the last run", run: (model) => actOnTimer(model, "timer.retry") },
   ...timerChanges

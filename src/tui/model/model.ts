@@ -10,6 +10,7 @@ import type {
   DetailFacts,
   EventFacts,
   FailureFacts,
+  FoundList,
   Query,
   Question,
   RunFacts,
@@ -18,8 +19,17 @@ import type {
   TimerSort,
 } from "../source.ts";
 
-/** The views, in the order of their tabs; `detail` is reached from a timer. */
-export type ViewName = "overview" | "timers" | "timeline" | "runs" | "apps" | "events" | "cluster" | "detail";
+/** The views, in the order of their tabs; `detail` is reached from a timer, and `search` by `/`. */
+export type ViewName =
+  | "overview"
+  | "timers"
+  | "timeline"
+  | "runs"
+  | "apps"
+  | "events"
+  | "cluster"
+  | "detail"
+  | "search";
 
 /** The state of the connection to the runtime. */
 export type Link =
@@ -86,12 +96,24 @@ export interface DetailPane {
   readonly from: ViewName;
 }
 
+/** The latest search. */
+export interface SearchPane {
+  readonly words: string;
+  /** Counts the searches; 0 before the first. */
+  readonly serial: number;
+  /** Undefined until the answer has come. */
+  readonly found: FoundList | undefined;
+  readonly cursor: number;
+  readonly from: ViewName;
+}
+
 /** The overlay over the view. */
 export type Overlay =
   | { readonly kind: "none" }
   | { readonly kind: "help" }
   | { readonly kind: "error"; readonly timerId: string; readonly lines: readonly string[]; readonly scroll: number }
   | { readonly kind: "filter"; readonly before: string }
+  | { readonly kind: "search"; readonly text: string }
   | { readonly kind: "palette"; readonly text: string; readonly chosen: number }
   | ({ readonly kind: "confirm" } & Question);
 
@@ -118,6 +140,7 @@ export interface Model {
   readonly tasks: readonly TaskFacts[];
   readonly events: EventsPane;
   readonly detail: DetailPane | undefined;
+  readonly search: SearchPane;
   readonly overlay: Overlay;
   readonly notice: { readonly text: string; readonly isBad: boolean; readonly untilMs: number } | undefined;
 }
@@ -181,6 +204,7 @@ export function initialModel(zone: Zone, nowMs: number, columns: number, rows: n
     tasks: [],
     events: { items: [], isPaused: false, unseen: 0, back: 0 },
     detail: undefined,
+    search: { words: "", serial: 0, found: undefined, cursor: 0, from: "overview" },
     overlay: { kind: "none" },
     notice: undefined,
   };
@@ -264,11 +288,12 @@ export function tabAfter(model: Model, by: number): ViewName {
   return tabs[(at + by + tabs.length) % tabs.length]?.[0] ?? "overview";
 }
 
-/** The model with the whole error of the selected or open timer; unchanged without an error. */
+/** The model with the whole error of the selected or open timer, or with all about the selected run of a search; unchanged without one. */
 export function errorShown(model: Model): Model {
   const { view, failures, detail } = model;
   const failure = view === "overview" ? failures?.items[failures.cursor] : undefined;
-  const timerId = failure?.timer.id ?? detail?.id ?? "";
-  const lines = failure?.lines ?? (view === "detail" ? detail?.facts?.errorLines : undefined) ?? [];
+  const found = view === "search" ? model.search.found?.items[model.search.cursor] : undefined;
+  const timerId = failure?.timer.id ?? found?.timerId ?? detail?.id ?? "";
+  const lines = (failure ?? found)?.lines ?? (view === "detail" ? detail?.facts?.errorLines : undefined) ?? [];
   return lines.length === 0 ? model : { ...model, overlay: { kind: "error", timerId, lines, scroll: 0 } };
 }

@@ -91,6 +91,13 @@ function withNews(model: Model, event: News): Model {
       if (detail?.id !== event.query) return model;
       return { ...model, detail: { ...detail, facts: event.answer, trouble: undefined } };
     }
+    case "search": {
+      const { search } = model;
+      const cursor = Math.max(0, Math.min(search.cursor, event.answer.items.length - 1));
+      return search.serial === event.query.serial
+        ? { ...model, search: { ...search, found: event.answer, cursor } }
+        : model;
+    }
     case "noDetail": {
       const { detail } = model;
       return detail?.id === event.id ? { ...model, detail: { ...detail, trouble: event.why } } : model;
@@ -120,6 +127,10 @@ function clicked(model: Model, index: number): Model {
     const run = runs.items[index];
     if (run === undefined) return model;
     return runs.cursor === index ? opened(model, run.timerId) : { ...model, runs: { ...runs, cursor: index } };
+  }
+  if (model.view === "search") {
+    const { search } = model;
+    return search.cursor === index ? errorShown(model) : { ...model, search: { ...search, cursor: index } };
   }
   if (model.view === "overview") {
     const { failures } = model;
@@ -259,6 +270,8 @@ export function wantsOf(model: Model): Wants {
       };
     case "runs":
       return { runs: true, events: { timerId: undefined, types: ["PROGRESS"] } };
+    case "search":
+      return { search: { words: model.search.words, serial: model.search.serial } };
     case "apps":
       return { tasks: true };
     case "detail": {

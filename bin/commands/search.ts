@@ -1,0 +1,120 @@
+/** `kron search`, and `kron history` without a timer: find the runs and jobs of all timers. */
+
+import type { InputOf } from "../../src/api/operations.ts";
+import { fillPage } from "../../src/api/search-query.ts";
+import { ask } from "../../src/api/wire-views.ts";
+import { tookText } from "../../src/core/figures.ts";
+import { toneOf } from "../../src/core/palette.ts";
+import { readSearchWords } from "../../src/core/search-words.ts";
+import type { SearchItem, SearchPage } from "../../src/core/views.ts";
+import { answerList } from "../answer.ts";
+import { type CommandContext, type Options, readCount } from "../context.ts";
+import { CommandError, ExitCode, type ExitCodeValue } from "../exit-codes.ts";
+import { printable } from "../text/printable.ts";
+import { type Column, printLabelled, type Table, withoutEmptyColumns } from "../text/table.ts";
+import { lookAll } from "./live.ts";
+import { itemDetail, itemLines, payloadHead, scopedIdOf } from "./run-text.ts";
+import type { With } from "./runtime-presence.ts";
+import { type DisplayZone, displayZone, localTime, presentOf } from "./times.ts";
+
+const labelWidth = 12;
+
+/** Prints what the words find: as a table, or with `--long` and for a single item in full. */
+export async function search(
+  context: CommandContext,
+  words: readonly string[],
+  { limit, cursor, long = false }: Options<"limit" | "cursor", "long">,
+): Promise<ExitCodeValue> {
+  const filter = readSearchWords(words.join(" "), presentOf(context));
+  if (cursor !== undefined && context.tenantDirs?.length) {
+    const hint = "Narrow the search with until:, or name one space in the URL with ?space=";
+    throw new CommandError(ExitCode.USAGE, "Expected --cursor only for a store with one space, this has several", hint);
+  }
+  const found = await findAll(context, { ...filter, limit: readCount(limit, "--limit", 50, 1, 100_000), cursor });
+  const { seen, items, next, searchedToMs } = found;
+  const { output } = context;
+  const zone = displayZone(context);
+  if (!output.options.isJson && items.length > 0 && (long || items.length === 1)) {
+    for (const [at, item] of items.entries()) {
+      if (at > 0) output.line("");
+      printLabelled(
+        output,
+        itemLines(item, (ms) => localTime(ms, zone)),
+        labelWidth,
+      );
+    }
+  } else {
+    const none =
+      filter.text === undefined
+        ? "(nothing found)"
+        : `(nothing found with the text ${printable(filter.text.join(", "))})`;
+    answerList(context, { runtime: seen.runtime, next, searchedToMs }, ["items", items], none, () =>
+      itemsTable(items, zone),
+    );
+  }
+  if (found.hasMore && !output.options.isJson) {
+    output.message(`note: there may be more; raise --limit${next === undefined ? "" : `, or add --cursor ${next}`}`);
+  }
+  return seen.report();
+}
+
+/** Prints the finished occurrences of all timers, the newest first. */
+export async function historyOfAll(
+  context: CommandContext,
+  range: Pick<InputOf<"search">, "since" | "until" | "limit">,
+): Promise<ExitCodeValue> {
+  const { seen, items } = await findAll(context, { ...range, state: ["finished"] });
+  const entries = items.map(({ entry, tenant }) => ({ ...entry, tenant }));
+  answerList(context, { runtime: seen.runtime, timerId: null }, ["entries", entries], "(no finished occurrences)", () =>
+    itemsTable(items, displayZone(context)),
+  );
+  return seen.report();
+}
+
+/** The first items of all spaces together. Only a single space has a cursor. */
+async function findAll(
+  context: CommandContext,
+  input: InputOf<"search">,
+): Promise<With<SearchPage & { readonly hasMore: boolean }>> {
+  const { seen, items: pages } = await lookAll(context, async (asked) => [
+    await fillPage((part) => ask(asked, "search", part), input),
+  ]);
+  const [first = { items: [] }] = pages;
+  const hasNext = pages.some(({ next }) => next !== undefined);
+  if (pages.length === 1) return { seen, ...first, hasMore: hasNext };
+  const rankOf = ({ state }: SearchItem): number => (state === "finished" ? 1 : 0);
+  const all = pages
+    .flatMap(({ items }) => items)
+    .sort((one, other) => rankOf(one) - rankOf(other) || other.atMs - one.atMs);
+  const items = all.slice(0, input.limit);
+  return { seen, items, hasMore: hasNext || items.length < all.length };
+}
+
+const columns: readonly Column[] = [
+  { heading: "WHEN", priority: 1 },
+  { heading: "TIMER", widthMin: 24, isId: true },
+  { heading: "STATE" },
+  { heading: "TASK", widthMin: 8, priority: 4 },
+  { heading: "TOOK", align: "right", priority: 3 },
+  { heading: "RUN", isId: true, priority: 5 },
+  { heading: "PAYLOAD", widthMin: 16, priority: 2 },
+  { heading: "DETAIL", widthMin: 24 },
+];
+
+function itemsTable(items: readonly SearchItem[], zone: DisplayZone): Table {
+  const rows = items.map((item) => {
+    const state = item.outcome ?? item.state;
+    const tookMs = item.entry?.durationMs;
+    return [
+      localTime(item.atMs, zone),
+      scopedIdOf(item),
+      [state, toneOf(state)] as const,
+      item.task ?? "-",
+      tookMs === undefined ? "-" : tookText(tookMs),
+      item.runId ?? "-",
+      payloadHead(item.payload) ?? "-",
+      itemDetail(item) || "-",
+    ];
+  });
+  return withoutEmptyColumns({ columns, rows });
+}
