@@ -61,6 +61,8 @@ export type Fact =
   | { readonly kind: "options"; readonly isSyncedFirst: boolean }
   /** The start was refused, or the runtime has failed. */
   | { readonly kind: "failed"; readonly code: string; readonly message: string }
+  /** The instant of the next survey. */
+  | { readonly kind: "surveying" }
   | { readonly kind: "survey"; readonly timers: readonly SurveyedTimer[] }
   | { readonly kind: "run"; readonly event: Pick<RunEvent, "type" | "timerId" | "runId" | "attempt"> }
   | { readonly kind: "missed"; readonly event: MissedEvent }

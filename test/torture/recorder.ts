@@ -29,6 +29,8 @@ export class Recorder {
   /** Whether anything at all was acknowledged, so that the directory cannot be empty. */
   #isFounded = false;
   #last: readonly SurveyedTimer[] = [];
+  /** Facts that came after the instant of a survey, and before its result. */
+  #held: Fact[] | undefined;
 
   /** `historyRows`: rows that the history keeps of a timer at least. */
   constructor(historyRows: number) {
@@ -42,6 +44,18 @@ export class Recorder {
 
   /** Takes in one fact of the present life. */
   take(fact: Fact): void {
+    if (fact.kind === "surveying") this.#held = [];
+    else if (fact.kind !== "survey" && this.#held !== undefined) this.#held.push(fact);
+    else this.#take(fact);
+    if (fact.kind === "survey") this.#takeHeld();
+  }
+
+  #takeHeld(): void {
+    for (const fact of this.#held ?? []) this.#take(fact);
+    this.#held = undefined;
+  }
+
+  #take(fact: Fact): void {
     this.facts += 1;
     switch (fact.kind) {
       case "asked":
@@ -81,6 +95,7 @@ export class Recorder {
 
   /** The process has ended, and there is nothing more to come from it. */
   endLife(): void {
+    this.#takeHeld();
     this.#asks.endLife();
     this.runs.endLife();
     for (const timer of this.#timers.values()) timer.endLife();

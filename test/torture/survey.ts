@@ -1,16 +1,21 @@
 /** All that a runtime shows of its timers and their history, at one instant, through the public API alone. */
 
 import type { HistoryEntry, Kron } from "../../src/index.ts";
-import type { Mark, SurveyedRow, SurveyedTimer } from "./facts.ts";
+import type { Fact, Mark, SurveyedRow, SurveyedTimer } from "./facts.ts";
 
 const rowsMax = 100_000;
 
-/** What is awaited is there already, so all of it is looked at in one turn, in which nothing can change. */
-export async function survey(kron: Kron): Promise<SurveyedTimer[]> {
-  const surveyed: SurveyedTimer[] = [];
-  for (const { id, state, payload, nextRunAtMs, options, runningCount, waitingCount } of await kron.list()) {
+/**
+ * Tells the survey. Each history is that of the turn in which it is asked for, but may take several turns to read. So the fact `surveying`
+ * marks that turn among the other facts.
+ */
+export async function survey(kron: Kron, tell: (fact: Fact) => void): Promise<void> {
+  const listed = await kron.list();
+  tell({ kind: "surveying" });
+  const timers = listed.map(async (timer): Promise<SurveyedTimer> => {
+    const { id, state, payload, nextRunAtMs, options, runningCount, waitingCount } = timer;
     const { mark, rule } = payload as Mark;
-    surveyed.push({
+    return {
       id,
       state,
       mark,
@@ -19,9 +24,9 @@ export async function survey(kron: Kron): Promise<SurveyedTimer[]> {
       isJittered: options.jitter !== undefined,
       live: runningCount + waitingCount,
       rows: (await kron.history(id, { limit: rowsMax })).map(surveyRow).reverse(),
-    });
-  }
-  return surveyed;
+    };
+  });
+  tell({ kind: "survey", timers: await Promise.all(timers) });
 }
 
 function surveyRow(entry: HistoryEntry): SurveyedRow {

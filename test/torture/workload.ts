@@ -52,7 +52,7 @@ async function main(): Promise<void> {
     return;
   }
   asker.noteOpen();
-  tell({ kind: "survey", timers: await survey(kron) });
+  await survey(kron, tell);
   tell({ kind: "open" });
   await adoptAll();
   if (life.settles) return settle();
@@ -148,7 +148,7 @@ async function settle(): Promise<void> {
     if (!wasAlive && !(await isAlive())) break;
     await sleep(10);
   }
-  tell({ kind: "survey", timers: await survey(kron) });
+  await survey(kron, tell);
   tell({ kind: "settled" });
   await close();
 }
