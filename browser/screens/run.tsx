@@ -63,7 +63,6 @@ function Run({ explained }: { readonly explained: RunExplained }): VNode | null 
   const attempts = attemptsOf(view, times.nowMs);
   const happenings = happeningsOf(explained, times);
   const tenant = session.tenant ?? readRoute().query.get("tenant");
-  const shell = ["kron", ...commandOf(explained), ...(tenant ? ["--tenant", tenant] : [])];
   const { log = [], droppedLineCount = 0 } = view;
   return (
     <>
@@ -139,7 +138,7 @@ function Run({ explained }: { readonly explained: RunExplained }): VNode | null 
               <Code wraps>{jsonText(payload)}</Code>
             </Section>
           )}
-          {timer?.state !== "cancelled" && <ShellCommand words={shell} />}
+          {timer?.state !== "cancelled" && !tenant && <ShellCommand words={["kron", ...commandOf(explained)]} />}
         </div>
       </div>
     </>
@@ -231,8 +230,8 @@ function hasOwnPayload({ payload, timer }: RunExplained): boolean {
 
 function commandOf(explained: RunExplained): readonly string[] {
   const { timerId, run, payload } = explained;
-  if (run !== undefined) return ["run", run.state === "retrying" ? "retry" : "cancel", run.runId];
-  if (isRetried(explained)) return ["timer", "retry", timerId];
+  if (run !== undefined && run.state !== "retrying") return ["run", "cancel", run.runId];
+  if (run !== undefined || isRetried(explained)) return ["timer", "retry", timerId];
   return ["timer", "trigger", timerId, ...(hasOwnPayload(explained) ? ["--payload", JSON.stringify(payload)] : [])];
 }
 

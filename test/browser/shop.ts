@@ -56,7 +56,8 @@ const busy: readonly Row[] = [
 
 /** The shop. */
 export class Shop {
-  readonly clock = new VirtualClock(at(16, 23));
+  /** No callback needs real time. The clock would otherwise wait for the connections of the browser. */
+  readonly clock = new VirtualClock(at(16, 23), { workTimeout: "100ms" });
   /** What `authorize` answers. */
   access: DashboardAccess = { role: "operator", name: "ada" };
   /** The payloads with which `stock-import` has succeeded. */
