@@ -55,7 +55,7 @@ else {
     const application = await startApplication(server.url, "tenants", "2s", ["acme", "globex"]);
     const check = (): void => {
       equal(idsAt(store), ["acme\u241ftick", "globex\u241ftick"]);
-      const { items } = kronJson(["search", "scheduled waiting running", "--store", store]) as {
+      const { items } = kronJson(["search", "scheduled paused waiting running", "--store", store]) as {
         items: { tenant: string }[];
       };
       equal([...new Set(items.map(({ tenant }) => tenant))].sort(), ["acme", "globex"]);
