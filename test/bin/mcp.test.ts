@@ -28,7 +28,7 @@ test("without --allow-changes an agent reads, and makes only dry runs", async ()
   await using kron = make({ dataDir });
   await kron.start();
   await kron.schedule("a", { every: "1h", command: [process.execPath, "--print", "6 * 7"], env: { TOKEN: "hidden" } });
-  await kron.schedule("b", { every: "1h", task: "mail" });
+  await kron.task("mail", () => undefined).schedule("b", { every: "1h" });
   const { runId, finished } = await kron.trigger("a");
   await finished();
   await using agent = await agentOf(dataDir);

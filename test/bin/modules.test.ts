@@ -58,7 +58,7 @@ type Purpose = keyof typeof purposes;
 /** Commands that always read or change a whole directory, or are a runtime. */
 const heavy: ReadonlySet<string> = new Set([
   ...["backup", "restore", "export", "import", "doctor", "journal", "journal-compact"],
-  ...["runtime-start", "server-start", "supervise", "store", "store-place", "ui"],
+  ...["runtime-start", "server-start", "supervise", "store", "store-place", "ui", "notify-test"],
 ]);
 
 /** What the others load; one that is not here may load as much as takes no time worth speaking of. */

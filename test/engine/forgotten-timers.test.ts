@@ -159,6 +159,7 @@ test("a selection retries dead jobs that have left the state, and its dry run wr
   is(shop.rig.store.length, entries);
   is((await shop.ask("selection.change", { ...selection, ids: ["refund:7"] })).changedCount, 1);
   is((await shop.ask("selection.change", selection)).changedCount, 7);
+  await shop.rig.clock.settle();
   equal(shop.refunded, [7, 0, 1, 2, 3, 4, 5, 6]);
 });
 
