@@ -6,6 +6,7 @@ import { encodeDefinition } from "../core/definition.ts";
 import { isKronError, KronError } from "../core/errors.ts";
 import { wellFormed } from "../core/logged-error.ts";
 import { isDone, Status } from "../core/outcome.ts";
+import { loggedBytes } from "../core/payload.ts";
 import { Kind, type LogRecord, nextAtMsOf, timerBefore, timerOf } from "../core/record.ts";
 import { isOneShot } from "../core/recurrence.ts";
 import { formatRunId } from "../core/run.ts";
@@ -339,6 +340,33 @@ export class Commands {
     if (before !== undefined) await before;
     const restoring = this.#engine.ended.restore(id);
     if (restoring !== undefined) await restoring;
+    return this.#trigger(id, payload, payloadBytes, requestId, by, traceparent);
+  }
+
+  /**
+   * As `trigger`, if `isWanted` holds after the earlier changes of the timer; otherwise it resolves with undefined. Later changes wait for
+   * it, so they see its run.
+   */
+  async triggerIf(
+    id: string,
+    isWanted: () => boolean,
+    payload: unknown,
+    requestId?: string,
+    by?: string,
+  ): Promise<TriggerResult | undefined> {
+    return this.#inTurn(id, async () =>
+      isWanted() ? this.#trigger(id, payload, loggedBytes(payload), requestId, by) : undefined,
+    );
+  }
+
+  async #trigger(
+    id: string,
+    payload: unknown,
+    payloadBytes: number,
+    requestId?: string,
+    by?: string,
+    traceparent?: string,
+  ): Promise<TriggerResult> {
     for (let tries = 0; ; tries++) {
       const slot = findTimer(this.#engine.data, id);
       this.#engine.requireOpen();

@@ -4,8 +4,9 @@ import type { Outcome } from "../core/applied.ts";
 import { KronError } from "../core/errors.ts";
 import { type HistorySource, newestRun } from "../core/history.ts";
 import { outcomeOf } from "../core/outcome.ts";
-import { loggedBytes, noPayload } from "../core/payload.ts";
+import { noPayload } from "../core/payload.ts";
 import { Kind, type LogRecord } from "../core/record.ts";
+import { isOneShot } from "../core/recurrence.ts";
 import { formatRunId, parseRunId, type Run } from "../core/run.ts";
 import type { ChangePlan } from "../core/schedule-plan.ts";
 import { didYouMeanRun } from "../core/suggest.ts";
@@ -110,11 +111,10 @@ export class RunCommands {
     const lastRow = data.timers.lastRow.get(slot);
     const payload = await this.#payloadThatDied(timerId);
     // Another retry may have come first.
-    if (data.timers.lastRow.get(slot) !== lastRow || data.timers.liveRuns.get(slot) > 0) {
-      return this.#retry(timerId, requestId, by);
-    }
-    const { runId, state } = await this.#commands.trigger(timerId, payload, loggedBytes(payload), requestId, by);
-    return { timerId, runId, state, isNewRun: true };
+    const isStillDead = (): boolean =>
+      data.timers.lastRow.get(slot) === lastRow && data.timers.liveRuns.get(slot) === 0;
+    const triggered = await this.#commands.triggerIf(timerId, isStillDead, payload, requestId, by);
+    return triggered === undefined ? this.#retry(timerId, requestId, by) : { ...triggered, isNewRun: true };
   }
 
   /** The plan of `retry` for the timer in `slot`. It reads the history now, so that the plan itself is quick. Both fail as `retry` does. */
@@ -143,7 +143,7 @@ export class RunCommands {
     const n = timers.lastRow.get(slot);
     this.#deadRuns ??= { first: count + 1, last: count, withOwnPayload: new Set() };
     const read = this.#deadRuns;
-    if (n > read.last || outcomeOf(timers.lastOutcome.get(slot)) !== "DEAD") return true;
+    if (n > read.last || outcomeOf(timers.lastOutcome.get(slot)) !== "DEAD" || this.#isDueAgain(slot)) return true;
     if (n < read.first) {
       for await (const { rows } of this.#history.read({ outcomes: ["DEAD"], below: read.first, above: n - 1 })) {
         for (const row of rows) if (row.hasOwnPayload) read.withOwnPayload.add(row.n);
@@ -151,6 +151,12 @@ export class RunCommands {
       read.first = n;
     }
     return this.#history.isDamaged || read.withOwnPayload.has(n);
+  }
+
+  /** Whether a one-shot has work that has not begun. Its payload belongs to that work, which a retry must not do as well. */
+  #isDueAgain(slot: number): boolean {
+    const { data } = this.#engine;
+    return data.timers.nextAtMs.get(slot) !== 0 && isOneShot(data.definitionOf(slot));
   }
 
   #requireDead(timerId: string, slot: number): void {
@@ -169,7 +175,8 @@ export class RunCommands {
   async #payloadThatDied(timerId: string): Promise<unknown> {
     const history = this.#history;
     const { timers } = this.#engine.data;
-    const finishedAtMs = timers.lastFinishedAtMs.get(findTimer(this.#engine.data, timerId));
+    const slot = findTimer(this.#engine.data, timerId);
+    const finishedAtMs = timers.lastFinishedAtMs.get(slot);
     const row = await newestRun(history, { timerId, outcomes: ["DEAD"] });
     if (history.isDamaged && row?.finishedAtMs !== finishedAtMs) {
       throw new KronError(
@@ -180,7 +187,7 @@ export class RunCommands {
         },
       );
     }
-    return row?.hasOwnPayload === true ? (row.payload ?? noPayload) : undefined;
+    return row !== undefined && (row.hasOwnPayload || this.#isDueAgain(slot)) ? (row.payload ?? noPayload) : undefined;
   }
 
   /** Begins the next attempt of a run now. Throws `KRON_TIMER_STATE` for one that is not between two attempts. */

@@ -83,6 +83,21 @@ test("a dead job stays listed, is not made again, and is retried with its payloa
   assertAuditFindsNothing(shop.rig.store.entries());
 });
 
+test("a retry of a one-shot that has new work repeats the work that died, and the new work runs once", async () => {
+  const shop = new Shop();
+  for (const id of ["alone", "selected"]) {
+    await shop.enqueue("refund", id, { payload: `old ${id}` });
+    await shop.rig.clock.advance("1s");
+    await shop.ask("timer.schedule", { id, options: { task: "refund", after: "1h", payload: `new ${id}` } });
+  }
+  shop.isBankDown = false;
+  await shop.ask("timer.retry", { id: "alone" });
+  await shop.rig.clock.settle();
+  await shop.ask("selection.change", { action: "retry", task: "refund" });
+  await shop.rig.clock.advance("2h");
+  equal(shop.refunded, ["old alone", "old selected", "new alone", "new selected"]);
+});
+
 test("each question about a job has the same answer after it has left the state, and after it is back", async () => {
   const shop = new Shop();
   await shop.enqueue("mail", "sent", { payload: [1], tags: ["customer:4711"], timeout: "1m" });
@@ -159,6 +174,7 @@ test("a selection retries dead jobs that have left the state, and its dry run wr
   is(shop.rig.store.length, entries);
   is((await shop.ask("selection.change", { ...selection, ids: ["refund:7"] })).changedCount, 1);
   is((await shop.ask("selection.change", selection)).changedCount, 7);
+  // A selection pauses by the real clock, so its runs may begin after `ask` has resolved.
   await shop.rig.clock.settle();
   equal(shop.refunded, [7, 0, 1, 2, 3, 4, 5, 6]);
 });

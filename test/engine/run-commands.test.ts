@@ -1,5 +1,6 @@
 import { Readable } from "node:stream";
 import * as assert from "uvu/assert";
+import { overlapPolicies } from "../../src/core/definition.ts";
 import { isKronError, type KronErrorCode } from "../../src/core/errors.ts";
 import { formatRunId } from "../../src/core/run.ts";
 import { RunCommands } from "../../src/engine/run-commands.ts";
@@ -116,6 +117,21 @@ test("retry() of a run that died makes a new one by hand, with the same payload"
     ["SUCCEEDED", "DEAD"],
   );
   await refused(rig, commandsOf(rig).retry("t"), "KRON_TIMER_STATE");
+});
+
+test("retries of one dead run at the same time make one run, with each overlap policy", async () => {
+  for (const overlap of overlapPolicies) {
+    const rig = new EngineRig();
+    let calls = 0;
+    await rig.add("refund", { after: 0, overlap, retry: false }, () => {
+      calls += 1;
+      if (calls === 1) throw new Error("no");
+    });
+    await rig.clock.advance("1s");
+    const retries = await rig.settle(Promise.allSettled([1, 2, 3].map(() => commandsOf(rig).retry("refund"))));
+    await rig.clock.advance("1s");
+    assert.equal([retries.map(({ status }) => status), calls], [["fulfilled", "rejected", "rejected"], 2], overlap);
+  }
 });
 
 test("retry() repeats the payload that died, not that of a run that succeeded or was cancelled", async () => {
