@@ -91,11 +91,10 @@ export class Database {
    * Connects with the first statement. Throws `KRON_STORE_UNUSABLE` when `pg` is not installed.
    *
    * Of a pool of the driver it uses only the options. Requests of the application may have all its connections while they wait for Kron.
-   * Of another pool it keeps one connection, unless `connectionsMax` is given: that is for work for which no request waits.
    */
-  static open(place: string | PgPool, connectionsMax?: number): Database {
+  static open(place: string | PgPool, connectionsMax = connectionsUsual): Database {
     const limits = {
-      max: connectionsMax ?? connectionsUsual,
+      max: connectionsMax,
       min: 0,
       idleTimeoutMillis: unusedMs,
       maxLifetimeSeconds: lifeSeconds,
@@ -110,15 +109,19 @@ export class Database {
       return new Database(own, own);
     }
     const Pool = poolClassOf(place);
+    if (Pool === undefined) return new Database(place, undefined);
     const given = place as DriverPool;
-    if (Pool === undefined) {
-      const keepsOne = connectionsMax === undefined && Object(given.options).max !== 1;
-      return new Database(keepsOne ? new ReservingPool(place) : place, undefined);
-    }
     // The driver hides the password from a copy.
     const own = new Pool({ ...given.options, password: given.options.password, ...limits }, given.Client);
     for (const listener of given.listeners("connect")) own.on("connect", listener);
     return new Database(own, own);
+  }
+
+  /** As `open`, for work that requests wait for. Of a pool whose options it cannot use, it keeps one connection, if there are more. */
+  static openReserved(place: string | PgPool): Database {
+    const isShared = typeof place !== "string" && poolClassOf(place) === undefined;
+    const keepsOne = isShared && Object((place as DriverPool).options).max !== 1;
+    return keepsOne ? new Database(new ReservingPool(place), undefined) : Database.open(place);
   }
 
   /** Rejects with the error of the driver or the server; see `isPassing`. A `select` is sent again if its connection breaks. */

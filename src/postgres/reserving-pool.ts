@@ -1,6 +1,6 @@
 /**
  * Keeps one connection of an application's pool for Kron. Requests of the application may have all the others while they wait for Kron, and
- * Kron would then wait for them. This is for pools whose options Kron cannot copy, see `Database.open`.
+ * Kron would then wait for them. This is for pools whose options Kron cannot copy, see `Database.openReserved`.
  */
 
 import type { PgPool, PgResult } from "../ports.ts";

@@ -128,7 +128,7 @@ export class StoreNode {
    * Connects to the database, and creates missing tables. Rejects with `KRON_STORE_FAILED`, `KRON_STORE_UNUSABLE` and `KRON_DIR_UNUSABLE`.
    */
   static async open(settings: StoreSettings, tools: StoreNodeTools): Promise<StoreNode> {
-    const database = Database.open(settings.place);
+    const database = Database.openReserved(settings.place);
     try {
       const { schema, leaseMs, listen } = settings;
       const { clock, random, logger, signal } = tools;

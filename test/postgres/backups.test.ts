@@ -148,7 +148,7 @@ else {
       return database.query(text, values);
     };
     const space = new Space(
-      Database.open({ query, connect: () => Promise.reject(new Error("unused")) }, 1),
+      Database.open({ query, connect: () => Promise.reject(new Error("unused")) }),
       direct.schema,
       60_000,
     );

@@ -33,5 +33,5 @@ export function faultySpace(space: Space, faultOf: (text: string) => Fault): Spa
     return result;
   };
   const pool: PgPool = { query, connect: () => Promise.reject(reset()) };
-  return new Space(Database.open(pool, 1), space.schema, space.leaseMs);
+  return new Space(Database.open(pool), space.schema, space.leaseMs);
 }
