@@ -207,4 +207,10 @@ test("after a plan the declared timers exist, and a second plan is empty", () =>
   );
 });
 
+test("other tags are a change", () => {
+  const [before, after] = [recorded("a", every), { ...declare("a", every), tags: ["mail"] }];
+  assert.equal(optionChanges(before, after), [{ option: "tags", before: undefined, after: ["mail"] }]);
+  assert.is(plan({ declared: [after], there: [before], marks: new Map([["a", marked(before)]]) })[0]?.kind, "update");
+});
+
 test.run();

@@ -411,4 +411,9 @@ test("withTaskOptions() adds the options of the task, by the interval of the sch
   assert.equal([retry.maxAttempts, retry.baseMs, timeoutMs, graceMs], [5, 10_000, 60_000, 1_000]);
 });
 
+test("a timer that has all options of its task leaves none to it", () => {
+  const own = { task: "t", after: 0, retry: false, timeout: "1s", grace: "1s", expect: { within: "1h" }, onDead: "d" };
+  assert.is(parseScheduleOptions("a", own, () => undefined).definition.taskDecides, undefined);
+});
+
 test.run();
