@@ -68,7 +68,7 @@ const smaller = {
     const script = `"use strict";${body.replaceAll("import.meta.url", importMetaUrl)}`;
     const { code: minified } = await transform(hidePrivateMethods(script), shortLines);
     const shorter = withErrorLines(minified.replaceAll(privateMark, "#")).replaceAll(importMetaUrl, "import.meta.url");
-    return { code: `${head.trim()}\n${shorter.replace('"use strict";', "")}${exports.trim()}\n`, map: null };
+    return { code: `${head.trim()}\n${inAscii(shorter.replace('"use strict";', ""))}${exports.trim()}\n`, map: null };
   },
 };
 const shortLines = { target: "node20", minify: true, lineLimit: 160, legalComments: "none" };
@@ -138,6 +138,14 @@ function withErrorLines(script) {
     script,
     [...new Set(breaks)].map((at) => ({ from: at, to: at, text: "\n" })),
   );
+}
+
+/**
+ * Node keeps the text of each module in memory, with two bytes for each character if only one of them needs that. esbuild escapes such
+ * characters in strings, but not in regular expressions.
+ */
+function inAscii(script) {
+  return script.replace(/[\u0080-\uffff]/g, (unit) => `\\u${unit.charCodeAt(0).toString(16).padStart(4, "0")}`);
 }
 
 function nodesOf(script, isWanted) {

@@ -3,7 +3,7 @@
  * to be read, a runtime to be asked) is loaded on these ways, so that none pays for another.
  */
 
-import { statSync } from "node:fs";
+import { readdirSync, readFileSync, statSync } from "node:fs";
 import { build } from "esbuild";
 import * as assert from "uvu/assert";
 import { suite } from "../support/suite.ts";
@@ -192,6 +192,13 @@ test("each command loads only the modules in this list", () => {
 
 test("the built command is executable, as a project that links to the folder needs after each build", () => {
   assert.is(statSync(repositoryPath("dist/lib/kron.js")).mode & 0o111, 0o111);
+});
+
+test("the files that each start loads are ASCII, so Node keeps one byte for each character", () => {
+  const names = readdirSync(repositoryPath("dist/lib")).filter((name) => /^(shared|library|program)-/.test(name));
+  const isWide = (name: string): boolean => readFileSync(repositoryPath(`dist/lib/${name}`)).some((byte) => byte > 127);
+  assert.is(names.length, 3);
+  assert.equal(names.filter(isWide), []);
 });
 
 test.run();
