@@ -10,7 +10,7 @@
  */
 
 import { deflateRaw, deflateRawSync, inflateRawSync } from "node:zlib";
-import { readUtf8, sameBytes, writeUtf8 } from "../core/bytes.ts";
+import { copyBytes, readUtf8, sameBytes, writeUtf8 } from "../core/bytes.ts";
 import { decodeDefinition, encodeDefinition, type TimerDefinition } from "../core/definition.ts";
 import type { FinishedRun, HistoryDetail, HistoryFilter, HistoryRow } from "../core/history.ts";
 import { tenantOf, tenantSeparator } from "../core/ids.ts";
@@ -114,15 +114,18 @@ class Pieces {
     return this.ends.push(end) - 1;
   }
 
-  addBytes(bytes: Uint8Array, start: number, end: number): number {
-    const at = this.reserve(end - start);
-    this.bytes.set(bytes.subarray(start, end), at);
-    return this.add(at + end - start);
+  /** Adds the first `count` bytes of `source`. For a few bytes this is faster than `set`, which needs a new array. */
+  addShort(source: DataView, count: number): number {
+    const at = this.reserve(count);
+    copyBytes(source, 0, this.view, at, count);
+    return this.add(at + count);
   }
 
   addValue(value: unknown): number {
     const { bytes, start, end } = packValue(value);
-    return this.addBytes(bytes, start, end);
+    const at = this.reserve(end - start);
+    this.bytes.set(bytes.subarray(start, end), at);
+    return this.add(at + end - start);
   }
 
   text(number: number): string {
@@ -144,9 +147,8 @@ export interface BlockRows {
   readonly values: () => Pieces;
 }
 
-const payloadBytes = new Uint8Array(copiedBytesMax);
-const payloadView = new DataView(payloadBytes.buffer);
-const separatorBytes = Buffer.from(tenantSeparator);
+const payloadView = new DataView(new ArrayBuffer(copiedBytesMax));
+const [separator0, separator1, separator2] = Buffer.from(tenantSeparator);
 let headWriter: ByteWriter | undefined;
 
 /** The block of a series that takes new rows. */
@@ -264,8 +266,8 @@ export class OpenBlock {
     this.#terms.push(termOfBytes(TermKind.id, texts.view, from, end));
     const { bytes } = texts;
     for (let at = from; at + 2 < end; at++) {
-      if (bytes[at] !== separatorBytes[0] || bytes[at + 1] !== separatorBytes[1]) continue;
-      if (bytes[at + 2] === separatorBytes[2]) this.#terms.push(termOfBytes(TermKind.tenant, texts.view, from, at));
+      if (bytes[at] !== separator0 || bytes[at + 1] !== separator1) continue;
+      if (bytes[at + 2] === separator2) this.#terms.push(termOfBytes(TermKind.tenant, texts.view, from, at));
     }
     return texts.add(end);
   }
@@ -298,11 +300,13 @@ export class OpenBlock {
     if (own !== null) return own === noPayload ? 0 : this.#values.addValue(own);
     if (payloads.hasLarge(slot)) return isWhole ? this.#values.addValue(payloads.get(slot)) : 0;
     const end = payloads.copyInto(slot, payloadView);
-    return end === 0 ? 0 : this.#values.addBytes(payloadBytes, 0, end);
+    return end === 0 ? 0 : this.#values.addShort(payloadView, end);
   }
 
   #addDefinition(definition: TimerDefinition): number {
-    const number = this.#shared.get(definition) ?? this.#values.addValue(encodeDefinition(definition));
+    const found = this.#shared.get(definition);
+    if (found !== undefined) return found;
+    const number = this.#values.addValue(encodeDefinition(definition));
     this.#shared.set(definition, number);
     return number;
   }
