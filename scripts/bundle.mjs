@@ -75,10 +75,13 @@ const shortLines = { target: "node20", minify: true, lineLimit: 160, legalCommen
 const importMetaUrl = "IMPORT_META_URL";
 const privateMark = "PRIVATE_METHOD_";
 
+/** Loading a package counts as a side effect. Otherwise a small piece that imports it is joined with pieces that do not need it. */
 const besidePackages = {
   name: "beside-packages",
   resolveId: (id) =>
-    packageOf(id) in joinedPackages ? { id: `kron:${fileOf(packageOf(id))}`, external: true } : undefined,
+    packageOf(id) in joinedPackages
+      ? { id: `kron:${fileOf(packageOf(id))}`, external: true, moduleSideEffects: true }
+      : undefined,
 };
 
 rmSync(folder, { recursive: true, force: true });

@@ -201,4 +201,14 @@ test("the files that each start loads are ASCII, so Node keeps one byte for each
   assert.equal(names.filter(isWide), []);
 });
 
+test("a package for one purpose is imported only by the built file for that purpose", () => {
+  const names = readdirSync(repositoryPath("dist/lib")).filter((name) => name.endsWith(".js"));
+  const importersOf = (file: string): string[] =>
+    names
+      .filter((name) => readFileSync(repositoryPath(`dist/lib/${name}`), "utf8").includes(`'./${file}.js'`))
+      .map((name) => name.replace(/-.{8}\.js$/, ""));
+  assert.equal(importersOf("modelcontextprotocol-server"), ["mcp"]);
+  assert.equal(importersOf("chokidar"), ["path-watch"]);
+});
+
 test.run();
