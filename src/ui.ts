@@ -15,8 +15,8 @@ export type DashboardRole = "reader" | "operator";
 
 /** Somebody who may see the dashboard. */
 export interface DashboardUser {
-  /** Default `reader`. */
-  readonly role?: DashboardRole | undefined;
+  /** Without this member, a user with a name or a tenant is a `reader`. Undefined and null are refused. */
+  readonly role?: DashboardRole;
   /** Is recorded with the runs that this user starts. */
   readonly name?: string | undefined;
   /** The only tenant that this user may see. Leave the member out for all tenants; undefined and null are refused. */
@@ -106,8 +106,10 @@ function viewerOf(access: DashboardAccess): Viewer {
   try {
     const given = isPlainObject(access) ? access : { role: access === true ? "reader" : access };
     const user = readOptions(given, "the result", "", new Set(["role", "name", "tenant"]));
+    // For a stranger, `{ role: user?.role }` and `{ name: user?.name }` have no value.
+    const isReader = !("role" in given) && (user.name !== undefined || "tenant" in given);
     return {
-      canChange: readChoice(user.role ?? "reader", "role", ["reader", "operator"]) === "operator",
+      canChange: readChoice(isReader ? "reader" : user.role, "role", ["reader", "operator"]) === "operator",
       name: user.name === undefined ? null : readText(user.name, "name"),
       tenant: "tenant" in given ? parseTimerId(given.tenant) : null,
     };

@@ -51,7 +51,8 @@ export async function answerNode<Native>(handler: Answering<Native>, exchange: N
       if (server?.listening === false) return void response.end(() => socket.destroy());
       if (!response.write(line)) await once(response, "drain", { signal });
     }
-    response.end();
+    // Middleware saves its session at end(). That of a long stream is old, and would undo a logout.
+    if (!gone.signal.aborted) response.end();
   } catch {
     // The browser has left, or the framework has answered already.
     response.destroy();

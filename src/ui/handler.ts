@@ -119,7 +119,10 @@ export class Handler<Native, Who extends Viewer = Viewer> {
       return json(refusedAs("KRON_FORBIDDEN", "Unknown host name", hostHints[backend.login]), 421);
     if (method === "GET" || method === "HEAD") return fileAnswer(query.get("file"), arrival);
     if (method !== "POST") return json(refusedAs("KRON_OPTION_INVALID", `Expected GET or POST, got ${method}`), 405);
-    if (!isFromOurPage(arrival)) throw new KronError("KRON_FORBIDDEN", "Requests from other sites are refused");
+    if (!isFromOurPage(arrival, backend)) {
+      const hint = "A proxy must pass on the header Host";
+      throw new KronError("KRON_FORBIDDEN", "Requests from other sites are refused", { hint });
+    }
     if (query.has("login") && backend.redeem !== undefined) {
       const body = await arrival.json();
       return json({ token: backend.redeem(isPlainObject(body) ? body.link : undefined) });
@@ -252,11 +255,18 @@ function isForUs(
 }
 
 /** Refuses cross-site requests. A browser sends `x-kron` to another site only if that has allowed it, and says where a request comes from. */
-function isFromOurPage({ header }: Arrival<unknown>): boolean {
+function isFromOurPage(
+  { header }: Arrival<unknown>,
+  { hostNames, login }: Pick<Backend<unknown>, "hostNames" | "login">,
+): boolean {
   if (header("x-kron") === undefined) return false;
   const site = header("sec-fetch-site");
   if (site !== undefined) return site === "same-origin";
-  return [header("host"), header("x-forwarded-host")].some((host) => isOwnOrigin(header("origin"), host));
+  if (isOwnOrigin(header("origin"), header("host"))) return true;
+  const forwarded = header("x-forwarded-host") ?? "";
+  // An application may allow every header to other sites (CORS). Such a site could then name itself here.
+  const isTrusted = login !== "application" || hostNames?.has(forwarded.replace(/:\d+$/, "")) === true;
+  return isTrusted && isOwnOrigin(header("origin"), forwarded);
 }
 
 /** The tenant that a request is about. Throws `KRON_FORBIDDEN` and `KRON_ID_INVALID`. */

@@ -25,6 +25,11 @@ const users: Readonly<Record<string, unknown>> = {
   acme: { role: "operator", tenant: "acme" },
   noTenant: { tenant: undefined },
   admin: "admin",
+  noRole: { role: undefined, name: "eve" },
+  nullRole: { role: null },
+  noName: { name: undefined },
+  nothing: {},
+  named: { name: "ada" },
 };
 const logged: string[] = [];
 const dataDir = freshDirectory();
@@ -106,7 +111,10 @@ test("a stranger gets no data", async () => {
 });
 
 test("a mistake in authorize lets nobody in, and its error is only logged", async () => {
-  for (const user of ["noTenant", "admin"]) assert.is(await as(user).refusal("session"), "500 KRON_INTERNAL");
+  for (const user of ["noTenant", "admin", "noRole", "nullRole", "noName", "nothing"]) {
+    assert.is(await as(user).refusal("session"), "500 KRON_INTERNAL", user);
+  }
+  assert.is(((await as("named").post("session")).json as Session).canChange, false);
   const { status, text } = await as("broken").post("session");
   assert.equal([status, text.includes("hunter2")], [500, false]);
   assert.ok(logged.includes("A request of the dashboard failed"));
@@ -156,6 +164,31 @@ test("requests from other sites are refused, also with the viewer's cookie", asy
   const preflight = await ask(port, "OPTIONS", "/?call=timer.pause", { headers: { origin: "https://evil.test" } });
   assert.equal([preflight.status, preflight.headers["access-control-allow-origin"]], [405, undefined]);
   assert.is.not((await kron.status("report"))?.state, "paused");
+});
+
+test("a site cannot pass for a proxy, also if the application allows it every header", async () => {
+  const statusFrom = async (host: string): Promise<number> =>
+    (await as("operator").post("session", {}, { origin: `http://${host}`, "x-forwarded-host": host })).status;
+  assert.is(await statusFrom("203.0.113.7"), 403);
+  assert.is(await statusFrom("shop.test:8080"), 200);
+});
+
+test("a stream that the browser has left is not ended, as a session would be saved then and undo a logout", async () => {
+  let answered: Promise<void> | undefined;
+  let endCount = 0;
+  const own = createServer((request, response) => {
+    response.end = () => {
+      endCount += 1;
+      return response;
+    };
+    answered = handler(request, response);
+  });
+  const pulses = new Page(await portOf(own), "/", { headers: { cookie: "reader" } }).pulses();
+  await pulses.next();
+  await pulses.return();
+  await answered;
+  own.close();
+  assert.is(endCount, 0);
 });
 
 test("an unknown host name is refused without HTTPS", async () => {
