@@ -145,7 +145,11 @@ export function ask<Name extends CallableName>(name: Name, input: InputOf<Name>)
     callsUnderWay.get(key) ??
     post(`call=${name}`, input, AbortSignal.timeout(callMsMax))
       .then((response) => response.json())
-      .catch((error: unknown) => Promise.reject(refusalOf(error)))
+      .catch((error: unknown) => {
+        // An open stream may outlive its login: the application has read the session only at its start.
+        if (refusalOf(error).login !== undefined) connection.open();
+        throw refusalOf(error);
+      })
       .finally(() => callsUnderWay.delete(key));
   callsUnderWay.set(key, answer);
   return answer as Promise<Answer<Name>>;
@@ -181,13 +185,15 @@ async function post(what: string, body: unknown, signal: AbortSignal): Promise<R
     method: "POST",
     headers: { "x-kron": "1", "content-type": "application/json", ...(token && { authorization: `Bearer ${token}` }) },
     body: JSON.stringify(body),
+    redirect: "manual",
     signal,
   });
   if (response.ok) return response;
-  // The application in front of the dashboard may refuse in a form of its own.
+  // The application in front of the dashboard may refuse in a form of its own, or redirect to its login.
   const refused: Partial<Refused> | null = await response.json().catch(() => null);
   if (refused?.error?.code !== undefined) throw new Refusal(refused);
-  throw new Refusal(response.status === 401 || response.status === 403 ? { login: "application" } : {});
+  const isStranger = response.type === "opaqueredirect" || response.status === 401 || response.status === 403;
+  throw new Refusal(isStranger ? { login: "application" } : {});
 }
 
 async function* linesOf({ body }: Response): AsyncGenerator<string, void> {

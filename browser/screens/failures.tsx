@@ -65,9 +65,9 @@ function Group({ group, isMuted }: { readonly group: FailureGroup; readonly isMu
   const [result, setResult] = useState("");
   const { key, parts, errorName, count, counts, subjects, subjectCount, openIds, openCount } = group;
   const isCalm = isMuted || !group.needsSomebody;
-  const latest = subjects
-    .toSorted((one, other) => other.last.atMs - one.last.atMs)
-    .find((one) => one.openCount > 0 || openCount === 0)?.last;
+  const [latest] = subjects
+    .flatMap(({ last, lastOpen }) => (openCount === 0 ? last : (lastOpen ?? [])))
+    .sort((one, other) => other.atMs - one.atMs);
   const again = `Run ${groupedNumber(openIds.length)} again`;
   const retry = async (requestId: string): Promise<void> => {
     const { changedCount, timers } = await ask("selection.change", { action: "retry", ids: [...openIds], requestId });
@@ -92,8 +92,7 @@ function Group({ group, isMuted }: { readonly group: FailureGroup; readonly isMu
           </a>
         </h2>
         <p class="says">
-          {counted(count, subjects.every(({ kind }) => kind === "task") ? "job" : "run")} of{" "}
-          <a href={groupHref(group)}>{namesOf(subjects, subjectCount)}</a>.{" "}
+          {counted(count, "run")} of <a href={groupHref(group)}>{namesOf(subjects, subjectCount)}</a>.{" "}
           {sentences(causeWords(group, times), isMuted && "Muted in this browser.")}{" "}
           <span class="live" role="status">
             {result}

@@ -219,7 +219,7 @@ function NeedItem({ need }: { readonly need: Need }): VNode {
 
 function FailedItem({ need: { subject, group } }: { readonly need: Extract<Need, { kind: "failed" }> }): VNode {
   const { times } = useViewing();
-  const { timerId, runId, atMs, attempts, message } = subject.last;
+  const { timerId, runId, atMs, attempts, message } = subject.lastOpen ?? subject.last;
   const started = useStarted(timerId);
   const isTimer = subject.kind === "timer";
   const says = sentences(

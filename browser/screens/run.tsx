@@ -41,7 +41,6 @@ import {
   outcomeWords,
   sentence,
   sentences,
-  someOf,
   subjectName,
   type Times,
 } from "../words.ts";
@@ -49,7 +48,7 @@ import { groupHref } from "./failures.tsx";
 
 /** `#/run/report?run=…`. Without a run it shows the latest. */
 export async function runScreen({ id, query }: Route): Promise<Shown> {
-  const runId = query.get("run");
+  const runId = query.get("run") ?? query.get("shown");
   const explained = await ask("run.explain", { id, ...(runId && { runId }) });
   return { title: `Run of ${id}`, content: <Run explained={explained} /> };
 }
@@ -213,9 +212,9 @@ function Actions({
   );
 }
 
-/** An address without a run would show the new one. */
+/** An address without a run would show the new one. With `run` the screen would begin anew, without the result of the click. */
 function keepRunInAddress({ entry }: RunExplained): void {
-  if (!readRoute().query.has("run")) replaceQuery({ run: entry?.runId });
+  if (!readRoute().query.has("run")) replaceQuery({ shown: entry?.runId });
 }
 
 /** A retry takes the payload on the server, where it has all its types. It works only for the latest run. */
@@ -446,10 +445,12 @@ function happeningsOf(
     const link = [`All ${counted(group.count, "", "").trim()}`, groupHref(group)] as const;
     const own = group.subjects.find(({ kind, id }) => kind === subject.kind && id === subject.id);
     const between = ({ firstAtMs, last }: (typeof group.subjects)[number]): string =>
-      firstAtMs === last.atMs ? times.at(firstAtMs) : `from ${times.when(firstAtMs)} to ${times.when(last.atMs)}`;
+      times.when(firstAtMs) === times.when(last.atMs)
+        ? times.at(firstAtMs)
+        : `from ${times.when(firstAtMs)} to ${times.when(last.atMs)}`;
     all.push({ sign: "started", text: afterStartWords(group, times)?.slice(0, -1) });
     if (own !== undefined && own.count > 1) {
-      const what = `${counted(own.count, subject.kind === "task" ? "job" : "run")} of ${subjectName(own)}`;
+      const what = `${counted(own.count, "run")} of ${subjectName(own)}`;
       all.push({
         sign: group.isUsual ? "scheduled" : "failed",
         text: `${what} failed like this ${between(own)}${group.isUsual ? ", as on other days" : ""}`,
@@ -457,9 +458,10 @@ function happeningsOf(
       });
     }
     for (const other of othersOf(group, subject).slice(0, 3)) {
+      const runs = other.kind === "timer" ? "" : `${counted(other.count, "run")} of `;
       all.push({
         sign: "failed",
-        text: `${someOf(other, other.count)} failed with the same error ${between(other)}`,
+        text: `${runs}${subjectName(other)} failed with the same error ${between(other)}`,
         link,
       });
       if (other.succeedsSinceMs !== undefined)

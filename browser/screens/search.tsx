@@ -47,7 +47,9 @@ function Search({
   const { times } = useViewing();
   const filter = readSearchWords(words, { nowMs: times.nowMs, zone: times.zone });
   const { text: texts = [] } = filter;
-  const noun = items.length > 0 && items.every(({ task }) => task !== undefined) ? "job" : "run";
+  // A job that was run again has several runs.
+  const jobIds = new Set(items.flatMap(({ task, timerId }) => (task === undefined ? [] : timerId)));
+  const noun = jobIds.size === items.length ? "job" : "run";
   const amount =
     items.length === 0 ? `No ${isLater ? "more " : ""}run` : counted(items.length, `${isLater ? "more " : ""}${noun}`);
   const s = items.length > 1 ? "" : "s";

@@ -252,7 +252,6 @@ function drawCounts(drawing: Drawing): void {
     steppedArea({ look: "ran", steps: ran, ...size }, scale),
     steppedArea({ look: "later", steps: future, ...size }, scale),
   );
-  const noun = row.kind === "task" ? "job" : "run";
   for (const step of past) {
     const { index, left, right, count } = step;
     const [failedCount = 0, usualCount = 0, missedCount = 0] = [failed, usual, missed].map((list) => list?.[index]);
@@ -269,7 +268,7 @@ function drawCounts(drawing: Drawing): void {
     if (missedCount > 0) shapes.push(foot("missed", 9));
     if (failedCount + usualCount > 0) shapes.push(failedCount > 0 ? foot("failed", 7) : foot("usual", 3));
     const title = sentence(
-      counted(count, noun),
+      counted(count, "run"),
       failedCount > 0 && `${groupedNumber(failedCount)} failed`,
       usualCount > 0 && `${groupedNumber(usualCount)} failed as on other days`,
       missedCount > 0 && `${groupedNumber(missedCount)} missed`,
@@ -285,7 +284,7 @@ function drawCounts(drawing: Drawing): void {
     });
   }
   for (const step of future)
-    spots.push({ ...step, title: `${counted(step.count, noun)} due`, text: spanWords(step, times) });
+    spots.push({ ...step, title: `${counted(step.count, "run")} due`, text: spanWords(step, times) });
   for (const steps of [ran, future]) {
     const peak = peakOf(steps);
     const isAlone = peak !== undefined && !steps.some(({ left }) => left > peak.left && left < peak.right + 50);

@@ -142,6 +142,17 @@ test("failures are grouped by their error, and a timer that succeeds again says 
   assert.is((await shop.group()).subjects[1]?.succeedsSinceMs, undefined, "it has failed since");
 });
 
+test("a job that has succeeded since does not stand for those that are still failed", async () => {
+  const shop = new Shop();
+  const first = await shop.mail("mailbox 1 is full");
+  await shop.rig.clock.advance("1m");
+  const second = await shop.mail("mailbox 2 is full");
+  await shop.rig.settle(shop.rig.commands.trigger(second, "", 0, undefined));
+  await shop.rig.clock.settle();
+  const [subject] = (await shop.group()).subjects;
+  assert.equal([subject?.openCount, subject?.last.timerId, subject?.lastOpen?.timerId], [1, second, first]);
+});
+
 test("an error is usual after five days, unless it comes more than twice as often", async () => {
   const shop = new Shop();
   const usual: boolean[] = [];

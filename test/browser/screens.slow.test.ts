@@ -314,6 +314,17 @@ test("a run is repeated with another payload, and wrong JSON is refused in the d
   await button("Copied").waitFor();
 });
 
+test("the result of a click stays in an address that names no run, and a job that ran again is not counted twice", async () => {
+  await shop.clock.advance("1s");
+  await open(/#\/([^?]*)/.exec(page.url())?.[1] ?? "");
+  await confirm("Run again…", "Run again");
+  await sees("Started by you");
+  await shop.clock.advance("1s");
+  await page.getByRole("status").getByText("Succeeded at").waitFor();
+  await open("search?q=ada@mail.example");
+  await heading("3 runs mention");
+});
+
 test("without a connection nothing is cleared and nothing can be changed, until it is back", async () => {
   await open("timer/vacuum");
   await shop.unplug();
@@ -349,6 +360,19 @@ test("a reader has no buttons that change something, and a stranger sees only th
   shop.access = { role: "operator", name: "ada" };
   await button("Try again").click();
   await heading("stock-import failed");
+});
+
+test("after a logout the page shows nothing, though its stream is open and the application redirects to its login", async () => {
+  const isCall = ({ search }: URL): boolean => search !== "";
+  await page.route(isCall, (route) => route.fulfill({ status: 302, headers: { location: "/login" } }));
+  try {
+    await page.goto(`${shop.url}#/timers`);
+    await heading("Log in to Kron");
+  } finally {
+    await page.unroute(isCall);
+  }
+  await button("Try again").click();
+  await heading("Timers");
 });
 
 test("a job failed last night: somebody finds it among 1,000 timers, understands it, and runs it again", async () => {

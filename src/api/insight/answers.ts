@@ -62,6 +62,8 @@ export interface FailedSubject extends Subject {
   readonly last: FailedRun;
   /** Those of its timers and jobs that have not succeeded since, and were not cancelled. */
   readonly openCount: number;
+  /** The latest failure of these. */
+  readonly lastOpen?: FailedRun | undefined;
   /** Of one timer: the end of its first success after `last`. */
   readonly succeedsSinceMs?: number | undefined;
 }

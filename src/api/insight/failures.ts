@@ -225,7 +225,9 @@ function viewOf(
       if (minute >= toMs - dayMs - minuteMs) lastDayCount += counted.count;
       firstAtMs = Math.min(firstAtMs, counted.firstAtMs);
     }
-    return count === 0 ? [] : [{ ...tally.subject, count, firstAtMs, last: tally.last, openCount: openRuns.length }];
+    if (count === 0) return [];
+    const lastOpen = openRuns.reduce((a, b) => (a === undefined || b.atMs > a.atMs ? b : a), openRuns[0]);
+    return [{ ...tally.subject, count, firstAtMs, last: tally.last, openCount: openRuns.length, lastOpen }];
   });
   if (subjects.length === 0) return undefined;
   const latest = subjects.reduce((a, b) => (b.last.atMs > a.last.atMs ? b : a)).last;
