@@ -42,9 +42,9 @@ const copied = [
 const pieces = [
   ["shared", "src/client.js"],
   ["shared", "bin/main.js", "src"],
-  ["shared", "bin/commands/timers.js", "src"],
-  ["shared", "bin/commands/tui-source.js", "src"],
   ["ipc", "src/ipc/client.js"],
+  ["ipc", "bin/commands/timers.js", "src"],
+  ["ipc", "bin/commands/tui-source.js", "src"],
   ["library", "src/index.js"],
   ["serving", "src/runtime/serve.js"],
   ["file-store", "src/snapshot/file-store.js"],
