@@ -112,9 +112,9 @@ export class HistoryTable implements Archive {
       const stop = (): void => reject(new KronError("KRON_STOPPED", "The log was closed"));
       if (this.#isClosed) return stop();
       this.#waiting.add(stop);
+      const send = (): Promise<PgResult> => database.query(text, values).catch(throwStoreError);
       database
-        .whenThere(() => (this.#isClosed ? Promise.reject(new Error("Closed")) : database.query(text, values)))
-        .catch(throwStoreError)
+        .whenThere(() => (this.#isClosed ? Promise.reject(new Error("Closed")) : send()))
         .then(resolve, reject)
         .finally(() => this.#waiting.delete(stop));
     });
