@@ -96,6 +96,7 @@ import { FailureLog, ScheduleNotes } from "./runtime/warnings.ts";
 import { joinSupervision } from "./supervisor/supervision.ts";
 import { withCallerStacks, withStackOfNew } from "./system/caller-stack.ts";
 import { outsideRequests } from "./system/no-request.ts";
+import { lazily } from "./system/own-file.ts";
 import { endBySignals } from "./system/stop-signals.ts";
 import { systemZones } from "./system/zone-source.ts";
 
@@ -126,6 +127,8 @@ type OtherMethod =
 export type TenantTimers = {
   readonly [Name in keyof Kron & ((typeof timerMethods)[number] | OtherMethod)]: Kron[Name];
 };
+
+const metricsTextCode = lazily(() => import("./api/metrics-text.ts"));
 
 /** Read when Kron is loaded, so that child processes do not count as the app itself. */
 const supervision = joinSupervision();
@@ -626,7 +629,7 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
       "runtime.metrics",
       readOptions(options, "the options of metrics()", "", new Set(["maxTimers"])),
     );
-    const { metricsText, roleMetrics } = await import("./api/metrics-text.ts");
+    const { metricsText, roleMetrics } = await metricsTextCode();
     const metrics = await this.#ask((runtime) => runtime.ask("runtime.metrics", input));
     const isWritable = metrics.every(
       ({ name, samples }) => name !== "kron_journal_writable" || samples[0]?.value === 1,

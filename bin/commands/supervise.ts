@@ -17,7 +17,6 @@ import {
   type SuperviseSettings,
 } from "../../src/supervisor/supervise-options.ts";
 import { defaultLogger, journalPriorities, logFormat } from "../../src/system/logger.ts";
-import { outliveOwnFiles } from "../../src/system/own-file.ts";
 import { systemClock } from "../../src/system/system.ts";
 import type { CommandContext } from "../context.ts";
 import { ExitCode, type ExitCodeValue } from "../exit-codes.ts";
@@ -78,7 +77,6 @@ export async function supervise(
     if (config.timers.length > 0) print(`the timers of ${config.file} are created by kron sync, not by supervise`);
     for (const note of habitNotes(app, process.argv)) print(note, "warn");
     signals.attach(supervisor);
-    await outliveOwnFiles(app.workingDirectory);
     const end = await supervisor.whenEnded();
     return signals.exitCode ?? exitCodes[end];
   } finally {

@@ -54,7 +54,7 @@ export const implementations = {
   },
   "timer.retry": (asked, { id, by, requestId }) => runCommands(asked).retry(id, requestOn("retry", id, requestId), by),
   async "selection.change"(asked, input) {
-    const { changeSelection } = await import("./selection.ts");
+    const { changeSelection } = await selectionCode();
     return changeSelection(asked, input, requestKey(`${input.action} selection`, input.tenant, input.requestId));
   },
   "timer.get": getTimer,
@@ -64,7 +64,7 @@ export const implementations = {
   "all.pause": pauseAll,
   "all.resume": resumeAll,
   "pause.list": listPauses,
-  search: async (asked, input, signal) => (await import("./search.ts")).search(asked, input, signal),
+  search: async (asked, input, signal) => (await searchCode()).search(asked, input, signal),
   "run.status": getRun,
   "run.cancel": (asked, input) => onOwnRun(asked, input, (runs) => runs.cancel(input.runId)),
   "run.retry"(asked, input) {
@@ -81,7 +81,7 @@ export const implementations = {
   "process.list": insight("process.list"),
   "tenant.list": insight("tenant.list"),
   pulse: insight("pulse"),
-  "runtime.metrics": async (asked, input) => (await import("./metrics.ts")).readMetrics(asked, input),
+  "runtime.metrics": async (asked, input) => (await metricsCode()).readMetrics(asked, input),
 } satisfies Implementations & Record<TimerChange, unknown>;
 
 /** The name of an operation in this table, or of a list in `reads.ts`. */
@@ -102,6 +102,9 @@ export async function carryOut<Name extends ImplementedName>(
   return (await implementation(asked, input, signal)) as AnswerOf<Name>;
 }
 
+const selectionCode = lazily(() => import("./selection.ts"));
+const searchCode = lazily(() => import("./search.ts"));
+const metricsCode = lazily(() => import("./metrics.ts"));
 const insightCode = lazily(() => import("./insight/insight.ts"));
 
 function insight<Name extends InsightName>(name: Name) {

@@ -29,6 +29,7 @@ import { reportLevel, reportText } from "../supervisor/child-driver.ts";
 import { hasOrphans, orphansMsMax, poll, type Reaper } from "../supervisor/reaper.ts";
 import type { SuperviseSettings } from "../supervisor/supervise-options.ts";
 import { fieldsText, type LogFormat } from "../system/logger.ts";
+import { outliveOwnFiles } from "../system/own-file.ts";
 import { within } from "../system/waiting.ts";
 import { systemZones } from "../system/zone-source.ts";
 import { Embedded } from "./embedded.ts";
@@ -259,6 +260,8 @@ export class Supervisor {
 
   /** The app of a killed supervisor may still have its ports and runs. It can report the ends of these runs meanwhile. */
   async #startApp(previousPid: number | undefined): Promise<void> {
+    // A deployment may follow as soon as the app is ready.
+    await outliveOwnFiles(this.#parts.app.workingDirectory);
     const isOver = (): boolean => this.#phase !== "running" || !hasOrphans(previousPid, "app");
     if (!isOver()) {
       this.#parts.print("waiting for the app of the previous supervisor to end");

@@ -153,6 +153,9 @@ test("a supervisor reloads, runs timers and writes checkpoints after its own fil
   };
   assert.equal(await resultOf("command", { command: ["pwd", "-P"] }), { exitCode: 0, stdout: `${folder}/two\n` });
   assert.is(await resultOf("first", { module: join(current, "job.mjs") }), "two");
+  assert.is((await kron.search({ id: "first" })).items.length, 1);
+  assert.is((await kron.changeSelection("pause", { prefix: "none" }, { dryRun: true })).matchedCount, 0);
+  assert.match(await kron.metrics(), "kron_");
   release("three");
   await reload();
   assert.is(await resultOf("second", { module: join(current, "job.mjs") }), "three");
