@@ -176,6 +176,7 @@ const otherNames: Readonly<Record<string, readonly string[]>> = {
 
 /** Flags that people try, with ours. The first one that the command has is suggested. */
 const otherFlags: Readonly<Record<string, readonly string[]>> = {
+  "--expect": ["--expect-within"],
   "--timezone": ["--tz"],
   "--zone": ["--tz"],
   "--number": ["--limit"],
@@ -205,6 +206,9 @@ const otherOptions: Readonly<Record<string, string>> = {
   "--no-daemon": "Leave it out, as the supervisor stays in the foreground",
   "--cron-restart": "For work at set times, make a timer with kron timer add",
 };
+
+/** Options of a timer that people try with `kron enqueue`. */
+const laterFlags = ["--after", "--at", "--every", "--cron", "--max-attempts"];
 
 /** Makes `command`, and all commands within it, throw our errors instead of those of the parser. */
 export function explainUsage(command: KronCommand): void {
@@ -265,6 +269,8 @@ function otherOption(name: string, command: KronCommand): string | undefined {
   const flag = name.replace(/=.*/s, "");
   const names = optionNames(command);
   const ofApp = names.includes("--instances") ? otherOptions[flag] : undefined;
+  if (command.name() === "enqueue" && laterFlags.includes(flag))
+    return `A timer has this option: kron timer add <id> --task <task> ${flag} …`;
   const meant = otherFlags[flag]?.find((one) => names.includes(one));
   return ofApp ?? (meant === undefined ? didYouMean(flag, names) : `Did you mean ${meant}?`);
 }

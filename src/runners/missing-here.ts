@@ -26,7 +26,7 @@ function missingForCommand({ command, cwd, env, shell }: CommandTarget, { search
   if (cwd !== undefined && isAbsolute(cwd) && !existsSync(cwd)) return `there is no directory ${cwd}`;
   const [program = ""] = command;
   const isLine = command.length === 1 && program.includes(" ");
-  const hint = isLine ? "; for a command line, set the option shell" : "";
+  const hint = isLine ? "; for a command line, set the option shell (--shell)" : "";
   // Windows has other rules for finding programs.
   if (shell || process.platform === "win32") return undefined;
   if (program.includes("/")) {

@@ -44,6 +44,8 @@ test("usage errors lead to exit code 2, with a suggestion", () => {
     [["-v"], /got -v\nhint: Did you mean -V\?\n$/],
     [["explain", "5", "4", "*", "*", "*"], /got 5\nhint: Put what belongs together in quotes\n$/],
     [["timer", "status", "a", "b"], /got 2\nhint: This command takes one timer: call it once for each/],
+    [["enqueue", "mail", "--after", "1h"], /hint: A timer has this option: kron timer add <id> --task <task> --after/],
+    [["timer", "add", "a", "--expect", "1h"], /hint: Did you mean --expect-within\?/],
     [["timer", "list", "all"], /got 1\nhint: `kron help timer list` lists the commands and options\n$/],
     [["frobnicate"], /hint: `kron help` lists the commands and options/],
     [["timer", "list", "--jsno"], /an option of kron timer list, got --jsno\nhint: Did you mean --json\?/],

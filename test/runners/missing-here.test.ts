@@ -21,8 +21,11 @@ test("missingHere() names a missing directory or program, if it can be known", (
   equal(missing(["none"]), `there is no program none in ${cwd}`);
   equal(missing(["run.sh"], { env: { PATH: none } }), `there is no program run.sh in ${none}`);
   equal(missing(["run.sh"], { cwd: none }), `there is no directory ${none}`);
-  equal(missing(["none | cat"]), `there is no program none | cat in ${cwd}; for a command line, set the option shell`);
-  equal(missing(["./none x"]), `there is no program ${none} x; for a command line, set the option shell`);
+  equal(
+    missing(["none | cat"]),
+    `there is no program none | cat in ${cwd}; for a command line, set the option shell (--shell)`,
+  );
+  equal(missing(["./none x"]), `there is no program ${none} x; for a command line, set the option shell (--shell)`);
   symlinkSync("loop", join(cwd, "loop"));
   equal(
     missing(["run.sh"], {}, `${join(cwd, "loop")}:${cwd}`),

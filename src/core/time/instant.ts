@@ -100,7 +100,7 @@ function whyUnread(text: string): string {
   if (text.endsWith("]")) return "a zone in brackets is not read; give the offset alone";
   if (/^[+-]\d{6}-/.test(text)) return "it lies outside the years 0 to 9999";
   if (/^\d{4}-\d{2}-\d{2}$/.test(text)) return "a date alone is not an instant";
-  if (/^\d+$/.test(text)) return "milliseconds must be given as a number, not as a string";
+  if (/^\d+$/.test(text)) return "digits alone are not an instant";
   return "it does not have this form";
 }
 

@@ -69,7 +69,7 @@ test("parseInstant() refuses other values with a reason", () => {
     ["0000-01-01T00:00+00:01", years],
     ["+010000-01-01T00:00:00Z", years],
     ["-000001-01-01T00:00:00Z", years],
-    ["1767225600000", /as a number, not as a string/],
+    ["1767225600000", /digits alone are not an instant/],
     ["", form],
     ["now", form],
     ["tomorrow 9am", form],
