@@ -15,7 +15,7 @@ import { median, printTable, quantile, show } from "./support/figures.ts";
 const seconds = Number(process.argv[2] ?? 3);
 const rounds = Number(process.argv[3] ?? 3);
 const inFlight = 4_096;
-/** Timers that are always due. With many of them history asks for a checkpoint every few seconds. */
+/** Timers that are always due. */
 const timerCounts = [5_000, 20_000];
 const tries = 200;
 /** About the bytes of a run between runtime and host: its order and its end. */
