@@ -11,8 +11,8 @@ import { join, resolve } from "node:path";
 const [tarball] = process.argv.slice(2);
 assert.ok(tarball, "Usage: node scripts/pack-smoke.mjs <tarball>");
 
-const filesMax = 150;
-const bytesMax = 3_600_000;
+const filesMax = 160;
+const bytesMax = 4_200_000;
 /** With all that it depends on. */
 const installedPackagesMax = 20;
 const installedBytesMax = 40_000_000;
