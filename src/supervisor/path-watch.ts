@@ -126,9 +126,11 @@ export class PathWatch {
     if (!this.#isReady) return;
     const { paths, clock, changed } = this.#options;
     const report = (): void => {
-      this.#followReplaced();
+      // A new watcher may miss a change while it scans. So the report waits once more, and includes that change.
+      if (this.#followReplaced() !== undefined) this.#note(path);
       // A build has removed its folder. The new files are the change.
-      if (paths.some((given) => partBelow(given, path) !== undefined && identityAt(given) !== undefined)) changed(path);
+      else if (paths.some((given) => partBelow(given, path) !== undefined && identityAt(given) !== undefined))
+        changed(path);
     };
     this.#cancelReport?.();
     this.#cancelReport = clock.wakeAfter(quietMs, report, false);
