@@ -45,6 +45,7 @@ import type { ConnectionSettings } from "./client/connection-options.ts";
 import { checkKronOptions, type KronOptions, type KronSettings, ofConfiguration } from "./config/kron-options.ts";
 import { takeCallback, type WorkChoice, withZone } from "./config/schedule-call.ts";
 import type { StoreSettings } from "./config/store-options.ts";
+import { describe } from "./core/describe.ts";
 import { isKronError, KronError } from "./core/errors.ts";
 import { lookupId, ofTenant, parseTimerId, splitScopedId, type Tenant, withName } from "./core/ids.ts";
 import type { Job, JobOptions, TaskOptions } from "./core/options/job-options.ts";
@@ -140,18 +141,30 @@ const supervision = joinSupervision();
 export let startPaused: (kron: Kron, drainMs: () => number) => Promise<Pick<Runtime, "ready" | "ask">>;
 
 /** What the dashboard needs of a runtime: its operations, and where its timers are. */
-export let watch: (
-  kron: Kron,
-) => Pick<Runtime, "ask"> & { readonly source: string | undefined; readonly logger: Logger };
+type Watched = Pick<Runtime, "ask"> & { readonly source: string | undefined; readonly logger: Logger };
+
+/** The key of the method that gives `Watched`. It also fits a runtime of another copy of this package, as Next.js loads one. */
+const watchKey = Symbol.for("kron.watch");
+
+/** What the dashboard needs of `kron`. Throws `KRON_OPTION_INVALID` if that is no runtime. */
+export function watch(kron: Kron): Watched {
+  const method: unknown = Object(kron)[watchKey];
+  if (typeof method !== "function") throw optionError("kron", `Expected a Kron, got ${describe(kron)}`);
+  return method.call(kron);
+}
 
 /** A runtime: timers over one data directory, in this process. */
 export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
   static {
     withCallerStacks(Kron.prototype);
-    watch = (kron) => ({
-      ask: (name, input) => kron.#ask((runtime) => runtime.ask(name, input)),
-      source: kron.#settings.store === undefined ? kron.#dataDir : "PostgreSQL",
-      logger: kron.#settings.logger,
+    Object.defineProperty(Kron.prototype, watchKey, {
+      value(this: Kron): Watched {
+        return {
+          ask: (name, input) => this.#ask((runtime) => runtime.ask(name, input)),
+          source: this.#settings.store === undefined ? this.#dataDir : "PostgreSQL",
+          logger: this.#settings.logger,
+        };
+      },
     });
     startPaused = async (kron, drainMs) => {
       kron.#startsPaused = true;

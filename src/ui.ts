@@ -5,7 +5,7 @@ import { describe } from "./core/describe.ts";
 import { KronError, messageOf } from "./core/errors.ts";
 import { parseTimerId } from "./core/ids.ts";
 import { isPlainObject, optionError, readChoice, readOptions, readText } from "./core/options/option-reader.ts";
-import { Kron, watch } from "./kron.ts";
+import { type Kron, watch } from "./kron.ts";
 import { systemClock } from "./system/system.ts";
 import { answerFetch, answerNode } from "./ui/adapters.ts";
 import { Handler, type Viewer } from "./ui/handler.ts";
@@ -56,13 +56,13 @@ export function dashboard<FrameworkRequest = IncomingMessage>(
   kron: Kron,
   options: DashboardOptions<FrameworkRequest>,
 ): Dashboard {
-  if (!(kron instanceof Kron)) throw optionError("kron", `Expected a Kron, got ${describe(kron)}`);
+  const { logger } = watch(kron);
   const { authorize, hostNames = [], title = "" } = readDashboardOptions(options);
   const handler = new Handler<unknown>({
     login: "application",
     hostNames: new Set(hostNames.map((name) => name.toLowerCase())),
     clock: systemClock(),
-    logger: watch(kron).logger,
+    logger,
     about: () => ({ title, source: watch(kron).source ?? null }),
     admit: async ({ native }) => viewerOf(await authorize(native as FrameworkRequest)),
     async ask(name, input) {

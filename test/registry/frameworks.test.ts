@@ -126,7 +126,8 @@ async function serves(cwd: string, command: string, ready = "ready"): Promise<vo
       ["cleanup"],
     );
     const dashboard = `http://127.0.0.1:${port}/kron`;
-    assert.match(await (await fetch(dashboard)).text(), "?file=kron.js");
+    const html = await (await fetch(dashboard)).text();
+    assert.ok(html.includes("?file=kron.js"), `${html.slice(0, 500)}\n${shell.text}`);
     const headers = { "x-kron": "1", "content-type": "application/json" };
     const answer = await fetch(`${dashboard}?call=timer.get`, { method: "POST", headers, body: '{"id":"cleanup"}' });
     assert.is(((await answer.json()) as { readonly id: string }).id, "cleanup");
