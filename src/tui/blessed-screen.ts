@@ -158,7 +158,9 @@ export class BlessedScreen implements Screen {
   #fill(line: Line, shown: readonly Cell[], row: Row): void {
     const cells = this.#cellsOf(row);
     if (line.every(([look, letter], at) => look === cells[at]?.[0] && letter === cells[at]?.[1])) return;
-    line.splice(0, line.length, ...cells.slice(0, line.length));
+    // The row may be from before a resize. The line must keep its length.
+    const fitting = cells.slice(0, line.length);
+    line.splice(0, fitting.length, ...fitting);
     line.dirty = true;
     // blessed counts one column for each character. If that is wrong, the whole line is written again.
     if (cells.some(([, letter]) => letter.length !== 1)) for (const cell of shown) cell[1] = "\0";

@@ -132,6 +132,17 @@ test("tones are shown in the colours of each depth", async () => {
   ok((await fake.shown({ ...line, look: "selected" })).includes("\u001b[7mbaddimxy\u001b[m"));
 });
 
+test("rows from before a resize do not make the lines short", async () => {
+  const one = new Fake("256");
+  await one.shown(row("12345678"));
+  one.stdout.columns = 12;
+  one.stdout.emit("resize");
+  // The wait for the background ends, and the last rows are drawn again.
+  await one.clock.advance(200);
+  match(await one.shown(row("12345678wide")), "wide");
+  one.screen.leave();
+});
+
 test("the terminal is asked for its background, and gets a dark one if it does not answer", async () => {
   const line = row(["bad", "bad"], "xy   ");
   for (const [answer, colours] of [
