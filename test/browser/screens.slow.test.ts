@@ -364,15 +364,22 @@ test("a reader has no buttons that change something, and a stranger sees only th
 
 test("after a logout the page shows nothing, though its stream is open and the application redirects to its login", async () => {
   const isCall = ({ search }: URL): boolean => search !== "";
-  await page.route(isCall, (route) => route.fulfill({ status: 302, headers: { location: "/login" } }));
+  let isOut = true;
+  await page.route(isCall, (route) =>
+    isOut ? route.fulfill({ status: 302, headers: { location: "/login" } }) : route.fallback(),
+  );
   try {
     await page.goto(`${shop.url}#/timers`);
     await heading("Log in to Kron");
+    // Not before the click: a call of the page would get in, and the button would be gone.
+    page.once("framenavigated", () => {
+      isOut = false;
+    });
+    await button("Try again").click();
+    await heading("Timers");
   } finally {
     await page.unroute(isCall);
   }
-  await button("Try again").click();
-  await heading("Timers");
 });
 
 test("a job failed last night: somebody finds it among 1,000 timers, understands it, and runs it again", async () => {
