@@ -36,7 +36,7 @@ const quietMs = 1_000;
 /** After reading the journal, the pause is this many times as long as the reading. */
 const pauseShare = 20;
 const waitMs = 300;
-/** Among so many runs of a timer, the newest with log lines is looked for. */
+/** The number of runs of a timer that are searched for log lines, newest first. */
 const runsLookedAt = 100;
 
 /** Prints the output of the requested run, otherwise of the newest one with output. */

@@ -271,7 +271,7 @@ export const operations = {
       state: optional(list(choice(timerStates), "Default: those that have not ended, and for retry also dead", 100)),
       error: optional(text("A part of their last error, in upper or lower case", { min: 1, max: 200 })),
       tenant,
-      limit: optional(count("Change only so many, the first by id", 1, selectionMax)),
+      limit: optional(count("Change at most this number of timers, in the order of their ids", 1, selectionMax)),
       dryRun: optional(flag("Only say what would change")),
       abort: optional(flag("With cancel: also stop their active runs")),
       catchUp: optional(flag("With resume: apply the misfire policy to occurrences that passed meanwhile")),

@@ -74,7 +74,7 @@ export type SelectionAction = "pause" | "resume" | "cancel" | "trigger" | "retry
 export interface SelectionOptions {
   /** Only says what would change. */
   readonly dryRun?: boolean | undefined;
-  /** Changes only so many timers, the first by id; at most 10,000. */
+  /** The most timers to change, in the order of their ids; up to 10,000. */
   readonly limit?: number | undefined;
   /** As of `cancel`. */
   readonly abort?: boolean | undefined;

@@ -76,7 +76,7 @@ async function changeKept(
     if (outcome?.kind === "timer") commands.abortRuns(engine.data.timers.reference(outcome.slot));
   }
   const changedCount = timers.filter(({ changed }) => changed).length;
-  // The first request may have been on its way during the search.
+  // The first request may have been pending during the search.
   return (
     (changedCount === 0 ? repeated() : undefined) ?? { action, isDryRun, matchedCount, changedCount, leftCount, timers }
   );
