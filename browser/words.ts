@@ -3,7 +3,7 @@
 import type { Start, Subject } from "../src/api/insight/answers.ts";
 import { groupedNumber } from "../src/core/figures.ts";
 import type { RunOutcome } from "../src/core/outcome.ts";
-import { dateOfDay, weekdayOfDay } from "../src/core/time/civil.ts";
+import { dateOfDay, weekdayOfDay } from "../src/core/time/instant.ts";
 import type { Zone } from "../src/core/time/zone.ts";
 import { systemZones } from "../src/system/zone-source.ts";
 

@@ -9,7 +9,6 @@
  *     await worker.run();
  */
 
-export type { ServerEvent } from "./api/api-events.ts";
 export type { EnqueuedJob, FinishedOptions, RunResult, TriggeredRun } from "./api/finished.ts";
 export type {
   HistoryQuery,
@@ -22,6 +21,7 @@ export type {
   TimerChanges,
   TimersFilter,
 } from "./api/params.ts";
+export type { ServerEvent } from "./api/results.ts";
 export type { SearchQuery } from "./api/search-query.ts";
 export type { WorkerInfo } from "./api/work-api.ts";
 export {
@@ -37,7 +37,7 @@ export { Worker, type WorkerOptions } from "./client/worker.ts";
 export { isKronError, KronError, type KronErrorCode } from "./core/errors.ts";
 export type { AttemptOptions, Job, JobOptions, TaskOptions, WorkerTaskOptions } from "./core/options/job-options.ts";
 export type { ScheduleOptions, TimerOptions } from "./core/options/options.ts";
-export type { StandardSchema } from "./core/payload-schema.ts";
+export type { StandardSchema } from "./core/payload.ts";
 export { NonRetriableError, RetryAfterError } from "./core/retry.ts";
 export type {
   HistoryEntry,

@@ -51,7 +51,7 @@ export type {
 } from "./core/options/options.ts";
 export type { HttpOptions, TargetOptions } from "./core/options/target-options.ts";
 export type { AttemptOutcome, Ending, RunOutcome } from "./core/outcome.ts";
-export type { StandardSchema } from "./core/payload-schema.ts";
+export type { StandardSchema } from "./core/payload.ts";
 export { NonRetriableError, RetryAfterError } from "./core/retry.ts";
 export type { Pause } from "./core/state/pauses.ts";
 export type { Cron, DayMatch, DstPolicy } from "./core/time/cron.ts";

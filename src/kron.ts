@@ -57,7 +57,7 @@ import {
   readOptions,
 } from "./core/options/option-reader.ts";
 import type { PlainData, ScheduleOptions } from "./core/options/options.ts";
-import type { SchemaInput, SchemaOutput, StandardSchema } from "./core/payload-schema.ts";
+import type { SchemaInput, SchemaOutput, StandardSchema } from "./core/payload.ts";
 import type { Pause } from "./core/state/pauses.ts";
 import type { HistoryEntry, RunView, SearchPage, TimerRow, TimerView } from "./core/views.ts";
 import type { ChangeResult, ScheduleResult } from "./engine/commands.ts";

@@ -6,8 +6,13 @@ import { parseInstant } from "../../src/core/time/instant.ts";
 import { nodeDisk } from "../../src/journal/node-disk.ts";
 import { waitForChange } from "../../src/logs/run-log-reader.ts";
 import type { Disk } from "../../src/ports.ts";
-import { auditBytes, auditFileName } from "../../src/server/audit/audit-files.ts";
-import { type AuditRecord, auditLine, type ChainEnd } from "../../src/server/audit/audit-record.ts";
+import {
+  type AuditRecord,
+  auditBytes,
+  auditFileName,
+  auditLine,
+  type ChainEnd,
+} from "../../src/server/audit/audit-record.ts";
 import { readAudit, verifyAudit } from "../../src/server/audit/read-audit.ts";
 import { systemClock } from "../../src/system/system.ts";
 import { answer } from "../answer.ts";

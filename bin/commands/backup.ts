@@ -5,15 +5,18 @@ import { createReadStream, realpathSync, rmSync } from "node:fs";
 import { basename, dirname, join, resolve } from "node:path";
 import { pipeline } from "node:stream/promises";
 import { assert } from "../../src/core/assert.ts";
+import { checkState } from "../../src/core/checks/invariants.ts";
 import { isKronError, KronError, messageOf } from "../../src/core/errors.ts";
 import { digest } from "../../src/core/state/digest.ts";
 import { everyRow } from "../../src/core/state/retention.ts";
+import { State } from "../../src/core/state/state.ts";
 import { type Block, deflatedNow } from "../../src/history/block.ts";
 import { blocksOf } from "../../src/history/examine-history.ts";
 import type { History } from "../../src/history/history.ts";
 import { seriesNames } from "../../src/history/summary.ts";
 import type { Skipped } from "../../src/journal/base.ts";
 import { nodeDisk } from "../../src/journal/node-disk.ts";
+import { countedDisk } from "../../src/journal/reader.ts";
 import type { Clock, Disk, Progress, SnapshotBatch, SnapshotStore } from "../../src/ports.ts";
 import {
   type DirectoryReading,
@@ -23,9 +26,11 @@ import {
   readDirectory,
 } from "../../src/runtime/read-directory.ts";
 import { writeCheckpoint } from "../../src/snapshot/checkpoint.ts";
+import { openFileStore } from "../../src/snapshot/file-store.ts";
 import { blockKeyOf, droppedKey, everything } from "../../src/snapshot/keys.ts";
-import { PagesWriter, placeFile } from "../../src/snapshot/pages-file.ts";
-import { textOfKey } from "../../src/snapshot/pages-format.ts";
+import { loadSnapshot, readMeta } from "../../src/snapshot/load.ts";
+import type { SnapshotMeta } from "../../src/snapshot/meta.ts";
+import { PagesWriter, placeFile, textOfKey } from "../../src/snapshot/pages-file.ts";
 import { nextPath } from "../../src/snapshot/snapshot-files.ts";
 import { systemClock } from "../../src/system/system.ts";
 import { TimeSlice } from "../../src/system/time-slice.ts";
@@ -35,7 +40,6 @@ import { CommandError, ExitCode } from "../exit-codes.ts";
 import { printable } from "../text/printable.ts";
 import { printLabelled } from "../text/table.ts";
 import { skippedText } from "./doctor/doctor-start.ts";
-import { openBackup } from "./offline/backup-check.ts";
 import { checkDirectory, checkThere } from "./offline/directory-checks.ts";
 import { displayZone, fullTime } from "./times.ts";
 
@@ -321,4 +325,62 @@ function backupStore(path: string, { disk, clock, source, progress, addHistory }
     copyTo: () => Promise.reject(new Error("A backup is not copied")),
     close: () => Promise.resolve(),
   };
+}
+
+// Opens a backup file and checks all of it: its checksums, and whether its content is consistent.
+
+const exportStart = '{"kind":"export"';
+
+/** A checked backup. */
+export interface OpenedBackup {
+  /** The caller must close it. */
+  readonly store: SnapshotStore;
+  readonly meta: SnapshotMeta;
+  readonly state: State;
+}
+
+/** Reads and checks a backup. Rejects with a `CommandError` if there is none, otherwise with `KRON_SNAPSHOT_…`. */
+export async function openBackup(path: string, progress: Progress): Promise<OpenedBackup> {
+  const found = nodeDisk.stat(path);
+  if (found?.kind !== "file") {
+    const got = found === undefined ? "nothing is there" : "that is no plain file";
+    throw new CommandError(ExitCode.NOT_FOUND, `Expected a backup at ${printable(path)}, ${got}`);
+  }
+  if (isExport(path)) {
+    const message = `Expected a backup at ${printable(path)}, got an export`;
+    throw new CommandError(ExitCode.USAGE, message, "`kron import` takes it");
+  }
+  progress.begin("reading the backup", "bytes");
+  const store = await openFileStore(path, { disk: countedDisk(nodeDisk, progress), clock: systemClock() });
+  try {
+    const meta = readMeta(store);
+    if (meta === undefined) throw senseless(path, "it is empty");
+    const state = new State();
+    loadSnapshot(store, meta, state);
+    const [problem] = checkState(state);
+    if (problem !== undefined) throw senseless(path, problem);
+    return { store, meta, state };
+  } catch (error) {
+    await store.close();
+    throw error;
+  }
+}
+
+/** Whether the file is an export instead: lines of JSON. */
+function isExport(path: string): boolean {
+  const start = new Uint8Array(exportStart.length);
+  const file = nodeDisk.openRead(path);
+  try {
+    nodeDisk.read(file, start, 0);
+  } finally {
+    nodeDisk.close(file);
+  }
+  return Buffer.from(start).toString("latin1") === exportStart;
+}
+
+function senseless(path: string, what: string): KronError {
+  return new KronError("KRON_SNAPSHOT_CORRUPT", `The backup ${path} contradicts itself: ${what}`, {
+    hint: "Use another backup",
+    details: { path },
+  });
 }

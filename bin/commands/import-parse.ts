@@ -22,7 +22,7 @@ import type { Progress } from "../../src/ports.ts";
 import { CommandError, ExitCode } from "../exit-codes.ts";
 import { untaggedPayload } from "../payload-json.ts";
 import { counted, printable } from "../text/printable.ts";
-import { exportFormat, statusNames } from "./export-format.ts";
+import { exportFormat, statusNames } from "./export.ts";
 
 /** A timer to be created. */
 export interface ImportedTimer {

@@ -4,7 +4,7 @@
  */
 
 import type { DirectorySizes } from "../../src/api/results.ts";
-import { directorySizes } from "../../src/api/runtime-methods.ts";
+import { directorySizes } from "../../src/api/served-runtime.ts";
 import { isKronError, KronError } from "../../src/core/errors.ts";
 import { bytesText } from "../../src/core/figures.ts";
 import { everyRow } from "../../src/core/state/retention.ts";

@@ -9,9 +9,14 @@ import { isNotifyRule, recordFields, refuseLater } from "../../src/core/record-s
 import { redactDefinition } from "../../src/core/redact.ts";
 import { defaultStateLimits } from "../../src/core/state/state.ts";
 import { formatInstant } from "../../src/core/time/instant.ts";
-import { beginJournal, countedDisk } from "../../src/journal/counted-disk.ts";
 import { nodeDisk } from "../../src/journal/node-disk.ts";
-import { type EntryWhere, type JournalReading, readJournal } from "../../src/journal/reader.ts";
+import {
+  beginJournal,
+  countedDisk,
+  type EntryWhere,
+  type JournalReading,
+  readJournal,
+} from "../../src/journal/reader.ts";
 import { type RepairReport, repairJournal } from "../../src/journal/repair.ts";
 import { findJournal } from "../../src/journal/survey.ts";
 import { readBase } from "../../src/runtime/read-directory.ts";

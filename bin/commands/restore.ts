@@ -25,7 +25,7 @@ import type { CommandContext } from "../context.ts";
 import { CommandError, ExitCode } from "../exit-codes.ts";
 import { counted, printable } from "../text/printable.ts";
 import { printLabelled } from "../text/table.ts";
-import { type OpenedBackup, openBackup } from "./offline/backup-check.ts";
+import { type OpenedBackup, openBackup } from "./backup.ts";
 import { withLockedDirectory } from "./offline/locked-directory.ts";
 import { displayZone, fullTime } from "./times.ts";
 

@@ -18,8 +18,7 @@ import type { CommandContext } from "../context.ts";
 import { ExitCode, type ExitCodeValue } from "../exit-codes.ts";
 import { counted } from "../text/printable.ts";
 import { type ConfigOptions, commandConfig, configRequest } from "./command-config.ts";
-import { logEvents, logShutdown, present, runtimeLogger } from "./runtime-log.ts";
-import { listenToCommandSignals } from "./terminal.ts";
+import { listenToCommandSignals, logEvents, logShutdown, present, runtimeLogger } from "./terminal.ts";
 import { recordedOf, timerStore } from "./timer-store.ts";
 import { displayZone } from "./times.ts";
 

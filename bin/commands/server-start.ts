@@ -19,8 +19,7 @@ import type { CommandContext } from "../context.ts";
 import { ExitCode, type ExitCodeValue } from "../exit-codes.ts";
 import { printable } from "../text/printable.ts";
 import { type ConfigOptions, commandConfig } from "./command-config.ts";
-import { logEvents, logShutdown, present, runtimeLogger } from "./runtime-log.ts";
-import { listenToCommandSignals } from "./terminal.ts";
+import { listenToCommandSignals, logEvents, logShutdown, present, runtimeLogger } from "./terminal.ts";
 import { displayZone } from "./times.ts";
 
 /** Why a server ends: at a request, which may include the time for runs, or because it has failed. */

@@ -1,12 +1,20 @@
 /** `kron worker start`: a worker as a process of the command line, from its signals to its exit code. */
 
 import { readFileSync } from "node:fs";
-import { join } from "node:path";
-import { loadTasks } from "../../src/client/task-module.ts";
+import { join, resolve } from "node:path";
+import { pathToFileURL } from "node:url";
 import { Worker } from "../../src/client.ts";
-import { isKronError, KronError } from "../../src/core/errors.ts";
+import { describe } from "../../src/core/describe.ts";
+import { isKronError, KronError, messageOf } from "../../src/core/errors.ts";
 import { logLevels } from "../../src/core/log-levels.ts";
-import { numberIn, readChoice, readCount, readDrain, readWorkerLease } from "../../src/core/options/option-reader.ts";
+import {
+  isPlainObject,
+  numberIn,
+  readChoice,
+  readCount,
+  readDrain,
+  readWorkerLease,
+} from "../../src/core/options/option-reader.ts";
 import type { Clock, Logger } from "../../src/ports.ts";
 import type { Callback } from "../../src/runners/callback-context.ts";
 import { clusterTokenName, httpFileName } from "../../src/runtime/service-files.ts";
@@ -14,8 +22,7 @@ import { ServiceNotifier } from "../../src/supervisor/service-notifier.ts";
 import { systemClock } from "../../src/system/system.ts";
 import type { CommandContext, Options } from "../context.ts";
 import { CommandError, ExitCode, type ExitCodeValue } from "../exit-codes.ts";
-import { runtimeLogger } from "./runtime-log.ts";
-import { listenToCommandSignals } from "./terminal.ts";
+import { listenToCommandSignals, runtimeLogger } from "./terminal.ts";
 import { displayZone } from "./times.ts";
 
 type WorkerStartOptions = ServerOptions &
@@ -158,4 +165,44 @@ function flagOrVariable(
   otherwise?: string,
 ): [unknown, string] {
   return text === undefined ? [process.env[variable] || otherwise, variable] : [text, flag];
+}
+
+const hint = 'Write export default { "send-mail": async ({ payload, signal }) => { … } }';
+
+/** Loads the module at `path` and returns its tasks. Rejects with `KRON_MODULE_UNUSABLE`. */
+export async function loadTasks(path: string): Promise<ReadonlyMap<string, Callback>> {
+  try {
+    return tasksOf((await import(pathToFileURL(resolve(path)).href)) as object, path);
+  } catch (cause) {
+    if (cause instanceof KronError) throw cause;
+    const why = messageOf(cause);
+    throw new KronError("KRON_MODULE_UNUSABLE", `Expected the module ${path} to load, but: ${why}`, { cause, hint });
+  }
+}
+
+/**
+ * The tasks among the exports of a module: the members of an object that it exports by default, and each function that it exports under a
+ * name. Throws `KRON_MODULE_UNUSABLE` when there are none, or something else is among them.
+ */
+export function tasksOf(exports: object, path: string): ReadonlyMap<string, Callback> {
+  const { default: main, ...named } = exports as Readonly<Record<string, unknown>>;
+  const tasks = new Map<string, Callback>();
+  // A CommonJS module always has an object as default export.
+  if (main !== undefined && !isPlainObject(main)) {
+    throw unusable(path, `its default export is ${describe(main)}, not an object of functions`);
+  }
+  for (const [name, task] of Object.entries(main ?? {})) {
+    if (typeof task !== "function") throw unusable(path, `its task "${name}" is ${describe(task)}, not a function`);
+    tasks.set(name, task as Callback);
+  }
+  for (const [name, task] of Object.entries(named)) {
+    // Other exports, for tests for instance, are ignored.
+    if (typeof task === "function" && name !== "module.exports") tasks.set(name, task as Callback);
+  }
+  if (tasks.size === 0) throw unusable(path, "it exports no function");
+  return tasks;
+}
+
+function unusable(path: string, why: string): KronError {
+  return new KronError("KRON_MODULE_UNUSABLE", `Expected ${path} to export tasks: ${why}`, { hint });
 }

@@ -1,14 +1,13 @@
 /** Everything that a server offers to clients and workers, over the engine of a runtime. */
 
 import type { Tenant } from "../core/ids.ts";
-import type { EventFeed, EventsQuery } from "./api-events.ts";
 import { defaultLeaseMs, EngineWorkApi } from "./engine-work-api.ts";
 import { EventFeeds, type ReadPast } from "./event-feeds.ts";
 import { carryOut, type ImplementedName } from "./implementations.ts";
 import { leaderAnswers } from "./leader-answers.ts";
 import { type AnswerOf, type InputOf, type OutputOf, operations } from "./operations.ts";
 import { type ListName, type PageForm, pagesOf } from "./reads.ts";
-import type { Page } from "./results.ts";
+import type { EventFeed, EventsQuery, Page } from "./results.ts";
 import type { ServedRuntime } from "./served-runtime.ts";
 import {
   type ApiMetrics,

@@ -10,7 +10,7 @@ import { splitScopedId } from "../core/ids.ts";
 import type { EventHub, EventName } from "../engine/event-hub.ts";
 import { eventTypes } from "../engine/event-types.ts";
 import type { KronEvents } from "../engine/events.ts";
-import type { ApiEvent, EventFeed, EventsQuery, TakenEvents } from "./api-events.ts";
+import type { ApiEvent, EventFeed, EventsQuery, TakenEvents } from "./results.ts";
 
 /** An event in the journal, or a gap of entries that it no longer has. */
 export type JournalEvent =

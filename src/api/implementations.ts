@@ -1,9 +1,11 @@
 /** Implements the operations on timers and runs, over an engine or over a state that was read from files. */
 
 import { utf8Length } from "../core/bytes.ts";
+import { decodeDefinition, definitionKey, type TargetSpec } from "../core/definition.ts";
 import { quote } from "../core/describe.ts";
 import { isKronError, KronError } from "../core/errors.ts";
 import { ofTenant, splitScopedId, type Tenant, tenantOf, tenantSeparator } from "../core/ids.ts";
+import { type NotificationFacts, notificationPrefix } from "../core/notification.ts";
 import { scheduleOptionsOf } from "../core/options/definition-options.ts";
 import { readJobs } from "../core/options/job-options.ts";
 import { isPlainObject, optionError, type RawOptions, readCount } from "../core/options/option-reader.ts";
@@ -11,7 +13,9 @@ import { scheduleChoices } from "../core/options/options.ts";
 import { targetChoices, targetOptionNames } from "../core/options/target-options.ts";
 import { Status } from "../core/outcome.ts";
 import { givenPayload, loggedBytes, loggedPayload } from "../core/payload.ts";
+import { Kind, type NotifyRule } from "../core/record.ts";
 import { jitterMs, nextOccurrence } from "../core/recurrence.ts";
+import { noRetry } from "../core/retry.ts";
 import { parseRunId } from "../core/run.ts";
 import type { TimerState } from "../core/views.ts";
 import type { ScheduleResult } from "../engine/commands.ts";
@@ -23,13 +27,13 @@ import { RunCommands } from "../engine/run-commands.ts";
 import { readTraceparent } from "../engine/tracing.ts";
 import { nextDueMs, stateOf } from "../engine/views.ts";
 import { lazily } from "../system/own-file.ts";
-import { systemClock, systemRandom } from "../system/system.ts";
+import { randomId, systemClock, systemRandom } from "../system/system.ts";
 import { TimeSlice } from "../system/time-slice.ts";
 import type { InsightName } from "./insight/insight.ts";
-import { testNotifications } from "./notify-test.ts";
 import type { AnswerOf, InputOf, MethodName, OutputOf, TimerChange } from "./operations.ts";
 import { listPauses, pauseAll, resumeAll } from "./pause-all.ts";
 import { type Asked, getRun, getTimer, isList, type ListName, wholeList } from "./reads.ts";
+import type { TestNotification } from "./results.ts";
 import { runEnd } from "./run-end.ts";
 
 type Implementations = {
@@ -297,4 +301,33 @@ function changedOptions(before: RawOptions, given: RawOptions, timezone: string 
 
 function hasOneOf(options: RawOptions, names: readonly string[]): boolean {
   return names.some((name) => options[name] !== undefined && options[name] !== null);
+}
+
+/** Makes a notification with one attempt for each rule, and resolves when they are durable. */
+async function testNotifications(engine: Engine): Promise<TestNotification[]> {
+  engine.requireOpen();
+  // A process that has just started may have proposed its rules, which come before this record.
+  await engine.ledger.ask([Kind.DEADLINES_PASSED, [], []]);
+  return Promise.all(engine.data.alerts.rules.map(([, rule], at) => test(engine, rule, at + 1)));
+}
+
+async function test(engine: Engine, { 0: encoded, 5: name }: NotifyRule, rule: number): Promise<TestNotification> {
+  const definition = { ...decodeDefinition(encoded), retry: noRetry };
+  const { target } = definition;
+  const id = `${notificationPrefix}test-${randomId(systemRandom(), 6)}`;
+  const made = { rule, channel: channelText(target), timerId: id };
+  if (target.kind === "task" && !engine.scheduler.tasks.hasProcessFor(target.task, null)) {
+    return { ...made, error: "No process has this task now" };
+  }
+  const atMs = engine.clock.nowMs();
+  const times = { firstAtMs: atMs, lastAtMs: atMs };
+  const payload: NotificationFacts = { event: "test", ...(name !== "" && { name }), count: 1, ...times, timers: [] };
+  const key = definitionKey(definition);
+  await new Jobs(engine).enqueue([{ id, definition, key, atMs, payload, payloadBytes: 512, askedAtMs: atMs }]);
+  return made;
+}
+
+function channelText(target: TargetSpec): string {
+  if (target.kind === "task") return `task ${target.task}`;
+  return target.kind === "command" ? `command ${target.command[0]}` : "web hook";
 }

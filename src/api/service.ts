@@ -20,9 +20,8 @@ import { type InputOf, type MethodName, methodNames, type Operation, type Output
 import { readInput } from "./params.ts";
 import { isList, type ListName, pagesOf, walkTimers } from "./reads.ts";
 import type { MissingOnNode, MissingOnNodes, TaskView, Tuple } from "./results.ts";
-import { compact, runtimeStatus, shutdown } from "./runtime-methods.ts";
 import { sendEvents } from "./send-events.ts";
-import type { ServedRuntime } from "./served-runtime.ts";
+import { compact, runtimeStatus, type ServedRuntime, shutdown } from "./served-runtime.ts";
 import { sendStats } from "./stats-feed.ts";
 import { timeline } from "./timer-timeline.ts";
 import { findWindow } from "./timer-window.ts";

@@ -12,11 +12,9 @@ import type { IpcStream } from "../ipc/methods.ts";
 import type { CancelWait } from "../ports.ts";
 import { diskSpace } from "../system/disk-space.ts";
 import { TimeSlice } from "../system/time-slice.ts";
-import { Delays } from "./delays.ts";
 import type { DirectorySizes, Lateness, RuntimeStats } from "./results.ts";
-import { RunTally } from "./run-tally.ts";
-import { directorySizes, runtimeStatus } from "./runtime-methods.ts";
-import type { ServedRuntime } from "./served-runtime.ts";
+import { Delays, RunTally } from "./run-tally.ts";
+import { directorySizes, runtimeStatus, type ServedRuntime } from "./served-runtime.ts";
 
 const everyMs = 1_000;
 const firstSweepMsMax = 10;

@@ -1,6 +1,5 @@
 /** The public `Client`: timers, runs and workers of a server. */
 
-import type { ApiEventType, ServerEvent } from "../api/api-events.ts";
 import {
   type EnqueuedJob,
   enqueued,
@@ -25,7 +24,7 @@ import type {
   TimersFilter,
 } from "../api/params.ts";
 import { plainOptions, readCall, readFilter, readHistoryQuery, readPauseCall, readSelection } from "../api/params.ts";
-import type { PauseResult } from "../api/results.ts";
+import type { ApiEventType, PauseResult, ServerEvent } from "../api/results.ts";
 import type { HttpName, RouteInput, RouteOutput } from "../api/routes.ts";
 import { fillPage, readSearchQuery, type SearchQuery } from "../api/search-query.ts";
 import type { TimerAnswer } from "../api/timer-forms.ts";

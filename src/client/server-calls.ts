@@ -5,8 +5,8 @@
 
 import type { IncomingMessage } from "node:http";
 import type { Socket } from "node:net";
-import type { ServerEvent } from "../api/api-events.ts";
 import { fromJson } from "../api/json-form.ts";
+import type { ServerEvent } from "../api/results.ts";
 import { type HttpName, type RouteInput, type RouteOutput, requestOf, routes } from "../api/routes.ts";
 import { claims as claimsForm } from "../api/run-forms.ts";
 import { event } from "../api/server-forms.ts";

@@ -15,8 +15,7 @@ import {
   readText,
   readWorkerLease,
 } from "../core/options/option-reader.ts";
-import { loggedPayload } from "../core/payload.ts";
-import type { SchemaOutput, StandardSchema } from "../core/payload-schema.ts";
+import { loggedPayload, type SchemaOutput, type StandardSchema } from "../core/payload.ts";
 import { keepLine, keptProgress } from "../core/run-notes.ts";
 import type { TaskLimit } from "../core/task-limit.ts";
 import { type DurationInput, parseDuration } from "../core/time/duration.ts";

@@ -1,6 +1,6 @@
 import { KronError } from "../core/errors.ts";
 import { memberIds } from "../raft/core/membership.ts";
-import type { Status } from "../raft/core/status.ts";
+import type { Status } from "../raft/core/raw-node.ts";
 import type { Members } from "../raft/log/members.ts";
 
 /** One node. Values that only the leader knows are null elsewhere. */

@@ -5,7 +5,7 @@
 
 import { isKronError, KronError, type KronErrorCode, messageOf } from "../core/errors.ts";
 import type { Entry } from "../core/record.ts";
-import { errorBody, readError, toKronError } from "../ipc/wire-error.ts";
+import { errorBody, readError, toKronError } from "../ipc/protocol.ts";
 import type { OpenedReplica } from "../journal/replica.ts";
 import type { Clock, Log, LogSink, Random } from "../ports.ts";
 import type { Snapshot } from "../raft/core/entry.ts";

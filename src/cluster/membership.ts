@@ -6,7 +6,7 @@
 import { KronError } from "../core/errors.ts";
 import type { CancelWait, Clock, ReplicaJournal } from "../ports.ts";
 import { memberIds } from "../raft/core/membership.ts";
-import type { Status } from "../raft/core/status.ts";
+import type { Status } from "../raft/core/raw-node.ts";
 import { type Member, type Members, packMembers } from "../raft/log/members.ts";
 import type { ClusterNode, Timing } from "../raft/log/node.ts";
 import { notLeader } from "../raft/log/replicated-log.ts";

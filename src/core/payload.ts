@@ -10,7 +10,7 @@
 import { utf8Length } from "./bytes.ts";
 import { describe, quote } from "./describe.ts";
 import { KronError } from "./errors.ts";
-import { isPlainObject } from "./options/option-reader.ts";
+import { isPlainObject, optionError } from "./options/option-reader.ts";
 
 /** The largest payload of a timer, in bytes of msgpack. */
 export const payloadBytesMax = 256 * 1024;
@@ -179,7 +179,7 @@ function pathText({ what, path }: Walk): string {
 }
 
 /** The place of a member as it would be written in code: `payload.items[3].fn`. `path` has the keys and indexes that lead to it. */
-export function memberPath(what: string, path: readonly PropertyKey[]): string {
+function memberPath(what: string, path: readonly PropertyKey[]): string {
   // Keys may be long; `quote` cuts those that would not fit a line.
   return path.reduce<string>((text, step) => {
     if (typeof step === "number") return `${text}[${step}]`;
@@ -267,4 +267,66 @@ function isEqualObject(a: Record<string, unknown>, b: Record<string, unknown>): 
   const keys = Object.keys(a);
   if (keys.length !== Object.keys(b).length) return false;
   return keys.every((key) => Object.hasOwn(b, key) && isEqualPayload(a[key], b[key]));
+}
+
+// Payloads that are checked by a schema of zod, valibot, arktype or any other library with the interface of standardschema.dev.
+
+/** A schema of any library that follows standardschema.dev. It accepts an `Input` and returns an `Output`. */
+export type StandardSchema<Input = unknown, Output = Input> = {
+  readonly "~standard": {
+    readonly version: 1;
+    readonly vendor: string;
+    readonly validate: (value: unknown) => SchemaResult<Output> | Promise<SchemaResult<Output>>;
+    readonly types?: { readonly input: Input; readonly output: Output } | undefined;
+  };
+};
+
+/** The value that the schema returned, or the errors. */
+export type SchemaResult<Output> =
+  | { readonly value: Output; readonly issues?: undefined }
+  | { readonly issues: readonly SchemaIssue[] };
+
+/** One thing that is wrong with a value. */
+export interface SchemaIssue {
+  readonly message: string;
+  /** Keys and indexes from the value to the member, each perhaps as the `key` of an object. */
+  readonly path?: readonly (PropertyKey | { readonly key: PropertyKey })[] | undefined;
+}
+
+/** The type that the schema accepts. */
+export type SchemaInput<Schema extends StandardSchema> = NonNullable<Schema["~standard"]["types"]>["input"];
+
+/** The type that the schema returns. */
+export type SchemaOutput<Schema extends StandardSchema> = NonNullable<Schema["~standard"]["types"]>["output"];
+
+/** Issues that an error has in its details. */
+const issuesMax = 20;
+
+/** Reads the option `payload` of a task. Throws `KRON_OPTION_INVALID`. */
+export function readSchema(schema: unknown): StandardSchema {
+  // Some schemas are functions.
+  const isObject = (typeof schema === "object" && schema !== null) || typeof schema === "function";
+  const standard = isObject ? (schema as Partial<StandardSchema>)["~standard"] : undefined;
+  if (typeof standard?.validate === "function") return schema as StandardSchema;
+  const got = isPlainObject(schema) ? "an object without ~standard" : describe(schema);
+  const hint = "Write payload: z.object({ to: z.string() }), or the same with valibot, arktype, …";
+  throw optionError("payload", `Expected a schema for the payloads of the task, got ${got}`, hint);
+}
+
+/** The value that the schema returns for a payload of `task`, or a promise of it. Throws or rejects with `KRON_PAYLOAD_INVALID`. */
+export function parsePayload(schema: StandardSchema, payload: unknown, task: string): unknown {
+  const result = schema["~standard"].validate(payload);
+  return "then" in result ? result.then((settled) => outputOf(settled, task)) : outputOf(result, task);
+}
+
+function outputOf(result: SchemaResult<unknown>, task: string): unknown {
+  if (result.issues === undefined) return result.value;
+  const issues = result.issues.slice(0, issuesMax).map(({ message, path = [] }) => {
+    const keys = path.map((step) => (typeof step === "object" ? step.key : step));
+    return { path: memberPath("payload", keys), message };
+  });
+  const { path, message } = issues[0] ?? { path: "payload", message: "it gives no reason" };
+  throw new KronError("KRON_PAYLOAD_INVALID", `Expected ${path} to fit the schema of the task "${task}": ${message}`, {
+    details: { path, issues },
+  });
 }

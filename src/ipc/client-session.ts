@@ -13,11 +13,13 @@ import {
   CHANNEL,
   type Channel,
   type ClientHello,
+  errorBody,
   fields,
   helloBody,
   type IpcLimits,
   protocolError,
   readChallenge,
+  readError,
   readMessages,
   readProof,
   readResponse,
@@ -28,7 +30,6 @@ import {
   waitingCallsMax,
 } from "./protocol.ts";
 import { type LinkCarrier, type Report, Session, SessionLink, type SessionOptions, unexpected } from "./session.ts";
-import { errorBody, readError } from "./wire-error.ts";
 
 /** What `ClientSession` needs. */
 export interface ClientSessionOptions extends SessionOptions {

@@ -4,9 +4,8 @@
  */
 
 import type { Socket } from "node:net";
-import { atEndOfTurn } from "../journal/turn.ts";
 import type { CancelWait, Clock } from "../ports.ts";
-import { waitMsMax } from "../system/system.ts";
+import { atEndOfTurn, waitMsMax } from "../system/system.ts";
 import type { Session } from "./session.ts";
 
 /** What a connection needs besides its socket and session. */

@@ -10,17 +10,19 @@ import type { IpcCall, IpcMethod, IpcPeer, IpcStream } from "./methods.ts";
 import {
   CHANNEL,
   type Channel,
+  errorBody,
   fields,
   type IpcLimits,
   protocolError,
   type Request,
   readCredit,
+  readError,
   readMessages,
   readRequest,
   replyBytesMax,
+  toKronError,
 } from "./protocol.ts";
 import { type LinkCarrier, type Report, SessionLink, unexpected } from "./session.ts";
-import { errorBody, readError, toKronError } from "./wire-error.ts";
 
 /** What `ServerRequests` needs from its session. */
 export interface RequestsOptions {

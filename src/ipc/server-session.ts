@@ -15,6 +15,7 @@ import {
   protocolError,
   protocolMax,
   protocolMin,
+  readError,
   readHello,
   readProof,
   type ServerHello,
@@ -22,7 +23,6 @@ import {
 } from "./protocol.ts";
 import { ServerRequests } from "./server-requests.ts";
 import { Session, type SessionOptions, unexpected } from "./session.ts";
-import { readError } from "./wire-error.ts";
 
 /** What `ServerSession` needs. */
 export interface ServerSessionOptions extends SessionOptions {

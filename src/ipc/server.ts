@@ -26,10 +26,8 @@ import {
 } from "./endpoint.ts";
 import { FrameWriter } from "./frames.ts";
 import type { IpcMethod } from "./methods.ts";
-import type { ServerHello } from "./protocol.ts";
-import { defaultLimits, type IpcLimits } from "./protocol.ts";
+import { defaultLimits, errorBody, type IpcLimits, type ServerHello } from "./protocol.ts";
 import { ServerSession } from "./server-session.ts";
-import { errorBody } from "./wire-error.ts";
 
 export type { IpcCall, IpcMethod, IpcPeer, IpcStream } from "./methods.ts";
 

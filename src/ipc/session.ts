@@ -8,8 +8,7 @@ import { isKronError, KronError } from "../core/errors.ts";
 import { FRAME_KIND } from "../journal/frame.ts";
 import type { Link } from "../ports.ts";
 import { FrameReader, FrameWriter, type IncomingFrame } from "./frames.ts";
-import { type IpcLimits, kindName, protocolError } from "./protocol.ts";
-import { errorBody, toKronError } from "./wire-error.ts";
+import { errorBody, type IpcLimits, kindName, protocolError, toKronError } from "./protocol.ts";
 
 /** Receives errors for the log that belong to no request. */
 export type Report = (error: unknown, what: string) => void;

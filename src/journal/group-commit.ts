@@ -16,13 +16,13 @@ import { assert } from "../core/assert.ts";
 import { KronError } from "../core/errors.ts";
 import type { Entry } from "../core/record.ts";
 import type { CancelWait, Clock, Disk, Durability, LogSink } from "../ports.ts";
+import { atEndOfTurn } from "../system/system.ts";
 import type { ActiveSegment } from "./active-segment.ts";
 import type { Backlog, Batch } from "./batch.ts";
 import type { JournalLimits } from "./limits.ts";
 import { type Report, syncFailure, writeRefusal } from "./problems.ts";
 import type { SegmentMaker } from "./segment-maker.ts";
 import type { SidecarKeeper } from "./sidecar.ts";
-import { atEndOfTurn } from "./turn.ts";
 
 /** The parts that `GroupCommit` needs. */
 export interface CommitContext {

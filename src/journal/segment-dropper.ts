@@ -8,11 +8,11 @@
 import { join } from "node:path";
 import type { KronError } from "../core/errors.ts";
 import type { Disk } from "../ports.ts";
+import { atEndOfTurn } from "../system/system.ts";
 import type { ActiveSegment, SealedSegments } from "./active-segment.ts";
 import { sidecarName } from "./files.ts";
 import type { Report } from "./problems.ts";
 import type { SidecarKeeper } from "./sidecar.ts";
-import { atEndOfTurn } from "./turn.ts";
 
 interface DropperContext {
   readonly directory: string;

@@ -4,7 +4,7 @@
  */
 
 import { isKronError, KronError } from "../core/errors.ts";
-import { parsePayload, type StandardSchema } from "../core/payload-schema.ts";
+import { parsePayload, type StandardSchema } from "../core/payload.ts";
 import { NonRetriableError } from "../core/retry.ts";
 import { floatColumn } from "../core/state/column.ts";
 import type { TaskLimit } from "../core/task-limit.ts";

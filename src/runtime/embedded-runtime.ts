@@ -5,8 +5,7 @@ import { type FinishedOptions, type RunResult, resultOf } from "../api/finished.
 import { carryOut, type ImplementedName } from "../api/implementations.ts";
 import type { AnswerOf, InputOf } from "../api/operations.ts";
 import type { Asked } from "../api/reads.ts";
-import { engineFigures } from "../api/runtime-methods.ts";
-import type { RuntimePhase, ServedRuntime } from "../api/served-runtime.ts";
+import { engineFigures, type RuntimePhase, type ServedRuntime } from "../api/served-runtime.ts";
 import type { KronSettings } from "../config/kron-options.ts";
 import { isKronError, KronError, messageOf } from "../core/errors.ts";
 import type { ScheduleResult } from "../engine/commands.ts";

@@ -8,10 +8,10 @@
 import { fstatSync, lstatSync, type Stats } from "node:fs";
 import { basename, dirname, join, relative } from "node:path";
 import { historyPath, isHistoryName, listHistory } from "../history/history-files.ts";
-import { changedDisk } from "../journal/counted-disk.ts";
 import { FileWindow } from "../journal/file-window.ts";
 import { quietly, removeIfThere, sidecarName } from "../journal/files.ts";
 import { nodeDisk } from "../journal/node-disk.ts";
+import { changedDisk } from "../journal/reader.ts";
 import { copyAside } from "../journal/recovery.ts";
 import type { Disk, FileHandle } from "../ports.ts";
 import { reservationName } from "./service-files.ts";

@@ -11,8 +11,7 @@ import {
   type TaskSettings,
 } from "../core/options/job-options.ts";
 import { type PlainData, parseScheduleOptions, type ScheduleOptions } from "../core/options/options.ts";
-import { givenPayload } from "../core/payload.ts";
-import { parsePayload } from "../core/payload-schema.ts";
+import { givenPayload, parsePayload } from "../core/payload.ts";
 import type { ScheduleResult } from "../engine/commands.ts";
 import { readJobTimer } from "../engine/jobs.ts";
 import type { Recurrences } from "../engine/recurrences.ts";

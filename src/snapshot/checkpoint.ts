@@ -14,11 +14,10 @@ import { packCopy } from "../journal/codec.ts";
 import type { Clock, Progress, SnapshotBatch, SnapshotStore } from "../ports.ts";
 import { TimeSlice } from "../system/time-slice.ts";
 import { ByteWriter } from "./byte-codec.ts";
-import { type FrozenIds, writeEndedIds } from "./ended-ids-codec.ts";
 import { definitionKeyOf, metaKey, pageKeyOf, payloadKeyOf, workKey } from "./keys.ts";
 import { encodeMeta, type SnapshotMeta } from "./meta.ts";
 import { type BacklogTaker, PageEncoder, packRun } from "./page-codec.ts";
-import { encodeWork, type FrozenWork, freezeWork } from "./work-codec.ts";
+import { encodeWork, type FrozenIds, type FrozenWork, freezeWork, writeEndedIds } from "./work-codec.ts";
 
 /** The approximate cost of one definition in a time slice, in bytes. */
 const definitionBytes = 256;

@@ -1,8 +1,7 @@
 /** The messages between a caller and the thread that writes with LMDB. */
 
 import { viewOf } from "../core/bytes.ts";
-import { requireKey } from "./keys.ts";
-import { sealBytes, sealValue } from "./sealed-value.ts";
+import { requireKey, sealBytes, sealValue } from "./keys.ts";
 
 /** The page size of our files. It is the same on all machines. */
 export const lmdbPageBytes = 4096;

@@ -1,5 +1,5 @@
 /** `node lmdb-probe-process.js <path>`: lets LMDB write to the empty file at <path> and prints the result. */
 
-import { runProbe } from "./lmdb-probe.ts";
+import { runProbe } from "./lmdb-write.ts";
 
 process.stdout.write(`${JSON.stringify(await runProbe(process.argv[2] ?? ""))}\n`);

@@ -13,15 +13,12 @@ import { KronError } from "../core/errors.ts";
 import { quietly, synced } from "../journal/files.ts";
 import type { Disk, SnapshotBatch, SnapshotRange, SnapshotStore } from "../ports.ts";
 import { lazily } from "../system/own-file.ts";
-import { compareKeys } from "./keys.ts";
-import { checkOpenFile } from "./lmdb-check.ts";
-import { LmdbFile, type LmdbWalk } from "./lmdb-file.ts";
+import { compareKeys, openSealed } from "./keys.ts";
+import { checkOpenFile, LmdbFile, type LmdbWalk } from "./lmdb-file.ts";
 import { type NodePage, noPage } from "./lmdb-format.ts";
 import { appendPut, appendRemoval, type BatchChunk } from "./lmdb-job.ts";
-import { OneAtATime } from "./one-at-a-time.ts";
 import { lmdbFailure, writeError } from "./problems.ts";
-import { openSealed } from "./sealed-value.ts";
-import { discard, nextPath } from "./snapshot-files.ts";
+import { discard, nextPath, OneAtATime } from "./snapshot-files.ts";
 
 const writeCode = lazily(() => import("./lmdb-write.ts"));
 

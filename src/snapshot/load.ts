@@ -7,12 +7,11 @@ import type { State } from "../core/state/state.ts";
 import { unpackValue } from "../journal/codec.ts";
 import type { SnapshotStore } from "../ports.ts";
 import { ByteReader } from "./byte-codec.ts";
-import { loadEndedIds } from "./ended-ids-codec.ts";
 import { definitionsAndPages, isDefinitionKey, metaKey, numberOfKey, payloadKeyOf, workKey } from "./keys.ts";
 import { decodeMeta, type SnapshotMeta } from "./meta.ts";
 import { PageDecoder, restorePayload } from "./page-codec.ts";
 import { missing } from "./problems.ts";
-import { restoreWork } from "./work-codec.ts";
+import { loadEndedIds, restoreWork } from "./work-codec.ts";
 
 /** The meta value of a store; undefined if nothing was ever written to it. Throws as `decodeMeta`. */
 export function readMeta(store: SnapshotStore): SnapshotMeta | undefined {

@@ -18,11 +18,10 @@ import { TimeSlice } from "../system/time-slice.ts";
 import type { FileStoreOptions } from "./file-store.ts";
 import { keyBytesMax } from "./keys.ts";
 import { type LmdbStoreOptions, openLmdbStore } from "./lmdb-store.ts";
-import { OneAtATime } from "./one-at-a-time.ts";
-import { removeLeftovers, snapshotPath, storeKinds } from "./snapshot-files.ts";
+import { OneAtATime, removeLeftovers, snapshotPath, storeKinds } from "./snapshot-files.ts";
 
 const fileStoreCode = lazily(() => import("./file-store.ts"));
-const probeCode = lazily(() => import("./lmdb-probe.ts"));
+const probeCode = lazily(() => import("./lmdb-write.ts"));
 
 /** Up to this size, the snapshot is a plain file, unless LMDB is requested. */
 export const plainBytesMax = 4 * 1024 * 1024;

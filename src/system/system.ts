@@ -8,7 +8,7 @@ import { assert } from "../core/assert.ts";
 import type { CancelWait, Clock, Random } from "../ports.ts";
 
 // Read when Kron is loaded, so that fake timers of a test do not stop the disk and the event loop.
-const { clearTimeout, setImmediate, setTimeout } = globalThis;
+const { clearImmediate, clearTimeout, setImmediate, setTimeout } = globalThis;
 const sinceStartMs = performance.now.bind(performance);
 
 /** The longest wait of a clock. Node would end a longer one at once. */
@@ -80,6 +80,15 @@ export function nextTurn(): Promise<void> {
   return new Promise((resolve) => {
     setImmediate(resolve);
   });
+}
+
+/**
+ * Calls `run` after the callbacks and promises of this turn. A microtask would be too early, as callers that continue after promises have
+ * not acted yet. A timer of 0 ms would be a millisecond late.
+ */
+export function atEndOfTurn(run: () => void): CancelWait {
+  const immediate = setImmediate(run);
+  return () => clearImmediate(immediate);
 }
 
 function readOriginMs(): number {

@@ -1,8 +1,7 @@
 import * as assert from "uvu/assert";
-import type { EventFeed, EventsQuery } from "../../src/api/api-events.ts";
 import { openApi, type ServerApi } from "../../src/api/engine-api.ts";
 import type { JournalEvent, ReadPast } from "../../src/api/event-feeds.ts";
-import type { MissingOnNodes } from "../../src/api/results.ts";
+import type { EventFeed, EventsQuery, MissingOnNodes } from "../../src/api/results.ts";
 import { isKronError, type KronErrorCode } from "../../src/core/errors.ts";
 import { scopedId } from "../../src/core/ids.ts";
 import type { TimerRow, TimerView } from "../../src/core/views.ts";

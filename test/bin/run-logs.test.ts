@@ -4,7 +4,7 @@ import { spawn } from "node:child_process";
 import { appendFileSync, mkdirSync, rmSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import * as assert from "uvu/assert";
-import { logRenderer } from "../../bin/commands/log-renderers.ts";
+import { logRenderer } from "../../bin/commands/app-logs.ts";
 import { Output } from "../../bin/output.ts";
 import { TerminalText } from "../../bin/text/printable.ts";
 import { encodeMark, type RunLogMark } from "../../src/logs/run-log-format.ts";

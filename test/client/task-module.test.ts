@@ -1,5 +1,5 @@
 import * as assert from "uvu/assert";
-import { loadTasks, tasksOf } from "../../src/client/task-module.ts";
+import { loadTasks, tasksOf } from "../../bin/commands/worker-start.ts";
 import { isKronError } from "../../src/core/errors.ts";
 import { suite } from "../support/suite.ts";
 

@@ -2,7 +2,7 @@
 
 import { equal } from "uvu/assert";
 import { clusterView } from "../../src/cluster/cluster-control.ts";
-import type { ProgressStatus, Status } from "../../src/raft/core/status.ts";
+import type { ProgressStatus, Status } from "../../src/raft/core/raw-node.ts";
 import type { Members } from "../../src/raft/log/members.ts";
 import { suite } from "../support/suite.ts";
 

@@ -1,6 +1,6 @@
 import { equal, is, match, throws } from "uvu/assert";
 import { isKronError } from "../../src/core/errors.ts";
-import { parsePayload, readSchema, type SchemaResult, type StandardSchema } from "../../src/core/payload-schema.ts";
+import { parsePayload, readSchema, type SchemaResult, type StandardSchema } from "../../src/core/payload.ts";
 import { suite } from "../support/suite.ts";
 
 const test = suite("payload-schema");

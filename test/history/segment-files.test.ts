@@ -8,7 +8,7 @@ import { examineHistory } from "../../src/history/examine-history.ts";
 import { History } from "../../src/history/history.ts";
 import { HistoryWriter } from "../../src/history/history-writer.ts";
 import { SegmentFiles } from "../../src/history/segment-files.ts";
-import { changedDisk } from "../../src/journal/counted-disk.ts";
+import { changedDisk } from "../../src/journal/reader.ts";
 import type { Disk } from "../../src/ports.ts";
 import { SimDisk } from "../support/sim-disk.ts";
 import { suite } from "../support/suite.ts";

@@ -3,7 +3,7 @@
 import { equal, is, ok } from "uvu/assert";
 import { AssertionError } from "../../src/core/assert.ts";
 import { isKronError, KronError } from "../../src/core/errors.ts";
-import { errorBody, readError, toKronError } from "../../src/ipc/wire-error.ts";
+import { errorBody, readError, toKronError } from "../../src/ipc/protocol.ts";
 import { packCopy, unpackValue } from "../../src/journal/codec.ts";
 import { suite } from "../support/suite.ts";
 

@@ -1,6 +1,5 @@
 import * as assert from "uvu/assert";
-import { bytesToRead, countedDisk } from "../../src/journal/counted-disk.ts";
-import { readJournal } from "../../src/journal/reader.ts";
+import { bytesToRead, countedDisk, readJournal } from "../../src/journal/reader.ts";
 import { SimDisk } from "../support/sim-disk.ts";
 import { suite } from "../support/suite.ts";
 import { directory } from "./harness.ts";

@@ -1,6 +1,11 @@
 import type { Entry, Snapshot } from "../../src/raft/core/entry.ts";
-import { isLocalThread, LOCAL_APPEND_THREAD, LOCAL_APPLY_THREAD, type Message } from "../../src/raft/core/message.ts";
-import type { Ready } from "../../src/raft/core/ready.ts";
+import {
+  isLocalThread,
+  LOCAL_APPEND_THREAD,
+  LOCAL_APPLY_THREAD,
+  type Message,
+  type Ready,
+} from "../../src/raft/core/message.ts";
 
 /** A `Ready` for a node whose disk takes no time: write, send `messages`, apply, then step `own`. */
 export interface Work extends Ready {

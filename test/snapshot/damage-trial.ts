@@ -6,7 +6,7 @@ import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { isKronError } from "../../src/core/errors.ts";
 import { nodeDisk } from "../../src/journal/node-disk.ts";
-import { checkLmdbFile } from "../../src/snapshot/lmdb-check.ts";
+import { checkLmdbFile } from "../../src/snapshot/lmdb-file.ts";
 import { bytesAt, type Content, damage, dice, makeFile } from "./damage.ts";
 import { temporaryDirectory } from "./rigs.ts";
 

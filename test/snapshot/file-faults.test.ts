@@ -13,7 +13,7 @@ import {
   packHeader,
   readIndex,
   writeEntry,
-} from "../../src/snapshot/pages-format.ts";
+} from "../../src/snapshot/pages-file.ts";
 import { systemClock } from "../../src/system/system.ts";
 import { diskError, SimDisk } from "../support/sim-disk.ts";
 import { suite } from "../support/suite.ts";

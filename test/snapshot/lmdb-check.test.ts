@@ -2,7 +2,7 @@
 
 import { doesNotThrow, equal, ok, throws } from "node:assert/strict";
 import { isKronError } from "../../src/core/errors.ts";
-import { checkLmdbFile } from "../../src/snapshot/lmdb-check.ts";
+import { checkLmdbFile } from "../../src/snapshot/lmdb-file.ts";
 import { packEmptyFile, readMeta } from "../../src/snapshot/lmdb-format.ts";
 import { openLmdbStore } from "../../src/snapshot/lmdb-store.ts";
 import { SimDisk } from "../support/sim-disk.ts";

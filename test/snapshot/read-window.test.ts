@@ -1,5 +1,5 @@
 import * as assert from "uvu/assert";
-import { ReadWindow } from "../../src/snapshot/read-window.ts";
+import { ReadWindow } from "../../src/snapshot/snapshot-files.ts";
 import { suite } from "../support/suite.ts";
 
 const test = suite("snapshot/read-window");

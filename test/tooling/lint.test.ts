@@ -89,7 +89,6 @@ const allowed: readonly (readonly [title: string, path: string, source: string])
   ["a device importing Node", "src/ipc/a1.ts", uses("node:net")],
   ["the composition root importing devices", "src/kron.ts", uses("./journal/frame.ts")],
   ["a command importing devices", "bin/commands/a1.ts", uses("../../src/journal/frame.ts")],
-  ["the end of a turn", "src/journal/turn.ts", "export const soon = (run: () => void) => void setImmediate(run);\n"],
   ["the clock's file", "src/system/system.ts", "export const now = () => Date.now();\nsetTimeout(now, 1);\n"],
   ["tests with timers", "test/a1.test.ts", "setTimeout(() => 1, 1);\nconsole.log(Date.now());\n"],
   ["assigning a parameter", "src/a1.ts", "export function f(x: number) {\n  x += 1;\n  return x;\n}\n"],

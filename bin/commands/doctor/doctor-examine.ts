@@ -18,12 +18,11 @@ import { type ExaminedHistory, examineHistory } from "../../../src/history/exami
 import { listHistory } from "../../../src/history/history-files.ts";
 import { SegmentFiles } from "../../../src/history/segment-files.ts";
 import { type Base, emptyBase, type FoundJournal, type Skipped } from "../../../src/journal/base.ts";
-import { beginJournal, countedDisk } from "../../../src/journal/counted-disk.ts";
 import { activeName, nextName, sidecarName } from "../../../src/journal/files.ts";
 import { profileLimits } from "../../../src/journal/limits.ts";
 import { nodeDisk } from "../../../src/journal/node-disk.ts";
 import { exposure, keepsModes, userOfProcess } from "../../../src/journal/ownership.ts";
-import { type JournalReading, readJournal } from "../../../src/journal/reader.ts";
+import { beginJournal, countedDisk, type JournalReading, readJournal } from "../../../src/journal/reader.ts";
 import { readSidecar } from "../../../src/journal/sidecar.ts";
 import { findJournal } from "../../../src/journal/survey.ts";
 import type { Disk } from "../../../src/ports.ts";
@@ -37,7 +36,7 @@ import {
   newestOf,
   olderOf,
 } from "../../../src/snapshot/examine-snapshots.ts";
-import { probeLmdb } from "../../../src/snapshot/lmdb-probe.ts";
+import { probeLmdb } from "../../../src/snapshot/lmdb-write.ts";
 import type { SnapshotMeta } from "../../../src/snapshot/meta.ts";
 import { plainBytesMax } from "../../../src/snapshot/open-store.ts";
 import type { ReadingContext } from "../../../src/snapshot/read-snapshot.ts";

@@ -1,7 +1,7 @@
 /** Reads the arguments of `enqueue`, for runtimes, clients, the socket and the command line. */
 
 import { describe } from "../describe.ts";
-import { readSchema, type StandardSchema } from "../payload-schema.ts";
+import { readSchema, type StandardSchema } from "../payload.ts";
 import { readTaskLimit, type TaskLimit } from "../task-limit.ts";
 import { isPlainObject, optionError, type RawOptions, readOptions } from "./option-reader.ts";
 import type { PlainData, RetryOptions, TimerOptions } from "./options.ts";

@@ -1,11 +1,11 @@
 /**
- * The due times of a cron expression on a wall clock that is never changed, in local seconds (see `civil.ts`);
+ * The due times of a cron expression on a wall clock that is never changed, in local seconds (see `instant.ts`);
  * `cron.ts` adds time zones. The last month is remembered, as most questions are about the same one.
  */
 
 import { bitCount, lowestBit } from "../bit-set.ts";
-import { dayOfDate, daysInMonth, firstDayOfMonth, monthOfDay, secondsPerDay, weekdayOfDay } from "./civil.ts";
-import { type CronFields, type MonthDays, nextYear, prevYear, type WeekDays, yearMax, yearMin } from "./cron-fields.ts";
+import { type CronFields, type MonthDays, nextYear, prevYear, type WeekDays, yearMax, yearMin } from "./cron-parse.ts";
+import { dayOfDate, daysInMonth, firstDayOfMonth, monthOfDay, secondsPerDay, weekdayOfDay } from "./instant.ts";
 
 /** The due times of one expression on a wall clock. It is immutable, except for a cache of one month. */
 export class CronClock {

@@ -7,18 +7,20 @@
 
 import { assert } from "../assert.ts";
 import type { BitSet } from "../bit-set.ts";
-import { secondsPerDay } from "./civil.ts";
 import { CronClock, DayRule, hasAnyDay, needsBothDays } from "./cron-clock.ts";
 import {
   type CronFields,
+  cronError,
   fieldsKey,
   type MonthDays,
+  type ParsedCron,
+  parseCron,
   type WeekDays,
   type YearRange,
   yearMax,
   yearMin,
-} from "./cron-fields.ts";
-import { cronError, type ParsedCron, parseCron } from "./cron-parse.ts";
+} from "./cron-parse.ts";
+import { secondsPerDay } from "./instant.ts";
 import type { Zone, ZoneSpan } from "./zone.ts";
 
 /**

@@ -3,7 +3,7 @@
  * `zone-source.ts`.
  */
 
-import { secondsPerDay } from "./civil.ts";
+import { secondsPerDay } from "./instant.ts";
 
 /** A source of UTC offsets. */
 export interface OffsetSource {

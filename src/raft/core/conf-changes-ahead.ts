@@ -1,9 +1,8 @@
 /** Finds changes of membership in a node's log that are not applied yet. */
 
-import { decodeConfChange } from "./conf-change.ts";
 import type { ConfState, Entry } from "./entry.ts";
 import type { RaftLog } from "./log.ts";
-import { changedMembers, votersOf } from "./membership.ts";
+import { changedMembers, decodeConfChange, votersOf } from "./membership.ts";
 import type { Raft } from "./raft.ts";
 
 const pageBytes = 1024 * 1024;

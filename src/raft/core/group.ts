@@ -1,7 +1,6 @@
 import type { ConfState } from "./entry.ts";
-import { Inflights } from "./inflights.ts";
 import { memberIds, NO_MEMBERS } from "./membership.ts";
-import { Progress } from "./progress.ts";
+import { Inflights, Progress } from "./progress.ts";
 
 /** The members of the group as of the last applied change, with the progress of each. */
 export class Group {

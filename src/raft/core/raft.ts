@@ -4,9 +4,8 @@ import { bytesOf, type Entry, type HardState } from "./entry.ts";
 import { Group } from "./group.ts";
 import { RaftLog } from "./log.ts";
 import { checkedMembers } from "./membership.ts";
-import { type Message, type MessageFields, messageOf } from "./message.ts";
+import { type Message, type MessageFields, messageOf, type RaftState, type ReadState } from "./message.ts";
 import { Reads } from "./reads.ts";
-import type { RaftState, ReadState } from "./ready.ts";
 
 /**
  * The state of a node, and its outgoing messages. Its behaviour is in `step.ts`, which handles each message by the current role, and in

@@ -2,10 +2,10 @@
 
 import { assert } from "../../core/assert.ts";
 import { isKronError } from "../../core/errors.ts";
-import { decodeConfChange } from "./conf-change.ts";
 import { mayLead } from "./conf-changes-ahead.ts";
 import {
   answerVoteRequest,
+  becomeFollower,
   campaign,
   countVote,
   isLeaderProtected,
@@ -13,19 +13,21 @@ import {
   TRANSFER_CONTEXT,
 } from "./election.ts";
 import type { Entry } from "./entry.ts";
-import { askRead, commitByQuorum, hearAppendResponse, hearHeartbeatResponse } from "./leader-responses.ts";
-import { changedMembers, checkedMembers } from "./membership.ts";
+import { changedMembers, checkedMembers, decodeConfChange } from "./membership.ts";
 import type { Message } from "./message.ts";
 import type { Raft } from "./raft.ts";
 import {
   appendOwn,
+  askRead,
   broadcastAppend,
   broadcastHeartbeat,
+  commitByQuorum,
+  hearAppendResponse,
+  hearHeartbeatResponse,
   type Proposal,
   releaseOwn,
   sendAppend,
 } from "./replication.ts";
-import { becomeFollower } from "./roles.ts";
 
 /** Handles a message. Returns whether a proposal was dropped. */
 export function step(raft: Raft, message: Message): boolean {

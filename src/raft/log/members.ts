@@ -6,9 +6,8 @@
 import { KronError } from "../../core/errors.ts";
 import { packCopy, unpackValue } from "../../journal/codec.ts";
 import type { ReplicaJournal } from "../../ports.ts";
-import { type ConfChange, decodeConfChange } from "../core/conf-change.ts";
 import type { ConfState } from "../core/entry.ts";
-import { changedMembers, memberIds } from "../core/membership.ts";
+import { type ConfChange, changedMembers, decodeConfChange, memberIds } from "../core/membership.ts";
 
 /** A node, as the others know it. */
 export interface Member {

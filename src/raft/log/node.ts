@@ -8,14 +8,18 @@
 
 import { BusyMap } from "../../core/busy-map.ts";
 import { KronError } from "../../core/errors.ts";
-import { atEndOfTurn } from "../../journal/turn.ts";
 import type { CancelWait, Clock, ReplicaJournal, ReplicaState } from "../../ports.ts";
-import { type ConfChange, decodeConfChange } from "../core/conf-change.ts";
+import { atEndOfTurn } from "../../system/system.ts";
 import type { Entry, Snapshot } from "../core/entry.ts";
-import { LOCAL_APPEND_THREAD, LOCAL_APPLY_THREAD, type Message } from "../core/message.ts";
-import { RawNode, type SnapshotStatus } from "../core/raw-node.ts";
-import type { ReadState, SoftState } from "../core/ready.ts";
-import type { Status } from "../core/status.ts";
+import { type ConfChange, decodeConfChange } from "../core/membership.ts";
+import {
+  LOCAL_APPEND_THREAD,
+  LOCAL_APPLY_THREAD,
+  type Message,
+  type ReadState,
+  type SoftState,
+} from "../core/message.ts";
+import { RawNode, type SnapshotStatus, type Status } from "../core/raw-node.ts";
 import { type Members, membersAfter } from "./members.ts";
 import { Peers } from "./peers.ts";
 import { StableLog } from "./stable-log.ts";

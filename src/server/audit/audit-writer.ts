@@ -10,11 +10,19 @@ import { join } from "node:path";
 import { assert } from "../../core/assert.ts";
 import { isKronError, KronError, messageOf } from "../../core/errors.ts";
 import { quietly, readFully, writeFully } from "../../journal/files.ts";
-import { atEndOfTurn } from "../../journal/turn.ts";
 import type { CancelWait, Clock, Disk, FileHandle, Logger } from "../../ports.ts";
+import { atEndOfTurn } from "../../system/system.ts";
 import { makeRateLimiter, type RateLimiter } from "../auth/rate-limit.ts";
-import { auditFileName, behindFileName, sealedAuditName } from "./audit-files.ts";
-import { type AuditEvent, type AuditLog, auditLine, type ChainEnd, nextRecord } from "./audit-record.ts";
+import {
+  type AuditEvent,
+  type AuditLog,
+  auditFileName,
+  auditLine,
+  behindFileName,
+  type ChainEnd,
+  nextRecord,
+  sealedAuditName,
+} from "./audit-record.ts";
 import {
   batchBytesMax,
   type ExpiredFiles,

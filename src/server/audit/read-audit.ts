@@ -3,14 +3,18 @@
 import { join } from "node:path";
 import { quietly, readFully, replaceFile, unusedPath } from "../../journal/files.ts";
 import type { Disk, Progress } from "../../ports.ts";
-import { auditFileName, auditPaths, behindFileName, findLastLines, readLines } from "./audit-files.ts";
 import {
   AuditChain,
   type AuditRecord,
+  auditFileName,
   auditLineBytesMax,
+  auditPaths,
+  behindFileName,
   type ChainEnd,
   emptyChain,
+  findLastLines,
   readAuditLine,
+  readLines,
   tampered,
 } from "./audit-record.ts";
 

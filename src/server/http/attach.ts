@@ -18,8 +18,8 @@ import type { CallAudit } from "../../api/network-methods.ts";
 import { prepareRemote } from "../../ipc/endpoint.ts";
 import type { CancelWait, Clock } from "../../ports.ts";
 import type { AuditLog } from "../audit/audit-record.ts";
+import { Refusal, refusalOf } from "./call.ts";
 import { admit, arrivalOf, type GateParts, type Pass, type Passes } from "./gate.ts";
-import { Refusal, refusalOf } from "./refusal.ts";
 
 /** The parts that attaching needs. */
 export interface AttachParts {

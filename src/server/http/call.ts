@@ -4,8 +4,11 @@ import type { ServerResponse } from "node:http";
 import type { Readable } from "node:stream";
 import type { Page } from "../../api/results.ts";
 import type { HttpName, RouteInput, RouteOutput } from "../../api/routes.ts";
+import type { ReportResult } from "../../api/work-api.ts";
+import { isKronError, type KronError, type KronErrorCode } from "../../core/errors.ts";
 import type { Tenant } from "../../core/ids.ts";
-import { atEndOfTurn } from "../../journal/turn.ts";
+import { atEndOfTurn } from "../../system/system.ts";
+import type { AuditOutcome } from "../audit/audit-record.ts";
 import type { Identity } from "../auth/identity.ts";
 import type { Pass } from "./gate.ts";
 
@@ -113,4 +116,126 @@ function watched(response: ServerResponse, pass: Pass, waiting: WaitingCallers):
 
 function isOver(response: ServerResponse): boolean {
   return response.destroyed || response.closed;
+}
+
+// The answers to refused requests, always as JSON: `error` is for people and clients of Kron for Python, `code` for programs.
+
+/** What the audit log records about a refusal; null: nothing. */
+export type Audited = { readonly outcome: AuditOutcome; readonly reason: string } | null;
+
+/** A refused request, and its answer. */
+export class Refusal extends Error {
+  readonly status: number;
+  readonly body: Readonly<Record<string, unknown>>;
+  readonly headers: Readonly<Record<string, string>>;
+  readonly audited: Audited;
+
+  constructor(
+    status: number,
+    body: { readonly error: string } & Readonly<Record<string, unknown>>,
+    headers: Readonly<Record<string, string>> = {},
+    audited: Audited = { outcome: "error", reason: body.error },
+  ) {
+    super(body.error);
+    this.status = status;
+    this.body = body;
+    this.headers = headers;
+    this.audited = audited;
+  }
+}
+
+/** The statuses of errors that callers can cause or must handle. All others are faults of the server. */
+const statuses: ReadonlyMap<KronErrorCode, number> = new Map([
+  ...list(400, "KRON_CRON_INVALID", "KRON_DURATION_INVALID", "KRON_ID_INVALID", "KRON_OPTION_INVALID"),
+  ...list(400, "KRON_PAYLOAD_INVALID", "KRON_ZONE_INVALID"),
+  ...list(403, "KRON_FORBIDDEN"),
+  ...list(404, "KRON_RUN_NOT_FOUND", "KRON_TIMER_NOT_FOUND"),
+  ...list(409, "KRON_CONFLICT", "KRON_ID_TAKEN", "KRON_TIMER_STATE", "KRON_TIMERS_FULL", "KRON_WORKERS_FULL"),
+  ...list(429, "KRON_QUEUE_FULL"),
+  ...list(503, "KRON_BACKLOG_FULL", "KRON_DEADLINE", "KRON_DISK_FULL", "KRON_JOURNAL_FAILED"),
+  ...list(503, "KRON_STOPPED", "KRON_WRITE_REFUSED"),
+  ...list(504, "KRON_OUTCOME_UNKNOWN"),
+]);
+
+/** The first words of these messages in Kron for Python. */
+const beginnings: ReadonlyMap<KronErrorCode, string> = new Map([
+  ["KRON_CRON_INVALID", "invalid cron expression: "],
+  ["KRON_DURATION_INVALID", "invalid cron expression: "],
+  ["KRON_ZONE_INVALID", "invalid timezone: "],
+]);
+
+/** The messages for refused reports in Kron for Python. */
+const reportTexts: Readonly<Record<NonNullable<ReportResult["reason"]>, string>> = {
+  "not-active": "run not active",
+  "not-owner": "worker is not run owner",
+  "stale-token": "stale fencing token",
+  "other-tenant": "token tenant does not match run tenant",
+};
+
+/** The answer to `error`. Errors that are not for callers become `internal error`, and must be logged. */
+export function refusalOf(error: unknown): Refusal {
+  if (error instanceof Refusal) return error;
+  if (isOfFramework(error)) return new Refusal(error.statusCode, { error: frameworkText(error) });
+  if (!isKronError(error)) return new Refusal(500, { error: "internal error", code: "KRON_INTERNAL" });
+  const { code, message, hint, details } = error;
+  if (code === "KRON_NOT_LEADER") return notLeader(details);
+  const status = statuses.get(code) ?? 500;
+  const text = (beginnings.get(code) ?? "") + message;
+  const retry = status === 429 || status === 503 ? { "retry-after": "1" } : {};
+  const outcome = code === "KRON_FORBIDDEN" ? "forbidden" : "error";
+  const audited = { outcome, reason: typeof details?.requiredRole === "string" ? details.requiredRole : text } as const;
+  return new Refusal(status, { error: text, code, ...defined({ hint, details }) }, retry, audited);
+}
+
+/** The answer of Kron for Python. Clients then ask the leader. */
+function notLeader(details: KronError["details"]): Refusal {
+  const { leaderId = null, leaderHttp = null } = details ?? {};
+  return new Refusal(409, { error: "not_leader", leader_id: leaderId, leader_http: leaderHttp });
+}
+
+/** The answer to a report that came too late or from another worker. */
+export function refusedReport(reason: keyof typeof reportTexts): Refusal {
+  const hint = "The run no longer belongs to this worker, and another one may execute it again";
+  return new Refusal(400, {
+    error: `IPC unavailable: ${reportTexts[reason]}`,
+    code: "KRON_CONFLICT",
+    hint,
+    details: { reason },
+  });
+}
+
+/** The answer to a timer with no schedule or several. */
+export function noSchedule(): Refusal {
+  const error = "invalid cron expression: expected exactly one of cron, every, after, at";
+  return new Refusal(400, { error, code: "KRON_OPTION_INVALID" });
+}
+
+/** The answer to a request that names another tenant than its token. */
+export function otherTenant(): Refusal {
+  const error = "IPC unavailable: token tenant does not match requested tenant";
+  return new Refusal(400, { error, code: "KRON_OPTION_INVALID" });
+}
+
+/** Whether the framework refused the request, for instance because of a large or broken body. */
+function isOfFramework(error: unknown): error is Error & { readonly code: string; readonly statusCode: number } {
+  const { code, statusCode } = error as { readonly code?: unknown; readonly statusCode?: unknown };
+  // For broken JSON, the framework adds the status to the error of the parser.
+  return (
+    typeof statusCode === "number" && statusCode < 500 && (typeof code === "string" || error instanceof SyntaxError)
+  );
+}
+
+function frameworkText({ statusCode, message }: { readonly statusCode: number; readonly message: string }): string {
+  if (statusCode === 413) return "the body is too large";
+  if (statusCode === 415) return "the body must be application/json";
+  return message;
+}
+
+/** `members` without undefined ones. */
+function defined(members: Readonly<Record<string, unknown>>): Readonly<Record<string, unknown>> {
+  return Object.fromEntries(Object.entries(members).filter(([, value]) => value !== undefined));
+}
+
+function list(status: number, ...codes: readonly KronErrorCode[]): (readonly [KronErrorCode, number])[] {
+  return codes.map((code) => [code, status]);
 }

@@ -9,7 +9,7 @@ import type { Route } from "../../api/routes.ts";
 import type { CancelWait, Clock } from "../../ports.ts";
 import { type Authenticator, allows, type Identity, type NoIdentity, type Role } from "../auth/identity.ts";
 import { addressKey, type RateLimiter } from "../auth/rate-limit.ts";
-import { Refusal } from "./refusal.ts";
+import { Refusal } from "./call.ts";
 
 /** The parts of a request that the decision needs. */
 interface Arrival {

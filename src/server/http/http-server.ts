@@ -12,7 +12,7 @@ import type { NetworkAddress } from "../../core/options/option-reader.ts";
 import type { Clock, Logger } from "../../ports.ts";
 import type { AuditLog } from "../audit/audit-record.ts";
 import { AttachedSockets, type AttachParts } from "./attach.ts";
-import { WaitingCallers } from "./call.ts";
+import { Refusal, refusalOf, WaitingCallers } from "./call.ts";
 import { admit, arrivalOf, type GateParts, Passes } from "./gate.ts";
 import {
   type Credentials,
@@ -22,10 +22,8 @@ import {
   makeServer,
   tlsOptions,
 } from "./node-server.ts";
-import { Refusal, refusalOf } from "./refusal.ts";
 import { type RouteParts, refuse, ServedRoute, Validator } from "./served-route.ts";
-import { serverHandlers } from "./server-handlers.ts";
-import { RequestTally } from "./server-metrics.ts";
+import { RequestTally, serverHandlers } from "./server-handlers.ts";
 import { timerHandlers } from "./timer-handlers.ts";
 import { workHandlers } from "./work-handlers.ts";
 

@@ -14,11 +14,18 @@ import { optionHint } from "../../core/options/option-reader.ts";
 import type { Logger } from "../../ports.ts";
 import type { AuditLog } from "../audit/audit-record.ts";
 import type { Identity } from "../auth/identity.ts";
-import { type Call, type Handlers, type WaitingCallers, waitingCaller } from "./call.ts";
+import {
+  type Call,
+  type Handlers,
+  otherTenant,
+  Refusal,
+  refusalOf,
+  type WaitingCallers,
+  waitingCaller,
+} from "./call.ts";
 import { admit, arrivalOf, confirm, type GateParts, type Pass, type Passes } from "./gate.ts";
 import { isFromPython } from "./kron-python.ts";
-import { otherTenant, Refusal, refusalOf } from "./refusal.ts";
-import type { RequestTally } from "./server-metrics.ts";
+import type { RequestTally } from "./server-handlers.ts";
 
 /** The parts that all routes need. */
 export interface RouteParts {

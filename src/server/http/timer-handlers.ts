@@ -20,9 +20,8 @@ import { ownTargets } from "../../core/options/target-options.ts";
 import type { TimerRow } from "../../core/views.ts";
 import type { Clock } from "../../ports.ts";
 import type { Identity } from "../auth/identity.ts";
-import type { Call, Handlers } from "./call.ts";
+import { type Call, type Handlers, noSchedule, otherTenant } from "./call.ts";
 import { fromPython, historyEvents, pythonMembers } from "./kron-python.ts";
-import { noSchedule, otherTenant } from "./refusal.ts";
 
 type TimerRoute = Extract<HttpName, ImplementedName | `timer.${string}`>;
 

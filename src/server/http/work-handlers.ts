@@ -9,9 +9,8 @@ import type { Claim, ClaimRequest, Report } from "../../api/work-api.ts";
 import type { Tenant } from "../../core/ids.ts";
 import { processText } from "../../core/run-notes.ts";
 import { readTaskLimit } from "../../core/task-limit.ts";
-import type { Handlers } from "./call.ts";
+import { type Handlers, refusedReport } from "./call.ts";
 import type { Pass } from "./gate.ts";
-import { refusedReport } from "./refusal.ts";
 
 /** Workers of Kron for Python give up after 20 seconds, and treat that as an error. */
 const waitMsUnlessGiven = 15_000;

@@ -5,14 +5,12 @@ import { displayWidth } from "../../core/display-width.ts";
 import { pauseText } from "../../core/state/pauses.ts";
 import { frameRows, type Hit, type Model, tabsOf } from "../model/model.ts";
 import { detailRows, eventsRows } from "./detail.ts";
+import { runsRows, searchRows, timersRows } from "./lists.ts";
 import { keysOf, overlayRows } from "./overlays.ts";
 import { overviewRows } from "./overview.ts";
 import { appsRows, clusterRows } from "./processes.ts";
 import { clockTime, filled, type Row, row, type Span, span, textOf } from "./row.ts";
-import { runsRows } from "./runs.ts";
-import { searchRows } from "./search.ts";
 import { timelineRows } from "./timeline.ts";
-import { timersRows } from "./timers.ts";
 
 /** Exactly `rows` rows of exactly `columns` columns. */
 export function layout(model: Model, columns: number, rows: number): Row[] {

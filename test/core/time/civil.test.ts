@@ -6,7 +6,7 @@ import {
   firstDayOfMonth,
   monthOfDay,
   weekdayOfDay,
-} from "../../../src/core/time/civil.ts";
+} from "../../../src/core/time/instant.ts";
 import { suite } from "../../support/suite.ts";
 
 const test = suite("civil");

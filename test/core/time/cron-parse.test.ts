@@ -2,8 +2,7 @@ import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import fc from "fast-check";
 import { isKronError, type KronError } from "../../../src/core/errors.ts";
-import { fieldsKey } from "../../../src/core/time/cron-fields.ts";
-import { parseCron, refuseOpenWeek } from "../../../src/core/time/cron-parse.ts";
+import { fieldsKey, parseCron, refuseOpenWeek } from "../../../src/core/time/cron-parse.ts";
 import { suite } from "../../support/suite.ts";
 import { repositoryPath } from "../../tooling/source-files.ts";
 

@@ -1,8 +1,8 @@
 /** A few nodes in one process whose messages arrive when a test says so: for single rules of the protocol. */
 
-import { decodeConfChange } from "../../../src/raft/core/conf-change.ts";
 import type { Config } from "../../../src/raft/core/config.ts";
 import type { ConfState, Entry } from "../../../src/raft/core/entry.ts";
+import { decodeConfChange } from "../../../src/raft/core/membership.ts";
 import type { Message, MessageType } from "../../../src/raft/core/message.ts";
 import { RawNode } from "../../../src/raft/core/raw-node.ts";
 import { carried } from "../carried.ts";

@@ -1,7 +1,12 @@
 import * as assert from "uvu/assert";
-import { decodeConfChange, encodeConfChange } from "../../../src/raft/core/conf-change.ts";
 import type { ConfState } from "../../../src/raft/core/entry.ts";
-import { changedMembers, checkedMembers, NO_MEMBERS } from "../../../src/raft/core/membership.ts";
+import {
+  changedMembers,
+  checkedMembers,
+  decodeConfChange,
+  encodeConfChange,
+  NO_MEMBERS,
+} from "../../../src/raft/core/membership.ts";
 import { Seeded, seedFromEnvironment } from "../../support/seeded.ts";
 import { suite } from "../../support/suite.ts";
 import { bytes } from "./cluster.ts";

@@ -2,7 +2,7 @@
 
 import * as assert from "uvu/assert";
 import { ENTRY_HEADER_BYTES } from "../../../src/raft/core/entry.ts";
-import { Inflights } from "../../../src/raft/core/inflights.ts";
+import { Inflights } from "../../../src/raft/core/progress.ts";
 import { suite } from "../../support/suite.ts";
 import { bytes, Cluster, texts } from "./cluster.ts";
 

@@ -1,7 +1,7 @@
 /** Linearizable reads (dissertation, 6.4). */
 
 import * as assert from "uvu/assert";
-import { encodeConfChange } from "../../../src/raft/core/conf-change.ts";
+import { encodeConfChange } from "../../../src/raft/core/membership.ts";
 import { suite } from "../../support/suite.ts";
 import { MemoryStorage } from "../memory-storage.ts";
 import { bytes, Cluster } from "./cluster.ts";

@@ -1,9 +1,8 @@
 /** Snapshots: rules of the paper, by section, and what others got wrong. */
 
 import * as assert from "uvu/assert";
-import { encodeConfChange } from "../../../src/raft/core/conf-change.ts";
 import type { Entry, Snapshot } from "../../../src/raft/core/entry.ts";
-import { NO_MEMBERS } from "../../../src/raft/core/membership.ts";
+import { encodeConfChange, NO_MEMBERS } from "../../../src/raft/core/membership.ts";
 import { NO_BYTES } from "../../../src/raft/core/message.ts";
 import { suite } from "../../support/suite.ts";
 import { workOf } from "../work.ts";

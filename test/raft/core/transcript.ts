@@ -14,8 +14,8 @@
  */
 
 import { isKronError } from "../../../src/core/errors.ts";
-import { type ConfChange, type ConfChangeType, decodeConfChange } from "../../../src/raft/core/conf-change.ts";
 import type { ConfState, Entry } from "../../../src/raft/core/entry.ts";
+import { type ConfChange, type ConfChangeType, decodeConfChange } from "../../../src/raft/core/membership.ts";
 import type { Message } from "../../../src/raft/core/message.ts";
 import { MemoryStorage } from "../memory-storage.ts";
 import type { Work } from "../work.ts";

@@ -5,7 +5,7 @@
 
 import * as assert from "uvu/assert";
 import { isKronError } from "../../../src/core/errors.ts";
-import type { RaftState } from "../../../src/raft/core/ready.ts";
+import type { RaftState } from "../../../src/raft/core/message.ts";
 import { roundsOf, Seeded, seedFromEnvironment } from "../../support/seeded.ts";
 import { suite } from "../../support/suite.ts";
 import { bytes, Cluster } from "../core/cluster.ts";

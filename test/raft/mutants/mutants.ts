@@ -15,7 +15,7 @@ const mutant = (what: string, file: string, from: string, to: string): Mutant =>
 export const mutants: readonly Mutant[] = [
   mutant(
     "an entry of an earlier term is committed by counting",
-    "leader-responses.ts",
+    "replication.ts",
     "index <= log.committed || log.term(index) !== raft.term",
     "index <= log.committed",
   ),
@@ -58,7 +58,7 @@ export const mutants: readonly Mutant[] = [
   ),
   mutant(
     "a pre-candidate raises its term",
-    "roles.ts",
+    "election.ts",
     `raft.state = "preCandidate";`,
     `raft.state = "preCandidate"; raft.term += 1;`,
   ),
@@ -70,7 +70,7 @@ export const mutants: readonly Mutant[] = [
   ),
   mutant(
     "a read is answered before an entry of the term is committed",
-    "leader-responses.ts",
+    "replication.ts",
     "if (raft.hasCommittedInTerm) confirm",
     "if (true) confirm",
   ),
@@ -157,7 +157,7 @@ export const mutants: readonly Mutant[] = [
   ),
   mutant(
     "a new leader changes the members before it knows them",
-    "roles.ts",
+    "election.ts",
     "raft.pendingConfIndex = raft.log.lastIndex;",
     "",
   ),
@@ -170,7 +170,7 @@ export const mutants: readonly Mutant[] = [
   ),
   mutant(
     "a refusal skips no term",
-    "leader-responses.ts",
+    "replication.ts",
     "logTerm > 0 ? raft.log.lastNotAbove(rejectHint, logTerm).index : rejectHint",
     "index - 1",
   ),
@@ -188,7 +188,7 @@ export const mutants: readonly Mutant[] = [
   ),
   mutant(
     "reads are answered as soon as anything is committed",
-    "leader-responses.ts",
+    "replication.ts",
     "if (raft.hasCommittedInTerm) askEarlyReads(raft);",
     "askEarlyReads(raft);",
   ),
@@ -198,7 +198,7 @@ export const mutants: readonly Mutant[] = [
   mutant("who cannot lead keeps to itself what is committed", "raw-node.ts", "else tellCommitted(raft);", ""),
   mutant(
     "those before a change of membership commit what follows it",
-    "leader-responses.ts",
+    "replication.ts",
     "nextConfChange(log, applying.applied + 1, last)?.index ?? index",
     "last * 0 + index",
   ),

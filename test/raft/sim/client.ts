@@ -1,6 +1,6 @@
 import { isKronError } from "../../../src/core/errors.ts";
 import type { Entry } from "../../../src/raft/core/entry.ts";
-import type { ReadState } from "../../../src/raft/core/ready.ts";
+import type { ReadState } from "../../../src/raft/core/message.ts";
 import type { SimNode } from "./node.ts";
 import { Foul } from "./referee.ts";
 

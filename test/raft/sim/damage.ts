@@ -3,7 +3,7 @@
  * majority has confirmed that the leader still leads, it reports the end of its log, and the node starts with a state up to there.
  */
 
-import type { ReadState } from "../../../src/raft/core/ready.ts";
+import type { ReadState } from "../../../src/raft/core/message.ts";
 import type { SimNode } from "./node.ts";
 import type { World } from "./world.ts";
 

@@ -1,10 +1,14 @@
-import { decodeConfChange } from "../../../src/raft/core/conf-change.ts";
 import type { Config } from "../../../src/raft/core/config.ts";
 import type { ConfState, Entry, HardState, Snapshot } from "../../../src/raft/core/entry.ts";
-import { NO_MEMBERS } from "../../../src/raft/core/membership.ts";
-import { LOCAL_APPEND_THREAD, LOCAL_APPLY_THREAD, type Message } from "../../../src/raft/core/message.ts";
+import { decodeConfChange, NO_MEMBERS } from "../../../src/raft/core/membership.ts";
+import {
+  LOCAL_APPEND_THREAD,
+  LOCAL_APPLY_THREAD,
+  type Message,
+  type ReadState,
+  type Ready,
+} from "../../../src/raft/core/message.ts";
 import { RawNode } from "../../../src/raft/core/raw-node.ts";
-import type { ReadState, Ready } from "../../../src/raft/core/ready.ts";
 import type { MemoryStorage } from "../memory-storage.ts";
 import { SimDisk } from "./disk.ts";
 import type { Referee, Watched } from "./referee.ts";

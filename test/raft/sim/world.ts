@@ -7,8 +7,7 @@
 import { isKronError } from "../../../src/core/errors.ts";
 import type { Config } from "../../../src/raft/core/config.ts";
 import type { Entry } from "../../../src/raft/core/entry.ts";
-import type { Message } from "../../../src/raft/core/message.ts";
-import type { ReadState } from "../../../src/raft/core/ready.ts";
+import type { Message, ReadState } from "../../../src/raft/core/message.ts";
 import { Seeded } from "../../support/seeded.ts";
 import { MemoryStorage } from "../memory-storage.ts";
 import { Client } from "./client.ts";

@@ -1,14 +1,27 @@
-/** The list of timers. */
+/** The views that are lists: timers, runs that have not ended, and what a search has found. */
 
 import { displayWidth } from "../../core/display-width.ts";
 import { groupedNumber, tookText } from "../../core/figures.ts";
 import { toneOf } from "../../core/palette.ts";
 import { type Model, timerRows } from "../model/model.ts";
 import { outcomesMax } from "../model/update.ts";
-import type { TimerFacts } from "../source.ts";
-import { cell, clockTime, countdown, listRow, outcomeSign, type Row, row, type Span, span, textOf } from "./row.ts";
+import type { RunFacts, TimerFacts } from "../source.ts";
+import {
+  bar,
+  cell,
+  clockTime,
+  countdown,
+  dayTime,
+  listRow,
+  outcomeSign,
+  type Row,
+  row,
+  type Span,
+  span,
+  textOf,
+} from "./row.ts";
 
-interface Widths {
+interface TimerWidths {
   readonly id: number;
   readonly state: number;
   readonly schedule: number;
@@ -26,17 +39,17 @@ const sortTitles: Readonly<Record<Model["timers"]["sort"], string>> = {
   state: "by state",
 };
 
-/** The view. */
+/** The list of timers. */
 export function timersRows(model: Model, columns: number, height: number): Row[] {
   const { timers } = model;
   const { rows, top, cursor, isLoaded, total } = timers;
   const visible = Math.max(1, Math.min(timerRows(model), height - 2));
   const shown = rows.slice(top, top + visible);
-  const widths = widthsFor(columns, shown);
+  const widths = timerWidths(columns, shown);
   const lines = shown.map((timer, at) => timerRow(model, timer, top + at, widths, top + at === cursor));
   if (!isLoaded) lines.splice(0, lines.length, row(["  …", "dim"]));
   else if (total === 0) lines.push(row([emptyText(model), "dim"]));
-  return [titleRow(model, columns), headings(model, widths), ...lines];
+  return [titleRow(model, columns), timerHeadings(model, widths), ...lines];
 }
 
 function emptyText({ timers }: Model): string {
@@ -63,7 +76,7 @@ function arrowOf(descending: boolean): string {
 }
 
 /** Columns that do not fit are left out, the least important first. Schedules get the space that ids do not need. */
-function widthsFor(columns: number, shown: readonly TimerFacts[]): Widths {
+function timerWidths(columns: number, shown: readonly TimerFacts[]): TimerWidths {
   const outcomes = columns >= 100 ? outcomesMax : columns >= 72 ? 10 : 0;
   const last = columns >= 120 ? 26 : 0;
   const fixed = { state: 9, next: columns >= 120 ? 22 : 12, last, took: columns >= 60 ? 7 : 0, outcomes };
@@ -77,7 +90,7 @@ function widthsFor(columns: number, shown: readonly TimerFacts[]): Widths {
 }
 
 /** The column by which the list is sorted has an arrow. */
-function headings({ timers: { sort, descending } }: Model, widths: Widths): Row {
+function timerHeadings({ timers: { sort, descending } }: Model, widths: TimerWidths): Row {
   const name = (text: string, by: Model["timers"]["sort"]): string =>
     by === sort ? `${text} ${arrowOf(descending)}` : text;
   const names = [
@@ -94,7 +107,7 @@ function headings({ timers: { sort, descending } }: Model, widths: Widths): Row 
   return row([`  ${names.join(" ")}`, "dim"]);
 }
 
-function timerRow(model: Model, timer: TimerFacts, index: number, widths: Widths, isSelected: boolean): Row {
+function timerRow(model: Model, timer: TimerFacts, index: number, widths: TimerWidths, isSelected: boolean): Row {
   const spans: Span[] = [[cell(timer.id, widths.id), "plain"]];
   const add = (text: string, width: number, tone: Span[1], align: "left" | "right" = "left"): void => {
     if (width > 0) spans.push([` ${cell(text, width, align)}`, tone]);
@@ -131,4 +144,92 @@ function outcomeSpans(letters: string, width: number): Span[] {
   const spans: Span[] = [[" ".repeat(1 + width - shown.length), "plain"]];
   for (const letter of shown) spans.push([outcomeSign(letter), toneOf(letter)]);
   return spans;
+}
+
+/** The runs that have not ended. */
+export function runsRows(model: Model, columns: number, height: number): Row[] {
+  const { runs, stats } = model;
+  const { items, cursor, isPart, isLoaded } = runs;
+  const visible = Math.max(1, height - 2);
+  const top = Math.max(0, Math.min(cursor - Math.floor(visible / 2), items.length - visible));
+  const widths = runWidths(columns);
+  const all = stats === undefined || !isPart ? items.length : Math.max(items.length, stats.liveRuns);
+  const title = ` ${groupedNumber(items.length === 0 ? 0 : cursor + 1)} of ${groupedNumber(all)} unfinished`;
+  const note = isPart ? `, of which the first ${groupedNumber(items.length)} are shown` : "";
+  const lines = items.slice(top, top + visible).map((run, at) => runRow(model, run, top + at, widths));
+  if (!isLoaded) lines.push(row(["  …", "dim"]));
+  else if (items.length === 0) lines.push(row(["  No run is running or waiting", "dim"]));
+  return [row([title, "strong"], [note, "dim"]), runHeadings(widths), ...lines];
+}
+
+interface RunWidths {
+  readonly timer: number;
+  readonly runId: number;
+  readonly runner: number;
+  readonly progress: number;
+}
+
+function runWidths(columns: number): RunWidths {
+  const progress = columns >= 100 ? 24 : 14;
+  const runner = columns >= 90 ? 9 : 8;
+  const runId = columns >= 96 ? 14 : 0;
+  const used = 2 + 1 + 9 + 1 + 8 + 1 + 11 + 1 + runner + 1 + progress + (runId === 0 ? 0 : runId + 1);
+  return { progress, runner, runId, timer: Math.max(8, columns - used) };
+}
+
+function runHeadings({ timer, runId, runner, progress }: RunWidths): Row {
+  const names = [cell("TIMER", timer), ...(runId === 0 ? [] : [cell("RUN", runId)])];
+  names.push(cell("STATE", 9), cell("ATTEMPT", 8));
+  return row([`  ${[...names, cell("AGE", 11), cell("RUNNER", runner), cell("PROGRESS", progress)].join(" ")}`, "dim"]);
+}
+
+function runRow(model: Model, run: RunFacts, index: number, widths: RunWidths): Row {
+  const { runs } = model;
+  const isSelected = index === runs.cursor;
+  const fraction = runs.progress.get(run.runId);
+  const percent = fraction === undefined ? "" : `${Math.round(fraction * 100)} %`;
+  const spans: Span[] = [
+    [cell(run.timerId, widths.timer), "plain"],
+    [widths.runId === 0 ? "" : ` ${cell(run.runId, widths.runId)}`, "dim"],
+    [` ${cell(run.state, 9)}`, toneOf(run.state)],
+    [` ${cell(`${run.attempt} of ${run.maxAttempts}`, 8)}`, run.attempt > 1 ? "warn" : "plain"],
+    [` ${cell(ageText(model, run), 11)}`, "plain"],
+    [` ${cell(run.isManual ? `${run.target}*` : run.target, widths.runner)} `, "dim"],
+    [fraction === undefined ? "" : bar(fraction, widths.progress - 6), "good"],
+    [cell(percent, 6, "right"), "plain"],
+  ];
+  return listRow(index, isSelected, ...spans);
+}
+
+/** How long the attempt has been running, or when the next one begins. */
+function ageText({ nowMs }: Model, { state, startedAtMs, dueAtMs, retryAtMs }: RunFacts): string {
+  if (state === "retrying" && retryAtMs !== undefined) return countdown(retryAtMs, nowMs);
+  return span(nowMs - (state === "running" && startedAtMs !== undefined ? startedAtMs : dueAtMs));
+}
+
+/** What a search has found. */
+export function searchRows({ search, zone }: Model, columns: number, height: number): Row[] {
+  const { words, found, cursor } = search;
+  if (found === undefined) return [row([` ${words}`, "strong"]), row(["  …", "dim"])];
+  const { items, isPart, trouble } = found;
+  if (trouble !== undefined) return [row([` ${words}`, "strong"]), row([`  ${trouble}`, "bad"])];
+  const visible = Math.max(1, height - 2);
+  const top = Math.max(0, Math.min(cursor - Math.floor(visible / 2), items.length - visible));
+  const idWidth = Math.max(10, Math.min(36, Math.floor(columns * 0.24)));
+  const lines = items
+    .slice(top, top + visible)
+    .map(({ atMs, timerId, state, detail, payload }, at) =>
+      listRow(
+        top + at,
+        top + at === cursor,
+        [`${dayTime(atMs, zone)} `, "dim"],
+        `${cell(timerId, idWidth)} `,
+        [`${cell(state, 9)} `, toneOf(state)],
+        [detail === "" ? "" : `${detail}  `, state === "DEAD" ? "bad" : "plain"],
+        [payload, "dim"],
+      ),
+    );
+  const count = `${isPart ? "the first " : ""}${groupedNumber(items.length)} found`;
+  const headings = `  ${cell("WHEN", 14)} ${cell("TIMER", idWidth)} ${cell("STATE", 9)} DETAIL, PAYLOAD`;
+  return [row([` ${words || "everything"}`, "strong"], [`: ${count}`, "dim"]), row([headings, "dim"]), ...lines];
 }
