@@ -64,7 +64,7 @@ async function rate(
 let names = 0;
 async function create(connection: RawConnection): Promise<number> {
   names += 1;
-  const timer = { name: `timer-${names}`, task: "later", after: "30d", payload: { customer: names } };
+  const timer = { id: `timer-${names}`, task: "later", after: "30d", payload: { customer: names } };
   await connection.post("/v1/timers", JSON.stringify(timer));
   return 1;
 }
@@ -92,7 +92,7 @@ async function lateness(port: number, count: number): Promise<number[]> {
   const late: number[] = [];
   for (let index = 0; index < count; index += 1) {
     const atMs = Date.now() + 20;
-    const timer = { name: `soon-${index}`, task: "soon", at: new Date(atMs).toISOString() };
+    const timer = { id: `soon-${index}`, task: "soon", at: new Date(atMs).toISOString() };
     await client.post("/v1/timers", JSON.stringify(timer));
     const answer = await worker.post("/v1/workers/poll", JSON.stringify({ worker_id: "soon", tasks: ["soon"] }));
     const receivedMs = performance.timeOrigin + performance.now();
@@ -156,7 +156,7 @@ async function measure(): Promise<void> {
   }
   const client = await RawConnection.open(server.port, token);
   for (let index = 0; index < 2_000; index += 1)
-    await client.post("/v1/timers", JSON.stringify({ name: `busy-${index}`, task: "busy", every: "10ms" }));
+    await client.post("/v1/timers", JSON.stringify({ id: `busy-${index}`, task: "busy", every: "10ms" }));
   client.close();
   for (let round = 0; round < rounds; round += 1) cycles.push(await costed(server.port, cycle));
   const late = await lateness(server.port, 200);

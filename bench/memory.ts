@@ -82,7 +82,7 @@ async function write(directory: string, timers: number, kind: Kind): Promise<voi
  * memory that this has taken when the process has been idle for half a minute.
  */
 async function load(directory: string, idleMs: number): Promise<Held> {
-  const kron = new Kron({ dataDir: directory, orphanGrace: 0 });
+  const kron = new Kron({ dataDir: directory, orphanAfter: 0 });
   const startedMs = performance.now();
   await kron.start();
   const startMs = performance.now() - startedMs;

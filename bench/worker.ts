@@ -46,7 +46,7 @@ async function echo(): Promise<string> {
   const give = (): object => {
     number += 1;
     return {
-      timer: "timer-1234",
+      timer_id: "timer-1234",
       tenant_id: null,
       run_id: `run_${String(number).padStart(10, "0")}`,
       task: "work",

@@ -184,6 +184,7 @@ const otherFlags: Readonly<Record<string, readonly string[]>> = {
   "--id": ["--timer"],
   "--until": ["--before", "--to"],
   "--timeout": ["--wait-timeout", "--drain"],
+  "--grace": ["--keep-old"],
   "--stop-timeout": ["--drain"],
   "--retry": ["--max-attempts"],
   "--retries": ["--max-attempts"],

@@ -30,7 +30,7 @@ export { Client, type ClientOptions } from "./client/client.ts";
 export type { ConnectionOptions, TokenSource } from "./client/connection-options.ts";
 export { Worker, type WorkerOptions } from "./client/worker.ts";
 export { type DeclaredTimerOptions, defineConfig, type KronConfig, type RuntimeOptions } from "./config/config.ts";
-export type { CheckpointOptions, KronOptions, LogOptions } from "./config/kron-options.ts";
+export type { CheckpointOptions, KronOptions, OutputOptions } from "./config/kron-options.ts";
 export type { OutboxOptions, StoreOptions } from "./config/store-options.ts";
 export type { Isolation, OverlapPolicy } from "./core/definition.ts";
 export { isKronError, KronError, type KronErrorCode } from "./core/errors.ts";

@@ -68,7 +68,7 @@ import { Recurrences } from "./engine/recurrences.ts";
 import { type Registration, readRegistration } from "./engine/registration.ts";
 import type { RetryResult, RunCancelResult } from "./engine/run-commands.ts";
 import { withActiveTrace } from "./engine/tracing.ts";
-import type { Logger } from "./ports.ts";
+import type { Logger, ToDate } from "./ports.ts";
 import type { Callback } from "./runners/callback-context.ts";
 import type { Successor } from "./runtime/attached.ts";
 import { BeforeStart } from "./runtime/before-start.ts";
@@ -99,6 +99,7 @@ import { withCallerStacks, withStackOfNew } from "./system/caller-stack.ts";
 import { outsideRequests } from "./system/no-request.ts";
 import { lazily } from "./system/own-file.ts";
 import { endBySignals } from "./system/stop-signals.ts";
+import { toDate } from "./system/system.ts";
 import { systemZones } from "./system/zone-source.ts";
 
 export type { Callback, RunContext, RunLog } from "./runners/callback-context.ts";
@@ -604,9 +605,9 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
     await this.#ask((runtime) => runtime.checkpoint());
   }
 
-  /** The next `count` (default 10, at most 10,000) due times in epoch milliseconds. Rejects with `KRON_TIMER_NOT_FOUND`. */
-  async nextRuns(id: string, count = 10): Promise<number[]> {
-    return this.#read("timer.next", { id: readId(id), count });
+  /** The next `count` (default 10, at most 10,000) due times. Rejects with `KRON_TIMER_NOT_FOUND`. */
+  async nextRuns(id: string, count = 10): Promise<ReturnType<ToDate>[]> {
+    return (await this.#read("timer.next", { id: readId(id), count })).map(toDate);
   }
 
   /** The state of the runtime. */

@@ -251,8 +251,8 @@ export interface SnapshotStore {
   close(): Promise<void>;
 }
 
-/** How much output of runs is kept: the option `logs` with its defaults. */
-export interface LogSettings {
+/** How much output of runs is kept: the option `output` with its defaults. */
+export interface OutputLimits {
   readonly runBytes: number;
   readonly runs: number;
   readonly ageMs: number;

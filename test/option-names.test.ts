@@ -9,6 +9,7 @@ import * as assert from "uvu/assert";
 import { flagOf } from "../bin/commands/timer-add.ts";
 import { makeProgram } from "../bin/program.ts";
 import { readPauseCall } from "../src/api/params.ts";
+import { routes } from "../src/api/routes.ts";
 import { readSearchQuery } from "../src/api/search-query.ts";
 import { checkConfig } from "../src/config/read-config.ts";
 import { KronError } from "../src/core/errors.ts";
@@ -33,7 +34,7 @@ const readers: Readonly<Record<string, (options: never) => unknown>> = {
   KronOptions: (options) => new Kron(options),
   CheckpointOptions: (checkpoint) => new Kron({ checkpoint }),
   HistoryOptions: (history) => new Kron({ history }),
-  LogOptions: (logs) => new Kron({ logs }),
+  OutputOptions: (output) => new Kron({ output }),
   StoreOptions: (store: object) => new Kron({ store: { url: "postgres://localhost/x", ...store } }),
   StartOptions: (options) => new Kron().start(options),
   ShutdownOptions: (options) => new Kron().shutdown(options),
@@ -231,11 +232,17 @@ test("the error for another spelling has the right name", async () => {
     ["VirtualClockOptions", "workMs", "workTimeout"],
     ["KronOptions", "segmentBytes", "segmentSize"],
     ["KronOptions", "hostModules", "isolate"],
+    ["KronOptions", "logs", "output"],
+    ["KronOptions", "orphanGrace", "orphanAfter"],
     ["KronOptions", "tz", "timezone"],
     ["KronConfig", "queueMax", "maxWaiting"],
     ["KronConfig", "drainMs", "drain"],
     ["HistoryOptions", "bytes", "size"],
-    ["LogOptions", "runBytes", "runSize"],
+    ["OutputOptions", "runBytes", "runSize"],
+    ["HistoryQuery", "until", "before"],
+    ["SearchQuery", "before", "until"],
+    ["SearchQuery", "timerId", "id"],
+    ["RunsFilter", "id", "timerId"],
     ["RetryOptions", "cap", "maxDelay"],
     ["JitterOptions", "max", "maxDelay"],
     ["TimerOptions", "resourceLimits", "maxHeap"],
@@ -251,11 +258,27 @@ test("the error for another spelling has the right name", async () => {
     ["timer add t --timezone=UTC", "--tz"],
     ["enqueue t --wait --timeout 1m", "--wait-timeout"],
     ["runtime shutdown --timeout 1m", "--drain"],
+    ["token create t --role admin --grace 1h", "--keep-old"],
     ["events --until 5", "--to"],
     ["timer history t --until 1h", "--before"],
   ] as const) {
     assert.is((await refusalOf(() => run(line.split(" ")))).hint, `Did you mean ${meant}?`, line);
   }
+});
+
+test("a number that Kron gives has its unit in its name, and that is Ms or Bytes", () => {
+  const members = [...exportsOf("index"), ...exportsOf("client")].flatMap(({ members: all }) => [...all]);
+  const wrong = members.filter(
+    ([name, type]) => /(Seconds|Minutes|[KMG]b)$/.test(name) || (/At$/.test(name) && type !== "Date"),
+  );
+  assert.equal(wrong, []);
+});
+
+test("over HTTP only Kron for Python has a name for an id, and seconds", () => {
+  const found = JSON.stringify(routes).matchAll(/"(name|timer|\w+Seconds)":\{[^{}]*"description":"([^"]*)"/g);
+  const described = [...found].filter(([, name, text]) => name !== "name" || /\bid\b/.test(text ?? ""));
+  assert.equal([...new Set(described.map(([, name]) => name))].sort(), ["leaseSeconds", "name", "timer"]);
+  for (const [, , text] of described) assert.match(text ?? "", /^Only for Kron for Python/);
 });
 
 test("shutdown() takes a number of timeout as seconds, and one of drain as milliseconds", () => {

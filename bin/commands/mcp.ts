@@ -177,7 +177,7 @@ async function answerIn(context: CommandContext, { name, tool }: Offer, input: R
 }
 
 async function answerOf(asked: Caller, name: MethodName, input: RawOptions, signal: AbortSignal): Promise<unknown> {
-  if (name === "run.log") return outputOf(asked, input as InputOf<"run.log">, signal);
+  if (name === "run.output") return outputOf(asked, input as InputOf<"run.output">, signal);
   const { kind, view }: Operation = operations[name];
   const shown = (item: unknown): unknown => (view === "timer" && item !== null ? (item as TimerRow).timer : item);
   // The runtime checks the input.
@@ -189,11 +189,11 @@ async function answerOf(asked: Caller, name: MethodName, input: RawOptions, sign
 }
 
 /** The end of what a run has printed. */
-async function outputOf(asked: Caller, input: InputOf<"run.log">, signal: AbortSignal) {
+async function outputOf(asked: Caller, input: InputOf<"run.output">, signal: AbortSignal) {
   const decoder = new TextDecoder();
   const splitter = new RunLogSplitter();
   let text = "";
-  for await (const chunk of asked.stream("run.log", input, { signal })) {
+  for await (const chunk of asked.stream("run.output", input, { signal })) {
     for (const piece of splitter.push(chunk)) {
       text += piece.kind === "output" ? decoder.decode(piece.bytes, { stream: true }) : `${jsonText(piece.mark)}\n`;
     }

@@ -30,7 +30,7 @@ export async function search(
     const hint = "Narrow the search with until:, or name one space in the URL with ?space=";
     throw new CommandError(ExitCode.USAGE, "Expected --cursor only for a store with one space, this has several", hint);
   }
-  const found = await findAll(context, { ...filter, limit: readCount(limit, "--limit", 50, 1, 100_000), cursor });
+  const found = await findAll(context, { ...filter, limit: readCount(limit, "--limit", 100, 1, 100_000), cursor });
   const { seen, items, next, searchedToMs } = found;
   const { output } = context;
   const zone = displayZone(context);

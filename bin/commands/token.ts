@@ -47,13 +47,13 @@ const stateTones: Readonly<Record<string, Tone>> = { valid: "good", expired: "di
 export async function tokenCreate(context: CommandContext, name: string, options: TokenCreateOptions): Promise<void> {
   const { dataDir, output, nowMs } = context;
   const token = readNewToken(name, options, nowMs());
-  const graceMs = options.grace === undefined ? undefined : parseDuration(options.grace, "--grace");
+  const keepOldMs = options.keepOld === undefined ? undefined : parseDuration(options.keepOld, "--keep-old");
   const path = join(dataDir, tokenFileName);
   const secret = makeSecret(systemRandom());
   keepOutputPrivate();
   const isFirst = await withTokensLocked(dataDir, () => {
     const found = readEditable(nodeDisk, path);
-    writeTokens(nodeDisk, path, withToken(found ?? noTokens, token, secret, nowMs(), graceMs));
+    writeTokens(nodeDisk, path, withToken(found ?? noTokens, token, secret, nowMs(), keepOldMs));
     return found === undefined;
   });
   answer(context, { name, role: token.role, tenant: token.tenant, token: secret }, () => {
@@ -161,7 +161,7 @@ async function withTokensLocked<Result>(directory: string, change: () => Result)
 }
 
 /** Options of `kron token create`. */
-export type TokenCreateOptions = Options<"tenant" | "expires" | "notBefore" | "grace"> & {
+export type TokenCreateOptions = Options<"tenant" | "expires" | "notBefore" | "keepOld"> & {
   readonly role?: Role;
 };
 

@@ -133,14 +133,14 @@ function addTokenCommands(program: KronCommand): void {
     .option("--tenant <name>", "limit it to the timers of this tenant")
     .option("--expires <when>", "when it expires, or after how long: 2027-11-24T00:00Z, 90d")
     .option("--not-before <when>", "when it begins to be valid, or after how long")
-    .option("--grace <duration>", "replace a token; the old one stays valid for this time")
+    .option("--keep-old <duration>", "replace a token; the old one stays valid for this time")
     .note(
       "Roles: a reader can see timers and runs, an operator can also change them, a worker can only execute tasks, and an admin can do everything.",
     )
     .note("The token goes to standard output, notes about it to standard error.")
     .example("kron token create alice --role admin --expires 90d", "For a person, who then makes the others")
     .example("kron token create shop-worker --role worker --tenant shop > shop-worker.token", "For workers of a tenant")
-    .example("kron token create ci --role operator --grace 24h", "A new one for ci; the old one is valid for a day")
+    .example("kron token create ci --role operator --keep-old 24h", "A new one for ci; the old one is valid for a day")
     .does(tokens, "tokenCreate");
   token
     .command("list")

@@ -10,6 +10,7 @@ import {
   jitterModes,
   misfireModes,
   overlapPolicies,
+  policyNames,
 } from "../../src/core/definition.ts";
 import { runStates, timerStates } from "../../src/core/views.ts";
 import type { KronCommand } from "../command.ts";
@@ -55,7 +56,7 @@ function addSearch(program: KronCommand): void {
     .command("search [words...]")
     .onStore("asks", "always")
     .description("find runs and jobs of all timers, the newest first")
-    .option("-n, --limit <count>", "how many at most (default: 50)")
+    .option("-n, --limit <count>", "how many at most (default: 100)")
     .option("-l, --long", "show everything about each: attempts, process, log lines")
     .option("--cursor <cursor>", "continue an earlier search")
     .note(
@@ -256,7 +257,7 @@ function addSchedule(timer: KronCommand): void {
   withTimerOptions(timer.command("update <timer> [command...]"))
     .description("change only the given options of a timer")
     .optionsGroup("Options:")
-    .choices("--unset <options>", "give these options their defaults, separated by commas", resettable)
+    .choices("--unset <options>", "give these options their defaults, separated by commas", policyNames)
     .note(
       "A new schedule, command, module, request or task replaces the old one. So do --env, --tag, and another --misfire with its limits.",
     )
@@ -267,22 +268,6 @@ function addSchedule(timer: KronCommand): void {
     )
     .does(adding, "timerUpdate");
 }
-
-const resettable = [
-  "overlap",
-  "retry",
-  "misfire",
-  "timeout",
-  "grace",
-  "jitter",
-  "concurrency",
-  "history",
-  "expect",
-  "heartbeat",
-  "onDead",
-  "payload",
-  "tags",
-];
 
 /** Adds the options of `schedule()`. */
 function withTimerOptions(command: KronCommand): KronCommand {

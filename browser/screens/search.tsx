@@ -83,7 +83,7 @@ function Search({
     filter.task === undefined && task !== undefined && searchWord("task", task),
     !filter.tags && tag !== undefined && searchWord("tag", tag),
     filter.since === undefined && "since:yesterday",
-    filter.lateMs === undefined && "late",
+    filter.late === undefined && "late",
   ].filter((hint) => hint !== false);
   return (
     <>

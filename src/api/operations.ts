@@ -518,7 +518,9 @@ export const operations = {
       error: optional(text("A part of an error", { min: 1, max: 1_000 })),
       since: optional(either(text(), count(), "An instant, a day, `today`, `yesterday`, or how long ago: `24h`")),
       until: optional(either(text(), count(), "As `since`")),
-      lateMs: optional(count("Began at least this long after its due time", 1)),
+      late: optional(
+        either(text(), count("", 1), "Began at least this long after its due time: `5m`, or milliseconds"),
+      ),
       timezone: optional(text("In which days begin; default UTC", { max: 100 })),
       tenant,
       limit: optional(count("Default 100", 1, searchItemsMax)),
@@ -576,7 +578,7 @@ export const operations = {
     view: "history",
     http: "GET /v1/finished/:id",
   },
-  "run.log": {
+  "run.output": {
     ...stream,
     ...here,
     summary: "What a run has printed",

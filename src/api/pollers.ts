@@ -258,7 +258,7 @@ function claimOf(state: State, run: Run): Claim {
   const { isManual, scheduledAtMs } = run;
   const runId = formatRunId(run.id);
   return {
-    timer: name,
+    timerId: name,
     tenantId: tenant,
     runId,
     task: target.kind === "task" ? target.task : "",

@@ -93,7 +93,8 @@ const { tenant: _, ...searchMembers } = operations.search.input.members;
 
 /** An attempt given to a worker. */
 export const claim = object({
-  timer: text(),
+  timerId: text(),
+  timer: optional(text("Only for Kron for Python, in the answer to a request without `max`: the same as `timer_id`")),
   tenantId: nullable(text()),
   runId: text(),
   task: text(),
@@ -193,7 +194,8 @@ export const runForms = {
     body: object({
       workerId,
       tasks,
-      leaseSeconds: optional(nullable(number("From 1 to 86,400; default 30"))),
+      leaseMs: optional(count("From a second to a day; default 30,000")),
+      leaseSeconds: optional(nullable(number("Only for Kron for Python: in place of `lease_ms`"))),
       limits: optional(list(taskLimit, "The limits of its tasks", 1_000)),
       process: optional(processName),
       tenantId,

@@ -61,7 +61,7 @@ export function readSearchQuery(query: string | SearchQuery, timezone?: string):
     text: listOf(text),
     since: timeText(since, "since"),
     until: timeText(until, "until"),
-    lateMs: late === false ? undefined : parseDuration(late === true ? lateMsMin : late, "late", { minMs: 1 }),
+    late: late === false ? undefined : parseDuration(late === true ? lateMsMin : late, "late", { minMs: 1 }),
   });
 }
 

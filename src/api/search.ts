@@ -16,6 +16,7 @@ import { formatRunId, parseRunId, type Run } from "../core/run.ts";
 import { lateMsOf } from "../core/run-notes.ts";
 import { joinFilters, readSearchWords, type SearchFilter } from "../core/search-words.ts";
 import { hasTags } from "../core/tags.ts";
+import { parseDuration } from "../core/time/duration.ts";
 import { parseInstant } from "../core/time/instant.ts";
 import { type Present, parseMoment } from "../core/time/moment.ts";
 import type { SearchItem, SearchPage, SearchState } from "../core/views.ts";
@@ -102,13 +103,14 @@ function readCursor(cursor: string | undefined): { readonly after?: Position; re
 }
 
 function readFilter(query: Omit<InputOf<"search">, "tenant" | "limit" | "cursor">, nowMs: number): SearchFilter {
-  const { words = "", timezone = "UTC", since, until, ...given } = query;
+  const { words = "", timezone = "UTC", since, until, late, ...given } = query;
   const present: Present = { nowMs, zone: systemZones().get(timezone) };
   const read = (time: string | number | undefined, what: string): number | undefined => {
     if (typeof time === "string") return parseMoment(time, what, present, what === "until");
     return time === undefined ? undefined : parseInstant(time, what);
   };
-  const own = { ...given, since: read(since, "since"), until: read(until, "until") };
+  const lateMs = late === undefined ? undefined : parseDuration(late, "late", { minMs: 1 });
+  const own = { ...given, since: read(since, "since"), until: read(until, "until"), late: lateMs };
   // `joinFilters` leaves out the members that are undefined.
   const filter = joinFilters(readSearchWords(words, present), own as SearchFilter);
   if (filter.runId === undefined || parseRunId(filter.runId) !== undefined) return filter;
@@ -185,7 +187,7 @@ class Matcher {
 
   /** Decides the rest for a row of the history. */
   fitsRow(row: FinishedRun): boolean {
-    const { lateMs } = this.filter;
+    const { late: lateMs } = this.filter;
     // The detail is read only if the times allow that the run was late.
     const isLate =
       lateMs === undefined ||
@@ -276,7 +278,12 @@ class Unfinished {
   #itemOf({ slot, run }: Candidate): SearchItem | undefined {
     const { data, scheduler } = this.#engine;
     const matcher = this.#matcher;
-    const { since = Number.NEGATIVE_INFINITY, until = Number.POSITIVE_INFINITY, lateMs, ...filter } = matcher.filter;
+    const {
+      since = Number.NEGATIVE_INFINITY,
+      until = Number.POSITIVE_INFINITY,
+      late: lateMs,
+      ...filter
+    } = matcher.filter;
     const scheduledAtMs = run?.scheduledAtMs ?? data.timers.nextAtMs.get(slot);
     const atMs = scheduledAtMs + (run?.isManual === true ? 0 : jitterOf(data, slot, scheduledAtMs));
     const state = run?.state ?? this.#stateOf(slot, atMs);

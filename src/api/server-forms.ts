@@ -69,7 +69,7 @@ export const serverForms = {
     query: object({
       timerId: optional(text("Only events of this timer", { max: 200 })),
       type: optional(text("Only these types, such as `RUN_DEAD,RUN_FAILED`", { max: 1_000 })),
-      since: optional(text("As `Last-Event-ID`", { max: 200 })),
+      after: optional(text("As `Last-Event-ID`", { max: 200 })),
     }),
     answer: text("`id`, `event` and `data` of each event"),
     mediaType: "text/event-stream",
@@ -85,7 +85,7 @@ export const serverForms = {
       reason,
       version: text(),
       startedAtMs: instant(),
-      uptimeSeconds: number(),
+      uptimeMs: number(),
       timers: count(),
       workers: count(),
       lastLogIndex: nullable(count("Null for a token of a tenant, as the journal belongs to all")),

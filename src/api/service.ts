@@ -59,7 +59,7 @@ const calls: Calls = {
 };
 
 const streams: Streams = {
-  "run.log": sendRunLog,
+  "run.output": sendOutput,
   events: sendEvents,
   stats: sendStats,
 };
@@ -98,9 +98,9 @@ async function sendList(runtime: ServedRuntime, name: ListName, params: unknown,
 }
 
 /** Sends what a run has printed, and with `follow` what it prints until it ends. */
-async function sendRunLog(
+async function sendOutput(
   runtime: ServedRuntime,
-  { timerId, runId, follow = false }: InputOf<"run.log">,
+  { timerId, runId, follow = false }: InputOf<"run.output">,
   stream: IpcStream,
 ): Promise<void> {
   const run = readRunId(runId);

@@ -230,7 +230,8 @@ export const timerForms = {
   "timer.create": {
     id: "createTimer",
     body: object({
-      name: text("The id of the timer, as Kron for Python calls it; 1 to 200 bytes", { max: 200 }),
+      id: optional(text("The id of the timer, 1 to 200 bytes; required", { max: 200 })),
+      name: optional(text("Only for Kron for Python: in place of `id`", { max: 200 })),
       ...timerOptions,
       ...targetOptions,
       tenantId,

@@ -39,8 +39,9 @@ import type { HistoryEntry, RunView, SearchPage, TimerView } from "../core/views
 import type { ChangeResult } from "../engine/commands.ts";
 import type { RetryResult, RunCancelResult } from "../engine/run-commands.ts";
 import { withActiveTrace } from "../engine/tracing.ts";
+import type { ToDate } from "../ports.ts";
 import { withCallerStacks, withStackOfNew } from "../system/caller-stack.ts";
-import { randomId, systemClock, systemRandom } from "../system/system.ts";
+import { randomId, systemClock, systemRandom, toDate } from "../system/system.ts";
 import { pause } from "../system/waiting.ts";
 import { type ConnectionOptions, type ConnectionSettings, readConnection } from "./connection-options.ts";
 import { Backoff, mayPass } from "./http-errors.ts";
@@ -81,7 +82,7 @@ export interface ServerStatus {
   readonly reason: string | undefined;
   readonly version: string;
   readonly startedAtMs: number;
-  readonly uptimeSeconds: number;
+  readonly uptimeMs: number;
   readonly timers: number;
   readonly workers: number;
 }
@@ -282,9 +283,9 @@ export class Client implements Disposable {
     return fillPage(ask, readSearchQuery(others));
   }
 
-  /** The next `count` (default 10, at most 10,000) due times in epoch milliseconds. */
-  async nextRuns(id: string, count = 10): Promise<number[]> {
-    return this.#ask("timer.next", { id: readId(id), count });
+  /** The next `count` (default 10, at most 10,000) due times. */
+  async nextRuns(id: string, count = 10): Promise<ReturnType<ToDate>[]> {
+    return (await this.#ask("timer.next", { id: readId(id), count })).map(toDate);
   }
 
   /** Runs that have not ended, oldest first. They are those of the timers in `list`. */

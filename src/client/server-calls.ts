@@ -196,11 +196,7 @@ export class HttpWorkerWire implements WorkerWire {
 
   async register({ id, tasks, leaseMs, limits = [], process }: WorkerIntroduction): Promise<void> {
     const more = limits.length > 0 && { limits: limits.map(writeLimit) };
-    await this.#calls.ask(
-      "worker.register",
-      { workerId: id, tasks, leaseSeconds: leaseMs / 1_000, process, ...more },
-      times,
-    );
+    await this.#calls.ask("worker.register", { workerId: id, tasks, leaseMs, process, ...more }, times);
   }
 
   async heartbeat(

@@ -236,7 +236,7 @@ export class Worker implements AsyncDisposable {
 
   #execute(claim: Claim, done: (end: AttemptEnd) => void): AttemptHandle {
     const order: ContextOrder = {
-      timerId: lookupId(claim.tenantId ?? null, claim.timer) ?? claim.timer,
+      timerId: lookupId(claim.tenantId ?? null, claim.timerId) ?? claim.timerId,
       runId: claim.runId,
       attempt: claim.attempt,
       maxAttempts: claim.maxAttempts,

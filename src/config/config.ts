@@ -21,7 +21,7 @@ export type RuntimeOptions = Pick<
   | "notify"
   | "checkpoint"
   | "history"
-  | "logs"
+  | "output"
   | "threads"
   | "snapshot"
   | "segmentSize"
@@ -35,7 +35,7 @@ export type DeclaredTimerOptions = ScheduleOptions & TargetChoice;
 export interface KronConfig extends RuntimeOptions {
   /** The name of this configuration, if several declare timers in one data directory; default the path of its file. */
   readonly name?: string | undefined;
-  /** The time zone of declared `cron` timers without their own; default `"UTC"`. */
+  /** The time zone of declared `cron` timers without their own; default `KRON_TZ`, else `"UTC"`. */
   readonly timezone?: string | undefined;
   /** The lowest level that is logged; default `"info"` for `kron runtime start`. */
   readonly logLevel?: LogLevel | undefined;

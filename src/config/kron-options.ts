@@ -23,7 +23,7 @@ import { type HistoryOptions, readRetention } from "../core/options/options.ts";
 import { defaultRetention, type Retention } from "../core/state/retention.ts";
 import { type DurationInput, parseDuration } from "../core/time/duration.ts";
 import type { DeclaredRules } from "../engine/alert-watch.ts";
-import type { CheckpointTriggers, Clock, Disk, Durability, Logger, LogSettings, Random } from "../ports.ts";
+import type { CheckpointTriggers, Clock, Disk, Durability, Logger, OutputLimits, Random } from "../ports.ts";
 import { defaultLogger, unfailing } from "../system/logger.ts";
 import { systemClock, systemRandom } from "../system/system.ts";
 import { systemZones } from "../system/zone-source.ts";
@@ -69,7 +69,7 @@ export interface KronOptions {
    */
   readonly maxWaiting?: number | undefined;
   /** How long Kron waits after the start for the callback of a timer; default 5 s. Then the timer is orphaned. */
-  readonly orphanGrace?: DurationInput | undefined;
+  readonly orphanAfter?: DurationInput | undefined;
   /** Whether waiting for timers keeps the process running; default true. */
   readonly keepAlive?: boolean | undefined;
   /**
@@ -82,7 +82,7 @@ export interface KronOptions {
   /** How much history is kept, unless a timer says otherwise. */
   readonly history?: HistoryOptions | undefined;
   /** How much output of modules and commands is kept. */
-  readonly logs?: LogOptions | undefined;
+  readonly output?: OutputOptions | undefined;
   /** Threads in which modules run at a time, from 1 to 256; default the number of cores, at most 4. */
   readonly threads?: number | undefined;
   /** With `"process"` no module runs in this process, so that its crash does not end it; default `"thread"`. */
@@ -127,7 +127,7 @@ export interface CheckpointOptions {
 }
 
 /** How much output of modules and commands is kept. Each run has a file. */
-export interface LogOptions {
+export interface OutputOptions {
   /** Output of one run; the rest is dropped. From 4 KiB to 1 GiB; default 1 MiB. */
   readonly runSize?: SizeInput | undefined;
   /** Runs of one timer whose output is kept, from 1 to 1,000; default 20. */
@@ -148,12 +148,12 @@ export interface KronSettings {
   readonly profile: "standard" | "edge";
   readonly concurrency: number;
   readonly maxWaiting: number;
-  readonly orphanGraceMs: number;
+  readonly orphanAfterMs: number;
   readonly keepAlive: boolean;
   readonly notify: DeclaredRules;
   readonly checkpoint: CheckpointTriggers;
   readonly retention: Retention;
-  readonly logs: LogSettings;
+  readonly outputLimits: OutputLimits;
   readonly threads: number;
   readonly hostModules: boolean;
   /** An absolute path. */
@@ -178,12 +178,12 @@ export const kronOptionNames: ReadonlySet<string> = new Set([
   "profile",
   "concurrency",
   "maxWaiting",
-  "orphanGrace",
+  "orphanAfter",
   "keepAlive",
   "notify",
   "checkpoint",
   "history",
-  "logs",
+  "output",
   "threads",
   "isolate",
   "baseDir",
@@ -197,7 +197,7 @@ export const kronOptionNames: ReadonlySet<string> = new Set([
   "disk",
 ]);
 const checkpointNames: ReadonlySet<string> = new Set(["records", "size", "every"]);
-const logNames: ReadonlySet<string> = new Set(["runSize", "runs", "age", "size"]);
+const outputNames: ReadonlySet<string> = new Set(["runSize", "runs", "age", "size"]);
 const loggerMethods = ["debug", "info", "warn", "error"] as const;
 const clockMethods = ["nowMs", "monotonicMs", "wakeAfter"] as const;
 const groupMsMax = 60_000;
@@ -205,7 +205,7 @@ const runsMax = 60_000;
 const waitingMax = 1_000_000_000;
 const threadsMax = 256;
 const threadsDefaultMax = 4;
-const logBytesMin = 4_096;
+const outputBytesMin = 4_096;
 const journalBytesMin = 64 * 1024;
 const segmentBytesMax = 1024 * mebi;
 
@@ -223,12 +223,12 @@ export function checkKronOptions(options: KronOptions, named = asInCode): KronSe
     concurrency: readCount(raw.concurrency ?? 64, named("concurrency"), 1, runsMax),
     maxWaiting:
       raw.maxWaiting === undefined ? Number.POSITIVE_INFINITY : readCount(raw.maxWaiting, "maxWaiting", 0, waitingMax),
-    orphanGraceMs: parseDuration(options.orphanGrace ?? 5_000, "orphanGrace", { minMs: 0 }),
+    orphanAfterMs: parseDuration(options.orphanAfter ?? 5_000, "orphanAfter", { minMs: 0 }),
     keepAlive: readFlag(raw.keepAlive ?? true, "keepAlive"),
     notify: { source: "application", rules: raw.notify === undefined ? undefined : readNotify(raw.notify) },
     checkpoint: readCheckpoint(raw.checkpoint ?? {}, profile),
     retention: { ...defaultRetention, ...(raw.history !== undefined && readRetention(raw.history)) },
-    logs: readLogs(raw.logs ?? {}),
+    outputLimits: readOutput(raw.output ?? {}),
     hostModules: readChoice(raw.isolate ?? "thread", "isolate", ["thread", "process"]) === "process",
     threads: readCount(raw.threads ?? Math.min(threadsDefaultMax, availableParallelism()), "threads", 1, threadsMax),
     baseDir: resolve(raw.baseDir === undefined ? "." : readText(raw.baseDir, "baseDir")),
@@ -288,13 +288,13 @@ function readCheckpoint(value: unknown, profile: "standard" | "edge"): Checkpoin
   };
 }
 
-function readLogs(value: unknown): LogSettings {
-  const { runSize, runs, age, size } = readOptions(value, "logs", "logs.", logNames);
+function readOutput(value: unknown): OutputLimits {
+  const { runSize, runs, age, size } = readOptions(value, "output", "output.", outputNames);
   return {
-    runBytes: readSize(runSize ?? mebi, "logs.runSize", logBytesMin, 1024 * mebi),
-    runs: readCount(runs ?? 20, "logs.runs", 1, 1_000),
-    ageMs: parseDuration(age ?? "7d", "logs.age", { minMs: 1 }),
-    bytes: readSize(size ?? 64 * mebi, "logs.size", logBytesMin),
+    runBytes: readSize(runSize ?? mebi, "output.runSize", outputBytesMin, 1024 * mebi),
+    runs: readCount(runs ?? 20, "output.runs", 1, 1_000),
+    ageMs: parseDuration(age ?? "7d", "output.age", { minMs: 1 }),
+    bytes: readSize(size ?? 64 * mebi, "output.size", outputBytesMin),
   };
 }
 

@@ -125,7 +125,7 @@ export interface CheckedConfig {
 
 const runtimeNames: readonly (keyof RuntimeOptions)[] = [
   ...(["dataDir", "baseDir", "durability", "profile", "concurrency", "maxWaiting"] as const),
-  ...(["notify", "checkpoint", "history", "logs", "threads", "snapshot", "segmentSize", "metrics"] as const),
+  ...(["notify", "checkpoint", "history", "output", "threads", "snapshot", "segmentSize", "metrics"] as const),
 ];
 const ownNames = ["name", "timezone", "logLevel", "drain", "timers"] as const;
 const names: ReadonlySet<string> = new Set([...runtimeNames, ...ownNames]);

@@ -102,6 +102,11 @@ export function isSlotless({ notification, target }: TimerDefinition): boolean {
 export const dstPolicies: readonly DstPolicy[] = ["vixie", "fixed", "wildcard", "skip"];
 /** Every `DayMatch`, in the order of their numbers in the log. */
 export const dayMatches: readonly DayMatch[] = ["or", "and"];
+/** The options that any timer can have, besides its schedule and its target. */
+export const policyNames = [
+  ...["overlap", "retry", "misfire", "timeout", "grace", "jitter", "concurrency"],
+  ...["history", "expect", "heartbeat", "onDead", "payload", "tags"],
+] as const;
 /** Every `OverlapPolicy`, in the order of their numbers in the log. */
 export const overlapPolicies: readonly OverlapPolicy[] = ["delay", "skip", "allow", "queue", "replace"];
 /** Every backoff, in the order of their numbers in the log. */

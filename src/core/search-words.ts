@@ -32,7 +32,7 @@ export interface SearchFilter {
   /** Before this instant. */
   readonly until?: number;
   /** The first attempt began at least this long after its due time, or has not begun for as long. */
-  readonly lateMs?: number;
+  readonly late?: number;
 }
 
 const searchWordsMax = 20;
@@ -51,7 +51,7 @@ const kinds: ReadonlyMap<string, SearchFilter> = new Map<string, SearchFilter>([
   ["waiting", { state: ["waiting"] }],
   ["running", { state: ["running"] }],
   ["retrying", { state: ["retrying"] }],
-  ["late", { lateMs: lateMsMin }],
+  ["late", { late: lateMsMin }],
 ]);
 
 type Reader = (value: string, present: Present) => SearchFilter;
@@ -66,7 +66,7 @@ const readers: ReadonlyMap<string, Reader> = new Map<string, Reader>([
   ["error", (error) => ({ error })],
   ["since", (value, present) => ({ since: parseMoment(value, "since:", present) })],
   ["until", (value, present) => ({ until: parseMoment(value, "until:", present, true) })],
-  ["late", (value) => ({ lateMs: parseDuration(value, "late:", { minMs: 1 }) })],
+  ["late", (value) => ({ late: parseDuration(value, "late:", { minMs: 1 }) })],
 ]);
 
 /** Anything but white space, and whatever is in double quotes. The last quote may be missing, as while somebody types. */

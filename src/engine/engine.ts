@@ -61,7 +61,7 @@ export interface EngineOptions extends Pick<AlertWatchParts, "notify" | "sendHea
   /** The most attempts at a time in this process, and in the applications that it has started. */
   readonly concurrency: number;
   /** How long a timer may be without a callback before it is orphaned. */
-  readonly orphanGraceMs: number;
+  readonly orphanAfterMs: number;
   /** Gives the history, which has the timers that were forgotten. It is first called when the engine has its log. */
   readonly history: () => HistorySource;
   /** Whether waiting for the next due time keeps the process running. */
@@ -126,7 +126,7 @@ export class Engine implements LedgerListener {
     this.#forgetJumps = options.clock.onJump?.(() => this.wakeSoon());
     this.#wakeMsMax = this.#forgetJumps === undefined ? wakeMsMax : jumpAwareWakeMsMax;
     this.ledger = new Ledger(options.state, options.clock);
-    this.graces = new Graces(options.clock, options.orphanGraceMs);
+    this.graces = new Graces(options.clock, options.orphanAfterMs);
     this.ended = new EndedTimers(this.ledger, {
       history: options.history,
       requireOpen: () => this.requireOpen(),

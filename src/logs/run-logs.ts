@@ -7,12 +7,12 @@
 
 import { readdirSync, rmdirSync, statSync, unlinkSync } from "node:fs";
 import { join, sep } from "node:path";
-import type { CancelWait, Clock, Logger, LogSettings, OutputFile, OutputFiles } from "../ports.ts";
+import type { CancelWait, Clock, Logger, OutputFile, OutputFiles, OutputLimits } from "../ports.ts";
 import { isMissing, runLogFile, runLogsPath, runOfFile, timerFolder } from "./run-log-paths.ts";
 
 interface RunLogsParts {
   readonly dataDir: string;
-  readonly limits: LogSettings;
+  readonly limits: OutputLimits;
   readonly clock: Clock;
   /** The wall time, once it is certain: removed logs would not return when the clock is corrected. */
   readonly settledMs: () => number;
@@ -29,7 +29,7 @@ const foldersMax = 10_000;
 /** The logs of the runs of one data directory. */
 export class RunLogs implements OutputFiles {
   readonly #path: string;
-  readonly #limits: LogSettings;
+  readonly #limits: OutputLimits;
   readonly #clock: Clock;
   readonly #settledMs: () => number;
   readonly #logger: Logger;
@@ -138,7 +138,7 @@ const keptShare = 0.9;
 /** The known logs of all timers. */
 class RunLogIndex {
   readonly #path: string;
-  readonly #limits: LogSettings;
+  readonly #limits: OutputLimits;
   readonly #onTrouble: (error: unknown) => void;
   /** Logs by folder, the oldest first. */
   readonly #folders = new Map<string, RunLogEntry[]>();
@@ -146,7 +146,7 @@ class RunLogIndex {
   /** Logs that exceed the total limit, the oldest last. */
   #surplus: { readonly folder: string; readonly entry: RunLogEntry }[] = [];
 
-  constructor(path: string, limits: LogSettings, onTrouble: (error: unknown) => void) {
+  constructor(path: string, limits: OutputLimits, onTrouble: (error: unknown) => void) {
     this.#path = path;
     this.#limits = limits;
     this.#onTrouble = onTrouble;

@@ -12,8 +12,8 @@ import type {
   Clock,
   Heartbeat,
   Logger,
-  LogSettings,
   OutputFiles,
+  OutputLimits,
   Random,
   Runner,
   TargetRunner,
@@ -38,7 +38,7 @@ export interface TargetParts {
   readonly dataDir: string;
   /** The directory that relative paths in targets start from. */
   readonly baseDir: string;
-  readonly logs: LogSettings;
+  readonly outputLimits: OutputLimits;
   readonly clock: Clock;
   /** As in `RunLogsParts`. */
   readonly settledMs: () => number;
@@ -161,8 +161,8 @@ export class TargetTools {
 
   async #makeLogs(): Promise<RunLogs> {
     const { RunLogs } = await runLogsCode();
-    const { dataDir, logs, clock, settledMs, logger } = this.#parts;
-    return new RunLogs({ dataDir, limits: logs, clock, settledMs, logger });
+    const { dataDir, outputLimits, clock, settledMs, logger } = this.#parts;
+    return new RunLogs({ dataDir, limits: outputLimits, clock, settledMs, logger });
   }
 
   async #makeReaper(): Promise<Reaper> {

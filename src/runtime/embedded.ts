@@ -480,7 +480,7 @@ function makeEngine(
 ): Omit<Opened, keyof OpenedDirectory> {
   const { settings, events, recurrences } = parts;
   const output: OutputSink = keepingOutput(parts.output, () => engine);
-  const { clock, logger, concurrency, orphanGraceMs, keepAlive } = settings;
+  const { clock, logger, concurrency, orphanAfterMs, keepAlive } = settings;
   const { timers } = state;
   const referenceOf = (slot: number): number => timers.reference(slot);
   const targetOf = (slot: number) => state.definitionOf(slot).target;
@@ -500,7 +500,7 @@ function makeEngine(
     logger,
     recurrences,
     concurrency,
-    orphanGraceMs,
+    orphanAfterMs,
     keepAlive,
     process: processText(processName()),
     surroundings: appSurroundings(dataDir, hasNetwork),

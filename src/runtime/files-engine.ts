@@ -39,7 +39,7 @@ export function filesEngine(
     clock: { nowMs: () => clock.nowMs(), monotonicMs: () => clock.monotonicMs(), wakeAfter: () => nothing },
     runner: { canRun: () => true, start: () => ({ abort: nothing, executingMs: () => 0 }) },
     concurrency: 0,
-    orphanGraceMs: 0,
+    orphanAfterMs: 0,
     keepAlive: false,
   });
   return { engine, commands: new Commands(engine, 0), history, events };

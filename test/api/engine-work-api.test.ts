@@ -18,7 +18,7 @@ test("claim() gives a run that is due, report() ends it, and history has the wor
   assert.equal(await work.claim("w"), []);
   await rig.clock.advance("10s");
   const claim = await work.claimOne("w");
-  assert.equal(claim.timer, "t");
+  assert.equal(claim.timerId, "t");
   assert.equal([claim.task, claim.payload, claim.attempt, claim.maxAttempts], ["mail", { to: "a" }, 1, 3]);
   assert.ok(claim.fencingToken > 0);
   assert.is(claim.idempotencyKey, "t:2026-01-01T00:00:10.000Z");
@@ -354,7 +354,7 @@ test("a timer for workers waits without a limit, and its misfire policy applies 
   assert.equal(rig.history("often"), []);
   const claims = await work.claim("w", { max: 9 });
   assert.equal(
-    claims.map(({ timer, missedCount }) => [timer, missedCount]),
+    claims.map(({ timerId, missedCount }) => [timerId, missedCount]),
     [
       ["often", 9],
       ["once", 0],

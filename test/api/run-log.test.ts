@@ -7,7 +7,7 @@ import { logDirectory } from "../logs/log-directory.ts";
 import { ServiceRig } from "../support/service-rig.ts";
 import { suite } from "../support/suite.ts";
 
-const test = suite("run.log");
+const test = suite("run.output");
 const { path: dataDir, dispose } = logDirectory();
 const limits = { runBytes: 1 << 20, runs: 20, ageMs: 86_400_000, bytes: 1 << 26 };
 const logger = { debug: () => undefined, info: () => undefined, warn: () => undefined, error: () => undefined };
@@ -37,16 +37,16 @@ test("existing output is sent in pieces", async () => {
   const text = "a line of output\n".repeat(20_000);
   writer.write(Buffer.from(text));
   writer.close();
-  const items = await service.collect("run.log", { timerId: "t", runId });
+  const items = await service.collect("run.output", { timerId: "t", runId });
   ok(items.length > 1);
   ok(items.every((item) => item instanceof Uint8Array && item.length <= 64 * 1024));
   ok(textOf(items).endsWith(text));
-  equal(await service.collect("run.log", { timerId: "t", runId: "run_00000000zz" }), []);
+  equal(await service.collect("run.output", { timerId: "t", runId: "run_00000000zz" }), []);
 });
 
 test("with follow, new output is sent until the run is over", async () => {
   const { service, runId, writer, finish } = await oneRun();
-  const stream = service.open("run.log", { timerId: "t", runId, follow: true });
+  const stream = service.open("run.output", { timerId: "t", runId, follow: true });
   writer.write(Buffer.from("first\n"));
   while (!textOf(stream.items).includes("first")) await new Promise((resolve) => setImmediate(resolve));
   is(stream.isOver, false);
@@ -63,7 +63,7 @@ test("a slow client is waited for, and a disconnected one is not", async () => {
   const { service, runId, writer } = await oneRun();
   writer.write(Buffer.alloc(300_000, "x"));
   writer.close();
-  const stream = service.open("run.log", { timerId: "t", runId, follow: true }, 1);
+  const stream = service.open("run.output", { timerId: "t", runId, follow: true }, 1);
   while (stream.items.length < 1) await new Promise((resolve) => setImmediate(resolve));
   stream.grant(1);
   while (stream.items.length < 2) await new Promise((resolve) => setImmediate(resolve));
@@ -76,13 +76,13 @@ test("a slow client is waited for, and a disconnected one is not", async () => {
 test("no name leads out of the folder of logs", async () => {
   const service = new ServiceRig({ dataDir });
   for (const runId of ["../../kron.token", "run_1", "run_", "x", ""]) {
-    const error = await service.collect("run.log", { timerId: "t", runId }).then(
+    const error = await service.collect("run.output", { timerId: "t", runId }).then(
       () => undefined,
       (thrown: unknown) => thrown,
     );
     ok(isKronError(error, "KRON_RUN_NOT_FOUND"), runId);
   }
-  equal(await service.collect("run.log", { timerId: "../..", runId: "run_0000000001" }), []);
+  equal(await service.collect("run.output", { timerId: "../..", runId: "run_0000000001" }), []);
 });
 
 test.run();

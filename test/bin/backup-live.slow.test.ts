@@ -54,7 +54,7 @@ class Busy {
 
 /** Opens the restored directory as an application does, and looks whether anything is missing. */
 async function checkRestored(dataDir: string, acknowledged: number): Promise<void> {
-  const restored = new Kron({ dataDir, logger: quiet, orphanGrace: 60_000 });
+  const restored = new Kron({ dataDir, logger: quiet, orphanAfter: 60_000 });
   await restored.start();
   const numbers = (await restored.list())
     .map(({ id }) => (id.startsWith("n-") ? Number(id.slice(2)) : 0))

@@ -119,7 +119,7 @@ test("doctor says of a restored directory only that its runtime was running", as
 
 test("payloads, retries and runs that wait are restored; an attempt under way is found lost", async () => {
   const dataDir = fresh();
-  const source = await runtime(dataDir, { orphanGrace: 60_000 });
+  const source = await runtime(dataDir, { orphanAfter: 60_000 });
   const payload = { big: 2n ** 60n, bytes: new Uint8Array([1, 2]), large: "x".repeat(100_000) };
   await source.schedule("endless", { after: 0, payload, retry: { base: "10ms" } }, () => new Promise(noop));
   await new Promise<void>((resolve) => {
@@ -166,7 +166,7 @@ test("a backup has the snapshot of either kind, and the later journal", async ()
     await source.shutdown();
     const restored = fresh();
     assert.is(kron(["restore", path, "--data-dir", restored]).exitCode, 0);
-    const target = await runtime(restored, { orphanGrace: 60_000 });
+    const target = await runtime(restored, { orphanAfter: 60_000 });
     assert.equal(
       (await target.list()).map(({ id, state, options, payload }) => ({ id, state, options, payload })),
       list.map(({ id, state, options, payload }) => ({ id, state, options, payload })),

@@ -46,7 +46,7 @@ test("without --allow-changes an agent reads, and makes only dry runs", async ()
   const { items, hasMore } = await call("timer_list", { limit: 1 });
   equal([items.length, items[0].id, items[0].options.env, hasMore], [1, "a", { TOKEN: "[redacted]" }, true]);
   is((await call("timer_history", { id: "a" })).items[0].outcome, "SUCCEEDED");
-  match((await call("run_log", { timerId: "a", runId })).output, /^42$/m);
+  match((await call("run_output", { timerId: "a", runId })).output, /^42$/m);
   is((await call("timer_get", { id: "c" })).error.code, "KRON_TIMER_NOT_FOUND");
 
   is((await call("timer_pause", { id: "a" })).error.hint, "Changes need kron mcp --allow-changes");

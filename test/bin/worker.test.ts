@@ -11,7 +11,7 @@ import { KronProcess } from "./kron-process.ts";
 const test = suite("kron worker start");
 
 const run = {
-  timer: "digest",
+  timer_id: "digest",
   tenant_id: null,
   run_id: "run_0000000007",
   task: "mail",

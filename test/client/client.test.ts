@@ -147,7 +147,7 @@ test("runs, workers and the server have the field names of the library", async (
     { id: "w", tenant: null, runningCount: 3, lastSeenAtMs: 1_000 },
   ]);
   const due = ["1970-01-01T00:00:01Z"];
-  assert.equal((await sent(due, () => client.nextRuns("a", 1))).result, [1_000]);
+  assert.equal((await sent(due, () => client.nextRuns("a", 1))).result, [new Date(1_000)]);
 });
 
 test("a client of a tenant says so with each request", async () => {

@@ -126,7 +126,7 @@ export class ScriptedServer implements WorkerWire {
 
 function claimOf(task: string, fencingToken: number, more: Partial<Claim>): Claim {
   return {
-    timer: `${task}-timer`,
+    timerId: `${task}-timer`,
     tenantId: null,
     runId: `run_${String(fencingToken).padStart(10, "0")}`,
     task,

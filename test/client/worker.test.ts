@@ -14,7 +14,7 @@ test.afterEach(async () => {
 });
 
 const run = {
-  timer: "digest",
+  timer_id: "digest",
   tenant_id: "shop",
   run_id: "run_0000000007",
   task: "mail",
@@ -76,7 +76,7 @@ test("a task is given the context that callbacks are given, and its result goes 
   assert.equal(reported, [
     { run_id: "run_0000000007", fencing_token: 41, outcome: "succeeded", result: { sent: "ada" } },
   ]);
-  assert.equal(double.asked[0]?.body, { worker_id: "w1", tasks: ["mail"], lease_seconds: 30, process: processName() });
+  assert.equal(double.asked[0]?.body, { worker_id: "w1", tasks: ["mail"], lease_ms: 30_000, process: processName() });
   assert.is(double.asked[0]?.token, "Bearer secret");
 });
 

@@ -79,7 +79,7 @@ class Node {
     const { prepareNode, Embedded, ClusteredJournal } = this.version;
     await prepareNode(this.directory, this.settings, context);
     this.embedded = await Embedded.open(this.directory, {
-      settings: checkKronOptions({ orphanGrace: "1h", snapshot: "file", logger, clock: engineClock }),
+      settings: checkKronOptions({ orphanAfter: "1h", snapshot: "file", logger, clock: engineClock }),
       recurrences: new Recurrences(systemZones()),
       events: { has: () => true, emit: (name, event) => void (name === "error" && this.failures.push(event)) },
       output: { toDate, line: () => undefined, progress: () => undefined },

@@ -44,7 +44,7 @@ test("checkConfig() takes every option of the runtime that a file can give", () 
     maxWaiting: 5,
     checkpoint: { every: "5m" },
     history: { count: 5 },
-    logs: { runs: 3 },
+    output: { runs: 3 },
     threads: 2,
     snapshot: "file",
     segmentSize: 65_536,

@@ -29,7 +29,7 @@ test("readSearchWords() reads outcomes, states, names, times and text", () => {
   });
   assert.equal(
     [read("late"), read("late:5m"), read("id:mail:* run:r")],
-    [{ lateMs: 1_000 }, { lateMs: 300_000 }, { prefix: "mail:", runId: "r" }],
+    [{ late: 1_000 }, { late: 300_000 }, { prefix: "mail:", runId: "r" }],
   );
 });
 

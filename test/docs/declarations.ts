@@ -70,6 +70,7 @@ function membersOf(body: string): Map<string, string> {
 function oneLine(text: string): string {
   return text
     .replace(/\s+/g, " ")
+    .replaceAll("ReturnType<ToDate>", "Date")
     .replace(/TypesOf<([^>]*)>/g, (_, names: string) => typesOf(names))
     .trim();
 }

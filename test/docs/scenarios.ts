@@ -155,7 +155,7 @@ async function orphaned(): Promise<Scene> {
   await before.schedule("old-name", { every: "1h" }, () => "sent");
   await before.start();
   await before.shutdown();
-  const kron = new Kron({ dataDir: home, logger: quiet, orphanGrace: 0 });
+  const kron = new Kron({ dataDir: home, logger: quiet, orphanAfter: 0 });
   await kron.schedule("report", { every: "1h" }, () => "sent");
   await kron.start();
   return { folder, home, end: () => kron.shutdown() };

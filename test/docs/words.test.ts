@@ -16,6 +16,7 @@ const retired: readonly (readonly [old: RegExp, now: string])[] = [
   [/\btimer rm\b/, "kron timer cancel"],
   [/RETRYING\W+FAILED|Failed last|(run|job)s? (that )?(has |have )?failed for good/, "dead"],
   [/\blog\.compact\b/, "journal.compact"],
+  [/"run\.log"|`run[._]log`|option `logs`/, "run.output, or the option `output`"],
   [/HELD BACK|heldBackBy|is held back|waits its turn/, "delayed, or waiting"],
   [/retried as lost/, "run again after the next start"],
   [/\brunning jobs\b/, "runs: a job is one piece of work for a task"],

@@ -8,7 +8,7 @@ import { suite } from "../support/suite.ts";
 const test = suite("engine/gone");
 
 test("occurrences that become due without their runner run when it returns within the grace", async () => {
-  const rig = new EngineRig({ orphanGraceMs: 5_000 });
+  const rig = new EngineRig({ orphanAfterMs: 5_000 });
   const work = new Work(rig, 0);
   await rig.add("t", { every: "10s", overlap: "skip" }, work.run);
   await rig.clock.advance("8s");
@@ -22,7 +22,7 @@ test("occurrences that become due without their runner run when it returns withi
 });
 
 test("the grace begins when the runner disappears, each time again", async () => {
-  const rig = new EngineRig({ orphanGraceMs: 5_000 });
+  const rig = new EngineRig({ orphanAfterMs: 5_000 });
   await rig.add("t", { every: "1h" });
   await rig.clock.advance("10s");
   assert.is(rig.view("t").state, "scheduled");
@@ -44,7 +44,7 @@ test("the grace begins when the runner disappears, each time again", async () =>
 });
 
 test("during the grace after the start no timer is orphaned", async () => {
-  const rig = new EngineRig({ orphanGraceMs: 5_000 });
+  const rig = new EngineRig({ orphanAfterMs: 5_000 });
   await rig.add("t", { every: "1h" });
   rig.leave("t");
   await rig.clock.advance("4s");
@@ -56,7 +56,7 @@ test("during the grace after the start no timer is orphaned", async () => {
 });
 
 test("while graces are held none ends, and all that are left have theirs afterwards", async () => {
-  const rig = new EngineRig({ orphanGraceMs: 5_000 });
+  const rig = new EngineRig({ orphanAfterMs: 5_000 });
   const work = new Work(rig, 0);
   await rig.add("back", { every: "10s", overlap: "skip" }, work.run);
   await rig.add("gone", { every: "10s", overlap: "skip" });
@@ -76,7 +76,7 @@ test("while graces are held none ends, and all that are left have theirs afterwa
 });
 
 test("occurrences are missed once they are a minute old, and the younger ones run when the runner is back", async () => {
-  const rig = new EngineRig({ orphanGraceMs: 5_000 });
+  const rig = new EngineRig({ orphanAfterMs: 5_000 });
   const work = new Work(rig, 0);
   const once = new Work(rig, 0);
   await rig.add("t", { every: "10s", overlap: "skip" }, work.run);

@@ -212,7 +212,7 @@ test("a full backlog of the log refuses changes, and releases all reservations",
 });
 
 test("during the grace a timer without a callback is not orphaned, and its occurrences wait", async () => {
-  const rig = new EngineRig({ orphanGraceMs: 5_000 });
+  const rig = new EngineRig({ orphanAfterMs: 5_000 });
   await rig.add("t", { every: "1s", overlap: "skip" });
   rig.restart();
   await rig.clock.advance("4s");
@@ -224,7 +224,7 @@ test("during the grace a timer without a callback is not orphaned, and its occur
 });
 
 test("after the grace it is orphaned, stays on record, and each occurrence is accounted for", async () => {
-  const rig = new EngineRig({ orphanGraceMs: 5_000 });
+  const rig = new EngineRig({ orphanAfterMs: 5_000 });
   await rig.add("t", { every: "10s", overlap: "skip" });
   await rig.add("delay", { every: "10s" });
   await rig.add("once", { after: "10s" });

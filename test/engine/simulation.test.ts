@@ -58,7 +58,7 @@ class Simulation implements WorkersHost {
   constructor(random: Seeded) {
     this.#random = random;
     this.#hasWorkers = random.chance(0.5);
-    this.rig = new EngineRig({ concurrency: random.int(1, 6), orphanGraceMs: 5_000, quietTurns: 2 });
+    this.rig = new EngineRig({ concurrency: random.int(1, 6), orphanAfterMs: 5_000, quietTurns: 2 });
   }
 
   async run(steps: number): Promise<void> {
@@ -82,7 +82,7 @@ class Simulation implements WorkersHost {
   begun(claim: Claim, isHeld: () => boolean): void {
     this.check(!this.#tokens.has(claim.fencingToken), "an attempt is given to one worker");
     this.#tokens.add(claim.fencingToken);
-    this.#noteBegin(claim.timer, { isAborted: () => !isHeld(), isHosted: true });
+    this.#noteBegin(claim.timerId, { isAborted: () => !isHeld(), isHosted: true });
   }
 
   get tokens(): ReadonlySet<number> {

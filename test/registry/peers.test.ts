@@ -185,7 +185,7 @@ async function inKron(): Promise<Required<Told>> {
     isOnTime = Number(scheduledAt) === at.getTime();
   });
   await kron.start();
-  const next = await kron.nextRuns("report", 5);
+  const next = (await kron.nextRuns("report", 5)).map(Number);
   const { result } = await (await kron.enqueue("report", { to: "ada" })).finished();
   for (const _ of [1, 2]) await kron.enqueue("once", undefined, { id: "once" });
   const { error } = await (await kron.enqueue("bad", undefined, { id: "bad" })).finished();
@@ -255,7 +255,7 @@ async function runNest(heading: "Before" | "After"): Promise<readonly string[]> 
         console.log(JSON.stringify(job.nextDates(5).map(Number)));`
       : `const { kron } = app.get(KronService);
         await (await app.get(ReportsService).request()).finished();
-        console.log(JSON.stringify(await kron.nextRuns("report", 5)));`;
+        console.log(JSON.stringify((await kron.nextRuns("report", 5)).map(Number)));`;
   const [timers, runtime = ""] = exampleOf("nestjs", heading)
     .split(/^(?=@Injectable)/m)
     .reverse();

@@ -148,8 +148,8 @@ test("a runtime without such timers makes no folder of logs and starts no proces
   });
 });
 
-test("options of logs and baseDir are checked", async () => {
-  for (const logs of [
+test("options of output and baseDir are checked", async () => {
+  for (const output of [
     { runs: 0 },
     { runs: 1_001 },
     { runSize: 100 },
@@ -159,11 +159,11 @@ test("options of logs and baseDir are checked", async () => {
     { x: 1 },
     5,
   ]) {
-    const code = await codeOf(() => new Kron({ logs: logs as object }));
-    assert.is(code, "age" in Object(logs) ? "KRON_DURATION_INVALID" : "KRON_OPTION_INVALID", JSON.stringify(logs));
+    const code = await codeOf(() => new Kron({ output: output as object }));
+    assert.is(code, "age" in Object(output) ? "KRON_DURATION_INVALID" : "KRON_OPTION_INVALID", JSON.stringify(output));
   }
   assert.is(await codeOf(() => new Kron({ baseDir: "" })), "KRON_OPTION_INVALID");
-  assert.is(await codeOf(() => new Kron({ logs: { runs: 1, runSize: "4KB", size: "1GB", age: "1h" } })), "none");
+  assert.is(await codeOf(() => new Kron({ output: { runs: 1, runSize: "4KB", size: "1GB", age: "1h" } })), "none");
 });
 
 test.run();

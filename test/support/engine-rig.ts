@@ -46,7 +46,7 @@ export interface Told {
 /** What a rig can be made with. */
 export interface RigOptions {
   readonly concurrency?: number;
-  readonly orphanGraceMs?: number;
+  readonly orphanAfterMs?: number;
   readonly maxWaiting?: number;
   /** Methods that replace those of the rig's logger. */
   readonly logger?: Partial<Logger>;
@@ -160,7 +160,7 @@ export class EngineRig {
 
   /** Another process over the same log. */
   start(): void {
-    const { concurrency = 64, orphanGraceMs = 5_000, maxWaiting = 10_000 } = this.#options;
+    const { concurrency = 64, orphanAfterMs = 5_000, maxWaiting = 10_000 } = this.#options;
     const clock = new ProcessClock(this.clock);
     const state = new State({ ...defaultStateLimits, ...this.#options.limits });
     this.source = new History({ state, retention: defaultRetention, clock: this.clock });
@@ -180,7 +180,7 @@ export class EngineRig {
       clock,
       logger,
       concurrency,
-      orphanGraceMs,
+      orphanAfterMs,
       ...(this.#options.hasNames === true && { process: `rig@host:${this.#boots + 1}` }),
       history: () => this.source,
       surroundings: {

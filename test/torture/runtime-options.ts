@@ -29,7 +29,7 @@ export function runtimeOptions(random: Seeded, plan: DirectoryPlan): KronOptions
     profile: random.pick(["standard", "edge"]),
     concurrency: random.int(1, 12),
     maxWaiting: random.pick([5, 100]),
-    orphanGrace: random.int(0, 30),
+    orphanAfter: random.int(0, 30),
     segmentSize: random.pick([65_536, 65_536, 262_144]),
     checkpoint: { records: random.int(20, 500), size: 65_536, every: random.pick(["50ms", "1m"]) },
     history: { count: plan.historyRows },

@@ -16,6 +16,7 @@ import {
   oneShotMisfire,
   overlapPolicies,
   ownDefinition,
+  policyNames,
   type ScheduleSpec,
   type TimerDefinition,
   taskDecides,
@@ -71,7 +72,7 @@ export interface RetryOptions {
   readonly base?: DurationInput | undefined;
   /** The longest delay; default one hour, or `base` if that is more. */
   readonly maxDelay?: DurationInput | undefined;
-  /** Whether each delay is random between 0 and its length; default false. */
+  /** Whether each delay is random between 0 and its length; default false. Unlike the `jitter` of a timer, it is no duration. */
   readonly jitter?: boolean | undefined;
   /** Judges each error, in the process that executes the function. Only with a callback, and as an option of a task. */
   readonly when?: RetryWhen | undefined;
@@ -81,7 +82,7 @@ export interface RetryOptions {
 export interface MisfireOptions {
   /** `"skip"` runs none of them, `"once"` (the default) one for all, `"all"` each. */
   readonly mode?: MisfirePolicy["mode"] | undefined;
-  /** Older occurrences are missed; default one day, and no limit for one-shots. Not with `"skip"`. */
+  /** An occurrence runs only within this time from its due time; default one day, and no limit for one-shots. Not with `"skip"`. */
   readonly within?: DurationInput | undefined;
   /** How many of the newest run at most, from 1 to 1,000 (the default); only with `"all"`. */
   readonly max?: number | undefined;
@@ -123,7 +124,7 @@ export interface TimerOptions<Payload = unknown> extends TargetOptions {
   readonly after?: DurationInput | undefined;
   /** Once, at this instant. */
   readonly at?: InstantInput | undefined;
-  /** IANA name of the zone in which `cron` is read; default `"UTC"`. Only with `cron`. */
+  /** IANA name of the zone in which `cron` is read; default that of the runtime, else UTC. Only with `cron`. */
   readonly timezone?: string | undefined;
   /** What happens when clocks change; default `"vixie"`. Only with `cron`. */
   readonly dst?: DstPolicy | undefined;
@@ -133,7 +134,7 @@ export interface TimerOptions<Payload = unknown> extends TargetOptions {
   readonly overlap?: OverlapPolicy | undefined;
   /** How failed attempts are tried again; default three attempts. `false`: not at all. */
   readonly retry?: false | RetryOptions | undefined;
-  /** The same as `retry.maxAttempts`. */
+  /** The same as `retry.maxAttempts`. The first attempt counts, so 1 is no retry. */
   readonly maxAttempts?: number | undefined;
   /** What happens to occurrences that were due while nothing could run them; default `"once"` within a day. One-shots have no limit. */
   readonly misfire?: MisfirePolicy["mode"] | MisfireOptions | undefined;
@@ -143,7 +144,7 @@ export interface TimerOptions<Payload = unknown> extends TargetOptions {
   readonly grace?: DurationInput | undefined;
   /** The longest delay of due times, so that timers do not start all at once; default none, at most `every`. */
   readonly jitter?: DurationInput | JitterOptions | undefined;
-  /** Runs of this timer at one time, from 1 to 100,000; default no limit. More than 1 only with `overlap: "allow"`. */
+  /** Runs of this timer at a time in all processes, from 1 to 100,000; default no limit. More than 1 only with `overlap: "allow"`. */
   readonly concurrency?: number | undefined;
   /** How much history is kept of this timer. */
   readonly history?: Omit<HistoryOptions, "size"> | undefined;
@@ -219,20 +220,8 @@ const cronOnly = ["timezone", "dst", "dayMatch"] as const;
 const scheduleNames: ReadonlySet<string> = new Set([
   ...scheduleChoices,
   ...cronOnly,
-  "overlap",
-  "retry",
   "maxAttempts",
-  "misfire",
-  "timeout",
-  "grace",
-  "jitter",
-  "concurrency",
-  "history",
-  "expect",
-  "heartbeat",
-  "onDead",
-  "payload",
-  "tags",
+  ...policyNames,
   ...targetOptionNames,
 ]);
 const retryNames: ReadonlySet<string> = new Set([

@@ -255,7 +255,7 @@ export function readEditable(disk: Disk, path: string): EditableTokens | undefin
 }
 
 /**
- * Adds a token. An older one of the same name expires `graceMs` after `nowMs`, or at its own time if that is earlier. Without `graceMs`, an
+ * Adds a token. An older one of the same name expires `keepOldMs` after `nowMs`, or at its own time if that is earlier. Without `keepOldMs`, an
  * older one is a `KRON_CONFLICT`.
  */
 export function withToken(
@@ -263,18 +263,18 @@ export function withToken(
   token: NewToken,
   secret: string,
   nowMs: number,
-  graceMs: number | undefined,
+  keepOldMs: number | undefined,
 ): EditableTokens {
   const isOld = (at: number): boolean => {
     const entry = tokens.entries[at];
     return entry?.name === token.name && entry.expiresAtMs > nowMs;
   };
-  if (graceMs === undefined && tokens.entries.some((_, at) => isOld(at))) {
+  if (keepOldMs === undefined && tokens.entries.some((_, at) => isOld(at))) {
     throw new KronError("KRON_CONFLICT", `Expected a new name, but there is a token "${token.name}"`, {
-      hint: "Revoke it first, or replace it with --grace 1h, which keeps the old one valid for an hour",
+      hint: "Revoke it first, or replace it with --keep-old 1h, which keeps the old one valid for an hour",
     });
   }
-  const endMs = nowMs + (graceMs ?? 0);
+  const endMs = nowMs + (keepOldMs ?? 0);
   const kept = tokens.raw.map((raw, at) => {
     const isLonger = (tokens.entries[at]?.expiresAtMs ?? 0) > endMs;
     return isOld(at) && isLonger ? { ...raw, expires_at: formatInstant(endMs) } : raw;

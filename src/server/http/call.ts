@@ -204,6 +204,12 @@ export function refusedReport(reason: keyof typeof reportTexts): Refusal {
   });
 }
 
+/** The answer to a timer with no id, or with another one as its `name`. */
+export function noId(): Refusal {
+  const hint = 'Give it as "id"; only Kron for Python writes "name"';
+  return new Refusal(422, { error: "the body must have one id for the timer", code: "KRON_OPTION_INVALID", hint });
+}
+
 /** The answer to a timer with no schedule or several. */
 export function noSchedule(): Refusal {
   const error = "invalid cron expression: expected exactly one of cron, every, after, at";

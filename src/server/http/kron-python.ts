@@ -1,10 +1,11 @@
 /** The options, states, targets and history of timers in the form that clients of Kron for Python expect. No other file converts them. Pure. */
 
 import type { IncomingMessage } from "node:http";
-import type { RouteOutput } from "../../api/routes.ts";
-import type { TimerAnswer, TimerBody } from "../../api/timer-forms.ts";
+import type { RouteInput, RouteOutput } from "../../api/routes.ts";
+import type { TimerAnswer } from "../../api/timer-forms.ts";
 import { unreachable } from "../../core/assert.ts";
 import type { AttemptView, HistoryEntry, RunView, TimerRow, TimerState, TimerView } from "../../core/views.ts";
+import { noId } from "./call.ts";
 
 /**
  * Whether a request is written as Kron for Python writes all of its requests, also a GET without a body. A missing `User-Agent` is not enough:
@@ -19,10 +20,17 @@ export function isFromPython({ method, headers }: IncomingMessage): boolean {
   );
 }
 
-/** The body of `POST /v1/timers` as that of any other request. */
-export function fromPython({ timezone, ...body }: TimerBody): TimerBody {
+/** The body of `POST /v1/timers` as that of any other request. Refuses one without an id, or with two. */
+export function fromPython({
+  name,
+  id = name,
+  timezone,
+  ...body
+}: RouteInput<"timer.create">): RouteInput<"timer.define"> {
+  if (id === undefined || (name !== undefined && name !== id)) throw noId();
   return {
     ...body,
+    id,
     // Kron for Python always sends a time zone, but only cron can use it.
     ...(body.cron !== undefined && { timezone }),
     // There, zero attempts mean one.

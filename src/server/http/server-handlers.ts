@@ -58,7 +58,7 @@ export function serverHandlers(facts: ServerFacts): Handlers<ServerRoute> {
     "server.metrics": ({ tenant, input }) => serverMetrics(api, figures(), tenant, input.maxTimers),
     "server.openapi": () => openApiDocument(version),
     async events({ tenant, input, caller }) {
-      const { type, timerId: name, since = caller.lastEventId } = input;
+      const { type, timerId: name, after: since = caller.lastEventId } = input;
       // The reader may have events of another node that this one does not have yet. Without a leader, it continues anyway, because browsers
       // do not connect again after a refusal.
       if (since !== undefined) await api.caughtUp().catch(() => undefined);
@@ -89,7 +89,7 @@ export function serverHandlers(facts: ServerFacts): Handlers<ServerRoute> {
         startedAtMs,
         timers,
         workers,
-        uptimeSeconds: Math.max(0, clock.nowMs() - startedAtMs) / 1_000,
+        uptimeMs: Math.max(0, clock.nowMs() - startedAtMs),
         lastLogIndex: index,
         lastApplied: index === null ? null : { index, term: status.appliedTerm },
         term: status.cluster?.term ?? null,

@@ -65,8 +65,7 @@ export function timerHandlers(api: ServerApi, clock: Clock): Handlers<TimerRoute
   ]);
   return {
     ...(Object.fromEntries(others) as Handlers<TimerRoute>),
-    "timer.create": ({ input: { name: id, ...body }, ...call }) =>
-      define({ ...call, input: { ...fromPython(body), id } }),
+    "timer.create": ({ input, ...call }) => define({ ...call, input: fromPython(input) }),
     "timer.define": define,
     async "timer.update"({ identity, tenant, input, nulls, isPython }) {
       const { id: name, requestId, tenantId, ...given } = input;

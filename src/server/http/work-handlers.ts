@@ -27,8 +27,9 @@ export function workHandlers(api: ServerApi): Handlers<WorkRoute> {
   };
   return {
     "worker.list": ({ tenant }) => api.workers(tenant),
-    async "worker.register"({ tenant = null, input: { workerId: id, tasks, leaseSeconds, limits = [], process } }) {
-      const leaseMs = typeof leaseSeconds === "number" ? Math.round(leaseSeconds * 1_000) : undefined;
+    async "worker.register"({ tenant = null, input }) {
+      const { workerId: id, tasks, leaseSeconds, limits = [], process } = input;
+      const { leaseMs = typeof leaseSeconds === "number" ? Math.round(leaseSeconds * 1_000) : undefined } = input;
       const read = limits.map(({ task, ...limit }) => readTaskLimit(task, limit));
       await api.registerWorker({
         id,
@@ -53,9 +54,9 @@ export function workHandlers(api: ServerApi): Handlers<WorkRoute> {
       if (claims.length > 0) caller.onUndelivered(() => void giveBack(api, wish, claims));
       const answer = toJson(claimsForm, { runs: claims }) as RouteOutput<"worker.poll">;
       if (max !== undefined) return answer;
-      // Workers of Kron for Python ask for one run, and expect null for no payload.
+      // Workers of Kron for Python ask for one run, and expect `timer`, and null for no payload.
       const [run] = (answer as { readonly runs: readonly object[] }).runs;
-      return run === undefined ? null : ({ payload: null, ...run } as typeof answer);
+      return run === undefined ? null : ({ timer: claims[0]?.timerId, payload: null, ...run } as typeof answer);
     },
     async "run.complete"({ tenant, input: { workerId, requestId, runs } }) {
       return { runs: await api.report(workerId, tenant, runs, requestId) };

@@ -106,7 +106,16 @@ const wrongRequests: readonly Wrong[] = [
     status: 400,
     error: /JSON/,
   },
-  { what: "no body", method: "POST", path: "/v1/timers", token: "admin", status: 422, error: /required property/ },
+  { what: "no body", method: "POST", path: "/v1/timers", token: "admin", status: 422, error: /one id/ },
+  {
+    what: "an id and another name",
+    method: "POST",
+    path: "/v1/timers",
+    token: "admin",
+    body: { ...timer, id: "one", name: "another" },
+    status: 422,
+    error: /one id/,
+  },
   { what: "null", method: "POST", path: "/v1/timers", token: "admin", body: "null", status: 422, error: /object/ },
   {
     what: "an integer that would be rounded",

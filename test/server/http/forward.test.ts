@@ -67,7 +67,7 @@ test("a forwarded poll gets a run, and ends on the leader when its worker leaves
   await Promise.all([left, waiting(0)]);
   const polled = poll(new AbortController().signal);
   await leader.ask("POST", "/v1/timers", { token: "operator", body: { name: "n", task: "now", after: 0 } });
-  assert.match((await polled).text, /"timer":"n".*"attempt":1/);
+  assert.match((await polled).text, /"timer_id":"n".*"attempt":1/);
 });
 
 test("a leader that takes a request and is lost leaves the outcome unknown", async () => {

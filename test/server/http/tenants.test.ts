@@ -18,14 +18,14 @@ const ask = (token: string, method: string, path: string, body?: unknown): Promi
   rig.ask(method, path, { token, body });
 
 async function create(token: string, name: string, task: string, more: object = {}): Promise<void> {
-  const answer = await ask(token, "POST", "/v1/timers", { name, task, every: "1d", ...more });
+  const answer = await ask(token, "POST", "/v1/timers", { id: name, task, every: "1d", ...more });
   assert.is(answer.status, 200, answer.text);
 }
 
 async function poll(
   token: string,
   worker = "w",
-): Promise<{ timer: string; tenant_id: string | null; run_id: string; fencing_token: number }[]> {
+): Promise<{ timer_id: string; tenant_id: string | null; run_id: string; fencing_token: number }[]> {
   const body = { worker_id: worker, tasks: ["send"], max: 10, wait_ms: 0 };
   return ((await ask(token, "POST", "/v1/workers/poll", body)).json as { runs: never }).runs;
 }
@@ -94,7 +94,7 @@ test("no route shows or changes anything of another tenant", async () => {
 test("a token of a tenant cannot name another one, in query or body", async () => {
   const asked = [
     await ask("reader@acme", "GET", "/v1/timers?tenant_id=globex"),
-    await ask("operator@acme", "POST", "/v1/timers", { name: "a", task: "send", every: "1d", tenant_id: "globex" }),
+    await ask("operator@acme", "POST", "/v1/timers", { id: "a", task: "send", every: "1d", tenant_id: "globex" }),
     await ask("operator@acme", "PUT", "/v1/timers/a?tenant_id=globex", { task: "send", every: "1d" }),
   ];
   for (const { status, json } of asked) {
@@ -102,7 +102,7 @@ test("a token of a tenant cannot name another one, in query or body", async () =
     assert.is((json as { error: string }).error, "IPC unavailable: token tenant does not match requested tenant");
   }
   assert.is(
-    (await ask("operator@acme", "POST", "/v1/timers", { name: "a", task: "send", every: "1d", tenant_id: "acme" }))
+    (await ask("operator@acme", "POST", "/v1/timers", { id: "a", task: "send", every: "1d", tenant_id: "acme" }))
       .status,
     200,
   );
@@ -136,7 +136,7 @@ test("jobs belong to the tenant that makes them, and are made all or not at all"
   assert.is((await enqueue("operator@acme", [{ task: "send", command: ["true"] }])).status, 422);
   assert.equal(namesOf(await ask("reader@acme", "GET", "/v1/timers")), [["acme", "once"]]);
   assert.equal(
-    (await poll("worker@acme")).map(({ timer, tenant_id }) => [tenant_id, timer]),
+    (await poll("worker@acme")).map(({ timer_id, tenant_id }) => [tenant_id, timer_id]),
     [["acme", "once"]],
   );
 });
@@ -145,7 +145,7 @@ test("workers are given runs of their tenant alone, and cannot end those of othe
   for (const tenant of ["@acme", "@globex", ""])
     await create(`operator${tenant}`, "due", "send", { every: undefined, after: "0s" });
   const [acme, ...more] = await poll("worker@acme");
-  assert.equal([acme?.tenant_id, acme?.timer, more.length], ["acme", "due", 0]);
+  assert.equal([acme?.tenant_id, acme?.timer_id, more.length], ["acme", "due", 0]);
   const end = (token: string, worker = "w"): Promise<Answer> => {
     const body = { worker_id: worker, fencing_token: acme?.fencing_token };
     return ask(token, "POST", `/v1/runs/${acme?.run_id}/succeed`, body);
@@ -224,7 +224,7 @@ test("a tenant gets no events of another tenant", async () => {
 /** A stream of events, from the first kept one to one that contains `text`. */
 function eventsUntil(token: string, text: string): Promise<string> {
   return new Promise((resolve, reject) => {
-    const options = { port: rig.port, path: "/v1/events?since=0-0", headers: { authorization: `Bearer ${token}` } };
+    const options = { port: rig.port, path: "/v1/events?after=0-0", headers: { authorization: `Bearer ${token}` } };
     const asked = get({ ...options, agent: false }, (response) => {
       let told = "";
       response.setEncoding("utf8").on("data", (more: string) => {

@@ -39,7 +39,7 @@ test("a poll with max answers all that is due, without it one run or null", asyn
   const two = await rig.ask("POST", "/v1/workers/poll", { token: "worker", body: { ...poll, max: 2 } });
   assert.is((two.json as { runs: unknown[] }).runs.length, 2);
   const one = await rig.ask("POST", "/v1/workers/poll", { token: "worker", body: poll });
-  assert.is((one.json as { timer: string }).timer, "c");
+  assert.is((one.json as { timer_id: string }).timer_id, "c");
   const none = await rig.ask("POST", "/v1/workers/poll", { token: "worker", body: { ...poll, wait_ms: 0 } });
   assert.is(none.text, "null");
   const empty = await rig.ask("POST", "/v1/workers/poll", { token: "worker", body: { ...poll, wait_ms: 0, max: 9 } });
@@ -56,7 +56,7 @@ test("a poll that waits is answered by the run that becomes due", async () => {
   const waiting = rig.ask("POST", "/v1/workers/poll", { token: "worker", body: poll });
   await untilWaiting();
   await dueNow("later");
-  assert.is(((await waiting).json as { timer: string }).timer, "later");
+  assert.is(((await waiting).json as { timer_id: string }).timer_id, "later");
 });
 
 test("an abandoned poll releases its runs", async () => {
@@ -68,7 +68,7 @@ test("an abandoned poll releases its runs", async () => {
   while (rig.api.metrics().workersWaiting > 0) await new Promise(setImmediate);
   await dueNow("kept");
   const next = await rig.ask("POST", "/v1/workers/poll", { token: "worker", body: { ...poll, worker_id: "w2" } });
-  assert.is((next.json as { timer: string }).timer, "kept");
+  assert.is((next.json as { timer_id: string }).timer_id, "kept");
 });
 
 test("close() answers waiting requests with nothing", async () => {
@@ -163,7 +163,7 @@ test("after its token is revoked or limited, a waiting request gets no runs, eve
     await ended;
     assert.not.match(reader.text(), /secret/);
     const next = await rig.ask("POST", "/v1/workers/poll", { token: "worker", body: { ...poll, worker_id: "w2" } });
-    assert.equal([(next.json as { timer: string }).timer, (next.json as { attempt: number }).attempt], [name, 1]);
+    assert.equal([(next.json as { timer_id: string }).timer_id, (next.json as { attempt: number }).attempt], [name, 1]);
     await rig.ask("DELETE", `/v1/timers/${name}`, { token: "operator" });
     const { run_id, fencing_token } = next.json as { run_id: string; fencing_token: number };
     await rig.ask("POST", `/v1/runs/${run_id}/succeed`, { token: "worker", body: { worker_id: "w2", fencing_token } });
@@ -231,7 +231,7 @@ test("to be given what one has waited for takes no second request from the allow
   const strict = await startRig({ api: rig.api, limit: { perSecond: 0.001, burst: 1, keysMax: 10 } });
   await dueNow("one");
   const { status, json } = await strict.ask("POST", "/v1/workers/poll", { token: "worker", body: poll });
-  assert.equal([status, (json as { timer: string }).timer], [200, "one"]);
+  assert.equal([status, (json as { timer_id: string }).timer_id], [200, "one"]);
   await strict.close();
 });
 
