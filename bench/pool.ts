@@ -39,9 +39,6 @@ writeFileSync(join(directory, "clock.mjs"), "export default () => Number(process
 /** Where the module runs; undefined: a callback, for comparison. */
 type Isolate = "thread" | "process" | undefined;
 
-/** With a timeout, a thread reports before each attempt. */
-type Limit = { readonly timeout?: string };
-
 let directories = 0;
 
 async function withKron<T>(concurrency: number, body: (kron: Kron) => Promise<T>): Promise<T> {
@@ -65,13 +62,13 @@ interface Rate {
 }
 
 /** With as many in flight as may be. */
-function rate(isolate: Isolate, timers: number, limit: Limit): Promise<Rate> {
+function rate(isolate: Isolate, timers: number): Promise<Rate> {
   return withKron(inFlight, async (kron) => {
     let calls = 0;
     const runsSoFar = (): number => (isolate === undefined ? calls : statSync(countPath).size * runsPerByte);
     const work = isolate === undefined ? { fn: () => void calls++ } : { module: "none.mjs", isolate };
     const scheduled = [];
-    for (let n = 0; n < timers; n++) scheduled.push(kron.schedule(`timer-${n}`, { every: 10, ...work, ...limit }));
+    for (let n = 0; n < timers; n++) scheduled.push(kron.schedule(`timer-${n}`, { every: 10, ...work }));
     await Promise.all(scheduled);
     const host = isolate === "process" ? await hostPid(kron) : undefined;
     await wait(2_000);
@@ -173,9 +170,9 @@ function wait(ms: number): Promise<void> {
   return new Promise((resolve) => setTimeout(resolve, ms));
 }
 
-async function medianRow(name: string, isolate: Isolate, timers: number, limit: Limit = {}): Promise<string[]> {
+async function medianRow(name: string, isolate: Isolate, timers: number): Promise<string[]> {
   const figures: Rate[] = [];
-  for (let round = 0; round < rounds; round++) figures.push(await rate(isolate, timers, limit));
+  for (let round = 0; round < rounds; round++) figures.push(await rate(isolate, timers));
   const of = (field: keyof Rate): number => median(figures.map((figure) => figure[field]));
   const host = isolate === "process" ? show(of("hostUs"), 1) : "";
   return [name, show(timers), show(of("runsPerSecond")), show(of("ownUs"), 1), host];
@@ -187,7 +184,6 @@ const rateRows: string[][] = [];
 for (const timers of timerCounts) {
   rateRows.push(await medianRow("a callback", undefined, timers));
   rateRows.push(await medianRow("one thread of the process", "thread", timers));
-  rateRows.push(await medianRow("the same, with a timeout", "thread", timers, { timeout: "1m" }));
   rateRows.push(await medianRow("one thread of a host", "process", timers));
 }
 rateRows.push([`echo of ${bytesPerRun} bytes a run over a Unix socket`, "", show(median(echoes)), "", ""]);

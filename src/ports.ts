@@ -284,8 +284,6 @@ export interface AttemptOrder {
   readonly missedCount: number;
   /** The longest the attempt may execute; 0 for no limit. The dispatcher enforces this, not the runner. */
   readonly timeoutMs: number;
-  /** False if the run is not repeated after an interruption. */
-  readonly isRepeatable?: boolean;
   /** Set for the job of a notification. */
   readonly notification?: NotificationFormat | undefined;
   readonly payload: unknown;

@@ -13,7 +13,6 @@ import { payloadToSend } from "../core/notification.ts";
 import type { AttemptOutcome, Ending } from "../core/outcome.ts";
 import { payloadOfRun } from "../core/payload.ts";
 import { isOneShot } from "../core/recurrence.ts";
-import { interruptionsMaxOf } from "../core/retry.ts";
 import { formatRunId, idempotencyKeyOf, lastAttemptOf, type Run } from "../core/run.ts";
 import { ReadingTime } from "../core/standstill.ts";
 import type { State } from "../core/state/state.ts";
@@ -385,10 +384,6 @@ export class Order implements StoppableOrder {
 
   get runNumber(): number {
     return this.run.id;
-  }
-
-  get isRepeatable(): boolean {
-    return this.run.interruptions < interruptionsMaxOf(this.definition.retry);
   }
 
   get runId(): string {

@@ -13,9 +13,9 @@ export const missingVersion = "missing";
 const versionAgeMsMax = 1_000;
 /** The longest time that a batch should take. */
 const batchMs = 5;
-const batchSizeMax = 256;
-/** A module whose attempts take longer than this is sent one attempt at a time. */
-const quickMs = 1;
+const batchSizeMax = 1_024;
+/** The share of the last attempt in the mean duration. */
+const lastShare = 1 / 32;
 const waitMsMin = 1_000;
 const waitMsMax = 300_000;
 
@@ -27,10 +27,10 @@ export class ModuleFile {
   readonly path: string;
   /** Attempts after which its thread is replaced. */
   readonly runsMax: number;
-  /** The most attempts in the next batch. */
-  batchSize = 1;
   /** The version that a thread has loaded last; undefined after a failure. */
   loadedVersion: string | undefined;
+  /** The mean duration of its attempts. A new module gets one attempt at a time. */
+  #meanMs = batchMs;
   #version = "";
   #versionReadAtMs = Number.NEGATIVE_INFINITY;
   #failure:
@@ -52,10 +52,14 @@ export class ModuleFile {
     return this.#version;
   }
 
-  /** Notes that `count` attempts of a batch took `eachMs` on average. A batch is at most twice as large as one that has proved quick. */
-  noteSpeed(count: number, eachMs: number): void {
-    const fitting = eachMs > quickMs ? 1 : Math.floor(batchMs / eachMs);
-    this.batchSize = Math.min(fitting, batchSizeMax, this.runsMax, Math.max(this.batchSize, 2 * count));
+  /** The most attempts in the next batch. */
+  get batchSize(): number {
+    return Math.min(Math.floor(batchMs / this.#meanMs) || 1, batchSizeMax, this.runsMax);
+  }
+
+  /** Notes the duration of an attempt. */
+  noteDuration(tookMs: number): void {
+    this.#meanMs += (tookMs - this.#meanMs) * lastShare;
   }
 
   /** Notes that a thread has loaded this version. */

@@ -7,16 +7,15 @@ import { KronError } from "../core/errors.ts";
 import { nextTurn, systemClock } from "../system/system.ts";
 import { until } from "../system/waiting.ts";
 import { plainFields, plainText } from "./callback-context.ts";
+import type { HostReport } from "./module-hosts.ts";
 import { ModulePool } from "./module-pool.ts";
-import type { HostReport, PoolMessage, PoolRequest } from "./module-protocol.ts";
+import type { PoolMessage, PoolRequest } from "./module-protocol.ts";
 
 /** The grace of attempts after the runtime has ended. */
 const graceMs = 1_000;
 /** Time to close the threads; then the process is killed. */
 const closeMsMax = 1_000;
 const reportEveryMs = 1_000;
-/** Steps wait for this time, so that those of quick attempts are sent together. */
-const stepsMs = 2;
 
 const clock = systemClock();
 const unsent: PoolMessage[] = [];
@@ -29,8 +28,7 @@ let sending = Promise.resolve();
 const pool = new ModulePool({ clock, threads: Number(process.argv[2]) }, (message, read) => {
   unsent.push(plain(message));
   if (read !== undefined) whenSent.push(read);
-  if (message.kind !== "step") sendSoon();
-  else if (unsent.length === 1) clock.wakeAfter(stepsMs, () => unsent.length > 0 && sendSoon());
+  sendSoon();
 });
 process.title = "kron host";
 // systemd may send SIGTERM to all processes of a service, while runs still have time to finish. The runtime closes the channel instead.
@@ -41,7 +39,7 @@ reportMemory();
 
 /** Not all that threads can copy goes over the channel. */
 function plain(message: PoolMessage): PoolMessage {
-  if (message.kind !== "line") return message;
+  if (Array.isArray(message) || message.kind !== "line") return message;
   return {
     ...message,
     text: plainText(message.text),

@@ -10,11 +10,12 @@ import type { Socket } from "node:net";
 import type { ModuleTarget } from "../core/definition.ts";
 import { KronError } from "../core/errors.ts";
 import { doubledMs } from "../core/retry.ts";
-import type { AttemptEnd, AttemptHandle, AttemptOrder, CancelWait, Clock, TargetRunner } from "../ports.ts";
+import type { AttemptEnd, AttemptHandle, AttemptOrder, CancelWait, TargetRunner } from "../ports.ts";
 import { ownGroup, type Reaper, signalTree } from "../supervisor/reaper.ts";
 import { ownFile } from "../system/own-file.ts";
+import { Silence } from "../system/waiting.ts";
 import { visibleTo } from "./environment.ts";
-import { type BatchPool, entryPath, type HostReport, type PoolRequest } from "./module-protocol.ts";
+import { type BatchPool, entryPath, type PoolMessage, type PoolRequest } from "./module-protocol.ts";
 import { ModuleRunner, type RunnerParts } from "./module-runner.ts";
 
 /** What hosts are created from. `threads` is the number in each host. */
@@ -22,6 +23,12 @@ export interface HostParts extends RunnerParts {
   readonly reaper: Reaper;
   /** A host counts as frozen and is killed after this time without a message; default 30 s. It sends one every second. */
   readonly silentMsMax?: number;
+}
+
+/** What a host sends: the messages of its pool, and its resident memory. Its first report says that it is ready. */
+export interface HostReport {
+  readonly messages: readonly PoolMessage[];
+  readonly rssBytes: number;
 }
 
 const entryName = "./module-host-main.js";
@@ -122,7 +129,7 @@ class Host implements BatchPool {
   #cancelWait: CancelWait | undefined;
   /** The waits for threads that were told to end, by batch. */
   readonly #terminations = new Map<number, CancelWait>();
-  #pulse: Pulse | undefined;
+  #silence: Silence | undefined;
   #readyAtMs = Number.POSITIVE_INFINITY;
   #lineCount = 0;
   #isClosed = false;
@@ -167,7 +174,7 @@ class Host implements BatchPool {
     if (this.#isClosed || this.#hasEnded) return this.ended;
     this.#isClosed = true;
     this.isOpen = false;
-    this.#pulse?.stop();
+    this.#silence?.stop();
     this.#wait(endMsMax, () => this.#signal("SIGKILL"));
     if (this.#child === undefined) this.#exited(0, null);
     else if (this.#child.connected) this.#child.disconnect();
@@ -226,9 +233,9 @@ class Host implements BatchPool {
   #received({ messages, rssBytes }: HostReport): void {
     if (this.#isClosed || this.#hasEnded) return;
     if (!this.isReady) this.#becomeReady();
-    this.#pulse?.beat();
+    this.#silence?.noteMessage();
     for (const message of messages) {
-      if (message.kind === "answer") {
+      if (!Array.isArray(message) && message.kind === "answer") {
         this.#terminations.get(message.id)?.();
         this.#terminations.delete(message.id);
       }
@@ -249,7 +256,7 @@ class Host implements BatchPool {
     this.isReady = true;
     this.#readyAtMs = clock.monotonicMs();
     this.#cancelWait?.();
-    this.#pulse = new Pulse(clock, silentMsMax, () => this.#killFrozen());
+    this.#silence = new Silence(clock, silentMsMax, () => this.#killFrozen());
     if (this.runner.activeCount === 0) this.#noteIdle();
     else this.runner.sendWaiting();
   }
@@ -304,7 +311,7 @@ class Host implements BatchPool {
     this.crashCount = this.#isClosed ? 0 : (wasStable ? 0 : this.crashCount) + 1;
     this.#hasEnded = true;
     this.isOpen = false;
-    this.#pulse?.stop();
+    this.#silence?.stop();
     for (const cancel of [this.#cancelWait, ...this.#terminations.values()]) cancel?.();
     this.runner.lose(error, "process-killed");
     this.#onEnded();
@@ -336,48 +343,4 @@ export function hostArguments(execArgv: readonly string[]): string[] {
     else if (!notForHosts.test(argument)) kept.push(argument);
   }
   return kept;
-}
-
-/** Consecutive silent checks before a process counts as frozen. */
-const silentChecksMax = 6;
-
-/**
- * Detects a frozen process, which should send a message every second. It counts checks, not time: if the machine
- * slept or this process was busy, messages that arrived meanwhile are read between two checks.
- */
-export class Pulse {
-  readonly #clock: Clock;
-  readonly #everyMs: number;
-  readonly #onSilent: () => void;
-  #silentChecks = 0;
-  #cancelWait: CancelWait;
-
-  /** `onSilent` is called once, after `silentMsMax` or a little more without a message. */
-  constructor(clock: Clock, silentMsMax: number, onSilent: () => void) {
-    this.#clock = clock;
-    this.#everyMs = silentMsMax / silentChecksMax;
-    this.#onSilent = onSilent;
-    this.#cancelWait = this.#checkLater();
-  }
-
-  /** Notes a message from the process. */
-  beat(): void {
-    this.#silentChecks = 0;
-  }
-
-  /** Ends the watch. */
-  stop(): void {
-    this.#cancelWait();
-  }
-
-  #checkLater(): CancelWait {
-    return this.#clock.wakeAfter(this.#everyMs, () => this.#check(), false);
-  }
-
-  #check(): void {
-    this.#silentChecks += 1;
-    // The first check may come directly after a message, so it does not count.
-    if (this.#silentChecks > silentChecksMax) this.#onSilent();
-    else this.#cancelWait = this.#checkLater();
-  }
 }

@@ -5,18 +5,18 @@ import { MessageChannel, type MessagePort, receiveMessageOnPort } from "node:wor
 import { Piscina } from "piscina";
 import { KronError } from "../core/errors.ts";
 import { toLoggedError } from "../core/logged-error.ts";
-import type { CancelWait, Clock } from "../ports.ts";
-import { pathOf } from "../system/file-path.ts";
-import { within } from "../system/waiting.ts";
+import type { Clock } from "../ports.ts";
+import { Silence, within } from "../system/waiting.ts";
 import {
   type Answer,
   type Batch,
   type BatchPool,
   entryPath,
+  notLoaded,
   type PoolMessage,
   type PoolRequest,
   type ThreadMessage,
-  unusable,
+  type ThreadOutput,
 } from "./module-protocol.ts";
 
 /** What `ModulePool` needs from its owner. */
@@ -33,8 +33,8 @@ export interface PoolParts {
 export type PoolListener = (message: PoolMessage, read?: () => void) => void;
 
 const loadTimeoutMsDefault = 10_000;
-/** A thread starts only while this one answers it. So if this one is blocked, that counts as one part of the load timeout. */
-const loadParts = 10;
+/** The messages of a batch of quick attempts are read together with its answer, or after this time. An event for each would cost more. */
+const listenAfterMs = 20;
 /** Idle threads end after this time, except one of each pool. */
 const idleMsMax = 30_000;
 /**
@@ -53,11 +53,8 @@ interface Task {
   /** At its event `abort`, piscina ends the thread of the task. An `AbortController` costs much more time. */
   readonly signal: EventEmitter;
   state: "sent" | "loading" | "executing";
-  cancelLoadWait?: CancelWait;
-  /** The answer of a thread that ends after it. */
-  lastAnswer?: Answer;
-  /** Why this pool ended the thread, and the wait for that end. */
-  termination?: { readonly error: unknown; readonly exited: Promise<unknown> };
+  /** Set when this pool ends the thread. */
+  answer?: Answer | Promise<Answer>;
 }
 
 /** The threads for modules in one process. */
@@ -68,8 +65,8 @@ export class ModulePool implements BatchPool {
   readonly #entry = entryPath("./module-thread-entry.cjs");
   readonly #piscinas = new Map<string, Piscina>();
   readonly #tasks = new Map<number, Task>();
-  /** Threads that are ending, with the time until which `close` waits for each. */
-  readonly #endings = new Map<Promise<unknown>, number>();
+  /** The waits of `close` for threads that were told to end. */
+  readonly #endings = new Set<Promise<unknown>>();
 
   constructor(parts: PoolParts, listener: PoolListener) {
     this.#parts = parts;
@@ -86,38 +83,47 @@ export class ModulePool implements BatchPool {
 
   send(request: PoolRequest): void {
     const task = this.#tasks.get(request.id);
-    if (request.kind === "batch") void this.#run(request).then((answer) => this.#listener(answer));
-    else if (request.kind === "abort") task?.port.postMessage(request);
-    else if (task !== undefined) this.#terminate(task, new Error("another attempt of its batch did not stop"));
+    if (request.kind === "batch") {
+      // Node may be unable to create a thread.
+      const answered = this.#run(request).catch((error: unknown) => threadLost(request, error));
+      void answered.then((answer) => this.#listener(answer));
+    } else if (request.kind === "abort") task?.port.postMessage(request);
+    else if (task !== undefined) this.#terminate(task, threadLost(task.batch, "it was terminated"), endMsMax);
   }
 
   /** Asks all attempts to stop. */
   abortAll(reason: Error): void {
-    for (const id of this.#tasks.keys()) this.send({ kind: "abort", id, index: "all", reason: toLoggedError(reason) });
+    for (const id of this.#tasks.keys()) this.send({ kind: "abort", id, reason: toLoggedError(reason) });
   }
 
   async close(): Promise<void> {
     for (const key of this.#piscinas.keys()) this.#destroy(key);
-    const { clock } = this.#parts;
-    const nowMs = clock.monotonicMs();
-    await Promise.all(
-      [...this.#endings].map(([ending, untilMs]) => within(clock, ending, Math.max(0, untilMs - nowMs))),
-    );
+    await Promise.all(this.#endings);
   }
 
   async #run(batch: Batch): Promise<Answer> {
-    let task: Task | undefined;
+    const { clock, loadTimeoutMs = loadTimeoutMsDefault } = this.#parts;
+    const piscina = this.#piscinaFor(batch);
+    const { port1, port2: port } = new MessageChannel();
+    // A thread starts only while this one answers it, so the time in which this one is blocked must not count.
+    const loadWait = new Silence(clock, loadTimeoutMs, () => this.#giveUpLoad(task, loadTimeoutMs));
+    const task: Task = { batch, piscina, port: port1, signal: new EventEmitter(), state: "sent" };
+    this.#tasks.set(batch.id, task);
+    const listen = (): void => port1.on("message", (message: ThreadMessage) => this.#received(message, task)).unref();
+    const cancelListen = batch.orders.length > 1 ? clock.wakeAfter(listenAfterMs, listen) : void listen();
     try {
-      const piscina = this.#piscinaFor(batch);
-      const { port1, port2: port } = new MessageChannel();
-      task = { batch, piscina, port: port1, signal: new EventEmitter(), state: "sent" };
-      this.#watch(task);
       return await piscina.run({ batch, port }, { signal: task.signal, transferList: [port] });
     } catch (error) {
-      // Node may be unable to create a thread.
-      return task === undefined ? threadLost(batch, error) : await this.#answerOfEnded(task, error);
+      this.#drain(task);
+      if (task.answer !== undefined || task.state !== "loading") return await (task.answer ?? threadLost(batch, error));
+      return notLoaded(batch, `ended its thread: ${toLoggedError(error)[1]}`);
     } finally {
-      if (task !== undefined) this.#forget(task);
+      // Messages use another channel than the answer, and may arrive after it.
+      this.#drain(task);
+      port1.close();
+      cancelListen?.();
+      loadWait.stop();
+      this.#tasks.delete(batch.id);
     }
   }
 
@@ -147,14 +153,14 @@ export class ModulePool implements BatchPool {
       recordTiming: false,
       ...(maxHeapMb > 0 && { resourceLimits: { maxOldGenerationSizeMb: maxHeapMb } }),
     });
-    piscina.on("message", (sent: { readonly kronMessage?: ThreadMessage } | null | undefined) => {
-      if (sent?.kronMessage !== undefined) this.#received(sent.kronMessage, undefined);
+    piscina.on("message", (sent: { readonly kronMessage?: ThreadOutput } | null | undefined) => {
+      if (sent?.kronMessage !== undefined) this.#passOutput(sent.kronMessage);
     });
     // A thread without a task has died. If it was starting, piscina starts no other for the task that waits for it.
     piscina.on("error", (error: unknown) => {
       for (const task of this.#tasks.values()) {
         this.#drain(task);
-        if (task.piscina === piscina && task.state === "sent") this.#terminate(task, error);
+        if (task.piscina === piscina && task.state === "sent") this.#terminate(task, threadLost(task.batch, error));
       }
     });
     return piscina;
@@ -168,59 +174,28 @@ export class ModulePool implements BatchPool {
     this.#noteEnding(piscina.destroy());
   }
 
-  #noteEnding(ending: Promise<unknown>): void {
-    this.#endings.set(ending, this.#parts.clock.monotonicMs() + closeMsMax);
+  #noteEnding(exited: Promise<unknown>): void {
+    const ending = within(this.#parts.clock, exited, closeMsMax);
+    this.#endings.add(ending);
     void ending.then(() => this.#endings.delete(ending));
   }
 
-  #watch(task: Task): void {
-    const { clock, loadTimeoutMs = loadTimeoutMsDefault } = this.#parts;
-    this.#tasks.set(task.batch.id, task);
-    task.port.on("message", (message: ThreadMessage) => this.#received(message, task)).unref();
-    const wait = (partsLeft: number): void => {
-      task.cancelLoadWait = clock.wakeAfter(loadTimeoutMs / loadParts, () => {
-        if (partsLeft > 1) return wait(partsLeft - 1);
-        this.#drain(task);
-        if (task.state === "sent") this.#terminate(task, new Error(`it did not answer within ${loadTimeoutMs} ms`));
-        if (task.state !== "loading") return;
-        const hint = "Its top level must end: check for an await that never settles, or an endless loop";
-        const error = unusable(`Loading ${pathOf(task.batch.url)} took longer than ${loadTimeoutMs} ms`, hint);
-        task.lastAnswer ??= notLoaded(task.batch, error);
-        this.#terminate(task, error);
-      });
-    };
-    wait(loadParts);
-  }
-
-  #forget(task: Task): void {
-    // Messages use another channel than the answer, and may arrive after it.
+  #giveUpLoad(task: Task, afterMs: number): void {
+    const hint = "Its top level must end: check for an await that never settles, or an endless loop";
     this.#drain(task);
-    task.port.close();
-    task.cancelLoadWait?.();
-    this.#tasks.delete(task.batch.id);
+    if (task.state === "sent") this.#terminate(task, threadLost(task.batch, `it did not answer within ${afterMs} ms`));
+    if (task.state === "loading") this.#terminate(task, notLoaded(task.batch, `took longer than ${afterMs} ms`, hint));
   }
 
-  /** Ends the thread of a task by force. Another thread may replace it at once. */
-  #terminate(task: Task, error: unknown): void {
-    if (task.termination !== undefined) return;
+  /** Ends the thread of a task by force. Another thread may replace it at once. The answer waits `waitMs` at most for that end. */
+  #terminate(task: Task, answer: Answer, waitMs?: number): void {
+    if (task.answer !== undefined) return;
     const before = task.piscina.threads;
     task.signal.emit("abort");
     const thread = before.find((one) => !task.piscina.threads.includes(one));
     const exited = new Promise((resolve) => (thread === undefined ? resolve(undefined) : thread.once("exit", resolve)));
-    task.termination = { error, exited };
+    task.answer = waitMs === undefined ? answer : within(this.#parts.clock, exited, waitMs).then(() => answer);
     this.#noteEnding(exited);
-  }
-
-  /** The answer for a task whose thread has ended, or was told to. */
-  async #answerOfEnded(task: Task, error: unknown): Promise<Answer> {
-    const { batch, termination } = task;
-    task.cancelLoadWait?.();
-    if (termination !== undefined && task.lastAnswer === undefined)
-      await within(this.#parts.clock, termination.exited, endMsMax);
-    this.#drain(task);
-    if (task.lastAnswer !== undefined) return task.lastAnswer;
-    if (termination !== undefined || task.state !== "loading") return threadLost(batch, termination?.error ?? error);
-    return notLoaded(batch, unusable(`Loading ${pathOf(batch.url)} ended its thread: ${toLoggedError(error)[1]}`));
   }
 
   #drain(task: Task): void {
@@ -229,24 +204,17 @@ export class ModulePool implements BatchPool {
     }
   }
 
-  #received(message: ThreadMessage, task: Task | undefined): void {
-    if (message.kind === "output") this.#listener(message.output, () => Atomics.sub(message.unread, 0, 1));
-    else if (message.kind === "trouble") this.#listener(message);
-    else if (task === undefined) return;
+  #received(message: ThreadMessage, task: Task): void {
+    if (Array.isArray(message)) task.state = "executing";
+    if (Array.isArray(message) || message.kind === "cut") this.#listener(message);
+    else if (message.kind === "output") this.#passOutput(message);
     else if (message.kind === "loading") task.state = "loading";
-    else if (message.kind === "step") {
-      task.state = "executing";
-      task.cancelLoadWait?.();
-      this.#listener(message);
-    } else {
-      task.lastAnswer = message.answer;
-      if (!message.isExiting) this.#terminate(task, undefined);
-    }
+    else this.#terminate(task, message);
   }
-}
 
-function notLoaded({ id }: Batch, error: KronError): Answer {
-  return { kind: "answer", id, ends: [], unusable: toLoggedError(error) };
+  #passOutput({ output, unread }: ThreadOutput): void {
+    this.#listener(output, () => Atomics.sub(unread, 0, 1));
+  }
 }
 
 function threadLost({ id }: Batch, error: unknown): Answer {
@@ -255,5 +223,5 @@ function threadLost({ id }: Batch, error: unknown): Answer {
     code === "ERR_WORKER_OUT_OF_MEMORY"
       ? `The thread ran out of memory: ${code} (Raise maxHeap, or keep less in memory at a time)`
       : `The thread ended during the attempt: ${why}`;
-  return { kind: "answer", id, ends: [], lost: toLoggedError(new KronError("KRON_RUNNER_LOST", message)) };
+  return { kind: "answer", id, lost: toLoggedError(new KronError("KRON_RUNNER_LOST", message)) };
 }

@@ -1,11 +1,14 @@
 /**
  * What a `ModuleRunner` and a pool of threads send each other. The pool is in the same process or in a host; the messages are the same.
  *
- * A batch is a list of orders of one module. One thread executes them one after another, and answers with the list of their ends.
+ * A batch is a list of orders of one module. One thread executes them one after another. It sends a `Step` before each attempt, and an
+ * `Answer` after the last one. So the runner always knows which attempt is under way.
  */
 
 import { KronError } from "../core/errors.ts";
+import { toLoggedError } from "../core/logged-error.ts";
 import type { LoggedError } from "../core/record.ts";
+import { pathOf } from "../system/file-path.ts";
 import { ownFile } from "../system/own-file.ts";
 import type { LogLevel } from "./callback-context.ts";
 
@@ -21,15 +24,6 @@ export interface BatchPool {
 /** A message to a pool. `terminate` ends the thread of a batch by force. */
 export type PoolRequest = Batch | Abort | { readonly kind: "terminate"; readonly id: number };
 
-/** A message of a pool. */
-export type PoolMessage = Step | Answer | Output | Trouble;
-
-/** What a host sends: the messages of its pool, and its resident memory. Its first report says that it is ready. */
-export interface HostReport {
-  readonly messages: readonly PoolMessage[];
-  readonly rssBytes: number;
-}
-
 /** Attempts of one module. */
 export interface Batch {
   readonly kind: "batch";
@@ -41,103 +35,75 @@ export interface Batch {
   readonly maxHeapMb: number;
   /** Attempts after which the thread is replaced. */
   readonly runsMax: number;
-  /** Whether the thread sends a `Step` before each attempt, and not only before the first. */
-  readonly isStepwise: boolean;
-  readonly orders: readonly BatchOrder[];
+  /** For each attempt its `OutputFile` and its `orderFields`. Lists are copied faster than objects. */
+  readonly orders: readonly (readonly [path: string | undefined, bytesMax: number, ...fields: unknown[]])[];
 }
 
-/** An order and the file for its output. A list is copied faster than an object. */
-export type BatchOrder = readonly [
-  outputPath: string | undefined,
-  outputBytesMax: number,
-  timerId: string,
-  runId: string,
-  attempt: number,
-  maxAttempts: number,
-  isManual: boolean,
-  scheduledAtMs: number,
-  dueAtMs: number,
-  startedAtMs: number,
-  missedCount: number,
-  fencingToken: number,
-  payload: unknown,
-];
+/** The members of an order that a thread needs. */
+export const orderFields = [
+  ...["timerId", "runId", "attempt", "maxAttempts", "isManual", "missedCount", "fencingToken"],
+  ...["scheduledAtMs", "dueAtMs", "startedAtMs", "payload"],
+] as const;
 
-/** Asks the attempt at `index` of a batch to stop, or not to begin. */
+/** The batch begins no further attempt. The one under way is asked to stop if it has `fencingToken`, or if that is absent. */
 export interface Abort {
   readonly kind: "abort";
   readonly id: number;
-  readonly index: number | "all";
+  readonly fencingToken?: number;
   readonly reason: LoggedError;
 }
 
-/** The next attempts of a batch have ended, and the one after them has begun at `atMs` on the monotonic clock of the machine. */
-export interface Step {
-  readonly kind: "step";
-  readonly id: number;
-  readonly ends: readonly BatchEnd[];
-  readonly atMs: number;
-  /** Whether that attempt takes long. The thread then begins no further one. */
-  readonly isLast: boolean;
-}
+/** A message of a pool. After `cut`, the batch begins no further attempt. */
+export type PoolMessage = Step | Answer | Output | { readonly kind: "cut"; readonly id: number };
 
-/** A batch is over. Attempts without an end have not begun, unless the thread was lost. */
+/**
+ * The attempt under way, if any, has ended with `end`. The next one has begun at `atMs` on the monotonic clock of the machine. This is the
+ * most frequent message, so it is a list.
+ */
+export type Step = [id: number, atMs: number, end?: BatchEnd];
+
+/** A batch is over. The attempt under way, if any, has ended with `end` at `atMs`, unless its thread was lost. Later ones have not begun. */
 export interface Answer {
   readonly kind: "answer";
   readonly id: number;
-  /** The ends that no `Step` has reported. */
-  readonly ends: readonly BatchEnd[];
-  /** Mean duration of the attempts; absent if none was executed. */
-  readonly eachMs?: number | undefined;
-  /** Why the module could not be loaded. */
-  readonly unusable?: LoggedError | undefined;
-  /** Why the thread has ended without an answer. */
+  readonly end?: BatchEnd;
+  readonly atMs?: number;
+  /** Why the thread has ended. */
   readonly lost?: LoggedError;
+  /** Why the module could not be loaded. */
+  readonly unusable?: LoggedError;
 }
 
 /** How an attempt ended. `undefined` is a success without a result. */
 export type BatchEnd =
   | undefined
   | { readonly kind: "succeeded"; readonly result: unknown; readonly note?: string }
-  | { readonly kind: "failed" | "lost"; readonly error: LoggedError };
+  | { readonly kind: "failed"; readonly error: LoggedError };
 
-/** What the attempt at `index` of a batch reports, and text that belongs to no attempt under way. */
+/** What the attempt under way reports. `outside` is other text, and `trouble` an error that an attempt has caused after its end. */
 export type Output =
-  | (OfAttempt & {
-      readonly kind: "line";
-      readonly level: LogLevel;
-      readonly text: string;
-      readonly fields?: object | undefined;
-    })
-  | (OfAttempt & { readonly kind: "progress"; readonly fraction: number; readonly note: string | undefined })
-  | { readonly kind: "outside"; readonly runId: string | undefined; readonly text: string };
+  | { kind: "line"; id: number; atMs: number; level: LogLevel; text: string; fields: object | undefined }
+  | { kind: "progress"; id: number; atMs: number; fraction: number; note: string | undefined }
+  | { kind: "outside"; runId: string | undefined; text: string }
+  | { kind: "trouble"; runId: string | undefined; error: LoggedError };
 
-interface OfAttempt {
-  readonly id: number;
-  readonly index: number;
-  readonly atMs: number;
-}
+/** Output on its way to the pool. `unread` counts such messages of the thread; the reader subtracts 1. */
+export type ThreadOutput = { readonly kind: "output"; readonly output: Output; readonly unread: Int32Array };
 
-/** An attempt caused an error after its end. */
-export interface Trouble {
-  readonly kind: "trouble";
-  readonly runId: string | undefined;
-  readonly error: LoggedError;
-}
-
-/** What a thread sends to its pool, over the port of its batch, or between batches over its `parentPort`. */
-export type ThreadMessage =
-  | Step
-  | Trouble
-  | { readonly kind: "loading" }
-  /** The thread must be replaced. It does not finish its task, as piscina would then give it another. */
-  | { readonly kind: "last"; readonly answer: Answer; readonly isExiting: boolean }
-  /** `unread` counts such messages of the thread. The reader subtracts 1. */
-  | { readonly kind: "output"; readonly output: Output; readonly unread: Int32Array };
+/**
+ * What a thread sends over the port of its batch. Between batches it sends output over its `parentPort`. An `Answer` comes this way if
+ * the thread must be replaced: if it finished its task, piscina would give it another.
+ */
+export type ThreadMessage = Exclude<PoolMessage, Output> | ThreadOutput | { readonly kind: "loading" };
 
 /** The error for a module that cannot be used. The hint is also in the message, as the history keeps no hints. */
-export function unusable(message: string, hint?: string, cause?: unknown): KronError {
-  return new KronError("KRON_MODULE_UNUSABLE", hint === undefined ? message : `${message} (${hint})`, { cause, hint });
+export function unusable(message: string, hint?: string): KronError {
+  return new KronError("KRON_MODULE_UNUSABLE", hint === undefined ? message : `${message} (${hint})`, { hint });
+}
+
+/** The answer for a batch whose load did not end. `how` continues the sentence "Loading the file …". */
+export function notLoaded({ id, url }: Batch, how: string, hint?: string): Answer {
+  return { kind: "answer", id, unusable: toLoggedError(unusable(`Loading ${pathOf(url)} ${how}`, hint)) };
 }
 
 /** The path of the built file that a thread or a host starts with, or `otherwise`. Throws `KRON_MODULE_UNUSABLE` when a bundler left it out. */

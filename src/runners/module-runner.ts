@@ -4,9 +4,6 @@
  *
  * The pool gets a batch only when a thread can begin it. The reasons: `threads` limits all heap limits together, an attempt that waits ends
  * at once when it is aborted, and the size of a batch depends on the speed of those before it. Modules take turns.
- *
- * A thread that dies interrupts its whole batch. If that would harm an attempt, the batch is stepwise: the thread reports before each
- * attempt, which is slower, and only the attempt under way is interrupted.
  */
 
 import type { ModuleTarget } from "../core/definition.ts";
@@ -18,9 +15,10 @@ import type { OutputSink } from "./callback-context.ts";
 import { ModuleFile, missingVersion } from "./module-file.ts";
 import {
   type Answer,
+  type Batch,
   type BatchEnd,
-  type BatchOrder,
   type BatchPool,
+  orderFields,
   type PoolMessage,
   type Step,
   unusable,
@@ -50,11 +48,11 @@ interface Attempt {
   /** Undefined after its end. */
   done: ((end: AttemptEnd) => void) | undefined;
   /** Undefined while it waits. */
-  batch: SentBatch | undefined;
-  abortReason: Error | undefined;
-  isTerminated: boolean;
-  /** Whether a thread has died before it began this attempt. That may be chance; a second time counts as an interruption. */
-  wasDropped: boolean;
+  batch?: SentBatch | undefined;
+  abortReason?: Error;
+  isTerminated?: boolean;
+  /** Whether a thread has died before it began the batch of this attempt. That may be chance; a second time counts as an interruption. */
+  wasDropped?: boolean;
 }
 
 /** A batch that the pool has. */
@@ -62,12 +60,11 @@ interface SentBatch {
   readonly id: number;
   readonly file: ModuleFile;
   readonly version: string;
-  readonly attempts: Attempt[];
-  readonly isStepwise: boolean;
-  /** The attempts before this index have ended. */
-  endedCount: number;
-  /** When the attempt at `endedCount` began; undefined before the first. */
-  beganAtMs: number | undefined;
+  /** The attempts that have not begun. */
+  readonly rest: Attempt[];
+  /** The attempt under way, and when it began. */
+  current: Attempt | undefined;
+  beganAtMs: number;
 }
 
 /** Executes modules in a pool. Its owner passes the pool's messages to `receive`. */
@@ -97,15 +94,7 @@ export class ModuleRunner implements TargetRunner {
 
   start(order: AttemptOrder, done: (end: AttemptEnd) => void): AttemptHandle {
     const file = this.#fileOf(order.target as ModuleTarget);
-    const attempt: Attempt = {
-      order,
-      file,
-      done,
-      batch: undefined,
-      abortReason: undefined,
-      isTerminated: false,
-      wasDropped: false,
-    };
+    const attempt: Attempt = { order, file, done, batch: undefined };
     this.activeCount += 1;
     const refusal = this.#isClosed ? attemptStopped() : file.refusal(this.#parts.clock);
     if (refusal !== undefined) this.#end(attempt, { kind: "failed", error: refusal });
@@ -128,8 +117,8 @@ export class ModuleRunner implements TargetRunner {
   /** The pool has ended. Attempts that were told to end by force get `ending`; all others are interrupted with `error`. */
   lose(error: Error, ending: Ending): void {
     this.#isClosed = true;
-    const sent = [...this.#batches.values()].map(({ attempts }) => attempts);
-    const attempts = [...sent, ...this.#waiting.values()].flatMap((some) => [...some]);
+    const sent = [...this.#batches.values()].flatMap(({ current, rest }) => [current ?? [], rest].flat());
+    const attempts = [...sent, ...[...this.#waiting.values()].flatMap((some) => [...some])];
     for (const all of [this.#batches, this.#running, this.#waiting]) all.clear();
     for (const attempt of attempts) this.#interrupt(attempt, error, ending);
   }
@@ -140,9 +129,10 @@ export class ModuleRunner implements TargetRunner {
       if (!this.#pool.isReady || this.#running.size >= this.#parts.threads) return;
       if (this.#isOnTrial(file)) continue;
       const attempts: Attempt[] = [];
+      const { batchSize } = file;
       for (const attempt of waiting) {
         waiting.delete(attempt);
-        if (attempts.push(attempt) === file.batchSize) break;
+        if (attempts.push(attempt) === batchSize) break;
       }
       // The module goes behind the others, where this loop finds it again.
       this.#waiting.delete(file);
@@ -153,37 +143,34 @@ export class ModuleRunner implements TargetRunner {
 
   /** Takes a message of the pool. */
   receive(message: PoolMessage): void {
-    const { logger, output } = this.#parts;
-    if (message.kind === "outside") {
+    const { logger } = this.#parts;
+    if (Array.isArray(message)) this.#step(message);
+    else if (message.kind === "outside") {
       logger.info({ runId: message.runId, output: message.text }, "Output of a thread outside of attempts");
-      return;
-    }
-    if (message.kind === "trouble") {
+    } else if (message.kind === "trouble") {
       const fields = { runId: message.runId, error: fromLoggedError(message.error) };
       logger.warn(fields, "An attempt caused an error after its end, so its thread was replaced");
-      return;
-    }
+    } else this.#receiveOfBatch(message);
+  }
+
+  #receiveOfBatch(message: Extract<PoolMessage, { id: number }>): void {
+    const { output } = this.#parts;
     const batch = this.#batches.get(message.id);
     if (batch === undefined) return;
-    if (message.kind === "step") this.#step(batch, message);
-    else if (message.kind === "answer") this.#answer(batch, message);
-    else {
-      const { order } = batch.attempts[message.index] as Attempt;
-      if (message.kind === "line") output.line(order, message.level, message.text, message.fields, message.atMs);
-      else output.progress(order, message.fraction, message.note, message.atMs);
-    }
+    const order = batch.current?.order as AttemptOrder;
+    if (message.kind === "answer") this.#answer(batch, message);
+    else if (message.kind === "cut") this.#putBack(batch);
+    else if (message.kind === "line") output.line(order, message.level, message.text, message.fields, message.atMs);
+    else output.progress(order, message.fraction, message.note, message.atMs);
   }
 
   #fileOf(target: ModuleTarget): ModuleFile {
     const known = this.#fileByTarget.get(target);
     if (known !== undefined) return known;
-    const { clock, baseDir } = this.#parts;
-    if (this.#files.size >= filesKeptMax) {
-      for (const [key, file] of this.#files) if (file.refusal(clock) === undefined) this.#files.delete(key);
-    }
+    if (this.#files.size >= filesKeptMax) this.#files.clear();
     const { path, export: exportName, isolate, maxHeapMb, maxRunsPerThread } = target;
     const key = JSON.stringify([path, exportName, isolate, maxHeapMb, maxRunsPerThread]);
-    const file = this.#files.get(key) ?? new ModuleFile(target, baseDir);
+    const file = this.#files.get(key) ?? new ModuleFile(target, this.#parts.baseDir);
     this.#files.set(key, file);
     this.#fileByTarget.set(target, file);
     return file;
@@ -202,7 +189,7 @@ export class ModuleRunner implements TargetRunner {
   /** A new version of a module is first loaded by one thread: if that hangs, it must not block them all. */
   #isOnTrial(file: ModuleFile): boolean {
     for (const batch of this.#running) {
-      if (batch.file === file && batch.beganAtMs === undefined && batch.version !== file.loadedVersion) return true;
+      if (batch.file === file && batch.current === undefined && batch.version !== file.loadedVersion) return true;
     }
     return false;
   }
@@ -212,8 +199,7 @@ export class ModuleRunner implements TargetRunner {
     const version = file.version(clock.monotonicMs());
     this.#lastId += 1;
     const id = this.#lastId;
-    const isStepwise = attempts.some(({ order }) => needsSteps(order));
-    const batch: SentBatch = { id, file, version, attempts, isStepwise, endedCount: 0, beganAtMs: undefined };
+    const batch: SentBatch = { id, file, version, rest: attempts, current: undefined, beganAtMs: 0 };
     if (version === missingVersion) {
       const hint = `Relative paths begin at ${baseDir}; if the application has moved, start it in its folder, or set baseDir to that`;
       this.#refuse(batch, unusable(`Expected a module at ${file.path}, there is no such file`, hint));
@@ -225,23 +211,19 @@ export class ModuleRunner implements TargetRunner {
     const { url, runsMax } = file;
     const { export: exportName, maxHeapMb } = file.target;
     const orders = attempts.map(({ order }) => toBatchOrder(order, outputOf(order)));
-    this.#pool.send({ kind: "batch", id, url, exportName, version, maxHeapMb, runsMax, isStepwise, orders });
+    this.#pool.send({ kind: "batch", id, url, exportName, version, maxHeapMb, runsMax, orders });
   }
 
   #abort(attempt: Attempt, reason: Error): void {
-    const { batch, file } = attempt;
+    const { batch, file, order } = attempt;
     if (attempt.done === undefined || attempt.abortReason !== undefined) return;
     attempt.abortReason = reason;
-    if (batch === undefined) {
-      this.#waiting.get(file)?.delete(attempt);
-      this.#end(attempt, { kind: "failed", error: reason });
-    } else
-      this.#pool.send({
-        kind: "abort",
-        id: batch.id,
-        index: batch.attempts.indexOf(attempt),
-        reason: toLoggedError(reason),
-      });
+    if (batch !== undefined) {
+      this.#pool.send({ kind: "abort", id: batch.id, fencingToken: order.fencingToken, reason: toLoggedError(reason) });
+      return;
+    }
+    this.#waiting.get(file)?.delete(attempt);
+    this.#end(attempt, { kind: "failed", error: reason });
   }
 
   #terminate(attempt: Attempt): void {
@@ -249,8 +231,8 @@ export class ModuleRunner implements TargetRunner {
     const { batch } = attempt;
     if (attempt.done === undefined || batch === undefined) return;
     attempt.isTerminated = true;
-    if (batch.beganAtMs === undefined || mayExecute(batch, attempt)) this.#terminateThread(batch);
-    // It waits behind another attempt, and the thread will skip it.
+    if (batch.current === undefined || batch.current === attempt) this.#terminateThread(batch);
+    // It waits behind another attempt, and the thread will not begin it.
     else this.#end(attempt, { kind: "failed", error: attempt.abortReason });
   }
 
@@ -262,78 +244,68 @@ export class ModuleRunner implements TargetRunner {
 
   #executingMs(attempt: Attempt): number | undefined {
     const { batch } = attempt;
-    if (batch?.beganAtMs === undefined || !mayExecute(batch, attempt)) return undefined;
-    return Math.max(0, this.#parts.clock.monotonicMs() - batch.beganAtMs);
+    return batch?.current === attempt ? Math.max(0, this.#parts.clock.monotonicMs() - batch.beganAtMs) : undefined;
   }
 
-  #step(batch: SentBatch, { ends, atMs, isLast }: Step): void {
-    const { file, attempts } = batch;
-    if (batch.beganAtMs === undefined) {
-      file.noteLoaded(batch.version);
+  #step([id, atMs, end]: Step): void {
+    const batch = this.#batches.get(id);
+    if (batch === undefined) return;
+    if (batch.current === undefined) {
+      batch.file.noteLoaded(batch.version);
       this.#sendSoon();
     }
+    this.#endCurrent(batch, end, atMs);
+    batch.current = batch.rest.shift();
     batch.beganAtMs = atMs;
-    this.#settle(batch, ends);
     // The thread had begun it before the abort arrived.
-    if (attempts[batch.endedCount]?.isTerminated === true) this.#terminateThread(batch);
-    if (!isLast) return;
-    file.batchSize = 1;
-    this.#putBack(file, attempts.splice(batch.endedCount + 1));
+    if (batch.current?.isTerminated === true) this.#terminateThread(batch);
   }
 
-  #answer(batch: SentBatch, { ends, eachMs, unusable, lost }: Answer): void {
-    const { file } = batch;
+  #answer(batch: SentBatch, { end, atMs, lost, unusable }: Answer): void {
     this.#batches.delete(batch.id);
     this.#running.delete(batch);
     this.#sendSoon();
-    if (eachMs !== undefined) file.noteSpeed(batch.endedCount + ends.length, eachMs);
-    this.#settle(batch, ends);
     if (unusable !== undefined) this.#refuse(batch, fromLoggedError(unusable));
-    const left = batch.attempts.slice(batch.endedCount);
-    if (lost !== undefined) {
-      const error = fromLoggedError(lost);
-      file.batchSize = 1;
-      for (const attempt of left) {
-        const isInterrupted = batch.beganAtMs === undefined ? attempt.wasDropped : mayExecute(batch, attempt);
-        if (isInterrupted || attempt.isTerminated) this.#interrupt(attempt, error, "thread-terminated");
-        attempt.wasDropped = batch.beganAtMs === undefined;
-      }
-    }
-    this.#putBack(file, left);
+    else if (lost !== undefined) this.#loseThread(batch, fromLoggedError(lost));
+    else this.#endCurrent(batch, end, atMs);
+    this.#putBack(batch);
   }
 
-  #settle(batch: SentBatch, ends: readonly BatchEnd[]): void {
-    const first = batch.endedCount;
-    batch.endedCount += ends.length;
-    for (const [at, end] of ends.entries()) {
-      const isBad = end !== undefined && end.kind !== "succeeded";
-      this.#end(
-        batch.attempts[first + at] as Attempt,
-        isBad ? { kind: end.kind, error: fromLoggedError(end.error) } : (end ?? succeeded),
-      );
-    }
+  #endCurrent({ file, current, beganAtMs }: SentBatch, end: BatchEnd, atMs: number | undefined): void {
+    if (current === undefined) return;
+    if (atMs !== undefined) file.noteDuration(atMs - beganAtMs);
+    this.#end(
+      current,
+      end?.kind === "failed" ? { kind: "failed", error: fromLoggedError(end.error) } : (end ?? succeeded),
+    );
+  }
+
+  #loseThread({ current, rest }: SentBatch, error: Error): void {
+    const lost = current === undefined ? rest.filter((one) => one.wasDropped || one.isTerminated) : [current];
+    for (const attempt of lost) this.#interrupt(attempt, error, "thread-terminated");
+    for (const attempt of rest) attempt.wasDropped = current === undefined;
   }
 
   /** Attempts that a thread has not begun go before the others of their module. */
-  #putBack(file: ModuleFile, attempts: readonly Attempt[]): void {
-    for (const attempt of attempts) {
+  #putBack({ file, rest }: SentBatch): void {
+    for (const attempt of rest) {
       attempt.batch = undefined;
       if (attempt.abortReason !== undefined) this.#end(attempt, { kind: "failed", error: attempt.abortReason });
     }
-    const open = attempts.filter(({ done }) => done !== undefined);
+    const open = rest.splice(0).filter(({ done }) => done !== undefined);
     if (open.length === 0) return;
     this.#waiting.set(file, new Set([...open, ...(this.#waiting.get(file) ?? [])]));
     this.#sendSoon();
   }
 
   /** Fails the attempts of a module that cannot be used, and further ones for a while. */
-  #refuse({ file, version, attempts }: SentBatch, error: Error): void {
+  #refuse({ file, version, rest }: SentBatch, error: Error): void {
     const { clock, logger } = this.#parts;
     const waitMs = file.noteFailure(error, version, clock.monotonicMs());
     logger.warn({ module: file.path, waitMs, reason: error.message }, "A module cannot be used");
     const waiting = this.#waiting.get(file) ?? [];
     this.#waiting.delete(file);
-    for (const attempt of [...attempts, ...waiting]) this.#end(attempt, { kind: "failed", error });
+    for (const attempt of [...rest, ...waiting]) this.#end(attempt, { kind: "failed", error });
   }
 
   #interrupt(attempt: Attempt, error: Error, ending: Ending): void {
@@ -354,35 +326,8 @@ export class ModuleRunner implements TargetRunner {
   }
 }
 
-/**
- * Whether an attempt needs a stepwise batch. A timeout needs the times of begin and end. A run that is not repeated must not be interrupted
- * because of another. A repeated attempt may be the one that ends threads.
- */
-function needsSteps({ timeoutMs, isRepeatable, attempt }: AttemptOrder): boolean {
-  return timeoutMs > 0 || isRepeatable === false || attempt > 1;
-}
-
-/** Whether an attempt of a batch that has begun may be the one under way. */
-function mayExecute({ isStepwise, attempts, endedCount }: SentBatch, attempt: Attempt): boolean {
-  return !isStepwise || attempts[endedCount] === attempt;
-}
-
-function toBatchOrder(order: AttemptOrder, file: OutputFile | undefined): BatchOrder {
-  return [
-    file?.path,
-    file?.bytesMax ?? 0,
-    order.timerId,
-    order.runId,
-    order.attempt,
-    order.maxAttempts,
-    order.isManual,
-    order.scheduledAtMs,
-    order.dueAtMs,
-    order.startedAtMs,
-    order.missedCount,
-    order.fencingToken,
-    order.payload,
-  ];
+function toBatchOrder(order: AttemptOrder, file: OutputFile | undefined): Batch["orders"][number] {
+  return [file?.path, file?.bytesMax ?? 0, ...orderFields.map((name) => order[name])];
 }
 
 /** The error of attempts that end with their runtime. */

@@ -2,7 +2,7 @@
  * A thread of `ModulePool`. piscina calls `run` with one batch at a time.
  *
  * Async context tells which attempt an uncaught error belongs to, even one from a timer or promise that outlives the attempt. If the
- * attempt's end was not reported yet, the attempt fails; otherwise the error is reported alone. In both cases the thread is replaced.
+ * attempt is under way, it fails; otherwise the error is reported alone. In both cases the thread is replaced.
  */
 
 import { AsyncLocalStorage } from "node:async_hooks";
@@ -15,7 +15,6 @@ import { describe, quote } from "../core/describe.ts";
 import { KronError } from "../core/errors.ts";
 import { fromLoggedError, toLoggedError } from "../core/logged-error.ts";
 import { keptResult } from "../core/payload.ts";
-import type { LoggedError } from "../core/record.ts";
 import { idempotencyKeyOf } from "../core/run.ts";
 import { RunLogWriter } from "../logs/run-log-writer.ts";
 import type { OutputFile } from "../ports.ts";
@@ -37,11 +36,18 @@ import {
   type Answer,
   type Batch,
   type BatchEnd,
-  type BatchOrder,
+  notLoaded,
   type Output,
+  orderFields,
   type ThreadMessage,
   unusable,
 } from "./module-protocol.ts";
+
+/** A batch, and the port for its aborts and for all that the thread reports before the answer. */
+interface Task {
+  readonly batch: Batch;
+  readonly port: MessagePort;
+}
 
 /** A batch begins no further attempt after this time. The runner then gives the rest to any thread. */
 const batchMsMax = 20;
@@ -55,245 +61,89 @@ const functions = new Map<string, Callback>();
 /** The version that was loaded, by URL. Node cannot load a file a second time. */
 const versions = new Map<string, string>();
 const unread = new Int32Array(new SharedArrayBuffer(Int32Array.BYTES_PER_ELEMENT));
-let execution: Execution | undefined;
+let task: Task | undefined;
+/** The attempt under way. Undefined during a task means that its module is being loaded. */
+let current: ThreadAttempt | undefined;
+let isCut = false;
 let runCount = 0;
 let droppedCount = 0;
-/** False after an uncaught error or a failed load: the state of the thread is then unknown. */
+/** False after an uncaught error: the state of the thread is then unknown. */
 let isSound = true;
 
 captureOutput(takeOutput);
-process.on("uncaughtException", takeError).on("unhandledRejection", takeError);
-process.on("exit", (code) => execution?.exit(code));
+process.on("uncaughtException", takeError).on("unhandledRejection", takeError).on("exit", takeExit);
 
-/** Executes a batch. `port` carries its aborts and all that the thread reports before the answer. */
-export function run({ batch, port }: { readonly batch: Batch; readonly port: MessagePort }): Promise<Answer> {
-  execution = new Execution(batch, port);
-  return execution.run();
+/** Executes a batch. */
+export async function run(given: Task): Promise<Answer> {
+  const { batch, port } = given;
+  task = given;
+  isCut = false;
+  port.on("message", abort);
+  let answer: Answer = { kind: "answer", id: batch.id };
+  try {
+    if (isFitFor(batch))
+      answer = { ...answer, end: await executeAll(given, await load(batch)), atMs: clock.monotonicMs() };
+  } catch (error) {
+    leave({ unusable: toLoggedError(error) });
+  }
+  if (!isFitFor(batch)) leave(answer);
+  task = undefined;
+  current = undefined;
+  return answer;
 }
 
-/** The batch under way. */
-class Execution {
-  readonly port: MessagePort;
-  /** The attempts whose ends were not reported yet. */
-  readonly attempts: ThreadAttempt[] = [];
-  current: ThreadAttempt | undefined;
-  /** Rejects the load under way. */
-  failLoad: ((error: unknown) => void) | undefined;
-  readonly #batch: Batch;
-  readonly #aborts = new Map<Abort["index"], LoggedError>();
-  #unusable: LoggedError | undefined;
-  #tookMs = 0;
-  #executedCount = 0;
-  #isCut = false;
+function isFitFor({ url, version, runsMax }: Batch): boolean {
+  return isSound && runCount < runsMax && (versions.get(url) ?? version) === version;
+}
 
-  constructor(batch: Batch, port: MessagePort) {
-    this.#batch = batch;
-    this.port = port.on("message", (abort: Abort) => this.#abort(abort));
-  }
+async function load({ url, exportName, version }: Batch): Promise<Callback> {
+  const key = `${url}\n${exportName}`;
+  if (!functions.has(key)) say({ kind: "loading" });
+  const call = functions.get(key) ?? (await loadExport(url, exportName));
+  functions.set(key, call);
+  versions.set(url, version);
+  return call;
+}
 
-  async run(): Promise<Answer> {
-    const call = this.#isThreadFit ? await this.#load() : undefined;
-    if (call !== undefined) await this.#executeAll(call);
-    // The attempts may still cause errors in this turn.
-    await nextTurn();
-    const answer = this.#finish();
-    if (this.#isThreadFit) return answer;
-    this.port.postMessage({ kind: "last", answer, isExiting: false } satisfies ThreadMessage);
-    return new Promise(() => undefined);
-  }
-
-  /** Answers although `process.exit()` was called. */
-  exit(code: number): void {
-    const call = `process.exit(${code})`;
-    if (this.current !== undefined) {
-      const error = new KronError("KRON_RUNNER_LOST", `The attempt called ${call}, which ended its thread`);
-      this.current.end ??= { kind: "lost", error: toLoggedError(error) };
-      this.current = undefined;
-    } else if (this.failLoad !== undefined) {
-      this.#unusable = toLoggedError(
-        unusable(`Loading ${pathOf(this.#batch.url)} ended its thread: it called ${call}`),
-      );
-    }
-    this.port.postMessage({ kind: "last", answer: this.#finish(), isExiting: true } satisfies ThreadMessage);
-  }
-
-  get #isThreadFit(): boolean {
-    const { url, version, runsMax } = this.#batch;
-    return isSound && runCount < runsMax && (versions.get(url) ?? version) === version;
-  }
-
-  /** The function to call, or undefined if the module cannot be used. */
-  async #load(): Promise<Callback | undefined> {
-    const { url, exportName, version } = this.#batch;
-    const key = `${url}\n${exportName}`;
-    if (functions.has(key)) return functions.get(key);
-    say({ kind: "loading" });
-    const failed = new Promise<never>((_, reject) => {
-      this.failLoad = (cause) => reject(unusable(`Cannot load ${pathOf(url)}`, undefined, cause));
-    });
+/** Resolves with the end of the last attempt that has begun. It never rejects. */
+async function executeAll({ batch, port }: Task, call: Callback): Promise<BatchEnd> {
+  const cutAtMs = clock.monotonicMs() + batchMsMax;
+  const cancelCut = clock.wakeAfter(batchMsMax, cut);
+  let end: BatchEnd;
+  for (const order of batch.orders) {
+    const atMs = clock.monotonicMs();
+    const isLate = current !== undefined && atMs > cutAtMs;
+    // The port is read directly, as an abort may have arrived in this turn. It can only be for an attempt that is not under way.
+    if (isLate || isCut || receiveMessageOnPort(port) !== undefined || !isFitFor(batch)) break;
+    say([batch.id, atMs, end]);
+    const attempt = new ThreadAttempt(batch.id, order);
+    current = attempt;
+    runCount += 1;
     try {
-      functions.set(key, await Promise.race([loadExport(url, exportName), failed]));
-      versions.set(url, version);
+      const result = outsideRequests(() => storage.run(attempt, call, forCallback(attempt.context)));
+      end = succeeded(isThenable(result) ? await result : result);
     } catch (error) {
-      this.#unusable = toLoggedError(error);
-      isSound = false;
+      end = { kind: "failed", error: toLoggedError(error) };
     }
-    this.failLoad = undefined;
-    return functions.get(key);
+    // Node reports a rejection that the attempt has left behind at the end of this turn.
+    await nextTurn();
+    attempt.writer?.close();
   }
-
-  async #executeAll(call: Callback): Promise<void> {
-    const { id, orders, isStepwise } = this.#batch;
-    const cancelCut = orders.length > 1 ? clock.wakeAfter(batchMsMax, () => this.#cut()) : undefined;
-    for (const [index, order] of orders.entries()) {
-      if (isStepwise && index > 0) await nextTurn();
-      if (!this.#isThreadFit || this.#isCut || this.#tookMs > batchMsMax) break;
-      const attempt = new ThreadAttempt(id, index, order);
-      const reason = this.#abortOf(index);
-      this.attempts.push(attempt);
-      if (reason !== undefined) {
-        attempt.end = { kind: "failed", error: reason };
-        continue;
-      }
-      this.current = attempt;
-      if (isStepwise || this.#executedCount === 0) this.#step(attempt);
-      runCount += 1;
-      this.#executedCount += 1;
-      try {
-        const result = outsideRequests(() => storage.run(attempt, call, forCallback(attempt.context)));
-        attempt.end = succeeded(isThenable(result) ? await result : result);
-      } catch (error) {
-        attempt.end = { kind: "failed", error: toLoggedError(error) };
-      }
-      this.current = undefined;
-      this.#tookMs += clock.monotonicMs() - attempt.beganAtMs;
-    }
-    cancelCut?.();
-  }
-
-  /** The batch takes long. If an attempt waits for something, the others do not wait for it. */
-  #cut(): void {
-    this.#isCut = true;
-    if (this.current !== undefined) this.#step(this.current);
-  }
-
-  #step({ id, beganAtMs }: ThreadAttempt): void {
-    say({ kind: "step", id, ends: this.#takeEnds(), atMs: beganAtMs, isLast: this.#isCut });
-  }
-
-  /** Reads the port directly, as its listener is not called between attempts that never wait. */
-  #abortOf(index: number): LoggedError | undefined {
-    for (let next = receiveMessageOnPort(this.port); next !== undefined; next = receiveMessageOnPort(this.port)) {
-      this.#abort(next.message as Abort);
-    }
-    return this.#aborts.get(index) ?? this.#aborts.get("all");
-  }
-
-  #abort({ index, reason }: Abort): void {
-    this.#aborts.set(index, reason);
-    if (index === "all" || index === this.current?.index) this.current?.context.abort(fromLoggedError(reason));
-  }
-
-  #takeEnds(): BatchEnd[] {
-    const count = this.attempts.length - (this.current === undefined ? 0 : 1);
-    return this.attempts.splice(0, count).map((attempt) => attempt.report());
-  }
-
-  #finish(): Answer {
-    execution = undefined;
-    const eachMs = this.#executedCount === 0 ? undefined : this.#tookMs / this.#executedCount;
-    return { kind: "answer", id: this.#batch.id, ends: this.#takeEnds(), eachMs, unusable: this.#unusable };
-  }
+  cancelCut();
+  return end;
 }
 
-/** The attempt at `index` of the batch `id`. */
-class ThreadAttempt implements OutputSink {
-  readonly id: number;
-  readonly index: number;
-  readonly context: CallbackContext;
-  readonly toDate = toDate;
-  readonly beganAtMs = clock.monotonicMs();
-  end: BatchEnd;
-  /** Whether its end was reported, and can no longer change. */
-  isReported = false;
-  readonly #file: OutputFile | undefined;
-  #writer: RunLogWriter | undefined;
-
-  constructor(id: number, index: number, given: BatchOrder) {
-    const order = new ThreadOrder(given);
-    this.id = id;
-    this.index = index;
-    this.context = new CallbackContext(order, clock, this);
-    this.#file = order.file;
-  }
-
-  /** See `OutputSink`. */
-  line({ runId }: ContextOrder, level: LogLevel, message: string, given: object | undefined, atMs: number): void {
-    const [text, fields] = [String(message), given === undefined ? undefined : clonableFields(given)];
-    if (this.isReported) sayIfRead({ kind: "outside", runId, text });
-    else sayIfRead({ kind: "line", id: this.id, index: this.index, level, text, fields, atMs });
-  }
-
-  /** See `OutputSink`. */
-  progress(_: ContextOrder, fraction: number, given: string | undefined, atMs: number): void {
-    const note = given === undefined ? undefined : String(given);
-    if (!this.isReported) sayIfRead({ kind: "progress", id: this.id, index: this.index, fraction, note, atMs });
-  }
-
-  /** Writes to the run's file at once, so that output just before a crash is kept. False if it has no file, or no longer. */
-  write(bytes: Uint8Array): boolean {
-    if (this.#file === undefined || this.isReported) return false;
-    const { attempt, startedAtMs, log } = this.context;
-    const onTrouble = (error: Error): void =>
-      log.warn("Output of the run could not be written", { error: error.message });
-    this.#writer ??= new RunLogWriter(this.#file, { attempt, startedAtMs, onTrouble });
-    this.#writer.write(bytes);
-    return true;
-  }
-
-  /** Its final end. It writes nothing more. */
-  report(): BatchEnd {
-    this.isReported = true;
-    this.#writer?.close();
-    return this.end;
-  }
+/** If the attempt under way waits for something, the others of its batch do not wait for it. */
+function cut(): void {
+  if (task !== undefined && !isCut) say({ kind: "cut", id: task.batch.id });
+  isCut = true;
 }
 
-/** A `BatchOrder` with names. */
-class ThreadOrder implements ContextOrder {
-  readonly timerId: string;
-  readonly runId: string;
-  readonly attempt: number;
-  readonly maxAttempts: number;
-  readonly isManual: boolean;
-  readonly scheduledAtMs: number;
-  readonly dueAtMs: number;
-  readonly startedAtMs: number;
-  readonly missedCount: number;
-  readonly fencingToken: number;
-  readonly payload: unknown;
-  readonly file: OutputFile | undefined;
-
-  constructor([path, bytesMax, ...order]: BatchOrder) {
-    this.file = path === undefined ? undefined : { path, bytesMax };
-    [
-      this.timerId,
-      this.runId,
-      this.attempt,
-      this.maxAttempts,
-      this.isManual,
-      this.scheduledAtMs,
-      this.dueAtMs,
-      this.startedAtMs,
-      this.missedCount,
-      this.fencingToken,
-      this.payload,
-    ] = order;
-  }
-
-  get idempotencyKey(): string {
-    return idempotencyKeyOf(this);
-  }
+function abort({ id, fencingToken, reason }: Abort): void {
+  if (id !== task?.batch.id) return;
+  cut();
+  const context = current?.context;
+  if (fencingToken === undefined || fencingToken === context?.fencingToken) context?.abort(fromLoggedError(reason));
 }
 
 function succeeded(result: unknown): BatchEnd {
@@ -304,25 +154,86 @@ function succeeded(result: unknown): BatchEnd {
     : { kind: "succeeded", result: kept.value };
 }
 
-/** Handles an uncaught error. */
-function takeError(thrown: unknown): void {
-  // An error without a context most likely comes from the attempt that ran last.
-  const owner = storage.getStore() ?? execution?.attempts.at(-1);
-  if (owner === undefined && execution?.failLoad !== undefined) {
-    execution.failLoad(thrown);
-    return;
+/** An order from a batch. Few attempts need their key, and it costs time. */
+class ThreadOrder {
+  [field: string]: unknown;
+
+  get idempotencyKey(): string {
+    return idempotencyKeyOf(this as unknown as ContextOrder);
   }
-  isSound = false;
-  const error = toLoggedError(thrown);
-  if (owner === undefined || owner.isReported) say({ kind: "trouble", runId: owner?.context.runId, error });
-  else owner.end = { kind: "failed", error };
-  // The current attempt may never return. The handler of `exit` reports its end.
-  if (execution === undefined || (owner !== undefined && owner === execution.current)) process.exit(1);
 }
 
-/** Output belongs to the attempt in whose context it is written, otherwise to the current attempt, otherwise to none. */
+/** An attempt of the batch `id`, and its output. */
+class ThreadAttempt implements OutputSink {
+  readonly context: CallbackContext;
+  readonly toDate = toDate;
+  writer: RunLogWriter | undefined;
+  readonly #id: number;
+  readonly #file: OutputFile | undefined;
+
+  constructor(id: number, [path, bytesMax, ...fields]: Batch["orders"][number]) {
+    const order = new ThreadOrder();
+    for (const [at, name] of orderFields.entries()) order[name] = fields[at];
+    this.context = new CallbackContext(order as unknown as ContextOrder, clock, this);
+    this.#id = id;
+    this.#file = path === undefined ? undefined : { path, bytesMax };
+  }
+
+  /** See `OutputSink`. */
+  line({ runId }: ContextOrder, level: LogLevel, message: string, given: object | undefined, atMs: number): void {
+    const [text, fields] = [String(message), given === undefined ? undefined : clonableFields(given)];
+    if (this === current) sayIfRead({ kind: "line", id: this.#id, level, text, fields, atMs });
+    else sayIfRead({ kind: "outside", runId, text });
+  }
+
+  /** See `OutputSink`. */
+  progress(_: ContextOrder, fraction: number, given: string | undefined, atMs: number): void {
+    const note = given === undefined ? undefined : String(given);
+    if (this === current) sayIfRead({ kind: "progress", id: this.#id, fraction, note, atMs });
+  }
+
+  /** Writes to the run's file at once, so that output just before a crash is kept. False if it has no file, or no longer. */
+  write(bytes: Uint8Array): boolean {
+    if (this.#file === undefined || this !== current) return false;
+    const { attempt, startedAtMs, log } = this.context;
+    const onTrouble = (error: Error): void =>
+      log.warn("Output of the run could not be written", { error: error.message });
+    this.writer ??= new RunLogWriter(this.#file, { attempt, startedAtMs, onTrouble });
+    this.writer.write(bytes);
+    return true;
+  }
+}
+
+/** Answers for the batch under way, if there is one, and ends the thread. */
+function leave(answer: Partial<Answer>): never {
+  if (task !== undefined) say({ kind: "answer", id: task.batch.id, ...answer });
+  task = undefined;
+  process.exit(1);
+}
+
+function takeExit(code: number): void {
+  if (task === undefined) return;
+  const call = `process.exit(${code})`;
+  const lost = toLoggedError(new KronError("KRON_RUNNER_LOST", `The attempt called ${call}, which ended its thread`));
+  if (current === undefined) say(notLoaded(task.batch, `ended its thread: it called ${call}`));
+  else say({ kind: "answer", id: task.batch.id, lost });
+}
+
+/** Handles an uncaught error. One without a context most likely comes from the attempt or the load under way. */
+function takeError(thrown: unknown): void {
+  const owner = storage.getStore() ?? current;
+  const error = toLoggedError(thrown);
+  isSound = false;
+  if (task !== undefined && owner === current) {
+    leave(owner ? { end: { kind: "failed", error } } : notLoaded(task.batch, `caused an error: ${error[1]}`));
+  }
+  sayIfRead({ kind: "trouble", runId: owner?.context.runId, error });
+  if (task === undefined) leave({});
+}
+
+/** Output belongs to the attempt in whose context it is written, otherwise to the attempt under way, otherwise to none. */
 function takeOutput(bytes: Uint8Array): void {
-  const owner = storage.getStore() ?? execution?.current;
+  const owner = storage.getStore() ?? current;
   if (owner?.write(bytes) === true) return;
   const text = Buffer.from(bytes.buffer, bytes.byteOffset, Math.min(bytes.length, outsideCharsMax)).toString("utf8");
   sayIfRead({ kind: "outside", runId: owner?.context.runId, text });
@@ -344,11 +255,9 @@ function sayIfRead(output: Output): void {
 
 /** Modules may use `parentPort` too, so Kron's messages are marked there. */
 function say(message: ThreadMessage): void {
-  if (execution === undefined) parentPort?.postMessage({ kronMessage: message });
-  else execution.port.postMessage(message);
+  if (task === undefined) parentPort?.postMessage({ kronMessage: message });
+  else task.port.postMessage(message);
 }
-
-type Finish = (error?: Error | null) => void;
 
 /**
  * Passes everything written to `process.stdout` and `process.stderr` to `take`.
@@ -361,7 +270,7 @@ function captureOutput(take: (bytes: Uint8Array) => void): void {
       const encoding = typeof encodingOrDone === "string" ? (encodingOrDone as BufferEncoding) : "utf8";
       const done = typeof encodingOrDone === "function" ? encodingOrDone : whenDone;
       take(typeof chunk === "string" ? Buffer.from(chunk, encoding) : toBytes(chunk));
-      if (typeof done === "function") process.nextTick(done as Finish);
+      if (typeof done === "function") process.nextTick(done);
       return true;
     };
     stream.write = write;

@@ -34,13 +34,12 @@ import {
 } from "../runners/callback-context.ts";
 import { processName } from "../system/process-name.ts";
 import { systemClock, toDate } from "../system/system.ts";
-import { within } from "../system/waiting.ts";
+import { Silence, within } from "../system/waiting.ts";
 import { newAppId } from "./app-processes.ts";
 
 /** Time for a callback to end after its signal was aborted at shutdown. Then it is abandoned. */
 export const abortGraceMs = 2_000;
 
-const checkMs = 1_000;
 /** The longest wait of a shutdown for an engine that records the last ends. */
 const recordMsMax = 10_000;
 /** The longest wait of a clock. */
@@ -134,26 +133,19 @@ export class AppAttempts {
     for (const attempt of this.#abandoned) this.#tellAbandoned(attempt, true);
     for (const end of this.#ends.values()) sender.send(end);
     for (const attempt of this.#executing.values()) if (attempt.phase === "overdue") this.#tellOverdue(attempt);
-    if (source.onSilent !== undefined) this.#watchSilence(line, 0);
-    link.onMessages((messages) => this.#read(line, messages));
+    const onSilent = (): void => void (this.#line === line && source.onSilent?.());
+    const silence = source.onSilent && new Silence(this.#realClock, appLeaseMs, onSilent);
+    link.onMessages((messages) => {
+      silence?.noteMessage();
+      this.#read(line, messages);
+    });
     link.onClose(() => {
+      silence?.stop();
       if (this.#line !== line) return;
       this.#line = undefined;
       this.onWaiting(this.ends);
       this.#noteProgress();
     });
-  }
-
-  /** Counts in seconds, so that the time in which this process is frozen or busy does not count. */
-  #watchSilence(line: Line, silentMs: number): void {
-    const { readMs } = line;
-    const check = (): void => {
-      if (this.#line !== line) return;
-      if (line.readMs !== readMs) this.#watchSilence(line, 0);
-      else if (silentMs + checkMs < appLeaseMs) this.#watchSilence(line, silentMs + checkMs);
-      else line.source.onSilent?.();
-    };
-    this.#realClock.wakeAfter(checkMs, check, false);
   }
 
   /** Reports to the engine of this process, which has taken over. New runs begin there directly. */

@@ -1,7 +1,7 @@
 /** Promises, and waits that end early. */
 
 import { readingMs } from "../core/standstill.ts";
-import type { Clock } from "../ports.ts";
+import type { CancelWait, Clock } from "../ports.ts";
 import { systemClock } from "./system.ts";
 
 /** Resolves after `ms`, or when `signal` is aborted. */
@@ -47,6 +47,35 @@ export async function until(clock: Clock, isDone: () => boolean, ms: number): Pr
     await pause(clock, 10);
   }
   return true;
+}
+
+const checksPerSilence = 10;
+
+/**
+ * Tells when another thread or process has been silent for too long. It counts checks, not time: if the machine slept or this thread was
+ * blocked, that is one check, and messages that arrived meanwhile are read before the next one. It keeps no process alive.
+ */
+export class Silence {
+  #checkCount = 0;
+  #cancelWait: CancelWait | undefined;
+
+  /** `onSilent` is called once, after `ms` or a tenth more without `noteMessage`. */
+  constructor(clock: Clock, ms: number, onSilent: () => void) {
+    const check = (): void => {
+      this.#checkCount += 1;
+      if (this.#checkCount > checksPerSilence) onSilent();
+      else this.#cancelWait = clock.wakeAfter(ms / checksPerSilence, check, false);
+    };
+    check();
+  }
+
+  noteMessage(): void {
+    this.#checkCount = 0;
+  }
+
+  stop(): void {
+    this.#cancelWait?.();
+  }
 }
 
 /**

@@ -38,15 +38,4 @@ test("a run that brings its process down waits longer each time, and is dead in 
   assert.is(rig.view("poison").state, "dead");
 });
 
-test("the order of an attempt says whether its run is repeated after an interruption", async () => {
-  const rig = new EngineRig();
-  const retries = [{}, false, { maxInterruptions: 0 }, { maxAttempts: 1, maxInterruptions: 1 }] as const;
-  for (const [n, retry] of retries.entries()) await rig.add(`t${n}`, { after: n, module: "./x.js", retry });
-  await rig.clock.advance("1s");
-  assert.equal(
-    rig.targets.attempts.map(({ order }) => order.isRepeatable),
-    [true, false, false, true],
-  );
-});
-
 test.run();

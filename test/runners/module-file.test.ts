@@ -14,32 +14,27 @@ function makeFile(options: Partial<ModuleTarget> = {}): ModuleFile {
   return new ModuleFile(files.order(files.write("a.mjs", ""), options).target as ModuleTarget, files.directory);
 }
 
-/** The sizes of ten full batches. */
-function sizesOf(file: ModuleFile, eachMs: number): number[] {
-  return Array.from({ length: 10 }, () => {
-    const size = file.batchSize;
-    file.noteSpeed(size, eachMs);
-    return size;
-  });
+/** The size of a batch after `count` attempts of `eachMs`. */
+function sizeAfter(file: ModuleFile, count: number, eachMs: number): number {
+  for (let n = 0; n < count; n++) file.noteDuration(eachMs);
+  return file.batchSize;
 }
 
 test("a new module is sent one attempt at a time, a quick one ever more, up to a limit", () => {
-  assert.equal(sizesOf(makeFile(), 0.01), [1, 2, 4, 8, 16, 32, 64, 128, 256, 256]);
-  assert.is(sizesOf(makeFile({ maxRunsPerThread: 20 }), 0.01).at(-1), 20);
-  assert.is(sizesOf(makeFile({ isolate: "thread-per-run" }), 0.01).at(-1), 1);
+  const file = makeFile();
+  assert.equal(
+    [0, 20, 2, 1_000].map((count) => sizeAfter(file, count, 0.001)),
+    [1, 1, 2, 1_024],
+  );
+  assert.is(sizeAfter(makeFile({ maxRunsPerThread: 20 }), 1_000, 0.001), 20);
+  assert.is(sizeAfter(makeFile({ isolate: "thread-per-run" }), 1_000, 0.001), 1);
 });
 
-test("a batch is to take five milliseconds at most, and shrinks at once", () => {
+test("a batch is to take five milliseconds at most, and shrinks after one long attempt", () => {
   const file = makeFile();
-  assert.is(sizesOf(file, 0.5).at(-1), 10);
-  assert.equal(sizesOf(file, 1).slice(0, 2), [10, 5]);
-  assert.equal(sizesOf(file, 1.01).slice(0, 2), [5, 1]);
-});
-
-test("single quick attempts do not make a large batch", () => {
-  const file = makeFile();
-  for (let n = 0; n < 20; n++) file.noteSpeed(1, 0.01);
-  assert.is(file.batchSize, 2);
+  assert.is(sizeAfter(file, 1_000, 0.49), 10);
+  assert.is(sizeAfter(file, 1, 100), 1);
+  assert.is(sizeAfter(file, 100, 60_000), 1);
 });
 
 test("a module that failed waits a second, twice as long with each failure, and five minutes at most", () => {

@@ -2,8 +2,7 @@
 
 import * as assert from "uvu/assert";
 import { toLoggedError } from "../../src/core/logged-error.ts";
-import type { AttemptOrder } from "../../src/ports.ts";
-import type { Answer, Batch, BatchEnd, PoolRequest } from "../../src/runners/module-protocol.ts";
+import type { Answer, Batch, PoolRequest } from "../../src/runners/module-protocol.ts";
 import { ModuleRunner } from "../../src/runners/module-runner.ts";
 import { VirtualClock } from "../../src/testing.ts";
 import { suite } from "../support/suite.ts";
@@ -17,25 +16,25 @@ const lost = toLoggedError(new Error("gone"));
 test.after(() => files.remove());
 
 /** A runner with one thread, whose module has proved quick, and which has sent four attempts as one batch. */
-async function batchOfFour(change: Partial<AttemptOrder> = {}) {
+async function batchOfFour() {
   const clock = new VirtualClock();
   const requests: PoolRequest[] = [];
   const pool = { isReady: true, send: (request: PoolRequest) => requests.push(request), close: async () => undefined };
   const runner = new ModuleRunner(files.parts({ clock }), pool);
   const last = (): Batch => requests.findLast(({ kind }) => kind === "batch") as Batch;
-  const endsOf = (count: number): BatchEnd[] => Array(count).fill(undefined);
-  const step = (count: number, isLast = false): void =>
-    runner.receive({ kind: "step", id: last().id, ends: endsOf(count), atMs: clock.monotonicMs(), isLast });
-  const answer = async (count: number, more: Partial<Answer> = {}): Promise<void> =>
-    runner.receive({ kind: "answer", id: last().id, ends: endsOf(count), ...more });
-  for (const count of [1, 2]) {
-    for (let n = 0; n < count; n++) runner.start(files.order(path), () => undefined);
+  const step = (): void => runner.receive([last().id, clock.monotonicMs()]);
+  const cut = (): void => runner.receive({ kind: "cut", id: last().id });
+  const answer = async (more: Partial<Answer> = {}): Promise<void> =>
+    runner.receive({ kind: "answer", id: last().id, atMs: clock.monotonicMs(), ...more });
+  for (let n = 0; n < 50; n++) {
+    runner.start(files.order(path), () => undefined);
     await Promise.resolve();
-    await answer(count, { eachMs: 0.01 });
+    step();
+    await answer();
   }
   const ends = ["open", "open", "open", "open"];
   const handles = ends.map((_, n) =>
-    runner.start({ ...files.order(path, { payload: n }), ...(n === 3 && change) }, (end) => {
+    runner.start(files.order(path, { payload: n }), (end) => {
       ends[n] = "ending" in end ? `${end.ending}` : end.kind;
     }),
   );
@@ -43,63 +42,58 @@ async function batchOfFour(change: Partial<AttemptOrder> = {}) {
   const payloads = (): unknown[] => last().orders.map((order) => order.at(-1));
   assert.equal(payloads(), [0, 1, 2, 3]);
   const terminations = (): number => requests.filter(({ kind }) => kind === "terminate").length;
-  return { clock, ends, handles, last, step, answer, payloads, terminations };
+  return { clock, ends, handles, step, cut, answer, payloads, terminations };
 }
 
-test("a thread that dies interrupts its whole batch", async () => {
-  const { ends, handles, step, answer, terminations } = await batchOfFour();
-  step(0);
-  handles[1]?.terminate?.();
-  assert.equal([terminations(), ends], [1, ["open", "open", "open", "open"]]);
-  await answer(0, { lost });
-  assert.equal(ends, ["lost", "thread-terminated", "lost", "lost"]);
-});
-
-test("beside an attempt with a timeout, without repetition, or repeated, only the one under way is interrupted", async () => {
-  for (const change of [{ timeoutMs: 1_000 }, { isRepeatable: false }, { attempt: 2 }]) {
-    const { ends, last, step, answer, payloads } = await batchOfFour(change);
-    assert.ok(last().isStepwise);
-    step(0);
-    step(1);
-    await answer(0, { lost });
-    assert.equal([ends, payloads()], [["succeeded", "lost", "open", "open"], [2]]);
-  }
+test("a thread that dies interrupts only the attempt under way", async () => {
+  const { ends, step, answer, payloads } = await batchOfFour();
+  step();
+  step();
+  await answer({ lost });
+  assert.equal(
+    [ends, payloads()],
+    [
+      ["succeeded", "lost", "open", "open"],
+      [2, 3],
+    ],
+  );
 });
 
 test("the timeout of an attempt does not include those before it in its batch", async () => {
-  const { clock, handles, step } = await batchOfFour({ timeoutMs: 1_000 });
-  step(0);
+  const { clock, handles, step } = await batchOfFour();
+  step();
   await clock.advance(5_000);
-  step(2);
+  step();
   await clock.advance(7);
-  assert.equal([handles[2]?.executingMs?.(), handles[3]?.executingMs?.()], [7, undefined]);
+  assert.equal([handles[1]?.executingMs?.(), handles[2]?.executingMs?.()], [7, undefined]);
 });
 
 test("terminate() spares the thread while its attempt waits behind another, but not if it has begun after all", async () => {
-  const { ends, handles, step, terminations } = await batchOfFour({ timeoutMs: 1_000 });
-  step(0);
+  const { ends, handles, step, terminations } = await batchOfFour();
+  step();
   handles[1]?.terminate?.();
   assert.equal([ends[1], terminations()], ["failed", 0]);
-  step(1);
+  step();
   assert.is(terminations(), 1);
 });
 
 test("attempts behind a long one leave its batch, and an aborted one ends", async () => {
-  const { ends, handles, step, answer, payloads } = await batchOfFour();
-  step(0);
+  const { ends, handles, step, cut, answer, payloads } = await batchOfFour();
+  step();
   handles[2]?.abort(timeout);
-  step(1, true);
+  step();
+  cut();
   assert.equal(ends, ["succeeded", "open", "failed", "open"]);
-  await answer(1);
+  await answer();
   assert.equal([ends[1], payloads()], ["succeeded", [3]]);
 });
 
 test("attempts whose thread died before it began are sent again, once", async () => {
-  const { ends, answer, payloads } = await batchOfFour();
-  await answer(0, { lost });
-  assert.equal([ends, payloads()], [["open", "open", "open", "open"], [0]]);
-  await answer(0, { lost });
-  assert.equal([ends, payloads()], [["lost", "open", "open", "open"], [1]]);
+  const { ends, answer } = await batchOfFour();
+  await answer({ lost });
+  assert.equal(ends, ["open", "open", "open", "open"]);
+  await answer({ lost });
+  assert.equal(ends, ["lost", "lost", "lost", "lost"]);
 });
 
 test.run();

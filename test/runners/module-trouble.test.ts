@@ -46,6 +46,11 @@ test("an unhandled rejection fails its attempt, also after it had returned", asy
   assert.is(await runOnce(text), "failed Error: a string");
 });
 
+test("an uncaught error during a load makes the module unusable", async () => {
+  const text = "setTimeout(() => { throw new Error('aside'); }); await new Promise(() => {});";
+  assert.match(await runOnce(text), /^failed KRON_MODULE_UNUSABLE: Loading .* caused an error: aside/);
+});
+
 test("an error after the reported end is logged, and affects no other attempt", async () => {
   const pool = files.pool();
   files.write(
@@ -106,7 +111,7 @@ test("process.exit() loses only its own attempt of a batch", async () => {
   );
 });
 
-test("of a batch with timeouts, only the attempt that was under way is ended with its thread", async () => {
+test("of a batch, only the attempt that was under way is ended with its thread", async () => {
   const pool = files.pool();
   files.write(
     "stuck.mjs",
@@ -114,7 +119,7 @@ test("of a batch with timeouts, only the attempt that was under way is ended wit
   );
   await Promise.all(Array.from({ length: 200 }, () => begin(pool, files.order("stuck.mjs")).end));
   const orders = Array.from({ length: 50 }, (_, n) => files.order("stuck.mjs", { payload: n === 20 ? "loop" : n }));
-  const started = orders.map((order) => begin(pool, { ...order, timeoutMs: 1_000 }));
+  const started = orders.map((order) => begin(pool, order));
   await files.heard("looping");
   const loop = started[20];
   loop?.handle.abort(timeout);
@@ -153,7 +158,7 @@ function makePoolWithTime(): { readonly pool: RigPool; readonly pass: () => void
   const clock = systemClock();
   let last = (): void => undefined;
   const wakeAfter: Clock["wakeAfter"] = (ms, wake, keepsAlive) => {
-    const isForLoad = ms >= 200 && ms <= 2_000;
+    const isForLoad = ms === 200;
     if (!isForLoad) return clock.wakeAfter(ms, wake, keepsAlive);
     last = wake;
     return () => undefined;
@@ -163,13 +168,12 @@ function makePoolWithTime(): { readonly pool: RigPool; readonly pass: () => void
 
 test("a thread that cannot be ended leaves its owner the time to give the attempt up", async () => {
   const clock = systemClock();
-  let passedMs = 0;
   const waits: number[] = [];
   const wakeAfter: Clock["wakeAfter"] = (ms, ...more) => {
     waits.push(ms);
     return clock.wakeAfter(ms, ...more);
   };
-  const pool = files.pool({ clock: { ...clock, monotonicMs: () => passedMs, wakeAfter } });
+  const pool = files.pool({ clock: { ...clock, wakeAfter } });
   const sleeps = "spawnSync('sh', ['-c', 'echo $$ > asleep.new; mv asleep.new asleep; exec sleep 60'], { cwd })";
   const text = `import { spawnSync } from 'node:child_process'; export default ({ payload: cwd }) => { ${sleeps}; };`;
   const stuck = begin(pool, files.order(files.write("sleeps.mjs", text), { payload: files.directory }));
@@ -178,13 +182,9 @@ test("a thread that cannot be ended leaves its owner the time to give the attemp
   waits.length = 0;
   stuck.handle.abort(timeout);
   stuck.handle.terminate?.();
-  await until(() => waits.length > 0, "the pool waits for the end of the thread");
-  assert.ok(Math.min(...waits.filter((ms) => ms >= 1_000)) > killMsMax, waits.join());
-  waits.length = 0;
-  passedMs += 500;
+  assert.ok((waits[0] ?? 0) > killMsMax, waits.join());
+  assert.equal(waits.slice(1), [2_000], "a shutdown waits for 2 s from when a thread was told to end");
   const closed = pool.close();
-  // The second wait is for the thread that has replaced it.
-  assert.equal(waits, [1_500, 2_000], "a shutdown waits for 2 s from when a thread was told to end");
   process.kill(Number(readFileSync(asleep, "utf8")));
   assert.is(show(await stuck.end), "failed thread-terminated KRON_RUN_TIMEOUT: Took too long");
   await closed;

@@ -1,23 +1,23 @@
 /** When a process that speaks every second is taken for frozen. */
 
 import * as assert from "uvu/assert";
-import { Pulse } from "../../src/runners/module-hosts.ts";
+import { Silence } from "../../src/system/waiting.ts";
 import { VirtualClock } from "../../src/testing.ts";
 import { suite } from "../support/suite.ts";
 
-const test = suite("runners/pulse");
+const test = suite("system/silence");
 
 function listen() {
   const clock = new VirtualClock();
   const heard = { silences: 0 };
-  const pulse = new Pulse(clock, 30_000, () => heard.silences++);
-  return { clock, pulse, heard };
+  const silence = new Silence(clock, 30_000, () => heard.silences++);
+  return { clock, silence, heard };
 }
 
 test("a process that sends is alive, and one that is silent for long is reported once", async () => {
-  const { clock, pulse, heard } = listen();
+  const { clock, silence, heard } = listen();
   for (let second = 0; second < 120; second++) {
-    pulse.beat();
+    silence.noteMessage();
     await clock.advance(1_000);
   }
   await clock.advance(29_000);
@@ -34,19 +34,19 @@ test("a look that comes an hour late is one look: the machine slept, or this pro
     return () => undefined;
   };
   let silences = 0;
-  const pulse = new Pulse(clock, 30_000, () => silences++);
+  const silence = new Silence(clock, 30_000, () => silences++);
   const look = () => wakes.pop()?.();
-  for (let looks = 0; looks < 6; looks++) look();
-  pulse.beat();
-  for (let looks = 0; looks < 6; looks++) look();
+  for (let looks = 0; looks < 9; looks++) look();
+  silence.noteMessage();
+  for (let looks = 0; looks < 10; looks++) look();
   assert.is(silences, 0);
   look();
   assert.is(silences, 1);
 });
 
 test("no callbacks are called after stop()", async () => {
-  const { clock, pulse, heard } = listen();
-  pulse.stop();
+  const { clock, silence, heard } = listen();
+  silence.stop();
   await clock.advance(120_000);
   assert.is(heard.silences, 0);
 });
