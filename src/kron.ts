@@ -95,7 +95,7 @@ import { type Task, Tasks } from "./runtime/tasks.ts";
 import type { Transaction } from "./runtime/transactions.ts";
 import { FailureLog, ScheduleNotes } from "./runtime/warnings.ts";
 import { joinSupervision } from "./supervisor/supervision.ts";
-import { withCallerStacks, withStackOfNew } from "./system/caller-stack.ts";
+import { withCallerStacks, withStackOfCall } from "./system/caller-stack.ts";
 import { outsideRequests } from "./system/no-request.ts";
 import { lazily } from "./system/own-file.ts";
 import { endBySignals } from "./system/stop-signals.ts";
@@ -222,7 +222,7 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
     try {
       this.#settings = checkKronOptions(options);
     } catch (error) {
-      throw withStackOfNew(error, Kron);
+      throw withStackOfCall(error, Kron);
     }
     this.#tasks = new Tasks(this.#settings, this.#recurrences);
     this.#outbox = this.#openOutbox();

@@ -21,7 +21,7 @@ import { readCount, readOptions } from "./core/options/option-reader.ts";
 import { type DurationInput, parseDuration } from "./core/time/duration.ts";
 import { formatInstant, parseInstant } from "./core/time/instant.ts";
 import type { CancelWait, Clock } from "./ports.ts";
-import { withCallerStacks, withStackOfNew } from "./system/caller-stack.ts";
+import { withCallerStacks, withStackOfCall } from "./system/caller-stack.ts";
 import { openSockets } from "./system/open-handles.ts";
 import { nextTurn, systemClock, waitMsMax } from "./system/system.ts";
 
@@ -91,7 +91,7 @@ export class VirtualClock implements Clock {
       this.#workMs = parseDuration(workTimeout ?? 10_000, "workTimeout", { maxMs: waitMsMax });
       this.#realWork = new RealWork(this.#workMs);
     } catch (error) {
-      throw withStackOfNew(error, VirtualClock);
+      throw withStackOfCall(error, VirtualClock);
     }
   }
 

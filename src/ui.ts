@@ -6,6 +6,7 @@ import { KronError, messageOf } from "./core/errors.ts";
 import { parseTimerId } from "./core/ids.ts";
 import { isPlainObject, optionError, readChoice, readOptions, readText } from "./core/options/option-reader.ts";
 import { type Kron, watch } from "./kron.ts";
+import { withStackOfCall } from "./system/caller-stack.ts";
 import { systemClock } from "./system/system.ts";
 import { answerFetch, answerNode } from "./ui/adapters.ts";
 import { Handler, type Viewer } from "./ui/handler.ts";
@@ -56,8 +57,13 @@ export function dashboard<FrameworkRequest = IncomingMessage>(
   kron: Kron,
   options: DashboardOptions<FrameworkRequest>,
 ): Dashboard {
+  try {
+    checkDashboardOptions(options);
+  } catch (error) {
+    throw withStackOfCall(error, dashboard);
+  }
   const { logger } = watch(kron);
-  const { authorize, hostNames = [], title = "" } = readDashboardOptions(options);
+  const { authorize, hostNames = [], title = "" } = options;
   const handler = new Handler<unknown>({
     login: "application",
     hostNames: new Set(hostNames.map((name) => name.toLowerCase())),
@@ -81,9 +87,7 @@ export function dashboard<FrameworkRequest = IncomingMessage>(
   return Object.assign(handle, { fetch: (request: Request) => answerFetch(handler, request) });
 }
 
-function readDashboardOptions<FrameworkRequest>(
-  options: DashboardOptions<FrameworkRequest>,
-): DashboardOptions<FrameworkRequest> {
+function checkDashboardOptions(options: unknown): void {
   const names = new Set(["authorize", "hostNames", "title"]);
   const { authorize, hostNames = [], title = "" } = readOptions(options ?? {}, "the options of dashboard()", "", names);
   if (typeof authorize !== "function") {
@@ -94,7 +98,6 @@ function readDashboardOptions<FrameworkRequest>(
     throw optionError("hostNames", `Expected hostNames to be an array of strings, got ${describe(hostNames)}`);
   }
   if (typeof title !== "string") throw optionError("title", `Expected title to be a string, got ${describe(title)}`);
-  return options;
 }
 
 /** Anything unexpected is refused: a mistake in `authorize` must not let somebody in, or show all tenants. */

@@ -40,7 +40,7 @@ import type { ChangeResult } from "../engine/commands.ts";
 import type { RetryResult, RunCancelResult } from "../engine/run-commands.ts";
 import { withActiveTrace } from "../engine/tracing.ts";
 import type { ToDate } from "../ports.ts";
-import { withCallerStacks, withStackOfNew } from "../system/caller-stack.ts";
+import { withCallerStacks, withStackOfCall } from "../system/caller-stack.ts";
 import { randomId, systemClock, systemRandom, toDate } from "../system/system.ts";
 import { pause } from "../system/waiting.ts";
 import { type ConnectionOptions, type ConnectionSettings, readConnection } from "./connection-options.ts";
@@ -134,7 +134,7 @@ export class Client implements Disposable {
       this.#deadlineMs = parseDuration(options.deadline ?? 30_000, "deadline", { minMs: 1 });
       this.#tenant = tenant === undefined ? undefined : readText(tenant, "tenant", tenantCharsMax);
     } catch (error) {
-      throw withStackOfNew(error, Client);
+      throw withStackOfCall(error, Client);
     }
   }
 

@@ -24,7 +24,7 @@ import type { AttemptEnd, AttemptHandle, AttemptSpan, Clock, Logger } from "../p
 import { executeCallback, withSchema } from "../runners/callback.ts";
 import { type Callback, CallbackContext, type ContextOrder, type OutputSink } from "../runners/callback-context.ts";
 import { takeRetryWhen } from "../runners/retry-when.ts";
-import { withCallerStacks, withStackOfNew } from "../system/caller-stack.ts";
+import { withCallerStacks, withStackOfCall } from "../system/caller-stack.ts";
 import { defaultLogger } from "../system/logger.ts";
 import { processName } from "../system/process-name.ts";
 import { randomId, systemClock, systemRandom, toDate } from "../system/system.ts";
@@ -93,7 +93,7 @@ export class Worker implements AsyncDisposable {
       this.#logger = options.logger ?? defaultLogger();
       this.#clock = options.clock ?? systemClock();
     } catch (error) {
-      throw withStackOfNew(error, Worker);
+      throw withStackOfCall(error, Worker);
     }
   }
 

@@ -44,8 +44,8 @@ export function withCallerStacks<Target extends object>(
   return target;
 }
 
-/** For the constructor of `type`: gives an error that it has caught the stack of the `new`, and returns it. */
-export function withStackOfNew(error: unknown, type: Callable): unknown {
+/** For a constructor or a function, `type`: gives an error that it has caught the stack of its caller, and returns it. */
+export function withStackOfCall(error: unknown, type: Callable): unknown {
   if (called === undefined && isKronError(error) && error.code !== "KRON_INTERNAL")
     Error.captureStackTrace(error, type);
   return error;
@@ -56,6 +56,7 @@ function throwToAwaiter(error: unknown): never {
   // A copy, as one error can reject many calls, and can be logged too.
   const copy = new KronError(error.code, error.message, error);
   Error.captureStackTrace(copy, throwToAwaiter);
-  const isAwaited = (copy.stack ?? "").includes("\n    at ");
-  throw isAwaited ? copy : error;
+  // After a failure of the network, Node's own queue of callbacks is on the stack.
+  copy.stack = String(copy.stack).replaceAll(/\n {4}at (?!async ).*node:internal\/.*/g, "");
+  throw copy.stack.includes("\n    at ") ? copy : error;
 }

@@ -190,8 +190,9 @@ export function logText({ fields, message }: LogLine, places: LogPlaces): string
   );
   const place = framePlace.exec(frames.find((frame) => framePattern.test(frame)) ?? "")?.[1];
   const more = fieldsText(fields);
+  const namesTimer = message.startsWith(`${timerId}: `) || message.includes(`"${timerId}"`);
   const first = [
-    timerId === undefined ? `kron: ${message}` : message,
+    namesTimer ? message : `${timerId ?? "kron"}: ${message}`,
     reason === "" ? "" : `: ${reason}`,
     place === undefined ? "" : ` (${place})`,
     more === "" ? "" : ` ${more}`,

@@ -6,6 +6,7 @@ import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import type * as Package from "../../src/index.ts";
+import { dashboard } from "../../src/ui.ts";
 import { scratchDirectory } from "../bin/command-line.ts";
 import { libraryPath } from "../support/library-path.ts";
 import { suite } from "../support/suite.ts";
@@ -42,6 +43,8 @@ test("an error begins with the line of the application, whether it is made durin
     () => kron.enqueue("mail", payload),
     () => task.enqueue(payload),
     () => client.pause(""),
+    () => client.search("nothing listens there"),
+    () => dashboard(kron as never, {} as never),
     () => kron.pause("unknown"),
     () => kron.tenant("acme").trigger("unknown"),
     () => task.finished("unknown"),
@@ -84,7 +87,7 @@ test("an uncaught error shows a line of the application, or only the line of Kro
   ]) {
     assert.equal(printed("app.mjs", line), line);
   }
-  assert.match(printed("sync.cjs", "new Kron({ concurrency: -1 });"), /^throw withStackOfNew\(\w+,\w+\);?$/);
+  assert.match(printed("sync.cjs", "new Kron({ concurrency: -1 });"), /^throw withStackOfCall\(\w+,\w+\);?$/);
   assert.match(printed("late.cjs", 'void kron.start(); void kron.pause("t");'), /^((throw|return) )?new KronError\(/);
 });
 

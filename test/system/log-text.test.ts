@@ -56,4 +56,9 @@ test("other lines say that they are Kron's, with their fields and hint", () => {
   equal(textOf("A\u001b[2Jb", { err: undefined }), ["kron: A·[2Jb"]);
 });
 
+test("a line about a timer names it once", () => {
+  equal(textOf("A due timer waits", { timerId: "a", reason: "full" }), ["a: A due timer waits reason=full"]);
+  equal(textOf('Timer "a" cannot run yet', { timerId: "a" }), ['Timer "a" cannot run yet']);
+});
+
 test.run();
