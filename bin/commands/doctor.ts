@@ -329,7 +329,7 @@ export function pendingTable(
   nowMs: number,
 ): { readonly table: Table; readonly left: number } {
   const { state, zone } = looked;
-  const when = (ms: number): string[] => [localTime(ms, zone), relativeTime(ms, nowMs).replace(" ago", "")];
+  const when = (ms: number): string[] => [localTime(ms, zone), relativeTime(ms, nowMs, { past: "" })];
   const rows = [
     ...pending.runs.map((run) => [
       timerIdOf(state, run),

@@ -30,8 +30,8 @@ export async function pauseAll(
   const result = await changePause(context, "all.pause", { tenant, reason, dryRun, for: length, until });
   answer(context, { isDryRun: dryRun, ...result }, () => {
     const { pause, timerCount, runningCount } = result;
-    const text = pause === undefined ? "" : printable(pauseText(pause, timeOf(context)));
-    context.output.line(dryRun ? `${text.replace(" is paused", " would be paused")} (dry run)` : text);
+    const text = pause === undefined ? "" : printable(pauseText(pause, timeOf(context), dryRun ? "would be" : "is"));
+    context.output.line(dryRun ? `${text} (dry run)` : text);
     printEffect(context, result, [
       ["paused:", `${counted(timerCount, "timer")}, and new jobs`],
       ["running:", `${counted(runningCount, "run")}, not stopped`],

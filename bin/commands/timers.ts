@@ -123,7 +123,7 @@ function timerCells({ id, definition, anchorMs, timer }: TimerRow, zone: Display
     [timer.state, toneOf(timer.state)],
     nextMs === undefined ? "-" : localTime(nextMs, zone),
     // The heading says "in"; a time in the past is overdue.
-    nextMs === undefined ? "-" : relativeTime(nextMs, nowMs).replace(/^in /, "").replace(" ago", " overdue"),
+    nextMs === undefined ? "-" : relativeTime(nextMs, nowMs, { ahead: "", past: " overdue" }),
     timer.lastFinishedAtMs === undefined ? "-" : relativeTime(timer.lastFinishedAtMs, nowMs),
     [outcome, toneOf(outcome)],
     scheduleText(definition, anchorMs, zone),

@@ -39,10 +39,10 @@ export function offsetText(offsetMs: number): string {
 }
 
 /** The distance between two instants, in its two largest units: `in 3h 12m`, `5m ago`, `now`. */
-export function relativeTime(ms: number, nowMs: number): string {
+export function relativeTime(ms: number, nowMs: number, { ahead = "in ", past = " ago" } = {}): string {
   const distance = durationText(Math.abs(ms - nowMs));
   if (distance === "0s") return "now";
-  return ms > nowMs ? `in ${distance}` : `${distance} ago`;
+  return ms > nowMs ? ahead + distance : distance + past;
 }
 
 /** Local time and distance together: `2026-11-24 07:00:00 CET  in 3h 12m`. */

@@ -79,9 +79,7 @@ export function refusedWith(status: number, refusal: Refusal): KronError {
     details,
     required_role: role,
   } = { ...(status === 401 && notTaken), ...refusal };
-  // Servers begin some messages as Kron for Python did.
-  const plain = typeof error === "string" ? error.replace(/^invalid (cron expression|timezone): /, "") : error;
-  const text = textOf(own) ?? textOf(plain) ?? `The server refused with status ${status}`;
+  const text = textOf(own) ?? textOf(error) ?? `The server refused with status ${status}`;
   const known = typeof code === "string" && isKronErrorCode(code) ? code : undefined;
   // All other answers of Kron with this status have a code.
   const isNotKron = status === 404 && known === undefined;

@@ -254,7 +254,6 @@ test("a busy server gets the request again; its refusals have code, hint and sta
     { status: 404, json: { error: "no such timer", code: "KRON_TIMER_NOT_FOUND", hint: "Look again" } },
     { status: 401, json: { error: "unauthorized" } },
     { status: 403, json: { error: "forbidden", required_role: "operator" } },
-    { status: 400, json: { error: "invalid cron expression: Expected every", code: "KRON_DURATION_INVALID" } },
     { status: 200, text: "<html>A portal</html>" },
     { status: 404, json: { error: "not found" } },
   ];
@@ -265,7 +264,6 @@ test("a busy server gets the request again; its refusals have code, hint and sta
   assert.is(missing.details?.status, 404);
   assert.is((await failureOf(link.request(get))).code, "KRON_UNAUTHORIZED");
   assert.match((await failureOf(link.request(get))).message, "the role operator");
-  assert.is((await failureOf(link.request(get))).message, "Expected every", "without the words of Kron for Python");
   assert.is((await failureOf(link.request(get))).code, "KRON_HTTP_FAILED");
   assert.match((await failureOf(link.request(get))).hint ?? "", "Check the address");
 });

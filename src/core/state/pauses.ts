@@ -67,10 +67,14 @@ export function pauseOf(tenant: string, sinceMs: number, untilMs: number, reason
 }
 
 /** `everything is paused until 2026-11-24T11:30:00.000Z: move`. `time` writes the end. */
-export function pauseText({ tenant, untilMs, reason }: Pause, time: (ms: number) => string = formatInstant): string {
+export function pauseText(
+  { tenant, untilMs, reason }: Pause,
+  time: (ms: number) => string = formatInstant,
+  verb = "is",
+): string {
   const what = tenant === null ? "everything" : `everything of the tenant "${tenant}"`;
   const end = untilMs === undefined ? "it is resumed" : time(untilMs);
-  return `${what} is paused until ${end}${reason === undefined ? "" : `: ${reason}`}`;
+  return `${what} ${verb} paused until ${end}${reason === undefined ? "" : `: ${reason}`}`;
 }
 
 /** Whether both have the same tenant, end and reason. */

@@ -157,13 +157,6 @@ const statuses: ReadonlyMap<KronErrorCode, number> = new Map([
   ...list(504, "KRON_OUTCOME_UNKNOWN"),
 ]);
 
-/** The first words of these messages in Kron for Python. */
-const beginnings: ReadonlyMap<KronErrorCode, string> = new Map([
-  ["KRON_CRON_INVALID", "invalid cron expression: "],
-  ["KRON_DURATION_INVALID", "invalid cron expression: "],
-  ["KRON_ZONE_INVALID", "invalid timezone: "],
-]);
-
 /** The messages for refused reports in Kron for Python. */
 const reportTexts: Readonly<Record<NonNullable<ReportResult["reason"]>, string>> = {
   "not-active": "run not active",
@@ -180,11 +173,13 @@ export function refusalOf(error: unknown): Refusal {
   const { code, message, hint, details } = error;
   if (code === "KRON_NOT_LEADER") return notLeader(details);
   const status = statuses.get(code) ?? 500;
-  const text = (beginnings.get(code) ?? "") + message;
   const retry = status === 429 || status === 503 ? { "retry-after": "1" } : {};
   const outcome = code === "KRON_FORBIDDEN" ? "forbidden" : "error";
-  const audited = { outcome, reason: typeof details?.requiredRole === "string" ? details.requiredRole : text } as const;
-  return new Refusal(status, { error: text, code, ...defined({ hint, details }) }, retry, audited);
+  const audited = {
+    outcome,
+    reason: typeof details?.requiredRole === "string" ? details.requiredRole : message,
+  } as const;
+  return new Refusal(status, { error: message, code, ...defined({ hint, details }) }, retry, audited);
 }
 
 /** The answer of Kron for Python. Clients then ask the leader. */
@@ -197,7 +192,7 @@ function notLeader(details: KronError["details"]): Refusal {
 export function refusedReport(reason: keyof typeof reportTexts): Refusal {
   const hint = "The run no longer belongs to this worker, and another one may execute it again";
   return new Refusal(400, {
-    error: `IPC unavailable: ${reportTexts[reason]}`,
+    error: reportTexts[reason],
     code: "KRON_CONFLICT",
     hint,
     details: { reason },
@@ -212,13 +207,13 @@ export function noId(): Refusal {
 
 /** The answer to a timer with no schedule or several. */
 export function noSchedule(): Refusal {
-  const error = "invalid cron expression: expected exactly one of cron, every, after, at";
+  const error = "expected exactly one of cron, every, after, at";
   return new Refusal(400, { error, code: "KRON_OPTION_INVALID" });
 }
 
 /** The answer to a request that names another tenant than its token. */
 export function otherTenant(): Refusal {
-  const error = "IPC unavailable: token tenant does not match requested tenant";
+  const error = "token tenant does not match requested tenant";
   return new Refusal(400, { error, code: "KRON_OPTION_INVALID" });
 }
 

@@ -1,11 +1,11 @@
-/** The options, states, targets and history of timers in the form that clients of Kron for Python expect. No other file converts them. Pure. */
+/** The options, states, targets, errors and history of timers in the form that clients of Kron for Python expect. No other file converts them. Pure. */
 
 import type { IncomingMessage } from "node:http";
 import type { RouteInput, RouteOutput } from "../../api/routes.ts";
 import type { TimerAnswer } from "../../api/timer-forms.ts";
 import { unreachable } from "../../core/assert.ts";
 import type { AttemptView, HistoryEntry, RunView, TimerRow, TimerState, TimerView } from "../../core/views.ts";
-import { noId } from "./call.ts";
+import { noId, noSchedule, otherTenant, Refusal } from "./call.ts";
 
 /**
  * Whether a request is written as Kron for Python writes all of its requests, also a GET without a body. A missing `User-Agent` is not enough:
@@ -36,6 +36,22 @@ export function fromPython({
     // There, zero attempts mean one.
     ...(body.maxAttempts === 0 && { maxAttempts: 1 }),
   };
+}
+
+/** The first words of errors in Kron for Python, by our code or message. */
+const beginnings: ReadonlyMap<unknown, string> = new Map([
+  ["KRON_CRON_INVALID", "invalid cron expression: "],
+  ["KRON_DURATION_INVALID", "invalid cron expression: "],
+  [noSchedule().message, "invalid cron expression: "],
+  ["KRON_ZONE_INVALID", "invalid timezone: "],
+  ["KRON_CONFLICT", "IPC unavailable: "],
+  [otherTenant().message, "IPC unavailable: "],
+]);
+
+/** A refusal with the first words that Kron for Python had for it. */
+export function pythonRefusal({ status, body, headers }: Refusal): Refusal {
+  const beginning = beginnings.get(body.error) ?? beginnings.get(body.code) ?? "";
+  return new Refusal(status, { ...body, error: beginning + body.error }, headers);
 }
 
 /** The members of a timer that Kron for Python gets besides, or in place of, those of its view. */

@@ -24,7 +24,7 @@ import {
   waitingCaller,
 } from "./call.ts";
 import { admit, arrivalOf, confirm, type GateParts, type Pass, type Passes } from "./gate.ts";
-import { isFromPython } from "./kron-python.ts";
+import { isFromPython, pythonRefusal } from "./kron-python.ts";
 import type { RequestTally } from "./server-handlers.ts";
 
 /** The parts that all routes need. */
@@ -212,7 +212,7 @@ export class ServedRoute {
     const refusal = this.#refusalOf(error);
     if (refusal.audited !== null && this.#route.role !== "anyone")
       this.#record(request, refusal.status, refusal.audited);
-    refuse(reply, refusal);
+    refuse(reply, isFromPython(request.raw) ? pythonRefusal(refusal) : refusal);
   }
 
   #record(

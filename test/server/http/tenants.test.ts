@@ -99,7 +99,7 @@ test("a token of a tenant cannot name another one, in query or body", async () =
   ];
   for (const { status, json } of asked) {
     assert.is(status, 400);
-    assert.is((json as { error: string }).error, "IPC unavailable: token tenant does not match requested tenant");
+    assert.is((json as { error: string }).error, "token tenant does not match requested tenant");
   }
   assert.is(
     (await ask("operator@acme", "POST", "/v1/timers", { id: "a", task: "send", every: "1d", tenant_id: "acme" }))
