@@ -100,7 +100,7 @@ function retryWords({ retry }: TimerDefinition): string {
 
 function misfireWords({ misfire: { mode, withinMs, max } }: TimerDefinition): string {
   if (mode === "skip") return "what was due is missed";
-  const late = withinMs >= durationMsMax ? "however late" : `up to ${exactDuration(withinMs)} late`;
+  const late = withinMs >= durationMsMax ? "even if it is very late" : `up to ${exactDuration(withinMs)} late`;
   return mode === "once" ? `runs once, ${late}` : `runs for each due time, ${late}, at most ${counted(max, "time")}`;
 }
 

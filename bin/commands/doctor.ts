@@ -403,7 +403,7 @@ function whyDue(due: DueOccurrences, looked: Looked): string {
 }
 
 function whyPaused({ state, zone }: Looked, slot: number): string | undefined {
-  const pause = state.pauses.holds(state.timers, slot);
+  const pause = state.pauses.ofSlot(state.timers, slot);
   return pause && pauseText(pause, (ms) => localTime(ms, zone));
 }
 

@@ -1,4 +1,4 @@
-/** `kron task list`: prints which process has each task, and how many runs wait, run and have failed. */
+/** `kron task list`: prints which process has each task, and how many runs wait, run and are dead. */
 
 import type { TaskView } from "../../src/api/results.ts";
 import { askTimer } from "../../src/api/wire-views.ts";

@@ -69,7 +69,7 @@ function addSearch(program: KronCommand): void {
       "Any other word is looked for in ids, tags, errors, payloads and log lines. A single result is shown in full.",
     )
     .example("kron search 4711", "All that mentions 4711")
-    .example('kron search "dead mail since:yesterday"', "What has failed for good, and mentions mail")
+    .example('kron search "dead mail since:yesterday"', "Dead runs since yesterday that mention mail")
     .example("kron search tag:customer:4711 --long", "Everything about the jobs with this tag")
     .does(() => import("../commands/search.ts"), "search");
   withHistory(program.command("history [timer]"))

@@ -1,4 +1,4 @@
-/** Failures: the runs that failed for good in the last 24 hours, one row for each error. */
+/** Failures: the dead runs of the last 24 hours, one row for each error. */
 
 import { Fragment, type VNode } from "preact";
 import { useState } from "preact/hooks";

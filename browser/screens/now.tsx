@@ -194,7 +194,7 @@ function NeedItem({ need }: { readonly need: Need }): VNode {
       <Item
         sign="missed"
         name={`${someOf(subject, count)} missed a run ${times.recently(need.atMs)}`}
-        says={`Nothing makes up for it, and ${isOne ? "it has" : "they have"} not run since.`}
+        says={`No run replaces it, and ${isOne ? "it has" : "they have"} not run since.`}
       >
         <a
           class="button"

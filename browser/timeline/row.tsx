@@ -150,7 +150,7 @@ function drawMissed(drawing: Drawing): void {
       count === 1 && missed.mark
         ? `${capital(whenOf(drawing, fromMs))}, missed`
         : `${counted(count, "due time")} missed, ${spanWords(missed, times)}`;
-    const text = sentences(wasOff && "Kron was not running.", "Nothing makes up for it.");
+    const text = sentences(wasOff && "Kron was not running.", "No run replaces it.");
     spots.push({ left, right, title, text, tone: "warn", href: searchHref(subjectWord(drawing.row), "is:missed") });
   }
 }

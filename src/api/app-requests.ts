@@ -133,9 +133,9 @@ export function readNames(params: unknown, member: "ids" | "tasks"): readonly st
   return names as readonly string[];
 }
 
-/** Reads the limits of tasks; earlier versions send none. Throws `KRON_IPC_PROTOCOL`. */
+/** Reads the limits of tasks. Throws `KRON_IPC_PROTOCOL`. */
 export function readLimits(params: unknown): readonly TaskLimit[] {
-  const limits = isPlainObject(params) ? (params.limits ?? []) : undefined;
+  const limits = isPlainObject(params) ? params.limits : undefined;
   if (!Array.isArray(limits) || !limits.every(isTaskLimit)) throw refusal();
   return limits;
 }

@@ -158,7 +158,7 @@ const pauseResult = object({
   changed: flag("False if nothing had to change"),
   pause: optional(pause),
   asOfMs: instant("The end of the pause; without one, in an hour"),
-  timerCount: count("Timers and jobs that the pause holds"),
+  timerCount: count("Timers and jobs that the pause covers"),
   pausedCount: count("Timers that are paused on their own, and stay paused"),
   runningCount: count("Attempts under way, which continue"),
   waitingCount: count("Runs that begin an attempt at the end"),
@@ -485,7 +485,7 @@ export const operations = {
   "pause.list": {
     ...read,
     summary: "The pauses of everything and of tenants that are in effect",
-    input: object({ tenant: optional(text("Only those that hold the timers of this tenant")) }),
+    input: object({ tenant: optional(text("Only those that cover the timers of this tenant")) }),
     output: list(pause, "pauses") as Schema<readonly Pause[]>,
     http: "GET /v1/pauses",
   },

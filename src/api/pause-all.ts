@@ -50,7 +50,7 @@ export async function pauseAll({ engine }: Asked, input: InputOf<"all.pause">): 
   return { changed, pause, ...(await effectOf(engine, untilMs || nowMs + openEndMs, (of) => isIn(of, tenant))) };
 }
 
-/** Ends a pause. Timers that another pause holds do not count for its effect. */
+/** Ends a pause. Timers that another pause covers do not count for its effect. */
 export async function resumeAll({ engine }: Asked, input: InputOf<"all.resume">): Promise<PauseResult> {
   const { pauses } = engine.data;
   const tenant = readTenant(input.tenant);
@@ -66,7 +66,7 @@ export async function resumeAll({ engine }: Asked, input: InputOf<"all.resume">)
   return { changed, ...(pause !== undefined && { pause }), ...effect };
 }
 
-/** The pauses in effect; with a tenant, those that hold its timers. */
+/** The pauses in effect; with a tenant, those that cover its timers. */
 export function listPauses({ engine }: Asked, { tenant }: InputOf<"pause.list">): readonly Pause[] {
   const found = engine.data.pauses.all.filter((pause) => tenant === undefined || isIn(tenant, pause.tenant));
   return found.map((pause) => ({ ...pause }));

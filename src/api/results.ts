@@ -58,11 +58,11 @@ export interface Peak {
 export interface PauseResult {
   /** False if nothing had to change. */
   readonly changed: boolean;
-  /** The pause that holds these timers afterwards; absent if none does. */
+  /** The pause that covers these timers afterwards; absent if none does. */
   readonly pause?: Pause | undefined;
   /** The end of the pause: now for `all.resume`, and in an hour for a pause without an end. */
   readonly asOfMs: number;
-  /** Timers and jobs that the pause holds. */
+  /** Timers and jobs that the pause covers. */
   readonly timerCount: number;
   /** Timers that are paused on their own, and stay paused. */
   readonly pausedCount: number;

@@ -206,7 +206,7 @@ export class Client implements Disposable {
     return this.#ask("all.resume", readPauseCall("all.resume", options));
   }
 
-  /** The pauses in effect; with a tenant, those that hold its timers. */
+  /** The pauses in effect; with a tenant, those that cover its timers. */
   async pauses(): Promise<readonly Pause[]> {
     return this.#ask("pause.list", {});
   }

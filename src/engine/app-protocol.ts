@@ -156,15 +156,18 @@ export function endMessage({ runNumber, fencingToken }: StoppableOrder, report: 
 
 /** Reverses `endMessage`. Throws `KRON_IPC_PROTOCOL`. */
 export function readEnd(message: Message): EndReport {
-  const tookUs = readWhole(message[3]);
-  if (message[0] === FromApp.SUCCEEDED) {
-    return { kind: "succeeded", tookUs, result: message[4], note: readOptionalText(message[5]) };
+  const { 0: kind, 3: took } = message;
+  const tookUs = readWhole(took);
+  if (kind === FromApp.SUCCEEDED) {
+    const { 4: result, 5: note } = message;
+    return { kind: "succeeded", tookUs, result, note: readOptionalText(note) };
   }
-  const error = readError(message[4]);
-  const abortReason = message[5] === null ? undefined : readAbortReason(message[5]);
-  const ending = readOptionalText(message[7] ?? null);
+  const { 4: thrown, 5: abortedFor, 6: isLost, 7: endedBy = null } = message;
+  const error = readError(thrown);
+  const abortReason = abortedFor === null ? undefined : readAbortReason(abortedFor);
+  const ending = readOptionalText(endedBy);
   if (ending !== undefined && !isEnding(ending)) throw faultyMessage("how an attempt was ended");
-  return { kind: message[6] === true ? "lost" : "failed", tookUs, error, abortReason, ending };
+  return { kind: isLost === true ? "lost" : "failed", tookUs, error, abortReason, ending };
 }
 
 /** A whole number from 0. Throws `KRON_IPC_PROTOCOL`, as all these readers do. */

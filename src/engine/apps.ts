@@ -534,12 +534,13 @@ export class Apps {
         break;
       }
       case FromApp.ABANDONED: {
-        const task = readOptionalText(message[1]);
+        const [, named, isExecuting] = message;
+        const task = readOptionalText(named);
         const at = session.abandoned.indexOf(task);
-        if (message[2] === true) session.abandoned.push(task);
+        if (isExecuting === true) session.abandoned.push(task);
         else if (at === -1) break;
         else session.abandoned.splice(at, 1);
-        countTask(app, task, message[2] === true ? 1 : -1);
+        countTask(app, task, isExecuting === true ? 1 : -1);
         this.#parts.onRoom();
         break;
       }
@@ -572,7 +573,8 @@ export class Apps {
 
   /** The attempt that a message names, unless it has ended. */
   #find(app: App, message: Message): AppAttempt | undefined {
-    const [attempt, token] = [this.#attempts.get(readWhole(message[1])), readWhole(message[2])];
+    const { 1: run, 2: given } = message;
+    const [attempt, token] = [this.#attempts.get(readWhole(run)), readWhole(given)];
     return attempt?.app === app && attempt.order.fencingToken === token && attempt.phase !== "ending"
       ? attempt
       : undefined;

@@ -222,8 +222,10 @@ export class TaskLimits {
     }
     const app = apps.withWorker(number);
     const limit = app?.tasks.get(task) ?? state.workers.get(number)?.limits?.find(([name]) => name === task);
-    if (limit === undefined || limit[1] === 0) return Number.POSITIVE_INFINITY;
-    let room = limit[1] - startingCount - (app?.executing.get(task) ?? 0);
+    if (limit === undefined) return Number.POSITIVE_INFINITY;
+    const { 1: concurrency } = limit;
+    if (concurrency === 0) return Number.POSITIVE_INFINITY;
+    let room = concurrency - startingCount - (app?.executing.get(task) ?? 0);
     for (const { run } of leasesOf(number)) {
       const { target } = state.definitionOf(run.slot);
       if (target.kind === "task" && target.task === task) room -= 1;

@@ -268,8 +268,9 @@ export class AppAttempts {
         break;
       }
       case ToApp.STOP: {
-        const attempt = this.#executing.get(readWhole(message[1]));
-        if (attempt !== undefined) this.#watch.abort(attempt, readAbortReason(message[2]));
+        const [, token, reason] = message;
+        const attempt = this.#executing.get(readWhole(token));
+        if (attempt !== undefined) this.#watch.abort(attempt, readAbortReason(reason));
         break;
       }
       case ToApp.OVER:

@@ -206,7 +206,10 @@ export class PageDecoder {
   }
 }
 
-/** Restores a payload. Other versions of Kron may have written it in the other place, then the next checkpoint moves it. */
+/**
+ * Restores a payload. Its size depends on the names that its process knows, so it may belong in the other place now; then the next
+ * checkpoint moves it.
+ */
 export function restorePayload(state: State, slot: number, payload: unknown, hasOwnKey: boolean): void {
   state.timers.payloads.set(slot, payload);
   if (state.timers.payloads.hasLarge(slot) === hasOwnKey) return;

@@ -14,10 +14,11 @@ const retired: readonly (readonly [old: RegExp, now: string])[] = [
   [/kron log\b|`log (verify|dump|compact|repair)\b/, "kron journal …"],
   [/\bkron tui\b/, "kron top"],
   [/\btimer rm\b/, "kron timer cancel"],
-  [/RETRYING\W+FAILED|Failed last|(run|job)s? (that )?(has |have )?failed for good/, "dead"],
+  [/RETRYING\W+FAILED|Failed last|((run|job)s? (that )?|What )(has |have )?failed for good/, "dead"],
   [/\blog\.compact\b/, "journal.compact"],
   [/"run\.log"|`run[._]log`|option `logs`/, "run.output, or the option `output`"],
   [/HELD BACK|heldBackBy|is held back|waits its turn/, "delayed, or waiting"],
+  [/pause (that )?holds (the|these)\b.* timers?\b/, "covers: only a lock is held"],
   [/retried as lost/, "run again after the next start"],
   [/\brunning jobs\b/, "runs: a job is one piece of work for a task"],
 ];
@@ -37,7 +38,7 @@ function linesOf(texts: readonly { readonly path: string; readonly text: string 
 
 test("no help, message, page or example has a retired word", () => {
   const helps = [...allCommands()].map(([path, command]) => ({ path, text: command.helpInformation() }));
-  const code = files.filter(({ path }) => /^(src|bin|examples)\//.test(path));
+  const code = files.filter(({ path }) => /^(src|bin|browser|examples)\//.test(path));
   const lines = linesOf([...helps, ...code, ...pages]).filter(([, line]) => !line.includes("Kron for Python"));
   const found = lines.flatMap(([place, line]) =>
     retired.filter(([old]) => old.test(line)).map(([, now]) => `${place}: write ${now}`),
@@ -45,9 +46,10 @@ test("no help, message, page or example has a retired word", () => {
   assert.equal(found, []);
 });
 
-test("no page has an idiom", () => {
+test("no page and no screen has an idiom", () => {
+  const screens = files.filter(({ path }) => /^(browser|src\/tui)\//.test(path));
   // The table of the guarantees has names of tests.
-  const lines = linesOf(pages).filter(([, line]) => !/^\| \d+\.\d+ /.test(line));
+  const lines = linesOf([...pages, ...screens]).filter(([, line]) => !/^\| \d+\.\d+ /.test(line));
   assert.equal(
     lines.filter(([, line]) => idioms.some((idiom) => idiom.test(line))),
     [],

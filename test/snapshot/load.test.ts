@@ -83,7 +83,7 @@ test("a state with all kinds of data is restored unchanged, and continues in the
   assert.is(loaded.timers.insert("next"), lab.state.timers.insert("next"));
 });
 
-test("payloads that another version has kept in the other place are moved by the next checkpoint", async () => {
+test("payloads that another process has kept in the other place are moved by the next checkpoint", async () => {
   const lab = new StateLab();
   lab.create("shrunk", definitionOf(), 11_000, "x".repeat(5_000));
   lab.create("grown", definitionOf(), 11_000, "small");

@@ -340,6 +340,6 @@ export interface Pulse {
   /** False while no runtime is up, and answers come from the files. Their last entry is of `lastAtMs`. */
   readonly isLive: boolean;
   readonly lastAtMs: number;
-  /** The pause that holds the timers of the tenant. */
+  /** The pause that covers the timers of the tenant. */
   readonly pause?: Pause | undefined;
 }

@@ -34,13 +34,13 @@ export class Pauses {
     return this.#byTenant.get(tenant);
   }
 
-  /** The pause that holds the timers of a tenant: that of everything, else its own. */
+  /** The pause for the timers of a tenant: that of everything, else its own. */
   of(tenant: Tenant): Pause | undefined {
     return this.#byTenant.get(null) ?? this.#byTenant.get(tenant);
   }
 
-  /** The pause that holds the timer in a slot. */
-  holds(timers: TimerTable, slot: number): Pause | undefined {
+  /** The pause for the timer in a slot. */
+  ofSlot(timers: TimerTable, slot: number): Pause | undefined {
     // This is called for each run, and usually nothing is paused.
     return this.#byTenant.size === 0 ? undefined : this.of(timers.tenantOf(slot));
   }

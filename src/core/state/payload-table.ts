@@ -192,7 +192,7 @@ export class PayloadTable {
       for (const item of value) to = this.#pack(item, to, nesting);
       return to;
     }
-    // Bytes, and dates, which other versions have written.
+    // Bytes are not kept here.
     if (Object.getPrototypeOf(value) !== Object.prototype) return -1;
     const names = Object.keys(value);
     let to = packCount(names.length, fewMembers, tag.members, at);

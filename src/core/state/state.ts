@@ -70,9 +70,9 @@ export class State {
     this.timers = new TimerTable(limits.timersMax === undefined ? {} : { timersMax: limits.timersMax });
   }
 
-  /** The pause of everything, or of its tenant, that holds the timer in `slot`. No pause holds a notification. */
+  /** The pause of everything, or of its tenant, that covers the timer in `slot`. No pause covers a notification. */
   pauseOf(slot: number): Pause | undefined {
-    const pause = this.pauses.holds(this.timers, slot);
+    const pause = this.pauses.ofSlot(this.timers, slot);
     return pause !== undefined && this.definitionOf(slot).notification === undefined ? pause : undefined;
   }
 

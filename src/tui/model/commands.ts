@@ -457,7 +457,7 @@ function selectionEntry(text: string): PaletteEntry | undefined {
   const name = `${action} many`;
   const words = [...text.slice(name.length).matchAll(/(?:(\w+):)?(?:"([^"]*)"|(\S+))/g)];
   const valuesOf = (key: string): string[] | undefined => {
-    const values = words.filter((word) => word[1] === key).map((word) => word[2] ?? word[3] ?? "");
+    const values = words.filter(([, own]) => own === key).map(([, , quoted, plain]) => quoted ?? plain ?? "");
     return values.length === 0 ? undefined : values;
   };
   const what = "id: prefix: tag: task: state: error:";
