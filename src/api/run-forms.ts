@@ -94,7 +94,6 @@ const { tenant: _, ...searchMembers } = operations.search.input.members;
 /** An attempt given to a worker. */
 export const claim = object({
   timerId: text(),
-  timer: optional(text("Only for Kron for Python, in the answer to a request without `max`: the same as `timer_id`")),
   tenantId: nullable(text()),
   runId: text(),
   task: text(),
@@ -111,6 +110,9 @@ export const claim = object({
   leaseMs: count("The attempt is over if the worker sends no heartbeat for this time"),
   timeoutMs: count("After this, the server tells the worker to stop. 0: no timeout"),
 });
+
+/** The answer to a request for one run. */
+const oneClaim = object({ ...claim.members, timer: text("Only for Kron for Python: the same as `timer_id`") });
 
 /** The answer to a request for several runs. */
 export const claims = object({ runs: list(claim) });
@@ -221,7 +223,7 @@ export const runForms = {
       requestId,
       tenantId,
     }),
-    answer: either(nullable(claim), claims, "With `max`, an object with `runs`; without it, one run or null"),
+    answer: either(nullable(oneClaim), claims, "With `max`, an object with `runs`; without it, one run or null"),
   },
   "worker.list": {
     id: "listWorkers",

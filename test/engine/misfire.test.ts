@@ -267,7 +267,7 @@ test("a worker that comes after many missed jobs gets the next one that was not 
   for (let n = 0; n < 1_200; n++) void rig.schedule(`job-${n}`, { task: "mail", after: "1m", misfire: "skip" });
   await rig.clock.advance("3m");
   await rig.add("fresh", { task: "mail", after: 0 });
-  assert.is((await workers.claimOne("worker", { waitMs: 1_000 })).timer, "fresh");
+  assert.is((await workers.claimOne("worker", { waitMs: 1_000 })).timerId, "fresh");
   assert.equal(missedByEntry(rig), [500, 500, 200]);
 });
 

@@ -120,7 +120,7 @@ test("workers share the rate of a task with this runtime, and each has the concu
   await enqueue(rig, "mail", 9);
   const first = await workers.claim("one", { max: 10 });
   assert.equal(
-    first.map(({ timer }) => timer),
+    first.map(({ timerId }) => timerId),
     ["mail0", "mail1"],
   );
   const waiting = workers.ask("one", { max: 10, waitMs: 30_000 });
@@ -128,7 +128,7 @@ test("workers share the rate of a task with this runtime, and each has the concu
   await workers.succeed("one", first[0] as (typeof first)[0]);
   // The request that waits is answered as soon as there is room.
   assert.equal(
-    (await rig.settle(waiting)).map(({ timer }) => timer),
+    (await rig.settle(waiting)).map(({ timerId }) => timerId),
     ["mail4"],
   );
   const work = new Work(rig, 100);

@@ -126,7 +126,7 @@ test("a task of this runtime is not given to a worker beside it, and the other w
   await rig.add("a", { task: "mail", after: 0 });
   await rig.add("b", { task: "print", after: 0 });
   const claim = await workers.claimOne("w", { tasks: ["mail", "print"] });
-  assert.equal([done, claim.timer], [["a"], "b"]);
+  assert.equal([done, claim.timerId], [["a"], "b"]);
 });
 
 test("a task that outlasts its timeout holds back the next run of its timer, as a callback does", async () => {
