@@ -7,12 +7,15 @@
 import type { State, StateLimits } from "../core/state/state.ts";
 import { corruptError } from "../journal/base.ts";
 import type { Clock, Disk, SnapshotStore } from "../ports.ts";
+import { lazily } from "../system/own-file.ts";
 import { chooseGeneration, type JournalBeside, type LoadedState, loadState } from "./choose-snapshot.ts";
 import { readMeta } from "./load.ts";
 import { openKind, openStore, type StoreWish } from "./open-store.ts";
 import type { ReportSnapshot } from "./problems.ts";
-import { baseOf, readOlder } from "./read-snapshot.ts";
 import { olderSnapshotPath, setAside, snapshotPath, storeKinds } from "./snapshot-files.ts";
+
+/** Only a start with a damaged snapshot needs it. */
+const readingCode = lazily(() => import("./read-snapshot.ts"));
 
 /** How to open a snapshot. */
 export interface SnapshotContext {
@@ -52,6 +55,7 @@ export async function openSnapshot(context: SnapshotContext, journal: JournalBes
       return { opened, base: opened.base, close: () => opened.store.close() };
     },
     older: async (kind: SnapshotStore["kind"]) => {
+      const { baseOf, readOlder } = await readingCode();
       const older = await readOlder({ directory, disk, clock, limits }, kind, journal);
       await older?.file?.store.close();
       return older && { opened: kind, base: baseOf(older), close: () => undefined };

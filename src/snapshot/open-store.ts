@@ -17,10 +17,11 @@ import { lazily } from "../system/own-file.ts";
 import { TimeSlice } from "../system/time-slice.ts";
 import type { FileStoreOptions } from "./file-store.ts";
 import { keyBytesMax } from "./keys.ts";
-import { type LmdbStoreOptions, openLmdbStore } from "./lmdb-store.ts";
+import type { LmdbStoreOptions } from "./lmdb-store.ts";
 import { OneAtATime, removeLeftovers, snapshotPath, storeKinds } from "./snapshot-files.ts";
 
 const fileStoreCode = lazily(() => import("./file-store.ts"));
+const lmdbStoreCode = lazily(() => import("./lmdb-store.ts"));
 const probeCode = lazily(() => import("./lmdb-write.ts"));
 
 /** Up to this size, the snapshot is a plain file, unless LMDB is requested. */
@@ -64,10 +65,9 @@ export async function openKind(
   kind: SnapshotStore["kind"],
   options: FileStoreOptions & LmdbStoreOptions,
 ): Promise<SnapshotStore> {
-  if (kind === "lmdb") return openLmdbStore(path, options);
-  // Most directories never need it, so it is loaded when one does.
-  const { openFileStore } = await fileStoreCode();
-  return openFileStore(path, options);
+  // A directory needs one of the two.
+  if (kind === "lmdb") return (await lmdbStoreCode()).openLmdbStore(path, options);
+  return (await fileStoreCode()).openFileStore(path, options);
 }
 
 /** How `openNewest` opens and compares stores. */
