@@ -6,8 +6,8 @@
 //                            pieces that these share or load later
 //     dist/types             declarations
 //
-// Of other packages the web framework, the validator, chokidar, cron-parser and the server of MCP are joined, each into a file without the parts that
-// Kron does not use. licences.txt has the terms of all that is in these files.
+// Of other packages the web framework, the validator, chokidar, cron-parser, msgpackr and the server of MCP are joined, each into a file
+// without the parts that Kron does not use. licences.txt has the terms of all that is in these files.
 
 import { chmodSync, copyFileSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { basename, dirname, resolve, sep } from "node:path";
@@ -68,7 +68,10 @@ const smaller = {
     const script = `"use strict";${body.replaceAll("import.meta.url", importMetaUrl)}`;
     const { code: minified } = await transform(hidePrivateMethods(script), shortLines);
     const shorter = withErrorLines(minified.replaceAll(privateMark, "#")).replaceAll(importMetaUrl, "import.meta.url");
-    return { code: `${head.trim()}\n${inAscii(shorter.replace('"use strict";', ""))}${exports.trim()}\n`, map: null };
+    return {
+      code: `${withoutImportsOfNode(head).trim()}\n${inAscii(shorter.replace('"use strict";', ""))}${exports.trim()}\n`,
+      map: null,
+    };
   },
 };
 const shortLines = { target: "node20", minify: true, lineLimit: 160, legalComments: "none" };
@@ -115,6 +118,14 @@ async function joinCode() {
     experimentalMinChunkSize: pieceBytesMin,
     hoistTransitiveImports: false,
   });
+}
+
+/** For an `import` of one of its own modules, Node reads all that the module exports, and so loads further modules. That takes 3 % of a start. */
+function withoutImportsOfNode(imports) {
+  return imports.replace(
+    /^import (?:\* as )?(\{.*\}|\w+) from '(node:.*)';$/gm,
+    (_, names, id) => `const ${names.replaceAll(" as ", ": ")} = process.getBuiltinModule("${id}");`,
+  );
 }
 
 /** esbuild shortens all private names and no public ones. So private methods have a public name while it works. */

@@ -35,6 +35,10 @@ export const joinedPackages = {
       semver: "",
     },
   },
+  msgpackr: {
+    exported:
+      'export { Packr, RESET_BUFFER_MODE, REUSE_BUFFER_MODE } from "msgpackr/pack";\nexport { Unpackr } from "msgpackr/unpack";',
+  },
 };
 
 /** Puts texts in the place of modules, and imports those of Node: a `require()` would fail in an application that is bundled anew. */
