@@ -2,11 +2,27 @@
 
 import { join } from "node:path";
 import { assert } from "../core/assert.ts";
-import type { Disk, FileHandle, Logger } from "../ports.ts";
+import type { Clock, Disk, FileHandle, Logger } from "../ports.ts";
 import { activeName, nextName, quietly, sealedName, writeFully } from "./files.ts";
+import type { JournalLimits } from "./limits.ts";
+import type { Report } from "./problems.ts";
 import { segmentHeadBytes } from "./segment-head.ts";
 import type { ReadySegment, SegmentMaker } from "./segment-maker.ts";
+import type { SidecarKeeper } from "./sidecar.ts";
 import type { SealedFile } from "./survey.ts";
+
+/** What writing and dropping need, in the journal of one process and in that of a node. */
+export interface JournalParts {
+  readonly directory: string;
+  readonly disk: Disk;
+  readonly clock: Clock;
+  readonly report: Report;
+  readonly limits: JournalLimits;
+  readonly segment: ActiveSegment;
+  readonly sealed: SealedSegments;
+  readonly maker: SegmentMaker;
+  readonly keeper: SidecarKeeper;
+}
 
 /** The state of the active segment. */
 export interface ActiveState {

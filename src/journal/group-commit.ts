@@ -15,28 +15,18 @@
 import { assert } from "../core/assert.ts";
 import { KronError } from "../core/errors.ts";
 import type { Entry } from "../core/record.ts";
-import type { CancelWait, Clock, Disk, Durability, LogSink } from "../ports.ts";
+import type { CancelWait, Durability, LogSink } from "../ports.ts";
 import { atEndOfTurn } from "../system/system.ts";
-import type { ActiveSegment } from "./active-segment.ts";
+import type { JournalParts } from "./active-segment.ts";
 import type { Backlog, Batch } from "./batch.ts";
-import type { JournalLimits } from "./limits.ts";
-import { type Report, syncFailure, writeRefusal } from "./problems.ts";
-import type { SegmentMaker } from "./segment-maker.ts";
-import type { SidecarKeeper } from "./sidecar.ts";
+import { syncFailure, writeRefusal } from "./problems.ts";
 
 /** The parts that `GroupCommit` needs. */
-export interface CommitContext {
-  readonly disk: Disk;
-  readonly clock: Clock;
+export interface CommitContext extends JournalParts {
   readonly durability: Durability;
-  readonly segment: ActiveSegment;
-  readonly maker: SegmentMaker;
-  readonly keeper: SidecarKeeper;
   readonly backlog: Backlog;
   readonly waiters: DurableWaiters;
-  readonly limits: JournalLimits;
   readonly sink: LogSink;
-  readonly report: Report;
 }
 
 /** Wait before the next write after the disk refused one. */

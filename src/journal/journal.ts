@@ -16,7 +16,7 @@ import { join } from "node:path";
 import { KronError } from "../core/errors.ts";
 import type { Entry } from "../core/record.ts";
 import type { Clock, Disk, Durability, Log, Logger, LogSink, Random } from "../ports.ts";
-import { ActiveSegment, SealedSegments } from "./active-segment.ts";
+import { ActiveSegment, type JournalParts, SealedSegments } from "./active-segment.ts";
 import type { Base, FoundJournal } from "./base.ts";
 import { Backlog } from "./batch.ts";
 import { quietly, sidecarName } from "./files.ts";
@@ -115,36 +115,40 @@ export function recoverOrAbandon<Journal>(
   }
 }
 
+/** Continues in the recovered files. Throws errors of the disk if the first segment cannot be created. */
+export function openParts(
+  options: Omit<JournalOptions, "durability">,
+  { uuid, sidecar, active, chain, sealed: files }: Recovered,
+  onSyncFailed: (cause: Error) => void,
+): JournalParts {
+  const { directory, disk, clock, report } = options;
+  const limits = journalLimits(options.profile, options.limits);
+  const sealed = new SealedSegments(files, options.logger);
+  const maker = new SegmentMaker({ ...options, limits, uuid, onSyncFailed });
+  const segment = ActiveSegment.open(disk, directory, sealed, active, maker, chain.index + 1);
+  const keeper = new SidecarKeeper({ sidecar, path: join(directory, sidecarName), clock, report, onSyncFailed });
+  return { directory, disk, clock, report, limits, segment, sealed, maker, keeper };
+}
+
 /** A journal that is open for writing; `start` begins it. */
 export class OpenedJournal implements Log {
   /** The last entry in the journal or its snapshot when it was opened; 0 without any. */
   readonly replayedIndex: number;
   readonly #lock: DirectoryLock;
   readonly #recovered: Recovered;
-  readonly #segment: ActiveSegment;
-  readonly #maker: SegmentMaker;
-  readonly #options: JournalOptions;
-  readonly #limits: JournalLimits;
-  readonly #sealed: SealedSegments;
+  readonly #parts: JournalParts;
+  readonly #durability: Durability;
   readonly #waiters = new DurableWaiters();
-  readonly #keeper: SidecarKeeper;
   #commit: GroupCommit | undefined;
   #dropper: SegmentDropper | undefined;
   #closing: Promise<void> | undefined;
 
   constructor(options: JournalOptions, recovered: Recovered, lock: DirectoryLock) {
-    const { directory, disk, clock, report } = options;
-    const { uuid, sidecar, active, chain } = recovered;
-    const onSyncFailed = (cause: Error): void => this.#commit?.fail(cause);
-    this.#options = options;
-    this.#limits = journalLimits(options.profile, options.limits);
-    this.#sealed = new SealedSegments(recovered.sealed, options.logger);
+    this.#durability = options.durability;
     this.#lock = lock;
     this.#recovered = recovered;
-    this.replayedIndex = chain.index;
-    this.#maker = new SegmentMaker({ ...options, limits: this.#limits, uuid, onSyncFailed });
-    this.#segment = ActiveSegment.open(disk, directory, this.#sealed, active, this.#maker, chain.index + 1);
-    this.#keeper = new SidecarKeeper({ sidecar, path: join(directory, sidecarName), clock, report, onSyncFailed });
+    this.replayedIndex = recovered.chain.index;
+    this.#parts = openParts(options, recovered, (cause) => this.#commit?.fail(cause));
   }
 
   /** The journal's id, 16 bytes. */
@@ -174,16 +178,16 @@ export class OpenedJournal implements Log {
 
   /** Segments on the disk, the active one included. */
   get segmentCount(): number {
-    return this.#sealed.count + 1;
+    return this.#parts.sealed.count + 1;
   }
 
   get sealedBytes(): number {
-    return this.#sealed.bytes;
+    return this.#parts.sealed.bytes;
   }
 
   /** Bytes of all segments, with preallocated space. */
   get bytes(): number {
-    return this.#sealed.bytes + this.#segment.bytes;
+    return this.#parts.sealed.bytes + this.#parts.segment.bytes;
   }
 
   /** Starts to accept proposals and reports their outcome to `sink`. Call it once. */
@@ -191,36 +195,20 @@ export class OpenedJournal implements Log {
     if (this.#commit !== undefined || this.#closing !== undefined) {
       throw new KronError("KRON_ALREADY_STARTED", "Expected start() to be called once, before close()");
     }
-    const { clock, disk, durability, directory, report } = this.#options;
+    const parts = this.#parts;
     const { chain } = this.#recovered;
-    const keeper = this.#keeper;
+
     const stamp = {
       index: chain.index,
       prev: chain.prev ?? 0,
       term: chain.term,
       durable: chain.index,
-      salt: this.#segment.salt,
+      salt: parts.segment.salt,
     };
-    const commit = new GroupCommit({
-      disk,
-      clock,
-      durability,
-      report,
-      sink,
-      keeper,
-      segment: this.#segment,
-      maker: this.#maker,
-      waiters: this.#waiters,
-      backlog: new Backlog(stamp, this.#limits.batchBytesMax),
-      limits: this.#limits,
-    });
+    const backlog = new Backlog(stamp, parts.limits.batchBytesMax);
+    const commit = new GroupCommit({ ...parts, durability: this.#durability, sink, waiters: this.#waiters, backlog });
     this.#dropper = new SegmentDropper({
-      directory,
-      disk,
-      report,
-      keeper,
-      sealed: this.#sealed,
-      segment: this.#segment,
+      ...parts,
       durableIndex: () => commit.durableIndex,
       failure: () => commit.failure,
     });
@@ -287,11 +275,11 @@ export class OpenedJournal implements Log {
     await this.#dropper?.stop();
     this.#waiters.end(stopped("was closed"));
     try {
-      await this.#keeper.close(this.#commit?.failure !== undefined);
+      await this.#parts.keeper.close(this.#commit?.failure !== undefined);
     } finally {
-      this.#maker.discard();
+      this.#parts.maker.discard();
       // All data is synced, or its failure was reported. An error here only leaves a handle open.
-      quietly(() => this.#segment.close());
+      quietly(() => this.#parts.segment.close());
       this.#lock.release();
     }
   }

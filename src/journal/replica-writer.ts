@@ -8,8 +8,8 @@
 
 import { assert } from "../core/assert.ts";
 import type { KronError } from "../core/errors.ts";
-import type { CancelWait, Clock, Disk, ReplicaEntry, ReplicaState } from "../ports.ts";
-import type { ActiveSegment, SealedSegments } from "./active-segment.ts";
+import type { CancelWait, ReplicaEntry, ReplicaState } from "../ports.ts";
+import type { JournalParts } from "./active-segment.ts";
 import { blankBody, packValue } from "./codec.ts";
 import type { EntryIndex, EntryReader } from "./entry-index.ts";
 import { activeName, roundToSectors, sectorBytes } from "./files.ts";
@@ -24,25 +24,14 @@ import {
   readFields,
   writeHeader,
 } from "./frame.ts";
-import type { JournalLimits } from "./limits.ts";
-import { type Report, syncFailure, writeRefusal } from "./problems.ts";
-import type { SegmentMaker } from "./segment-maker.ts";
-import type { SidecarKeeper } from "./sidecar.ts";
+import { syncFailure, writeRefusal } from "./problems.ts";
 import type { VoteFile } from "./vote-file.ts";
 
 /** The parts that a replica writes with. */
-export interface ReplicaWriterContext {
-  readonly disk: Disk;
-  readonly clock: Clock;
-  readonly segment: ActiveSegment;
-  readonly sealed: SealedSegments;
-  readonly maker: SegmentMaker;
-  readonly keeper: SidecarKeeper;
+export interface ReplicaWriterContext extends JournalParts {
   readonly vote: VoteFile;
   readonly index: EntryIndex;
   readonly reader: EntryReader;
-  readonly limits: JournalLimits;
-  readonly report: Report;
   /** Called once, when a sync has failed and nothing more can be confirmed. */
   readonly onFailed: (error: KronError) => void;
 }

@@ -1,27 +1,23 @@
 /**
  * The journal of one node of a cluster. It has the same files as any other journal, but entries may still be replaced,
  * and it also stores term and vote. Start reading in `journal.ts`. The differences are in `replica-writer.ts`,
- * `entry-index.ts` and `entry-index.ts` (any entry can be read again), and `vote-file.ts`.
+ * `entry-index.ts` (any entry can be read again), and `vote-file.ts`.
  *
  * The journal of a single process can become that of a node: its entries have term 0, and all of them are committed.
  */
 
-import { join } from "node:path";
 import { KronError } from "../core/errors.ts";
 import type { ReplicaEntry, ReplicaJournal, ReplicaState } from "../ports.ts";
-import { ActiveSegment, SealedSegments } from "./active-segment.ts";
+import type { JournalParts } from "./active-segment.ts";
 import type { Base } from "./base.ts";
 import { EntryIndex, EntryReader } from "./entry-index.ts";
-import { quietly, sidecarName } from "./files.ts";
-import { type JournalOptions, type LockedFiles, type Replay, recoverOrAbandon } from "./journal.ts";
-import { journalLimits } from "./limits.ts";
+import { quietly } from "./files.ts";
+import { type JournalOptions, type LockedFiles, openParts, type Replay, recoverOrAbandon } from "./journal.ts";
 import type { DirectoryLock } from "./lock.ts";
 import { asOpenError, createJournal, JournalOpening } from "./opening.ts";
 import { durableIndexOf, type Recovered } from "./recovery.ts";
 import { ReplicaWriter } from "./replica-writer.ts";
 import { type Dropped, SegmentDropper } from "./segment-dropper.ts";
-import { SegmentMaker } from "./segment-maker.ts";
-import { SidecarKeeper } from "./sidecar.ts";
 import { createVote, type NodeIdentity, readVote, VoteFile, type VoteState } from "./vote-file.ts";
 
 /** The first node of a cluster. The cluster has the id of its journal. */
@@ -122,10 +118,7 @@ export class OpenedReplica implements ReplicaJournal {
   readonly identity: NodeIdentity;
   readonly #lock: DirectoryLock;
   readonly #recovered: Recovered;
-  readonly #segment: ActiveSegment;
-  readonly #sealed: SealedSegments;
-  readonly #maker: SegmentMaker;
-  readonly #keeper: SidecarKeeper;
+  readonly #parts: JournalParts;
   readonly #vote: VoteFile;
   readonly #index: EntryIndex;
   readonly #reader: EntryReader;
@@ -141,46 +134,26 @@ export class OpenedReplica implements ReplicaJournal {
     base: Base | undefined,
     lock: DirectoryLock,
   ) {
-    const { directory, disk, clock, report } = options;
-    const { chain, sidecar, uuid } = recovered;
-    const limits = journalLimits(options.profile, options.limits);
-    const onSyncFailed = (cause: Error): void => this.#writer.fail(cause);
+    const { directory, disk, onFailed } = options;
+    const { chain } = recovered;
+    const parts = openParts(options, recovered, (cause) => this.#writer.fail(cause));
+    this.#parts = parts;
     this.#recovered = recovered;
     this.#lock = lock;
     this.#index = index;
     this.identity = vote.identity;
     this.state = stateOf(vote, chain, base);
-    this.#sealed = new SealedSegments(recovered.sealed, options.logger);
-    this.#maker = new SegmentMaker({ ...options, limits, uuid, onSyncFailed });
-    this.#segment = ActiveSegment.open(disk, directory, this.#sealed, recovered.active, this.#maker, chain.index + 1);
+
     this.#vote = new VoteFile(directory, disk, vote);
     this.#reader = new EntryReader(directory, disk, index);
-    this.#keeper = new SidecarKeeper({ sidecar, path: join(directory, sidecarName), clock, report, onSyncFailed });
-    const stamp = { writes: chain.writes, lastIndex: chain.index, prev: chain.prev ?? 0, salt: this.#segment.salt };
+
+    const stamp = { writes: chain.writes, lastIndex: chain.index, prev: chain.prev ?? 0, salt: parts.segment.salt };
     this.#writer = new ReplicaWriter(
-      {
-        disk,
-        clock,
-        report,
-        limits,
-        index,
-        onFailed: options.onFailed,
-        segment: this.#segment,
-        sealed: this.#sealed,
-        maker: this.#maker,
-        keeper: this.#keeper,
-        vote: this.#vote,
-        reader: this.#reader,
-      },
+      { ...parts, index, onFailed, vote: this.#vote, reader: this.#reader },
       { ...stamp, durable: durableIndexOf(chain) },
     );
     this.#dropper = new SegmentDropper({
-      directory,
-      disk,
-      report,
-      keeper: this.#keeper,
-      sealed: this.#sealed,
-      segment: this.#segment,
+      ...parts,
       durableIndex: () => this.#writer.durableIndex,
       failure: () => this.#writer.failure,
       onDropped: (name) => {
@@ -217,7 +190,7 @@ export class OpenedReplica implements ReplicaJournal {
   }
 
   get sealedBytes(): number {
-    return this.#sealed.bytes;
+    return this.#parts.sealed.bytes;
   }
 
   term(index: number): number {
@@ -254,13 +227,13 @@ export class OpenedReplica implements ReplicaJournal {
     await new Promise<void>((done) => this.#writer.stop(done));
     await this.#dropper.stop();
     try {
-      await this.#keeper.close(this.#writer.failure !== undefined);
+      await this.#parts.keeper.close(this.#writer.failure !== undefined);
     } finally {
-      this.#maker.discard();
+      this.#parts.maker.discard();
       this.#reader.reset();
       // All data is synced, or its failure was reported. An error here only leaves a handle open.
       quietly(() => this.#vote.close());
-      quietly(() => this.#segment.close());
+      quietly(() => this.#parts.segment.close());
       this.#lock.release();
     }
   }

@@ -7,20 +7,11 @@
 
 import { join } from "node:path";
 import type { KronError } from "../core/errors.ts";
-import type { Disk } from "../ports.ts";
 import { atEndOfTurn } from "../system/system.ts";
-import type { ActiveSegment, SealedSegments } from "./active-segment.ts";
-import { sidecarName } from "./files.ts";
-import type { Report } from "./problems.ts";
-import type { SidecarKeeper } from "./sidecar.ts";
+import type { JournalParts } from "./active-segment.ts";
+import { removeIfThere, sidecarName } from "./files.ts";
 
-interface DropperContext {
-  readonly directory: string;
-  readonly disk: Disk;
-  readonly sealed: SealedSegments;
-  readonly segment: ActiveSegment;
-  readonly keeper: SidecarKeeper;
-  readonly report: Report;
+interface DropperContext extends JournalParts {
   /** The highest index known to be synced. */
   readonly durableIndex: () => number;
   /** The failure of the journal, if there was one. */
@@ -75,7 +66,7 @@ export class SegmentDropper {
       if (this.#isStopped) break;
       const path = join(directory, file.name);
       try {
-        if (disk.exists(path)) disk.remove(path);
+        removeIfThere(disk, path);
       } catch (cause) {
         this.#noteFailure(file.name, cause);
         break;
