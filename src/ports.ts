@@ -218,11 +218,10 @@ export interface SnapshotBatch {
   remove(key: Uint8Array): void;
 }
 
-/** The keys from `from` on and below `to`, compared byte by byte. With `reverse`, the highest comes first. */
+/** The keys from `from` on and below `to`, compared byte by byte. */
 export interface SnapshotRange {
   readonly from: Uint8Array;
   readonly to: Uint8Array;
-  readonly reverse?: boolean;
 }
 
 /**

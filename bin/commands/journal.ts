@@ -7,7 +7,6 @@ import { bytesText } from "../../src/core/figures.ts";
 import { type Entry, kindName, type LogRecord, type NotifyRule } from "../../src/core/record.ts";
 import { isNotifyRule, recordFields, refuseLater } from "../../src/core/record-shape.ts";
 import { redactDefinition } from "../../src/core/redact.ts";
-import { defaultStateLimits } from "../../src/core/state/state.ts";
 import { formatInstant } from "../../src/core/time/instant.ts";
 import { nodeDisk } from "../../src/journal/node-disk.ts";
 import {
@@ -58,7 +57,7 @@ export async function journalVerify(context: CommandContext): Promise<ExitCodeVa
 
 async function verify({ dataDir: directory, progress }: CommandContext) {
   const disk = countedDisk(nodeDisk, progress);
-  const context = { directory, disk, clock: systemClock(), limits: defaultStateLimits };
+  const context = { directory, disk, clock: systemClock() };
   const found = findJournal(directory, disk);
   progress.begin("verifying snapshots", "bytes");
   const snapshots = await examineSnapshots(context, found);

@@ -6,7 +6,7 @@
 import { dirname, join } from "node:path";
 import { KronError } from "../core/errors.ts";
 import type { Disk } from "../ports.ts";
-import { quietly, writeFully } from "./files.ts";
+import { createFile, quietly } from "./files.ts";
 import { exposure, keepsModes, makePrivate, mayBecomePrivate, userOfProcess } from "./ownership.ts";
 import type { Report } from "./problems.ts";
 
@@ -33,13 +33,7 @@ export function prepareDirectory(
 /** Keeps tokens and payloads out of a Git repository. An existing file stays. */
 function keepOutOfRepositories(directory: string, disk: Disk): void {
   const path = join(directory, ".gitignore");
-  if (disk.exists(path)) return;
-  const file = disk.openWrite(path, { create: true, exclusive: true });
-  try {
-    writeFully(disk, file, Buffer.from("*\n"), 0);
-  } finally {
-    disk.close(file);
-  }
+  if (!disk.exists(path)) createFile(disk, path, Buffer.from("*\n"));
 }
 
 /** False where the file system keeps no modes. */

@@ -87,6 +87,16 @@ export function writeFully(disk: Disk, file: FileHandle, bytes: Uint8Array, posi
   }
 }
 
+/** Creates a small file with `content`, without a sync. Throws if it exists. */
+export function createFile(disk: Disk, path: string, content: Uint8Array): void {
+  const file = disk.openWrite(path, { create: true, exclusive: true });
+  try {
+    writeFully(disk, file, content, 0);
+  } finally {
+    disk.close(file);
+  }
+}
+
 /** Resolves when the data of `file` survives power loss. */
 export function synced(disk: Disk, file: FileHandle): Promise<void> {
   return new Promise((resolve, reject) => {

@@ -2,7 +2,6 @@
 
 import type { KronSettings } from "../config/kron-options.ts";
 import { KronError } from "../core/errors.ts";
-import { defaultStateLimits } from "../core/state/state.ts";
 import type { Archive } from "../history/archive.ts";
 import { History } from "../history/history.ts";
 import { HistoryWriter } from "../history/history-writer.ts";
@@ -110,7 +109,6 @@ export class DirectoryOpening<Journal> {
       clock: this.#clock,
       // LMDB writes to the real disk, so it cannot be used with the option `disk`.
       wish: disk === undefined || snapshot !== "auto" ? snapshot : "file",
-      limits: defaultStateLimits,
       report: reportSnapshot,
     };
     this.#snapshot = await openSnapshot(context, found);

@@ -4,7 +4,7 @@ import type { Applied } from "../core/applied.ts";
 import { apply } from "../core/apply.ts";
 import type { Entry } from "../core/record.ts";
 import { checkEntry } from "../core/record-shape.ts";
-import { defaultStateLimits, State } from "../core/state/state.ts";
+import { State } from "../core/state/state.ts";
 import { History, type HistoryParts } from "../history/history.ts";
 import { RecentBlocks } from "../history/recent-blocks.ts";
 import { SegmentFiles } from "../history/segment-files.ts";
@@ -56,7 +56,7 @@ export async function readDirectory(
 ): Promise<DirectoryReading> {
   const { progress } = watch;
   const disk = countedDisk(uncounted, progress);
-  const context = { directory, disk, clock, limits: defaultStateLimits };
+  const context = { directory, disk, clock };
   for (let tries = triesMax; ; tries -= 1) {
     const found = findJournal(directory, disk);
     progress?.begin("reading the snapshot", "bytes");
@@ -85,7 +85,7 @@ export async function readByOlder(
   isLongest = false,
 ): Promise<DirectoryReading | undefined> {
   const disk = countedDisk(uncounted, watch.progress);
-  const context = { directory, disk, clock, limits: defaultStateLimits };
+  const context = { directory, disk, clock };
   watch.progress?.begin("reading the snapshot", "bytes");
   const found = findJournal(directory, disk);
   let snapshot: ReadSnapshot | undefined;
@@ -117,8 +117,7 @@ function ignoreUnusable(error: unknown): undefined {
  * The entry from which the journal continues at the next start; undefined for its beginning. Rejects as `readSnapshot`.
  */
 export async function readBase(directory: string, disk: Disk, clock: Clock): Promise<Base | undefined> {
-  const context = { directory, disk, clock, limits: defaultStateLimits };
-  const snapshot = await readSnapshot(context, findJournal(directory, disk));
+  const snapshot = await readSnapshot({ directory, disk, clock }, findJournal(directory, disk));
   await snapshot.file?.store.close();
   return baseOf(snapshot);
 }

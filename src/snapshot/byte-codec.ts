@@ -194,11 +194,6 @@ export class ByteReader {
     }
   }
 
-  /** Throws if bytes are left. */
-  end(): void {
-    if (!this.isAtEnd) throw this.corrupt("is too long");
-  }
-
   corrupt(fault: string, cause?: unknown): KronError {
     return new KronError("KRON_SNAPSHOT_CORRUPT", `Expected to read ${this.#what} of the snapshot, it ${fault}`, {
       cause,

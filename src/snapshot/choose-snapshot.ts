@@ -143,7 +143,11 @@ export function isUnusable(error: unknown): boolean {
  * Loads the state in `store`. Throws `KRON_SNAPSHOT_FOREIGN` for a snapshot of another journal, and `KRON_DATA_VERSION`. Throws
  * `KRON_SNAPSHOT_CORRUPT` for damage, and if the store is empty but the journal no longer has its beginning.
  */
-export function loadState(store: SnapshotStore | undefined, limits: StateLimits, journal: JournalBeside): LoadedState {
+export function loadState(
+  store: SnapshotStore | undefined,
+  limits: StateLimits | undefined,
+  journal: JournalBeside,
+): LoadedState {
   const state = journal.state ?? new State(limits);
   const meta = store === undefined ? undefined : readMeta(store);
   if (store === undefined || meta === undefined) {

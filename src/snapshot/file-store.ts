@@ -9,9 +9,9 @@ import { quietly, removeIfThere, synced, writeFully } from "../journal/files.ts"
 import { isInUse } from "../journal/node-disk.ts";
 import type { Clock, Disk, FileHandle, SnapshotBatch, SnapshotRange, SnapshotStore } from "../ports.ts";
 import { TimeSlice } from "../system/time-slice.ts";
-import { hashBytes, openPagesFile, type PagesFile, PagesWriter, placeFile } from "./pages-file.ts";
+import { hashBytes, openPagesFile, type PagesFile, PagesWriter } from "./pages-file.ts";
 import { corruptError, writeError } from "./problems.ts";
-import { discard, nextPath, OneAtATime } from "./snapshot-files.ts";
+import { discard, nextPath, OneAtATime, placeFile } from "./snapshot-files.ts";
 
 /** How to open a plain file. */
 export interface FileStoreOptions {

@@ -8,7 +8,6 @@
 
 import { constants as copying } from "node:fs";
 import { copyFile } from "node:fs/promises";
-import { dirname } from "node:path";
 import { KronError } from "../core/errors.ts";
 import { quietly, synced } from "../journal/files.ts";
 import type { Disk, SnapshotBatch, SnapshotRange, SnapshotStore } from "../ports.ts";
@@ -18,7 +17,7 @@ import { checkOpenFile, LmdbFile, type LmdbWalk } from "./lmdb-file.ts";
 import { type NodePage, noPage } from "./lmdb-format.ts";
 import { appendPut, appendRemoval, type BatchChunk } from "./lmdb-job.ts";
 import { lmdbFailure, writeError } from "./problems.ts";
-import { discard, nextPath, OneAtATime } from "./snapshot-files.ts";
+import { discard, nextPath, OneAtATime, placeFile } from "./snapshot-files.ts";
 
 const writeCode = lazily(() => import("./lmdb-write.ts"));
 
@@ -114,7 +113,7 @@ class LmdbStore implements SnapshotStore {
       }
     };
     this.#reading(file, () => {
-      if (this.#isJudged || range.reverse === true) visitEntries(file, range, take);
+      if (this.#isJudged) visitEntries(file, range, take);
       else this.#judge(file, range, take);
     });
     if (thrown !== undefined) throw thrown.error;
@@ -230,8 +229,7 @@ class LmdbStore implements SnapshotStore {
     } finally {
       this.#disk.close(handle);
     }
-    this.#disk.rename(next, path);
-    this.#disk.syncDirectory(dirname(path));
+    placeFile(this.#disk, path);
   }
 
   #requireWritable(): void {
@@ -281,8 +279,7 @@ function visitEntries(file: LmdbFile, range: SnapshotRange, take: TakeEntry): vo
     const first = left === 1 ? firstNotBelow(page, range.from, 0) : childFor(page, range.from);
     // The first key of a branch page is not used.
     const end = firstNotBelow(page, range.to, left === 1 ? 0 : 1);
-    const step = range.reverse === true ? -1 : 1;
-    for (let index = step > 0 ? first : end - 1; index >= first && index < end; index += step) {
+    for (let index = first; index < end; index += 1) {
       if (!(left === 1 ? take(page, index, walk) : visitPage(page.child(index), left - 1))) return false;
     }
     return true;

@@ -3,7 +3,7 @@
 import { execFile } from "node:child_process";
 import { Worker } from "node:worker_threads";
 import { messageOf } from "../core/errors.ts";
-import { quietly, removeIfThere, writeFully } from "../journal/files.ts";
+import { createFile, quietly, removeIfThere } from "../journal/files.ts";
 import type { Disk } from "../ports.ts";
 import { leaveDeletedFolder, ownFile } from "../system/own-file.ts";
 import { checkLmdbFile } from "./lmdb-file.ts";
@@ -57,12 +57,7 @@ export function makeEmptyFile(disk: Disk, path: string): void {
 
 function writeFile(disk: Disk, path: string, bytes: Uint8Array): void {
   removeIfThere(disk, path);
-  const file = disk.openWrite(path, { create: true, exclusive: true });
-  try {
-    writeFully(disk, file, bytes, 0);
-  } finally {
-    disk.close(file);
-  }
+  createFile(disk, path, bytes);
 }
 
 /** As `writeLmdb`, if the lock file already exists. Never rejects. */

@@ -23,7 +23,8 @@ export interface SnapshotContext {
   readonly disk: Disk;
   readonly clock: Clock;
   readonly wish: StoreWish;
-  readonly limits: StateLimits;
+  /** Default: those of `State`. */
+  readonly limits?: StateLimits | undefined;
   readonly report: ReportSnapshot;
 }
 

@@ -10,7 +10,6 @@
  */
 
 import { createHash, type Hash } from "node:crypto";
-import { dirname } from "node:path";
 import type { KronError } from "../core/errors.ts";
 import { laterVersionError } from "../core/format.ts";
 import { removeIfThere, synced, writeFully } from "../journal/files.ts";
@@ -183,9 +182,8 @@ export class PagesFile {
   visit(range: SnapshotRange, visit: (key: Uint8Array, value: Uint8Array) => boolean): void {
     const first = firstNotBelow(this.keys, textOfKey(range.from));
     const end = firstNotBelow(this.keys, textOfKey(range.to));
-    const step = range.reverse === true ? -1 : 1;
     const read = this.reader();
-    for (let index = step > 0 ? first : end - 1; index >= first && index < end; index += step) {
+    for (let index = first; index < end; index += 1) {
       const key = keyOfText(this.keys[index] as string);
       const value = openSealed(key, read(index));
       if (value === undefined) throw this.#fault();
@@ -427,15 +425,5 @@ export class PagesWriter {
     }
     this.#hash.update(bytes);
     this.#written += bytes.length;
-  }
-}
-
-/** Moves the finished file to its final path, durably. */
-export function placeFile(disk: Disk, path: string): void {
-  try {
-    disk.rename(nextPath(path), path);
-    disk.syncDirectory(dirname(path));
-  } catch (error) {
-    throw writeError(path, error);
   }
 }

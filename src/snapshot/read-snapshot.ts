@@ -26,7 +26,8 @@ export interface ReadingContext {
   readonly directory: string;
   readonly disk: Disk;
   readonly clock: Clock;
-  readonly limits: StateLimits;
+  /** Default: those of `State`. */
+  readonly limits?: StateLimits | undefined;
 }
 
 /** An open snapshot file and its meta value. */

@@ -12,7 +12,7 @@ import { dirname, join } from "node:path";
 import { KronError } from "../core/errors.ts";
 import { quietly, readFully, removeIfThere, unusedPath } from "../journal/files.ts";
 import type { Disk, FileHandle, SnapshotBatch, SnapshotStore } from "../ports.ts";
-import { readError } from "./problems.ts";
+import { readError, writeError } from "./problems.ts";
 
 /** The kinds of stores, the preferred one first. */
 export const storeKinds = ["lmdb", "file"] as const;
@@ -41,6 +41,16 @@ export function setAside(disk: Disk, path: string, nowMs: number): string {
   disk.rename(path, aside);
   disk.syncDirectory(dirname(path));
   return aside;
+}
+
+/** Moves the finished file to its final path, durably. */
+export function placeFile(disk: Disk, path: string): void {
+  try {
+    disk.rename(nextPath(path), path);
+    disk.syncDirectory(dirname(path));
+  } catch (error) {
+    throw writeError(path, error);
+  }
 }
 
 /** Removes what an interrupted write left in `directory`. */

@@ -26,9 +26,9 @@ export function bytesOf(text: string): Uint8Array {
 }
 
 /** All pairs of a store from `from` up to `to`, as texts. */
-export function pairsOf(store: SnapshotStore, from = "\x00", to = "\xff", reverse = false): [string, string][] {
+export function pairsOf(store: SnapshotStore, from = "\x00", to = "\xff"): [string, string][] {
   const pairs: [string, string][] = [];
-  store.visit({ from: bytesOf(from), to: bytesOf(to), reverse }, (key, value) => {
+  store.visit({ from: bytesOf(from), to: bytesOf(to) }, (key, value) => {
     pairs.push([Buffer.from(key).toString("latin1"), Buffer.from(value).toString("latin1")]);
     return true;
   });
@@ -101,21 +101,20 @@ function addReads(add: Add): void {
     ok(store.bytes > 0);
   });
 
-  add("visit() takes both directions, both bounds, and an end before the end", async (store) => {
+  add("visit() takes both bounds, and an end before the end", async (store) => {
     await put(store, Object.fromEntries(Array.from("bdfhj", (key) => [key, key])));
-    const keys = (from: string, to: string, reverse = false): string =>
-      pairsOf(store, from, to, reverse)
+    const keys = (from: string, to: string): string =>
+      pairsOf(store, from, to)
         .map(([key]) => key)
         .join("");
     deepEqual([keys("a", "z"), keys("b", "j"), keys("c", "i"), keys("bb", "jj")], ["bdfhj", "bdfh", "dfh", "dfhj"]);
-    deepEqual([keys("a", "z", true), keys("b", "j", true), keys("c", "i", true)], ["jhfdb", "hfdb", "hfd"]);
     deepEqual([keys("z", "a"), keys("d", "d"), keys("e", "f"), keys("k", "z"), keys("a", "b")], ["", "", "", "", ""]);
     const seen: string[] = [];
-    store.visit({ from: bytesOf("a"), to: bytesOf("z"), reverse: true }, (key) => {
+    store.visit({ from: bytesOf("a"), to: bytesOf("z") }, (key) => {
       seen.push(String.fromCharCode(key[0] ?? 0));
       return seen.length < 2;
     });
-    deepEqual(seen, ["j", "h"]);
+    deepEqual(seen, ["b", "d"]);
   });
 }
 

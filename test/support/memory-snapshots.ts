@@ -27,7 +27,6 @@ export class MemorySnapshots implements SnapshotStore {
     const from = hex(range.from);
     const to = hex(range.to);
     const keys = [...this.values.keys()].filter((key) => key >= from && key < to).sort();
-    if (range.reverse === true) keys.reverse();
     for (const key of keys) {
       if (!visit(new Uint8Array(Buffer.from(key, "hex")), this.values.get(key) as Uint8Array)) return;
     }

@@ -12,7 +12,7 @@ import { isDone } from "../../../src/core/outcome.ts";
 import { findPending, type Pending } from "../../../src/core/pending.ts";
 import { refuseLater } from "../../../src/core/record-shape.ts";
 import { digest } from "../../../src/core/state/digest.ts";
-import { defaultStateLimits, State } from "../../../src/core/state/state.ts";
+import { State } from "../../../src/core/state/state.ts";
 import { Recurrences } from "../../../src/engine/recurrences.ts";
 import { type ExaminedHistory, examineHistory } from "../../../src/history/examine-history.ts";
 import { listHistory } from "../../../src/history/history-files.ts";
@@ -91,7 +91,7 @@ async function examineOnce(context: CommandContext): Promise<Examined> {
   const recurrenceOf: Recurrences["make"] = (...args) => recurrences.make(...args);
   const found = findJournal(directory, disk);
   progress.begin("verifying snapshots", "bytes");
-  const readingContext = { directory, disk, clock: systemClock(), limits: defaultStateLimits };
+  const readingContext = { directory, disk, clock: systemClock() };
   const snapshots = await examineSnapshots(readingContext, found);
   const newest = newestOf(snapshots);
   const auditFrom = async (source: ExaminedSnapshot | undefined) => {
