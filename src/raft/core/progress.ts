@@ -125,17 +125,11 @@ export class Progress {
   }
 }
 
-/**
- * The unanswered `MsgApp` to one follower: for each, its last index and its bytes of entries, oldest first. A ring that
- * grows as needed, since most followers never have many.
- */
+/** The unanswered `MsgApp` to one follower: for each, its last index and its bytes of entries, oldest first. */
 export class Inflights {
   readonly #countMax: number;
   readonly #bytesMax: number;
-  #lastIndexes: number[] = [];
-  #sizes: number[] = [];
-  #start = 0;
-  #count = 0;
+  #messages: { readonly lastIndex: number; readonly bytes: number }[] = [];
   #bytes = 0;
 
   constructor(countMax: number, bytesMax: number) {
@@ -144,44 +138,33 @@ export class Inflights {
   }
 
   get count(): number {
-    return this.#count;
+    return this.#messages.length;
   }
 
   /** Whether nothing more may be sent now. The last message may exceed the limit of bytes. */
   get isFull(): boolean {
-    return this.#count >= this.#countMax || this.#bytes >= this.#bytesMax;
+    return this.count >= this.#countMax || this.#bytes >= this.#bytesMax;
   }
 
   add(lastIndex: number, bytes: number): void {
-    if (this.#count === this.#sizes.length) this.#grow();
-    const position = (this.#start + this.#count) % this.#sizes.length;
-    this.#lastIndexes[position] = lastIndex;
-    this.#sizes[position] = bytes;
-    this.#count += 1;
+    this.#messages.push({ lastIndex, bytes });
     this.#bytes += bytes;
   }
 
   /** Removes the messages whose entries have arrived, as the follower has all up to `index`. */
   freeTo(index: number): void {
-    while (this.#count > 0 && (this.#lastIndexes[this.#start] ?? 0) <= index) {
-      this.#bytes -= this.#sizes[this.#start] ?? 0;
-      this.#start = (this.#start + 1) % this.#sizes.length;
-      this.#count -= 1;
+    for (
+      let oldest = this.#messages[0];
+      oldest !== undefined && oldest.lastIndex <= index;
+      oldest = this.#messages[0]
+    ) {
+      this.#bytes -= oldest.bytes;
+      this.#messages.shift();
     }
   }
 
   clear(): void {
-    this.#start = 0;
-    this.#count = 0;
+    this.#messages = [];
     this.#bytes = 0;
-  }
-
-  #grow(): void {
-    const inOrder = (ring: readonly number[]): number[] => [...ring.slice(this.#start), ...ring.slice(0, this.#start)];
-    const capacity = Math.max(8, this.#sizes.length * 2);
-    const room = new Array<number>(capacity - this.#sizes.length).fill(0);
-    this.#lastIndexes = [...inOrder(this.#lastIndexes), ...room];
-    this.#sizes = [...inOrder(this.#sizes), ...room];
-    this.#start = 0;
   }
 }

@@ -8,7 +8,7 @@ import { bytes, Cluster, texts } from "./cluster.ts";
 
 const test = suite("raft limits");
 
-test("inflights are a ring that grows, limited by count and bytes", () => {
+test("inflights are limited by count and bytes", () => {
   const inflights = new Inflights(20, 1_000);
   for (let index = 1; index <= 6; index++) inflights.add(index, 10);
   inflights.freeTo(4);
