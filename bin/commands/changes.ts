@@ -17,6 +17,7 @@ import { jsonText } from "../output.ts";
 import { readPayloadOption } from "../payload-json.ts";
 import { printable, shortened } from "../text/printable.ts";
 import { change, connectLive, isGone, type Live, sourceOf, withLive } from "./live.ts";
+import { errorHead } from "./run-text.ts";
 import { findDelay } from "./task-list.ts";
 import { reasonText } from "./timer-text.ts";
 
@@ -193,7 +194,7 @@ class FailureNotes {
       this.#toldAttempt = attempt;
       const waitMs = retryAtMs === undefined || failure !== failures.at(-1) ? 0 : retryAtMs - nowMs();
       const next = waitMs > 0 ? `, next in ${formatDuration(Math.ceil(waitMs / 1_000) * 1_000)}` : "";
-      const why = shortened(`${error.name}: ${error.message}`, textCharactersMax);
+      const why = errorHead(error, textCharactersMax);
       output.message(`${printable(this.#run.timerId)}: attempt ${attempt} failed${next}: ${why}`);
     }
   }
@@ -213,5 +214,5 @@ export function endText({ outcome, attempts, durationMs, result, reason, failure
   const error = failures.at(-1)?.error;
   if (result !== undefined) return `${parts.join(" ")}: ${shortened(jsonText(result), textCharactersMax)}`;
   if (outcome === "SUCCEEDED" || error === undefined) return parts.join(" ");
-  return `${parts.join(" ")}: ${shortened(`${error.name}: ${error.message}`, textCharactersMax)}`;
+  return `${parts.join(" ")}: ${errorHead(error, textCharactersMax)}`;
 }

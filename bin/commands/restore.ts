@@ -3,8 +3,6 @@
 import { randomBytes } from "node:crypto";
 import { rmSync } from "node:fs";
 import { basename, dirname, join, resolve } from "node:path";
-import type { TargetSpec } from "../../src/core/definition.ts";
-import { isDone } from "../../src/core/outcome.ts";
 import { digest } from "../../src/core/state/digest.ts";
 import { everyRow } from "../../src/core/state/retention.ts";
 import type { State } from "../../src/core/state/state.ts";
@@ -14,7 +12,7 @@ import { uuidBytes } from "../../src/journal/codec.ts";
 import { nodeDisk } from "../../src/journal/node-disk.ts";
 import { createJournal } from "../../src/journal/opening.ts";
 import type { Progress, SnapshotStore } from "../../src/ports.ts";
-import { missingHere } from "../../src/runners/missing-here.ts";
+import { missingOfSlots } from "../../src/runners/missing-here.ts";
 import type { OpenedDirectory } from "../../src/runtime/open-directory.ts";
 import { allOf, droppedKey, everything, isHistoryKey, metaKey } from "../../src/snapshot/keys.ts";
 import { encodeMeta, type SnapshotMeta } from "../../src/snapshot/meta.ts";
@@ -66,14 +64,10 @@ const missingShownMax = 10;
 /** Names the timers whose folder, program or module is not on this machine. */
 function noteMissing({ output }: CommandContext, state: State): void {
   const { timers } = state;
-  const here = { baseDir: ".", searchPath: process.env.PATH };
-  const found = new Map<TargetSpec, string | undefined>();
+  const missingOf = missingOfSlots(state, { baseDir: ".", searchPath: process.env.PATH });
   let count = 0;
   for (let slot = 0; slot < timers.slotCount; slot++) {
-    if (!timers.has(slot) || isDone(timers.status.get(slot))) continue;
-    const { target } = state.definitionOf(slot);
-    if (!found.has(target)) found.set(target, missingHere(target, here));
-    const missing = found.get(target);
+    const missing = missingOf(slot);
     if (missing === undefined || ++count > missingShownMax) continue;
     output.message(printable(`note: ${timers.idOf(slot)}: ${missing}; the timer fails until it is there`));
   }

@@ -184,7 +184,7 @@ function statusLines(
     ["last_run:", timer.lastFinishedAtMs === undefined ? undefined : time(timer.lastFinishedAtMs)],
     ["duration:", timer.lastDurationMs === undefined ? undefined : tookText(timer.lastDurationMs)],
     ["last_outcome:", timer.lastOutcome],
-    ["last_error:", lastError && shortened(`${lastError.name}: ${lastError.message}`, shownCharactersMax) + errorNote],
+    ["last_error:", lastError && errorHead(lastError, shownCharactersMax) + errorNote],
     ["next_run:", isDue ? time(timer.nextRunAtMs) : "-"],
     ...runs.map((run) => ["run:", runText(run, time)] as const),
     ["counts:", `${succeededCount} succeeded, ${deadCount} dead, ${missedCount} missed, ${skippedCount} skipped`],

@@ -1,6 +1,5 @@
 /** The data source of the live view: a runtime over its socket, or the files. All strings are safe to show. */
 
-import { closeSync, constants, fstatSync, openSync, readSync } from "node:fs";
 import { type InputOf, type OutputOf, operations } from "../../src/api/operations.ts";
 import type { DirectorySizes, EventOrGap, ProcessView, RuntimeStats } from "../../src/api/results.ts";
 import { fillPage } from "../../src/api/search-query.ts";
@@ -13,8 +12,7 @@ import { isPlainObject } from "../../src/core/options/option-reader.ts";
 import { isFixedDelay } from "../../src/core/recurrence.ts";
 import type { ErrorInfo, HistoryEntry, RunView, SearchItem, TimerRow } from "../../src/core/views.ts";
 import type { EventType } from "../../src/engine/event-types.ts";
-import { RunLogSplitter } from "../../src/logs/run-log-format.ts";
-import { listRunLogs } from "../../src/logs/run-log-reader.ts";
+import { lastLinesOf, listRunLogs } from "../../src/logs/run-log-reader.ts";
 import { residentBytes } from "../../src/supervisor/memory-guard.ts";
 import { userName } from "../../src/system/process-name.ts";
 import { systemClock } from "../../src/system/system.ts";
@@ -34,9 +32,9 @@ import type {
   TimerFacts,
 } from "../../src/tui/source.ts";
 import { jsonText } from "../output.ts";
-import { printable, shortened, TerminalText } from "../text/printable.ts";
+import { printable, shortened } from "../text/printable.ts";
 import type { FilesCaller } from "./offline/files-client.ts";
-import { itemDetail, itemLines, payloadHead, scopedIdOf } from "./run-text.ts";
+import { errorHead, itemDetail, itemLines, payloadHead, scopedIdOf } from "./run-text.ts";
 import { eventDetail, policyText, reasonText, resultText, scheduleText, targetText } from "./timer-text.ts";
 import { type DisplayZone, localTime } from "./times.ts";
 
@@ -221,7 +219,6 @@ function compactText({ before, after }: OutputOf<"journal.compact">): string {
   return `Compacted: ${bytes(before)} before, ${bytes(after)} after`;
 }
 
-const tailBytes = 8 * 1024;
 const linesMax = 40;
 
 /** Undefined if there is no output, or it cannot be read. */
@@ -229,37 +226,12 @@ function lastOutput(dataDir: string, timerId: string): OutputFacts | undefined {
   try {
     const [newest] = listRunLogs(dataDir, timerId);
     if (newest === undefined) return undefined;
-    return { runId: newest.runId, lines: linesOf(readEnd(newest.path)) };
+    const lines = lastLinesOf(newest.path, linesMax).filter((line) => line !== "");
+    return { runId: newest.runId, lines: lines.map(printable) };
   } catch {
     // The directory may belong to another user. The rest can still be shown.
     return undefined;
   }
-}
-
-function readEnd(path: string): Uint8Array {
-  const file = openSync(path, constants.O_RDONLY | constants.O_NOFOLLOW);
-  try {
-    const { size } = fstatSync(file);
-    const bytes = Buffer.alloc(Math.min(size, tailBytes));
-    const read = readSync(file, bytes, 0, bytes.length, Math.max(0, size - tailBytes));
-    return bytes.subarray(0, read);
-  } finally {
-    closeSync(file);
-  }
-}
-
-function linesOf(bytes: Uint8Array): string[] {
-  const splitter = new RunLogSplitter();
-  const text = new TerminalText(false);
-  let all = "";
-  for (const piece of [...splitter.push(bytes), ...splitter.end()]) {
-    if (piece.kind === "output") all += text.push(piece.bytes);
-  }
-  all += text.end();
-  return all
-    .split("\n")
-    .filter((line) => line !== "")
-    .slice(-linesMax);
 }
 
 const noteLengthMax = 200;
@@ -286,7 +258,7 @@ function timerFacts({ id, definition, anchorMs, timer }: TimerRow, zone: Display
 /** A timer with its last error, which came at `atMs`. */
 function failureFacts(row: TimerRow, atMs: number, zone: DisplayZone): FailureFacts {
   const { lastError } = row.timer;
-  const error = lastError === undefined ? "" : errorText(lastError);
+  const error = lastError === undefined ? "" : errorHead(lastError, noteLengthMax);
   return { timer: timerFacts(row, zone), atMs, error, lines: errorLines(lastError) };
 }
 
@@ -317,7 +289,7 @@ function definitionLines(
     ["executes", targetText(definition.target) ?? "a callback of the application"],
     ...(timer.tags.length === 0 ? [] : [["tags", printable(timer.tags.join(", "))] as const]),
     ["so far", counts.join(", ")],
-    ...(lastError === undefined ? [] : [["last error", errorText(lastError)] as const]),
+    ...(lastError === undefined ? [] : [["last error", errorHead(lastError, noteLengthMax)] as const]),
     ...policyText(definition)
       .split("; ")
       .map((part, at) => [at === 0 ? "policy" : "", part] as const),
@@ -342,7 +314,7 @@ function historyFacts(entry: HistoryEntry): HistoryFacts {
       attempt: failure.attempt,
       outcome: failure.outcome,
       tookMs: failure.durationMs,
-      error: errorText(failure.error) + (failure.ending === undefined ? "" : ` (${failure.ending})`),
+      error: errorHead(failure.error, noteLengthMax) + (failure.ending === undefined ? "" : ` (${failure.ending})`),
     })),
   };
 }
@@ -350,7 +322,7 @@ function historyFacts(entry: HistoryEntry): HistoryFacts {
 function noteOf({ outcome, reason, failures, result, resultNote }: HistoryEntry): string {
   if (reason !== undefined) return reasonText(reason);
   const last = failures.at(-1);
-  if (outcome === "DEAD" && last !== undefined) return errorText(last.error);
+  if (outcome === "DEAD" && last !== undefined) return errorHead(last.error, noteLengthMax);
   if (result !== undefined) return resultText(result, noteLengthMax);
   return resultNote === undefined ? "" : printable(resultNote);
 }
@@ -372,8 +344,4 @@ function eventFacts(item: EventOrGap): EventFacts {
     text: eventDetail({ ...members, runId: undefined }),
     ...(item.type === "PROGRESS" && typeof fraction === "number" && { fraction }),
   };
-}
-
-function errorText({ name, message }: ErrorInfo): string {
-  return shortened(`${name}: ${message}`, noteLengthMax);
 }

@@ -1,18 +1,17 @@
 /** The methods on the socket of a runtime: a function for each operation. Each input is checked by the entry of the operation. */
 
 import { type ClusterView, clusterOf } from "../cluster/cluster-control.ts";
-import type { TimerDefinition } from "../core/definition.ts";
 import { describe } from "../core/describe.ts";
 import { KronError } from "../core/errors.ts";
 import { splitScopedId } from "../core/ids.ts";
-import { isDone, type RunOutcome, Status } from "../core/outcome.ts";
+import { type RunOutcome, Status } from "../core/outcome.ts";
 import { formatRunId, parseRunId } from "../core/run.ts";
 import { pauseText } from "../core/state/pauses.ts";
 import { lastRowsOf } from "../engine/forgotten-timers.ts";
 import type { IpcMethod, IpcStream } from "../ipc/methods.ts";
 import { runLogPath } from "../logs/run-log-paths.ts";
 import { followLog, readRunLog } from "../logs/run-log-reader.ts";
-import { missingHere } from "../runners/missing-here.ts";
+import { missingOfSlots } from "../runners/missing-here.ts";
 import { TimeSlice } from "../system/time-slice.ts";
 import { type ImplementedName, implementations } from "./implementations.ts";
 import { type LeaderAnswers, leaderAnswers } from "./leader-answers.ts";
@@ -205,15 +204,11 @@ export async function removeNode(
 
 async function missingOnNode(runtime: ServedRuntime): Promise<MissingOnNode> {
   const { data } = runtime.engine;
-  const here = { baseDir: process.cwd(), searchPath: process.env.PATH };
-  const found = new Map<TimerDefinition, string | undefined>();
+  const missingOf = missingOfSlots(data, { baseDir: process.cwd(), searchPath: process.env.PATH });
   const timers: { timerId: string; missing: string }[] = [];
   let count = 0;
   await walkTimers(runtime, (slot) => {
-    if (isDone(data.timers.status.get(slot))) return;
-    const definition = data.definitionOf(slot);
-    if (!found.has(definition)) found.set(definition, missingHere(definition.target, here));
-    const missing = found.get(definition);
+    const missing = missingOf(slot);
     if (missing === undefined) return;
     count += 1;
     if (timers.length < listedMax) timers.push({ timerId: data.timers.idOf(slot) ?? "", missing });

@@ -3,6 +3,9 @@
 import { existsSync } from "node:fs";
 import { delimiter, isAbsolute, join, resolve } from "node:path";
 import type { CommandTarget, TargetSpec } from "../core/definition.ts";
+import { isDone } from "../core/outcome.ts";
+import type { State } from "../core/state/state.ts";
+
 import { hasReference } from "./environment.ts";
 import { modulePath } from "./module-file.ts";
 
@@ -20,6 +23,17 @@ export function missingHere(target: TargetSpec, here: Here): string | undefined 
   if (target.kind !== "module" || !/^(file:|\/)/.test(target.path)) return undefined;
   const path = modulePath(target.path, here.baseDir);
   return existsSync(path) ? undefined : `there is no module ${path}`;
+}
+
+/** Gives `missingHere` for the timer in a slot of `state`; undefined if there is none, or it has ended. Checks each target once. */
+export function missingOfSlots(state: State, here: Here): (slot: number) => string | undefined {
+  const found = new Map<TargetSpec, string | undefined>();
+  return (slot) => {
+    if (!state.timers.has(slot) || isDone(state.timers.status.get(slot))) return undefined;
+    const { target } = state.definitionOf(slot);
+    if (!found.has(target)) found.set(target, missingHere(target, here));
+    return found.get(target);
+  };
 }
 
 function missingForCommand({ command, cwd, env, shell }: CommandTarget, { searchPath }: Here): string | undefined {

@@ -8,7 +8,6 @@ import { type Finding, findingsKept } from "../../../src/core/checks/audit-timer
 import { checkState } from "../../../src/core/checks/invariants.ts";
 import { isKronError, messageOf } from "../../../src/core/errors.ts";
 import { bytesText } from "../../../src/core/figures.ts";
-import { isDone } from "../../../src/core/outcome.ts";
 import { findPending, type Pending } from "../../../src/core/pending.ts";
 import { refuseLater } from "../../../src/core/record-shape.ts";
 import { digest } from "../../../src/core/state/digest.ts";
@@ -26,7 +25,7 @@ import { beginJournal, countedDisk, type JournalReading, readJournal } from "../
 import { readSidecar } from "../../../src/journal/sidecar.ts";
 import { findJournal } from "../../../src/journal/survey.ts";
 import type { Disk } from "../../../src/ports.ts";
-import { missingHere } from "../../../src/runners/missing-here.ts";
+import { missingOfSlots } from "../../../src/runners/missing-here.ts";
 import { verifyAudit } from "../../../src/server/audit/read-audit.ts";
 import { connects } from "../../../src/snapshot/choose-snapshot.ts";
 import {
@@ -120,7 +119,7 @@ async function examineOnce(context: CommandContext): Promise<Examined> {
   reportJournal(reading, runtime, baseIndex, report);
   const start = await judgeStart(readingContext, found, { reading, baseIndex, failedAt });
   if (start.isPossible) reportSkipped(skipped ?? reading.skipped, isSpareLost, report);
-  await reportSnapshots({ directory, found, snapshots, reading, runtime, start }, report);
+  await reportSnapshots({ found, snapshots, reading, start }, report);
   progress.begin("verifying the history", "bytes");
   const count = (newest?.digest === undefined ? begin : newest).meta?.historyCount ?? 0;
   const history = await examineHistory(new SegmentFiles({ directory, disk, count }), count);
@@ -279,15 +278,11 @@ function checkAudit(directory: string, disk: Disk, report: Report): void {
 function checkCommands(state: State, report: Report): void {
   const { timers } = state;
   // A runtime may have another PATH than this command.
-  const here = { baseDir: process.cwd(), searchPath: undefined };
-  const found = new Map<number, string | undefined>();
+  const missingOf = missingOfSlots(state, { baseDir: process.cwd(), searchPath: undefined });
   for (let slot = 0; slot < timers.slotCount; slot += 1) {
-    const timerId = timers.idOf(slot);
-    if (timerId === undefined || isDone(timers.status.get(slot))) continue;
-    const definition = timers.definition.get(slot);
-    if (!found.has(definition)) found.set(definition, missingHere(state.definitionOf(slot).target, here));
-    const missing = found.get(definition);
-    if (missing !== undefined) report.note("missing", `Timer "${timerId}" cannot run on this machine: ${missing}`);
+    const missing = missingOf(slot);
+    if (missing === undefined) continue;
+    report.note("missing", `Timer "${timers.idOf(slot)}" cannot run on this machine: ${missing}`);
   }
 }
 
@@ -418,11 +413,9 @@ function checkSpace(
 }
 
 interface SnapshotFindings {
-  readonly directory: string;
   readonly found: FoundJournal;
   readonly snapshots: readonly ExaminedSnapshot[];
   readonly reading: JournalReading;
-  readonly runtime: RuntimePresence;
   readonly start: Start;
 }
 
