@@ -5,7 +5,7 @@
 import { randomBytes } from "node:crypto";
 import { realpathSync } from "node:fs";
 import { connect, type Socket } from "node:net";
-import { isKronError, KronError } from "../core/errors.ts";
+import { codeOf, isKronError, KronError } from "../core/errors.ts";
 import type { Clock, Link } from "../ports.ts";
 import { pause, within } from "../system/waiting.ts";
 import {
@@ -259,17 +259,13 @@ function refusal(directory: string, error: unknown): unknown {
     return unreachable(directory, "this process was too slow", error);
   }
   if (!isKronError(error, "KRON_DISCONNECTED")) return error;
-  const code = systemCode(error);
+  const code = codeOf(error.cause);
   const why = typeof code === "string" ? `the connection failed (${code})` : "it hung up";
   return unreachable(directory, why, error);
 }
 
 function isBusy(error: unknown): boolean {
-  return isKronError(error, "KRON_DISCONNECTED") && systemCode(error) === "EAGAIN";
-}
-
-function systemCode(error: KronError): unknown {
-  return ((error.cause ?? {}) as { code?: unknown }).code;
+  return isKronError(error, "KRON_DISCONNECTED") && codeOf(error.cause) === "EAGAIN";
 }
 
 function unreachable(directory: string, why: string, cause?: unknown): KronError {
@@ -478,14 +474,8 @@ async function openedWithin(
   late: () => KronError,
 ): Promise<Dialled> {
   try {
-    if (
-      await within(
-        clock,
-        opened.catch(() => undefined),
-        ms,
-      )
-    )
-      return await opened;
+    const settled = opened.catch(() => undefined);
+    if (await within(clock, settled, ms)) return await opened;
     throw late();
   } catch (error) {
     destroy();

@@ -3,6 +3,7 @@
  * and closes it before it releases the lock.
  */
 
+import { once } from "node:events";
 import { chmodSync, lstatSync, realpathSync, renameSync, rmSync } from "node:fs";
 import { connect, createServer, type Server, type Socket } from "node:net";
 import { join } from "node:path";
@@ -222,16 +223,9 @@ async function listensAt(path: string, server: Server): Promise<boolean> {
   }
 }
 
-function listening(server: Server, options: Parameters<Server["listen"]>[0] & object): Promise<void> {
-  return new Promise((resolve, reject) => {
-    const failed = (cause: Error): void => {
-      reject(new KronError("KRON_IPC_ENDPOINT", `Cannot listen: ${cause.message}`, { cause }));
-    };
-    server.once("error", failed);
-    server.listen(options, () => {
-      server.off("error", failed);
-      resolve();
-    });
+async function listening(server: Server, options: Parameters<Server["listen"]>[0] & object): Promise<void> {
+  await once(server.listen(options), "listening").catch((cause: Error) => {
+    throw new KronError("KRON_IPC_ENDPOINT", `Cannot listen: ${cause.message}`, { cause });
   });
 }
 
