@@ -4,8 +4,6 @@
  * Temporary failures do not end it. Failed requests are repeated with growing waits, and each result is reported until the server has
  * confirmed it. A worker keeps its runs only as long as its lease. If it cannot reach the server for that time, or its process was frozen,
  * it aborts the signals of its runs. It still reports how they end; the server checks the fencing token.
- *
- * `TaskWorker` has four parts, which follow it in this file and call its methods: `WorkRequests`, `TaskRun`, `Heartbeats`, `ReportQueue`.
  */
 
 import type {
@@ -17,9 +15,8 @@ import type {
   ReportResult,
   StopOrder,
 } from "../api/work-api.ts";
-import { unreachable } from "../core/assert.ts";
 import { BusyMap } from "../core/busy-map.ts";
-import { isKronError, KronError } from "../core/errors.ts";
+import { isKronError, KronError, type KronErrorCode } from "../core/errors.ts";
 import { toLoggedError } from "../core/logged-error.ts";
 import { keptResult } from "../core/payload.ts";
 import { joinLogs, type KeptLine, type RunNotes, viewLine } from "../core/run-notes.ts";
@@ -27,7 +24,7 @@ import type { TaskLimit } from "../core/task-limit.ts";
 import type { ProcessName } from "../core/views.ts";
 import type { AttemptEnd, AttemptHandle, CancelWait, Clock, Logger, Random } from "../ports.ts";
 import { randomId } from "../system/system.ts";
-import { pause, within } from "../system/waiting.ts";
+import { Conditions, pause, within } from "../system/waiting.ts";
 import { Backoff } from "./http-errors.ts";
 
 /** A request for work. The server knows the tenant by the token. */
@@ -62,16 +59,9 @@ export interface WorkerWire {
 type Execute = (claim: Claim, done: (end: AttemptEnd) => void) => AttemptHandle;
 
 /** What `TaskWorker` needs. */
-export interface TaskWorkerParts {
-  readonly id: string;
-  readonly process?: ProcessName;
-  /** The names of its tasks. */
-  readonly tasks: readonly string[];
-  /** The limits of its tasks, which the server applies. */
-  readonly limits?: readonly TaskLimit[];
+export interface TaskWorkerParts extends WorkerIntroduction {
   /** Maximum number of concurrent runs. */
   readonly concurrency: number;
-  readonly leaseMs: number;
   /** The grace in milliseconds: after it, another run takes the slot. */
   readonly graceMs: number;
   readonly wire: WorkerWire;
@@ -81,91 +71,109 @@ export interface TaskWorkerParts {
   readonly logger: Logger;
 }
 
+/** An attempt in this process, until its end. */
+interface TaskRun {
+  readonly claim: Claim;
+  handle?: AttemptHandle;
+  abortReason?: Error;
+  /** Cancels the wait for its timeout, or for the end of its grace. */
+  cancelWait?: CancelWait;
+  /** Whether it did not stop in its grace. Its slot is then free. */
+  isOverdue?: boolean;
+}
+
+/** A report, and its approximate size in bytes. */
+type SizedReport = readonly [report: Report, bytes: number];
+
 /** How long the server may hold a request for work. Even an empty answer shows an idle worker that the server is still there. */
 const claimWaitMs = 5_000;
+/** A server without due runs should hold the request. If it answers at once, this is the pause before the next one. */
+const emptyMs = 1_000;
+/** The most open requests for work, and the most with reports. With two, the server has the next one when it has answered one. */
+const openMax = 2;
+/** The most runs in one request, and about the most bytes of reports, and of progress and lines. The others wait for the next one. */
+const runsMax = 1_000;
+const reportBytesMax = 256 * 1024;
+const outputBytesMax = 512 * 1024;
+/** The size of a report without its result or error. */
+const baseBytes = 100;
 /** Unconfirmed reports per slot. With more, the worker requests no work. */
 const reportsPerSlot = 4;
 /** Maximum number of runs that a heartbeat names. Overdue runs can raise the count above the concurrency. */
 const renewedMax = 10_000;
 /** Progress and log lines are sent with a heartbeat, at the latest after this time. */
 const progressMs = 1_000;
-/** The most runs whose progress and lines a heartbeat has, and about the most bytes of these. The others wait for the next one. */
-const outputsMax = 1_000;
-const outputBytesMax = 512 * 1024;
+/** Longest time between heartbeats: their answers also report cancelled runs. */
+const beatMsMax = 5_000;
+const beatsPerLease = 3;
+/** A failed heartbeat is repeated after this fraction of the interval. */
+const triesPerBeat = 5;
 /** At a shutdown, runs have this time after their signal was aborted, and then their reports. */
 const lastMs = 2_000;
-/** Errors at registration that repeating cannot fix. */
-const finalCodes = ["KRON_UNAUTHORIZED", "KRON_FORBIDDEN", "KRON_OPTION_INVALID", "KRON_ID_INVALID"] as const;
+/** Errors that repeating cannot fix: of a registration, and of reports. */
+const refusedWorker = ["KRON_UNAUTHORIZED", "KRON_FORBIDDEN", "KRON_OPTION_INVALID", "KRON_ID_INVALID"] as const;
+const refusedReport = ["KRON_PAYLOAD_INVALID", "KRON_OPTION_INVALID"] as const;
 
-/** A worker of one server. */
+/** The error with which the signal is aborted when the server says so, and how its message ends. */
+const stopErrors = {
+  timeout: ["KRON_RUN_TIMEOUT", "has reached its timeout"],
+  replaced: ["KRON_CANCELLED", "was replaced by a later one"],
+  requested: ["KRON_CANCELLED", "was cancelled"],
+  "timer-cancelled": ["KRON_CANCELLED", "was cancelled with its timer"],
+  lost: ["KRON_LEASE_LOST", "no longer belongs to this worker"],
+} as const satisfies Record<StopOrder["reason"], unknown>;
+
+/** A worker of one server. Its private methods follow the way of a run: the request, the attempt, heartbeats, the report. */
 export class TaskWorker {
-  readonly parts: TaskWorkerParts;
+  readonly #parts: TaskWorkerParts;
   /** Active runs by fencing token. A run may have two attempts here, if the first does not stop. */
   readonly #runs = new BusyMap<number, TaskRun>();
-  /** What the server does not have yet, by fencing token. */
-  readonly #unsent = new Map<number, Pick<RunNotes, "log" | "progress">>();
-  readonly #over = new AbortController();
-  readonly #requests: WorkRequests;
-  readonly #reports: ReportQueue;
-  readonly #heartbeats: Heartbeats;
-  readonly #whenIdle: (() => void)[] = [];
   #overdueCount = 0;
+  /** Lines and progress that the server does not have yet. */
+  readonly #unsent = new Map<TaskRun, Pick<RunNotes, "log" | "progress">>();
+  /** Aborted when the worker takes no more work, and when it has stopped. */
+  readonly #stopping = new AbortController();
+  readonly #over = new AbortController();
+  #isWorking = false;
+  /** The open requests for work, and the number of runs that they ask for. */
+  #askingCount = 0;
+  #askedFor = 0;
+  /** Reports that wait for a request, the open requests, and all reports that the server has not confirmed. */
+  readonly #reports: SizedReport[] = [];
+  #reportingCount = 0;
+  #unconfirmedCount = 0;
+  /** The server renews the lease when a request arrives. The worker cannot know that time, so this is when the last answered one was sent. */
+  #renewedAtMs = Number.NEGATIVE_INFINITY;
+  /** When the next heartbeat is sent: Infinity if none is planned, -Infinity while one is under way. */
+  #beatAtMs = Number.POSITIVE_INFINITY;
+  #cancelBeat: CancelWait | undefined;
+  #cancelLeaseWatch: CancelWait | undefined;
+  readonly #conditions = new Conditions();
   #isFailing = false;
 
   constructor(parts: TaskWorkerParts) {
-    this.parts = parts;
-    this.#requests = new WorkRequests(this);
-    this.#reports = new ReportQueue(this);
-    this.#heartbeats = new Heartbeats(this);
-  }
-
-  /** Aborted when the worker has stopped. */
-  get signal(): AbortSignal {
-    return this.#over.signal;
-  }
-
-  get hasRuns(): boolean {
-    return this.#runs.size > 0;
+    this.#parts = parts;
   }
 
   /** Registers the worker. Repeats this until it succeeds, or the server refuses the worker for good. */
   async register(): Promise<void> {
-    const { id, tasks, limits = [], leaseMs, process, wire, clock, random } = this.parts;
-    const backoff = new Backoff(random);
-    while (!this.#over.signal.aborted) {
-      try {
-        await wire.register({ id, tasks, leaseMs, limits, ...(process && { process }) });
-        this.#succeeded();
-        return;
-      } catch (error) {
-        if (finalCodes.some((code) => isKronError(error, code))) throw error;
-        this.noteFailure(error);
-        await pause(clock, backoff.failed(), this.#over.signal);
-      }
-    }
+    const { concurrency, graceMs, wire, execute, clock, random, logger, ...introduction } = this.#parts;
+    await this.#repeat(() => wire.register(introduction).then(() => this.#noteAnswer()), this.#over, refusedWorker);
   }
 
-  /** Requests work from now on. Call it again when slots may be free. */
+  /** Requests work from now on. */
   work(): void {
-    this.#requests.start();
-  }
-
-  /** Call it when there may be room for more runs. It has no effect before `work`. */
-  askForMore(): void {
-    this.#requests.askForMore();
+    this.#isWorking = true;
+    this.#goOn();
   }
 
   /** Claims one run, if one is due within `waitMs`. Resolves when the server has confirmed its report. */
   async workOnce(waitMs: number): Promise<boolean> {
-    const { id, tasks, wire, clock, random } = this.parts;
     const { signal } = this.#over;
-    const sentAtMs = clock.monotonicMs();
-    const request = { workerId: id, tasks, max: 1, waitMs, requestId: randomId(random) };
     try {
-      const claims = await wire.claim(request, signal);
-      this.take(claims, sentAtMs);
-      await this.whenDone();
-      return claims.length > 0;
+      const count = await this.#claim(1, waitMs, randomId(this.#parts.random), signal);
+      await this.#whenDone();
+      return count > 0;
     } catch (error) {
       // `stop` cancelled the request.
       if (signal.aborted) return false;
@@ -175,37 +183,35 @@ export class TaskWorker {
 
   /** Starts the runs of a request that was sent at `sentAtMs` of monotonic time. */
   take(claims: readonly Claim[], sentAtMs: number): void {
-    this.#succeeded();
-    if (this.#heartbeats.isStale(sentAtMs)) {
+    const { clock, leaseMs } = this.#parts;
+    this.#noteAnswer();
+    if (clock.monotonicMs() - sentAtMs >= leaseMs) {
       // The lease ended before the answer was read, as this process was frozen. Other workers may have these runs, so they are released.
-      for (const { runId, fencingToken } of claims) this.#reports.add({ runId, fencingToken, outcome: "released" }, 0);
+      for (const { runId, fencingToken } of claims) this.#report({ runId, fencingToken, outcome: "released" }, 0);
       return;
     }
     // A claim does not renew the leases of earlier runs.
-    if (this.#runs.size === 0) this.#heartbeats.renewed(sentAtMs);
+    if (this.#runs.size === 0) this.#renewedAtMs = Math.max(this.#renewedAtMs, sentAtMs);
     for (const claim of claims) if (!this.#runs.has(claim.fencingToken)) this.#begin(claim);
-    if (this.#runs.size > 0) this.#heartbeats.keep();
+    this.#beatWithin(Math.max(0, this.#renewedAtMs + this.#beatMs - clock.monotonicMs()));
+    if (this.#cancelLeaseWatch === undefined) this.#watchLease();
   }
 
   /** Sends the progress of a run with the next heartbeat. */
   note(fencingToken: number, progress: unknown): void {
-    if (!this.#runs.has(fencingToken)) return;
-    this.#unsent.set(fencingToken, { ...this.#unsent.get(fencingToken), progress });
-    this.#heartbeats.hurry(progressMs);
+    const run = this.#runs.get(fencingToken);
+    if (run === undefined) return;
+    this.#unsent.set(run, { ...this.#unsent.get(run), progress });
+    this.#beatWithin(progressMs);
   }
 
   /** Sends a log line of a run with the next heartbeat, or with the report of its end. */
   noteLine(fencingToken: number, line: KeptLine): void {
-    if (!this.#runs.has(fencingToken)) return;
-    const before = this.#unsent.get(fencingToken);
-    this.#unsent.set(fencingToken, { ...before, log: joinLogs(before?.log, { lines: [line], droppedCount: 0 }) });
-    this.#heartbeats.hurry(progressMs);
-  }
-
-  /** Resolves when no run is active and the server has confirmed all reports. */
-  async whenDone(): Promise<void> {
-    if (this.#runs.size > 0) await new Promise<void>((resolve) => this.#whenIdle.push(resolve));
-    await this.#reports.whenEmpty();
+    const run = this.#runs.get(fencingToken);
+    if (run === undefined) return;
+    const before = this.#unsent.get(run);
+    this.#unsent.set(run, { ...before, log: joinLogs(before?.log, { lines: [line], droppedCount: 0 }) });
+    this.#beatWithin(progressMs);
   }
 
   /**
@@ -213,536 +219,292 @@ export class TaskWorker {
    * after their lease. Rejects with `KRON_SHUTDOWN_TIMEOUT` if it had to abandon runs.
    */
   async stop(drainMs: number): Promise<void> {
-    const { clock, wire } = this.parts;
-    await this.#requests.stop();
-    const done = this.whenDone();
+    const { clock, wire } = this.#parts;
+    this.#stopping.abort();
+    await this.#conditions.when(() => this.#askingCount === 0);
+    const done = this.#whenDone();
     let isDone = await within(clock, done, drainMs);
     if (!isDone) {
-      this.abortAll(new KronError("KRON_STOPPED", "The worker shuts down"));
+      this.#abortAll(new KronError("KRON_STOPPED", "The worker shuts down"));
       isDone = await within(clock, done, lastMs);
     }
-    const left = [...this.#runs.values()].map(({ claim }) => claim.runId);
-    for (const run of this.#runs.values()) run.giveUp();
-    const unsent = this.#reports.count;
+    const left = [...this.#runs.values()];
+    const unsent = this.#unconfirmedCount;
     this.#over.abort();
-    this.#heartbeats.stop();
+    for (const cancel of [this.#cancelBeat, this.#cancelLeaseWatch, ...left.map((run) => run.cancelWait)]) cancel?.();
     await wire.close();
     if (isDone) return;
     const message = `Expected all runs to stop; ${left.length} did not, and ${unsent} results were not sent. The server repeats these runs`;
     throw new KronError("KRON_SHUTDOWN_TIMEOUT", message, {
       hint: "Pass context.signal on to what tasks wait for, or raise drain",
-      details: { runs: left.slice(0, 20), unsent },
+      details: { runs: left.slice(0, 20).map(({ claim }) => claim.runId), unsent },
     });
   }
 
-  /** Number of runs that could begin now. */
-  get room(): number {
-    const { concurrency } = this.parts;
-    if (this.#reports.count >= concurrency * reportsPerSlot) return 0;
-    return concurrency - this.#runs.size + this.#overdueCount;
+  #whenDone(): Promise<void> {
+    return this.#conditions.when(() => this.#runs.size === 0 && this.#unconfirmedCount === 0);
+  }
+
+  /**
+   * Call it when a run or a request has ended. It requests work for the free slots. The server holds a request until a run is due, so an
+   * idle worker costs one open request. While tasks end fast, a second request asks for the slots that became free meanwhile.
+   */
+  #goOn(): void {
+    const { concurrency } = this.#parts;
+    this.#conditions.check();
+    if (!this.#isWorking || this.#stopping.signal.aborted || this.#askingCount >= openMax) return;
+    if (this.#unconfirmedCount >= concurrency * reportsPerSlot) return;
+    const max = Math.min(runsMax, concurrency - this.#runs.size + this.#overdueCount - this.#askedFor);
+    // A second request must ask for more runs than the first. Otherwise each run that ends would cause a request.
+    if (max > this.#askedFor) void this.#ask(max);
+  }
+
+  async #ask(max: number): Promise<void> {
+    const { clock, random } = this.#parts;
+    const { signal } = this.#stopping;
+    const requestId = randomId(random);
+    this.#askedFor += max;
+    this.#askingCount += 1;
+    await this.#repeat(async () => {
+      const sentAtMs = clock.monotonicMs();
+      const count = await this.#claim(max, claimWaitMs, requestId, signal);
+      if (count === 0 && clock.monotonicMs() - sentAtMs < emptyMs) await pause(clock, emptyMs, signal);
+    }, this.#stopping);
+    this.#askedFor -= max;
+    this.#askingCount -= 1;
+    this.#goOn();
+  }
+
+  /** Resolves with the number of runs that the server gave. */
+  async #claim(max: number, waitMs: number, requestId: string, signal: AbortSignal): Promise<number> {
+    const { id: workerId, tasks, wire, clock } = this.#parts;
+    const sentAtMs = clock.monotonicMs();
+    const claims = await wire.claim({ workerId, tasks, max, waitMs, requestId }, signal);
+    this.take(claims, sentAtMs);
+    return claims.length;
   }
 
   #begin(claim: Claim): void {
-    const run = new TaskRun(claim, this);
-    this.#runs.set(claim.fencingToken, run);
-    run.start();
+    const { clock, execute } = this.#parts;
+    const { fencingToken, task, timeoutMs } = claim;
+    const run: TaskRun = { claim };
+    this.#runs.set(fencingToken, run);
+    run.handle = execute(claim, (end) => this.#end(run, end));
+    // A synchronous task has already ended.
+    if (timeoutMs === 0 || !this.#runs.has(fencingToken)) return;
+    run.cancelWait = clock.wakeAfter(timeoutMs, () => {
+      this.#abort(run, new KronError("KRON_RUN_TIMEOUT", `Expected the task "${task}" to end within ${timeoutMs} ms`));
+    });
   }
 
-  /** An attempt did not stop in its grace. */
-  noteOverdue({ claim: { runId, task } }: TaskRun): void {
-    this.parts.logger.warn({ runId, task }, "A run was asked to stop but continues; its slot is free for another one");
-    this.#overdueCount += 1;
-    this.#requests.askForMore();
+  #abortAll(reason: Error): void {
+    for (const run of [...this.#runs.values()]) this.#abort(run, reason);
   }
 
-  noteEnd(run: TaskRun, end: AttemptEnd): void {
-    const { claim } = run;
-    const { report, bytes, resultNote } = reportOf(run, end, (result) => this.parts.wire.carries(result));
-    if (resultNote !== undefined) {
-      this.parts.logger.warn({ runId: claim.runId, task: claim.task }, `A result was not sent: ${resultNote}`);
+  /** Aborts the signal of its context, once. */
+  #abort(run: TaskRun, reason: Error): void {
+    const { clock, graceMs, logger } = this.#parts;
+    const { runId, task, fencingToken } = run.claim;
+    if (run.abortReason !== undefined || !this.#runs.has(fencingToken) || this.#over.signal.aborted) return;
+    run.abortReason = reason;
+    run.cancelWait?.();
+    run.cancelWait = clock.wakeAfter(graceMs, () => {
+      logger.warn({ runId, task }, "A run was asked to stop but continues; its slot is free for another one");
+      run.isOverdue = true;
+      this.#overdueCount += 1;
+      this.#goOn();
+    });
+    run.handle?.abort(reason);
+  }
+
+  /** The end of a run that `stop` has abandoned is ignored. */
+  #end(run: TaskRun, end: AttemptEnd): void {
+    if (this.#over.signal.aborted) return;
+    run.cancelWait?.();
+    this.#runs.delete(run.claim.fencingToken);
+    if (run.isOverdue === true) this.#overdueCount -= 1;
+    const [report, bytes] = end.kind === "succeeded" ? this.#success(run, end.result) : failure(run, end.error);
+    const [output, outputBytes] = this.#takeUnsent(run);
+    this.#report(output === undefined ? report : { ...report, ...output }, bytes + outputBytes);
+    this.#goOn();
+  }
+
+  /** A result is left out if it cannot be sent or is larger than history allows. */
+  #success({ claim: { runId, fencingToken, task } }: TaskRun, result: unknown): SizedReport {
+    const { wire, logger } = this.#parts;
+    const report = { runId, fencingToken, outcome: "succeeded" } as const;
+    const kept = keptResult(result);
+    if (kept === undefined) return [report, baseBytes];
+    if ("value" in kept && wire.carries(kept.value)) return [{ ...report, result: kept.value }, baseBytes + kept.bytes];
+    const why = "note" in kept ? kept.note : "JSON has no form for bytes and bigints; use text";
+    logger.warn({ runId, task }, `A result was not sent: ${why}`);
+    return [report, baseBytes];
+  }
+
+  /** The new lines and the progress of an attempt as members of a request, with their approximate size. */
+  #takeUnsent(run: TaskRun): readonly [output: Partial<ProgressReport> | undefined, bytes: number] {
+    const { log, progress } = this.#unsent.get(run) ?? {};
+    if (!this.#unsent.delete(run)) return [undefined, 0];
+    const output = {
+      ...(progress !== undefined && { progress }),
+      ...(log !== undefined && { log: log.lines.map(viewLine), droppedLineCount: log.droppedCount }),
+    };
+    return [output, Buffer.byteLength(JSON.stringify(output))];
+  }
+
+  get #beatMs(): number {
+    return Math.min(beatMsMax, this.#parts.leaseMs / beatsPerLease);
+  }
+
+  /** Sends the next heartbeat within `ms`, if runs are active. */
+  #beatWithin(ms: number): void {
+    const atMs = this.#parts.clock.monotonicMs() + ms;
+    if (this.#runs.size === 0 || this.#over.signal.aborted || atMs >= this.#beatAtMs) return;
+    this.#cancelBeat?.();
+    this.#beatAtMs = atMs;
+    this.#cancelBeat = this.#parts.clock.wakeAfter(ms, () => void this.#beat());
+  }
+
+  async #beat(): Promise<void> {
+    let nextMs = this.#beatMs;
+    this.#beatAtMs = Number.NEGATIVE_INFINITY;
+    try {
+      if (this.#runs.size > 0) await this.#sendHeartbeat();
+    } catch (error) {
+      nextMs /= triesPerBeat;
+      this.#noteFailure(error);
     }
-    this.#runs.delete(claim.fencingToken);
-    const unsent = this.#takeUnsent(claim.fencingToken);
-    if (run.isOverdue) this.#overdueCount -= 1;
-    this.#reports.add(unsent === undefined ? report : { ...report, ...unsent.output }, bytes + (unsent?.bytes ?? 0));
-    this.#requests.askForMore();
-    if (this.#runs.size === 0) for (const resolve of this.#whenIdle.splice(0)) resolve();
+    this.#beatAtMs = Number.POSITIVE_INFINITY;
+    this.#beatWithin(nextMs);
   }
 
-  /** Sends a heartbeat with the ids of all runs and their progress. */
-  sendHeartbeat(): Promise<HeartbeatAnswer> {
+  /** Sends the ids of all runs and their progress. */
+  async #sendHeartbeat(): Promise<void> {
+    const { id, wire, clock } = this.#parts;
+    const sentAtMs = clock.monotonicMs();
     const runIds = Array.from(this.#runs.values(), ({ claim }) => claim.runId).slice(0, renewedMax);
-    return this.parts.wire.heartbeat(this.parts.id, this.#takeProgress(), runIds);
+    const { known, stop } = await wire.heartbeat(id, this.#takeProgress(), runIds);
+    this.#renewedAtMs = Math.max(this.#renewedAtMs, sentAtMs);
+    this.#noteAnswer();
+    for (const { runId, fencingToken, reason } of stop) {
+      const run = this.#runs.get(fencingToken);
+      const [code, how] = stopErrors[reason];
+      if (run !== undefined) this.#abort(run, new KronError(code, `Run ${runId} ${how}`));
+    }
+    if (!known) this.register().catch((error: unknown) => this.#noteFailure(error));
   }
 
   #takeProgress(): ProgressReport[] {
     const reports: ProgressReport[] = [];
     let bytes = 0;
-    for (const fencingToken of this.#unsent.keys()) {
-      if (reports.length === outputsMax || bytes > outputBytesMax) break;
-      const unsent = this.#takeUnsent(fencingToken);
-      reports.push({ runId: this.#runs.get(fencingToken)?.claim.runId ?? "", fencingToken, ...unsent?.output });
-      bytes += unsent?.bytes ?? 0;
+    for (const run of this.#unsent.keys()) {
+      if (reports.length === runsMax || bytes > outputBytesMax) break;
+      const [output, outputBytes] = this.#takeUnsent(run);
+      reports.push({ runId: run.claim.runId, fencingToken: run.claim.fencingToken, ...output });
+      bytes += outputBytes;
     }
     return reports;
   }
 
-  /** The new lines and the progress of an attempt as members of a request, with their approximate size. */
-  #takeUnsent(fencingToken: number): { readonly output: Partial<ProgressReport>; readonly bytes: number } | undefined {
-    const unsent = this.#unsent.get(fencingToken);
-    if (unsent === undefined) return undefined;
-    this.#unsent.delete(fencingToken);
-    const { log, progress } = unsent;
-    const output = {
-      ...(progress !== undefined && { progress }),
-      ...(log !== undefined && { log: log.lines.map(viewLine), droppedLineCount: log.droppedCount }),
-    };
-    return { output, bytes: Buffer.byteLength(JSON.stringify(output)) };
-  }
-
-  /** Handles the answer to a heartbeat. */
-  noteHeartbeat({ known, stop }: HeartbeatAnswer): void {
-    this.#succeeded();
-    for (const order of stop) this.#runs.get(order.fencingToken)?.abort(stopReason(order));
-    if (!known) this.register().catch((error: unknown) => this.noteFailure(error));
-  }
-
-  abortAll(reason: Error): void {
-    for (const run of [...this.#runs.values()]) run.abort(reason);
-  }
-
-  /** Logs a failure once, not for each repetition. */
-  noteFailure(error: unknown): void {
-    if (this.#isFailing) return;
-    this.#isFailing = true;
-    this.parts.logger.warn(
-      { err: error },
-      "The server does not answer as expected; the worker tries again until it does",
-    );
-  }
-
-  #succeeded(): void {
-    if (!this.#isFailing) return;
-    this.#isFailing = false;
-    this.parts.logger.warn({}, "The server answers again");
-  }
-}
-
-/** The reason with which the signal is aborted. */
-function stopReason({ runId, reason }: StopOrder): KronError {
-  switch (reason) {
-    case "timeout":
-      return new KronError("KRON_RUN_TIMEOUT", `Run ${runId} has reached its timeout`);
-    case "replaced":
-      return new KronError("KRON_CANCELLED", `Run ${runId} was replaced by a later one`);
-    case "requested":
-      return new KronError("KRON_CANCELLED", `Run ${runId} was cancelled`);
-    case "timer-cancelled":
-      return new KronError("KRON_CANCELLED", `The timer of run ${runId} was cancelled`);
-    case "lost":
-      return new KronError("KRON_LEASE_LOST", `Run ${runId} no longer belongs to this worker`);
-    default:
-      return unreachable(reason);
-  }
-}
-
-/** A report, its approximate size in bytes, and why its result was left out, if it was. */
-interface SizedReport {
-  readonly report: Report;
-  readonly bytes: number;
-  readonly resultNote?: string;
-}
-
-const baseBytes = 100;
-
-/**
- * The report of an attempt. A cancelled attempt is marked so that it is not tried again, even if the server has forgotten the cancellation.
- * A result is left out if it cannot be sent or is larger than history allows. `carries` says whether the connection can send a value.
- */
-function reportOf(
-  { claim: { runId, fencingToken }, isCancelled }: Pick<TaskRun, "claim" | "isCancelled">,
-  end: AttemptEnd,
-  carries: (result: unknown) => boolean,
-): SizedReport {
-  if (end.kind !== "succeeded") {
-    const [name, message, stack, code, details] = toLoggedError(end.error);
-    const error = {
-      name,
-      message,
-      ...(stack !== null && { stack }),
-      ...(code !== null && { code }),
-      ...(details !== undefined && { details }),
-    };
-    const bytes = baseBytes + message.length + (stack?.length ?? 0);
-    return { report: { runId, fencingToken, outcome: "failed", error, ...(isCancelled && { noRetry: true }) }, bytes };
-  }
-  const report = { runId, fencingToken, outcome: "succeeded" } as const;
-  const kept = keptResult(end.result);
-  if (kept === undefined) return { report, bytes: baseBytes };
-  if ("note" in kept) return { report, bytes: baseBytes, resultNote: kept.note };
-  if (!carries(kept.value))
-    return { report, bytes: baseBytes, resultNote: "JSON has no form for bytes and bigints; use text" };
-  return { report: { ...report, result: kept.value }, bytes: baseBytes + kept.bytes };
-}
-
-/** Maximum number of runs per request. */
-const claimsMax = 1_000;
-const openMax = 2;
-/** A server without due runs should hold the request. If it answers at once, this is the pause before the next one. */
-const emptyMs = 1_000;
-
-/**
- * Requests work when the worker has free slots. The server holds a request until a run is due, so an idle worker costs one open request.
- * While tasks end fast, a second request asks for the slots that became free meanwhile.
- */
-class WorkRequests {
-  readonly #worker: TaskWorker;
-  readonly #backoff: Backoff;
-  readonly #stopping = new AbortController();
-  /** Number of runs that the open requests ask for. */
-  #askedFor = 0;
-  #open = 0;
-  #isStarted = false;
-  readonly #whenOver: (() => void)[] = [];
-
-  constructor(worker: TaskWorker) {
-    this.#worker = worker;
-    this.#backoff = new Backoff(worker.parts.random);
-  }
-
-  /** Requests work from now on. A worker that takes only one run never calls it. */
-  start(): void {
-    this.#isStarted = true;
-    this.askForMore();
-  }
-
-  /** Call it when slots may be free. Sends a request if it can bring more runs. */
-  askForMore(): void {
-    if (!this.#isStarted || this.#stopping.signal.aborted || this.#open >= openMax) return;
-    const max = Math.min(claimsMax, this.#worker.room - this.#askedFor);
-    // A second request must ask for more runs than the first. Otherwise each run that ends would cause a request.
-    if (max > this.#askedFor) void this.#request(max);
-  }
-
-  /** Cancels all requests. Resolves when none is open. */
-  async stop(): Promise<void> {
-    this.#stopping.abort();
-    if (this.#open > 0) await new Promise<void>((resolve) => this.#whenOver.push(resolve));
-  }
-
-  async #request(max: number): Promise<void> {
-    this.#askedFor += max;
-    this.#open += 1;
-    await this.#ask(max);
-    this.#askedFor -= max;
-    this.#open -= 1;
-    if (this.#open === 0) for (const resolve of this.#whenOver.splice(0)) resolve();
-    this.askForMore();
-  }
-
-  /** Repeats a request until it is answered, even with no runs. */
-  async #ask(max: number): Promise<void> {
-    const { id: workerId, tasks, wire, clock, random } = this.#worker.parts;
-    const { signal } = this.#stopping;
-    const requestId = randomId(random);
-    while (!signal.aborted) {
-      const sentAtMs = clock.monotonicMs();
-      try {
-        const claims = await wire.claim({ workerId, tasks, max, waitMs: claimWaitMs, requestId }, signal);
-        this.#backoff.succeeded();
-        this.#worker.take(claims, sentAtMs);
-        const tookMs = clock.monotonicMs() - sentAtMs;
-        if (claims.length === 0 && tookMs < emptyMs) await pause(clock, emptyMs, signal);
-        return;
-      } catch (error) {
-        if (signal.aborted) return;
-        this.#worker.noteFailure(error);
-        await pause(clock, this.#backoff.failed(), signal);
-      }
-    }
-  }
-}
-
-// One attempt of a task in this process. Its end is reported once.
-
-/** A running attempt. */
-class TaskRun {
-  readonly claim: Claim;
-  readonly #worker: TaskWorker;
-  #handle: AttemptHandle | undefined;
-  #reason: Error | undefined;
-  #isOver = false;
-  #isOverdue = false;
-  #cancelWait: CancelWait | undefined;
-
-  constructor(claim: Claim, worker: TaskWorker) {
-    this.claim = claim;
-    this.#worker = worker;
-  }
-
-  /** Whether it did not stop in its grace. Its slot is then free. */
-  get isOverdue(): boolean {
-    return this.#isOverdue;
-  }
-
-  /** Whether it was asked to stop because its run is cancelled. */
-  get isCancelled(): boolean {
-    return isKronError(this.#reason, "KRON_CANCELLED");
-  }
-
-  /** Starts the task, which may have ended when this returns. */
-  start(): void {
-    const { claim } = this;
-    const { clock, execute } = this.#worker.parts;
-    const handle = execute(claim, (end) => this.#end(end));
-    // A synchronous task has already ended.
-    if (this.#isOver) return;
-    this.#handle = handle;
-    if (claim.timeoutMs > 0) this.#cancelWait = clock.wakeAfter(claim.timeoutMs, () => this.#timeOut());
-  }
-
-  /** Aborts the signal of its context, once. */
-  abort(reason: Error): void {
-    if (this.#isOver || this.#reason !== undefined) return;
-    this.#reason = reason;
-    this.#cancelWait?.();
-    this.#cancelWait = this.#worker.parts.clock.wakeAfter(this.#worker.parts.graceMs, () => {
-      this.#isOverdue = true;
-      this.#worker.noteOverdue(this);
-    });
-    this.#handle?.abort(reason);
-  }
-
-  /** Abandons the attempt: its end is ignored. */
-  giveUp(): void {
-    this.#isOver = true;
-    this.#cancelWait?.();
-  }
-
-  #timeOut(): void {
-    const { task, timeoutMs } = this.claim;
-    this.abort(new KronError("KRON_RUN_TIMEOUT", `Expected the task "${task}" to end within ${timeoutMs} ms`));
-  }
-
-  #end(end: AttemptEnd): void {
-    if (this.#isOver) return;
-    this.#isOver = true;
-    this.#cancelWait?.();
-    this.#worker.noteEnd(this, end);
-  }
-}
-
-// The lease of a worker, as the worker must see it.
-//
-// The server renews the lease with each request. The worker cannot know when the request arrived, so it counts from the time at which the
-// last answered request was sent. Heartbeats renew the lease while runs are active. If it still ends, because the server cannot be reached
-// or this process was frozen, other workers may have the runs.
-
-/** Longest time between heartbeats: their answers also report cancelled runs. */
-const beatMsMax = 5_000;
-const beatsPerLease = 3;
-/** A failed heartbeat is repeated after this fraction of the interval. */
-const triesPerBeat = 5;
-
-/** Renews a lease while runs are active. */
-class Heartbeats {
-  readonly #worker: TaskWorker;
-  readonly #beatMs: number;
-  #signAtMs = Number.NEGATIVE_INFINITY;
-  #isBeating = false;
-  #isStopped = false;
-  #beatDueMs = Number.POSITIVE_INFINITY;
-  #cancelBeat: CancelWait = () => undefined;
-  #cancelEnd: CancelWait | undefined;
-
-  constructor(worker: TaskWorker) {
-    this.#worker = worker;
-    this.#beatMs = Math.min(beatMsMax, worker.parts.leaseMs / beatsPerLease);
-  }
-
-  /** Notes that the server answered a request that was sent at `sentAtMs` of monotonic time. */
-  renewed(sentAtMs: number): void {
-    this.#signAtMs = Math.max(this.#signAtMs, sentAtMs);
-  }
-
-  /** Whether a lease granted by a request that was sent at `sentAtMs` may have ended already. */
-  isStale(sentAtMs: number): boolean {
-    return this.#worker.parts.clock.monotonicMs() - sentAtMs >= this.#worker.parts.leaseMs;
-  }
-
-  /** Renews the lease from now on, until no run is active. */
-  keep(): void {
-    if (this.#isStopped) return;
-    this.hurry(Math.max(0, this.#signAtMs + this.#beatMs - this.#worker.parts.clock.monotonicMs()));
-    if (this.#cancelEnd === undefined) this.#watch();
-  }
-
-  /** Sends the next heartbeat within `withinMs`, as it has news. */
-  hurry(withinMs: number): void {
-    const dueMs = this.#worker.parts.clock.monotonicMs() + withinMs;
-    if (this.#isStopped || this.#isBeating || dueMs >= this.#beatDueMs) return;
-    this.#cancelBeat();
-    this.#beatDueMs = dueMs;
-    this.#cancelBeat = this.#worker.parts.clock.wakeAfter(withinMs, () => void this.#beat());
-  }
-
-  stop(): void {
-    this.#isStopped = true;
-    this.#cancelBeat();
-    this.#cancelEnd?.();
-  }
-
-  async #beat(): Promise<void> {
-    const { clock } = this.#worker.parts;
-    this.#beatDueMs = Number.POSITIVE_INFINITY;
-    if (!this.#worker.hasRuns) return;
-    const sentAtMs = clock.monotonicMs();
-    let nextMs = this.#beatMs;
-    this.#isBeating = true;
-    try {
-      const answer = await this.#worker.sendHeartbeat();
-      this.renewed(sentAtMs);
-      this.#worker.noteHeartbeat(answer);
-    } catch (error) {
-      nextMs /= triesPerBeat;
-      this.#worker.noteFailure(error);
-    }
-    this.#isBeating = false;
-    if (this.#worker.hasRuns) this.hurry(nextMs);
-  }
-
   /** Checks the lease at its end. By then it has been renewed, unless the server did not answer. */
-  #watch(): void {
-    const { clock, leaseMs } = this.#worker.parts;
-    const leftMs = (): number => this.#signAtMs + leaseMs - clock.monotonicMs();
-    this.#cancelEnd = clock.wakeAfter(Math.max(0, leftMs()), () => {
-      this.#cancelEnd = undefined;
-      if (!this.#worker.hasRuns) return;
+  #watchLease(): void {
+    const { clock, leaseMs } = this.#parts;
+    const leftMs = (): number => this.#renewedAtMs + leaseMs - clock.monotonicMs();
+    if (this.#runs.size === 0 || this.#over.signal.aborted) return;
+    this.#cancelLeaseWatch = clock.wakeAfter(Math.max(0, leftMs()), () => {
+      this.#cancelLeaseWatch = undefined;
       // Node's timers may fire a millisecond early.
-      if (leftMs() > 1) this.#watch();
-      else this.#worker.abortAll(new KronError("KRON_LEASE_LOST", `The server did not answer for ${leaseMs} ms`));
-    });
-  }
-}
-
-// The queue of reports on how attempts ended. Reports that arrive while a request is open are sent together with the next one. Each is
-// repeated until the server has answered, so that no result is lost. The server checks each report by its fencing token.
-
-interface Queued {
-  readonly report: Report;
-  readonly bytes: number;
-}
-
-const batchMax = 1_000;
-const batchBytesMax = 256 * 1024;
-/** Maximum number of open requests. With two, the server has the next batch when it has written one. */
-const sendingMax = 2;
-
-/** Reports that the server has not confirmed. */
-class ReportQueue {
-  readonly #worker: TaskWorker;
-  #waiting: Queued[] = [];
-  #sending = 0;
-  #sentCount = 0;
-  readonly #whenEmpty: (() => void)[] = [];
-  #isScheduled = false;
-
-  constructor(worker: TaskWorker) {
-    this.#worker = worker;
-  }
-
-  /** Number of unconfirmed reports. */
-  get count(): number {
-    return this.#waiting.length + this.#sentCount;
-  }
-
-  /** Queues a report of about `bytes` bytes. */
-  add(report: Report, bytes: number): void {
-    this.#waiting.push({ report, bytes });
-    if (this.#isScheduled || this.#sending >= sendingMax) return;
-    this.#isScheduled = true;
-    // Reports from the same turn share a request.
-    queueMicrotask(() => {
-      this.#isScheduled = false;
-      this.#sendNext();
+      if (leftMs() > 1) this.#watchLease();
+      else this.#abortAll(new KronError("KRON_LEASE_LOST", `The server did not answer for ${leaseMs} ms`));
     });
   }
 
-  /** Resolves when the server has confirmed all reports. */
-  whenEmpty(): Promise<void> {
-    if (this.count === 0) return Promise.resolve();
-    return new Promise((resolve) => this.#whenEmpty.push(resolve));
+  /** Reports of the same turn share a request, and so do those that come while requests are open. */
+  #report(report: Report, bytes: number): void {
+    this.#unconfirmedCount += 1;
+    if (this.#reports.push([report, bytes]) === 1) queueMicrotask(() => this.#sendReports());
   }
 
-  #sendNext(): void {
-    while (this.#sending < sendingMax && this.#waiting.length > 0) void this.#deliver(this.#takeBatch());
-  }
-
-  #takeBatch(): readonly Report[] {
-    let bytes = 0;
-    let count = 0;
-    for (const queued of this.#waiting) {
-      if (count === batchMax || (count > 0 && bytes + queued.bytes > batchBytesMax)) break;
-      bytes += queued.bytes;
-      count += 1;
+  #sendReports(): void {
+    while (this.#reportingCount < openMax && this.#reports.length > 0) {
+      let sum = 0;
+      const over = this.#reports.findIndex(([, bytes], at) => {
+        sum += bytes;
+        return at === runsMax || (at > 0 && sum > reportBytesMax);
+      });
+      const reports = this.#reports.splice(0, over === -1 ? runsMax : over).map(([report]) => report);
+      this.#reportingCount += 1;
+      void this.#deliver(reports).then(() => {
+        this.#reportingCount -= 1;
+        this.#unconfirmedCount -= reports.length;
+        this.#sendReports();
+        this.#goOn();
+      });
     }
-    return this.#waiting.splice(0, count).map(({ report }) => report);
   }
 
+  /** A refused request is split in two, until the invalid report is found. That is dropped, and its run is tried again after the lease. */
   async #deliver(reports: readonly Report[]): Promise<void> {
-    this.#sending += 1;
-    this.#sentCount += reports.length;
-    await this.#send(reports);
-    this.#sentCount -= reports.length;
-    this.#sending -= 1;
-    this.#sendNext();
-    this.#worker.askForMore();
-    if (this.count === 0) for (const resolve of this.#whenEmpty.splice(0)) resolve();
+    const { id, wire, random, logger } = this.#parts;
+    const requestId = randomId(random);
+    const logRefusal = (at: number, reason = "not-active"): void =>
+      logger.warn({ runId: reports[at]?.runId, reason }, "The server refused the report of a run");
+    const send = async (): Promise<void> => {
+      const results = await wire.report(id, reports, requestId);
+      for (const [at, { ok, reason }] of results.entries()) if (!ok) logRefusal(at, reason);
+    };
+    await this.#repeat(send, this.#over, refusedReport).catch(async ({ code, message }: KronError) => {
+      if (reports.length === 1) return logRefusal(0, `${code}: ${message}`);
+      const half = Math.ceil(reports.length / 2);
+      await this.#deliver(reports.slice(0, half));
+      await this.#deliver(reports.slice(half));
+    });
   }
 
-  /** Repeats a request until the server has answered or the queue is closed. */
-  async #send(reports: readonly Report[]): Promise<void> {
-    const { id, wire, clock, random } = this.#worker.parts;
-    const { signal } = this.#worker;
+  /** Repeats a request with growing waits, until it succeeds or `signal` is aborted. Rejects only with one of `finalCodes`. */
+  async #repeat(
+    request: () => Promise<void>,
+    { signal }: AbortController,
+    finalCodes: readonly KronErrorCode[] = [],
+  ): Promise<void> {
+    const { clock, random } = this.#parts;
     const backoff = new Backoff(random);
-    const requestId = randomId(random);
     while (!signal.aborted) {
       try {
-        const results = await wire.report(id, reports, requestId);
-        for (const [index, result] of results.entries()) {
-          const report = reports[index];
-          if (!result.ok && report !== undefined) this.#logRefusal(report, result.reason ?? "not-active");
-        }
+        await request();
         return;
       } catch (error) {
-        if (isNoGood(error)) {
-          await this.#sendHalves(reports, error);
-          return;
-        }
-        this.#worker.noteFailure(error);
+        if (finalCodes.some((code) => isKronError(error, code))) throw error;
+        if (!signal.aborted) this.#noteFailure(error);
         await pause(clock, backoff.failed(), signal);
       }
     }
   }
 
-  /** The server has refused a report, because of its fencing token or its content. */
-  #logRefusal({ runId }: Report, reason: string): void {
-    this.#worker.parts.logger.warn({ runId, reason }, "The server refused the report of a run");
+  /** Logs a failure once, not for each repetition. */
+  #noteFailure(err: unknown): void {
+    if (this.#isFailing) return;
+    this.#isFailing = true;
+    this.#parts.logger.warn({ err }, "The server does not answer as expected; the worker tries again until it does");
   }
 
-  /** Splits a refused request in two, until the invalid report is found. It is dropped, and its run is tried again when the lease ends. */
-  async #sendHalves(reports: readonly Report[], error: KronError): Promise<void> {
-    const [first] = reports;
-    if (reports.length === 1 && first !== undefined) this.#logRefusal(first, `${error.code}: ${error.message}`);
-    else {
-      const half = Math.ceil(reports.length / 2);
-      await this.#send(reports.slice(0, half));
-      await this.#send(reports.slice(half));
-    }
+  #noteAnswer(): void {
+    if (this.#isFailing) this.#parts.logger.warn({}, "The server answers again");
+    this.#isFailing = false;
   }
 }
 
-/** Whether repeating a request cannot help. */
-function isNoGood(error: unknown): error is KronError {
-  return isKronError(error, "KRON_PAYLOAD_INVALID") || isKronError(error, "KRON_OPTION_INVALID");
+/** A cancelled attempt is marked so that it is not tried again, even if the server has forgotten the cancellation. */
+function failure({ claim: { runId, fencingToken }, abortReason }: TaskRun, thrown: unknown): SizedReport {
+  const [name, message, stack, code, details] = toLoggedError(thrown);
+  const error = {
+    name,
+    message,
+    ...(stack !== null && { stack }),
+    ...(code !== null && { code }),
+    ...(details !== undefined && { details }),
+  };
+  const verdict = isKronError(abortReason, "KRON_CANCELLED") && { noRetry: true };
+  const bytes = baseBytes + message.length + (stack?.length ?? 0);
+  return [{ runId, fencingToken, outcome: "failed", error, ...verdict }, bytes];
 }

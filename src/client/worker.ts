@@ -211,9 +211,8 @@ export class Worker implements AsyncDisposable {
 
   async #make(): Promise<TaskWorker> {
     // Loaded on first use, as few applications that load the package create a worker.
-    const [{ TaskWorker }, { HttpWorkerWire }, { ServerCalls }] = await Promise.all([
+    const [{ TaskWorker }, { HttpWorkerWire, ServerCalls }] = await Promise.all([
       import("./task-worker.ts"),
-      import("./server-calls.ts"),
       import("./server-calls.ts"),
     ]);
     const wire = new HttpWorkerWire(new ServerCalls(this.#connection, this.#clock));

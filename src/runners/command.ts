@@ -22,7 +22,7 @@ import type {
   TargetRunner,
 } from "../ports.ts";
 import { type Expected, ownGroup, type Reaper, signalTree } from "../supervisor/reaper.ts";
-import { within } from "../system/waiting.ts";
+import { Conditions, within } from "../system/waiting.ts";
 import { type Environment, visibleTo, withReferences } from "./environment.ts";
 import { plainBytes } from "./plain-bytes.ts";
 
@@ -34,7 +34,7 @@ export class CommandRunner implements TargetRunner {
   readonly #parts: CommandParts;
   readonly #attempts = new Set<CommandAttempt>();
   #hasToldTrouble = false;
-  #whenIdle: (() => void) | undefined;
+  readonly #conditions = new Conditions();
 
   constructor(parts: Omit<CommandParts, "outputTrouble">) {
     this.#parts = { ...parts, outputTrouble: (error) => this.#outputTrouble(error) };
@@ -46,7 +46,7 @@ export class CommandRunner implements TargetRunner {
     const attempt = new CommandAttempt(this.#parts, order, target, (end) => {
       this.#attempts.delete(attempt);
       done(end);
-      if (this.#attempts.size === 0) this.#whenIdle?.();
+      this.#conditions.check();
     });
     this.#attempts.add(attempt);
     attempt.start();
@@ -55,10 +55,7 @@ export class CommandRunner implements TargetRunner {
 
   async close(): Promise<void> {
     for (const attempt of this.#attempts) attempt.terminate();
-    if (this.#attempts.size === 0) return;
-    const idle = new Promise<void>((resolve) => {
-      this.#whenIdle = resolve;
-    });
+    const idle = this.#conditions.when(() => this.#attempts.size === 0);
     await within(this.#parts.clock, idle, closeMsMax);
   }
 

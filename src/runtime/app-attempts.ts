@@ -34,7 +34,7 @@ import {
 } from "../runners/callback-context.ts";
 import { processName } from "../system/process-name.ts";
 import { systemClock, toDate } from "../system/system.ts";
-import { Silence, within } from "../system/waiting.ts";
+import { Conditions, Silence, within } from "../system/waiting.ts";
 import { newAppId } from "./app-processes.ts";
 
 /** Time for a callback to end after its signal was aborted at shutdown. Then it is abandoned. */
@@ -87,8 +87,7 @@ export class AppAttempts {
   #droppedLineCount = 0;
   #cancelWake: CancelWait | undefined;
   #wakeAtMs = Number.POSITIVE_INFINITY;
-  readonly #whenIdle: (() => void)[] = [];
-  readonly #whenRecorded: (() => void)[] = [];
+  readonly #conditions = new Conditions();
 
   /** `clock` is that of timers, and may be virtual. */
   constructor({ clock, logger }: { readonly clock: Clock; readonly logger: Logger }, realClock = systemClock()) {
@@ -222,16 +221,12 @@ export class AppAttempts {
 
   /** Resolves when no attempt executes, except abandoned ones. */
   whenIdle(): Promise<void> {
-    return this.#isIdle ? Promise.resolve() : new Promise((resolve) => this.#whenIdle.push(resolve));
+    return this.#conditions.when(() => this.#executing.size === 0 && this.#line?.unconfirmed === undefined);
   }
 
   /** Resolves when all ends so far are recorded, or dropped. */
   whenRecorded(): Promise<void> {
-    return this.#ends.size === 0 ? Promise.resolve() : new Promise((resolve) => this.#whenRecorded.push(resolve));
-  }
-
-  get #isIdle(): boolean {
-    return this.#executing.size === 0 && this.#line?.unconfirmed === undefined;
+    return this.#conditions.when(() => this.#ends.size === 0);
   }
 
   /**
@@ -322,9 +317,7 @@ export class AppAttempts {
       this.#runners.delete(close);
       close();
     }
-    if (this.#whenIdle.length > 0 && this.#isIdle) for (const resolve of this.#whenIdle.splice(0)) resolve();
-    if (this.#whenRecorded.length > 0 && this.#ends.size === 0)
-      for (const resolve of this.#whenRecorded.splice(0)) resolve();
+    this.#conditions.check();
   }
 
   #arm(): void {

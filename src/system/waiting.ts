@@ -49,6 +49,21 @@ export async function until(clock: Clock, isDone: () => boolean, ms: number): Pr
   return true;
 }
 
+/** Waits for conditions on the state of its owner. The owner calls `check` when that state has changed. */
+export class Conditions {
+  readonly #waiting = new Map<() => void, () => boolean>();
+
+  /** Resolves when `isMet` returns true: now, or in a `check`. */
+  when(isMet: () => boolean): Promise<void> {
+    return isMet() ? Promise.resolve() : new Promise((resolve) => this.#waiting.set(resolve, isMet));
+  }
+
+  check(): void {
+    if (this.#waiting.size === 0) return;
+    for (const [resolve, isMet] of this.#waiting) if (isMet() && this.#waiting.delete(resolve)) resolve();
+  }
+}
+
 const checksPerSilence = 10;
 
 /**
