@@ -1,7 +1,7 @@
 /** The layout of help, which is as wide as the terminal and at most a hundred columns, and the errors for wrong command lines. */
 
 import { type Command, type CommanderError, Help, type HelpConfiguration, type Option } from "commander";
-import { wrapped } from "../src/core/display-width.ts";
+import { wrapped } from "../src/core/figures.ts";
 import { didYouMean } from "../src/core/suggest.ts";
 import type { Example, KronCommand } from "./command.ts";
 import type { SharedOptions } from "./context.ts";

@@ -5,8 +5,7 @@
  * Such work often blocks the event loop, so signals end the process at once. Therefore the cursor is below the line.
  */
 
-import { displayWidth, fitted } from "../src/core/display-width.ts";
-import { bytesText, durationText, groupedNumber } from "../src/core/figures.ts";
+import { bytesText, displayWidth, durationText, fitted, groupedNumber } from "../src/core/figures.ts";
 import type { CancelWait, Clock, Progress } from "../src/ports.ts";
 
 /** The place where progress is shown. */

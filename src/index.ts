@@ -29,8 +29,13 @@ export type { SearchQuery } from "./api/search-query.ts";
 export { Client, type ClientOptions } from "./client/client.ts";
 export type { ConnectionOptions, TokenSource } from "./client/connection-options.ts";
 export { Worker, type WorkerOptions } from "./client/worker.ts";
-export { type DeclaredTimerOptions, defineConfig, type KronConfig, type RuntimeOptions } from "./config/config.ts";
 export type { CheckpointOptions, KronOptions, OutputOptions } from "./config/kron-options.ts";
+export {
+  type DeclaredTimerOptions,
+  defineConfig,
+  type KronConfig,
+  type RuntimeOptions,
+} from "./config/kron-options.ts";
 export type { OutboxOptions, StoreOptions } from "./config/store-options.ts";
 export type { Isolation, OverlapPolicy } from "./core/definition.ts";
 export { isKronError, KronError, type KronErrorCode } from "./core/errors.ts";
@@ -95,9 +100,8 @@ export {
 } from "./kron.ts";
 export type { Clock, Logger } from "./ports.ts";
 export type { ShutdownOptions, StartOptions } from "./runtime/call-arguments.ts";
-export type { WithinTransaction } from "./runtime/outbox.ts";
+export type { Transaction, WithinTransaction } from "./runtime/outbox.ts";
 export type { Task, TaskTimerOptions } from "./runtime/tasks.ts";
-export type { Transaction } from "./runtime/transactions.ts";
 
 checkNode();
 

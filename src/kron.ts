@@ -88,11 +88,10 @@ import { drain, OpenCalls } from "./runtime/drain.ts";
 import type { OnReplay } from "./runtime/embedded.ts";
 import { EmbeddedRuntime, type EmbeddedRuntimeParts } from "./runtime/embedded-runtime.ts";
 import { type CodePlace, callingPlace, openInPlace } from "./runtime/hot-reload.ts";
-import { Outbox, type WithinTransaction } from "./runtime/outbox.ts";
+import { Outbox, type Transaction, type WithinTransaction } from "./runtime/outbox.ts";
 import type { Runtime, TimerCalls } from "./runtime/runtime.ts";
 import { refuseIfReserved } from "./runtime/service-files.ts";
 import { type Task, Tasks } from "./runtime/tasks.ts";
-import type { Transaction } from "./runtime/transactions.ts";
 import { FailureLog, ScheduleNotes } from "./runtime/warnings.ts";
 import { joinSupervision } from "./supervisor/supervision.ts";
 import { withCallerStacks, withStackOfCall } from "./system/caller-stack.ts";
@@ -130,7 +129,7 @@ export type TenantTimers = {
   readonly [Name in keyof Kron & ((typeof timerMethods)[number] | OtherMethod)]: Kron[Name];
 };
 
-const metricsTextCode = lazily(() => import("./api/metrics-text.ts"));
+const metricsCode = lazily(() => import("./api/metrics.ts"));
 
 /** Read when Kron is loaded, so that child processes do not count as the app itself. */
 const supervision = joinSupervision();
@@ -643,7 +642,7 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
       "runtime.metrics",
       readOptions(options, "the options of metrics()", "", new Set(["maxTimers"])),
     );
-    const { metricsText, roleMetrics } = await metricsTextCode();
+    const { metricsText, roleMetrics } = await metricsCode();
     const metrics = await this.#ask((runtime) => runtime.ask("runtime.metrics", input));
     const isWritable = metrics.every(
       ({ name, samples }) => name !== "kron_journal_writable" || samples[0]?.value === 1,

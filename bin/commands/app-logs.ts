@@ -10,7 +10,7 @@ import { type CommandContext, jsonVersion, type Options, readCount } from "../co
 import { CommandError, ExitCode } from "../exit-codes.ts";
 import type { Output } from "../output.ts";
 import { printable, TerminalText } from "../text/printable.ts";
-import { checkDirectory } from "./offline/directory-checks.ts";
+import { checkDirectory } from "./runtime-presence.ts";
 
 /** Exits with 3 if there is no output. */
 export async function appLogs(

@@ -20,7 +20,7 @@ import { type CommandContext, jsonVersion, type Options, readCount } from "../co
 import { CommandError, ExitCode } from "../exit-codes.ts";
 import type { Output } from "../output.ts";
 import { counted, printable, printableJson, shortened } from "../text/printable.ts";
-import { checkDirectory } from "./offline/directory-checks.ts";
+import { checkDirectory } from "./runtime-presence.ts";
 import { readMoment } from "./times.ts";
 
 const pollMs = 500;

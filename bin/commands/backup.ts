@@ -7,8 +7,8 @@ import { pipeline } from "node:stream/promises";
 import { assert } from "../../src/core/assert.ts";
 import { checkState } from "../../src/core/checks/invariants.ts";
 import { isKronError, KronError, messageOf } from "../../src/core/errors.ts";
+import { everyRow } from "../../src/core/history.ts";
 import { digest } from "../../src/core/state/digest.ts";
-import { everyRow } from "../../src/core/state/retention.ts";
 import { State } from "../../src/core/state/state.ts";
 import { type Block, deflatedNow } from "../../src/history/block.ts";
 import { blocksOf } from "../../src/history/examine-history.ts";
@@ -40,7 +40,7 @@ import { CommandError, ExitCode } from "../exit-codes.ts";
 import { printable } from "../text/printable.ts";
 import { printLabelled } from "../text/table.ts";
 import { skippedText } from "./doctor/doctor-start.ts";
-import { checkDirectory, checkThere } from "./offline/directory-checks.ts";
+import { checkDirectory, checkThere } from "./runtime-presence.ts";
 import { displayZone, fullTime } from "./times.ts";
 
 /** Writes the backup and prints its contents. */

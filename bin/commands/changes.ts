@@ -17,9 +17,8 @@ import { jsonText } from "../output.ts";
 import { readPayloadOption } from "../payload-json.ts";
 import { printable, shortened } from "../text/printable.ts";
 import { change, connectLive, isGone, type Live, sourceOf, withLive } from "./live.ts";
-import { errorHead } from "./run-text.ts";
 import { findDelay } from "./task-list.ts";
-import { reasonText } from "./timer-text.ts";
+import { errorHead, reasonText } from "./timer-text.ts";
 
 /** Makes a change from the table of operations, also without a runtime, and prints whether it had an effect. */
 export async function timerChange(

@@ -9,8 +9,8 @@ import { type CommandContext, type Options, readCount } from "../context.ts";
 import { CommandError, ExitCode, type ExitCodeValue } from "../exit-codes.ts";
 import { printable } from "../text/printable.ts";
 import { connectLive, hasEndpoint, isGone, type Live } from "./live.ts";
-import { checkDirectory } from "./offline/directory-checks.ts";
 import type { EventPosition, PastEvents } from "./offline/past-events.ts";
+import { checkDirectory } from "./runtime-presence.ts";
 import { eventJson, eventLine, type ShownEvent } from "./timer-text.ts";
 import { displayZone, readMoment } from "./times.ts";
 

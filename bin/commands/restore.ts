@@ -3,8 +3,8 @@
 import { randomBytes } from "node:crypto";
 import { rmSync } from "node:fs";
 import { basename, dirname, join, resolve } from "node:path";
+import { everyRow } from "../../src/core/history.ts";
 import { digest } from "../../src/core/state/digest.ts";
-import { everyRow } from "../../src/core/state/retention.ts";
 import type { State } from "../../src/core/state/state.ts";
 import { checkBlock } from "../../src/history/block.ts";
 import { SegmentFiles } from "../../src/history/segment-files.ts";

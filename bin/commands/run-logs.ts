@@ -27,8 +27,8 @@ import { CommandError, ExitCode } from "../exit-codes.ts";
 import { counted, printable } from "../text/printable.ts";
 import { logRenderer } from "./app-logs.ts";
 import { look } from "./live.ts";
-import { checkDirectory } from "./offline/directory-checks.ts";
-import { logLineText, scopedIdOf } from "./run-text.ts";
+import { checkDirectory } from "./runtime-presence.ts";
+import { logLineText, scopedIdOf } from "./timer-text.ts";
 import { displayZone, localTime } from "./times.ts";
 
 const runPattern = /^run_[0-9a-z]{1,20}$/;

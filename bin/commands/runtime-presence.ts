@@ -1,6 +1,6 @@
 /**
- * Where an answer comes from: whether a runtime holds the directory. This never takes the lock, as that could prevent a runtime from
- * starting.
+ * What a command finds at its path: whether it is a data directory, and whether a runtime holds it. This never takes the lock, as that
+ * could prevent a runtime from starting.
  */
 
 import { existsSync, readdirSync, readFileSync, realpathSync, statSync } from "node:fs";
@@ -11,8 +11,11 @@ import type { State } from "../../src/core/state/state.ts";
 import { firstSocketPath, socketName } from "../../src/ipc/endpoint.ts";
 import { lockName } from "../../src/journal/files.ts";
 import { isAlive, readHolder } from "../../src/journal/lock.ts";
+import { nodeDisk } from "../../src/journal/node-disk.ts";
+import type { JournalReading } from "../../src/journal/reader.ts";
 import { systemClock } from "../../src/system/system.ts";
-import type { ExitCodeValue } from "../exit-codes.ts";
+import { CommandError, ExitCode, type ExitCodeValue } from "../exit-codes.ts";
+import { printable } from "../text/printable.ts";
 
 /** The runtime that wrote last. `ended`: it ended without closing the log. */
 export interface RuntimePresence {
@@ -97,4 +100,19 @@ function holdsLock(pid: number, path: string): boolean {
     // Only Linux has it, and only for processes of the same user.
     return true;
   }
+}
+
+/** Throws if there is nothing at the path, or a file. */
+export function checkDirectory(directory: string): void {
+  if ((nodeDisk.stat(directory)?.kind ?? "file") === "file") {
+    const message = `There is no data directory at ${printable(directory)}`;
+    throw new CommandError(ExitCode.NOT_FOUND, message, "Give its path with --data-dir or KRON_HOME");
+  }
+}
+
+/** Throws if the directory has no journal. */
+export function checkThere(directory: string, reading: JournalReading): void {
+  if (reading.verdict.kind !== "missing") return;
+  const message = `${printable(directory)} is not a data directory: it has no journal`;
+  throw new CommandError(ExitCode.NOT_FOUND, message, "Give the path of a data directory with --data-dir or KRON_HOME");
 }

@@ -13,8 +13,8 @@ import { CommandError, ExitCode, type ExitCodeValue } from "../exit-codes.ts";
 import { printable } from "../text/printable.ts";
 import { type Column, printLabelled, type Table, withoutEmptyColumns } from "../text/table.ts";
 import { lookAll } from "./live.ts";
-import { itemDetail, itemLines, payloadHead, scopedIdOf } from "./run-text.ts";
 import type { With } from "./runtime-presence.ts";
+import { itemDetail, itemLines, payloadHead, scopedIdOf } from "./timer-text.ts";
 import { type DisplayZone, displayZone, localTime, presentOf } from "./times.ts";
 
 const labelWidth = 12;

@@ -2,7 +2,7 @@
 
 import type { Caller } from "../../src/api/operations.ts";
 import { ask } from "../../src/api/wire-views.ts";
-import type { DeclaredTimerOptions } from "../../src/config/config.ts";
+import type { DeclaredTimerOptions } from "../../src/config/kron-options.ts";
 import type { TimerStore } from "../../src/config/sync.ts";
 import { Status } from "../../src/core/outcome.ts";
 import { givenPayload } from "../../src/core/payload.ts";

@@ -22,9 +22,16 @@ import {
   withoutEmptyColumns,
 } from "../text/table.ts";
 import { look, lookAll, noteNoRuntime } from "./live.ts";
-import { entryDetail, errorHead, payloadHead } from "./run-text.ts";
 import type { Seen, With } from "./runtime-presence.ts";
-import { commandText, policyText, scheduleText, targetText } from "./timer-text.ts";
+import {
+  commandText,
+  entryDetail,
+  errorHead,
+  payloadHead,
+  policyText,
+  scheduleText,
+  targetText,
+} from "./timer-text.ts";
 import {
   type DisplayZone,
   displayZone,

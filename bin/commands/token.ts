@@ -29,7 +29,7 @@ import type { CommandContext, Options } from "../context.ts";
 import { CommandError, ExitCode } from "../exit-codes.ts";
 import { counted, printable } from "../text/printable.ts";
 import type { Cell, Column } from "../text/table.ts";
-import { checkDirectory } from "./offline/directory-checks.ts";
+import { checkDirectory } from "./runtime-presence.ts";
 import { type DisplayZone, displayZone, localTime } from "./times.ts";
 
 const columns: readonly Column[] = [

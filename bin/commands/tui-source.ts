@@ -34,8 +34,19 @@ import type {
 import { jsonText } from "../output.ts";
 import { printable, shortened } from "../text/printable.ts";
 import type { FilesCaller } from "./offline/files-client.ts";
-import { errorHead, itemDetail, itemLines, payloadHead, scopedIdOf } from "./run-text.ts";
-import { eventDetail, policyText, reasonText, resultText, scheduleText, targetText } from "./timer-text.ts";
+import {
+  errorHead,
+  eventDetail,
+  itemDetail,
+  itemLines,
+  payloadHead,
+  policyText,
+  reasonText,
+  resultText,
+  scheduleText,
+  scopedIdOf,
+  targetText,
+} from "./timer-text.ts";
 import { type DisplayZone, localTime } from "./times.ts";
 
 const nextRuns = 10;

@@ -139,7 +139,7 @@ function addJournalCommands(program: KronCommand): void {
     .onStore("never")
     .description("write a checkpoint, and delete parts of the journal that are no longer needed")
     .example("kron journal compact", "Make the directory as small as possible")
-    .does(() => import("../commands/journal-compact.ts"), "journalCompact");
+    .does(() => import("../commands/journal.ts"), "journalCompact");
   noun
     .command("repair")
     .onStore("never")

@@ -4,7 +4,7 @@
  * Ids are never cut, as users copy them: after a long id the row continues on the next line.
  */
 
-import { displayWidth, fitted, wrapped } from "../../src/core/display-width.ts";
+import { displayWidth, fitted, wrapped } from "../../src/core/figures.ts";
 import type { Tone } from "../../src/core/palette.ts";
 import type { Output } from "../output.ts";
 import { printable } from "./printable.ts";

@@ -8,7 +8,7 @@ import type { Clock } from "../ports.ts";
 import { checkKey, dial, type HandshakeContext } from "../raft/transport/handshake.ts";
 import { callNode } from "../raft/transport/transport.ts";
 import { pause } from "../system/waiting.ts";
-import { type ClusterSettings, credentialsOf } from "./cluster-settings.ts";
+import { type ClusterSettings, credentialsOf } from "./membership.ts";
 
 /** How a node reaches the leader. */
 export interface WayToLeader {

@@ -18,8 +18,7 @@ import { callNode, Transport } from "../raft/transport/transport.ts";
 import { askLeader } from "./ask-leader.ts";
 import type { NodeView } from "./cluster-control.ts";
 import { type ClusterControl, type ClusterView, clusterView, type RequestAnswer } from "./cluster-control.ts";
-import { type ClusterSettings, credentialsOf } from "./cluster-settings.ts";
-import { Membership } from "./membership.ts";
+import { type ClusterSettings, credentialsOf, Membership } from "./membership.ts";
 import type { SnapshotOffers } from "./replace-state.ts";
 
 interface ClusterLogParts {

@@ -7,8 +7,7 @@ import type { NodeIdentity } from "../journal/vote-file.ts";
 import { decodeMembers, encodeMembers, founderId, genesis, membersOf } from "../raft/log/members.ts";
 import type { ClusterControl } from "./cluster-control.ts";
 import { ClusterLog } from "./cluster-log.ts";
-import type { ClusterSettings } from "./cluster-settings.ts";
-import type { Membership } from "./membership.ts";
+import type { ClusterSettings, Membership } from "./membership.ts";
 import { fetchState, noteBehind, notePeers, type ReplaceContext, SnapshotOffers, whomToAsk } from "./replace-state.ts";
 import type { Beginning, RuntimeJournal } from "./runtime-journal.ts";
 

@@ -14,8 +14,8 @@ import type { Disk } from "../ports.ts";
 import { isFinal } from "../raft/transport/handshake.ts";
 import { pause } from "../system/waiting.ts";
 import { askFromOutside, clusterAt } from "./ask-leader.ts";
-import { type ClusterSettings, hex } from "./cluster-settings.ts";
 import { ClusteredJournal } from "./clustered-journal.ts";
+import { type ClusterSettings, hex } from "./membership.ts";
 import {
   fetchState,
   isBehind,

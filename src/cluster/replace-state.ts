@@ -34,7 +34,7 @@ import type { SnapshotMeta } from "../snapshot/meta.ts";
 import { openKind } from "../snapshot/open-store.ts";
 import { olderSnapshotPath, snapshotPath, storeKinds } from "../snapshot/snapshot-files.ts";
 import { askFromOutside } from "./ask-leader.ts";
-import { type ClusterSettings, credentialsOf } from "./cluster-settings.ts";
+import { type ClusterSettings, credentialsOf } from "./membership.ts";
 
 /** The parts that the replacement needs. */
 export interface ReplaceContext {

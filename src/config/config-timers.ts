@@ -8,7 +8,7 @@ import { targetChoices } from "../core/options/target-options.ts";
 import { copyPayload } from "../core/payload.ts";
 import type { DeclaredTimer } from "../core/sync-plan.ts";
 import type { Recurrences } from "../engine/recurrences.ts";
-import type { DeclaredTimerOptions } from "./config.ts";
+import type { DeclaredTimerOptions } from "./kron-options.ts";
 import { withZone } from "./schedule-call.ts";
 
 /** An error in a configuration, and its place: `timers.backup.cron`. */

@@ -3,6 +3,8 @@
 import { availableParallelism } from "node:os";
 import { resolve } from "node:path";
 import { describe } from "../core/describe.ts";
+import { defaultRetention, type Retention } from "../core/history.ts";
+import type { LogLevel } from "../core/log-levels.ts";
 import { type NotifyOptions, readNotify } from "../core/options/notify-options.ts";
 import {
   asInCode,
@@ -19,14 +21,14 @@ import {
   readText,
   type SizeInput,
 } from "../core/options/option-reader.ts";
-import { type HistoryOptions, readRetention } from "../core/options/options.ts";
-import { defaultRetention, type Retention } from "../core/state/retention.ts";
+import { type HistoryOptions, readRetention, type ScheduleOptions } from "../core/options/options.ts";
 import { type DurationInput, parseDuration } from "../core/time/duration.ts";
 import type { DeclaredRules } from "../engine/alert-watch.ts";
 import type { CheckpointTriggers, Clock, Disk, Durability, Logger, OutputLimits, Random } from "../ports.ts";
 import { defaultLogger, unfailing } from "../system/logger.ts";
 import { systemClock, systemRandom } from "../system/system.ts";
 import { systemZones } from "../system/zone-source.ts";
+import type { TargetChoice } from "./schedule-call.ts";
 import {
   type OutboxOptions,
   type OutboxSettings,
@@ -312,4 +314,48 @@ function readDurability(value: unknown, what: string): Durability {
 function readZone(given: unknown): string | undefined {
   if (given !== undefined) return systemZones().get(readText(given, "timezone")).name;
   return process.env.KRON_TZ ? systemZones().get(process.env.KRON_TZ, "KRON_TZ").name : undefined;
+}
+
+// What `kron.config.{ts,js,mjs,json}` exports. `docs/config.md` describes it for users; how it is found, loaded and
+// checked is in `read-config.ts`.
+
+/** Options of a runtime that a configuration may set, by the same names. */
+export type RuntimeOptions = Pick<
+  KronOptions,
+  | "dataDir"
+  | "baseDir"
+  | "durability"
+  | "profile"
+  | "concurrency"
+  | "maxWaiting"
+  | "notify"
+  | "checkpoint"
+  | "history"
+  | "output"
+  | "threads"
+  | "snapshot"
+  | "segmentSize"
+  | "metrics"
+>;
+
+/** A timer with a target in its definition: exactly one of `module`, `command`, `http` and `task`. */
+export type DeclaredTimerOptions = ScheduleOptions & TargetChoice;
+
+/** A configuration: options of the runtime, and timers. */
+export interface KronConfig extends RuntimeOptions {
+  /** The name of this configuration, if several declare timers in one data directory; default the path of its file. */
+  readonly name?: string | undefined;
+  /** The time zone of declared `cron` timers without their own; default `KRON_TZ`, else `"UTC"`. */
+  readonly timezone?: string | undefined;
+  /** The lowest level that is logged; default `"info"` for `kron runtime start`. */
+  readonly logLevel?: LogLevel | undefined;
+  /** How long running attempts may take to finish at a shutdown; default 10 s. */
+  readonly drain?: DurationInput | undefined;
+  /** Timers by their ids. */
+  readonly timers?: Readonly<Record<string, DeclaredTimerOptions>> | undefined;
+}
+
+/** Returns `config`. It gives editors the types of a configuration. */
+export function defineConfig(config: KronConfig): KronConfig {
+  return config;
 }

@@ -24,9 +24,8 @@ import type { Clock } from "../ports.ts";
 import type { Environment } from "../runners/environment.ts";
 import { installable } from "../system/version.ts";
 import { systemZones } from "../system/zone-source.ts";
-import type { RuntimeOptions } from "./config.ts";
 import { type ConfigProblem, type ConfiguredTimer, readConfigTimers } from "./config-timers.ts";
-import { checkKronOptions, type KronOptions, kronOptionNames } from "./kron-options.ts";
+import { checkKronOptions, type KronOptions, kronOptionNames, type RuntimeOptions } from "./kron-options.ts";
 
 /** The source of a value. */
 type ConfigOrigin = "flag" | "environment" | "file" | "default";

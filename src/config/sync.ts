@@ -8,8 +8,8 @@ import { redactedText } from "../core/redact.ts";
 import { fingerprint, type Mark, planSync, type RecordedTimer, type SyncStep } from "../core/sync-plan.ts";
 import { replaceFile } from "../journal/files.ts";
 import { nodeDisk } from "../journal/node-disk.ts";
-import type { DeclaredTimerOptions } from "./config.ts";
 import type { ConfiguredTimer } from "./config-timers.ts";
+import type { DeclaredTimerOptions } from "./kron-options.ts";
 
 /** A place with timers that can be read and changed: a runtime in this or another process, or a directory without a runtime. */
 export interface TimerStore {

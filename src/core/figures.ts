@@ -1,4 +1,4 @@
-/** Counts, sizes and durations for people: the same in commands and in the live view. */
+/** Counts, sizes and durations for people, and the width of text in a terminal: the same in commands and in the live view. */
 
 /** A whole number with separated thousands: `12,345`. */
 export function groupedNumber(count: number): string {
@@ -48,4 +48,72 @@ export function tookText(ms: number): string {
   if (ms < 1_000) return `${Math.round(ms)}ms`;
   if (ms < 60_000) return `${(ms / 1_000).toFixed(1)}s`;
   return durationText(ms);
+}
+
+/** Columns that a terminal uses for `text`, which must be printable. */
+export function displayWidth(text: string): number {
+  // Most of what is printed is ASCII, one column a letter.
+  if (/^[ -~]*$/.test(text)) return text.length;
+  let width = 0;
+  for (const character of text) width += characterWidth(character);
+  return width;
+}
+
+/** The longest start of `text` that fits into `width` columns; an ellipsis takes the last when it is cut. */
+export function fitted(text: string, width: number): string {
+  if (displayWidth(text) <= width) return text;
+  if (width < 1) return "";
+  let used = 0;
+  let fits = "";
+  for (const character of text) {
+    const next = characterWidth(character);
+    if (used + next > width - 1) break;
+    used += next;
+    fits += character;
+  }
+  return `${fits}…`;
+}
+
+/**
+ * `text` in lines of at most `width` columns, broken at spaces. A longer word (a path, a checksum) has its own line, or with `breaksWords`
+ * several. Spaces within a line and at the start of the text stay.
+ */
+export function wrapped(text: string, width: number, breaksWords = false): string[] {
+  const lines: string[] = [];
+  let line = "";
+  for (const [, spaces, word] of text.matchAll(/( *)([^ ]+)/g)) {
+    if (line === "" || displayWidth(`${line}${spaces}${word}`) <= width) line += `${spaces}${word}`;
+    else {
+      lines.push(line);
+      line = `${word}`;
+    }
+    while (breaksWords && width > 1 && displayWidth(line) > width) {
+      // The space makes sure that the text is cut, and so ends in an ellipsis.
+      const start = fitted(`${line} `, width + 1).slice(0, -1);
+      lines.push(start);
+      line = line.slice(start.length);
+    }
+  }
+  return [...lines, line];
+}
+
+/**
+ * 0 for combining marks, 2 for East Asian wide letters and emoji, else 1. Terminals show a soft hyphen (U+00AD) as a
+ * hyphen.
+ */
+function characterWidth(character: string): number {
+  if (/[\p{Mn}\p{Me}\p{Cf}\u1160-\u11ff]/u.test(character)) return character === "\u00ad" ? 1 : 0;
+  if (/\p{Emoji_Presentation}/u.test(character)) return 2;
+  const code = Number(character.codePointAt(0));
+  const isWide =
+    (code >= 0x1100 && code <= 0x115f) ||
+    (code >= 0x2e80 && code <= 0xa4cf) ||
+    (code >= 0xac00 && code <= 0xd7a3) ||
+    (code >= 0xf900 && code <= 0xfaff) ||
+    (code >= 0xfe30 && code <= 0xfe6f) ||
+    (code >= 0xff00 && code <= 0xff60) ||
+    (code >= 0xffe0 && code <= 0xffe6) ||
+    (code >= 0x1f300 && code <= 0x1faff) ||
+    (code >= 0x20000 && code <= 0x3fffd);
+  return isWide ? 2 : 1;
 }

@@ -20,7 +20,7 @@ import { isOneShot } from "../core/recurrence.ts";
 import { copiedBytesMax } from "../core/state/payload-table.ts";
 import type { State } from "../core/state/state.ts";
 import { packValue, unpackValue } from "../journal/codec.ts";
-import { crc32 } from "../journal/crc32.ts";
+import { crc32 } from "../journal/frame.ts";
 import { ByteReader, ByteWriter } from "../snapshot/byte-codec.ts";
 import {
   type BlockFilter,

@@ -6,7 +6,7 @@
  * the others keep half of it whatever these take.
  */
 
-import type { Retention } from "../core/state/retention.ts";
+import type { Retention } from "../core/history.ts";
 import type { Archive } from "./archive.ts";
 import { type Series, type Summary, seriesNames } from "./summary.ts";
 

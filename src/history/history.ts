@@ -3,9 +3,8 @@
  * the next row, so a question about a run that has just ended touches no file.
  */
 
-import type { FinishedRun, HistoryFilter, HistoryPart, HistorySource } from "../core/history.ts";
+import type { FinishedRun, HistoryFilter, HistoryPart, HistorySource, Retention } from "../core/history.ts";
 import { outcomeCode } from "../core/outcome.ts";
-import type { Retention } from "../core/state/retention.ts";
 import type { State } from "../core/state/state.ts";
 import type { Clock } from "../ports.ts";
 import { systemClock } from "../system/system.ts";

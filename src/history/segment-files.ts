@@ -8,7 +8,7 @@
  */
 
 import { codeOf } from "../core/errors.ts";
-import { defaultRetention, type Retention } from "../core/state/retention.ts";
+import { defaultRetention, type Retention } from "../core/history.ts";
 import { quietly, readSmallFile, removeIfThere, replaceFile, synced, writeFully } from "../journal/files.ts";
 import type { Disk, FileHandle } from "../ports.ts";
 import { readError } from "../snapshot/problems.ts";

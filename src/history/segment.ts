@@ -8,8 +8,8 @@
  */
 
 import { codeOf } from "../core/errors.ts";
-import { crc32 } from "../journal/crc32.ts";
 import { readFully } from "../journal/files.ts";
+import { crc32 } from "../journal/frame.ts";
 import type { Disk, FileHandle } from "../ports.ts";
 import { termsOf } from "./block.ts";
 import {

@@ -3,7 +3,7 @@
 import { viewOf, writeUtf8 } from "../core/bytes.ts";
 import type { HistoryFilter } from "../core/history.ts";
 import { outcomeCode } from "../core/outcome.ts";
-import { crc32 } from "../journal/crc32.ts";
+import { crc32 } from "../journal/frame.ts";
 
 /**
  * Rows are kept in four series, so that they can be dropped at different times: dead runs; other rows of one-shots; of recurring timers;

@@ -17,9 +17,9 @@ import { KronError } from "../core/errors.ts";
 import type { Entry } from "../core/record.ts";
 import type { CancelWait, Durability, LogSink } from "../ports.ts";
 import { atEndOfTurn } from "../system/system.ts";
-import type { JournalParts } from "./active-segment.ts";
 import type { Backlog, Batch } from "./batch.ts";
 import { syncFailure, writeRefusal } from "./problems.ts";
+import type { JournalParts } from "./segments.ts";
 
 /** The parts that `GroupCommit` needs. */
 export interface CommitContext extends JournalParts {

@@ -3,9 +3,9 @@
  *
  *     lockJournal   lock, recover, replay                 opening.ts, recovery.ts, journal-files.ts, segment-scan.ts
  *     propose       pack into the current batch           batch.ts, plain-packer.ts, codec.ts, frame.ts
- *     flush         one write, one sync, then commit      group-commit.ts, active-segment.ts
+ *     flush         one write, one sync, then commit      group-commit.ts, segments.ts
  *     in between    the next segment, the sidecar         segment-maker.ts, sidecar.ts
- *     dropBefore    old segments that a snapshot replaces segment-dropper.ts
+ *     dropBefore    old segments that a snapshot replaces segments.ts
  *
  * docs/journal-format.md describes the bytes. The journal promises three things. A committed entry is still there after any crash, in
  * order, as far as the durability policy says. A write that a crash cut short is removed and reported. Damage to acknowledged entries is
@@ -16,7 +16,6 @@ import { join } from "node:path";
 import { KronError } from "../core/errors.ts";
 import type { Entry } from "../core/record.ts";
 import type { Clock, Disk, Durability, Log, Logger, LogSink, Random } from "../ports.ts";
-import { ActiveSegment, type JournalParts, SealedSegments } from "./active-segment.ts";
 import type { Base, FoundJournal } from "./base.ts";
 import { Backlog } from "./batch.ts";
 import { quietly, sidecarName } from "./files.ts";
@@ -26,8 +25,8 @@ import type { AcquireLock, DirectoryLock } from "./lock.ts";
 import { asOpenError, JournalOpening } from "./opening.ts";
 import type { Report } from "./problems.ts";
 import type { Recovered } from "./recovery.ts";
-import { type Dropped, SegmentDropper } from "./segment-dropper.ts";
 import { SegmentMaker } from "./segment-maker.ts";
+import { ActiveSegment, type Dropped, type JournalParts, SealedSegments, SegmentDropper } from "./segments.ts";
 import { SidecarKeeper } from "./sidecar.ts";
 
 /** How to open a journal. */

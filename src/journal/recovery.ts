@@ -7,7 +7,6 @@
 
 import { join } from "node:path";
 import type { Clock, Disk, FileHandle, Random } from "../ports.ts";
-import type { ActiveState } from "./active-segment.ts";
 import { type Base, corruptError } from "./base.ts";
 import { uuidBytes } from "./codec.ts";
 import type { EntryIndex } from "./entry-index.ts";
@@ -25,6 +24,7 @@ import {
 import { type ActiveReading, type JournalFiles, type OnPlacedEntry, readJournalFiles } from "./journal-files.ts";
 import type { Report } from "./problems.ts";
 import type { Chain } from "./segment-scan.ts";
+import type { ActiveState } from "./segments.ts";
 import { createSidecar, Sidecar, type SidecarState } from "./sidecar.ts";
 import type { SealedFile } from "./survey.ts";
 

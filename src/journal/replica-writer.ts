@@ -9,7 +9,6 @@
 import { assert } from "../core/assert.ts";
 import type { KronError } from "../core/errors.ts";
 import type { CancelWait, ReplicaEntry, ReplicaState } from "../ports.ts";
-import type { JournalParts } from "./active-segment.ts";
 import { blankBody, packValue } from "./codec.ts";
 import type { EntryIndex, EntryReader } from "./entry-index.ts";
 import { activeName, roundToSectors, sectorBytes } from "./files.ts";
@@ -25,6 +24,7 @@ import {
   writeHeader,
 } from "./frame.ts";
 import { syncFailure, writeRefusal } from "./problems.ts";
+import type { JournalParts } from "./segments.ts";
 import type { VoteFile } from "./vote-file.ts";
 
 /** The parts that a replica writes with. */

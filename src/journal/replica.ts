@@ -8,7 +8,6 @@
 
 import { KronError } from "../core/errors.ts";
 import type { ReplicaEntry, ReplicaJournal, ReplicaState } from "../ports.ts";
-import type { JournalParts } from "./active-segment.ts";
 import type { Base } from "./base.ts";
 import { EntryIndex, EntryReader } from "./entry-index.ts";
 import { quietly } from "./files.ts";
@@ -17,7 +16,7 @@ import type { DirectoryLock } from "./lock.ts";
 import { asOpenError, createJournal, JournalOpening } from "./opening.ts";
 import { durableIndexOf, type Recovered } from "./recovery.ts";
 import { ReplicaWriter } from "./replica-writer.ts";
-import { type Dropped, SegmentDropper } from "./segment-dropper.ts";
+import { type Dropped, type JournalParts, SegmentDropper } from "./segments.ts";
 import { createVote, type NodeIdentity, readVote, VoteFile, type VoteState } from "./vote-file.ts";
 
 /** The first node of a cluster. The cluster has the id of its journal. */

@@ -8,12 +8,12 @@
 import { viewOf } from "../core/bytes.ts";
 import type { Random } from "../ports.ts";
 import { packCopy, unpackUuidAndNumber } from "./codec.ts";
-import { crc32 } from "./crc32.ts";
 import type { FileWindow } from "./file-window.ts";
 import { sectorBytes } from "./files.ts";
 import {
   bodyBytesMax,
   bodyChecksum,
+  crc32,
   emptyHeader,
   FRAME_FLAG,
   FRAME_KIND,

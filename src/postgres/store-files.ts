@@ -6,8 +6,8 @@
 import { join } from "node:path";
 import type { StoreSettings } from "../config/store-options.ts";
 import { isKronError, KronError } from "../core/errors.ts";
+import { everyRow } from "../core/history.ts";
 import type { Entry } from "../core/record.ts";
-import { everyRow } from "../core/state/retention.ts";
 import { SegmentFiles } from "../history/segment-files.ts";
 import { openJournal } from "../journal/journal.ts";
 import { nodeDisk } from "../journal/node-disk.ts";

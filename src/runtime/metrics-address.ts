@@ -3,7 +3,7 @@
 import { once } from "node:events";
 import { createServer, type IncomingMessage } from "node:http";
 import { carryOut } from "../api/implementations.ts";
-import { metricsText, processMetrics, roleMetrics } from "../api/metrics-text.ts";
+import { metricsText, processMetrics, roleMetrics } from "../api/metrics.ts";
 import { readInput } from "../api/params.ts";
 import type { ServedRuntime } from "../api/served-runtime.ts";
 import { figuresOf } from "../api/server-figures.ts";

@@ -20,8 +20,7 @@ import {
 import { readPrivateFile, writePrivateFile } from "../ipc/endpoint.ts";
 import type { Random } from "../ports.ts";
 import { tokenFileName } from "../server/auth/token-entries.ts";
-import type { CredentialFiles } from "../server/http/credential-files.ts";
-import { httpLimits, isLoopback } from "../server/http/node-server.ts";
+import { type CredentialFiles, httpLimits, isLoopback } from "../server/http/node-server.ts";
 import { randomId } from "../system/system.ts";
 import { clusterTokenName } from "./service-files.ts";
 

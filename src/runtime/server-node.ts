@@ -12,7 +12,7 @@ import { networkMethods } from "../api/network-methods.ts";
 import type { RuntimePhase, ServedRuntime } from "../api/served-runtime.ts";
 import type { ApiStatus } from "../api/server-figures.ts";
 import { type ClusterView, clusterOf } from "../cluster/cluster-control.ts";
-import type { ClusterSettings } from "../cluster/cluster-settings.ts";
+import type { ClusterSettings } from "../cluster/membership.ts";
 import { openNode } from "../cluster/open-node.ts";
 import type { LockRuntimeJournal } from "../cluster/runtime-journal.ts";
 import type { KronSettings } from "../config/kron-options.ts";
@@ -32,9 +32,17 @@ import { makeRateLimiter } from "../server/auth/rate-limit.ts";
 import { tokenFileName } from "../server/auth/token-entries.ts";
 import { TokenFile } from "../server/auth/token-file.ts";
 import type { AttachParts } from "../server/http/attach.ts";
-import { currentCredentials, readCredentials, watchCredentials } from "../server/http/credential-files.ts";
 import { HttpServer } from "../server/http/http-server.ts";
-import { checkIsPrivate, httpLimits, isLoopback, resolveHost, UnavailableServer } from "../server/http/node-server.ts";
+import {
+  checkIsPrivate,
+  currentCredentials,
+  httpLimits,
+  isLoopback,
+  readCredentials,
+  resolveHost,
+  UnavailableServer,
+  watchCredentials,
+} from "../server/http/node-server.ts";
 import { lazily } from "../system/own-file.ts";
 import { packageVersion } from "../system/version.ts";
 import { within } from "../system/waiting.ts";

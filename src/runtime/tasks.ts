@@ -20,8 +20,8 @@ import { withSchema } from "../runners/callback.ts";
 import type { Callback } from "../runners/callback-context.ts";
 import { takeRetryWhen } from "../runners/retry-when.ts";
 import { isThenable } from "../system/waiting.ts";
+import type { Transaction } from "./outbox.ts";
 import type { NamedFunction, Runtime } from "./runtime.ts";
-import type { Transaction } from "./transactions.ts";
 
 /** A defined task. It makes jobs and timers, with the types of its payload and result. */
 export interface Task<Payload = unknown, Result = unknown> {

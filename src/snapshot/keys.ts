@@ -13,8 +13,7 @@
  */
 
 import { KronError } from "../core/errors.ts";
-import { crc32, crc32OfShort } from "../journal/crc32.ts";
-import { getU32 } from "../journal/frame.ts";
+import { crc32, crc32OfShort, getU32 } from "../journal/frame.ts";
 import type { SnapshotRange } from "../ports.ts";
 
 const kind = {

@@ -14,9 +14,8 @@
 
 import type { AlertLists } from "../core/state/alerts.ts";
 import type { EndedIds, EndedIdsHead, NumberedPart } from "../core/state/ended-ids.ts";
-import type { Span } from "../core/state/lived-time.ts";
+import type { Restart, Span } from "../core/state/lived-time.ts";
 import { type Pause, pauseOf } from "../core/state/pauses.ts";
-import type { Restart } from "../core/state/restarts.ts";
 import type { NotedRequest, Starts, State } from "../core/state/state.ts";
 import type { Worker } from "../core/state/worker-table.ts";
 import type { TaskLimit } from "../core/task-limit.ts";

@@ -9,7 +9,7 @@
 import { EventEmitter } from "node:events";
 import type { ReadStream, WriteStream } from "node:tty";
 import blessed, { type Cell, type Key, type Line, type MouseEvent, type Screen as Window } from "blessed";
-import { displayWidth } from "../core/display-width.ts";
+import { displayWidth } from "../core/figures.ts";
 import {
   answeredBackground,
   type Background,

@@ -1,7 +1,7 @@
 /** The timers that crontab entries become, and the reported differences. */
 
 import * as assert from "uvu/assert";
-import { crontabDifferences } from "../../bin/crontab/crontab-differences.ts";
+import { crontabDifferences } from "../../bin/commands/import-crontab.ts";
 import { readCrontab } from "../../bin/crontab/crontab-lines.ts";
 import {
   type CheckTimer,

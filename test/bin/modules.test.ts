@@ -57,7 +57,7 @@ type Purpose = keyof typeof purposes;
 
 /** Commands that always read or change a whole directory, or are a runtime. */
 const heavy: ReadonlySet<string> = new Set([
-  ...["backup", "restore", "export", "import", "doctor", "journal", "journal-compact"],
+  ...["backup", "restore", "export", "import", "doctor", "journal"],
   ...["runtime-start", "server-start", "supervise", "store", "store-place", "ui", "notify-test"],
 ]);
 
@@ -78,7 +78,7 @@ const expected: Readonly<Record<string, readonly Purpose[]>> = {
   search: ["ask", "zone", "views", "search"],
   processes: ["ask", "zone", "waiting", "memory"],
   audit: ["zone", "auditLog", "disk", "outputOfRuns", "ask"],
-  token: ["tokens", "disk", "zone", "waiting"],
+  token: ["tokens", "ask", "disk", "zone", "waiting"],
   mcp: ["ask", "views", "outputOfRuns", "agents", "user"],
   tui: ["ask", "zone", "views", "outputOfRuns", "screen", "memory", "user", "search"],
 };

@@ -3,7 +3,7 @@ import { closeSync, openSync, writeSync } from "node:fs";
 import { join } from "node:path";
 import * as assert from "uvu/assert";
 import { ProgressLine, progressLine, type WorkDone } from "../../bin/progress.ts";
-import { displayWidth } from "../../src/core/display-width.ts";
+import { displayWidth } from "../../src/core/figures.ts";
 import { VirtualClock } from "../../src/testing.ts";
 import { suite } from "../support/suite.ts";
 import { hasTmux, Terminal } from "../tui/tmux.ts";

@@ -2,7 +2,7 @@ import { readdirSync, readFileSync } from "node:fs";
 import * as assert from "uvu/assert";
 import { printable } from "../../bin/text/printable.ts";
 import { type Column, tableLines } from "../../bin/text/table.ts";
-import { displayWidth, wrapped } from "../../src/core/display-width.ts";
+import { displayWidth, wrapped } from "../../src/core/figures.ts";
 import { suite } from "../support/suite.ts";
 import { repositoryPath } from "../tooling/source-files.ts";
 import { goldenPath, goldenText, tables } from "./tables.ts";

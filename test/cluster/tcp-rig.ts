@@ -4,7 +4,7 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { ClusterLog } from "../../src/cluster/cluster-log.ts";
-import type { ClusterSettings } from "../../src/cluster/cluster-settings.ts";
+import type { ClusterSettings } from "../../src/cluster/membership.ts";
 import { prepareNode } from "../../src/cluster/open-node.ts";
 import type { KronError } from "../../src/core/errors.ts";
 import type { Entry } from "../../src/core/record.ts";

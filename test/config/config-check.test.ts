@@ -1,8 +1,8 @@
 /** The allowed content of a configuration. All errors are reported at once. */
 
 import * as assert from "uvu/assert";
-import { defineConfig } from "../../src/config/config.ts";
 import type { ConfigProblem } from "../../src/config/config-timers.ts";
+import { defineConfig } from "../../src/config/kron-options.ts";
 import { type CheckedConfig, checkConfig } from "../../src/config/read-config.ts";
 import { isKronError } from "../../src/core/errors.ts";
 import { systemZones } from "../../src/system/zone-source.ts";

@@ -1,5 +1,5 @@
 import * as assert from "uvu/assert";
-import { displayWidth, fitted } from "../../src/core/display-width.ts";
+import { displayWidth, fitted } from "../../src/core/figures.ts";
 import { suite } from "../support/suite.ts";
 
 const test = suite("display width");

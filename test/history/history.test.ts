@@ -1,6 +1,5 @@
 import * as assert from "uvu/assert";
-import { newestRun } from "../../src/core/history.ts";
-import { everyRow } from "../../src/core/state/retention.ts";
+import { everyRow, newestRun } from "../../src/core/history.ts";
 import { History } from "../../src/history/history.ts";
 import { boom, onceOf } from "../support/state-lab.ts";
 import { suite } from "../support/suite.ts";

@@ -1,8 +1,7 @@
 import { basename } from "node:path";
 import * as assert from "uvu/assert";
-import type { HistoryFilter } from "../../src/core/history.ts";
+import { everyRow, type HistoryFilter, type Retention } from "../../src/core/history.ts";
 import { tenantOf, tenantSeparator } from "../../src/core/ids.ts";
-import { everyRow, type Retention } from "../../src/core/state/retention.ts";
 import { State } from "../../src/core/state/state.ts";
 import { examineHistory } from "../../src/history/examine-history.ts";
 import { History } from "../../src/history/history.ts";

@@ -2,8 +2,7 @@
 
 import { equal, is, ok } from "uvu/assert";
 import { isKronError } from "../../src/core/errors.ts";
-import { SealedSegments } from "../../src/journal/active-segment.ts";
-import type { Dropped } from "../../src/journal/segment-dropper.ts";
+import { type Dropped, SealedSegments } from "../../src/journal/segments.ts";
 import { type CrashChoice, SimDisk } from "../support/sim-disk.ts";
 import { suite } from "../support/suite.ts";
 import { commit, directory, numbersOf, type Opened, open, turns } from "./harness.ts";

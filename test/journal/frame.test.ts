@@ -2,9 +2,10 @@ import { crc32 as zlibCrc32 } from "node:zlib";
 import { equal, is, ok } from "uvu/assert";
 import { isKronError } from "../../src/core/errors.ts";
 import { unpackEntry, unpackUuidAndNumber, unpackValue } from "../../src/journal/codec.ts";
-import { crc32, crc32OfShort } from "../../src/journal/crc32.ts";
 import {
   bodyBytesMax,
+  crc32,
+  crc32OfShort,
   emptyHeader,
   frameBytes,
   readHeader,

@@ -1,6 +1,5 @@
 import { equal, is, ok } from "uvu/assert";
-import type { HistoryFilter } from "../../src/core/history.ts";
-import { everyRow } from "../../src/core/state/retention.ts";
+import { everyRow, type HistoryFilter } from "../../src/core/history.ts";
 import { examineHistory } from "../../src/history/examine-history.ts";
 import { History } from "../../src/history/history.ts";
 import { HistoryWriter } from "../../src/history/history-writer.ts";

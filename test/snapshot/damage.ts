@@ -2,7 +2,7 @@
 
 import { copyFileSync, mkdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
-import { crc32 } from "../../src/journal/crc32.ts";
+import { crc32 } from "../../src/journal/frame.ts";
 import { nodeDisk } from "../../src/journal/node-disk.ts";
 import { openLmdbStore } from "../../src/snapshot/lmdb-store.ts";
 

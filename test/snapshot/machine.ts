@@ -1,9 +1,9 @@
 /** A directory with journal, snapshots and a state, and nothing that runs timers: for tests of what survives. */
 
 import { apply } from "../../src/core/apply.ts";
+import { everyRow } from "../../src/core/history.ts";
 import type { Entry } from "../../src/core/record.ts";
 import { digest } from "../../src/core/state/digest.ts";
-import { everyRow } from "../../src/core/state/retention.ts";
 import { State } from "../../src/core/state/state.ts";
 import { History } from "../../src/history/history.ts";
 import { HistoryWriter } from "../../src/history/history-writer.ts";

@@ -5,11 +5,11 @@
 
 import { definitionKey } from "../../src/core/definition.ts";
 import { KronError } from "../../src/core/errors.ts";
+import { defaultRetention } from "../../src/core/history.ts";
 import type { WorkerTaskOptions } from "../../src/core/options/job-options.ts";
 import { type NotifyOptions, readNotify } from "../../src/core/options/notify-options.ts";
 import { parseScheduleOptions, type ScheduleOptions } from "../../src/core/options/options.ts";
 import { loggedPayload } from "../../src/core/payload.ts";
-import { defaultRetention } from "../../src/core/state/retention.ts";
 import { defaultStateLimits, State, type StateLimits } from "../../src/core/state/state.ts";
 import { readTaskLimit } from "../../src/core/task-limit.ts";
 import type { HistoryEntry, TimerRow, TimerView } from "../../src/core/views.ts";

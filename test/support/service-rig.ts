@@ -3,7 +3,7 @@
 import type { ServedRuntime } from "../../src/api/served-runtime.ts";
 import { serviceMethods } from "../../src/api/service.ts";
 import type { KronError } from "../../src/core/errors.ts";
-import { defaultRetention } from "../../src/core/state/retention.ts";
+import { defaultRetention } from "../../src/core/history.ts";
 import { EventHub } from "../../src/engine/event-hub.ts";
 import { History } from "../../src/history/history.ts";
 import type { IpcCall, IpcMethod, IpcPeer, IpcStream } from "../../src/ipc/methods.ts";

@@ -1,6 +1,6 @@
 /** Screens of the live view as SVG, for documents: what a terminal of all colours shows, cell by cell. */
 
-import { displayWidth } from "../../src/core/display-width.ts";
+import { displayWidth } from "../../src/core/figures.ts";
 import { cellCode, type RowLook, type Tone } from "../../src/core/palette.ts";
 import type { Row } from "../../src/tui/layout/row.ts";
 import { repositoryPath } from "../tooling/source-files.ts";

@@ -45,9 +45,8 @@ import { systemZones } from "../../../src/system/zone-source.ts";
 import type { CommandContext } from "../../context.ts";
 import { counted, printable } from "../../text/printable.ts";
 import { besideWriter } from "../audit.ts";
-import { checkDirectory, checkThere } from "../offline/directory-checks.ts";
 import { retriedBesideWriter } from "../offline/offline.ts";
-import { findRuntime, type RuntimePresence } from "../runtime-presence.ts";
+import { checkDirectory, checkThere, findRuntime, type RuntimePresence } from "../runtime-presence.ts";
 import { type DisplayZone, displayZone } from "../times.ts";
 import { isStale, judgeStart, type Start, skippedText, verdictText } from "./doctor-start.ts";
 

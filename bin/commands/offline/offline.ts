@@ -1,8 +1,7 @@
 /** Reads the snapshot and journal of a directory into a state, and changes nothing. */
 
 import { isKronError, messageOf } from "../../../src/core/errors.ts";
-import type { HistorySource } from "../../../src/core/history.ts";
-import { everyRow } from "../../../src/core/state/retention.ts";
+import { everyRow, type HistorySource } from "../../../src/core/history.ts";
 import type { Recurrences } from "../../../src/engine/recurrences.ts";
 import { nodeDisk } from "../../../src/journal/node-disk.ts";
 import { type DirectoryReading, historyOfFiles, readDirectory } from "../../../src/runtime/read-directory.ts";
@@ -12,9 +11,8 @@ import { ExitCode, type ExitCodeValue } from "../../exit-codes.ts";
 import { printable } from "../../text/printable.ts";
 import { skippedText } from "../doctor/doctor-start.ts";
 import { makeRecurrences } from "../recurrences.ts";
-import { findRuntime, type RuntimePresence, type Source } from "../runtime-presence.ts";
+import { checkDirectory, checkThere, findRuntime, type RuntimePresence, type Source } from "../runtime-presence.ts";
 import { type DisplayZone, displayZone } from "../times.ts";
-import { checkDirectory, checkThere } from "./directory-checks.ts";
 
 /** The content of a directory: its state, the snapshot, and the later entries of the journal. */
 export interface Offline extends DirectoryReading {

@@ -8,9 +8,9 @@ import { nodeDisk } from "../../../src/journal/node-disk.ts";
 import { type OnApplied, readByOlder, readDirectory } from "../../../src/runtime/read-directory.ts";
 import { systemClock } from "../../../src/system/system.ts";
 import type { CommandContext } from "../../context.ts";
+import { checkDirectory } from "../runtime-presence.ts";
 import { eventJson, type ShownEvent } from "../timer-text.ts";
 import { displayZone } from "../times.ts";
-import { checkDirectory } from "./directory-checks.ts";
 import { type Offline, offlineOf } from "./offline.ts";
 
 /** A position between two events: after `shown` events of an entry (infinity for all of them). */

@@ -22,10 +22,10 @@ import {
   taskDecides,
 } from "../definition.ts";
 import { describe } from "../describe.ts";
+import type { Retention } from "../history.ts";
 import { parseTimerId } from "../ids.ts";
 import { checkPayload } from "../payload.ts";
 import { defaultRetry, noRetry, type RetryPolicy } from "../retry.ts";
-import type { Retention } from "../state/retention.ts";
 import { readTags } from "../tags.ts";
 import type { Cron, DayMatch, DstPolicy } from "../time/cron.ts";
 import { type DurationInput, formatDuration, parseDuration } from "../time/duration.ts";

@@ -1,10 +1,9 @@
 /** Elections: campaigns, votes and their count (5.2, 5.4.1; dissertation, 9.6). */
 
 import { assert } from "../../core/assert.ts";
-import { isChangeDecided, mayLead, membersAhead } from "./conf-changes-ahead.ts";
 import { votersOf } from "./membership.ts";
 import { type Message, NO_BYTES } from "./message.ts";
-import type { Raft } from "./raft.ts";
+import { isChangeDecided, mayLead, membersAhead, type Raft } from "./raft.ts";
 import { appendOwn, broadcastAppend } from "./replication.ts";
 
 /** Marks a vote request for an election that the leader asked for. Voters then do not protect the leader. */

@@ -10,7 +10,6 @@
 
 import { assert } from "../../core/assert.ts";
 import { KronError } from "../../core/errors.ts";
-import { mayLead, nextConfChange } from "./conf-changes-ahead.ts";
 import type { Config } from "./config.ts";
 import { becomeFollower, tellCommitted } from "./election.ts";
 import type { ConfState, Entry, HardState, Snapshot } from "./entry.ts";
@@ -28,7 +27,7 @@ import {
   type SoftState,
 } from "./message.ts";
 import type { ProgressState } from "./progress.ts";
-import { Raft } from "./raft.ts";
+import { mayLead, nextConfChange, Raft } from "./raft.ts";
 import { broadcastAppend, commitByQuorum, sendAppend } from "./replication.ts";
 import { step } from "./step.ts";
 

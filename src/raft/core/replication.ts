@@ -1,10 +1,9 @@
 /** What a leader appends to its log, and sends to its followers: entries, snapshots and heartbeats (5.3, 7). */
 
-import { nextConfChange } from "./conf-changes-ahead.ts";
 import { bytesOf, type Entry } from "./entry.ts";
 import type { Message } from "./message.ts";
 import type { Progress } from "./progress.ts";
-import type { Raft } from "./raft.ts";
+import { nextConfChange, type Raft } from "./raft.ts";
 import type { Read } from "./reads.ts";
 
 /** Sends each member its next entries, or the commit index. */

@@ -2,7 +2,6 @@
 
 import { assert } from "../../core/assert.ts";
 import { isKronError } from "../../core/errors.ts";
-import { mayLead } from "./conf-changes-ahead.ts";
 import {
   answerVoteRequest,
   becomeFollower,
@@ -15,7 +14,7 @@ import {
 import type { Entry } from "./entry.ts";
 import { changedMembers, checkedMembers, decodeConfChange } from "./membership.ts";
 import type { Message } from "./message.ts";
-import type { Raft } from "./raft.ts";
+import { mayLead, type Raft } from "./raft.ts";
 import {
   appendOwn,
   askRead,

@@ -3,16 +3,16 @@
 import { Readable } from "node:stream";
 import type { ServerApi } from "../../api/engine-api.ts";
 import { jsonSchemaOf, toJson } from "../../api/json-form.ts";
-import { loadMetrics } from "../../api/metrics.ts";
 import {
   counter,
   gauge,
   histogram,
+  loadMetrics,
   metricsText,
   processMetrics,
   readyMetric,
   roleMetrics,
-} from "../../api/metrics-text.ts";
+} from "../../api/metrics.ts";
 import type { ApiEvent, ApiEventType, EventFeed, EventsQuery, Sample, TakenEvents } from "../../api/results.ts";
 import { type HttpName, querySchema, type Route, routes } from "../../api/routes.ts";
 import type { JsonSchema } from "../../api/schema.ts";

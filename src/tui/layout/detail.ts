@@ -1,7 +1,6 @@
 /** The view of one timer, with its definition, history, output and events, and the view of all events. */
 
-import { wrapped } from "../../core/display-width.ts";
-import { groupedNumber, tookText } from "../../core/figures.ts";
+import { groupedNumber, tookText, wrapped } from "../../core/figures.ts";
 import { type Tone, toneOf } from "../../core/palette.ts";
 import type { Zone } from "../../core/time/zone.ts";
 import type { Model } from "../model/model.ts";

@@ -1,7 +1,7 @@
 /** The screen as rows of text, made from the model alone. */
 
 import { unreachable } from "../../core/assert.ts";
-import { displayWidth } from "../../core/display-width.ts";
+import { displayWidth } from "../../core/figures.ts";
 import { pauseText } from "../../core/state/pauses.ts";
 import { frameRows, type Hit, type Model, tabsOf } from "../model/model.ts";
 import { detailRows, eventsRows } from "./detail.ts";

@@ -1,7 +1,6 @@
 /** The views that are lists: timers, runs that have not ended, and what a search has found. */
 
-import { displayWidth } from "../../core/display-width.ts";
-import { groupedNumber, tookText } from "../../core/figures.ts";
+import { displayWidth, groupedNumber, tookText } from "../../core/figures.ts";
 import { toneOf } from "../../core/palette.ts";
 import { type Model, timerRows } from "../model/model.ts";
 import { outcomesMax } from "../model/update.ts";

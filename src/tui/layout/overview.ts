@@ -1,8 +1,7 @@
 /** The overview of the runtime. */
 
 import type { RuntimeStats } from "../../api/results.ts";
-import { displayWidth } from "../../core/display-width.ts";
-import { bytesText, groupedNumber, tookText } from "../../core/figures.ts";
+import { bytesText, displayWidth, groupedNumber, tookText } from "../../core/figures.ts";
 import { toneOf } from "../../core/palette.ts";
 import { timerStates } from "../../core/views.ts";
 import type { Model } from "../model/model.ts";

@@ -4,8 +4,7 @@
  */
 
 import { unsafeOnTerminal } from "../../core/describe.ts";
-import { displayWidth, fitted } from "../../core/display-width.ts";
-import { durationText, groupedNumber } from "../../core/figures.ts";
+import { displayWidth, durationText, fitted, groupedNumber } from "../../core/figures.ts";
 import type { RowLook, Tone } from "../../core/palette.ts";
 import { formatInstant } from "../../core/time/instant.ts";
 import type { Zone } from "../../core/time/zone.ts";

@@ -1,7 +1,6 @@
 /** The view of due times: a chart of the time ahead, and the seconds in which most timers are due. */
 
-import { displayWidth } from "../../core/display-width.ts";
-import { groupedNumber } from "../../core/figures.ts";
+import { displayWidth, groupedNumber } from "../../core/figures.ts";
 import { horizonsMs, type Model } from "../model/model.ts";
 import { cell, chartLines, clockTime, countdown, dayTime, heading, type Row, row, type Span, span } from "./row.ts";
 

@@ -89,7 +89,7 @@ export const mutants: readonly Mutant[] = [
   ),
   mutant(
     "a learner campaigns",
-    "conf-changes-ahead.ts",
+    "raft.ts",
     "group.isVoter(id) || votersOf(membersAhead(raft)).includes(id)",
     "group.progressOf(id) !== undefined",
   ),
@@ -210,7 +210,7 @@ export const mutants: readonly Mutant[] = [
   ),
   mutant(
     "who gets a vote by a change that is not known to be committed cannot lead",
-    "conf-changes-ahead.ts",
+    "raft.ts",
     "group.isVoter(id) || votersOf(membersAhead(raft)).includes(id)",
     "group.isVoter(id)",
   ),

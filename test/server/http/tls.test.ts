@@ -7,8 +7,12 @@ import { join } from "node:path";
 import type { TLSSocket } from "node:tls";
 import * as assert from "uvu/assert";
 import { isKronError } from "../../../src/core/errors.ts";
-import { currentCredentials, readCredentials, watchCredentials } from "../../../src/server/http/credential-files.ts";
-import type { Credentials } from "../../../src/server/http/node-server.ts";
+import {
+  type Credentials,
+  currentCredentials,
+  readCredentials,
+  watchCredentials,
+} from "../../../src/server/http/node-server.ts";
 import { VirtualClock } from "../../../src/testing.ts";
 import { suite } from "../../support/suite.ts";
 import { repositoryPath } from "../../tooling/source-files.ts";
