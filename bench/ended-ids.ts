@@ -5,7 +5,7 @@
  */
 
 import { outcomeCode, Status } from "../src/core/outcome.ts";
-import { EndedIds } from "../src/core/state/ended-ids.ts";
+import { EndedIds, gatherGroups, type NumberedBytes } from "../src/core/state/ended-ids.ts";
 
 const count = Number(process.argv[2] ?? 1_000_000);
 const ids = new EndedIds();
@@ -44,8 +44,16 @@ printEach("add", (n) => ids.add(idOf(n), { lastRow: n, status, lastOutcome, rowC
 console.log(`${"memory".padEnd(18)} ${(((await usedBytes()) - before) / 1e6).toFixed(1)} MB`);
 printEach("find", (n) => ids.get(idOf(n)));
 printEach("miss", (n) => ids.get(idOf(count + n)));
-printOnce("load all", () => {
-  const loaded = new EndedIds();
-  for (const part of ids.parts()) loaded.restorePart(...part);
+let groups: NumberedBytes[] = [];
+printOnce("write all", () => {
+  const gathering = gatherGroups(ids.takeChanges());
+  let step = gathering.next();
+  while (step.done !== true) step = gathering.next();
+  groups = step.value;
 });
+printOnce("load all", () =>
+  new EndedIds().restore(ids.head, (take) => {
+    for (const group of groups) take(...group);
+  }),
+);
 printOnce("drop a thirtieth", () => ids.drop(count / 30, 0));

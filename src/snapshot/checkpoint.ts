@@ -123,14 +123,14 @@ function freeze(context: CheckpointContext, serial: number, pages: PageWriter): 
     requestCount: work.requests.length,
     ...(context.members !== undefined && { members: context.members() }),
   };
-  const ids = { head: state.endedIds.head, parts: state.endedIds.takeChanges() };
+  const ids = { head: state.endedIds.head, ...state.endedIds.takeChanges() };
   return { meta, changes, definitions: definitions.takeChanges(), work, ids };
 }
 
 function unfreeze(state: State, { changes, definitions, ids }: Frozen): void {
   state.changes.thaw(changes, false);
   state.definitions.returnChanges(definitions);
-  state.endedIds.returnChanges(ids.parts);
+  state.endedIds.returnChanges(ids);
 }
 
 function writeWork(batch: SnapshotBatch, work: FrozenWork): void {

@@ -9,7 +9,7 @@
  *     40 series:1 last row:7                              only in backups: a block of history
  *     41                                                  only in backups: what history has dropped
  *     60                                                  ended ids: the key of their hashes, their limits and their number
- *     61 part:2                                           a part of them
+ *     61 group:5                                          those whose last row is one of 4,096
  */
 
 import { KronError } from "../core/errors.ts";
@@ -25,7 +25,7 @@ const kind = {
   history: 0x40,
   dropped: 0x41,
   idsHead: 0x60,
-  idsPart: 0x61,
+  idsGroup: 0x61,
 } as const;
 /** Kinds of keys that form a range. */
 export type KeyKind = Exclude<keyof typeof kind, "meta" | "work" | "idsHead" | "dropped">;
@@ -47,9 +47,9 @@ export function isHistoryKey(key: Uint8Array): boolean {
 /** The key of the head of the ended ids. */
 export const idsHeadKey: Uint8Array = Uint8Array.of(kind.idsHead);
 
-/** The key of a part of the ended ids. */
-export function idsPartKeyOf(part: number): Uint8Array {
-  return keyOf(kind.idsPart, part, 2);
+/** The key of a group of ended ids. */
+export function idsGroupKeyOf(group: number): Uint8Array {
+  return keyOf(kind.idsGroup, group, 5);
 }
 
 /** The key of a definition by its number. */

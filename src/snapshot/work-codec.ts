@@ -13,7 +13,7 @@
  */
 
 import type { AlertLists } from "../core/state/alerts.ts";
-import type { EndedIds, EndedIdsHead, NumberedPart } from "../core/state/ended-ids.ts";
+import { type EndedIds, type EndedIdsHead, gatherGroups, type IdChanges } from "../core/state/ended-ids.ts";
 import type { Restart, Span } from "../core/state/lived-time.ts";
 import { type Pause, pauseOf } from "../core/state/pauses.ts";
 import type { NotedRequest, Starts, State } from "../core/state/state.ts";
@@ -22,7 +22,7 @@ import type { TaskLimit } from "../core/task-limit.ts";
 import { packCopy, unpackValue } from "../journal/codec.ts";
 import type { SnapshotBatch, SnapshotStore } from "../ports.ts";
 import type { TimeSlice } from "../system/time-slice.ts";
-import { allOf, idsHeadKey, idsPartKeyOf, numberOfKey } from "./keys.ts";
+import { allOf, idsGroupKeyOf, idsHeadKey, numberOfKey } from "./keys.ts";
 import type { SnapshotMeta } from "./meta.ts";
 import { missing } from "./problems.ts";
 
@@ -131,20 +131,22 @@ export function restoreWork(state: State, meta: SnapshotMeta, bytes: Uint8Array 
   state.lived.restore(spans.map(([fromMs, toMs]) => ({ fromMs, toMs })));
 }
 
-// Ended ids in a snapshot: their head as msgpack, and each part as the bytes that it has in memory (`core/state/ended-ids.ts`).
+// Ended ids in a snapshot: their head as msgpack, and their groups (`core/state/ended-ids.ts`).
 
-/** The head at one instant, and the parts that had changed. */
-export interface FrozenIds {
+/** The head at one instant, and the changes until then. */
+export interface FrozenIds extends IdChanges {
   readonly head: EndedIdsHead;
-  readonly parts: readonly NumberedPart[];
 }
 
 /** Writes the changes. A snapshot that never had an ended id gets no value. */
-export async function writeEndedIds(batch: SnapshotBatch, { head, parts }: FrozenIds, slice: TimeSlice): Promise<void> {
-  if (head.some((value) => value !== 0)) batch.put(idsHeadKey, packCopy(head));
-  for (const [number, bytes] of parts) {
-    if (bytes.length === 0) batch.remove(idsPartKeyOf(number));
-    else batch.put(idsPartKeyOf(number), bytes);
+export async function writeEndedIds(batch: SnapshotBatch, ids: FrozenIds, slice: TimeSlice): Promise<void> {
+  if (ids.head.some((value) => value !== 0)) batch.put(idsHeadKey, packCopy(ids.head));
+  const gathering = gatherGroups(ids);
+  let step = gathering.next();
+  for (; step.done !== true; step = gathering.next()) if (slice.spend(step.value)) await slice.next();
+  for (const [number, bytes] of step.value) {
+    if (bytes.length === 0) batch.remove(idsGroupKeyOf(number));
+    else batch.put(idsGroupKeyOf(number), bytes);
     if (slice.spend(bytes.length)) await slice.next();
   }
 }
@@ -154,11 +156,12 @@ export function loadEndedIds(store: SnapshotStore, ids: EndedIds): void {
   const bytes = store.get(idsHeadKey);
   // The checksum was good, so the value is as it was written.
   const head = bytes === undefined ? ids.head : (unpackValue(bytes, 0, bytes.length) as EndedIdsHead);
-  ids.restoreHead(head);
-  store.visit(allOf("idsPart"), (key, value) => {
-    ids.restorePart(numberOfKey(key), value);
-    return true;
-  });
+  ids.restore(head, (take) =>
+    store.visit(allOf("idsGroup"), (key, value) => {
+      take(numberOfKey(key), value);
+      return true;
+    }),
+  );
   const { 4: size } = head;
   if (ids.size !== size) throw missing("an ended id");
 }

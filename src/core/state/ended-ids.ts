@@ -9,7 +9,10 @@
  *     0          4                               8            14                    15
  *     | hash: 32 | hash: 20, hash of the task: 12 | lastRow: 48 | status: 4, outcome: 4 | rows: 8 |      little-endian
  *
- * So equal logs give equal bytes, a snapshot has the parts as they are, and no change moves more than a part.
+ * So equal logs give equal bytes, and no change moves more than a part.
+ *
+ * New ids change all parts. So a snapshot has the entries in _groups_ by their last row, and a checkpoint writes only the newest groups. In a
+ * group, bytes 12 and 13 of an entry are the number of its part.
  */
 
 import { keyedHash, stableHash } from "../hash.ts";
@@ -37,15 +40,24 @@ export type EndedIdsHead = readonly [
   size: number,
 ];
 
-/** A part with its number. */
-export type NumberedPart = readonly [number: number, bytes: Uint8Array];
+/** A part or a group, with its number. */
+export type NumberedBytes = readonly [number: number, bytes: Uint8Array];
+
+/** The numbers of the groups that have changed, and all parts as they were then. */
+export interface IdChanges {
+  readonly groups: readonly number[];
+  readonly parts: readonly (Entries | undefined)[];
+}
 
 /** The most rows that `EndedId.rowCount` counts. */
 export const countedRowsMax = 255;
 
 const entryBytes = 16;
 const checkBits = 12;
+const partCount = 1 << checkBits;
+const rowsPerGroup = 4_096;
 const checkMask = (1 << checkBits) - 1;
+const noBytes = new Uint8Array(0);
 const deadCode = outcomeCode("DEAD");
 
 /** The state of an ended id, as users see it. */
@@ -58,9 +70,10 @@ export class EndedIds {
   /** How many ids are in each state. */
   readonly counts: Record<EndState, number> = { completed: 0, dead: 0, missed: 0, cancelled: 0 };
   /** By their numbers; empty until the first id is added. */
-  #parts: (Part | undefined)[] = [];
-  /** The numbers of the parts that no checkpoint has taken since their last change. */
-  #changed = new Set<number>();
+  #parts: (Entries | undefined)[] = [];
+  /** The numbers of the parts that no checkpoint has taken. */
+  readonly #untaken = new Set<number>();
+  readonly #changedGroups = new Set<number>();
   /** 0 and 0 until the first id is added. */
   readonly #key = new Uint32Array(2);
   readonly #hash = new Uint32Array(2);
@@ -119,7 +132,7 @@ export class EndedIds {
     this.#jobsThrough = Math.max(this.#jobsThrough, jobsThrough);
     this.#deadThrough = Math.max(this.#deadThrough, deadThrough);
     const through = Math.max(this.#jobsThrough, this.#deadThrough);
-    const isDropped = (part: Part, at: number): boolean =>
+    const isDropped = (part: Entries, at: number): boolean =>
       part.lastRowAt(at) <= through && this.#isDropped(part.read(at));
     for (const [number, present] of this.#parts.entries()) {
       if (present === undefined) continue;
@@ -130,7 +143,7 @@ export class EndedIds {
       for (let at = kept; at < part.length; at += entryBytes) {
         if (isDropped(part, at)) this.#count(part.read(at), -1);
         else {
-          part.copy(at, kept);
+          part.copy(part.view, at, kept);
           kept += entryBytes;
         }
       }
@@ -139,39 +152,48 @@ export class EndedIds {
   }
 
   /** All parts that have ids, by their numbers. */
-  parts(): NumberedPart[] {
-    return this.#parts.flatMap((part, number): NumberedPart[] => (part?.length ? [[number, part.bytes]] : []));
+  parts(): NumberedBytes[] {
+    return this.#parts.flatMap((part, number): NumberedBytes[] => (part?.length ? [[number, part.bytes]] : []));
   }
 
-  /** The parts that have changed since the last call, also empty ones. Later changes leave their bytes as they are. */
-  takeChanges(): NumberedPart[] {
-    const taken = [...this.#changed].map((number): NumberedPart => [number, (this.#parts[number] as Part).bytes]);
-    this.#changed = new Set();
-    return taken;
+  /** What has changed since the last call. Later changes leave the result as it is. */
+  takeChanges(): IdChanges {
+    const groups = [...this.#changedGroups].sort((one, other) => one - other);
+    this.#changedGroups.clear();
+    this.#untaken.clear();
+    return { groups, parts: [...this.#parts] };
   }
 
   /** Gives back what `takeChanges` returned, after a failed write. */
-  returnChanges(taken: readonly NumberedPart[]): void {
-    for (const [number] of taken) this.#changed.add(number);
+  returnChanges({ groups }: IdChanges): void {
+    for (const group of groups) this.#changedGroups.add(group);
   }
 
-  /** Restores the result of `head`, except the size, which follows from the parts. */
-  restoreHead([key0, key1, jobsThrough, deadThrough]: EndedIdsHead): void {
+  /** Fills an empty table. `visitGroups` passes each group to its argument. The size follows from the groups, not from the head. */
+  restore(head: EndedIdsHead, visitGroups: (take: (...group: NumberedBytes) => void) => void): void {
+    const [key0, key1, jobsThrough, deadThrough, size] = head;
     this.#key.set([key0, key1]);
     this.#jobsThrough = jobsThrough;
     this.#deadThrough = deadThrough;
-  }
-
-  /** Restores a copy of one of `parts`. */
-  restorePart(number: number, bytes: Uint8Array): void {
-    const part = new Part(bytes, bytes.length);
-    this.#setPart(number, part);
-    for (let at = 0; at < part.length; at += entryBytes) this.#count(part.read(at), 1);
-  }
-
-  #setPart(number: number, part: Part): void {
-    if (this.#parts.length === 0) this.#parts = Array.from({ length: 1 << checkBits });
-    this.#parts[number] = part;
+    if (size > 0) this.#parts = Array.from({ length: partCount });
+    // Few parts have more entries than two standard deviations above the mean.
+    const room = Math.ceil(size / partCount + 2 * Math.sqrt(size / partCount)) * entryBytes;
+    const ends = new Uint32Array(256);
+    visitGroups((group, bytes) => {
+      const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength);
+      const highRow = Math.floor((group * rowsPerGroup) / 2 ** 32);
+      for (let at = 0; at < bytes.length; at += entryBytes) {
+        const number = view.getUint16(at + 12, true);
+        this.#parts[number] ??= new Entries(noBytes, room);
+        this.#parts[number].append(view, at, highRow);
+        (ends[view.getUint8(at + 14)] as number) += 1;
+      }
+    });
+    for (const part of this.#parts) part?.sort();
+    for (const [end, count] of ends.entries()) {
+      if (count > 0) this.counts[endStateOf(end >> 4, end & 15)] += count;
+      this.#size += count;
+    }
   }
 
   /** The number of the part of an id. The rest of its hash is in `#hash` afterwards, as in an entry. */
@@ -184,13 +206,14 @@ export class EndedIds {
   }
 
   /** A part that may be changed. A checkpoint may still be writing the bytes that it has taken, so the first change after it copies them. */
-  #toChange(number: number): Part {
+  #toChange(number: number): Entries {
     const present = this.#parts[number];
-    if (present !== undefined && this.#changed.has(number)) return present;
-    const bytes = present?.bytes ?? new Uint8Array(0);
-    const part = new Part(bytes, roomFor(bytes.length));
-    this.#setPart(number, part);
-    this.#changed.add(number);
+    if (present !== undefined && this.#untaken.has(number)) return present;
+    const bytes = present?.bytes ?? noBytes;
+    const part = new Entries(bytes, roomFor(bytes.length));
+    if (this.#parts.length === 0) this.#parts = Array.from({ length: partCount });
+    this.#parts[number] = part;
+    this.#untaken.add(number);
     return part;
   }
 
@@ -200,9 +223,29 @@ export class EndedIds {
   }
 
   #count(ended: EndedId, by: 1 | -1): void {
+    this.#changedGroups.add(groupOf(ended.lastRow));
     this.counts[stateOfEnded(ended)] += by;
     this.#size += by;
   }
+}
+
+/** Yields the bytes that it has read, after each part. Returns the groups that have changed, also empty ones. */
+export function* gatherGroups({ groups, parts }: IdChanges): Generator<number, NumberedBytes[]> {
+  const gathered = new Map(groups.map((group) => [group, new Entries(noBytes, 0)]));
+  const leastRow = groups.reduce((one, other) => Math.min(one, other), Number.POSITIVE_INFINITY) * rowsPerGroup;
+  for (const [number, part] of groups.length === 0 ? [] : parts.entries()) {
+    if (part === undefined) continue;
+    for (let at = 0; at < part.length; at += entryBytes) {
+      const row = part.lastRowAt(at);
+      if (row >= leastRow) gathered.get(groupOf(row))?.append(part.view, at, number);
+    }
+    yield part.length;
+  }
+  return Array.from(gathered, ([group, { bytes }]) => [group, bytes]);
+}
+
+function groupOf(row: number): number {
+  return Math.floor(row / rowsPerGroup);
 }
 
 /** The bytes for a part that grows: an eighth more. */
@@ -210,8 +253,8 @@ function roomFor(length: number): number {
   return length + (length >> 3) + 4 * entryBytes;
 }
 
-/** Entries in the order of their hashes. Positions count bytes. */
-class Part {
+/** A part or a group. Positions count bytes. */
+class Entries {
   length: number;
   #bytes: Uint8Array;
   #view: DataView;
@@ -228,10 +271,18 @@ class Part {
     return this.#bytes.subarray(0, this.length);
   }
 
+  get view(): DataView {
+    return this.#view;
+  }
+
+  /** Where a hash with this first word is expected. Hashes are spread evenly. */
+  #placeOf(word: number): number {
+    return Math.floor((word / 2 ** 32) * (this.length / entryBytes));
+  }
+
   /** The position of a hash. If it is missing, the bitwise complement of the position at which it belongs. */
   find(hash: Uint32Array): number {
-    // Hashes are spread evenly, so the search begins near the right entry.
-    let at = Math.floor(((hash[0] as number) / 2 ** 32) * (this.length / entryBytes)) * entryBytes;
+    let at = this.#placeOf(hash[0] as number) * entryBytes;
     while (at > 0 && this.#compare(at - entryBytes, hash) >= 0) at -= entryBytes;
     while (at < this.length && this.#compare(at, hash) < 0) at += entryBytes;
     return at < this.length && this.#compare(at, hash) === 0 ? at : ~at;
@@ -282,9 +333,42 @@ class Part {
   }
 
   /** Copies one entry. For 16 bytes this is faster than `copyWithin`. */
-  copy(from: number, to: number): void {
+  copy(source: DataView, from: number, to: number): void {
     const view = this.#view;
-    for (let at = 0; at < entryBytes; at += 4) view.setInt32(to + at, view.getInt32(from + at, true), true);
+    for (let at = 0; at < entryBytes; at += 4) view.setInt32(to + at, source.getInt32(from + at, true), true);
+  }
+
+  /** Adds an entry at the end, with `value` in its bytes 12 and 13. */
+  append(source: DataView, from: number, value: number): void {
+    const at = this.length;
+    if (at + entryBytes > this.#bytes.length) this.#fit();
+    this.copy(source, from, at);
+    this.#view.setUint16(at + 12, value, true);
+    this.length += entryBytes;
+  }
+
+  /** Sorts by hash: a counting sort by the expected places, and an insertion sort among entries with the same place. */
+  sort(): void {
+    const source = new DataView(this.bytes.slice().buffer, 0, this.length);
+    const ends = new Uint32Array(this.length / entryBytes + 1);
+    for (let at = 0; at < this.length; at += entryBytes) {
+      (ends[this.#placeOf(source.getUint32(at, true)) + 1] as number) += entryBytes;
+    }
+    for (let place = 1; place < ends.length; place++) (ends[place] as number) += ends[place - 1] as number;
+    // An unused entry then comes before every hash.
+    this.#bytes.fill(0);
+    const hash = new Uint32Array(2);
+    for (let at = 0; at < this.length; at += entryBytes) {
+      hash[0] = source.getUint32(at, true);
+      hash[1] = source.getUint32(at + 4, true) >>> checkBits;
+      const place = this.#placeOf(hash[0]);
+      let to = ends[place] as number;
+      ends[place] = to + entryBytes;
+      for (; to > 0 && this.#compare(to - entryBytes, hash) > 0; to -= entryBytes) {
+        this.copy(this.#view, to - entryBytes, to);
+      }
+      this.copy(source, at, to);
+    }
   }
 
   /** Keeps only the first `length` bytes, and frees the memory if that is less than half of it. */
@@ -294,7 +378,7 @@ class Part {
   }
 
   #fit(): void {
-    const fitted = new Part(this.bytes, roomFor(this.length));
+    const fitted = new Entries(this.bytes, roomFor(this.length));
     this.#bytes = fitted.#bytes;
     this.#view = fitted.#view;
   }

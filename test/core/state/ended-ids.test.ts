@@ -4,7 +4,13 @@ import { keyedHash } from "../../../src/core/hash.ts";
 import { outcomeCode, Status } from "../../../src/core/outcome.ts";
 import { Kind, type TimerRestored } from "../../../src/core/record.ts";
 import { digest } from "../../../src/core/state/digest.ts";
-import { type EndedId, EndedIds } from "../../../src/core/state/ended-ids.ts";
+import {
+  type EndedId,
+  EndedIds,
+  gatherGroups,
+  type IdChanges,
+  type NumberedBytes,
+} from "../../../src/core/state/ended-ids.ts";
 import { boom, definitionOf, onceOf, StateLab } from "../../support/state-lab.ts";
 import { suite } from "../../support/suite.ts";
 
@@ -79,19 +85,44 @@ test("the parts depend on the secret and the ids, not on their order", () => {
   ok(text(reversed) !== text(filled(5_000, "another")));
 });
 
-test("takeChanges() gives parts that later changes leave alone, and from which the table is restored", () => {
-  const ids = filled(10_000);
+function groupsOf(changes: IdChanges): NumberedBytes[] {
+  const gathering = gatherGroups(changes);
+  let step = gathering.next();
+  while (step.done !== true) step = gathering.next();
+  return step.value;
+}
+
+test("takeChanges() gives groups that later changes leave alone, and from which the table is restored", () => {
+  const make = (): EndedIds => {
+    const made = filled(10_000);
+    made.add("far", endedAt(2 ** 47 + 2), "");
+    return made;
+  };
+  const ids = make();
   ids.returnChanges(ids.takeChanges());
   const { head } = ids;
   const taken = ids.takeChanges();
-  equal(ids.takeChanges(), []);
+  equal(groupsOf(ids.takeChanges()), []);
   for (let n = 1; n <= 5_000; n++) ids.delete(`job:${n}`);
   ids.drop(20_000, 0);
   const copy = new EndedIds();
-  copy.restoreHead(head);
-  for (const part of taken) copy.restorePart(...part);
-  equal([copy.head, copy.get("job:20")], [head, endedAt(20)]);
-  is(copy.parts().join(), filled(10_000).parts().join());
+  copy.restore(head, (take) => {
+    for (const group of groupsOf(taken)) take(...group);
+  });
+  equal([copy.head, copy.counts, copy.get("job:20")], [head, make().counts, endedAt(20)]);
+  is(copy.parts().join(), make().parts().join());
+});
+
+test("a checkpoint writes only the groups of ids that have come or gone, however many parts they are in", () => {
+  const ids = filled(20_000);
+  ids.takeChanges();
+  const written = () => groupsOf(ids.takeChanges()).map(([number, bytes]) => `${number}: ${bytes.length / 16}`);
+  for (let n = 20_001; n <= 21_000; n++) ids.add(`job:${n}`, endedAt(n), "");
+  equal(written(), ["4: 4096", "5: 521"]);
+  ids.add("job:5000", endedAt(21_001), "");
+  equal(written(), ["1: 4095", "5: 522"]);
+  ids.drop(4_095, 4_095);
+  equal(written(), ["0: 0"]);
 });
 
 /** A state in which the one-shot `job` was missed and is forgotten. */
