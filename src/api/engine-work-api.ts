@@ -12,7 +12,6 @@ import { Kind, type LoggedError, type LogRecord, tokenOf } from "../core/record.
 import { formatRunId, parseRunId, type Run } from "../core/run.ts";
 import { keepLine } from "../core/run-notes.ts";
 import type { Worker } from "../core/state/worker-table.ts";
-import type { TaskLimit } from "../core/task-limit.ts";
 import type { Engine } from "../engine/engine.ts";
 import type { Settle } from "../engine/ledger.ts";
 import type { RunEnds } from "../engine/run-ends.ts";
@@ -367,33 +366,33 @@ class KnownWorkers {
       tasks,
       leaseMs: known?.leaseMs,
       limits: known?.limits,
+      tags: known?.tags,
       process: known?.process,
     });
   }
 
   /** Writes only changes, as some clients register before each request. */
-  async register({ id, tenant, tasks, leaseMs, limits = [], process }: WorkerRegistration): Promise<Worker> {
+  async register({ id, tenant, tasks, leaseMs, limits = [], tags = [], process }: WorkerRegistration): Promise<Worker> {
     const name = scopedId(tenant, id);
     // Workers of Kron for Python always ask for 30 s and send no heartbeats, so the option of the server must apply to them.
     const isDefault = leaseMs === undefined || leaseMs === defaultLeaseMs;
     const lease = isDefault ? this.#leaseMs : readCount(leaseMs, "leaseMs", leaseMsMin, leaseMsMax);
     const known = readTasks(tasks);
     const existing = this.find(id, tenant);
-    const isLimited = (limit: TaskLimit, at: number): boolean => isSame(limit, existing?.limits?.[at] ?? []);
-    const hasSameLimits = limits.length === (existing?.limits?.length ?? 0) && limits.every(isLimited);
-    const isSameWorker = existing !== undefined && existing.process === process;
-    if (isSameWorker && existing.leaseMs === lease && isSame(existing.tasks, known) && hasSameLimits) {
+    const text = JSON.stringify([lease, known, limits, tags, process]);
+    const textOf = (one: Worker): string =>
+      JSON.stringify([one.leaseMs, one.tasks, one.limits ?? [], one.tags ?? [], one.process]);
+    if (existing !== undefined && textOf(existing) === text) {
       this.#engine.workforce.hear(existing.number);
       return existing;
     }
     const record = [Kind.WORKER_REGISTERED, name, known, lease] as const;
     this.#engine.requireOpen();
-    // A limit repeats the name of its task.
-    const weight = 64 + known.reduce((sum, task) => sum + 6 * task.length + 32, 0);
-    const limited = limits.length > 0 ? ([...record, limits] as const) : record;
+    const isBare = limits.length + tags.length === 0 && process === undefined;
+    const described = [...record, limits, process ?? null] as const;
     const outcome = await this.#engine.ledger.ask(
-      process === undefined ? limited : [...record, limits, process],
-      weight,
+      isBare ? record : tags.length === 0 ? described : [...described, tags],
+      64 + 3 * text.length,
     );
     if (outcome.kind === "refused") throw new KronError(outcome.code, `Worker "${id}" is not known: ${outcome.reason}`);
     const worker = this.find(id, tenant);
@@ -408,8 +407,4 @@ function readTasks(tasks: readonly string[]): readonly string[] {
     throw optionError("tasks", `Expected at most ${tasksMax} tasks, got ${tasks.length}`);
   }
   return [...new Set(tasks.map((task, index) => readTaskName(task, `tasks[${index}]`)))];
-}
-
-function isSame(a: readonly unknown[], b: readonly unknown[]): boolean {
-  return a.length === b.length && a.every((task, index) => task === b[index]);
 }

@@ -123,6 +123,8 @@ const taskLimit = object({
   rate: optional(text("Starts of the task in a span of time, over all workers: `10/1m`")),
 });
 
+const taskTags = object({ task: text(), tags: list(text()) });
+
 const heartbeatAnswer = object({
   ok: flag("Always true"),
   known: flag("If false, the worker should register again"),
@@ -199,6 +201,7 @@ export const runForms = {
       leaseMs: optional(count("From a second to a day; default 30,000")),
       leaseSeconds: optional(nullable(number("Only for Kron for Python: in place of `lease_ms`"))),
       limits: optional(list(taskLimit, "The limits of its tasks", 1_000)),
+      tags: optional(list(taskTags, "The tags that its tasks give to their timers and jobs", 1_000)),
       process: optional(processName),
       tenantId,
     }),

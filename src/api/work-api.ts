@@ -7,6 +7,7 @@
  */
 
 import type { Tenant } from "../core/ids.ts";
+import type { TaskTags } from "../core/tags.ts";
 import type { TaskLimit } from "../core/task-limit.ts";
 import type { RouteInput, RouteOutput } from "./routes.ts";
 import type { claim } from "./run-forms.ts";
@@ -23,6 +24,8 @@ export interface WorkerRegistration {
   readonly leaseMs?: number | undefined;
   /** The limits of its tasks. */
   readonly limits?: readonly TaskLimit[] | undefined;
+  /** The tags of those that have some. */
+  readonly tags?: readonly TaskTags[] | undefined;
   /** See `processText`. */
   readonly process?: string | undefined;
 }

@@ -194,8 +194,11 @@ export class HttpWorkerWire implements WorkerWire {
     this.#calls = calls;
   }
 
-  async register({ id, tasks, leaseMs, limits = [], process }: WorkerIntroduction): Promise<void> {
-    const more = limits.length > 0 && { limits: limits.map(writeLimit) };
+  async register({ id, tasks, leaseMs, limits = [], tags = [], process }: WorkerIntroduction): Promise<void> {
+    const more = {
+      ...(limits.length > 0 && { limits: limits.map(writeLimit) }),
+      ...(tags.length > 0 && { tags: tags.map(([task, ...own]) => ({ task, tags: own })) }),
+    };
     await this.#calls.ask("worker.register", { workerId: id, tasks, leaseMs, process, ...more }, times);
   }
 

@@ -20,6 +20,7 @@ import { isKronError, KronError, type KronErrorCode } from "../core/errors.ts";
 import { toLoggedError } from "../core/logged-error.ts";
 import { keptResult } from "../core/payload.ts";
 import { joinLogs, type KeptLine, type RunNotes, viewLine } from "../core/run-notes.ts";
+import type { TaskTags } from "../core/tags.ts";
 import type { TaskLimit } from "../core/task-limit.ts";
 import type { ProcessName } from "../core/views.ts";
 import type { AttemptEnd, AttemptHandle, CancelWait, Clock, Logger, Random } from "../ports.ts";
@@ -36,6 +37,7 @@ export interface WorkerIntroduction {
   readonly tasks: readonly string[];
   readonly leaseMs: number;
   readonly limits?: readonly TaskLimit[];
+  readonly tags?: readonly TaskTags[];
   readonly process?: ProcessName | undefined;
 }
 

@@ -17,6 +17,7 @@ import {
 } from "../core/options/option-reader.ts";
 import { loggedPayload, type SchemaOutput, type StandardSchema } from "../core/payload.ts";
 import { keepLine, keptProgress } from "../core/run-notes.ts";
+import { readTags, type TaskTags } from "../core/tags.ts";
 import type { TaskLimit } from "../core/task-limit.ts";
 import { type DurationInput, parseDuration } from "../core/time/duration.ts";
 import { beginSpan, readTraceparent } from "../engine/tracing.ts";
@@ -74,6 +75,7 @@ export class Worker implements AsyncDisposable {
   readonly #clock: Clock;
   readonly #logger: Logger;
   readonly #tasks = new Map<string, { readonly callback: Callback; readonly limit: TaskLimit | undefined }>();
+  readonly #tags: TaskTags[] = [];
   #worker: TaskWorker | undefined;
   #opening: Promise<TaskWorker> | undefined;
   #registering: Promise<void> | undefined;
@@ -122,6 +124,8 @@ export class Worker implements AsyncDisposable {
       const hint = "Give the others with the timer or job: the server decides about them";
       throw optionError("retry", `Expected no other option of retry than when for the task "${task}"`, hint);
     }
+    const tags = readTags(left.tags);
+    if (tags.length > 0) this.#tags.push([task, ...tags]);
     this.#tasks.set(task, { callback: withSchema(schema, task, judged), limit });
     return this;
   }
@@ -218,6 +222,7 @@ export class Worker implements AsyncDisposable {
     const wire = new HttpWorkerWire(new ServerCalls(this.#connection, this.#clock));
     this.#worker = new TaskWorker({
       limits: [...this.#tasks.values()].flatMap(({ limit }) => (limit === undefined ? [] : [limit])),
+      tags: this.#tags,
       id: this.#id,
       process: processName(),
       tasks: [...this.#tasks.keys()],

@@ -306,7 +306,8 @@ function applyWorker(
 }
 
 function register(state: State, atMs: number, record: WorkerRegistered): Noted | Refusal {
-  const [, id, tasks, leaseMs, given, process] = record;
+  const [, id, tasks, leaseMs, given, named, tags] = record;
+  const process = named ?? undefined;
   const limits = given?.length === 0 ? undefined : given;
   if (!isHoldableId(id)) return refused("KRON_ID_INVALID", "an id has 1 to 200 bytes of well-formed text");
   if (isAppId(id) && state.workers.withId(id) === undefined) state.restarts.noteApplication(id, process ?? "", atMs);
@@ -317,6 +318,7 @@ function register(state: State, atMs: number, record: WorkerRegistered): Noted |
     tasks,
     limits,
     process,
+    tags,
     leaseMs,
     registeredAtMs: atMs,
     seenAtMs: atMs,

@@ -50,6 +50,7 @@ export type FieldType =
   | "maybe-ending"
   | "lines"
   | "limits"
+  | "tags"
   | "rules";
 
 /** One field of a record: its name, its type, and whether it may be absent. Optional fields come last. */
@@ -143,7 +144,7 @@ const firstShapes = readShapes({
   RUN_LEASE_EXPIRED: failure,
   RUN_HASTENED: ["run: count"],
   RUN_LOGGED: ["run: count", "lines: lines", "droppedCount: count", "progress?: value"],
-  WORKER_REGISTERED: ["id: text", "tasks: texts", "leaseMs: count", "limits?: limits", "process?: text"],
+  WORKER_REGISTERED: ["id: text", "tasks: texts", "leaseMs: count", "limits?: limits", "process?: note", "tags?: tags"],
   WORKER_HEARTBEAT: ["worker: count"],
   WORKER_LOST: ["worker: count"],
   REQUEST_NOTED: ["id: text", "count: count"],
@@ -234,6 +235,7 @@ const expectations: Readonly<Record<FieldType, string>> = {
   "maybe-ending": "expected how an attempt was ended by force, or null",
   lines: "expected log lines, each [atMs, attempt, level, message] and perhaps fields",
   limits: "expected limits of tasks, each [task, concurrency, count, withinMs]",
+  tags: "expected tags of tasks, each [task, tag, …]",
   rules: "expected rules for notifications, each [definition, on, gatherMs, repeatMs, match, name]",
 };
 
@@ -281,6 +283,8 @@ function fits(value: unknown, type: FieldType): boolean {
       return Array.isArray(value) && value.every(isKeptLine);
     case "limits":
       return Array.isArray(value) && value.every(isTaskLimit);
+    case "tags":
+      return Array.isArray(value) && value.every((one) => fits(one, "texts"));
     case "rules":
       return Array.isArray(value) && value.every(isNotifyRule);
     /* c8 ignore next 2 */

@@ -13,6 +13,7 @@
 
 import type { Ending } from "./outcome.ts";
 import type { KeptLine } from "./run-notes.ts";
+import type { TaskTags } from "./tags.ts";
 import type { TaskLimit } from "./task-limit.ts";
 
 /**
@@ -313,7 +314,7 @@ export type RunLogged = readonly [
 ];
 /**
  * A worker registered, or its tasks changed. `id` includes its tenant, see `ids.ts`. The number of the record identifies the worker.
- * `limits` are those of its tasks.
+ * `limits` and `tags` are those of its tasks.
  */
 export type WorkerRegistered = readonly [
   kind: typeof Kind.WORKER_REGISTERED,
@@ -321,7 +322,8 @@ export type WorkerRegistered = readonly [
   tasks: readonly string[],
   leaseMs: number,
   limits?: readonly TaskLimit[],
-  process?: string,
+  process?: string | null,
+  tags?: readonly TaskTags[],
 ];
 /** A worker is alive. This is written now and then for each worker, however many runs it has. */
 export type WorkerHeartbeat = readonly [kind: typeof Kind.WORKER_HEARTBEAT, worker: number];

@@ -17,6 +17,9 @@ export const tagCharsMax = 100;
 /** The tags of a timer that has none. */
 export const noTags: readonly string[] = Object.freeze([]);
 
+/** A task of a worker, and the tags that it gives to timers and jobs. */
+export type TaskTags = readonly [task: string, ...tags: string[]];
+
 const tagPattern = /^[^\s,"\p{Cs}]+$/u;
 const hint = 'Write tags: ["mail", "customer:4711"]';
 

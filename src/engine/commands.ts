@@ -4,6 +4,7 @@ import { type Outcome, type Refusal, refused } from "../core/applied.ts";
 import { BusyMap } from "../core/busy-map.ts";
 import { encodeDefinition } from "../core/definition.ts";
 import { isKronError, KronError } from "../core/errors.ts";
+import { tenantOf } from "../core/ids.ts";
 import { wellFormed } from "../core/logged-error.ts";
 import { isDone, Status } from "../core/outcome.ts";
 import { loggedBytes } from "../core/payload.ts";
@@ -190,7 +191,7 @@ export class Commands {
       reject(taken);
       return false;
     }
-    const filled = taskDefaults.fill(registration);
+    const filled = taskDefaults.fill(registration, tenantOf(id));
     const number = data.definitions.numberOf(filled.key);
     // A shared definition's number is shorter than the definition.
     const definition = number === 0 ? encodeDefinition(filled.definition) : number;

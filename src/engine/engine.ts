@@ -122,7 +122,7 @@ export class Engine implements LedgerListener {
   constructor(options: EngineOptions) {
     this.#options = options;
     this.recurrences = options.recurrences;
-    this.taskDefaults = new TaskDefaults(options.recurrences);
+    this.taskDefaults = new TaskDefaults(options.state, options.recurrences);
     this.#forgetJumps = options.clock.onJump?.(() => this.wakeSoon());
     this.#wakeMsMax = this.#forgetJumps === undefined ? wakeMsMax : jumpAwareWakeMsMax;
     this.ledger = new Ledger(options.state, options.clock);
@@ -429,6 +429,7 @@ export class Engine implements LedgerListener {
       const outcome = applied.outcomes[i];
       if (!isFollowing) this.scheduler.noteSettled(record, outcome);
       if (outcome === undefined) continue;
+      if (record[0] === Kind.WORKER_REGISTERED) this.taskDefaults.noteWorker();
       if (!isFollowing && outcome.kind === "noted") {
         this.workforce.applied(record);
         this.scheduler.tasks.limits.applied(record);

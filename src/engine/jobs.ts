@@ -4,7 +4,7 @@ import type { Outcome } from "../core/applied.ts";
 import { assert } from "../core/assert.ts";
 import { encodeDefinition, type TimerDefinition } from "../core/definition.ts";
 import { KronError } from "../core/errors.ts";
-import { parseTimerId } from "../core/ids.ts";
+import { parseTimerId, tenantOf } from "../core/ids.ts";
 import { isPlainObject, type RawOptions } from "../core/options/option-reader.ts";
 import { Status } from "../core/outcome.ts";
 import { checkPayload, loggedPayload } from "../core/payload.ts";
@@ -125,7 +125,7 @@ export class Jobs {
         else reject(new KronError(outcome.code, `Job "${id}" was not made: ${outcome.reason}`));
       };
       const { data, recurrences, clock, taskDefaults } = this.#engine;
-      const { definition, key } = taskDefaults.fill(job);
+      const { definition, key } = taskDefaults.fill(job, tenantOf(id));
       const field = data.definitions.numberOf(key) || encodeDefinition(definition);
       const nowMs = clock.nowMs();
       const plan = planSchedule({ state: data, recurrences, nowMs }, job, field);

@@ -736,7 +736,8 @@ export class Scheduler implements StartSlots {
   #filled(slot: number): ReturnType<TaskDefaults["fill"]> {
     const { timers, definitions } = this.#state;
     const number = timers.definition.get(slot);
-    return this.#deps.defaults.fill({ definition: definitions.get(number), key: definitions.keyOf(number) });
+    const asked = { definition: definitions.get(number), key: definitions.keyOf(number) };
+    return this.#deps.defaults.fill(asked, timers.tenantOf(slot));
   }
 
   /** Gives the timer the current options of its task, before an attempt begins. */

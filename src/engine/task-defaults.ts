@@ -1,11 +1,15 @@
 /**
  * The options of tasks. A timer or job without an option of its own uses that of its task at the start of each attempt. The option is then
  * written to the definition of the timer, so that it also decides what follows the attempt, even after a restart.
+ * Of the tasks of workers only the tags count. They are in the log, so the next leader has them too.
  */
 
-import { definitionKey, type TimerDefinition } from "../core/definition.ts";
+import { type CronSpec, definitionKey, type TimerDefinition } from "../core/definition.ts";
+import { type Tenant, tenantOf } from "../core/ids.ts";
 import type { RawOptions } from "../core/options/option-reader.ts";
 import { withTaskOptions } from "../core/options/options.ts";
+import type { State } from "../core/state/state.ts";
+import type { Worker } from "../core/state/worker-table.ts";
 import type { Recurrences } from "./recurrences.ts";
 
 /** A definition with its `definitionKey`. */
@@ -24,10 +28,14 @@ const madeMax = 1_000;
 
 /** Options by task. */
 export class TaskDefaults {
+  readonly #state: State;
   readonly #recurrences: Recurrences;
   readonly #byTask = new Map<string, Defaults>();
+  /** Definitions with the tags of workers, by tenant and the key of the original one. */
+  readonly #tagged = new Map<string, KeyedDefinition>();
 
-  constructor(recurrences: Recurrences) {
+  constructor(state: State, recurrences: Recurrences) {
+    this.#state = state;
     this.#recurrences = recurrences;
   }
 
@@ -36,22 +44,46 @@ export class TaskDefaults {
     this.#byTask.set(task, { options, made: new Map() });
   }
 
-  /** Completes `asked` with the options of its task; returns `asked` itself if nothing is missing. */
-  fill(asked: KeyedDefinition): KeyedDefinition {
-    const { definition, key } = asked;
-    const { target } = definition;
-    if (target.kind !== "task") return asked;
-    // A notification gathers in its payload, which the record of new options would set back.
-    const defaults = definition.notification === undefined ? this.#byTask.get(target.task) : undefined;
-    if (defaults === undefined) return asked;
-    const cached = defaults.made.get(key);
-    if (cached !== undefined) return cached;
-    const filled = withTaskOptions(definition, defaults.options, (schedule) =>
-      this.#recurrences.compile(target.task, schedule),
-    );
-    const made = { definition: filled, key: definitionKey(filled) };
-    if (defaults.made.size >= madeMax) defaults.made.clear();
-    defaults.made.set(key, made);
-    return made;
+  /** Call it when a worker has registered. */
+  noteWorker(): void {
+    this.#tagged.clear();
   }
+
+  /** Completes the definition of a timer of `tenant` with the options of its task; returns `asked` itself if nothing is missing. */
+  fill(asked: KeyedDefinition, tenant: Tenant): KeyedDefinition {
+    const { target, notification } = asked.definition;
+    // A notification gathers in its payload, which the record of new options would set back.
+    if (target.kind !== "task" || notification !== undefined) return asked;
+    const defaults = this.#byTask.get(target.task);
+    const filled = defaults === undefined ? asked : this.#withOptions(asked, target.task, defaults);
+    if (this.#state.workers.size === 0 || defaults?.options.tags !== undefined) return filled;
+    const key = tenant === null ? filled.key : `${tenant} ${filled.key}`;
+    return this.#tagged.get(key) ?? remember(this.#tagged, key, this.#withTags(filled.definition, target.task, tenant));
+  }
+
+  #withOptions({ definition, key }: KeyedDefinition, task: string, { options, made }: Defaults): KeyedDefinition {
+    const cached = made.get(key);
+    if (cached !== undefined) return cached;
+    const compile = (schedule: CronSpec) => this.#recurrences.compile(task, schedule);
+    return remember(made, key, withTaskOptions(definition, options, compile));
+  }
+
+  /** The newest worker with the task counts, also a lost one. A worker of a tenant gives no tags to the timers of others. */
+  #withTags(definition: TimerDefinition, task: string, tenant: Tenant): TimerDefinition {
+    let newest: Worker | undefined;
+    for (const worker of this.#state.workers.values()) {
+      const isFor = worker.tasks.includes(task) && (tenantOf(worker.id) ?? tenant) === tenant;
+      if (isFor && worker.number > (newest?.number ?? 0)) newest = worker;
+    }
+    if (newest === undefined) return definition;
+    const [, ...tags] = newest.tags?.find(([name]) => name === task) ?? [task];
+    return { ...definition, target: { kind: "task", task, ...(tags.length > 0 && { tags: Object.freeze(tags) }) } };
+  }
+}
+
+function remember(made: Map<string, KeyedDefinition>, key: string, definition: TimerDefinition): KeyedDefinition {
+  const keyed = { definition, key: definitionKey(definition) };
+  if (made.size >= madeMax) made.clear();
+  made.set(key, keyed);
+  return keyed;
 }

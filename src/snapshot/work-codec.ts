@@ -1,7 +1,7 @@
 /**
  * The data of a snapshot besides timers and runs, as one value of msgpack:
  *
- *     [worker, …]   [number, id, tasks, leaseMs, registeredAtMs, seenAtMs, isLost (0 or 1), limits or null?, process?]
+ *     [worker, …]   [number, id, tasks, leaseMs, registeredAtMs, seenAtMs, isLost (0 or 1), limits or null?, process or null?, tags?]
  *     [request, …]  [id, atMs, [run, token, …]]
  *     [span, …]     [fromMs, toMs], the wall time in which the log was written
  *     [starts, …]   [task, withinMs, [atMs, …]], when runs of tasks with a rate have begun
@@ -18,6 +18,7 @@ import type { Restart, Span } from "../core/state/lived-time.ts";
 import { type Pause, pauseOf } from "../core/state/pauses.ts";
 import type { NotedRequest, Starts, State } from "../core/state/state.ts";
 import type { Worker } from "../core/state/worker-table.ts";
+import type { TaskTags } from "../core/tags.ts";
 import type { TaskLimit } from "../core/task-limit.ts";
 import { packCopy, unpackValue } from "../journal/codec.ts";
 import type { SnapshotBatch, SnapshotStore } from "../ports.ts";
@@ -65,8 +66,9 @@ export function encodeWork({
   if (workers.length + requests.length + spans.length + starts.length + pauses.length === 0 && alerts === undefined)
     return undefined;
   return packCopy([
-    workers.map(({ number, id, tasks, leaseMs, registeredAtMs, seenAtMs, isLost, limits, process }) => {
+    workers.map(({ number, id, tasks, leaseMs, registeredAtMs, seenAtMs, isLost, limits, process, tags }) => {
       const fields = [number, id, tasks, leaseMs, registeredAtMs, seenAtMs, isLost ? 1 : 0];
+      if (tags !== undefined) return [...fields, limits ?? null, process ?? null, tags];
       if (process !== undefined) return [...fields, limits ?? null, process];
       return limits === undefined ? fields : [...fields, limits];
     }),
@@ -88,7 +90,8 @@ type WorkerFields = [
   number,
   0 | 1,
   (readonly TaskLimit[] | null)?,
-  string?,
+  (string | null)?,
+  (readonly TaskTags[])?,
 ];
 type RequestFields = [string, number, readonly number[]];
 
@@ -108,13 +111,14 @@ export function restoreWork(state: State, meta: SnapshotMeta, bytes: Uint8Array 
   ];
   if (workers.length !== meta.workerCount || requests.length !== meta.requestCount) throw missing("its workers");
   state.workers.restore(
-    workers.map(([number, id, tasks, leaseMs, registeredAtMs, seenAtMs, isLost, limits, process]) => {
+    workers.map(([number, id, tasks, leaseMs, registeredAtMs, seenAtMs, isLost, limits, process, tags]) => {
       return {
         number,
         id,
         tasks,
         limits: limits ?? undefined,
-        process,
+        process: process ?? undefined,
+        tags,
         leaseMs,
         registeredAtMs,
         seenAtMs,

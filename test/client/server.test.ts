@@ -42,6 +42,37 @@ async function ended(id: string) {
   }
 }
 
+test("jobs have the tags of a worker's task, also after a restart of the server, but not those of another tenant", async () => {
+  await client.enqueue("parcel", 1, { id: "parcel:early", tags: ["own"] });
+  const worker = workerOf().task("parcel", { tags: ["post", "eu"] }, () => undefined);
+  assert.is(await worker.runOnce(), true);
+  await rig.stop();
+  await rig.start();
+  await client.enqueue("parcel", 2, { id: "parcel:late" });
+  const tagsOfJobs = async () => (await client.search("task:parcel")).items.map(({ tags }) => tags.join());
+  assert.equal(await tagsOfJobs(), ["post,eu", "post,eu,own"]);
+  const registered = await fetch(`http://${rig.address}/v1/workers/register?tenant_id=acme`, {
+    method: "POST",
+    headers: { authorization: `Bearer ${adminToken}`, "content-type": "application/json" },
+    body: JSON.stringify({
+      worker_id: "w",
+      tasks: ["parcel"],
+      tags: [{ task: "parcel", tags: ["x"] }],
+    }),
+  });
+  assert.is(registered.status, 200);
+  assert.is(await worker.runOnce(), true);
+  assert.equal(await tagsOfJobs(), ["post,eu", "post,eu,own"]);
+  await client.enqueue("parcel", 3, { id: "parcel:last" });
+  assert.is(
+    await workerOf()
+      .task("parcel", () => undefined)
+      .runOnce(),
+    true,
+  );
+  assert.equal(await tagsOfJobs(), ["", "post,eu", "post,eu,own"]);
+});
+
 test("a run is executed, and its result is in the history", async () => {
   const id = "digest";
   const worker = workerOf();

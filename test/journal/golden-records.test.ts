@@ -142,7 +142,18 @@ const entries: Entry[] = [
   // Worker 0 is the runtime itself.
   [2_018, [Kind.RUN_TRIGGERED, 7, 0, null], [Kind.RUN_CLAIMED, 0, 1, 0]],
   [2_019, [Kind.TIMERS_FORGOTTEN, [4, 0]]],
-  [2_020, [Kind.WORKER_REGISTERED, "worker", ["send-mail"], 30_000, [["send-mail", 2, 10, 60_000]]]],
+  [
+    2_020,
+    [
+      Kind.WORKER_REGISTERED,
+      "worker",
+      ["send-mail"],
+      30_000,
+      [["send-mail", 2, 10, 60_000]],
+      null,
+      [["send-mail", "mail"]],
+    ],
+  ],
   [
     2_021,
     [Kind.RUN_CANCELLED, 47, "requested", 0],

@@ -26,7 +26,7 @@ export interface TaskOptions extends AttemptOptions {
 }
 
 /** How a worker executes a task. The server decides about timeouts, and about retries unless `retry.when` does. */
-export type WorkerTaskOptions = Pick<TaskOptions, "payload" | "concurrency" | "rate"> & {
+export type WorkerTaskOptions = Pick<TaskOptions, "payload" | "tags" | "concurrency" | "rate"> & {
   readonly retry?: Pick<RetryOptions, "when"> | undefined;
 };
 
@@ -56,8 +56,8 @@ interface RandomBytes {
 }
 
 const attemptNames = ["retry", "maxAttempts", "timeout", "grace", "expect", "onDead"] as const;
-const workerTaskNames: ReadonlySet<string> = new Set(["payload", "concurrency", "rate", "retry"]);
-const taskNames: ReadonlySet<string> = new Set([...workerTaskNames, "tags", ...attemptNames]);
+const workerTaskNames: ReadonlySet<string> = new Set(["payload", "tags", "concurrency", "rate", "retry"]);
+const taskNames: ReadonlySet<string> = new Set([...workerTaskNames, ...attemptNames]);
 const optionNames: ReadonlySet<string> = new Set(["id", "tags", ...attemptNames]);
 const jobNames: ReadonlySet<string> = new Set(["task", "payload", ...optionNames]);
 const later = new Set(["after", "at", "cron", "every", "delay", "startafter", "runat", "run_at"]);

@@ -69,7 +69,7 @@ function pourRuns(lanes: Lanes, state: State): void {
 
 function pourWork(lanes: Lanes, { workers, requests, taskStarts, pauses }: State): void {
   for (const pause of pauses.all) lanes.value(pause);
-  for (const { limits, process, ...worker } of workers.values()) lanes.value([worker, limits, process]);
+  for (const { limits, process, tags, ...worker } of workers.values()) lanes.value([worker, limits, process, tags]);
   for (const [id, request] of requests.entries()) lanes.value([id, request.atMs, request.runs]);
   for (const [task, { withinMs, timesMs }] of taskStarts.entries()) lanes.value([task, withinMs, timesMs]);
 }

@@ -4,6 +4,7 @@
  */
 
 import { type Tenant, tenantOf, tenantSeparator } from "../ids.ts";
+import type { TaskTags } from "../tags.ts";
 import type { TaskLimit } from "../task-limit.ts";
 
 /** The id of an attached application begins with this. No other worker can have such an id, as the name of a tenant is never empty. */
@@ -26,6 +27,8 @@ export interface Worker {
   tasks: readonly string[];
   /** The limits that it has declared for them; undefined for none. */
   limits?: readonly TaskLimit[] | undefined;
+  /** The tags of those that have some; undefined for none. */
+  tags?: readonly TaskTags[] | undefined;
   /** See `processText`; undefined if it has not said. */
   process?: string | undefined;
   /** A worker that is silent for longer is lost. */
@@ -120,6 +123,7 @@ export class WorkerTable {
     if (known === undefined) return this.#hold({ ...worker, isLost: false, runningCount: 0 });
     known.tasks = worker.tasks;
     known.limits = worker.limits;
+    known.tags = worker.tags;
     known.process = worker.process;
     known.leaseMs = worker.leaseMs;
     known.seenAtMs = worker.seenAtMs;

@@ -7,7 +7,9 @@ import type { HttpName, RouteOutput } from "../../api/routes.ts";
 import { claims as claimsForm } from "../../api/run-forms.ts";
 import type { Claim, ClaimRequest, Report } from "../../api/work-api.ts";
 import type { Tenant } from "../../core/ids.ts";
+import { readTaskName } from "../../core/options/target-options.ts";
 import { processText } from "../../core/run-notes.ts";
+import { readTags } from "../../core/tags.ts";
 import { readTaskLimit } from "../../core/task-limit.ts";
 import { type Handlers, refusedReport } from "./call.ts";
 import type { Pass } from "./gate.ts";
@@ -28,7 +30,7 @@ export function workHandlers(api: ServerApi): Handlers<WorkRoute> {
   return {
     "worker.list": ({ tenant }) => api.workers(tenant),
     async "worker.register"({ tenant = null, input }) {
-      const { workerId: id, tasks, leaseSeconds, limits = [], process } = input;
+      const { workerId: id, tasks, leaseSeconds, limits = [], tags = [], process } = input;
       const { leaseMs = typeof leaseSeconds === "number" ? Math.round(leaseSeconds * 1_000) : undefined } = input;
       const read = limits.map(({ task, ...limit }) => readTaskLimit(task, limit));
       await api.registerWorker({
@@ -38,6 +40,7 @@ export function workHandlers(api: ServerApi): Handlers<WorkRoute> {
         leaseMs,
         process: process && processText(process),
         limits: read.filter((limit) => limit !== undefined),
+        tags: tags.map((one) => [readTaskName(one.task, "task"), ...readTags(one.tags)]),
       });
       return { registered: true };
     },
