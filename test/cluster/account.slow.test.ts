@@ -1,0 +1,87 @@
+/** Search, log lines, selections, the pause of everything and ended ids, in three real servers. */
+
+import { equal, is, ok } from "uvu/assert";
+import { Client, Worker } from "../../src/client.ts";
+import { until } from "../support/deadline.ts";
+import { quiet } from "../support/quiet.ts";
+import { suite } from "../support/suite.ts";
+import { leaderOf, nodesOf, type ServerProcess, startCluster, token } from "./server-cluster.ts";
+
+const test = suite("the account of a cluster", 150_000);
+
+let nodes: readonly ServerProcess[] = [];
+let client: Client;
+let worker: Worker;
+const refunded: unknown[] = [];
+
+test.before(async () => {
+  nodes = await startCluster();
+  const urls = nodes.map(({ url }) => url);
+  client = new Client(urls, { token });
+  worker = new Worker(urls, { token, logger: quiet, concurrency: 1_000 });
+  worker.task("mail", () => undefined);
+  worker.task("refund", { tags: ["money"] }, ({ payload, isManual, log, progress }) => {
+    log.info("asked the bank");
+    progress(0.5);
+    if (!isManual) throw new Error("The bank refuses");
+    refunded.push(payload);
+  });
+  void worker.run();
+});
+
+test.after(async () => {
+  await worker.shutdown({ drain: 0 });
+  client.close();
+  for (const node of nodes) {
+    node.client.close();
+    await node.kill();
+  }
+});
+
+test("a node that has caught up by a snapshot, and then leads, has the whole account", async () => {
+  const [first, second, away] = nodes as [ServerProcess, ServerProcess, ServerProcess];
+  const { cluster } = (await away.command("server", "nodes")) as { cluster: { nodeId: number } };
+  await away.kill();
+  await (await client.enqueue("refund", { order: 42 }, { id: "refund:42", retry: false })).finished();
+  // The state keeps only the latest 10,000. Their payloads fill the first segment of the journal.
+  const payload = "x".repeat(350);
+  for (let made = 0; made < 12_000; made += 1_000) {
+    const jobs = Array.from({ length: 1_000 }, (_, n) => ({ task: "mail", id: `mail:${made + n}`, payload }));
+    await (await client.enqueue(jobs)).at(-1)?.finished();
+  }
+  await client.pauseAll({ for: "2h", reason: "move" });
+  const { next: cursor } = await client.search({ task: "mail", limit: 3 });
+  const secondPage = await client.search({ task: "mail", limit: 3, cursor });
+  const isMissed = async () =>
+    (await nodesOf(await leaderOf([first, second]))).find(({ health }) => health === "silent");
+  await until(isMissed, "it is missed");
+  for (const node of [first, second]) await node.command("journal", "compact");
+
+  await away.restart();
+  await until(async () => {
+    const leader = await leaderOf(nodes);
+    if (leader === away) return leader;
+    // It is refused until the node has caught up.
+    await leader.command("server", "transfer", String(cluster.nodeId)).catch(() => undefined);
+    return undefined;
+  }, "the node that was away leads");
+  ok(/away for too long/.test(away.process.stderr), "it has fetched the state");
+  await first.kill();
+
+  equal(await client.search({ task: "mail", limit: 3, cursor }), secondPage);
+  const [found] = (await client.search("dead tag:money asked")).items;
+  const { log, progress, process: executor } = found?.entry ?? {};
+  equal([found?.timerId, log?.map(({ message }) => message)], ["refund:42", ["asked the bank"]]);
+  equal([progress, executor?.pid], [{ fraction: 0.5 }, process.pid]);
+  is((await client.enqueue("mail", undefined, { id: "mail:7" })).action, "unchanged");
+  // A node that does not lead passes the change on.
+  is(((await second.command("timer", "retry", "--tag", "money")) as { changedCount: number }).changedCount, 1);
+  is((await client.pauses())[0]?.reason, "move");
+  is((await client.resumeAll()).waitingCount, 1);
+  is((await client.finished("refund:42")).outcome, "SUCCEEDED");
+  equal(refunded, [{ order: 42 }]);
+  const { items } = (await second.command("search", "id:refund:42")) as { items: { outcome: string }[] };
+  is(items.at(-1)?.outcome, "DEAD");
+});
+
+test.run();
