@@ -39,6 +39,8 @@ export interface CommandContext {
   readonly store?: string | undefined;
   /** Directories that represent the spaces of tenants in that database, for commands about all timers. */
   readonly tenantDirs?: readonly string[];
+  /** The numbers of the spaces of `dataDir` and `tenantDirs`. */
+  readonly spaces?: readonly number[];
   /**
    * Gives the directory for a timer of that database, for commands that make timers of several tenants. With `isRead`, it is empty if the
    * space is not in use.

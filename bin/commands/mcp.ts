@@ -150,25 +150,29 @@ async function callTool(context: CommandContext, offer: Offer, given: unknown, s
   const input: RawOptions = { ...readOptions(given, "the arguments", "", members), ...offer.fixed };
   if (context.store === undefined) return answerIn(context, offer, input, signal);
   const { name } = offer;
-  // A pause holds in all spaces.
   const isPause = name === "all.pause" || name === "all.resume";
-  const work = async (place: CommandContext) =>
-    isPause ? (await import("./pause-all.ts")).changePause(place, name, input) : answerIn(place, offer, input, signal);
+  const isOverall = isPause || (name === "search" && input.tenant === undefined);
+  const work = async (place: CommandContext) => {
+    if (!isOverall) return answerIn(place, offer, input, signal);
+    if (isPause) return (await import("./pause-all.ts")).changePause(place, name, input);
+    const { seen: _, ...page } = await (await import("./search.ts")).findAll(place, { limit: 100, ...input });
+    return page;
+  };
   const { atStore } = await import("./store-place.ts");
   const ids = [input.id, input.timerId, input.ids, input.tenant && `${input.tenant}${tenantSeparator}`].flat();
   const named = ids.filter((id) => typeof id === "string");
   return atStore(
     context.store,
-    { way: "asks", spaces: isPause ? "all" : "named" },
+    { way: "asks", spaces: isOverall ? "all" : "named" },
     context,
-    isPause ? [] : named,
+    isOverall ? [] : named,
     work,
   );
 }
 
 async function answerIn(context: CommandContext, { name, tool }: Offer, input: RawOptions, signal: AbortSignal) {
   const get = async (asked: Caller) => ({ answer: await answerOf(asked, name, input, signal) });
-  if (operations[name].readsFiles) return (await look(context, get)).answer;
+  if (operations[name].readsFiles || input.dryRun === true) return (await look(context, get)).answer;
   const isAboutRuns = /^(run|notify)\.|trigger|retry/.test(`${name} ${input.action}`);
   // Changes in the files take their lock, which a session that only reads must never do.
   const needsRuntime = isAboutRuns || tool.annotations?.readOnlyHint === true;

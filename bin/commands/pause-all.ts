@@ -12,7 +12,7 @@ import type { CommandContext, Options } from "../context.ts";
 import { CommandError, ExitCode } from "../exit-codes.ts";
 import { counted, printable } from "../text/printable.ts";
 import { type Column, type LabelledText, printLabelled, printTable } from "../text/table.ts";
-import { askLive, change } from "./live.ts";
+import { change, look } from "./live.ts";
 import { displayZone, timeInText } from "./times.ts";
 
 type ResumeOptions = Options<"tenant", "all" | "dryRun">;
@@ -90,9 +90,8 @@ export function changePause(
     async (_, asked) => {
       const here = { ...context, dataDir };
       const ask = async (caller: Caller) => ({ result: await caller.call(name, asked) });
-      if (asked.dryRun !== true) return (await change(here, ({ client }) => ask(client), ask)).result;
-      const live = await askLive(here, ({ client }) => ask(client));
-      return (live ?? (await (await import("./offline/files-client.ts")).readFiles(here, ask))).result;
+      const made = asked.dryRun === true ? look(here, ask) : change(here, ({ client }) => ask(client), ask);
+      return (await made).result;
     };
   return changeInSpaces(name, input, spaceIn(context.dataDir), async () => (context.tenantDirs ?? []).map(spaceIn));
 }

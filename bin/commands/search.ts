@@ -4,15 +4,16 @@ import type { InputOf } from "../../src/api/operations.ts";
 import { fillPage } from "../../src/api/search-query.ts";
 import { ask } from "../../src/api/wire-views.ts";
 import { tookText } from "../../src/core/figures.ts";
+import { optionError } from "../../src/core/options/option-reader.ts";
 import { toneOf } from "../../src/core/palette.ts";
 import { readSearchWords } from "../../src/core/search-words.ts";
 import type { SearchItem, SearchPage } from "../../src/core/views.ts";
 import { answerList } from "../answer.ts";
 import { type CommandContext, type Options, readCount } from "../context.ts";
-import { CommandError, ExitCode, type ExitCodeValue } from "../exit-codes.ts";
+import type { ExitCodeValue } from "../exit-codes.ts";
 import { printable } from "../text/printable.ts";
 import { type Column, printLabelled, type Table, withoutEmptyColumns } from "../text/table.ts";
-import { lookAll } from "./live.ts";
+import { look } from "./live.ts";
 import type { With } from "./runtime-presence.ts";
 import { itemDetail, itemLines, payloadHead, scopedIdOf } from "./timer-text.ts";
 import { type DisplayZone, displayZone, localTime, presentOf } from "./times.ts";
@@ -26,10 +27,6 @@ export async function search(
   { limit, cursor, long = false }: Options<"limit" | "cursor", "long">,
 ): Promise<ExitCodeValue> {
   const filter = readSearchWords(words.join(" "), presentOf(context));
-  if (cursor !== undefined && context.tenantDirs?.length) {
-    const hint = "Narrow the search with until:, or name one space in the URL with ?space=";
-    throw new CommandError(ExitCode.USAGE, "Expected --cursor only for a store with one space, this has several", hint);
-  }
   const found = await findAll(context, { ...filter, limit: readCount(limit, "--limit", 100, 1, 100_000), cursor });
   const { seen, items, next, searchedToMs } = found;
   const { output } = context;
@@ -52,8 +49,8 @@ export async function search(
       itemsTable(items, zone),
     );
   }
-  if (found.hasMore && !output.options.isJson) {
-    output.message(`note: there may be more; raise --limit${next === undefined ? "" : `, or add --cursor ${next}`}`);
+  if (next !== undefined && !output.options.isJson) {
+    output.message(`note: there may be more; raise --limit, or add --cursor ${next}`);
   }
   return seen.report();
 }
@@ -71,23 +68,47 @@ export async function historyOfAll(
   return seen.report();
 }
 
-/** The first items of all spaces together. Only a single space has a cursor. */
-async function findAll(
-  context: CommandContext,
-  input: InputOf<"search">,
-): Promise<With<SearchPage & { readonly hasMore: boolean }>> {
-  const { seen, items: pages } = await lookAll(context, async (asked) => [
-    await fillPage((part) => ask(asked, "search", part), input),
-  ]);
-  const [first = { items: [] }] = pages;
-  const hasNext = pages.some(({ next }) => next !== undefined);
-  if (pages.length === 1) return { seen, ...first, hasMore: hasNext };
+/**
+ * The first items of all spaces together. The cursor of several spaces has that of each space which has more: `0.f12,3.f7`. It is empty after
+ * the dot if nothing of the space was shown.
+ */
+export async function findAll(context: CommandContext, input: InputOf<"search">): Promise<With<SearchPage>> {
+  const { dataDir: mainDir, tenantDirs = [], spaces = [0] } = context;
+  const findIn = (dataDir: string, own: InputOf<"search">) =>
+    look({ ...context, dataDir }, (asked) => fillPage((part) => ask(asked, "search", part), { ...input, ...own }));
+  if (tenantDirs.length === 0) return findIn(mainDir, {});
+  const directories = [mainDir, ...tenantDirs];
+  const firstPages = await Promise.all(
+    (input.cursor?.split(",") ?? spaces.map((space) => `${space}.`)).map(async (position) => {
+      const [, space, cursor] = /^(\d+)\.(.+)?$/.exec(position) ?? [];
+      const dataDir = directories[spaces.indexOf(Number(space))];
+      if (dataDir === undefined) {
+        throw optionError(
+          "cursor",
+          "Expected --cursor to be that of an earlier search in this store, got something else",
+        );
+      }
+      return { space, dataDir, cursor, ...(await findIn(dataDir, { cursor })) };
+    }),
+  );
+  const shown = new Set(inOrder(firstPages).slice(0, input.limit));
+  const pages = await Promise.all(
+    firstPages.map(async ({ space, dataDir, cursor, items, next }) => {
+      const limit = items.filter((item) => shown.has(item)).length;
+      if (limit === items.length) return { space, items, next };
+      // Only the space knows the cursor after a part of its page.
+      return { space, ...(limit === 0 ? { items: [], next: cursor ?? "" } : await findIn(dataDir, { cursor, limit })) };
+    }),
+  );
+  const next = pages.flatMap((page) => (page.next === undefined ? [] : `${page.space}.${page.next}`)).join(",");
+  const [{ seen }] = firstPages as [(typeof firstPages)[number]];
+  return { seen, items: inOrder(pages), ...(next !== "" && { next }) };
+}
+
+/** What has not finished comes first; in both parts the newest. */
+function inOrder(pages: readonly Pick<SearchPage, "items">[]): SearchItem[] {
   const rankOf = ({ state }: SearchItem): number => (state === "finished" ? 1 : 0);
-  const all = pages
-    .flatMap(({ items }) => items)
-    .sort((one, other) => rankOf(one) - rankOf(other) || other.atMs - one.atMs);
-  const items = all.slice(0, input.limit);
-  return { seen, items, hasMore: hasNext || items.length < all.length };
+  return pages.flatMap(({ items }) => items).sort((one, other) => rankOf(one) - rankOf(other) || other.atMs - one.atMs);
 }
 
 const columns: readonly Column[] = [

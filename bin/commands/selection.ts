@@ -12,7 +12,7 @@ import type { CommandContext, Options } from "../context.ts";
 import { CommandError, ExitCode, type ExitCodeValue } from "../exit-codes.ts";
 import { printable } from "../text/printable.ts";
 import { timerChange, timerRetry, timerTrigger, type WaitOptions } from "./changes.ts";
-import { change, withLive } from "./live.ts";
+import { change, look, withLive } from "./live.ts";
 
 type SelectionFlags = Options<"prefix" | "task" | "error" | "limit" | "payload", "dryRun" | "abort" | "catchUp"> &
   WaitOptions & { readonly state?: readonly TimerState[]; readonly tag?: readonly string[] };
@@ -69,9 +69,13 @@ async function changeOne(context: CommandContext, action: SelectionAction, id: s
   return ExitCode.OK;
 }
 
-/** Runs need a runtime. The other changes are also made in the files. */
+/** Runs need a runtime. Dry runs only read the files, and the other changes are also made in the files. */
 async function changeIn(context: CommandContext, input: InputOf<"selection.change">): Promise<SelectionResult> {
   const ask = (asked: Caller) => asked.call("selection.change", { ...input, by: userName() }, { deadlineMs });
+  if (input.dryRun === true) {
+    const { seen: _, ...result } = await look(context, ask);
+    return result;
+  }
   if (input.action === "trigger" || input.action === "retry") return withLive(context, ({ client }) => ask(client));
   const { via: _, ...result } = await change(context, ({ client }) => ask(client), ask);
   return result;

@@ -88,9 +88,10 @@ export async function atStore<T>(
     };
     const copiedAtMs = context.nowMs();
     const directories: string[] = [];
-    for (const id of isOverall ? used : [used.includes(named) ? named : 0]) directories.push(await open(id));
+    const opened = isOverall ? used : [used.includes(named) ? named : 0];
+    for (const id of opened) directories.push(await open(id));
     const [dataDir = main.directory, ...tenantDirs] = directories;
-    const files = { dataDir, tenantDirs, copiedAtMs, copyStore, saveFiles, obstacle };
+    const files = { dataDir, tenantDirs, spaces: opened, copiedAtMs, copyStore, saveFiles, obstacle };
     return await work({ ...context, ...files, ...(spaces === "each" && { dirOfTimer }) });
   } finally {
     for (const { lock } of copies) if (lock !== undefined) closeSync(lock);

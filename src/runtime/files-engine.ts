@@ -42,7 +42,7 @@ export function filesEngine(
     orphanAfterMs: 0,
     keepAlive: false,
   });
-  return { engine, commands: new Commands(engine, 0), history, events };
+  return { engine, commands: new Commands(engine, Number.POSITIVE_INFINITY), history, events };
 }
 
 /** A copy of a directory or store in memory. Changes stay in it. Each space of a store is read with the first call for it. Must be closed. */

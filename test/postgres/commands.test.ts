@@ -104,6 +104,30 @@ else {
     await end(last);
   });
 
+  test("the cursor of a search continues in all spaces, and a dry run of a retry needs no application", async () => {
+    const store = `${server.url}?schema=paged`;
+    const source = make({ dataDir: undefined, store });
+    source.task("mail", { retry: false }, () => Promise.reject(new Error("refused")));
+    await source.start();
+    const [acme, globex] = [source.tenant("acme"), source.tenant("globex")];
+    for (const [at, owner] of [source, acme, globex, acme, acme].entries()) {
+      await (await owner.enqueue("mail", at, { id: `mail:${at}` })).finished();
+    }
+    await source.shutdown();
+    const pages: string[] = [];
+    for (let more: string[] | undefined = []; more !== undefined; ) {
+      const { items, next } = kronJson(["search", "dead", "--limit", "2", "--store", store, ...more]);
+      pages.push((items as { payload: number }[]).map(({ payload }) => payload).join());
+      more = typeof next === "string" ? ["--cursor", next] : undefined;
+    }
+    equal(pages, ["4,3", "2,1", "0"]);
+    match(kron(["search", "--cursor", "f3", "--store", store]).stderr, /Expected --cursor to be that of an earlier/);
+    match(
+      kron(["timer", "retry", "--task", "mail", "--dry-run", "--store", store]).stdout,
+      /^5 timers would be retried/m,
+    );
+  });
+
   test("an export has the timers of all tenants, and an import puts each where it belongs", async () => {
     const [first, second] = ["exported", "imported"].map((schema) => `${server.url}?schema=${schema}`) as [
       string,
