@@ -36,7 +36,6 @@ export function chooseDropped(
   const isOld = ({ maxMs, ageMs }: Summary): boolean => maxMs < nowMs - Math.max(ageMs, retention.ageMs);
   const chosen = segments.filter(isOld).map((segment): readonly [Summary, DropReason] => [segment, "age"]);
   const kept = (series: Series): Summary[] => segments.filter((one) => one.series === series && !isOld(one));
-  const bytesOf = (list: readonly Summary[]): number => list.reduce((sum, { bytes }) => sum + bytes, 0);
   const roomBytes = Math.max(retention.bytes - bytesOf(kept("dead")), retention.bytes / 2);
   const busy = kept("busy");
   const lists = [busy, kept("jobs"), kept("timers")];
@@ -69,17 +68,34 @@ export function withDropped(
   return [...dropped.filter((one) => one !== before), sum];
 }
 
-/** What an archive has dropped; nothing if that note is damaged, as no row depends on it. Rejects as the archive does. */
-export async function readDropped(archive: Archive): Promise<readonly Dropped[]> {
-  const text = (await archive.readDropped()) ?? "[]";
+/** What an archive says about the limits of its history. */
+export interface DropNote {
+  readonly dropped: readonly Dropped[];
+  /** `history.size`, while dead runs take more than half of it. */
+  readonly exceededBytes?: number | undefined;
+}
+
+/** `DropNote.exceededBytes` for these segments. */
+export function exceededBy(segments: readonly Summary[], { bytes }: Retention): number | undefined {
+  return bytesOf(segments.filter(({ series }) => series === "dead")) > bytes / 2 ? bytes : undefined;
+}
+
+function bytesOf(segments: readonly Summary[]): number {
+  return segments.reduce((sum, { bytes }) => sum + bytes, 0);
+}
+
+/** The note of an archive; an empty one if it is damaged, as no row depends on it. Rejects as the archive does. */
+export async function readDropNote(archive: Archive): Promise<DropNote> {
+  const text = (await archive.readDropped()) ?? '{"dropped":[]}';
   const isGood = ({ series, reason, rows, bytes, untilMs, throughN }: Dropped): boolean =>
     seriesNames.includes(series) &&
     (reason === "age" || reason === "size") &&
     [rows, bytes, untilMs, throughN].every(Number.isSafeInteger);
   try {
-    return (JSON.parse(text) as Dropped[]).filter(isGood);
+    const { dropped, exceededBytes } = JSON.parse(text) as DropNote;
+    return { dropped: dropped.filter(isGood), ...(Number.isSafeInteger(exceededBytes) && { exceededBytes }) };
   } catch {
     // `kron doctor` then reports the rows as missing.
-    return [];
+    return { dropped: [] };
   }
 }

@@ -2,7 +2,7 @@
 
 import type { Archive } from "./archive.ts";
 import { type Block, checkBlock, rowFinder, rowsOf } from "./block.ts";
-import { type Dropped, readDropped } from "./dropping.ts";
+import { type DropNote, readDropNote } from "./dropping.ts";
 import { blockFilterOf, type Series, seriesNames } from "./summary.ts";
 
 /** A block that cannot be read. */
@@ -30,10 +30,9 @@ export interface KeptRows {
 }
 
 /** The account of the first `count` rows. */
-export interface ExaminedHistory {
+export interface ExaminedHistory extends DropNote {
   readonly count: number;
   readonly kept: readonly KeptRows[];
-  readonly dropped: readonly Dropped[];
   readonly damaged: readonly DamagedBlock[];
   /** Rows that are neither kept nor dropped, those of damaged blocks included. */
   readonly missingRows: number;
@@ -62,7 +61,7 @@ export async function examineHistory(archive: Archive, count: number): Promise<E
     below = Math.min(below, firstN);
   }
   // Read last, as a runtime may drop segments meanwhile.
-  const dropped = await readDropped(archive);
-  const known = [...kept, ...dropped].reduce((sum, { rows }) => sum + rows, 0);
-  return { count, kept, dropped, damaged, missingRows: Math.max(0, count - known) };
+  const note = await readDropNote(archive);
+  const known = [...kept, ...note.dropped].reduce((sum, { rows }) => sum + rows, 0);
+  return { count, kept, ...note, damaged, missingRows: Math.max(0, count - known) };
 }

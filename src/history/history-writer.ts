@@ -3,10 +3,10 @@
 import { assert } from "../core/assert.ts";
 import { KronError } from "../core/errors.ts";
 import type { CheckpointedHistory } from "../snapshot/checkpoint.ts";
-import { writeError } from "../snapshot/problems.ts";
+import { type ReportSnapshot, writeError } from "../snapshot/problems.ts";
 import type { Archive } from "./archive.ts";
 import { type Block, deflated } from "./block.ts";
-import { chooseDropped, type Dropped, readDropped, withDropped } from "./dropping.ts";
+import { chooseDropped, type DropNote, exceededBy, readDropNote, withDropped } from "./dropping.ts";
 import type { History } from "./history.ts";
 import type { Series } from "./summary.ts";
 
@@ -19,19 +19,20 @@ const waitingBytesMax = 128 << 20;
 export class HistoryWriter implements CheckpointedHistory {
   readonly #history: History;
   readonly #archive: Archive;
-  readonly #onLost: (cause: unknown) => void;
+  readonly #report: ReportSnapshot;
   /** Writes some of the blocks that wait. */
   #writing: Promise<void> | undefined;
-  #dropped: readonly Dropped[] | undefined;
-  #isDroppedWritten = true;
+  #note: DropNote | undefined;
+  /** The note as the archive has it. */
+  #writtenNote: string | undefined;
+  #isExceeded = false;
   #isClosed = false;
 
-  /** `onLost` is called when rows are given up; it must not throw. */
-  constructor(history: History, onLost: (cause: unknown) => void) {
+  constructor(history: History, report: ReportSnapshot) {
     this.#history = history;
     assert(history.archive !== undefined, "written history has an archive");
     this.#archive = history.archive;
-    this.#onLost = onLost;
+    this.#report = report;
     history.recent.onClosed = () => this.#wake();
     if (history.recent.waiting.length > 0) this.#wake();
   }
@@ -51,23 +52,29 @@ export class HistoryWriter implements CheckpointedHistory {
 
   async dropOld(nowMs: number): Promise<void> {
     const archive = this.#archive;
-    this.#dropped ??= await readDropped(archive);
+    const { retention } = this.#history;
+    this.#note ??= await readDropNote(archive);
+    this.#writtenNote ??= JSON.stringify(this.#note);
     let left = await archive.segments();
-    for (const [segment, reason] of chooseDropped(left, this.#history.retention, nowMs)) {
+    for (const [segment, reason] of chooseDropped(left, retention, nowMs)) {
       if (!(await archive.drop(segment))) continue;
       left = left.filter((one) => one !== segment);
       const oldest = left.find(({ series }) => series === segment.series);
       const throughN = Math.min(segment.lastN, (oldest?.firstN ?? Number.POSITIVE_INFINITY) - 1);
-      this.#dropped = withDropped(this.#dropped, segment, reason, throughN);
-      this.#isDroppedWritten = false;
+      this.#note = { dropped: withDropped(this.#note.dropped, segment, reason, throughN) };
     }
-    const dropped = this.#dropped;
+    const { dropped } = this.#note;
     const through = (series: Series): number =>
       Math.max(0, ...dropped.filter((one) => one.series === series).map(({ throughN }) => throughN));
     this.#history.droppedThrough = { jobs: through("jobs"), dead: through("dead") };
+    const exceededBytes = exceededBy(left, retention);
+    if (exceededBytes !== undefined && !this.#isExceeded)
+      this.#report({ kind: "dead-runs-large", sizeBytes: exceededBytes });
+    this.#isExceeded = exceededBytes !== undefined;
     // Written last, as a full disk needs the space first.
-    if (!this.#isDroppedWritten) await archive.writeDropped(JSON.stringify(dropped));
-    this.#isDroppedWritten = true;
+    const text = JSON.stringify({ dropped, exceededBytes });
+    if (text !== this.#writtenNote) await archive.writeDropped(text);
+    this.#writtenNote = text;
   }
 
   async close(): Promise<void> {
@@ -110,6 +117,6 @@ export class HistoryWriter implements CheckpointedHistory {
     if (recent.waitingBytes <= waitingBytesMax) return;
     recent.remove(({ header }: Block) => header.series !== "dead");
     if (recent.waitingBytes > waitingBytesMax / 2) recent.remove(() => true);
-    this.#onLost(cause);
+    this.#report({ kind: "history-lost", cause });
   }
 }

@@ -538,6 +538,8 @@ const noticeMessages: Readonly<Record<(JournalNotice | SnapshotNotice)["kind"], 
   "snapshot-set-aside": "A damaged snapshot was set aside; nothing is lost",
   "history-damaged": "Some history is damaged and not shown; no timers are lost. Run `kron doctor`, and check the disk",
   "history-lost": "History could not be written for too long, and some is lost; no timers are lost",
+  "dead-runs-large":
+    "Dead runs take more than half of history.size. They stay until history.age, so history can grow beyond its size",
   "history-not-dropped": "Old history cannot be removed; Kron tries again",
   "checkpoint-failed": "A snapshot cannot be written; Kron tries again, and the journal keeps everything",
 };

@@ -172,7 +172,7 @@ export function keepSnapshots(
       store: snapshot.store,
       journal,
       clock: diskClock(clock),
-      history: new HistoryWriter(history, (cause) => reportSnapshot({ kind: "history-lost", cause })),
+      history: new HistoryWriter(history, reportSnapshot),
       triggers: checkpoint,
       olderPath: (kind) => olderSnapshotPath(directory, kind),
       report: reportSnapshot,

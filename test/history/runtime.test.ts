@@ -1,3 +1,4 @@
+import { randomBytes } from "node:crypto";
 import { existsSync, readdirSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import * as assert from "uvu/assert";
@@ -61,6 +62,23 @@ test("a clock that is years ahead drops no row until it has lasted", async () =>
     stdout.replaceAll(/\s+/g, " "),
     /dropped 1 row of recurring timers, the last .*: they were older than history\.age/,
   );
+});
+
+test("the log and doctor say when dead runs make history larger than its size", async () => {
+  const dataDir = scratchDirectory();
+  const warnings: string[] = [];
+  const logger = { ...quiet, warn: (_: object, message: string) => warnings.push(message) };
+  const kron = await start(dataDir, { logger, history: { size: "4KiB" } });
+  kron.task("refund", { retry: false }, () => Promise.reject(new Error("refused")));
+  const notes = () => (kronJson(["doctor", "--data-dir", dataDir]).notes as { code: string }[]).map(({ code }) => code);
+  const counts: number[] = [];
+  for (const bytes of [10, 3_000, 10]) {
+    await (await kron.enqueue("refund", randomBytes(bytes))).finished();
+    await kron.checkpoint();
+    counts.push(warnings.filter((message) => message.startsWith("Dead runs take")).length);
+  }
+  await kron.shutdown();
+  assert.equal([counts, notes()], [[0, 1, 1], ["dead-runs-large"]]);
 });
 
 test("a deleted directory gets its history back", async () => {

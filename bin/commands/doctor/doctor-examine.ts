@@ -248,7 +248,14 @@ function reportSkipped(skipped: Skipped | undefined, isSpareLost: boolean, repor
     );
 }
 
-function reportHistory({ damaged, missingRows }: ExaminedHistory, report: Report): void {
+function reportHistory({ kept, damaged, missingRows, exceededBytes }: ExaminedHistory, report: Report): void {
+  const dead = kept.find(({ series }) => series === "dead");
+  if (dead !== undefined && exceededBytes !== undefined) {
+    report.note(
+      "dead-runs-large",
+      `Dead runs take ${bytesText(dead.bytes)}, and history.size is ${bytesText(exceededBytes)}. They stay until history.age, so history can grow beyond its size. Remove the cause of the failures, or lower history.age`,
+    );
+  }
   const [first] = damaged;
   const wayOut = "stop the runtime and run `kron journal compact`, which restores what the journal still has";
   if (first !== undefined) {
