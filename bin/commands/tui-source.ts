@@ -32,7 +32,7 @@ import type {
   TimerFacts,
 } from "../../src/tui/source.ts";
 import { jsonText } from "../output.ts";
-import { printable, shortened } from "../text/printable.ts";
+import { counted, printable, shortened } from "../text/printable.ts";
 import type { FilesCaller } from "./offline/files-client.ts";
 import {
   errorHead,
@@ -98,6 +98,9 @@ export class LiveSource implements Source {
           action.input,
           await client.call(action.kind, { ...action.input, by: userName() }, { deadlineMs: compactMsMax }),
         );
+      case "all.pause":
+      case "all.resume":
+        return pauseOutcome(action, await client.call(action.kind, action.input, { deadlineMs: compactMsMax }));
       case "run.cancel": {
         const { state } = await client.call(action.kind, { runId: action.runId });
         return `${action.runId}: ${state}`;
@@ -223,6 +226,19 @@ function selectionOutcome(input: InputOf<"selection.change">, result: OutputOf<"
   const first = `${shortened(ids[0] ?? "", 30)}${ids.length > 1 ? ", …" : ""}`;
   const action = { kind: "selection.change", input: { ...input, ids, dryRun: false } } as const;
   return { question: `${verb} ${timersText(ids.length)} (${first})?`, action };
+}
+
+/** After a dry run, the question with its counts. Otherwise the result. */
+function pauseOutcome(
+  { kind, input }: Extract<Action, { readonly kind: "all.pause" | "all.resume" }>,
+  { changed, timerCount, passedCount, runCount, missedCount }: OutputOf<"all.pause">,
+): string | Question {
+  const isPause = kind === "all.pause";
+  if (!isPause && !changed) return "There is no pause of everything";
+  const due = `${counted(passedCount, "due time")}: ${runCount} to run ${isPause ? "afterwards" : "now"}, ${missedCount} missed`;
+  if (input.dryRun !== true) return isPause ? "Everything is paused" : `Everything is resumed. ${due}`;
+  const question = `${isPause ? "Pause" : "Resume"} ${timersText(timerCount)}? ${due}.`;
+  return { question, action: { kind, input: { ...input, dryRun: false } } };
 }
 
 function compactText({ before, after }: OutputOf<"journal.compact">): string {

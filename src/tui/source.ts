@@ -8,6 +8,7 @@ import type { RunView, TimerState, TimerView } from "../core/views.ts";
 export type Action =
   | { readonly kind: TimerAction; readonly timerId: string }
   | { readonly kind: "selection.change"; readonly input: InputOf<"selection.change"> }
+  | { readonly kind: "all.pause" | "all.resume"; readonly input: InputOf<"all.pause"> }
   | { readonly kind: "run.cancel"; readonly runId: string }
   | { readonly kind: "journal.compact" | "supervisor.reload" };
 

@@ -221,6 +221,14 @@ test("the palette finds commands and timers by their letters", () => {
   is(after(listed(), ...keys(":", ..."xyz", "enter")).notice?.isBad, true);
 });
 
+test("the palette pauses and resumes everything, beginning with a dry run", () => {
+  const typed = [":", ..."pause a", "enter", ...'for:2h reason:"a move"', "enter", ":", ..."resume a", "enter"];
+  equal(JSON.parse(JSON.stringify(effectsOf(listed(), ...typed))), [
+    { kind: "act", action: { kind: "all.pause", input: { for: "2h", reason: "a move", dryRun: true } } },
+    { kind: "act", action: { kind: "all.resume", input: { dryRun: true } } },
+  ]);
+});
+
 test("the palette changes a selection after a dry run and a question", () => {
   const typed = [":", ..."retry m", "enter", ...'task:mail state:dead error:"no route"', "enter"];
   const input = { action: "retry", task: "mail", state: ["dead"], error: "no route", dryRun: true };

@@ -21,8 +21,8 @@ import { filterStates, jumped, moved, reordered, timerSorts } from "./timers-pan
 
 const filterLengthMax = 100;
 
-/** The question before the change of a selection comes from its dry run. */
-type OneAction = Exclude<Action, { readonly kind: "selection.change" }>;
+/** The question before a change of many timers comes from its dry run. */
+type OneAction = Exclude<Action, { readonly input: object }>;
 
 /** The step for a key. */
 export function pressed(model: Model, key: string): Step {
@@ -434,6 +434,16 @@ const palette: readonly PaletteEntry[] = [
       return only({ ...model, overlay: { kind: "palette", text: `${action} many ${state}`, chosen: 0 } });
     },
   })),
+  {
+    name: "pause all",
+    what: "pause everything; for: reason:",
+    run: (model) => only({ ...model, overlay: { kind: "palette", text: "pause all ", chosen: 0 } }),
+  },
+  {
+    name: "resume all",
+    what: "end the pause of everything",
+    run: (model) => acting(model, { kind: "all.resume", input: { dryRun: true } }),
+  },
   { name: "cancel run", what: "end the selected run", run: cancelRun },
   {
     name: "compact",
@@ -450,32 +460,54 @@ const palette: readonly PaletteEntry[] = [
   { name: "quit", what: "leave", run: (model) => ({ model, effects: [{ kind: "quit" }] }) },
 ];
 
-/** The entry for a text such as `retry many task:mail error:"no route"`; undefined for other texts. It begins with a dry run. */
+/** The entry for a text such as `retry many task:mail error:"no route"`; undefined for other texts. */
 function selectionEntry(text: string): PaletteEntry | undefined {
   const action = selectionActions.find((one) => text.startsWith(`${one} many `));
   if (action === undefined) return undefined;
-  const name = `${action} many`;
+  return entryWithWords(text, `${action} many`, "id: prefix: tag: task: state: error:", (valuesOf) => {
+    const [prefix, task, error] = ["prefix", "task", "error"].map((key) => valuesOf(key)?.at(-1));
+    // The runtime checks the states, and that there is a word.
+    const state = valuesOf("state") as TimerState[] | undefined;
+    const input = { action, ids: valuesOf("id"), prefix, tags: valuesOf("tag"), task, state, error, dryRun: true };
+    return { kind: "selection.change", input };
+  });
+}
+
+/** The same for `pause all for:2h reason:move`. */
+function pauseEntry(text: string): PaletteEntry | undefined {
+  if (!text.startsWith("pause all ")) return undefined;
+  return entryWithWords(text, "pause all", "for: until: reason:", (valuesOf) => {
+    const [length, until, reason] = ["for", "until", "reason"].map((key) => valuesOf(key)?.at(-1));
+    return { kind: "all.pause", input: { for: length, until, reason, dryRun: true } };
+  });
+}
+
+/** The entry for a text with `name` and words that begin with one of `keys`. `dryRunOf` makes its action from their values. */
+function entryWithWords(
+  text: string,
+  name: string,
+  keys: string,
+  dryRunOf: (valuesOf: (key: string) => string[] | undefined) => Action,
+): PaletteEntry {
   const words = [...text.slice(name.length).matchAll(/(?:(\w+):)?(?:"([^"]*)"|(\S+))/g)];
-  const valuesOf = (key: string): string[] | undefined => {
+  const wrong = words.find(([, key = "none"]) => !keys.split(" ").includes(`${key}:`));
+  if (wrong !== undefined) {
+    return {
+      name,
+      what: keys,
+      run: (model) => noticed(model, `Expected one of the words ${keys.replaceAll(" ", ", ")}, got ${wrong[0]}`, true),
+    };
+  }
+  const action = dryRunOf((key) => {
     const values = words.filter(([, own]) => own === key).map(([, , quoted, plain]) => quoted ?? plain ?? "");
     return values.length === 0 ? undefined : values;
-  };
-  const what = "id: prefix: tag: task: state: error:";
-  const wrong = words.find(([, key = "none"]) => !what.split(" ").includes(`${key}:`));
-  if (wrong !== undefined || words.length === 0) {
-    const message = `Expected words such as task:mail, got ${wrong?.[0] ?? "none"}`;
-    return { name, what, run: (model) => noticed(model, message, true) };
-  }
-  const [prefix, task, error] = ["prefix", "task", "error"].map((key) => valuesOf(key)?.at(-1));
-  // The runtime checks the states.
-  const state = valuesOf("state") as TimerState[] | undefined;
-  const input = { action, ids: valuesOf("id"), prefix, tags: valuesOf("tag"), task, state, error, dryRun: true };
-  return { name, what: "count them, then confirm", run: (model) => acting(model, { kind: "selection.change", input }) };
+  });
+  return { name, what: words.length === 0 ? keys : "count, then confirm", run: (model) => acting(model, action) };
 }
 
 /** The entries that match typed text: first names that begin with it, then names that contain it, then timers. */
 export function paletteMatches(model: Model, text: string): readonly PaletteEntry[] {
-  const selection = selectionEntry(text);
+  const selection = selectionEntry(text) ?? pauseEntry(text);
   if (selection !== undefined) return [selection];
   const word = text.trim().toLowerCase();
   const begin = palette.filter(({ name }) => name.startsWith(word));
