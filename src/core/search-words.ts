@@ -60,6 +60,7 @@ type Reader = (value: string, present: Present) => SearchFilter;
 const readers: ReadonlyMap<string, Reader> = new Map<string, Reader>([
   ["is", readKind],
   ["id", (value) => (value.endsWith("*") ? { prefix: value.slice(0, -1) } : { id: value })],
+  ["prefix", (prefix) => ({ prefix })],
   ["run", (runId) => ({ runId })],
   ["task", (task) => ({ task })],
   ["tag", (tag) => ({ tags: readTags([tag], "tag:") })],
@@ -98,9 +99,11 @@ function readWord(word: string, present: Present): SearchFilter {
   const text = word.replaceAll('"', "");
   const [, name = ""] = /^([a-z]+):/i.exec(word) ?? [];
   const read = readers.get(name.toLowerCase());
+  // A payload may have a member with one of these names, as in `state:ohio`.
+  const [, kind = word] = /^(?:state|outcome):(.*)/i.exec(word) ?? [];
   if (read === undefined) {
     if (parseRunId(word) !== undefined) return { runId: word };
-    return kinds.get(word.toLowerCase()) ?? (text === "" ? {} : { text: [text] });
+    return kinds.get(kind.toLowerCase()) ?? (text === "" ? {} : { text: [text] });
   }
   const value = text.slice(name.length + 1);
   if (value !== "") return read(value, present);

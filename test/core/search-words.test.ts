@@ -33,6 +33,15 @@ test("readSearchWords() reads outcomes, states, names, times and text", () => {
   );
 });
 
+test("readSearchWords() knows the names that selections and the API use", () => {
+  assert.equal(read("state:waiting outcome:DEAD prefix:mail: state:ohio"), {
+    state: ["waiting"],
+    outcome: ["DEAD"],
+    prefix: "mail:",
+    text: ["state:ohio"],
+  });
+});
+
 test("readSearchWords() takes quoted words and unknown names for text", () => {
   assert.equal(read('"dead" "task:x" customer:4711 error:"no such user" "" "not closed'), {
     text: ["dead", "task:x", "customer:4711", "not closed"],
