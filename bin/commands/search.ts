@@ -16,7 +16,7 @@ import { type Column, printLabelled, type Table, withoutEmptyColumns } from "../
 import { look } from "./live.ts";
 import type { With } from "./runtime-presence.ts";
 import { itemDetail, itemLines, payloadHead, scopedIdOf } from "./timer-text.ts";
-import { type DisplayZone, displayZone, localTime, presentOf } from "./times.ts";
+import { type DisplayZone, displayZone, localTime, notePauses, presentOf } from "./times.ts";
 
 const labelWidth = 12;
 
@@ -52,6 +52,7 @@ export async function search(
   if (next !== undefined && !output.options.isJson) {
     output.message(`note: there may be more; raise --limit, or add --cursor ${next}`);
   }
+  notePauses(context, seen);
   return seen.report();
 }
 
@@ -65,6 +66,7 @@ export async function historyOfAll(
   answerList(context, { runtime: seen.runtime, timerId: null }, ["entries", entries], "(no finished occurrences)", () =>
     itemsTable(items, displayZone(context)),
   );
+  notePauses(context, seen);
   return seen.report();
 }
 

@@ -6,7 +6,6 @@ import { tookText } from "../../src/core/figures.ts";
 import { lookupId } from "../../src/core/ids.ts";
 import { toneOf } from "../../src/core/palette.ts";
 import { isFixedDelay } from "../../src/core/recurrence.ts";
-import { pauseText } from "../../src/core/state/pauses.ts";
 import type { HistoryEntry, RunView, TimerRow, TimerState } from "../../src/core/views.ts";
 import { answer, answerList } from "../answer.ts";
 import { type CommandContext, jsonVersion, type Options, readCount } from "../context.ts";
@@ -22,7 +21,7 @@ import {
   withoutEmptyColumns,
 } from "../text/table.ts";
 import { look, lookAll, noteNoRuntime } from "./live.ts";
-import type { Seen, With } from "./runtime-presence.ts";
+import type { With } from "./runtime-presence.ts";
 import {
   commandText,
   entryDetail,
@@ -38,9 +37,9 @@ import {
   fullTime,
   localTime,
   localTimeJson,
+  notePauses,
   readMoment,
   relativeTime,
-  timeInText,
 } from "./times.ts";
 
 const shownCharactersMax = 200;
@@ -80,13 +79,6 @@ export async function timerList(
   notePauses(context, seen);
   if (rows.length > 0) noteNoRuntime(context, seen, what);
   return seen.report();
-}
-
-/** Prints a note for each pause, as the shown runs do not begin meanwhile. */
-function notePauses(context: CommandContext, { runtime: { pauses = [] } }: Seen): void {
-  if (context.output.options.isJson) return;
-  const time = (ms: number): string => timeInText(ms, displayZone(context), context.nowMs());
-  for (const pause of pauses) context.output.message(`note: ${printable(pauseText(pause, time))}`);
 }
 
 const timerColumns: readonly Column[] = [
@@ -240,6 +232,7 @@ export async function timerHistory(
   answerList(context, facts, ["entries", entries], "(no finished occurrences)", () =>
     historyTable(entries, displayZone(context), context.nowMs()),
   );
+  notePauses(context, seen);
   return seen.report();
 }
 

@@ -2,11 +2,14 @@
 
 import { KronError } from "../../src/core/errors.ts";
 import { durationText } from "../../src/core/figures.ts";
+import { pauseText } from "../../src/core/state/pauses.ts";
 import { formatInstant } from "../../src/core/time/instant.ts";
 import { type Present, parseMoment } from "../../src/core/time/moment.ts";
 import type { Zone, Zones } from "../../src/core/time/zone.ts";
 import { dependsOnZone, localZoneName, systemZones } from "../../src/system/zone-source.ts";
 import type { CommandContext } from "../context.ts";
+import { printable } from "../text/printable.ts";
+import type { Seen } from "./runtime-presence.ts";
 
 /** A zone with the usual names of its times. */
 export interface DisplayZone extends Zone {
@@ -125,4 +128,11 @@ export function readMoment(text: string, option: string, context: CommandContext
 /** The time and the zone by which typed times are read. The zone is looked up only if a day is typed. */
 export function presentOf(context: CommandContext): Present {
   return { nowMs: context.nowMs(), zone: { offsetMs: (atMs) => displayZone(context).offsetMs(atMs) } };
+}
+
+/** Prints a note for each pause, as no run begins meanwhile. */
+export function notePauses(context: CommandContext, { runtime: { pauses = [] } }: Seen): void {
+  if (context.output.options.isJson) return;
+  const time = (ms: number): string => timeInText(ms, displayZone(context), context.nowMs());
+  for (const pause of pauses) context.output.message(`note: ${printable(pauseText(pause, time))}`);
 }

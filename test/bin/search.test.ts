@@ -74,4 +74,18 @@ test("run logs prints the lines that a task has logged, by the id of its job or 
   for (const id of ["old", runId]) match(kron(look("run", "logs", id)).stdout, /UTC info rendered .* pages=2\n$/);
 });
 
+test("a dry run of a retry reads the files", () => {
+  is(
+    kron(look("timer", "retry", "--error", "mailbox", "--dry-run")).stdout,
+    "old: would be retried\n1 timer would be retried\n",
+  );
+});
+
+test("searches and histories say that everything is paused", () => {
+  is(kron(["pause", "--all", "--reason", "move", "--data-dir", dataDir]).exitCode, 0);
+  for (const args of [["search", "4711"], ["history"], ["history", "old"]]) {
+    match(kron(look(...args)).stderr, /^note: everything is paused.*: move$/m);
+  }
+});
+
 test.run();
