@@ -1,6 +1,8 @@
 /**
  * The archive of a space: each block of history is a row of the table `history`, with its summary and its terms in columns.
  *
+ * The terms are a Bloom filter, and have no index. A GIN index would keep the term of each job for ever, also after its block was dropped.
+ *
  * A block is inserted after its entries were committed, and before the copy of the state that replaces them. So every snapshot of the
  * database has all history, in blocks or in entries. A new owner reads no block before it starts.
  */
@@ -18,6 +20,9 @@ const firstBlocks = 2;
 const blocksMax = 64;
 /** The blocks of a series are dropped in this many groups. */
 const groups = 32;
+/** With these, a search fetches about one block in 800 that lacks its term. */
+const bitsPerTerm = 14;
+const probes = [0, 1, 2, 3, 4, 5, 6, 7];
 
 /** The blocks of the space that this process owns. */
 export class HistoryTable implements Archive {
@@ -39,7 +44,7 @@ export class HistoryTable implements Archive {
     const { terms, outcomes, run = null, sinceMs, beforeMs, below, above } = filter;
     const text = `select first_n, last_n, min_ms, block ${this.#rows} and series = $1 and last_n < $2 and last_n > $3
       and first_n < $4 and max_ms >= $5 and min_ms < $6 and outcomes & $7 <> 0 and ($8::bigint is null or $8 between min_run and max_run)
-      ${terms.length > 0 ? `and terms @> array[${terms.join()}]::int[]` : ""} order by last_n desc limit $9`;
+      ${terms.map(mayHaveTerm).join(" ")} order by last_n desc limit $9`;
     const numbers = [above, below, sinceMs, beforeMs].map(asBigint);
     for (let [before, limit] = [Number.MAX_SAFE_INTEGER, firstBlocks]; ; limit = Math.min(4 * limit, blocksMax)) {
       const { rows } = await this.#query(text, [series, before, ...numbers, outcomes, run, limit]);
@@ -60,7 +65,7 @@ export class HistoryTable implements Archive {
       where ${this.#isOwner} and not exists (select ${this.#rows} and series = $1 and last_n >= $3)
         and (select last from "${schema}".log where space = ${id} order by position desc limit 1) >= $13
       on conflict do nothing`;
-    const terms = `{${termsOf(bytes, header).join()}}`;
+    const terms = bloomFilterOf(termsOf(bytes, header));
     const summary = [series, firstN, lastN, rows, outcomes, minMs, maxMs, minRun, maxRun, ageMs];
     await this.#query(text, [...summary, terms, bytes, confirmedSeq]);
   }
@@ -150,6 +155,27 @@ export async function downloadHistory(space: Space, query: Query, to: Archive): 
 async function droppedOf({ schema, id }: Space, query: Query): Promise<string | undefined> {
   const [row] = (await query(`select dropped from "${schema}".space where id = ${id}`)).rows;
   return typeof row?.dropped === "string" ? row.dropped : undefined;
+}
+
+function bloomFilterOf(terms: Int32Array): Buffer {
+  const filter = Buffer.alloc(8 + Math.ceil((terms.length * bitsPerTerm) / 8));
+  for (const term of terms) {
+    for (const probe of probes) {
+      const bit = hashOf(term, probe) % (8 * filter.length);
+      filter[bit >> 3] = (filter[bit >> 3] as number) | (1 << (bit & 7));
+    }
+  }
+  return filter;
+}
+
+function mayHaveTerm(term: number): string {
+  return probes.map((probe) => `and get_bit(terms, ${hashOf(term, probe)} % (8 * length(terms))) = 1`).join(" ");
+}
+
+/** A number of 31 bits. */
+function hashOf(term: number, probe: number): number {
+  const mixed = Math.imul(term + Math.imul(probe, 0x9e3779b9), 0x85ebca6b);
+  return Math.imul(mixed ^ (mixed >>> 15), 0xc2b2ae35) >>> 1;
 }
 
 function rowsOf({ schema, id }: Space): string {

@@ -70,7 +70,10 @@ export async function migrate(
   const { schema } = place;
   const make = async (query: Query): Promise<void> => {
     await makeSchema(query, place);
-    for (const statement of storeStatements(schema)) await query(statement);
+    const lz4 = await query(
+      "select from pg_settings where name = 'default_toast_compression' and 'lz4' = any(enumvals)",
+    );
+    for (const statement of storeStatements(schema, lz4.rowCount === 1)) await query(statement);
     const secret = Buffer.from(random.bytes(secretBytes));
     await query(`insert into "${schema}".store (version, secret) values ($1, $2)`, [schemaVersion, secret]);
     const uuids = spaceIds.map(() => Buffer.from(random.bytes(uuidBytes)));
@@ -151,7 +154,7 @@ function forbidden(schema: string, cause: unknown): KronError {
   });
 }
 
-function storeStatements(schema: string): readonly string[] {
+function storeStatements(schema: string, hasLz4: boolean): readonly string[] {
   // To shrink a file, vacuum takes a lock that ends dumps from a standby.
   const unshrunk = "with (vacuum_truncate = false, toast.vacuum_truncate = false)";
   return [
@@ -166,13 +169,12 @@ function storeStatements(schema: string): readonly string[] {
       bytes bytea not null, primary key (space, epoch, number, part)) ${unshrunk}`,
     `create table "${schema}".history (space int not null, series text collate "C" not null, first_n bigint not null, last_n bigint not null,
       rows int not null, outcomes int not null, min_ms bigint not null, max_ms bigint not null, min_run bigint not null,
-      max_run bigint not null, age_ms bigint not null, terms int[] not null, block bytea not null,
+      max_run bigint not null, age_ms bigint not null, terms bytea not null, block bytea not null,
       primary key (space, series, last_n)) ${unshrunk}`,
-    `create index on "${schema}".history using gin (terms)`,
-    // Compression would cost the server more time than it saves.
-    `alter table "${schema}".log alter column frames set storage external`,
+    // The usual compression would cost the server more time than it saves. LZ4 does not, but an older server lacks it.
+    `alter table "${schema}".log alter column frames set storage ${hasLz4 ? "extended, alter column frames set compression lz4" : "external"}`,
     `alter table "${schema}".snapshot alter column bytes set storage external`,
-    `alter table "${schema}".history alter column block set storage external, alter column terms set storage external`,
+    `alter table "${schema}".history alter column block set storage external, alter column terms set storage main`,
     spaceIds.map((id) => `create sequence "${schema}".lease_${id} minvalue 0`).join("; "),
     `create unlogged table "${schema}".witness (space int primary key, xact bigint not null default txid_current())`,
     // New statistics would replace rows of the catalog, which ends dumps from a standby.
