@@ -103,6 +103,9 @@ import { systemZones } from "./system/zone-source.ts";
 
 export type { Callback, RunContext, RunLog } from "./runners/callback-context.ts";
 
+/** How often a start begins again because one of its changes got no answer. */
+const startRepeatsMax = 5;
+
 /** The methods whose first argument is the id of a timer. */
 const timerMethods = [
   ...timerChanges.map(({ verb }) => verb),
@@ -699,7 +702,7 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
     return this.#closing !== undefined || this.#givenUp.signal.aborted;
   }
 
-  async #start(how: StartSettings): Promise<void> {
+  async #start(how: StartSettings, repeatsLeft = startRepeatsMax): Promise<void> {
     let hasJoined = false;
     try {
       this.#dataDir = how.dataDir;
@@ -720,12 +723,14 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
       // With another error, an application might start again.
       if (this.#isStopped) throw stoppedEarly(error);
       if (isKronError(error, "KRON_DIR_LOCKED")) this.#mayTakeOver = true;
-      const joining = hasJoined ? await import("./runtime/join-or-hold.ts") : undefined;
-      if (joining?.isAway(error) !== true) throw error;
+      // The changes of a start have no further effect when they are made again.
+      const isRepeated = isKronError(error, "KRON_OUTCOME_UNKNOWN") && repeatsLeft > 0;
+      const joining = hasJoined || isRepeated ? await import("./runtime/join-or-hold.ts") : undefined;
+      if (joining === undefined || !(isRepeated || joining.isAway(error))) throw error;
       // The other process has ended meanwhile, as in a deployment. This one joins its successor, or takes its place.
       this.#phase = "starting";
       await joining.pauseBeforeJoining(this.#givenUp.signal);
-      await this.#start(how);
+      await this.#start(how, isRepeated ? repeatsLeft - 1 : repeatsLeft);
     }
   }
 

@@ -190,6 +190,21 @@ else {
     relay.close();
   });
 
+  test("start() begins again if the answer to a change from before it is lost", async () => {
+    const port = await freePort();
+    const relay = await Relay.to(port);
+    const owner = node("restarted", { listen: `127.0.0.1:${port}`, advertise: `127.0.0.1:${relay.port}` });
+    await owner.start();
+    await owner.schedule("digest", { task: "echo", every: "1h" });
+    const joining = node("restarted");
+    await joining.pause("digest");
+    owner.once("timer", () => relay.link.close());
+    await joining.start();
+    is((await joining.status("digest"))?.state, "paused");
+    for (const kron of [joining, owner]) await kron.shutdown();
+    relay.close();
+  });
+
   test("the time of the database counts, also in an owner whose clock is ahead or is set, and it says so", async () => {
     const clock = skewedClock(dayMs);
     const [ahead, next] = [node("skewed", {}, { clock }), node("skewed")];

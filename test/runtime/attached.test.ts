@@ -253,6 +253,21 @@ test("a trigger whose answer is lost with the connection is repeated, and makes 
   cutter.close();
 });
 
+test("start() begins again if the answer to one of its changes is lost", async () => {
+  const dataDir = scratchDirectory();
+  const holder = makeKron(dataDir);
+  await holder.start();
+  const cutter = await cutConnections(dataDir);
+  const attached = makeKron(dataDir);
+  await attached.schedule("t", { every: "1h" }, () => "ran");
+  holder.once("timer", () => cutter.cutOnce());
+  await attached.start({ attach: true });
+  assert.is(cutter.cuts, 1);
+  assert.is((await (await holder.trigger("t")).finished()).result, "ran");
+  await close(attached, holder);
+  cutter.close();
+});
+
 test("a schedule whose answer is lost with the connection is repeated, and makes one run", async () => {
   const dataDir = scratchDirectory();
   const holder = makeKron(dataDir);

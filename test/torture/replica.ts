@@ -52,8 +52,8 @@ const ownTimers = 3;
 const refusals = ["KRON_TIMER_NOT_FOUND", "KRON_TIMER_STATE", "KRON_CONFLICT", "KRON_QUEUE_FULL", "KRON_DISK_FULL"];
 /** After these it is not known whether something was done. */
 const unknown = ["KRON_OUTCOME_UNKNOWN", "KRON_DISCONNECTED", "KRON_NOT_LEADER", "KRON_UNREACHABLE", "KRON_STOPPED"];
-/** Reasons to start again, as a service manager would. The last: the holder was killed before it answered a declaration. */
-const notYet = ["KRON_STORE_FAILED", "KRON_UNREACHABLE", "KRON_DIR_LOCKED", "KRON_DISK_FULL", "KRON_OUTCOME_UNKNOWN"];
+/** Reasons to start again, as a service manager would. */
+const notYet = ["KRON_STORE_FAILED", "KRON_UNREACHABLE", "KRON_DIR_LOCKED", "KRON_DISK_FULL"];
 let marks = 0;
 /** Timers that no other process changes. */
 const own = Array.from({ length: ownTimers }, nextMark);
