@@ -96,6 +96,7 @@ export function listenSecure(
   });
 }
 
-function keyOf(token: Uint8Array): Buffer {
+/** The key of the connections between those who know `token`. */
+export function keyOf(token: Uint8Array): Buffer {
   return createHmac("sha256", token).update("kron tls").digest();
 }

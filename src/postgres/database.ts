@@ -35,6 +35,15 @@ export function prepare(text: string): Prepared {
 /** What the driver needs for a connection. */
 type DriverOptions = Readonly<Record<string, unknown>>;
 
+/** What another thread needs for a connection. */
+export interface ThreadConnection {
+  /** The path of the driver. */
+  readonly driver: string;
+  readonly options: DriverOptions;
+  /** If the password is a function: its latest result in shared memory, as UTF-8 up to the first zero byte. */
+  readonly password: Uint8Array | undefined;
+}
+
 /** A `Pool` of the driver. */
 interface DriverPool extends PgPool {
   readonly options: DriverOptions;
@@ -56,6 +65,9 @@ const connectMs = 5_000;
 /** A server that is frozen or cut off sends no answer and no end of the connection. */
 const answerMs = 10_000;
 const endMsMax = 2_000;
+/** A password may be a token that expires, so it is read again after this time. */
+const passwordMs = 60_000;
+const passwordBytesMax = 65_536;
 /** Time without a statement after which the server ends a transaction, and frees its locks. Its process may be frozen or cut off. */
 const idleMsMax = 30_000;
 
@@ -73,6 +85,7 @@ export class Database {
   readonly #own: DriverPool | undefined;
   /** False once a pooler has given a statement to a connection on which it was not prepared. */
   #canPrepare = true;
+  #password: Uint8Array | undefined;
   #wasReached = false;
   #isClosed = false;
 
@@ -223,15 +236,44 @@ export class Database {
     return connection?.stream?.localAddress;
   }
 
-  /** The path of the driver, and the options of a pool in another thread. Throws if the driver or the options are unknown. */
-  forThread(): { readonly driver: string; readonly options: DriverOptions } {
+  /** How another thread connects; undefined if it cannot, as it would need a function of the application. */
+  forThread(): ThreadConnection | undefined {
     const options = this.#own?.options;
-    if (options === undefined || options.stream !== undefined) throw new Error("The pool connects in its own way");
+    if (options === undefined || options.stream !== undefined) return undefined;
     // The driver hides the password and the key from a copy.
     const { password, ssl } = options;
-    const plain = Object.entries(options).filter(([name, value]) => typeof value !== "function" && name !== "types");
-    const tls = isPlainObject(ssl) ? { ...ssl, key: ssl.key } : ssl;
-    return { driver: loadDriver().path, options: { ...Object.fromEntries(plain), password, ssl: tls } };
+    const given = Object.entries({ ...options, password, ssl: isPlainObject(ssl) ? { ...ssl, key: ssl.key } : ssl });
+    const plain = Object.fromEntries(given.filter(([name, value]) => typeof value !== "function" && name !== "types"));
+    try {
+      const connection = { driver: loadDriver().path, options: structuredClone(plain) };
+      if (typeof password === "function") this.#password ??= this.#sharePassword(async () => password(options));
+      return { ...connection, password: this.#password };
+    } catch {
+      // `ssl` has a function, or the pool is of another package.
+      return undefined;
+    }
+  }
+
+  /** Whether the application's code may take part in making a connection. Then a thread may fail where this one succeeds. */
+  get hasOwnWay(): boolean {
+    const own = this.#own;
+    if (own === undefined || this.forThread() === undefined) return true;
+    // The first listener is Kron's.
+    return own.Client !== loadDriver().Client || own.listeners("connect").length > 1 || "onConnect" in own.options;
+  }
+
+  #sharePassword(read: () => Promise<string>): Uint8Array {
+    const shared = Buffer.from(new SharedArrayBuffer(passwordBytesMax));
+    const renew = (): void => {
+      if (this.#isClosed) return;
+      systemClock().wakeAfter(passwordMs, renew, false);
+      // The connections of this thread report a function that fails.
+      read()
+        .then((password) => shared.write(`${password}\0`))
+        .catch(ignore);
+    };
+    renew();
+    return shared;
   }
 
   /** Closes its connections, also those on which the server does not answer; a pool that it was given stays open. */
@@ -263,12 +305,12 @@ const preparedElsewhere: ReadonlySet<unknown> = new Set(["26000", "42P05"]);
 const ignore = (): void => undefined;
 
 /** Loads the driver that is installed beside Kron, or in the working directory if Kron is installed globally. */
-function loadDriver(): { readonly Pool: PoolClass; readonly path: string } {
+function loadDriver(): { readonly Pool: PoolClass; readonly Client: unknown; readonly path: string } {
   let failure: unknown;
   for (const place of [import.meta.url, join(process.cwd(), "from-here.js")]) {
     try {
       const require = createRequire(place);
-      return { Pool: require("pg").Pool, path: require.resolve("pg") };
+      return { Pool: require("pg").Pool, Client: require("pg").Client, path: require.resolve("pg") };
     } catch (error) {
       failure ??= error;
     }

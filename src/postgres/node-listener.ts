@@ -61,15 +61,20 @@ export class NodeListener {
     this.#listening = undefined;
   }
 
+  /** The address of this machine at which it listens. Rejects with errors of the database. */
+  async findHost(): Promise<string> {
+    const { listen, database } = this.#parts;
+    if (listen === undefined) return (await database.localAddress()) ?? "127.0.0.1";
+    const isEverywhere = listen.host === "0.0.0.0" || listen.host === "::";
+    return isEverywhere ? outerHost(listen.host, await database.localAddress()) : listen.host;
+  }
+
   async #listen(): Promise<Listening> {
-    const { listen, database, secret } = this.#parts;
-    const isEverywhere = listen?.host === "0.0.0.0" || listen?.host === "::";
-    const local = listen === undefined || isEverywhere ? await database.localAddress() : undefined;
-    const place = listen ?? { host: local ?? "127.0.0.1", port: 0 };
-    const server = await listenSecure(place, secret, (socket, space) => void this.#greet(socket, space));
+    const host = await this.findHost();
+    const { listen = { host, port: 0 }, secret } = this.#parts;
+    const server = await listenSecure(listen, secret, (socket, space) => void this.#greet(socket, space));
     server.unref();
-    const { port } = server.address() as AddressInfo;
-    return { server, address: { host: isEverywhere ? outerHost(place.host, local) : place.host, port } };
+    return { server, address: { host, port: (server.address() as AddressInfo).port } };
   }
 
   async #greet(socket: Socket, space: number): Promise<void> {

@@ -335,7 +335,7 @@ export class OwnerLease {
 
   /** What a `LeaseThread` needs to renew it. Only the main thread looks for lost entries. */
   forThread(): object {
-    return { text: this.#space.renewal, values: [this.epoch, 0], leaseMs: this.#space.leaseMs, times: this.#times };
+    return { text: this.#space.renewal, epoch: this.epoch, leaseMs: this.#space.leaseMs, times: this.#times };
   }
 
   /** A statement sent at `sentMs` has extended the lease. */

@@ -29,13 +29,13 @@ import { isThere, markProcess, readBootId } from "../journal/lock.ts";
 import type { Clock, Logger, Random } from "../ports.ts";
 import { randomId } from "../system/system.ts";
 import { pause } from "../system/waiting.ts";
-import { Database, onPrimary, throwStoreError } from "./database.ts";
-import { LeaseThread } from "./lease-thread.ts";
+import { Database, onPrimary, type ThreadConnection, throwStoreError } from "./database.ts";
+import { askThread, LeaseThread } from "./lease-thread.ts";
 import { isLoopback, NodeListener } from "./node-listener.ts";
 import { ownedError, PostgresJournal } from "./postgres-journal.ts";
 import { ReadAhead } from "./read-ahead.ts";
 import { migrate, readSecret } from "./schema.ts";
-import { type OwnerLease, Space } from "./space.ts";
+import { type Head, type OwnerLease, Space } from "./space.ts";
 
 /** The parts that a node needs besides its settings. */
 export interface StoreNodeTools {
@@ -55,7 +55,7 @@ export interface OwnerRoute {
   readonly owner: NetworkAddress & { readonly space: number };
   readonly secret: Uint8Array;
   /** How it reads the address of a later owner; undefined if only this thread can connect to the database. */
-  readonly lookup: (ReturnType<Database["forThread"]> & { readonly text: string }) | undefined;
+  readonly lookup: (ThreadConnection & { readonly text: string }) | undefined;
 }
 
 /** An owner, as in `space.address`. */
@@ -66,6 +66,8 @@ interface Owner extends NetworkAddress {
   readonly machine: string;
   /** Where it listens, if it advertises another address. */
   readonly listens?: NetworkAddress;
+  /** Where its `LeaseThread` listens, if that may be unable to reach the database. */
+  readonly thread?: NetworkAddress | undefined;
 }
 
 /** What a node tells each client. */
@@ -86,6 +88,7 @@ interface Shared {
   readonly secret: Uint8Array;
   readonly listener: NodeListener;
   readonly thread: LeaseThread | undefined;
+  threadAddress?: NetworkAddress | undefined;
   readonly watch: OwnerWatch;
   /** The warnings that were given. */
   readonly said: Set<string>;
@@ -115,6 +118,8 @@ export class StoreNode {
   #joinedEpoch = 0;
   /** An owner whose lease does not count, as it has ended or uses another database. */
   #endedEpoch: number | undefined;
+  /** An owner whose lease has expired, and whose thread did not say that it computes. */
+  #askedEpoch: number | undefined;
   /** The owner that cannot be reached. */
   #failure: { readonly epoch: number; readonly sinceMs: number; readonly error: KronError } | undefined;
 
@@ -150,6 +155,23 @@ export class StoreNode {
       await database.close();
       throw error;
     }
+  }
+
+  /**
+   * Lets other processes ask the thread of this one, if that may be unable to reach the database. Call it before this process joins or owns
+   * a space. Rejects with `KRON_STORE_FAILED`.
+   */
+  async openThreadPort(): Promise<void> {
+    const { settings, listener, thread, secret } = this.#shared;
+    const { database } = this.space;
+    if (!database.hasOwnWay) return;
+    this.#shared.threadAddress ??= await thread?.listen(await listener.findHost().catch(throwStoreError), secret);
+    const { threadAddress } = this.#shared;
+    const mayBeWalled = settings.advertise !== undefined || (settings.listen?.port ?? 0) !== 0;
+    if (threadAddress === undefined || !mayBeWalled || database.forThread() !== undefined) return;
+    const hint = "Let the other processes reach all ports of this one, or give the store a url in place of the pool";
+    const message = `The pool connects in its own way. A callback that computes for longer than the lease is repeated, unless other processes reach ${addressText(threadAddress)}`;
+    this.#warnOnce({ hint }, message);
   }
 
   /** This process as a node of a space of tenants. It must be closed before this one. Throws `KRON_DIR_UNUSABLE`. */
@@ -213,7 +235,7 @@ export class StoreNode {
   };
 
   async #requireFree(): Promise<void> {
-    const { epoch, isOwned } = await this.space.head();
+    const { epoch, isOwned } = await this.#head();
     if (isOwned && epoch !== this.#endedEpoch) throw ownedError();
   }
 
@@ -226,7 +248,8 @@ export class StoreNode {
       throw error;
     });
     const { advertise } = settings;
-    return { ...(advertise === undefined ? listens : { ...advertise, listens }), node: id, machine: machineId() };
+    const address = advertise === undefined ? listens : { ...advertise, listens };
+    return { ...address, node: id, machine: machineId(), thread: this.threadAddress };
   }
 
   /** Calls `listener` once, when this process loses the log that it opened last; at once if it has already lost it. */
@@ -265,23 +288,36 @@ export class StoreNode {
     const found = await this.#reach();
     if (found === undefined) throw this.unreachable;
     this.#joinedEpoch = found.epoch;
-    this.#shared.watch.add({ space: this.space, epoch: found.epoch, socket: found.socket, readAhead: this.#readAhead });
+    const { epoch, socket } = found;
+    this.#shared.watch.add({ space: this.space, epoch, socket, readAhead: this.#readAhead, head: () => this.#head() });
     const { host, port } = found.owner;
-    const owner = { host, port, space: this.space.id };
-    return { socket: found.socket, owner, secret: this.#shared.secret, lookup: this.#lookup() };
+    const { database, schema, id } = this.space;
+    const connection = database.forThread();
+    const lookup = connection && { ...connection, text: `select address from "${schema}".space where id = ${id}` };
+    return { socket, owner: { host, port, space: id }, secret: this.#shared.secret, lookup };
   }
 
-  #lookup(): OwnerRoute["lookup"] {
-    const { database, schema, id } = this.space;
-    try {
-      // A function among the options, as for a password, cannot go to a thread.
-      return structuredClone({
-        ...database.forThread(),
-        text: `select address from "${schema}".space where id = ${id}`,
-      });
-    } catch {
-      return undefined;
-    }
+  /** Where the thread of this process listens; undefined if it need not. See `lease-thread.ts`. */
+  get threadAddress(): NetworkAddress | undefined {
+    return this.#shared.threadAddress;
+  }
+
+  /** Whether the thread that listens at `address` says that its process computes. */
+  async isComputing(address: NetworkAddress): Promise<boolean> {
+    return (await askThread(address, this.#shared.secret, this.#shared.tools.clock))?.isComputing === true;
+  }
+
+  /** As `Space.head`, but first renews the expired lease of an owner whose thread says that it computes. */
+  async #head(): Promise<Head> {
+    const head = await this.space.head();
+    const { epoch, address, isOwned } = head;
+    if (isOwned) this.#askedEpoch = undefined;
+    const { thread } = JSON.parse(address ?? "{}") as Partial<Owner>;
+    if (isOwned || thread === undefined || epoch === this.#askedEpoch) return head;
+    const answer = await askThread(thread, this.#shared.secret, this.#shared.tools.clock);
+    if (answer?.epochs.includes(epoch)) await this.space.renew(epoch, 0).catch(throwStoreError);
+    else this.#askedEpoch = epoch;
+    return this.space.head();
   }
 
   /** Writes the address of the owner to the directory, for a command. False if there is no owner. Rejects as `dial` does. */
@@ -304,7 +340,7 @@ export class StoreNode {
 
   /** A connection to the owner; undefined if there is none, or it has ended. */
   async #reach(): Promise<{ readonly epoch: number; readonly owner: Owner; readonly socket: Socket } | undefined> {
-    const { epoch, address, isOwned } = await this.space.head();
+    const { epoch, address, isOwned } = await this.#head();
     if (!isOwned || address === undefined || epoch !== this.#failure?.epoch) this.#failure = undefined;
     if (!isOwned || address === undefined) return undefined;
     const owner = JSON.parse(address) as Owner;
@@ -409,6 +445,8 @@ interface Joined {
   readonly epoch: number;
   readonly socket: Socket;
   readonly readAhead: ReadAhead | undefined;
+  /** Renews the lease of an owner that computes. */
+  readonly head: () => Promise<Head>;
 }
 
 /** Cuts the connections to owners that have lost their lease, or were replaced. One statement asks about all spaces. */
@@ -442,11 +480,15 @@ class OwnerWatch {
     if (first === undefined) return;
     // If the database is away, the owners may still be there.
     const owners = await Space.ownersOf([first, ...others]).catch(() => undefined);
-    for (const { space, epoch, socket, readAhead } of owners === undefined ? [] : joined) {
+    const check = async ({ space, epoch, socket, readAhead, head }: Joined): Promise<void> => {
       const owner = owners?.get(space.id);
-      if (owner?.epoch !== epoch) socket.destroy();
+      if (owner === undefined) {
+        const found = await head().catch(() => undefined);
+        if (found?.epoch !== epoch || !found.isOwned) socket.destroy();
+      } else if (owner.epoch !== epoch) socket.destroy();
       else if (!socket.destroyed) readAhead?.note(owner.reader);
-    }
+    };
+    if (owners !== undefined) await Promise.all(joined.map(check));
     this.#wait();
   }
 }

@@ -5,6 +5,7 @@
 
 import { passOutput } from "../api/app-requests.ts";
 import { BusyMap } from "../core/busy-map.ts";
+import type { NetworkAddress } from "../core/options/option-reader.ts";
 import { processText } from "../core/run-notes.ts";
 import { appLeaseMs } from "../core/state/worker-table.ts";
 import {
@@ -55,6 +56,15 @@ export interface AttemptSource {
   readonly onSilent?: (() => void) | undefined;
 }
 
+/** The parts that `AppAttempts` needs. */
+interface AppAttemptsParts {
+  /** That of timers, which may be virtual. */
+  readonly clock: Clock;
+  readonly logger: Logger;
+  /** See `newAppId`. */
+  readonly threadAddress?: NetworkAddress | undefined;
+}
+
 /** A link to an engine. */
 interface Line {
   readonly sender: MessageSender;
@@ -69,7 +79,7 @@ interface Line {
 /** The attempts of this process, over all its connections. */
 export class AppAttempts {
   /** The id of this process in the log. */
-  readonly id = newAppId();
+  readonly id: string;
   /** Called with ends when they begin to wait for a connection. */
   onWaiting: (ends: readonly Message[]) => void = () => undefined;
   readonly #clock: Clock;
@@ -89,8 +99,8 @@ export class AppAttempts {
   #wakeAtMs = Number.POSITIVE_INFINITY;
   readonly #conditions = new Conditions();
 
-  /** `clock` is that of timers, and may be virtual. */
-  constructor({ clock, logger }: { readonly clock: Clock; readonly logger: Logger }, realClock = systemClock()) {
+  constructor({ clock, logger, threadAddress }: AppAttemptsParts, realClock = systemClock()) {
+    this.id = newAppId(threadAddress);
     this.#clock = clock;
     this.#realClock = realClock;
     this.#watch = new AttemptWatch({

@@ -8,6 +8,7 @@
 
 import { appendFileSync, readFileSync, rmSync } from "node:fs";
 import { join } from "node:path";
+import type { NetworkAddress } from "../core/options/option-reader.ts";
 import type { State } from "../core/state/state.ts";
 import { appIdPrefix, isAppId } from "../core/state/worker-table.ts";
 import type { Message } from "../engine/app-protocol.ts";
@@ -19,14 +20,18 @@ import { randomId, systemClock, systemRandom } from "../system/system.ts";
 
 const endsName = "kron.ends";
 /** An id has at most 200 bytes, and a space may contain a host name. */
-const spaceCharsMax = 120;
+const spaceCharsMax = 110;
 
 let ownSpace: string | undefined;
 
-/** A new id for an application in this process. Other processes of the machine can see from it whether the process has ended. */
-export function newAppId(): string {
+/**
+ * A new id for an application in this process. Other processes of the machine can see from it whether the process has ended. Those of other
+ * machines can ask at `threadAddress` whether it computes.
+ */
+export function newAppId(threadAddress?: NetworkAddress): string {
   const { pid, startTicks } = markProcess(process.pid);
-  return appIdPrefix + [spaceOfThisProcess(), pid, startTicks, randomId(systemRandom(), 4)].join("/");
+  const thread = threadAddress === undefined ? [] : [threadAddress.host, threadAddress.port];
+  return appIdPrefix + [spaceOfThisProcess(), pid, startTicks, randomId(systemRandom(), 4), ...thread].join("/");
 }
 
 /** The processes among which the system can say what this one does. */
@@ -35,11 +40,21 @@ export function spaceOfThisProcess(): string {
   return ownSpace;
 }
 
-/** The surroundings of the runtime of `directory`. `hasNetwork`: whether applications on other machines can attach. */
-export function appSurroundings(directory: string, hasNetwork: boolean): AppSurroundings {
+/** The network from which applications can attach. */
+export interface AppNetwork {
+  /** Whether the thread that listens at `address` says that its process computes. Never rejects. */
+  isComputing?(address: NetworkAddress): Promise<boolean>;
+}
+
+/** The surroundings of the runtime of `directory`. Without a `network`, all applications are on this machine. */
+export function appSurroundings(directory: string, network: AppNetwork | undefined): AppSurroundings {
   return {
     realClock: systemClock(),
-    conditionOf: (id) => conditionOf(id, hasNetwork),
+    conditionOf: (id) => conditionOf(id, network !== undefined),
+    askThread: async (id) => {
+      const { 4: host, 5: port } = id.slice(appIdPrefix.length).split("/");
+      return host !== undefined && (await network?.isComputing?.({ host, port: Number(port) })) === true;
+    },
     leftBy: (id) => readEnds(directory, id),
   };
 }

@@ -70,7 +70,13 @@ async function connect(route: Route): Promise<IpcClient> {
 async function findOwner({ owner, lookup }: OwnerRoute): Promise<OwnerRoute["owner"]> {
   if (lookup === undefined) return owner;
   const { Client } = createRequire(lookup.driver)(lookup.driver);
-  const client = new Client({ ...lookup.options, connectionTimeoutMillis: 2 * lookMs, query_timeout: lookMs });
+  const secret = lookup.password && { password: Buffer.from(lookup.password).toString().split("\0")[0] };
+  const client = new Client({
+    ...lookup.options,
+    ...secret,
+    connectionTimeoutMillis: 2 * lookMs,
+    query_timeout: lookMs,
+  });
   const ignore = (): void => undefined;
   try {
     await client.on("error", ignore).connect();

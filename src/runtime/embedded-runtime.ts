@@ -83,7 +83,7 @@ export class EmbeddedRuntime implements Runtime {
       isTemporary: store !== undefined,
       startsPaused: true,
       onReplay,
-      hasNetwork: store !== undefined,
+      network: store,
       heir: attempts,
     });
     (attempts ?? successor?.attempts)?.connectHere(embedded.engine.apps, embedded.output);

@@ -34,7 +34,7 @@ import { processName } from "../system/process-name.ts";
 import { nextTurn, randomId, systemClock } from "../system/system.ts";
 import { within, withRealTime } from "../system/waiting.ts";
 import type { AppAttempts } from "./app-attempts.ts";
-import { appSurroundings, removeEnds } from "./app-processes.ts";
+import { type AppNetwork, appSurroundings, removeEnds } from "./app-processes.ts";
 import { shutdownTimeout } from "./call-arguments.ts";
 import type { DirectoryNews } from "./guarded-directory.ts";
 import { keepingOutput } from "./keeping-output.ts";
@@ -71,8 +71,8 @@ export interface EmbeddedParts {
   readonly tell?: Logger["info"];
   /** Receives the state of the snapshot. The result is called for each later entry of the log. */
   readonly onReplay?: OnReplay | undefined;
-  /** Whether applications on other machines can attach. */
-  readonly hasNetwork?: boolean;
+  /** Given if applications on other machines can attach. */
+  readonly network?: AppNetwork | undefined;
   /**
    * Whether a shutdown waits for the runs of all applications, as none of them takes over. By default it waits only for those that shut down
    * too, and the others get runs until this process has ended its own.
@@ -489,7 +489,7 @@ function makeEngine(
   const targetParts = { ...settings, dataDir, output, settledMs };
   const tools = new TargetTools(targetParts);
   const runners = new RunnerSet(callbacks, makeTargetRunners(targetParts, tools), targetOf, () => tools.close());
-  const { heir, hasNetwork = false } = parts;
+  const { heir, network } = parts;
   let inherited: readonly Attempt[] = [];
   const engine = new Engine({
     history,
@@ -503,7 +503,7 @@ function makeEngine(
     orphanAfterMs,
     keepAlive,
     process: processText(processName()),
-    surroundings: appSurroundings(dataDir, hasNetwork),
+    surroundings: appSurroundings(dataDir, network),
     notify: settings.notify,
     sendHeartbeat: (heartbeat) => tools.sendHeartbeat(heartbeat),
     heir:

@@ -129,7 +129,7 @@ export class ServerNode {
         recurrences: new Recurrences(systemZones()),
         events,
         output,
-        hasNetwork: true,
+        network: {},
         waitsForApps: true,
         lockJournal,
       });

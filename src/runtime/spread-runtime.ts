@@ -95,6 +95,7 @@ export class SpreadRuntime implements Runtime {
         await database.transaction(() => Promise.resolve()).catch(throwStoreError);
         if (durability.kind !== "everysec") await requireSafeCommits(database);
         await clock?.measure();
+        await node.openThreadPort();
       };
       await database.whenThere(check, signal);
       const own = { ...parts, settings: { ...settings, clock: clock ?? settings.clock } };

@@ -62,7 +62,7 @@ export class StoreRuntime implements Runtime {
   private constructor(node: StoreNode, parts: EmbeddedRuntimeParts, signal: AbortSignal, holdInMs: () => number) {
     this.#end = AbortSignal.any([signal, this.#closing.signal]);
     this.#node = node;
-    this.#attempts = new AppAttempts(parts.settings);
+    this.#attempts = new AppAttempts({ ...parts.settings, threadAddress: node.threadAddress });
     this.#parts = { ...parts, store: node, attempts: this.#attempts };
     const readAhead = node.offerToRead(parts.settings.logger);
     this.#holdInMs = () => readAhead.waitMs(holdInMs());

@@ -1,10 +1,8 @@
 /** Connections to the database that break at each statement, or lead to another server, and an owner that computes for long. */
 
-import { createRequire } from "node:module";
 import type { Socket } from "node:net";
 import { equal, is, match, ok } from "uvu/assert";
 import type { Kron } from "../../src/index.ts";
-import type { PgPool } from "../../src/ports.ts";
 import { Database } from "../../src/postgres/database.ts";
 import { LeaseThread } from "../../src/postgres/lease-thread.ts";
 import { OwnerLease, Space } from "../../src/postgres/space.ts";
@@ -17,6 +15,7 @@ import { quiet } from "../support/quiet.ts";
 import { make } from "../support/runtimes.ts";
 import { suite } from "../support/suite.ts";
 import { end, startApplication } from "./applications.ts";
+import { poolWith } from "./pools.ts";
 import { freshSpace } from "./spaces.ts";
 
 const test = suite("postgres connections");
@@ -157,17 +156,24 @@ else {
   });
 
   test("a callback that computes for longer than the lease succeeds with one attempt", async () => {
-    const owner = make({ dataDir: undefined, store: { url: server.url, schema: "busy", lease: "3s" } });
-    owner.task("report", () => void Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 7_000));
-    await owner.start();
-    const other = await startApplication(server.url, "busy", "3s");
-    const space = new Space(database, "busy", 0);
-    const { epoch } = await space.head();
-    await (await owner.enqueue("report", 0, { id: "report" })).finished();
-    const { outcome, attempts } = (await owner.history("report"))[0] ?? {};
-    equal([outcome, attempts, (await space.head()).epoch], ["SUCCEEDED", 1, epoch]);
-    await end(other);
-    await owner.shutdown();
+    const places = { busy_url: { url: server.url }, busy_stream: { pool: poolWith("stream", server.url) } };
+    const stores = Object.entries(places).map(async ([schema, place]) => {
+      const owner = make({ dataDir: undefined, store: { ...place, schema, lease: "3s" } });
+      await owner.start();
+      const space = new Space(database, schema, 0);
+      return { owner, space, before: await space.head(), other: await startApplication(server.url, schema, "3s") };
+    });
+    const started = await Promise.all(stores);
+    const computing = started.at(-1)?.owner as Kron;
+    computing.task("report", () => void Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 7_000));
+    await (await computing.enqueue("report", 0, { id: "report" })).finished();
+    const { outcome, attempts } = (await computing.history("report"))[0] ?? {};
+    equal([outcome, attempts], ["SUCCEEDED", 1]);
+    for (const { owner, space, before, other } of started) {
+      is((await space.head()).epoch, before.epoch, space.schema);
+      await end(other);
+      await owner.shutdown();
+    }
   });
 
   test("the lease of a main thread that hangs is renewed for 30 times its length, and no longer", async () => {
@@ -175,8 +181,8 @@ else {
     const { epoch = 0 } = (await space.take()) ?? {};
     const isOwned = async (): Promise<boolean> => (await space.head()).isOwned;
     await until(async () => !(await isOwned()), "the lease expires");
-    const { Pool } = createRequire(import.meta.url)("pg") as { Pool: new (options: object) => PgPool };
-    const pool = new Pool({ host: "127.0.0.1", port: server.port, user: "postgres", password: async () => "token" });
+    await server.addUserWithPassword("renewer", "token");
+    const pool = poolWith("password", server.url.replace("postgres@", "renewer:token@"));
     const thread = new LeaseThread(Database.open(pool), systemClock(), quiet);
     // This clock never wakes the main thread, which has hung for 22 s.
     thread.keep(new OwnerLease(space, new VirtualClock(), epoch, systemClock().monotonicMs() - 22_000));

@@ -1,6 +1,7 @@
 /**
  * An application that seems to be on another machine: `remote-app.js <options> <start options>`, both as JSON. Its task `compute` blocks the
- * process for as many milliseconds as its payload says, and its task `wait` ends only when it is told to stop.
+ * process for as many milliseconds as its payload says, and its task `wait` ends only when it is told to stop. With the option `poolOption` it
+ * uses `poolWith`, and the first task has that name.
  */
 
 import { once } from "node:events";
@@ -15,8 +16,11 @@ syncBuiltinESMExports();
 const { Kron } = await import("../support/shipped.ts");
 const { quiet } = await import("../support/quiet.ts");
 const [options, start] = process.argv.slice(2).map((text) => JSON.parse(text));
-const kron = new Kron({ ...options, logger: quiet });
-kron.task("compute", ({ payload }) => {
+const { poolWith } = await import("../postgres/pools.ts");
+const { poolOption, ...plain } = options;
+const store = poolOption && { store: { pool: poolWith(poolOption, options.store) } };
+const kron = new Kron({ ...plain, ...store, logger: quiet });
+kron.task(poolOption ?? "compute", ({ payload }) => {
   fs.writeSync(1, "computing\n");
   Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, Number(payload));
 });

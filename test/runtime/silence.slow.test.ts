@@ -93,16 +93,30 @@ else {
     const options = { dataDir: undefined, store: server.url };
     const [first, second] = [make(options), make(options)];
     for (const kron of [first, second]) await kron.start();
-    const args = [appPath, JSON.stringify(options), "{}"];
-    const app = new LiveProcess(spawn(process.execPath, args, { stdio: ["ignore", "pipe", "inherit"] }));
+    await server.addUserWithPassword("app", "token");
+    const kinds = [
+      {},
+      { poolOption: "stream" },
+      { poolOption: "password", store: server.url.replace("postgres@", "app:token@") },
+    ];
+    const apps = kinds.map((kind) => {
+      const args = [appPath, JSON.stringify({ ...options, ...kind }), "{}"];
+      return new LiveProcess(spawn(process.execPath, args, { stdio: ["ignore", "pipe", "inherit"] }));
+    });
     try {
-      await app.line(/^ready$/);
-      const job = await second.enqueue("compute", appLeaseMs * 1.5, { retry: false });
-      await app.line(/^computing$/);
+      for (const app of apps) await app.line(/^ready$/);
+      const jobs = await second.enqueue(
+        kinds.map(({ poolOption = "compute" }) => ({
+          task: poolOption,
+          payload: appLeaseMs * 1.5,
+          retry: false as const,
+        })),
+      );
+      for (const app of apps) await app.line(/^computing$/);
       await first.shutdown();
-      is((await job.finished()).outcome, "SUCCEEDED");
+      for (const [at, job] of jobs.entries()) is((await job.finished()).outcome, "SUCCEEDED", kinds[at]?.poolOption);
     } finally {
-      await app.kill();
+      for (const app of apps) await app.kill();
       await second.shutdown();
       await server.remove();
     }

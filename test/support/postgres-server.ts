@@ -2,7 +2,18 @@
 
 import { type ChildProcess, execFile, execFileSync, spawn } from "node:child_process";
 import { once } from "node:events";
-import { chmodSync, chownSync, existsSync, mkdirSync, mkdtempSync, readdirSync, renameSync, rmSync } from "node:fs";
+import {
+  chmodSync,
+  chownSync,
+  existsSync,
+  mkdirSync,
+  mkdtempSync,
+  readdirSync,
+  readFileSync,
+  renameSync,
+  rmSync,
+  writeFileSync,
+} from "node:fs";
 import { connect } from "node:net";
 import { tmpdir } from "node:os";
 import { delimiter, dirname, join } from "node:path";
@@ -88,6 +99,13 @@ export class PostgresServer {
       `${psql} -qc 'create database ${name}' ${this.url} && ${dump} ${this.url} | ${psql} -q ${url}`,
     ]);
     return url;
+  }
+
+  /** Adds a superuser who must give a password. */
+  async addUserWithPassword(name: string, password: string): Promise<void> {
+    const path = join(this.#directory, "data", "pg_hba.conf");
+    writeFileSync(path, `host all ${name} 127.0.0.1/32 password\n${readFileSync(path, "utf8")}`);
+    await this.sql(`create role ${name} superuser login password '${password}'; select pg_reload_conf()`);
   }
 
   /** Makes a standby a server that takes changes. */

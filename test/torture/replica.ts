@@ -5,6 +5,7 @@
 
 import { isKronError, Kron, type RunContext, type TenantTimers } from "../../src/index.ts";
 import { Database } from "../../src/postgres/database.ts";
+import { poolWith } from "../postgres/pools.ts";
 import { Seeded } from "../support/seeded.ts";
 import { skewedClock } from "../support/skewed-clock.ts";
 import { faultyDisk } from "./faulty-disk.ts";
@@ -39,7 +40,7 @@ let computeMs = 0;
 const kron = new Kron({
   ...(url === undefined
     ? { dataDir, disk: faultyDisk(diskPlan, random, silent), ipc: true }
-    : { store: { url, lease: "2s" }, clock }),
+    : { store: { ...(random.chance(0.3) ? { pool: poolWith("stream", url) } : { url }), lease: "2s" }, clock }),
   logger,
   history: { count: 100_000 },
   // Small enough that owners often copy their state to the database.

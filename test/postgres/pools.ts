@@ -1,0 +1,11 @@
+import { createRequire } from "node:module";
+import { Socket } from "node:net";
+import type { PgPool } from "../../src/ports.ts";
+
+/** A pool for `url` in which one option is a function, as with the tokens and connectors of cloud providers. */
+export function poolWith(option: "password" | "stream", url: string): PgPool {
+  const { Pool } = createRequire(import.meta.url)("pg") as { Pool: new (options: object) => PgPool };
+  const { hostname, port, username, password } = new URL(url);
+  const functions = { password: async () => password, stream: () => new Socket() };
+  return new Pool({ host: hostname, port, user: username, database: "postgres", [option]: functions[option] });
+}
