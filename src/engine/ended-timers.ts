@@ -22,6 +22,8 @@ const bytesMax = 32 << 20;
 const checkedEvery = 1_000;
 /** More than end between two checks, so that a surplus gets smaller. */
 const forgottenMax = 2 * checkedEvery;
+/** While forgetting waits for due work, the state may have this multiple of its usual number of ended timers. */
+const postponedFactor = 5;
 /** The approximate size of a record that restores a timer, without its payload: it may have a definition and an error. */
 const restoredBytes = 4_096;
 
@@ -38,6 +40,8 @@ interface EndedOptions {
   readonly free: (slot: number, reference: number) => void;
   /** Throws if no change can be made now. */
   readonly requireOpen: () => void;
+  /** Whether due work waits for this process. */
+  readonly hasDueWork: () => boolean;
 }
 
 /** Timers that have ended. */
@@ -50,6 +54,8 @@ export class EndedTimers {
   #next = 0;
   /** The number of ended timers at which to check again. */
   #checkAt: number;
+  /** How many timers the last check has left in the state. */
+  #leftCount = 0;
   /** The references of the timers that a proposed record forgets, and when the log has settled it. */
   #forgetting: { readonly timers: readonly number[]; readonly settled: Promise<unknown> } | undefined;
   #isDropping = false;
@@ -72,8 +78,16 @@ export class EndedTimers {
   applied(applied: Applied, isLeading: boolean): void {
     for (const slot of applied.retired) this.#keepCallback(slot);
     if (!isLeading) return;
-    if (this.#state.retired.size >= this.#checkAt && this.#forgetting === undefined) this.#forget();
+    const isToCheck = this.#state.retired.size >= this.#checkAt && this.#forgetting === undefined;
+    if (isToCheck && !this.#mayPostpone()) this.#forget();
     this.followHistory();
+  }
+
+  /** Due work comes first, as long as no new timers need memory. So a burst of jobs does not wait for the forgetting. */
+  #mayPostpone(): boolean {
+    const { timers, retired, limits } = this.#state;
+    const hasRoom = timers.size <= this.#leftCount && retired.size < postponedFactor * limits.retiredMax;
+    return hasRoom && this.#options.hasDueWork();
   }
 
   /** Drops the ended ids whose rows history has dropped. Only the leader calls it. The record gives all nodes the same ids. */
@@ -133,6 +147,7 @@ export class EndedTimers {
   #forget(): void {
     const timers = this.#surplus().slice(0, forgottenMax);
     this.#checkAt = this.#state.retired.size - timers.length + (timers.length < forgottenMax ? checkedEvery : 0);
+    this.#leftCount = this.#state.timers.size - timers.length;
     if (timers.length === 0) return;
     const settled = new Promise<void>((resolve) => {
       const settle = (): void => {

@@ -255,6 +255,11 @@ export class Scheduler implements StartSlots {
     return this.#due.countUntil(nowMs) + this.#starved.countUntil(nowMs) + this.tasks.waiting.timerCount;
   }
 
+  /** Whether a timer, retry or job is due at `nowMs`, and waits for this process. */
+  hasDueWork(nowMs: number): boolean {
+    return Math.min(this.#due.peekDueMs(), this.#ownDueMs(nowMs)) <= nowMs;
+  }
+
   /** Whether this runtime has a free slot. */
   get hasFreeSlot(): boolean {
     return this.#usedCount < this.#deps.concurrency;
@@ -627,9 +632,9 @@ export class Scheduler implements StartSlots {
   /** Begins a job in the entry that makes it, if no other work waits for the slot. Call it directly after `created` was proposed. */
   noteNewJob(definition: TimerDefinition, created: TimerCreated, nowMs: number): void {
     const { target, jitterMs } = definition;
-    const [, id, , , dueMs] = created;
+    const { 1: id, 4: dueMs } = created;
     const hasSlot = this.#isStarting && this.hasFreeSlot && this.#lastWaitingJob === undefined && !this.#lists.hasReady;
-    const isFirst = hasSlot && Math.min(this.#due.peekDueMs(), this.#ownDueMs(nowMs)) > nowMs;
+    const isFirst = hasSlot && !this.hasDueWork(nowMs);
     const isInTime = dueMs <= nowMs && dueMs >= oldestToRunMs(definition, nowMs);
     // An id that was cancelled may still have a run.
     const isDue = isFirst && isInTime && jitterMs === 0 && this.#state.timers.slotOf(id) === undefined;

@@ -238,6 +238,35 @@ test("jobs that succeed push no dead or cancelled timer out of the state, and la
   );
 });
 
+test("due jobs come before the forgetting of ended ones, up to a limit, and only while no timers are added", async () => {
+  /** The most ended timers in the state while 3,000 jobs are executed, and those at the end. */
+  const endedCounts = async (isAdding: boolean): Promise<[most: number, last: number]> => {
+    const rig = new EngineRig({ limits: { retiredMax: 500 }, concurrency: 4, wantsUsualRuns: false });
+    const shop = Object.assign(new Shop(), { rig });
+    const { retired } = rig.engine.data;
+    for (let from = 0; from < 3_000; from += 1_000) {
+      await shop.ask("job.enqueue", {
+        jobs: Array.from({ length: 1_000 }, (_, n) => ({ task: "t", id: `t${from + n}` })),
+      });
+    }
+    let most = 0;
+    let count = 0;
+    rig.task("t", () => {
+      most = Math.max(most, retired.size);
+      count += 1;
+      if (isAdding && count % 500 === 0) void rig.schedule(`new${count}`, { after: "1h" }, () => undefined);
+    });
+    await rig.clock.advance(1);
+    is(count, 3_000);
+    return [most, retired.size];
+  };
+  const [most, last] = await endedCounts(false);
+  ok(most > 2_000 && most < 2_900, `${most} ended timers`);
+  ok(last < 1_500, `${last} are left`);
+  const [mostWhileAdding] = await endedCounts(true);
+  ok(mostWhileAdding < 2_000, `${mostWhileAdding} ended timers`);
+});
+
 test("a log with few ended timers has no record about them", async () => {
   const shop = new Shop();
   for (let n = 0; n < 5; n++) await shop.enqueue("mail", `mail:${n}`);
