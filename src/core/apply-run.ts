@@ -1,4 +1,8 @@
-/** The part of `apply` for runs: how they are made, started, ended and retried. */
+/**
+ * The part of `apply` for runs: how they are made, started, ended and retried.
+ *
+ * The fields of frequent records are read as `{ 1: id }`. `[, id]` needs an iterator, and V8 takes much longer to compile that.
+ */
 
 import { type Applied, type Refusal, refused } from "./applied.ts";
 import { addHistory, keepGoing, retireIfDone, slotOfRecord } from "./apply-timer.ts";
@@ -48,7 +52,7 @@ export function applyRun(state: State, atMs: number, record: RunRecord, applied:
 }
 
 function makeDue(state: State, atMs: number, record: RunDue, applied: Applied): Run | Refusal {
-  const [, timer, scheduledAtMs, nextAtMs, missedCount, start, worker = 0, waitedFor = 0] = record;
+  const { 1: timer, 2: scheduledAtMs, 3: nextAtMs, 4: missedCount, 5: start, 6: worker = 0, 7: waitedFor = 0 } = record;
   const { timers } = state;
   const slot = slotOfRecord(state, timer, applied);
   if (slot === undefined) return refused("KRON_TIMER_NOT_FOUND", "the timer has been forgotten");
@@ -173,7 +177,7 @@ function takeTraceparent({ timers }: State, run: Run): void {
 }
 
 function start(state: State, atMs: number, record: RunStarted): Run | Refusal {
-  const [, id, attempt, ahead, waitedFor] = record;
+  const { 1: id, 2: attempt, 3: ahead, 4: waitedFor } = record;
   const run = state.runs.get(id);
   if (run === undefined) return refused("KRON_CONFLICT", "the run is finished");
   if (state.definitionOf(run.slot).target.kind === "task") return wrongStart();
@@ -240,7 +244,7 @@ export function endAttempt(state: State, run: Run): void {
 }
 
 function succeed(state: State, atMs: number, record: RunSucceeded, applied: Applied): Run | Refusal {
-  const [, id, token, tookUs, nextAtMs, result, resultNote] = record;
+  const { 1: id, 2: token, 3: tookUs, 4: nextAtMs, 5: result, 6: resultNote } = record;
   const run = state.runs.get(id);
   if (run === undefined || run.state !== "running" || run.token !== token) return staleToken();
   state.changes.touch(run.slot, run);

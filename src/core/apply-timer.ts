@@ -66,7 +66,7 @@ export function slotOfRecord(state: State, timer: number, { outcomes }: Applied)
 }
 
 function create(state: State, atMs: number, record: TimerCreated): TimerChange | Refusal {
-  const [, id, definitionField, anchorMs, nextAtMs, payload, tags = noTags, traceparent] = record;
+  const { 1: id, 2: definitionField, 3: anchorMs, 4: nextAtMs, 5: payload, 6: tags = noTags, 7: traceparent } = record;
   const { timers, definitions } = state;
   if (!isHoldableId(id)) return refused("KRON_ID_INVALID", "an id has 1 to 200 bytes of well-formed text");
   const existing = timers.slotOf(id);

@@ -19,7 +19,7 @@ export class BusyMap<Key, Value> {
   }
 
   get(key: Key): Value | undefined {
-    return this.#map.get(key);
+    return this.#map.size === 0 ? undefined : this.#map.get(key);
   }
 
   has(key: Key): boolean {

@@ -194,7 +194,11 @@ export function copyPayload(value: unknown): unknown {
   if (value instanceof Uint8Array) return Uint8Array.from(value);
   if (Array.isArray(value)) return Object.freeze(value.map(copyPayload));
   const copy: Record<string, unknown> = {};
-  for (const [key, member] of Object.entries(value)) if (member !== undefined) copy[key] = copyPayload(member);
+  // `Object.entries` takes several times as long.
+  for (const key of Object.keys(value)) {
+    const member = (value as Readonly<Record<string, unknown>>)[key];
+    if (member !== undefined) copy[key] = copyPayload(member);
+  }
   return Object.freeze(copy);
 }
 

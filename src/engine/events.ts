@@ -248,7 +248,7 @@ function emitRun(sink: EventSink, state: State, atMs: number, record: LogRecord,
     return workerId === undefined ? event : Object.assign(event, { workerId, fencingToken: run.token });
   };
   const emit = (type: RunEventType, attempt: number, more?: Partial<RunEvent>): void => {
-    sink.emit("run", Object.assign(create(type, attempt), more));
+    sink.emit("run", more === undefined ? create(type, attempt) : Object.assign(create(type, attempt), more));
   };
   switch (record[0]) {
     case Kind.RUN_DUE:

@@ -35,6 +35,8 @@ import {
 } from "./summary.ts";
 
 const rowsMax = 1_024;
+/** The distance between columns. With a power of two, all numbers of a row would compete for the same few lines of the processor's cache. */
+const stride = rowsMax + 8;
 /** A block takes no further row when its texts and values have this size. */
 const fullBytes = 32 * 1024;
 /** Smaller blocks are not compressed. */
@@ -44,30 +46,30 @@ const zlibOptions = { level: 1, chunkSize: 32 * 1024 };
 /** Where each column begins among the numbers of a block. The last seven hold the numbers of pieces; 0 is for none. */
 const column = {
   n: 0,
-  run: rowsMax,
-  flags: 2 * rowsMax,
-  attempts: 3 * rowsMax,
-  finishedAtMs: 4 * rowsMax,
+  run: stride,
+  flags: 2 * stride,
+  attempts: 3 * stride,
+  finishedAtMs: 4 * stride,
   /** The other times are stored as their distance to a later one. */
-  dueAgo: 5 * rowsMax,
-  startedAgo: 6 * rowsMax,
-  scheduledAgo: 7 * rowsMax,
-  span: 8 * rowsMax,
-  createdAgo: 9 * rowsMax,
-  anchorAgo: 10 * rowsMax,
-  tookUs: 11 * rowsMax,
-  count: 12 * rowsMax,
-  missedCount: 13 * rowsMax,
-  ageMs: 14 * rowsMax,
-  id: 15 * rowsMax,
-  task: 16 * rowsMax,
-  tags: 17 * rowsMax,
-  process: 18 * rowsMax,
-  payload: 19 * rowsMax,
-  detail: 20 * rowsMax,
-  definition: 21 * rowsMax,
+  dueAgo: 5 * stride,
+  startedAgo: 6 * stride,
+  scheduledAgo: 7 * stride,
+  span: 8 * stride,
+  createdAgo: 9 * stride,
+  anchorAgo: 10 * stride,
+  tookUs: 11 * stride,
+  count: 12 * stride,
+  missedCount: 13 * stride,
+  ageMs: 14 * stride,
+  id: 15 * stride,
+  task: 16 * stride,
+  tags: 17 * stride,
+  process: 18 * stride,
+  payload: 19 * stride,
+  detail: 20 * stride,
+  definition: 21 * stride,
 } as const;
-const numberCount = 22 * rowsMax;
+const numberCount = 22 * stride;
 
 /** The bits of `flags` above the code of the outcome. `waitedFor` follows them. */
 const flag = { isManual: 8, hasStarted: 16, isOneShot: 32, hasOwnPayload: 64 } as const;
@@ -220,7 +222,7 @@ export class OpenBlock {
     if (this.#count === 0) return undefined;
     headWriter ??= new ByteWriter();
     headWriter.clear();
-    for (let from = 0; from < numberCount; from += rowsMax) writeColumn(headWriter, this.#numbers, from, this.#count);
+    for (let from = 0; from < numberCount; from += stride) writeColumn(headWriter, this.#numbers, from, this.#count);
     writeEnds(headWriter, this.#values.ends);
     writeEnds(headWriter, this.#texts.ends);
     headWriter.raw(this.#texts.used);
@@ -237,14 +239,12 @@ export class OpenBlock {
   #summary(): Summary {
     const numbers = this.#numbers;
     const rows = this.#count;
-    let [outcomes, minMs, maxMs, minRun, maxRun, ageMs] = [
-      0,
-      Number.MAX_SAFE_INTEGER,
-      0,
-      Number.MAX_SAFE_INTEGER,
-      0,
-      0,
-    ];
+    let outcomes = 0;
+    let minMs = Number.MAX_SAFE_INTEGER;
+    let maxMs = 0;
+    let minRun = Number.MAX_SAFE_INTEGER;
+    let maxRun = 0;
+    let ageMs = 0;
     for (let at = 0; at < rows; at++) {
       const finishedAtMs = numbers[column.finishedAtMs + at] as number;
       const run = numbers[column.run + at] as number;
@@ -255,7 +255,8 @@ export class OpenBlock {
       maxRun = Math.max(maxRun, run);
       ageMs = Math.max(ageMs, numbers[column.ageMs + at] as number);
     }
-    const [firstN, lastN] = [numbers[column.n] as number, numbers[column.n + rows - 1] as number];
+    const firstN = numbers[column.n] as number;
+    const lastN = numbers[column.n + rows - 1] as number;
     return { series: this.#series, rows, outcomes, firstN, lastN, minMs, maxMs, minRun, maxRun, ageMs, bytes: 0 };
   }
 
@@ -442,7 +443,7 @@ export function rowsOf({ header, bytes }: Block): BlockRows {
   const head = inflate(storedHead);
   const reader = new ByteReader(head, "a block of history");
   readNumbers ??= new Float64Array(numberCount);
-  for (let from = 0; from < numberCount; from += rowsMax) readColumn(reader, readNumbers, from, header.rows);
+  for (let from = 0; from < numberCount; from += stride) readColumn(reader, readNumbers, from, header.rows);
   const valueEnds = readEnds(reader);
   const textEnds = readEnds(reader);
   let values: Pieces | undefined;

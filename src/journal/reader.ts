@@ -142,14 +142,14 @@ export function countedDisk(disk: Disk, progress: Progress | undefined): Disk {
 /** `disk` with some other methods. */
 export function changedDisk(disk: Disk, methods: Partial<Disk>): Disk {
   // A disk may be an instance of a class. A copy would not have its methods.
-  return new Proxy(disk, {
+  const others = new Proxy(disk, {
     get(target, name) {
-      const changed: unknown = Reflect.get(methods, name);
-      if (changed !== undefined) return changed;
       const value: unknown = Reflect.get(target, name);
       return typeof value === "function" ? value.bind(target) : value;
     },
   });
+  // Each write of the journal calls changed methods, so these are found without the slow proxy.
+  return Object.setPrototypeOf({ ...methods }, others) as Disk;
 }
 
 /** Reports that the journal after `base` is read next, and its size. Throws as `surveyJournal`. */

@@ -145,9 +145,9 @@ export class TimerTable {
 
   /** The slot a reference names, or undefined when its timer has been forgotten. */
   resolve(reference: number): number | undefined {
-    const slot = reference % slotsMax;
-    const isCurrent = Number.isInteger(slot) && this.ids.has(slot) && this.reference(slot) === reference;
-    return isCurrent ? slot : undefined;
+    // `%` would give a float, and V8 would compile everything again that gets this slot.
+    const slot = reference & (slotsMax - 1);
+    return this.ids.has(slot) && this.reference(slot) === reference ? slot : undefined;
   }
 
   /** Takes a slot for a new id, all columns zero. */
