@@ -104,7 +104,7 @@ function Page({ route }: { readonly route: Route }): VNode {
         <button type="button" class="skip" onClick={() => main.current?.focus()}>
           To the content
         </button>
-        <Head route={route} />
+        <Head route={route} mayAsk={shown !== undefined || refusal !== undefined} />
         <div role="status">
           {connection.loss !== undefined && <LossBanner loss={connection.loss} />}
           {!pulse.isLive && (

@@ -23,12 +23,12 @@ export const tabs = [
   ["cron", "Cron"],
 ] as const;
 
-/** The head. */
-export function Head({ route }: { readonly route: Route }): VNode {
+/** The head. It asks for its own facts only when `mayAsk`, so that it does not delay the first screen. */
+export function Head({ route, mayAsk }: { readonly route: Route; readonly mayAsk: boolean }): VNode {
   const { session, pulse, times, isLost } = useViewing();
   const tenant = route.query.get("tenant") ?? "";
   const overview = useLive(
-    `${route.screen === "now"} ${tenant}`,
+    mayAsk ? `${route.screen === "now"} ${tenant}` : undefined,
     () => ask("overview", {}),
     route.screen === "now" ? 0 : 5_000,
   ).value;
@@ -62,7 +62,7 @@ export function Head({ route }: { readonly route: Route }): VNode {
       </nav>
       <SearchField words={route.screen === "search" ? (route.query.get("q") ?? "") : ""} />
       <div class="tools">
-        {session.tenant === null && <TenantSwitch tenant={tenant} />}
+        {session.tenant === null && mayAsk && <TenantSwitch tenant={tenant} />}
         <select
           aria-label="Time zone"
           value={times.zone.name}

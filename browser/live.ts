@@ -35,7 +35,7 @@ export interface Live<Value> {
 
 /** Some answers change with the time alone. */
 const answerMsMax = 5_000;
-/** After an answer the page waits this many times as long as it took, so that open dashboards cannot keep a runtime busy. */
+/** After an answer the page waits this many times as long as it took, so that open dashboards cannot keep a runtime busy. While Kron still counts, it waits only once as long. */
 const restFactor = 4;
 const restMsMax = 20_000;
 
@@ -61,13 +61,15 @@ export function useLive<Value extends object>(
     const renew = async (): Promise<void> => {
       const beganAtMs = performance.now();
       const isFirst = freshUntilMs === 0;
+      let isWhole = true;
       isLoading = true;
       revision = connection.pulse?.revision;
       freshUntilMs = beganAtMs + answerMsMax;
       restsUntilMs = beganAtMs + restMs;
       try {
         const value = await latestLoad.current();
-        if ("isWhole" in value && value.isWhole === false) revision = undefined;
+        isWhole = !("isWhole" in value && value.isWhole === false);
+        if (!isWhole) revision = undefined;
         if (isWanted) setLive({ value, key });
       } catch (error) {
         if (error !== refusalOf(error)) reportError(error);
@@ -75,7 +77,8 @@ export function useLive<Value extends object>(
       }
       isLoading = false;
       // The first answer takes longest, as the server has counted nothing yet.
-      const ownRestMs = isFirst ? 0 : Math.min(restFactor * (performance.now() - beganAtMs), restMsMax);
+      const factor = isFirst ? 0 : isWhole ? restFactor : 1;
+      const ownRestMs = Math.min(factor * (performance.now() - beganAtMs), restMsMax);
       if (restsUntilMs > 0) restsUntilMs = Math.max(restsUntilMs, performance.now() + ownRestMs);
     };
     const onPulse = (): void => {

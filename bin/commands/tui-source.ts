@@ -146,7 +146,7 @@ function asksOf(client: FilesCaller, dataDir: string, zone: DisplayZone): Asks {
         .map((row, at) => failureFacts(row, -(places[at]?.[0] ?? 0), zone));
       return { failures, walkMs };
     },
-    outcomes: (ids, signal) => client.call("timer.outcomes", { ids, count: 20 }, { signal }),
+    outcomes: (ids, signal) => client.call("timer.outcomes", { ids }, { signal }),
     async timeline(range, signal) {
       const timeline = await client.call("timer.timeline", range, { signal });
       return { ...timeline, peaks: timeline.peaks.map((peak) => ({ ...peak, ids: peak.ids.map(printable) })) };

@@ -149,9 +149,7 @@ export function tryCron(schedule: CronSpec, id: string): { readonly cron?: Cron;
           <mark class="wrong">{expression.slice(from, to)}</mark>
           {expression.slice(to)}
         </code>
-        <span class="bad block">
-          {refusalWords({ message: error.message.replace(/ in cron expression .*/, ""), hint: error.hint })}
-        </span>
+        <span class="bad block">{refusalWords(error)}</span>
       </p>
     );
     return { problem };

@@ -27,10 +27,10 @@ function Failures({ list: { count, groupCount, groups, isWhole } }: { readonly l
     groupCount === 1 ? "It needs somebody." : `${counted(urgent.length, "of them needs", "of them need")} somebody.`;
   const says = sentences(
     count === 0
-      ? "No run failed in the last 24 hours."
-      : `${counted(count, "run")} failed in the last 24 hours, for ${counted(groupCount, "reason")}.`,
-    count > 0 && (urgent.length === 0 ? "Nothing needs anybody." : needs),
-    !isWhole && "Kron still counts older runs.",
+      ? isWhole && "No run failed in the last 24 hours."
+      : `${isWhole ? "" : "At least "}${counted(count, "run")} failed in the last 24 hours, for ${counted(groupCount, "reason")}.`,
+    count > 0 && isWhole && (urgent.length === 0 ? "Nothing needs anybody." : needs),
+    !isWhole && "Kron still counts.",
   );
   return (
     <>

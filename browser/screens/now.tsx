@@ -41,7 +41,7 @@ export async function nowScreen(): Promise<Shown> {
 function Now({ overview }: { readonly overview: Overview }): VNode {
   const { times, pulse } = useViewing();
   const muted = mutedKeys();
-  const needs = overview.needs.filter((need) => need.kind !== "failed" || !muted.includes(need.group.key));
+  const needs = overview.needs.filter((need) => need.kind !== "dead" || !muted.includes(need.group.key));
   const unlistedCount = overview.needCount - overview.needs.length;
   const needCount = needs.length + unlistedCount;
   const untilMs = pulse.pause?.untilMs;
@@ -51,6 +51,7 @@ function Now({ overview }: { readonly overview: Overview }): VNode {
     needCount > 0 && `${counted(needCount, "thing needs", "things need")} somebody.`,
     pulse.isLive && !pulse.pause && onTimeWords(overview),
     overview.jobCount > 0 && `${counted(overview.jobCount, "job has", "jobs have")} not ended.`,
+    !overview.isWhole && "Kron still counts.",
   ].filter(Boolean);
   const upcoming = upcomingOf(overview, times);
   return (
@@ -76,6 +77,9 @@ function Now({ overview }: { readonly overview: Overview }): VNode {
               )
             }
           </Steady>
+          {!overview.isWhole && needs.length > 0 && (
+            <p class="soft below">Kron still reads the history, so this list may change.</p>
+          )}
           {unlistedCount > 0 && (
             <p class="soft below">
               <a href={href("timeline")}>{groupedNumber(unlistedCount)} more in the timeline</a>
@@ -177,7 +181,7 @@ function Item(
 
 function NeedItem({ need }: { readonly need: Need }): VNode {
   const { times } = useViewing();
-  if (need.kind === "failed") return <FailedItem need={need} />;
+  if (need.kind === "dead") return <FailedItem need={need} />;
   if (need.kind === "disk-full") {
     return (
       <Item
@@ -217,7 +221,7 @@ function NeedItem({ need }: { readonly need: Need }): VNode {
   );
 }
 
-function FailedItem({ need: { subject, group } }: { readonly need: Extract<Need, { kind: "failed" }> }): VNode {
+function FailedItem({ need: { subject, group } }: { readonly need: Extract<Need, { kind: "dead" }> }): VNode {
   const { times } = useViewing();
   const { timerId, runId, atMs, attempts, message } = subject.lastOpen ?? subject.last;
   const started = useStarted(timerId);
@@ -301,11 +305,11 @@ function Empty(): VNode {
 
 function keyOf(need: Need): string {
   if (need.kind === "disk-full") return need.kind;
-  return `${need.kind} ${need.subject.kind} ${need.subject.id} ${need.kind === "failed" ? need.group.key : ""}`;
+  return `${need.kind} ${need.subject.kind} ${need.subject.id} ${need.kind === "dead" ? need.group.key : ""}`;
 }
 
-function onTimeWords({ timerCount, troubledCount, needCount }: Overview): string | false {
-  if (timerCount === 0) return needCount === 0 && "All is well.";
+function onTimeWords({ isWhole, timerCount, troubledCount, needCount }: Overview): string | false {
+  if (timerCount === 0) return isWhole && needCount === 0 && "All is well.";
   if (timerCount === 1) return troubledCount === 0 && "The only timer is on time.";
   if (troubledCount === 0) return `All ${groupedNumber(timerCount)} timers are on time.`;
   const count = timerCount - troubledCount;
@@ -331,7 +335,8 @@ function waitingWords(
   return `${who} been silent since ${times.when(lastMs)}. The jobs are kept, and run when ${silent.length === 1 ? "it" : "one"} is back.`;
 }
 
-function lastHourWords({ lastHour: { count, p50Ms, p99Ms } }: Overview): string {
+function lastHourWords({ isWhole, lastHour: { count, p50Ms, p99Ms } }: Overview): string {
+  if (!isWhole) return `${counted(count, "run")} so far. Kron still counts.`;
   if (count === 0) return "No run has ended.";
   const within = (ms: number): string => `within ${duration(Math.max(1, ms))}`;
   if (count === 1 || p50Ms === null || p99Ms === null) return `${counted(count, "run")}.`;

@@ -23,7 +23,7 @@ function Processes({ list: { processes, processCount, cluster, starts } }: { rea
   const says = sentences(
     processCount === 0 ? "No process is there." : `${counted(processCount, "process is", "processes are")} known.`,
     processCount > 0 && (silentCount === 0 ? "None is silent." : `${counted(silentCount, "is", "are")} silent.`),
-    cluster !== null &&
+    cluster !== undefined &&
       `The cluster has ${counted(cluster.nodes.length, "node")}, and ${cluster.leaderId === null ? "none leads" : `node ${cluster.leaderId} leads`}.`,
     processCount > processes.length && `The table has the first ${processes.length}.`,
   );
@@ -76,7 +76,7 @@ function Processes({ list: { processes, processCount, cluster, starts } }: { rea
           )
         }
       </Steady>
-      {cluster !== null && <Nodes cluster={cluster} />}
+      {cluster !== undefined && <Nodes cluster={cluster} />}
       {starts.length > 0 && (
         <Section name="Latest starts">
           <ol class="lines">

@@ -50,7 +50,7 @@ import { groupHref } from "./failures.tsx";
 export async function runScreen({ id, query }: Route): Promise<Shown> {
   const runId = query.get("run") ?? query.get("shown");
   const explained = await ask("run.explain", { id, ...(runId && { runId }) });
-  return { title: `Run of ${id}`, content: <Run explained={explained} /> };
+  return { title: `Run of ${id}`, isWhole: explained.isWhole, content: <Run explained={explained} /> };
 }
 
 function Run({ explained }: { readonly explained: RunExplained }): VNode | null {

@@ -2,7 +2,6 @@
 
 import type { VNode } from "preact";
 import type { TableGroup, TableTimer, TimerTable } from "../../src/api/insight/answers.ts";
-import type { ListPosition } from "../../src/api/results.ts";
 import { groupedNumber } from "../../src/core/figures.ts";
 import { ask } from "../connection.ts";
 import { useViewing } from "../live.ts";
@@ -12,25 +11,26 @@ import { scheduleWords } from "../schedule-words.ts";
 import { LastRuns } from "../small-charts.tsx";
 import { capital, counted, duration, sentence, sentences, subjectName } from "../words.ts";
 
-const shows = ["failed", "running", "paused"] as const;
+const shows = ["dead", "running", "paused"] as const;
+const showWords = { dead: "failed", running: "running", paused: "paused" };
 const pageRows = 100;
 
-/** `#/timers?show=failed&q=renew&after=…`. */
+/** `#/timers?show=dead&q=renew&after=…`. */
 export async function timersScreen({ query }: Route): Promise<Shown> {
   const show = shows.find((name) => name === query.get("show"));
   const match = query.get("q") ?? "";
-  const [, key, id = ""] = /^(-?[\d.e+]+),(.*)$/s.exec(query.get("after") ?? "") ?? [];
-  const after: ListPosition | undefined = key === undefined ? undefined : [Number(key), id];
+  const cursor = query.get("after") ?? "";
   const table = await ask("timer.table", {
     limit: pageRows,
     ...(show && { show }),
     ...(match && { match }),
-    ...(after && { after }),
+    ...(cursor && { cursor }),
   });
   return {
     title: "Timers",
     isWide: true,
-    content: <Timers table={table} show={show ?? ""} match={match} page={after?.join() ?? ""} />,
+    isWhole: table.isWhole,
+    content: <Timers table={table} show={show ?? ""} match={match} page={cursor} />,
   };
 }
 
@@ -40,23 +40,19 @@ function Timers({
   match,
   page,
 }: { readonly table: TimerTable } & Readonly<Record<"show" | "match" | "page", string>>): VNode {
-  const { counts, groups, rows, total, next } = table;
+  const { counts, jobCount, groups, rows, total, next } = table;
   const says = sentences(
-    `${groupedNumber(counts.all)} in all.`,
+    (counts.all > 0 || jobCount === 0) && `${groupedNumber(counts.all)} in all.`,
     sentence(
-      counts.failed > 0 && `${groupedNumber(counts.failed)} failed`,
+      counts.dead > 0 && `${groupedNumber(counts.dead)} failed`,
       counts.running > 0 && counted(counts.running, "is running", "are running"),
       counts.paused > 0 && counted(counts.paused, "is paused", "are paused"),
     ),
+    jobCount > 0 && `${counted(jobCount, "job has", "jobs have")} failed or not ended.`,
     match !== "" && `${counted(total, "matches", "match")} the filter.`,
   );
-  const urgentCount = rows.filter(({ isFailed, timer }) => isFailed || timer.state === "running").length;
-  const nextMs = (row: TableTimer | TableGroup): number =>
-    ("timer" in row
-      ? row.timer.state === "paused"
-        ? undefined
-        : (row.timer.nextRetryAtMs ?? row.timer.nextRunAtMs)
-      : row.nextAtMs) ?? Number.MAX_VALUE;
+  const urgentCount = rows.filter(({ isDead, state }) => isDead || state === "running").length;
+  const nextMs = (row: TableTimer | TableGroup): number => row.nextAtMs ?? Number.MAX_VALUE;
   const all = [
     ...rows.slice(0, urgentCount),
     ...[...rows.slice(urgentCount), ...groups].sort((one, other) => nextMs(one) - nextMs(other)),
@@ -70,7 +66,7 @@ function Timers({
             label="Show"
             name="show"
             chosen={show}
-            choices={[["", "All"], ...shows.map((name) => [name, capital(name)] as const)]}
+            choices={[["", "All"], ...shows.map((name) => [name, capital(showWords[name])] as const)]}
           />
         </div>
       </Title>
@@ -96,22 +92,22 @@ function Timers({
               </thead>
               <tbody>
                 {shown.map((row) =>
-                  "timer" in row ? <TimerRow key={keyOf(row)} row={row} /> : <GroupRow key={keyOf(row)} group={row} />,
+                  "state" in row ? <TimerRow key={keyOf(row)} row={row} /> : <GroupRow key={keyOf(row)} group={row} />,
                 )}
               </tbody>
             </table>
           )
         }
       </Steady>
-      {(next !== null || page !== "") && (
+      {(next !== undefined || page !== "") && (
         <div class="actions below">
           {page !== "" && (
             <a class="button" href={changedHref({ after: "" })}>
               First page
             </a>
           )}
-          {next !== null && (
-            <a class="button" href={changedHref({ after: next.join() })}>
+          {next !== undefined && (
+            <a class="button" href={changedHref({ after: next })}>
               Next {pageRows} of {groupedNumber(total)}
             </a>
           )}
@@ -121,7 +117,7 @@ function Timers({
   );
 }
 
-const stateSigns: Partial<Record<TableTimer["timer"]["state"], readonly [SignName, string]>> = {
+const stateSigns: Partial<Record<TableTimer["state"], readonly [SignName, string]>> = {
   running: ["running", "running"],
   retrying: ["waits", "waits for a retry"],
   waiting: ["waits", "waits"],
@@ -129,10 +125,11 @@ const stateSigns: Partial<Record<TableTimer["timer"]["state"], readonly [SignNam
   paused: ["paused", "paused"],
 };
 
-function TimerRow({ row: { timer, schedule, isFailed, lastRuns, usualMs } }: { readonly row: TableTimer }): VNode {
+function TimerRow({ row: timer }: { readonly row: TableTimer }): VNode {
+  const { schedule, isDead, lastRuns, usualMs } = timer;
   const { times } = useViewing();
   const [sign, state] =
-    isFailed && timer.state !== "running"
+    isDead && timer.state !== "running"
       ? (["failed", "failed"] as const)
       : (stateSigns[timer.state] ?? (["none", ""] as const));
   const words = scheduleWords(schedule, timer.id, times.zone.name);
@@ -151,10 +148,7 @@ function TimerRow({ row: { timer, schedule, isFailed, lastRuns, usualMs } }: { r
       <td class="medium soft cut" title={words}>
         {words}
       </td>
-      <NextCells
-        atMs={timer.state === "paused" ? undefined : (timer.nextRetryAtMs ?? timer.nextRunAtMs)}
-        otherwise={timer.state === "dead" ? "never" : state}
-      />
+      <NextCells atMs={timer.nextAtMs} otherwise={timer.state === "dead" ? "never" : state} />
       <td class="wide soft">{usualMs !== undefined && duration(usualMs)}</td>
       <td class="medium">
         <LastRuns runs={lastRuns} isRunning={timer.runningCount > 0} />
@@ -174,8 +168,8 @@ function GroupRow({ group }: { readonly group: TableGroup }): VNode {
       : isShared
         ? scheduleWords(schedule, "", times.zone.name)
         : "Each has its own";
-  const states = (["failed", "running", "paused"] as const)
-    .map((name) => counts[name] > 0 && `${groupedNumber(counts[name])} ${name}`)
+  const states = shows
+    .map((name) => counts[name] > 0 && `${groupedNumber(counts[name])} ${showWords[name]}`)
     .filter(Boolean)
     .join(", ");
   return (
@@ -209,5 +203,5 @@ function NextCells({ atMs, otherwise }: { readonly atMs: number | undefined; rea
 }
 
 function keyOf(row: TableTimer | TableGroup): string {
-  return "timer" in row ? `timer ${row.timer.id}` : `${row.kind} ${row.id}`;
+  return "state" in row ? `timer ${row.id}` : `${row.kind} ${row.id}`;
 }

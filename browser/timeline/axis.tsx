@@ -18,8 +18,8 @@ const tickChoicesMs = [1, 2, 5, 15, 30, 60, 120, 180, 360, 720].map((minutes) =>
 /** The axis above the rows. It stays in sight. */
 export function Axis({ picture }: { readonly picture: Picture }): VNode {
   const { view, scale, times } = picture;
-  const { succeeded, failed, usual, due } = view.all;
-  const past = scale.steps(view, "past", succeeded, failed, usual);
+  const { succeeded, dead, usual, due } = view.all;
+  const past = scale.steps(view, "past", succeeded, dead, usual);
   const future = scale.steps(view, "future", due);
   const size = { countMax: largestCount([...past, ...future], 4), bottom: axisHeight, height: 30 };
   const hours = ticksOf(picture).filter(

@@ -160,7 +160,7 @@ function drawFailures(drawing: Drawing): void {
   for (const isUsual of [true, false]) {
     const runs = stretchesOf(
       drawing,
-      isUsual ? "usual" : "failed",
+      isUsual ? "usual" : "dead",
       (mark) => mark.outcome === "DEAD" && (mark.isUsual ?? false) === isUsual,
     );
     for (const failed of joined(runs, isUsual ? 1 : failureGapMin + 4)) {
@@ -201,7 +201,7 @@ function drawDueTimes(drawing: Drawing): void {
     spots.push({ ...due(nextAtMs), left: scale.right - 80 });
     return;
   }
-  const ticks = row.dueMs?.filter((atMs) => scale.shows(atMs)).map(due);
+  const ticks = row.dueTimes?.filter((atMs) => scale.shows(atMs)).map(due);
   const gap = ticks === undefined ? 1 : usualGap(ticks.map(({ left }) => left));
   if (ticks === undefined || gap < runGapMin) {
     const stretches =
@@ -243,18 +243,18 @@ function drawDueTimes(drawing: Drawing): void {
 
 function drawCounts(drawing: Drawing): void {
   const { row, view, scale, times, shapes, spots } = drawing;
-  const { succeeded, failed, usual, missed, due } = row.counts;
-  const past = scale.steps(view, "past", succeeded, failed, usual, missed);
+  const { succeeded, dead, usual, missed, due } = row.counts;
+  const past = scale.steps(view, "past", succeeded, dead, usual, missed);
   const future = scale.steps(view, "future", due);
   const size = { countMax: largestCount([...past, ...future], 4), bottom: rowHeight - 4, height: rowHeight - 9 };
-  const ran = scale.steps(view, "past", succeeded, failed, usual);
+  const ran = scale.steps(view, "past", succeeded, dead, usual);
   shapes.push(
     steppedArea({ look: "ran", steps: ran, ...size }, scale),
     steppedArea({ look: "later", steps: future, ...size }, scale),
   );
   for (const step of past) {
     const { index, left, right, count } = step;
-    const [failedCount = 0, usualCount = 0, missedCount = 0] = [failed, usual, missed].map((list) => list?.[index]);
+    const [failedCount = 0, usualCount = 0, missedCount = 0] = [dead, usual, missed].map((list) => list?.[index]);
     const foot = (look: string, height: number): VNode => (
       <rect
         class={look}
@@ -345,7 +345,7 @@ export function peakOf(steps: readonly Step[]): Step | undefined {
 /** The runs of one kind: each of them if the server has sent all, and otherwise their steps. */
 function stretchesOf(
   { row, view, scale }: Drawing,
-  list: "succeeded" | "failed" | "usual" | "missed",
+  list: "succeeded" | "dead" | "usual" | "missed",
   isWanted: (mark: Mark) => boolean,
 ): Stretch[] {
   return row.hasAllMarks

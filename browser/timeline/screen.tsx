@@ -95,7 +95,7 @@ function Timeline({
             <NowLine x={scale.middle} />
           </svg>
         </div>
-        {view.rows.length === 0 && (
+        {view.rows.length === 0 && view.isWhole && (
           <p class="soft below">
             {match === "" ? "Nothing ran in this time, and nothing is due." : `No row has “${match}” in its name.`}
           </p>
@@ -268,10 +268,10 @@ function groupOf({ needsSomebody, kind, tag }: TimelineRow, hasTags: boolean): s
 }
 
 function summary(view: TimelineView, scale: Scale, spanWords: string, times: Times): string {
-  const { succeeded, failed, usual, missed } = view.all;
+  const { succeeded, dead, usual, missed } = view.all;
   const sum = (...lists: readonly (readonly number[] | undefined)[]): number =>
     scale.steps(view, "past", ...lists).reduce((total, { count }) => total + count, 0);
-  const [failedCount, usualCount, missedCount] = [sum(failed), sum(usual), sum(missed)];
+  const [failedCount, usualCount, missedCount] = [sum(dead), sum(usual), sum(missed)];
   const wrong = [
     failedCount > 0 && `${counted(failedCount, "run")} failed`,
     missedCount > 0 && counted(missedCount, "due time was missed", "due times were missed"),
@@ -281,8 +281,9 @@ function summary(view: TimelineView, scale: Scale, spanWords: string, times: Tim
   const [change] = changesIn(view, times.zone, times.nowMs, scale.toMs);
   const where = change?.zone.name === times.zone.name ? "" : ` in ${cityOf(change?.zone.name ?? "")}`;
   return sentences(
-    `In the last ${spanWords.replace(/^1 /, "")}, ${wrong.length === 0 ? well : wrong.join(" and ")}.`,
+    (view.isWhole || wrong.length > 0) &&
+      `In the last ${spanWords.replace(/^1 /, "")}, ${wrong.length === 0 ? well : `${view.isWhole ? "" : "at least "}${wrong.join(" and ")}`}.`,
     change && `Clocks go ${change.kind === "gap" ? "forward" : "back"}${where} ${times.away(change.atMs)}.`,
-    !view.isWhole && "Kron still counts older runs.",
+    !view.isWhole && "Kron still counts.",
   );
 }

@@ -84,6 +84,8 @@ export const implementations = {
   "run.explain": insight("run.explain"),
   "process.list": insight("process.list"),
   "tenant.list": insight("tenant.list"),
+  "timer.timeline": insight("timer.timeline"),
+  "timer.outcomes": insight("timer.outcomes"),
   pulse: insight("pulse"),
   "runtime.metrics": async (asked, input) => (await metricsCode()).readMetrics(asked, input),
 } satisfies Implementations & Record<TimerChange, unknown>;
@@ -112,8 +114,8 @@ const metricsCode = lazily(() => import("./metrics.ts"));
 const insightCode = lazily(() => import("./insight/insight.ts"));
 
 function insight<Name extends InsightName>(name: Name) {
-  return async (asked: Asked, input: InputOf<Name>): Promise<OutputOf<Name>> =>
-    (await insightCode()).insights[name](asked, input);
+  return async (asked: Asked, input: InputOf<Name>, signal: AbortSignal): Promise<OutputOf<Name>> =>
+    (await insightCode()).answerInsight(name, asked, input, signal);
 }
 
 /** The tenant that an operation is about. */

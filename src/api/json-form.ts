@@ -30,9 +30,9 @@ export function jsonSchemaOf(schema: JsonSchema): JsonSchema {
   return { ...schema, properties: Object.fromEntries(members), required: needed };
 }
 
-/** `maxAttempts` as `max_attempts`. */
+/** `maxAttempts` as `max_attempts`, and `p50Ms` as `p50_ms`. */
 function snakeName(name: string): string {
-  return name.replace(/[A-Z]|\d+/g, (letter) => `_${letter.toLowerCase()}`);
+  return name.replace(/[A-Z]|(?<=\D\D)\d+/g, (letter) => `_${letter.toLowerCase()}`);
 }
 
 /** `max_attempts` as `maxAttempts`. */

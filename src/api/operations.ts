@@ -116,8 +116,6 @@ const change = {
 } as const;
 /** For operations about the process that answers. */
 const here = { isFresh: false, readsFiles: false } as const;
-/** For screens, which ask each second. */
-const screen = { ...read, isFresh: false } as const;
 const work = { ...change, role: "worker", audit: "all" } as const;
 
 const id = text();
@@ -127,6 +125,7 @@ const requestId = optional(text("A repeated request with the same id takes effec
 const by = optional(text("Who asks for it; a new run has this as `startedBy`", { min: 1, max: 100 }));
 const tenant = optional(text("Only of this tenant; empty: only without a tenant"));
 const oneTenant = optional(text("Of this tenant; by default the timers without one"));
+const waitMs = optional(count("After this time it stops reading the history, and answers; default 2,000", 0, 4_000));
 const targets = optional(list(text(), "The kinds of targets that the caller may use; default all", 10));
 const limit = optional(count("Default all", 1));
 const cursor = optional(text("The `next` of a page, to continue after it"));
@@ -366,15 +365,16 @@ export const operations = {
   },
   "timer.outcomes": {
     ...read,
-    summary: "How the last occurrences of each timer ended",
-    input: object({ ids: list(text(), "At most 200", 200), count: optional(count("Default 20", 1, 100)) }),
+    summary: "How the last 20 occurrences of each timer ended",
+    input: object({ ids: list(text(), "At most 200", 200) }),
     output: gives<readonly string[]>(
       "how the last occurrences of each timer ended, one letter for each, the newest last: `S`, `D`, `C`, `M`, `O`",
     ),
   },
   "timer.timeline": {
     ...read,
-    summary: "How many runs are due over time, and the busiest seconds",
+    summary:
+      "How many runs of all tenants are due over time, and the seconds that are the next due time of most timers",
     input: object({
       horizonMs: optional(count("Default an hour", 1_000, 7 * 86_400_000)),
       buckets: optional(count("Default 60", 1, 500)),
@@ -384,13 +384,14 @@ export const operations = {
     ),
   },
   overview: {
-    ...screen,
+    ...read,
     summary: "What needs somebody and why, what runs now, and how late runs began in the last hour",
-    input: object({ tenant: oneTenant }),
+    input: object({ tenant: oneTenant, waitMs }),
     output: gives<Overview>("`{ needs, running, processes, lastHour, … }`, see [ui.md](ui.md#the-operations)"),
+    http: "GET /v1/overview",
   },
   timeline: {
-    ...screen,
+    ...read,
     summary: "What ran and what is due, as counts by row and step of time",
     input: object({
       tenant: oneTenant,
@@ -398,52 +399,61 @@ export const operations = {
       spanMs: optional(count("The whole length; default 48 hours", 10_000, 62 * 86_400_000)),
       steps: optional(count("Default 200", 1, 500)),
       match: optional(partOfId),
+      waitMs,
     }),
     output: gives<TimelineView>("`{ fromMs, stepMs, all, rows, starts, off, … }`"),
+    http: "GET /v1/timeline",
   },
   "timer.table": {
-    ...screen,
-    summary: "Timers with their last runs: failed ones first, then running ones, then by due time",
+    ...read,
+    summary: "Timers with their last runs: dead ones first, then running ones, then by due time",
     input: object({
       tenant: oneTenant,
       match: optional(partOfId),
       task: optional(text("Only timers and jobs of this task", { max: 200 })),
-      show: optional(choice(["failed", "running", "paused"], "Only these")),
-      after: optional(gives<ListPosition>("The `next` of a page, to continue after it")),
+      show: optional(choice(["dead", "running", "paused"], "Only these")),
       limit: optional(count("Default 50", 1, 500)),
+      cursor,
+      waitMs,
     }),
     output: gives<TimerTable>("`{ counts, groups, rows, total, next }`"),
+    http: "GET /v1/timer-table",
   },
   "failure.list": {
-    ...screen,
+    ...read,
     summary: "Dead runs, grouped by their error, with what is known about the cause",
     input: object({
       tenant: oneTenant,
       spanMs: optional(count("How far back; default 24 hours", 60_000, 31 * 86_400_000)),
+      waitMs,
     }),
     output: gives<FailureList>("`{ count, groups, … }`"),
+    http: "GET /v1/failures",
   },
   "run.explain": {
-    ...screen,
+    ...read,
     summary: "One run with its payload and output, the runs with the same error, and what came before and after it",
-    input: object({ id, runId: optional(text("Default: the run that has not ended, or else the latest")) }),
+    input: object({ id, runId: optional(text("Default: the run that has not ended, or else the latest")), waitMs }),
     output: gives<RunExplained>("`{ entry, run, payload, output, group, … }`"),
+    http: "GET /v1/timers/:id/explain",
   },
   "process.list": {
-    ...screen,
+    ...read,
     summary: "The processes that execute runs, the nodes of the cluster, and the latest starts",
     input: object({ tenant: oneTenant }),
     output: gives<ProcessList>("`{ processes, cluster, starts, … }`"),
+    http: "GET /v1/processes",
   },
   "tenant.list": {
-    ...screen,
+    ...read,
     scope: "server",
     summary: "The first 1,000 tenants that have timers",
     input: object({}),
     output: gives<readonly string[]>("their names, sorted"),
+    http: "GET /v1/tenants",
   },
   pulse: {
-    ...screen,
+    ...read,
     audit: "refusals",
     summary: "The time, and a number that differs after each change",
     input: object({ tenant: oneTenant }),

@@ -15,7 +15,9 @@ import { checkPayload, copyPayload } from "../core/payload.ts";
 import { type DurationInput, parseDuration } from "../core/time/duration.ts";
 import { formatInstant, parseInstant } from "../core/time/instant.ts";
 import type { RunView, TimerState } from "../core/views.ts";
+import type { ScreenName } from "./insight/answers.ts";
 import { type InputOf, type MethodName, operations, optionsOf, type TimerChange } from "./operations.ts";
+import { without } from "./schema.ts";
 
 const textLengthMax = 1_000;
 
@@ -40,6 +42,16 @@ export function readCall(name: TimerChange, id: string, options: object): InputO
   const members = optionsOf(name).map(([member]) => member);
   readOptions(options, `the options of ${name.slice("timer.".length)}()`, "", new Set(members));
   return readInput(name, { ...options, id });
+}
+
+/** The options of the method for a screen. */
+export type ScreenOptions<Name extends ScreenName> = Omit<InputOf<Name>, "tenant" | "id">;
+
+/** The input of an operation for screens, from the options of its method on `Kron` or `Client`. Throws `KRON_OPTION_INVALID`. */
+export function readScreenCall<Name extends ScreenName>(name: Name, options: unknown, id?: string): InputOf<Name> {
+  const members = Object.keys(without<object, string>(operations[name].input, "tenant", "id").json.properties);
+  const given = readOptions(options, "the options", "", new Set(members));
+  return readInput(name, id === undefined ? given : { ...given, id });
 }
 
 /** Which timers are wanted. */

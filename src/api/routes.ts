@@ -16,7 +16,17 @@ import {
   operations,
 } from "./operations.ts";
 import { runForms } from "./run-forms.ts";
-import { choice, flag, type JsonSchema, type ObjectSchema, type Schema, text, type ValueOf } from "./schema.ts";
+import {
+  choice,
+  flag,
+  type JsonSchema,
+  type ObjectSchema,
+  type Schema,
+  text,
+  type ValueOf,
+  without,
+} from "./schema.ts";
+import { screenForms } from "./screen-forms.ts";
 import { serverForms } from "./server-forms.ts";
 import { timerForms } from "./timer-forms.ts";
 
@@ -34,7 +44,9 @@ interface Form {
   readonly mediaType?: "text/plain; version=0.0.4; charset=utf-8" | "text/event-stream";
 }
 
-const forms = { ...timerForms, ...runForms, ...serverForms } as const satisfies Partial<Record<HttpName, Form>>;
+const forms = { ...timerForms, ...runForms, ...serverForms, ...screenForms } as const satisfies Partial<
+  Record<HttpName, Form>
+>;
 
 /** An operation over HTTP. */
 export interface Route extends Operation, Form {
@@ -91,11 +103,6 @@ export const routes: { readonly [Name in HttpName]: Route } = Object.fromEntries
     return [[name, { ...own, ...given, answer: output, ...form }]];
   }),
 ) as { [Name in HttpName]: Route };
-
-function without({ json }: ObjectSchema<object>, ...left: readonly string[]): ObjectSchema<object> {
-  const properties = Object.fromEntries(Object.entries(json.properties).filter(([name]) => !left.includes(name)));
-  return { json: { ...json, properties, required: json.required.filter((name) => name in properties) } };
-}
 
 /** The name in the input for a parameter of a path. */
 export function paramName(name: string): "id" | "runId" {

@@ -119,6 +119,17 @@ export function object<M extends Members>(members: M): ObjectSchema<ObjectOf<M>>
   };
 }
 
+/** An object without some of its members. */
+export function without<Value, Name extends string>(
+  { json }: ObjectSchema<Value>,
+  ...left: readonly Name[]
+): ObjectSchema<Omit<Value, Name>> {
+  const properties = Object.fromEntries(
+    Object.entries(json.properties).filter(([name]) => !left.includes(name as Name)),
+  );
+  return { json: { ...json, properties, required: json.required.filter((name) => name in properties) } };
+}
+
 /** An object with any members. The code that reads them has better error messages than a schema. */
 export function openObject(description = ""): Schema<Readonly<Record<string, unknown>>> {
   return { json: { type: "object", ...described(description) } };

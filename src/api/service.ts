@@ -4,7 +4,7 @@ import { type ClusterView, clusterOf } from "../cluster/cluster-control.ts";
 import { describe } from "../core/describe.ts";
 import { KronError } from "../core/errors.ts";
 import { splitScopedId } from "../core/ids.ts";
-import { type RunOutcome, Status } from "../core/outcome.ts";
+import { Status } from "../core/outcome.ts";
 import { formatRunId, parseRunId } from "../core/run.ts";
 import { pauseText } from "../core/state/pauses.ts";
 import { lastRowsOf } from "../engine/forgotten-timers.ts";
@@ -12,7 +12,6 @@ import type { IpcMethod, IpcStream } from "../ipc/methods.ts";
 import { runLogPath } from "../logs/run-log-paths.ts";
 import { followLog, readRunLog } from "../logs/run-log-reader.ts";
 import { missingOfSlots } from "../runners/missing-here.ts";
-import { TimeSlice } from "../system/time-slice.ts";
 import { type ImplementedName, implementations } from "./implementations.ts";
 import { type LeaderAnswers, leaderAnswers } from "./leader-answers.ts";
 import { type InputOf, type MethodName, methodNames, type Operation, type OutputOf, operations } from "./operations.ts";
@@ -22,7 +21,6 @@ import type { MissingOnNode, MissingOnNodes, TaskView, Tuple } from "./results.t
 import { sendEvents } from "./send-events.ts";
 import { compact, runtimeStatus, type ServedRuntime, shutdown } from "./served-runtime.ts";
 import { sendStats } from "./stats-feed.ts";
-import { timeline } from "./timer-timeline.ts";
 import { findWindow } from "./timer-window.ts";
 import { viewCodecs } from "./wire-views.ts";
 
@@ -45,8 +43,6 @@ type Streams = {
 /** The operations that are not in `implementations.ts`. */
 const calls: Calls = {
   "timer.window": findWindow,
-  "timer.outcomes": timerOutcomes,
-  "timer.timeline": timeline,
   "task.list": listTasks,
   "runtime.status": runtimeStatus,
   "runtime.shutdown": shutdown,
@@ -123,51 +119,6 @@ async function sendAll(items: Iterable<unknown> | AsyncIterable<unknown>, stream
     if (stream.signal.aborted) return false;
   }
   return !stream.signal.aborted;
-}
-
-const letters: Readonly<Record<RunOutcome, string>> = {
-  SUCCEEDED: "S",
-  DEAD: "D",
-  CANCELLED: "C",
-  MISSED: "M",
-  SKIPPED_OVERLAP: "O",
-};
-
-/**
- * How the last occurrences of each timer ended, one letter each, the newest last: succeeded, dead, cancelled, missed, or skipped because of
- * the overlap policy. The text is empty for an unknown timer.
- */
-async function timerOutcomes(
-  runtime: ServedRuntime,
-  { ids, count = 20 }: InputOf<"timer.outcomes">,
-  signal: AbortSignal,
-): Promise<readonly string[]> {
-  const slices = new TimeSlice(runtime.realClock);
-  const texts: string[] = [];
-  for (const id of ids) {
-    texts.push(await outcomesOf(runtime, id, count));
-    if (slices.isOver) await slices.next();
-    if (signal.aborted) throw signal.reason;
-  }
-  return texts;
-}
-
-async function outcomesOf({ engine, history }: ServedRuntime, timerId: string, count: number): Promise<string> {
-  const { timers, endedIds } = engine.data;
-  const slot = timers.slotOf(timerId);
-  const known =
-    slot === undefined
-      ? endedIds.get(timerId)
-      : { rowCount: timers.historyCount.get(slot), lastRow: timers.lastRow.get(slot) };
-  if (known === undefined || known.rowCount === 0) return "";
-  const { rowCount, lastRow } = known;
-  const wanted = Math.min(count, rowCount);
-  let text = "";
-  for await (const { rows } of history.read({ timerId, below: lastRow + 1 })) {
-    for (const { outcome } of rows.slice(0, wanted - text.length)) text = letters[outcome] + text;
-    if (text.length === wanted) break;
-  }
-  return text;
 }
 
 const listedMax = 10;

@@ -119,13 +119,14 @@ export function pageLimit(unlessGiven: string) {
   return optional(count(unlessGiven, 1, pageItemsMax));
 }
 
-const outcomes = ["SUCCEEDED", "DEAD", "CANCELLED", "MISSED", "SKIPPED_OVERLAP"] as const;
+/** How an occurrence can end. */
+export const outcomes = ["SUCCEEDED", "DEAD", "CANCELLED", "MISSED", "SKIPPED_OVERLAP"] as const;
 
 /** The states that Kron for Python knows. */
 const pythonStates = ["Scheduled", "Running", "Retrying", "Dead", "Orphaned", "Paused", "Cancelled"] as const;
 
 /** A `TimerView`, and what only HTTP adds. */
-const timer = object({
+export const timer = object({
   id: text("Unique within its tenant"),
   tenant: nullable(text()),
   state: choice([...timerStates, ...pythonStates], "Only Kron for Python gets those with a capital letter"),

@@ -37,18 +37,15 @@ const none = Number.MAX_SAFE_INTEGER;
 /** Finds the window. */
 export function findWindow(runtime: ServedRuntime, query: Query, signal: AbortSignal): Promise<TimerWindow> {
   const { sort = "id", descending = false, anchor, shift = 0, limit = 50 } = query;
-  const place = anchor === undefined || anchor === "end" ? anchor : readPosition(anchor, "anchor");
+  const place = anchor === undefined || anchor === "end" ? anchor : readPosition(anchor);
   return new WindowWalk(runtime, { ...query, sort, descending, anchor: place, shift, limit }).find(signal);
 }
 
 /** Throws `KRON_OPTION_INVALID`. */
-export function readPosition(value: unknown, what: string): ListPosition {
+function readPosition(value: unknown): ListPosition {
   const [key, id] = Array.isArray(value) ? value : [];
   if (typeof key === "number" && typeof id === "string") return [key, id];
-  throw optionError(
-    what,
-    `Expected ${what} to be a key and an id${what === "anchor" ? ', or "end"' : ""}, got ${describe(value)}`,
-  );
+  throw optionError("anchor", `Expected anchor to be a key and an id, or "end", got ${describe(value)}`);
 }
 
 /** A walk over all timers. */

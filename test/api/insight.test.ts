@@ -6,7 +6,9 @@ import { carryOut } from "../../src/api/implementations.ts";
 import type { FailureGroup, StepCounts } from "../../src/api/insight/answers.ts";
 import type { InsightName } from "../../src/api/insight/insight.ts";
 import { Prefixes } from "../../src/api/insight/prefixes.ts";
-import { FollowedSum, walked } from "../../src/api/insight/sums.ts";
+import type { Watched } from "../../src/api/insight/processes.ts";
+import { Subjects } from "../../src/api/insight/subjects.ts";
+import { FollowedSum, ReadingTime, walked } from "../../src/api/insight/sums.ts";
 import type { AnswerOf, InputOf } from "../../src/api/operations.ts";
 import type { FinishedRun, HistorySource } from "../../src/core/history.ts";
 import type { ScheduleOptions } from "../../src/core/options/options.ts";
@@ -32,9 +34,13 @@ class Shop {
     this.#giveTask();
   }
 
-  ask<Name extends InsightName>(name: Name, input = {} as InputOf<Name>): Promise<AnswerOf<Name>> {
+  get watched(): Watched {
     const { engine, commands, source: history } = this.rig;
-    return carryOut({ ...this.#service.runtime, engine, commands, history }, name, input);
+    return { ...this.#service.runtime, engine, commands, history };
+  }
+
+  ask<Name extends InsightName>(name: Name, input = {} as InputOf<Name>): Promise<AnswerOf<Name>> {
+    return carryOut(this.watched, name, input);
   }
 
   add(id: string, options: ScheduleOptions): Promise<unknown> {
@@ -99,7 +105,7 @@ test("a failed timer needs somebody until it has succeeded, also after a day", a
     await shop.rig.clock.advance(wait);
     const { needs, troubledCount, failureKeys } = await shop.ask("overview");
     assert.equal(
-      [needs.map((need) => need.kind === "failed" && need.subject.id), troubledCount, failureKeys.length],
+      [needs.map((need) => need.kind === "dead" && need.subject.id), troubledCount, failureKeys.length],
       [["weekly"], 1, 1],
     );
   }
@@ -202,6 +208,12 @@ test("with very many timers, requests at the same time share one walk", async ()
   assert.equal([await counts(19_999), await counts(20_000)], [2, 1]);
 });
 
+test("a request does not wait for a walk beyond its time", async () => {
+  const endless = new Promise(() => undefined);
+  assert.is(await new ReadingTime(0).within(endless, 0), undefined);
+  assert.is(await new ReadingTime().within(Promise.resolve(1), 0), 1);
+});
+
 test("a timer that fails each night needs somebody all the same", async () => {
   const shop = new Shop();
   await shop.add("backup", { cron: "0 2 * * *" });
@@ -236,7 +248,7 @@ test("a time without a runtime is shown with what was missed in it", async () =>
   await shop.rig.clock.advance("1m");
   const { off, starts, rows } = await shop.ask("timeline");
   assert.equal(off, [{ fromMs: startMs + hour, toMs: startMs + 210 * minute, isExact: false }]);
-  assert.equal(starts, [{ kind: "runtime", atMs: startMs + 210 * minute, name: undefined }]);
+  assert.equal(starts, [{ kind: "runtime", atMs: startMs + 210 * minute }]);
   assert.equal(
     rows[0]?.marks.map(({ outcome, count }) => [outcome, count]),
     [
@@ -291,7 +303,7 @@ test("the timeline counts each run and each due time once, by row and step", asy
     assert.equal(
       rows.map(({ id, counts }) => [id, sums(counts)]),
       [
-        ["mail", { succeeded: 1, failed: 1 }],
+        ["mail", { succeeded: 1, dead: 1 }],
         ["renew:", { due: 50 }],
         ["dense", { due: 7_199 }],
         ["hourly", { succeeded: 2, due: 2 }],
@@ -300,7 +312,7 @@ test("the timeline counts each run and each due time once, by row and step", asy
       time,
     );
     assert.equal(
-      [all.due?.[18], rows[2]?.dueMs, rows[3]?.dueMs],
+      [all.due?.[18], rows[2]?.dueTimes, rows[3]?.dueTimes],
       [50 + 600 + 60, undefined, [startMs + 150 * minute, startMs + 210 * minute]],
     );
   }
@@ -321,7 +333,7 @@ test("timers beyond the rows of the timeline share one, but not those that need 
   await shop.rig.clock.advance("2h");
   const { rows, all } = await shop.ask("timeline");
   assert.equal([rows.length, rows[0]?.id, rows.at(-1)?.kind], [121, "last", "others"]);
-  assert.equal(sums(all), { succeeded: 300, failed: 1, due: 301 });
+  assert.equal(sums(all), { succeeded: 300, dead: 1, due: 301 });
 });
 
 test("the table has failed timers first, groups, filters and pages", async () => {
@@ -336,19 +348,66 @@ test("the table has failed timers first, groups, filters and pages", async () =>
   shop.errors.set("broken", "boom");
   await shop.rig.settle(shop.rig.commands.pause("renew-3"));
   const idsOf = async (input: InputOf<"timer.table">) =>
-    (await shop.ask("timer.table", input)).rows.map(({ timer }) => timer.id);
+    (await shop.ask("timer.table", input)).rows.map(({ id }) => id);
   for (const runCount of [2, 4]) {
     await shop.rig.clock.advance("2h");
     assert.is((await shop.ask("timer.table", { match: "early" })).rows[0]?.lastRuns.length, runCount);
   }
   const { counts, groups, next, total } = await shop.ask("timer.table", { limit: 2 });
-  assert.equal([counts, total], [{ all: 23, failed: 1, running: 0, paused: 1 }, 3]);
+  assert.equal([counts, total], [{ all: 23, dead: 1, running: 0, paused: 1 }, 3]);
   assert.equal(
     groups.map(({ id, counts, nextAtMs }) => [id, counts.all, nextAtMs]),
     [["renew-", 20, startMs + 9 * hour]],
   );
-  assert.equal([await idsOf({ limit: 2 }), await idsOf({ after: next ?? undefined })], [["broken", "early"], ["late"]]);
+  assert.equal([await idsOf({ limit: 2 }), await idsOf({ cursor: next })], [["broken", "early"], ["late"]]);
   assert.equal([await idsOf({ show: "paused" }), await idsOf({ match: "W-19" })], [["renew-3"], ["renew-19"]]);
+});
+
+test("a table that has no time left reads the last runs of some more timers with each request", async () => {
+  const shop = new Shop();
+  for (const letter of "abcdefghijklmno") await shop.add(letter, { cron: "0 1 * * *" });
+  await shop.rig.add("job", { task: "mail", after: "1d" });
+  await shop.rig.clock.advance("2h");
+  const readCount = async () => {
+    const { isWhole, jobCount, rows } = await shop.ask("timer.table", { waitMs: 0 });
+    return [isWhole, jobCount, rows.filter(({ lastRuns }) => lastRuns.length > 0).length];
+  };
+  assert.equal(
+    [await readCount(), await readCount()],
+    [
+      [false, 1, 10],
+      [true, 1, 15],
+    ],
+  );
+});
+
+test("subjects that were found earlier do not take a new timer for the one that had its slot", async () => {
+  const { rig, watched: asked } = new Shop();
+  await rig.add("first", { task: "mail", cron: "0 1 * * *" });
+  const subjects = await Subjects.of(asked, null);
+  const { timers } = rig.engine.data;
+  const walk = async (): Promise<number> => {
+    let count = 0;
+    await subjects.walk(asked, () => count++);
+    return count;
+  };
+  await rig.add("later", { task: "mail", cron: "0 1 * * *" });
+  assert.is(await walk(), 2);
+  const slot = timers.slotOf("first") as number;
+  timers.remove(slot);
+  assert.equal([timers.insert("acme\u241fother"), await walk()], [slot, 1]);
+});
+
+test("a process that has not said its name is named by what it is", async () => {
+  const view = { pid: 7, state: "ready" };
+  const apps = () => [{ ...view, instance: 2 }];
+  const hosts = () => ["0 /jobs/send mail.js", "0"].map((key) => ({ ...view, key }));
+  const watched = { ...new Shop().watched, apps, hosts };
+  const { processes } = await carryOut(watched, "process.list", {});
+  assert.equal(
+    processes.slice(1).map(({ name }) => name),
+    ["instance 2", "send mail.js", "modules"],
+  );
 });
 
 test("prefixes are found within a tenant, whatever its name has", () => {
@@ -420,8 +479,9 @@ test("a sum reads a long history in several requests, newest first, and each row
   };
   const seen: number[] = [];
   const followed = new FollowedSum({ add: ({ n }: FinishedRun) => void seen.push(n) }, {});
-  const catchUp = (): Promise<boolean> => followed.catchUp({ history: history as unknown as HistorySource });
-  assert.equal([await catchUp(), seen.length <= 10_000, seen[0]], [false, true, 50_000]);
+  const catchUp = (): Promise<boolean> =>
+    followed.catchUp({ history: history as unknown as HistorySource }, new ReadingTime(0));
+  assert.equal([await catchUp(), seen.length, seen[0]], [false, 1_000, 50_000]);
   history.count += 7;
   assert.is((await Promise.all([catchUp(), catchUp()]))[0], false);
   while (!(await catchUp()));

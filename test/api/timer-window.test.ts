@@ -147,7 +147,8 @@ test("timer.outcomes gives the last outcomes, the newest last", async () => {
   await service.rig.add("idle", { every: "1h" });
   await service.rig.clock.advance("7s");
   equal(await service.call("timer.outcomes", { ids: ["mixed", "idle", "nobody"] }), ["SSDSSDS", "", ""]);
-  equal(await service.call("timer.outcomes", { ids: ["mixed"], count: 2 }), ["DS"]);
+  await service.rig.clock.advance("14s");
+  equal(await service.call("timer.outcomes", { ids: ["mixed"] }), ["SSD".repeat(7).slice(1)]);
 });
 
 test("timer.timeline counts due runs in each part of the future", async () => {

@@ -102,7 +102,7 @@ for (const [route, ...texts] of screens) {
     await isAccessible();
     await page.emulateMedia({ colorScheme: "dark" });
     await page.setViewportSize({ width: 360, height: 720 });
-    await page.waitForFunction("() => document.documentElement.scrollWidth <= 360");
+    await until(() => page.evaluate<boolean>("document.documentElement.scrollWidth <= 360"), "the page fits");
     await isAccessible();
     await page.emulateMedia({ colorScheme: "light" });
     await page.setViewportSize({ width: 1_280, height: 720 });

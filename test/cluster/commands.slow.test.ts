@@ -50,7 +50,7 @@ test("the dashboard of a follower shows the cluster, and passes changes on", asy
   const page = new Page(Number(new URL(follower.url).port), "/ui", { token });
   equal((await page.call<ProcessList>("process.list")).cluster?.nodes.length, 3);
   await page.call("timer.resume", { id: "report" });
-  equal((await page.call<TimerTable>("timer.table")).counts, { all: 1, failed: 0, running: 0, paused: 0 });
+  equal((await page.call<TimerTable>("timer.table")).counts, { all: 1, dead: 0, running: 0, paused: 0 });
   await page.call("timer.pause", { id: "report" });
   equal(await timersAt(leader), [["report", "paused"]]);
 });

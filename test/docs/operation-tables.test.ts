@@ -17,7 +17,13 @@ const test = suite("tables of operations");
 type Row = readonly string[];
 
 /** The operations of each table of docs/http-api.md, by the first part of their names. */
-const sections = { Timers: /^(timer|job)\./, Runs: /^run\./, Workers: /^worker\./, "The server": /./ };
+const sections = {
+  Screens: /^(overview|timeline|timer\.table|failure\.|run\.explain|process\.|tenant\.)/,
+  Timers: /^(timer|job)\./,
+  Runs: /^run\./,
+  Workers: /^worker\./,
+  "The server": /./,
+};
 
 function routeTables(): Map<string, readonly Row[]> {
   const left = new Map(Object.entries<Operation>(operations).filter(([, { http }]) => http !== undefined));

@@ -204,7 +204,7 @@ test("an unknown host name is refused without HTTPS", async () => {
 
 test("a tenant reaches only its own timers", async () => {
   const acme = as("acme");
-  const idsOf = ({ rows }: TimerTable): string[] => rows.map(({ timer }) => timer.id);
+  const idsOf = ({ rows }: TimerTable): string[] => rows.map(({ id }) => id);
   assert.equal(idsOf(await acme.call("timer.table", { tenant: "other" })), ["own"]);
   assert.equal(idsOf(await as("reader").call("timer.table&tenant=other")), ["foreign"]);
   assert.equal(await as("reader").call("tenant.list"), ["acme", "other"]);

@@ -60,7 +60,7 @@ test("a token has its role and its tenant, and its calls are in the audit log", 
   assert.is(await as("reader").refusal("call=timer.pause", { id: "report" }), "403 KRON_FORBIDDEN");
   assert.is(await as("acme").refusal("call=timer.pause", { id: "report" }), "404 KRON_TIMER_NOT_FOUND");
   assert.equal(
-    (await as("acme").call<TimerTable>("timer.table")).rows.map(({ timer }) => timer.id),
+    (await as("acme").call<TimerTable>("timer.table")).rows.map(({ id }) => id),
     ["own"],
   );
   assert.equal(await as("acme").call("timer.history", { id: "own" }), { items: [] });

@@ -10,13 +10,23 @@ import type { TimerDefinition } from "../../core/definition.ts";
 import type { RunOutcome } from "../../core/outcome.ts";
 import type { Pause } from "../../core/state/pauses.ts";
 import type { HistoryEntry, RunView, TimerState, TimerView } from "../../core/views.ts";
-import type { Lateness, ListPosition } from "../results.ts";
+import type { Lateness } from "../results.ts";
+
+/** The operations for screens that have a route and a method. */
+export type ScreenName =
+  | "overview"
+  | "timeline"
+  | "timer.table"
+  | "failure.list"
+  | "run.explain"
+  | "process.list"
+  | "tenant.list";
 
 /** What all answers have. */
 export interface Counted {
   /** When it was counted. With very many timers, an answer is used again for some seconds. */
   readonly atMs: number;
-  /** False if the time for reading history ran out, so that older runs are missing. Ask again: the counting continues. */
+  /** False if `waitMs` ran out, so that older runs are missing, or the future of a timeline. Ask again: the counting continues. */
   readonly isWhole: boolean;
 }
 
@@ -46,7 +56,7 @@ export interface OffTime {
 }
 
 /** One dead run. */
-export interface FailedRun {
+export interface DeadRun {
   readonly timerId: string;
   readonly runId: string;
   readonly atMs: number;
@@ -56,14 +66,14 @@ export interface FailedRun {
 }
 
 /** The runs of one subject in a `FailureGroup`. */
-export interface FailedSubject extends Subject {
+export interface DeadSubject extends Subject {
   readonly count: number;
   readonly firstAtMs: number;
-  readonly last: FailedRun;
+  readonly last: DeadRun;
   /** Those of its timers and jobs that have not succeeded since, and were not cancelled. */
   readonly openCount: number;
   /** The latest failure of these. */
-  readonly lastOpen?: FailedRun | undefined;
+  readonly lastOpen?: DeadRun | undefined;
   /** Of one timer: the end of its first success after `last`. */
   readonly succeedsSinceMs?: number | undefined;
 }
@@ -81,7 +91,7 @@ export interface FailureGroup {
   /** The runs in 28 equal parts of the time that was asked for, the oldest first. */
   readonly counts: readonly number[];
   /** At most 10: first the open ones, then the latest. */
-  readonly subjects: readonly FailedSubject[];
+  readonly subjects: readonly DeadSubject[];
   readonly subjectCount: number;
   /** The sum over all subjects, and the first 1,000 of these ids: they can be run again. */
   readonly openCount: number;
@@ -108,8 +118,8 @@ export interface FailureList extends Counted {
 export type Need =
   | {
       /** A subject of a group that needs somebody. The group has the other subjects and the causes, but no `openIds`. */
-      readonly kind: "failed";
-      readonly subject: FailedSubject;
+      readonly kind: "dead";
+      readonly subject: DeadSubject;
       readonly group: FailureGroup;
     }
   | {
@@ -164,7 +174,7 @@ export interface ProcessList {
   /** At most 200: first the silent ones. */
   readonly processes: readonly ProcessRow[];
   readonly processCount: number;
-  readonly cluster: ClusterView | null;
+  readonly cluster?: ClusterView | undefined;
   /** The latest starts, newest first. */
   readonly starts: readonly Start[];
 }
@@ -207,8 +217,8 @@ export interface CronTimer {
 /** Counts by step of the timeline. Those of the past are by the start of the run. A list that would have only zeros is missing. */
 export interface StepCounts {
   readonly succeeded?: readonly number[];
-  readonly failed?: readonly number[];
-  /** Failed as on other days; not in `failed`. */
+  readonly dead?: readonly number[];
+  /** Dead as on other days; not in `dead`. */
   readonly usual?: readonly number[];
   readonly missed?: readonly number[];
   /** An estimate for `every` and for jitter. */
@@ -241,7 +251,7 @@ export interface TimelineRow extends Subject {
   readonly marks: readonly Mark[];
   readonly hasAllMarks: boolean;
   /** Of one timer with at most 200 due times in the picture: all of them. */
-  readonly dueMs?: readonly number[] | undefined;
+  readonly dueTimes?: readonly number[] | undefined;
   /** The earliest due time, also beyond the picture. */
   readonly nextAtMs?: number | undefined;
   /** Of one timer. */
@@ -274,17 +284,21 @@ export interface LastRun {
 
 /** A timer in `timer.table`. */
 export interface TableTimer {
-  readonly timer: TimerView;
+  readonly id: string;
+  readonly state: TimerState;
   readonly schedule: TimerDefinition["schedule"];
-  readonly isFailed: boolean;
+  /** Its next attempt or run. */
+  readonly nextAtMs?: number | undefined;
+  readonly runningCount: number;
+  readonly isDead: boolean;
   /** At most 20, the newest last. */
   readonly lastRuns: readonly LastRun[];
   /** The median of those that succeeded. */
   readonly usualMs?: number | undefined;
 }
 
-/** Counts of timers. `failed`: the latest run is dead. */
-export type TableCounts = Readonly<Record<"all" | "failed" | Extract<TimerState, "running" | "paused">, number>>;
+/** Counts of timers. `dead`: the latest run is dead. */
+export type TableCounts = Readonly<Record<"all" | "dead" | Extract<TimerState, "running" | "paused">, number>>;
 
 /** Timers or jobs that share a row of `timer.table`. */
 export interface TableGroup extends Subject {
@@ -295,22 +309,23 @@ export interface TableGroup extends Subject {
 }
 
 /** The answer of `timer.table`. It leaves out timers that have ended, unless they failed. */
-export interface TimerTable {
-  readonly atMs: number;
+export interface TimerTable extends Counted {
   /** Of all timers, without jobs, whatever the filters are. */
   readonly counts: TableCounts;
+  /** Jobs that have not ended, or have failed. */
+  readonly jobCount: number;
   /** Only on the first page, and only without `match` and `show`. Their timers are not in `rows`. At most 100. */
   readonly groups: readonly TableGroup[];
-  /** First failed ones, then running ones, then by their next due time. */
+  /** First dead ones, then running ones, then by their next due time. */
   readonly rows: readonly TableTimer[];
   /** The rows of all pages. */
   readonly total: number;
-  /** The `after` of the next page; null on the last one. */
-  readonly next: ListPosition | null;
+  /** The `cursor` of the next page; missing on the last one. */
+  readonly next?: string | undefined;
 }
 
 /** The answer of `run.explain`. It has `entry` if the run has ended, and otherwise `run`. */
-export interface RunExplained {
+export interface RunExplained extends Pick<Counted, "isWhole"> {
   readonly timerId: string;
   readonly entry?: HistoryEntry | undefined;
   readonly run?: RunView | undefined;
@@ -321,7 +336,7 @@ export interface RunExplained {
   readonly usualMs?: number | undefined;
   /** The last 200 lines that a command or module has printed. */
   readonly output: readonly string[];
-  /** Of a dead run: those with the same error, in the last 24 hours, or else in the 24 hours around it. */
+  /** Of a dead run: those with the same error, in the last 24 hours, or else in the 24 hours around it. Only if `isWhole`. */
   readonly group?: FailureGroup | undefined;
   /** How many runs of its timer succeeded in a row before it, at most 100. */
   readonly succeededBefore: number;

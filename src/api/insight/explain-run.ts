@@ -10,11 +10,11 @@ import { runLogPath } from "../../logs/run-log-paths.ts";
 import { lastLinesOf } from "../../logs/run-log-reader.ts";
 import type { InputOf } from "../operations.ts";
 import { getTimer } from "../reads.ts";
-import type { RunExplained } from "./answers.ts";
+import type { FailureList, RunExplained } from "./answers.ts";
 import { errorOf, failureList, lastPeriod } from "./failures.ts";
 import { offTimes, type Watched } from "./processes.ts";
 import type { Subjects } from "./subjects.ts";
-import { dayMs, minuteMs, roundedDown } from "./sums.ts";
+import { dayMs, minuteMs, type ReadingTime, roundedDown } from "./sums.ts";
 import { lastRunsOf, usualOf } from "./timer-table.ts";
 
 const successesMax = 100;
@@ -25,6 +25,7 @@ export async function explainRun(
   watched: Watched,
   subjects: Subjects,
   { id, runId }: InputOf<"run.explain">,
+  time: ReadingTime,
 ): Promise<RunExplained> {
   const { engine, history } = watched;
   const { data } = engine;
@@ -50,8 +51,11 @@ export async function explainRun(
   const run = live?.id ?? row?.run ?? 0;
   const scheduledAtMs = live?.scheduledAtMs ?? row?.scheduledAtMs ?? 0;
   const latest = row && (await newestRun(history, { timerId: id, above: row.n }));
+  const failures = row?.outcome === "DEAD" ? await failuresLike(watched, subjects, row, time) : undefined;
+  const isWhole = failures?.isWhole ?? true;
   return {
     ...own,
+    isWhole,
     timerId,
     timer: (await getTimer(watched, { id, orNull: true }))?.timer,
     usualMs: usualOf(await lastRunsOf(watched, id)),
@@ -59,18 +63,18 @@ export async function explainRun(
       run === 0 || watched.dataDir === undefined
         ? []
         : lastLinesOf(runLogPath(watched.dataDir, id, formatRunId(run)), outputLinesMax),
-    group: row?.outcome === "DEAD" ? await groupOf(watched, subjects, row) : undefined,
+    group: isWhole ? failures?.groups[0] : undefined,
     succeededBefore: own.subject.kind === "task" ? 0 : await successesBefore(watched, id, row?.n),
     latest: latest && viewRow(id, latest),
     off: offTimes(watched).find(({ fromMs, toMs }) => fromMs <= scheduledAtMs && scheduledAtMs < toMs),
   };
 }
 
-async function groupOf(watched: Watched, subjects: Subjects, row: FinishedRun): Promise<RunExplained["group"]> {
+function failuresLike(watched: Watched, subjects: Subjects, row: FinishedRun, time: ReadingTime): Promise<FailureList> {
   const lastDay = lastPeriod(watched, dayMs);
   const fromMs = roundedDown(row.finishedAtMs - dayMs / 2, minuteMs);
   const period = row.finishedAtMs >= lastDay.fromMs ? lastDay : { fromMs, toMs: fromMs + dayMs };
-  return (await failureList(watched, subjects, period, errorOf(row).key)).groups[0];
+  return failureList(watched, subjects, period, time, errorOf(row).key);
 }
 
 async function successesBefore({ history }: Watched, timerId: string, below: number | undefined): Promise<number> {

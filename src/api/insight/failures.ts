@@ -12,10 +12,22 @@ import { stateOfEnded } from "../../core/state/ended-ids.ts";
 import { systemClock } from "../../system/system.ts";
 import { TimeSlice } from "../../system/time-slice.ts";
 import type { Asked } from "../reads.ts";
-import type { FailedRun, FailedSubject, FailureGroup, FailureList, Start, Subject } from "./answers.ts";
+import type { DeadRun, DeadSubject, FailureGroup, FailureList, Start, Subject } from "./answers.ts";
 import { startsOf } from "./processes.ts";
-import { isFailed, keyOf, others, type Subjects } from "./subjects.ts";
-import { countIn, dayMs, entryOf, FollowedSum, hourMs, kept, median, minuteMs, roundedDown, type Sum } from "./sums.ts";
+import { isDead, keyOf, others, type Subjects } from "./subjects.ts";
+import {
+  countIn,
+  dayMs,
+  entryOf,
+  FollowedSum,
+  hourMs,
+  kept,
+  median,
+  minuteMs,
+  type ReadingTime,
+  roundedDown,
+  type Sum,
+} from "./sums.ts";
 
 const comparedDays = 7;
 const usualDaysMin = 5;
@@ -31,7 +43,7 @@ const shown = { groups: 100, subjects: 10, ids: 1_000, messageChars: 300 };
 interface Tally {
   readonly subject: Subject;
   readonly byMinute: Map<number, { count: number; firstAtMs: number }>;
-  last: FailedRun;
+  last: DeadRun;
   /** What `recoveryOf` has found, while the timer had that many dead runs. */
   recovery?: { readonly deadCount: number; readonly sinceMs: number | undefined };
 }
@@ -55,7 +67,7 @@ interface Open {
   readonly n: number;
   readonly group: Group;
   readonly tally: Tally;
-  readonly run: FailedRun;
+  readonly run: DeadRun;
 }
 
 /** Names the last error of a dead run, see `FailureGroup.key`. */
@@ -139,6 +151,7 @@ export async function failureList(
   asked: Asked,
   subjects: Subjects,
   period: Period,
+  time: ReadingTime,
   key?: string,
 ): Promise<FailureList> {
   const { engine } = asked;
@@ -149,7 +162,7 @@ export async function failureList(
     const sinceMs = detailsFromMs - comparedDays * dayMs;
     return new FollowedSum(new FailureSum(subjects, detailsFromMs), { tenant, sinceMs, outcomes: ["DEAD"] });
   });
-  const isWhole = await followed.catchUp(asked);
+  const isWhole = await followed.catchUp(asked, time);
   const slices = new TimeSlice(systemClock());
   const open = await stillOpen(asked, followed.sum, period, slices);
   const found: (readonly [Group, FailureGroup])[] = [];
@@ -164,7 +177,7 @@ export async function failureList(
   const starts = isWhole ? startsOf(engine.data, tenant) : [];
   const groups: FailureGroup[] = [];
   for (const [group, view] of found.slice(0, shown.groups)) {
-    const withCauses: FailedSubject[] = [];
+    const withCauses: DeadSubject[] = [];
     for (const subject of view.subjects) {
       const tally = group.tallies.get(keyOf(subject)) as Tally;
       const succeedsSinceMs = isWhole ? await recoveryOf(asked, tenant, tally) : undefined;
@@ -182,16 +195,16 @@ async function stillOpen(
   sum: FailureSum,
   period: Period,
   slices: TimeSlice,
-): Promise<Map<Tally, FailedRun[]>> {
+): Promise<Map<Tally, DeadRun[]>> {
   const { data } = engine;
-  const open = new Map<Tally, FailedRun[]>();
+  const open = new Map<Tally, DeadRun[]>();
   for (const [id, { n, tally, run }] of sum.open) {
     const slot = data.timers.slotOf(id);
     const ended = slot === undefined ? data.endedIds.get(id) : undefined;
     const isOpen =
       slot === undefined
         ? ended?.lastRow === n && stateOfEnded(ended) === "dead"
-        : isFailed(data, slot) && data.timers.lastRow.get(slot) === n;
+        : isDead(data, slot) && data.timers.lastRow.get(slot) === n;
     const isDueAgain = slot !== undefined && data.timers.nextAtMs.get(slot) !== 0;
     if (!isOpen) sum.open.delete(id);
     else if (run.atMs < period.toMs && (run.atMs >= period.fromMs || isDueAgain)) {
@@ -203,16 +216,11 @@ async function stillOpen(
 }
 
 /** Undefined if the group has nothing in the period. */
-function viewOf(
-  group: Group,
-  open: Map<Tally, FailedRun[]>,
-  period: Period,
-  isWhole: boolean,
-): FailureGroup | undefined {
+function viewOf(group: Group, open: Map<Tally, DeadRun[]>, period: Period, isWhole: boolean): FailureGroup | undefined {
   const { fromMs, toMs } = period;
   const counts = Array.from({ length: chartParts }, () => 0);
   let lastDayCount = 0;
-  const subjects = [...group.tallies.values()].flatMap((tally): FailedSubject[] => {
+  const subjects = [...group.tallies.values()].flatMap((tally): DeadSubject[] => {
     const openRuns = open.get(tally) ?? [];
     const earlier = openRuns.filter(({ atMs }) => atMs < fromMs);
     let count = earlier.length;
@@ -252,7 +260,7 @@ function viewOf(
 }
 
 /** Some of many jobs may fail each day. But a timer that fails each night is not well. */
-export function needsSomebody({ kind, openCount }: FailedSubject, isUsual: boolean): boolean {
+export function needsSomebody({ kind, openCount }: DeadSubject, isUsual: boolean): boolean {
   return openCount > 0 && (!isUsual || kind === "timer");
 }
 
@@ -305,7 +313,7 @@ async function recoveryOf(
   const { subject, last } = tally;
   const timerId = lookupId(tenant, last.timerId) as string;
   const slot = engine.data.timers.slotOf(timerId);
-  if (subject.kind !== "timer" || slot === undefined || isFailed(engine.data, slot)) return undefined;
+  if (subject.kind !== "timer" || slot === undefined || isDead(engine.data, slot)) return undefined;
   const deadCount = engine.data.timers.deadCount.get(slot);
   if (tally.recovery?.deadCount === deadCount) return tally.recovery.sinceMs;
   const lastMs = engine.data.timers.lastFinishedAtMs.get(slot);

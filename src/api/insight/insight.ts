@@ -1,37 +1,53 @@
 /** The operations for screens. They are loaded with the first call, so a runtime that nobody watches pays nothing for them. */
 
 import { type Tenant, tenantOf } from "../../core/ids.ts";
+import { isPlainObject } from "../../core/options/option-reader.ts";
 import type { InputOf, OutputOf } from "../operations.ts";
+import type { ScreenName } from "./answers.ts";
+import { forecast } from "./due-counts.ts";
 import { explainRun } from "./explain-run.ts";
 import { failureList, lastPeriod } from "./failures.ts";
 import { overview } from "./overview.ts";
 import { isLive, processList, type Watched } from "./processes.ts";
 import { Subjects, walkAll } from "./subjects.ts";
-import { dayMs, walked } from "./sums.ts";
+import { dayMs, ReadingTime, walked } from "./sums.ts";
 import { timeline } from "./timeline.ts";
-import { timerTable } from "./timer-table.ts";
+import { timerOutcomes, timerTable } from "./timer-table.ts";
 
 /** Their names. */
-export type InsightName =
-  | "overview"
-  | "timeline"
-  | "timer.table"
-  | "failure.list"
-  | "run.explain"
-  | "process.list"
-  | "tenant.list"
-  | "pulse";
+export type InsightName = ScreenName | "timer.timeline" | "timer.outcomes" | "pulse";
 
-/** Their functions. */
-export const insights: {
-  readonly [Name in InsightName]: (watched: Watched, input: InputOf<Name>) => Promise<OutputOf<Name>>;
+/** Answers one of them. The answer has no undefined members, as the socket would make them null. */
+export async function answerInsight<Name extends InsightName>(
+  name: Name,
+  ...asked: [Watched, InputOf<Name>, AbortSignal]
+): Promise<OutputOf<Name>> {
+  return withoutUndefined(await insights[name](...asked)) as OutputOf<Name>;
+}
+
+function withoutUndefined(value: unknown): unknown {
+  if (Array.isArray(value)) return value.map(withoutUndefined);
+  if (!isPlainObject(value)) return value;
+  const members = Object.entries(value).filter(([, member]) => member !== undefined);
+  return Object.fromEntries(members.map(([name, member]) => [name, withoutUndefined(member)]));
+}
+
+const insights: {
+  readonly [Name in InsightName]: (
+    watched: Watched,
+    input: InputOf<Name>,
+    signal: AbortSignal,
+  ) => Promise<OutputOf<Name>>;
 } = {
-  overview: async (watched, input) => overview(watched, await Subjects.of(watched, tenantIn(input))),
-  timeline: async (watched, input) => timeline(watched, await Subjects.of(watched, tenantIn(input)), input),
-  "timer.table": async (watched, input) => timerTable(watched, await Subjects.of(watched, tenantIn(input)), input),
-  "failure.list": async (watched, input) =>
-    failureList(watched, await Subjects.of(watched, tenantIn(input)), lastPeriod(watched, input.spanMs ?? dayMs)),
-  "run.explain": async (watched, input) => explainRun(watched, await Subjects.of(watched, tenantOf(input.id)), input),
+  overview: counting((watched, subjects, _, time) => overview(watched, subjects, time)),
+  timeline: counting(timeline),
+  "timer.table": counting(timerTable),
+  "failure.list": counting((watched, subjects, { spanMs = dayMs }, time) =>
+    failureList(watched, subjects, lastPeriod(watched, spanMs), time),
+  ),
+  "run.explain": counting(explainRun),
+  "timer.timeline": forecast,
+  "timer.outcomes": timerOutcomes,
   "process.list": (watched, input) => processList(watched, tenantIn(input)),
   "tenant.list": listTenants,
   async pulse(watched, input) {
@@ -45,6 +61,17 @@ export const insights: {
     };
   },
 };
+
+/** An operation that counts by subject. The time of its walks counts for `waitMs`, too. */
+function counting<Input extends InputOf<"overview"> & { readonly id?: string }, Output>(
+  answer: (watched: Watched, subjects: Subjects, input: Input, time: ReadingTime) => Promise<Output>,
+): (watched: Watched, input: Input) => Promise<Output> {
+  return async (watched, input) => {
+    const time = new ReadingTime(input.waitMs);
+    const tenant = input.id === undefined ? tenantIn(input) : tenantOf(input.id);
+    return answer(watched, await Subjects.of(watched, tenant), input, time);
+  };
+}
 
 function tenantIn({ tenant }: InputOf<"overview">): Tenant {
   return tenant || null;

@@ -14,8 +14,19 @@ import { Delays } from "../run-tally.ts";
 import type { CronTimer, Need, Overview, ProcessRow, RunningSubject, Subject } from "./answers.ts";
 import { failureList, lastPeriod, needsSomebody } from "./failures.ts";
 import { isLive, processesOf, type Watched } from "./processes.ts";
-import { isAlive, isFailed, keyOf, others, type Subjects } from "./subjects.ts";
-import { dayMs, entryOf, FollowedSum, hourMs, kept, minuteMs, roundedDown, type Sum, walked } from "./sums.ts";
+import { isAlive, isDead, keyOf, others, type Subjects } from "./subjects.ts";
+import {
+  dayMs,
+  entryOf,
+  FollowedSum,
+  hourMs,
+  kept,
+  minuteMs,
+  type ReadingTime,
+  roundedDown,
+  type Sum,
+  walked,
+} from "./sums.ts";
 import { lastRunsOf, usualOf } from "./timer-table.ts";
 
 /** A run that is due for longer needs somebody. */
@@ -26,12 +37,12 @@ const shown = { needs: 20, running: 10, processes: 10, crons: 50 };
 const missed = outcomeCode("MISSED");
 
 /** The overview of a tenant. */
-export async function overview(watched: Watched, subjects: Subjects): Promise<Overview> {
+export async function overview(watched: Watched, subjects: Subjects, time: ReadingTime): Promise<Overview> {
   const { engine, history } = watched;
   const { tenant } = subjects;
   const survey = await surveyOf(watched, subjects);
-  const failures = await failureList(watched, subjects, lastPeriod(watched, dayMs));
-  const { isWhole, lastHour } = await lastHourOf(watched, subjects);
+  const failures = await failureList(watched, subjects, lastPeriod(watched, dayMs), time.half());
+  const { isWhole, lastHour } = await lastHourOf(watched, subjects, time);
   const processes = processesOf(watched, tenant);
   const groups = failures.groups.filter((group) => group.needsSomebody);
   const missing = await missedNeeds(watched, survey);
@@ -41,7 +52,7 @@ export async function overview(watched: Watched, subjects: Subjects): Promise<Ov
     ...groups.flatMap((group) =>
       group.subjects
         .filter((subject) => needsSomebody(subject, group.isUsual))
-        .map((subject) => ({ kind: "failed", subject, group: { ...group, openIds: [] } }) as const),
+        .map((subject) => ({ kind: "dead", subject, group: { ...group, openIds: [] } }) as const),
     ),
     ...missing,
   ];
@@ -68,7 +79,7 @@ export async function overview(watched: Watched, subjects: Subjects): Promise<Ov
   };
 }
 
-/** Timers of one subject with something in common. `atMs`, `slot` and `id` are those of the one with the earliest time. */
+/** Timers of one subject with something in common. `atMs` and `id` are those of the one with the earliest time. */
 interface Some {
   readonly subject: Subject;
   count: number;
@@ -108,24 +119,15 @@ class Survey {
     const state = this.#state;
     const { timers } = state;
     const isJob = shared?.kind === "task";
-    const isBad = isFailed(state, slot);
     this.recordCount += 1;
-    const scheduledAtMs = timers.lastScheduledAtMs.get(slot);
-    const hasMissed = timers.lastOutcome.get(slot) === missed && scheduledAtMs > this.atMs - dayMs;
-    if (hasMissed && timers.status.get(slot) !== Status.CANCELLED && timers.liveRuns.get(slot) === 0) {
-      this.#note(this.missed, slot, -scheduledAtMs);
-    }
+    if (timers.lastOutcome.get(slot) === missed) this.#noteMissed(slot);
     if (!isAlive(state, slot)) return;
     if (isJob) this.jobCount += 1;
     else this.timerCount += 1;
     const sinceMs = this.#isStopped ? undefined : waitingSince(state, slot, this.atMs - lateMsMin);
     if (sinceMs !== undefined) this.#note(this.waiting, slot, sinceMs);
-    if (!isJob && (isBad || sinceMs !== undefined)) this.troubledCount += 1;
-    for (const run of state.runs.ofSlot(slot)) {
-      if (run.state !== "running") continue;
-      this.runningCount += 1;
-      this.#note(this.running, slot, run.startedAtMs);
-    }
+    if (!isJob && (sinceMs !== undefined || isDead(state, slot))) this.troubledCount += 1;
+    if (timers.runningRuns.get(slot) > 0) this.#noteRunning(slot);
     this.#noteNext(slot, shared ?? others);
   }
 
@@ -135,6 +137,21 @@ class Survey {
     const { kind, id } = this.#minuteSubjects[minute] as Subject;
     const atMs = roundedDown(this.atMs, minuteMs) + minute * minuteMs;
     return count < crowdMin ? undefined : { atMs, count, prefix: kind === "prefix" ? id : undefined };
+  }
+
+  #noteMissed(slot: number): void {
+    const { timers } = this.#state;
+    const scheduledAtMs = timers.lastScheduledAtMs.get(slot);
+    const isOpen = timers.status.get(slot) !== Status.CANCELLED && timers.liveRuns.get(slot) === 0;
+    if (isOpen && scheduledAtMs > this.atMs - dayMs) this.#note(this.missed, slot, -scheduledAtMs);
+  }
+
+  #noteRunning(slot: number): void {
+    for (const run of this.#state.runs.ofSlot(slot)) {
+      if (run.state !== "running") continue;
+      this.runningCount += 1;
+      this.#note(this.running, slot, run.startedAtMs);
+    }
   }
 
   #noteNext(slot: number, subject: Subject): void {
@@ -148,10 +165,11 @@ class Survey {
       const id = this.#subjects.nameOf(state.timers.idOf(slot) ?? "");
       entryOf(this.zones, schedule.timezone, () => []).push({ id, schedule });
     }
+    // Timers that run every few minutes are always due soon. That is their pace, and no crowd.
+    if (dueMs > this.atMs + dayMs || (schedule.kind === "every" && schedule.everyMs < hourMs)) return;
     const minute = Math.floor((dueMs + jitterOf(state, slot, dueMs)) / minuteMs) - Math.floor(this.atMs / minuteMs);
     const count = this.#minutes[minute];
-    // Timers that run every few minutes are always due soon. That is their pace, and no crowd.
-    if (count === undefined || (schedule.kind === "every" && schedule.everyMs < hourMs)) return;
+    if (count === undefined) return;
     this.#minutes[minute] = count + 1;
     this.#minuteSubjects[minute] = count === 0 || subject === this.#minuteSubjects[minute] ? subject : others;
   }
@@ -179,13 +197,15 @@ function surveyOf(watched: Watched, subjects: Subjects): Promise<Survey> {
  */
 export function waitingSince(state: State, slot: number, beforeMs: number): number | undefined {
   const { timers } = state;
-  if (timers.runningRuns.get(slot) > 0 || timers.status.get(slot) === Status.PAUSED) return undefined;
   let sinceMs = timers.nextAtMs.get(slot) || beforeMs;
-  if (timers.liveRuns.get(slot) > 0) {
+  const hasRun = timers.liveRuns.get(slot) > 0;
+  if (!hasRun && sinceMs >= beforeMs) return undefined;
+  if (timers.runningRuns.get(slot) > 0 || timers.status.get(slot) === Status.PAUSED) return undefined;
+  if (hasRun) {
     const runs = state.runs.ofSlot(slot);
     const retrying = runs.find((run) => run.state === "retrying");
     sinceMs = retrying?.retryAtMs ?? (runs[0] as Run).dueAtMs;
-  } else if (sinceMs < beforeMs) sinceMs += jitterOf(state, slot, sinceMs);
+  } else sinceMs += jitterOf(state, slot, sinceMs);
   return sinceMs < beforeMs ? sinceMs : undefined;
 }
 
@@ -276,13 +296,14 @@ class HourSum implements Sum {
 async function lastHourOf(
   asked: Asked,
   { tenant }: Subjects,
+  time: ReadingTime,
 ): Promise<{ readonly isWhole: boolean; readonly lastHour: Lateness }> {
   const { fromMs } = lastPeriod(asked, hourMs);
   const sinceMs = roundedDown(fromMs, hourMs / 2);
   const followed = kept(asked.engine, ["hour", tenant, sinceMs], () => {
     return new FollowedSum(new HourSum(asked.engine.data), { tenant, sinceMs, outcomes: ["SUCCEEDED", "DEAD"] });
   });
-  const isWhole = await followed.catchUp(asked);
+  const isWhole = await followed.catchUp(asked, time);
   const minutes = [...followed.sum.minutes].flatMap(([atMs, minute]) => (atMs >= fromMs ? [minute] : []));
   const count = minutes.reduce((sum, minute) => sum + minute.count, 0);
   return { isWhole, lastHour: { ...Delays.lateness(minutes.map(({ delays }) => delays)), count } };

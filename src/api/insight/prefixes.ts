@@ -12,6 +12,8 @@ import type { Subject } from "./answers.ts";
 
 /** A prefix that was counted. */
 export interface Prefix {
+  /** From 1 on. */
+  readonly number: number;
   readonly text: string;
   readonly bytes: Uint8Array;
   count: number;
@@ -26,6 +28,8 @@ const separator = Buffer.from(tenantSeparator);
 
 /** The prefixes of one tenant. `read` an id, then `count` its prefix, or ask what was `found`. */
 export class Prefixes {
+  /** In the order of their numbers. */
+  readonly all: Prefix[] = [];
   readonly #head: Uint8Array;
   readonly #bytes = Buffer.alloc(idBytesMax);
   readonly #view = new DataView(this.#bytes.buffer, this.#bytes.byteOffset, idBytesMax);
@@ -37,10 +41,6 @@ export class Prefixes {
 
   constructor(tenant: Tenant) {
     this.#head = Buffer.from(lookupId(tenant, "") as string);
-  }
-
-  get all(): Prefix[] {
-    return [...this.#byHash.values()];
   }
 
   /** Reads the id in a slot. Returns whether it is of this tenant. */
@@ -60,14 +60,20 @@ export class Prefixes {
     return prefix?.bytes.length === this.#end - from && this.#hasAt(from, prefix.bytes) ? prefix : undefined;
   }
 
-  /** Counts the prefix of the id that was read, if it has one. */
-  count(): void {
-    const prefix = this.found();
+  /** Counts the prefix of the id that was read. Returns its number, or 0 if it has none. */
+  count(): number {
+    const prefix = this.found() ?? this.#add();
     if (prefix !== undefined) prefix.count += 1;
-    else if (this.#end > 0 && this.#byHash.size < prefixesMax && !this.#byHash.has(this.#hash)) {
-      const bytes = Buffer.from(this.#bytes.subarray(this.#head.length, this.#end));
-      this.#byHash.set(this.#hash, { text: bytes.toString(), bytes, count: 1, subject: undefined });
-    }
+    return prefix?.number ?? 0;
+  }
+
+  #add(): Prefix | undefined {
+    if (this.#end === 0 || this.all.length >= prefixesMax || this.#byHash.has(this.#hash)) return undefined;
+    const bytes = Buffer.from(this.#bytes.subarray(this.#head.length, this.#end));
+    const prefix = { number: this.all.length + 1, text: bytes.toString(), bytes, count: 0, subject: undefined };
+    this.#byHash.set(this.#hash, prefix);
+    this.all.push(prefix);
+    return prefix;
   }
 
   #scan(length: number): boolean {

@@ -1,5 +1,6 @@
 /** `process.list`: who executes runs, who has gone silent, and when processes started. */
 
+import { basename } from "node:path";
 import { splitScopedId, type Tenant } from "../../core/ids.ts";
 import { parseProcess } from "../../core/run-notes.ts";
 import type { State } from "../../core/state/state.ts";
@@ -25,7 +26,7 @@ export async function processList(watched: Watched, tenant: Tenant): Promise<Pro
   return {
     processes: all.slice(0, listedMax),
     processCount: all.length,
-    cluster: (tenant === null && (await watched.cluster?.()?.wholeView())) || null,
+    cluster: (tenant === null && (await watched.cluster?.()?.wholeView())) || undefined,
     starts: startsOf(watched.engine.data, tenant).slice(0, 20),
   };
 }
@@ -45,7 +46,7 @@ export function processesOf(watched: Watched, tenant: Tenant): ProcessRow[] {
 function localProcesses({ engine, phase, startedAtMs, apps, hosts, taskHolders }: Watched): ProcessRow[] {
   const rowOf = (kind: ProcessRow["kind"], view: ProcessView): ProcessRow => ({
     kind,
-    name: nameOf(view.process) ?? view.key ?? `pid ${view.pid ?? "?"}`,
+    name: nameOf(view.process) ?? otherName(kind, view),
     state: view.silentSinceMs === undefined ? view.state : "silent",
     pid: view.pid ?? undefined,
     tasks: view.tasks ?? [],
@@ -73,6 +74,12 @@ function localProcesses({ engine, phase, startedAtMs, apps, hosts, taskHolders }
 function nameOf(named: ProcessName | null | undefined): string | undefined {
   if (named === undefined || named === null) return undefined;
   return named.host === processName().host ? named.name : `${named.name} on ${named.host}`;
+}
+
+/** For a process that has not said its name: a host, whose key ends with its module if it has only one, or an application that starts. */
+function otherName(kind: ProcessRow["kind"], { key = "", instance }: ProcessView): string {
+  if (kind === "host") return basename(key.replace(/^\S+ ?/, "")) || "modules";
+  return typeof instance === "number" ? `instance ${instance}` : "application";
 }
 
 /** Workers that end are lost too. So a lost one counts as silent only for a day, and only if no other worker has taken over its tasks. */

@@ -18,6 +18,10 @@ const ownPrefix = "kron:";
 const sharedMax = 100;
 const tasksMax = 10_000;
 
+/** What is in a slot. The number of the prefix is added to `TIMER`. */
+const Found = { FOREIGN: 1, JOB: 2, TIMER: 3 } as const;
+const stampUnit = 2 ** 14;
+
 /** The subject of all that finds no room. */
 export const others: Subject = { kind: "others", id: "" };
 
@@ -35,11 +39,14 @@ export class Subjects {
   readonly #known: Prefixes;
   readonly #nameAt: number;
   readonly #byTask = new Map<string, Subject>();
+  /** By slot, what the first walk has found, so that later ones need not read the ids: `stamp * stampUnit + kind`. */
+  readonly #found: Uint32Array;
 
   private constructor(state: State, tenant: Tenant) {
     this.tenant = tenant;
     this.#state = state;
     this.#known = new Prefixes(tenant);
+    this.#found = new Uint32Array(state.timers.slotCount);
     this.#nameAt = (lookupId(tenant, "") as string).length;
   }
 
@@ -50,7 +57,13 @@ export class Subjects {
       const subjects = new Subjects(data, tenant);
       const known = subjects.#known;
       await walkAll(asked, (slot) => {
-        if (taskOfJob(data, slot) === undefined && known.read(data.timers.ids, slot)) known.count();
+        const isOwn = known.read(data.timers.ids, slot);
+        const kind = !isOwn
+          ? Found.FOREIGN
+          : taskOfJob(data, slot) !== undefined
+            ? Found.JOB
+            : Found.TIMER + known.count();
+        subjects.#found[slot] = stampOf(data, slot) * stampUnit + kind;
       });
       const shared = known.all
         .filter(({ count, text }) => count >= sharedFrom || text === ownPrefix)
@@ -68,8 +81,13 @@ export class Subjects {
 
   /** Calls `visit` for each timer of this tenant, in time slices. `shared` is its subject, unless the timer is a subject of its own. */
   walk(asked: Asked, visit: (slot: number, shared: Subject | undefined) => void): Promise<unknown> {
+    const state = this.#state;
     return walkAll(asked, (slot) => {
-      if (this.#known.read(this.#state.timers.ids, slot)) visit(slot, this.#shared(taskOfJob(this.#state, slot)));
+      const kind = (this.#found[slot] ?? 0) - stampOf(state, slot) * stampUnit;
+      if (kind === Found.TIMER) visit(slot, undefined);
+      else if (kind > Found.TIMER && kind < stampUnit) visit(slot, this.#known.all[kind - Found.TIMER - 1]?.subject);
+      else if (kind !== Found.FOREIGN && this.#known.read(state.timers.ids, slot))
+        visit(slot, this.#shared(taskOfJob(state, slot)));
     });
   }
 
@@ -101,9 +119,14 @@ export class Subjects {
   }
 }
 
-/** Calls `visit` with the slot of each timer, in time slices. */
-export function walkAll({ engine }: Asked, visit: (slot: number) => void): Promise<unknown> {
-  return walkTimers({ engine, realClock: systemClock() }, visit);
+/** Calls `visit` with the slot of each timer, as `walkTimers` does. */
+export function walkAll({ engine }: Asked, visit: (slot: number) => void, signal?: AbortSignal): Promise<number> {
+  return walkTimers({ engine, realClock: systemClock() }, visit, signal);
+}
+
+/** A number below 2^16 that differs when another timer has got the slot. */
+function stampOf({ timers }: State, slot: number): number {
+  return timers.reference(slot) % 65_521;
 }
 
 /** The task of a job; undefined for other timers. */
@@ -115,7 +138,7 @@ function taskOfJob(state: State, slot: number): string | undefined {
 const dead = outcomeCode("DEAD");
 
 /** Whether the latest run of a timer is dead, and nobody has cancelled the timer. It stays so until another run has ended. */
-export function isFailed({ timers }: State, slot: number): boolean {
+export function isDead({ timers }: State, slot: number): boolean {
   return timers.lastOutcome.get(slot) === dead && timers.status.get(slot) !== Status.CANCELLED;
 }
 

@@ -17,15 +17,12 @@ export interface Sum {
   add(row: FinishedRun): void;
 }
 
-/** The first request reads about this many rows for a sum, and each later one three times as many. A row with an error counts ten times, as reading it takes longer. */
-const rowsMax = 100_000;
-/** A busy runtime leaves little time for reading. So a request also ends after this time, once it has read `rowsMin`. */
-const readMsMax = 500;
-const rowsMin = 30_000;
+/** Each request reads at least this many rows for a sum. A row with an error counts ten times, as reading it takes longer. */
+const rowsMin = 10_000;
 const keptMax = 32;
 const keptMs = 300_000;
 /** From this many timers on, an answer is used again for `reuseFactor` times as long as it took. So a walk takes 5 % of the time. */
-const timersMany = 20_000;
+export const timersMany = 20_000;
 const reuseFactor = 20;
 
 const clock = systemClock();
@@ -71,6 +68,32 @@ export function walked<Result>(engine: Engine, key: readonly unknown[], walk: ()
   return last.result;
 }
 
+/** The time in which a request may read the history. */
+export class ReadingTime {
+  readonly #endMs: number;
+
+  constructor(waitMs = 2_000) {
+    this.#endMs = clock.monotonicMs() + waitMs;
+  }
+
+  get isOver(): boolean {
+    return clock.monotonicMs() >= this.#endMs;
+  }
+
+  /** The result of `work`; undefined if that has not come `graceMs` after the end of this time. */
+  within<Result>(work: Promise<Result>, graceMs: number): Promise<Result | undefined> {
+    return new Promise((resolve, reject) => {
+      const leftMs = Math.max(0, this.#endMs + graceMs - clock.monotonicMs());
+      void work.then(resolve, reject).finally(clock.wakeAfter(leftMs, () => resolve(undefined)));
+    });
+  }
+
+  /** The first half of the time that is left. */
+  half(): ReadingTime {
+    return new ReadingTime((this.#endMs - clock.monotonicMs()) / 2);
+  }
+}
+
 /** A sum of the rows that match a filter. */
 export class FollowedSum<Own extends Sum> {
   readonly sum: Own;
@@ -86,27 +109,24 @@ export class FollowedSum<Own extends Sum> {
   }
 
   /** Counts more rows. Resolves with whether all are counted. Rejects as `HistorySource.read` does. */
-  catchUp({ history }: Pick<Asked, "history">): Promise<boolean> {
-    const reading = this.#reading.then(() => this.#read(history));
+  catchUp({ history }: Pick<Asked, "history">, time: ReadingTime): Promise<boolean> {
+    const reading = this.#reading.then(() => this.#read(history, time));
     this.#reading = reading.catch(() => undefined);
     return reading;
   }
 
-  async #read(history: Asked["history"]): Promise<boolean> {
+  async #read(history: Asked["history"], time: ReadingTime): Promise<boolean> {
     const slices = new TimeSlice(clock);
-    const countMax = this.#count === 0 ? rowsMax : 3 * rowsMax;
-    const endMs = clock.monotonicMs() + readMsMax;
     let count = 0;
     if (history.count > this.#count) this.#gaps.push({ above: this.#count, below: history.count + 1 });
     this.#count = history.count;
     for (let gap = this.#gaps.at(-1); gap !== undefined; gap = this.#gaps.at(-1)) {
       for await (const { rows, below } of history.read({ ...this.#filter, ...gap })) {
-        for (const row of rows) {
-          this.sum.add(row);
-          count += row.outcome === "DEAD" ? 10 : 1;
-        }
+        for (const row of rows) this.sum.add(row);
+        // Rows that do not match take time, too.
+        count += (gap.below - below) / 10 + rows.reduce((sum, { outcome }) => sum + (outcome === "DEAD" ? 10 : 1), 0);
         gap.below = below;
-        if (count >= countMax || (count >= rowsMin && clock.monotonicMs() > endMs)) return false;
+        if (count >= rowsMin && time.isOver) return false;
         if (slices.isOver) await slices.next();
       }
       this.#gaps.pop();

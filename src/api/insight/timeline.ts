@@ -8,18 +8,29 @@
 import type { TimerDefinition } from "../../core/definition.ts";
 import type { FinishedRun } from "../../core/history.ts";
 import { Status } from "../../core/outcome.ts";
-import { jitterOf } from "../../core/recurrence.ts";
 import { formatRunId } from "../../core/run.ts";
 import { systemClock } from "../../system/system.ts";
 import { TimeSlice } from "../../system/time-slice.ts";
-import { DueCounts, dueTimes, expectedDueMs } from "../due-counts.ts";
 import type { InputOf } from "../operations.ts";
 import type { Mark, StepCounts, Subject, TimelineRow, TimelineView } from "./answers.ts";
+import { DueCounts, dueTimes } from "./due-counts.ts";
 import { errorOf, failureList, lastPeriod, needsSomebody } from "./failures.ts";
 import { isMissedByFault, lateMsMin, waitingSince } from "./overview.ts";
 import { isLive, offTimes, startsOf, type Watched } from "./processes.ts";
 import { isAlive, keyOf, others, type Subjects } from "./subjects.ts";
-import { countIn, dayMs, entryOf, FollowedSum, kept, median, roundedDown, type Sum, walked } from "./sums.ts";
+import {
+  countIn,
+  dayMs,
+  entryOf,
+  FollowedSum,
+  kept,
+  median,
+  type ReadingTime,
+  roundedDown,
+  type Sum,
+  timersMany,
+  walked,
+} from "./sums.ts";
 
 const timerRowsMax = 120;
 const rowsMax = 199;
@@ -28,6 +39,8 @@ const runningMarksMax = 10;
 const sharedMax = 10_000;
 const errorsMax = 50;
 const startsMax = 50;
+/** The first request waits this much longer than `waitMs` for the walk. */
+const walkGraceMs = 200;
 
 /** The finished runs of a row, by step since 1970. */
 class PastRow {
@@ -35,7 +48,7 @@ class PastRow {
   readonly succeeded = new Map<number, number>();
   readonly missed = new Map<number, number>();
   /** By the key of the error. */
-  readonly failed = new Map<string, Map<number, number>>();
+  readonly dead = new Map<string, Map<number, number>>();
   /** Undefined if there are too many, and for rows of several timers. */
   marks: (Mark & { readonly errorKey: string | undefined })[] | undefined;
   tag: string | undefined;
@@ -48,6 +61,7 @@ class PastRow {
 
 class PastSum implements Sum {
   readonly rows = new Map<string, PastRow>();
+  wasAsked = false;
   /** Spares the key for each of a million timers. */
   readonly #shared = new Map<Subject, PastRow>();
   readonly #subjects: Subjects;
@@ -85,9 +99,9 @@ class PastSum implements Sum {
     if (outcome === "SUCCEEDED") countIn(row.succeeded, step);
     else if (outcome === "MISSED") this.#spread(row.missed, step, Math.floor(toMs / this.#stepMs), count);
     else if (errorKey !== undefined) {
-      const key = row.failed.size < errorsMax || row.failed.has(errorKey) ? errorKey : "";
+      const key = row.dead.size < errorsMax || row.dead.has(errorKey) ? errorKey : "";
       countIn(
-        entryOf(row.failed, key, () => new Map()),
+        entryOf(row.dead, key, () => new Map()),
         step,
       );
     }
@@ -124,10 +138,9 @@ interface PresentRow {
   pausedCount: number;
   waitingCount: number;
   waitingSinceMs?: number;
-  nextAtMs?: number;
   tag?: string | undefined;
   schedule?: TimerDefinition["schedule"];
-  dueMs?: readonly number[] | undefined;
+  dueTimes?: readonly number[] | undefined;
 }
 
 /** The steps of a picture. */
@@ -142,6 +155,7 @@ export async function timeline(
   watched: Watched,
   subjects: Subjects,
   input: InputOf<"timeline">,
+  time: ReadingTime,
 ): Promise<TimelineView> {
   const { engine } = watched;
   const { tenant, prefixes } = subjects;
@@ -158,23 +172,27 @@ export async function timeline(
     return new FollowedSum(new PastSum(subjects, stepMs, match), { tenant, sinceMs, beforeMs: toMs + spanMs + dayMs });
   });
   const { sum } = followed;
-  const failures = await failureList(watched, subjects, lastPeriod(watched, dayMs));
+  const failures = await failureList(watched, subjects, lastPeriod(watched, dayMs), time.half().half());
   const usual = new Set(failures.groups.flatMap((group) => (group.isUsual ? [group.key] : [])));
   const troubled = new Set(
     failures.groups.flatMap(({ subjects: failed, isUsual }) =>
       failed.filter((one) => needsSomebody(one, isUsual)).map(({ kind, id }) => sum.rowOf({ kind, id }, true)),
     ),
   );
-  const present = await walked(engine, [...key, picture.fromMs], () => presentRows(watched, subjects, sum, picture));
-  const isWhole = (await followed.catchUp(watched)) && failures.isWhole;
+  const walking = walked(engine, [...key, picture.fromMs], () => presentRows(watched, subjects, sum, picture));
+  // The first picture of very many timers may come without its future. Later ones wait, so that nothing disappears again.
+  const mayLack = !sum.wasAsked && engine.data.timers.size >= timersMany;
+  sum.wasAsked = true;
+  const present = await (mayLack ? time.within(walking, walkGraceMs) : walking);
+  const isWhole = (await followed.catchUp(watched, time)) && failures.isWhole && present !== undefined;
   const slices = new TimeSlice(systemClock());
   const rows: TimelineRow[] = [];
   for (const past of sum.rows.values()) {
     const own = past.subject.kind === "timer" && troubled.has(past) ? new Set<string>() : usual;
-    const row = viewOf(past, present.get(past), picture, own);
+    const row = viewOf(past, present?.get(past), picture, own);
     const isLate =
       (row.waitingSinceMs ?? atMs) < atMs - lateMsMin && isLive(watched) && engine.data.pauses.of(tenant) === undefined;
-    const isShown = present.has(past) || row.runCount > 0 || row.counts.missed !== undefined;
+    const isShown = present?.has(past) === true || row.runCount > 0 || row.counts.missed !== undefined;
     if (isShown) rows.push({ ...row, needsSomebody: isLate || troubled.has(past) });
     if (slices.isOver) await slices.next();
   }
@@ -207,6 +225,14 @@ async function presentRows(
     const due = new DueCounts(engine, { fromMs, stepMs, steps, nowMs });
     return { due, running: [], timerCount: 0, pausedCount: 0, waitingCount: 0 };
   };
+  const markRunning = (row: PresentRow, slot: number): void => {
+    for (const run of data.runs.ofSlot(slot)) {
+      if (run.state !== "running" || row.running.length >= runningMarksMax) continue;
+      const named = { timerId: subjects.nameOf(timers.idOf(slot) ?? ""), runId: formatRunId(run.id) };
+      const dueAtMs = run.attempt === 1 && !run.isManual ? run.scheduledAtMs : run.startedAtMs;
+      row.running.push({ outcome: "RUNNING", ...named, dueAtMs, fromMs: run.startedAtMs, toMs: nowMs, count: 1 });
+    }
+  };
   await subjects.walk(watched, (slot, shared) => {
     const past = isAlive(data, slot) ? sum.rowOf(shared ?? subjects.ofTimer(slot)) : undefined;
     if (past === undefined) return;
@@ -220,19 +246,11 @@ async function presentRows(
       row.waitingCount += 1;
       row.waitingSinceMs = Math.min(sinceMs, row.waitingSinceMs ?? sinceMs);
     }
-    for (const run of data.runs.ofSlot(slot)) {
-      if (run.state !== "running" || row.running.length >= runningMarksMax) continue;
-      const named = { timerId: subjects.nameOf(timers.idOf(slot) ?? ""), runId: formatRunId(run.id) };
-      const dueAtMs = run.attempt === 1 && !run.isManual ? run.scheduledAtMs : run.startedAtMs;
-      row.running.push({ outcome: "RUNNING", ...named, dueAtMs, fromMs: run.startedAtMs, toMs: nowMs, count: 1 });
-    }
-    const dueMs = expectedDueMs(data, slot);
-    const nextAtMs = dueMs === undefined ? undefined : dueMs + jitterOf(data, slot, dueMs);
-    if (nextAtMs !== undefined) row.nextAtMs = Math.min(nextAtMs, row.nextAtMs ?? nextAtMs);
+    if (timers.runningRuns.get(slot) > 0) markRunning(row, slot);
     row.due.add(slot);
     if (past.subject.kind !== "timer") return;
     row.schedule = data.definitionOf(slot).schedule;
-    row.dueMs = dueTimes(engine, slot, Math.max(nowMs, fromMs), fromMs + steps * stepMs, marksMax);
+    row.dueTimes = dueTimes(engine, slot, Math.max(nowMs, fromMs), fromMs + steps * stepMs, marksMax);
   });
   const slices = new TimeSlice(systemClock());
   for (const { due } of rows.values()) await due.finish(slices);
@@ -249,10 +267,10 @@ function viewOf(
   const listOf = (...maps: readonly Map<number, number>[]): number[] =>
     Array.from({ length: steps }, (_, at) => maps.reduce((sum, map) => sum + (map.get(fromMs / stepMs + at) ?? 0), 0));
   const failedOf = (isUsual: boolean) =>
-    [...past.failed].flatMap(([key, map]) => (usual.has(key) === isUsual ? [map] : []));
+    [...past.dead].flatMap(([key, map]) => (usual.has(key) === isUsual ? [map] : []));
   const ran = {
     succeeded: listOf(past.succeeded),
-    failed: listOf(...failedOf(false)),
+    dead: listOf(...failedOf(false)),
     usual: listOf(...failedOf(true)),
   };
   const finished = past.marks?.filter((mark) => mark.toMs >= fromMs && mark.fromMs < fromMs + steps * stepMs);
@@ -273,6 +291,7 @@ function viewOf(
   return {
     ...past.subject,
     ...more,
+    nextAtMs: due?.nextAtMs,
     timerCount,
     runCount: Object.values(ran)
       .flat()
@@ -292,7 +311,7 @@ function viewOf(
 /** The sum of counts, without the lists that have only zeros. */
 function totalOf(all: readonly StepCounts[]): StepCounts {
   const total: { -readonly [Name in keyof StepCounts]: StepCounts[Name] } = {};
-  for (const name of ["succeeded", "failed", "usual", "missed", "due"] as const) {
+  for (const name of ["succeeded", "dead", "usual", "missed", "due"] as const) {
     const lists = all.map((counts) => counts[name] ?? []).filter((list) => list.some((count) => count > 0));
     if (lists.length > 0) total[name] = lists.reduce((sums, list) => sums.map((sum, at) => sum + (list[at] as number)));
   }

@@ -10,7 +10,7 @@ import { openTestApi } from "./open-api.ts";
 
 const test = suite("http, access");
 
-/** Readers may read and operators may make changes, except here. A token of a tenant is let in, too, unless it says `server`. */
+/** Readers may read and operators may make changes, except here. A token of a tenant is let in, too, unless it says `server`, or asks for the tenants. */
 const exceptions: Readonly<Record<string, Role | "server" | "anyone">> = {
   registerWorker: "worker",
   heartbeat: "worker",
@@ -56,7 +56,7 @@ async function checkRoute(port: number, route: Route): Promise<void> {
   assert.is(await judged(port, route, undefined), rule === "anyone" ? "in" : 401, `${name} without a token`);
   for (const role of roles) {
     for (const tenant of ["", "@acme"]) {
-      const isIn = who[rule].includes(role) && (rule !== "server" || tenant === "");
+      const isIn = who[rule].includes(role) && ((rule !== "server" && name !== "listTenants") || tenant === "");
       assert.is(await judged(port, route, `${role}${tenant}`), isIn ? "in" : 403, `${name} as ${role}${tenant}`);
     }
   }

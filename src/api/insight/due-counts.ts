@@ -6,12 +6,18 @@
  * that are due in the same step are computed once.
  */
 
-import { Status } from "../core/outcome.ts";
-import { isFixedDelay, jitterMs, jitterOf, nextOccurrence, type Recurrence } from "../core/recurrence.ts";
-import type { State } from "../core/state/state.ts";
-import type { Engine } from "../engine/engine.ts";
-import { nextDueMs } from "../engine/views.ts";
-import type { TimeSlice } from "../system/time-slice.ts";
+import { Status } from "../../core/outcome.ts";
+import { isFixedDelay, jitterMs, jitterOf, nextOccurrence, type Recurrence } from "../../core/recurrence.ts";
+import type { State } from "../../core/state/state.ts";
+import type { Engine } from "../../engine/engine.ts";
+import { nextDueMs } from "../../engine/views.ts";
+import { systemClock } from "../../system/system.ts";
+import { TimeSlice } from "../../system/time-slice.ts";
+import type { InputOf } from "../operations.ts";
+import type { Asked } from "../reads.ts";
+import type { Timeline } from "../results.ts";
+import { walkAll } from "./subjects.ts";
+import { entryOf, hourMs, roundedDown } from "./sums.ts";
 
 /** The steps of a forecast. Nothing is counted before `nowMs`. */
 export interface ForecastSteps {
@@ -30,11 +36,43 @@ interface SameCron {
 }
 
 const sharedMax = 10_000;
+const peaksMax = 20;
+const peakIdsMax = 3;
+
+/** `timer.timeline`: the forecast for the timers of all tenants, and the seconds that are the next due time of most of them. */
+export async function forecast(asked: Asked, input: InputOf<"timer.timeline">, signal: AbortSignal): Promise<Timeline> {
+  const { horizonMs = hourMs, buckets = 60 } = input;
+  const { engine } = asked;
+  const { data } = engine;
+  const fromMs = engine.clock.nowMs();
+  const bucketMs = horizonMs / buckets;
+  const due = new DueCounts(engine, { fromMs, stepMs: bucketMs, steps: buckets, nowMs: fromMs });
+  const seconds = new Map<number, { readonly atMs: number; count: number; readonly ids: string[] }>();
+  let overdue = 0;
+  const visit = (slot: number): void => {
+    due.add(slot);
+    const dueMs = nextDueMs(data, slot);
+    const nextMs = dueMs === undefined ? Number.POSITIVE_INFINITY : dueMs + jitterOf(data, slot, dueMs);
+    if (nextMs < fromMs) overdue += 1;
+    if (nextMs < fromMs || nextMs >= fromMs + horizonMs) return;
+    const atMs = roundedDown(nextMs, 1_000);
+    const second = entryOf(seconds, atMs, () => ({ atMs, count: 0, ids: [] }));
+    if (second.count++ < peakIdsMax) second.ids.push(data.timers.idOf(slot) ?? "");
+  };
+  const walkMs = await walkAll(asked, visit, signal);
+  await due.finish(new TimeSlice(systemClock()));
+  const largest = [...seconds.values()]
+    .filter(({ count }) => count > 1)
+    .sort((a, b) => b.count - a.count || a.atMs - b.atMs);
+  const peaks = largest.slice(0, peaksMax).sort((a, b) => a.atMs - b.atMs);
+  return { fromMs, bucketMs, counts: due.counts, overdue, peaks, walkMs };
+}
 
 /** The forecast for some timers. */
 export class DueCounts {
   /** By step, after `finish`. */
   counts: readonly number[] = [];
+  #nextAtMs = Number.POSITIVE_INFINITY;
   readonly #engine: Engine;
   readonly #steps: ForecastSteps;
   readonly #firstMs: number;
@@ -53,13 +91,19 @@ export class DueCounts {
     this.#rates = new Float64Array(steps.steps + 1);
   }
 
+  /** The earliest due time of its timers, also before or after the steps. */
+  get nextAtMs(): number | undefined {
+    return Number.isFinite(this.#nextAtMs) ? this.#nextAtMs : undefined;
+  }
+
   /** Counts the timer in `slot`. */
   add(slot: number): void {
     const { data, recurrences } = this.#engine;
     const dueMs = expectedDueMs(data, slot);
-    if (dueMs === undefined || this.#firstMs >= this.#untilMs) return;
+    if (dueMs === undefined) return;
     const jitter = jitterOf(data, slot, dueMs);
-    if (dueMs + jitter >= this.#untilMs) return;
+    this.#nextAtMs = Math.min(this.#nextAtMs, dueMs + jitter);
+    if (Math.max(this.#firstMs, dueMs + jitter) >= this.#untilMs) return;
     const { schedule } = data.definitionOf(slot);
     if (schedule.kind === "every") this.#addInterval(dueMs + jitter, periodOf(data, slot, schedule.everyMs));
     else if (schedule.kind !== "cron") this.#note(dueMs + jitter, dueMs + jitter >= this.#firstMs ? 1 : 0);
@@ -92,7 +136,8 @@ export class DueCounts {
     const { fromMs, stepMs } = this.#steps;
     const firstMs = firstFrom(dueMs, periodMs, this.#firstMs);
     if (periodMs >= stepMs) {
-      for (let atMs = firstMs; atMs < this.#untilMs; atMs += periodMs) this.#note(atMs, 1);
+      const [sums, lengthMs] = [this.#sums, this.#untilMs - fromMs];
+      for (let ms = firstMs - fromMs; ms < lengthMs; ms += periodMs) (sums[Math.floor(ms / stepMs)] as number) += 1;
     } else if (firstMs < this.#untilMs) {
       const next = this.#stepOf(firstMs) + 1;
       this.#note(firstMs, Math.ceil((fromMs + next * stepMs - firstMs) / periodMs));
@@ -147,7 +192,7 @@ export function dueTimes(
 }
 
 /** A timer with a fixed delay has no next due time while it runs. It will get one. */
-export function expectedDueMs(state: State, slot: number): number | undefined {
+function expectedDueMs(state: State, slot: number): number | undefined {
   const dueMs = nextDueMs(state, slot);
   if (dueMs !== undefined || state.timers.status.get(slot) !== Status.ACTIVE) return dueMs;
   const definition = state.definitionOf(slot);
