@@ -1,14 +1,16 @@
 /**
- * What the dashboard costs with very many timers and runs: the first answer of each screen, later ones, the longest turn of the runtime
- * meanwhile, and what a runtime at full speed gets done with an open screen and without, in turns.
+ * What the dashboard costs with very many timers and runs: the first view of each screen in Chromium, its first answer and later ones, the
+ * longest turn of the runtime meanwhile, and what a runtime at full speed gets done with an open screen and without, in turns.
  *
- * `node dist/bench/ui.js [timers] [runs] [pairs]`; 1,000,000 and 10,000,000 take some minutes. All runs end in these minutes, which is the
- * worst case for each screen. One in a hundred is dead.
+ * `node dist/bench/ui.js [timers] [runs] [pairs] [directory]`; 1,000,000 and 10,000,000 take some minutes. All runs end in these minutes,
+ * which is the worst case for each screen. One in a hundred is dead. A given directory is kept, and filled only once.
+ *
+ * Each first view and first answer has a new process and a new browser window, so nothing is counted, compiled or cached before.
  */
 
 import { fork } from "node:child_process";
 import { once } from "node:events";
-import { mkdtempSync, rmSync } from "node:fs";
+import { existsSync, mkdtempSync, rmSync } from "node:fs";
 import { createServer } from "node:http";
 import type { AddressInfo } from "node:net";
 import { tmpdir } from "node:os";
@@ -17,11 +19,13 @@ import { monitorEventLoopDelay } from "node:perf_hooks";
 import { setTimeout as wait } from "node:timers/promises";
 import { Kron } from "../src/index.ts";
 import { dashboard } from "../src/ui.ts";
+import { chromiumPath, startChromium } from "../test/browser/chromium.ts";
 import { median, printTable, show } from "./support/figures.ts";
 
-const [timers = 1_000_000, runs = 10_000_000, pairs = 5] = process.argv.slice(2).map(Number);
-const busyTimers = 2_000;
-const screens = ["overview", "timeline", "timer.table", "failure.list"];
+const [timers = 1_000_000, runs = 10_000_000, pairs = 5] = process.argv.slice(2, 5).map(Number);
+const busy = Array.from({ length: 2_000 }, (_, n) => `busy:${n}`);
+/** The address of each screen, and its operation. */
+const screens = { now: "overview", timeline: "timeline", timers: "timer.table", failures: "failure.list" };
 const sliceMs = 5_000;
 
 /** What the runtime says after each order. */
@@ -33,25 +37,38 @@ interface Figures {
   readonly turnMsMax: number;
 }
 
-async function runtime(dataDir: string): Promise<void> {
+let count = 0;
+
+async function start(dataDir: string): Promise<Kron> {
   const silent = (): void => undefined;
   const logger = { debug: silent, info: silent, warn: silent, error: silent };
   const kron = new Kron({ dataDir, logger, concurrency: 4_096, durability: "everysec", history: { size: 2 ** 33 } });
-  let count = 0;
-  const work = (): void => {
+  kron.task("work", { retry: false }, () => {
     if (++count % 100 === 0) throw new Error(`Order ${count} is not known`);
-  };
+  });
   await kron.start();
+  return kron;
+}
+
+async function fill(dataDir: string): Promise<void> {
+  const kron = await start(dataDir);
   for (let first = 0; first < timers; first += 10_000) {
     const numbers = Array.from({ length: Math.min(10_000, timers - first) }, (_, at) => first + at);
-    const optionsOf = (n: number) => (n % 2 === 0 ? { every: "5h" } : { cron: `${n % 60} 3 1 * *` });
-    await Promise.all(numbers.map((n) => kron.schedule(`${n % 2 === 0 ? "sync" : "renew"}:${n}`, optionsOf(n), work)));
+    const schedule = (n: number) =>
+      n % 2 === 0
+        ? kron.schedule(`sync:${n}`, { every: "5h", task: "work" })
+        : kron.schedule(`renew:${n}`, { cron: `${n % 60} 3 1 * *`, task: "work" });
+    await Promise.all(numbers.map(schedule));
   }
-  const busy = Array.from({ length: busyTimers }, (_, n) => `busy:${n}`);
-  await Promise.all(busy.map((id) => kron.schedule(id, { every: "10ms", retry: false }, work)));
+  await Promise.all(busy.map((id) => kron.schedule(id, { every: "10ms", task: "work" })));
   while (count < runs) await wait(100);
   await Promise.all(busy.map((id) => kron.pause(id)));
   await kron.checkpoint();
+  await kron.shutdown();
+}
+
+async function serve(dataDir: string): Promise<void> {
+  const kron = await start(dataDir);
   const handler = dashboard(kron, { authorize: () => true });
   const server = createServer((request, response) => void handler(request, response)).listen(0, "127.0.0.1");
   await once(server, "listening");
@@ -62,51 +79,79 @@ async function runtime(dataDir: string): Promise<void> {
     process.send?.({ port, count, atMs: performance.now(), turnMsMax: turns.max / 1e6 } satisfies Figures);
     turns.reset();
   };
-  process.on(
-    "message",
-    (order) => void (order === "busy" ? Promise.all(busy.map((id) => kron.resume(id))).then(report) : report()),
-  );
-  process.on("disconnect", () => process.exit(0));
+  process.on("message", async (order) => {
+    if (order === "resume" || order === "pause") await kron.changeSelection(order, { ids: busy });
+    report();
+  });
+  process.on("disconnect", () => void kron.shutdown().then(() => process.exit(0)));
   report();
 }
 
-async function measure(dataDir: string): Promise<void> {
-  const child = fork(new URL(import.meta.url), process.argv.slice(2), {
-    env: { ...process.env, KRON_BENCH_RUNTIME: dataDir },
-  });
-  const order = async (what: string): Promise<Figures> => {
-    child.send(what);
-    return (await once(child, "message"))[0];
-  };
-  const [{ port }] = (await once(child, "message")) as [Figures];
-  const ask = async (name: string): Promise<{ readonly tookMs: number; readonly isWhole: boolean }> => {
-    const fromMs = performance.now();
-    const response = await fetch(`http://127.0.0.1:${port}/?call=${name}`, {
-      method: "POST",
-      headers: { "x-kron": "1" },
-    });
-    if (!response.ok) throw new Error(`Expected ${name} to be answered, got ${await response.text()}`);
-    const { isWhole = true } = (await response.json()) as { readonly isWhole?: boolean };
-    return { tookMs: performance.now() - fromMs, isWhole };
-  };
-  await ask("pulse");
-  const rows = [];
-  for (const name of screens) {
-    await order("figures");
-    const answers = [await ask(name)];
-    while (answers.at(-1)?.isWhole === false) answers.push(await ask(name));
-    const wholeMs = answers.reduce((sum, { tookMs }) => sum + tookMs, 0);
-    const again = await ask(name);
-    const { turnMsMax } = await order("figures");
-    rows.push([
-      name,
-      ...[answers[0]?.tookMs ?? 0, wholeMs, answers.length, again.tookMs, turnMsMax].map((n) => show(n)),
-    ]);
-  }
-  const heads = ["screen", "first answer ms", "all counted ms", "requests", "again ms", "longest turn ms"];
-  printTable(`${show(timers)} timers, ${show(runs)} finished runs`, heads, rows);
+/** A runtime with its dashboard, in another process. */
+interface Served {
+  readonly url: string;
+  order(what: "figures" | "resume" | "pause"): Promise<Figures>;
+  ask(name: string): Promise<{ readonly tookMs: number; readonly isWhole: boolean }>;
+}
 
-  await order("busy");
+async function withRuntime<Result>(dataDir: string, use: (served: Served) => Promise<Result>): Promise<Result> {
+  const child = fork(new URL(import.meta.url), { env: { ...process.env, KRON_BENCH_RUNTIME: dataDir } });
+  const [{ port }] = (await once(child, "message")) as [Figures];
+  const url = `http://127.0.0.1:${port}/`;
+  const result = await use({
+    url,
+    async order(what) {
+      child.send(what);
+      return (await once(child, "message"))[0];
+    },
+    async ask(name) {
+      const fromMs = performance.now();
+      const response = await fetch(`${url}?call=${name}`, { method: "POST", headers: { "x-kron": "1" } });
+      if (!response.ok) throw new Error(`Expected ${name} to be answered, got ${await response.text()}`);
+      const { isWhole } = (await response.json()) as { readonly isWhole: boolean };
+      return { tookMs: performance.now() - fromMs, isWhole };
+    },
+  });
+  child.disconnect();
+  await once(child, "exit");
+  return result;
+}
+
+/** Runs in the page: notes when the first frame with the content of the screen has been drawn, since the request for the page. */
+const watchFirstView = `window.firstViewMs = new Promise((resolve) => new MutationObserver((_, observer) => {
+  if (document.querySelector("main:not([aria-busy=true]) h1") === null) return;
+  observer.disconnect();
+  requestAnimationFrame(() => setTimeout(() => resolve(performance.now())));
+}).observe(document, { childList: true, subtree: true, attributes: true }))`;
+
+async function measureViews(dataDir: string): Promise<void> {
+  const browser = await startChromium();
+  const rows = [];
+  for (const screen of Object.keys(screens)) {
+    const page = await browser.newPage({ viewport: { width: 1_440, height: 900 } });
+    await page.addInitScript(watchFirstView);
+    const tookMs = await withRuntime(dataDir, async ({ url }) => {
+      await page.goto(`${url}#/${screen}`);
+      return page.evaluate<number>("firstViewMs").finally(() => page.close());
+    });
+    rows.push([screen, show(tookMs)]);
+  }
+  await browser.close();
+  printTable("From the request to the first view in Chromium", ["screen", "ms"], rows);
+}
+
+async function measureAnswers(name: string, { order, ask }: Served): Promise<string[]> {
+  await order("figures");
+  const answers = [await ask(name)];
+  while (answers.at(-1)?.isWhole === false) answers.push(await ask(name));
+  const wholeMs = answers.reduce((sum, { tookMs }) => sum + tookMs, 0);
+  const again = await ask(name);
+  const { turnMsMax } = await order("figures");
+  return [name, ...[answers[0]?.tookMs ?? 0, wholeMs, answers.length, again.tookMs, turnMsMax].map((n) => show(n))];
+}
+
+async function measurePaces({ order, ask }: Served): Promise<void> {
+  await order("resume");
   const runsPerSecond = async (screen?: string): Promise<number> => {
     // The first answer walks over all timers.
     if (screen !== undefined) await ask(screen);
@@ -118,20 +163,31 @@ async function measure(dataDir: string): Promise<void> {
     return ((after.count - before.count) / (after.atMs - before.atMs)) * 1_000;
   };
   const paces = [];
-  for (const screen of pairs === 0 ? [] : screens.slice(0, 2)) {
+  for (const screen of [screens.now, screens.timeline]) {
     const all: (readonly [number, number])[] = [];
     while (all.length < pairs) all.push([await runsPerSecond(), await runsPerSecond(screen)]);
     const [without, open] = [median(all.map(([one]) => one)), median(all.map(([, other]) => other))];
     paces.push([screen, show(without), show(open), show((100 * open) / without)]);
   }
+  await order("pause");
   printTable("Runs a second at full speed", ["screen", "without", "with it open", "%"], paces);
-  child.disconnect();
-  await once(child, "exit");
 }
 
-const { KRON_BENCH_RUNTIME: given } = process.env;
-if (given === undefined) {
+async function measure(dataDir: string): Promise<void> {
+  if (!existsSync(dataDir)) await fill(dataDir);
+  if (chromiumPath === undefined) console.log("The first views are left out, as Chromium is not installed.");
+  else await measureViews(dataDir);
+  const rows = [];
+  for (const name of Object.values(screens))
+    rows.push(await withRuntime(dataDir, (served) => measureAnswers(name, served)));
+  const heads = ["screen", "first answer ms", "all counted ms", "requests", "again ms", "longest turn ms"];
+  printTable(`${show(timers)} timers, ${show(runs)} finished runs`, heads, rows);
+  if (pairs > 0) await withRuntime(dataDir, measurePaces);
+}
+
+const { KRON_BENCH_RUNTIME: served } = process.env;
+if (served === undefined) {
   const directory = mkdtempSync(join(tmpdir(), "kron-bench-"));
   process.on("exit", () => rmSync(directory, { recursive: true }));
-  await measure(join(directory, "data"));
-} else await runtime(given);
+  await measure(process.argv[5] ?? join(directory, "data"));
+} else await serve(served);
