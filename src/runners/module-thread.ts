@@ -67,7 +67,7 @@ let current: ThreadAttempt | undefined;
 let isCut = false;
 let runCount = 0;
 let droppedCount = 0;
-/** False after an uncaught error: the state of the thread is then unknown. */
+/** False after an uncaught error or a failed load: the state of the thread is then unknown. */
 let isSound = true;
 
 captureOutput(takeOutput);
@@ -84,12 +84,14 @@ export async function run(given: Task): Promise<Answer> {
     if (isFitFor(batch))
       answer = { ...answer, end: await executeAll(given, await load(batch)), atMs: clock.monotonicMs() };
   } catch (error) {
-    leave({ unusable: toLoggedError(error) });
+    isSound = false;
+    answer = { ...answer, unusable: toLoggedError(error) };
   }
-  if (!isFitFor(batch)) leave(answer);
+  // The pool then ends the thread. If the thread ended itself, Deno could lose the message.
+  if (!isFitFor(batch)) say(answer);
   task = undefined;
   current = undefined;
-  return answer;
+  return isFitFor(batch) ? answer : new Promise(() => undefined);
 }
 
 function isFitFor({ url, version, runsMax }: Batch): boolean {
@@ -204,13 +206,6 @@ class ThreadAttempt implements OutputSink {
   }
 }
 
-/** Answers for the batch under way, if there is one, and ends the thread. */
-function leave(answer: Partial<Answer>): never {
-  if (task !== undefined) say({ kind: "answer", id: task.batch.id, ...answer });
-  task = undefined;
-  process.exit(1);
-}
-
 function takeExit(code: number): void {
   if (task === undefined) return;
   const call = `process.exit(${code})`;
@@ -225,10 +220,13 @@ function takeError(thrown: unknown): void {
   const error = toLoggedError(thrown);
   isSound = false;
   if (task !== undefined && owner === current) {
-    leave(owner ? { end: { kind: "failed", error } } : notLoaded(task.batch, `caused an error: ${error[1]}`));
-  }
-  sayIfRead({ kind: "trouble", runId: owner?.context.runId, error });
-  if (task === undefined) leave({});
+    const { batch } = task;
+    if (owner === undefined) say(notLoaded(batch, `caused an error: ${error[1]}`));
+    else say({ kind: "answer", id: batch.id, end: { kind: "failed", error } });
+    task = undefined;
+  } else sayIfRead({ kind: "trouble", runId: owner?.context.runId, error });
+  // An attempt under way that has not caused the error may finish.
+  if (task === undefined) process.exit(1);
 }
 
 /** Output belongs to the attempt in whose context it is written, otherwise to the attempt under way, otherwise to none. */
