@@ -23,8 +23,11 @@ export interface Archive {
   sync(): Promise<void>;
   /** The groups of blocks that can be dropped; those of a series oldest first. */
   segments(): Promise<readonly Summary[]>;
-  /** Removes one of `segments`, unless it has changed since. Returns whether it did. */
-  drop(segment: Summary): boolean | Promise<boolean>;
+  /**
+   * Removes one of `segments`, unless it has changed since. Returns whether it did. `dropped` is the text for `writeDropped` afterwards. A
+   * database writes it in the same statement, so that no dump lacks rows that are not counted.
+   */
+  drop(segment: Summary, dropped: string): boolean | Promise<boolean>;
   /** The text that says what was dropped; undefined if nothing was. */
   readDropped(): string | undefined | Promise<string | undefined>;
   writeDropped(text: string): void | Promise<void>;

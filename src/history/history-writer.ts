@@ -57,11 +57,11 @@ export class HistoryWriter implements CheckpointedHistory {
     this.#writtenNote ??= JSON.stringify(this.#note);
     let left = await archive.segments();
     for (const [segment, reason] of chooseDropped(left, retention, nowMs)) {
-      if (!(await archive.drop(segment))) continue;
-      left = left.filter((one) => one !== segment);
-      const oldest = left.find(({ series }) => series === segment.series);
+      const others = left.filter((one) => one !== segment);
+      const oldest = others.find(({ series }) => series === segment.series);
       const throughN = Math.min(segment.lastN, (oldest?.firstN ?? Number.POSITIVE_INFINITY) - 1);
-      this.#note = { dropped: withDropped(this.#note.dropped, segment, reason, throughN) };
+      const note: DropNote = { dropped: withDropped(this.#note.dropped, segment, reason, throughN) };
+      if (await archive.drop(segment, JSON.stringify(note))) [left, this.#note] = [others, note];
     }
     const { dropped } = this.#note;
     const through = (series: Series): number =>

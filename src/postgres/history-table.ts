@@ -88,9 +88,13 @@ export class HistoryTable implements Archive {
     });
   }
 
-  async drop({ series, firstN, lastN }: Summary): Promise<boolean> {
-    const text = `delete ${this.#rows} and series = $1 and first_n >= $2 and last_n <= $3 and ${this.#isOwner}`;
-    return (await this.#query(text, [series, firstN, lastN])).rowCount !== 0;
+  async drop({ series, firstN, lastN }: Summary, dropped: string): Promise<boolean> {
+    const { schema, id } = this.#space;
+    // It may be sent twice, so the answer must not depend on the rows that it deletes.
+    const text = `with noted as (update "${schema}".space set dropped = $4 where id = ${id} and epoch = ${this.#epoch} returning id),
+      gone as (delete ${this.#rows} and series = $1 and first_n >= $2 and last_n <= $3 and exists (select from noted))
+      select from noted`;
+    return (await this.#query(text, [series, firstN, lastN, dropped])).rowCount === 1;
   }
 
   readDropped(): Promise<string | undefined> {

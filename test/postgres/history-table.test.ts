@@ -1,4 +1,4 @@
-import { equal, is, ok } from "uvu/assert";
+import { equal, is, match, ok } from "uvu/assert";
 import { everyRow, type HistoryFilter } from "../../src/core/history.ts";
 import { examineHistory } from "../../src/history/examine-history.ts";
 import { History } from "../../src/history/history.ts";
@@ -8,7 +8,7 @@ import type { Space } from "../../src/postgres/space.ts";
 import { HistoryLab, known, readAll } from "../history/history-lab.ts";
 import { PostgresServer, postgresMissing } from "../support/postgres-server.ts";
 import { suite } from "../support/suite.ts";
-import { freshSpace } from "./spaces.ts";
+import { faultySpace, freshSpace } from "./spaces.ts";
 
 const test = suite("history in PostgreSQL");
 let server: PostgresServer;
@@ -76,6 +76,26 @@ else {
     const { dropped, missingRows } = await examineHistory(archive, 100);
     equal([dropped.map(({ series, rows }) => `${series} ${rows}`), missingRows], [["dead 2", "jobs 38"], 0]);
     ok(history.droppedThrough.jobs === 40);
+    await space.database.close();
+  });
+
+  test("no row is missing in a dump between two statements of a drop, nor after a lost answer", async () => {
+    const space = await freshSpace(server);
+    let deletes = 0;
+    const faulty = faultySpace(space, (text) => {
+      if (!text.includes("delete")) return "none";
+      deletes += 1;
+      return deletes === 4
+        ? Object.assign(new Error("The owner was killed"), { code: "XX000" })
+        : deletes === 1
+          ? "lost"
+          : "none";
+    });
+    const { lab, archive, writer, write } = await own(faulty, undefined, { ...everyRow, ageMs: 50_000 });
+    await write(10, 10);
+    match(await writer.dropOld(lab.atMs).then(String, String), "The owner was killed");
+    const { dropped, missingRows } = await examineHistory(archive, 100);
+    equal([dropped.map(({ series, rows }) => `${series} ${rows}`), missingRows], [["dead 2"], 0]);
     await space.database.close();
   });
 }
