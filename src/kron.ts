@@ -82,7 +82,7 @@ import { withActiveTrace } from "./engine/tracing.ts";
 import type { Logger, ToDate } from "./ports.ts";
 import type { Callback } from "./runners/callback-context.ts";
 import type { Successor } from "./runtime/attached.ts";
-import { BeforeStart } from "./runtime/before-start.ts";
+import { BeforeStart, type ChangeOf } from "./runtime/before-start.ts";
 import {
   checkCallback,
   readId,
@@ -484,7 +484,7 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
 
   async #changePause(name: "all.pause" | "all.resume", tenant: string | undefined, options: PauseAllOptions) {
     const input = { ...readPauseCall(name, options), tenant };
-    return this.#makeChange((runtime) => runtime.ask(name, input));
+    return this.#makeChange((runtime) => runtime.ask(name, input), "many");
   }
 
   /** The pauses of everything and of tenants that are in effect. */
@@ -547,7 +547,9 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
 
   async #changeSelectionOf(tenant: Tenant, action: unknown, selection: unknown, options: unknown = {}) {
     const input = { ...readSelection(action, selection, options), tenant: tenant ?? "" };
-    return this.#ask((runtime) => runtime.ask("selection.change", input));
+    const change = (runtime: TimerCalls) => runtime.ask("selection.change", input);
+    // As for one timer, a run can only be made after the start.
+    return action === "trigger" || action === "retry" ? this.#ask(change) : this.#makeChange(change, "many");
   }
 
   /** Starts the next attempt of a run now. Rejects with `KRON_TIMER_STATE` if the run does not wait for one. */
@@ -956,8 +958,8 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
     return this.#makeChange((runtime) => runtime.ask(name, input));
   }
 
-  #makeChange<Result>(make: (runtime: TimerCalls) => Promise<Result>): Promise<Result> {
-    return this.#phase === "new" ? this.#beforeStart.change(make) : this.#ask(make);
+  #makeChange<Result>(make: (runtime: TimerCalls) => Promise<Result>, of: ChangeOf = "one"): Promise<Result> {
+    return this.#phase === "new" ? this.#beforeStart.change(make, of) : this.#ask(make);
   }
 
   /** Makes a read, also before the start. */

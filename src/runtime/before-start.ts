@@ -13,10 +13,13 @@ import type { TimerCalls } from "./runtime.ts";
 /** A copy of the files. */
 type Copy = TimerCalls & { close(): Promise<void> };
 
+/** What a change is about. One of many timers is made alone, as only the changes of one timer keep their order by themselves. */
+export type ChangeOf = "one" | "many";
+
 /** A change that waits. */
 type Queued =
   | { readonly kind: "schedule"; readonly registration: Registration; readonly callback: Callback | undefined }
-  | { readonly kind: "change"; readonly make: (timers: TimerCalls) => Promise<unknown>; isRefused: boolean };
+  | { readonly kind: ChangeOf; readonly make: (timers: TimerCalls) => Promise<unknown>; isRefused: boolean };
 
 /** Bytes of changes at a time, as a runtime refuses changes when too many wait for its disk. */
 const bytesAtATime = 32 << 20;
@@ -52,8 +55,8 @@ export class BeforeStart {
   }
 
   /** Resolves with the result of the change in the copy. If the copy refuses it, the start leaves it out. */
-  change<Result>(make: (timers: TimerCalls) => Promise<Result>): Promise<Result> {
-    const queued = { kind: "change" as const, make, isRefused: true };
+  change<Result>(make: (timers: TimerCalls) => Promise<Result>, kind: ChangeOf): Promise<Result> {
+    const queued = { kind, make, isRefused: true };
     const count = this.#queue.push(queued);
     return this.#ask(count - 1, count, async (copy) => {
       const result = await make(copy);
@@ -122,9 +125,12 @@ async function makeChanges(timers: TimerCalls, queue: readonly Queued[]): Promis
       const { registration, callback } = queued;
       waiting.push(timers.schedule(registration, callback));
       bytes += registration.payloadBytes + registration.key.length;
-    } else if (!queued.isRefused) waiting.push(unlessVoid(queued.make(timers)));
+    } else if (!queued.isRefused) {
+      if (queued.kind === "many") await Promise.all(waiting);
+      waiting.push(unlessVoid(queued.make(timers)));
+    }
     bytes += plainBytes;
-    if (bytes < bytesAtATime && waiting.length < callsAtATime) continue;
+    if (queued.kind !== "many" && bytes < bytesAtATime && waiting.length < callsAtATime) continue;
     await Promise.all(waiting);
     waiting = [];
     bytes = 0;

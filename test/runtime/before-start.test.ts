@@ -285,4 +285,19 @@ test("a failed change before the start does not prevent it", async () => {
   await other.shutdown();
 });
 
+test("changes of many timers before the start keep their order with all others", async () => {
+  const kron = make();
+  await kron.pauseAll();
+  await kron.resumeAll();
+  for (const id of ["a", "b"]) await kron.schedule(id, { every: "1h" }, silent);
+  assert.is((await kron.changeSelection("pause", { prefix: "" })).changedCount, 2);
+  await kron.resume("b");
+  await kron.schedule("c", { every: "1h" }, silent);
+  assert.is(await codeOf(() => kron.changeSelection("trigger", { prefix: "" })), "KRON_NOT_STARTED");
+  await kron.start();
+  const states = (await kron.list()).map(({ state }) => state);
+  assert.equal([await kron.pauses(), states], [[], ["paused", "scheduled", "scheduled"]]);
+  await kron.shutdown();
+});
+
 test.run();
