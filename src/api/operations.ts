@@ -43,6 +43,7 @@ import {
   anything,
   choice,
   count,
+  duration,
   either,
   flag,
   gives,
@@ -528,9 +529,7 @@ export const operations = {
       error: optional(text("A part of an error", { min: 1, max: 1_000 })),
       since: optional(either(text(), count(), "An instant, a day, `today`, `yesterday`, or how long ago: `24h`")),
       until: optional(either(text(), count(), "As `since`")),
-      late: optional(
-        either(text(), count("", 1), "Began at least this long after its due time: `5m`, or milliseconds"),
-      ),
+      late: optional(duration("Began at least this long after its due time: `5m`, or milliseconds")),
       timezone: optional(text("In which days begin; default UTC", { max: 100 })),
       tenant,
       limit: optional(count("Default 100", 1, searchItemsMax)),

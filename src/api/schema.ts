@@ -78,6 +78,11 @@ export function number(description = "", min = 0): Schema<number> {
   return { json: { type: "number", ...described(description), minimum: min } };
 }
 
+/** A duration as users write it. `parseDuration` reads it. */
+export function duration(description = "A duration: text, or milliseconds"): Schema<string | number> {
+  return either(text("Such as `30s`, `1h30m` or `PT1H30M`", { max: 100 }), count("Milliseconds"), description);
+}
+
 /** True or false. */
 export function flag(description = ""): Schema<boolean> {
   return { json: { type: "boolean", ...described(description) } };

@@ -10,6 +10,7 @@ import {
   anything,
   choice,
   count,
+  duration,
   either,
   flag,
   instant,
@@ -24,11 +25,6 @@ import {
   type ValueOf,
 } from "./schema.ts";
 
-const duration = either(
-  text("Such as `30s`, `1h30m` or `PT1H30M`", { max: 100 }),
-  count("Milliseconds"),
-  "A duration: text, or milliseconds",
-);
 const size = either(text("Such as `512MB`", { max: 100 }), count("Bytes"), "A size: text, or bytes");
 // Clients of Kron for Python send null for missing values. In a PATCH, null removes an option.
 const maybe = <Value>(schema: Schema<Value>) => optional(nullable(schema));
@@ -36,8 +32,8 @@ const maybe = <Value>(schema: Schema<Value>) => optional(nullable(schema));
 /** The options of a timer, with the names of docs/api.md in snake case. */
 const timerOptions = {
   cron: maybe(text("A cron expression", { max: 1_000 })),
-  every: maybe(duration),
-  after: maybe(duration),
+  every: maybe(duration()),
+  after: maybe(duration()),
   at: maybe(text("An instant with its offset, in the form of RFC 3339", { max: 100 })),
   timezone: maybe(text("The zone in which `cron` is read; default UTC", { max: 100 })),
   dst: maybe(choice(dstPolicies)),
@@ -58,9 +54,9 @@ const timerOptions = {
       "What to do about missed occurrences",
     ),
   ),
-  timeout: maybe(duration),
-  grace: maybe(duration),
-  jitter: maybe(either(duration, openObject("`max_delay`, `mode`"))),
+  timeout: maybe(duration()),
+  grace: maybe(duration()),
+  jitter: maybe(either(duration(), openObject("`max_delay`, `mode`"))),
   concurrency: maybe(count("Runs at a time, with `overlap: allow`", 1)),
   history: maybe(openObject("`count`, `age`")),
   expect: maybe(openObject("`within`: it is late without a success in this time from a due time")),

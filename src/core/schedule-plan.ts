@@ -150,7 +150,8 @@ function planChange(planning: Planning, request: TimerRequest, definitionField: 
  *   fixed delay runs. The due time after `ms` is `nextOccurrence(recurrence, ms) ?? restartMs(definition, ms)`. A later schedule begins
  *   after these occurrences, too.
  * - `TIMER_UPDATED` moves a schedule. It sets `anchorMs` and `nextAtMs`, which must agree as in `firstTimes`. Occurrences that are due need
- *   the record of `missedBefore` first.
+ *   the record of `missedBefore` first. It also replaces the definition and the payload: to keep them, give it
+ *   `encodeDefinition(state.definitionOf(slot))` and `state.timers.payload(slot) ?? null`.
  */
 export type ChangePlan = (planning: Planning, slot: number) => readonly LogRecord[];
 

@@ -2,6 +2,7 @@
 
 import { readFileSync } from "node:fs";
 import * as assert from "uvu/assert";
+import { allCommands } from "../bin/command-tree.ts";
 import { suite } from "../support/suite.ts";
 import { repositoryPath } from "../tooling/source-files.ts";
 import { codeOf, exportsOf, tablesOf } from "./declarations.ts";
@@ -57,6 +58,15 @@ for (const { kind, name, members, text: type } of declarations) {
 test("every type of a run event has a row", () => {
   const types = declarations.find(({ name }) => name === "RunEventType")?.text.match(/\w+/g) ?? [];
   for (const type of types) assert.ok(text.includes(`| \`${type}\` `), type);
+});
+
+test("docs/cli.md names each command", () => {
+  const page = readFileSync(repositoryPath("docs/cli.md"), "utf8");
+  const missing = [...allCommands()].filter(([path, { commands }]) => commands.length === 0 && !page.includes(path));
+  assert.equal(
+    missing.map(([path]) => path),
+    [],
+  );
 });
 
 test.run();
