@@ -24,7 +24,13 @@ const retired: readonly (readonly [old: RegExp, now: string])[] = [
 ];
 
 /** Idioms that a reader with little English gets wrong. */
-const idioms = [/\bhowever (late|long)\b/, /\bmakes? up for\b/, /\bleaves that to\b/, /\ball the same\b/];
+const idioms = [
+  /\bholds? (back|up)\b/,
+  /\bhowever (late|long)\b/,
+  /\bmakes? up for\b/,
+  /\bleaves that to\b/,
+  /\ball the same\b/,
+];
 
 const files = repositoryFiles();
 /** The changelog and the page about Kron for Python have to name the old words. */
