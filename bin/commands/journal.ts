@@ -11,8 +11,8 @@ import { type Entry, kindName, type LogRecord, type NotifyRule } from "../../src
 import { isNotifyRule, recordFields, refuseLater } from "../../src/core/record-shape.ts";
 import { redactDefinition } from "../../src/core/redact.ts";
 import { formatInstant } from "../../src/core/time/instant.ts";
+import { examineHistory } from "../../src/history/archive.ts";
 import { deflatedNow } from "../../src/history/block.ts";
-import { examineHistory } from "../../src/history/examine-history.ts";
 import { RecentBlocks } from "../../src/history/recent-blocks.ts";
 import { SegmentFiles } from "../../src/history/segment-files.ts";
 import { nodeDisk } from "../../src/journal/node-disk.ts";

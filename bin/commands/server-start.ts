@@ -3,7 +3,7 @@
 import { EventEmitter } from "node:events";
 import { checkKronOptions, ofConfiguration } from "../../src/config/kron-options.ts";
 import { KronError } from "../../src/core/errors.ts";
-import { logRanks } from "../../src/core/log-levels.ts";
+import { logRanks } from "../../src/core/run-notes.ts";
 import type { KronEvents } from "../../src/engine/events.ts";
 import type { Logger } from "../../src/ports.ts";
 import { ownHeap } from "../../src/runners/own-heap.ts";

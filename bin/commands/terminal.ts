@@ -7,7 +7,7 @@ import type { EventEmitter } from "node:events";
 import { closeSync, fstatSync } from "node:fs";
 import { isatty } from "node:tty";
 import { isKronError } from "../../src/core/errors.ts";
-import type { LogLevel } from "../../src/core/log-levels.ts";
+import type { LogLevel } from "../../src/core/run-notes.ts";
 import { formatInstant, parseInstant } from "../../src/core/time/instant.ts";
 import type { KronEvents, RunEventType } from "../../src/engine/events.ts";
 import type { Clock, Logger } from "../../src/ports.ts";

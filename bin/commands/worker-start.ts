@@ -6,7 +6,6 @@ import { pathToFileURL } from "node:url";
 import { Worker } from "../../src/client.ts";
 import { describe } from "../../src/core/describe.ts";
 import { isKronError, KronError, messageOf } from "../../src/core/errors.ts";
-import { logLevels } from "../../src/core/log-levels.ts";
 import {
   isPlainObject,
   numberIn,
@@ -15,6 +14,7 @@ import {
   readDrain,
   readWorkerLease,
 } from "../../src/core/options/option-reader.ts";
+import { logLevels } from "../../src/core/run-notes.ts";
 import type { Clock, Logger } from "../../src/ports.ts";
 import type { Callback } from "../../src/runners/callback-context.ts";
 import { clusterTokenName, httpFileName } from "../../src/runtime/service-files.ts";

@@ -1,6 +1,6 @@
 /** The commands about processes: runtimes, supervised applications, workers. */
 
-import { logLevels } from "../../src/core/log-levels.ts";
+import { logLevels } from "../../src/core/run-notes.ts";
 import { eventTypeNames, eventTypes } from "../../src/engine/event-types.ts";
 import { restartPolicies } from "../../src/supervisor/child.ts";
 import type { KronCommand } from "../command.ts";

@@ -46,6 +46,7 @@ import type { HttpName, RouteInput, RouteOutput } from "../api/routes.ts";
 import { fillPage, readSearchQuery, type SearchQuery } from "../api/search-query.ts";
 import type { TimerAnswer } from "../api/timer-forms.ts";
 import type { WorkerInfo } from "../api/work-api.ts";
+import { checkJsonPayload } from "../core/exact-json.ts";
 import { type Job, type JobOptions, readEnqueue } from "../core/options/job-options.ts";
 import { readFlag, readOptions, readText, readTriggerOptions } from "../core/options/option-reader.ts";
 import type { PlainData, ScheduleOptions } from "../core/options/options.ts";
@@ -62,7 +63,6 @@ import { randomId, systemClock, systemRandom, toDate } from "../system/system.ts
 import { pause } from "../system/waiting.ts";
 import { type ConnectionOptions, type ConnectionSettings, readConnection } from "./connection-options.ts";
 import { Backoff, mayPass } from "./http-errors.ts";
-import { checkJsonPayload } from "./json-value.ts";
 import type { CallTerms, ServerCalls } from "./server-calls.ts";
 
 /** How a client is made. */

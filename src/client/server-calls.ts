@@ -12,6 +12,7 @@ import { claims as claimsForm } from "../api/run-forms.ts";
 import { event } from "../api/server-forms.ts";
 import type { Claim, HeartbeatAnswer, ProgressReport, Report, ReportResult } from "../api/work-api.ts";
 import { isKronError, KronError } from "../core/errors.ts";
+import { isJsonValue } from "../core/exact-json.ts";
 import { formatRate, type TaskLimit } from "../core/task-limit.ts";
 import { prepareRemote } from "../ipc/endpoint.ts";
 import type { Clock, Random } from "../ports.ts";
@@ -21,7 +22,6 @@ import { pause } from "../system/waiting.ts";
 import type { ConnectionSettings } from "./connection-options.ts";
 import { Backoff, jsonOf, mayPass } from "./http-errors.ts";
 import { type ApiRequest, HttpLink } from "./http-link.ts";
-import { isJsonValue } from "./json-value.ts";
 import type { WorkerIntroduction, WorkerWire, WorkRequest } from "./task-worker.ts";
 
 /** How long a call may take, and for which tenant it is. */

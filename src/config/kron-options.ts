@@ -4,7 +4,6 @@ import { availableParallelism } from "node:os";
 import { resolve } from "node:path";
 import { describe } from "../core/describe.ts";
 import { defaultRetention, type Retention } from "../core/history.ts";
-import type { LogLevel } from "../core/log-levels.ts";
 import { type NotifyOptions, readNotify } from "../core/options/notify-options.ts";
 import {
   asInCode,
@@ -22,6 +21,7 @@ import {
   type SizeInput,
 } from "../core/options/option-reader.ts";
 import { type HistoryOptions, readRetention, type ScheduleOptions } from "../core/options/options.ts";
+import type { LogLevel } from "../core/run-notes.ts";
 import { type DurationInput, parseDuration } from "../core/time/duration.ts";
 import type { DeclaredRules } from "../engine/alert-watch.ts";
 import type { CheckpointTriggers, Clock, Disk, Durability, Logger, OutputLimits, Random } from "../ports.ts";

@@ -7,7 +7,6 @@ import { pathToFileURL } from "node:url";
 import { describe, quote } from "../core/describe.ts";
 import { isKronError, KronError, messageOf } from "../core/errors.ts";
 import { parseExactJson } from "../core/exact-json.ts";
-import { type LogLevel, logLevels } from "../core/log-levels.ts";
 import {
   defaultDrainMs,
   isPlainObject,
@@ -17,6 +16,7 @@ import {
   readDrain,
   readText,
 } from "../core/options/option-reader.ts";
+import { type LogLevel, logLevels } from "../core/run-notes.ts";
 import type { Zones } from "../core/time/zone.ts";
 import { Recurrences } from "../engine/recurrences.ts";
 import { dataDirectory } from "../journal/ownership.ts";

@@ -11,14 +11,13 @@
  */
 
 import { type EnqueuedJob, enqueued, type FinishedOptions, type RunResult } from "../api/finished.ts";
-import { checkJsonPayload } from "../client/json-value.ts";
 import type { KronSettings } from "../config/kron-options.ts";
 import { type TargetChoice, withZone } from "../config/schedule-call.ts";
 import type { OutboxSettings } from "../config/store-options.ts";
 import type { TimerDefinition } from "../core/definition.ts";
 import { describe } from "../core/describe.ts";
 import { codeOf, isKronError, KronError, type KronErrorCode, messageOf } from "../core/errors.ts";
-import { parseExactJson } from "../core/exact-json.ts";
+import { checkJsonPayload, parseExactJson } from "../core/exact-json.ts";
 import { lookupId, ofTenant, splitScopedId, type Tenant } from "../core/ids.ts";
 import { type Job, type JobOptions, readEnqueue } from "../core/options/job-options.ts";
 import { isPlainObject, optionError, type RawOptions } from "../core/options/option-reader.ts";

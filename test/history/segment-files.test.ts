@@ -3,7 +3,7 @@ import * as assert from "uvu/assert";
 import { everyRow, type HistoryFilter, type Retention } from "../../src/core/history.ts";
 import { tenantOf, tenantSeparator } from "../../src/core/ids.ts";
 import { State } from "../../src/core/state/state.ts";
-import { examineHistory } from "../../src/history/examine-history.ts";
+import { examineHistory } from "../../src/history/archive.ts";
 import { History } from "../../src/history/history.ts";
 import { HistoryWriter } from "../../src/history/history-writer.ts";
 import { SegmentFiles } from "../../src/history/segment-files.ts";

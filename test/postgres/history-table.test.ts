@@ -1,6 +1,6 @@
 import { equal, is, match, ok } from "uvu/assert";
 import { everyRow, type HistoryFilter } from "../../src/core/history.ts";
-import { examineHistory } from "../../src/history/examine-history.ts";
+import { examineHistory } from "../../src/history/archive.ts";
 import { History } from "../../src/history/history.ts";
 import { HistoryWriter } from "../../src/history/history-writer.ts";
 import { HistoryTable, storedCounts } from "../../src/postgres/history-table.ts";

@@ -13,7 +13,7 @@ import { refuseLater } from "../../../src/core/record-shape.ts";
 import { digest } from "../../../src/core/state/digest.ts";
 import { State } from "../../../src/core/state/state.ts";
 import { Recurrences } from "../../../src/engine/recurrences.ts";
-import { type ExaminedHistory, examineHistory } from "../../../src/history/examine-history.ts";
+import { type ExaminedHistory, examineHistory } from "../../../src/history/archive.ts";
 import { listHistory } from "../../../src/history/history-files.ts";
 import { SegmentFiles } from "../../../src/history/segment-files.ts";
 import { type Base, emptyBase, type FoundJournal, type Skipped } from "../../../src/journal/base.ts";
