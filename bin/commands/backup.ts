@@ -14,7 +14,7 @@ import { blocksOf } from "../../src/history/archive.ts";
 import { type Block, deflatedNow } from "../../src/history/block.ts";
 import type { History } from "../../src/history/history.ts";
 import { seriesNames } from "../../src/history/summary.ts";
-import type { Skipped } from "../../src/journal/base.ts";
+import { hex, type Skipped } from "../../src/journal/base.ts";
 import { nodeDisk } from "../../src/journal/node-disk.ts";
 import { countedDisk } from "../../src/journal/reader.ts";
 import type { Clock, Disk, Progress, SnapshotBatch, SnapshotStore } from "../../src/ports.ts";
@@ -269,7 +269,7 @@ async function readBack(path: string, source: Source, progress: Progress): Promi
       throw new CommandError(ExitCode.FAILURE, "The backup does not have the same state as the directory");
     }
     return {
-      source: Buffer.from(meta.uuid).toString("hex"),
+      source: hex(meta.uuid),
       asOfEntry: meta.appliedIndex,
       asOfMs: meta.atMs,
       timers: meta.timerCount,

@@ -7,6 +7,7 @@ import { redactDefinition, redactedPlaces } from "../../src/core/redact.ts";
 import type { State } from "../../src/core/state/state.ts";
 import type { HistoryEntry } from "../../src/core/views.ts";
 import { viewRow } from "../../src/engine/views.ts";
+import { hex } from "../../src/journal/base.ts";
 import { type CommandContext, jsonVersion, type Options } from "../context.ts";
 import { ExitCode, type ExitCodeValue } from "../exit-codes.ts";
 import { taggedPayload } from "../payload-json.ts";
@@ -113,7 +114,7 @@ function headLine(states: readonly State[], { uuid, nowMs, hasHistory }: ExportS
     kind: "export",
     version: jsonVersion,
     format: exportFormat,
-    source: uuid === undefined ? null : Buffer.from(uuid).toString("hex"),
+    source: uuid === undefined ? null : hex(uuid),
     asOfEntry: states[0]?.appliedIndex,
     asOfMs: Math.max(...states.map(({ atMs }) => atMs)),
     exportedAtMs: nowMs,

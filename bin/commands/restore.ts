@@ -8,6 +8,7 @@ import { digest } from "../../src/core/state/digest.ts";
 import type { State } from "../../src/core/state/state.ts";
 import { checkBlock } from "../../src/history/block.ts";
 import { SegmentFiles } from "../../src/history/segment-files.ts";
+import { hex } from "../../src/journal/base.ts";
 import { uuidBytes } from "../../src/journal/codec.ts";
 import { nodeDisk } from "../../src/journal/node-disk.ts";
 import { createJournal } from "../../src/journal/opening.ts";
@@ -36,7 +37,7 @@ export async function restore(context: CommandContext, file: string): Promise<vo
   const { meta, state } = backup;
   try {
     const { uuid, kind } = await makeDirectoryOf(backup, context);
-    const source = Buffer.from(meta.uuid).toString("hex");
+    const source = hex(meta.uuid);
     const { appliedIndex: asOfEntry, atMs: asOfMs, timerCount: timers } = meta;
     const unfinishedRuns = state.runs.size;
     const facts = { file: path, source, uuid, snapshot: kind, asOfEntry, asOfMs, timers, unfinishedRuns };
@@ -120,7 +121,7 @@ async function makeDirectoryOf(backup: OpenedBackup, context: CommandContext): P
     await checkOpens({ ...context, dataDir: unfinished }, backup);
     nodeDisk.syncDirectory(unfinished);
     place(unfinished, directory);
-    return { uuid: Buffer.from(uuid).toString("hex"), kind };
+    return { uuid: hex(uuid), kind };
   } catch (error) {
     rmSync(unfinished, { recursive: true, force: true });
     throw error;

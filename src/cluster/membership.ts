@@ -4,6 +4,7 @@
  */
 
 import { KronError } from "../core/errors.ts";
+import { hex } from "../journal/base.ts";
 import type { NodeIdentity } from "../journal/vote-file.ts";
 import type { CancelWait, Clock, Logger, ReplicaJournal } from "../ports.ts";
 import { memberIds } from "../raft/core/membership.ts";
@@ -279,9 +280,4 @@ export function credentialsOf(
 ): Credentials {
   if (identity === undefined) return { cluster: "", id: 0, incarnation: "", key, tls };
   return { cluster: hex(identity.uuid), id: identity.id, incarnation: hex(identity.incarnation), key, tls };
-}
-
-/** Hexadecimal digits. */
-export function hex(bytes: Uint8Array): string {
-  return Buffer.from(bytes).toString("hex");
 }

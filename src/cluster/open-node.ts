@@ -5,6 +5,7 @@
 
 import { join } from "node:path";
 import { isKronError, KronError } from "../core/errors.ts";
+import { hex } from "../journal/base.ts";
 import { prepareDirectory } from "../journal/directory.ts";
 import { activeName, readSmallFile, replaceFile, sidecarName } from "../journal/files.ts";
 import { acquireLock } from "../journal/lock.ts";
@@ -15,7 +16,7 @@ import { isFinal } from "../raft/transport/handshake.ts";
 import { pause } from "../system/waiting.ts";
 import { askFromOutside, clusterAt } from "./ask-leader.ts";
 import { ClusteredJournal } from "./clustered-journal.ts";
-import { type ClusterSettings, hex } from "./membership.ts";
+import type { ClusterSettings } from "./membership.ts";
 import {
   fetchState,
   isBehind,

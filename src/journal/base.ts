@@ -61,7 +61,8 @@ export function baseMissingError(directory: string, firstIndex: number): KronErr
   );
 }
 
-function hex(uuid: Uint8Array): string {
+/** An id as hexadecimal digits. */
+export function hex(uuid: Uint8Array): string {
   return Buffer.from(uuid).toString("hex");
 }
 

@@ -3,7 +3,7 @@
 import { basename } from "node:path";
 import { isKronError } from "../../../src/core/errors.ts";
 import { refuseLater } from "../../../src/core/record-shape.ts";
-import type { FoundJournal, Skipped } from "../../../src/journal/base.ts";
+import { type FoundJournal, hex, type Skipped } from "../../../src/journal/base.ts";
 import { type JournalReading, readJournal } from "../../../src/journal/reader.ts";
 import type { ExaminedSnapshot } from "../../../src/snapshot/examine-snapshots.ts";
 import { baseOf, type ReadingContext, readSnapshot } from "../../../src/snapshot/read-snapshot.ts";
@@ -88,7 +88,7 @@ export function skippedText({ segment, offset, fault }: Skipped): string {
 
 /** A reading as JSON; the journal's id as hexadecimal digits. */
 export function readingJson({ uuid, skipped, ...reading }: JournalReading): object {
-  return { ...reading, skipped: skipped ?? null, uuid: uuid === undefined ? null : Buffer.from(uuid).toString("hex") };
+  return { ...reading, skipped: skipped ?? null, uuid: uuid === undefined ? null : hex(uuid) };
 }
 
 /** The snapshots for `--json`. */

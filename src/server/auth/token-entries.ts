@@ -12,7 +12,7 @@ import { isKronError, KronError } from "../../core/errors.ts";
 import { parseTimerId } from "../../core/ids.ts";
 import { isPlainObject } from "../../core/options/option-reader.ts";
 import { formatInstant, parseInstant } from "../../core/time/instant.ts";
-import { readFully, replaceFile } from "../../journal/files.ts";
+import { readSmallFile, replaceFile } from "../../journal/files.ts";
 import { userOfProcess } from "../../journal/ownership.ts";
 import type { Disk, Random } from "../../ports.ts";
 import { type Role, roles } from "./identity.ts";
@@ -170,14 +170,8 @@ function readTokenText(
   if (hasModes && found.uid !== uid && found.uid !== 0) return { reason: `it belongs to user ${found.uid}` };
   if (hasModes && (found.mode & writableByOthers) !== 0) return { reason: "others may write to it" };
   if (found.bytes > tokenFileBytesMax) return { reason: `it has ${found.bytes} bytes` };
-  const file = disk.openRead(path);
-  try {
-    const bytes = Buffer.alloc(found.bytes);
-    const text = bytes.subarray(0, readFully(disk, file, bytes, 0)).toString("utf8");
-    return { text, isOpenToReaders: hasModes && (found.mode & readableByOthers) !== 0 };
-  } finally {
-    disk.close(file);
-  }
+  const text = readSmallFile(disk, path)?.toString("utf8") ?? "";
+  return { text, isOpenToReaders: hasModes && (found.mode & readableByOthers) !== 0 };
 }
 
 /** The tokens of the file, or why none of them is valid; undefined if there is no file. Never throws. */
