@@ -254,7 +254,7 @@ function lastOutput(dataDir: string, timerId: string): OutputFacts | undefined {
     const [newest] = listRunLogs(dataDir, timerId);
     if (newest === undefined) return undefined;
     const lines = lastLinesOf(newest.path, linesMax).filter((line) => line !== "");
-    return { runId: newest.runId, lines: lines.map(printable) };
+    return { runId: newest.runId, lines: lines.map((line) => printable(line.replaceAll("\t", "  "))) };
   } catch {
     // The directory may belong to another user. The rest can still be shown.
     return undefined;
