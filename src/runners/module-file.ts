@@ -12,10 +12,10 @@ import { pathOf } from "../system/file-path.ts";
 export const missingVersion = "missing";
 const versionAgeMsMax = 1_000;
 /** The longest time that a batch should take. */
-const batchMs = 5;
+const batchMs = 10;
 const batchSizeMax = 1_024;
 /** The share of the last attempt in the mean duration. */
-const lastShare = 1 / 32;
+const lastShare = 1 / 8;
 const waitMsMin = 1_000;
 const waitMsMax = 300_000;
 

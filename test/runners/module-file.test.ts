@@ -23,16 +23,16 @@ function sizeAfter(file: ModuleFile, count: number, eachMs: number): number {
 test("a new module is sent one attempt at a time, a quick one ever more, up to a limit", () => {
   const file = makeFile();
   assert.equal(
-    [0, 20, 2, 1_000].map((count) => sizeAfter(file, count, 0.001)),
+    [0, 5, 1, 1_000].map((count) => sizeAfter(file, count, 0.001)),
     [1, 1, 2, 1_024],
   );
   assert.is(sizeAfter(makeFile({ maxRunsPerThread: 20 }), 1_000, 0.001), 20);
   assert.is(sizeAfter(makeFile({ isolate: "thread-per-run" }), 1_000, 0.001), 1);
 });
 
-test("a batch is to take five milliseconds at most, and shrinks after one long attempt", () => {
+test("a batch is to take ten milliseconds at most, and shrinks after one long attempt", () => {
   const file = makeFile();
-  assert.is(sizeAfter(file, 1_000, 0.49), 10);
+  assert.is(sizeAfter(file, 1_000, 0.49), 20);
   assert.is(sizeAfter(file, 1, 100), 1);
   assert.is(sizeAfter(file, 100, 60_000), 1);
 });
