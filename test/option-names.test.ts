@@ -8,6 +8,7 @@ import { join } from "node:path";
 import * as assert from "uvu/assert";
 import { flagOf } from "../bin/commands/timer-add.ts";
 import { makeProgram } from "../bin/program.ts";
+import { type Operation, operations } from "../src/api/operations.ts";
 import { readPauseCall } from "../src/api/params.ts";
 import { routes } from "../src/api/routes.ts";
 import { readSearchQuery } from "../src/api/search-query.ts";
@@ -107,8 +108,13 @@ const run = (words: readonly string[]) => makeProgram().parseAsync(words, { from
 
 test("no option or flag has a unit in its name, and max stands in front", () => {
   assert.ok(options.length > 100 && flags.length > 100, "the options were found");
+  // The methods for screens take the input of their operation as options, and so do the tools of agents.
+  const inputs = Object.values<Operation>(operations).filter(
+    ({ http, role }) => http !== undefined && role !== "admin",
+  );
+  const members = inputs.flatMap(({ input }) => Object.keys(input?.json.properties ?? {}));
   const names = [
-    ...options.map(({ name }) => name.replaceAll(/[A-Z]/g, "-$&").toLowerCase()),
+    ...[...options.map(({ name }) => name), ...members].map((name) => name.replaceAll(/[A-Z]/g, "-$&").toLowerCase()),
     ...flags.map(({ flag }) => flag),
   ];
   assert.equal(

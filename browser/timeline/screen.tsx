@@ -43,7 +43,7 @@ export async function timelineScreen({ query }: Route): Promise<Shown> {
   const stepMs = stepMsOf(2 * span.halfMs, document.body.clientWidth - 48);
   // The picture moves on between two answers, so they reach beyond its edges.
   const steps = (2 * span.halfMs) / stepMs + 4;
-  const view = await ask("timeline", { spanMs: steps * stepMs, steps, ...(match && { match }) });
+  const view = await ask("timeline", { span: steps * stepMs, steps, ...(match && { match }) });
   return {
     title: "Timeline",
     isWide: true,

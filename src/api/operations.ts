@@ -126,7 +126,7 @@ const requestId = optional(text("A repeated request with the same id takes effec
 const by = optional(text("Who asks for it; a new run has this as `startedBy`", { min: 1, max: 100 }));
 const tenant = optional(text("Only of this tenant; empty: only without a tenant"));
 const oneTenant = optional(text("Of this tenant; by default the timers without one"));
-const waitMs = optional(count("After this time it stops reading the history, and answers; default 2,000", 0, 4_000));
+const wait = optional(duration("After this time it stops reading the history, and answers; default 2 s, at most 4 s"));
 const targets = optional(list(text(), "The kinds of targets that the caller may use; default all", 10));
 const limit = optional(count("Default all", 1));
 const cursor = optional(text("The `next` of a page, to continue after it"));
@@ -387,7 +387,7 @@ export const operations = {
   overview: {
     ...read,
     summary: "What needs somebody and why, what runs now, and how late runs began in the last hour",
-    input: object({ tenant: oneTenant, waitMs }),
+    input: object({ tenant: oneTenant, wait }),
     output: gives<Overview>("`{ needs, running, processes, lastHour, … }`, see [ui.md](ui.md#the-operations)"),
     http: "GET /v1/overview",
   },
@@ -396,11 +396,11 @@ export const operations = {
     summary: "What ran and what is due, as counts by row and step of time",
     input: object({
       tenant: oneTenant,
-      fromMs: optional(count("The beginning, in epoch milliseconds; by default now is in the middle", 0, 2 ** 45)),
-      spanMs: optional(count("The whole length; default 48 hours", 10_000, 62 * 86_400_000)),
+      since: optional(either(text(), count(), "The instant at which it begins; by default now is in the middle")),
+      span: optional(duration("The whole length, from 10 s to 62 days; default 48 hours")),
       steps: optional(count("Default 200", 1, 500)),
       match: optional(partOfId),
-      waitMs,
+      wait,
     }),
     output: gives<TimelineView>("`{ fromMs, stepMs, all, rows, starts, off, … }`"),
     http: "GET /v1/timeline",
@@ -415,7 +415,7 @@ export const operations = {
       show: optional(choice(["dead", "running", "paused"], "Only these")),
       limit: optional(count("Default 50", 1, 500)),
       cursor,
-      waitMs,
+      wait,
     }),
     output: gives<TimerTable>("`{ counts, groups, rows, total, next }`"),
     http: "GET /v1/timer-table",
@@ -425,8 +425,8 @@ export const operations = {
     summary: "Dead runs, grouped by their error, with what is known about the cause",
     input: object({
       tenant: oneTenant,
-      spanMs: optional(count("How far back; default 24 hours", 60_000, 31 * 86_400_000)),
-      waitMs,
+      span: optional(duration("How far back, from a minute to 31 days; default 24 hours")),
+      wait,
     }),
     output: gives<FailureList>("`{ count, groups, … }`"),
     http: "GET /v1/failures",
@@ -434,7 +434,7 @@ export const operations = {
   "run.explain": {
     ...read,
     summary: "One run with its payload and output, the runs with the same error, and what came before and after it",
-    input: object({ id, runId: optional(text("Default: the run that has not ended, or else the latest")), waitMs }),
+    input: object({ id, runId: optional(text("Default: the run that has not ended, or else the latest")), wait }),
     output: gives<RunExplained>("`{ entry, run, payload, output, group, … }`"),
     http: "GET /v1/timers/:id/explain",
   },

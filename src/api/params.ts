@@ -45,13 +45,20 @@ export function readCall(name: TimerChange, id: string, options: object): InputO
 }
 
 /** The options of the method for a screen. */
-export type ScreenOptions<Name extends ScreenName> = Omit<InputOf<Name>, "tenant" | "id">;
+export type ScreenOptions<Name extends ScreenName> = {
+  readonly [Member in keyof Omit<InputOf<Name>, "tenant" | "id">]?: Member extends "since"
+    ? InstantInput | undefined
+    : InputOf<Name>[Member];
+};
 
 /** The input of an operation for screens, from the options of its method on `Kron` or `Client`. Throws `KRON_OPTION_INVALID`. */
 export function readScreenCall<Name extends ScreenName>(name: Name, options: unknown, id?: string): InputOf<Name> {
   const members = Object.keys(without<object, string>(operations[name].input, "tenant", "id").json.properties);
   const given = readOptions(options, "the options", "", new Set(members));
-  return readInput(name, id === undefined ? given : { ...given, id });
+  const since = given.since !== undefined && {
+    since: formatInstant(parseInstant(given.since as InstantInput, "since")),
+  };
+  return readInput(name, { ...given, ...since, ...(id !== undefined && { id }) });
 }
 
 /** Which timers are wanted. */

@@ -33,7 +33,7 @@ function orNull({ json }: Schema<number | string>): Schema<unknown> {
   return { json: { oneOf: [json, { type: "null" }] } };
 }
 
-const isWhole = flag("False if `wait_ms` ran out, so that counts are missing. Ask again: the counting continues");
+const isWhole = flag("False if `wait` ran out, so that counts are missing. Ask again: the counting continues");
 const counted = { atMs: instant("When it was counted"), isWhole };
 const usualMs = optional(number("The median length of the last runs that succeeded"));
 const nextAtMs = optional(instant());

@@ -290,7 +290,7 @@ function scopedInput(name: CallableName, given: unknown, tenant: Tenant, viewer:
   }
   // Without a tenant, these two are about everything, and the others about the timers that have none.
   if ("tenant" in properties) input.tenant = tenant ?? (name.startsWith("all.") ? undefined : "");
-  if ("waitMs" in properties) input.waitMs = waitMs;
+  if ("wait" in properties) input.wait = waitMs;
   if ("by" in properties) input.by = viewer.name?.slice(0, 100) ?? "dashboard";
   if (operations[name].kind === "stream") input.limit = Math.min(Number(input.limit ?? listedMax), listedMax);
   return input;

@@ -121,12 +121,12 @@ test("the answers for screens are the same by every way in, and only about their
   await (await timers.trigger("a")).finished();
   await timers.schedule("waits", { task: "absent", after: "1h" });
   await timers.trigger("waits");
-  const picture = { fromMs: Date.now() - 3_600_000, spanMs: 62 * 86_400_000, steps: 2 };
+  const picture = { since: new Date(Date.now() - 3_600_000), span: "62d", steps: 2 };
   const screensOf = async (
     way: Pick<TenantTimers, "overview" | "timeline" | "timerTable" | "failures" | "explain" | "processes">,
   ) => {
     const table = await way.timerTable({ limit: 1 });
-    const { fromMs: _, ...failures } = await way.failures({ waitMs: 4_000 });
+    const { fromMs: _, ...failures } = await way.failures({ wait: "4s" });
     const { rows, ...timeline } = await way.timeline(picture);
     const counted = [await way.overview(), timeline, table, await way.timerTable({ cursor: table.next }), failures];
     const wrong = [

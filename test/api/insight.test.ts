@@ -8,7 +8,7 @@ import type { InsightName } from "../../src/api/insight/insight.ts";
 import { Prefixes } from "../../src/api/insight/prefixes.ts";
 import type { Watched } from "../../src/api/insight/processes.ts";
 import { Subjects } from "../../src/api/insight/subjects.ts";
-import { FollowedSum, ReadingTime, walked } from "../../src/api/insight/sums.ts";
+import { FollowedSum, WaitLimit, walked } from "../../src/api/insight/sums.ts";
 import type { AnswerOf, InputOf } from "../../src/api/operations.ts";
 import type { FinishedRun, HistorySource } from "../../src/core/history.ts";
 import type { ScheduleOptions } from "../../src/core/options/options.ts";
@@ -210,8 +210,8 @@ test("with very many timers, requests at the same time share one walk", async ()
 
 test("a request does not wait for a walk beyond its time", async () => {
   const endless = new Promise(() => undefined);
-  assert.is(await new ReadingTime(0).within(endless, 0), undefined);
-  assert.is(await new ReadingTime().within(Promise.resolve(1), 0), 1);
+  assert.is(await new WaitLimit(0).within(endless, 0), undefined);
+  assert.is(await new WaitLimit(2_000).within(Promise.resolve(1), 0), 1);
 });
 
 test("a timer that fails each night needs somebody all the same", async () => {
@@ -296,7 +296,7 @@ test("the timeline counts each run and each due time once, by row and step", asy
   await shop.add("dense", { cron: "* * * * * *" });
   await shop.mail();
   await shop.mail("boom");
-  const picture = { fromMs: startMs, spanMs: 4 * hour - 10 * minute, steps: 23 };
+  const picture = { since: startMs, span: 4 * hour - 10 * minute, steps: 23 };
   for (const time of ["first", "again"]) {
     const { rows, stepMs, steps, all } = await shop.ask("timeline", picture);
     assert.equal([stepMs, steps], [10 * minute, 24]);
@@ -369,7 +369,7 @@ test("a table that has no time left reads the last runs of some more timers with
   await shop.rig.add("job", { task: "mail", after: "1d" });
   await shop.rig.clock.advance("2h");
   const readCount = async () => {
-    const { isWhole, jobCount, rows } = await shop.ask("timer.table", { waitMs: 0 });
+    const { isWhole, jobCount, rows } = await shop.ask("timer.table", { wait: 0 });
     return [isWhole, jobCount, rows.filter(({ lastRuns }) => lastRuns.length > 0).length];
   };
   assert.equal(
@@ -480,7 +480,7 @@ test("a sum reads a long history in several requests, newest first, and each row
   const seen: number[] = [];
   const followed = new FollowedSum({ add: ({ n }: FinishedRun) => void seen.push(n) }, {});
   const catchUp = (): Promise<boolean> =>
-    followed.catchUp({ history: history as unknown as HistorySource }, new ReadingTime(0));
+    followed.catchUp({ history: history as unknown as HistorySource }, new WaitLimit(0));
   assert.equal([await catchUp(), seen.length, seen[0]], [false, 1_000, 50_000]);
   history.count += 7;
   assert.is((await Promise.all([catchUp(), catchUp()]))[0], false);

@@ -26,7 +26,7 @@ export type ScreenName =
 export interface Counted {
   /** When it was counted. With very many timers, an answer is used again for some seconds. */
   readonly atMs: number;
-  /** False if `waitMs` ran out, so that older runs are missing, or the future of a timeline. Ask again: the counting continues. */
+  /** False if `wait` ran out, so that older runs are missing, or the future of a timeline. Ask again: the counting continues. */
   readonly isWhole: boolean;
 }
 

@@ -14,7 +14,7 @@ import type { FailureList, RunExplained } from "./answers.ts";
 import { errorOf, failureList, lastPeriod } from "./failures.ts";
 import { offTimes, type Watched } from "./processes.ts";
 import type { Subjects } from "./subjects.ts";
-import { dayMs, minuteMs, type ReadingTime, roundedDown } from "./sums.ts";
+import { dayMs, minuteMs, roundedDown, type WaitLimit } from "./sums.ts";
 import { lastRunsOf, usualOf } from "./timer-table.ts";
 
 const successesMax = 100;
@@ -25,7 +25,7 @@ export async function explainRun(
   watched: Watched,
   subjects: Subjects,
   { id, runId }: InputOf<"run.explain">,
-  time: ReadingTime,
+  time: WaitLimit,
 ): Promise<RunExplained> {
   const { engine, history } = watched;
   const { data } = engine;
@@ -70,7 +70,7 @@ export async function explainRun(
   };
 }
 
-function failuresLike(watched: Watched, subjects: Subjects, row: FinishedRun, time: ReadingTime): Promise<FailureList> {
+function failuresLike(watched: Watched, subjects: Subjects, row: FinishedRun, time: WaitLimit): Promise<FailureList> {
   const lastDay = lastPeriod(watched, dayMs);
   const fromMs = roundedDown(row.finishedAtMs - dayMs / 2, minuteMs);
   const period = row.finishedAtMs >= lastDay.fromMs ? lastDay : { fromMs, toMs: fromMs + dayMs };

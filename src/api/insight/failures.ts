@@ -24,9 +24,9 @@ import {
   kept,
   median,
   minuteMs,
-  type ReadingTime,
   roundedDown,
   type Sum,
+  type WaitLimit,
 } from "./sums.ts";
 
 const comparedDays = 7;
@@ -151,7 +151,7 @@ export async function failureList(
   asked: Asked,
   subjects: Subjects,
   period: Period,
-  time: ReadingTime,
+  time: WaitLimit,
   key?: string,
 ): Promise<FailureList> {
   const { engine } = asked;

@@ -2,6 +2,7 @@
 
 import { type Tenant, tenantOf } from "../../core/ids.ts";
 import { isPlainObject } from "../../core/options/option-reader.ts";
+import { parseDuration } from "../../core/time/duration.ts";
 import type { InputOf, OutputOf } from "../operations.ts";
 import type { ScreenName } from "./answers.ts";
 import { forecast } from "./due-counts.ts";
@@ -10,7 +11,7 @@ import { failureList, lastPeriod } from "./failures.ts";
 import { overview } from "./overview.ts";
 import { isLive, processList, type Watched } from "./processes.ts";
 import { Subjects, walkAll } from "./subjects.ts";
-import { dayMs, ReadingTime, walked } from "./sums.ts";
+import { dayMs, WaitLimit, walked } from "./sums.ts";
 import { timeline } from "./timeline.ts";
 import { timerOutcomes, timerTable } from "./timer-table.ts";
 
@@ -42,9 +43,10 @@ const insights: {
   overview: counting((watched, subjects, _, time) => overview(watched, subjects, time)),
   timeline: counting(timeline),
   "timer.table": counting(timerTable),
-  "failure.list": counting((watched, subjects, { spanMs = dayMs }, time) =>
-    failureList(watched, subjects, lastPeriod(watched, spanMs), time),
-  ),
+  "failure.list": counting((watched, subjects, { span = dayMs }, time) => {
+    const spanMs = parseDuration(span, "span", { minMs: 60_000, maxMs: 31 * dayMs });
+    return failureList(watched, subjects, lastPeriod(watched, spanMs), time);
+  }),
   "run.explain": counting(explainRun),
   "timer.timeline": forecast,
   "timer.outcomes": timerOutcomes,
@@ -62,12 +64,12 @@ const insights: {
   },
 };
 
-/** An operation that counts by subject. The time of its walks counts for `waitMs`, too. */
+/** An operation that counts by subject. The time of its walks counts for `wait`, too. */
 function counting<Input extends InputOf<"overview"> & { readonly id?: string }, Output>(
-  answer: (watched: Watched, subjects: Subjects, input: Input, time: ReadingTime) => Promise<Output>,
+  answer: (watched: Watched, subjects: Subjects, input: Input, time: WaitLimit) => Promise<Output>,
 ): (watched: Watched, input: Input) => Promise<Output> {
   return async (watched, input) => {
-    const time = new ReadingTime(input.waitMs);
+    const time = new WaitLimit(parseDuration(input.wait ?? 2_000, "wait", { minMs: 0, maxMs: 4_000 }));
     const tenant = input.id === undefined ? tenantIn(input) : tenantOf(input.id);
     return answer(watched, await Subjects.of(watched, tenant), input, time);
   };

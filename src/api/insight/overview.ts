@@ -22,9 +22,9 @@ import {
   hourMs,
   kept,
   minuteMs,
-  type ReadingTime,
   roundedDown,
   type Sum,
+  type WaitLimit,
   walked,
 } from "./sums.ts";
 import { lastRunsOf, usualOf } from "./timer-table.ts";
@@ -37,7 +37,7 @@ const shown = { needs: 20, running: 10, processes: 10, crons: 50 };
 const missed = outcomeCode("MISSED");
 
 /** The overview of a tenant. */
-export async function overview(watched: Watched, subjects: Subjects, time: ReadingTime): Promise<Overview> {
+export async function overview(watched: Watched, subjects: Subjects, time: WaitLimit): Promise<Overview> {
   const { engine, history } = watched;
   const { tenant } = subjects;
   const survey = await surveyOf(watched, subjects);
@@ -296,7 +296,7 @@ class HourSum implements Sum {
 async function lastHourOf(
   asked: Asked,
   { tenant }: Subjects,
-  time: ReadingTime,
+  time: WaitLimit,
 ): Promise<{ readonly isWhole: boolean; readonly lastHour: Lateness }> {
   const { fromMs } = lastPeriod(asked, hourMs);
   const sinceMs = roundedDown(fromMs, hourMs / 2);

@@ -69,10 +69,10 @@ export function walked<Result>(engine: Engine, key: readonly unknown[], walk: ()
 }
 
 /** The time in which a request may read the history. */
-export class ReadingTime {
+export class WaitLimit {
   readonly #endMs: number;
 
-  constructor(waitMs = 2_000) {
+  constructor(waitMs: number) {
     this.#endMs = clock.monotonicMs() + waitMs;
   }
 
@@ -89,8 +89,8 @@ export class ReadingTime {
   }
 
   /** The first half of the time that is left. */
-  half(): ReadingTime {
-    return new ReadingTime((this.#endMs - clock.monotonicMs()) / 2);
+  half(): WaitLimit {
+    return new WaitLimit((this.#endMs - clock.monotonicMs()) / 2);
   }
 }
 
@@ -109,13 +109,13 @@ export class FollowedSum<Own extends Sum> {
   }
 
   /** Counts more rows. Resolves with whether all are counted. Rejects as `HistorySource.read` does. */
-  catchUp({ history }: Pick<Asked, "history">, time: ReadingTime): Promise<boolean> {
+  catchUp({ history }: Pick<Asked, "history">, time: WaitLimit): Promise<boolean> {
     const reading = this.#reading.then(() => this.#read(history, time));
     this.#reading = reading.catch(() => undefined);
     return reading;
   }
 
-  async #read(history: Asked["history"], time: ReadingTime): Promise<boolean> {
+  async #read(history: Asked["history"], time: WaitLimit): Promise<boolean> {
     const slices = new TimeSlice(clock);
     let count = 0;
     if (history.count > this.#count) this.#gaps.push({ above: this.#count, below: history.count + 1 });

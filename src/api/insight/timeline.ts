@@ -9,6 +9,8 @@ import type { TimerDefinition } from "../../core/definition.ts";
 import type { FinishedRun } from "../../core/history.ts";
 import { Status } from "../../core/outcome.ts";
 import { formatRunId } from "../../core/run.ts";
+import { parseDuration } from "../../core/time/duration.ts";
+import { parseInstant } from "../../core/time/instant.ts";
 import { systemClock } from "../../system/system.ts";
 import { TimeSlice } from "../../system/time-slice.ts";
 import type { InputOf } from "../operations.ts";
@@ -25,10 +27,10 @@ import {
   FollowedSum,
   kept,
   median,
-  type ReadingTime,
   roundedDown,
   type Sum,
   timersMany,
+  type WaitLimit,
   walked,
 } from "./sums.ts";
 
@@ -39,7 +41,7 @@ const runningMarksMax = 10;
 const sharedMax = 10_000;
 const errorsMax = 50;
 const startsMax = 50;
-/** The first request waits this much longer than `waitMs` for the walk. */
+/** The first request waits this much longer than `wait` for the walk. */
 const walkGraceMs = 200;
 
 /** The finished runs of a row, by step since 1970. */
@@ -155,15 +157,17 @@ export async function timeline(
   watched: Watched,
   subjects: Subjects,
   input: InputOf<"timeline">,
-  time: ReadingTime,
+  time: WaitLimit,
 ): Promise<TimelineView> {
   const { engine } = watched;
   const { tenant, prefixes } = subjects;
-  const { spanMs = 2 * dayMs, steps: wanted = 200, match } = input;
+  const { since, span = 2 * dayMs, steps: wanted = 200, match } = input;
+  const spanMs = parseDuration(span, "span", { minMs: 10_000, maxMs: 62 * dayMs });
   const atMs = engine.clock.nowMs();
   const stepMs = Math.ceil(spanMs / wanted);
   // The first step may begin before the picture, so there is one more.
-  const picture = { fromMs: roundedDown(input.fromMs ?? atMs - spanMs / 2, stepMs), stepMs, steps: wanted + 1 };
+  const beginMs = since === undefined ? atMs - spanMs / 2 : parseInstant(since, "since");
+  const picture = { fromMs: roundedDown(beginMs, stepMs), stepMs, steps: wanted + 1 };
   const toMs = picture.fromMs + picture.steps * stepMs;
   // A picture that moves with the time keeps its sum for a quarter of its width.
   const sinceMs = roundedDown(picture.fromMs, Math.ceil(spanMs / 4));

@@ -16,7 +16,7 @@ import type { ListPosition } from "../results.ts";
 import { addToFirst } from "../timer-window.ts";
 import type { LastRun, Subject, TableCounts, TableTimer, TimerTable } from "./answers.ts";
 import { isAlive, isDead, type Subjects } from "./subjects.ts";
-import { entryOf, kept, median, type ReadingTime, walked } from "./sums.ts";
+import { entryOf, kept, median, type WaitLimit, walked } from "./sums.ts";
 
 const lastRunsMax = 20;
 const rememberedMax = 2_000;
@@ -38,7 +38,7 @@ export async function timerTable(
   asked: Asked,
   subjects: Subjects,
   input: InputOf<"timer.table">,
-  time: ReadingTime,
+  time: WaitLimit,
 ): Promise<TimerTable> {
   const { limit = 50 } = input;
   const { data, scheduler } = asked.engine;
