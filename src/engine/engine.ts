@@ -430,7 +430,7 @@ export class Engine implements LedgerListener {
       const outcome = applied.outcomes[i];
       if (!isFollowing) this.scheduler.noteSettled(record, outcome);
       if (outcome === undefined) continue;
-      if (record[0] === Kind.WORKER_REGISTERED) this.taskDefaults.noteWorker();
+      if (record[0] === Kind.WORKER_REGISTERED || record[0] === Kind.WORKER_LOST) this.taskDefaults.noteWorker();
       if (!isFollowing && outcome.kind === "noted") {
         this.workforce.applied(record);
         this.scheduler.tasks.limits.applied(record);

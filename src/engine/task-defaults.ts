@@ -44,7 +44,7 @@ export class TaskDefaults {
     this.#byTask.set(task, { options, made: new Map() });
   }
 
-  /** Call it when a worker has registered. */
+  /** Call it when a worker has registered or is lost. */
   noteWorker(): void {
     this.#tagged.clear();
   }
@@ -68,12 +68,15 @@ export class TaskDefaults {
     return remember(made, key, withTaskOptions(definition, options, compile));
   }
 
-  /** The newest worker with the task counts, also a lost one. A worker of a tenant gives no tags to the timers of others. */
+  /**
+   * The newest worker with the task counts. If all are lost, the one that was lost last counts. A worker of a tenant gives no tags to the
+   * timers of others.
+   */
   #withTags(definition: TimerDefinition, task: string, tenant: Tenant): TimerDefinition {
     let newest: Worker | undefined;
     for (const worker of this.#state.workers.values()) {
       const isFor = worker.tasks.includes(task) && (tenantOf(worker.id) ?? tenant) === tenant;
-      if (isFor && worker.number > (newest?.number ?? 0)) newest = worker;
+      if (isFor && (!worker.isLost || newest?.isLost !== false)) newest = worker;
     }
     if (newest === undefined) return definition;
     const [, ...tags] = newest.tags?.find(([name]) => name === task) ?? [task];

@@ -1,4 +1,5 @@
 import * as assert from "uvu/assert";
+import { EngineWorkApi } from "../../src/api/engine-work-api.ts";
 import { digest } from "../../src/core/state/digest.ts";
 import { readTags } from "../../src/core/tags.ts";
 import { readJobTimer } from "../../src/engine/jobs.ts";
@@ -71,6 +72,25 @@ test("digest() tells states with different tags apart", async () => {
     return digest(rig.engine.data);
   });
   assert.is(new Set(await Promise.all(digests)).size, 2);
+});
+
+test("the tags of a lost worker count only while no other one with the task is alive", async () => {
+  const rig = new EngineRig();
+  const work = new EngineWorkApi(rig.engine, 30_000);
+  const register = (id: string, tag: string, leaseMs: number) =>
+    rig.settle(work.registerWorker({ id, tenant: null, tasks: ["mail"], tags: [["mail", tag]], leaseMs }));
+  const tagsOfNew = async (id: string): Promise<readonly string[]> => {
+    await rig.add(id, { task: "mail", after: "1d" });
+    return rig.engine.data.tagsOf(rig.engine.data.timers.slotOf(id) as number);
+  };
+  await register("steady", "post", 3_600_000);
+  await register("trial", "tried", 1_000);
+  assert.equal(await tagsOfNew("a"), ["tried"]);
+  await rig.clock.advance("1m");
+  assert.equal(await tagsOfNew("b"), ["post"]);
+  await rig.clock.advance("2h");
+  assert.equal(await tagsOfNew("c"), ["post"]);
+  work.close();
 });
 
 test.run();
