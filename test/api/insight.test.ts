@@ -208,6 +208,15 @@ test("with very many timers, requests at the same time share one walk", async ()
   assert.equal([await counts(19_999), await counts(20_000)], [2, 1]);
 });
 
+test("with very many timers, only 64 different walks are under way at a time", async () => {
+  const engine = { data: { timers: { size: 20_000 } } } as Engine;
+  const ask = async (key: number): Promise<number> => walked(engine, [key], async () => key);
+  const first = Array.from({ length: 64 }, (_, key) => ask(key));
+  const [shared, refused] = [ask(63), codeOf(() => ask(64))];
+  await Promise.all(first);
+  assert.equal([await shared, await refused, await ask(64)], [63, "KRON_QUEUE_FULL", 64]);
+});
+
 test("a request does not wait for a walk beyond its time", async () => {
   const endless = new Promise(() => undefined);
   assert.is(await new WaitLimit(0).within(endless, 0), undefined);
@@ -323,6 +332,14 @@ test("the timeline counts each run and each due time once, by row and step", asy
   );
   assert.is(sums((await shop.ask("timeline", picture)).all).succeeded, 4);
   assert.equal((await shop.ask("overview")).crowd, { atMs: startMs + 3 * hour, count: 50, prefix: "renew:" });
+});
+
+test("a timeline of the past has each of its runs, however many came after it", async () => {
+  const shop = new Shop();
+  await shop.add("often", { every: "10s" });
+  await shop.rig.clock.advance("70m");
+  const [row] = (await shop.ask("timeline", { since: startMs, span: "1m", steps: 6 })).rows;
+  assert.equal([row?.runCount, row?.hasAllMarks, row?.marks.length], [6, true, 6]);
 });
 
 test("timers beyond the rows of the timeline share one, but not those that need somebody", async () => {

@@ -5,6 +5,7 @@
  * rows that are new, and continue with the older ones. A sum is dropped when nobody has asked for it for some minutes.
  */
 
+import { KronError } from "../../core/errors.ts";
 import type { FinishedRun, HistoryFilter } from "../../core/history.ts";
 import type { Engine } from "../../engine/engine.ts";
 import type { CancelWait } from "../../ports.ts";
@@ -24,10 +25,13 @@ const keptMs = 300_000;
 /** From this many timers on, an answer is used again for `reuseFactor` times as long as it took. So a walk takes 5 % of the time. */
 export const timersMany = 20_000;
 const reuseFactor = 20;
+/** Each of these walks takes a time slice in each turn of the event loop, and goes on when its caller has left. */
+const walksMax = 64;
 
 const clock = systemClock();
 type Kept = Map<string, { readonly value: unknown; readonly cancel: CancelWait }>;
 const keptOf = new WeakMap<Engine, Kept>();
+const walkCounts = new WeakMap<Engine, number>();
 
 /** The value under `key`, which `make` creates if there is none. The values that were used last are kept for some minutes. */
 export function kept<Value>(engine: Engine, key: readonly unknown[], make: () => Value): Value {
@@ -51,7 +55,10 @@ function dropLater(all: WeakRef<Kept>, name: string): CancelWait {
   return clock.wakeAfter(keptMs, () => drop(all.deref(), name), false);
 }
 
-/** The result of `walk`, which looks at all timers. If there are many, requests with the same `key` share it for a while. */
+/**
+ * The result of `walk`, which looks at all timers. If there are many, requests with the same `key` share it for a while, and it throws
+ * `KRON_QUEUE_FULL` while too many other walks are under way.
+ */
 export function walked<Result>(engine: Engine, key: readonly unknown[], walk: () => Promise<Result>): Promise<Result> {
   if (engine.data.timers.size < timersMany) return walk();
   const last = kept<{ result?: Promise<Result>; staleAtMs: number }>(engine, ["walk", ...key], () => ({
@@ -59,9 +66,17 @@ export function walked<Result>(engine: Engine, key: readonly unknown[], walk: ()
   }));
   const fromMs = clock.monotonicMs();
   if (last.result !== undefined && fromMs < last.staleAtMs) return last.result;
+  const count = walkCounts.get(engine) ?? 0;
+  if (count >= walksMax) {
+    throw new KronError("KRON_QUEUE_FULL", `Expected at most ${walksMax} different requests for screens at a time`, {
+      hint: "Try again in a moment",
+    });
+  }
   last.staleAtMs = Number.POSITIVE_INFINITY;
   last.result = walk();
+  walkCounts.set(engine, count + 1);
   const note = (factor: number) => (): void => {
+    walkCounts.set(engine, (walkCounts.get(engine) as number) - 1);
     last.staleAtMs = clock.monotonicMs() + factor * (clock.monotonicMs() - fromMs);
   };
   last.result.then(note(reuseFactor), note(0));

@@ -68,11 +68,14 @@ class PastSum implements Sum {
   readonly #shared = new Map<Subject, PastRow>();
   readonly #subjects: Subjects;
   readonly #stepMs: number;
+  /** No picture of this sum reaches this far. */
+  readonly #untilMs: number;
   readonly #match: string | undefined;
 
-  constructor(subjects: Subjects, stepMs: number, match: string | undefined) {
+  constructor(subjects: Subjects, stepMs: number, untilMs: number, match: string | undefined) {
     this.#subjects = subjects;
     this.#stepMs = stepMs;
+    this.#untilMs = untilMs;
     this.#match = match?.toLowerCase();
   }
 
@@ -89,13 +92,13 @@ class PastSum implements Sum {
   }
 
   add(run: FinishedRun): void {
-    const row = this.rowOf(this.#subjects.ofRow(run));
     const { outcome, count, scheduledAtMs } = run;
+    const [fromMs, toMs] =
+      run.run === 0 ? [scheduledAtMs, run.lastScheduledAtMs] : [firstStartOf(run), run.finishedAtMs];
+    const row = fromMs < this.#untilMs ? this.rowOf(this.#subjects.ofRow(run)) : undefined;
     // A pause, a change or an overlap policy has asked for these.
     if (row === undefined || (run.run === 0 && !isMissedByFault(run))) return;
     row.tag ??= headingOf(run.tags);
-    const [fromMs, toMs] =
-      run.run === 0 ? [scheduledAtMs, run.lastScheduledAtMs] : [firstStartOf(run), run.finishedAtMs];
     const step = Math.floor(fromMs / this.#stepMs);
     const errorKey = outcome === "DEAD" ? errorOf(run).key : undefined;
     if (outcome === "SUCCEEDED") countIn(row.succeeded, step);
@@ -170,10 +173,12 @@ export async function timeline(
   const picture = { fromMs: roundedDown(beginMs, stepMs), stepMs, steps: wanted + 1 };
   const toMs = picture.fromMs + picture.steps * stepMs;
   // A picture that moves with the time keeps its sum for a quarter of its width.
-  const sinceMs = roundedDown(picture.fromMs, Math.ceil(spanMs / 4));
+  const quarterMs = Math.ceil(spanMs / 4);
+  const sinceMs = roundedDown(picture.fromMs, quarterMs);
   const key = ["timeline", tenant, prefixes, stepMs, wanted, sinceMs, match];
   const followed = kept(engine, key, () => {
-    return new FollowedSum(new PastSum(subjects, stepMs, match), { tenant, sinceMs, beforeMs: toMs + spanMs + dayMs });
+    const past = new PastSum(subjects, stepMs, toMs + quarterMs, match);
+    return new FollowedSum(past, { tenant, sinceMs, beforeMs: toMs + spanMs + dayMs });
   });
   const { sum } = followed;
   const failures = await failureList(watched, subjects, lastPeriod(watched, dayMs), time.half().half());
