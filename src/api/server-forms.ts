@@ -1,6 +1,6 @@
 /** Requests and answers about a server and its cluster over HTTP. */
 
-import { maxTimers } from "./operations.ts";
+import { maxTimers, operations } from "./operations.ts";
 import {
   anything,
   choice,
@@ -88,6 +88,7 @@ export const serverForms = {
       uptimeMs: number(),
       timers: count(),
       workers: count(),
+      pauses: operations["pause.list"].output,
       lastLogIndex: nullable(count("Null for a token of a tenant, as the journal belongs to all")),
       lastApplied: nullable(openObject("`index` and `term` of the last entry that has taken effect")),
       term: nullable(count("Null for a server without a cluster")),

@@ -102,6 +102,8 @@ export interface ServerStatus {
   readonly uptimeMs: number;
   readonly timers: number;
   readonly workers: number;
+  /** The pauses in effect. */
+  readonly pauses: readonly Pause[];
 }
 
 /** Which events are wanted. */

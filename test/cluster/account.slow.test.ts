@@ -76,7 +76,7 @@ test("a node that has caught up by a snapshot, and then leads, has the whole acc
   is((await client.enqueue("mail", undefined, { id: "mail:7" })).action, "unchanged");
   // A node that does not lead passes the change on.
   is(((await second.command("timer", "retry", "--tag", "money")) as { changedCount: number }).changedCount, 1);
-  is((await client.pauses())[0]?.reason, "move");
+  is((await away.status())?.pauses[0]?.reason, "move");
   is((await client.resumeAll()).waitingCount, 1);
   is((await client.finished("refund:42")).outcome, "SUCCEEDED");
   equal(refunded, [{ order: 42 }]);

@@ -89,6 +89,7 @@ export function serverHandlers(facts: ServerFacts): Handlers<ServerRoute> {
         startedAtMs,
         timers,
         workers,
+        pauses: await api.ask("pause.list", { tenant: tenant ?? undefined }),
         uptimeMs: Math.max(0, clock.nowMs() - startedAtMs),
         lastLogIndex: index,
         lastApplied: index === null ? null : { index, term: status.appliedTerm },
