@@ -13,7 +13,7 @@ import { endStates } from "../core/outcome.ts";
 import { loggedBytes } from "../core/payload.ts";
 import { parseRunId, type Run } from "../core/run.ts";
 import { pauseText } from "../core/state/pauses.ts";
-import { hasTags } from "../core/tags.ts";
+import { hasTags, readTags } from "../core/tags.ts";
 import type { HistoryEntry, RunView, TimerRow } from "../core/views.ts";
 import type { Commands } from "../engine/commands.ts";
 import type { Engine } from "../engine/engine.ts";
@@ -144,7 +144,8 @@ const stepsAtATime = 256;
 /** Timers by id. A timer that exists all the time comes exactly once. One that is made or removed meanwhile may be missing. */
 async function* listTimers(asked: Asked, input: InputOf<"timer.list">): AsyncIterable<Part<TimerRow>> {
   const { engine, history } = asked;
-  const { tenant, state, prefix, task, tags, since, cursor = "" } = input;
+  const { tenant, state, prefix, task, since, cursor = "" } = input;
+  const tags = input.tags && readTags(input.tags);
   const { data, scheduler } = engine;
   const { timers } = data;
   const fits = (slot: number): boolean =>

@@ -16,11 +16,11 @@ import { isOneShot, jitterOf } from "../core/recurrence.ts";
 import { formatRunId, parseRunId, type Run } from "../core/run.ts";
 import { lateMsOf } from "../core/run-notes.ts";
 import { joinFilters, readSearchWords, type SearchFilter } from "../core/search-words.ts";
-import { hasTags } from "../core/tags.ts";
+import { hasTags, readTags } from "../core/tags.ts";
 import { parseDuration } from "../core/time/duration.ts";
 import { parseInstant } from "../core/time/instant.ts";
 import { type Present, parseMoment } from "../core/time/moment.ts";
-import type { SearchItem, SearchPage, SearchState } from "../core/views.ts";
+import { lateMsMin, type SearchItem, type SearchPage, type SearchState } from "../core/views.ts";
 import type { Engine } from "../engine/engine.ts";
 import { viewRow, viewRun } from "../engine/views.ts";
 import { systemClock } from "../system/system.ts";
@@ -109,7 +109,10 @@ function readFilter(query: Omit<InputOf<"search">, "tenant" | "limit" | "cursor"
     if (typeof time === "string") return parseMoment(time, what, present, what === "until");
     return time === undefined ? undefined : parseInstant(time, what);
   };
-  const lateMs = late === undefined ? undefined : parseDuration(late, "late", { minMs: 1 });
+  // The query of a URL has only texts.
+  const lateMs =
+    late === undefined ? undefined : parseDuration(late === "true" ? lateMsMin : late, "late", { minMs: 1 });
+  readTags(given.tags);
   const own = { ...given, since: read(since, "since"), until: read(until, "until"), late: lateMs };
   // `joinFilters` leaves out the members that are undefined.
   const filter = joinFilters(readSearchWords(words, present), own as SearchFilter);

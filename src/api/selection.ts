@@ -10,7 +10,7 @@ import { lookupId } from "../core/ids.ts";
 import { optionError } from "../core/options/option-reader.ts";
 import { formatRunId } from "../core/run.ts";
 import { type ChangePlan, planCancel, planPause, planResume } from "../core/schedule-plan.ts";
-import { hasTags } from "../core/tags.ts";
+import { hasTags, readTags } from "../core/tags.ts";
 import type { TimerRow, TimerState, TimerView } from "../core/views.ts";
 import type { TimerPlan } from "../engine/commands.ts";
 import { findTimer, isForgotten } from "../engine/find-timer.ts";
@@ -87,6 +87,7 @@ function checkInput({ action, ids, prefix, tags, task, state, error, abort, catc
     const message = "Expected a selection with one of ids, prefix, tags, task, state and error, got none";
     throw optionError("selection", message, "An empty prefix selects all timers");
   }
+  readTags(tags);
   if (abort === true && action !== "cancel")
     throw optionError("abort", `Expected abort only with cancel, got ${action}`);
   if (catchUp === true && action !== "resume") {

@@ -73,6 +73,19 @@ test("jobs have the tags of a worker's task, also after a restart of the server,
   assert.equal(await tagsOfJobs(), ["", "post,eu", "post,eu,own"]);
 });
 
+test("a search in a URL takes late=true, and says what is wrong with tags and outcomes", async () => {
+  const get = async (path: string): Promise<string> => {
+    const answer = await fetch(`http://${rig.address}/v1/${path}`, {
+      headers: { authorization: `Bearer ${adminToken}` },
+    });
+    return `${answer.status} ${await answer.text()}`;
+  };
+  assert.match(await get("search?late=true"), /^200 /);
+  assert.match(await get("search?outcome=dead"), /^400 .*Write one of SUCCEEDED, DEAD/);
+  for (const path of ["search", "timers"]) assert.match(await get(`${path}?tags=a,b`), /^400 .*without spaces, commas/);
+  assert.is(await codeOf(() => client.changeSelection("pause", { tags: ["a,b"] })), "KRON_OPTION_INVALID");
+});
+
 test("a run is executed, and its result is in the history", async () => {
   const id = "digest";
   const worker = workerOf();

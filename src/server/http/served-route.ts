@@ -345,7 +345,10 @@ function wrong(
   const place = (first?.instancePath ?? "").replace(/^\//, "").replaceAll("/", ".");
   const where = place === "" ? what : `${place} in ${what}`;
   if (typeof unknown !== "string") {
-    return new Refusal(status, { error: `${where} ${first?.message ?? "is not valid"}`, code: "KRON_OPTION_INVALID" });
+    const allowed: unknown = first?.params.allowedValues;
+    const hint = Array.isArray(allowed) && { hint: `Write one of ${allowed.filter((one) => one !== null).join(", ")}` };
+    const error = `${where} ${first?.message ?? "is not valid"}`;
+    return new Refusal(status, { error, code: "KRON_OPTION_INVALID", ...hint });
   }
   const hint = place === "" ? optionHint(unknown, new Set(Object.keys(schema.properties as JsonSchema))) : undefined;
   const error = `${where} has a member that is not known: ${JSON.stringify(unknown.slice(0, 60))}`;
