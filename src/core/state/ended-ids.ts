@@ -153,7 +153,9 @@ export class EndedIds {
 
   /** All parts that have ids, by their numbers. */
   parts(): NumberedBytes[] {
-    return this.#parts.flatMap((part, number): NumberedBytes[] => (part?.length ? [[number, part.bytes]] : []));
+    return this.#parts.flatMap((part, number): NumberedBytes[] =>
+      part?.length ? [[number, part.sorted().bytes]] : [],
+    );
   }
 
   /** What has changed since the last call. Later changes leave the result as it is. */
@@ -189,7 +191,6 @@ export class EndedIds {
         (ends[view.getUint8(at + 14)] as number) += 1;
       }
     });
-    for (const part of this.#parts) part?.sort();
     for (const [end, count] of ends.entries()) {
       if (count > 0) this.counts[endStateOf(end >> 4, end & 15)] += count;
       this.#size += count;
@@ -211,6 +212,7 @@ export class EndedIds {
     if (present !== undefined && this.#untaken.has(number)) return present;
     const bytes = present?.bytes ?? noBytes;
     const part = new Entries(bytes, roomFor(bytes.length));
+    part.isSorted = present?.isSorted ?? true;
     if (this.#parts.length === 0) this.#parts = Array.from({ length: partCount });
     this.#parts[number] = part;
     this.#untaken.add(number);
@@ -235,6 +237,7 @@ export function* gatherGroups({ groups, parts }: IdChanges): Generator<number, N
   const leastRow = groups.reduce((one, other) => Math.min(one, other), Number.POSITIVE_INFINITY) * rowsPerGroup;
   for (const [number, part] of groups.length === 0 ? [] : parts.entries()) {
     if (part === undefined) continue;
+    part.sorted();
     for (let at = 0; at < part.length; at += entryBytes) {
       const row = part.lastRowAt(at);
       if (row >= leastRow) gathered.get(groupOf(row))?.append(part.view, at, number);
@@ -256,6 +259,8 @@ function roomFor(length: number): number {
 /** A part or a group. Positions count bytes. */
 class Entries {
   length: number;
+  /** A restored part is sorted when it is first used, as sorting takes most of the time of a start. */
+  isSorted = true;
   #bytes: Uint8Array;
   #view: DataView;
 
@@ -282,6 +287,7 @@ class Entries {
 
   /** The position of a hash. If it is missing, the bitwise complement of the position at which it belongs. */
   find(hash: Uint32Array): number {
+    this.sorted();
     let at = this.#placeOf(hash[0] as number) * entryBytes;
     while (at > 0 && this.#compare(at - entryBytes, hash) >= 0) at -= entryBytes;
     while (at < this.length && this.#compare(at, hash) < 0) at += entryBytes;
@@ -345,10 +351,17 @@ class Entries {
     this.copy(source, from, at);
     this.#view.setUint16(at + 12, value, true);
     this.length += entryBytes;
+    this.isSorted = false;
+  }
+
+  sorted(): this {
+    if (!this.isSorted) this.#sort();
+    this.isSorted = true;
+    return this;
   }
 
   /** Sorts by hash: a counting sort by the expected places, and an insertion sort among entries with the same place. */
-  sort(): void {
+  #sort(): void {
     const source = new DataView(this.bytes.slice().buffer, 0, this.length);
     const ends = new Uint32Array(this.length / entryBytes + 1);
     for (let at = 0; at < this.length; at += entryBytes) {

@@ -110,7 +110,12 @@ test("takeChanges() gives groups that later changes leave alone, and from which 
     for (const group of groupsOf(taken)) take(...group);
   });
   equal([copy.head, copy.counts, copy.get("job:20")], [head, make().counts, endedAt(20)]);
-  is(copy.parts().join(), make().parts().join());
+  const expected = make();
+  for (const table of [copy, expected]) {
+    table.drop(1_000, 0);
+    for (let n = 1; n <= 1_000; n++) table.add(`new:${n}`, endedAt(10_000 + n), "");
+  }
+  is(copy.parts().join(), expected.parts().join());
 });
 
 test("a checkpoint writes only the groups of ids that have come or gone, however many parts they are in", () => {
