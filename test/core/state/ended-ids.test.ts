@@ -61,6 +61,7 @@ test("get() finds each id that was added, and no other", () => {
 
 test("an entry holds rows beyond 2^32, and is replaced by a later one", () => {
   const ids = filled(1);
+  is(ids.get("other"), undefined);
   ids.add("job:1", { ...endedAt(2 ** 47 + 2), rowCount: 300 }, "");
   equal([ids.size, ids.get("job:1")], [1, { ...endedAt(2 ** 47 + 2), rowCount: 255 }]);
 });
