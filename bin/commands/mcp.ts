@@ -155,7 +155,9 @@ async function callTool(context: CommandContext, offer: Offer, given: unknown, s
   const work = async (place: CommandContext) => {
     if (!isOverall) return answerIn(place, offer, input, signal);
     if (isPause) return (await import("./pause-all.ts")).changePause(place, name, input);
-    const { seen: _, ...page } = await (await import("./search.ts")).findAll(place, { limit: 100, ...input });
+    const { readInput } = await import("../../src/api/params.ts");
+    const { limit = 100, ...query } = readInput("search", input);
+    const { seen: _, ...page } = await (await import("./search.ts")).findAll(place, { ...query, limit });
     return page;
   };
   const { atStore } = await import("./store-place.ts");

@@ -71,8 +71,8 @@ export async function historyOfAll(
 }
 
 /**
- * The first items of all spaces together. The cursor of several spaces has that of each space which has more: `0.f12,3.f7`. It is empty after
- * the dot if nothing of the space was shown.
+ * The first items of all spaces together. The cursor of several spaces has that of each space which has more: `0.f12,3.f7`. It is `new` if
+ * nothing of the space was shown.
  */
 export async function findAll(context: CommandContext, input: InputOf<"search">): Promise<With<SearchPage>> {
   const { dataDir: mainDir, tenantDirs = [], spaces = [0] } = context;
@@ -81,8 +81,8 @@ export async function findAll(context: CommandContext, input: InputOf<"search">)
   if (tenantDirs.length === 0) return findIn(mainDir, {});
   const directories = [mainDir, ...tenantDirs];
   const firstPages = await Promise.all(
-    (input.cursor?.split(",") ?? spaces.map((space) => `${space}.`)).map(async (position) => {
-      const [, space, cursor] = /^(\d+)\.(.+)?$/.exec(position) ?? [];
+    (input.cursor?.split(",") ?? spaces.map((space) => `${space}.new`)).map(async (position) => {
+      const [, space, cursor] = /^(\d+)\.(?:new|(.+))$/.exec(position) ?? [];
       const dataDir = directories[spaces.indexOf(Number(space))];
       if (dataDir === undefined) {
         throw optionError(
@@ -99,7 +99,10 @@ export async function findAll(context: CommandContext, input: InputOf<"search">)
       const limit = items.filter((item) => shown.has(item)).length;
       if (limit === items.length) return { space, items, next };
       // Only the space knows the cursor after a part of its page.
-      return { space, ...(limit === 0 ? { items: [], next: cursor ?? "" } : await findIn(dataDir, { cursor, limit })) };
+      return {
+        space,
+        ...(limit === 0 ? { items: [], next: cursor ?? "new" } : await findIn(dataDir, { cursor, limit })),
+      };
     }),
   );
   const next = pages.flatMap((page) => (page.next === undefined ? [] : `${page.space}.${page.next}`)).join(",");
