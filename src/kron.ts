@@ -547,9 +547,10 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
 
   async #changeSelectionOf(tenant: Tenant, action: unknown, selection: unknown, options: unknown = {}) {
     const input = { ...readSelection(action, selection, options), tenant: tenant ?? "" };
-    const change = (runtime: TimerCalls) => runtime.ask("selection.change", input);
     // As for one timer, a run can only be made after the start.
-    return action === "trigger" || action === "retry" ? this.#ask(change) : this.#makeChange(change, "many");
+    if (this.#phase === "new" && action !== "trigger" && action !== "retry")
+      return this.#beforeStart.changeSelection(input);
+    return this.#ask((runtime) => runtime.ask("selection.change", input));
   }
 
   /** Starts the next attempt of a run now. Rejects with `KRON_TIMER_STATE` if the run does not wait for one. */

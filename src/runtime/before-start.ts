@@ -4,7 +4,9 @@
  * Reads are answered from a copy of the files (`files-engine.ts`), in which the changes before them are made first.
  */
 
+import type { InputOf, OutputOf } from "../api/operations.ts";
 import { isKronError } from "../core/errors.ts";
+import { lookupId } from "../core/ids.ts";
 import type { Registration } from "../engine/registration.ts";
 import type { Callback } from "../runners/callback-context.ts";
 import { systemClock } from "../system/system.ts";
@@ -63,6 +65,21 @@ export class BeforeStart {
       queued.isRefused = false;
       return result;
     });
+  }
+
+  /**
+   * As `change`, for a selection. The change is made again later. It then leaves out the `ids` that are gone. With a `limit` it keeps to the
+   * timers of its answer, as it would otherwise change the next ones.
+   */
+  changeSelection(input: InputOf<"selection.change">): Promise<OutputOf<"selection.change">> {
+    let named: readonly string[] | undefined;
+    return this.change(async (timers) => {
+      const asked = named === undefined ? input : { ...input, ids: await existing(timers, input.tenant, named) };
+      const answer = await timers.ask("selection.change", asked);
+      const changed = answer.timers.filter((line) => line.changed).map(({ timerId }) => timerId);
+      named ??= input.limit === undefined ? input.ids : changed;
+      return answer;
+    }, "many");
   }
 
   /** Answers a read as if the runtime had started. */
@@ -136,6 +153,12 @@ async function makeChanges(timers: TimerCalls, queue: readonly Queued[]): Promis
     bytes = 0;
   }
   await Promise.all(waiting);
+}
+
+async function existing(timers: TimerCalls, tenant: string | undefined, names: readonly string[]): Promise<string[]> {
+  const get = (name: string) => timers.ask("timer.get", { id: lookupId(tenant || null, name) ?? name, orNull: true });
+  const rows = await Promise.all(names.map(get));
+  return names.filter((_, at) => rows[at] !== null);
 }
 
 /** The timer may have ended since the call, or was never on disk. */

@@ -1,3 +1,4 @@
+import { rmSync } from "node:fs";
 import * as assert from "uvu/assert";
 import { KronError } from "../../src/core/errors.ts";
 import { defaultRetry } from "../../src/core/retry.ts";
@@ -298,6 +299,37 @@ test("changes of many timers before the start keep their order with all others",
   const states = (await kron.list()).map(({ state }) => state);
   assert.equal([await kron.pauses(), states], [[], ["paused", "scheduled", "scheduled"]]);
   await kron.shutdown();
+});
+
+test("a selection before the start changes its other timers if one of its ids is gone", async () => {
+  const dataDir = freshDirectory();
+  const first = make({ dataDir });
+  await first.schedule("gone", { every: "1h" }, silent);
+  await first.start();
+  await first.shutdown();
+  const kron = make({ dataDir });
+  await kron.schedule("kept", { every: "1h" }, silent);
+  await kron.changeSelection("pause", { ids: ["gone", "kept"] });
+  await kron.changeSelection("cancel", { ids: ["gone"] });
+  rmSync(dataDir, { recursive: true });
+  await kron.start();
+  assert.is((await kron.status("kept"))?.state, "paused");
+  await kron.shutdown();
+});
+
+test("a selection before the start keeps its limit if the start begins again", async () => {
+  const dataDir = freshDirectory();
+  const holder = make({ dataDir });
+  for (const id of ["a", "b", "c"]) await holder.schedule(id, { every: "1h" }, silent);
+  await holder.start();
+  const kron = make({ dataDir });
+  await kron.changeSelection("cancel", { prefix: "" }, { limit: 1 });
+  // As a first start has left it, whose next change got no answer.
+  await holder.cancel("a");
+  await kron.start({ attach: true });
+  const states = await Promise.all(["b", "c"].map(async (id) => (await kron.status(id))?.state));
+  assert.equal(states, ["scheduled", "scheduled"]);
+  for (const one of [kron, holder]) await one.shutdown();
 });
 
 test.run();
