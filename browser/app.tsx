@@ -115,6 +115,14 @@ function Page({ route }: { readonly route: Route }): VNode {
               </p>
             </div>
           )}
+          {pulse.lacksLeader && (
+            <div class="banner">
+              <p>
+                <strong>This node knows no leader.</strong> What you see may be old. Without a leader, no run begins and
+                nothing can be changed.
+              </p>
+            </div>
+          )}
           {pulse.pause && <PauseBanner pause={pulse.pause} />}
           {connection.loss === undefined && refusal !== undefined && !isMissing && (
             <div class="banner">

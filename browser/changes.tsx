@@ -7,7 +7,7 @@ import { ask, refusalOf } from "./connection.ts";
 import { ownChange, useLive, useViewing } from "./live.ts";
 import { type Around, refusalWords } from "./parts.tsx";
 import { runHref } from "./route.ts";
-import { duration, isolated, outcomeWords, sentence, sentences, type Times } from "./words.ts";
+import { duration, isolated, outcomeWords, sentence, sentences, shortId, type Times } from "./words.ts";
 
 interface ButtonProps extends Around {
   readonly look?: "main" | "bare" | undefined;
@@ -120,7 +120,7 @@ export function AsksToRepeat({
   const says = "Its latest run has not failed, so its work may be done a second time.";
   const question = (close: () => void): VNode => (
     <Question
-      title={`Run ${isolated(id)} again?`}
+      title={`Run ${shortId(id)} again?`}
       says={says}
       yes="Run again"
       close={close}

@@ -33,6 +33,7 @@ const shorter: readonly (readonly [RegExp, string])[] = [
   [/^At minute 0 of every/, "Every"],
   [/^At minute (\d\d?) of every (hour|\d+ hours)/, "Every $2 at minute $1"],
   [/^(Every .*) every day$/, "$1"],
+  [/^(Every \d+ seconds) of every minute$/, "$1"],
   [/^At (\d.*) every day$/, "Every day at $1"],
   [/^At (\d[^a-z]*) on (\w+ to \w+day)$/, "$2 at $1"],
   [/^At (\d[^a-z]*) on (\w+day)$/, "Every $2 at $1"],

@@ -65,6 +65,14 @@ export function isolated(text: string): string {
   return /[\u0590-\u08ff\u200e-\u202e\u2066-\u2069\ufb1d-\ufefc]/.test(text) ? `\u2068${text}\u2069` : text;
 }
 
+/** An id for a sentence. A long one loses its middle, as ids differ at their beginning or their end. */
+export function shortId(id: string): string {
+  const characters = [...id];
+  return isolated(
+    characters.length <= 64 ? id : `${characters.slice(0, 32).join("")}…${characters.slice(-16).join("")}`,
+  );
+}
+
 /** `New York` for `America/New_York`. */
 export function cityOf(zoneName: string): string {
   return zoneName.slice(zoneName.lastIndexOf("/") + 1).replaceAll("_", " ");
@@ -73,7 +81,7 @@ export function cityOf(zoneName: string): string {
 /** The name of a row: `report`, `renew:*`. */
 export function subjectName({ kind, id }: Subject): string {
   if (kind === "others") return "all others";
-  return isolated(kind === "prefix" ? `${id}*` : id);
+  return shortId(kind === "prefix" ? `${id}*` : id);
 }
 
 /** `report`, or `4 jobs of mail`. */

@@ -2,6 +2,7 @@
 
 import type { ComponentChildren, VNode } from "preact";
 import type { Need, Overview, RunningSubject } from "../../src/api/insight/answers.ts";
+import { cutText } from "../../src/core/error-pattern.ts";
 import { groupedNumber } from "../../src/core/figures.ts";
 import { zoneChanges } from "../../src/core/time/clock-changes.ts";
 import { afterStartWords, processState, sameErrorWords } from "../causes.ts";
@@ -23,6 +24,7 @@ import {
   roughly,
   sentence,
   sentences,
+  shortId,
   someOf,
   subjectName,
   type Times,
@@ -227,7 +229,10 @@ function FailedItem({ need: { subject, group } }: { readonly need: Extract<Need,
   const started = useStarted(timerId);
   const isTimer = subject.kind === "timer";
   const says = sentences(
-    sentence(isolated(message), isTimer && attempts > 1 && `after ${attempts} attempts until ${times.when(atMs)}`),
+    sentence(
+      isolated(cutText(message, 160)),
+      isTimer && attempts > 1 && `after ${attempts} attempts until ${times.when(atMs)}`,
+    ),
     isTimer &&
       subject.count > 1 &&
       `${counted(subject.count, "run")} failed like this since ${times.when(subject.firstAtMs)}.`,
@@ -373,7 +378,7 @@ function upcomingOf({ crowd, zones }: Overview, times: Times): Upcoming[] {
     }));
     // Timers that run all the time need no word.
     const words = (["run once", "made up"] as const).map((effect) => {
-      const ids = touched.filter((timer) => timer.effect === effect).map(({ id }) => isolated(id));
+      const ids = touched.filter((timer) => timer.effect === effect).map(({ id }) => shortId(id));
       return (
         ids.length > 0 &&
         `${listed(ids.length > 3 ? [...ids.slice(0, 2), "others"] : ids)} ${effects[effect][ids.length === 1 ? 0 : 1]}.`

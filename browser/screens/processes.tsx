@@ -2,7 +2,7 @@
 
 import type { VNode } from "preact";
 import type { ProcessList, ProcessRow } from "../../src/api/insight/answers.ts";
-import type { ClusterView } from "../../src/cluster/cluster-control.ts";
+import type { ClusterView, NodeView } from "../../src/cluster/cluster-control.ts";
 import { groupedNumber } from "../../src/core/figures.ts";
 import { processState } from "../causes.ts";
 import { ask } from "../connection.ts";
@@ -20,11 +20,13 @@ const kinds = { runtime: "runtime", application: "application", host: "host of m
 function Processes({ list: { processes, processCount, cluster, starts } }: { readonly list: ProcessList }): VNode {
   const { times } = useViewing();
   const silentCount = processes.filter(({ state }) => state === "silent").length;
+  const unwellCount = cluster?.nodes.filter((node) => nodeState(node) !== "ready").length ?? 0;
   const says = sentences(
     processCount === 0 ? "No process is there." : `${counted(processCount, "process is", "processes are")} known.`,
     processCount > 0 && (silentCount === 0 ? "None is silent." : `${counted(silentCount, "is", "are")} silent.`),
     cluster !== undefined &&
       `The cluster has ${counted(cluster.nodes.length, "node")}, and ${cluster.leaderId === null ? "none leads" : `node ${cluster.leaderId} leads`}.`,
+    unwellCount > 0 && `${counted(unwellCount, "node is", "nodes are")} not ready.`,
     processCount > processes.length && `The table has the first ${processes.length}.`,
   );
   return (
@@ -112,8 +114,9 @@ function Nodes({ cluster }: { readonly cluster: ClusterView }): VNode {
           </tr>
         </thead>
         <tbody>
-          {cluster.nodes.map(({ id, role, isUp, health, address, lag, clockOffsetMs }) => {
-            const state = isUp ? (health === "ok" || health === null ? "ready" : health) : "not connected";
+          {cluster.nodes.map((node) => {
+            const { id, role, address, lag, clockOffsetMs } = node;
+            const state = nodeState(node);
             return (
               <tr key={id}>
                 <td>
@@ -125,11 +128,7 @@ function Nodes({ cluster }: { readonly cluster: ClusterView }): VNode {
                 <td class="soft">{role}</td>
                 <td class={state === "ready" ? "soft" : "warn"}>{state}</td>
                 <td class="medium soft cut">{address}</td>
-                <td class="wide soft">
-                  {clockOffsetMs !== null &&
-                    Math.abs(clockOffsetMs) >= 1 &&
-                    `${duration(Math.abs(clockOffsetMs))} ${clockOffsetMs > 0 ? "ahead" : "behind"}`}
-                </td>
+                <td class="wide soft">{clockOffsetMs !== null && clockWords(clockOffsetMs)}</td>
                 <td class="right medium">{lag !== null && groupedNumber(lag)}</td>
               </tr>
             );
@@ -138,6 +137,17 @@ function Nodes({ cluster }: { readonly cluster: ClusterView }): VNode {
       </table>
     </Section>
   );
+}
+
+function nodeState({ isUp, health }: NodeView): string {
+  if (!isUp) return "not connected";
+  return health === "ok" || health === null ? "ready" : health;
+}
+
+function clockWords(offsetMs: number): string {
+  return Math.abs(offsetMs) < 1
+    ? "as the leader's"
+    : `${duration(Math.abs(offsetMs))} ${offsetMs > 0 ? "ahead" : "behind"}`;
 }
 
 function keyOf({ kind, name, pid }: ProcessRow): string {

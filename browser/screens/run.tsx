@@ -41,6 +41,7 @@ import {
   outcomeWords,
   sentence,
   sentences,
+  shortId,
   subjectName,
   type Times,
 } from "../words.ts";
@@ -341,7 +342,7 @@ function Stack({ error }: { readonly error: ErrorInfo }): VNode | null {
 }
 
 function headline({ timerId, entry, run }: RunExplained, times: Times): string {
-  const id = isolated(timerId);
+  const id = shortId(timerId);
   if (entry === undefined)
     return `${id} ${{ running: "is running", waiting: "waits", retrying: "waits for its next attempt" }[run?.state ?? "waiting"]}`;
   const verb = entry.outcome === "SUCCEEDED" || entry.outcome === "DEAD" ? "" : "was ";

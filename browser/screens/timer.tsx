@@ -23,7 +23,7 @@ import {
 import { href, type Route, runHref, searchHref, searchWord } from "../route.ts";
 import { knownZone, policyWords, scheduleWords } from "../schedule-words.ts";
 import { RunHistory } from "../small-charts.tsx";
-import { capital, counted, duration, isolated, outcomeWords, sentence } from "../words.ts";
+import { capital, counted, duration, isolated, outcomeWords, sentence, shortId } from "../words.ts";
 import { CronField, NextRuns, nextOf, tryCron } from "./cron.tsx";
 
 const historyCount = 30;
@@ -68,7 +68,7 @@ function Timer(known: Known): VNode {
     started.start(() => ask(state === "dead" ? "timer.retry" : "timer.trigger", { id, requestId: newRequestId() }));
   return (
     <>
-      <Crumbs steps={[["Timers", href("timers")], [isolated(id)]]} />
+      <Crumbs steps={[["Timers", href("timers")], [shortId(id)]]} />
       <Title
         name={isolated(id)}
         says={
@@ -314,7 +314,7 @@ function PauseQuestion({ timer: { id, state, runningCount }, close }: Closing & 
     const says = `It does not run until somebody resumes it.${runningCount > 0 ? " The run that has begun goes on." : ""}`;
     return (
       <Question
-        title={`Pause ${isolated(id)}?`}
+        title={`Pause ${shortId(id)}?`}
         says={says}
         yes="Pause"
         close={close}
@@ -324,7 +324,7 @@ function PauseQuestion({ timer: { id, state, runningCount }, close }: Closing & 
   }
   return (
     <Question
-      title={`Resume ${isolated(id)}?`}
+      title={`Resume ${shortId(id)}?`}
       says="It runs by its schedule again."
       yes="Resume"
       close={close}
@@ -350,7 +350,7 @@ function CancelQuestion({ timer: { id }, close }: Closing & { readonly timer: Ti
     "The timer ends for good, and its history stays. If the application declares it, it comes back at the next start.";
   return (
     <Question
-      title={`Cancel ${isolated(id)}?`}
+      title={`Cancel ${shortId(id)}?`}
       says={says}
       yes="Cancel the timer"
       close={close}

@@ -48,7 +48,7 @@ function Timers({
       counts.running > 0 && counted(counts.running, "is running", "are running"),
       counts.paused > 0 && counted(counts.paused, "is paused", "are paused"),
     ),
-    jobCount > 0 && `${counted(jobCount, "job has", "jobs have")} failed or not ended.`,
+    jobCount > 0 && `${counted(jobCount, "job is", "jobs are")} not done.`,
     match !== "" && `${counted(total, "matches", "match")} the filter.`,
   );
   const urgentCount = rows.filter(({ isDead, state }) => isDead || state === "running").length;

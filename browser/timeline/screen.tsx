@@ -283,6 +283,7 @@ function summary(view: TimelineView, scale: Scale, spanWords: string, times: Tim
   return sentences(
     (view.isWhole || wrong.length > 0) &&
       `In the last ${spanWords.replace(/^1 /, "")}, ${wrong.length === 0 ? well : `${view.isWhole ? "" : "at least "}${wrong.join(" and ")}`}.`,
+    failedCount > 0 && usualCount > 0 && `${groupedNumber(usualCount)} more failed as on other days.`,
     change && `Clocks go ${change.kind === "gap" ? "forward" : "back"}${where} ${times.away(change.atMs)}.`,
     !view.isWhole && "Kron still counts.",
   );

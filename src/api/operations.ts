@@ -458,7 +458,7 @@ export const operations = {
     audit: "refusals",
     summary: "The time, and a number that differs after each change",
     input: object({ tenant: oneTenant }),
-    output: gives<Pulse>("`{ nowMs, revision, isLive, lastAtMs, pause }`"),
+    output: gives<Pulse>("`{ nowMs, revision, isLive, lastAtMs, lacksLeader, pause }`"),
   },
   "job.enqueue": {
     ...change,

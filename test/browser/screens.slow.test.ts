@@ -140,7 +140,7 @@ test("silent workers and the nodes of a cluster are shown", async () => {
   await page.route(/call=process\.list/, (route) => route.fulfill({ json }));
   await open("processes");
   for (const text of [
-    "1 is silent. The cluster has 2 nodes, and node 1 leads.",
+    "1 is silent. The cluster has 2 nodes, and node 1 leads. 1 node is not ready.",
     "silent for 23 min",
     "40 ms behind",
     "1,000,000",
@@ -148,6 +148,17 @@ test("silent workers and the nodes of a cluster are shown", async () => {
     await sees(text);
   await isAccessible();
   await page.unrouteAll();
+});
+
+test("a tenant with only a job is told so, and a long id loses its middle in a sentence", async () => {
+  const id = `order/${"0123456789".repeat(10)}/last`;
+  await shop.kron.tenant("jobs").enqueue("erp-order", {}, { id });
+  await open("timers?tenant=jobs");
+  assert.is(await page.getByText("1 job is not done.").textContent(), "1 job is not done.");
+  await shop.kron.tenant("jobs").trigger(id);
+  await open(`run/${encodeURIComponent(id)}?tenant=jobs`);
+  await heading("order/01234567890123456789012345…90123456789/last");
+  await shop.kron.tenant("jobs").cancel(id);
 });
 
 test("the keyboard alone opens views, rows, the search, and the marks of the timeline", async () => {

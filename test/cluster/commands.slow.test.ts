@@ -1,8 +1,9 @@
 /** Commands beside any node of a cluster do what they would do beside its leader. */
 
 import { equal, is, match, ok } from "uvu/assert";
-import type { ProcessList, TimerTable } from "../../src/api/insight/answers.ts";
+import type { ProcessList, Pulse, TimerTable } from "../../src/api/insight/answers.ts";
 import { kronBeside } from "../bin/kron-process.ts";
+import { until } from "../support/deadline.ts";
 import { suite } from "../support/suite.ts";
 import { hasTmux, Terminal } from "../tui/tmux.ts";
 import { Page } from "../ui/browser-rig.ts";
@@ -49,6 +50,7 @@ test("a follower passes changes on to the leader, and sees them at once", async 
 test("the dashboard of a follower shows the cluster, and passes changes on", async () => {
   const page = new Page(Number(new URL(follower.url).port), "/ui", { token });
   equal((await page.call<ProcessList>("process.list")).cluster?.nodes.length, 3);
+  is((await page.call<Pulse>("pulse")).lacksLeader, false);
   await page.call("timer.resume", { id: "report" });
   equal((await page.call<TimerTable>("timer.table")).counts, { all: 1, dead: 0, running: 0, paused: 0 });
   await page.call("timer.pause", { id: "report" });
@@ -106,6 +108,12 @@ test("doctor says that a node answers although the cluster has no leader", async
   await other.kill();
   const { runtime } = (await follower.command("doctor")) as { runtime: { own: { reachable: boolean } } };
   is(runtime.own.reachable, true);
+});
+
+test("the dashboard of a node says when it knows no leader", async () => {
+  const page = new Page(Number(new URL(follower.url).port), "/ui", { token });
+  await until(async () => (await page.call<Pulse>("pulse")).lacksLeader, "the node misses its leader");
+  equal((await page.call<ProcessList>("process.list")).cluster?.leaderId, null);
 });
 
 test.run();

@@ -355,6 +355,8 @@ export interface Pulse {
   /** False while no runtime is up, and answers come from the files. Their last entry is of `lastAtMs`. */
   readonly isLive: boolean;
   readonly lastAtMs: number;
+  /** Whether the node that answers knows no leader of its cluster. */
+  readonly lacksLeader: boolean;
   /** The pause that covers the timers of the tenant. */
   readonly pause?: Pause | undefined;
 }

@@ -59,6 +59,7 @@ const insights: {
       revision: data.appliedIndex,
       isLive: isLive(watched),
       lastAtMs: data.atMs,
+      lacksLeader: watched.cluster?.()?.view().leaderId === null,
       pause: data.pauses.of(tenantIn(input)),
     };
   },
