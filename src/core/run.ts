@@ -76,10 +76,15 @@ export function lastAttemptOf({ interruptions }: Run, { maxAttempts }: RetryPoli
 
 /** The text before the digits, by their number. */
 const heads = Array.from({ length: 10 }, (_, digits) => `run_${"0".repeat(10 - digits)}`);
+const lowDigits = 5;
+const lowIds = 36 ** lowDigits;
 
 /** `run_` and the id in base 36, ten digits, so that names sort as the log does. */
 export function formatRunId(id: number): string {
-  const digits = id.toString(36);
+  // In a database ids have 51 bits. Two small numbers are written several times as fast as one of those.
+  const high = Math.floor(id / lowIds);
+  const low = (id - high * lowIds).toString(36);
+  const digits = high === 0 ? low : high.toString(36) + low.padStart(lowDigits, "0");
   return (heads[digits.length] ?? "run_") + digits;
 }
 

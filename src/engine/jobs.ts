@@ -105,7 +105,9 @@ export class Jobs {
         results.push(haveEnded[at] ? Promise.resolve({ timerId: job.id, action: "unchanged" }) : this.#make(job));
       }
     });
-    return Promise.all(results);
+    // Thousands of calls may wait, and each collection of garbage copies what they hold. `Promise.all` holds several times as much.
+    const only = results.length === 1 ? results[0] : undefined;
+    return only === undefined ? Promise.all(results) : only.then((result) => [result]);
   }
 
   #make(job: Registration): Promise<ScheduleResult> {

@@ -125,7 +125,7 @@ export class SpreadRuntime implements Runtime {
       return lists.flat().sort() as unknown as AnswerOf<Name>;
     }
     if (name !== "all.pause" && name !== "all.resume")
-      return (await this.#spaceOf(tenantAsked(input))).ask(name, input);
+      return this.#in(tenantAsked(input), (space) => space.ask(name, input));
     const others = async () => (await this.#openUsed()).map(pauseSpace);
     return (await changeInSpaces(
       name,
@@ -174,7 +174,7 @@ export class SpreadRuntime implements Runtime {
 
   async schedule(registration: Registration, callback: Callback | undefined): Promise<ScheduleResult> {
     const { id, definition } = registration;
-    const result = (await this.#spaceOf(tenantOf(id))).schedule(this.#byStoreClock(registration), callback);
+    const result = this.#in(tenantOf(id), (space) => space.schedule(this.#byStoreClock(registration), callback));
     if (callback === undefined || isOneShot(definition) || this.#scheduled?.has(id) !== false) return result;
     this.#scheduled.add(id);
     return result.then((answer) => {
@@ -190,9 +190,9 @@ export class SpreadRuntime implements Runtime {
     this.#parts.settings.logger.warn({ timerId, hint: twoApplicationsHint }, message);
   }
 
-  async enqueue(jobs: readonly Registration[]): Promise<readonly ScheduleResult[]> {
+  enqueue(jobs: readonly Registration[]): Promise<readonly ScheduleResult[]> {
     // All jobs of a call have the same tenant.
-    return (await this.#spaceOf(tenantOf(jobs[0]?.id ?? ""))).enqueue(jobs.map((job) => this.#byStoreClock(job)));
+    return this.#in(tenantOf(jobs[0]?.id ?? ""), (space) => space.enqueue(jobs.map((job) => this.#byStoreClock(job))));
   }
 
   /** The caller has read the clock of this machine. */
@@ -202,7 +202,7 @@ export class SpreadRuntime implements Runtime {
   }
 
   async finished(timerId: string, options: FinishedOptions): Promise<RunResult> {
-    return (await this.#spaceOf(tenantOf(timerId))).finished(timerId, options);
+    return this.#in(tenantOf(timerId), (space) => space.finished(timerId, options));
   }
 
   async checkpoint(): Promise<void> {
@@ -283,8 +283,10 @@ export class SpreadRuntime implements Runtime {
     return [this.#main, ...this.#spaces.values()];
   }
 
-  #spaceOf(tenant: Tenant): StoreRuntime | Promise<StoreRuntime> {
-    return tenant === null ? this.#main : this.#space(spaceOf(tenant));
+  /** Makes a call in the space of a tenant, at once if that is open. Throws `KRON_STOPPED`. */
+  #in<Answer>(tenant: Tenant, call: (space: StoreRuntime) => Promise<Answer>): Promise<Answer> {
+    const space = tenant === null ? this.#main : this.#space(spaceOf(tenant));
+    return space instanceof Promise ? space.then(call) : call(space);
   }
 
   #space(id: number): StoreRuntime | Promise<StoreRuntime> {
