@@ -781,14 +781,15 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
       if (!this.#startsPaused && !this.#isStopped) await this.#runtime.ready();
       if (!this.#isStopped) this.#outbox?.begin();
     } catch (error) {
+      // The changes of a start have no further effect when they are made again.
+      const isRepeated = isKronError(error, "KRON_OUTCOME_UNKNOWN") && repeatsLeft > 0;
+      // It is loaded first, as a shutdown has no effect in the phase "new".
+      const joining = hasJoined || isRepeated ? await import("./runtime/join-or-hold.ts") : undefined;
       // A shutdown closes what was opened.
       if (this.#closing === undefined) await this.#abandonStart();
       // With another error, an application might start again.
       if (this.#isStopped) throw stoppedEarly(error);
       if (isKronError(error, "KRON_DIR_LOCKED")) this.#mayTakeOver = true;
-      // The changes of a start have no further effect when they are made again.
-      const isRepeated = isKronError(error, "KRON_OUTCOME_UNKNOWN") && repeatsLeft > 0;
-      const joining = hasJoined || isRepeated ? await import("./runtime/join-or-hold.ts") : undefined;
       if (joining === undefined || !(isRepeated || joining.isAway(error))) throw error;
       // The other process has ended meanwhile, as in a deployment. This one joins its successor, or takes its place.
       this.#phase = "starting";
