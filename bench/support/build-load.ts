@@ -1,6 +1,9 @@
-/** One load on one build, for `compare.ts`: `build-load.js <directory of a built clone> <load>` prints its `Figures` as JSON. */
+/**
+ * One load on one build, for `compare.ts`: `build-load.js <directory of a built clone> <load>`. It prints a line when it is ready. Then it
+ * measures once for each byte of its input, and prints the `Figures` as JSON.
+ */
 
-import { mkdtempSync, rmSync } from "node:fs";
+import { mkdtempSync, readSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join, resolve } from "node:path";
 import { setTimeout as wait } from "node:timers/promises";
@@ -18,29 +21,41 @@ interface Figure {
 
 const jobCount = 30_000;
 /** One-shots are scheduled before they are due. */
-const dueInMs = 2_000;
+const dueInMs = 1_500;
 
-const loads: Record<string, readonly [concurrency: number, run: (kron: Kron) => Promise<Figures>]> = {
-  callbacks: [64, async (kron) => ({ "callbacks, 64 at a time": await callbacks(kron, 20_000) })],
-  "callbacks-1": [1, async (kron) => ({ "callbacks, 1 at a time": await callbacks(kron, 64) })],
-  "callbacks-4096": [4_096, async (kron) => ({ "callbacks, 4,096 at a time": await callbacks(kron, 20_000) })],
-  jobs: [64, jobs],
-  "one-shots": [64, oneShots],
-  triggers: [64, triggers],
+type Measure = () => Promise<Figures>;
+
+const loads: Record<string, readonly [concurrency: number, prepare: (kron: Kron) => Measure | Promise<Measure>]> = {
+  callbacks: [64, (kron) => callbacks(kron, 20_000)],
+  "callbacks-1": [1, (kron) => callbacks(kron, 64)],
+  "callbacks-4096": [4_096, (kron) => callbacks(kron, 20_000)],
+  flow: [64, flow],
+  jobs: [64, (kron) => () => jobs(kron)],
+  "one-shots": [64, (kron) => () => oneShots(kron)],
+  triggers: [64, (kron) => () => triggers(kron)],
 };
 
 /** Timers that are always due, as in `runs.ts`. */
-async function callbacks(kron: Kron, timerCount: number): Promise<Figure> {
+async function callbacks(kron: Kron, timerCount: number): Promise<Measure> {
   let count = 0;
   const callback = (): void => {
     count += 1;
   };
   await Promise.all(Array.from({ length: timerCount }, (_, i) => kron.schedule(`timer-${i}`, { every: 10 }, callback)));
-  await wait(700);
-  count = 0;
-  const stop = stopwatch();
   await wait(1_000);
-  return stop(count);
+  return async () => {
+    count = 0;
+    const stop = stopwatch();
+    await wait(200);
+    return { callbacks: stop(count) };
+  };
+}
+
+/** Jobs that are carried out while further ones are handed over. */
+async function flow(kron: Kron): Promise<Measure> {
+  kron.task("job", () => undefined);
+  await addAll((i) => kron.enqueue("job", { i }));
+  return async () => ({ jobs: await addAll((i) => kron.enqueue("job", { i }), 8_000) });
 }
 
 /** Jobs of a task, which wait until the process has its function. */
@@ -80,14 +95,14 @@ async function triggers(kron: Kron): Promise<Figures> {
 }
 
 /** 64 callers, each of which awaits its job before it adds the next. */
-async function addAll(add: (i: number) => Promise<unknown>): Promise<Figure> {
+async function addAll(add: (i: number) => Promise<unknown>, total = jobCount): Promise<Figure> {
   let count = 0;
   const stop = stopwatch();
   const caller = async (): Promise<void> => {
-    while (count < jobCount) await add(count++);
+    while (count < total) await add(count++);
   };
   await Promise.all(Array.from({ length: 64 }, caller));
-  return stop(jobCount);
+  return stop(total);
 }
 
 function succeeded(kron: Kron, count: number): Promise<void> {
@@ -111,11 +126,14 @@ function stopwatch(): (count: number) => Figure {
 const [build = ".", name = ""] = process.argv.slice(2);
 const load = loads[name];
 if (load === undefined) throw new Error(`Expected one of the loads ${Object.keys(loads).join(", ")}, got "${name}"`);
-const [concurrency, run] = load;
+const [concurrency, prepare] = load;
 const library = (await import(pathToFileURL(resolve(build, "dist/lib/index.js")).href)) as { Kron: typeof Kron };
 const directory = mkdtempSync(join(tmpdir(), "kron-bench-"));
 const kron = new library.Kron({ dataDir: join(directory, "data"), concurrency });
 await kron.start();
-console.log(JSON.stringify(await run(kron)));
+const measure = await prepare(kron);
+console.log("ready");
+// The read blocks, so this process takes no time from the others.
+while (readSync(0, Buffer.alloc(1)) > 0) console.log(JSON.stringify(await measure()));
 await kron.shutdown();
 rmSync(directory, { recursive: true });
