@@ -44,6 +44,8 @@ async function callbacks(kron: Kron, timerCount: number): Promise<Measure> {
   await Promise.all(Array.from({ length: timerCount }, (_, i) => kron.schedule(`timer-${i}`, { every: 10 }, callback)));
   await wait(1_000);
   return async () => {
+    // After the pause all timers are late, and all periodic work is due.
+    for (count = 0; count < timerCount; ) await wait(10);
     count = 0;
     const stop = stopwatch();
     await wait(200);
