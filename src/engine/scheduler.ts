@@ -338,7 +338,11 @@ export class Scheduler implements StartSlots {
   /** When `pump` has work next; Infinity while it only waits for the log. */
   nextWakeMs(): number {
     if (!this.#isStarting) return Number.POSITIVE_INFINITY;
-    const dueMs = Math.min(this.#nextLookMs, this.tasks.nextRetryMs(), this.#resumeMs, this.#slotless.peekDueMs());
+    // `pump` follows each write. Until then, a due timer could only be set aside, or propose a record that waits for this write.
+    const isAlone = !this.#deps.apps.isUsed && this.#state.workers.aliveCount === 0;
+    const awaitsWrite = isAlone && this.#usedCount === this.#deps.concurrency && this.#startsProposed > 0;
+    const lookMs = awaitsWrite ? Number.POSITIVE_INFINITY : this.#nextLookMs;
+    const dueMs = Math.min(lookMs, this.tasks.nextRetryMs(), this.#resumeMs, this.#slotless.peekDueMs());
     if (!this.hasFreeSlot) return dueMs;
     return this.#lists.hasReady ? 0 : Math.min(dueMs, this.#starved.peekDueMs(), this.#retries.peekDueMs());
   }

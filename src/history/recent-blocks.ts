@@ -18,7 +18,7 @@ export class RecentBlocks implements HistorySink {
   readonly baseCount: number;
   /** Called when a block begins to wait, during `apply`. Must not throw. */
   onClosed: () => void = () => undefined;
-  readonly #open = new Map<Series, OpenBlock>();
+  readonly #open: { [Name in Series]?: OpenBlock } = {};
   /** The `n` of the last row in a closed block. */
   readonly #closedCounts: { [Name in Series]?: number } = {};
   #waiting: readonly Block[] = [];
@@ -46,7 +46,7 @@ export class RecentBlocks implements HistorySink {
   }
 
   openOf(series: Series): OpenBlock | undefined {
-    return this.#open.get(series);
+    return this.#open[series];
   }
 
   /** No row in a closed block of the series has a greater `n`. */
@@ -56,7 +56,7 @@ export class RecentBlocks implements HistorySink {
 
   add(slot: number, row: HistoryRow, ownPayload: unknown): void {
     const series = seriesOf(this.state, slot, row);
-    const open = this.#open.get(series) ?? this.#begin(series);
+    const open = this.#open[series] ?? this.#begin(series);
     open.add(this.state, slot, row, ownPayload);
     if (open.isFull) this.#close(series);
   }
@@ -74,12 +74,12 @@ export class RecentBlocks implements HistorySink {
 
   #begin(series: Series): OpenBlock {
     const open = new OpenBlock(series);
-    this.#open.set(series, open);
+    this.#open[series] = open;
     return open;
   }
 
   #close(series: Series): void {
-    const bytes = this.#open.get(series)?.close();
+    const bytes = this.#open[series]?.close();
     if (bytes === undefined) return;
     const block = this.#waitingBytes > plainBytesMax ? deflatedNow(madeBlock(bytes)) : madeBlock(bytes);
     this.#closedCounts[series] = block.header.lastN;

@@ -76,7 +76,7 @@ export class PayloadTable {
   /** A payload, made anew at each call where it is kept as bytes; undefined without one. */
   get(slot: number): unknown {
     const position = this.#positions.get(slot);
-    if (position === 0) return this.#others.get(slot);
+    if (position === 0) return this.#others.size === 0 ? undefined : this.#others.get(slot);
     const from = this.#slab.offsetAt(position) + slotBytes;
     return new Reader(this.#slab.bytesAt(position), from, this.#names).value();
   }
