@@ -26,7 +26,7 @@ const dueInMs = 1_500;
 type Measure = () => Promise<Figures>;
 
 const loads: Record<string, readonly [concurrency: number, prepare: (kron: Kron) => Measure | Promise<Measure>]> = {
-  callbacks: [64, (kron) => callbacks(kron, 20_000)],
+  callbacks: [64, (kron) => callbacks(kron, 5_000)],
   "callbacks-1": [1, (kron) => callbacks(kron, 64)],
   "callbacks-4096": [4_096, (kron) => callbacks(kron, 20_000)],
   flow: [64, flow],
@@ -35,7 +35,7 @@ const loads: Record<string, readonly [concurrency: number, prepare: (kron: Kron)
   triggers: [64, (kron) => () => triggers(kron)],
 };
 
-/** Timers that are always due, as in `runs.ts`. */
+/** Timers that are always due. */
 async function callbacks(kron: Kron, timerCount: number): Promise<Measure> {
   let count = 0;
   const callback = (): void => {
