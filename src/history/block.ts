@@ -22,6 +22,7 @@ import type { State } from "../core/state/state.ts";
 import { packValue, unpackValue } from "../journal/codec.ts";
 import { crc32 } from "../journal/frame.ts";
 import { ByteReader, ByteWriter } from "../snapshot/byte-codec.ts";
+import { nextTurn } from "../system/system.ts";
 import {
   type BlockFilter,
   type Header,
@@ -41,6 +42,8 @@ const stride = rowsMax + 8;
 const fullBytes = 32 * 1024;
 /** Smaller blocks are not compressed. */
 const deflatedBytesMin = 512;
+/** To compress rows below this size takes less time than to pass them to another thread. */
+const smallRowBytes = 128;
 const zlibOptions = { level: 1, chunkSize: 32 * 1024 };
 
 /** Where each column begins among the numbers of a block. The last seven hold the numbers of pieces; 0 is for none. */
@@ -413,9 +416,10 @@ function isToDeflate({ header }: Block): boolean {
   return header.kind === "plain" && header.bytes >= deflatedBytesMin;
 }
 
-/** The block in the form in which it is stored. It is compressed in another thread. */
+/** The block in the form in which it is stored. Small rows are compressed in the next turn of the event loop, large ones in another thread. */
 export async function deflated(block: Block): Promise<Block> {
   if (!isToDeflate(block)) return block;
+  if (block.header.bytes < smallRowBytes * block.header.rows) return nextTurn().then(() => deflatedNow(block));
   const deflate = (bytes: Buffer): Promise<Buffer> =>
     new Promise((resolve, reject) => {
       if (bytes.length === 0) resolve(bytes);

@@ -1,4 +1,4 @@
-/** Moves closed blocks from memory to the archive, and drops old ones there. Blocks are compressed in another thread, and synced only for a checkpoint. */
+/** Moves closed blocks from memory to the archive, and drops old ones there. Blocks are compressed, and synced only for a checkpoint. */
 
 import { assert } from "../core/assert.ts";
 import { KronError } from "../core/errors.ts";
