@@ -55,6 +55,7 @@ function Now({ overview }: { readonly overview: Overview }): VNode {
     overview.jobCount > 0 && `${counted(overview.jobCount, "job has", "jobs have")} not ended.`,
     !overview.isWhole && "Kron still counts.",
   ].filter(Boolean);
+  const lacksTimers = !overview.isWhole && overview.timerCount + overview.jobCount === 0;
   const upcoming = upcomingOf(overview, times);
   return (
     <>
@@ -67,7 +68,7 @@ function Now({ overview }: { readonly overview: Overview }): VNode {
             {(shown) =>
               shown.length === 0 ? (
                 <p class="soft">
-                  {overview.isWhole ? "Nothing needs anybody." : "Kron still reads the history."} The{" "}
+                  {overview.isWhole ? "Nothing needs anybody." : "Nothing is found so far."} The{" "}
                   <a href={href("timeline")}>timeline</a> shows what ran and what will run.
                 </p>
               ) : (
@@ -80,7 +81,7 @@ function Now({ overview }: { readonly overview: Overview }): VNode {
             }
           </Steady>
           {!overview.isWhole && needs.length > 0 && (
-            <p class="soft below">Kron still reads the history, so this list may change.</p>
+            <p class="soft below">Kron still counts, so this list may change.</p>
           )}
           {unlistedCount > 0 && (
             <p class="soft below">
@@ -139,13 +140,14 @@ function Now({ overview }: { readonly overview: Overview }): VNode {
             name="Running"
             note={
               overview.concurrency > 0 &&
+              !lacksTimers &&
               `${groupedNumber(overview.runningCount)} of ${groupedNumber(overview.concurrency)}`
             }
           >
             <Steady rows={overview.running} keyOf={({ kind, id }) => `${kind} ${id}`}>
               {(shown) =>
                 shown.length === 0 ? (
-                  <p class="soft">Nothing runs at this moment.</p>
+                  <p class="soft">{lacksTimers ? "Kron still counts." : "Nothing runs at this moment."}</p>
                 ) : (
                   <ul class="lines">
                     {shown.map((one) => (

@@ -1,5 +1,6 @@
 /** The operations for screens, over an engine with virtual time. */
 
+import { EventEmitter, once } from "node:events";
 import * as assert from "uvu/assert";
 import { EngineWorkApi } from "../../src/api/engine-work-api.ts";
 import { carryOut } from "../../src/api/implementations.ts";
@@ -8,7 +9,7 @@ import type { InsightName } from "../../src/api/insight/insight.ts";
 import { Prefixes } from "../../src/api/insight/prefixes.ts";
 import type { Watched } from "../../src/api/insight/processes.ts";
 import { Subjects } from "../../src/api/insight/subjects.ts";
-import { FollowedSum, WaitLimit, walked } from "../../src/api/insight/sums.ts";
+import { FollowedSum, unlessFirstIsLate, WaitLimit, walked } from "../../src/api/insight/sums.ts";
 import type { AnswerOf, InputOf } from "../../src/api/operations.ts";
 import type { FinishedRun, HistorySource } from "../../src/core/history.ts";
 import type { ScheduleOptions } from "../../src/core/options/options.ts";
@@ -215,6 +216,17 @@ test("with very many timers, only 64 different walks are under way at a time", a
   const [shared, refused] = [ask(63), codeOf(() => ask(64))];
   await Promise.all(first);
   assert.equal([await shared, await refused, await ask(64)], [63, "KRON_QUEUE_FULL", 64]);
+});
+
+test("of very many timers, only the first request gives up a walk", async () => {
+  const engine = { data: { timers: { size: 20_000 } } } as Engine;
+  const walk = new EventEmitter();
+  const walking = once(walk, "end");
+  const ask = () => unlessFirstIsLate(engine, [], walking, new WaitLimit(-1_000));
+  const [first, second] = [ask(), ask()];
+  assert.is(await first, undefined);
+  walk.emit("end", 1);
+  assert.equal(await second, [1]);
 });
 
 test("a request does not wait for a walk beyond its time", async () => {

@@ -26,7 +26,7 @@ export type ScreenName =
 export interface Counted {
   /** When it was counted. With very many timers, an answer is used again for some seconds. */
   readonly atMs: number;
-  /** False if `wait` ran out, so that older runs are missing, or the future of a timeline. Ask again: the counting continues. */
+  /** False if `wait` ran out, so that older runs are missing, or at first all counts of timers. Ask again: the counting continues. */
   readonly isWhole: boolean;
 }
 

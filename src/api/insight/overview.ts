@@ -24,6 +24,7 @@ import {
   minuteMs,
   roundedDown,
   type Sum,
+  unlessFirstIsLate,
   type WaitLimit,
   walked,
 } from "./sums.ts";
@@ -40,7 +41,8 @@ const missed = outcomeCode("MISSED");
 export async function overview(watched: Watched, subjects: Subjects, time: WaitLimit): Promise<Overview> {
   const { engine, history } = watched;
   const { tenant } = subjects;
-  const survey = await surveyOf(watched, subjects);
+  const surveyed = await unlessFirstIsLate(engine, ["survey", tenant], surveyOf(watched, subjects), time);
+  const survey = surveyed ?? new Survey(watched, subjects);
   const failures = await failureList(watched, subjects, lastPeriod(watched, dayMs), time.half());
   const { isWhole, lastHour } = await lastHourOf(watched, subjects, time);
   const processes = processesOf(watched, tenant);
@@ -60,11 +62,11 @@ export async function overview(watched: Watched, subjects: Subjects, time: WaitL
   const missedCount = missing.reduce((sum, { subject, count }) => sum + (subject.kind === "task" ? 0 : count), 0);
   return {
     atMs,
-    isWhole: isWhole && failures.isWhole,
+    isWhole: isWhole && failures.isWhole && surveyed !== undefined,
     timerCount,
     troubledCount: Math.min(timerCount, survey.troubledCount + missedCount),
     jobCount,
-    isEmpty: survey.recordCount === 0 && (await newestRun(history, { tenant, sinceMs: atMs - dayMs })) === undefined,
+    isEmpty: surveyed?.recordCount === 0 && (await newestRun(history, { tenant, sinceMs: atMs - dayMs })) === undefined,
     needs: needs.slice(0, shown.needs),
     needCount: needs.length,
     failureKeys: groups.map(({ key }) => key),

@@ -23,8 +23,10 @@ const rowsMin = 10_000;
 const keptMax = 32;
 const keptMs = 300_000;
 /** From this many timers on, an answer is used again for `reuseFactor` times as long as it took. So a walk takes 5 % of the time. */
-export const timersMany = 20_000;
+const timersMany = 20_000;
 const reuseFactor = 20;
+/** The first request waits this much longer than `wait` for its walk. */
+const walkGraceMs = 150;
 /** Each of these walks takes a time slice in each turn of the event loop, and goes on when its caller has left. */
 const walksMax = 64;
 
@@ -81,6 +83,21 @@ export function walked<Result>(engine: Engine, key: readonly unknown[], walk: ()
   };
   last.result.then(note(reuseFactor), note(0));
   return last.result;
+}
+
+/**
+ * The result of `walking`. With very many timers, the first request with a `key` gets undefined if that has not come in time. Later requests
+ * wait, so that nothing disappears from a screen again.
+ */
+export function unlessFirstIsLate<Result>(
+  engine: Engine,
+  key: readonly unknown[],
+  walking: Promise<Result>,
+  time: WaitLimit,
+): Promise<Result | undefined> {
+  if (engine.data.timers.size < timersMany) return walking;
+  const requests = kept(engine, ["requests", ...key], () => ({ count: 0 }));
+  return requests.count++ === 0 ? time.within(walking, walkGraceMs) : walking;
 }
 
 /** The time in which a request may read the history. */

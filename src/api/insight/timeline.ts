@@ -29,7 +29,7 @@ import {
   median,
   roundedDown,
   type Sum,
-  timersMany,
+  unlessFirstIsLate,
   type WaitLimit,
   walked,
 } from "./sums.ts";
@@ -41,8 +41,6 @@ const runningMarksMax = 10;
 const sharedMax = 10_000;
 const errorsMax = 50;
 const startsMax = 50;
-/** The first request waits this much longer than `wait` for the walk. */
-const walkGraceMs = 200;
 
 /** The finished runs of a row, by step since 1970. */
 class PastRow {
@@ -63,7 +61,6 @@ class PastRow {
 
 class PastSum implements Sum {
   readonly rows = new Map<string, PastRow>();
-  wasAsked = false;
   /** Spares the key for each of a million timers. */
   readonly #shared = new Map<Subject, PastRow>();
   readonly #subjects: Subjects;
@@ -189,10 +186,7 @@ export async function timeline(
     ),
   );
   const walking = walked(engine, [...key, picture.fromMs], () => presentRows(watched, subjects, sum, picture));
-  // The first picture of very many timers may come without its future. Later ones wait, so that nothing disappears again.
-  const mayLack = !sum.wasAsked && engine.data.timers.size >= timersMany;
-  sum.wasAsked = true;
-  const present = await (mayLack ? time.within(walking, walkGraceMs) : walking);
+  const present = await unlessFirstIsLate(engine, key, walking, time);
   const isWhole = (await followed.catchUp(watched, time)) && failures.isWhole && present !== undefined;
   const slices = new TimeSlice(systemClock());
   const rows: TimelineRow[] = [];
