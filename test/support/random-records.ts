@@ -296,6 +296,8 @@ export class RandomRecords {
           return draw.of([[], [[0, 1, "info", "", "{"]]]);
         case "limits":
           return draw.of([[], [["mail", 0, 1, 1]]]);
+        case "tags":
+          return draw.of([[], [[]], [["mail"]], [["mail", "a", ""]]]);
         case "note":
           return draw.of([null, "", "note"]);
         case "maybe-error":
