@@ -781,7 +781,7 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
       if (!this.#startsPaused && !this.#isStopped) await this.#runtime.ready();
       if (!this.#isStopped) this.#outbox?.begin();
     } catch (error) {
-      // The changes of a start have no further effect when they are made again.
+      // The changes of the start are made again, as after a restart of the application.
       const isRepeated = isKronError(error, "KRON_OUTCOME_UNKNOWN") && repeatsLeft > 0;
       // It is loaded first, as a shutdown has no effect in the phase "new".
       const joining = hasJoined || isRepeated ? await import("./runtime/join-or-hold.ts") : undefined;
