@@ -20,8 +20,6 @@ const callbacksMax = 1_000;
 /** The most bytes of payloads that the latest timers of one group take. */
 const bytesMax = 32 << 20;
 const checkedEvery = 1_000;
-/** More than end between two checks, so that a surplus gets smaller. */
-const forgottenMax = 2 * checkedEvery;
 /** While forgetting waits for due work, the state may have this multiple of its usual number of ended timers. */
 const postponedFactor = 5;
 /** The approximate size of a record that restores a timer, without its payload: it may have a definition and an error. */
@@ -54,6 +52,8 @@ export class EndedTimers {
   #next = 0;
   /** The number of ended timers at which to check again. */
   #checkAt: number;
+  /** How many timers have ended since the last check. */
+  #newCount = 0;
   /** How many timers the last check has left in the state. */
   #leftCount = 0;
   /** The references of the timers that a proposed record forgets, and when the log has settled it. */
@@ -78,8 +78,12 @@ export class EndedTimers {
   applied(applied: Applied, isLeading: boolean): void {
     for (const slot of applied.retired) this.#keepCallback(slot);
     if (!isLeading) return;
-    const isToCheck = this.#state.retired.size >= this.#checkAt && this.#forgetting === undefined;
-    if (isToCheck && !this.#mayPostpone()) this.#forget();
+    this.#newCount += applied.retired.length;
+    if (this.#state.retired.size >= this.#checkAt && this.#forgetting === undefined) {
+      // More than have ended, so that a surplus gets smaller. All of it at once would make the turn long.
+      if (!this.#mayPostpone()) this.#forget(Math.max(checkedEvery, this.#newCount) + checkedEvery);
+      this.#newCount = 0;
+    }
     this.followHistory();
   }
 
@@ -144,7 +148,7 @@ export class EndedTimers {
     throw new KronError(outcome.code, `Timer "${id}" was not changed: ${outcome.reason}`);
   }
 
-  #forget(): void {
+  #forget(forgottenMax: number): void {
     const timers = this.#surplus().slice(0, forgottenMax);
     this.#checkAt = this.#state.retired.size - timers.length + (timers.length < forgottenMax ? checkedEvery : 0);
     this.#leftCount = this.#state.timers.size - timers.length;

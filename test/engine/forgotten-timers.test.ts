@@ -267,6 +267,23 @@ test("due jobs come before the forgetting of ended ones, up to a limit, and only
   ok(mostWhileAdding < 2_000, `${mostWhileAdding} ended timers`);
 });
 
+test("ended timers are forgotten as fast as they end, also if thousands end with each write", async () => {
+  const [underWay, total] = [6_000, 24_000];
+  const rig = new EngineRig({ limits: { retiredMax: 500 }, concurrency: underWay, wantsUsualRuns: false });
+  const { retired } = rig.engine.data;
+  let most = 0;
+  let count = 0;
+  const add = (): void => void rig.schedule(`t${count++}`, { after: 0, task: "t" });
+  rig.task("t", () => {
+    most = Math.max(most, retired.size);
+    if (count < total) add();
+  });
+  while (count < underWay) add();
+  await rig.clock.advance(1);
+  is(count, total);
+  ok(most <= underWay, `${most} ended timers`);
+});
+
 test("a log with few ended timers has no record about them", async () => {
   const shop = new Shop();
   for (let n = 0; n < 5; n++) await shop.enqueue("mail", `mail:${n}`);
