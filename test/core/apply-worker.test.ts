@@ -73,6 +73,9 @@ test("an application may begin callbacks and tasks, counts as no worker, and is 
   assert.equal([run.worker, workers.aliveCount, workers.runningCount], [one, 1, 0]);
   for (const number of [one, other]) lab.do([Kind.WORKER_LOST, number]);
   assert.equal([workers.get(one)?.isLost, workers.get(other), workers.aliveCount], [true, undefined, 1]);
+  const idle = lab.create("d", definitionOf(), 10_000);
+  for (const gone of [one, other])
+    assert.match(lab.refused([Kind.RUN_TRIGGERED, idle, 1, null, gone], "KRON_CONFLICT"), /not known, or was lost/);
   lab.succeed(run);
   assert.is(lab.history("b")[0]?.detail, undefined);
 });
