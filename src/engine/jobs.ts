@@ -63,8 +63,9 @@ const definitions = new Map<string, Pick<Registration, "definition" | "key">>();
 /** The options besides task, payload and tags as a text that no others have; undefined if they are not simple values, or objects of these. */
 function textOf(options: object, isInner = false): string | undefined {
   let text = "";
-  for (const [name, value] of Object.entries(options)) {
+  for (const name of Object.keys(options)) {
     if (!isInner && (name === "task" || name === "payload" || name === "tags")) continue;
+    const value = (options as RawOptions)[name];
     const members = isInner || !isPlainObject(value) ? undefined : textOf(value, true);
     if (members === undefined && !simpleTypes.has(typeof value)) return undefined;
     // Unlike JSON, this tells NaN from Infinity.

@@ -85,6 +85,11 @@ export function readTaskOptions(task: string, options: unknown, isOfWorker = fal
 
 /** Reads one job. `random` is for its id, if it has none. Throws `KRON_OPTION_INVALID`. */
 export function readJob(task: unknown, payload: unknown, options: unknown, random: RandomBytes): JobRequest {
+  // Most jobs have no options.
+  if (options === undefined) {
+    const name = readTaskName(task, "the task of a job");
+    return { id: newId(name, random.bytes(12)), options: { task: name, payload } };
+  }
   return requestOf({ ...readNow(options, "the options of a job", optionNames), task, payload }, random);
 }
 
@@ -104,7 +109,10 @@ export function readTaskArguments(
 }
 
 /** Reads the arguments of `enqueue`: a list of jobs, or a task with its payload and options. */
-export function readEnqueue([first, payload, options = {}]: readonly unknown[], random: RandomBytes): JobRequest[] {
+export function readEnqueue(
+  { 0: first, 1: payload, 2: options }: readonly unknown[],
+  random: RandomBytes,
+): JobRequest[] {
   return Array.isArray(first) ? readJobs(first, random) : [readJob(first, payload, options, random)];
 }
 
@@ -130,7 +138,8 @@ function requestOf({ id, ...options }: RawOptions, random: RandomBytes): JobRequ
 }
 
 function newId(task: string, bytes: Uint8Array): string {
-  let id = `${task.length > nameCharsMax ? "job" : task}:`;
-  for (const byte of bytes) id += idCharacters.charAt(byte % idCharacters.length);
-  return id;
+  const codes: number[] = [];
+  for (let at = 0; at < bytes.length; at++)
+    codes.push(idCharacters.charCodeAt((bytes[at] as number) % idCharacters.length));
+  return `${task.length > nameCharsMax ? "job" : task}:${String.fromCharCode(...codes)}`;
 }
