@@ -3,7 +3,6 @@
  * them.
  */
 
-import { unreachable } from "./assert.ts";
 import { decodeDefinition } from "./definition.ts";
 import { describe } from "./describe.ts";
 import { isKronError, KronError } from "./errors.ts";
@@ -25,33 +24,50 @@ import { isKeptLine } from "./run-notes.ts";
 import { isTaskLimit } from "./task-limit.ts";
 import { instantMsMax } from "./time/instant.ts";
 
-/**
- * `count`: a whole number from 0. `time`: the same, up to the year 9999. `keepable`: a time or -1. `timer`: a count
- * or `timerBefore`. `definition`: its number or an encoded one. `value`: any plain data.
- */
-export type FieldType =
-  | "count"
-  | "counts"
-  | "time"
-  | "keepable"
-  | "timer"
-  | "delta"
-  | "format"
-  | "text"
-  | "texts"
-  | "flag"
-  | "start"
-  | "definition"
-  | "value"
-  | "error"
-  | "maybe-error"
-  | "note"
-  | "ending"
-  | "maybe-ending"
-  | "lines"
-  | "limits"
-  | "tags"
-  | "rules";
+/** What a field may hold. `expected` is for the message about a wrong value. */
+interface FieldRule {
+  readonly expected: string;
+  readonly fits: (value: unknown) => boolean;
+}
+
+function rule(expected: string, fits: FieldRule["fits"]): FieldRule {
+  return { expected, fits };
+}
+
+const isText = (value: unknown): boolean => typeof value === "string";
+const isNote = (value: unknown): boolean => value === null || isText(value);
+const listOf = (fits: FieldRule["fits"]) => (value: unknown) => Array.isArray(value) && value.every(fits);
+
+const fieldTypes = {
+  count: rule("a whole number from 0", isWhole),
+  counts: rule("whole numbers from 0", listOf(isWhole)),
+  time: rule("milliseconds from 1970 to 9999", isTime),
+  keepable: rule("milliseconds from 1970 to 9999, or -1", (value) => value === -1 || isTime(value)),
+  timer: rule("a whole number from -1", (value) => value === timerBefore || isWhole(value)),
+  delta: rule("a whole number", Number.isSafeInteger),
+  format: rule("a whole number from 1", isFormat),
+  text: rule("a string", isText),
+  texts: rule("texts", listOf(isText)),
+  flag: rule("0 or 1", (value) => value === 0 || value === 1),
+  start: rule("0, 1 or 2", (value) => value === 0 || value === 1 || value === 2),
+  definition: rule("a timer definition or the number of one", (value) => isWhole(value) || isDefinition(value)),
+  value: rule("any value", () => true),
+  error: rule("[name, message, stack, code] and perhaps details", isLoggedError),
+  "maybe-error": rule("an error or null", (value) => value === null || isLoggedError(value)),
+  note: rule("a string or null", isNote),
+  ending: rule("how an attempt was ended by force", isEndingOrLater),
+  "maybe-ending": rule(
+    "how an attempt was ended by force, or null",
+    (value) => value === null || isEndingOrLater(value),
+  ),
+  lines: rule("log lines, each [atMs, attempt, level, message] and perhaps fields", listOf(isKeptLine)),
+  limits: rule("limits of tasks, each [task, concurrency, count, withinMs]", listOf(isTaskLimit)),
+  tags: rule("tags of tasks, each [task, tag, …]", listOf(listOf(isText))),
+  rules: rule("rules for notifications, each [definition, on, gatherMs, repeatMs, match, name]", listOf(isNotifyRule)),
+};
+
+/** The name of what a field may hold. */
+export type FieldType = keyof typeof fieldTypes;
 
 /** One field of a record: its name, its type, and whether it may be absent. Optional fields come last. */
 export type Field = readonly [name: string, type: FieldType, isOptional?: true];
@@ -152,14 +168,27 @@ const firstShapes = readShapes({
   DEADLINES_PASSED: ["timers: counts", "runs: counts"],
 });
 
-type Shapes = ReadonlyMap<number, readonly Field[]>;
+/** The fields of one kind, and the test of each. Every record is checked, and to find a test by its name takes longer than the test. */
+interface Shape {
+  readonly fields: readonly Field[];
+  readonly tests: readonly FieldRule["fits"][];
+}
+
+/** By kind. */
+type Shapes = readonly (Shape | undefined)[];
 
 function readShapes(table: { readonly [Name in KindName]: FieldTexts<RecordOf<Name>> }): Shapes {
   const read = (text: string): Field => {
     const [name = "", type] = text.split(": ") as [string, FieldType];
     return name.endsWith("?") ? [name.slice(0, -1), type, true] : [name, type];
   };
-  return new Map(Object.entries(table).map(([name, texts]) => [Kind[name as KindName], texts.map(read)]));
+  const shapeOf = (fields: readonly Field[]): Shape => ({
+    fields,
+    tests: fields.map(([, type]) => fieldTypes[type].fits),
+  });
+  const shapes: Shape[] = [];
+  for (const [name, texts] of Object.entries(table)) shapes[Kind[name as KindName]] = shapeOf(texts.map(read));
+  return shapes;
 }
 
 /** The records of each format, from 1. A released table never changes: a new format gets a changed copy. */
@@ -172,7 +201,7 @@ function shapesOf(format: number): Shapes {
 
 /** The fields of a record kind in order, or undefined for a number that is no kind. */
 export function recordFields(kind: number, format = formatMax): readonly Field[] | undefined {
-  return shapesOf(format).get(kind);
+  return shapesOf(format)[kind]?.fields;
 }
 
 /**
@@ -198,98 +227,23 @@ export function refuseLater(index: number, _term: number, entry: Entry): void {
 
 function checkRecord(data: unknown, shapes: Shapes, where: string, position: number): asserts data is LogRecord {
   if (!Array.isArray(data)) throw corrupt(where, `record ${position} is not a tuple`);
-  const fields = shapes.get(data[0] as number);
-  if (fields === undefined) throw laterVersionError(`a record of kind ${describe(data[0])} at ${where}`);
+  const kind: unknown = data[0];
+  const shape = typeof kind === "number" ? shapes[kind] : undefined;
+  if (shape === undefined) throw laterVersionError(`a record of kind ${describe(data[0])} at ${where}`);
+  const { fields, tests } = shape;
   const count = data.length - 1;
   if (count > fields.length) throw laterVersionError(`${kindName(data[0] as number)} with ${count} fields at ${where}`);
   if (count < fields.length && fields[count]?.[2] !== true) {
     throw corrupt(where, `record ${position} has ${count} fields, expected ${fields.length}`);
   }
   for (let i = 0; i < count; i++) {
-    const { 0: fieldName, 1: type } = fields[i] as Field;
-    if (!fits(data[i + 1], type)) {
-      const name = `record ${position} (${kindName(data[0] as number)})`;
-      throw corrupt(where, `${name} has a bad ${fieldName}: ${expectations[type]}, got ${describe(data[i + 1])}`);
-    }
-  }
-}
-
-const expectations: Readonly<Record<FieldType, string>> = {
-  count: "expected a whole number from 0",
-  counts: "expected whole numbers from 0",
-  time: "expected milliseconds from 1970 to 9999",
-  keepable: "expected milliseconds from 1970 to 9999, or -1",
-  timer: "expected a whole number from -1",
-  format: "expected a whole number from 1",
-  delta: "expected a whole number",
-  text: "expected a string",
-  texts: "expected texts",
-  flag: "expected 0 or 1",
-  start: "expected 0, 1 or 2",
-  definition: "expected a timer definition or the number of one",
-  value: "expected any value",
-  error: "expected [name, message, stack, code] and perhaps details",
-  "maybe-error": "expected an error or null",
-  note: "expected a string or null",
-  ending: "expected how an attempt was ended by force",
-  "maybe-ending": "expected how an attempt was ended by force, or null",
-  lines: "expected log lines, each [atMs, attempt, level, message] and perhaps fields",
-  limits: "expected limits of tasks, each [task, concurrency, count, withinMs]",
-  tags: "expected tags of tasks, each [task, tag, …]",
-  rules: "expected rules for notifications, each [definition, on, gatherMs, repeatMs, match, name]",
-};
-
-function fits(value: unknown, type: FieldType): boolean {
-  switch (type) {
-    case "count":
-      return isWhole(value);
-    case "counts":
-      return Array.isArray(value) && value.every(isWhole);
-    case "time":
-      return isTime(value);
-    case "keepable":
-      return value === -1 || isTime(value);
-    case "timer":
-      return value === timerBefore || isWhole(value);
-    case "delta":
-      return Number.isSafeInteger(value);
-    case "format":
-      if (!isWhole(value)) return false;
-      requireFormat(value, "the log");
-      return value > 0;
-    case "flag":
-      return value === 0 || value === 1;
-    case "start":
-      return value === 0 || value === 1 || value === 2;
-    case "text":
-      return typeof value === "string";
-    case "texts":
-      return Array.isArray(value) && value.every((text) => typeof text === "string");
-    case "note":
-      return value === null || typeof value === "string";
-    case "error":
-      return isLoggedError(value);
-    case "maybe-error":
-      return value === null || isLoggedError(value);
-    case "ending":
-      return isEndingOrLater(value);
-    case "maybe-ending":
-      return value === null || isEndingOrLater(value);
-    case "definition":
-      return isWhole(value) || isDefinition(value);
-    case "value":
-      return true;
-    case "lines":
-      return Array.isArray(value) && value.every(isKeptLine);
-    case "limits":
-      return Array.isArray(value) && value.every(isTaskLimit);
-    case "tags":
-      return Array.isArray(value) && value.every((one) => fits(one, "texts"));
-    case "rules":
-      return Array.isArray(value) && value.every(isNotifyRule);
-    /* c8 ignore next 2 */
-    default:
-      return unreachable(type);
+    if ((tests[i] as FieldRule["fits"])(data[i + 1])) continue;
+    const [field, type] = fields[i] as Field;
+    const name = `record ${position} (${kindName(data[0] as number)})`;
+    throw corrupt(
+      where,
+      `${name} has a bad ${field}: expected ${fieldTypes[type].expected}, got ${describe(data[i + 1])}`,
+    );
   }
 }
 
@@ -297,8 +251,17 @@ function fits(value: unknown, type: FieldType): boolean {
 export function isNotifyRule(value: unknown): value is NotifyRule {
   const types = ["definition", "texts", "count", "count", "texts", "text"] as const;
   const hasShape =
-    Array.isArray(value) && value.length === types.length && types.every((type, at) => fits(value[at], type));
+    Array.isArray(value) &&
+    value.length === types.length &&
+    types.every((type, at) => fieldTypes[type].fits(value[at]));
   return hasShape && !isWhole(value[0]) && decodeDefinition(value[0]).notification !== undefined;
+}
+
+/** Throws for the format of a later version: that is not damage. */
+function isFormat(value: unknown): boolean {
+  if (!isWhole(value)) return false;
+  requireFormat(value, "the log");
+  return value > 0;
 }
 
 function isTime(value: unknown): boolean {
@@ -319,7 +282,7 @@ function isDefinition(value: unknown): boolean {
 function isLoggedError(value: unknown): boolean {
   if (!Array.isArray(value) || value.length < 4 || value.length > 5) return false;
   const [name, message, stack, code, details] = value as unknown[];
-  const isError = typeof name === "string" && typeof message === "string" && fits(stack, "note") && fits(code, "note");
+  const isError = isText(name) && isText(message) && isNote(stack) && isNote(code);
   return isError && (value.length === 4 || isLoggedDetails(details));
 }
 
