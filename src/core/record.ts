@@ -431,6 +431,14 @@ export function beginsAttempt(record: RunDue | RunTriggered): boolean {
   return (record[0] === Kind.RUN_DUE ? record[5] : record[2]) !== 0;
 }
 
+/**
+ * The record with these fields. Use it for frequent records of numbers: V8 keeps such a literal as an array of floats, and converts it when
+ * it is first read beside other records. That takes a fiftieth of a run.
+ */
+export function recordOf<const Made extends LogRecord>(...fields: Made): Made {
+  return fields;
+}
+
 /** The number of the worker that gets the attempt which a record begins; 0 for the runtime itself. */
 export function workerOf(record: RunDue | RunTriggered | RunStarted | RunClaimed): number {
   if (record[0] === Kind.RUN_STARTED) return 0;

@@ -182,12 +182,13 @@ export class Dispatcher {
   #start(run: Run): void {
     const { ledger, clock, runner } = this.#parts;
     this.prefetch.noteBegun(run);
-    if (ledger.state.definitionOf(run.slot).concurrency > 0) {
+    const order = new Order(ledger.state, run, clock.nowMs());
+    if (order.definition.concurrency > 0) {
       this.#limited.set(run.slot, (this.#limited.get(run.slot) ?? new Set<Run>()).add(run));
     }
-    const attempt = this.#watch.create(new Order(ledger.state, run, clock.nowMs()));
+    const attempt = this.#watch.create(order);
     this.#attempts.set(run.id, attempt);
-    if (isSlotless(attempt.order.definition)) this.#slotless.add(run);
+    if (isSlotless(order.definition)) this.#slotless.add(run);
     this.#watch.execute(attempt, runner);
   }
 

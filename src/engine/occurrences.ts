@@ -2,7 +2,7 @@
 
 import type { TimerDefinition } from "../core/definition.ts";
 import { type DueSpan, passedRecord, planMisfires, restartMs } from "../core/misfire.ts";
-import { Kind, type RunDue, type RunStart } from "../core/record.ts";
+import { Kind, type RunDue, type RunStart, recordOf } from "../core/record.ts";
 import { isFixedDelay, isOneShot, jitterOf, type Recurrence } from "../core/recurrence.ts";
 import type { Run } from "../core/run.ts";
 import { byteColumn } from "../core/state/column.ts";
@@ -110,9 +110,11 @@ export class Occurrences {
     const worker = start === 0 ? 0 : (taker?.worker ?? 0);
     const missedCount = missed?.count ?? 0;
     const waitedFor = start === 0 && taker === undefined ? 0 : this.#slots.waits.take(slot, runAtMs);
-    let record: RunDue = [Kind.RUN_DUE, timer, runAtMs, nextAtMs, missedCount, start];
-    if (waitedFor !== 0) record = [Kind.RUN_DUE, timer, runAtMs, nextAtMs, missedCount, start, worker, waitedFor];
-    else if (worker !== 0) record = [Kind.RUN_DUE, timer, runAtMs, nextAtMs, missedCount, start, worker];
+    let record: RunDue;
+    if (waitedFor !== 0)
+      record = recordOf(Kind.RUN_DUE, timer, runAtMs, nextAtMs, missedCount, start, worker, waitedFor);
+    else if (worker !== 0) record = recordOf(Kind.RUN_DUE, timer, runAtMs, nextAtMs, missedCount, start, worker);
+    else record = recordOf(Kind.RUN_DUE, timer, runAtMs, nextAtMs, missedCount, start);
     ledger.propose(record, start === 0 ? undefined : taker?.settle);
     if (start === 0 && taker === undefined) return "proposed";
     this.#slots.noteStartProposed(taker?.worker ?? 0);

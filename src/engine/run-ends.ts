@@ -92,18 +92,13 @@ export class RunEnds {
   ): { record: RunSucceeded; weight: number } {
     this.#output.write(run);
     const kept = noteOfRunner === undefined ? keptResult(result) : { note: noteOfRunner };
-    const record = (value: unknown, note: string | null): RunSucceeded => [
-      Kind.RUN_SUCCEEDED,
-      run.id,
-      token,
-      tookUs,
-      this.#fixedDelayMs(run),
-      value,
-      note,
-    ];
-    if (kept === undefined) return { record: record(null, null), weight: 64 };
-    if ("note" in kept) return { record: record(null, kept.note), weight: 64 + kept.note.length };
-    return { record: record(kept.value ?? loggedPayload(null), null), weight: 64 + kept.bytes };
+    const note = kept !== undefined && "note" in kept ? kept.note : null;
+    const hasValue = kept !== undefined && "value" in kept;
+    const value = hasValue ? (kept.value ?? loggedPayload(null)) : null;
+    return {
+      record: [Kind.RUN_SUCCEEDED, run.id, token, tookUs, this.#fixedDelayMs(run), value, note],
+      weight: 64 + (hasValue ? kept.bytes : (note?.length ?? 0)),
+    };
   }
 
   /** Retried by the policy while attempts are left, dead otherwise. A lost attempt counts as interrupted. */

@@ -34,6 +34,7 @@ import {
   beginsAttempt,
   Kind,
   type LogRecord,
+  recordOf,
   runOf,
   type TimerCreated,
   timerBefore,
@@ -645,7 +646,7 @@ export class Scheduler implements StartSlots {
     const isFree = isDue && this.#state.pauses.of(tenantOf(id)) === undefined;
     if (isFree && target.kind === "task" && this.tasks.isOwnTask(target.task)) {
       this.noteStartProposed(0);
-      this.#deps.ledger.propose([Kind.RUN_DUE, timerBefore, dueMs, 0, 0, 2]);
+      this.#deps.ledger.propose(recordOf(Kind.RUN_DUE, timerBefore, dueMs, 0, 0, 2));
     } else this.#lastWaitingJob = created;
   }
 
@@ -704,9 +705,9 @@ export class Scheduler implements StartSlots {
     this.noteStartProposed(0);
     const settle = isAhead ? this.#ahead.settle : undefined;
     const waitedFor = this.#waitOf(run);
-    if (waitedFor !== 0) ledger.propose([Kind.RUN_STARTED, run.id, 1, isAhead ? 1 : 0, waitedFor], settle);
-    else if (isAhead) ledger.propose([Kind.RUN_STARTED, run.id, run.attempt + 1, 1], settle);
-    else ledger.propose([Kind.RUN_STARTED, run.id, run.attempt + 1]);
+    if (waitedFor !== 0) ledger.propose(recordOf(Kind.RUN_STARTED, run.id, 1, isAhead ? 1 : 0, waitedFor), settle);
+    else if (isAhead) ledger.propose(recordOf(Kind.RUN_STARTED, run.id, run.attempt + 1, 1), settle);
+    else ledger.propose(recordOf(Kind.RUN_STARTED, run.id, run.attempt + 1));
   }
 
   #waitOf({ attempt, slot, scheduledAtMs, isManual }: Run): number {
