@@ -416,10 +416,14 @@ function isToDeflate({ header }: Block): boolean {
   return header.kind === "plain" && header.bytes >= deflatedBytesMin;
 }
 
-/** The block in the form in which it is stored. Small rows are compressed in the next turn of the event loop, large ones in another thread. */
+/** The block in the form in which it is stored. Small rows are compressed in this thread, large ones in another. */
 export async function deflated(block: Block): Promise<Block> {
   if (!isToDeflate(block)) return block;
-  if (block.header.bytes < smallRowBytes * block.header.rows) return nextTurn().then(() => deflatedNow(block));
+  if (block.header.bytes < smallRowBytes * block.header.rows) {
+    // The journal writes at the end of this turn. In the turn after that, the thread only waits for the disk.
+    await nextTurn().then(nextTurn);
+    return deflatedNow(block);
+  }
   const deflate = (bytes: Buffer): Promise<Buffer> =>
     new Promise((resolve, reject) => {
       if (bytes.length === 0) resolve(bytes);
