@@ -129,26 +129,29 @@ export class DueQueue {
     this.#write(position, item, dueMs, rank);
   }
 
-  /** Writes the item at `position` or at that of a descendant that is due before it. */
+  /**
+   * Writes the item at `position` or at that of a descendant that is due before it. Most items belong near the leaves. So the earliest
+   * children move up all the way, without a comparison with the item, which then rises.
+   */
   #sink(from: number, item: number, dueMs: number, rank: number): void {
+    const times = this.#dueMs;
+    const words = this.#words;
     const end = this.#end;
     let position = from;
     for (let first = 4 * position - 8; first < end; first = 4 * position - 8) {
       const afterLast = Math.min(first + 4, end);
       let child = first;
-      let childMs = msAt(this.#dueMs, first);
       for (let other = first + 1; other < afterLast; other++) {
-        const otherMs = msAt(this.#dueMs, other);
-        if (otherMs > childMs) continue;
-        if (otherMs === childMs && !this.#isBefore(otherMs, this.#rankAt(other), this.#itemAt(other), child)) continue;
-        child = other;
-        childMs = otherMs;
+        const lead =
+          msAt(times, other) - msAt(times, child) ||
+          (wordAt(words, 2 * other) - wordAt(words, 2 * child)) | 0 ||
+          wordAt(words, 2 * other + 1) - wordAt(words, 2 * child + 1);
+        if (lead < 0) child = other;
       }
-      if (this.#isBefore(dueMs, rank, item, child)) break;
-      this.#write(position, this.#itemAt(child), childMs, this.#rankAt(child));
+      this.#write(position, wordAt(words, 2 * child + 1), msAt(times, child), wordAt(words, 2 * child));
       position = child;
     }
-    this.#write(position, item, dueMs, rank);
+    this.#rise(position, item, dueMs, rank);
   }
 
   /** Whether an item comes before the one at a heap index. */
