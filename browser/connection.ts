@@ -138,12 +138,24 @@ export const connection = new Connection();
 
 const callsUnderWay = new Map<string, Promise<unknown>>();
 
+/** Operations that count for as long as `wait` says. */
+const counting: ReadonlySet<CallableName> = new Set(["overview", "timeline", "timer.table", "failure.list"]);
+/** The first of them counts until the page has this age, so that the first view is drawn within a second. */
+const firstCountEndMs = 400;
+let hasCounted = false;
+
+function withFirstWait(name: CallableName, input: object): object {
+  if (hasCounted || !counting.has(name)) return input;
+  hasCounted = true;
+  return { ...input, wait: Math.max(0, Math.round(firstCountEndMs - performance.now())) };
+}
+
 /** Calls an operation. Equal calls at the same time share one request. Rejects with a `Refusal`. */
 export function ask<Name extends CallableName>(name: Name, input: InputOf<Name>): Promise<Answer<Name>> {
   const key = JSON.stringify([name, input, readRoute().query.get("tenant")]);
   const answer =
     callsUnderWay.get(key) ??
-    post(`call=${name}`, input, AbortSignal.timeout(callMsMax))
+    post(`call=${name}`, withFirstWait(name, input), AbortSignal.timeout(callMsMax))
       .then((response) => response.json())
       .catch((error: unknown) => {
         // An open stream may outlive its login: the application has read the session only at its start.

@@ -91,7 +91,7 @@ const deadlineMs = 60_000;
 /** An application checks the viewer of an open stream again after this many pulses. A token is checked before each. */
 const pulsesPerCheck = 5;
 const listedMax = 500;
-/** A screen shows what is counted after this time, and asks again for the rest. */
+/** A screen shows what is counted after this time at the latest, and asks again for the rest. */
 const waitMs = 300;
 
 /** Answers the requests of one dashboard. */
@@ -290,7 +290,7 @@ function scopedInput(name: CallableName, given: unknown, tenant: Tenant, viewer:
   }
   // Without a tenant, these two are about everything, and the others about the timers that have none.
   if ("tenant" in properties) input.tenant = tenant ?? (name.startsWith("all.") ? undefined : "");
-  if ("wait" in properties) input.wait = waitMs;
+  if ("wait" in properties) input.wait = typeof input.wait === "number" ? Math.min(input.wait, waitMs) : waitMs;
   if ("by" in properties) input.by = viewer.name?.slice(0, 100) ?? "dashboard";
   if (operations[name].kind === "stream") input.limit = Math.min(Number(input.limit ?? listedMax), listedMax);
   return input;
