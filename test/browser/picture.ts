@@ -19,3 +19,6 @@ await page.screenshot({ path: repositoryPath("docs/images/ui-timeline.png"), cli
 await browser.close();
 await shop.close();
 removeDirectories();
+console.log(
+  "The picture ships in the package. Make it smaller: pngquant --nofs --strip --force --ext .png docs/images/ui-timeline.png",
+);
