@@ -495,6 +495,8 @@ async function open(route: string): Promise<void> {
   await page.keyboard.press("Escape");
   await page.mouse.move(0, 0);
   await page.goto(`${shop.url}#/${route}`);
+  // The page hears of a new address in a later task. Until then, the screen before does not say that it is busy.
+  await page.evaluate("new Promise((resolve) => requestAnimationFrame(() => setTimeout(resolve)))");
   await page.locator("main:not([aria-busy=true]) h1").waitFor();
 }
 
