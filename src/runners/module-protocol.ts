@@ -87,7 +87,7 @@ export type Output =
   | { kind: "outside"; runId: string | undefined; text: string }
   | { kind: "trouble"; runId: string | undefined; error: LoggedError };
 
-/** Output on its way to the pool. `unread` counts such messages of the thread; the reader subtracts 1. */
+/** A thread sends its output to the pool in this message. `unread` counts the messages that wait; the pool subtracts 1 for each. */
 export type ThreadOutput = { readonly kind: "output"; readonly output: Output; readonly unread: Int32Array };
 
 /**
