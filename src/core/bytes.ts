@@ -18,6 +18,15 @@ export function sameBytes(one: DataView, at: number, other: DataView, from: numb
   return true;
 }
 
+/** Whether all bytes from `from` to before `to` are below 128. */
+export function isAscii(bytes: DataView, from: number, to: number): boolean {
+  let bits = 0;
+  let at = from;
+  for (; at + 4 <= to; at += 4) bits |= bytes.getInt32(at);
+  for (; at < to; at++) bits |= bytes.getUint8(at);
+  return (bits & 0x80808080) === 0;
+}
+
 /**
  * Writes `text` as UTF-8 into `target`, up to three bytes a unit; returns the end. The core has no `TextEncoder`. Half
  * surrogates are kept too.
@@ -48,23 +57,29 @@ function writeWide(text: string, from: number, target: DataView, at: number): nu
   return to;
 }
 
+/** The longest text that is made with one call. */
+const shortTextMax = 255;
+/** A list for each length, as it is slow to change the length of one. */
+const unitLists: number[][] = [];
+
 /** The text that `writeUtf8` wrote to `bytes` from `from` to before `to`. */
 export function readUtf8(bytes: DataView, from: number, to: number): string {
+  const length = to - from;
+  if (length > shortTextMax) return readWide(bytes, from, to);
+  unitLists[length] ??= Array.from({ length }, () => 0);
+  const units = unitLists[length];
+  for (let i = 0; i < length; i++) {
+    const unit = bytes.getUint8(from + i);
+    if (unit >= 0x80) return readWide(bytes, from, to);
+    units[i] = unit;
+  }
+  // A string that is put together from pieces takes twice as long to make and to read.
+  return String.fromCharCode(...units);
+}
+
+function readWide(bytes: DataView, from: number, to: number): string {
   let text = "";
   let at = from;
-  // Eight at a time, as a string that is put together from single characters takes twice as long.
-  for (; at + 8 <= to && isAscii8(bytes, at); at += 8) {
-    text += String.fromCharCode(
-      bytes.getUint8(at),
-      bytes.getUint8(at + 1),
-      bytes.getUint8(at + 2),
-      bytes.getUint8(at + 3),
-      bytes.getUint8(at + 4),
-      bytes.getUint8(at + 5),
-      bytes.getUint8(at + 6),
-      bytes.getUint8(at + 7),
-    );
-  }
   while (at < to) {
     const first = bytes.getUint8(at++);
     const more = first < 0x80 ? 0 : first < 0xe0 ? 1 : first < 0xf0 ? 2 : 3;
@@ -73,10 +88,6 @@ export function readUtf8(bytes: DataView, from: number, to: number): string {
     text += String.fromCodePoint(code);
   }
   return text;
-}
-
-function isAscii8(bytes: DataView, at: number): boolean {
-  return ((bytes.getInt32(at) | bytes.getInt32(at + 4)) & 0x80808080) === 0;
 }
 
 /** Bytes that `text` takes in UTF-8, or -1 when it holds half of a surrogate pair, which UTF-8 cannot write. */

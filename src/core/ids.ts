@@ -10,6 +10,9 @@ import { KronError } from "./errors.ts";
 /** The longest timer id, in bytes of UTF-8. */
 const timerIdBytesMax = 200;
 
+/** Visible ASCII, which needs no further check. */
+const usualId = new RegExp(`^[!-~]{1,${timerIdBytesMax}}$`);
+
 /** Separates the tenant from the name in ids of the log. Names cannot contain it. */
 export const tenantSeparator = "\u241f";
 
@@ -19,6 +22,7 @@ export const tenantSeparator = "\u241f";
  */
 export function parseTimerId(id: unknown): string {
   if (typeof id !== "string") throw invalid(`got ${describe(id)}`);
+  if (usualId.test(id)) return id;
   if (id === "") throw invalid("got an empty string");
   // Very long texts need not be measured.
   const bytes = id.length > timerIdBytesMax ? id.length : utf8Length(id);

@@ -74,18 +74,30 @@ export function lastAttemptOf({ interruptions }: Run, { maxAttempts }: RetryPoli
   return maxAttempts + interruptions;
 }
 
-/** The text before the digits, by their number. */
-const heads = Array.from({ length: 10 }, (_, digits) => `run_${"0".repeat(10 - digits)}`);
-const lowDigits = 5;
-const lowIds = 36 ** lowDigits;
+const digits = "0123456789abcdefghijklmnopqrstuvwxyz";
+const lowIds = 36 ** 5;
+/** The characters of the name that is being made. */
+const units = Array.from("run_0000000000", (character) => character.charCodeAt(0));
+
+/** A run often has several events in a row. */
+const last = { id: Number.NaN, name: "" };
 
 /** `run_` and the id in base 36, ten digits, so that names sort as the log does. */
 export function formatRunId(id: number): string {
-  // In a database ids have 51 bits. Two small numbers are written several times as fast as one of those.
+  if (id === last.id) return last.name;
+  // In a database ids have 51 bits, and `toString(36)` takes several times as long as this.
   const high = Math.floor(id / lowIds);
-  const low = (id - high * lowIds).toString(36);
-  const digits = high === 0 ? low : high.toString(36) + low.padStart(lowDigits, "0");
-  return (heads[digits.length] ?? "run_") + digits;
+  if (high >= lowIds) return `run_${id.toString(36)}`;
+  writeDigits(high, 4);
+  writeDigits(id - high * lowIds, 9);
+  last.id = id;
+  last.name = String.fromCharCode(...units);
+  return last.name;
+}
+
+/** Writes five digits to `units` from `at` on. */
+function writeDigits(number: number, at: number): void {
+  for (let i = at + 4, left = number | 0; i >= at; i--, left = (left / 36) | 0) units[i] = digits.charCodeAt(left % 36);
 }
 
 /** Reverses `formatRunId`; undefined for other text. */

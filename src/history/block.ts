@@ -10,13 +10,14 @@
  */
 
 import { deflateRaw, deflateRawSync, inflateRawSync } from "node:zlib";
-import { copyBytes, readUtf8, sameBytes, writeUtf8 } from "../core/bytes.ts";
+import { copyBytes, isAscii, readUtf8, sameBytes, writeUtf8 } from "../core/bytes.ts";
 import { decodeDefinition, encodeDefinition, type TimerDefinition } from "../core/definition.ts";
 import type { FinishedRun, HistoryDetail, HistoryFilter, HistoryRow } from "../core/history.ts";
 import { tenantOf, tenantSeparator } from "../core/ids.ts";
 import { outcomeCode, outcomeOf, type RunOutcome } from "../core/outcome.ts";
 import { noPayload } from "../core/payload.ts";
 import { isOneShot } from "../core/recurrence.ts";
+import { slabEntryBytesMax } from "../core/state/id-slab.ts";
 import { copiedBytesMax } from "../core/state/payload-table.ts";
 import type { State } from "../core/state/state.ts";
 import { packValue, unpackValue } from "../journal/codec.ts";
@@ -265,15 +266,19 @@ export class OpenBlock {
 
   #addId({ timers }: State, slot: number): number {
     const texts = this.#texts;
-    const from = texts.reserve(timers.ids.byteLengthOf(slot));
+    const from = texts.reserve(slabEntryBytesMax);
     const end = timers.ids.copyInto(slot, texts.view, from);
     this.#terms.push(termOfBytes(TermKind.id, texts.view, from, end));
-    const { bytes } = texts;
+    if (!isAscii(texts.view, from, end)) this.#addTenant(from, end);
+    return texts.add(end);
+  }
+
+  #addTenant(from: number, end: number): void {
+    const { bytes, view } = this.#texts;
     for (let at = from; at + 2 < end; at++) {
       if (bytes[at] !== separator0 || bytes[at + 1] !== separator1) continue;
-      if (bytes[at + 2] === separator2) this.#terms.push(termOfBytes(TermKind.tenant, texts.view, from, at));
+      if (bytes[at + 2] === separator2) this.#terms.push(termOfBytes(TermKind.tenant, view, from, at));
     }
-    return texts.add(end);
   }
 
   #addName(known: Map<string, number>, name: string): number {

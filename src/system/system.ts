@@ -16,7 +16,7 @@ export const waitMsMax = 2 ** 31 - 1;
 
 /** Requests for up to this many bytes are for ids; secrets are longer. */
 const fewBytesMax = 12;
-const drawnBytes = 1_200;
+const drawnBytes = 6_000;
 
 /** The machine's monotonic time minus `performance.now()`, which starts again in each thread. */
 const originMs = readOriginMs();
@@ -44,9 +44,12 @@ export function systemRandom(): Random {
       drawn = new Uint8Array(randomBytes(drawnBytes));
       at = 0;
     }
-    const bytes = drawn.slice(at, at + count);
-    drawn.fill(0, at, at + count);
-    at += count;
+    const bytes = new Uint8Array(count);
+    // For so few bytes, `slice` and `fill` take several times as long.
+    for (let i = 0; i < count; i++, at++) {
+      bytes[i] = drawn[at] as number;
+      drawn[at] = 0;
+    }
     return bytes;
   };
   return { bytes: draw };

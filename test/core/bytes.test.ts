@@ -1,6 +1,6 @@
 import fc from "fast-check";
 import * as assert from "uvu/assert";
-import { copyBytes, readUtf8, sameBytes, viewOf, writeUtf8 } from "../../src/core/bytes.ts";
+import { copyBytes, isAscii, readUtf8, sameBytes, viewOf, writeUtf8 } from "../../src/core/bytes.ts";
 import { codePoint } from "../support/code-points.ts";
 import { suite } from "../support/suite.ts";
 
@@ -19,6 +19,8 @@ test("writeUtf8() writes what TextEncoder writes, and readUtf8() reads it", () =
     "1234567ā",
     "ā12345678",
     "1234567🙂8",
+    "x".repeat(255),
+    "x".repeat(256),
   ];
   for (const text of edges) {
     assert.equal([...written(text)], [...new TextEncoder().encode(text)]);
@@ -45,6 +47,14 @@ test("readUtf8() stays between its bounds", () => {
   const bytes = new TextEncoder().encode("abcdefghijklmnopqrstu");
   assert.is(readUtf8(viewOf(bytes), 2, 20), "cdefghijklmnopqrst");
   assert.is(readUtf8(viewOf(bytes), 2, 2), "");
+});
+
+test("isAscii() finds a high byte at each place between its bounds, and none outside", () => {
+  for (let at = 0; at < 12; at++) {
+    const bytes = new Uint8Array(12).fill(0x7f);
+    bytes[at] = 0x80;
+    assert.is(isAscii(viewOf(bytes), 1, 11), at === 0 || at === 11, String(at));
+  }
 });
 
 test("copyBytes() and sameBytes() touch just the given bytes", () => {

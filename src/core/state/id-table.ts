@@ -10,7 +10,7 @@
  */
 
 import { assert } from "../assert.ts";
-import { copyBytes, readUtf8, sameBytes, writeUtf8 } from "../bytes.ts";
+import { copyBytes, isAscii, readUtf8, sameBytes, writeUtf8 } from "../bytes.ts";
 import { wordColumn } from "./column.ts";
 import { IdSlab, slabEntryBytesMax } from "./id-slab.ts";
 
@@ -89,13 +89,15 @@ export class IdTable {
     return id;
   }
 
-  /** The text before the first `mark` in the id of a slot; undefined without one, and then no string is made. */
+  /** The text before the first `mark`, which is not ASCII, in the id of a slot; undefined without one, and then no string is made. */
   partBefore(slot: number, mark: DataView): string | undefined {
     const position = this.#positionOf(slot);
     if (position === 0) return undefined;
     const bytes = this.#slab.bytesAt(position);
     const from = this.#slab.offsetAt(position);
-    const last = from + this.#slab.lengthAt(position) - mark.byteLength;
+    const to = from + this.#slab.lengthAt(position);
+    if (isAscii(bytes, from, to)) return undefined;
+    const last = to - mark.byteLength;
     for (let at = from; at <= last; at++) if (isPartAt(mark, bytes, at)) return readUtf8(bytes, from, at);
     return undefined;
   }
