@@ -5,7 +5,7 @@
  */
 
 import { outcomeCode, Status } from "../src/core/outcome.ts";
-import { EndedIds, gatherGroups, type NumberedBytes } from "../src/core/state/ended-ids.ts";
+import { EndedIds, gatherGroups, type NamedEnd, type NumberedBytes } from "../src/core/state/ended-ids.ts";
 
 const count = Number(process.argv[2] ?? 1_000_000);
 const ids = new EndedIds();
@@ -40,7 +40,12 @@ function printOnce(name: string, work: () => void): void {
 console.log(`${count} ended ids, node ${process.version}`);
 const before = await usedBytes();
 const [status, lastOutcome] = [Status.COMPLETED, outcomeCode("SUCCEEDED")];
-printEach("add", (n) => ids.add(idOf(n), { lastRow: n, status, lastOutcome, rowCount: 1, taskCheck: 0 }, "secret"));
+const ends: NamedEnd[] = [];
+// The engine forgets a thousand timers at a time.
+printEach("add", (n) => {
+  ends.push({ id: idOf(n), lastRow: n, status, lastOutcome, rowCount: 1, taskCheck: 0 });
+  if (n % 1_000 === 0 || n === count) ids.add(ends.splice(0), "secret");
+});
 console.log(`${"memory".padEnd(18)} ${(((await usedBytes()) - before) / 1e6).toFixed(1)} MB`);
 printEach("find", (n) => ids.get(idOf(n)));
 printEach("miss", (n) => ids.get(idOf(count + n)));

@@ -21,7 +21,7 @@ import {
   timerOf,
 } from "./record.ts";
 import { isOneShot, isSameRule } from "./recurrence.ts";
-import type { EndedId } from "./state/ended-ids.ts";
+import type { EndedId, NamedEnd } from "./state/ended-ids.ts";
 import type { State } from "./state/state.ts";
 import { noTags } from "./tags.ts";
 import { durationMsMax } from "./time/duration.ts";
@@ -328,42 +328,40 @@ export function retireIfDone(state: State, slot: number, applied: Applied): void
 
 /** Forgets those of these timers that are still retired. */
 export function forgetRetired(state: State, references: readonly number[]): void {
+  const ends: NamedEnd[] = [];
   for (const reference of references) {
     const slot = state.timers.resolve(reference);
-    if (slot !== undefined && state.retired.has(slot)) forget(state, slot);
+    if (slot === undefined || !state.retired.has(slot)) continue;
+    const id = state.timers.idOf(slot) as string;
+    // Without a row in history, nothing of a one-shot is left. An earlier timer may have left the id among the ended ones.
+    if (!isOneShot(state.definitionOf(slot)) || state.timers.lastRow.get(slot) === 0) state.endedIds.delete(id);
+    else ends.push(endOf(state, slot, id));
+    forget(state, slot);
   }
+  // The id of the runtime is random, and no client sees it.
+  state.endedIds.add(ends, state.boot);
 }
 
 function forget(state: State, slot: number): void {
   const { timers } = state;
   state.changes.touch(slot);
   if (timers.payloads.hasLarge(slot)) state.changes.touchLargePayload(slot);
-  keepId(state, slot);
   state.retired.delete(slot);
   state.definitions.dropUser(timers.definition.get(slot));
   timers.remove(slot);
 }
 
-/** Adds the id of a one-shot to the ended ones. Without a row in history, nothing of it is left. */
-function keepId(state: State, slot: number): void {
+function endOf(state: State, slot: number, id: string): NamedEnd {
   const { timers } = state;
-  const definition = state.definitionOf(slot);
-  const { target } = definition;
-  const id = timers.idOf(slot) as string;
-  if (!isOneShot(definition) || timers.lastRow.get(slot) === 0) {
-    // An earlier timer may have left the id there.
-    state.endedIds.delete(id);
-    return;
-  }
-  const ended: EndedId = {
+  const { target } = state.definitionOf(slot);
+  return {
+    id,
     lastRow: timers.lastRow.get(slot),
     status: timers.status.get(slot),
     lastOutcome: timers.lastOutcome.get(slot),
     rowCount: timers.historyCount.get(slot),
     taskCheck: taskCheckOf(target.kind === "task" ? target.task : undefined),
   };
-  // The id of the runtime is random, and no client sees it.
-  state.endedIds.add(id, ended, state.boot);
 }
 
 function restore(state: State, record: TimerRestored, applied: Applied): TimerChange | Refusal {

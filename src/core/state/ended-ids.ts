@@ -31,6 +31,11 @@ export interface EndedId {
   readonly taskCheck: number;
 }
 
+/** The same with the id itself. */
+export interface NamedEnd extends EndedId {
+  readonly id: string;
+}
+
 /** The values of `EndedIds` besides its parts: the key of the hash, the limits of `drop`, and the number of ids. */
 export type EndedIdsHead = readonly [
   key0: number,
@@ -53,12 +58,21 @@ export interface IdChanges {
 export const countedRowsMax = 255;
 
 const entryBytes = 16;
+const cacheLineBytes = 64;
 const checkBits = 12;
 const partCount = 1 << checkBits;
 const rowsPerGroup = 4_096;
 const checkMask = (1 << checkBits) - 1;
 const noBytes = new Uint8Array(0);
 const deadCode = outcomeCode("DEAD");
+const addedTogether = 64;
+/** The parts and hashes of the ids that are being added. Nothing reads `fetched`, but V8 would leave out a loop without a result. */
+const added = {
+  numbers: new Uint32Array(addedTogether),
+  firstWords: new Uint32Array(addedTogether),
+  secondWords: new Uint32Array(addedTogether),
+  fetched: new Uint8Array(addedTogether),
+};
 
 /** The state of an ended id, as users see it. */
 export function stateOfEnded({ status, lastOutcome }: EndedId): EndState {
@@ -71,8 +85,6 @@ export class EndedIds {
   readonly counts: Record<EndState, number> = { completed: 0, dead: 0, missed: 0, cancelled: 0 };
   /** By their numbers; empty until the first id is added. */
   #parts: (Entries | undefined)[] = [];
-  /** The numbers of the parts that no checkpoint has taken. */
-  readonly #untaken = new Set<number>();
   readonly #changedGroups = new Set<number>();
   /** 0 and 0 until the first id is added. */
   readonly #key = new Uint32Array(2);
@@ -97,16 +109,35 @@ export class EndedIds {
   }
 
   /**
-   * Adds or replaces an id, unless its row was dropped already. An empty table takes its key from `secret`, so that a tenant cannot
+   * Adds or replaces ids, except those whose row was dropped already. An empty table takes its key from `secret`, so that a tenant cannot
    * choose ids with the hashes of others.
    */
-  add(id: string, ended: EndedId, secret: string): void {
-    if (this.#isDropped(ended)) {
-      this.delete(id);
-      return;
+  add(all: readonly NamedEnd[], secret: string): void {
+    for (const ended of all) if (this.#isDropped(ended)) this.delete(ended.id);
+    const kept = all.filter((ended) => !this.#isDropped(ended));
+    if (this.#size === 0 && kept.length > 0) this.#key.set([stableHash(secret, 1), stableHash(secret, 2)]);
+    for (let from = 0; from < kept.length; from += addedTogether) this.#addSome(kept.slice(from, from + addedTogether));
+  }
+
+  /** Most of the time of a change is the wait for memory. In a loop that only reads, the processor waits for many places at once. */
+  #addSome(some: readonly NamedEnd[]): void {
+    const hash = this.#hash;
+    for (let i = 0; i < some.length; i++) {
+      added.numbers[i] = this.#numberOf((some[i] as NamedEnd).id);
+      added.firstWords[i] = hash[0] as number;
+      added.secondWords[i] = hash[1] as number;
     }
-    if (this.#size === 0) this.#key.set([stableHash(secret, 1), stableHash(secret, 2)]);
-    const part = this.#toChange(this.#numberOf(id));
+    for (let i = 0; i < some.length; i++) {
+      added.fetched[i] = this.#parts[added.numbers[i] as number]?.fetch(added.firstWords[i] as number) ?? 0;
+    }
+    for (let i = 0; i < some.length; i++) {
+      hash[0] = added.firstWords[i] as number;
+      hash[1] = added.secondWords[i] as number;
+      this.#put(this.#toChange(added.numbers[i] as number), some[i] as NamedEnd);
+    }
+  }
+
+  #put(part: Entries, ended: EndedId): void {
     const at = part.find(this.#hash);
     if (at >= 0) this.#count(part.read(at), -1);
     else part.insert(~at);
@@ -162,7 +193,7 @@ export class EndedIds {
   takeChanges(): IdChanges {
     const groups = [...this.#changedGroups].sort((one, other) => one - other);
     this.#changedGroups.clear();
-    this.#untaken.clear();
+    for (const part of this.#parts) if (part !== undefined) part.isTaken = true;
     return { groups, parts: [...this.#parts] };
   }
 
@@ -209,13 +240,12 @@ export class EndedIds {
   /** A part that may be changed. A checkpoint may still be writing the bytes that it has taken, so the first change after it copies them. */
   #toChange(number: number): Entries {
     const present = this.#parts[number];
-    if (present !== undefined && this.#untaken.has(number)) return present;
+    if (present !== undefined && !present.isTaken) return present;
     const bytes = present?.bytes ?? noBytes;
     const part = new Entries(bytes, roomFor(bytes.length));
     part.isSorted = present?.isSorted ?? true;
     if (this.#parts.length === 0) this.#parts = Array.from({ length: partCount });
     this.#parts[number] = part;
-    this.#untaken.add(number);
     return part;
   }
 
@@ -261,6 +291,8 @@ class Entries {
   length: number;
   /** A restored part is sorted when it is first used, as sorting takes most of the time of a start. */
   isSorted = true;
+  /** Whether a checkpoint has taken it. Then it must not change. */
+  isTaken = false;
   #bytes: Uint8Array;
   #view: DataView;
 
@@ -283,6 +315,16 @@ class Entries {
   /** Where a hash with this first word is expected. Hashes are spread evenly. */
   #placeOf(word: number): number {
     return Math.floor((word / 2 ** 32) * (this.length / entryBytes));
+  }
+
+  /** Reads bytes around the place of a hash with this first word, which brings them into the processor's cache. */
+  fetch(word: number): number {
+    if (this.length === 0) return 0;
+    const at = this.#placeOf(word) * entryBytes;
+    const view = this.#view;
+    const before = Math.max(0, at - cacheLineBytes);
+    const after = Math.min(this.length - 1, at + cacheLineBytes);
+    return view.getUint8(before) ^ view.getUint8(at) ^ view.getUint8(after) ^ (this.#bytes[this.length - 1] as number);
   }
 
   /** The position of a hash. If it is missing, the bitwise complement of the position at which it belongs. */

@@ -31,7 +31,10 @@ function endedAt(lastRow: number): EndedId {
 
 function filled(count: number, secret = "secret"): EndedIds {
   const ids = new EndedIds();
-  for (let n = 1; n <= count; n++) ids.add(`job:${n}`, endedAt(n), secret);
+  ids.add(
+    Array.from({ length: count }, (_, at) => ({ id: `job:${at + 1}`, ...endedAt(at + 1) })),
+    secret,
+  );
   return ids;
 }
 
@@ -62,7 +65,7 @@ test("get() finds each id that was added, and no other", () => {
 test("an entry holds rows beyond 2^32, and is replaced by a later one", () => {
   const ids = filled(1);
   is(ids.get("other"), undefined);
-  ids.add("job:1", { ...endedAt(2 ** 47 + 2), rowCount: 300 }, "");
+  ids.add([{ id: "job:1", ...endedAt(2 ** 47 + 2), rowCount: 300 }], "");
   equal([ids.size, ids.get("job:1")], [1, { ...endedAt(2 ** 47 + 2), rowCount: 255 }]);
 });
 
@@ -74,13 +77,13 @@ test("drop() has a limit of its own for dead ids, and neither goes back", () => 
   equal(known(15_001, 15_002, 100, 110), [false, true, false, true]);
   equal([ids.counts.completed, ids.counts.dead], [4_499, 1_990]);
   equal([ids.isBehind(15_001, 100), ids.isBehind(15_002, 0), ids.isBehind(0, 101)], [false, true, true]);
-  ids.add("job:7", endedAt(7), "");
+  ids.add([{ id: "job:7", ...endedAt(7) }], "");
   equal(known(7), [false]);
 });
 
 test("the parts depend on the secret and the ids, not on their order", () => {
   const reversed = new EndedIds();
-  for (let n = 5_000; n > 0; n--) reversed.add(`job:${n}`, endedAt(n), "secret");
+  for (let n = 5_000; n > 0; n--) reversed.add([{ id: `job:${n}`, ...endedAt(n) }], "secret");
   const text = (ids: EndedIds): string => ids.parts().join();
   is(text(reversed), text(filled(5_000)));
   ok(text(reversed) !== text(filled(5_000, "another")));
@@ -96,7 +99,7 @@ function groupsOf(changes: IdChanges): NumberedBytes[] {
 test("takeChanges() gives groups that later changes leave alone, and from which the table is restored", () => {
   const make = (): EndedIds => {
     const made = filled(10_000);
-    made.add("far", endedAt(2 ** 47 + 2), "");
+    made.add([{ id: "far", ...endedAt(2 ** 47 + 2) }], "");
     return made;
   };
   const ids = make();
@@ -114,7 +117,7 @@ test("takeChanges() gives groups that later changes leave alone, and from which 
   const expected = make();
   for (const table of [copy, expected]) {
     table.drop(1_000, 0);
-    for (let n = 1; n <= 1_000; n++) table.add(`new:${n}`, endedAt(10_000 + n), "");
+    for (let n = 1; n <= 1_000; n++) table.add([{ id: `new:${n}`, ...endedAt(10_000 + n) }], "");
   }
   is(copy.parts().join(), expected.parts().join());
 });
@@ -123,9 +126,9 @@ test("a checkpoint writes only the groups of ids that have come or gone, however
   const ids = filled(20_000);
   ids.takeChanges();
   const written = () => groupsOf(ids.takeChanges()).map(([number, bytes]) => `${number}: ${bytes.length / 16}`);
-  for (let n = 20_001; n <= 21_000; n++) ids.add(`job:${n}`, endedAt(n), "");
+  for (let n = 20_001; n <= 21_000; n++) ids.add([{ id: `job:${n}`, ...endedAt(n) }], "");
   equal(written(), ["4: 4096", "5: 521"]);
-  ids.add("job:5000", endedAt(21_001), "");
+  ids.add([{ id: "job:5000", ...endedAt(21_001) }], "");
   equal(written(), ["1: 4095", "5: 522"]);
   ids.drop(4_095, 4_095);
   equal(written(), ["0: 0"]);
@@ -163,7 +166,7 @@ test("a new timer comes before an ended id, and the digest has the ended ones", 
   const { state } = labWithEndedId();
   is(state.retired.newest, undefined);
   const before = digest(state);
-  state.endedIds.add("job", endedAt(1), "");
+  state.endedIds.add([{ id: "job", ...endedAt(1) }], "");
   ok(digest(state) !== before);
   const lab = labWithEndedId();
   lab.entry([Kind.TIMER_CREATED, "job", encodeDefinition(onceOf()), 50_000, 50_000, null]);
