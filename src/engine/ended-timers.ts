@@ -170,14 +170,14 @@ export class EndedTimers {
   #surplus(): number[] {
     const { timers, retired, limits } = this.#state;
     const room = () => ({ count: limits.retiredMax, bytes: bytesMax });
-    const others = room();
-    const rooms = { dead: room(), cancelled: room(), completed: others, missed: others };
+    const [dead, cancelled, others] = [room(), room(), room()];
     const kept = [...this.#kept];
     const surplus: number[] = [];
     for (let slot = retired.newest; slot !== undefined; slot = retired.before(slot)) {
       // Timers that were restored for a change take no room from others, which it may need next.
       if (kept.length > 0 && kept.some((ids) => ids.has(timers.idOf(slot) as string))) continue;
-      const left = rooms[endStateOf(timers.status.get(slot), timers.lastOutcome.get(slot))];
+      const end = endStateOf(timers.status.get(slot), timers.lastOutcome.get(slot));
+      const left = end === "dead" ? dead : end === "cancelled" ? cancelled : others;
       left.count -= 1;
       if (left.count >= 0 && left.bytes >= 0) left.bytes -= this.#bytesOf(slot);
       if (left.count < 0 || left.bytes < 0) surplus.push(timers.reference(slot));

@@ -8,8 +8,8 @@
  *     position = block * 2^15 + offset / 2             never 0, so 0 can mean "none"; 8 GiB at most
  *
  * Taking an entry out leaves its bytes as garbage. A full block that is garbage by half is *sparse*: its owner, who
- * alone knows which entries live, puts these back in and releases the block. So garbage is never more than what
- * lives, and a block is the most that is moved at a time.
+ * alone knows which entries live, puts these back in and releases the block. So garbage is hardly more than what
+ * lives, and a block is the most that is moved at a time. The latest sparse blocks wait, as their other entries often leave next.
  */
 
 import { assert } from "../assert.ts";
@@ -20,6 +20,7 @@ const firstBlockBytes = 2 ** 10;
 const blocksMax = 2 ** 17;
 const positionsPerBlock = 2 ** 15;
 const firstOffset = 2;
+const waitingMax = 2;
 
 /** The longest entry, in bytes. */
 export const slabEntryBytesMax = 255;
@@ -62,11 +63,14 @@ export class IdSlab {
 
   /** A block to be released, or -1. Each is named once. */
   takeSparse(): number {
-    return this.#sparse.pop() ?? -1;
+    const sparse = this.#sparse;
+    const isDue = sparse.length > waitingMax || (sparse.length > 0 && this.#live[sparse[0] as number] === 0);
+    return isDue ? (sparse.shift() as number) : -1;
   }
 
-  /** Calls `visit` with the position of every entry of a block, also of those that were dropped. */
+  /** Calls `visit` with the position of every entry of a block, also of those that were dropped, unless all were. */
   visit(block: number, visit: (position: number) => void): void {
+    if (this.#live[block] === 0) return;
     const bytes = this.#blockOf(block);
     for (let offset = firstOffset; offset < bytes.byteLength; ) {
       const length = bytes.getUint8(offset);

@@ -103,21 +103,29 @@ export class PayloadTable {
     const bytes = this.#slab.bytesAt(position);
     let at = this.#slab.offsetAt(position) + slotBytes;
     let end = 0;
-    const copy = (isName: boolean): void => {
-      const first = bytes.getUint8(at);
-      const size = sizeAt(bytes, at, bytes.byteLength);
-      const name = isName ? this.#nameBytes[first] : undefined;
-      if (name === undefined) copyBytes(bytes, at, target, end, size);
-      else copyBytes(name, 0, target, end, name.byteLength);
-      at += size;
-      end += name?.byteLength ?? size;
-      if (!isContainer(first)) return;
-      for (let left = size === 1 ? first % 16 : bytes.getUint16(at - 2); left > 0; left--) {
-        if (hasMembers(first)) copy(true);
-        copy(false);
+    let depth = 0;
+    // As in `#copy`.
+    let left = -1;
+    while (left !== 0 || depth > 0) {
+      if (left === 0) {
+        depth -= 1;
+        left = open[depth] as number;
+        continue;
       }
-    };
-    copy(false);
+      const first = bytes.getUint8(at);
+      const size = sizeAt(bytes, at, Number.POSITIVE_INFINITY);
+      const name = left > 0 && left % 2 === 0 ? this.#nameBytes[first] : undefined;
+      const length = name === undefined ? size : sizeAt(name, 0, Number.POSITIVE_INFINITY);
+      copyBytes(name ?? bytes, name === undefined ? at : 0, target, end, length);
+      left += left > 0 ? -1 : 1;
+      if (isContainer(first)) {
+        open[depth] = left;
+        depth += 1;
+        left = leftIn(bytes, at);
+      }
+      at += size;
+      end += length;
+    }
     return end;
   }
 
@@ -145,11 +153,15 @@ export class PayloadTable {
   }
 
   delete(slot: number): void {
-    this.#others.delete(slot);
+    if (this.#others.size > 0) this.#others.delete(slot);
     const position = this.#positions.get(slot);
     if (position === 0) return;
     this.#positions.set(slot, 0);
     this.#slab.drop(position);
+    this.#compact();
+  }
+
+  #compact(): void {
     for (let block = this.#slab.takeSparse(); block >= 0; block = this.#slab.takeSparse()) {
       this.#slab.visit(block, (entry) => this.#move(entry));
       this.#slab.release(block);
@@ -245,8 +257,7 @@ export class PayloadTable {
         if (depth === nestingMax) return -1;
         open[depth] = left;
         depth += 1;
-        const count = size === 1 ? first % 16 : bytes.getUint16(at + 1);
-        left = hasMembers(first) ? 2 * count : -count;
+        left = leftIn(bytes, at);
       }
       at += size;
       end += size;
@@ -281,9 +292,11 @@ function isContainer(first: number): boolean {
   return (first >= fewMembers && first < shortText) || first === tag.list || first === tag.members;
 }
 
-/** Whether the container that begins with this byte is an object. */
-function hasMembers(first: number): boolean {
-  return first < fewItems || first === tag.members;
+/** What is left when the container at `at` opens: the names and values of an object, or the items of a list as a negative number. */
+function leftIn(bytes: DataView, at: number): number {
+  const first = bytes.getUint8(at);
+  const count = first < shortText ? first % 16 : bytes.getUint16(at + 1);
+  return first < fewItems || first === tag.members ? 2 * count : 0 - count;
 }
 
 /** Bytes of the value at `at`, of a container only its head; 0 for what this table does not hold, and for a value that ends behind `to`. */

@@ -167,8 +167,8 @@ export class TimerTable {
     this.ids.remove(slot);
     this.payloads.delete(slot);
     this.tags.delete(slot);
-    this.#retries.delete(slot);
-    this.lastErrors.delete(slot);
+    if (this.#retries.size > 0) this.#retries.delete(slot);
+    if (this.lastErrors.size > 0) this.lastErrors.delete(slot);
     if (this.traceparents.size > 0) this.traceparents.delete(slot);
     for (const column of this.#columns) column.set(slot, 0);
     if (this.#generation.get(slot) >= this.#generationMax) return;
