@@ -29,7 +29,7 @@ export class BusyMap<Key, Value> {
   set(key: Key, value: Value): void {
     // V8 would copy the table at this point too, so this costs no more.
     if (this.#deleted > 0 && this.#deleted >= this.#map.size) {
-      this.#map = new Map(this.#map);
+      this.#map = this.#map.size === 0 ? new Map() : new Map(this.#map);
       this.#deleted = 0;
       this.#order = undefined;
     }
@@ -72,6 +72,44 @@ export class BusyMap<Key, Value> {
 
   [Symbol.iterator](): IterableIterator<[Key, Value]> {
     return this.#map[Symbol.iterator]();
+  }
+}
+
+/** Whole numbers up to this need no object in V8. */
+const smallMax = 2 ** 30;
+
+/**
+ * A `BusyMap` for whole numbers that are near each other, such as the ids of runs. In a database these have 51 bits, and a `Map` takes
+ * several times as long for large keys. So it keeps their distances from a recent one.
+ */
+export class NumberMap<Value> {
+  #map = new BusyMap<number, Value>();
+  #base = 0;
+
+  get size(): number {
+    return this.#map.size;
+  }
+
+  get(key: number): Value | undefined {
+    return this.#map.get(key - this.#base);
+  }
+
+  set(key: number, value: Value): void {
+    if (key - this.#base >= smallMax) {
+      const before = this.#map;
+      this.#map = new BusyMap();
+      for (const [distance, member] of before) this.#map.set(distance + this.#base - key, member);
+      this.#base = key;
+    }
+    this.#map.set(key - this.#base, value);
+  }
+
+  delete(key: number): void {
+    this.#map.delete(key - this.#base);
+  }
+
+  values(): IterableIterator<Value> {
+    return this.#map.values();
   }
 }
 

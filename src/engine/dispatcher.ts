@@ -5,7 +5,7 @@
  * that record ends it. `attempt.ts` says how attempts are stopped.
  */
 
-import { BusyMap } from "../core/busy-map.ts";
+import { BusyMap, NumberMap } from "../core/busy-map.ts";
 import { isSlotless } from "../core/definition.ts";
 import type { Run } from "../core/run.ts";
 import type { Clock, Logger, Runner } from "../ports.ts";
@@ -32,7 +32,7 @@ export interface DispatcherParts {
 /** Executes the running runs of the state that no other process has. */
 export class Dispatcher {
   readonly #parts: DispatcherParts;
-  readonly #attempts = new BusyMap<number, Attempt<Order>>();
+  readonly #attempts = new NumberMap<Attempt<Order>>();
   readonly #watch: AttemptWatch<Order>;
   /** Jobs that have no slot yet. */
   readonly prefetch: Prefetch;

@@ -77,7 +77,11 @@ class Model {
     const isRefused = applied.outcomes.every((outcome) => outcome.kind === "refused");
     if (isRefused && applied.outcomes.length > 0) this.#expectUnchanged(before);
     if (entry.length === 2) this.#expectDueTimesGrow(entry[1] as LogRecord, nexts);
-    assert.equal([...state.runs.keys()].sort(byNumber), this.#liveRuns(), "a run is live until its one outcome");
+    assert.equal(
+      Array.from(state.runs.values(), ({ id }) => id).sort(byNumber),
+      this.#liveRuns(),
+      "a run is live until its one outcome",
+    );
     for (const slot of this.#consumed.keys()) if (!state.timers.has(slot)) this.#consumed.delete(slot);
   }
 

@@ -2,7 +2,7 @@ import { getHeapStatistics, setFlagsFromString } from "node:v8";
 import { runInNewContext } from "node:vm";
 import fc from "fast-check";
 import * as assert from "uvu/assert";
-import { BusyMap, BusySet } from "../../src/core/busy-map.ts";
+import { BusyMap, BusySet, NumberMap } from "../../src/core/busy-map.ts";
 import { suite } from "../support/suite.ts";
 
 const test = suite("busy-map");
@@ -28,6 +28,26 @@ test("a busy map behaves as a map, with the same order", () => {
       }
       assert.equal([...map], [...model]);
       assert.equal([[...map.keys()], [...map.values()]], [[...model.keys()], [...model.values()]]);
+    }),
+  );
+});
+
+test("a number map behaves as a map, also when its keys jump", () => {
+  const key = fc
+    .tuple(fc.constantFrom(0, 2 ** 30 - 3, 2 ** 31, 2 ** 51, 2 ** 53 - 7), fc.nat(6))
+    .map(([base, more]) => base + more);
+  fc.assert(
+    fc.property(fc.array(fc.tuple(fc.boolean(), key, fc.nat()), { maxLength: 100, size: "max" }), (steps) => {
+      const map = new NumberMap<number>();
+      const model = new Map<number, number>();
+      for (const [isSet, key, value] of steps) {
+        assert.is(map.get(key), model.get(key));
+        for (const one of [map, model]) {
+          if (isSet) one.set(key, value);
+          else one.delete(key);
+        }
+        assert.equal([map.size, [...map.values()]], [model.size, [...model.values()]]);
+      }
     }),
   );
 });

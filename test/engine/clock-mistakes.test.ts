@@ -148,7 +148,7 @@ test("a worker keeps its run when the process that takes over has a clock years 
   work.restart();
   await rig.clock.advance("10s");
   const { data, workforce } = rig.engine;
-  const [run = 0] = data.runs.keys();
+  const [run = 0] = Array.from(data.runs.values(), ({ id }) => id);
   assert.is(workforce.leases.of(run)?.stopReason, undefined, "it has not taken too long");
   assert.equal(await work.succeed("w", claim), ["ok"]);
 });

@@ -145,7 +145,7 @@ class Simulation implements WorkersHost {
         void this.#runs.retry(id, `${random.int(0, 20)}`).catch(ignore);
         return;
       case 20:
-        for (const run of rig.engine.data.runs.keys()) void this.#runs.cancel(formatRunId(run)).catch(ignore);
+        for (const { id } of rig.engine.data.runs.values()) void this.#runs.cancel(formatRunId(id)).catch(ignore);
         return;
       case 10:
         rig.clock.suspend(random.int(1, 120_000));

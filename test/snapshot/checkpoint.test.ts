@@ -149,7 +149,7 @@ test("a checkpoint pauses between the runs of one timer, and keeps each as it wa
   lab.apply([1, [Kind.TIMER_CREATED, "a", encodeDefinition(definitionOf({ overlap: "allow" })), 0, 1_000, null]]);
   const timer = lab.state.timers.reference(0);
   lab.apply([2, ...Array.from({ length: 300 }, (_, n): LogRecord => [Kind.RUN_TRIGGERED, timer, 0, n])]);
-  const runs = [...lab.state.runs.keys()];
+  const runs = Array.from(lab.state.runs.values(), ({ id }) => id);
   let turns = 0;
   const isWritten = await lab.checkpoint(() => {
     turns += 1;

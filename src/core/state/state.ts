@@ -1,6 +1,6 @@
 /** The state that follows from the log. Only `apply` changes it, so equal logs give equal states on every node. */
 
-import { BusyMap, BusySet } from "../busy-map.ts";
+import { BusyMap, BusySet, NumberMap } from "../busy-map.ts";
 import type { TimerDefinition } from "../definition.ts";
 import type { HistorySink } from "../history.ts";
 import type { Run } from "../run.ts";
@@ -94,7 +94,7 @@ const several = -1;
 
 /** Live runs. Changed by `apply` alone. */
 export class RunTable {
-  readonly #byId = new BusyMap<number, Run>();
+  readonly #byId = new NumberMap<Run>();
   /** The id of a timer's only run, by slot; 0 for none, or `several`. */
   readonly #idOfSlot = floatColumn();
   readonly #several = new BusyMap<number, BusySet<Run>>();
@@ -108,16 +108,12 @@ export class RunTable {
   }
 
   has(id: number): boolean {
-    return this.#byId.has(id);
+    return this.#byId.get(id) !== undefined;
   }
 
   /** All runs, in the order in which they were made. */
   values(): IterableIterator<Run> {
     return this.#byId.values();
-  }
-
-  keys(): IterableIterator<number> {
-    return this.#byId.keys();
   }
 
   /** The runs of one timer, in the order in which they were made; stays as it is when the table changes. */

@@ -17,7 +17,10 @@ test("runs are found by id and by timer, in the order in which they were made", 
   assert.is(table.get(3), runs[2]);
   assert.ok(table.has(4));
   assert.not.ok(table.has(5));
-  assert.equal([...table.keys()], [1, 2, 3, 4]);
+  assert.equal(
+    Array.from(table.values(), ({ id }) => id),
+    [1, 2, 3, 4],
+  );
   assert.equal([...table.values()], runs);
   assert.equal(table.ofSlot(7), [runs[0], runs[2], runs[3]]);
   assert.equal(table.ofSlot(8), [runs[1]]);
