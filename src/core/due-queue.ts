@@ -14,6 +14,7 @@
  */
 
 import { assert } from "./assert.ts";
+import { wordColumn } from "./state/column.ts";
 
 const root = 3;
 /** Memory above this is freed when the queue is empty: a million items may be due at a start, but rarely later. */
@@ -49,8 +50,7 @@ export class DueQueue {
    * whole number. These ranks should differ by less than 2^31, because only 32 bits are kept.
    */
   set(item: number, dueMs: number, rank = 0): void {
-    assert(item >= 0 && item < dueQueueItemMax && Number.isInteger(item), "item is a slot number");
-    assert(Number.isFinite(dueMs), "a due time is finite");
+    checkItem(item, dueMs);
     if (item >= this.#positions.length) this.#growItems(item + 1);
     const position = wordAt(this.#positions, item);
     if (position === 0) {
@@ -90,6 +90,11 @@ export class DueQueue {
   /** When the first item is due, or `Infinity` when the queue is empty. */
   peekDueMs(): number {
     return this.#end === root ? Number.POSITIVE_INFINITY : msAt(this.#dueMs, root);
+  }
+
+  /** Whether an item would come before all that are here. */
+  wouldBeFirst(item: number, dueMs: number, rank: number): boolean {
+    return this.#end === root || this.#isBefore(dueMs, rank, item, root);
   }
 
   /** How many items are due at `dueMs` or before. The work grows with that number, not with the queue. */
@@ -156,11 +161,7 @@ export class DueQueue {
 
   /** Whether an item comes before the one at a heap index. */
   #isBefore(dueMs: number, rank: number, item: number, index: number): boolean {
-    const otherMs = msAt(this.#dueMs, index);
-    if (dueMs !== otherMs) return dueMs < otherMs;
-    // As a signed number of 32 bits, the difference is right also where the low bits of a rank start from 0 again.
-    const lead = (rank - this.#rankAt(index)) | 0;
-    return lead === 0 ? item < this.#itemAt(index) : lead < 0;
+    return isBefore(dueMs, rank, item, msAt(this.#dueMs, index), this.#rankAt(index), this.#itemAt(index));
   }
 
   #write(index: number, item: number, dueMs: number, rank: number): void {
@@ -201,6 +202,25 @@ export class DueQueue {
   }
 }
 
+function checkItem(item: number, dueMs: number): void {
+  assert(item >= 0 && item < dueQueueItemMax && Number.isInteger(item), "item is a slot number");
+  assert(Number.isFinite(dueMs), "a due time is finite");
+}
+
+function isBefore(
+  dueMs: number,
+  rank: number,
+  item: number,
+  otherMs: number,
+  otherRank: number,
+  other: number,
+): boolean {
+  if (dueMs !== otherMs) return dueMs < otherMs;
+  // As a signed number of 32 bits, the difference is right also where the low bits of a rank start from 0 again.
+  const lead = (rank - otherRank) | 0;
+  return lead === 0 ? item < other : lead < 0;
+}
+
 function parentOf(index: number): number {
   return (index >> 2) + 2;
 }
@@ -215,9 +235,134 @@ function wordAt(words: Uint32Array, index: number): number {
   return words[index] as number;
 }
 
+/** Stands for an item that has left a line. */
+const gap = -1;
+const placesMin = 4;
+
+/**
+ * A `DueQueue` for a backlog, whose items mostly come in the order in which they are due. These wait in a line, where a change costs the same
+ * however many there are. Only the others need the heap.
+ */
+export class DueLine implements Omit<DueQueue, "wouldBeFirst"> {
+  readonly #others = new DueQueue(1);
+  /** By place, from `#first` to before `#end`. Place 0 is unused, and the first place has no gap. */
+  #dueMs = new Float64Array(placesMin);
+  #ranks = new Uint32Array(placesMin);
+  #items = new Int32Array(placesMin);
+  /** By item; 0 when it is not in the line. */
+  #places = wordColumn();
+  #first = 1;
+  #end = 1;
+  #count = 0;
+
+  get size(): number {
+    return this.#count + this.#others.size;
+  }
+
+  set(item: number, dueMs: number, rank = 0): void {
+    checkItem(item, dueMs);
+    this.remove(item);
+    const last = this.#end - 1;
+    if (
+      this.#count > 0 &&
+      isBefore(dueMs, rank, item, msAt(this.#dueMs, last), wordAt(this.#ranks, last), this.#itemAt(last))
+    ) {
+      this.#others.set(item, dueMs, rank);
+      return;
+    }
+    if (this.#end === this.#items.length) this.#fit();
+    this.#append(item, dueMs, rank);
+    this.#count += 1;
+  }
+
+  remove(item: number): boolean {
+    const place = this.#places.get(item);
+    if (place === 0) return this.#others.size > 0 && this.#others.remove(item);
+    this.#places.set(item, 0);
+    this.#items[place] = gap;
+    this.#count -= 1;
+    if (this.#count > 0) {
+      while (this.#itemAt(this.#first) === gap) this.#first += 1;
+      while (this.#itemAt(this.#end - 1) === gap) this.#end -= 1;
+      return true;
+    }
+    this.#first = 1;
+    this.#end = 1;
+    if (this.#items.length > keptLengthMax) this.#giveBack();
+    return true;
+  }
+
+  has(item: number): boolean {
+    return this.#places.get(item) !== 0 || this.#others.has(item);
+  }
+
+  peek(): number {
+    if (this.#count === 0) return this.#others.peek();
+    const first = this.#first;
+    const item = this.#itemAt(first);
+    return this.#others.wouldBeFirst(item, msAt(this.#dueMs, first), wordAt(this.#ranks, first))
+      ? item
+      : this.#others.peek();
+  }
+
+  peekDueMs(): number {
+    const othersMs = this.#others.peekDueMs();
+    return this.#count === 0 ? othersMs : Math.min(othersMs, msAt(this.#dueMs, this.#first));
+  }
+
+  countUntil(dueMs: number): number {
+    let count = this.#others.countUntil(dueMs);
+    for (let at = this.#first; at < this.#end && msAt(this.#dueMs, at) <= dueMs; at++) {
+      if (this.#itemAt(at) !== gap) count += 1;
+    }
+    return count;
+  }
+
+  pop(): number {
+    const item = this.peek();
+    if (item >= 0) this.remove(item);
+    return item;
+  }
+
+  #append(item: number, dueMs: number, rank: number): void {
+    const place = this.#end++;
+    this.#dueMs[place] = dueMs;
+    this.#ranks[place] = rank;
+    this.#items[place] = item;
+    this.#places.set(item, place);
+  }
+
+  /** Moves the items to the first places, without gaps, so that at least as many places are free as there are items. */
+  #fit(): void {
+    const [dueMs, ranks, items, first, end] = [this.#dueMs, this.#ranks, this.#items, this.#first, this.#end];
+    const length = placesMin + 2 * this.#count;
+    if (length > items.length) this.#allocate(length);
+    this.#first = 1;
+    this.#end = 1;
+    for (let at = first; at < end; at++) {
+      if (items[at] !== gap) this.#append(items[at] as number, msAt(dueMs, at), wordAt(ranks, at));
+    }
+  }
+
+  #giveBack(): void {
+    this.#allocate(placesMin);
+    this.#places = wordColumn();
+  }
+
+  #allocate(length: number): void {
+    this.#dueMs = new Float64Array(length);
+    this.#ranks = new Uint32Array(length);
+    this.#items = new Int32Array(length);
+  }
+
+  #itemAt(place: number): number {
+    return this.#items[place] as number;
+  }
+}
+
 /** Objects by due time. The number from `add` removes one again. */
 export class TimedSet<T> {
-  readonly #queue = new DueQueue();
+  readonly #queue = new DueLine();
   readonly #items: (T | undefined)[] = [];
   readonly #free: number[] = [];
 

@@ -25,7 +25,7 @@
 
 import type { Outcome } from "../core/applied.ts";
 import { encodeDefinition, isSlotless, type TimerDefinition } from "../core/definition.ts";
-import { DueQueue } from "../core/due-queue.ts";
+import { DueLine, DueQueue } from "../core/due-queue.ts";
 import { tenantOf } from "../core/ids.ts";
 import { oldestToRunMs } from "../core/misfire.ts";
 import { Status } from "../core/outcome.ts";
@@ -112,7 +112,7 @@ export class Scheduler implements StartSlots {
   readonly #state: State;
   #due = new DueQueue();
   /** Timers whose occurrence is due and has no slot, by due time. */
-  readonly #starved = new DueQueue();
+  readonly #starved = new DueLine();
   readonly #retries = new RunRetries();
   readonly #slotless = new RunRetries();
   /** Work that waits for a process with its task, or for an application with its callback. */
@@ -161,7 +161,7 @@ export class Scheduler implements StartSlots {
   }
 
   /** Whether runs may begin. After a refused write, the records that the log still lacks come first, above all `RUNTIME_STARTED`. */
-  get #isStarting(): boolean {
+  #isStarting(): boolean {
     return this.#isOpen && this.#deps.ledger.isWritable;
   }
 
@@ -232,12 +232,12 @@ export class Scheduler implements StartSlots {
   }
 
   /** When the next pause has to be ended; Infinity if none has. */
-  get #resumeMs(): number {
+  #resumeMs(): number {
     return (this.#isResuming ? undefined : this.#state.pauses.firstToEnd?.untilMs) ?? Number.POSITIVE_INFINITY;
   }
 
   #resume(): void {
-    const record = [Kind.ALL_RESUMED, this.#state.pauses.firstToEnd?.tenant ?? "", this.#resumeMs] as const;
+    const record = [Kind.ALL_RESUMED, this.#state.pauses.firstToEnd?.tenant ?? "", this.#resumeMs()] as const;
     this.#isResuming = true;
     this.#deps.ledger.propose(record, () => {
       this.#isResuming = false;
@@ -263,11 +263,11 @@ export class Scheduler implements StartSlots {
 
   /** Whether this runtime has a free slot. */
   get hasFreeSlot(): boolean {
-    return this.#usedCount < this.#deps.concurrency;
+    return this.#usedCount() < this.#deps.concurrency;
   }
 
   /** Slots that have an attempt, or will when the log has its start. */
-  get #usedCount(): number {
+  #usedCount(): number {
     const { runningCount, leasedCount } = this.#state;
     const { slotlessCount, apps } = this.#deps;
     return this.#startsProposed + runningCount - leasedCount - slotlessCount() + apps.ownBusyCount;
@@ -303,7 +303,7 @@ export class Scheduler implements StartSlots {
   /** Whether this process takes work of a queue, rather than `app`. */
   #comesFirst(queue: string, app: App | undefined): boolean {
     const { concurrency, apps } = this.#deps;
-    const freeCount = concurrency - this.#usedCount;
+    const freeCount = concurrency - this.#usedCount();
     if (freeCount <= 0 || (app !== undefined && (apps.arePreferred || app.freeCount > freeCount))) return false;
     return this.tasks.ownQueues.includes(queue) && this.tasks.limits.obstacleOf(queue, 0) === undefined;
   }
@@ -338,12 +338,12 @@ export class Scheduler implements StartSlots {
 
   /** When `pump` has work next; Infinity while it only waits for the log. */
   nextWakeMs(): number {
-    if (!this.#isStarting) return Number.POSITIVE_INFINITY;
+    if (!this.#isStarting()) return Number.POSITIVE_INFINITY;
     // `pump` follows each write. Until then, a due timer could only be set aside, or propose a record that waits for this write.
     const isAlone = !this.#deps.apps.isUsed && this.#state.workers.aliveCount === 0;
-    const awaitsWrite = isAlone && this.#usedCount === this.#deps.concurrency && this.#startsProposed > 0;
-    const lookMs = awaitsWrite ? Number.POSITIVE_INFINITY : this.#nextLookMs;
-    const dueMs = Math.min(lookMs, this.tasks.nextRetryMs(), this.#resumeMs, this.#slotless.peekDueMs());
+    const awaitsWrite = isAlone && this.#usedCount() === this.#deps.concurrency && this.#startsProposed > 0;
+    const lookMs = awaitsWrite ? Number.POSITIVE_INFINITY : this.#nextLookMs();
+    const dueMs = Math.min(lookMs, this.tasks.nextRetryMs(), this.#resumeMs(), this.#slotless.peekDueMs());
     if (!this.hasFreeSlot) return dueMs;
     return this.#lists.hasReady ? 0 : Math.min(dueMs, this.#starved.peekDueMs(), this.#retries.peekDueMs());
   }
@@ -352,9 +352,9 @@ export class Scheduler implements StartSlots {
    * When `pump` looks at the next due timer. While jobs are started ahead, another job of this runtime can stay in the queue for a moment, as
    * it will have a slot soon. With workers it cannot, because they may have time for it, or for those behind it.
    */
-  get #nextLookMs(): number {
+  #nextLookMs(): number {
     const dueMs = this.#due.peekDueMs();
-    const isAhead = this.#usedCount > this.#deps.concurrency && this.#state.workers.aliveCount === 0;
+    const isAhead = this.#usedCount() > this.#deps.concurrency && this.#state.workers.aliveCount === 0;
     return isAhead && this.#due.size > 0 && this.#isOwnJob(this.#due.peek()) ? dueMs + prefetchWaitMs : dueMs;
   }
 
@@ -509,18 +509,18 @@ export class Scheduler implements StartSlots {
    * much aside that other work should come first: then `nextWakeMs` is in the past.
    */
   pump(nowMs: number): void {
-    if (this.#isStarting) this.waits.setTime(nowMs);
-    if (this.#resumeMs <= nowMs && this.#isStarting) this.#resume();
+    if (this.#isStarting()) this.waits.setTime(nowMs);
+    if (this.#resumeMs() <= nowMs && this.#isStarting()) this.#resume();
     for (let run = this.tasks.takeRetry(nowMs); run !== undefined; run = this.tasks.takeRetry(nowMs)) {
       this.#lists.addParked(run);
       this.#lists.promote(run.slot);
     }
-    while (this.#slotless.peekDueMs() <= nowMs && this.#isStarting) this.#startRetry(nowMs, this.#slotless);
+    while (this.#slotless.peekDueMs() <= nowMs && this.#isStarting()) this.#startRetry(nowMs, this.#slotless);
     this.#notStartedCount = 0;
-    while (this.#notStartedCount < notStartedMax && this.#isStarting) {
+    while (this.#notStartedCount < notStartedMax && this.#isStarting()) {
       if (this.#deps.apps.isUsed && this.#startInApp(nowMs)) continue;
       if (this.hasFreeSlot ? this.#startOne(nowMs) : this.#startAhead(nowMs)) continue;
-      if (this.#nextLookMs > nowMs) return;
+      if (this.#nextLookMs() > nowMs) return;
       const dueMs = this.#due.peekDueMs();
       const slot = this.#due.pop();
       if (this.hasFreeSlot && this.#isOwnJob(slot)) this.#beginIn({ slot, run: undefined }, thisRuntime, nowMs);
@@ -594,7 +594,7 @@ export class Scheduler implements StartSlots {
   #startAhead(nowMs: number): boolean {
     const { concurrency: slots, prefetch } = this.#deps;
     if (!this.tasks.isUnrestricted) return false;
-    const room = slots + prefetch.room(slots) - this.#usedCount;
+    const room = slots + prefetch.room(slots) - this.#usedCount();
     const retryMs = this.#retries.peekDueMs();
     for (let count = 0; count < room; count++) {
       if (this.#lists.hasReady) {
@@ -638,7 +638,8 @@ export class Scheduler implements StartSlots {
   noteNewJob(definition: TimerDefinition, created: TimerCreated, nowMs: number): void {
     const { target, jitterMs } = definition;
     const { 1: id, 4: dueMs } = created;
-    const hasSlot = this.#isStarting && this.hasFreeSlot && this.#lastWaitingJob === undefined && !this.#lists.hasReady;
+    const hasSlot =
+      this.#isStarting() && this.hasFreeSlot && this.#lastWaitingJob === undefined && !this.#lists.hasReady;
     const isFirst = hasSlot && !this.hasDueWork(nowMs);
     const isInTime = dueMs <= nowMs && dueMs >= oldestToRunMs(definition, nowMs);
     // An id that was cancelled may still have a run.
@@ -719,7 +720,7 @@ export class Scheduler implements StartSlots {
    * `Ledger.together`.
    */
   claim(request: TaskRequest, nowMs: number): WaitingTask | undefined {
-    if (!this.#isStarting) return undefined;
+    if (!this.#isStarting()) return undefined;
     this.waits.setTime(nowMs);
     const { waiting, limits } = this.tasks;
     const open = { tasks: limits.open(request.tasks, request.worker), scope: request.scope };
@@ -787,7 +788,7 @@ export class Scheduler implements StartSlots {
 
   /** The process in which a new run of the timer may begin its first attempt at once; undefined if it has to wait. */
   takerOfNewRun(slot: number): TaskTaker | undefined {
-    if (!this.#isStarting || !this.#deps.canRun(slot) || this.tasks.taskOf(slot) !== undefined) return undefined;
+    if (!this.#isStarting() || !this.#deps.canRun(slot) || this.tasks.taskOf(slot) !== undefined) return undefined;
     if (this.isInPause(slot)) return undefined;
     const definition = this.#state.definitionOf(slot);
     const mayStart =

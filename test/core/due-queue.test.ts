@@ -1,12 +1,12 @@
 import fc from "fast-check";
 import * as assert from "uvu/assert";
 import { AssertionError } from "../../src/core/assert.ts";
-import { DueQueue, dueQueueItemMax } from "../../src/core/due-queue.ts";
+import { DueLine, DueQueue, dueQueueItemMax } from "../../src/core/due-queue.ts";
 import { suite } from "../support/suite.ts";
 
 const test = suite("due-queue");
 
-function drain(queue: DueQueue): number[] {
+function drain(queue: DueQueue | DueLine): number[] {
   const items: number[] = [];
   for (let item = queue.pop(); item >= 0; item = queue.pop()) items.push(item);
   return items;
@@ -138,7 +138,17 @@ function isAssertion(error: unknown): boolean {
   return error instanceof AssertionError;
 }
 
-test("the queue behaves as a list sorted by due time, rank and item", () => {
+test("a line that had many items is empty and usable again", () => {
+  const line = new DueLine();
+  for (let item = 0; item < 100_000; item++) line.set(item, item >> 3);
+  assert.ok(drain(line).every((item, at) => item === at));
+  assert.equal([line.size, line.has(99_999), line.pop()], [0, false, -1]);
+  for (const item of [99_999, 5, 70]) line.set(item, 1_000 - item);
+  assert.equal(drain(line), [99_999, 70, 5]);
+  assert.throws(() => line.set(-1, 0), isAssertion);
+});
+
+test("a queue and a line behave as a list sorted by due time, rank and item", () => {
   // Few distinct items and due times, so that moves, removals and ties are common.
   const step = fc.oneof(
     { weight: 4, arbitrary: fc.tuple(fc.constant("set"), fc.nat(60), fc.integer({ min: -9, max: 30 })) },
@@ -146,30 +156,38 @@ test("the queue behaves as a list sorted by due time, rank and item", () => {
     { weight: 1, arbitrary: fc.tuple(fc.constant("pop"), fc.constant(0), fc.constant(0)) },
   );
   fc.assert(
-    fc.property(fc.array(step, { maxLength: 300 }), fc.boolean(), (steps, isRanked) => {
-      const queue = new DueQueue(1);
-      const sorted = (items: ReadonlyMap<number, number>) => sortedBy(isRanked ? rankOf : () => 0, items);
-      const firstOf = (items: ReadonlyMap<number, number>) => sorted(items)[0] ?? -1;
-      const model = new Map<number, number>();
-      for (const [verb, item, dueMs] of steps) {
-        const first = firstOf(model);
-        if (verb === "set") {
-          queue.set(item, dueMs, isRanked ? rankOf(item) : undefined);
-          model.set(item, dueMs);
-        } else if (verb === "remove") {
-          assert.is(queue.remove(item), model.delete(item));
-        } else {
-          assert.is(queue.pop(), first);
-          model.delete(first);
+    fc.property(
+      fc.array(step, { maxLength: 300, size: "max" }),
+      fc.boolean(),
+      fc.boolean(),
+      fc.nat(20),
+      (steps, isRanked, isLine, pace) => {
+        const queue = isLine ? new DueLine() : new DueQueue(1);
+        const sorted = (items: ReadonlyMap<number, number>) => sortedBy(isRanked ? rankOf : () => 0, items);
+        const firstOf = (items: ReadonlyMap<number, number>) => sorted(items)[0] ?? -1;
+        const model = new Map<number, number>();
+        for (const [at, [verb, item, aheadMs]] of steps.entries()) {
+          // The faster the time passes, the more items come in their order.
+          const dueMs = at * pace + aheadMs;
+          const first = firstOf(model);
+          if (verb === "set") {
+            queue.set(item, dueMs, isRanked ? rankOf(item) : undefined);
+            model.set(item, dueMs);
+          } else if (verb === "remove") {
+            assert.is(queue.remove(item), model.delete(item));
+          } else {
+            assert.is(queue.pop(), first);
+            model.delete(first);
+          }
+          assert.is(queue.size, model.size);
+          assert.is(queue.peek(), firstOf(model));
+          assert.is(queue.peekDueMs(), model.get(firstOf(model)) ?? Number.POSITIVE_INFINITY);
+          assert.is(queue.has(item), model.has(item));
+          assert.is(queue.countUntil(dueMs), [...model.values()].filter((otherMs) => otherMs <= dueMs).length);
         }
-        assert.is(queue.size, model.size);
-        assert.is(queue.peek(), firstOf(model));
-        assert.is(queue.peekDueMs(), model.get(firstOf(model)) ?? Number.POSITIVE_INFINITY);
-        assert.is(queue.has(item), model.has(item));
-        assert.is(queue.countUntil(dueMs), [...model.values()].filter((otherMs) => otherMs <= dueMs).length);
-      }
-      assert.equal(drain(queue), sorted(model));
-    }),
+        assert.equal(drain(queue), sorted(model));
+      },
+    ),
     { numRuns: 300 },
   );
 });
