@@ -1,5 +1,5 @@
 /**
- * Packs plain entries (numbers, short ASCII strings, booleans, null, and arrays of those) directly into the buffer of a batch. The bytes
+ * Packs plain entries (numbers, short ASCII strings, booleans, null, and arrays and small objects of those) directly into the buffer of a batch. The bytes
  * are the same as from msgpackr, in a quarter of the time, and need no scan, as they are always valid. Other entries are left to
  * `packValue`.
  */
@@ -11,6 +11,8 @@ export const numberBytesMax = 9;
 
 /** Deeper nesting is left to `packValue`, which checks the limit. */
 const nestingMax = 8;
+/** The most members whose number fits into the first byte of an object. */
+const membersMax = 15;
 
 /**
  * Packs `entry` into `bytes` from `at` on; `view` has the same bytes. Returns the position after it, which may be up to 257 bytes (the
@@ -46,9 +48,36 @@ function packFields(
     const field = fields[index];
     if (typeof field === "number") position = packNumber(field, bytes, view, position);
     else if (typeof field === "string") position = packText(field, bytes, position);
-    else if (Array.isArray(field) && nesting < nestingMax) {
-      position = packFields(field, bytes, view, position, limit, nesting + 1);
-    } else position = packConstant(field, bytes, position);
+    else position = packOther(field, bytes, view, position, limit, nesting);
+  }
+  return position;
+}
+
+/** Packs what is neither a number nor a string. */
+function packOther(
+  item: unknown,
+  bytes: Uint8Array,
+  view: DataView,
+  at: number,
+  limit: number,
+  nesting: number,
+): number {
+  if (typeof item !== "object" || item === null) return packConstant(item, bytes, at);
+  if (nesting === nestingMax) return -1;
+  if (Array.isArray(item)) return packFields(item, bytes, view, at, limit, nesting + 1);
+  if (Object.getPrototypeOf(item) !== Object.prototype) return -1;
+  const names = Object.keys(item);
+  if (names.length > membersMax) return -1;
+  bytes[at] = 0x80 | names.length;
+  let position = at + 1;
+  for (const name of names) {
+    if (position < 0 || position > limit || name === "__proto__" || name === "constructor") return -1;
+    position = packText(name, bytes, position);
+    if (position < 0 || position > limit) return -1;
+    const member = (item as Readonly<Record<string, unknown>>)[name];
+    if (typeof member === "number") position = packNumber(member, bytes, view, position);
+    else if (typeof member === "string") position = packText(member, bytes, position);
+    else position = packOther(member, bytes, view, position, limit, nesting + 1);
   }
   return position;
 }

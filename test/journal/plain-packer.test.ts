@@ -51,13 +51,30 @@ test("packPlain() gives msgpackr's bytes for texts and arrays of every length", 
   checkSame(looseEntry(1, [1, true, false, null]));
 });
 
+function membersOf(count: number): object {
+  return Object.fromEntries(Array.from({ length: count }, (_, at) => [`m${at}`, at]));
+}
+
+test("packPlain() gives msgpackr's bytes for small objects", () => {
+  for (const count of [0, 1, 15]) checkSame(looseEntry(1, [1, membersOf(count)]));
+  checkSame(looseEntry(1, [1, Object.freeze({ to: "ada", 2: null, items: [{ isPaid: true }] })]));
+});
+
 test("packPlain() accepts all plain data, and gives the bytes of msgpackr", () => {
   const scalar = fc.oneof(
     ...[fc.integer(), fc.double({ noNaN: true }), fc.maxSafeInteger(), fc.constantFrom(...edges, ...wide)],
     ...[fc.boolean(), fc.constant(null), fc.string({ unit: "binary-ascii", maxLength: 80 })],
   );
+  const name = fc
+    .oneof(fc.string({ unit: "binary-ascii", maxLength: 40 }), fc.constantFrom("toJSON", "7", "length"))
+    .filter((text) => text !== "__proto__");
   const { field } = fc.letrec((tie) => ({
-    field: fc.oneof({ depthSize: "small" }, scalar, fc.array(tie("field"), { maxLength: 20 })),
+    field: fc.oneof(
+      { depthSize: "small" },
+      scalar,
+      fc.array(tie("field"), { maxLength: 20 }),
+      fc.dictionary(name, tie("field"), { maxKeys: 17, noNullPrototype: true }),
+    ),
   }));
   const record = fc.tuple(fc.nat(300), field, scalar, field);
   fc.assert(
@@ -65,7 +82,7 @@ test("packPlain() accepts all plain data, and gives the bytes of msgpackr", () =
       const entry = looseEntry(atMs, ...records);
       const packed = pack(entry);
       const expected = Buffer.from(packCopy(entry));
-      // Deep nesting may be left to msgpackr.
+      // Deep nesting and large objects may be left to msgpackr.
       if (packed === undefined) ok(expected.length > 9);
       else equal(packed, expected);
     }),
@@ -75,9 +92,17 @@ test("packPlain() accepts all plain data, and gives the bytes of msgpackr", () =
 test("packPlain() refuses values that are not plain, or may not fit", () => {
   const nested = (depth: number): unknown => (depth === 0 ? 1 : [nested(depth - 1)]);
   checkSame(looseEntry(1, [1, nested(8)]));
-  const others = [undefined, {}, new Date(0), Buffer.alloc(1), 1n, Symbol("x"), nested(9), [[undefined], 1]];
+  const others = [undefined, new Date(0), Buffer.alloc(1), 1n, Symbol("x"), nested(9), [[undefined], 1]];
+  const objects = [
+    membersOf(16),
+    { é: 1 },
+    { a: "é", b: 1 },
+    { a: undefined },
+    { constructor: 1 },
+    JSON.parse('{"__proto__":1}'),
+  ];
   const texts = ["é", "\ud800", `${"x".repeat(40)}\u0080`, "x".repeat(256)];
-  for (const value of [...others, ...texts, new Array(1), new Array(0x1_0000).fill(0)]) {
+  for (const value of [...others, ...objects, ...texts, new Array(1), new Array(0x1_0000).fill(0)]) {
     is(pack(looseEntry(1, [1, value, 2])), undefined, String(value));
     is(pack(looseEntry(1, [1, value], [2, 3])), undefined, String(value));
   }
@@ -86,7 +111,12 @@ test("packPlain() refuses values that are not plain, or may not fit", () => {
     const liar = new Proxy([1, 2], { get: (of, key) => (key === "length" ? length : Reflect.get(of, key)) });
     is(pack(looseEntry(1, [1, liar])), undefined, `a length of ${length}`);
   }
-  const entry = looseEntry(1_750_000_000_000, [1, "text", [1, 2]], [2, "x".repeat(200)]);
+  const entry = looseEntry(
+    1_750_000_000_000,
+    [1, "text", [1, 2]],
+    [2, "x".repeat(200)],
+    [3, { ["n".repeat(200)]: "x".repeat(200), b: 1 }],
+  );
   const bytes = packCopy(entry).length;
   for (let room = -1; room < bytes; room += 1) ok((pack(entry, room)?.length ?? bytes) === bytes, String(room));
   is(pack(entry, -1), undefined);
@@ -98,7 +128,9 @@ test("plain and other entries are read back from one journal, at any position of
   const entries: Entry[] = [];
   for (let number = 0; number < 3000; number += 1) {
     const text = "t".repeat(number % 256);
-    entries.push(looseEntry(number, number % 7 === 0 ? [1, { text }] : [1, number, -number, text, [null, true, 0.5]]));
+    entries.push(
+      looseEntry(number, number % 7 === 0 ? [1, { text: `é${text}` }] : [1, number, -number, text, [null, true, 0.5]]),
+    );
   }
   await commit(opened, ...entries);
   equal(open(disk.copy()).replayed, entries);
