@@ -46,6 +46,7 @@ export class EventHub implements EventSink {
 
   has(name: EventName, isUsual?: boolean): boolean {
     if (this.owner.has(name, isUsual)) return true;
+    if (this.#subscriptions.size === 0) return false;
     for (const { names } of this.#subscriptions) if (names.has(name)) return true;
     return false;
   }

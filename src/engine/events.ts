@@ -178,20 +178,28 @@ export function emitRecord(sink: EventSink, state: State, atMs: number, record: 
 }
 
 function emitOther(sink: EventSink, state: State, atMs: number, record: LogRecord, outcome: Outcome): void {
-  const timerId = (): string => (outcome.kind === "timer" && state.timers.idOf(outcome.slot)) || "";
   switch (record[0]) {
     case Kind.TIMER_CREATED:
     case Kind.TIMER_UPDATED:
     case Kind.TIMER_PAUSED:
     case Kind.TIMER_RESUMED:
     case Kind.TIMER_CANCELLED:
-      if (sink.has("timer")) sink.emit("timer", { type: kindName(record[0]), timerId: timerId(), atMs });
+      if (sink.has("timer"))
+        sink.emit("timer", { type: kindName(record[0]), timerId: timerIdOf(state, outcome), atMs });
       break;
     case Kind.RUN_MISSED:
     case Kind.RUN_SKIPPED_OVERLAP: {
       if (!sink.has("missed")) break;
       const [kind, , firstAtMs, lastAtMs, count, , reason = "overlap"] = record;
-      sink.emit("missed", { type: kindName(kind), timerId: timerId(), atMs, firstAtMs, lastAtMs, count, reason });
+      sink.emit("missed", {
+        type: kindName(kind),
+        timerId: timerIdOf(state, outcome),
+        atMs,
+        firstAtMs,
+        lastAtMs,
+        count,
+        reason,
+      });
       break;
     }
     case Kind.WORKER_REGISTERED:
@@ -220,6 +228,10 @@ function emitOther(sink: EventSink, state: State, atMs: number, record: LogRecor
   }
 }
 
+function timerIdOf({ timers }: State, outcome: Outcome): string {
+  return (outcome.kind === "timer" && timers.idOf(outcome.slot)) || "";
+}
+
 /** Records that cause no event. A correction of the clock, which rewinds timers, has its own. */
 type WithoutEvent =
   | RecordsOf<"RUNTIME_">
@@ -236,44 +248,61 @@ type WithoutEvent =
 
 type Writable<Item> = { -readonly [Name in keyof Item]: Item[Name] };
 
-function emitRun(sink: EventSink, state: State, atMs: number, record: LogRecord, run: Run): void {
+/** An event with the members that all types have. It is one literal, as each run has three events, and joining objects is slow. */
+function runEvent(state: State, atMs: number, run: Run, type: RunEventType, attempt: number): Writable<RunEvent> {
   const timerId = state.timers.idOf(run.slot) ?? "";
-  const runId = formatRunId(run.id);
   const { scheduledAtMs, missedCount } = run;
-  const workerId = run.worker === 0 ? undefined : state.workers.shownIdOf(run.worker);
-  const started = workerId === undefined ? "RUN_STARTED" : "RUN_CLAIMED";
-  // Built in one literal, as there are three for each run, and joining objects takes several times as long.
-  const create = (type: RunEventType, attempt: number): Writable<RunEvent> => {
-    const event = { type, timerId, runId, attempt, atMs, scheduledAtMs, missedCount };
-    return workerId === undefined ? event : Object.assign(event, { workerId, fencingToken: run.token });
-  };
-  const emit = (type: RunEventType, attempt: number, more?: Partial<RunEvent>): void => {
-    sink.emit("run", more === undefined ? create(type, attempt) : Object.assign(create(type, attempt), more));
-  };
+  const event = { type, timerId, runId: formatRunId(run.id), attempt, atMs, scheduledAtMs, missedCount };
+  const workerId = shownWorkerOf(state, run);
+  return workerId === undefined ? event : Object.assign(event, { workerId, fencingToken: run.token });
+}
+
+function shownWorkerOf({ workers }: State, run: Run): string | undefined {
+  return run.worker === 0 ? undefined : workers.shownIdOf(run.worker);
+}
+
+function emitRun(sink: EventSink, state: State, atMs: number, record: LogRecord, run: Run): void {
+  const started = shownWorkerOf(state, run) === undefined ? "RUN_STARTED" : "RUN_CLAIMED";
   switch (record[0]) {
     case Kind.RUN_DUE:
     case Kind.RUN_TRIGGERED:
-      emit("RUN_DUE", 0);
-      if (beginsAttempt(record)) emit(started, run.attempt);
+      sink.emit("run", runEvent(state, atMs, run, "RUN_DUE", 0));
+      if (beginsAttempt(record)) sink.emit("run", runEvent(state, atMs, run, started, run.attempt));
       break;
     case Kind.RUN_STARTED:
     case Kind.RUN_RELEASED:
-      emit(kindName(record[0]), run.attempt);
+      sink.emit("run", runEvent(state, atMs, run, kindName(record[0]), run.attempt));
       break;
     case Kind.RUN_CLAIMED:
-      emit(started, run.attempt);
-      break;
-    case Kind.RUN_HASTENED:
-      emit("RUN_RETRYING", run.attempt + 1, { retryAtMs: run.retryAtMs });
+      sink.emit("run", runEvent(state, atMs, run, started, run.attempt));
       break;
     case Kind.RUN_SUCCEEDED: {
-      const event = create("RUN_SUCCEEDED", run.attempt);
+      const event = runEvent(state, atMs, run, "RUN_SUCCEEDED", run.attempt);
       event.durationMs = tookUsOf(record) / 1_000;
       const { 5: result } = record;
       if (result !== null) event.result = givenPayload(result);
       sink.emit("run", event);
       break;
     }
+    default:
+      emitTrouble(sink, state, atMs, record, run);
+  }
+}
+
+/** The records that `emitRun` leaves to `emitTrouble`. */
+type Unusual = Exclude<
+  LogRecord,
+  RecordOf<"RUN_DUE" | "RUN_TRIGGERED" | "RUN_STARTED" | "RUN_RELEASED" | "RUN_CLAIMED" | "RUN_SUCCEEDED">
+>;
+
+function emitTrouble(sink: EventSink, state: State, atMs: number, record: Unusual, run: Run): void {
+  const emit = (type: RunEventType, attempt: number, more: Partial<RunEvent>): void => {
+    sink.emit("run", Object.assign(runEvent(state, atMs, run, type, attempt), more));
+  };
+  switch (record[0]) {
+    case Kind.RUN_HASTENED:
+      emit("RUN_RETRYING", run.attempt + 1, { retryAtMs: run.retryAtMs });
+      break;
     case Kind.RUN_FAILED:
     case Kind.RUN_TIMED_OUT:
     case Kind.RUN_LOST:
