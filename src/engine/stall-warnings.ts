@@ -196,6 +196,12 @@ export class StallWarnings {
       count += 1;
       if (names.length < namedMax) names.push(`${state.timers.idOf(run.slot)}/${formatRunId(run.id)}`);
     }
+    if (count === 0 && queue === undefined) {
+      const message = `No run begins, as the last starts are not durable yet, and ${waiting} timers wait`;
+      const hint = "Check the disk or the database; it takes very long to write";
+      this.#warn(new KronError("KRON_SLOTS_TAKEN", message, { hint, details: { count, runs: names, waiting } }));
+      return;
+    }
     const what =
       queue === undefined
         ? `hold all slots, and ${waiting} timers wait for one`

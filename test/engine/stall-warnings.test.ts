@@ -105,6 +105,15 @@ test("runs that hold all slots are also reported after the clock was set back", 
   assert.is(rig.eventsOf("warning")[0]?.code, "KRON_SLOTS_TAKEN");
 });
 
+test("a write that does not end is reported as the cause, and not runs that hold the slots", async () => {
+  const rig = new EngineRig({ concurrency: 1 });
+  for (const id of ["a", "b"]) await rig.add(id, { after: "1s" });
+  rig.log.isHeld = true;
+  await rig.clock.advance("2m");
+  const [error] = rig.eventsOf("warning");
+  assert.is(error?.message, "No run begins, as the last starts are not durable yet, and 1 timers wait");
+});
+
 test("a run that continues after its timeout is not reported, as it holds no slot", async () => {
   const rig = new EngineRig({ concurrency: 1 });
   const hang = () => new Promise<void>(() => undefined);
