@@ -59,7 +59,7 @@ import type { StoreSettings } from "./config/store-options.ts";
 import { describe } from "./core/describe.ts";
 import { isKronError, KronError } from "./core/errors.ts";
 import { lookupId, ofTenant, parseTimerId, splitScopedId, type Tenant, withName } from "./core/ids.ts";
-import type { Job, JobOptions, TaskOptions } from "./core/options/job-options.ts";
+import { hasNoIds, type Job, type JobOptions, type TaskOptions } from "./core/options/job-options.ts";
 import {
   defaultDrainMs,
   type NetworkAddress,
@@ -223,6 +223,7 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
   #stopMetrics: (() => void) | undefined;
   #closing: Promise<void> | undefined;
   readonly #calls = new OpenCalls();
+  readonly #finish = (id: string, options: FinishedOptions): Promise<RunResult> => this.finished(id, options);
   /** After a signal, whether the application still has to close its web servers. Its own call of `shutdown` ends this. */
   #isLeftToApplication: (() => boolean) | undefined;
   /** Aborted when a shutdown ends the current start. */
@@ -357,12 +358,20 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
     more: readonly unknown[],
   ): Promise<EnqueuedJob | readonly EnqueuedJob[]> {
     const jobs = this.#tasks.readJobs(first, more).map((job) => withActiveTrace(ofTenant(tenant, job)));
+    const areIdsNew = hasNoIds(first, more[1]);
     for (const job of jobs) {
       const checking = this.#tasks.check(job);
       if (checking !== undefined) await checking;
     }
-    const made = enqueued(await this.#ask((runtime) => runtime.enqueue(jobs)), (...asked) => this.finished(...asked));
-    return typeof first === "string" ? (made[0] as EnqueuedJob) : made;
+    // As `#ask`. Thousands of calls may wait, and each async function more takes time in every collection of garbage.
+    if (this.#starting !== undefined) await this.#starting;
+    this.#calls.begin();
+    try {
+      const made = enqueued(await this.#open().enqueue(jobs, areIdsNew), this.#finish);
+      return typeof first === "string" ? (made[0] as EnqueuedJob) : made;
+    } finally {
+      this.#calls.end();
+    }
   }
 
   /**

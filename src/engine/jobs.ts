@@ -1,6 +1,5 @@
 /** Jobs: one-shots of tasks that are due at once. */
 
-import type { Outcome } from "../core/applied.ts";
 import { assert } from "../core/assert.ts";
 import { encodeDefinition, type TimerDefinition } from "../core/definition.ts";
 import { KronError } from "../core/errors.ts";
@@ -13,6 +12,7 @@ import { planSchedule } from "../core/schedule-plan.ts";
 import { readTags } from "../core/tags.ts";
 import type { ScheduleResult } from "./commands.ts";
 import type { Engine } from "./engine.ts";
+import type { Settle } from "./ledger.ts";
 import type { Recurrences } from "./recurrences.ts";
 import {
   type Registration,
@@ -84,10 +84,14 @@ export class Jobs {
   }
 
   /**
-   * Makes jobs with one entry of the log. Resolves when they are durable. A job whose id exists is `unchanged`. Throws
-   * `KRON_ID_TAKEN`, and `KRON_PAYLOAD_INVALID` if the payloads are too large together.
+   * Makes jobs with one entry of the log. Resolves when they are durable. A job whose id exists is `unchanged`. Rejects with
+   * `KRON_ID_TAKEN`, and `KRON_PAYLOAD_INVALID` if the payloads are too large together. `areIdsNew`: see `Runtime.enqueue`.
    */
-  async enqueue(jobs: readonly Registration[]): Promise<ScheduleResult[]> {
+  enqueue(jobs: readonly Registration[], areIdsNew = false): Promise<ScheduleResult[]> {
+    return new Promise((resolve, reject) => this.#makeAll(jobs, areIdsNew, new Call(jobs.length, resolve, reject)));
+  }
+
+  #makeAll(jobs: readonly Registration[], areIdsNew: boolean, call: Call): void {
     const bytes = jobs.reduce((sum, { payloadBytes }) => sum + payloadBytes, 0);
     if (bytes > payloadBytesMax) {
       throw new KronError(
@@ -99,43 +103,51 @@ export class Jobs {
     this.#engine.requireOpen();
     // No job of a list is made if one of them is refused.
     if (jobs.length > 1) refuseTakenIds(jobs, (id) => this.#definitionOf(id));
-    const haveEnded = jobs.map((job) => this.#hasEnded(job));
-    const results: Promise<ScheduleResult>[] = [];
+    const haveEnded = areIdsNew ? undefined : jobs.map((job) => this.#hasEnded(job));
     this.#engine.ledger.together(undefined, () => {
-      for (const [at, job] of jobs.entries()) {
-        results.push(haveEnded[at] ? Promise.resolve({ timerId: job.id, action: "unchanged" }) : this.#make(job));
+      for (let at = 0; at < jobs.length; at++) {
+        const job = jobs[at] as Registration;
+        if (haveEnded?.[at] === true) call.answer(at, job, "unchanged");
+        else this.#make(job, call, at);
       }
     });
-    // Thousands of calls may wait, and each collection of garbage copies what they hold. `Promise.all` holds several times as much.
-    const only = results.length === 1 ? results[0] : undefined;
-    return only === undefined ? Promise.all(results) : only.then((result) => [result]);
+    if (jobs.length === 0) call.resolve([]);
   }
 
-  #make(job: Registration): Promise<ScheduleResult> {
+  #make(job: Registration, call: Call, at: number): void {
     const { id } = job;
     const existing = this.#definitionOf(id);
     if (existing !== undefined) {
       const taken = whyTaken(existing, job, "enqueue");
-      return taken === undefined ? Promise.resolve({ timerId: id, action: "unchanged" }) : Promise.reject(taken);
+      if (taken === undefined) call.answer(at, job, "unchanged");
+      else call.reject(taken);
+      return;
     }
-    return new Promise((resolve, reject) => {
-      const settle = (outcome: Outcome | undefined, error: KronError | undefined): void => {
-        if (outcome === undefined) reject(error);
-        else if (outcome.kind !== "refused") resolve({ timerId: id, action: "created" });
-        // Another call came first, or the shared definition no longer exists. In the second case the job is written with its own
-        // definition.
-        else if (outcome.code === "KRON_CONFLICT") resolve(this.#make(job));
-        else reject(new KronError(outcome.code, `Job "${id}" was not made: ${outcome.reason}`));
-      };
-      const { data, recurrences, clock, taskDefaults } = this.#engine;
-      const { definition, key } = taskDefaults.fill(job, tenantOf(id));
-      const field = data.definitions.numberOf(key) || encodeDefinition(definition);
-      const nowMs = clock.nowMs();
-      const plan = planSchedule({ state: data, recurrences, nowMs }, job, field);
-      assert(plan !== undefined, "a timer that is not there is made");
-      this.#engine.ledger.propose(plan.change, settle, weightOf(job));
-      if (plan.change[0] === Kind.TIMER_CREATED) this.#engine.scheduler.noteNewJob(definition, plan.change, nowMs);
-    });
+    const settle: Settle = (outcome, error) => {
+      if (outcome === undefined) call.reject(error);
+      else if (outcome.kind !== "refused") call.answer(at, job, "created");
+      // Another call came first, or the shared definition no longer exists. In the second case the job is written with its own
+      // definition.
+      else if (outcome.code === "KRON_CONFLICT") this.#make(job, call, at);
+      else call.reject(new KronError(outcome.code, `Job "${job.id}" was not made: ${outcome.reason}`));
+    };
+    try {
+      this.#propose(job, settle);
+    } catch (error) {
+      // The ledger may be the caller.
+      call.reject(error);
+    }
+  }
+
+  #propose(job: Registration, settle: Settle): void {
+    const { data, recurrences, clock, taskDefaults } = this.#engine;
+    const { definition, key } = taskDefaults.fill(job, tenantOf(job.id));
+    const field = data.definitions.numberOf(key) || encodeDefinition(definition);
+    const nowMs = clock.nowMs();
+    const plan = planSchedule({ state: data, recurrences, nowMs }, job, field);
+    assert(plan !== undefined, "a timer that is not there is made");
+    this.#engine.ledger.propose(plan.change, settle, weightOf(job));
+    if (plan.change[0] === Kind.TIMER_CREATED) this.#engine.scheduler.noteNewJob(definition, plan.change, nowMs);
   }
 
   /** Whether a forgotten timer has done this job. Throws `KRON_ID_TAKEN` if that was of another task. */
@@ -155,5 +167,26 @@ export class Jobs {
     return slot === undefined || data.timers.status.get(slot) === Status.CANCELLED
       ? undefined
       : data.definitionOf(slot);
+  }
+}
+
+/** Gathers the results of one call. Thousands of calls may wait, and a promise for each job would take several times the memory. */
+class Call {
+  readonly resolve: (results: ScheduleResult[]) => void;
+  readonly reject: (error: unknown) => void;
+  readonly #results: ScheduleResult[];
+  #leftCount: number;
+
+  constructor(count: number, resolve: Call["resolve"], reject: Call["reject"]) {
+    this.resolve = resolve;
+    this.reject = reject;
+    this.#results = new Array(count);
+    this.#leftCount = count;
+  }
+
+  answer(at: number, { id }: Registration, action: ScheduleResult["action"]): void {
+    this.#results[at] = { timerId: id, action };
+    this.#leftCount -= 1;
+    if (this.#leftCount === 0) this.resolve(this.#results);
   }
 }

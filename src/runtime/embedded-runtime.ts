@@ -115,8 +115,8 @@ export class EmbeddedRuntime implements Runtime {
     return carryOut(this.#asked, name, input);
   }
 
-  enqueue(jobs: readonly Registration[]): Promise<readonly ScheduleResult[]> {
-    return this.#jobs.enqueue(jobs);
+  enqueue(jobs: readonly Registration[], areIdsNew?: boolean): Promise<readonly ScheduleResult[]> {
+    return this.#jobs.enqueue(jobs, areIdsNew);
   }
 
   task(name: string, task: NamedFunction): void {

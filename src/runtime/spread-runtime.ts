@@ -190,9 +190,14 @@ export class SpreadRuntime implements Runtime {
     this.#parts.settings.logger.warn({ timerId, hint: twoApplicationsHint }, message);
   }
 
-  enqueue(jobs: readonly Registration[]): Promise<readonly ScheduleResult[]> {
+  enqueue(jobs: readonly Registration[], areIdsNew?: boolean): Promise<readonly ScheduleResult[]> {
     // All jobs of a call have the same tenant.
-    return this.#in(tenantOf(jobs[0]?.id ?? ""), (space) => space.enqueue(jobs.map((job) => this.#byStoreClock(job))));
+    return this.#in(tenantOf(jobs[0]?.id ?? ""), (space) =>
+      space.enqueue(
+        jobs.map((job) => this.#byStoreClock(job)),
+        areIdsNew,
+      ),
+    );
   }
 
   /** The caller has read the clock of this machine. */

@@ -54,7 +54,6 @@ export class StoreRuntime implements Runtime {
   #leftUntilMs = 0;
   // These calls can be repeated without a further effect, as jobs have ids.
   readonly register = this.#relay("register");
-  readonly enqueue = this.#relay("enqueue", "change");
   readonly finished = this.#relay("finished", "wait");
   readonly checkpoint = this.#relay("checkpoint");
   readonly figures = this.#relay("figures");
@@ -96,6 +95,10 @@ export class StoreRuntime implements Runtime {
     // The next owner must know whether the call was carried out.
     const call = withRequestId(registration, this.#parts.settings.random);
     return this.#do((runtime) => runtime.schedule(call, callback), "change");
+  }
+
+  enqueue(jobs: readonly Registration[], areIdsNew = false): Promise<readonly ScheduleResult[]> {
+    return this.#do((runtime, isRepeated) => runtime.enqueue(jobs, areIdsNew && !isRepeated), "change");
   }
 
   ask<Name extends ImplementedName>(name: Name, input: InputOf<Name>): Promise<AnswerOf<Name>> {
@@ -162,15 +165,15 @@ export class StoreRuntime implements Runtime {
    * Executes a call as soon as there is an owner, and repeats it with the next one. A change that may have arrived, and got no answer,
    * rejects with `KRON_OUTCOME_UNKNOWN`, whatever later tries have found.
    */
-  async #do<Answer>(call: (runtime: Runtime) => Promise<Answer>, kind: CallKind): Promise<Answer> {
+  async #do<Answer>(call: (runtime: Runtime, isRepeated: boolean) => Promise<Answer>, kind: CallKind): Promise<Answer> {
     const waitMsMax = this.#node.space.leaseMs + startMsMax;
     let sinceMs = this.#clock.monotonicMs();
     let unknown: KronError | undefined;
-    for (;;) {
-      const askedMs = this.#clock.monotonicMs();
+    for (let isRepeated = false; ; isRepeated = true) {
+      const askedMs = isRepeated ? this.#clock.monotonicMs() : sinceMs;
       try {
         if (this.#current === undefined) throw this.#node.unreachable;
-        return await call(this.#current);
+        return await call(this.#current, isRepeated);
       } catch (error) {
         if (!isUnanswered(error) && !isNotReceived(error)) throw error;
         if (isUnanswered(error) && kind.endsWith("change")) unknown ??= outcomeUnknown(error);

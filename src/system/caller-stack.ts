@@ -34,7 +34,7 @@ export function withCallerStacks<Target extends object>(
       called = call;
       try {
         const result: unknown = Reflect.apply(method as Callable, this, given);
-        return result instanceof Promise ? result.catch(throwToAwaiter) : result;
+        return result instanceof Promise ? result.then(undefined, throwToAwaiter) : result;
       } finally {
         called = undefined;
       }

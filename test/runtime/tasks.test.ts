@@ -24,6 +24,25 @@ async function recorded(kron: Pick<Kron, "runtime">, id: string): Promise<TimerD
   return state.definitionOf(findTimer(state, id));
 }
 
+test("an id of the caller protects from a repeat after its job has left the state, also in a list with new ids", async () => {
+  const kron = make({ dataDir: freshDirectory() });
+  kron.task("mail", () => undefined);
+  await kron.start();
+  await (await kron.enqueue("mail", 1, { id: "ada" })).finished();
+  for (let round = 0; round < 14; round++) {
+    const jobs = await kron.enqueue(Array.from({ length: 1_000 }, () => ({ task: "mail" })));
+    await jobs.at(-1)?.finished();
+  }
+  assert.is((await kron.enqueue("mail", 1, { id: "ada" })).action, "unchanged");
+  const list = await kron.enqueue([{ task: "mail" }, { task: "mail", id: "ada" }]);
+  assert.equal(
+    list.map(({ action }) => action),
+    ["created", "unchanged"],
+  );
+  assert.equal(await kron.enqueue([]), []);
+  await kron.shutdown();
+});
+
 test("every job of a process that was killed is carried out by the code that is there now", async () => {
   const dataDir = freshDirectory();
   const ownerPath = fileURLToPath(new URL("./job-owner.js", import.meta.url));

@@ -66,6 +66,8 @@ const laterHint = 'enqueue() is for now; write schedule(id, { task: "remind", af
 export const jobsMax = 1_000;
 /** An id begins with the name of its task, unless that is longer. */
 const nameCharsMax = 40;
+const randomCount = 12;
+const colon = 0x3a;
 const idCharacters = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
 
 /** The options of a task. `attempts` are those of its runs, their values not yet checked. */
@@ -88,7 +90,7 @@ export function readJob(task: unknown, payload: unknown, options: unknown, rando
   // Most jobs have no options.
   if (options === undefined) {
     const name = readTaskName(task, "the task of a job");
-    return { id: newId(name, random.bytes(12)), options: { task: name, payload } };
+    return { id: newId(name, random), options: { task: name, payload } };
   }
   return requestOf({ ...readNow(options, "the options of a job", optionNames), task, payload }, random);
 }
@@ -116,6 +118,12 @@ export function readEnqueue(
   return Array.isArray(first) ? readJobs(first, random) : [readJob(first, payload, options, random)];
 }
 
+/** Whether `readEnqueue`, which has accepted these arguments, has made all ids. */
+export function hasNoIds(first: string | readonly Job[], options: unknown): boolean {
+  if (typeof first === "string") return (options as JobOptions | undefined)?.id === undefined;
+  return first.every(({ id }) => id === undefined);
+}
+
 /** Reads a list of jobs, as `readJob` does. */
 export function readJobs(jobs: unknown, random: RandomBytes): JobRequest[] {
   if (!Array.isArray(jobs)) throw optionError("jobs", `Expected a list of jobs, got ${describe(jobs)}`);
@@ -134,12 +142,18 @@ function readNow(options: unknown, what: string, names: ReadonlySet<string>): Ra
 
 function requestOf({ id, ...options }: RawOptions, random: RandomBytes): JobRequest {
   const task = readTaskName(options.task, "the task of a job");
-  return { id: id ?? newId(task, random.bytes(12)), options: { ...options, task } };
+  return { id: id ?? newId(task, random), options: { ...options, task } };
 }
 
-function newId(task: string, bytes: Uint8Array): string {
-  const codes: number[] = [];
-  for (let at = 0; at < bytes.length; at++)
-    codes.push(idCharacters.charCodeAt((bytes[at] as number) % idCharacters.length));
-  return `${task.length > nameCharsMax ? "job" : task}:${String.fromCharCode(...codes)}`;
+function newId(task: string, random: RandomBytes): string {
+  const head = task.length > nameCharsMax ? "job" : task;
+  const bytes = random.bytes(randomCount);
+  const units = new Array<number>(head.length + 1 + randomCount);
+  for (let at = 0; at < head.length; at++) units[at] = head.charCodeAt(at);
+  units[head.length] = colon;
+  for (let at = 0; at < randomCount; at++) {
+    units[head.length + 1 + at] = idCharacters.charCodeAt((bytes[at] as number) % idCharacters.length);
+  }
+  // In one piece, as a string of several is slow to read.
+  return String.fromCharCode(...units);
 }

@@ -1,6 +1,6 @@
 import { equal, is, match, throws } from "uvu/assert";
 import { isKronError } from "../../../src/core/errors.ts";
-import { readJob, readJobs, readTaskOptions } from "../../../src/core/options/job-options.ts";
+import { hasNoIds, readJob, readJobs, readTaskOptions } from "../../../src/core/options/job-options.ts";
 import { suite } from "../../support/suite.ts";
 
 const test = suite("job-options");
@@ -24,6 +24,12 @@ test("a job without an id gets a new one, which begins with a task of up to 40 c
   is(idOf("mail"), "mail:AVq_Up-To9Sn");
   match(String(idOf("x".repeat(40))), /^x{40}:/);
   match(String(idOf("x".repeat(41))), /^job:/);
+});
+
+test("hasNoIds() is true only if no job has an id of its caller", () => {
+  const [own, made] = [{ task: "mail", id: "a" }, { task: "mail" }];
+  equal([hasNoIds("mail", undefined), hasNoIds("mail", {}), hasNoIds([made, made], undefined)], [true, true, true]);
+  equal([hasNoIds("mail", { id: "a" }), hasNoIds([made, own], undefined)], [false, false]);
 });
 
 test("what would be lost or done at another time is refused", () => {
