@@ -295,10 +295,14 @@ export class SpreadRuntime implements Runtime {
   }
 
   #space(id: number): StoreRuntime | Promise<StoreRuntime> {
-    const open = this.#spaces.get(id) ?? this.#opening.get(id);
+    // While earlier calls wait for the opening, a later one must wait too.
+    const open = this.#opening.get(id) ?? this.#spaces.get(id);
     if (open !== undefined) return open;
     if (this.#closing.signal.aborted) throw new KronError("KRON_STOPPED", "The runtime is shutting down");
-    const opening = this.#open(id).finally(() => this.#opening.delete(id));
+    const opening = this.#open(id);
+    const forget = (): void => void this.#opening.delete(id);
+    // The calls that wait come directly after this, so no new one gets in between.
+    opening.then(forget, forget);
     this.#opening.set(id, opening);
     return opening;
   }

@@ -49,6 +49,8 @@ export class StoreRuntime implements Runtime {
   /** Aborted when this runtime is closing. */
   readonly #end: AbortSignal;
   #moving: Promise<void> | undefined;
+  /** The pause of the calls that found no owner. They share it, and new calls join it, so that all keep their order. */
+  #pausing: Promise<void> | undefined;
   readonly #holdInMs: () => number;
   /** Until then this process does not take back a space that it has handed over. */
   #leftUntilMs = 0;
@@ -169,11 +171,12 @@ export class StoreRuntime implements Runtime {
     const waitMsMax = this.#node.space.leaseMs + startMsMax;
     let sinceMs = this.#clock.monotonicMs();
     let unknown: KronError | undefined;
-    for (let isRepeated = false; ; isRepeated = true) {
-      const askedMs = isRepeated ? this.#clock.monotonicMs() : sinceMs;
+    for (let pausing = this.#pausing; ; pausing = this.#pausing ?? this.#pause()) {
+      if (pausing !== undefined) await pausing;
+      const askedMs = this.#clock.monotonicMs();
       try {
         if (this.#current === undefined) throw this.#node.unreachable;
-        return await call(this.#current, isRepeated);
+        return await call(this.#current, pausing !== undefined);
       } catch (error) {
         if (!isUnanswered(error) && !isNotReceived(error)) throw error;
         if (isUnanswered(error) && kind.endsWith("change")) unknown ??= outcomeUnknown(error);
@@ -186,8 +189,16 @@ export class StoreRuntime implements Runtime {
           nowMs - sinceMs > waitMsMax;
         if (isLast) throw unknown ?? (isKronError(error, "KRON_UNREACHABLE") ? this.#node.unreachable : error);
       }
-      await pause(this.#clock, pauseMs);
     }
+  }
+
+  #pause(): Promise<void> {
+    this.#pausing = pause(this.#clock, pauseMs);
+    // The calls that wait come directly after this, so no new one gets in between.
+    void this.#pausing.then(() => {
+      this.#pausing = undefined;
+    });
+    return this.#pausing;
   }
 
   #joinOrHold(): Promise<EmbeddedRuntime | Attached> {

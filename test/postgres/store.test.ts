@@ -1,7 +1,12 @@
 /** Several runtimes over one database, in one process and in several. */
 
+import { setImmediate } from "node:timers/promises";
 import { equal, is, match, ok, throws } from "uvu/assert";
+import { readStore } from "../../src/config/store-options.ts";
+import { parseRunId } from "../../src/core/run.ts";
 import type { Kron, RunContext } from "../../src/index.ts";
+import { StoreNode } from "../../src/postgres/store-node.ts";
+import { systemClock, systemRandom } from "../../src/system/system.ts";
 import { heldJob } from "../runtime/held-job.ts";
 import { until } from "../support/deadline.ts";
 import { postgresMissing } from "../support/postgres-server.ts";
@@ -37,8 +42,51 @@ async function hasRow(tableAndCondition: string): Promise<boolean> {
   return (await stores.pool.query(`select from ${stores.schema}.${tableAndCondition}`)).rows.length > 0;
 }
 
+/** Triggers a timer in each turn of the event loop, until the first answer. Checks that the runs are made in that order. */
+async function checkOrder(timers: Pick<Kron, "trigger">): Promise<void> {
+  const calls: Promise<{ readonly runId: string }>[] = [];
+  let isAnswered = false;
+  while (!isAnswered) {
+    calls.push(timers.trigger("t").finally(() => (isAnswered = true)));
+    await setImmediate();
+  }
+  const numbers = (await Promise.all(calls)).map(({ runId }) => parseRunId(runId) ?? 0);
+  is(
+    numbers.findIndex((number, at) => number < (numbers[at - 1] ?? 0)),
+    -1,
+  );
+}
+
 if (postgresMissing !== undefined) test.skip("all", postgresMissing);
 else {
+  test("calls keep their order while the space of their tenant opens", async () => {
+    const make = stores.make();
+    const [owner, other] = [make(), make()];
+    for (const kron of [owner, other]) await kron.start();
+    await owner.tenant("acme").schedule("t", { task: "none", every: "1h", overlap: "allow" });
+    await checkOrder(other.tenant("acme"));
+    for (const kron of [other, owner]) await kron.shutdown();
+  });
+
+  test("calls keep their order while their process has lost the log", async () => {
+    let checked: Promise<void> | undefined;
+    const warn = (_: object, message: string): void => {
+      if (message.includes("no longer runs the timers")) checked ??= setImmediate().then(() => checkOrder(owner));
+    };
+    const owner = stores.make({ logger: { ...quiet, warn } })();
+    await owner.start();
+    await owner.schedule("t", { task: "none", every: "1h", overlap: "allow" });
+    const tools = { clock: systemClock(), random: systemRandom() };
+    const other = await StoreNode.open(readStore({ url: stores.url, schema: stores.schema }), tools);
+    const taken = await other.space.take((await other.space.head()).epoch);
+    await other.space.release(taken?.epoch ?? 0);
+    await other.close();
+    await owner.schedule("refused", { task: "none", every: "1h" });
+    ok(checked !== undefined);
+    await checked;
+    await owner.shutdown();
+  });
+
   test("a job hands over work for tenants while the only process shuts down, and it runs after the restart", async () => {
     const make = stores.make();
     const [old, next] = [make(), make()];
