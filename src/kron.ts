@@ -447,7 +447,7 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
     const input = { id: readId(id), options: plainOptions(options), timezone: this.#settings.timezone };
     const mayBeRefused = this.#tasks.haveSchemas && (options.task !== undefined || options.payload !== undefined);
     if (mayBeRefused) await this.#checkPayload(id, input.options);
-    await this.#makeChange((runtime) => runtime.ask("timer.update", input));
+    await this.#makeChange((runtime) => runtime.ask("timer.update", input), { kind: "one", id: input.id });
     return ((await this.#read("timer.get", { id })) as TimerRow).timer;
   }
 
@@ -493,7 +493,7 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
 
   async #changePause(name: "all.pause" | "all.resume", tenant: string | undefined, options: PauseAllOptions) {
     const input = { ...readPauseCall(name, options), tenant };
-    return this.#makeChange((runtime) => runtime.ask(name, input), "many");
+    return this.#makeChange((runtime) => runtime.ask(name, input), { kind: "many" });
   }
 
   /** The pauses of everything and of tenants that are in effect. */
@@ -761,6 +761,7 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
       await this.#starting;
     } finally {
       this.#starting = undefined;
+      this.#beforeStart.endStart(this.#runtime !== undefined);
       // The application should not continue, or report an error, when a signal ends the process.
       await ended?.();
       // An error before the end of the shutdown could end the process too early.
@@ -790,7 +791,7 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
       if (!this.#startsPaused && !this.#isStopped) await this.#runtime.ready();
       if (!this.#isStopped) this.#outbox?.begin();
     } catch (error) {
-      // The changes of the start are made again, as after a restart of the application.
+      // The changes that got no answer are made again.
       const isRepeated = isKronError(error, "KRON_OUTCOME_UNKNOWN") && repeatsLeft > 0;
       // It is loaded first, as a shutdown has no effect in the phase "new".
       const joining = hasJoined || isRepeated ? await import("./runtime/join-or-hold.ts") : undefined;
@@ -966,10 +967,10 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
   /** Makes a change of one timer, also before the start. */
   #change(name: TimerChange, id: string, options: object = {}): Promise<ChangeResult> {
     const input = readCall(name, readId(id), options);
-    return this.#makeChange((runtime) => runtime.ask(name, input));
+    return this.#makeChange((runtime) => runtime.ask(name, input), { kind: "one", id: readId(id) });
   }
 
-  #makeChange<Result>(make: (runtime: TimerCalls) => Promise<Result>, of: ChangeOf = "one"): Promise<Result> {
+  #makeChange<Result>(make: (runtime: TimerCalls) => Promise<Result>, of: ChangeOf): Promise<Result> {
     return this.#phase === "new" ? this.#beforeStart.change(make, of) : this.#ask(make);
   }
 

@@ -2,6 +2,9 @@
  * Calls of a `Kron` before its start. Changes wait in one queue. The start makes all of them, in their order and before any run begins.
  *
  * Reads are answered from a copy of the files (`files-engine.ts`), in which the changes before them are made first.
+ *
+ * A start that begins again leaves out the changes that were answered. It would otherwise cancel a one-shot that it has scheduled, and which
+ * may have run, and schedule it again.
  */
 
 import type { InputOf, OutputOf } from "../api/operations.ts";
@@ -10,18 +13,18 @@ import { lookupId } from "../core/ids.ts";
 import type { Registration } from "../engine/registration.ts";
 import type { Callback } from "../runners/callback-context.ts";
 import { systemClock } from "../system/system.ts";
-import type { TimerCalls } from "./runtime.ts";
+import type { Runtime, TimerCalls } from "./runtime.ts";
 
 /** A copy of the files. */
 type Copy = TimerCalls & { close(): Promise<void> };
 
 /** What a change is about. One of many timers is made alone, as only the changes of one timer keep their order by themselves. */
-export type ChangeOf = "one" | "many";
+export type ChangeOf = { readonly kind: "one"; readonly id: string } | { readonly kind: "many" };
 
 /** A change that waits. */
 type Queued =
   | { readonly kind: "schedule"; readonly registration: Registration; readonly callback: Callback | undefined }
-  | { readonly kind: ChangeOf; readonly make: (timers: TimerCalls) => Promise<unknown>; isRefused: boolean };
+  | (ChangeOf & { readonly make: (timers: TimerCalls) => Promise<unknown>; isRefused: boolean });
 
 /** Bytes of changes at a time, as a runtime refuses changes when too many wait for its disk. */
 const bytesAtATime = 32 << 20;
@@ -36,6 +39,8 @@ const readingMs = 1_000;
 /** Reads and changes before the start. */
 export class BeforeStart {
   #queue: Queued[] = [];
+  /** The changes that the current start has made. */
+  #made = new Set<Queued>();
   readonly #openCopy: () => Promise<Copy>;
   /** The copy, and how many changes of the queue it has. */
   #read: { readonly copy: Copy; madeCount: number } | undefined;
@@ -57,8 +62,8 @@ export class BeforeStart {
   }
 
   /** Resolves with the result of the change in the copy. If the copy refuses it, the start leaves it out. */
-  change<Result>(make: (timers: TimerCalls) => Promise<Result>, kind: ChangeOf): Promise<Result> {
-    const queued = { kind, make, isRefused: true };
+  change<Result>(make: (timers: TimerCalls) => Promise<Result>, of: ChangeOf): Promise<Result> {
+    const queued = { ...of, make, isRefused: true };
     const count = this.#queue.push(queued);
     return this.#ask(count - 1, count, async (copy) => {
       const result = await make(copy);
@@ -73,13 +78,16 @@ export class BeforeStart {
    */
   changeSelection(input: InputOf<"selection.change">): Promise<OutputOf<"selection.change">> {
     let named: readonly string[] | undefined;
-    return this.change(async (timers) => {
-      const asked = named === undefined ? input : { ...input, ids: await existing(timers, input.tenant, named) };
-      const answer = await timers.ask("selection.change", asked);
-      const changed = answer.timers.filter((line) => line.changed).map(({ timerId }) => timerId);
-      named ??= input.limit === undefined ? input.ids : changed;
-      return answer;
-    }, "many");
+    return this.change(
+      async (timers) => {
+        const asked = named === undefined ? input : { ...input, ids: await existing(timers, input.tenant, named) };
+        const answer = await timers.ask("selection.change", asked);
+        const changed = answer.timers.filter((line) => line.changed).map(({ timerId }) => timerId);
+        named ??= input.limit === undefined ? input.ids : changed;
+        return answer;
+      },
+      { kind: "many" },
+    );
   }
 
   /** Answers a read as if the runtime had started. */
@@ -87,11 +95,25 @@ export class BeforeStart {
     return this.#ask(this.#queue.length, this.#queue.length, question);
   }
 
-  /** Makes all changes and forgets them. Rejects with the first error. */
-  async carryOut(runtime: TimerCalls): Promise<void> {
+  /** Makes the changes that this start has not made yet. Rejects with the first error. */
+  async carryOut(runtime: TimerCalls & Pick<Runtime, "register">): Promise<void> {
     await this.#inTurn(() => this.#close());
-    await makeChanges(runtime, this.#queue);
-    this.#queue = [];
+    const made = this.#made;
+    const callbacks = new Map<string, Callback>();
+    for (const queued of made) {
+      if (queued.kind !== "schedule") continue;
+      if (queued.callback === undefined) callbacks.delete(queued.registration.id);
+      else callbacks.set(queued.registration.id, queued.callback);
+    }
+    const left = this.#queue.filter((queued) => !made.has(queued));
+    if (callbacks.size > 0) await runtime.register(callbacks);
+    await makeChanges(runtime, left, made);
+  }
+
+  /** After a start that has failed, all changes stay: the next one may be in another directory. */
+  endStart(hasSucceeded: boolean): void {
+    if (hasSucceeded) this.#queue = [];
+    this.#made = new Set();
   }
 
   /** Asks the copy when it has `before` changes. It has `after` of them then. */
@@ -133,18 +155,32 @@ export class BeforeStart {
   }
 }
 
-/** Makes the changes, as many at a time as `timers` accepts. It keeps the order of the changes of each timer. */
-async function makeChanges(timers: TimerCalls, queue: readonly Queued[]): Promise<void> {
+/** Makes the changes, as many at a time as `timers` accepts. It keeps the order of the changes of each timer, and adds answered ones to `made`. */
+async function makeChanges(timers: TimerCalls, queue: readonly Queued[], made?: Set<Queued>): Promise<void> {
   let waiting: Promise<unknown>[] = [];
   let bytes = 0;
+  // By timer: its latest change other than `schedule`, and the one that its next changes wait for.
+  const [changes, awaited] = [new Map<string, Promise<unknown>>(), new Map<string, Promise<unknown>>()];
+  const send = (id: string, queued: Queued, make: () => Promise<unknown>): Promise<unknown> => {
+    const answered = (awaited.get(id)?.then(make) ?? make()).then(() => made?.add(queued));
+    waiting.push(answered);
+    return answered;
+  };
   for (const queued of queue) {
     if (queued.kind === "schedule") {
       const { registration, callback } = queued;
-      waiting.push(timers.schedule(registration, callback));
+      // A `cancel` without an answer is made again, which must not happen after this call.
+      const change = changes.get(registration.id);
+      if (change !== undefined) awaited.set(registration.id, change);
+      void send(registration.id, queued, () => timers.schedule(registration, callback));
       bytes += registration.payloadBytes + registration.key.length;
     } else if (!queued.isRefused) {
       if (queued.kind === "many") await Promise.all(waiting);
-      waiting.push(unlessVoid(queued.make(timers)));
+      const id = queued.kind === "one" ? queued.id : "";
+      changes.set(
+        id,
+        send(id, queued, () => unlessVoid(queued.make(timers))),
+      );
     }
     bytes += plainBytes;
     if (queued.kind !== "many" && bytes < bytesAtATime && waiting.length < callsAtATime) continue;

@@ -163,8 +163,13 @@ export class SpreadRuntime implements Runtime {
     return metrics;
   }
 
-  register(byTimer: ReadonlyMap<string, Callback>): Promise<void> {
-    return this.#main.register(byTimer);
+  async register(byTimer: ReadonlyMap<string, Callback>): Promise<void> {
+    const byTenant = new Map<Tenant, Map<string, Callback>>();
+    for (const [id, callback] of byTimer) {
+      const tenant = tenantOf(id);
+      byTenant.set(tenant, (byTenant.get(tenant) ?? new Map()).set(id, callback));
+    }
+    await Promise.all([...byTenant].map(([tenant, own]) => this.#in(tenant, (space) => space.register(own))));
   }
 
   task(name: string, task: NamedFunction): void {

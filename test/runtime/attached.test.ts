@@ -268,6 +268,29 @@ test("start() begins again if the answer to one of its changes is lost", async (
   cutter.close();
 });
 
+test("a start() that begins again does not repeat a one-shot that it has cancelled and scheduled", async () => {
+  const dataDir = scratchDirectory();
+  const holder = makeKron(dataDir);
+  holder.task("mail", () => "sent");
+  await holder.start();
+  await holder.schedule("t", { task: "mail", after: "1h" });
+  const cutter = await cutConnections(dataDir);
+  const attached = makeKron(dataDir);
+  await attached.schedule("first", { every: "1h" }, () => "ran");
+  await attached.cancel("t");
+  await attached.schedule("t", { task: "mail", after: 0 });
+  holder.on("timer", ({ type, timerId }) => {
+    if (type === "TIMER_CREATED" && timerId === "t" && cutter.cuts === 0) cutter.cutOnce();
+  });
+  await attached.start({ attach: true });
+  assert.is(cutter.cuts, 1);
+  await holder.finished("t");
+  assert.is((await holder.search({ outcome: "SUCCEEDED" })).items.length, 1);
+  assert.is((await (await holder.trigger("first")).finished()).result, "ran");
+  await close(attached, holder);
+  cutter.close();
+});
+
 test("a schedule whose answer is lost with the connection is repeated, and makes one run", async () => {
   const dataDir = scratchDirectory();
   const holder = makeKron(dataDir);

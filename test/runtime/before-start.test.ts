@@ -22,7 +22,7 @@ function registrationOf(id: string, payloadBytes: number): Registration {
 }
 
 const noFiles = () => Promise.reject(new Error("no files are read"));
-const unasked = { ask: noFiles };
+const unasked = { ask: noFiles, register: noFiles };
 
 function queue(ids: readonly string[], payloadBytes: number): BeforeStart {
   const beforeStart = new BeforeStart(noFiles);
@@ -48,11 +48,13 @@ test("carryOut() makes no more changes at a time than a runtime takes, and keeps
   const scheduled = Array.from({ length: 1_000 }, (_, n) => `t${n}`);
   const beforeStart = queue(scheduled, 256 * 1_024);
   await beforeStart.carryOut(runtime);
+  beforeStart.endStart(true);
   assert.equal([ids, beforeStart.timerCount], [scheduled, 0]);
   assert.ok(mostBytes < 64 * 2 ** 20, `${mostBytes} bytes at a time`);
   const refusing = { ...unasked, schedule: () => Promise.reject(new KronError("KRON_DISK_FULL", "no")) };
   const refused = queue(["t"], 0);
   assert.is(await codeOf(() => refused.carryOut(refusing)), "KRON_DISK_FULL");
+  refused.endStart(false);
   assert.is(refused.timerCount, 1);
 });
 
