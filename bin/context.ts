@@ -46,6 +46,10 @@ export interface CommandContext {
    * space is not in use.
    */
   readonly dirOfTimer?: (id: string, isRead: boolean) => Promise<string>;
+  /** The directories by space as they are now, for commands that stay: a space is new with its first tenant. */
+  readonly findSpaces?: () => Promise<ReadonlyMap<number, string>>;
+  /** Gives one of these directories the address of its present owner, if that can be reached. */
+  readonly findOwner?: (dataDir: string) => Promise<void>;
   /** Writes the state of that database into one of these directories, if its runtime has ended since the command began. */
   readonly copyStore?: (dataDir: string) => Promise<void>;
   /** Why the application that runs the timers of that database cannot be asked. Then they can only be read. */

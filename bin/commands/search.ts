@@ -111,7 +111,7 @@ export async function findAll(context: CommandContext, input: InputOf<"search">)
 }
 
 /** What has not finished comes first; in both parts the newest. */
-function inOrder(pages: readonly Pick<SearchPage, "items">[]): SearchItem[] {
+export function inOrder(pages: readonly Pick<SearchPage, "items">[]): SearchItem[] {
   const rankOf = ({ state }: SearchItem): number => (state === "finished" ? 1 : 0);
   return pages.flatMap(({ items }) => items).sort((one, other) => rankOf(one) - rankOf(other) || other.atMs - one.atMs);
 }

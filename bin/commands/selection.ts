@@ -51,7 +51,7 @@ export async function changeTimers(
   for (const dataDir of context.tenantDirs ?? []) {
     const left = limit && limit - result.changedCount;
     if (left === 0) break;
-    result = sum(result, await changeIn({ ...context, dataDir }, { ...input, limit: left }));
+    result = bothResults(result, await changeIn({ ...context, dataDir }, { ...input, limit: left }));
   }
   answer(context, result, () => {
     for (const { timerId, changed, runId, reason } of result.timers) {
@@ -81,7 +81,8 @@ async function changeIn(context: CommandContext, input: InputOf<"selection.chang
   return result;
 }
 
-function sum(one: SelectionResult, other: SelectionResult): SelectionResult {
+/** The results of two spaces as one. */
+export function bothResults(one: SelectionResult, other: SelectionResult): SelectionResult {
   return {
     ...one,
     matchedCount: one.matchedCount + other.matchedCount,

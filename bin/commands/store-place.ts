@@ -59,13 +59,21 @@ export async function atStore<T>(
         obstacle = error;
         return false;
       });
+    const nodeAt = (directory: string) => [...nodes.values()].find((one) => one.directory === directory);
+    const findOwner = async (directory: string): Promise<void> => {
+      await nodeAt(directory)?.pointToOwner().catch(unlessExpected);
+    };
     const copyStore = async (directory: string): Promise<void> => {
-      const node = [...nodes.values()].find((one) => one.directory === directory);
+      const node = nodeAt(directory);
       if (node !== undefined && !copies.some((one) => one.node === node)) copies.push(await copy(node));
     };
-    const open = async (id: number): Promise<string> => {
-      const node = id === 0 ? main : main.beside(id);
+    const nodeOf = (id: number): StoreNode => {
+      const node = nodes.get(id) ?? (id === 0 ? main : main.beside(id));
       nodes.set(id, node);
+      return node;
+    };
+    const open = async (id: number): Promise<string> => {
+      const node = nodeOf(id);
       const isLive = mayAsk && (await isReached(node));
       if (!isLive || way === "both") await copyStore(node.directory);
       return node.directory;
@@ -92,12 +100,25 @@ export async function atStore<T>(
     for (const id of opened) directories.push(await open(id));
     const [dataDir = main.directory, ...tenantDirs] = directories;
     const files = { dataDir, tenantDirs, spaces: opened, copiedAtMs, copyStore, saveFiles, obstacle };
-    return await work({ ...context, ...files, ...(spaces === "each" && { dirOfTimer }) });
+    const findAgain = async () =>
+      new Map((isOverall ? await findSpaces(database, schema) : opened).map((id) => [id, nodeOf(id).directory]));
+    return await work({
+      ...context,
+      ...files,
+      findOwner,
+      findSpaces: findAgain,
+      ...(spaces === "each" && { dirOfTimer }),
+    });
   } finally {
     for (const { lock } of copies) if (lock !== undefined) closeSync(lock);
     for (const node of nodes.values()) if (node !== main) await node.close();
     await main.close();
   }
+}
+
+/** The connection that follows fails, too, and says so. */
+function unlessExpected(error: unknown): void {
+  if (!isKronError(error)) throw error;
 }
 
 /** As in `postgres://host/database?space=3`, for commands about one log. */

@@ -24,7 +24,7 @@ export function taskList(context: CommandContext): Promise<void> {
   return withLive(context, async (live) => {
     const ask = ({ client }: Live): Promise<readonly TaskView[]> => client.call("task.list");
     const ofTenants = await Promise.all(tenantDirs.map((dataDir) => askLive({ ...context, dataDir }, ask)));
-    const tasks = merged([...(await ask(live)), ...ofTenants.flatMap((views) => views ?? [])]);
+    const tasks = mergedTasks([...(await ask(live)), ...ofTenants.flatMap((views) => views ?? [])]);
     const isDelayed = tasks.some(({ delayedBy }) => delayedBy !== null);
     const delay: readonly Column[] = isDelayed ? [{ heading: "DELAYED BY" }] : [];
     const rows = tasks.map((task) => [...rowOf(task), ...delay.map(() => task.delayedBy ?? "-")]);
@@ -36,7 +36,7 @@ export function taskList(context: CommandContext): Promise<void> {
 }
 
 /** One view of each task, sorted by name. */
-function merged(views: readonly TaskView[]): readonly TaskView[] {
+export function mergedTasks(views: readonly TaskView[]): readonly TaskView[] {
   const found = new Map<string, TaskView>();
   for (const view of views) {
     const other = found.get(view.task);

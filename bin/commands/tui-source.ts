@@ -1,6 +1,7 @@
 /** The data source of the live view: a runtime over its socket, or the files. All strings are safe to show. */
 
 import { type InputOf, type OutputOf, operations } from "../../src/api/operations.ts";
+import { changeInSpaces, type PauseSpace } from "../../src/api/pause-spaces.ts";
 import type { DirectorySizes, EventOrGap, ProcessView, RuntimeStats } from "../../src/api/results.ts";
 import { fillPage } from "../../src/api/search-query.ts";
 import { selectionText, timersText } from "../../src/api/selection-words.ts";
@@ -34,6 +35,9 @@ import type {
 import { jsonText } from "../output.ts";
 import { counted, printable, shortened } from "../text/printable.ts";
 import type { FilesCaller } from "./offline/files-client.ts";
+import { inOrder } from "./search.ts";
+import { bothResults } from "./selection.ts";
+import { mergedTasks } from "./task-list.ts";
 import {
   errorHead,
   eventDetail,
@@ -48,6 +52,7 @@ import {
   targetText,
 } from "./timer-text.ts";
 import { type DisplayZone, localTime } from "./times.ts";
+import { bothStats, bothTimelines, inStep, mixed, type Spaces, windowOfAll } from "./tui-spaces.ts";
 
 const nextRuns = 10;
 const historyEntries = 50;
@@ -57,25 +62,24 @@ const eventsAhead = 64;
 
 /** A runtime over its socket, or the files if there is none. */
 export class LiveSource implements Source {
-  readonly #client: FilesCaller;
+  readonly #spaces: Spaces;
   readonly #asks: Asks;
 
-  constructor(client: FilesCaller, dataDir: string, zone: DisplayZone) {
-    this.#client = client;
-    this.#asks = asksOf(client, dataDir, zone);
+  constructor(spaces: Spaces, dataDir: string, zone: DisplayZone) {
+    this.#spaces = spaces;
+    this.#asks = asksOf(spaces, dataDir, zone);
   }
 
   async *stats(signal: AbortSignal): AsyncGenerator<RuntimeStats> {
-    for await (const item of this.#client.stream("stats", null, { window: 4, signal })) {
-      yield await statsFacts(item);
-    }
+    const streams = this.#spaces.all.map((client) => client.stream("stats", null, { window: 4, signal }));
+    for await (const items of inStep(streams)) yield await statsFacts(items.reduce(bothStats));
   }
 
   async *events({ timerId, types }: EventsQuery, signal: AbortSignal): AsyncGenerator<EventFacts> {
     const params = { timerId, types: types as readonly EventType[] | undefined, keep: eventsAhead };
-    for await (const item of this.#client.stream("events", params, { window: eventsAhead, signal })) {
-      yield eventFacts(item as EventOrGap);
-    }
+    const clients = timerId === undefined ? this.#spaces.all : [this.#spaces.of(timerId)];
+    const streams = clients.map((client) => client.stream("events", params, { window: eventsAhead, signal }));
+    for await (const item of mixed(streams)) yield eventFacts(item as EventOrGap);
   }
 
   ask<Name extends DataName>(name: Name, query: Query<Name>, signal: AbortSignal): Promise<Answer<Name>> {
@@ -83,7 +87,8 @@ export class LiveSource implements Source {
   }
 
   async act(action: Action): Promise<string | Question> {
-    const client = this.#client;
+    const spaces = this.#spaces;
+    const client = "timerId" in action ? spaces.of(action.timerId) : spaces.all[0];
     switch (action.kind) {
       case "timer.trigger": {
         const { runId } = await client.call(action.kind, { id: action.timerId, by: userName() });
@@ -93,14 +98,20 @@ export class LiveSource implements Source {
         const { runId } = await client.call(action.kind, { id: action.timerId, by: userName() });
         return `${printable(action.timerId)}: retries ${runId}`;
       }
-      case "selection.change":
-        return selectionOutcome(
-          action.input,
-          await client.call(action.kind, { ...action.input, by: userName() }, { deadlineMs: compactMsMax }),
-        );
+      case "selection.change": {
+        const { kind, input } = action;
+        const change = (space: FilesCaller, ids?: readonly string[]) =>
+          space.call(kind, { ...input, ids, by: userName() }, { deadlineMs: compactMsMax });
+        const results = await (input.ids === undefined
+          ? spaces.each((space) => change(space))
+          : spaces.eachOf(input.ids, change));
+        return selectionOutcome(input, results.reduce(bothResults));
+      }
       case "all.pause":
-      case "all.resume":
-        return pauseOutcome(action, await client.call(action.kind, action.input, { deadlineMs: compactMsMax }));
+      case "all.resume": {
+        const others = async () => spaces.all.slice(1).map(pauseSpace);
+        return pauseOutcome(action, await changeInSpaces(action.kind, action.input, pauseSpace(client), others));
+      }
       case "run.cancel": {
         const { state } = await client.call(action.kind, { runId: action.runId });
         return `${action.runId}: ${state}`;
@@ -118,12 +129,18 @@ export class LiveSource implements Source {
   }
 
   onClose(listener: (why: string) => void): void {
-    this.#client.onClose((error) => listener(printable(error?.message ?? "It has closed the connection")));
+    for (const client of this.#spaces.all) {
+      client.onClose((error) => listener(printable(error?.message ?? "It has closed the connection")));
+    }
   }
 
   close(): Promise<void> {
-    return this.#client.close();
+    return this.#spaces.close();
   }
+}
+
+function pauseSpace(client: FilesCaller): PauseSpace {
+  return (name, input) => client.call(name, input, { deadlineMs: compactMsMax });
 }
 
 /** The requests for each kind of data. */
@@ -131,27 +148,39 @@ type Asks = {
   readonly [Name in DataName]: (query: Query<Name>, signal: AbortSignal) => Promise<Answer<Name>>;
 };
 
-function asksOf(client: FilesCaller, dataDir: string, zone: DisplayZone): Asks {
+function asksOf(spaces: Spaces, dataDir: string, zone: DisplayZone): Asks {
+  const window = (query: Parameters<typeof windowOfAll>[0], signal: AbortSignal) =>
+    windowOfAll(query, spaces, async (client, own) => {
+      const answer = await client.call("timer.window", own, { signal });
+      return { ...answer, rows: answer.rows.map(viewCodecs.timer().unpack) };
+    });
   return {
     async timers({ match, state, ...rest }, signal) {
       const params = { ...rest, match: match || undefined, state: state && [state] };
-      const answer = await client.call("timer.window", params, { signal });
-      return { ...answer, rows: answer.rows.map(viewCodecs.timer().unpack).map((row) => timerFacts(row, zone)) };
+      const answer = await window(params, signal);
+      return { ...answer, rows: answer.rows.map((row) => timerFacts(row, zone)) };
     },
     async failures(limit, signal) {
-      const params = { sort: "failed", descending: true, limit } as const;
-      const { rows, places, walkMs } = await client.call("timer.window", params, { signal });
-      const failures = rows
-        .map(viewCodecs.timer().unpack)
-        .map((row, at) => failureFacts(row, -(places[at]?.[0] ?? 0), zone));
+      const { rows, places, walkMs } = await window({ sort: "failed", descending: true, shift: 0, limit }, signal);
+      const failures = rows.map((row, at) => failureFacts(row, -(places[at]?.[0] ?? 0), zone));
       return { failures, walkMs };
     },
-    outcomes: (ids, signal) => client.call("timer.outcomes", { ids }, { signal }),
+    async outcomes(timerIds, signal) {
+      const byId = new Map<string, string>();
+      await spaces.eachOf(timerIds, async (client, ids) => {
+        const outcomes = await client.call("timer.outcomes", { ids }, { signal });
+        for (const [at, id] of ids.entries()) byId.set(id, outcomes[at] ?? "");
+      });
+      return timerIds.map((id) => byId.get(id) ?? "");
+    },
     async timeline(range, signal) {
-      const timeline = await client.call("timer.timeline", range, { signal });
+      const timeline = (await spaces.each((client) => client.call("timer.timeline", range, { signal }))).reduce(
+        bothTimelines,
+      );
       return { ...timeline, peaks: timeline.peaks.map((peak) => ({ ...peak, ids: peak.ids.map(printable) })) };
     },
     async detail(id, signal) {
+      const client = spaces.of(id);
       const [row, nextRunsMs, history, runs] = await Promise.all([
         askTimer(client, id, { signal }),
         client.call("timer.next", { id, count: nextRuns }, { signal }),
@@ -173,21 +202,24 @@ function asksOf(client: FilesCaller, dataDir: string, zone: DisplayZone): Asks {
     async search({ words }, signal) {
       try {
         const input = { words, timezone: zone.name, limit: foundMax };
-        const { items, next } = await fillPage((part) => ask(client, "search", part, { signal }), input);
-        return { items: items.map((item) => foundFacts(item, zone)), isPart: next !== undefined };
+        const pages = await spaces.each((client) => fillPage((part) => ask(client, "search", part, { signal }), input));
+        const items = inOrder(pages).map((item) => foundFacts(item, zone));
+        const isPart = items.length > foundMax || pages.some(({ next }) => next !== undefined);
+        return { items: items.slice(0, foundMax), isPart };
       } catch (error) {
         if (!isKronError(error, "KRON_OPTION_INVALID") && !isKronError(error, "KRON_DURATION_INVALID")) throw error;
         return { items: [], isPart: false, trouble: printable(error.message) };
       }
     },
     async runs(_all, signal) {
-      const runs = await ask(client, "run.list", { limit: runsMax }, { signal });
-      return { runs: runs.map(withTenant), isPart: runs.length === runsMax };
+      const lists = await spaces.each((client) => ask(client, "run.list", { limit: runsMax }, { signal }));
+      return { runs: lists.flat().map(withTenant), isPart: lists.some((runs) => runs.length === runsMax) };
     },
     async tasks(_all, signal) {
       const clock = systemClock();
       const askedMs = clock.monotonicMs();
-      const tasks = (await client.call("task.list", undefined, { signal })).map(({ pids, workers, ...task }) => ({
+      const lists = await spaces.each((client) => client.call("task.list", undefined, { signal }));
+      const tasks = mergedTasks(lists.flat()).map(({ pids, workers, ...task }) => ({
         ...task,
         task: printable(task.task),
         holders: [...pids.map((pid) => `pid ${pid ?? "?"}`), ...workers.map(printable)],
@@ -197,7 +229,7 @@ function asksOf(client: FilesCaller, dataDir: string, zone: DisplayZone): Asks {
   };
 }
 
-/** Only the oldest runs are shown, as there may be very many. */
+/** Only the oldest runs of each space are shown, as there may be very many. */
 const runsMax = 500;
 
 const foundMax = 200;

@@ -12,6 +12,7 @@ import { connectLive, withLive } from "./live.ts";
 import { findLockHolder } from "./runtime-presence.ts";
 import { displayZone } from "./times.ts";
 import { LiveSource } from "./tui-source.ts";
+import { Spaces } from "./tui-spaces.ts";
 
 const signals = ["SIGINT", "SIGTERM", "SIGHUP"] as const;
 /** On a busy machine, the runtime should come before the live view: nice(2). */
@@ -44,12 +45,20 @@ export async function tui(context: CommandContext, view: ViewName | undefined): 
   if (view === "cluster") await withLive(context, ({ client }) => client.call("cluster.status"));
   const connect = async (): Promise<LiveSource> => {
     if (context.isOffline) throw new CommandError(ExitCode.UNREACHABLE, `There is no data directory at ${dataDir}`);
-    return new LiveSource((await connectLive(context)).client, dataDir, zone);
+    const spaces = await Spaces.open(context, async (space) => {
+      await context.findOwner?.(space.dataDir);
+      return (await connectLive(space)).client;
+    });
+    spaces.watch(context.findSpaces);
+    return new LiveSource(spaces, dataDir, zone);
   };
   const files = async (): Promise<LiveSource> => {
     const { askFiles } = await import("./offline/files-client.ts");
-    const client = await askFiles(context);
-    return new LiveSource(client, dataDir, zone);
+    const spaces = await Spaces.open(context, async (space) => {
+      await context.copyStore?.(space.dataDir);
+      return askFiles(space);
+    });
+    return new LiveSource(spaces, dataDir, zone);
   };
   let isLive = true;
   const source = await connect().catch((error: unknown) => {

@@ -39,6 +39,7 @@ export function addRuntimeCommands(program: KronCommand): void {
   program
     .command("top")
     .hiddenAlias("tui")
+    .onStore("asks", "always")
     .description("watch a runtime live, and control its timers and runs; ? shows the keys")
     .example("kron top", "The runtime of this directory")
     .example("kron top --data-dir /var/lib/app/.kron --tz Europe/Riga", "The runtime of another directory")

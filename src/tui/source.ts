@@ -9,7 +9,7 @@ export type Action =
   | { readonly kind: TimerAction; readonly timerId: string }
   | { readonly kind: "selection.change"; readonly input: InputOf<"selection.change"> }
   | { readonly kind: "all.pause" | "all.resume"; readonly input: InputOf<"all.pause"> }
-  | { readonly kind: "run.cancel"; readonly runId: string }
+  | { readonly kind: "run.cancel"; readonly timerId: string; readonly runId: string }
   | { readonly kind: "journal.compact" | "supervisor.reload" };
 
 /** An action that needs a confirmation. */

@@ -205,7 +205,9 @@ test("cancelling applies to the selected run, even when it moves", () => {
     ...keys("down"),
   );
   model = after(model, { kind: "runs", query: true, answer: { runs: runs.slice(1), isPart: false } });
-  equal(effectsOf(model, "x", "y"), [{ kind: "act", action: { kind: "run.cancel", runId: "run_00000a1b3f" } }]);
+  equal(effectsOf(model, "x", "y"), [
+    { kind: "act", action: { kind: "run.cancel", timerId: "import-catalogue", runId: "run_00000a1b3f" } },
+  ]);
 });
 
 test("a missing runtime gets no requests", () => {

@@ -3,7 +3,7 @@
 import { groupedNumber, tookText, wrapped } from "../../core/figures.ts";
 import { type Tone, toneOf } from "../../core/palette.ts";
 import type { Zone } from "../../core/time/zone.ts";
-import type { Model } from "../model/model.ts";
+import { type Model, runKey } from "../model/model.ts";
 import type { DetailFacts, EventFacts, HistoryFacts } from "../source.ts";
 import { beside, cell, clockTime, countdown, dayTime, heading, type Row, row, type Span } from "./row.ts";
 
@@ -53,7 +53,7 @@ function definitionPart({ runs: { progress } }: Model, { timer, lines, runs }: D
 function liveSpans(runs: DetailFacts["runs"], progress: ReadonlyMap<string, number>): Span[] {
   const [first] = runs;
   if (first === undefined) return [];
-  const fraction = progress.get(first.runId);
+  const fraction = progress.get(runKey(first));
   const far = fraction === undefined ? "" : `, ${Math.round(fraction * 100)} %`;
   const others = runs.length > 1 ? `, ${groupedNumber(runs.length - 1)} more` : "";
   return [[`  ${first.runId} attempt ${first.attempt} of ${first.maxAttempts}${far}${others}`, "dim"]];

@@ -2,7 +2,7 @@
 
 import { displayWidth, groupedNumber, tookText } from "../../core/figures.ts";
 import { toneOf } from "../../core/palette.ts";
-import { type Model, timerRows } from "../model/model.ts";
+import { type Model, runKey, timerRows } from "../model/model.ts";
 import { outcomesMax } from "../model/update.ts";
 import type { RunFacts, TimerFacts } from "../source.ts";
 import {
@@ -185,7 +185,7 @@ function runHeadings({ timer, runId, runner, progress }: RunWidths): Row {
 function runRow(model: Model, run: RunFacts, index: number, widths: RunWidths): Row {
   const { runs } = model;
   const isSelected = index === runs.cursor;
-  const fraction = runs.progress.get(run.runId);
+  const fraction = runs.progress.get(runKey(run));
   const percent = fraction === undefined ? "" : `${Math.round(fraction * 100)} %`;
   const spans: Span[] = [
     [cell(run.timerId, widths.timer), "plain"],

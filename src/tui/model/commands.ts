@@ -2,7 +2,7 @@
 
 import { selectionActions, timerChanges } from "../../api/operations.ts";
 import type { TimerState } from "../../core/views.ts";
-import type { Action, TimerAction, TimerFacts, TimerSort } from "../source.ts";
+import type { Action, RunFacts, TimerAction, TimerFacts, TimerSort } from "../source.ts";
 import {
   bodyRows,
   type Effect,
@@ -326,9 +326,9 @@ function selectedTimer(model: Model): TimerFacts | undefined {
 }
 
 /** The run for an action. */
-function selectedRunId(model: Model): string | undefined {
-  if (model.view === "runs") return model.runs.items[model.runs.cursor]?.runId;
-  return model.view === "detail" ? model.detail?.facts?.runs[0]?.runId : undefined;
+function selectedRun(model: Model): RunFacts | undefined {
+  if (model.view === "runs") return model.runs.items[model.runs.cursor];
+  return model.view === "detail" ? model.detail?.facts?.runs[0] : undefined;
 }
 
 /** Keys for the selected timer, each with its operation, its text in the last line, and its text in the help. */
@@ -350,9 +350,9 @@ function actOnTimer(model: Model, kind: TimerAction): Step {
 
 /** Cancels the selected run. */
 export function cancelRun(model: Model): Step {
-  const runId = selectedRunId(model);
-  if (runId === undefined) return noticed(model, "Select a run first: the key 4 lists them", true);
-  return asked(model, { kind: "run.cancel", runId });
+  const run = selectedRun(model);
+  if (run === undefined) return noticed(model, "Select a run first: the key 4 lists them", true);
+  return asked(model, { kind: "run.cancel", timerId: run.timerId, runId: run.runId });
 }
 
 /** Asks for a confirmation. */

@@ -71,8 +71,13 @@ export interface ListPane<Item> {
 export interface RunsPane extends ListPane<RunFacts> {
   readonly isPart: boolean;
   readonly isLoaded: boolean;
-  /** The reported progress of runs, by run. */
+  /** The reported progress of runs, by `runKey`. */
   readonly progress: ReadonlyMap<string, number>;
+}
+
+/** Names a run. In a store, runs of different tenants may have the same id. */
+export function runKey(run: Pick<EventFacts, "timerId" | "runId"> | undefined): string {
+  return `${run?.runId} ${run?.timerId}`;
 }
 
 /** Events, the newest last. */

@@ -24,6 +24,7 @@ import {
   type Model,
   opened,
   type RunsPane,
+  runKey,
   type Step,
   secondsKept,
   type TuiEvent,
@@ -202,11 +203,11 @@ function withFailures(model: Model, items: readonly FailureFacts[]): Model {
 
 function withRuns(model: Model, { runs: items, isPart }: Answer<"runs">): Model {
   const { runs } = model;
-  const selected = runs.items[runs.cursor]?.runId;
-  const found = items.findIndex(({ runId }) => runId === selected);
+  const selected = runKey(runs.items[runs.cursor]);
+  const found = items.findIndex((run) => runKey(run) === selected);
   const cursor = Math.max(0, found >= 0 ? found : Math.min(runs.cursor, items.length - 1));
-  const live = new Set(items.map(({ runId }) => runId));
-  const progress = new Map([...runs.progress].filter(([runId]) => live.has(runId)));
+  const live = new Set(items.map(runKey));
+  const progress = new Map([...runs.progress].filter(([key]) => live.has(key)));
   return { ...model, runs: { items, cursor, isPart, isLoaded: true, progress } };
 }
 
@@ -228,7 +229,7 @@ function withProgress(runs: RunsPane, items: readonly EventFacts[]): RunsPane {
   const reported = items.filter(({ fraction, runId }) => fraction !== undefined && runId !== undefined);
   if (reported.length === 0) return runs;
   const progress = new Map(runs.progress);
-  for (const { runId, fraction } of reported) progress.set(runId ?? "", fraction ?? 0);
+  for (const item of reported) progress.set(runKey(item), item.fraction ?? 0);
   return { ...runs, progress: new Map([...progress].slice(-progressKept)) };
 }
 
