@@ -3,6 +3,8 @@
  *
  * - The node with the fewest spaces takes a free one; the others wait a little for it.
  * - The node with the most hands one over while another has at least two fewer.
+ * - A killed node seems to have few once the others have taken its spaces. So a node gives only to those that have written since it last
+ *   looked, and not if it has got a space in that time.
  *
  * Nodes may be wrong about each other. That only costs an extra move, as the epoch of a space decides who owns it.
  */
@@ -61,6 +63,10 @@ export class TenantShares {
   readonly #schema: string;
   #others: readonly Member[] = [];
   #hasMet = false;
+  /** Those of the others that may be given a space. */
+  #takers: readonly Member[] = [];
+  /** The number that this node wrote last, and the latest row of each other node. */
+  #last = { spaces: Number.POSITIVE_INFINITY, rows: new Set<unknown>() };
 
   constructor(database: Database, schema: string, random: Random) {
     this.#database = database;
@@ -75,23 +81,27 @@ export class TenantShares {
     const recent = this.#hasMet ? "and made > now() - interval '1 minute'" : "";
     const text = `with gone as (delete from ${table} where made < now() - $3::int * interval '1 ms' ${recent}),
       own as (insert into ${table} (made, id, spaces) values (now(), $1, $2))
-      select * from (select distinct on (id) id, spaces from ${table}
+      select * from (select distinct on (id) id, spaces, id || made as mark from ${table}
         where id <> $1 and made > now() - $3::int * interval '1 ms' order by id, made desc) newest where spaces is not null`;
     const { rows } = await this.#database.query(text, [this.#id, spaces, presentMs]).catch(throwStoreError);
     this.#hasMet = true;
+    const last = this.#last;
+    this.#last = { spaces, rows: new Set(rows.map(({ mark }) => mark)) };
     this.#others = rows.map((row) => ({ id: String(row.id), spaces: Number(row.spaces) }));
+    this.#takers = this.#others.filter((_, at) => spaces <= last.spaces && !last.rows.has(rows[at]?.mark));
   }
 
   /** Whether this node, which has `spaces` of them, should give one away. */
   hasTooMany(spaces: number): boolean {
-    return hasTooMany({ id: this.#id, spaces }, this.#others);
+    return hasTooMany({ id: this.#id, spaces }, this.#takers);
   }
 
   /** A space was given away, and the node with the fewest will take it. */
   noteGiven(): void {
-    const fewest = Math.min(...this.#others.map(({ spaces }) => spaces));
-    const taker = this.#others.find(({ spaces }) => spaces === fewest);
-    this.#others = this.#others.map((other) => (other === taker ? { ...other, spaces: fewest + 1 } : other));
+    const fewest = Math.min(...this.#takers.map(({ spaces }) => spaces));
+    const taker = this.#takers.find(({ spaces }) => spaces === fewest);
+    const counted = (other: Member): Member => (other.id === taker?.id ? { ...other, spaces: fewest + 1 } : other);
+    [this.#others, this.#takers] = [this.#others.map(counted), this.#takers.map(counted)];
   }
 
   /** How long to leave a free space to nodes with fewer. */

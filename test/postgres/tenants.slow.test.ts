@@ -2,7 +2,8 @@
 
 import { equal, is, match, ok } from "uvu/assert";
 import type { Kron } from "../../src/index.ts";
-import { spaceOf } from "../../src/postgres/tenant-shares.ts";
+import { spaceOf, TenantShares } from "../../src/postgres/tenant-shares.ts";
+import { systemRandom } from "../../src/system/system.ts";
 import { until } from "../support/deadline.ts";
 import { postgresMissing } from "../support/postgres-server.ts";
 import { silent } from "../support/runtimes.ts";
@@ -163,6 +164,23 @@ else {
     for (const resolve of endLast.values()) resolve();
     await Promise.all([first.shutdown(), second.shutdown()]);
     equal(new Set(attempts), new Set([1]));
+  });
+
+  test("a process that has taken the spaces of a killed one gives none of them back to it", async () => {
+    const kron = stores.make()();
+    await kron.start();
+    await kron.shutdown();
+    const node = () => new TenantShares(stores.pool, stores.schema, systemRandom());
+    const [survivor, killed, next] = [node(), node(), node()];
+    const gives = async (spaces: number): Promise<boolean> => {
+      await survivor.meet(spaces);
+      return survivor.hasTooMany(spaces);
+    };
+    await gives(2);
+    await killed.meet(2);
+    equal([await gives(4), await gives(4)], [false, false]);
+    await next.meet(0);
+    is(await gives(4), true);
   });
 
   test("the spaces of a process that is killed continue in the others", async () => {
