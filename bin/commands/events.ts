@@ -82,7 +82,7 @@ async function showPast(context: CommandContext, wanted: PastEvents, show: Show)
 
 /**
  * Prints events until the process is stopped, beginning with those of `past`. Events between two runtimes are read from the journal, so
- * none is lost or repeated. Rejects with errors of the runtime, except its absence.
+ * none is lost or repeated, except in a store. Rejects with errors of the runtime, except its absence.
  */
 async function follow(context: CommandContext, filter: Filter, past: Past | undefined, show: Show): Promise<never> {
   const { output } = context;
@@ -119,6 +119,10 @@ async function follow(context: CommandContext, filter: Filter, past: Past | unde
     }
     const untilIndex = Number.POSITIVE_INFINITY;
     missed = { after: position, untilIndex, sinceMs: Number.NEGATIVE_INFINITY, count: undefined };
+    if (context.store === undefined) continue;
+    // The copy of the store is from the start of this command.
+    missed = undefined;
+    output.message(`note: events until then are not shown; kron events --after ${position.index} has them`);
   }
 }
 
@@ -127,6 +131,7 @@ async function awaitLive(context: CommandContext, isTold: boolean): Promise<Live
   const { dataDir, output } = context;
   for (let mustTell = !isTold; ; mustTell = false) {
     try {
+      await context.findOwner?.(dataDir);
       if (hasEndpoint(dataDir)) return await connectLive(context);
     } catch (error) {
       if (!(error instanceof CommandError) || error.exitCode !== ExitCode.UNREACHABLE) throw error;

@@ -5,6 +5,7 @@ import type { TaskView } from "../../src/api/results.ts";
 import type { TimerView } from "../../src/core/views.ts";
 import { Database } from "../../src/postgres/database.ts";
 import { kron, kronJson } from "../bin/command-line.ts";
+import { KronProcess } from "../bin/kron-process.ts";
 import { until } from "../support/deadline.ts";
 import { PostgresServer, postgresMissing } from "../support/postgres-server.ts";
 import { freshDirectory, make } from "../support/runtimes.ts";
@@ -48,6 +49,23 @@ else {
     await second.start();
     equal([(await second.status("nightly"))?.state, (await second.status("later"))?.state], ["scheduled", "paused"]);
     await second.shutdown();
+  });
+
+  test("events -f continues with the next owner", async () => {
+    const store = `${server.url}?schema=followed`;
+    const first = await startApplication(server.url, "followed", "2s");
+    const following = new KronProcess(["events", "-f", "--store", store]);
+    await following.printed(/(RUN_STARTED)/);
+    await end(first);
+    const second = make({ dataDir: undefined, store });
+    await second.start();
+    let count = 0;
+    await until(async () => {
+      await second.schedule("next", { task: "mail", every: "1h", payload: count++ });
+      return following.stdout.includes("next");
+    }, "an event of the next owner");
+    following.child.kill("SIGINT");
+    await Promise.all([following.ended(), second.shutdown()]);
   });
 
   test("timers of tenants are listed, changed and examined, beside an application and without one", async () => {
