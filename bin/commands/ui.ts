@@ -140,14 +140,14 @@ class Sources {
     const opening = (async () => {
       await Promise.allSettled(source?.calls ?? []);
       await source?.close();
-      return this.#open(tenant);
+      return this.#open(tenant, space);
     })();
     this.#bySpace.set(space, opening);
     return opening;
   }
 
   /** The directory that stands for a store exists until the source is closed. */
-  async #open(tenant: Tenant): Promise<Source> {
+  async #open(tenant: Tenant, space: number): Promise<Source> {
     const { store } = this.#context;
     const fromMs = performance.now();
     if (store === undefined) return openSource(this.#context, fromMs);
@@ -156,6 +156,9 @@ class Sources {
       const use = { way: "asks", spaces: "named" } as const;
       const used = atStore(store, use, this.#context, [lookupId(tenant, "") ?? ""], async (context) => {
         const source = await openSource(context, fromMs);
+        // The first space answers for one that is not in use, until its tenant gets a timer.
+        if (!context.spaces?.includes(space))
+          source.staleAtMs = Math.min(source.staleAtMs, performance.now() + filesMsMin);
         const { close } = source;
         await new Promise((release) => {
           resolve(

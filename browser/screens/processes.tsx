@@ -8,6 +8,7 @@ import { processState } from "../causes.ts";
 import { ask } from "../connection.ts";
 import { useViewing } from "../live.ts";
 import { Section, type Shown, Sign, Steady, Time, Title } from "../parts.tsx";
+import { readRoute } from "../route.ts";
 import { capital, counted, duration, sentences, startWords } from "../words.ts";
 
 /** `#/processes`. */
@@ -18,11 +19,14 @@ export async function processesScreen(): Promise<Shown> {
 const kinds = { runtime: "runtime", application: "application", host: "host of modules", worker: "worker" } as const;
 
 function Processes({ list: { processes, processCount, cluster, starts } }: { readonly list: ProcessList }): VNode {
-  const { times } = useViewing();
+  const { times, session } = useViewing();
+  // The processes of applications serve all tenants, and are not shown to one.
+  const isTenant = Boolean(session.tenant ?? readRoute().query.get("tenant"));
+  const none = isTenant ? "This tenant has no worker of its own." : "No process is there.";
   const silentCount = processes.filter(({ state }) => state === "silent").length;
   const unwellCount = cluster?.nodes.filter((node) => nodeState(node) !== "ready").length ?? 0;
   const says = sentences(
-    processCount === 0 ? "No process is there." : `${counted(processCount, "process is", "processes are")} known.`,
+    processCount === 0 ? none : `${counted(processCount, "process is", "processes are")} known.`,
     processCount > 0 && (silentCount === 0 ? "None is silent." : `${counted(silentCount, "is", "are")} silent.`),
     cluster !== undefined &&
       `The cluster has ${counted(cluster.nodes.length, "node")}, and ${cluster.leaderId === null ? "none leads" : `node ${cluster.leaderId} leads`}.`,
