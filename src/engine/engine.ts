@@ -537,7 +537,7 @@ export class Engine implements LedgerListener {
     this.#cancelWake = undefined;
     this.#wakeAtMonotonicMs = Number.POSITIVE_INFINITY;
     const monotonicMs = this.clock.monotonicMs();
-    if (this.scheduler.endGraces(monotonicMs)) this.#stalls.warnOfCallbacks(this.scheduler.tasks);
+    if (this.#stalls.warnOfCallbacks(this.scheduler.tasks, this.scheduler.endGraces(monotonicMs))) this.wakeSoon();
     if (this.data.format < formatMax && this.isInService) this.#raiseFormat(monotonicMs);
     if (this.isInService) this.ended.followHistory();
     this.dispatcher.expire(monotonicMs);

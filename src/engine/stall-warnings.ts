@@ -21,6 +21,8 @@ import type { TaskOffers } from "./task-offers.ts";
 const slotWaitMsMax = 60_000;
 /** The same for a task without a process. An application that restarts has its tasks back sooner. */
 const taskWaitMsMax = 10_000;
+/** The most timers that are checked for callbacks in one turn of the event loop: about a millisecond. */
+const timersPerTurn = 10_000;
 /** The most timers and runs that a message names. */
 const namedMax = 5;
 /** The most timers whose missed occurrences are logged in a minute: one-shots, and as many others. */
@@ -43,6 +45,9 @@ export class StallWarnings {
   readonly #deps: StallWarningsDeps;
   #countedFromMs = Number.NEGATIVE_INFINITY;
   #hasWarnedOfSlots = false;
+  /** The current walk over the timers, and whether another one must follow. */
+  #walk: Generator<void> | undefined;
+  #isWalkWanted = false;
   /** Reported tasks without a process, with the tenant for whose timers there is none; undefined if there is none at all. */
   readonly #missing = new Map<string, Tenant | undefined>();
 
@@ -58,8 +63,21 @@ export class StallWarnings {
     this.#countedFromMs = nowMs;
   }
 
-  /** Call it when timers and processes have had time to get their callbacks and tasks. */
-  warnOfCallbacks(offers: TaskOffers): void {
+  /**
+   * Looks at the next timers. `hasGraceEnded`: timers and processes have had time to get their callbacks and tasks, so a walk over all
+   * timers is due. Returns whether it must be called again soon.
+   */
+  warnOfCallbacks(offers: TaskOffers, hasGraceEnded: boolean): boolean {
+    this.#isWalkWanted ||= hasGraceEnded;
+    if (this.#walk === undefined && this.#isWalkWanted) {
+      this.#walk = this.#walkTimers(offers);
+      this.#isWalkWanted = false;
+    }
+    if (this.#walk?.next().done === true) this.#walk = undefined;
+    return this.#walk !== undefined || this.#isWalkWanted;
+  }
+
+  *#walkTimers(offers: TaskOffers): Generator<void> {
     const { state, canRun } = this.#deps;
     const { timers } = state;
     const ids: string[] = [];
@@ -67,6 +85,7 @@ export class StallWarnings {
     let count = 0;
     let hasOneShot = false;
     for (let slot = 0; slot < timers.slotCount; slot++) {
+      if (slot > 0 && slot % timersPerTurn === 0) yield;
       const isWanted = timers.status.get(slot) === Status.ACTIVE && timers.has(slot);
       const task = isWanted ? offers.taskOf(slot) : undefined;
       if (task !== undefined) tasks.set(task, (tasks.get(task) ?? 0) + 1);

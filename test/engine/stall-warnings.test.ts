@@ -21,6 +21,15 @@ test("timers without a callback are reported soon after the start", async () => 
   assert.is(rig.view("remind:1").state, "orphaned");
 });
 
+test("many timers are checked for callbacks in several turns, and all are reported at once", async () => {
+  const rig = new EngineRig();
+  await Promise.all(Array.from({ length: 25_000 }, (_, n) => rig.add(`t${n}`, { every: "1d" })));
+  rig.restart();
+  await rig.clock.advance("1m");
+  assert.match(rig.eventsOf("warning")[0]?.message ?? "", /^25000 timers have no callback/);
+  assert.is(rig.warnings.length, 1);
+});
+
 test("a task without a process is reported: at the start, when a job has waited, and at once if it was mistyped", async () => {
   const rig = new EngineRig();
   await rig.add("digest", { task: "digest", cron: "0 8 * * *" });
