@@ -396,7 +396,7 @@ export const operations = {
     summary: "What ran and what is due, as counts by row and step of time",
     input: object({
       tenant: oneTenant,
-      since: optional(either(text(), count(), "The instant at which it begins; by default now is in the middle")),
+      since: optional(either(text(), count(), "When it begins, as in `search`; by default now is in the middle")),
       span: optional(duration("The whole length, from 10 s to 62 days; default 48 hours")),
       steps: optional(count("Default 200", 1, 500)),
       match: optional(partOfId),

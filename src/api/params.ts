@@ -55,10 +55,13 @@ export type ScreenOptions<Name extends ScreenName> = {
 export function readScreenCall<Name extends ScreenName>(name: Name, options: unknown, id?: string): InputOf<Name> {
   const members = Object.keys(without<object, string>(operations[name].input, "tenant", "id").json.properties);
   const given = readOptions(options, "the options", "", new Set(members));
-  const since = given.since !== undefined && {
-    since: formatInstant(parseInstant(given.since as InstantInput, "since")),
-  };
+  const since = given.since !== undefined && { since: timeText(given.since as InstantInput, "since") };
   return readInput(name, { ...given, ...since, ...(id !== undefined && { id }) });
+}
+
+/** A time for a request. The runtime reads a text, as it may be relative to its clock. Throws `KRON_OPTION_INVALID`. */
+export function timeText(time: InstantInput | undefined, what: string): string | undefined {
+  return time === undefined || typeof time === "string" ? time : formatInstant(parseInstant(time, what));
 }
 
 /** Which timers are wanted. */

@@ -5,10 +5,9 @@ import { optionError, readOptions } from "../core/options/option-reader.ts";
 import type { InstantInput } from "../core/options/options.ts";
 import type { RunOutcome } from "../core/outcome.ts";
 import { type DurationInput, parseDuration } from "../core/time/duration.ts";
-import { formatInstant, parseInstant } from "../core/time/instant.ts";
 import { lateMsMin, type SearchItem, type SearchPage, type SearchState } from "../core/views.ts";
 import { type InputOf, searchItemsMax } from "./operations.ts";
-import { readInput } from "./params.ts";
+import { readInput, timeText } from "./params.ts";
 
 /** What a search looks for. All members that are given must match; of `outcome` and `state` together, one is enough. */
 export interface SearchQuery {
@@ -67,10 +66,6 @@ export function readSearchQuery(query: string | SearchQuery, timezone?: string):
 
 function listOf(value: unknown): unknown {
   return value === undefined ? undefined : [value].flat();
-}
-
-function timeText(time: InstantInput | undefined, what: string): string | undefined {
-  return time === undefined || typeof time === "string" ? time : formatInstant(parseInstant(time, what));
 }
 
 /** Asks until it has `limit` items or nothing is left. One answer may have fewer, as a runtime limits its time and size. */

@@ -352,6 +352,7 @@ test("a timeline of the past has each of its runs, however many came after it", 
   await shop.rig.clock.advance("70m");
   const [row] = (await shop.ask("timeline", { since: startMs, span: "1m", steps: 6 })).rows;
   assert.equal([row?.runCount, row?.hasAllMarks, row?.marks.length], [6, true, 6]);
+  assert.equal((await shop.ask("timeline", { since: "70m", span: "1m", steps: 6 })).rows, [row]);
 });
 
 test("timers beyond the rows of the timeline share one, but not those that need somebody", async () => {

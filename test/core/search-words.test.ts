@@ -1,6 +1,6 @@
 import * as assert from "uvu/assert";
 import { joinFilters, readSearchWords } from "../../src/core/search-words.ts";
-import { parseMoment } from "../../src/core/time/moment.ts";
+import { parseMoment, parseUtcMoment } from "../../src/core/time/moment.ts";
 import { systemZones } from "../../src/system/zone-source.ts";
 import { suite } from "../support/suite.ts";
 
@@ -76,6 +76,11 @@ test("parseMoment() counts days in the zone, also one of 25 hours", () => {
   const expected = ["2026-10-25T23:00Z", "2026-10-25T23:00Z", "2026-10-24T22:00Z", "2026-10-25T01:00Z"];
   assert.equal(moments, expected.map(Date.parse));
   assert.throws(() => parseMoment("15", "since", present), /Expected since to be an instant/);
+});
+
+test("parseUtcMoment() counts days in UTC, and takes a number as an instant", () => {
+  const moments = ["yesterday", 15].map((time) => parseUtcMoment(time, "since", present.nowMs));
+  assert.equal(moments, [Date.parse("2026-10-24T00:00Z"), 15]);
 });
 
 test.run();

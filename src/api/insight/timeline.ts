@@ -10,7 +10,7 @@ import type { FinishedRun } from "../../core/history.ts";
 import { Status } from "../../core/outcome.ts";
 import { formatRunId } from "../../core/run.ts";
 import { parseDuration } from "../../core/time/duration.ts";
-import { parseInstant } from "../../core/time/instant.ts";
+import { parseUtcMoment } from "../../core/time/moment.ts";
 import { systemClock } from "../../system/system.ts";
 import { TimeSlice } from "../../system/time-slice.ts";
 import type { InputOf } from "../operations.ts";
@@ -166,7 +166,7 @@ export async function timeline(
   const atMs = engine.clock.nowMs();
   const stepMs = Math.ceil(spanMs / wanted);
   // The first step may begin before the picture, so there is one more.
-  const beginMs = since === undefined ? atMs - spanMs / 2 : parseInstant(since, "since");
+  const beginMs = since === undefined ? atMs - spanMs / 2 : parseUtcMoment(since, "since", atMs);
   const picture = { fromMs: roundedDown(beginMs, stepMs), stepMs, steps: wanted + 1 };
   const toMs = picture.fromMs + picture.steps * stepMs;
   // A picture that moves with the time keeps its sum for a quarter of its width.

@@ -33,6 +33,13 @@ export function parseMoment(text: string, what: string, present: Present, isAfte
   }
 }
 
+/** As `parseMoment`, for a request that names no zone: days begin in UTC. A number is an instant. */
+export function parseUtcMoment(time: string | number, what: string, nowMs: number): number {
+  return typeof time === "number" ? parseInstant(time, what) : parseMoment(time, what, { nowMs, zone: utc });
+}
+
+const utc = { offsetMs: () => 0 };
+
 /** The number of the day that `text` names; undefined if it names none. */
 function dayOf(text: string, what: string, present: Present): number | undefined {
   if (/^\d{4}-\d{2}-\d{2}$/.test(text)) return parseInstant(`${text}T00:00Z`, what) / dayMs;

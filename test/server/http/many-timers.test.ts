@@ -133,6 +133,18 @@ test("pages lead from one to the next, and a long list is sent whole to clients 
   assert.is((JSON.parse(body) as unknown[]).length, total);
 });
 
+test("since takes the words of a search", async () => {
+  await rig.api.ask("timer.schedule", { id: "words␟t", options: { task: "work", every: "1h" } });
+  const ask = (path: string) => rig.ask("GET", `/v1/timers${path}`, { token: "reader@words" });
+  const paths = ["?since=yesterday", "?since=2h", "?since=2100-01-01", "?since=2000-01-01T00:00:00Z"];
+  const answers = await Promise.all([...paths, "/t/occurrences?since=2h&before=today"].map(ask));
+  assert.equal(
+    answers.map(({ json }) => (json as unknown[]).length),
+    [1, 1, 0, 1, 0],
+  );
+  assert.is((await ask("?since=soon")).status, 400);
+});
+
 test("a list leaves long payloads out unless it is asked for them, and then comes in pages of bounded size", async () => {
   const payload = "x".repeat(200 * 1024);
   const keys = Array.from({ length: 12 }, (_, index) => `long␟t${index}`);
