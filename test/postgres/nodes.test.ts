@@ -198,9 +198,14 @@ else {
     await owner.start();
     await owner.schedule("digest", { task: "echo", every: "1h" });
     const joining = node("restarted");
+    const acme = joining.tenant("acme");
+    await acme.schedule("answered", { every: "1h" }, () => "ran");
+    // A change of all timers waits for the answers to those before it.
+    await joining.resumeAll();
     await joining.pause("digest");
-    owner.once("timer", () => relay.link.close());
+    owner.on("timer", ({ type }) => type === "TIMER_PAUSED" && relay.link.close());
     await joining.start();
+    is((await (await acme.trigger("answered")).finished()).result, "ran");
     is((await joining.status("digest"))?.state, "paused");
     for (const kron of [joining, owner]) await kron.shutdown();
     relay.close();
