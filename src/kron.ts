@@ -223,7 +223,6 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
   #stopMetrics: (() => void) | undefined;
   #closing: Promise<void> | undefined;
   readonly #calls = new OpenCalls();
-  readonly #finish = (id: string, options: FinishedOptions): Promise<RunResult> => this.finished(id, options);
   /** After a signal, whether the application still has to close its web servers. Its own call of `shutdown` ends this. */
   #isLeftToApplication: (() => boolean) | undefined;
   /** Aborted when a shutdown ends the current start. */
@@ -348,31 +347,40 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
     options?: JobOptions,
   ): Promise<EnqueuedJob<Result>>;
   enqueue(jobs: readonly Job[]): Promise<readonly EnqueuedJob[]>;
-  enqueue(first: string | readonly Job[], ...more: unknown[]): Promise<EnqueuedJob | readonly EnqueuedJob[]> {
+  enqueue(first: string | readonly Job[], ...more: unknown[]): Promise<Enqueued> {
     return this.#enqueueOf(null, first, more);
   }
 
-  async #enqueueOf(
-    tenant: Tenant,
-    first: string | readonly Job[],
-    more: readonly unknown[],
-  ): Promise<EnqueuedJob | readonly EnqueuedJob[]> {
-    const jobs = this.#tasks.readJobs(first, more).map((job) => withActiveTrace(ofTenant(tenant, job)));
-    const areIdsNew = hasNoIds(first, more[1]);
-    for (const job of jobs) {
-      const checking = this.#tasks.check(job);
-      if (checking !== undefined) await checking;
-    }
-    // As `#ask`. Thousands of calls may wait, and each async function more takes time in every collection of garbage.
-    if (this.#starting !== undefined) await this.#starting;
-    this.#calls.begin();
+  /** It is not async and does without `#ask`. Thousands of calls may wait, and each collection of garbage would copy their frames. */
+  #enqueueOf(tenant: Tenant, first: string | readonly Job[], more: readonly unknown[]): Promise<Enqueued> {
     try {
-      const made = enqueued(await this.#open().enqueue(jobs, areIdsNew), this.#finish);
-      return typeof first === "string" ? (made[0] as EnqueuedJob) : made;
-    } finally {
-      this.#calls.end();
+      const jobs = this.#tasks.readJobs(first, more).map((job) => withActiveTrace(ofTenant(tenant, job)));
+      const areIdsNew = hasNoIds(first, more[1]);
+      const make = (): Promise<Enqueued> => {
+        const making = this.#open().enqueue(jobs, areIdsNew);
+        this.#calls.begin();
+        return making.then<Enqueued, never>(
+          typeof first === "string" ? this.#endOfJob : this.#endOfJobs,
+          this.#endOfNone,
+        );
+      };
+      const ready = this.#tasks.checkAll(jobs)?.then(() => this.#starting) ?? this.#starting;
+      return ready === undefined ? make() : ready.then(make);
+    } catch (error) {
+      return Promise.reject(error);
     }
   }
+
+  // The ends of a call of `#enqueueOf`, which all calls share.
+  readonly #endOfJob = (results: readonly ScheduleResult[]) => this.#endOfJobs(results)[0] as EnqueuedJob;
+  readonly #endOfJobs = (results: readonly ScheduleResult[]): readonly EnqueuedJob[] => {
+    this.#calls.end();
+    return enqueued(results, (id, options) => this.finished(id, options));
+  };
+  readonly #endOfNone = (error: unknown): never => {
+    this.#calls.end();
+    throw error;
+  };
 
   /**
    * The timers of a tenant, such as a customer of the application. Each tenant has names of its own. Throws
@@ -1019,6 +1027,8 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
     }
   }
 }
+
+type Enqueued = EnqueuedJob | readonly EnqueuedJob[];
 
 /** The result of a call for a tenant, with the names of its timers. */
 function named(result: unknown): unknown {

@@ -33,6 +33,16 @@ const leftMs = 5_000;
 /** A `wait` is a read that takes any time. A `single change` must not be sent again once it may have arrived. */
 type CallKind = "read" | "wait" | "change" | "single change";
 
+/** A call until it has its answer. */
+interface Call<Answer> {
+  readonly make: (runtime: Runtime, isRepeated: boolean) => Promise<Answer>;
+  readonly kind: CallKind;
+  /** Since when it has been without an owner, on the monotonic clock. */
+  sinceMs: number;
+  /** Set once a change may have arrived. */
+  unknown: KronError | undefined;
+}
+
 /** One of the processes that share a space of a store. */
 export class StoreRuntime implements Runtime {
   readonly isFailed = false;
@@ -167,29 +177,39 @@ export class StoreRuntime implements Runtime {
    * Executes a call as soon as there is an owner, and repeats it with the next one. A change that may have arrived, and got no answer,
    * rejects with `KRON_OUTCOME_UNKNOWN`, whatever later tries have found.
    */
-  async #do<Answer>(call: (runtime: Runtime, isRepeated: boolean) => Promise<Answer>, kind: CallKind): Promise<Answer> {
-    const waitMsMax = this.#node.space.leaseMs + startMsMax;
-    let sinceMs = this.#clock.monotonicMs();
-    let unknown: KronError | undefined;
-    for (let pausing = this.#pausing; ; pausing = this.#pausing ?? this.#pause()) {
-      if (pausing !== undefined) await pausing;
-      const askedMs = this.#clock.monotonicMs();
-      try {
-        if (this.#current === undefined) throw this.#node.unreachable;
-        return await call(this.#current, pausing !== undefined);
-      } catch (error) {
-        if (!isUnanswered(error) && !isNotReceived(error)) throw error;
-        if (isUnanswered(error) && kind.endsWith("change")) unknown ??= outcomeUnknown(error);
-        const nowMs = this.#clock.monotonicMs();
-        if (kind === "wait" && nowMs - askedMs > waitMsMax / 2) sinceMs = nowMs;
-        const isLast =
-          this.#isClosing ||
-          (this.#isDraining && this.hasEngine && isKronError(error, "KRON_STOPPED")) ||
-          (kind === "single change" && unknown !== undefined) ||
-          nowMs - sinceMs > waitMsMax;
-        if (isLast) throw unknown ?? (isKronError(error, "KRON_UNREACHABLE") ? this.#node.unreachable : error);
-      }
+  #do<Answer>(make: Call<Answer>["make"], kind: CallKind): Promise<Answer> {
+    const call: Call<Answer> = { make, kind, sinceMs: this.#clock.monotonicMs(), unknown: undefined };
+    return this.#pausing === undefined ? this.#try(call, false) : this.#pausing.then(() => this.#try(call, false));
+  }
+
+  /** It is not async, as thousands of calls may wait, and each collection of garbage would copy their frames. */
+  #try<Answer>(call: Call<Answer>, isRepeated: boolean): Promise<Answer> {
+    const askedMs = isRepeated ? this.#clock.monotonicMs() : call.sinceMs;
+    const repeat = (error: unknown): Promise<Answer> => this.#repeat(call, error, askedMs);
+    try {
+      if (this.#current === undefined) throw this.#node.unreachable;
+      return call.make(this.#current, isRepeated).then(undefined, repeat);
+    } catch (error) {
+      return repeat(error);
     }
+  }
+
+  /** Tries again after a pause, unless `error` is the answer or the time is over. */
+  async #repeat<Answer>(call: Call<Answer>, error: unknown, askedMs: number): Promise<Answer> {
+    if (!isUnanswered(error) && !isNotReceived(error)) throw error;
+    const { kind } = call;
+    if (isUnanswered(error) && kind.endsWith("change")) call.unknown ??= outcomeUnknown(error);
+    const waitMsMax = this.#node.space.leaseMs + startMsMax;
+    const nowMs = this.#clock.monotonicMs();
+    if (kind === "wait" && nowMs - askedMs > waitMsMax / 2) call.sinceMs = nowMs;
+    const isLast =
+      this.#isClosing ||
+      (this.#isDraining && this.hasEngine && isKronError(error, "KRON_STOPPED")) ||
+      (kind === "single change" && call.unknown !== undefined) ||
+      nowMs - call.sinceMs > waitMsMax;
+    if (isLast) throw call.unknown ?? (isKronError(error, "KRON_UNREACHABLE") ? this.#node.unreachable : error);
+    await (this.#pausing ?? this.#pause());
+    return this.#try(call, true);
   }
 
   #pause(): Promise<void> {

@@ -114,6 +114,15 @@ export class Tasks {
     return isThenable(parsed) ? Promise.resolve(parsed) : undefined;
   }
 
+  /** As `check`, for the jobs from `from` on, one after another. */
+  checkAll(jobs: readonly Registration[], from = 0): Promise<unknown> | undefined {
+    for (let at = from; at < jobs.length; at++) {
+      const checking = this.check(jobs[at] as Registration);
+      if (checking !== undefined) return checking.then(() => this.checkAll(jobs, at + 1));
+    }
+    return undefined;
+  }
+
   /** Reads the arguments of `enqueue`. Throws as `schedule` does. */
   readJobs(first: unknown, more: readonly unknown[]): Registration[] {
     const { clock, random } = this.#settings;
