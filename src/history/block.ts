@@ -46,6 +46,8 @@ const deflatedBytesMin = 512;
 /** To compress rows below this size takes less time than to pass them to another thread. */
 const smallRowBytes = 128;
 const zlibOptions = { level: 1, chunkSize: 32 * 1024 };
+/** A window of 4 KiB has enough small rows to find what they share, and takes little more than half the time. */
+const smallRowOptions = { ...zlibOptions, windowBits: 12, memLevel: 6 };
 
 /** Where each column begins among the numbers of a block. The last seven hold the numbers of pieces; 0 is for none. */
 const column = {
@@ -421,10 +423,14 @@ function isToDeflate({ header }: Block): boolean {
   return header.kind === "plain" && header.bytes >= deflatedBytesMin;
 }
 
+function hasSmallRows({ header }: Block): boolean {
+  return header.bytes < smallRowBytes * header.rows;
+}
+
 /** The block in the form in which it is stored. Small rows are compressed in this thread, large ones in another. */
 export async function deflated(block: Block): Promise<Block> {
   if (!isToDeflate(block)) return block;
-  if (block.header.bytes < smallRowBytes * block.header.rows) {
+  if (hasSmallRows(block)) {
     // The journal writes at the end of this turn. In the turn after that, the thread only waits for the disk.
     await nextTurn().then(nextTurn);
     return deflatedNow(block);
@@ -442,7 +448,8 @@ export async function deflated(block: Block): Promise<Block> {
 export function deflatedNow(block: Block): Block {
   if (!isToDeflate(block)) return block;
   const [terms, head, body] = partsOf(block.bytes, block.header);
-  const [smallHead, smallBody] = [deflateRawSync(head, zlibOptions), deflateRawSync(body, zlibOptions)];
+  const options = hasSmallRows(block) ? smallRowOptions : zlibOptions;
+  const [smallHead, smallBody] = [deflateRawSync(head, options), deflateRawSync(body, options)];
   return madeBlock(assemble(block.header, "deflated", terms, smallHead, smallBody));
 }
 
