@@ -81,17 +81,17 @@ export class EndedTimers {
     this.#newCount += applied.retired.length;
     if (this.#state.retired.size >= this.#checkAt && this.#forgetting === undefined) {
       // More than have ended, so that a surplus gets smaller. All of it at once would make the turn long.
-      if (!this.#mayPostpone()) this.#forget(Math.max(checkedEvery, this.#newCount) + checkedEvery);
+      if (!this.#mayPostpone(applied)) this.#forget(Math.max(checkedEvery, this.#newCount) + checkedEvery);
       this.#newCount = 0;
     }
     this.followHistory();
   }
 
-  /** Due work comes first, as long as no new timers need memory. So a burst of jobs does not wait for the forgetting. */
-  #mayPostpone(): boolean {
+  /** Work that is due or begins now comes first, as long as no new timers need memory. So a burst of jobs does not wait for the forgetting. */
+  #mayPostpone({ runs }: Applied): boolean {
     const { timers, retired, limits } = this.#state;
     const hasRoom = timers.size <= this.#leftCount && retired.size < postponedFactor * limits.retiredMax;
-    return hasRoom && this.#options.hasDueWork();
+    return hasRoom && (this.#options.hasDueWork() || runs.some(({ state }) => state === "running"));
   }
 
   /** Drops the ended ids whose rows history has dropped. Only the leader calls it. The record gives all nodes the same ids. */
