@@ -351,7 +351,7 @@ export class Attached implements Runtime {
   }
 
   #noteLost(cause: KronError | undefined): void {
-    const { events, remoteEvents, settings, supervision, isMoved } = this.#parts;
+    const { events, remoteEvents, settings, supervision, isMoved, dial, takeOver } = this.#parts;
     const away: Away = { kind: "away", sinceMs: this.#clock.monotonicMs(), stop: () => undefined };
     this.#way = away;
     remoteEvents.disconnect();
@@ -365,6 +365,8 @@ export class Attached implements Runtime {
       logger: settings.logger,
       keepAlive: settings.keepAlive,
       isSupervised: supervision !== undefined,
+      // An owner that shuts down says so, and still writes its last entries.
+      isUrgent: dial !== undefined && takeOver !== undefined && cause?.code === "KRON_DISCONNECTED",
       connect: () => this.#connectAgain(away),
       // A process that shuts down ends by itself.
       end: () => void (this.#drained ?? process.exit(1)),
@@ -454,6 +456,8 @@ export interface ReconnectingOptions {
   readonly clock: Clock;
   readonly logger: Logger;
   readonly isSupervised: boolean;
+  /** Whether the first try comes almost at once, as no run may begin until this process takes over. */
+  readonly isUrgent?: boolean;
   /** Whether waiting keeps the process running. */
   readonly keepAlive: boolean;
   /** Rejects if it should be tried again. */
@@ -464,6 +468,8 @@ export interface ReconnectingOptions {
 
 /** How long a process of a supervisor tries before it ends. */
 const orphanMs = 4_000;
+/** Time for the system to close all files and ports of a process that was killed. */
+const urgentMs = 5;
 const delayMsMin = 100;
 const delayMsMax = 5_000;
 
@@ -479,7 +485,7 @@ export class Reconnecting {
     this.#options = options;
     this.#sinceMs = options.clock.monotonicMs();
     if (options.isSupervised) this.#cancelEnd = options.clock.wakeAfter(orphanMs, () => this.#end());
-    this.#wait();
+    this.#wait(options.isUrgent === true ? urgentMs : delayMsMin);
   }
 
   /** Stops trying. */
@@ -489,10 +495,10 @@ export class Reconnecting {
     this.#cancelEnd?.();
   }
 
-  #wait(): void {
+  #wait(shortestMs = delayMsMin): void {
     if (this.#isStopped) return;
     const { clock, keepAlive } = this.#options;
-    const delayMs = Math.min(delayMsMax, Math.max(delayMsMin, (clock.monotonicMs() - this.#sinceMs) / 4));
+    const delayMs = Math.min(delayMsMax, Math.max(shortestMs, (clock.monotonicMs() - this.#sinceMs) / 4));
     this.#cancelWait = clock.wakeAfter(delayMs, () => void this.#try(), keepAlive);
   }
 

@@ -113,6 +113,12 @@ test("Reconnecting tries again, later each time, until it succeeds", async () =>
   assert.equal([rig.triedAtMs.length, rig.ended], [count, 0]);
 });
 
+test("Reconnecting makes only its first try sooner if it is urgent", async () => {
+  const rig = new ReconnectingRig({ isSupervised: false, isUrgent: true });
+  await rig.clock.advance("300ms");
+  assert.equal(rig.triedAtMs, [5, 105, 205]);
+});
+
 test("Reconnecting ends a process whose supervisor does not return", async () => {
   const rig = new ReconnectingRig({ isSupervised: true });
   await rig.clock.advance("3999ms");
@@ -159,7 +165,7 @@ class ReconnectingRig {
   mayConnect = false;
   ended = 0;
 
-  constructor(options: Pick<ReconnectingOptions, "isSupervised">) {
+  constructor(options: Pick<ReconnectingOptions, "isSupervised" | "isUrgent">) {
     new Reconnecting({
       ...options,
       clock: this.clock,
