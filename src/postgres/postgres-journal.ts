@@ -20,10 +20,10 @@ import { type Holding, incomplete, notOwner, OwnerLease, type Space } from "./sp
 import { deleteBefore, downloadCopy, findCopy, type StateCopy, uploadCopy } from "./state-copies.ts";
 
 /**
- * A new owner reads about 10 MiB of entries a second. So a copy of the state is due after these bytes. Each copy is uploaded whole, so for a
- * large state it is due after this share of its size.
+ * A new owner needs 0.2 s for its first half MiB of entries, as its code is not optimised yet, and then reads about 10 MiB a second. So a
+ * copy of the state is due after these bytes. Each copy is uploaded whole, so for a large state it is due after this share of its size.
  */
-const copyBytesMin = 2 << 20;
+const copyBytesMin = 512 << 10;
 const copyShare = 1 / 16;
 /** A copy costs about as much as its jobs did. So it waits while more than `busyBytes` are written in `calmMs`. */
 const busyBytes = 64 << 10;

@@ -198,10 +198,10 @@ else {
     await second.shutdown();
   });
 
-  test("the state is copied after a few megabytes of entries, so that the next owner has little to read", async () => {
+  test("the state is copied after less than a megabyte of entries, so that the next owner has little to read", async () => {
     const kron = stores.make()();
     await kron.start();
-    await fill(kron, 3);
+    await fill(kron, 0.8);
     await until(
       async () => !(await hasRow("log where last = 1 and frames is not null")),
       "the first entry is replaced",
