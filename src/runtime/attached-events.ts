@@ -15,6 +15,9 @@ import type { LogPlace } from "./read-past.ts";
 /** Events that this process creates itself. */
 const ownNames: ReadonlySet<EventName> = new Set(["shutdown"]);
 
+/** No entry of the log makes these. */
+const unloggedTypes: readonly string[] = ["ERROR", "WARNING", "WRITABLE"] satisfies EventType[];
+
 interface Subscription {
   readonly types: string;
   readonly stream: AsyncIterableIterator<unknown>;
@@ -190,6 +193,7 @@ export class AttachedEvents {
     place: Position,
     untilIndex: number,
   ): Promise<void> {
+    if (types.split(",").every((type) => unloggedTypes.includes(type))) return;
     const passNew = this.#passer(place);
     let lostEntries = 0;
     let events = 0;

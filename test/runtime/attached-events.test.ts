@@ -33,10 +33,10 @@ interface Rig {
 }
 
 /** `past` has the events that the journal still holds. */
-function rigWith(past: readonly JournalEvent[] | undefined): Rig {
+function rigWith(past: readonly JournalEvent[] | undefined, heard = "timer"): Rig {
   const [told, said]: [string[], unknown[]] = [[], []];
   const hub = new EventHub({
-    has: (name) => name === "timer",
+    has: (name) => name === heard,
     emit(...[, event]) {
       told.push((event as { timerId: string }).timerId);
     },
@@ -83,6 +83,14 @@ test("a process that connects again reports the number of entries whose events a
   await late.connect({ kind: "begin", index: 4 });
   await late.connect({ kind: "begin", index: 12 });
   equal([late.told, late.said], [["a"], [{ events: 1 }, { entries: 6 }]]);
+});
+
+test("a process that listens only for warnings misses nothing of the journal, which has none", async () => {
+  const { said, events, connect } = rigWith(undefined, "warning");
+  await connect({ kind: "begin", index: 4 });
+  await connect({ kind: "begin", index: 12 });
+  events.onReplay({ appliedIndex: 20 } as State);
+  equal(said, []);
 });
 
 test("a process that takes over emits the events of the last snapshot, even if no entries follow", async () => {
