@@ -76,6 +76,14 @@ const awayMsMax = 30_000;
 const unreachedMsMax = 1_000;
 const againMs = 200;
 
+/** How values are read, by the oid of their type. The application may have changed the parsers of the driver. Other types stay text. */
+const parsers: Readonly<Record<number, (text: string) => unknown>> = {
+  16: (text) => text === "t",
+  17: readBytes,
+  23: Number,
+};
+const types = { getTypeParser: (oid: number) => parsers[oid] ?? String };
+
 /** The address of the server that each error came from. */
 const addresses = new WeakMap<object, string>();
 
@@ -96,6 +104,8 @@ export class Database {
     own?.on("connect", (client) => {
       // A connection may end in the moment in which it is made, before `connect` has resolved.
       client.on?.("error", ignore);
+      // With this option, which may be a default of the application, the driver reads bytes as UTF-8.
+      Object.assign(client, { binary: false });
       this.#wasReached = true;
     });
   }
@@ -116,6 +126,7 @@ export class Database {
       allowExitOnIdle: true,
       keepAlive: true,
       application_name: "kron",
+      types,
     };
     if (typeof place === "string") {
       const own = new (loadDriver().Pool)({ connectionString: place, ...limits });
@@ -202,13 +213,10 @@ export class Database {
    * changed.
    */
   async transaction<Result>(work: (query: Query) => Promise<Result>): Promise<Result> {
-    const client = await this.#connect();
-    client.on?.("error", ignore);
+    const client = await this.#begin().catch((error) => (isBroken(error) ? this.#begin() : Promise.reject(error)));
     const query: Query = (text, values = []) => this.#inTime(client.query(text, [...values]));
     let failure: Error | undefined;
     try {
-      // The driver accepts two statements in one request only without values.
-      await this.#inTime(client.query(`begin; set local idle_in_transaction_session_timeout = ${idleMsMax}`));
       const result = await work(query);
       await query("commit");
       return result;
@@ -225,6 +233,22 @@ export class Database {
       // With a failure, the connection is closed.
       client.release(failure);
       client.off?.("error", ignore);
+    }
+  }
+
+  /** A connection with an open transaction. A stricter isolation, which may be the default, would fail it when others write too. */
+  async #begin(): Promise<Client> {
+    const client = await this.#connect();
+    client.on?.("error", ignore);
+    try {
+      // The driver accepts two statements in one request only without values.
+      const text = `begin isolation level read committed; set local idle_in_transaction_session_timeout = ${idleMsMax}`;
+      await this.#inTime(client.query(text));
+      return client;
+    } catch (error) {
+      client.release(error instanceof Error ? error : new Error(String(error)));
+      client.off?.("error", ignore);
+      throw error;
     }
   }
 
@@ -292,6 +316,13 @@ export function onPrimary(table: string): string {
   return `not exists (select from ${table} where id < 0 for update)`;
 }
 
+/** A `bytea` in either form of `bytea_output`. */
+function readBytes(text: string): Buffer {
+  if (text.startsWith("\\x")) return Buffer.from(text.slice(2), "hex");
+  const letterOf = (_: string, octal?: string) => (octal ? String.fromCharCode(Number.parseInt(octal, 8)) : "\\");
+  return Buffer.from(text.replace(/\\(?:\\|(\d{3}))/g, letterOf), "latin1");
+}
+
 /** Whether the server takes no changes. A standby has another code for statements that name an unlogged table. */
 function isReadOnly(error: unknown): boolean {
   const { routine } = Object(error) as { readonly routine?: string };
@@ -340,7 +371,7 @@ function addressOf({ connectionString, host, port = 5432 }: DriverOptions): stri
 
 /** Whether only this connection has failed, so that another one may work at once. */
 function isBroken(error: unknown): boolean {
-  const isEnded = /^(ECONNRESET|EPIPE|57P01)$/.test(String(codeOf(error)));
+  const isEnded = /^(ECONNRESET|EPIPE|57P01|57P05)$/.test(String(codeOf(error)));
   return isEnded || isReadOnly(error) || messageOf(error) === "Connection terminated unexpectedly";
 }
 
@@ -348,7 +379,8 @@ function isBroken(error: unknown): boolean {
 export function isPassing(error: unknown): boolean {
   const code = codeOf(error);
   if (isStatementMode(error)) return false;
-  if (isReadOnly(error)) return true;
+  // The time for a lock, for a pause in a transaction, or for a whole transaction is over.
+  if (isReadOnly(error) || /^(55P03|25P03|25P04)$/.test(String(code))) return true;
   // Network errors have codes such as ECONNRESET or EPIPE, without a digit. Errors of the driver have none.
   if (typeof code !== "string" || !/^(?=.*\d)[0-9A-Z]{5}$/.test(code)) return true;
   // Connection, conflict, resources, shutdown and system; a full disk (53100) stays full for a while.

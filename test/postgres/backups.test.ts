@@ -141,7 +141,7 @@ else {
     const query: PgPool["query"] = async (text, values) => {
       const measured = database.transaction(async (inside) => {
         const { rows } = await inside(`explain (analyze, buffers, format json) ${text}`, values);
-        pages += Object(rows[0]?.["QUERY PLAN"])[0].Plan["Shared Hit Blocks"];
+        pages += JSON.parse(String(rows[0]?.["QUERY PLAN"]))[0].Plan["Shared Hit Blocks"];
         throw new Error("undone");
       });
       await measured.catch((error) => is(error.message, "undone"));

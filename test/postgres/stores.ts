@@ -22,8 +22,12 @@ export class Stores {
     });
   }
 
+  get server(): PostgresServer {
+    return this.#server as PostgresServer;
+  }
+
   get url(): string {
-    return (this.#server as PostgresServer).url;
+    return this.server.url;
   }
 
   get pool(): Database {

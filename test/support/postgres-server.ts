@@ -121,6 +121,14 @@ export class PostgresServer {
     return (await running).stdout.trim();
   }
 
+  /** As `sql`, while this thread does nothing else. */
+  sqlNow(text: string): void {
+    execFileSync(findPostgres("psql") ?? "", ["-Xq", "-v", "ON_ERROR_STOP=1", this.url], {
+      input: text,
+      timeout: 60_000,
+    });
+  }
+
   /** Begins a transaction that sees the database as it is now. `name` lets `dump` see the same. */
   async openSnapshot(): Promise<OpenSnapshot> {
     const child = spawn(findPostgres("psql") ?? "", ["-XAtq", this.url], { stdio: ["pipe", "pipe", "ignore"] });

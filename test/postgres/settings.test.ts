@@ -1,0 +1,123 @@
+/** Settings of the database and of the driver that were made for the application, and tables that others have changed. */
+
+import { createRequire } from "node:module";
+import { is } from "uvu/assert";
+import type { Kron, StoreOptions } from "../../src/index.ts";
+import type { PgPool } from "../../src/ports.ts";
+import { Database } from "../../src/postgres/database.ts";
+import { insertIntoOutbox, takeFromOutbox } from "../../src/postgres/outbox-table.ts";
+import { makeOutbox } from "../../src/postgres/schema.ts";
+import { systemClock } from "../../src/system/system.ts";
+import { until } from "../support/deadline.ts";
+import { postgresMissing } from "../support/postgres-server.ts";
+import { make } from "../support/runtimes.ts";
+import { suite } from "../support/suite.ts";
+import { Stores } from "./stores.ts";
+
+const test = suite("postgres settings");
+const stores = new Stores(test);
+const payload = "東\\é";
+
+/** The URL of a new database, in which each session has `settings`. */
+async function databaseWith(name: string, ...settings: readonly string[]): Promise<string> {
+  await stores.pool.query(`create database ${name}`);
+  for (const setting of settings) await stores.pool.query(`alter database ${name} set ${setting}`);
+  return stores.url.replace(/postgres$/, name);
+}
+
+function node(store: StoreOptions): Kron {
+  const kron = make({ dataDir: undefined, store: { lease: "1h", ...store } });
+  kron.task("echo", (run) => run.payload);
+  return kron;
+}
+
+/** Runs jobs, and lets the next owner read them from a copy of the state, from the history and from the log. */
+async function useStore(store: StoreOptions, application: Database): Promise<void> {
+  const [first, second] = [node(store), node(store)];
+  for (const kron of [first, second]) await kron.start();
+  await application.transaction((query) => second.within({ query }).enqueue("echo", payload, { id: "copied" }));
+  await second.finished("copied");
+  await first.checkpoint();
+  await (await second.enqueue("echo", payload, { id: "logged" })).finished();
+  await first.checkpoint();
+  await (await second.enqueue("echo", payload, { id: "last" })).finished();
+  for (const kron of [second, first]) await kron.shutdown();
+  const next = node(store);
+  await next.start();
+  for (const id of ["copied", "logged", "last"]) is((await next.history(id))[0]?.result, payload);
+  await next.shutdown();
+}
+
+if (postgresMissing !== undefined) test.skip("all", postgresMissing);
+else {
+  test("a store works with other formats of values, without a search path, and with a publication of all tables", async () => {
+    const formats = ["bytea_output = escape", "datestyle = German", "standard_conforming_strings = off"];
+    const url = await databaseWith("formats", ...formats, "search_path = ''");
+    const application = Database.open(url);
+    await application.query("create publication everything for all tables");
+    await useStore({ url }, application);
+    await application.close();
+  });
+
+  test("the outbox is emptied while others write to it, if transactions are serializable by default", async () => {
+    const database = Database.open(await databaseWith("strict", "default_transaction_isolation = serializable"));
+    await makeOutbox(database, { schema: "kron", mayShareSchema: false }, systemClock());
+    const insert = insertIntoOutbox("kron", ["{}"]);
+    await database.query(insert);
+    const count = await takeFromOutbox(database, "kron", async (jobs) => {
+      await database.query(`with seen as (select count(*) from kron.outbox) ${insert} returning (table seen)`);
+      return jobs.map(() => "taken");
+    });
+    is(count, 1);
+    await database.close();
+  });
+
+  test("a change waits for a locked table, also after lock_timeout", async () => {
+    const url = await databaseWith("impatient", "lock_timeout = 20");
+    const [kron, admin] = [node({ url }), Database.open(url)];
+    await kron.start();
+    const tries = new Set<unknown>();
+    const waiting = "select query_start::text from pg_stat_activity where wait_event = 'relation'";
+    let outcome: string | undefined;
+    await admin.transaction(async (query) => {
+      await query("set local lock_timeout = 0");
+      await query("lock table kron.log in share mode");
+      void kron.enqueue("echo").then(
+        ({ action }) => (outcome = action),
+        ({ code }) => (outcome = code),
+      );
+      await until(async () => {
+        for (const row of (await stores.pool.query(waiting)).rows) tries.add(row.query_start);
+        return tries.size > 2 || outcome !== undefined;
+      }, "the change is sent again");
+    });
+    await until(() => outcome !== undefined, "the call has ended");
+    is(outcome, "created");
+    await Promise.all([kron.shutdown(), admin.close()]);
+  });
+
+  test("a read and a transaction take another connection if the server has just ended an idle one", async () => {
+    const database = Database.open(await databaseWith("idle"), 1);
+    const reads = [() => database.query("select 1"), () => database.transaction((query) => query("select 1"))];
+    for (const read of reads) {
+      await database.query("set idle_session_timeout = 20");
+      // The pool cannot hear of the end while this thread waits for it.
+      const ended =
+        "loop perform pg_stat_clear_snapshot(); exit when not exists (select from pg_stat_activity where datname = 'idle'); end loop";
+      stores.server.sqlNow(`do 'begin ${ended.replaceAll("'", "''")}; end'`);
+      is((await read()).rowCount, 1);
+    }
+    await database.close();
+  });
+
+  test("a store works whatever the application has told the driver about types", async () => {
+    const { Pool } = createRequire(import.meta.url)("pg") as { Pool: new (options: object) => PgPool };
+    const url = await databaseWith("typed");
+    const application = Database.open(url);
+    const types = { getTypeParser: () => (text: string) => ({ text }) };
+    await useStore({ pool: new Pool({ connectionString: url, types, binary: true }) }, application);
+    await application.close();
+  });
+}
+
+test.run();
