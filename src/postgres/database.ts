@@ -403,6 +403,8 @@ export function throwStoreError(cause: unknown): never {
 
 function hintFor(error: unknown): string {
   const code = codeOf(error);
+  if (isRowHidden(error))
+    return "Turn row-level security off for the tables of Kron, or give the user a policy for all their rows";
   if (code === "42501") {
     return "Grant the user usage on the schema, select, insert, update and delete on all its tables, and select and update on all its sequences";
   }
@@ -414,6 +416,11 @@ function hintFor(error: unknown): string {
   if (isPassing(error)) return "Check that PostgreSQL runs, and the host, user and password in its URL";
   // Invalid authorization, and a database that does not exist.
   return /^(28|3D)/.test(String(code)) ? "Check the user, password and database in the URL" : "Run `kron store check`";
+}
+
+/** Whether row-level security has refused a row. Its code is that of a missing right. */
+export function isRowHidden(error: unknown): boolean {
+  return codeOf(error) === "42501" && Object(error).routine === "ExecWithCheckOptions";
 }
 
 /** Whether PgBouncer refuses transactions. Its code is that of a failed connection. */

@@ -20,7 +20,8 @@ import { codeOf, isKronError, KronError } from "../core/errors.ts";
 import { laterVersionError } from "../core/format.ts";
 import type { Clock, Random } from "../ports.ts";
 import { pause } from "../system/waiting.ts";
-import { type Database, type Query, throwStoreError } from "./database.ts";
+import { type Database, isRowHidden, type Query, throwStoreError } from "./database.ts";
+import { incomplete } from "./space.ts";
 
 /** The version of the tables. */
 export const schemaVersion = 1;
@@ -61,7 +62,7 @@ export async function readSecret(database: Database, schema: string): Promise<Ui
   }
 }
 
-/** Creates missing tables, and returns the secret. Several nodes may do this at the same time. */
+/** Creates missing tables, or fills empty ones, and returns the secret. Several nodes may do this at the same time. */
 export async function migrate(
   database: Database,
   place: SchemaPlace,
@@ -70,12 +71,17 @@ export async function migrate(
   const { schema } = place;
   const make = async (query: Query): Promise<void> => {
     await makeSchema(query, place);
-    const lz4 = await query(
-      "select from pg_settings where name = 'default_toast_compression' and 'lz4' = any(enumvals)",
+    const { rows } = await query(
+      `select to_regclass($1) is null as missing,
+        exists (select from pg_settings where name = 'default_toast_compression' and 'lz4' = any(enumvals)) as lz4`,
+      [`"${schema}".store`],
     );
-    for (const statement of storeStatements(schema, lz4.rowCount === 1)) await query(statement);
+    // A dump of the schema alone has the tables without rows, and tests of applications empty them.
+    if (rows[0]?.missing) for (const statement of storeStatements(schema, rows[0].lz4 === true)) await query(statement);
     const secret = Buffer.from(random.bytes(secretBytes));
     await query(`insert into "${schema}".store (version, secret) values ($1, $2)`, [schemaVersion, secret]);
+    if ((await query(`select from "${schema}".space`)).rowCount !== 0)
+      throw incomplete("a row in the table store", "none");
     const uuids = spaceIds.map(() => Buffer.from(random.bytes(uuidBytes)));
     await query(`insert into "${schema}".space (id, uuid) select * from unnest($1::int[], $2::bytea[])`, [
       spaceIds,
@@ -139,6 +145,7 @@ async function untilMade<Found>(
       await database.transaction(make);
     } catch (error) {
       if (isKronError(error)) throw error;
+      if (isRowHidden(error)) throwStoreError(error);
       if (codeOf(error) === "42501") throw forbidden(schema, error);
       // Another node may have created them.
       if (tries === 1) throwStoreError(error);

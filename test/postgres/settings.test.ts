@@ -1,8 +1,8 @@
 /** Settings of the database and of the driver that were made for the application, and tables that others have changed. */
 
 import { createRequire } from "node:module";
-import { is } from "uvu/assert";
-import type { Kron, StoreOptions } from "../../src/index.ts";
+import { is, match } from "uvu/assert";
+import type { Kron, KronError, StoreOptions } from "../../src/index.ts";
 import type { PgPool } from "../../src/ports.ts";
 import { Database } from "../../src/postgres/database.ts";
 import { insertIntoOutbox, takeFromOutbox } from "../../src/postgres/outbox-table.ts";
@@ -10,7 +10,7 @@ import { makeOutbox } from "../../src/postgres/schema.ts";
 import { systemClock } from "../../src/system/system.ts";
 import { until } from "../support/deadline.ts";
 import { postgresMissing } from "../support/postgres-server.ts";
-import { make } from "../support/runtimes.ts";
+import { codeOf, make } from "../support/runtimes.ts";
 import { suite } from "../support/suite.ts";
 import { Stores } from "./stores.ts";
 
@@ -117,6 +117,30 @@ else {
     const types = { getTypeParser: () => (text: string) => ({ text }) };
     await useStore({ pool: new Pool({ connectionString: url, types, binary: true }) }, application);
     await application.close();
+  });
+
+  test("tables without any rows, as from a dump of the schema alone, are a new store", async () => {
+    const url = await databaseWith("emptied");
+    const application = Database.open(url);
+    await useStore({ url }, application);
+    await application.query("truncate kron.store");
+    is(await codeOf(() => node({ url }).start()), "KRON_JOURNAL_CORRUPT");
+    await application.query("truncate kron.space, kron.log, kron.snapshot, kron.history, kron.witness");
+    await useStore({ url }, application);
+    await application.close();
+  });
+
+  test("start() names row-level security if that hides the rows of the store", async () => {
+    const url = await databaseWith("hidden");
+    const admin = Database.open(url);
+    await useStore({ url }, admin);
+    await admin.query("create role app login in role pg_read_all_data, pg_write_all_data");
+    await admin.query("alter table kron.store enable row level security");
+    const started = node({ url: url.replace("postgres@", "app@") }).start();
+    const { code, hint } = (await started.catch((error) => error)) as KronError;
+    is(code, "KRON_STORE_FAILED");
+    match(String(hint), /row-level security/);
+    await admin.close();
   });
 }
 
