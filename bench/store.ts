@@ -99,9 +99,9 @@ async function measureTakeOver(url: string): Promise<void> {
     const before = owner.begunMs.length;
     await until(() => owner.begunMs.length > before, "the owner runs timers");
     const exited = once(owner.process, "exit");
+    const killedMs = Date.now();
     owner.process.kill("SIGKILL");
     await exited;
-    const killedMs = Date.now();
     const later = (): number[] => next.begunMs.filter((atMs) => atMs >= killedMs);
     await until(() => later().length > runsSeen, "the other application runs timers");
     // The owner may have sent it runs just before.
