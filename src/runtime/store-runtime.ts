@@ -33,15 +33,8 @@ const leftMs = 5_000;
 /** A `wait` is a read that takes any time. A `single change` must not be sent again once it may have arrived. */
 type CallKind = "read" | "wait" | "change" | "single change";
 
-/** A call until it has its answer. */
-interface Call<Answer> {
-  readonly make: (runtime: Runtime, isRepeated: boolean) => Promise<Answer>;
-  readonly kind: CallKind;
-  /** Since when it has been without an owner, on the monotonic clock. */
-  sinceMs: number;
-  /** Set once a change may have arrived. */
-  unknown: KronError | undefined;
-}
+/** Makes a call of a runtime. `isRepeated`: it was tried before. */
+type Make<Answer> = (runtime: Runtime, isRepeated: boolean) => Promise<Answer>;
 
 /** One of the processes that share a space of a store. */
 export class StoreRuntime implements Runtime {
@@ -177,44 +170,56 @@ export class StoreRuntime implements Runtime {
    * Executes a call as soon as there is an owner, and repeats it with the next one. A change that may have arrived, and got no answer,
    * rejects with `KRON_OUTCOME_UNKNOWN`, whatever later tries have found.
    */
-  #do<Answer>(make: Call<Answer>["make"], kind: CallKind): Promise<Answer> {
-    const call: Call<Answer> = { make, kind, sinceMs: this.#clock.monotonicMs(), unknown: undefined };
-    return this.#pausing === undefined ? this.#try(call, false) : this.#pausing.then(() => this.#try(call, false));
+  #do<Answer>(make: Make<Answer>, kind: CallKind): Promise<Answer> {
+    const calledMs = this.#clock.monotonicMs();
+    if (this.#pausing === undefined) return this.#try(make, kind, calledMs);
+    return this.#pausing.then(() => this.#try(make, kind, calledMs));
   }
 
-  /** It is not async, as thousands of calls may wait, and each collection of garbage would copy their frames. */
-  #try<Answer>(call: Call<Answer>, isRepeated: boolean): Promise<Answer> {
-    const askedMs = isRepeated ? this.#clock.monotonicMs() : call.sinceMs;
-    const repeat = (error: unknown): Promise<Answer> => this.#repeat(call, error, askedMs);
+  /** The first try. It is not async, as thousands of calls may wait, and each garbage collection would copy their frames. */
+  #try<Answer>(make: Make<Answer>, kind: CallKind, calledMs: number): Promise<Answer> {
+    const repeat = (error: unknown): Promise<Answer> => this.#repeat(make, kind, calledMs, error);
     try {
-      if (this.#current === undefined) throw this.#node.unreachable;
-      return call.make(this.#current, isRepeated).then(undefined, repeat);
+      return make(this.#requireCurrent(), false).then(undefined, repeat);
     } catch (error) {
       return repeat(error);
     }
   }
 
-  /** Tries again after a pause, unless `error` is the answer or the time is over. */
-  async #repeat<Answer>(call: Call<Answer>, error: unknown, askedMs: number): Promise<Answer> {
-    if (!isUnanswered(error) && !isNotReceived(error)) throw error;
-    const { kind } = call;
-    if (isUnanswered(error) && kind.endsWith("change")) call.unknown ??= outcomeUnknown(error);
+  /** Tries again after each pause, until there is an answer or the time is over. A chain of promises would grow with each try. */
+  async #repeat<Answer>(make: Make<Answer>, kind: CallKind, calledMs: number, firstError: unknown): Promise<Answer> {
     const waitMsMax = this.#node.space.leaseMs + startMsMax;
-    const nowMs = this.#clock.monotonicMs();
-    if (kind === "wait" && nowMs - askedMs > waitMsMax / 2) call.sinceMs = nowMs;
-    const isLast =
-      this.#isClosing ||
-      (this.#isDraining && this.hasEngine && isKronError(error, "KRON_STOPPED")) ||
-      (kind === "single change" && call.unknown !== undefined) ||
-      nowMs - call.sinceMs > waitMsMax;
-    if (isLast) throw call.unknown ?? (isKronError(error, "KRON_UNREACHABLE") ? this.#node.unreachable : error);
-    await (this.#pausing ?? this.#pause());
-    return this.#try(call, true);
+    let [error, sinceMs, askedMs] = [firstError, calledMs, calledMs];
+    let unknown: KronError | undefined;
+    while (isUnanswered(error) || isNotReceived(error)) {
+      if (isUnanswered(error) && kind.endsWith("change")) unknown ??= outcomeUnknown(error);
+      const nowMs = this.#clock.monotonicMs();
+      if (kind === "wait" && nowMs - askedMs > waitMsMax / 2) sinceMs = nowMs;
+      const isLast =
+        this.#isClosing ||
+        (this.#isDraining && this.hasEngine && isKronError(error, "KRON_STOPPED")) ||
+        (kind === "single change" && unknown !== undefined) ||
+        nowMs - sinceMs > waitMsMax;
+      if (isLast) throw unknown ?? (isKronError(error, "KRON_UNREACHABLE") ? this.#node.unreachable : error);
+      await (this.#pausing ?? this.#pause());
+      askedMs = this.#clock.monotonicMs();
+      try {
+        return await make(this.#requireCurrent(), true);
+      } catch (next) {
+        error = next;
+      }
+    }
+    throw error;
+  }
+
+  #requireCurrent(): Runtime {
+    if (this.#current === undefined) throw this.#node.unreachable;
+    return this.#current;
   }
 
   #pause(): Promise<void> {
     this.#pausing = pause(this.#clock, pauseMs);
-    // The calls that wait come directly after this, so no new one gets in between.
+    // The waiting calls continue directly after this callback, so no new call can overtake them.
     void this.#pausing.then(() => {
       this.#pausing = undefined;
     });

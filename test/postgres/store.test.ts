@@ -1,6 +1,8 @@
 /** Several runtimes over one database, in one process and in several. */
 
 import { setImmediate } from "node:timers/promises";
+import { promiseHooks, setFlagsFromString } from "node:v8";
+import { runInNewContext } from "node:vm";
 import { equal, is, match, ok, throws } from "uvu/assert";
 import { readStore } from "../../src/config/store-options.ts";
 import { parseRunId } from "../../src/core/run.ts";
@@ -85,6 +87,34 @@ else {
     ok(checked !== undefined);
     await checked;
     await owner.shutdown();
+  });
+
+  test("calls that wait for an owner hold no more memory with each try", async () => {
+    let hasLost = false;
+    const warn = (_: object, message: string): void => {
+      hasLost ||= message.includes("no longer runs the timers");
+    };
+    const owner = stores.make({ logger: { ...quiet, warn } })();
+    await owner.start();
+    const tools = { clock: systemClock(), random: systemRandom() };
+    const other = await StoreNode.open(readStore({ url: stores.url, schema: stores.schema }), tools);
+    const taken = await other.space.take((await other.space.head()).epoch);
+    const first = owner.enqueue("none");
+    await until(() => hasLost, "the process has lost the log");
+    const calls = Array.from({ length: 1_000 }, () => owner.enqueue("none"));
+    const made: WeakRef<object>[] = [];
+    const stop = promiseHooks.onInit((promise) => made.push(new WeakRef(promise)));
+    await until(() => made.length > 20 * calls.length, "each call was tried several times").finally(() => stop());
+    await setImmediate();
+    setFlagsFromString("--expose-gc");
+    runInNewContext("gc()");
+    const keptCount = made.filter((promise) => promise.deref() !== undefined).length;
+    await other.space.release(taken?.epoch ?? 0);
+    await other.close();
+    await Promise.all([first, ...calls]);
+    await owner.shutdown();
+    // A call keeps three promises of its first try.
+    ok(keptCount < 5 * calls.length, `${keptCount} of ${made.length} promises were kept`);
   });
 
   test("a job hands over work for tenants while the only process shuts down, and it runs after the restart", async () => {
