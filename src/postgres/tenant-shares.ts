@@ -3,8 +3,8 @@
  *
  * - The node with the fewest spaces takes a free one; the others wait a little for it.
  * - The node with the most hands one over while another has at least two fewer.
- * - A killed node seems to have few once the others have taken its spaces. So a node gives only to those that have written since it last
- *   looked, and not if it has got a space in that time.
+ * - The last row of a killed node still counts for some seconds. So a node gives only to nodes that have written since its previous check.
+ *   It gives nothing at its first check, or if it has got a space since the previous one.
  *
  * Nodes may be wrong about each other. That only costs an extra move, as the epoch of a space decides who owns it.
  */
@@ -62,11 +62,10 @@ export class TenantShares {
   readonly #database: Database;
   readonly #schema: string;
   #others: readonly Member[] = [];
-  #hasMet = false;
   /** Those of the others that may be given a space. */
   #takers: readonly Member[] = [];
-  /** The number that this node wrote last, and the latest row of each other node. */
-  #last = { spaces: Number.POSITIVE_INFINITY, rows: new Set<unknown>() };
+  /** The number of spaces that this node wrote last, and the latest row of each other node. Undefined before the first `meet`. */
+  #last: { readonly spaces: number; readonly rows: ReadonlySet<unknown> } | undefined;
 
   constructor(database: Database, schema: string, random: Random) {
     this.#database = database;
@@ -78,17 +77,17 @@ export class TenantShares {
   async meet(spaces: number): Promise<void> {
     const table = `"${this.#schema}".node`;
     // Old rows stay while somebody's transaction is open. So only the first call looks at all of them.
-    const recent = this.#hasMet ? "and made > now() - interval '1 minute'" : "";
+    const recent = this.#last === undefined ? "" : "and made > now() - interval '1 minute'";
     const text = `with gone as (delete from ${table} where made < now() - $3::int * interval '1 ms' ${recent}),
       own as (insert into ${table} (made, id, spaces) values (now(), $1, $2))
       select * from (select distinct on (id) id, spaces, id || made as mark from ${table}
         where id <> $1 and made > now() - $3::int * interval '1 ms' order by id, made desc) newest where spaces is not null`;
     const { rows } = await this.#database.query(text, [this.#id, spaces, presentMs]).catch(throwStoreError);
-    this.#hasMet = true;
     const last = this.#last;
     this.#last = { spaces, rows: new Set(rows.map(({ mark }) => mark)) };
     this.#others = rows.map((row) => ({ id: String(row.id), spaces: Number(row.spaces) }));
-    this.#takers = this.#others.filter((_, at) => spaces <= last.spaces && !last.rows.has(rows[at]?.mark));
+    const mayGive = last !== undefined && spaces <= last.spaces;
+    this.#takers = this.#others.filter((_, at) => mayGive && !last.rows.has(rows[at]?.mark));
   }
 
   /** Whether this node, which has `spaces` of them, should give one away. */

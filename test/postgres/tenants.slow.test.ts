@@ -183,6 +183,19 @@ else {
     is(await gives(4), true);
   });
 
+  test("a new process gives no space to one that was killed just before its start", async () => {
+    const kron = stores.make()();
+    await kron.start();
+    await kron.shutdown();
+    const node = () => new TenantShares(stores.pool, stores.schema, systemRandom());
+    const [killed, fresh] = [node(), node()];
+    await killed.meet(2);
+    for (let looks = 0; looks < 2; looks++) {
+      await fresh.meet(4);
+      is(fresh.hasTooMany(4), false);
+    }
+  });
+
   test("the spaces of a process that is killed continue in the others", async () => {
     const start = (): Promise<Application> => startApplication(stores.url, "killed", "1h", tenants);
     const [first, ...others] = [await start(), await start(), await start()];
