@@ -3,8 +3,8 @@
  *
  * Reads are answered from a copy of the files (`files-engine.ts`), in which the changes before them are made first.
  *
- * A start that begins again leaves out the changes that were answered. It would otherwise cancel a one-shot that it has scheduled, and which
- * may have run, and schedule it again.
+ * A start that begins again leaves out the changes that were answered. Otherwise a `cancel` and a `schedule` of a one-shot would run it
+ * twice. But if it repeats a change, it also repeats the later ones of that timer, so that the last one counts.
  */
 
 import type { InputOf, OutputOf } from "../api/operations.ts";
@@ -155,37 +155,40 @@ export class BeforeStart {
   }
 }
 
-/** Makes the changes, as many at a time as `timers` accepts. It keeps the order of the changes of each timer, and adds answered ones to `made`. */
+/**
+ * Makes the changes, as many at a time as `timers` accepts. It keeps the order of the changes of each timer. It adds a change to `made`
+ * when that change and all earlier ones of its timer are answered.
+ */
 async function makeChanges(timers: TimerCalls, queue: readonly Queued[], made?: Set<Queued>): Promise<void> {
   let waiting: Promise<unknown>[] = [];
   let bytes = 0;
-  // By timer: its latest change other than `schedule`, and the one that its next changes wait for.
-  const [changes, awaited] = [new Map<string, Promise<unknown>>(), new Map<string, Promise<unknown>>()];
-  const send = (id: string, queued: Queued, make: () => Promise<unknown>): Promise<unknown> => {
-    const answered = (awaited.get(id)?.then(make) ?? make()).then(() => made?.add(queued));
+  // By timer: its latest change, and the one that must be answered before its next changes are sent.
+  const latest = new Map<string, { readonly kind: Queued["kind"]; readonly answered: Promise<unknown> }>();
+  const awaited = new Map<string, Promise<unknown>>();
+  const send = (id: string, queued: Queued, make: () => Promise<unknown>): void => {
+    const before = latest.get(id);
+    // A `cancel` without an answer is made again, which must not happen after a later `schedule`.
+    if (queued.kind === "schedule" && before?.kind === "one") awaited.set(id, before.answered);
+    const sent = awaited.get(id)?.then(make) ?? make();
+    const answered = (before === undefined ? sent : Promise.all([before.answered, sent])).then(() => made?.add(queued));
+    latest.set(id, { kind: queued.kind, answered });
     waiting.push(answered);
-    return answered;
   };
   for (const queued of queue) {
     if (queued.kind === "schedule") {
       const { registration, callback } = queued;
-      // A `cancel` without an answer is made again, which must not happen after this call.
-      const change = changes.get(registration.id);
-      if (change !== undefined) awaited.set(registration.id, change);
-      void send(registration.id, queued, () => timers.schedule(registration, callback));
+      send(registration.id, queued, () => timers.schedule(registration, callback));
       bytes += registration.payloadBytes + registration.key.length;
     } else if (!queued.isRefused) {
       if (queued.kind === "many") await Promise.all(waiting);
-      const id = queued.kind === "one" ? queued.id : "";
-      changes.set(
-        id,
-        send(id, queued, () => unlessVoid(queued.make(timers))),
-      );
+      send(queued.kind === "one" ? queued.id : "", queued, () => unlessVoid(queued.make(timers)));
     }
     bytes += plainBytes;
     if (queued.kind !== "many" && bytes < bytesAtATime && waiting.length < callsAtATime) continue;
     await Promise.all(waiting);
     waiting = [];
+    latest.clear();
+    awaited.clear();
     bytes = 0;
   }
   await Promise.all(waiting);

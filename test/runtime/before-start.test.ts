@@ -58,6 +58,24 @@ test("carryOut() makes no more changes at a time than a runtime takes, and keeps
   assert.is(refused.timerCount, 1);
 });
 
+test("carryOut() repeats an answered change if it repeats the one of its timer before it", async () => {
+  const sent: number[] = [];
+  const runtime = {
+    ...unasked,
+    register: async () => undefined,
+    async schedule({ id, payloadBytes }: Registration) {
+      if (sent.push(payloadBytes) === 1) throw new KronError("KRON_OUTCOME_UNKNOWN", "No answer");
+      return { timerId: id, action: "created" } as const;
+    },
+  };
+  const beforeStart = new BeforeStart(noFiles);
+  for (const [at, id] of ["t", "other", "t"].entries()) beforeStart.schedule(registrationOf(id, at), silent);
+  assert.is(await codeOf(() => beforeStart.carryOut(runtime)), "KRON_OUTCOME_UNKNOWN");
+  await nextTurn();
+  await beforeStart.carryOut(runtime);
+  assert.equal(sent, [0, 1, 2, 0, 2]);
+});
+
 test("carryOut() has fewer calls under way than a connection lets wait", async () => {
   let calls = 0;
   let mostCalls = 0;
