@@ -351,7 +351,7 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
     return this.#enqueueOf(null, first, more);
   }
 
-  /** It is not async and does without `#ask`. Thousands of calls may wait, and each collection of garbage would copy their frames. */
+  /** Does what `#ask` does, but is not async: thousands of calls may wait, and each garbage collection would copy their frames. */
   #enqueueOf(tenant: Tenant, first: string | readonly Job[], more: readonly unknown[]): Promise<Enqueued> {
     try {
       const jobs = this.#tasks.readJobs(first, more).map((job) => withActiveTrace(ofTenant(tenant, job)));
@@ -371,7 +371,7 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
     }
   }
 
-  // The ends of a call of `#enqueueOf`, which all calls share.
+  // These end a call of `#enqueueOf`. They are fields, so that a call needs no closures for them.
   readonly #endOfJob = (results: readonly ScheduleResult[]) => this.#endOfJobs(results)[0] as EnqueuedJob;
   readonly #endOfJobs = (results: readonly ScheduleResult[]): readonly EnqueuedJob[] => {
     this.#calls.end();

@@ -333,7 +333,7 @@ export function forgetRetired(state: State, references: readonly number[]): void
     const slot = state.timers.resolve(reference);
     if (slot === undefined || !state.retired.has(slot)) continue;
     const id = state.timers.idOf(slot) as string;
-    // Without a row in history, nothing of a one-shot is left. An earlier timer may have left the id among the ended ones.
+    // Only a one-shot with a row in history keeps its id. For other timers, remove what an earlier timer with this id has left.
     if (!isOneShot(state.definitionOf(slot)) || state.timers.lastRow.get(slot) === 0) state.endedIds.delete(id);
     else ends.push(endOf(state, slot, id));
     forget(state, slot);

@@ -80,7 +80,7 @@ const smallMax = 2 ** 30;
 
 /**
  * A `BusyMap` for whole numbers that are near each other, such as the ids of runs. In a database these have 51 bits, and a `Map` takes
- * several times as long for large keys. So it keeps their distances from a recent one.
+ * several times as long for large keys. So each key is stored as its distance from a recent key.
  */
 export class NumberMap<Value> {
   #map = new BusyMap<number, Value>();

@@ -59,7 +59,7 @@ function writeWide(text: string, from: number, target: DataView, at: number): nu
 
 /** The longest text that is made with one call. */
 const shortTextMax = 255;
-/** A list for each length, as it is slow to change the length of one. */
+/** The characters of the text that is being made. There is a list for each length, as changing the length of a list is slow. */
 const unitLists: number[][] = [];
 
 /** The text that `writeUtf8` wrote to `bytes` from `from` to before `to`. */

@@ -240,12 +240,12 @@ const gap = -1;
 const placesMin = 4;
 
 /**
- * A `DueQueue` for a backlog, whose items mostly come in the order in which they are due. These wait in a line, where a change costs the same
- * however many there are. Only the others need the heap.
+ * A `DueQueue` for a backlog, whose items mostly come in the order in which they are due. These are kept in a sorted array, the line, where
+ * a change takes constant time. Only items that come out of order go into a heap.
  */
 export class DueLine implements Omit<DueQueue, "wouldBeFirst"> {
   readonly #others = new DueQueue(1);
-  /** By place, from `#first` to before `#end`. Place 0 is unused, and the first place has no gap. */
+  /** By place, from `#first` to before `#end`. Place 0 is unused. Neither end of the line is a gap. */
   #dueMs = new Float64Array(placesMin);
   #ranks = new Uint32Array(placesMin);
   #items = new Int32Array(placesMin);

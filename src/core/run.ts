@@ -79,7 +79,7 @@ const lowIds = 36 ** 5;
 /** The characters of the name that is being made. */
 const units = Array.from("run_0000000000", (character) => character.charCodeAt(0));
 
-/** A run often has several events in a row. */
+/** The name that was made last. A run often has several events in a row. */
 const last = { id: Number.NaN, name: "" };
 
 /** `run_` and the id in base 36, ten digits, so that names sort as the log does. */

@@ -134,7 +134,7 @@ export class Jobs {
     try {
       this.#propose(job, settle);
     } catch (error) {
-      // The ledger may be the caller.
+      // After a conflict the ledger calls this method, and it must not get the error.
       call.reject(error);
     }
   }

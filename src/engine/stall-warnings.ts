@@ -64,8 +64,8 @@ export class StallWarnings {
   }
 
   /**
-   * Looks at the next timers. `hasGraceEnded`: timers and processes have had time to get their callbacks and tasks, so a walk over all
-   * timers is due. Returns whether it must be called again soon.
+   * Checks the next part of the timers for missing callbacks and tasks. `hasGraceEnded`: timers and processes have had time to get
+   * theirs, so a walk over all timers is due. Returns whether it must be called again soon.
    */
   warnOfCallbacks(offers: TaskOffers, hasGraceEnded: boolean): boolean {
     this.#isWalkWanted ||= hasGraceEnded;

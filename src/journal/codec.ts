@@ -1,6 +1,6 @@
 /**
  * Encodes and decodes entries: msgpack by msgpackr, with the bounded scan on both sides. Written bytes are scanned too,
- * so that no entry is acknowledged that a later start would refuse to read. Entries of plain numbers and short texts
+ * so that no entry is acknowledged that a later start would refuse to read. Entries of small plain values
  * are encoded faster to the same bytes, see plain-packer.ts.
  */
 

@@ -1,7 +1,7 @@
 /**
- * Packs plain entries (numbers, short ASCII strings, booleans, null, and arrays and small objects of those) directly into the buffer of a batch. The bytes
- * are the same as from msgpackr, in a quarter of the time, and need no scan, as they are always valid. Other entries are left to
- * `packValue`.
+ * Packs plain entries directly into the buffer of a batch: numbers, short ASCII strings, booleans, null, and arrays and small objects of
+ * those. The bytes are the same as from msgpackr, in a quarter of the time. They need no scan, as they are always valid. Other entries are
+ * left to `packValue`.
  */
 
 import type { Entry } from "../core/record.ts";
@@ -71,6 +71,7 @@ function packOther(
   bytes[at] = 0x80 | names.length;
   let position = at + 1;
   for (const name of names) {
+    // A reader refuses `__proto__`, and msgpackr reads `constructor` to find the type of an object.
     if (position < 0 || position > limit || name === "__proto__" || name === "constructor") return -1;
     position = packText(name, bytes, position);
     if (position < 0 || position > limit) return -1;

@@ -39,7 +39,10 @@ export interface Runtime {
   ask<Name extends ImplementedName>(name: Name, input: InputOf<Name>): Promise<AnswerOf<Name>>;
   /** Executes runs of timers with this task with a function. */
   task(name: string, task: NamedFunction): void;
-  /** Makes jobs as one change. `areIdsNew`: Kron has made their ids, and no runtime has seen them. That saves a search among the ended ids. */
+  /**
+   * Makes jobs as one change. `areIdsNew`: Kron has just made their ids, and no runtime has seen them. That saves a search among the
+   * ended ids.
+   */
   enqueue(jobs: readonly Registration[], areIdsNew?: boolean): Promise<readonly ScheduleResult[]>;
   /** Resolves with the end of a run of the timer, once it has ended. */
   finished(timerId: string, options: FinishedOptions): Promise<RunResult>;

@@ -306,7 +306,7 @@ export class SpreadRuntime implements Runtime {
     if (this.#closing.signal.aborted) throw new KronError("KRON_STOPPED", "The runtime is shutting down");
     const opening = this.#open(id);
     const forget = (): void => void this.#opening.delete(id);
-    // The calls that wait come directly after this, so no new one gets in between.
+    // The waiting calls continue directly after `forget`, so no new call can overtake them.
     opening.then(forget, forget);
     this.#opening.set(id, opening);
     return opening;

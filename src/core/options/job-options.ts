@@ -118,7 +118,7 @@ export function readEnqueue(
   return Array.isArray(first) ? readJobs(first, random) : [readJob(first, payload, options, random)];
 }
 
-/** Whether `readEnqueue`, which has accepted these arguments, has made all ids. */
+/** Whether the caller gave no job an id, so that all ids are new. `readEnqueue` must have accepted these arguments. */
 export function hasNoIds(first: string | readonly Job[], options: unknown): boolean {
   if (typeof first === "string") return (options as JobOptions | undefined)?.id === undefined;
   return first.every(({ id }) => id === undefined);

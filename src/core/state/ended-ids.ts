@@ -31,7 +31,7 @@ export interface EndedId {
   readonly taskCheck: number;
 }
 
-/** The same with the id itself. */
+/** An `EndedId` with the id itself. */
 export interface NamedEnd extends EndedId {
   readonly id: string;
 }

@@ -8,8 +8,8 @@
  *     position = block * 2^15 + offset / 2             never 0, so 0 can mean "none"; 8 GiB at most
  *
  * Taking an entry out leaves its bytes as garbage. A full block that is garbage by half is *sparse*: its owner, who
- * alone knows which entries live, puts these back in and releases the block. So garbage is hardly more than what
- * lives, and a block is the most that is moved at a time. The latest sparse blocks wait, as their other entries often leave next.
+ * alone knows which entries live, puts these back in and releases the block. Up to two sparse blocks wait for that,
+ * as their other entries often leave soon. Apart from these, garbage is never more than what lives.
  */
 
 import { assert } from "../assert.ts";
@@ -68,7 +68,7 @@ export class IdSlab {
     return isDue ? (sparse.shift() as number) : -1;
   }
 
-  /** Calls `visit` with the position of every entry of a block, also of those that were dropped, unless all were. */
+  /** Calls `visit` with the position of every entry of a block, also of dropped ones. It skips a block in which all were dropped. */
   visit(block: number, visit: (position: number) => void): void {
     if (this.#live[block] === 0) return;
     const bytes = this.#blockOf(block);

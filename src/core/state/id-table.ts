@@ -89,7 +89,7 @@ export class IdTable {
     return id;
   }
 
-  /** The text before the first `mark`, which is not ASCII, in the id of a slot; undefined without one, and then no string is made. */
+  /** The text before the first `mark` in the id of a slot; undefined without one, and then no string is made. `mark` must not be ASCII. */
   partBefore(slot: number, mark: DataView): string | undefined {
     const position = this.#positionOf(slot);
     if (position === 0) return undefined;
