@@ -3,7 +3,7 @@ import * as assert from "uvu/assert";
 import { isDone, outcomeCode, outcomeOf, Status } from "../../src/core/outcome.ts";
 import { Kind, kindName } from "../../src/core/record.ts";
 import { isOneShot } from "../../src/core/recurrence.ts";
-import { formatRunId, parseRunId } from "../../src/core/run.ts";
+import { formatRunId, idempotencyKeyOf, parseRunId } from "../../src/core/run.ts";
 import { cronOf, definitionOf, onceOf } from "../support/state-lab.ts";
 import { suite } from "../support/suite.ts";
 
@@ -52,6 +52,12 @@ test("at and after are due once, cron and every are not", () => {
   assert.ok(isOneShot(definitionOf({ schedule: { kind: "after", afterMs: 1 } })));
   assert.not.ok(isOneShot(definitionOf()));
   assert.not.ok(isOneShot(cronOf("* * * * *")));
+});
+
+test("idempotencyKeyOf() names the due time, or the run if it was triggered", () => {
+  const run = { timerId: "t", runId: formatRunId(1), scheduledAtMs: 1 };
+  assert.is(idempotencyKeyOf({ ...run, isManual: false }), "t:1970-01-01T00:00:00.001Z");
+  assert.is(idempotencyKeyOf({ ...run, isManual: true }), "t:run_0000000001");
 });
 
 test.run();

@@ -1,6 +1,14 @@
 import * as assert from "uvu/assert";
 import { isKronError } from "../../src/core/errors.ts";
-import { lookupId, parseScopedId, parseTimerId, scopedId, splitScopedId, tenantOf } from "../../src/core/ids.ts";
+import {
+  lookupId,
+  parseScopedId,
+  parseTimerId,
+  scopedId,
+  splitScopedId,
+  tenantOf,
+  withName,
+} from "../../src/core/ids.ts";
 import { suite } from "../support/suite.ts";
 
 const test = suite("tenant");
@@ -39,6 +47,11 @@ test("both together are held to the limit of an id", () => {
     () => scopedId("t".repeat(98), "n".repeat(100)),
     (error: unknown) => isKronError(error, "KRON_ID_INVALID") && error.hint?.includes("197 bytes") === true,
   );
+});
+
+test("withName() takes the tenant out of the id of a result, and leaves other values", () => {
+  assert.equal(withName({ timerId: "acme\u241fdigest" }), { timerId: "digest" });
+  for (const other of [undefined, null, {}, { timerId: "digest" }]) assert.is(withName(other), other);
 });
 
 test.run();

@@ -22,6 +22,7 @@ test("a task with its payload and options, or a list of jobs", () => {
 test("a job without an id gets a new one, which begins with a task of up to 40 characters", () => {
   const idOf = (task: string) => readJob(task, undefined, {}, random).id;
   is(idOf("mail"), "mail:AVq_Up-To9Sn");
+  equal(readJob("mail", 5, undefined, random), { id: "mail:AVq_Up-To9Sn", options: { task: "mail", payload: 5 } });
   match(String(idOf("x".repeat(40))), /^x{40}:/);
   match(String(idOf("x".repeat(41))), /^job:/);
 });
@@ -44,6 +45,11 @@ test("what would be lost or done at another time is refused", () => {
   refuses(() => readJobs("mail", random), /a list of jobs, got "mail"/);
   refuses(() => readJobs(Array(1_001), random), /at most 1000 jobs in one call, got 1001/);
   refuses(() => readTaskOptions("mail", { id: "a" }), /got "id"/);
+});
+
+test("readTaskOptions() takes the option payload as the schema, also for a worker", () => {
+  const payload = { "~standard": { version: 1, vendor: "test", validate: (value: unknown) => ({ value }) } };
+  for (const isOfWorker of [false, true]) is(readTaskOptions("mail", { payload }, isOfWorker).schema, payload);
 });
 
 test.run();

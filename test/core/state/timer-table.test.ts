@@ -27,6 +27,7 @@ test("a removed timer leaves no data in its slot", () => {
   table.nextAtMs.set(slot, 5);
   table.liveRuns.set(slot, 6);
   table.payloads.set(slot, { a: 1 });
+  table.traceparents.set(slot, "00-ab");
   table.noteRetry(slot, 3_600_000);
   assert.is(table.retriesIn7Days(slot, 3_600_000), 1);
   assert.is(table.retryNumbers(slot).length, 169);
@@ -38,6 +39,7 @@ test("a removed timer leaves no data in its slot", () => {
       .every((number) => number === 0),
   );
   assert.is(table.payload(slot), undefined);
+  assert.is(table.traceparents.size, 0);
   assert.is(table.retriesIn7Days(slot, 3_600_000), 0);
   assert.equal(table.retryNumbers(slot), []);
   assert.equal(table.freeSlots, [slot]);
