@@ -132,6 +132,15 @@ test("the end of the list is a key away, and so is its start", () => {
   is(answered(after(end, ...keys("g")), 100_000).timers.selectedId, "000000");
 });
 
+test("a tall terminal reaches the end of the list too, by a key and row by row", () => {
+  for (const rows of [80, 150, 250]) {
+    let model = answered(after(modelOf(80, rows, ...twoMinutes), ...keys("2")), 1_000);
+    is(answered(after(model, ...keys("G")), 1_000).timers.selectedId, "000999", `${rows} rows`);
+    for (let row = 1; row < 1_000; row++) model = answered(after(model, ...keys("down")), 1_000);
+    is(model.timers.selectedId, "000999", `${rows} rows`);
+  }
+});
+
 test("the selection stays on its item when the list changes", () => {
   const model = after(listed(), ...keys("down", "down"));
   is(model.timers.selectedId, "clean-uploads");

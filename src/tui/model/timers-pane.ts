@@ -20,13 +20,17 @@ export const filterStates: readonly (TimerState | undefined)[] = [
   "completed" as const,
   "cancelled" as const,
 ];
-const windowRowsMax = 200;
+/** The most that a runtime gives. */
+const windowRowsMax = 500;
 
 /** The part to request: about three screens, with the visible one in the middle. */
 export function timersQuery(model: Model): TimersQuery {
   const { sort, descending, filter, state, anchor, shift } = model.timers;
-  const limit = Math.min(windowRowsMax, 3 * timerRows(model));
-  return { sort, descending, match: filter, state, anchor, shift, limit };
+  return { sort, descending, match: filter, state, anchor, shift, limit: windowRows(timerRows(model)) };
+}
+
+function windowRows(visible: number): number {
+  return Math.min(windowRowsMax, 3 * visible);
 }
 
 /** Whether two queries request the same. */
@@ -68,7 +72,7 @@ export function jumped(model: Model, to: "start" | "end"): TimersPane {
   const isHere = to === "start" ? pane.position === 0 : pane.position + pane.rows.length >= pane.total;
   const cursor = to === "start" ? 0 : pane.rows.length - 1;
   const visible = timerRows(model);
-  const shift = to === "start" ? 0 : -3 * visible;
+  const shift = to === "start" ? 0 : -windowRows(visible);
   const anchor = to === "start" ? undefined : "end";
   const there = { ...pane, anchor, shift } as const;
   if (!isHere) {
@@ -108,9 +112,10 @@ function centred(pane: TimersPane, visible: number): TimersPane {
   const hasMoreBelow = position + rows.length < total && rows.length - top - visible < visible / 2;
   const place = places[top];
   if ((!hasMoreAbove && !hasMoreBelow) || place === undefined) return pane;
+  const above = (windowRows(visible) - visible) >> 1;
   // The start has no anchor, so that new first rows appear.
-  if (position + top <= visible) return { ...pane, anchor: undefined, shift: 0 };
-  return { ...pane, anchor: place, shift: -visible };
+  if (position + top <= above) return { ...pane, anchor: undefined, shift: 0 };
+  return { ...pane, anchor: place, shift: -above };
 }
 
 function clamp(value: number, min: number, max: number): number {
