@@ -153,7 +153,7 @@ test("wrong arguments are refused with a code, and leave the runtime unchanged",
   for (const [call, code] of [
     [() => kron.history("t", { limit: 0 }), "KRON_OPTION_INVALID"],
     [() => kron.history("t", untyped({ sinceMs: 1 })), "KRON_OPTION_INVALID"],
-    [() => kron.history("t", { since: "yesterday" }), "KRON_OPTION_INVALID"],
+    [() => kron.history("t", { since: "last week" }), "KRON_OPTION_INVALID"],
     [() => kron.history("u"), "KRON_TIMER_NOT_FOUND"],
     [() => kron.nextRuns("u"), "KRON_TIMER_NOT_FOUND"],
     [() => kron.nextRuns("t", Number.POSITIVE_INFINITY), "KRON_OPTION_INVALID"],
@@ -208,6 +208,9 @@ test("history by limit, since and before; next runs", async () => {
   assert.ok(since.length >= 3 && since.every(({ finishedAtMs }) => finishedAtMs >= third));
   assert.is(since.length + before.length, 5);
   assert.is((await kron.history("t", { since: third })).length, since.length);
+  assert.is((await kron.history("t", { since: "yesterday" })).length, 5);
+  assert.is((await kron.history("t", { since: "2h" })).length, 5);
+  assert.equal(await kron.history("t", { before: "2h" }), []);
   const next = await kron.nextRuns("t", 3);
   assert.equal([next.length, Number(next[1]) - Number(next[0])], [3, 3_600_000]);
   assert.is((await kron.nextRuns("t")).length, 10);

@@ -129,6 +129,7 @@ const oneTenant = optional(text("Of this tenant; by default the timers without o
 const wait = optional(duration("After this time it stops reading the history, and answers; default 2 s, at most 4 s"));
 const targets = optional(list(text(), "The kinds of targets that the caller may use; default all", 10));
 const limit = optional(count("Default all", 1));
+const moment = (description: string) => optional(either(text(), count("", Number.MIN_SAFE_INTEGER), description));
 const cursor = optional(text("The `next` of a page, to continue after it"));
 const tags = optional(list(text("", { min: 1, max: tagCharsMax }), "Only those with all of these tags", tagsMax));
 /** The limit of `runtime.metrics`. */
@@ -321,7 +322,7 @@ export const operations = {
       prefix: optional(text("The beginning of their ids", { max: 200 })),
       task: optional(text("", { max: 200 })),
       tags,
-      since: optional(count("Only those that were created from this instant on", Number.MIN_SAFE_INTEGER)),
+      since: moment("Only those that were created from then on, as in `search`"),
       limit,
       cursor,
     }),
@@ -334,8 +335,8 @@ export const operations = {
     summary: "Finished occurrences, newest first",
     input: object({
       id,
-      since: optional(count("Finished from this instant on", Number.MIN_SAFE_INTEGER)),
-      before: optional(count("Finished before this instant", Number.MIN_SAFE_INTEGER)),
+      since: moment("Finished from then on, as in `search`"),
+      before: moment("Finished before then"),
       limit,
       cursor,
     }),
@@ -396,7 +397,7 @@ export const operations = {
     summary: "What ran and what is due, as counts by row and step of time",
     input: object({
       tenant: oneTenant,
-      since: optional(either(text(), count(), "When it begins, as in `search`; by default now is in the middle")),
+      since: moment("When it begins, as in `search`; by default now is in the middle"),
       span: optional(duration("The whole length, from 10 s to 62 days; default 48 hours")),
       steps: optional(count("Default 200", 1, 500)),
       match: optional(partOfId),
@@ -527,8 +528,8 @@ export const operations = {
       state: optional(list(choice(searchStates), "Or in one of these states", 10)),
       text: optional(list(searchText, "Each is in an id, a tag, an error, the payload or a log line", 20)),
       error: optional(text("A part of an error", { min: 1, max: 1_000 })),
-      since: optional(either(text(), count(), "An instant, a day, `today`, `yesterday`, or how long ago: `24h`")),
-      until: optional(either(text(), count(), "As `since`")),
+      since: moment("An instant, a day, `today`, `yesterday`, or how long ago: `24h`"),
+      until: moment("As `since`"),
       late: optional(duration("Began at least this long after its due time: `5m`, or milliseconds")),
       timezone: optional(text("In which days begin; default UTC", { max: 100 })),
       tenant,

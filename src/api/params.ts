@@ -160,6 +160,7 @@ export interface RunsFilter {
 export interface HistoryQuery {
   /** From 1 to 100,000; default 100. */
   readonly limit?: number | undefined;
+  /** An instant, a day in UTC, `today`, `yesterday`, or how long ago: `24h`. So is `before`. */
   readonly since?: InstantInput | undefined;
   readonly before?: InstantInput | undefined;
 }
@@ -221,13 +222,13 @@ export function readFilter<Name extends keyof typeof filters>(
 const historyNames: ReadonlySet<string> = new Set(["limit", "since", "before"]);
 
 /** The input of `timer.history`, from the arguments of `history`. Throws `KRON_OPTION_INVALID`. */
-export function readHistoryQuery(id: string, query: HistoryQuery): InputOf<"timer.history"> {
+export function readHistoryQuery(id: string, query: HistoryQuery) {
   const { limit = 100, since, before } = readOptions(query, "the query", "", historyNames) as HistoryQuery;
   return {
     id,
     limit: readCount(limit, "limit", 1, 100_000),
-    since: since === undefined ? undefined : parseInstant(since, "since"),
-    before: before === undefined ? undefined : parseInstant(before, "before"),
+    since: timeText(since, "since"),
+    before: timeText(before, "before"),
   };
 }
 

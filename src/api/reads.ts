@@ -14,6 +14,7 @@ import { loggedBytes } from "../core/payload.ts";
 import { parseRunId, type Run } from "../core/run.ts";
 import { pauseText } from "../core/state/pauses.ts";
 import { hasTags, readTags } from "../core/tags.ts";
+import { parseUtcMoment } from "../core/time/moment.ts";
 import type { HistoryEntry, RunView, TimerRow } from "../core/views.ts";
 import type { Commands } from "../engine/commands.ts";
 import type { Engine } from "../engine/engine.ts";
@@ -144,7 +145,8 @@ const stepsAtATime = 256;
 /** Timers by id. A timer that exists all the time comes exactly once. One that is made or removed meanwhile may be missing. */
 async function* listTimers(asked: Asked, input: InputOf<"timer.list">): AsyncIterable<Part<TimerRow>> {
   const { engine, history } = asked;
-  const { tenant, state, prefix, task, since, cursor = "" } = input;
+  const { tenant, state, prefix, task, cursor = "" } = input;
+  const since = momentOf(engine, input.since, "since");
   const tags = input.tags && readTags(input.tags);
   const { data, scheduler } = engine;
   const { timers } = data;
@@ -162,7 +164,7 @@ async function* listTimers(asked: Asked, input: InputOf<"timer.list">): AsyncIte
     const id = timers.idOf(slot) ?? "";
     if (isWanted(id)) ids.push(id);
   }
-  const forgotten = yield* findForgotten(asked, input, isWanted, ids);
+  const forgotten = yield* findForgotten(asked, { ...input, since }, isWanted, ids);
   const view = timerViewer(data);
   const viewForgotten = forgottenViewer();
   let { limit: left = Number.POSITIVE_INFINITY } = input;
@@ -200,7 +202,7 @@ const forgottenBytes = 512;
  */
 async function* findForgotten(
   { engine: { data }, history }: Asked,
-  { tenant, state, prefix, task, tags, since }: InputOf<"timer.list">,
+  { tenant, state, prefix, task, tags, since }: InputOf<"timer.list"> & { readonly since: number | undefined },
   isWanted: (id: string) => boolean,
   ids: string[],
 ): AsyncGenerator<Part<never>, ReadonlyMap<string, Forgotten>> {
@@ -250,12 +252,18 @@ function* sorted(ids: string[]): Generator<string | undefined> {
   }
 }
 
+function momentOf({ clock }: Asked["engine"], time: string | number | undefined, what: string): number | undefined {
+  return typeof time === "string" ? parseUtcMoment(time, what, clock.nowMs()) : time;
+}
+
 /** Finished occurrences, newest first. The cursor is the number of a row. Throws `KRON_TIMER_NOT_FOUND` and `KRON_OPTION_INVALID`. */
 async function* listHistory(
   { engine, history }: Asked,
   input: InputOf<"timer.history">,
 ): AsyncIterable<Part<HistoryEntry>> {
-  const { id: timerId, since: sinceMs = 0, before: beforeMs = Number.POSITIVE_INFINITY } = input;
+  const { id: timerId } = input;
+  const sinceMs = momentOf(engine, input.since, "since") ?? 0;
+  const beforeMs = momentOf(engine, input.before, "before") ?? Number.POSITIVE_INFINITY;
   const below = readCursor(input.cursor) ?? Number.POSITIVE_INFINITY;
   let { limit: left = Number.POSITIVE_INFINITY } = input;
   // History may also have rows of a timer that the state has forgotten.

@@ -40,7 +40,6 @@ import {
   readPauseCall,
   readScreenCall,
   readSelection,
-  timeText,
 } from "../api/params.ts";
 import type { ApiEventType, PauseResult, ServerEvent } from "../api/results.ts";
 import type { HttpName, RouteInput, RouteOutput } from "../api/routes.ts";
@@ -285,8 +284,7 @@ export class Client implements Disposable {
 
   /** Finished occurrences of a timer, newest first. */
   async history(id: string, query: HistoryQuery = {}): Promise<HistoryEntry[]> {
-    const read = readHistoryQuery(readId(id), query);
-    const asked = { ...read, since: timeText(read.since, "since"), before: timeText(read.before, "before") };
+    const asked = readHistoryQuery(readId(id), query);
     return (await (await this.#open()).list("timer.history", asked, this.#terms, asked.limit)) as HistoryEntry[];
   }
 

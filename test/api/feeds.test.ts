@@ -37,7 +37,7 @@ test("timer.history refuses ids and options that are not known", async () => {
   for (const [params, code] of [
     [{ id: "b" }, "KRON_TIMER_NOT_FOUND"],
     [{ id: "a", limit: 0 }, "KRON_OPTION_INVALID"],
-    [{ id: "a", since: "yesterday" }, "KRON_OPTION_INVALID"],
+    [{ id: "a", since: "last week" }, "KRON_OPTION_INVALID"],
     [{ id: "a", sinse: 1 }, "KRON_OPTION_INVALID"],
   ] as const) {
     try {

@@ -17,7 +17,6 @@ import { lookupId, scopedId, type Tenant, withName } from "../../core/ids.ts";
 import type { RawOptions } from "../../core/options/option-reader.ts";
 import { scheduleChoices } from "../../core/options/options.ts";
 import { ownTargets } from "../../core/options/target-options.ts";
-import { parseUtcMoment } from "../../core/time/moment.ts";
 import type { TimerRow } from "../../core/views.ts";
 import type { Clock } from "../../ports.ts";
 import type { Identity } from "../auth/identity.ts";
@@ -37,8 +36,6 @@ export function timerHandlers(api: ServerApi, clock: Clock): Handlers<TimerRoute
   /** With the options of a timer, or a payload, the caller decides what is executed. */
   const checkOwner = async (identity: Identity, tenant: Tenant | undefined, id: string): Promise<void> =>
     checkRole(identity, (await find(tenant, id))?.timer.options ?? {});
-  const momentOf = (time: string | undefined, what: string): number | undefined =>
-    time === undefined ? undefined : parseUtcMoment(time, what, clock.nowMs());
   const targetsOf = (identity: Identity) => api.targets.filter((kind) => kind === "task" || isOwner(identity));
   const scheduled = async ({ timerId: id, action }: OutputOf<"timer.schedule">, isPython: boolean) => {
     const row = (await api.ask("timer.get", { id })) as TimerRow;
@@ -105,16 +102,14 @@ export function timerHandlers(api: ServerApi, clock: Clock): Handlers<TimerRoute
         if (payloads || roughBytes(row.timer.payload) <= payloadBytesMax) return answerOf(row, isPython);
         return { ...answerOf({ ...row, timer: { ...row.timer, payload: undefined } }, isPython), payloadOmitted: true };
       };
-      const asked = { ...input, ...filterOf(tenant, input), since: momentOf(input.since, "since") };
+      const asked = { ...input, ...filterOf(tenant, input) };
       if (limit !== undefined) return pageOf(api, "timer.list", asked, limit, write);
       const pages = api.pages("timer.list", asked, { itemsMax: pageItemsMax, bytesMax: pageBytesMax, write });
       const first = (await pages.next()).value as Page<TimerAnswer>;
       return first.next === undefined ? first.items : itemsOf(first, pages);
     },
-    "timer.history"({ tenant, input: { id, limit = 100, cursor, since, before } }) {
-      const range = { since: momentOf(since, "since"), before: momentOf(before, "before") };
-      return pageOf(api, "timer.history", { ...range, cursor, id: idOf(tenant, id) }, limit, (entry) => entry);
-    },
+    "timer.history": ({ tenant, input: { id, limit = 100, ...range } }) =>
+      pageOf(api, "timer.history", { ...range, id: idOf(tenant, id) }, limit, (entry) => entry),
     search: ({ tenant, input: { allTenants, ...query }, caller }) =>
       api.ask("search", { ...query, tenant: filterOf(tenant, { allTenants }).tenant }, caller.signal),
     "run.list"({ tenant, input }) {
