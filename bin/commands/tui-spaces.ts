@@ -1,4 +1,4 @@
-/** The live view shows the spaces of a store as one runtime: whom it asks, and how their answers become one. A directory is one space. */
+/** The live view and other commands show the spaces of a store as one runtime: whom it asks, and how their answers become one. A directory is one space. */
 
 import type { InputOf } from "../../src/api/operations.ts";
 import type { ListPosition, Peak, RuntimeStats, Timeline } from "../../src/api/results.ts";
@@ -32,9 +32,7 @@ export class Spaces {
   static async open(context: CommandContext, open: (context: CommandContext) => Promise<FilesCaller>): Promise<Spaces> {
     const byNumber = new Map<number, FilesCaller>();
     try {
-      for (const [space, dataDir] of (await context.findSpaces?.()) ?? [[0, context.dataDir]]) {
-        byNumber.set(space, await open({ ...context, dataDir }));
-      }
+      for (const [number, space] of await spacesOf(context)) byNumber.set(number, await open(space));
     } catch (error) {
       for (const client of byNumber.values()) await client.close();
       throw error;
@@ -69,17 +67,34 @@ export class Spaces {
   }
 
   /** Closes all connections when the store has a new space. */
-  watch(findSpaces: CommandContext["findSpaces"]): void {
-    if (findSpaces === undefined) return;
-    const check = async (): Promise<void> => {
-      if (this.#closing !== undefined) return;
-      // While the database is away, there is no new space.
-      const found = await findSpaces().catch(() => this.#byNumber);
-      if (found.size > this.all.length) await this.close();
-      else this.watch(findSpaces);
-    };
-    systemClock().wakeAfter(checkMs, () => void check(), false);
+  watch(context: CommandContext): void {
+    const isWanted = (): boolean => this.#closing === undefined;
+    watchSpaces(context, this.#byNumber, isWanted, () => void this.close());
   }
+}
+
+/** A context for each space that the command is about, by its number. */
+export async function spacesOf(context: CommandContext): Promise<ReadonlyMap<number, CommandContext>> {
+  const found = (await context.findSpaces?.()) ?? [[0, context.dataDir] as const];
+  return new Map([...found].map(([number, dataDir]) => [number, { ...context, dataDir }]));
+}
+
+/** Calls `onNew` once for each space that is not among `known`, while `isWanted`. It keeps no process alive. */
+export function watchSpaces(
+  context: CommandContext,
+  known: ReadonlyMap<number, unknown>,
+  isWanted: () => boolean,
+  onNew: (number: number, space: CommandContext) => void,
+): void {
+  if (context.findSpaces === undefined) return;
+  const check = async (): Promise<void> => {
+    if (!isWanted()) return;
+    // While the database is away, there is no new space.
+    const found = await spacesOf(context).catch(() => undefined);
+    for (const [number, space] of found ?? []) if (!known.has(number)) onNew(number, space);
+    watchSpaces(context, found ?? known, isWanted, onNew);
+  };
+  systemClock().wakeAfter(checkMs, () => void check(), false);
 }
 
 type WindowQuery = InputOf<"timer.window"> & { readonly shift: number; readonly limit: number };

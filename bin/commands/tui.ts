@@ -49,7 +49,7 @@ export async function tui(context: CommandContext, view: ViewName | undefined): 
       await context.findOwner?.(space.dataDir);
       return (await connectLive(space)).client;
     });
-    spaces.watch(context.findSpaces);
+    spaces.watch(context);
     return new LiveSource(spaces, dataDir, zone);
   };
   const files = async (): Promise<LiveSource> => {

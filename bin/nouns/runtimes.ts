@@ -57,7 +57,7 @@ export function addRuntimeCommands(program: KronCommand): void {
     .does(() => import("../commands/ui.ts"), "ui");
   program
     .command("events")
-    .onStore("both")
+    .onStore("asks", "all")
     .description("show the latest events, or with -f new ones as they happen")
     .option("-f, --follow", "show new events as they happen, even across restarts of the runtime")
     .option("-n, --limit <count>", "how many of the last ones (default: 20, with -f none)")

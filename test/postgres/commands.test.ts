@@ -68,6 +68,41 @@ else {
     await Promise.all([following.ended(), second.shutdown()]);
   });
 
+  test("events has all spaces in the order of time, and -f also a space that is new", async () => {
+    const store = `${server.url}?schema=events`;
+    const application = make({ dataDir: undefined, store });
+    await application.start();
+    const later = { task: "mail", after: "1h" };
+    const add = async (tenant: string | null, id: string): Promise<void> => {
+      await (tenant === null ? application : application.tenant(tenant)).schedule(id, later);
+      const nowMs = Date.now();
+      await until(() => Date.now() > nowMs, "the next millisecond");
+    };
+    await add("acme", "first");
+    await add(null, "second");
+    await add("acme", "third");
+    const events = ["events", "--type", "TIMER_CREATED", "--jsonl", "--store", store];
+    const shownIn = (text: string): string[] =>
+      [...text.matchAll(/"space":(\d+).*"timerId":"(?:\w+␟)?(\w+)"/g)].map(([, space, id]) => `${id} ${space !== "0"}`);
+    const following = new KronProcess([...events, "-f", "-n", "2"]);
+    await following.printed(/(third)/);
+    await add("acme", "fourth");
+    await following.printed(/(fourth)/);
+    await add("globex", "fifth");
+    await following.printed(/(fifth)/);
+    await application.pauseAll();
+    following.child.kill("SIGINT");
+    await Promise.all([following.ended(), application.shutdown()]);
+    const all = ["first true", "second false", "third true", "fourth true", "fifth true"];
+    equal(shownIn(following.stdout), all.slice(1));
+    equal(shownIn(kron(events).stdout), all);
+    is(kron(["events", "--store", store]).stdout.match(/ALL_PAUSED/g)?.length, 1);
+    const refused = kron([...events, "--after", "1"]);
+    is(refused.exitCode, 2);
+    match(refused.stderr, /An index belongs to one space/);
+    equal(shownIn(kron([...events.slice(0, -1), `${store}&space=0`, "--after", "0"]).stdout), ["second false"]);
+  });
+
   test("timers of tenants are listed, changed and examined, beside an application and without one", async () => {
     const store = `${server.url}?schema=tenants`;
     const application = await startApplication(server.url, "tenants", "2s", ["acme", "globex"]);
