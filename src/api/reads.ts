@@ -7,7 +7,7 @@
 
 import { quote } from "../core/describe.ts";
 import type { HistorySource } from "../core/history.ts";
-import { splitScopedId } from "../core/ids.ts";
+import { hasPrefix, splitScopedId } from "../core/ids.ts";
 import { optionError } from "../core/options/option-reader.ts";
 import { endStates } from "../core/outcome.ts";
 import { loggedBytes } from "../core/payload.ts";
@@ -156,7 +156,7 @@ async function* listTimers(asked: Asked, input: InputOf<"timer.list">): AsyncIte
     (tags === undefined || hasTags(data.tagsOf(slot), tags)) &&
     (state === undefined || state.includes(stateOf(data, slot, scheduler.prospectOf(slot))));
   const isWanted = (id: string): boolean =>
-    id > cursor && (prefix === undefined || splitScopedId(id).name.startsWith(prefix));
+    id > cursor && (prefix === undefined || hasPrefix(splitScopedId(id), prefix));
   const ids: string[] = [];
   for (let slot = 0; slot < timers.slotCount; slot++) {
     if (slot % stepsAtATime === 0) yield [];

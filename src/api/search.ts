@@ -7,7 +7,7 @@
 
 import { describe } from "../core/describe.ts";
 import type { FinishedRun, HistoryDetail, HistoryFilter } from "../core/history.ts";
-import { lookupId, splitScopedId, type Tenant, tenantOf } from "../core/ids.ts";
+import { hasPrefix, lookupId, splitScopedId, type Tenant, tenantOf } from "../core/ids.ts";
 import { optionError } from "../core/options/option-reader.ts";
 import { isDone, Status } from "../core/outcome.ts";
 import { givenPayload, payloadOfRun } from "../core/payload.ts";
@@ -201,8 +201,8 @@ class Matcher {
   /** Whether the beginning of the id, the error and the text fit. It reads only the members that it needs. */
   fitsTexts(searched: Searched): boolean {
     const { prefix } = this.filter;
-    const { name } = splitScopedId(searched.timerId);
-    if (prefix !== undefined && !name.startsWith(prefix)) return false;
+    const { tenant, name } = splitScopedId(searched.timerId);
+    if (prefix !== undefined && !hasPrefix({ tenant, name }, prefix)) return false;
     if (this.#text.length + this.#error.length === 0) return true;
     const { detail } = searched;
     const errors = detail?.failures?.map(({ error }) => errorTexts(error));

@@ -6,7 +6,7 @@
 import { type Outcome, type Refusal, refused } from "../core/applied.ts";
 import { unreachable } from "../core/assert.ts";
 import { KronError } from "../core/errors.ts";
-import { lookupId } from "../core/ids.ts";
+import { hasPrefix, lookupId } from "../core/ids.ts";
 import { optionError } from "../core/options/option-reader.ts";
 import { formatRunId } from "../core/run.ts";
 import { type ChangePlan, planCancel, planPause, planResume } from "../core/schedule-plan.ts";
@@ -173,8 +173,9 @@ async function* candidates(asked: Asked, input: Input): AsyncGenerator<readonly 
 }
 
 function fits(timer: TimerView, { prefix = "", tags, task, state, error }: Input): boolean {
-  const { id, options, lastError } = timer;
-  if (!id.startsWith(prefix) || !hasTags(timer.tags, tags) || state?.includes(timer.state) === false) return false;
+  const { id, tenant, options, lastError } = timer;
+  if (!hasPrefix({ tenant, name: id }, prefix) || !hasTags(timer.tags, tags) || state?.includes(timer.state) === false)
+    return false;
   if (task !== undefined && options.task !== task) return false;
   if (error === undefined) return true;
   if (lastError === undefined) return false;

@@ -95,6 +95,12 @@ export function splitScopedId(id: string): TenantName {
   return at < 0 ? { tenant: null, name: id } : { tenant: id.slice(0, at), name: id.slice(at + 1) };
 }
 
+/** Whether the name begins with `prefix`. A prefix may also name the tenant, as the command line shows ids. */
+export function hasPrefix({ tenant, name }: TenantName, prefix: string): boolean {
+  const wanted = splitScopedId(prefix);
+  return (wanted.tenant === null || wanted.tenant === tenant) && name.startsWith(wanted.name);
+}
+
 /** The same result, with the name of its timer within the tenant as `timerId`. Other values are returned unchanged. */
 export function withName<Result>(result: Result): Result {
   const { timerId = "" } = (result ?? {}) as { readonly timerId?: string };

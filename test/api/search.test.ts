@@ -163,7 +163,14 @@ test("a search of a tenant finds nothing of others", async () => {
     await shop.job("runs", { tags: ["t"], task: "slow" }, tenant);
   }
   const { items } = await shop.page({ tenant: "other" });
-  const hidden = [...items.map(({ runId }) => runId ?? ""), "id:other␟done", "id:other␟runs", "other", "id:other*"];
+  const hidden = [
+    ...items.map(({ runId }) => runId ?? ""),
+    "id:other␟done",
+    "id:other␟runs",
+    "other",
+    "id:other*",
+    "id:other␟*",
+  ];
   for (const tenant of ["", "acme"]) {
     const own = await shop.page({ tenant, tags: ["t"] });
     assert.equal(
@@ -174,6 +181,8 @@ test("a search of a tenant finds nothing of others", async () => {
     for (const words of hidden) assert.is(await shop.ids(words, tenant), "", words);
   }
   assert.is(await shop.ids("tag:t"), "runs runs runs done done done");
+  assert.is(await shop.ids("id:acme␟*"), "runs done");
+  assert.is(await shop.ids("id:acme␟d*"), "done");
 });
 
 test("a search neither shows nor finds the secrets of a timer", async () => {

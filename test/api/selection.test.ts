@@ -66,6 +66,18 @@ test("a timer must fit all members of a selection, and what has ended is selecte
   equal(await found({ prefix: "", tenant: "acme" }), []);
 });
 
+test("a prefix that begins with a tenant, as ids are shown, selects timers of that tenant", async () => {
+  const { service } = await shop();
+  for (const tenant of ["acme", "globex"]) {
+    await service.call("job.enqueue", { jobs: [{ id: "mail:own", task: "nobody" }], tenant });
+  }
+  const found = async (input: Omit<Input, "action">) =>
+    (await changedIds(service, { action: "cancel", dryRun: true, ...input })).length;
+  equal(await found({ prefix: "mail:o" }), 2);
+  equal(await found({ prefix: "acme␟mail:" }), 1);
+  equal(await found({ prefix: "acme␟", tenant: "globex" }), 0);
+});
+
 test("a dry run writes nothing, and names the same timers as the change", async () => {
   const { service, rig } = await shop();
   for (const action of ["pause", "resume", "trigger", "retry", "cancel"] as const) {
