@@ -44,15 +44,22 @@ export async function doctor(context: CommandContext): Promise<ExitCodeValue> {
     const examined = await examine(here);
     reportSilence(own, examined.runtime, examined.report);
     problemCount += examined.report.problemCount;
+    const space = tenantDirs.length === 0 ? undefined : context.spaces?.[tenantDirs.indexOf(dataDir) + 1];
     const found = reportJson(here, examined, own);
     if (dataDir !== context.dataDir && output.options.isJson) tenants.push({ dataDir, ...found });
-    else answer(here, { ...found, ...(tenants.length > 0 && { tenants }) }, () => print(here, examined, own));
+    else answer(here, { ...found, ...(tenants.length > 0 && { tenants }) }, () => print(here, examined, own, space));
     if (dataDir !== context.dataDir && !output.options.isJson) output.line();
+  }
+  if (!output.options.isJson && (problemCount === 0 || tenantDirs.length > 0)) {
+    const found = `${counted(problemCount, "problem")} in the spaces above`;
+    output.line();
+    output.line(problemCount === 0 ? output.toned("good", "no problems found") : output.toned("bad", found));
   }
   return problemCount > 0 ? ExitCode.PROBLEMS : ExitCode.OK;
 }
 
-function print({ dataDir, store, output, nowMs }: CommandContext, examined: Examined, own: OwnView | undefined): void {
+function print(context: CommandContext, examined: Examined, own: OwnView | undefined, space: number | undefined): void {
+  const { dataDir, store, output, nowMs } = context;
   const { audit, disk, report, pending, reading, state, runtime, snapshots, start } = examined;
   const { tally: runs } = audit.runs;
   const { tally } = audit.timers;
@@ -61,6 +68,8 @@ function print({ dataDir, store, output, nowMs }: CommandContext, examined: Exam
   const line = (label: string, text: string): void => printHanging(output, label.padEnd(13), text);
   if (store === undefined) line("data_dir", printable(dataDir));
   else line("store", printable(String(redacted(store))));
+  if (space !== undefined)
+    line("space", `${space}, with the timers ${space === 0 ? "without a tenant" : "of tenants"}`);
   line(
     "runtime",
     `${runtime.state}${pid}, started ${times(audit.startCount)}, ${times(audit.crashCount)} after a crash`,
@@ -95,10 +104,6 @@ function print({ dataDir, store, output, nowMs }: CommandContext, examined: Exam
   section(output, output.toned("strong", `notes (${report.noteCount})`), findingLines(report.notes, report.noteCount));
   const problems = output.toned("bad", `problems (${report.problemCount})`);
   section(output, problems, findingLines(report.problems, report.problemCount));
-  if (report.problemCount === 0) {
-    output.line();
-    output.line(output.toned("good", "no problems found"));
-  }
 }
 
 function printPending(output: Output, pending: Pending, looked: Looked, nowMs: number): void {

@@ -4,6 +4,7 @@ import type { ProcessView, RuntimeStatus } from "../../src/api/results.ts";
 import { isKronError } from "../../src/core/errors.ts";
 import { bytesText, durationText } from "../../src/core/figures.ts";
 import { readDrain } from "../../src/core/options/option-reader.ts";
+import { redacted } from "../../src/core/redact.ts";
 import { pauseText } from "../../src/core/state/pauses.ts";
 import { formatDuration } from "../../src/core/time/duration.ts";
 import { residentBytes } from "../../src/supervisor/memory-guard.ts";
@@ -14,13 +15,21 @@ import type { CommandContext, Options } from "../context.ts";
 import { CommandError, ExitCode, type ExitCodeValue } from "../exit-codes.ts";
 import { counted, printable } from "../text/printable.ts";
 import { type Cell, type Column, type LabelledText, printLabelled } from "../text/table.ts";
-import { type Live, withLive } from "./live.ts";
+import { type Live, look, withLive } from "./live.ts";
 import { findLockHolder } from "./runtime-presence.ts";
 import { displayZone, fullTime } from "./times.ts";
+import { bothStatuses } from "./tui-spaces.ts";
 
 /** Prints the state of the runtime. Exits with 4 if there is none. */
 export function runtimeStatus(context: CommandContext): Promise<void> {
-  return withLive(context, async ({ status }) => {
+  return withLive(context, async (live) => {
+    let { status } = live;
+    for (const dataDir of context.tenantDirs ?? []) {
+      const other = await look({ ...context, dataDir }, async (asked) => ({
+        status: await asked.call("runtime.status"),
+      }));
+      status = bothStatuses(status, other.status);
+    }
     const { dataDir, ...runtime } = status;
     const { state, mode, pid, version, startedAtMs, timers, running, concurrency, waiting, due, abandoned } = status;
     answer(context, { runtime }, () => {
@@ -30,7 +39,9 @@ export function runtimeStatus(context: CommandContext): Promise<void> {
         ["state", status.isWritable ? state : `${state}, and the disk is full: changes are refused`],
         ...status.pauses.map((pause) => ["paused", printable(pauseText(pause, time))] as const),
         ["process", `${pid}, ${mode}, Kron ${printable(version)}`],
-        ["data_dir", printable(dataDir)],
+        context.store === undefined
+          ? ["data_dir", printable(dataDir)]
+          : ["store", printable(String(redacted(context.store)))],
         ["started", time(startedAtMs)],
         ["timers", `${timers}, ${due} due and not started`],
         ["runs", `${running} of at most ${concurrency} running, ${waiting} waiting`],

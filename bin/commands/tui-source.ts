@@ -11,6 +11,7 @@ import { bytesText } from "../../src/core/figures.ts";
 import { lookupId } from "../../src/core/ids.ts";
 import { isPlainObject } from "../../src/core/options/option-reader.ts";
 import { isFixedDelay } from "../../src/core/recurrence.ts";
+import { redacted } from "../../src/core/redact.ts";
 import type { ErrorInfo, HistoryEntry, RunView, SearchItem, TimerRow } from "../../src/core/views.ts";
 import type { EventType } from "../../src/engine/event-types.ts";
 import { lastLinesOf, listRunLogs } from "../../src/logs/run-log-reader.ts";
@@ -32,6 +33,7 @@ import type {
   Source,
   TimerFacts,
 } from "../../src/tui/source.ts";
+import type { CommandContext } from "../context.ts";
 import { jsonText } from "../output.ts";
 import { counted, printable, shortened } from "../text/printable.ts";
 import type { FilesCaller } from "./offline/files-client.ts";
@@ -64,15 +66,18 @@ const eventsAhead = 64;
 export class LiveSource implements Source {
   readonly #spaces: Spaces;
   readonly #asks: Asks;
+  /** Shown in place of the temporary directory of its owner. */
+  readonly #store: string | undefined;
 
-  constructor(spaces: Spaces, dataDir: string, zone: DisplayZone) {
+  constructor(spaces: Spaces, { dataDir, store }: CommandContext, zone: DisplayZone) {
+    this.#store = store && String(redacted(store));
     this.#spaces = spaces;
     this.#asks = asksOf(spaces, dataDir, zone);
   }
 
   async *stats(signal: AbortSignal): AsyncGenerator<RuntimeStats> {
     const streams = this.#spaces.all.map((client) => client.stream("stats", null, { window: 4, signal }));
-    for await (const items of inStep(streams)) yield await statsFacts(items.reduce(bothStats));
+    for await (const items of inStep(streams)) yield await statsFacts(items.reduce(bothStats), this.#store);
   }
 
   async *events({ timerId, types }: EventsQuery, signal: AbortSignal): AsyncGenerator<EventFacts> {
@@ -296,9 +301,9 @@ function lastOutput(dataDir: string, timerId: string): OutputFacts | undefined {
 const noteLengthMax = 200;
 
 /** The figures, with the memory of each process, which is looked up here: it costs the runtime nothing. */
-async function statsFacts(stats: RuntimeStats): Promise<RuntimeStats> {
+async function statsFacts(stats: RuntimeStats, store: string | undefined): Promise<RuntimeStats> {
   const { status } = stats;
-  const texts = { dataDir: printable(status.dataDir), version: printable(status.version) };
+  const texts = { dataDir: printable(store ?? status.dataDir), version: printable(status.version) };
   const [apps, hosts] = await Promise.all([status.apps, status.hosts].map((all) => Promise.all(all.map(withMemory))));
   return { ...stats, status: { ...status, ...texts, apps: apps ?? [], hosts: hosts ?? [] } };
 }

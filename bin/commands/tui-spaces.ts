@@ -1,7 +1,7 @@
 /** The live view and other commands show the spaces of a store as one runtime: whom it asks, and how their answers become one. A directory is one space. */
 
 import type { InputOf } from "../../src/api/operations.ts";
-import type { ListPosition, Peak, RuntimeStats, Timeline } from "../../src/api/results.ts";
+import type { ListPosition, Peak, RuntimeStats, RuntimeStatus, Timeline } from "../../src/api/results.ts";
 import { tenantOf } from "../../src/core/ids.ts";
 import { spaceOf } from "../../src/postgres/tenant-shares.ts";
 import { systemClock } from "../../src/system/system.ts";
@@ -147,18 +147,20 @@ export function bothTimelines(one: Timeline, other: Timeline): Timeline {
   };
 }
 
+/** The counts of two spaces as one. The process is that of the first. */
+export function bothStatuses(one: RuntimeStatus, other: RuntimeStatus): RuntimeStatus {
+  const { timers, running, concurrency, waiting, due, abandoned, isWritable } = one;
+  const counts = added({ timers, running, concurrency, waiting, due, abandoned }, other);
+  return { ...one, ...counts, isWritable: isWritable && other.isWritable };
+}
+
 /** The figures of two spaces as one. The process is that of the first, and the lateness that of the worse. */
 export function bothStats(one: RuntimeStats, other: RuntimeStats): RuntimeStats {
-  const { timers, running, concurrency, waiting, due, abandoned, isWritable } = one.status;
   const worse = (name: "p50Ms" | "p99Ms"): number | null =>
     other.lateness[name] === null ? one.lateness[name] : Math.max(one.lateness[name] ?? 0, other.lateness[name]);
   return {
     ...one,
-    status: {
-      ...one.status,
-      ...added({ timers, running, concurrency, waiting, due, abandoned }, other.status),
-      isWritable: isWritable && other.status.isWritable,
-    },
+    status: bothStatuses(one.status, other.status),
     states: added(one.states, other.states),
     isWhole: one.isWhole && other.isWhole,
     totals: added(one.totals, other.totals),

@@ -50,7 +50,7 @@ export async function tui(context: CommandContext, view: ViewName | undefined): 
       return (await connectLive(space)).client;
     });
     spaces.watch(context);
-    return new LiveSource(spaces, dataDir, zone);
+    return new LiveSource(spaces, context, zone);
   };
   const files = async (): Promise<LiveSource> => {
     const { askFiles } = await import("./offline/files-client.ts");
@@ -58,7 +58,7 @@ export async function tui(context: CommandContext, view: ViewName | undefined): 
       await context.copyStore?.(space.dataDir);
       return askFiles(space);
     });
-    return new LiveSource(spaces, dataDir, zone);
+    return new LiveSource(spaces, context, zone);
   };
   let isLive = true;
   const source = await connect().catch((error: unknown) => {

@@ -30,6 +30,7 @@ export function addRuntimeCommands(program: KronCommand): void {
     .does(() => import("../commands/runtime-start.ts"), "runtimeStart");
   runtime
     .command("status")
+    .onStore("asks", "always")
     .description("show the state of the runtime")
     .example("kron runtime status --json", "State, load and memory, as JSON")
     .does(processes, "runtimeStatus");

@@ -121,6 +121,12 @@ else {
       equal([verdict, (tenants as { verdict: string }[]).map((one) => one.verdict)], ["ok", ["ok", "ok"]]);
     };
     check();
+    match(kron(["runtime", "status", "--store", store]).stdout, /\nstore: +postgres:[\s\S]*\ntimers: +2,/);
+    const examined = kron(["doctor", "--store", store]).stdout.match(/^space +\d+|^no problems/gm);
+    equal(
+      examined?.map((line) => line.replace(/ +/, " ")),
+      ["space 10", "space 11", "space 0", "no problems"],
+    );
     match(kron(["journal", "dump", "--store", store]).stderr, /about timers without a tenant; .* space 10, 11/);
     match(kron(["export", "--store", `${store}&space=11`]).stdout, /acme/);
     const file = `${freshDirectory()}.backup`;

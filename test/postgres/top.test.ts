@@ -62,7 +62,7 @@ else {
       terminal.type(text);
       terminal.press("Enter");
     };
-    await terminal.shows(/● live[\s\S]*scheduled +2 /);
+    match(await terminal.shows(/● live[\s\S]*scheduled +2 /), /kron .*\?schema=/);
     await first.tenant("globex").schedule("digest", { task: "fail", every: "1h" });
     await terminal.shows(/● live[\s\S]*scheduled +3 /);
     await second.start();
