@@ -7,6 +7,9 @@ import { AsyncResource } from "node:async_hooks";
 
 /** Keeps the context in which Kron was loaded. `AsyncLocalStorage.snapshot()` does the same in twice the time. */
 const loading = new AsyncResource("Kron");
+/** Resources with that context, each for one call. They are made together, as entering the context takes as long as the call. */
+const unused: AsyncResource[] = [];
+const madeTogether = 32;
 
 /**
  * Calls a function in the context in which Kron was loaded, which belongs to no request.
@@ -17,9 +20,10 @@ export function outsideRequests<Args extends unknown[], Result>(
   call: (...args: Args) => Result,
   ...args: Args
 ): Result {
-  return loading.runInAsyncScope(callAlone<Args, Result>, undefined, call, args);
+  if (unused.length === 0) loading.runInAsyncScope(makeResources);
+  return (unused.pop() as AsyncResource).runInAsyncScope(call, undefined, ...args);
 }
 
-function callAlone<Args extends unknown[], Result>(call: (...args: Args) => Result, args: Args): Result {
-  return new AsyncResource("Kron").runInAsyncScope(call, undefined, ...args);
+function makeResources(): void {
+  for (let count = 0; count < madeTogether; count++) unused.push(new AsyncResource("Kron"));
 }
