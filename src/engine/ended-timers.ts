@@ -38,7 +38,7 @@ interface EndedOptions {
   readonly free: (slot: number, reference: number) => void;
   /** Throws if no change can be made now. */
   readonly requireOpen: () => void;
-  /** Whether due work waits for this process. */
+  /** Whether due work waits for this process, or its ends wait for the log. */
   readonly hasDueWork: () => boolean;
 }
 

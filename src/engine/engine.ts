@@ -130,7 +130,8 @@ export class Engine implements LedgerListener {
     this.ended = new EndedTimers(this.ledger, {
       history: options.history,
       requireOpen: () => this.requireOpen(),
-      hasDueWork: () => this.dispatcher.prefetch.size > 0 || this.scheduler.hasDueWork(this.data.atMs),
+      hasDueWork: () =>
+        this.dispatcher.activeCount > this.dispatcher.executingCount || this.scheduler.hasDueWork(this.data.atMs),
       free: (slot, reference) => {
         options.runner.free?.(slot, reference);
         this.apps.free(slot, reference);
