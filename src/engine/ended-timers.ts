@@ -58,6 +58,8 @@ export class EndedTimers {
   #leftCount = 0;
   /** The references of the timers that a proposed record forgets, and when the log has settled it. */
   #forgetting: { readonly timers: readonly number[]; readonly settled: Promise<unknown> } | undefined;
+  /** What is left of the last result of `#surplus`, and the last record at that time. */
+  #found = { slots: [] as number[], untilRecord: 0 };
   #isDropping = false;
   /** By slot: the size of a payload, and the revision of the timer that had it. */
   readonly #bytes = floatColumn();
@@ -149,7 +151,7 @@ export class EndedTimers {
   }
 
   #forget(forgottenMax: number): void {
-    const timers = this.#surplus().slice(0, forgottenMax);
+    const timers = this.#takeSurplus(forgottenMax).map((slot) => this.#state.timers.reference(slot));
     this.#checkAt = this.#state.retired.size - timers.length + (timers.length < forgottenMax ? checkedEvery : 0);
     this.#leftCount = this.#state.timers.size - timers.length;
     if (timers.length === 0) return;
@@ -163,8 +165,19 @@ export class EndedTimers {
     this.#forgetting = { timers, settled };
   }
 
+  /** The oldest `count` of the surplus. A burst leaves much more than that, so what one walk has found serves several calls. */
+  #takeSurplus(count: number): number[] {
+    const { retired, recordCount } = this.#state;
+    const { slots, untilRecord } = this.#found;
+    // A timer that has ended again since has a later record.
+    const taken = slots.splice(-count).filter((slot) => (retired.get(slot) ?? Number.POSITIVE_INFINITY) <= untilRecord);
+    if (taken.length === count && this.#kept.size === 0) return taken.reverse();
+    this.#found = { slots: this.#surplus(), untilRecord: recordCount };
+    return this.#found.slots.splice(-count).reverse();
+  }
+
   /**
-   * The references of all but the latest timers, the oldest first. Dead and cancelled timers are groups of their own, so that jobs which
+   * The slots of all but the latest timers, the oldest last. Dead and cancelled timers are groups of their own, so that jobs which
    * succeed take no room from them.
    */
   #surplus(): number[] {
@@ -180,9 +193,9 @@ export class EndedTimers {
       const left = end === "dead" ? dead : end === "cancelled" ? cancelled : others;
       left.count -= 1;
       if (left.count >= 0 && left.bytes >= 0) left.bytes -= this.#bytesOf(slot);
-      if (left.count < 0 || left.bytes < 0) surplus.push(timers.reference(slot));
+      if (left.count < 0 || left.bytes < 0) surplus.push(slot);
     }
-    return surplus.reverse();
+    return surplus;
   }
 
   /** The size of the payload of a timer that has ended; 0 for a small one. It is measured once, as that takes long. */

@@ -267,6 +267,25 @@ test("due jobs come before the forgetting of ended ones, up to a limit, and only
   ok(mostWhileAdding < 2_000, `${mostWhileAdding} ended timers`);
 });
 
+test("after a burst the oldest timers are forgotten, but not one that has run again meanwhile", async () => {
+  const rig = new EngineRig({ limits: { retiredMax: 2_000 }, concurrency: 64, wantsUsualRuns: false });
+  const shop = Object.assign(new Shop(), { rig });
+  for (let from = 0; from < 11_000; from += 1_000) {
+    const jobs = Array.from({ length: 1_000 }, (_, n) => ({ task: "t", id: `t${from + n}` }));
+    await shop.ask("job.enqueue", { jobs });
+  }
+  let count = 0;
+  rig.task("t", () => {
+    if (++count === 10_500) void shop.ask("timer.trigger", { id: "t7000" });
+  });
+  await rig.clock.advance(1);
+  is(count, 11_001);
+  equal(
+    ["t0", "t6999", "t7000", "t7001", "t9500"].map((id) => shop.isInState(id)),
+    [false, false, true, false, true],
+  );
+});
+
 test("ended timers are forgotten as fast as they end, also if thousands end with each write", async () => {
   const [underWay, total] = [6_000, 24_000];
   const rig = new EngineRig({ limits: { retiredMax: 500 }, concurrency: underWay, wantsUsualRuns: false });
