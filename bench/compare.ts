@@ -14,7 +14,7 @@ import type { Figures } from "./support/build-load.ts";
 import { median, printTable, quantile, show } from "./support/figures.ts";
 
 const warmLoads = ["callbacks", "callbacks-1", "callbacks-4096", "flow"];
-const coldLoads = ["jobs", "one-shots", "triggers"];
+const coldLoads = ["jobs", "backlog", "one-shots", "triggers"];
 const { values, positionals: others } = parseArgs({
   allowPositionals: true,
   options: {

@@ -30,7 +30,8 @@ const loads: Record<string, readonly [concurrency: number, prepare: (kron: Kron)
   "callbacks-1": [1, (kron) => callbacks(kron, 64)],
   "callbacks-4096": [4_096, (kron) => callbacks(kron, 20_000)],
   flow: [64, flow],
-  jobs: [64, (kron) => () => jobs(kron)],
+  jobs: [64, (kron) => () => jobs(kron, jobCount)],
+  backlog: [64, (kron) => () => jobs(kron, 200_000)],
   "one-shots": [64, (kron) => () => oneShots(kron)],
   triggers: [64, (kron) => () => triggers(kron)],
 };
@@ -61,12 +62,12 @@ async function flow(kron: Kron): Promise<Measure> {
 }
 
 /** Jobs of a task, which wait until the process has its function. */
-async function jobs(kron: Kron): Promise<Figures> {
-  const added = await addAll((i) => kron.enqueue("job", { i }));
+async function jobs(kron: Kron, count: number): Promise<Figures> {
+  const added = await addAll((i) => kron.enqueue("job", { i }), count);
   const stop = stopwatch();
   kron.task("job", () => undefined);
-  await succeeded(kron, jobCount);
-  return { "jobs handed over": added, "jobs carried out": stop(jobCount) };
+  await succeeded(kron, count);
+  return { "jobs handed over": added, "jobs carried out": stop(count) };
 }
 
 /** One-shots with a callback and a payload, all due at one instant. */
