@@ -47,7 +47,7 @@ function optionsOf(log: LogPlace): { readonly place: readonly string[]; readonly
   const url = new URL(log.url);
   const { password } = url;
   url.searchParams.set("schema", log.schema);
-  if (log.space > 0) url.searchParams.set("space", String(log.space));
+  url.searchParams.set("space", String(log.space));
   // Other users of the machine can see the options.
   url.password = "";
   return {
@@ -65,7 +65,7 @@ function programPath(): string {
 }
 
 function journalEvent(line: string): JournalEvent {
-  const { version: _, index, ...event } = JSON.parse(line);
+  const { version: _, space: __, index, ...event } = JSON.parse(line);
   const { firstIndex, lastIndex } = event;
   return event.type === "DROPPED" ? { kind: "dropped", firstIndex, lastIndex } : { kind: "event", index, event };
 }

@@ -1,9 +1,11 @@
 /** The `kron` command with `--store`, beside an application and without one. */
 
 import { equal, is, match } from "uvu/assert";
+import type { JournalEvent } from "../../src/api/event-feeds.ts";
 import type { TaskView } from "../../src/api/results.ts";
 import type { TimerView } from "../../src/core/views.ts";
 import { Database } from "../../src/postgres/database.ts";
+import { pastReader } from "../../src/runtime/read-past.ts";
 import { kron, kronJson } from "../bin/command-line.ts";
 import { KronProcess } from "../bin/kron-process.ts";
 import { until } from "../support/deadline.ts";
@@ -101,6 +103,14 @@ else {
     is(refused.exitCode, 2);
     match(refused.stderr, /An index belongs to one space/);
     equal(shownIn(kron([...events.slice(0, -1), `${store}&space=0`, "--after", "0"]).stdout), ["second false"]);
+    // So an application reads the events that it has missed.
+    const missed: JournalEvent[] = [];
+    const read = pastReader({ url: server.url, schema: "events", space: 0 }, "TIMER_CREATED");
+    await read(1, 1_000, (past) => void missed.push(past), new AbortController().signal);
+    equal(
+      missed.map((past) => past.kind === "event" && Object.keys(past.event)),
+      [["type", "timerId", "atMs"]],
+    );
   });
 
   test("timers of tenants are listed, changed and examined, beside an application and without one", async () => {
