@@ -48,6 +48,8 @@ export interface CommandContext {
   readonly dirOfTimer?: (id: string, isRead: boolean) => Promise<string>;
   /** The directories by space as they are now, for commands that stay: a space is new with its first tenant. */
   readonly findSpaces?: () => Promise<ReadonlyMap<number, string>>;
+  /** The number of the space that a timer belongs to. */
+  readonly spaceOfTimer?: (id: string) => number;
   /** Gives one of these directories the address of its present owner, if that can be reached. */
   readonly findOwner?: (dataDir: string) => Promise<void>;
   /** Writes the state of that database into one of these directories, if its runtime has ended since the command began. */

@@ -107,6 +107,7 @@ export async function atStore<T>(
       ...files,
       findOwner,
       findSpaces: findAgain,
+      spaceOfTimer: (id) => spaceOf(tenantOf(id)),
       ...(spaces === "each" && { dirOfTimer }),
     });
   } finally {

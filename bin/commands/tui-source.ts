@@ -1,7 +1,7 @@
 /** The data source of the live view: a runtime over its socket, or the files. All strings are safe to show. */
 
 import { type InputOf, type OutputOf, operations } from "../../src/api/operations.ts";
-import { changeInSpaces, type PauseSpace } from "../../src/api/pause-spaces.ts";
+import type { PauseSpace } from "../../src/api/pause-spaces.ts";
 import type { DirectorySizes, EventOrGap, ProcessView, RuntimeStats } from "../../src/api/results.ts";
 import { fillPage } from "../../src/api/search-query.ts";
 import { selectionText, timersText } from "../../src/api/selection-words.ts";
@@ -114,6 +114,7 @@ export class LiveSource implements Source {
       }
       case "all.pause":
       case "all.resume": {
+        const { changeInSpaces } = await import("../../src/api/pause-spaces.ts");
         const others = async () => spaces.all.slice(1).map(pauseSpace);
         return pauseOutcome(action, await changeInSpaces(action.kind, action.input, pauseSpace(client), others));
       }

@@ -2,8 +2,6 @@
 
 import type { InputOf } from "../../src/api/operations.ts";
 import type { ListPosition, Peak, RuntimeStats, RuntimeStatus, Timeline } from "../../src/api/results.ts";
-import { tenantOf } from "../../src/core/ids.ts";
-import { spaceOf } from "../../src/postgres/tenant-shares.ts";
 import { systemClock } from "../../src/system/system.ts";
 import type { TimersWindow } from "../../src/tui/source.ts";
 import type { CommandContext } from "../context.ts";
@@ -19,10 +17,12 @@ export class Spaces {
   /** The first one has the pauses that count. */
   readonly all: readonly [FilesCaller, ...FilesCaller[]];
   readonly #byNumber: ReadonlyMap<number, FilesCaller>;
+  readonly #spaceOfTimer: CommandContext["spaceOfTimer"];
   #closing: Promise<unknown> | undefined;
 
-  private constructor(byNumber: ReadonlyMap<number, FilesCaller>) {
+  private constructor(byNumber: ReadonlyMap<number, FilesCaller>, { spaceOfTimer }: CommandContext) {
     this.#byNumber = byNumber;
+    this.#spaceOfTimer = spaceOfTimer;
     // There is always the space of timers without a tenant, or the one that the URL names.
     this.all = [...byNumber.values()] as [FilesCaller];
     for (const client of this.all) client.onClose(() => void this.close());
@@ -37,12 +37,12 @@ export class Spaces {
       for (const client of byNumber.values()) await client.close();
       throw error;
     }
-    return new Spaces(byNumber);
+    return new Spaces(byNumber, context);
   }
 
   /** The space of a timer. */
   of(timerId: string): FilesCaller {
-    return this.#byNumber.get(spaceOf(tenantOf(timerId))) ?? this.all[0];
+    return this.#byNumber.get(this.#spaceOfTimer?.(timerId) ?? 0) ?? this.all[0];
   }
 
   /** The answers of all spaces. */
