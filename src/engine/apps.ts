@@ -21,6 +21,7 @@ import { KronError } from "../core/errors.ts";
 import { toLoggedError } from "../core/logged-error.ts";
 import { Kind } from "../core/record.ts";
 import type { Run } from "../core/run.ts";
+import { readingMs } from "../core/standstill.ts";
 import type { State } from "../core/state/state.ts";
 import { appLeaseMs, isAppId } from "../core/state/worker-table.ts";
 import type { TaskLimit } from "../core/task-limit.ts";
@@ -613,7 +614,16 @@ export class Apps {
 
   #watch(app: App): void {
     app.isWatched = true;
-    if (this.#isLeading) this.#cancelCheck ??= this.#parts.realClock.wakeAfter(checkMs, () => this.#checkAll(), false);
+    if (!this.#isLeading || this.#cancelCheck !== undefined) return;
+    const { realClock } = this.#parts;
+    const dueMs = realClock.monotonicMs() + checkMs;
+    const check = (): void => {
+      // If this process has stood still, the messages of that time are not read yet.
+      const waitMs = readingMs(realClock.monotonicMs() - dueMs);
+      if (waitMs === 0) this.#checkAll();
+      else this.#cancelCheck = realClock.wakeAfter(waitMs, () => this.#checkAll(), false);
+    };
+    this.#cancelCheck = realClock.wakeAfter(checkMs, check, false);
   }
 
   #checkAll(): void {

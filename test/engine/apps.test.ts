@@ -386,6 +386,20 @@ test("a process that is blocked beyond the timeout and grace of a callback is re
   );
 });
 
+test("an engine that was frozen reads what an application has sent before it takes it for blocked", async () => {
+  const { rig, app } = await working(1_000);
+  await app.add("hasty", { after: 0, timeout: 10, grace: 10, retry: false }, hang);
+  app.halt("sleeping");
+  await rig.clock.advance("1s");
+  // The next check comes 7 s late, and before the messages of that time.
+  const monotonicMs = rig.clock.monotonicMs.bind(rig.clock);
+  rig.clock.monotonicMs = () => monotonicMs() + 7_000;
+  await rig.clock.advance("1s");
+  await app.wake();
+  await rig.clock.advance("5s");
+  equal([rig.runEvents("t"), app.closings], [once, []]);
+});
+
 test("a callback that does not stop when cancelled is abandoned after its grace", async () => {
   const rig = new EngineRig();
   const app = await RigApp.start(rig);
