@@ -9,8 +9,8 @@
  * Head and body are compressed apart, so a search reads the body only for rows whose values are wanted.
  */
 
-import { deflateRaw, deflateRawSync, inflateRawSync } from "node:zlib";
-import { copyBytes, isAscii, readUtf8, sameBytes, writeUtf8 } from "../core/bytes.ts";
+import { inflateRawSync } from "node:zlib";
+import { copyBytes, isAscii, readUtf8, sameBytes, viewOf, writeUtf8 } from "../core/bytes.ts";
 import { decodeDefinition, encodeDefinition, type TimerDefinition } from "../core/definition.ts";
 import type { FinishedRun, HistoryDetail, HistoryFilter, HistoryRow } from "../core/history.ts";
 import { tenantOf, tenantSeparator } from "../core/ids.ts";
@@ -23,7 +23,7 @@ import type { State } from "../core/state/state.ts";
 import { packValue, unpackValue } from "../journal/codec.ts";
 import { crc32 } from "../journal/frame.ts";
 import { ByteReader, ByteWriter } from "../snapshot/byte-codec.ts";
-import { nextTurn } from "../system/system.ts";
+import { deflate, deflateNow } from "./deflate.ts";
 import {
   type BlockFilter,
   type Header,
@@ -41,13 +41,9 @@ const rowsMax = 1_024;
 const stride = rowsMax + 8;
 /** A block takes no further row when its texts and values have this size. */
 const fullBytes = 32 * 1024;
+const firstBytes = 4_096;
 /** Smaller blocks are not compressed. */
 const deflatedBytesMin = 512;
-/** To compress rows below this size takes less time than to pass them to another thread. */
-const smallRowBytes = 128;
-const zlibOptions = { level: 1, chunkSize: 32 * 1024 };
-/** A window of 4 KiB has enough small rows to find what they share, and takes little more than half the time. */
-const smallRowOptions = { ...zlibOptions, windowBits: 12, memLevel: 6 };
 
 /** Where each column begins among the numbers of a block. The last seven hold the numbers of pieces; 0 is for none. */
 const column = {
@@ -92,7 +88,7 @@ class Pieces {
   readonly ends: number[];
   readonly #texts: (string | undefined)[] = [];
 
-  constructor(bytes: Buffer = Buffer.allocUnsafeSlow(4_096), ends = [0]) {
+  constructor(bytes: Buffer = Buffer.allocUnsafeSlow(firstBytes), ends = [0]) {
     this.bytes = bytes;
     this.view = new DataView(bytes.buffer, bytes.byteOffset, bytes.length);
     this.ends = ends;
@@ -104,6 +100,11 @@ class Pieces {
 
   get used(): Buffer {
     return this.bytes.subarray(0, this.length);
+  }
+
+  /** Empty pieces for the next block, which is usually much like this one. */
+  next(): Pieces {
+    return new Pieces(Buffer.allocUnsafeSlow(Math.min(this.length, fullBytes) + firstBytes));
   }
 
   /** Makes room for a piece of up to `count` bytes, and returns where it begins. */
@@ -146,6 +147,32 @@ class Pieces {
   }
 }
 
+/** The numbers of pieces that many rows share. Most rows have the same as the row before. */
+class Shared<Key> {
+  readonly #add: (key: Key) => number;
+  readonly #numbers = new Map<Key, number>();
+  #lastKey: Key | undefined;
+  #lastNumber = 0;
+
+  /** `add` makes the piece, and returns its number. */
+  constructor(add: (key: Key) => number) {
+    this.#add = add;
+  }
+
+  numberOf(key: Key): number {
+    if (key === this.#lastKey) return this.#lastNumber;
+    this.#lastNumber = this.#numbers.get(key) ?? this.#add(key);
+    this.#lastKey = key;
+    this.#numbers.set(key, this.#lastNumber);
+    return this.#lastNumber;
+  }
+
+  clear(): void {
+    this.#numbers.clear();
+    this.#lastKey = undefined;
+  }
+}
+
 /** The rows of a block, to be searched. */
 export interface BlockRows {
   readonly count: number;
@@ -167,10 +194,9 @@ export class OpenBlock {
   #texts = new Pieces();
   #values = new Pieces();
   #terms: number[] = [];
-  /** The numbers of pieces that many rows share. */
-  readonly #tasks = new Map<string, number>();
-  readonly #processes = new Map<string, number>();
-  readonly #shared = new Map<object, number>();
+  readonly #tasks = new Shared<string>((task) => this.#addName(task, TermKind.task));
+  readonly #processes = new Shared<string>((process) => (process === "" ? 0 : this.#addName(process)));
+  readonly #definitions = new Shared<TimerDefinition>((one) => this.#values.addValue(encodeDefinition(one)));
 
   constructor(series: Series) {
     this.#series = series;
@@ -215,12 +241,12 @@ export class OpenBlock {
     numbers[column.missedCount + at] = row.missedCount;
     numbers[column.ageMs + at] = definition.history?.ageMs ?? 0;
     numbers[column.id + at] = this.#addId(state, slot);
-    numbers[column.task + at] = target.kind === "task" ? this.#addName(this.#tasks, target.task) : 0;
+    numbers[column.task + at] = target.kind === "task" ? this.#tasks.numberOf(target.task) : 0;
     numbers[column.tags + at] = this.#addTags(state.tagsOf(slot));
-    numbers[column.process + at] = row.process === "" ? 0 : this.#addName(this.#processes, row.process);
+    numbers[column.process + at] = this.#processes.numberOf(row.process);
     numbers[column.payload + at] = this.#addPayload(state, slot, ownPayload, isOnce || row.outcome === "DEAD");
     numbers[column.detail + at] = row.detail === undefined ? 0 : this.#values.addValue(row.detail);
-    numbers[column.definition + at] = isOnce ? this.#addDefinition(definition) : 0;
+    numbers[column.definition + at] = isOnce ? this.#definitions.numberOf(definition) : 0;
   }
 
   /** Returns the bytes of the block, not compressed, and begins the next one. Undefined if it has no rows. */
@@ -235,10 +261,10 @@ export class OpenBlock {
     const block = assemble(this.#summary(), "plain", packTerms(this.#terms), headWriter.bytes(), this.#values.used);
     this.#count = 0;
     // Rows that were read still use the pieces.
-    this.#texts = new Pieces();
-    this.#values = new Pieces();
+    this.#texts = this.#texts.next();
+    this.#values = this.#values.next();
     this.#terms = [];
-    for (const known of [this.#tasks, this.#processes, this.#shared]) known.clear();
+    for (const shared of [this.#tasks, this.#processes, this.#definitions]) shared.clear();
     return block;
   }
 
@@ -283,14 +309,11 @@ export class OpenBlock {
     }
   }
 
-  #addName(known: Map<string, number>, name: string): number {
-    const found = known.get(name);
-    if (found !== undefined) return found;
+  #addName(name: string, termKind?: number): number {
     const texts = this.#texts;
     const from = texts.reserve(3 * name.length);
     const end = writeUtf8(name, texts.view, from);
-    if (known === this.#tasks) this.#terms.push(termOfBytes(TermKind.task, texts.view, from, end));
-    known.set(name, texts.ends.length);
+    if (termKind !== undefined) this.#terms.push(termOfBytes(termKind, texts.view, from, end));
     return texts.add(end);
   }
 
@@ -312,14 +335,6 @@ export class OpenBlock {
     if (payloads.hasLarge(slot)) return isWhole ? this.#values.addValue(payloads.get(slot)) : 0;
     const end = payloads.copyInto(slot, payloadView);
     return end === 0 ? 0 : this.#values.addShort(payloadView, end);
-  }
-
-  #addDefinition(definition: TimerDefinition): number {
-    const found = this.#shared.get(definition);
-    if (found !== undefined) return found;
-    const number = this.#values.addValue(encodeDefinition(definition));
-    this.#shared.set(definition, number);
-    return number;
   }
 }
 
@@ -375,7 +390,8 @@ function packTerms(terms: readonly number[]): Uint8Array {
 /** The terms of the block that `bytes` begins with. */
 export function termsOf(bytes: Buffer, { count }: Header): Int32Array {
   const terms = new Int32Array(count);
-  for (let at = 0; at < count; at++) terms[at] = bytes.readInt32LE(headerBytes + 4 * at);
+  const view = viewOf(bytes);
+  for (let at = 0; at < count; at++) terms[at] = view.getInt32(headerBytes + 4 * at, true);
   return terms;
 }
 
@@ -423,23 +439,9 @@ function isToDeflate({ header }: Block): boolean {
   return header.kind === "plain" && header.bytes >= deflatedBytesMin;
 }
 
-function hasSmallRows({ header }: Block): boolean {
-  return header.bytes < smallRowBytes * header.rows;
-}
-
-/** The block in the form in which it is stored. Small rows are compressed in this thread, large ones in another. */
+/** The block in the form in which it is stored. It is compressed in another thread. */
 export async function deflated(block: Block): Promise<Block> {
   if (!isToDeflate(block)) return block;
-  if (hasSmallRows(block)) {
-    // The journal writes at the end of this turn. In the turn after that, the thread only waits for the disk.
-    await nextTurn().then(nextTurn);
-    return deflatedNow(block);
-  }
-  const deflate = (bytes: Buffer): Promise<Buffer> =>
-    new Promise((resolve, reject) => {
-      if (bytes.length === 0) resolve(bytes);
-      else deflateRaw(bytes, zlibOptions, (error, result) => (error === null ? resolve(result) : reject(error)));
-    });
   const [terms, head, body] = partsOf(block.bytes, block.header);
   return madeBlock(assemble(block.header, "deflated", terms, ...(await Promise.all([deflate(head), deflate(body)]))));
 }
@@ -448,9 +450,7 @@ export async function deflated(block: Block): Promise<Block> {
 export function deflatedNow(block: Block): Block {
   if (!isToDeflate(block)) return block;
   const [terms, head, body] = partsOf(block.bytes, block.header);
-  const options = hasSmallRows(block) ? smallRowOptions : zlibOptions;
-  const [smallHead, smallBody] = [deflateRawSync(head, options), deflateRawSync(body, options)];
-  return madeBlock(assemble(block.header, "deflated", terms, smallHead, smallBody));
+  return madeBlock(assemble(block.header, "deflated", terms, deflateNow(head), deflateNow(body)));
 }
 
 let readNumbers: Float64Array | undefined;
