@@ -660,7 +660,7 @@ export class Scheduler implements StartSlots {
 
   /** Whether a job is still executed if the process crashes after its start was recorded, and before it has begun. */
   #outlivesCrash({ slot, run }: Job): boolean {
-    const { retry } = this.#filled(slot).definition;
+    const { retry } = this.#deps.defaults.of(slot).definition;
     return (run?.interruptions ?? 0) < interruptionsMaxOf(retry);
   }
 
@@ -743,18 +743,10 @@ export class Scheduler implements StartSlots {
     return run === undefined ? this.#fire(slot, nowMs, taker) : this.#claimRun(run, taker);
   }
 
-  /** The definition of the timer with the current options of its task. */
-  #filled(slot: number): ReturnType<TaskDefaults["fill"]> {
-    const { timers, definitions } = this.#state;
-    const number = timers.definition.get(slot);
-    const asked = { definition: definitions.get(number), key: definitions.keyOf(number) };
-    return this.#deps.defaults.fill(asked, timers.tenantOf(slot));
-  }
-
   /** Gives the timer the current options of its task, before an attempt begins. */
   #adopt(slot: number): void {
     const { timers, definitions } = this.#state;
-    const filled = this.#filled(slot);
+    const filled = this.#deps.defaults.of(slot);
     if (filled.key === definitions.keyOf(timers.definition.get(slot))) return;
     const field = definitions.numberOf(filled.key) || encodeDefinition(filled.definition);
     const payload = timers.payload(slot) ?? null;

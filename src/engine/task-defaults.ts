@@ -33,6 +33,8 @@ export class TaskDefaults {
   readonly #byTask = new Map<string, Defaults>();
   /** Definitions with the tags of workers, by tenant and the key of the original one. */
   readonly #tagged = new Map<string, KeyedDefinition>();
+  /** The last result of `of` while there were no workers, and the number of the original. Neighbouring jobs mostly have the same. */
+  #latest: { readonly number: number; readonly filled: KeyedDefinition } | undefined;
 
   constructor(state: State, recurrences: Recurrences) {
     this.#state = state;
@@ -42,11 +44,23 @@ export class TaskDefaults {
   /** Sets the options of a task, which were checked. If several processes have the task, the last one counts. */
   set(task: string, options: RawOptions): void {
     this.#byTask.set(task, { options, made: new Map() });
+    this.#latest = undefined;
   }
 
   /** Call it when a worker has registered or is lost. */
   noteWorker(): void {
     this.#tagged.clear();
+  }
+
+  /** The definition of the timer in a slot with the current options of its task. */
+  of(slot: number): KeyedDefinition {
+    const { timers, definitions, workers } = this.#state;
+    const number = timers.definition.get(slot);
+    if (workers.size === 0 && this.#latest?.number === number) return this.#latest.filled;
+    const asked = { definition: definitions.get(number), key: definitions.keyOf(number) };
+    const filled = this.fill(asked, timers.tenantOf(slot));
+    if (workers.size === 0) this.#latest = { number, filled: filled.key === asked.key ? asked : filled };
+    return filled;
   }
 
   /** Completes the definition of a timer of `tenant` with the options of its task; returns `asked` itself if nothing is missing. */
