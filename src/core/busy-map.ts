@@ -23,7 +23,7 @@ export class BusyMap<Key, Value> {
   }
 
   has(key: Key): boolean {
-    return this.#map.has(key);
+    return this.#map.size > 0 && this.#map.has(key);
   }
 
   set(key: Key, value: Value): void {
@@ -75,41 +75,100 @@ export class BusyMap<Key, Value> {
   }
 }
 
-/** Whole numbers up to this need no object in V8. */
-const smallMax = 2 ** 30;
+/** Deleted members that a `NumberMap` keeps in any case, so that a small one is not copied with each change. */
+const gapsMin = 64;
 
 /**
- * A `BusyMap` for whole numbers that are near each other, such as the ids of runs. In a database these have 51 bits, and a `Map` takes
- * several times as long for large keys. So each key is stored as its distance from a recent key.
+ * A `BusyMap` for numbers that mostly rise, such as the ids of runs. They are kept in a sorted array, and the one that is asked for is
+ * usually next to the one before. Only keys that come out of order go into a map; they are the last of an iteration.
  */
-export class NumberMap<Value> {
-  #map = new BusyMap<number, Value>();
-  #base = 0;
+export class NumberMap<Value extends object> {
+  #keys: number[] = [];
+  /** Undefined where a member was deleted. */
+  #values: (Value | undefined)[] = [];
+  #count = 0;
+  /** No member is before this place. */
+  #first = 0;
+  /** The place that was found last. */
+  #found = 0;
+  readonly #others = new BusyMap<number, Value>();
 
   get size(): number {
-    return this.#map.size;
+    return this.#count + this.#others.size;
   }
 
   get(key: number): Value | undefined {
-    return this.#map.get(key - this.#base);
+    const at = this.#placeOf(key);
+    return at < 0 ? this.#others.get(key) : this.#values[at];
   }
 
   set(key: number, value: Value): void {
-    if (key - this.#base >= smallMax) {
-      const before = this.#map;
-      this.#map = new BusyMap();
-      for (const [distance, member] of before) this.#map.set(distance + this.#base - key, member);
-      this.#base = key;
+    if (this.#keys.length > 2 * this.#count + gapsMin) this.#closeGaps();
+    const keys = this.#keys;
+    const isLast = keys.length === 0 || key > (keys[keys.length - 1] as number);
+    if (isLast && this.#others.get(key) === undefined) {
+      keys.push(key);
+      this.#values.push(value);
+      this.#count += 1;
+      return;
     }
-    this.#map.set(key - this.#base, value);
+    const at = this.#placeOf(key);
+    if (at < 0) this.#others.set(key, value);
+    else this.#values[at] = value;
   }
 
   delete(key: number): void {
-    this.#map.delete(key - this.#base);
+    const at = this.#placeOf(key);
+    if (at < 0) {
+      this.#others.delete(key);
+      return;
+    }
+    this.#values[at] = undefined;
+    this.#count -= 1;
+    if (this.#count === 0 && this.#keys.length > gapsMin) this.#closeGaps();
   }
 
-  values(): IterableIterator<Value> {
-    return this.#map.values();
+  /** The first member of an iteration, in constant time; undefined when the map is empty. */
+  first(): Value | undefined {
+    if (this.#count === 0) return this.#others.get(this.#others.first() ?? 0);
+    while (this.#values[this.#first] === undefined) this.#first += 1;
+    return this.#values[this.#first];
+  }
+
+  *values(): Generator<Value, void> {
+    for (const value of this.#values) if (value !== undefined) yield value;
+    yield* this.#others.values();
+  }
+
+  /** The place of a member in the arrays; -1 if it is not there. */
+  #placeOf(key: number): number {
+    const keys = this.#keys;
+    let last = keys.length - 1;
+    if (this.#count === 0 || key > (keys[last] as number) || key < (keys[this.#first] as number)) return -1;
+    let at = this.#found < last && keys[this.#found] !== key ? this.#found + 1 : this.#found;
+    if (keys[at] !== key) {
+      for (at = this.#first; at < last; ) {
+        const middle = (at + last) >>> 1;
+        if ((keys[middle] as number) < key) at = middle + 1;
+        else last = middle;
+      }
+    }
+    this.#found = at;
+    return keys[at] === key && this.#values[at] !== undefined ? at : -1;
+  }
+
+  #closeGaps(): void {
+    const keys = this.#keys;
+    const values = this.#values;
+    this.#keys = [];
+    this.#values = [];
+    for (let at = this.#first; this.#keys.length < this.#count; at++) {
+      if (values[at] === undefined) continue;
+      this.#keys.push(keys[at] as number);
+      this.#values.push(values[at]);
+    }
+    this.#first = 0;
+    this.#found = 0;
   }
 }
 

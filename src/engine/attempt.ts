@@ -126,10 +126,10 @@ export class AttemptWatch<Given extends StoppableOrder = StoppableOrder> {
   }
 
   /** A new attempt, whose timeout counts from now. Keep it before `execute`, as it may end during that call. */
-  create(order: Given): Attempt<Given> {
+  create(order: Given, startedMonotonicMs = this.#clock.monotonicMs()): Attempt<Given> {
     const attempt: Attempt<Given> = {
       order,
-      startedMonotonicMs: this.#clock.monotonicMs(),
+      startedMonotonicMs,
       watch: this,
       handle: undefined,
       abortReason: undefined,
@@ -139,7 +139,7 @@ export class AttemptWatch<Given extends StoppableOrder = StoppableOrder> {
       phase: "executing",
       report: undefined,
     };
-    if (order.timeoutMs > 0) this.#setDeadline(attempt, attempt.startedMonotonicMs + order.timeoutMs);
+    if (order.timeoutMs > 0) this.#setDeadline(attempt, startedMonotonicMs + order.timeoutMs);
     return attempt;
   }
 

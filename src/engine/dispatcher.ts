@@ -53,7 +53,7 @@ export class Dispatcher {
       mayWait: parts.mayPrefetch,
       hasSlot: () => this.#attempts.size - this.slotlessCount < parts.concurrency,
       hasOwnSlot: (run) => this.#hasOwnSlot(run),
-      begin: (run) => this.#start(run),
+      begin: (run, monotonicMs) => this.#start(run, monotonicMs),
     });
   }
 
@@ -69,7 +69,8 @@ export class Dispatcher {
 
   /** These attempts, the newest last. */
   get executing(): Attempt<Order>[] {
-    return [...this.#attempts.values()].filter((attempt) => !hasEnded(attempt));
+    const executing = [...this.#attempts.values()].filter((attempt) => !hasEnded(attempt));
+    return executing.sort((one, other) => one.order.fencingToken - other.order.fencingToken);
   }
 
   /** Begins attempts from now on. */
@@ -179,14 +180,14 @@ export class Dispatcher {
     if (runs?.delete(run) === true && runs.size === 0) this.#limited.delete(run.slot);
   }
 
-  #start(run: Run): void {
+  #start(run: Run, monotonicMs?: number): void {
     const { ledger, clock, runner } = this.#parts;
     this.prefetch.noteBegun(run);
     const order = new Order(ledger.state, run, clock.nowMs());
     if (order.definition.concurrency > 0) {
       this.#limited.set(run.slot, (this.#limited.get(run.slot) ?? new Set<Run>()).add(run));
     }
-    const attempt = this.#watch.create(order);
+    const attempt = this.#watch.create(order, monotonicMs);
     this.#attempts.set(run.id, attempt);
     if (isSlotless(order.definition)) this.#slotless.add(run);
     this.#watch.execute(attempt, runner);

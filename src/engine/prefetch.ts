@@ -7,7 +7,7 @@
  * jobs that wait here, too.
  */
 
-import { BusyMap } from "../core/busy-map.ts";
+import { BusyMap, NumberMap } from "../core/busy-map.ts";
 import type { TimerDefinition } from "../core/definition.ts";
 import { Kind } from "../core/record.ts";
 import { isOneShot } from "../core/recurrence.ts";
@@ -43,14 +43,17 @@ export interface PrefetchParts {
   readonly hasSlot: () => boolean;
   /** Whether the timer of the run has one. */
   readonly hasOwnSlot: (run: Run) => boolean;
-  /** Executes a job, which takes a slot. */
-  readonly begin: (run: Run) => void;
+  /** Executes a job, which takes a slot. `monotonicMs` is now. */
+  readonly begin: (run: Run, monotonicMs: number) => void;
 }
 
 /** Jobs whose attempt has begun in the log and waits for a slot. */
 export class Prefetch {
   readonly #parts: PrefetchParts;
-  readonly #waiting = new BusyMap<number, { readonly run: Run; readonly sinceMs: number }>();
+  /** By fencing token, which is their order in the log. */
+  #waiting = new NumberMap<{ readonly run: Run; readonly sinceMs: number }>();
+  /** When the jobs of the current entry were added. */
+  #addedMs: number | undefined;
   /** Jobs that are given back, until this is in the log. */
   readonly #returning = new BusyMap<number, Run>();
   /** How long jobs take, a moving average. */
@@ -69,7 +72,7 @@ export class Prefetch {
   }
 
   has(run: Run): boolean {
-    return this.size > 0 && (this.#waiting.has(run.id) || this.#returning.has(run.id));
+    return this.size > 0 && (this.#waiting.get(run.token) !== undefined || this.#returning.has(run.id));
   }
 
   /** How many more jobs than slots should be started in the log: as many as `slots` slots execute during a write, or end together. */
@@ -90,13 +93,14 @@ export class Prefetch {
 
   /** Takes a job whose start is in the log. */
   add(run: Run): void {
-    if (this.#parts.mayWait()) this.#waiting.set(run.id, { run, sinceMs: this.#parts.clock.monotonicMs() });
+    this.#addedMs ??= this.#parts.clock.monotonicMs();
+    if (this.#parts.mayWait()) this.#waiting.set(run.token, { run, sinceMs: this.#addedMs });
     else this.giveBack(run);
   }
 
   /** Removes a job that another record has ended, or that was given back. */
   drop(run: Run): void {
-    this.#waiting.delete(run.id);
+    this.#waiting.delete(run.token);
     this.#returning.delete(run.id);
   }
 
@@ -107,6 +111,7 @@ export class Prefetch {
 
   resume(): void {
     this.#isPaused = false;
+    this.#addedMs = undefined;
     if (this.#waiting.size > 0) this.begin();
   }
 
@@ -116,17 +121,19 @@ export class Prefetch {
     if (this.#isBeginning || this.#isPaused) return;
     this.#isBeginning = true;
     const { clock, begin } = this.#parts;
-    const untilMs = clock.monotonicMs() + turnMsMax;
+    let untilMs: number | undefined;
     for (let run = this.#next(); run !== undefined; run = this.#next()) {
-      if (clock.monotonicMs() > untilMs) {
+      const monotonicMs = clock.monotonicMs();
+      untilMs ??= monotonicMs + turnMsMax;
+      if (monotonicMs > untilMs) {
         clock.wakeAfter(0, () => this.#continue());
         return;
       }
       // Attempts begin in the order of their fencing tokens, so one that was overtaken needs a new token.
       if (run.token < this.#lastToken) this.giveBack(run);
       else {
-        this.#waiting.delete(run.id);
-        begin(run);
+        this.#waiting.delete(run.token);
+        begin(run, monotonicMs);
       }
     }
     this.#isBeginning = false;
@@ -135,7 +142,7 @@ export class Prefetch {
   /** The first job that has a slot. The runs of a full timer hold up no others. */
   #next(): Run | undefined {
     const { hasSlot, hasOwnSlot } = this.#parts;
-    const first = this.#first()?.run;
+    const first = this.#waiting.first()?.run;
     if (first === undefined || !hasSlot()) return undefined;
     if (hasOwnSlot(first)) return first;
     for (const { run } of this.#waiting.values()) if (run.slot !== first.slot && hasOwnSlot(run)) return run;
@@ -147,13 +154,9 @@ export class Prefetch {
     this.begin();
   }
 
-  #first(): { readonly run: Run; readonly sinceMs: number } | undefined {
-    return this.#waiting.size === 0 ? undefined : this.#waiting.get(this.#waiting.first() ?? -1);
-  }
-
   /** When the first job has waited long enough, on the monotonic clock; Infinity if none waits. */
   nextEndMs(): number {
-    return (this.#first()?.sinceMs ?? Number.POSITIVE_INFINITY) + prefetchWaitMs;
+    return (this.#waiting.first()?.sinceMs ?? Number.POSITIVE_INFINITY) + prefetchWaitMs;
   }
 
   /** Gives all jobs back if one has waited too long. */
@@ -178,14 +181,14 @@ export class Prefetch {
   /** Gives a job back to the queue. */
   giveBack(run: Run): void {
     if (this.#returning.has(run.id)) return;
-    this.#waiting.delete(run.id);
+    this.#waiting.delete(run.token);
     this.#returning.set(run.id, run);
     this.#parts.ledger.propose([Kind.RUN_RELEASED, run.id, run.token]);
   }
 
   /** Forgets all jobs: another engine decides about them. */
   clear(): void {
-    this.#waiting.clear();
+    this.#waiting = new NumberMap();
     this.#returning.clear();
   }
 }

@@ -32,24 +32,44 @@ test("a busy map behaves as a map, with the same order", () => {
   );
 });
 
-test("a number map behaves as a map, also when its keys jump", () => {
-  const key = fc
-    .tuple(fc.constantFrom(0, 2 ** 30 - 3, 2 ** 31, 2 ** 51, 2 ** 53 - 7), fc.nat(6))
-    .map(([base, more]) => base + more);
+test("a number map has the members of a map, and keys that rise in their order", () => {
+  // Each step changes the key that is `back` below a key that rises.
+  const step = fc.record({ isSet: fc.boolean(), rise: fc.nat(2), back: fc.constantFrom(0, 0, 1, 2, 7, 90) });
+  const steps = fc.array(step, { maxLength: 1_500, size: "max" });
   fc.assert(
-    fc.property(fc.array(fc.tuple(fc.boolean(), key, fc.nat()), { maxLength: 100, size: "max" }), (steps) => {
-      const map = new NumberMap<number>();
-      const model = new Map<number, number>();
-      for (const [isSet, key, value] of steps) {
+    fc.property(fc.constantFrom(100, 2 ** 31 - 50, 2 ** 51), fc.boolean(), steps, (base, isRising, all) => {
+      const map = new NumberMap<{ readonly key: number }>();
+      const model = new Map<number, { readonly key: number }>();
+      let top = base;
+      for (const { isSet, rise, back } of all) {
+        top += isSet && isRising ? rise + 1 : rise;
+        const key = isSet && isRising ? top : back === 90 ? (map.first()?.key ?? top) : top - back;
         assert.is(map.get(key), model.get(key));
+        const member = { key };
         for (const one of [map, model]) {
-          if (isSet) one.set(key, value);
+          if (isSet) one.set(key, member);
           else one.delete(key);
         }
-        assert.equal([map.size, [...map.values()]], [model.size, [...model.values()]]);
+        assert.is(map.get(key), model.get(key));
+        assert.is(map.size, model.size);
+        assert.is(map.first(), map.values().next().value);
       }
+      const sorted = (members: Iterable<{ readonly key: number }>) => [...members].sort((a, b) => a.key - b.key);
+      assert.equal(isRising ? [...map.values()] : sorted(map.values()), sorted(model.values()));
     }),
   );
+});
+
+test("members of a number map may be deleted during a walk, also the last one", () => {
+  const map = new NumberMap<{ readonly key: number }>();
+  for (const key of [...Array(200).keys(), -1, -2]) map.set(key, { key });
+  const seen: number[] = [];
+  for (const { key } of map.values()) {
+    seen.push(key);
+    map.delete(key);
+    map.delete(key < 0 ? key - 1 : key + 1);
+  }
+  assert.equal([seen.length, seen.at(-2), seen.at(-1), map.size], [101, 198, -1, 0]);
 });
 
 test("items may be deleted during a walk", () => {

@@ -79,6 +79,15 @@ test("jobs that must not be repeated are not started ahead", async () => {
   assert.is(startedCount(rig), 2, "after another interruption they would be dead");
 });
 
+test("jobs that wait get new options of their task, also if the job before had the old ones", async () => {
+  const { rig } = await rigWithJobs(1);
+  const attemptsOf = (id: string): number =>
+    rig.engine.taskDefaults.of(rig.engine.data.timers.slotOf(id) ?? -1).definition.retry.maxAttempts;
+  assert.is.not(attemptsOf("job-98"), 1);
+  rig.engine.taskDefaults.set("work", { retry: false });
+  assert.is(attemptsOf("job-99"), 1);
+});
+
 test("they are started ahead once, not again and again, while long jobs hold the slots", async () => {
   const { rig } = await rigWithJobs(60_000);
   for (let n = 0; n < 200; n++) {
@@ -117,7 +126,7 @@ test("after some milliseconds of short jobs, the others begin in the next turn",
       nowMs += turnMsMax / 2;
     },
   });
-  for (let id = 0; id < 5; id++) prefetch.add({ id } as Run);
+  for (let id = 0; id < 5; id++) prefetch.add({ id, token: id } as Run);
   prefetch.begin();
   assert.equal(begun, [0, 1, 2]);
   prefetch.begin();
