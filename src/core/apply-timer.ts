@@ -328,34 +328,30 @@ export function retireIfDone(state: State, slot: number, applied: Applied): void
 
 /** Forgets those of these timers that are still retired. */
 export function forgetRetired(state: State, references: readonly number[]): void {
+  const { timers, retired, changes } = state;
+  const slots: number[] = [];
   const ends: NamedEnd[] = [];
   for (const reference of references) {
-    const slot = state.timers.resolve(reference);
-    if (slot === undefined || !state.retired.has(slot)) continue;
-    const id = state.timers.idOf(slot) as string;
+    const slot = timers.resolve(reference);
+    if (slot === undefined || !retired.has(slot)) continue;
+    const definition = state.definitionOf(slot);
     // Only a one-shot with a row in history keeps its id. For other timers, remove what an earlier timer with this id has left.
-    if (!isOneShot(state.definitionOf(slot)) || state.timers.lastRow.get(slot) === 0) state.endedIds.delete(id);
-    else ends.push(endOf(state, slot, id));
-    forget(state, slot);
+    if (isOneShot(definition) && timers.lastRow.get(slot) !== 0) ends.push(endOf(state, slot, definition));
+    else state.endedIds.delete(timers.ids.read(slot));
+    changes.touch(slot);
+    if (timers.payloads.hasLarge(slot)) changes.touchLargePayload(slot);
+    retired.delete(slot);
+    state.definitions.dropUser(timers.definition.get(slot));
+    slots.push(slot);
   }
+  timers.remove(slots);
   // The id of the runtime is random, and no client sees it.
   state.endedIds.add(ends, state.boot);
 }
 
-function forget(state: State, slot: number): void {
-  const { timers } = state;
-  state.changes.touch(slot);
-  if (timers.payloads.hasLarge(slot)) state.changes.touchLargePayload(slot);
-  state.retired.delete(slot);
-  state.definitions.dropUser(timers.definition.get(slot));
-  timers.remove(slot);
-}
-
-function endOf(state: State, slot: number, id: string): NamedEnd {
-  const { timers } = state;
-  const { target } = state.definitionOf(slot);
+function endOf({ timers }: State, slot: number, { target }: TimerDefinition): NamedEnd {
   return {
-    id,
+    id: timers.ids.read(slot),
     lastRow: timers.lastRow.get(slot),
     status: timers.status.get(slot),
     lastOutcome: timers.lastOutcome.get(slot),

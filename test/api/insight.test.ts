@@ -424,7 +424,7 @@ test("subjects that were found earlier do not take a new timer for the one that 
   await rig.add("later", { task: "mail", cron: "0 1 * * *" });
   assert.is(await walk(), 2);
   const slot = timers.slotOf("first") as number;
-  timers.remove(slot);
+  timers.remove([slot]);
   assert.equal([timers.insert("acme\u241fother"), await walk()], [slot, 1]);
 });
 

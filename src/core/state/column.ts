@@ -43,6 +43,12 @@ export class Column<T extends Cells> {
     this.set(slot, this.get(slot) + delta);
   }
 
+  /** Sets these slots to 0. */
+  clear(slots: readonly number[]): void {
+    if (this.#chunks.length === 0) return;
+    for (let i = 0; i < slots.length; i++) this.set(slots[i] as number, 0);
+  }
+
   /** Sets neighbouring cells from `slot` on to `values` from `from` to before `to`. They have to be in one chunk. */
   setAll(slot: number, values: Float64Array, from: number, to: number): void {
     const at = slot >>> chunkShift;

@@ -59,6 +59,8 @@ export const countedRowsMax = 255;
 
 const entryBytes = 16;
 const cacheLineBytes = 64;
+/** Up to this size, a loop moves entries faster than `copyWithin`. */
+const movedBytesMax = 24 * entryBytes;
 const checkBits = 12;
 const partCount = 1 << checkBits;
 const rowsPerGroup = 4_096;
@@ -113,8 +115,11 @@ export class EndedIds {
    * choose ids with the hashes of others.
    */
   add(all: readonly NamedEnd[], secret: string): void {
-    for (const ended of all) if (this.#isDropped(ended)) this.delete(ended.id);
-    const kept = all.filter((ended) => !this.#isDropped(ended));
+    const kept: NamedEnd[] = [];
+    for (const ended of all) {
+      if (this.#isDropped(ended)) this.delete(ended.id);
+      else kept.push(ended);
+    }
     if (this.#size === 0 && kept.length > 0) this.#key.set([stableHash(secret, 1), stableHash(secret, 2)]);
     for (let from = 0; from < kept.length; from += addedTogether) this.#addSome(kept.slice(from, from + addedTogether));
   }
@@ -250,6 +255,7 @@ export class EndedIds {
   }
 
   #isDropped(ended: EndedId): boolean {
+    if (ended.lastRow > this.#jobsThrough && ended.lastRow > this.#deadThrough) return false;
     const isDead = ended.lastOutcome === deadCode || stateOfEnded(ended) === "dead";
     return ended.lastRow <= (isDead ? this.#deadThrough : this.#jobsThrough);
   }
@@ -281,9 +287,9 @@ function groupOf(row: number): number {
   return Math.floor(row / rowsPerGroup);
 }
 
-/** The bytes for a part that grows: an eighth more. */
+/** The bytes for a part that grows: an eighth more. A small part gets 24 entries more, as it takes long to get new memory. */
 function roomFor(length: number): number {
-  return length + (length >> 3) + 4 * entryBytes;
+  return length + Math.max(length >> 3, 24 * entryBytes);
 }
 
 /** A part or a group. Positions count bytes. */
@@ -370,8 +376,9 @@ class Entries {
 
   /** Makes room for an entry. */
   insert(at: number): void {
-    if (this.length + entryBytes > this.#bytes.length) this.#fit();
-    this.#bytes.copyWithin(at + entryBytes, at, this.length);
+    if (this.length + entryBytes > this.#bytes.length) this.#resize(roomFor(this.length));
+    if (this.length - at > movedBytesMax) this.#bytes.copyWithin(at + entryBytes, at, this.length);
+    else for (let to = this.length; to > at; to -= entryBytes) this.copy(this.#view, to - entryBytes, to);
     this.length += entryBytes;
   }
 
@@ -389,7 +396,7 @@ class Entries {
   /** Adds an entry at the end, with `value` in its bytes 12 and 13. */
   append(source: DataView, from: number, value: number): void {
     const at = this.length;
-    if (at + entryBytes > this.#bytes.length) this.#fit();
+    if (at + entryBytes > this.#bytes.length) this.#resize(roomFor(this.length));
     this.copy(source, from, at);
     this.#view.setUint16(at + 12, value, true);
     this.length += entryBytes;
@@ -429,12 +436,12 @@ class Entries {
   /** Keeps only the first `length` bytes, and frees the memory if that is less than half of it. */
   cut(length: number): void {
     this.length = length;
-    if (2 * roomFor(length) < this.#bytes.length) this.#fit();
+    if (2 * length < this.#bytes.length) this.#resize(length);
   }
 
-  #fit(): void {
-    const fitted = new Entries(this.bytes, roomFor(this.length));
-    this.#bytes = fitted.#bytes;
-    this.#view = fitted.#view;
+  #resize(room: number): void {
+    const resized = new Entries(this.bytes, room);
+    this.#bytes = resized.#bytes;
+    this.#view = resized.#view;
   }
 }

@@ -23,6 +23,8 @@ const unitsMax = slabEntryBytesMax;
 const latestCount = 2_048;
 /** Restored ids are linked by parts of 2^15 buckets. */
 const partShift = 15;
+/** Nothing reads it, but V8 would leave out a loop without a result. */
+const fetched = new Uint32Array(1);
 
 /** Ids of 1 to 255 bytes of UTF-8, each in a slot below 2^24. */
 export class IdTable {
@@ -80,13 +82,18 @@ export class IdTable {
   idOf(slot: number): string | undefined {
     const cell = slot % latestCount;
     if (this.#latestSlots[cell] === slot + 1) return this.#latestIds[cell];
-    const position = this.#positionOf(slot);
-    if (position === 0) return undefined;
-    const offset = this.#slab.offsetAt(position);
-    const id = readUtf8(this.#slab.bytesAt(position), offset, offset + this.#slab.lengthAt(position));
+    if (!this.has(slot)) return undefined;
+    const id = this.read(slot);
     this.#latestSlots[cell] = slot + 1;
     this.#latestIds[cell] = id;
     return id;
+  }
+
+  /** The id in a slot that has one, for a caller that asks once. It takes no room from the ids of runs that `idOf` keeps. */
+  read(slot: number): string {
+    const position = this.#positionOf(slot);
+    const offset = this.#slab.offsetAt(position);
+    return readUtf8(this.#slab.bytesAt(position), offset, offset + this.#slab.lengthAt(position));
   }
 
   /** The text before the first `mark` in the id of a slot; undefined without one, and then no string is made. `mark` must not be ASCII. */
@@ -162,17 +169,24 @@ export class IdTable {
     return true;
   }
 
-  /** Empties a slot. */
-  remove(slot: number): void {
+  /** Empties slots. */
+  remove(slots: readonly number[]): void {
+    const buckets = slots.map((slot) => this.#bucketOf(this.#hashOf(slot)));
+    // Most of the time is the wait for memory. In a loop that only reads, the processor waits for many places at once.
+    for (const bucket of buckets) fetched[0] = this.#nextOf(this.#heads.get(bucket) & slotMask);
+    for (let i = 0; i < slots.length; i++) this.#empty(slots[i] as number, buckets[i] as number);
+    this.#compact();
+  }
+
+  #empty(slot: number, bucket: number): void {
     const position = this.#positionOf(slot);
     assert(position !== 0, "the slot holds an id");
-    this.#unlink(slot, this.#hashOf(slot));
+    this.#unlink(slot, bucket);
     this.#positions.set(slot, 0);
     this.#next.set(slot, 0);
     this.#slab.drop(position);
     if (this.#latestSlots[slot % latestCount] === slot + 1) this.#latestSlots[slot % latestCount] = 0;
     this.#size -= 1;
-    this.#compact();
   }
 
   #put(slot: number, bytes: DataView, from: number, to: number, hash: number): void {
@@ -241,8 +255,7 @@ export class IdTable {
     this.#heads.set(bucket, tagOf(hash) * slotsMax + slot);
   }
 
-  #unlink(slot: number, hash: number): void {
-    const bucket = this.#bucketOf(hash);
+  #unlink(slot: number, bucket: number): void {
     const next = this.#nextOf(slot);
     let before = this.#heads.get(bucket) & slotMask;
     if (before === slot) {

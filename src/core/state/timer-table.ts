@@ -139,6 +139,11 @@ export class TimerTable {
     return this.ids.partBefore(slot, separatorBytes) ?? null;
   }
 
+  /** How often a slot was given to a timer that is forgotten now. */
+  generationOf(slot: number): number {
+    return this.#generation.get(slot);
+  }
+
   reference(slot: number): number {
     return this.#generation.get(slot) * slotsMax + slot;
   }
@@ -161,16 +166,20 @@ export class TimerTable {
     return slot;
   }
 
-  /** Forgets a timer: its id is free, its references are stale, its columns zero. */
-  remove(slot: number): void {
-    assert(this.ids.has(slot), "the slot holds a timer");
-    this.ids.remove(slot);
+  /** Forgets timers: their ids are free, their references are stale, their columns zero. */
+  remove(slots: readonly number[]): void {
+    this.ids.remove(slots);
+    // Column by column, as neighbouring cells come from memory together.
+    for (const column of this.#columns) column.clear(slots);
+    for (const slot of slots) this.#release(slot);
+  }
+
+  #release(slot: number): void {
     this.payloads.delete(slot);
     this.tags.delete(slot);
     if (this.#retries.size > 0) this.#retries.delete(slot);
     if (this.lastErrors.size > 0) this.lastErrors.delete(slot);
     if (this.traceparents.size > 0) this.traceparents.delete(slot);
-    for (const column of this.#columns) column.set(slot, 0);
     if (this.#generation.get(slot) >= this.#generationMax) return;
     this.#generation.add(slot, 1);
     this.#free.push(slot);

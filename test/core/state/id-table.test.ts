@@ -19,7 +19,7 @@ test("an id is found by its slot and its slot by the id, until it is removed", (
   assert.is(table.size, 1);
   for (const other of ["reports:dail", "reports:daily ", "", "a".repeat(256)])
     assert.is(table.slotOf(other), undefined);
-  table.remove(5);
+  table.remove([5]);
   assert.is(table.slotOf("reports:daily"), undefined);
   assert.is(table.idOf(5), undefined);
   assert.not.ok(table.has(5));
@@ -41,7 +41,7 @@ test("idOf() gives the current id of a slot, not an earlier one", () => {
   for (const name of ["first", "second"]) {
     for (const slot of slots) table.insert(slot, `${name}-${slot}`);
     for (const slot of [...slots, ...slots, 2_051]) assert.is(table.idOf(slot), `${name}-${slot}`);
-    for (const slot of slots) table.remove(slot);
+    table.remove(slots);
     for (const slot of slots) assert.is(table.idOf(slot), undefined);
   }
 });
@@ -87,7 +87,7 @@ test("an invalid id is a programming error, and changes nothing", () => {
   assert.throws(() => table.insert(1, "ā".repeat(128)), /1 to 255 bytes/);
   assert.throws(() => table.insert(1, "a".repeat(256)), /at most 255/);
   for (const slot of [-1, 0.5, 2 ** 24]) assert.throws(() => table.insert(slot, "c"), /below 2\^24/);
-  assert.throws(() => table.remove(1), /holds an id/);
+  assert.throws(() => table.remove([1]), /holds an id/);
   assert.is(table.size, 1);
   table.insert(2 ** 24 - 1, "a".repeat(255));
   assert.is(table.slotOf("a".repeat(255)), 2 ** 24 - 1);
@@ -103,7 +103,7 @@ test("the table agrees with a map, with any additions and removals", () => {
       for (const [slot, id] of steps) {
         const held = slots.get(slot);
         if (held !== undefined) {
-          table.remove(slot);
+          table.remove([slot]);
           slots.delete(slot);
           model.delete(held);
         } else if (!model.has(id)) {
@@ -130,7 +130,7 @@ test("100,000 ids come and go, and garbage never outgrows what lives", () => {
   for (let round = 1; round <= 3; round++) {
     for (let slot = 0; slot < count; slot++) {
       if (slot % 7 === 0) continue;
-      table.remove(slot);
+      table.remove([slot]);
       table.insert(slot, name(slot, round));
     }
     assert.ok(table.textBytes < full * 2.1, `${table.textBytes} bytes after ${full}`);
@@ -139,7 +139,7 @@ test("100,000 ids come and go, and garbage never outgrows what lives", () => {
     const id = name(slot, slot % 7 === 0 ? 0 : 3);
     if (table.slotOf(id) !== slot || table.idOf(slot) !== id) assert.unreachable(`slot ${slot} lost its id`);
   }
-  for (let slot = 100; slot < count; slot++) table.remove(slot);
+  for (let slot = 100; slot < count; slot++) table.remove([slot]);
   assert.ok(table.textBytes < 500_000, `${table.textBytes} bytes for 100 ids`);
   for (let slot = 0; slot < 100; slot++) assert.is(table.slotOf(name(slot, slot % 7 === 0 ? 0 : 3)), slot);
 });
@@ -163,7 +163,7 @@ test("ids chosen to share 10 bits of their hash are found like any others", () =
   chosen.forEach((id, slot) => {
     assert.is(table.slotOf(id), slot);
   });
-  for (let slot = 0; slot < chosen.length; slot += 2) table.remove(slot);
+  for (let slot = 0; slot < chosen.length; slot += 2) table.remove([slot]);
   chosen.forEach((id, slot) => {
     assert.is(table.slotOf(id), slot % 2 === 0 ? undefined : slot);
   });
@@ -203,7 +203,7 @@ test("a restored table equals one that grew", () => {
     assert.ok(restored.linkRestored(2 * count));
     for (const slot of slots) assert.is(restored.slotOf(`id-${slot}`), slot);
     for (let slot = 200_000; slot < 200_500; slot++) restored.insert(slot, `id-${slot}`);
-    for (const slot of slots) restored.remove(slot);
+    restored.remove(slots);
     const held = [restored.slotOf("id-0"), restored.slotOf("id-200001"), restored.size];
     assert.equal(held, [undefined, 200_001, 500]);
   }

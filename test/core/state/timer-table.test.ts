@@ -11,7 +11,7 @@ test("a reference names its timer until that is removed, and never the next one 
   const reference = table.reference(slot);
   assert.is(table.resolve(reference), slot);
   assert.is(table.resolve(reference + 1), undefined);
-  table.remove(slot);
+  table.remove([slot]);
   assert.is(table.resolve(reference), undefined);
   assert.is(table.insert("b"), slot);
   assert.is(table.resolve(reference), undefined);
@@ -31,7 +31,7 @@ test("a removed timer leaves no data in its slot", () => {
   table.noteRetry(slot, 3_600_000);
   assert.is(table.retriesIn7Days(slot, 3_600_000), 1);
   assert.is(table.retryNumbers(slot).length, 169);
-  table.remove(slot);
+  table.remove([slot]);
   assert.ok(
     table
       .numbers(slot)
@@ -63,17 +63,17 @@ test("a table is full at its limit, and accepts another timer after a removal", 
   table.insert("b");
   assert.ok(table.isFull);
   assert.throws(() => table.insert("c"), /there is room/);
-  table.remove(0);
+  table.remove([0]);
   assert.not.ok(table.isFull);
   assert.throws(() => table.insert("b"), /is new/);
-  assert.throws(() => table.remove(7), /holds a timer/);
+  assert.throws(() => table.remove([7]), /holds an id/);
 });
 
 test("a slot given out as often as references can count is left empty for good", () => {
   const table = new TimerTable({ generationMax: 1, timersMax: 2 });
   for (const id of ["a", "b"]) {
     assert.is(table.insert(id), 0);
-    table.remove(0);
+    table.remove([0]);
   }
   assert.equal(table.freeSlots, []);
   assert.is(table.insert("c"), 1);
@@ -99,7 +99,7 @@ test("ids, slots and references agree with a map of them, with any additions and
         if (!inserts && slot !== undefined) {
           stale.push(held.get(id) as number);
           held.delete(id);
-          table.remove(slot);
+          table.remove([slot]);
         }
         assert.is(table.size, held.size);
         for (const [name, reference] of held) assert.is(table.resolve(reference), table.slotOf(name));
@@ -115,10 +115,10 @@ test("a table put back slot by slot is the one it was copied from", () => {
   for (const id of ["a", "b", "c", "d", "e"]) table.insert(id);
   table.nextAtMs.set(0, 5);
   table.noteRetry(0, 3_600_000);
-  for (const id of ["e", "c", "b"]) table.remove(table.slotOf(id) ?? -1);
+  for (const id of ["e", "c", "b"]) table.remove([table.slotOf(id) ?? -1]);
   // "x" gets the slot of "b", which is given out no further time.
   table.insert("x");
-  table.remove(table.slotOf("x") ?? -1);
+  table.remove([table.slotOf("x") ?? -1]);
   const again = new TimerTable({ generationMax: 1 });
   const numbers = new Float64Array(table.numberCount);
   const bytes = new DataView(new ArrayBuffer(255));
