@@ -11,11 +11,13 @@
 
 import { assert } from "../core/assert.ts";
 import { lowestBit } from "../core/bit-set.ts";
+import { copyBytes } from "../core/bytes.ts";
 import { attemptOutcomeCode, attemptOutcomeOf, isEnding } from "../core/outcome.ts";
 import type { LoggedError } from "../core/record.ts";
 import type { AttemptRecord, Run, RunState } from "../core/run.ts";
 import { slotsPerPage } from "../core/state/changes.ts";
 import { slabEntryBytesMax } from "../core/state/id-slab.ts";
+import { copiedBytesMax } from "../core/state/payload-table.ts";
 import type { State } from "../core/state/state.ts";
 import { packCopy, packValue } from "../journal/codec.ts";
 import type { ByteReader, ByteWriter } from "./byte-codec.ts";
@@ -25,6 +27,8 @@ const pageVersion = 1;
 /** Bits of a row above those of its numbers. */
 const bit = { retired: 1 << 28, extras: 1 << 29, payload: 1 << 30, tags: 1 << 31 } as const;
 const numbersMax = 28;
+const msgpack = { twoItems: 0x92, none: 0xc0 } as const;
+const payloadView = new DataView(new ArrayBuffer(copiedBytesMax));
 const runStates: readonly RunState[] = ["waiting", "running", "retrying"];
 
 /** Receives the live runs of timers that have more than `runsMax`. They are missing in the page at `at`. */
@@ -64,9 +68,8 @@ export class PageEncoder {
 
   #encodeEmpty(slot: number): void {
     const { timers } = this.#state;
-    timers.copyNumbers(slot, this.#numbers);
     this.#writer.byte(0);
-    this.#writer.number(this.#numbers[0] as number);
+    this.#writer.number(timers.generationOf(slot));
     this.#writer.number(timers.freePosition(slot));
   }
 
@@ -75,19 +78,16 @@ export class PageEncoder {
     const writer = this.#writer;
     const numbers = this.#numbers;
     timers.copyNumbers(slot, numbers);
-    const payload = timers.payload(slot);
     const isLarge = timers.payloads.hasLarge(slot);
-    if (isLarge) onLargePayload(slot, packCopy(payload));
+    if (isLarge) onLargePayload(slot, packCopy(timers.payload(slot)));
+    const hasSmall = !isLarge && timers.payloads.has(slot);
     const retries = timers.retryNumbers(slot);
     const error = timers.lastErrors.get(slot);
     const traceparent = timers.traceparents.get(slot);
     const live = runs.ofSlot(slot);
     const retiredBy = retired.get(slot);
-    const hasExtras =
-      (payload !== undefined && !isLarge) ||
-      retries.length > 0 ||
-      (error ?? traceparent) !== undefined ||
-      live.length > 0;
+    const hasMore = retries.length > 0 || (error ?? traceparent) !== undefined;
+    const hasExtras = hasSmall || hasMore || live.length > 0;
     let bits = (retiredBy === undefined ? 0 : bit.retired) | (hasExtras ? bit.extras : 0) | (isLarge ? bit.payload : 0);
     if (timers.tags.has(slot)) bits |= bit.tags;
     for (let i = 0; i < numbers.length; i++) if (numbers[i] !== 0) bits |= 1 << i;
@@ -98,12 +98,25 @@ export class PageEncoder {
     if (retiredBy !== undefined) writer.number(retiredBy);
     if (timers.tags.has(slot)) this.#block(timers.ownTags(slot));
     if (!hasExtras) return;
-    const extras = [isLarge || payload === undefined ? null : payload, retries.length === 0 ? null : retries];
-    if (traceparent !== undefined) this.#block([...extras, error ?? null, traceparent]);
-    else this.#block(error === undefined ? extras : [...extras, error]);
+    if (hasSmall && !hasMore) this.#onlyPayload(slot);
+    else {
+      const extras = [hasSmall ? timers.payload(slot) : null, retries.length === 0 ? null : retries];
+      if (traceparent !== undefined) this.#block([...extras, error ?? null, traceparent]);
+      else this.#block(error === undefined ? extras : [...extras, error]);
+    }
     writer.number(live.length);
     if (live.length > this.#backlogs.runsMax) this.#backlogs.add(slot, live, writer.length);
     else for (const run of live) writer.block(packRun(run));
+  }
+
+  /** The extras of most jobs, `[payload, null]`. The payload is copied, as reading and packing it would take most of the time of a page. */
+  #onlyPayload(slot: number): void {
+    const size = this.#state.timers.payloads.copyInto(slot, payloadView);
+    this.#writer.filled(size + 2, (target, at) => {
+      target.setUint8(at, msgpack.twoItems);
+      copyBytes(payloadView, 0, target, at + 1, size);
+      target.setUint8(at + 1 + size, msgpack.none);
+    });
   }
 
   #block(value: unknown): void {
@@ -191,7 +204,7 @@ export class PageDecoder {
     const start = reader.skip(length);
     const end = start + length;
     // A small payload of a timer without retries is stored without decoding it.
-    const mayBePlain = bytes[start] === 0x92 && bytes[end - 1] === 0xc0;
+    const mayBePlain = bytes[start] === msgpack.twoItems && bytes[end - 1] === msgpack.none;
     if (!mayBePlain || !timers.payloads.restore(slot, reader.view, start + 1, end - 1)) {
       const [payload, retries, error = null, traceparent] = asArray(reader.unpack(start, length), 2, reader, 4);
       if (typeof traceparent === "string") timers.setTraceparent(slot, traceparent);

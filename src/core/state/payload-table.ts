@@ -70,7 +70,7 @@ export class PayloadTable {
   #lastName = 0;
 
   has(slot: number): boolean {
-    return this.#positions.get(slot) !== 0 || this.#others.has(slot);
+    return this.#positions.get(slot) !== 0 || this.hasLarge(slot);
   }
 
   /** A payload, made anew at each call where it is kept as bytes; undefined without one. */
