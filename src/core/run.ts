@@ -76,28 +76,32 @@ export function lastAttemptOf({ interruptions }: Run, { maxAttempts }: RetryPoli
 
 const digits = "0123456789abcdefghijklmnopqrstuvwxyz";
 const lowIds = 36 ** 5;
-/** The characters of the name that is being made. */
-const units = Array.from("run_0000000000", (character) => character.charCodeAt(0));
+/** The characters of the name that is being made, without the last one. */
+const units = Array.from("run_000000000", (character) => character.charCodeAt(0));
 
-/** The name that was made last. A run often has several events in a row. */
-const last = { id: Number.NaN, name: "" };
+/** The last name without its last digit, and the first id that has it. Runs that are named in a row mostly share it. */
+const last = { firstId: Number.NaN, prefix: "" };
 
 /** `run_` and the id in base 36, ten digits, so that names sort as the log does. */
 export function formatRunId(id: number): string {
-  if (id === last.id) return last.name;
+  const digit = id - last.firstId;
+  if (digit >= 0 && digit < 36) return last.prefix + digits.charAt(digit);
   // In a database ids have 51 bits, and `toString(36)` takes several times as long as this.
   const high = Math.floor(id / lowIds);
   if (high >= lowIds) return `run_${id.toString(36)}`;
-  writeDigits(high, 4);
-  writeDigits(id - high * lowIds, 9);
-  last.id = id;
-  last.name = String.fromCharCode(...units);
-  return last.name;
+  const low = (id - high * lowIds) | 0;
+  writeDigits(high, 4, 5);
+  writeDigits(low / 36, 9, 4);
+  last.firstId = id - (low % 36);
+  last.prefix = String.fromCharCode(...units);
+  return last.prefix + digits.charAt(low % 36);
 }
 
-/** Writes five digits to `units` from `at` on. */
-function writeDigits(number: number, at: number): void {
-  for (let i = at + 4, left = number | 0; i >= at; i--, left = (left / 36) | 0) units[i] = digits.charCodeAt(left % 36);
+/** Writes `count` digits to `units` from `at` on. */
+function writeDigits(number: number, at: number, count: number): void {
+  for (let i = at + count - 1, left = number | 0; i >= at; i--, left = (left / 36) | 0) {
+    units[i] = digits.charCodeAt(left % 36);
+  }
 }
 
 /** Reverses `formatRunId`; undefined for other text. */

@@ -52,7 +52,9 @@ export class EventHub implements EventSink {
   }
 
   emit<Name extends EventName>(name: Name, event: KronEvents[Name][0]): void {
-    for (const { names, listener } of this.#subscriptions) if (names.has(name)) listener(name, event);
+    if (this.#subscriptions.size > 0) {
+      for (const { names, listener } of this.#subscriptions) if (names.has(name)) listener(name, event);
+    }
     this.owner.emit(name, event);
   }
 

@@ -20,6 +20,17 @@ test("formatRunId() sorts as the ids do", () => {
   );
 });
 
+test("formatRunId() gives the id in base 36, whichever id it had before", () => {
+  const base = fc.constantFrom(0, 36 ** 5 - 50, 2 ** 51, 36 ** 10 - 50);
+  fc.assert(
+    fc.property(base, fc.array(fc.nat(100)), (first, steps) => {
+      for (const step of steps) {
+        assert.is(formatRunId(first + step), `run_${(first + step).toString(36).padStart(10, "0")}`);
+      }
+    }),
+  );
+});
+
 test("parseRunId() reads only the output of formatRunId()", () => {
   fc.assert(fc.property(fc.maxSafeNat(), (id) => assert.is(parseRunId(formatRunId(id)), id)));
   const bad = ["", "run_", "1", "run_1", "run_00000000001", "run_000000000A", "RUN_0000000001", " run_0000000001"];
