@@ -276,7 +276,7 @@ function fail(state: State, atMs: number, record: RunFailed, applied: Applied): 
   const { timers } = state;
   state.changes.touch(run.slot, run);
   run.failures ??= [];
-  const worker = workerIdOf(state, run);
+  const worker = state.workers.shownIdOf(run.worker) ?? null;
   const outcome = failureOutcomes[kind];
   const attemptToken = worker === null ? 0 : token;
   run.failures.push({
@@ -336,7 +336,7 @@ function finish(state: State, atMs: number, run: Run, end: Finish, applied: Appl
   const { outcome, tookUs } = end;
   const detail = run.notes === undefined ? end.detail : { ...end.detail, ...run.notes };
   const { slot } = run;
-  const worker = workerIdOf(state, run);
+  const worker = state.workers.shownIdOf(run.worker);
   if (run.state === "running") endAttempt(state, run);
   if (run.state === "waiting") timers.waitingRuns.add(slot, -1);
   timers.liveRuns.add(slot, -1);
@@ -361,7 +361,7 @@ function finish(state: State, atMs: number, run: Run, end: Finish, applied: Appl
     missedCount: run.missedCount,
     process: run.process,
     waitedFor: run.waitedFor,
-    detail: worker === null ? detail : { ...detail, worker, token: run.token },
+    detail: worker === undefined ? detail : { ...detail, worker, token: run.token },
   };
   addHistory(state, slot, row, run.payload);
   continueTimer(state, atMs, run, end);
@@ -388,11 +388,6 @@ function continueTimer(state: State, atMs: number, run: Run, end: Finish): void 
 function statusAfter(outcome: RunOutcome): number {
   if (outcome === "DEAD") return Status.DEAD;
   return outcome === "CANCELLED" ? Status.RUN_CANCELLED : Status.COMPLETED;
-}
-
-/** The worker that has, or had, the latest attempt; null if forgotten, or if the runtime or an application executed it. */
-function workerIdOf(state: State, run: Run): string | null {
-  return run.worker === 0 ? null : (state.workers.shownIdOf(run.worker) ?? null);
 }
 
 function addRunning(state: State, slot: number, delta: 1 | -1): void {

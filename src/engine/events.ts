@@ -253,16 +253,12 @@ function runEvent(state: State, atMs: number, run: Run, type: RunEventType, atte
   const timerId = state.timers.idOf(run.slot) ?? "";
   const { scheduledAtMs, missedCount } = run;
   const event = { type, timerId, runId: formatRunId(run.id), attempt, atMs, scheduledAtMs, missedCount };
-  const workerId = shownWorkerOf(state, run);
+  const workerId = state.workers.shownIdOf(run.worker);
   return workerId === undefined ? event : Object.assign(event, { workerId, fencingToken: run.token });
 }
 
-function shownWorkerOf({ workers }: State, run: Run): string | undefined {
-  return run.worker === 0 ? undefined : workers.shownIdOf(run.worker);
-}
-
 function emitRun(sink: EventSink, state: State, atMs: number, record: LogRecord, run: Run): void {
-  const started = shownWorkerOf(state, run) === undefined ? "RUN_STARTED" : "RUN_CLAIMED";
+  const started = state.workers.shownIdOf(run.worker) === undefined ? "RUN_STARTED" : "RUN_CLAIMED";
   switch (record[0]) {
     case Kind.RUN_DUE:
     case Kind.RUN_TRIGGERED:

@@ -89,7 +89,7 @@ export class WorkerTable {
 
   /** The id of a worker for users; undefined for an application, for the runtime itself (0), and for a forgotten worker. */
   shownIdOf(number: number): string | undefined {
-    return this.#apps.has(number) ? undefined : this.#byNumber.get(number)?.id;
+    return number === 0 || this.#apps.has(number) ? undefined : this.#byNumber.get(number)?.id;
   }
 
   get(number: number): Worker | undefined {
