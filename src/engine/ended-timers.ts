@@ -38,8 +38,8 @@ interface EndedOptions {
   readonly free: (slot: number, reference: number) => void;
   /** Throws if no change can be made now. */
   readonly requireOpen: () => void;
-  /** Whether due work waits for this process, or its ends wait for the log. */
-  readonly hasDueWork: () => boolean;
+  /** Whether work begins with this entry, is due in this process, or has ended and waits for the log. */
+  readonly hasDueWork: (applied: Applied) => boolean;
 }
 
 /** Timers that have ended. */
@@ -90,10 +90,10 @@ export class EndedTimers {
   }
 
   /** Work that is due or begins now comes first, as long as no new timers need memory. So a burst of jobs does not wait for the forgetting. */
-  #mayPostpone({ runs }: Applied): boolean {
+  #mayPostpone(applied: Applied): boolean {
     const { timers, retired, limits } = this.#state;
     const hasRoom = timers.size <= this.#leftCount && retired.size < postponedFactor * limits.retiredMax;
-    return hasRoom && (this.#options.hasDueWork() || runs.some(({ state }) => state === "running"));
+    return hasRoom && this.#options.hasDueWork(applied);
   }
 
   /** Drops the ended ids whose rows history has dropped. Only the leader calls it. The record gives all nodes the same ids. */

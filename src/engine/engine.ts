@@ -130,8 +130,10 @@ export class Engine implements LedgerListener {
     this.ended = new EndedTimers(this.ledger, {
       history: options.history,
       requireOpen: () => this.requireOpen(),
-      hasDueWork: () =>
-        this.dispatcher.activeCount > this.dispatcher.executingCount || this.scheduler.hasDueWork(this.data.atMs),
+      hasDueWork: ({ runs }) =>
+        this.dispatcher.activeCount > this.dispatcher.executingCount ||
+        this.scheduler.hasDueWork(this.data.atMs) ||
+        runs.some(({ state }) => state === "running"),
       free: (slot, reference) => {
         options.runner.free?.(slot, reference);
         this.apps.free(slot, reference);
