@@ -8,12 +8,12 @@ import { pause } from "../../src/system/waiting.ts";
 import { type CommandContext, type Options, readCount } from "../context.ts";
 import { CommandError, ExitCode, type ExitCodeValue } from "../exit-codes.ts";
 import { printable } from "../text/printable.ts";
+import { spacesOf, watchSpaces } from "./all-spaces.ts";
 import { connectLive, hasEndpoint, isGone, type Live } from "./live.ts";
 import type { EventPosition, PastEvents } from "./offline/past-events.ts";
 import { checkDirectory } from "./runtime-presence.ts";
 import { eventJson, eventLine, type ShownEvent } from "./timer-text.ts";
 import { displayZone, readMoment } from "./times.ts";
-import { spacesOf, watchSpaces } from "./tui-spaces.ts";
 
 /** A type may also be a name for `kron.on()`, which stands for several types. */
 type EventsOptions = Options<"limit" | "since" | "after" | "to" | "timer", "follow"> & {

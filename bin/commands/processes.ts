@@ -15,10 +15,10 @@ import type { CommandContext, Options } from "../context.ts";
 import { CommandError, ExitCode, type ExitCodeValue } from "../exit-codes.ts";
 import { counted, printable } from "../text/printable.ts";
 import { type Cell, type Column, type LabelledText, printLabelled } from "../text/table.ts";
+import { bothStatuses } from "./all-spaces.ts";
 import { type Live, look, withLive } from "./live.ts";
 import { findLockHolder } from "./runtime-presence.ts";
 import { displayZone, fullTime } from "./times.ts";
-import { bothStatuses } from "./tui-spaces.ts";
 
 /** Prints the state of the runtime. Exits with 4 if there is none. */
 export function runtimeStatus(context: CommandContext): Promise<void> {

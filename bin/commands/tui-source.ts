@@ -36,6 +36,7 @@ import type {
 import type { CommandContext } from "../context.ts";
 import { jsonText } from "../output.ts";
 import { counted, printable, shortened } from "../text/printable.ts";
+import { bothStats, bothTimelines, inStep, mixed, type Spaces, windowOfAll } from "./all-spaces.ts";
 import type { FilesCaller } from "./offline/files-client.ts";
 import { inOrder } from "./search.ts";
 import { bothResults } from "./selection.ts";
@@ -54,7 +55,6 @@ import {
   targetText,
 } from "./timer-text.ts";
 import { type DisplayZone, localTime } from "./times.ts";
-import { bothStats, bothTimelines, inStep, mixed, type Spaces, windowOfAll } from "./tui-spaces.ts";
 
 const nextRuns = 10;
 const historyEntries = 50;

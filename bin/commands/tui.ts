@@ -8,11 +8,11 @@ import { BlessedScreen } from "../../src/tui/blessed-screen.ts";
 import type { ViewName } from "../../src/tui/model/model.ts";
 import type { CommandContext } from "../context.ts";
 import { CommandError, ExitCode, type ExitCodeValue } from "../exit-codes.ts";
+import { Spaces } from "./all-spaces.ts";
 import { connectLive, withLive } from "./live.ts";
 import { findLockHolder } from "./runtime-presence.ts";
 import { displayZone } from "./times.ts";
 import { LiveSource } from "./tui-source.ts";
-import { Spaces } from "./tui-spaces.ts";
 
 const signals = ["SIGINT", "SIGTERM", "SIGHUP"] as const;
 /** On a busy machine, the runtime should come before the live view: nice(2). */

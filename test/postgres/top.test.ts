@@ -1,10 +1,10 @@
 /** `kron top --store`: the spaces of a store as one runtime. */
 
 import { equal, is, match } from "uvu/assert";
+import { Spaces, windowOfAll } from "../../bin/commands/all-spaces.ts";
 import { connectLive } from "../../bin/commands/live.ts";
 import type { FilesCaller } from "../../bin/commands/offline/files-client.ts";
 import { atStore } from "../../bin/commands/store-place.ts";
-import { Spaces, windowOfAll } from "../../bin/commands/tui-spaces.ts";
 import { makeContext } from "../../bin/context.ts";
 import type { ListPosition } from "../../src/api/results.ts";
 import { until } from "../support/deadline.ts";

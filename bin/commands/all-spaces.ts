@@ -1,4 +1,4 @@
-/** The live view and other commands show the spaces of a store as one runtime: whom it asks, and how their answers become one. A directory is one space. */
+/** Shows the spaces of a store as one runtime: whom a command asks, and how the answers become one. A directory is one space. */
 
 import type { InputOf } from "../../src/api/operations.ts";
 import type { ListPosition, Peak, RuntimeStats, RuntimeStatus, Timeline } from "../../src/api/results.ts";
