@@ -182,14 +182,25 @@ export class Scheduler implements StartSlots {
 
   /** Ends expired graces: such a timer without a callback is orphaned, and its occurrences are missed. False if there were none. */
   endGraces(monotonicMs: number): boolean {
-    const { graces, canRun } = this.#deps;
-    const { timers } = this.#state;
+    const { graces } = this.#deps;
     const hasEnded = graces.nextEndMs() <= monotonicMs;
     for (let ended = graces.takeEnded(monotonicMs); ended !== undefined; ended = graces.takeEnded(monotonicMs)) {
       if (ended !== "all") this.arm(ended);
-      else for (let slot = 0; slot < timers.slotCount; slot++) if (timers.has(slot) && !canRun(slot)) this.arm(slot);
+      else this.#armOrphans();
     }
     return hasEnded;
+  }
+
+  #armOrphans(): void {
+    const { definition, slotCount } = this.#state.timers;
+    // Most timers are jobs, which need no callback, and have the definition of the job before.
+    let ofJobs = 0;
+    for (let slot = 0; slot < slotCount; slot++) {
+      const number = definition.get(slot);
+      if (number === 0 || number === ofJobs) continue;
+      if (this.tasks.taskOf(slot) !== undefined) ofJobs = number;
+      else if (!this.#deps.canRun(slot)) this.arm(slot);
+    }
   }
 
   /** Why the next run of the timer would not begin when it is due. */

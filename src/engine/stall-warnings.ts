@@ -84,12 +84,15 @@ export class StallWarnings {
     const tasks = new Map<string, number>();
     let count = 0;
     let hasOneShot = false;
+    /** The last task that has a function. Its timers are not counted. */
+    let known: string | undefined;
     for (let slot = 0; slot < timers.slotCount; slot++) {
       if (slot > 0 && slot % timersPerTurn === 0) yield;
-      const isWanted = timers.status.get(slot) === Status.ACTIVE && timers.has(slot);
-      const task = isWanted ? offers.taskOf(slot) : undefined;
-      if (task !== undefined) tasks.set(task, (tasks.get(task) ?? 0) + 1);
-      if (!isWanted || canRun(slot)) continue;
+      if (timers.status.get(slot) !== Status.ACTIVE) continue;
+      const task = offers.taskOf(slot);
+      if (task !== undefined && task !== known && offers.hasFunction(task)) known = task;
+      if (task !== undefined && task !== known) tasks.set(task, (tasks.get(task) ?? 0) + 1);
+      if (task !== undefined || canRun(slot)) continue;
       count += 1;
       hasOneShot ||= isOneShot(state.definitionOf(slot));
       if (ids.length < namedMax) ids.push(timers.idOf(slot) ?? "");
