@@ -1,6 +1,7 @@
-import { AsyncLocalStorage } from "node:async_hooks";
+import { AsyncLocalStorage, executionAsyncId, executionAsyncResource } from "node:async_hooks";
 import { setTimeout as sleep } from "node:timers/promises";
 import * as assert from "uvu/assert";
+import { outsideRequests } from "../../src/system/no-request.ts";
 import { make, removeDirectories } from "../support/runtimes.ts";
 import { suite } from "../support/suite.ts";
 
@@ -32,6 +33,12 @@ test("callbacks, listeners and loggers have no context, neither of a request nor
   await run.finished();
   await user.run("mallory", () => kron.shutdown());
   assert.equal([...seen].sort(), ["abort: none", "callback: none", "event: none", "logger: none"]);
+});
+
+test("each call has a resource of its own, so hooks that keep a context there or by its id share none", () => {
+  const [one, other] = [1, 2].map(() => outsideRequests(() => [executionAsyncId(), executionAsyncResource()]));
+  assert.is.not(one?.[0], other?.[0]);
+  assert.is.not(one?.[1], other?.[1]);
 });
 
 test.run();
