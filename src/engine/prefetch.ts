@@ -43,7 +43,7 @@ export interface PrefetchParts {
   readonly hasSlot: () => boolean;
   /** Whether the timer of the run has one. */
   readonly hasOwnSlot: (run: Run) => boolean;
-  /** Executes a job, which takes a slot. `monotonicMs` is now. */
+  /** Executes a job, which takes a slot. `monotonicMs`: the current time on the monotonic clock. */
   readonly begin: (run: Run, monotonicMs: number) => void;
 }
 

@@ -23,7 +23,7 @@ const unitsMax = slabEntryBytesMax;
 const latestCount = 2_048;
 /** Restored ids are linked by parts of 2^15 buckets. */
 const partShift = 15;
-/** Nothing reads it, but V8 would leave out a loop without a result. */
+/** The result of the loop that brings chains into the cache of the processor. V8 would leave out a loop without a result. */
 const fetched = new Uint32Array(1);
 
 /** Ids of 1 to 255 bytes of UTF-8, each in a slot below 2^24. */
@@ -89,7 +89,7 @@ export class IdTable {
     return id;
   }
 
-  /** The id in a slot that has one, for a caller that asks once. It takes no room from the ids of runs that `idOf` keeps. */
+  /** The id in a slot that has one, for a caller that asks once. It does not use the cache of `idOf`. */
   read(slot: number): string {
     const position = this.#positionOf(slot);
     const offset = this.#slab.offsetAt(position);
