@@ -94,11 +94,21 @@ interface Shared {
   readonly said: Set<string>;
 }
 
+interface Reached {
+  readonly epoch: number;
+  readonly owner: Owner;
+  readonly socket: Socket;
+}
+
 const dialMs = 5_000;
 /** An owner that has ended is replaced sooner. */
 const warnAfterMs = 3_000;
 /** Another process of this machine may have the port because it is taking the space. */
 const portMs = 500;
+/** How long a command waits for an owner that starts or ends, and how often it looks. */
+const servingWaitMs = 5_000;
+const servingCheckMs = 100;
+const notServing = "it starts or ends";
 /** Machines and containers may share the folder for temporary files, and may use the same process ids. */
 const directoryPrefix = `kron-node-${createHash("sha256")
   .update(`${hostname()} ${namespaceOf("pid")}`)
@@ -322,13 +332,25 @@ export class StoreNode {
 
   /** Writes the address of the owner to the directory, for a command. False if there is no owner. Rejects as `dial` does. */
   async pointToOwner(): Promise<boolean> {
-    const found = await this.#reach();
+    const found = await this.#reachWhenServing();
     if (found === undefined) return false;
     found.socket.destroy();
     const { host, port } = found.owner;
     writeToken(this.directory, this.#shared.secret);
     writePrivateFile(join(this.directory, portName), portFileContent(port, 0, host, this.space.id));
     return true;
+  }
+
+  /** As `#reach`, but it waits for an owner that starts or ends. That is usual, as processes hand spaces over to each other. */
+  async #reachWhenServing(): Promise<Reached | undefined> {
+    const { clock } = this.#shared.tools;
+    for (const untilMs = clock.monotonicMs() + servingWaitMs; ; await pause(clock, servingCheckMs)) {
+      try {
+        return await this.#reach();
+      } catch (error) {
+        if (!messageOf(error).endsWith(notServing) || clock.monotonicMs() >= untilMs) throw error;
+      }
+    }
   }
 
   /** The epoch of an owner whose lease does not count. */
@@ -339,7 +361,7 @@ export class StoreNode {
   }
 
   /** A connection to the owner; undefined if there is none, or it has ended. */
-  async #reach(): Promise<{ readonly epoch: number; readonly owner: Owner; readonly socket: Socket } | undefined> {
+  async #reach(): Promise<Reached | undefined> {
     const { epoch, address, isOwned } = await this.#head();
     if (!isOwned || address === undefined || epoch !== this.#failure?.epoch) this.#failure = undefined;
     if (!isOwned || address === undefined) return undefined;
@@ -368,7 +390,7 @@ export class StoreNode {
         socket.destroy();
         return undefined;
       }
-      if (!greeting.isServing || socket.destroyed) throw this.#noteFailure(epoch, owner, "it starts or ends", hint);
+      if (!greeting.isServing || socket.destroyed) throw this.#noteFailure(epoch, owner, notServing, hint);
       this.#compareApplications(greeting);
       return socket;
     } catch (error) {

@@ -2,13 +2,16 @@
 
 import { mkdirSync, readdirSync, rmSync } from "node:fs";
 import { createRequire } from "node:module";
+import type { Socket } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { equal, is, match, ok } from "uvu/assert";
 import { readStore } from "../../src/config/store-options.ts";
 import type { Kron, KronError, KronOptions, StoreOptions } from "../../src/index.ts";
+import type { IpcServer } from "../../src/ipc/server.ts";
 import { acquireLock } from "../../src/journal/lock.ts";
-import type { PgPool } from "../../src/ports.ts";
+import { nodeDisk } from "../../src/journal/node-disk.ts";
+import type { Clock, PgPool } from "../../src/ports.ts";
 import { StoreNode } from "../../src/postgres/store-node.ts";
 import { systemClock, systemRandom } from "../../src/system/system.ts";
 import { until } from "../support/deadline.ts";
@@ -159,6 +162,35 @@ else {
     match(await failureWith(`|| '{"host":"0.0.0.0"}'`), /\n.*firewall may block port \d+.*store.listen/);
     await other.close();
     await owner.shutdown();
+  });
+
+  test("a command waits for an owner that is starting, but not for ever", async () => {
+    const settings = readStore({ url: stores.url, schema: "starting" });
+    const tools = { clock: systemClock(), random: systemRandom() };
+    const owner = await StoreNode.open(settings, tools);
+    const files = { directory: owner.directory, disk: nodeDisk, profile: "standard" } as const;
+    await owner.lockJournal({ ...tools, ...files, durability: { kind: "always" }, report: silent });
+    let passedMs = 0;
+    let inPause = (): void => {
+      passedMs += 3_000;
+    };
+    const clock: Clock = {
+      nowMs: tools.clock.nowMs,
+      monotonicMs: () => tools.clock.monotonicMs() + passedMs,
+      wakeAfter: (ms, wake, keepAlive) => {
+        if (ms === 100) inPause();
+        return tools.clock.wakeAfter(ms, wake, keepAlive);
+      },
+    };
+    const command = await StoreNode.open(settings, { ...tools, clock });
+    try {
+      match(await failureOf(command.pointToOwner()), /^KRON_UNREACHABLE: .*it starts or ends/);
+      inPause = () => owner.serve({ admit: (socket: Socket) => void socket.on("error", silent).resume() } as IpcServer);
+      is(await command.pointToOwner(), true);
+    } finally {
+      await command.close();
+      await owner.close();
+    }
   });
 
   test("a process that listens on all addresses publishes one of them, and one without its port takes no timers", async () => {
