@@ -62,6 +62,13 @@ test("get() finds each id that was added, and no other", () => {
   ok(ids.parts().every(([, bytes]) => bytes.buffer.byteLength < 200));
 });
 
+test("get() finds the ids of large parts, whose entries are moved in another way", () => {
+  const count = 150_000;
+  const ids = filled(count);
+  ok(ids.parts().some(([, bytes]) => bytes.length > 50 * 16));
+  for (let n = 1; n <= count; n++) is(ids.get(`job:${n}`)?.lastRow, n);
+});
+
 test("an entry holds rows beyond 2^32, and is replaced by a later one", () => {
   const ids = filled(1);
   is(ids.get("other"), undefined);
