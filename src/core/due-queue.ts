@@ -377,7 +377,7 @@ export class TimedSet<T> {
 
   /** The earliest item, or undefined when it is empty. */
   peek(): T | undefined {
-    return this.#items[this.#queue.peek()];
+    return this.#queue.size === 0 ? undefined : this.#items[this.#queue.peek()];
   }
 
   /** Holds `item` until `dueMs`; returns the handle for `remove`. `rank`: its order among those due at the same time. */

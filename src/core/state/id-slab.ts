@@ -18,7 +18,8 @@ import { copyBytes } from "../bytes.ts";
 const blockBytes = 2 ** 16;
 const firstBlockBytes = 2 ** 10;
 const blocksMax = 2 ** 17;
-const positionsPerBlock = 2 ** 15;
+const blockShift = 15;
+const positionsPerBlock = 2 ** blockShift;
 const firstOffset = 2;
 const waitingMax = 2;
 
@@ -56,7 +57,7 @@ export class IdSlab {
 
   /** Forgets an entry. */
   drop(position: number): void {
-    const block = Math.floor(position / positionsPerBlock);
+    const block = position >>> blockShift;
     this.#addLive(block, -entryBytes(this.lengthAt(position)));
     if (block !== this.#last) this.#noteIfSparse(block);
   }
@@ -89,12 +90,12 @@ export class IdSlab {
 
   /** The bytes among which the entry at `position` is; it starts at `offsetAt(position)`. */
   bytesAt(position: number): DataView {
-    return this.#blockOf(Math.floor(position / positionsPerBlock));
+    return this.#blockOf(position >>> blockShift);
   }
 
   /** Where the text of an entry starts in `bytesAt(position)`. */
   offsetAt(position: number): number {
-    return (position % positionsPerBlock) * 2 + 1;
+    return (position & (positionsPerBlock - 1)) * 2 + 1;
   }
 
   /** Bytes of the text of an entry. */

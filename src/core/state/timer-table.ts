@@ -24,8 +24,6 @@ const generationMax = 2 ** 29 - 1;
 const separatorBytes = new DataView(new ArrayBuffer(3));
 writeUtf8(tenantSeparator, separatorBytes, 0);
 
-type AnyColumn = Column<Float64Array> | Column<Uint32Array> | Column<Uint8Array>;
-
 /** Limits of a timer table; smaller ones are for tests. */
 export interface TimerTableLimits {
   /** The most timers at a time, of any status; at most 2^24. */
@@ -94,7 +92,7 @@ export class TimerTable {
   readonly #timersMax: number;
   readonly #generationMax: number;
   /** The public columns. Their order above is their order in snapshots. */
-  readonly #columns: readonly AnyColumn[] = Object.values(this).filter((field) => field instanceof Column);
+  readonly #columns: readonly Column[] = Object.values(this).filter((field) => field instanceof Column);
 
   constructor(limits: TimerTableLimits = {}) {
     this.#timersMax = limits.timersMax ?? slotsMax;
@@ -248,7 +246,7 @@ export class TimerTable {
   /** As `numbers`, into the first `numberCount` cells of `into`, with the generation in place of the reference. */
   copyNumbers(slot: number, into: Float64Array): void {
     into[0] = this.#generation.get(slot);
-    for (let i = 0; i < this.#columns.length; i++) into[i + 1] = (this.#columns[i] as AnyColumn).get(slot);
+    for (let i = 0; i < this.#columns.length; i++) into[i + 1] = (this.#columns[i] as Column).get(slot);
   }
 
   /** The position of an empty slot among `freeSlots`, from 1; 0 when it is never given out again. */
@@ -277,7 +275,7 @@ export class TimerTable {
    * to)`.
    */
   restoreNumbers(position: number, slot: number, numbers: Float64Array, from: number, to: number): void {
-    (this.#columns[position - 1] as AnyColumn).setAll(slot, numbers, from, to);
+    (this.#columns[position - 1] as Column).setAll(slot, numbers, from, to);
   }
 
   restoreEmpty(slot: number, generation: number, freePosition: number): void {
