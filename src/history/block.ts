@@ -346,8 +346,7 @@ function writeColumn(writer: ByteWriter, numbers: Float64Array, from: number, co
   const isConstant = at === from + count;
   writer.byte(isConstant ? 0 : 1);
   writer.signed(first);
-  if (isConstant) return;
-  for (at = from + 1; at < from + count; at++) writer.signed((numbers[at] as number) - (numbers[at - 1] as number));
+  if (!isConstant) writer.steps(numbers, from, from + count);
 }
 
 function readColumn(reader: ByteReader, numbers: Float64Array, from: number, count: number): void {

@@ -63,6 +63,24 @@ export class ByteWriter {
     this.number(value < 0 ? -2 * value - 1 : 2 * value);
   }
 
+  /** `signed` for the difference between each number of `numbers[from, to)` and the one before it, from the second on. */
+  steps(numbers: Float64Array, from: number, to: number): void {
+    this.#reserve(numberBytesMax * (to - from));
+    const buffer = this.#buffer;
+    let end = this.#length;
+    for (let at = from + 1; at < to; at++) {
+      const step = (numbers[at] as number) - (numbers[at - 1] as number);
+      // Most steps take one byte, which needs no call.
+      if (step >= -64 && step < 64) buffer[end++] = (step << 1) ^ (step >> 31);
+      else {
+        this.#length = end;
+        this.signed(step);
+        end = this.#length;
+      }
+    }
+    this.#length = end;
+  }
+
   /** Appends `length` and that many bytes, which `fill` writes to the given buffer at the given position. */
   filled(length: number, fill: (target: DataView, at: number) => void): void {
     this.number(length);

@@ -17,6 +17,7 @@ import { byteColumn } from "./column.ts";
 
 /** Timer slots that are written together. With 256, changes of 1 % of all timers at random would write nearly every page again. */
 export const slotsPerPage = 32;
+const pageShift = Math.log2(slotsPerPage);
 const clean = 0;
 const dirty = 1;
 const frozen = 2;
@@ -42,7 +43,7 @@ export class Changes {
   }
 
   #touchPage(slot: number): void {
-    const page = Math.floor(slot / slotsPerPage);
+    const page = slot >>> pageShift;
     const mark = this.#marks.get(page);
     if (mark === dirty) return;
     if (mark === frozen) this.#capture?.(page);
