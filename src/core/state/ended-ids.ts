@@ -301,10 +301,13 @@ class Entries {
   isTaken = false;
   #bytes: Uint8Array;
   #view: DataView;
+  /** The length of `#bytes`, which is another object, and mostly not in the processor's cache. */
+  #room: number;
 
   /** Copies `bytes`. */
   constructor(bytes: Uint8Array, room: number) {
     this.length = bytes.length;
+    this.#room = room;
     this.#bytes = new Uint8Array(room);
     this.#bytes.set(bytes);
     this.#view = new DataView(this.#bytes.buffer, 0, room);
@@ -330,7 +333,7 @@ class Entries {
     const view = this.#view;
     const before = Math.max(0, at - cacheLineBytes);
     const after = Math.min(this.length - 1, at + cacheLineBytes);
-    return view.getUint8(before) ^ view.getUint8(at) ^ view.getUint8(after) ^ (this.#bytes[this.length - 1] as number);
+    return view.getUint8(before) ^ view.getUint8(at) ^ view.getUint8(after) ^ view.getUint8(this.length - 1);
   }
 
   /** The position of a hash. If it is missing, the bitwise complement of the position at which it belongs. */
@@ -376,9 +379,14 @@ class Entries {
 
   /** Makes room for an entry. */
   insert(at: number): void {
-    if (this.length + entryBytes > this.#bytes.length) this.#resize(roomFor(this.length));
+    if (this.length + entryBytes > this.#room) this.#resize(roomFor(this.length));
+    const view = this.#view;
     if (this.length - at > movedBytesMax) this.#bytes.copyWithin(at + entryBytes, at, this.length);
-    else for (let to = this.length; to > at; to -= entryBytes) this.copy(this.#view, to - entryBytes, to);
+    else {
+      for (let from = this.length - 4; from >= at; from -= 4) {
+        view.setInt32(from + entryBytes, view.getInt32(from, true), true);
+      }
+    }
     this.length += entryBytes;
   }
 
@@ -396,7 +404,7 @@ class Entries {
   /** Adds an entry at the end, with `value` in its bytes 12 and 13. */
   append(source: DataView, from: number, value: number): void {
     const at = this.length;
-    if (at + entryBytes > this.#bytes.length) this.#resize(roomFor(this.length));
+    if (at + entryBytes > this.#room) this.#resize(roomFor(this.length));
     this.copy(source, from, at);
     this.#view.setUint16(at + 12, value, true);
     this.length += entryBytes;
@@ -436,11 +444,12 @@ class Entries {
   /** Keeps only the first `length` bytes, and frees the memory if that is less than half of it. */
   cut(length: number): void {
     this.length = length;
-    if (2 * length < this.#bytes.length) this.#resize(length);
+    if (2 * length < this.#room) this.#resize(length);
   }
 
   #resize(room: number): void {
     const resized = new Entries(this.bytes, room);
+    this.#room = room;
     this.#bytes = resized.#bytes;
     this.#view = resized.#view;
   }
