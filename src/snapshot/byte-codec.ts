@@ -63,7 +63,7 @@ export class ByteWriter {
     this.number(value < 0 ? -2 * value - 1 : 2 * value);
   }
 
-  /** `signed` for the difference between each number of `numbers[from, to)` and the one before it, from the second on. */
+  /** As `signed` for each step from one whole number of `numbers[from, to)` to the next. */
   steps(numbers: Float64Array, from: number, to: number): void {
     this.#reserve(numberBytesMax * (to - from));
     const buffer = this.#buffer;

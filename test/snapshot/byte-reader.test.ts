@@ -30,6 +30,21 @@ test("numbers are read as they were written", () => {
   );
 });
 
+test("steps() writes the same bytes as signed() for each step", () => {
+  const value = fc.oneof(fc.integer({ min: -130, max: 130 }), fc.integer({ min: -(2 ** 50), max: 2 ** 50 }));
+  // The last example needs more room than a new writer has.
+  const examples = [[0, 63, 127, 63, -2], Array.from({ length: 3_000 }, (_, at) => (at % 2) * 2 ** 50 + (at % 3))];
+  fc.assert(
+    fc.property(fc.array(value), (values) => {
+      const [together, apart] = [new ByteWriter(), new ByteWriter()];
+      together.steps(Float64Array.of(7, ...values, 7), 1, 1 + values.length);
+      for (const [at, later] of values.slice(1).entries()) apart.signed(later - (values[at] as number));
+      assert.equal([...together.bytes()], [...apart.bytes()]);
+    }),
+    { examples: examples.map((values): [number[]] => [values]) },
+  );
+});
+
 test("numbers that are cut short, or too large, are corrupt", () => {
   for (const value of edges) {
     const bytes = written([value]);

@@ -23,10 +23,11 @@ test("set() grows the column and keeps its values", () => {
 });
 
 test("a column holds the same as a map, over all its chunks", () => {
+  const kind = fc.constantFrom(floatColumn, wordColumn, byteColumn);
   const slot = fc.oneof(fc.nat(200), fc.nat(70_000));
   fc.assert(
-    fc.property(fc.array(fc.tuple(slot, fc.nat(3)), { maxLength: 60 }), (steps) => {
-      const column = floatColumn();
+    fc.property(kind, fc.array(fc.tuple(slot, fc.nat(3)), { maxLength: 60 }), (makeColumn, steps) => {
+      const column = makeColumn();
       const model = new Map<number, number>();
       for (const [at, value] of steps) {
         column.set(at, value);
