@@ -1,7 +1,8 @@
 /** Shows the spaces of a store as one runtime: whom a command asks, and how the answers become one. A directory is one space. */
 
 import type { InputOf } from "../../src/api/operations.ts";
-import type { ListPosition, Peak, RuntimeStats, RuntimeStatus, Timeline } from "../../src/api/results.ts";
+import type { EventOrGap, ListPosition, Peak, RuntimeStats, RuntimeStatus, Timeline } from "../../src/api/results.ts";
+import { inAllSpaces } from "../../src/engine/event-types.ts";
 import { systemClock } from "../../src/system/system.ts";
 import type { TimersWindow } from "../../src/tui/source.ts";
 import type { CommandContext } from "../context.ts";
@@ -180,8 +181,17 @@ export async function* inStep<Item>(streams: readonly AsyncIterable<Item>[]): As
   }
 }
 
+/** The events of all spaces as they come. What all spaces have is taken from the first one. */
+export function mixedEvents(streams: readonly AsyncIterable<EventOrGap>[]): AsyncGenerator<EventOrGap> {
+  return mixed(streams.map((stream, at) => (at === 0 ? stream : ownEvents(stream))));
+}
+
+async function* ownEvents(stream: AsyncIterable<EventOrGap>): AsyncGenerator<EventOrGap> {
+  for await (const item of stream) if (item.kind !== "event" || !inAllSpaces.has(item.name)) yield item;
+}
+
 /** The items of all streams as they come, until one of them ends. Each stream is read only as fast as the result. */
-export async function* mixed<Item>(streams: readonly AsyncIterable<Item>[]): AsyncGenerator<Item> {
+async function* mixed<Item>(streams: readonly AsyncIterable<Item>[]): AsyncGenerator<Item> {
   const arrived: (readonly [reader: AsyncIterator<Item>, result: Promise<IteratorResult<Item>>])[] = [];
   let wake = (): void => undefined;
   const read = (reader: AsyncIterator<Item>): void => {

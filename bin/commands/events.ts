@@ -2,7 +2,7 @@
 
 import type { FeedItem } from "../../src/api/results.ts";
 import { isKronError } from "../../src/core/errors.ts";
-import { type EventType, eventTypes } from "../../src/engine/event-types.ts";
+import { type EventType, eventTypes, inAllSpaces } from "../../src/engine/event-types.ts";
 import { systemClock } from "../../src/system/system.ts";
 import { pause } from "../../src/system/waiting.ts";
 import { type CommandContext, type Options, readCount } from "../context.ts";
@@ -28,7 +28,7 @@ interface Space {
   readonly number: number;
   readonly context: CommandContext;
   /** Whether its events of this type only repeat those of the first space, which is shown too. */
-  readonly repeats: (type: string) => boolean;
+  readonly repeats: (type: EventType) => boolean;
   readonly show: Show;
 }
 
@@ -54,7 +54,7 @@ export async function events(context: CommandContext, options: EventsOptions): P
   const spaceOf = (number: number, own: CommandContext): Space => ({
     number,
     context: own,
-    repeats: (type) => number > 0 && found.has(0) && (type === "ALL_PAUSED" || type === "ALL_RESUMED"),
+    repeats: (type) => number > 0 && found.has(0) && inAllSpaces.has(eventTypes[type]),
     show(event) {
       const space = context.store === undefined ? undefined : number;
       if (output.options.isJson) output.jsonLine(eventJson({ ...event, space }));

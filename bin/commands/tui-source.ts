@@ -36,7 +36,7 @@ import type {
 import type { CommandContext } from "../context.ts";
 import { jsonText } from "../output.ts";
 import { counted, printable, shortened } from "../text/printable.ts";
-import { bothStats, bothTimelines, inStep, mixed, type Spaces, windowOfAll } from "./all-spaces.ts";
+import { bothStats, bothTimelines, inStep, mixedEvents, type Spaces, windowOfAll } from "./all-spaces.ts";
 import type { FilesCaller } from "./offline/files-client.ts";
 import { inOrder } from "./search.ts";
 import { bothResults } from "./selection.ts";
@@ -84,7 +84,7 @@ export class LiveSource implements Source {
     const params = { timerId, types: types as readonly EventType[] | undefined, keep: eventsAhead };
     const clients = timerId === undefined ? this.#spaces.all : [this.#spaces.of(timerId)];
     const streams = clients.map((client) => client.stream("events", params, { window: eventsAhead, signal }));
-    for await (const item of mixed(streams)) yield eventFacts(item as EventOrGap);
+    for await (const item of mixedEvents(streams as AsyncIterable<EventOrGap>[])) yield eventFacts(item);
   }
 
   ask<Name extends DataName>(name: Name, query: Query<Name>, signal: AbortSignal): Promise<Answer<Name>> {

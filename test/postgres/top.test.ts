@@ -5,6 +5,8 @@ import { Spaces, windowOfAll } from "../../bin/commands/all-spaces.ts";
 import { connectLive } from "../../bin/commands/live.ts";
 import type { FilesCaller } from "../../bin/commands/offline/files-client.ts";
 import { atStore } from "../../bin/commands/store-place.ts";
+import { displayZone } from "../../bin/commands/times.ts";
+import { LiveSource } from "../../bin/commands/tui-source.ts";
 import { makeContext } from "../../bin/context.ts";
 import type { ListPosition } from "../../src/api/results.ts";
 import { until } from "../support/deadline.ts";
@@ -42,6 +44,34 @@ else {
           }
         }
       }
+      await spaces.close();
+    });
+    await kron.shutdown();
+  });
+
+  test("its events have a pause of everything once", async () => {
+    const kron = stores.make()();
+    await kron.start();
+    const owners = [kron, kron.tenant("acme"), kron.tenant("globex")];
+    for (const owner of owners) await owner.schedule("digest", { task: "mail", every: "1h" });
+    const store = storeUrl();
+    await atStore(store, { way: "asks", spaces: "always" }, makeContext({ store }, "top"), [], async (context) => {
+      const spaces = await Spaces.open(context, async (space) => (await connectLive(space)).client);
+      const source = new LiveSource(spaces, context, displayZone(context));
+      const types: string[] = [];
+      const reading = (async () => {
+        const query = { timerId: undefined, types: ["ALL_PAUSED", "TIMER_CANCELLED"] };
+        for await (const { type } of source.events(query, new AbortController().signal)) {
+          types.push(type);
+          if (types.filter((one) => one === "TIMER_CANCELLED").length === owners.length) return;
+        }
+      })();
+      // Each space has begun its stream when it answers a later call.
+      await spaces.each((client) => client.call("timer.window", {}));
+      await kron.pauseAll();
+      for (const owner of owners) await owner.cancel("digest");
+      await reading;
+      is(types.filter((type) => type === "ALL_PAUSED").length, 1);
       await spaces.close();
     });
     await kron.shutdown();
