@@ -100,6 +100,13 @@ interface Reached {
   readonly socket: Socket;
 }
 
+interface Failure {
+  readonly epoch: number;
+  readonly sinceMs: number;
+  readonly why: string;
+  readonly error: KronError;
+}
+
 const dialMs = 5_000;
 /** An owner that has ended is replaced sooner. */
 const warnAfterMs = 3_000;
@@ -131,7 +138,7 @@ export class StoreNode {
   /** An owner whose lease has expired, and whose thread did not say that it computes. */
   #askedEpoch: number | undefined;
   /** The owner that cannot be reached. */
-  #failure: { readonly epoch: number; readonly sinceMs: number; readonly error: KronError } | undefined;
+  #failure: Failure | undefined;
 
   private constructor(space: Space, shared: Shared) {
     this.space = space;
@@ -344,12 +351,17 @@ export class StoreNode {
   /** As `#reach`, but it waits for an owner that starts or ends. That is usual, as processes hand spaces over to each other. */
   async #reachWhenServing(): Promise<Reached | undefined> {
     const { clock } = this.#shared.tools;
-    for (const untilMs = clock.monotonicMs() + servingWaitMs; ; await pause(clock, servingCheckMs)) {
+    const untilMs = clock.monotonicMs() + servingWaitMs;
+    for (let isFirst = true; ; isFirst = false) {
       try {
-        return await this.#reach();
+        const found = await this.#reach();
+        // During a hand-over the space has no owner for a moment.
+        if (found !== undefined || isFirst || clock.monotonicMs() >= untilMs) return found;
       } catch (error) {
-        if (!messageOf(error).endsWith(notServing) || clock.monotonicMs() >= untilMs) throw error;
+        const isChanging = this.#failure?.why === notServing && this.#failure.error === error;
+        if (!isChanging || clock.monotonicMs() >= untilMs) throw error;
       }
+      await pause(clock, servingCheckMs);
     }
   }
 
@@ -433,7 +445,7 @@ export class StoreNode {
     const nowMs = this.#shared.tools.clock.monotonicMs();
     const message = `The process that runs the timers cannot be reached at ${addressText(owner)}: ${why}`;
     const error = new KronError("KRON_UNREACHABLE", message, { hint });
-    this.#failure = { epoch, sinceMs: this.#failure?.sinceMs ?? nowMs, error };
+    this.#failure = { epoch, sinceMs: this.#failure?.sinceMs ?? nowMs, why, error };
     if (nowMs - this.#failure.sinceMs > warnAfterMs) this.#warnOnce({ code: error.code, hint }, message);
     return error;
   }

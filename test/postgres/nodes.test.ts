@@ -193,6 +193,34 @@ else {
     }
   });
 
+  test("a command that waits for an owner goes on waiting between two owners", async () => {
+    const settings = readStore({ url: stores.url, schema: "between" });
+    const tools = { clock: systemClock(), random: systemRandom() };
+    const owner = await StoreNode.open(settings, tools);
+    const files = { directory: owner.directory, disk: nodeDisk, profile: "standard" } as const;
+    const lock = async () => owner.lockJournal({ ...tools, ...files, durability: { kind: "always" }, report: silent });
+    const { abandon } = await lock();
+    const server = { admit: (socket: Socket) => void socket.on("error", silent).resume() } as IpcServer;
+    const inPauses = [async () => abandon(), () => lock().then(() => owner.serve(server))];
+    const clock: Clock = {
+      nowMs: tools.clock.nowMs,
+      monotonicMs: tools.clock.monotonicMs,
+      wakeAfter: (ms, wake, keepAlive) => {
+        const inPause = ms === 100 ? inPauses.shift() : undefined;
+        if (inPause === undefined) return tools.clock.wakeAfter(ms, wake, keepAlive);
+        void inPause().then(wake);
+        return silent;
+      },
+    };
+    const command = await StoreNode.open(settings, { ...tools, clock });
+    try {
+      is(await command.pointToOwner(), true);
+    } finally {
+      await command.close();
+      await owner.close();
+    }
+  });
+
   test("a process that listens on all addresses publishes one of them, and one without its port takes no timers", async () => {
     const listen = `0.0.0.0:${await freePort()}`;
     const [owner, other] = [node("wide", { listen }), node("wide", { listen })];
