@@ -84,10 +84,13 @@ export class StallWarnings {
     const tasks = new Map<string, number>();
     let count = 0;
     let hasOneShot = false;
-    /** The last task that has a function. Its timers are not counted. */
+    /** The last task of this turn that has a function. Its timers are not counted. */
     let known: string | undefined;
     for (let slot = 0; slot < timers.slotCount; slot++) {
-      if (slot > 0 && slot % timersPerTurn === 0) yield;
+      if (slot > 0 && slot % timersPerTurn === 0) {
+        yield;
+        known = undefined;
+      }
       if (timers.status.get(slot) !== Status.ACTIVE) continue;
       const task = offers.taskOf(slot);
       if (task !== undefined && task !== known && offers.hasFunction(task)) known = task;
