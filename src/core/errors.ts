@@ -58,7 +58,7 @@ export const ERROR_CODES = {
   KRON_SNAPSHOT_FAILED: "a snapshot could not be written",
   KRON_SNAPSHOT_FOREIGN: "a snapshot and a journal belong to different directories",
   KRON_STOPPED: "the runtime has been shut down or has failed",
-  KRON_STORE_FAILED: "the database of a store cannot be reached, or has refused a statement",
+  KRON_STORE_FAILED: "the database of a store cannot be reached, has reached a limit, or has refused a statement",
   KRON_STORE_HELD: "another process runs the timers of the store",
   KRON_STORE_UNUSABLE:
     "the driver, the tables or a right is missing, the schema has other tables, or the database may lose confirmed changes",

@@ -397,8 +397,12 @@ export function throwStoreError(cause: unknown): never {
   const why = cause instanceof AggregateError ? String(cause.errors[0]) : String((cause as Error)?.message ?? cause);
   const address = addresses.get(Object(cause));
   const database = address === undefined ? "The database" : `The database at ${address}`;
-  const what = isPassing(cause) && !isReadOnly(cause) ? "cannot be reached" : "refused a statement";
-  throw new KronError("KRON_STORE_FAILED", `${database} ${what}: ${why}`, { cause, hint: hintFor(cause) });
+  throw new KronError("KRON_STORE_FAILED", `${database} ${troubleOf(cause)}: ${why}`, { cause, hint: hintFor(cause) });
+}
+
+function troubleOf(error: unknown): string {
+  if (isAtLimit(error)) return "has reached a limit";
+  return isPassing(error) && !isReadOnly(error) ? "cannot be reached" : "refused a statement";
 }
 
 function hintFor(error: unknown): string {
@@ -413,6 +417,7 @@ function hintFor(error: unknown): string {
   }
   if (isStatementMode(error)) return "Kron needs transactions. Set pool_mode = transaction in PgBouncer";
   if (isReadOnly(error)) return "Give the address of the primary server, not that of a standby";
+  if (isAtLimit(error)) return "Raise that limit in PostgreSQL, or let other programs use less";
   if (isPassing(error)) return "Check that PostgreSQL runs, and the host, user and password in its URL";
   // Invalid authorization, and a database that does not exist.
   return /^(28|3D)/.test(String(code)) ? "Check the user, password and database in the URL" : "Run `kron store check`";
@@ -421,6 +426,11 @@ function hintFor(error: unknown): string {
 /** Whether row-level security has refused a row. Its code is that of a missing right. */
 export function isRowHidden(error: unknown): boolean {
   return codeOf(error) === "42501" && Object(error).routine === "ExecWithCheckOptions";
+}
+
+/** Whether the server has no more memory or connections, or a setting such as `temp_file_limit` allows no more. */
+function isAtLimit(error: unknown): boolean {
+  return /^53[234]00$/.test(String(codeOf(error)));
 }
 
 /** Whether PgBouncer refuses transactions. Its code is that of a failed connection. */

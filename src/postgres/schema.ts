@@ -71,6 +71,8 @@ export async function migrate(
   const { schema } = place;
   const make = async (query: Query): Promise<void> => {
     await makeSchema(query, place);
+    // With less memory, `pg_settings` needs a temporary file, which may be forbidden.
+    await query("set local work_mem = '4MB'");
     const { rows } = await query(
       `select to_regclass($1) is null as missing,
         exists (select from pg_settings where name = 'default_toast_compression' and 'lz4' = any(enumvals)) as lz4`,

@@ -59,6 +59,21 @@ else {
     await application.close();
   });
 
+  test("a store works with little memory for a statement, and without temporary files", async () => {
+    const url = await databaseWith("small", "work_mem = '64kB'", "temp_file_limit = 0");
+    const application = Database.open(url);
+    await useStore({ url }, application);
+    await application.close();
+  });
+
+  test("start() does not blame the address if the database has reached a limit", async () => {
+    await stores.pool.query("create role limited login connection limit 0");
+    const started = node({ url: stores.url.replace("postgres@", "limited@") }).start();
+    const { message, hint } = (await started.catch((error) => error)) as KronError;
+    match(message, /has reached a limit: too many connections for role/);
+    match(String(hint), /^Raise that limit/);
+  });
+
   test("the outbox is emptied while others write to it, if transactions are serializable by default", async () => {
     const database = Database.open(await databaseWith("strict", "default_transaction_isolation = serializable"));
     await makeOutbox(database, { schema: "kron", mayShareSchema: false }, systemClock());
