@@ -98,7 +98,7 @@ export interface TaskView {
   readonly runningCount: number;
   /** Runs that wait for their next attempt. */
   readonly retryingCount: number;
-  /** Dead runs of timers that are still on record. */
+  /** Jobs that are dead, and recurring timers whose last run has died. */
   readonly deadCount: number;
   /** The limit that the waiting runs have reached, such as `rate 10/1m` or `concurrency`; null for none. */
   readonly delayedBy: string | null;

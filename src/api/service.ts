@@ -4,9 +4,10 @@ import { type ClusterView, clusterOf } from "../cluster/cluster-control.ts";
 import { describe } from "../core/describe.ts";
 import { KronError } from "../core/errors.ts";
 import { splitScopedId } from "../core/ids.ts";
-import { Status } from "../core/outcome.ts";
+import { endStateOf, isDone, outcomeOf, Status } from "../core/outcome.ts";
 import { formatRunId, parseRunId } from "../core/run.ts";
 import { pauseText } from "../core/state/pauses.ts";
+import type { State } from "../core/state/state.ts";
 import { lastRowsOf } from "../engine/forgotten-timers.ts";
 import type { IpcMethod, IpcStream } from "../ipc/methods.ts";
 import { runLogPath } from "../logs/run-log-paths.ts";
@@ -190,7 +191,7 @@ async function listTasks(runtime: ServedRuntime, _input: object, signal: AbortSi
     view.waitingCount += waiting + (isDue || scheduler.tasks.waiting.hasTimer(slot) ? 1 : 0);
     view.runningCount += running;
     view.retryingCount += timers.liveRuns.get(slot) - waiting - running;
-    view.deadCount += timers.deadCount.get(slot);
+    if (isDead(data, slot)) view.deadCount += 1;
   };
   await walkTimers(runtime, add, signal);
   for await (const rows of lastRowsOf(data, runtime.history, ["dead"], {})) {
@@ -203,6 +204,14 @@ async function listTasks(runtime: ServedRuntime, _input: object, signal: AbortSi
     if (isDue) view.delayedBy = scheduler.tasks.limits.delayedBy(view.task, null) ?? null;
   }
   return [...found.values()].sort((a, b) => (a.task < b.task ? -1 : 1));
+}
+
+/** Whether a one-shot is dead, or the last run of a recurring timer has died. Forgotten jobs are counted in the same way. */
+function isDead(state: State, slot: number): boolean {
+  const { timers } = state;
+  if (timers.deadCount.get(slot) === 0 || timers.liveRuns.get(slot) > 0) return false;
+  const [status, lastOutcome] = [timers.status.get(slot), timers.lastOutcome.get(slot)];
+  return isDone(status) ? endStateOf(status, lastOutcome) === "dead" : outcomeOf(lastOutcome) === "DEAD";
 }
 
 function emptyView(task: string) {

@@ -41,6 +41,28 @@ test("task.list shows which process has each task, and its waiting, running, ret
   ]);
 });
 
+test("task.list counts a dead job once, and only until a retry has begun", async () => {
+  const service = new ServiceRig();
+  const { rig } = service;
+  let failuresLeft = 2;
+  rig.task("mail", () => {
+    if (failuresLeft-- > 0) throw new NonRetriableError("No route");
+  });
+  rig.task("report", () => Promise.reject(new NonRetriableError("No data")));
+  await service.call("job.enqueue", { jobs: [{ task: "mail", id: "mail" }] });
+  await rig.add("report", { every: "1m", task: "report" });
+  const deadCounts = async (): Promise<number[]> => {
+    await rig.clock.advance("5m");
+    return ((await service.call("task.list")) as TaskView[]).map(({ deadCount }) => deadCount);
+  };
+  equal(await deadCounts(), [1, 1]);
+  await service.call("timer.retry", { id: "mail" });
+  equal(await deadCounts(), [1, 1]);
+  await service.call("timer.retry", { id: "mail" });
+  await service.call("timer.cancel", { id: "report" });
+  equal(await deadCounts(), [0, 0]);
+});
+
 test("task.list and timer.get say which limit holds back what waits", async () => {
   const service = new ServiceRig();
   const { rig } = service;
