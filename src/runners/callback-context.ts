@@ -78,6 +78,9 @@ export interface OutputSink {
 /** Marks a payload that was not read yet. */
 const unread = Symbol("unread");
 
+/** A sum of fractions may be a little more than 1. */
+const roundedFractionMax = 1.01;
+
 /** Node calls the method with this name when it prints an object. */
 const inspected = Symbol.for("nodejs.util.inspect.custom");
 
@@ -89,6 +92,7 @@ export class CallbackContext implements RunContext, AttemptHandle {
   readonly #clock: Clock;
   readonly #output: OutputSink;
   #controller: AbortController | undefined;
+  #hasWrongProgress = false;
   #abortReason: Error | undefined;
   #log: RunLog | undefined;
   #progress: RunContext["progress"] | undefined;
@@ -178,6 +182,11 @@ export class CallbackContext implements RunContext, AttemptHandle {
 
   get progress(): RunContext["progress"] {
     this.#progress ??= (fraction, note) => {
+      // Other schedulers take a percentage or an object. An error would end work that is going well.
+      if (!this.#hasWrongProgress && (typeof fraction !== "number" || fraction > roundedFractionMax)) {
+        this.#hasWrongProgress = true;
+        this.#line("warn", `Expected progress() to get a number from 0 to 1, got ${describe(fraction)}`, undefined);
+      }
       const bounded = Number.isFinite(fraction) ? Math.min(1, Math.max(0, fraction)) : 0;
       this.#output.progress(this.#order, bounded, note, this.#clock.nowMs());
     };

@@ -251,6 +251,7 @@ test("events come in the order of the log, with what happened", async () => {
       progress(attempt / 2, "half");
       progress(Number.NaN);
       progress(7);
+      progress(70);
       if (attempt === 1) throw new KronError("KRON_CONFLICT", "own code");
       return 5;
     },
@@ -277,12 +278,13 @@ test("events come in the order of the log, with what happened", async () => {
   assert.is(rig.eventsOf("run").find(({ type }) => type === "RUN_SUCCEEDED")?.result, 5);
   assert.equal(
     rig.eventsOf("progress").map(({ fraction }) => fraction),
-    [0.5, 0, 1, 1, 0, 1],
+    [0.5, 0, 1, 1, 1, 0, 1, 1],
   );
   assert.equal(
     rig.eventsOf("log").map(({ level }) => level),
-    ["info", "debug", "warn", "error", "info", "debug", "warn", "error"],
+    ["info", "debug", "warn", "error", "warn", "info", "debug", "warn", "error", "warn"],
   );
+  assert.is(rig.eventsOf("log")[4]?.message, "Expected progress() to get a number from 0 to 1, got 7");
 });
 
 test("an attempt starts, and its event is emitted, only after its start is on disk", async () => {
