@@ -10,11 +10,14 @@ import { userName } from "../../src/system/process-name.ts";
 import { answer } from "../answer.ts";
 import type { CommandContext, Options } from "../context.ts";
 import { CommandError, ExitCode, type ExitCodeValue } from "../exit-codes.ts";
-import { printable } from "../text/printable.ts";
+import { printable, shellWord } from "../text/printable.ts";
 import { timerChange, timerRetry, timerTrigger, type WaitOptions } from "./changes.ts";
 import { change, look, withLive } from "./live.ts";
 
-type SelectionFlags = Options<"prefix" | "task" | "error" | "limit" | "payload", "dryRun" | "abort" | "catchUp"> &
+type SelectionFlags = Options<
+  "prefix" | "task" | "error" | "limit" | "cursor" | "payload",
+  "dryRun" | "abort" | "catchUp"
+> &
   WaitOptions & { readonly state?: readonly TimerState[]; readonly tag?: readonly string[] };
 
 /** A large change waits for a long search. */
@@ -46,19 +49,15 @@ export async function changeTimers(
   }
   const limit = numberIn(options.limit) as number | undefined;
   const input = { action, ids: id === undefined ? undefined : ids, ...filter, limit, dryRun, abort, catchUp };
-  let result = await changeIn(context, input);
-  // Each space of a store has a log of its own, and so a change of its own.
-  for (const dataDir of context.tenantDirs ?? []) {
-    const left = limit && limit - result.changedCount;
-    if (left === 0) break;
-    result = bothResults(result, await changeIn({ ...context, dataDir }, { ...input, limit: left }));
-  }
+  const result = await changeInSpaces(context, { ...input, cursor: options.cursor });
   answer(context, result, () => {
     for (const { timerId, changed, runId, reason } of result.timers) {
       const what = changed ? [changedText(result), runId ?? []].flat().join(" ") : `not changed. ${reason}`;
       context.output.line(printable(`${timerId}: ${what}`));
     }
     context.output.line(selectionText(result));
+    if (result.next !== undefined)
+      context.output.message(printable(`note: for the others, add --cursor ${shellWord(result.next)}`));
   });
   return id !== undefined && result.timers.some(({ code }) => code !== undefined) ? ExitCode.FAILURE : ExitCode.OK;
 }
@@ -67,6 +66,32 @@ async function changeOne(context: CommandContext, action: SelectionAction, id: s
   if (action === "trigger") return timerTrigger(context, id, options);
   await (action === "retry" ? timerRetry(context, id) : timerChange(context, `timer.${action}`, id, options));
   return ExitCode.OK;
+}
+
+/** Each space of a store has a log of its own, and so a change of its own. The cursor is an id, which also names its space. */
+async function changeInSpaces(context: CommandContext, input: InputOf<"selection.change">): Promise<SelectionResult> {
+  const { dataDir, tenantDirs = [], spaces = [], spaceOfTimer } = context;
+  const { limit, cursor } = input;
+  const first = cursor === undefined ? 0 : Math.max(0, spaces.indexOf(spaceOfTimer?.(cursor) ?? 0));
+  const [place = context, ...later] = [dataDir, ...tenantDirs]
+    .slice(first)
+    .map((dir) => ({ ...context, dataDir: dir }));
+  let result = await changeIn(place, input);
+  for (const space of later) {
+    const room = limit && limit - result.changedCount;
+    const whole = { ...input, cursor: undefined };
+    if (room !== 0) result = bothResults(result, await changeIn(space, { ...whole, limit: room }));
+    else result = withLeft(result, await changeIn(space, { ...whole, dryRun: true }));
+  }
+  return result;
+}
+
+/** A result that has reached its limit, with the dry run of a further space. */
+function withLeft(result: SelectionResult, dryRun: SelectionResult): SelectionResult {
+  const leftCount = result.leftCount + dryRun.changedCount + dryRun.leftCount;
+  const next = result.next ?? result.timers.findLast(({ changed }) => changed)?.timerId;
+  const matchedCount = result.matchedCount + dryRun.matchedCount;
+  return { ...result, matchedCount, leftCount, ...(leftCount > 0 && { next }) };
 }
 
 /** Runs need a runtime. Dry runs only read the files, and the other changes are also made in the files. */
@@ -88,6 +113,7 @@ export function bothResults(one: SelectionResult, other: SelectionResult): Selec
     matchedCount: one.matchedCount + other.matchedCount,
     changedCount: one.changedCount + other.changedCount,
     leftCount: one.leftCount + other.leftCount,
+    ...(other.next !== undefined && { next: other.next }),
     timers: [...one.timers, ...other.timers],
   };
 }

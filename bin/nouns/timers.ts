@@ -147,6 +147,7 @@ function addAction(timer: KronCommand, action: (typeof selectionActions)[number]
     .choices("--state <states>", "their states, separated by commas (default: those that have not ended)", timerStates)
     .option("--error <text>", "a part of their last error")
     .option("-n, --limit <count>", "change at most this number of timers, in the order of their ids")
+    .option("--cursor <cursor>", "continue after an earlier command with --limit")
     .option("--dry-run", "only list what would change")
     .optionsGroup("Options:")
     .does(() => import("../commands/selection.ts"), "changeTimers", action);

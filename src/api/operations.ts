@@ -273,6 +273,7 @@ export const operations = {
       error: optional(text("A part of their last error, in upper or lower case", { min: 1, max: 200 })),
       tenant,
       limit: optional(count("Change at most this number of timers, in the order of their ids", 1, selectionMax)),
+      cursor: optional(text("The `next` of an earlier change with a limit, to continue after its timers")),
       dryRun: optional(flag("Only say what would change")),
       abort: optional(flag("With cancel: also stop their active runs")),
       catchUp: optional(flag("With resume: apply the misfire policy to occurrences that passed meanwhile")),
@@ -285,6 +286,7 @@ export const operations = {
       matchedCount: count("Timers in the selection"),
       changedCount: count("Timers that were changed, or would be"),
       leftCount: count("Timers that were not changed because of `limit`"),
+      next: optional(text("If timers are left: the `cursor` for them")),
       timers: list(
         object({
           timerId,

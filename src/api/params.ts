@@ -98,6 +98,8 @@ export interface SelectionOptions {
   readonly dryRun?: boolean | undefined;
   /** The most timers to change, in the order of their ids; up to 10,000. */
   readonly limit?: number | undefined;
+  /** The `next` of an earlier change with a limit, to continue after its timers. */
+  readonly cursor?: string | undefined;
   /** As of `cancel`. */
   readonly abort?: boolean | undefined;
   /** As of `resume`. */
@@ -114,6 +116,8 @@ export interface SelectionResult {
   readonly changedCount: number;
   /** Timers that were not changed because of `limit`. */
   readonly leftCount: number;
+  /** If timers are left: the `cursor` for them. */
+  readonly next?: string | undefined;
   /** All that were changed or named in `ids`, and the first 100 others. */
   readonly timers: readonly SelectedTimer[];
 }
@@ -132,7 +136,7 @@ export interface SelectedTimer {
 }
 
 const selectionNames: ReadonlySet<string> = new Set(["ids", "prefix", "tags", "task", "state", "error"]);
-const selectionOptionNames: ReadonlySet<string> = new Set(["dryRun", "limit", "abort", "catchUp"]);
+const selectionOptionNames: ReadonlySet<string> = new Set(["dryRun", "limit", "cursor", "abort", "catchUp"]);
 
 /** The input of `selection.change`, from the arguments of `changeSelection`. Throws `KRON_OPTION_INVALID`. */
 export function readSelection(action: unknown, selection: unknown, options: unknown): InputOf<"selection.change"> {

@@ -76,9 +76,10 @@ async function changeKept(
     if (outcome?.kind === "timer") commands.abortRuns(engine.data.timers.reference(outcome.slot));
   }
   const changedCount = timers.filter(({ changed }) => changed).length;
+  const left = { leftCount, ...(leftCount > 0 && { next: [...plans.keys()].at(-1) }) };
   // The first request may have been pending during the search.
   return (
-    (changedCount === 0 ? repeated() : undefined) ?? { action, isDryRun, matchedCount, changedCount, leftCount, timers }
+    (changedCount === 0 ? repeated() : undefined) ?? { action, isDryRun, matchedCount, changedCount, ...left, timers }
   );
 }
 
@@ -126,7 +127,7 @@ async function findChanges(asked: Asked, input: Input, kept: Set<string>) {
 }
 
 function tooMany(expected: string, got: string, limit: number): KronError {
-  const hint = `Select fewer, or make several changes with a limit of ${limit}`;
+  const hint = `Select fewer, or make several changes with a limit of ${limit} and a cursor`;
   return optionError("selection", `Expected ${expected} in one change, got ${got}`, hint);
 }
 
@@ -155,13 +156,13 @@ function planForgotten(timer: TimerView, input: Input): readonly unknown[] | Ref
 
 const rowsPerPage = 256;
 
-/** The timers of `ids` in their order, or those of the list by id, in pages. */
+/** The timers of `ids` in their order, or those of the list by id, in pages. The cursor is the id after which they begin. */
 async function* candidates(asked: Asked, input: Input): AsyncGenerator<readonly TimerRow[]> {
-  const { action, ids, tenant, prefix, tags, task } = input;
+  const { action, ids, tenant, prefix, tags, task, cursor } = input;
   if (ids !== undefined) {
     const rows: TimerRow[] = [];
-    for (const name of new Set(ids)) {
-      const id = tenant === undefined ? name : (lookupId(tenant || null, name) ?? "");
+    const all = [...new Set(ids)].map((name) => (tenant === undefined ? name : (lookupId(tenant || null, name) ?? "")));
+    for (const id of cursor === undefined ? all : all.slice(all.indexOf(cursor) + 1)) {
       if (rows.push((await getTimer(asked, { id })) as TimerRow) === rowsPerPage) yield rows.splice(0);
     }
     yield rows;
@@ -169,7 +170,8 @@ async function* candidates(asked: Asked, input: Input): AsyncGenerator<readonly 
   }
   const { state = action === "retry" ? [...unendedStates, "dead" as const] : unendedStates } = input;
   const form = { itemsMax: rowsPerPage, bytesMax: Number.POSITIVE_INFINITY, write: (row: TimerRow) => row };
-  for await (const { items } of pagesOf(asked, "timer.list", { tenant, prefix, tags, task, state }, form)) yield items;
+  for await (const { items } of pagesOf(asked, "timer.list", { tenant, prefix, tags, task, state, cursor }, form))
+    yield items;
 }
 
 function fits(timer: TimerView, { prefix = "", tags, task, state, error }: Input): boolean {

@@ -221,6 +221,25 @@ test("limit changes the first timers that need it, and counts the others", async
   equal(await changedIds(service, { action: "pause", prefix: "", limit: 2 }), ["report:b"]);
 });
 
+test("with next as its cursor, a change continues after the timers that it has changed", async () => {
+  const { service } = await shop();
+  const pagesOf = async (input: Input): Promise<string[]> => {
+    const pages: string[] = [];
+    let cursor: string | undefined;
+    do {
+      const { timers, next } = await change(service, { ...input, cursor });
+      pages.push(timers.map(({ timerId }) => timerId).join());
+      cursor = next;
+    } while (cursor !== undefined);
+    return pages;
+  };
+  // These jobs die again, and a trigger leaves a timer as it is, so the selections stay the same.
+  equal(await pagesOf({ action: "retry", state: ["dead"], limit: 1 }), ["mail:dns", "mail:smtp"]);
+  equal(await pagesOf({ action: "trigger", prefix: "report:", limit: 1 }), ["report:a", "report:b"]);
+  const ids = ["report:b", "mail:fine", "report:a"];
+  equal(await pagesOf({ action: "trigger", ids, limit: 2, dryRun: true }), ["report:b,mail:fine", "report:a"]);
+});
+
 test("nothing is changed by an empty selection, an unknown id, or too many timers", async () => {
   const { service, rig } = await shop();
   const ids = Array.from({ length: 10_001 }, (_, at) => `many:${at}`);

@@ -195,6 +195,16 @@ else {
       kron(["timer", "retry", "--task", "mail", "--dry-run", "--store", store]).stdout,
       /^5 timers would be retried/m,
     );
+    const retry = ["timer", "retry", "--task", "mail", "--dry-run", "--limit", "2", "--store", store];
+    const [counts, retried] = [[] as unknown[], new Set<string>()];
+    for (let more: string[] | undefined = []; more !== undefined; ) {
+      const { timers, changedCount, leftCount, next } = kronJson([...retry, ...more]);
+      for (const { timerId } of timers as { timerId: string }[]) retried.add(timerId);
+      counts.push(`${changedCount} + ${leftCount}`);
+      more = typeof next === "string" ? ["--cursor", next] : undefined;
+    }
+    equal([counts, retried.size], [["2 + 3", "2 + 1", "1 + 0"], 5]);
+    match(kron(retry).stderr, /for the others, add --cursor '(acme|globex).mail:\d'/);
   });
 
   test("an export has the timers of all tenants, and an import puts each where it belongs", async () => {
