@@ -2,7 +2,7 @@
 
 import type { InputOf } from "../../src/api/operations.ts";
 import type { EventOrGap, ListPosition, Peak, RuntimeStats, RuntimeStatus, Timeline } from "../../src/api/results.ts";
-import { inAllSpaces } from "../../src/engine/event-types.ts";
+import { type EventType, eventTypes } from "../../src/engine/event-types.ts";
 import { systemClock } from "../../src/system/system.ts";
 import type { TimersWindow } from "../../src/tui/source.ts";
 import type { CommandContext } from "../context.ts";
@@ -181,13 +181,18 @@ export async function* inStep<Item>(streams: readonly AsyncIterable<Item>[]): As
   }
 }
 
+/** Whether each space records an event of this type. A step of the clock is not among them, as it may be that of one owner. */
+export function isInAllSpaces(type: EventType): boolean {
+  return eventTypes[type] === "pause";
+}
+
 /** The events of all spaces as they come. What all spaces have is taken from the first one. */
 export function mixedEvents(streams: readonly AsyncIterable<EventOrGap>[]): AsyncGenerator<EventOrGap> {
   return mixed(streams.map((stream, at) => (at === 0 ? stream : ownEvents(stream))));
 }
 
 async function* ownEvents(stream: AsyncIterable<EventOrGap>): AsyncGenerator<EventOrGap> {
-  for await (const item of stream) if (item.kind !== "event" || !inAllSpaces.has(item.name)) yield item;
+  for await (const item of stream) if (item.kind !== "event" || !isInAllSpaces(item.type)) yield item;
 }
 
 /** The items of all streams as they come, until one of them ends. Each stream is read only as fast as the result. */

@@ -2,13 +2,13 @@
 
 import type { FeedItem } from "../../src/api/results.ts";
 import { isKronError } from "../../src/core/errors.ts";
-import { type EventType, eventTypes, inAllSpaces } from "../../src/engine/event-types.ts";
+import { type EventType, eventTypes } from "../../src/engine/event-types.ts";
 import { systemClock } from "../../src/system/system.ts";
 import { pause } from "../../src/system/waiting.ts";
 import { type CommandContext, type Options, readCount } from "../context.ts";
 import { CommandError, ExitCode, type ExitCodeValue } from "../exit-codes.ts";
 import { printable } from "../text/printable.ts";
-import { spacesOf, watchSpaces } from "./all-spaces.ts";
+import { isInAllSpaces, spacesOf, watchSpaces } from "./all-spaces.ts";
 import { connectLive, hasEndpoint, isGone, type Live } from "./live.ts";
 import type { EventPosition, PastEvents } from "./offline/past-events.ts";
 import { checkDirectory } from "./runtime-presence.ts";
@@ -54,7 +54,7 @@ export async function events(context: CommandContext, options: EventsOptions): P
   const spaceOf = (number: number, own: CommandContext): Space => ({
     number,
     context: own,
-    repeats: (type) => number > 0 && found.has(0) && inAllSpaces.has(eventTypes[type]),
+    repeats: (type) => number > 0 && found.has(0) && isInAllSpaces(type),
     show(event) {
       const space = context.store === undefined ? undefined : number;
       if (output.options.isJson) output.jsonLine(eventJson({ ...event, space }));

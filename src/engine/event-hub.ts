@@ -1,6 +1,6 @@
 /** Passes events to the owner of a runtime and to other listeners, such as clients. Events without a listener are not created. */
 
-import { type EventType, type eventTypes, inAllSpaces } from "./event-types.ts";
+import type { EventType, eventTypes } from "./event-types.ts";
 import type { EventSink, KronEvents, RecordTap } from "./events.ts";
 
 /** The name of an event. */
@@ -13,6 +13,9 @@ interface Subscription {
   readonly names: ReadonlySet<EventName>;
   readonly listener: EventListener;
 }
+
+/** Events that each engine of a store has. */
+const inAllSpaces: ReadonlySet<EventName> = new Set(["clock", "pause"]);
 
 /** Passes events on. */
 export class EventHub implements EventSink {

@@ -47,9 +47,6 @@ export type TypesOf<Name> = { [Type in EventType]: (typeof eventTypes)[Type] ext
 /** All event types. */
 export const eventTypeNames = Object.keys(eventTypes) as EventType[];
 
-/** The names of the events that each space of a store has. They are shown only from the first one. */
-export const inAllSpaces: ReadonlySet<(typeof eventTypes)[EventType]> = new Set(["clock", "pause"]);
-
 // Checks names of events for `kron.on()`. Node accepts any name, and the listener would never be called.
 
 const names: readonly string[] = [...new Set(Object.values(eventTypes))];
