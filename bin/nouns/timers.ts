@@ -192,7 +192,7 @@ function addRuns(program: KronCommand): void {
     .description("named functions of applications and workers")
     .command("list")
     .onStore("asks", "all")
-    .description("show which process has each task, and how many of its runs wait, run or are dead")
+    .description("show which process has each task, and how many of its jobs wait, run or are dead")
     .example("kron task list", "All tasks, also those that no process has")
     .does(() => import("../commands/task-list.ts"), "taskList");
   withWait(program.command("enqueue <task> [payload]"), "job")

@@ -5,6 +5,7 @@ import { describe } from "../core/describe.ts";
 import { KronError } from "../core/errors.ts";
 import { splitScopedId } from "../core/ids.ts";
 import { endStateOf, isDone, outcomeOf, Status } from "../core/outcome.ts";
+import { isOneShot } from "../core/recurrence.ts";
 import { formatRunId, parseRunId } from "../core/run.ts";
 import { pauseText } from "../core/state/pauses.ts";
 import type { State } from "../core/state/state.ts";
@@ -211,7 +212,8 @@ function isDead(state: State, slot: number): boolean {
   const { timers } = state;
   if (timers.deadCount.get(slot) === 0 || timers.liveRuns.get(slot) > 0) return false;
   const [status, lastOutcome] = [timers.status.get(slot), timers.lastOutcome.get(slot)];
-  return isDone(status) ? endStateOf(status, lastOutcome) === "dead" : outcomeOf(lastOutcome) === "DEAD";
+  if (isDone(status)) return endStateOf(status, lastOutcome) === "dead";
+  return outcomeOf(lastOutcome) === "DEAD" && !isOneShot(state.definitionOf(slot));
 }
 
 function emptyView(task: string) {

@@ -60,6 +60,9 @@ test("task.list counts a dead job once, and only until a retry has begun", async
   equal(await deadCounts(), [1, 1]);
   await service.call("timer.retry", { id: "mail" });
   await service.call("timer.cancel", { id: "report" });
+  await rig.add("once", { after: 0, task: "report" });
+  equal(await deadCounts(), [0, 1]);
+  await rig.add("once", { after: "1d", task: "report" });
   equal(await deadCounts(), [0, 0]);
 });
 
