@@ -30,7 +30,7 @@ export async function changeTimers(
   ids: readonly string[],
   options: SelectionFlags,
 ): Promise<ExitCodeValue> {
-  const { prefix, tag, task, state, error, dryRun, abort, catchUp } = options;
+  const { prefix, tag, task, state, error, cursor, dryRun, abort, catchUp } = options;
   const filter = { prefix, tags: tag?.flatMap((one) => one.split(",")), task, state, error };
   const hasFilter = Object.values(filter).some((value) => value !== undefined);
   const [id] = ids;
@@ -38,7 +38,7 @@ export async function changeTimers(
     const hint = `Write kron timer ${action} <id>, or one of --prefix, --tag, --task, --state and --error`;
     throw new CommandError(ExitCode.USAGE, "Expected a timer or a selection, got none", hint);
   }
-  if (id !== undefined && ids.length === 1 && !hasFilter && dryRun !== true)
+  if (id !== undefined && ids.length === 1 && !hasFilter && dryRun !== true && cursor === undefined)
     return changeOne(context, action, id, options);
   if ((options.payload ?? options.wait ?? options.waitTimeout) !== undefined) {
     throw new CommandError(ExitCode.USAGE, "Expected --payload and --wait only with one timer, got a selection");
@@ -48,8 +48,8 @@ export async function changeTimers(
     throw new CommandError(ExitCode.USAGE, "Expected the ids of one tenant with --store, got those of several", hint);
   }
   const limit = numberIn(options.limit) as number | undefined;
-  const input = { action, ids: id === undefined ? undefined : ids, ...filter, limit, dryRun, abort, catchUp };
-  const result = await changeInSpaces(context, { ...input, cursor: options.cursor });
+  const input = { action, ids: id === undefined ? undefined : ids, ...filter, limit, cursor, dryRun, abort, catchUp };
+  const result = await changeInSpaces(context, input);
   answer(context, result, () => {
     for (const { timerId, changed, runId, reason } of result.timers) {
       const what = changed ? [changedText(result), runId ?? []].flat().join(" ") : `not changed. ${reason}`;
@@ -78,10 +78,11 @@ async function changeInSpaces(context: CommandContext, input: InputOf<"selection
     .map((dir) => ({ ...context, dataDir: dir }));
   let result = await changeIn(place, input);
   for (const space of later) {
-    const room = limit && limit - result.changedCount;
+    // A timer that was refused at the last moment has also counted for the limit.
+    const room = result.next === undefined ? limit && limit - result.changedCount : 0;
     const whole = { ...input, cursor: undefined };
     if (room !== 0) result = bothResults(result, await changeIn(space, { ...whole, limit: room }));
-    else result = withLeft(result, await changeIn(space, { ...whole, dryRun: true }));
+    else result = withLeft(result, await changeIn(space, { ...whole, limit: 1, dryRun: true }));
   }
   return result;
 }

@@ -162,6 +162,9 @@ async function* candidates(asked: Asked, input: Input): AsyncGenerator<readonly 
   if (ids !== undefined) {
     const rows: TimerRow[] = [];
     const all = [...new Set(ids)].map((name) => (tenant === undefined ? name : (lookupId(tenant || null, name) ?? "")));
+    if (cursor !== undefined && !all.includes(cursor)) {
+      throw optionError("cursor", "Expected cursor to be the next of a change of these ids, got something else");
+    }
     for (const id of cursor === undefined ? all : all.slice(all.indexOf(cursor) + 1)) {
       if (rows.push((await getTimer(asked, { id })) as TimerRow) === rowsPerPage) yield rows.splice(0);
     }

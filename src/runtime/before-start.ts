@@ -73,17 +73,18 @@ export class BeforeStart {
   }
 
   /**
-   * As `change`, for a selection. The change is made again later. It then leaves out the `ids` that are gone. With a `limit` it keeps to the
-   * timers of its answer, as it would otherwise change the next ones.
+   * As `change`, for a selection. The change is made again later. It then leaves out the `ids` that are gone. With a `limit` or a `cursor` it
+   * keeps to the timers of its answer, as it would otherwise change the next ones.
    */
   changeSelection(input: InputOf<"selection.change">): Promise<OutputOf<"selection.change">> {
     let named: readonly string[] | undefined;
     return this.change(
       async (timers) => {
-        const asked = named === undefined ? input : { ...input, ids: await existing(timers, input.tenant, named) };
+        const ids = named && (await existing(timers, input.tenant, named));
+        const asked = ids === undefined ? input : { ...input, ids, cursor: undefined };
         const answer = await timers.ask("selection.change", asked);
         const changed = answer.timers.filter((line) => line.changed).map(({ timerId }) => timerId);
-        named ??= input.limit === undefined ? input.ids : changed;
+        named ??= (input.limit ?? input.cursor) === undefined ? input.ids : changed;
         return answer;
       },
       { kind: "many" },

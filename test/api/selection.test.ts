@@ -238,6 +238,7 @@ test("with next as its cursor, a change continues after the timers that it has c
   equal(await pagesOf({ action: "trigger", prefix: "report:", limit: 1 }), ["report:a", "report:b"]);
   const ids = ["report:b", "mail:fine", "report:a"];
   equal(await pagesOf({ action: "trigger", ids, limit: 2, dryRun: true }), ["report:b,mail:fine", "report:a"]);
+  match((await refusalOf(service, { action: "trigger", ids, cursor: "mail:dns" })).message, "Expected cursor to be");
 });
 
 test("nothing is changed by an empty selection, an unknown id, or too many timers", async () => {

@@ -352,4 +352,18 @@ test("a selection before the start keeps its limit if the start begins again", a
   for (const one of [kron, holder]) await one.shutdown();
 });
 
+test("a selection before the start keeps to the timers after its cursor", async () => {
+  const kron = make();
+  const ids = ["a", "b", "c"];
+  for (const id of ids) await kron.schedule(id, { every: "1h" }, silent);
+  const { next } = await kron.changeSelection("pause", { ids }, { limit: 1, dryRun: true });
+  await kron.changeSelection("pause", { ids }, { limit: 1, cursor: next });
+  await kron.start();
+  assert.equal(
+    (await kron.list()).map(({ state }) => state),
+    ["scheduled", "paused", "scheduled"],
+  );
+  await kron.shutdown();
+});
+
 test.run();
