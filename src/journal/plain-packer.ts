@@ -9,15 +9,18 @@ import type { Entry } from "../core/record.ts";
 /** The largest size of a number. */
 export const numberBytesMax = 9;
 
+/** The size of the longest plain string with its head. */
+export const beyondLimitBytesMax = 257;
+
 /** Deeper nesting is left to `packValue`, which checks the limit. */
 const nestingMax = 8;
 /** The most members whose number fits into the first byte of an object. */
 const membersMax = 15;
 
 /**
- * Packs `entry` into `bytes` from `at` on; `view` has the same bytes. Returns the position after it, which may be up to 257 bytes (the
- * longest string with its head) beyond `limit`. Returns -1 if something is not plain or `limit` was reached; the bytes from `at` on are
- * then undefined.
+ * Packs `entry` into `bytes` from `at` on; `view` has the same bytes. Returns the position after it, which may be up to
+ * `beyondLimitBytesMax` beyond `limit`. Returns -1 if something is not plain or `limit` was reached; the bytes from `at` on are then
+ * undefined.
  */
 export function packPlain(entry: Entry, bytes: Uint8Array, view: DataView, at: number, limit: number): number {
   const { length } = entry;
@@ -29,6 +32,19 @@ export function packPlain(entry: Entry, bytes: Uint8Array, view: DataView, at: n
     position = packFields(entry[index] as readonly unknown[], bytes, view, position, limit, 0);
   }
   return position;
+}
+
+/** As `packPlain`, for any value. `at` must not be beyond `limit`. */
+export function packPlainValue(
+  value: unknown,
+  bytes: Uint8Array,
+  view: DataView,
+  at: number,
+  limit: number,
+  nesting = 0,
+): number {
+  if (typeof value === "number") return packNumber(value, bytes, view, at);
+  return typeof value === "string" ? packText(value, bytes, at) : packOther(value, bytes, view, at, limit, nesting);
 }
 
 function packFields(
@@ -76,9 +92,7 @@ function packOther(
     position = packText(name, bytes, position);
     if (position < 0 || position > limit) return -1;
     const member = (item as Readonly<Record<string, unknown>>)[name];
-    if (typeof member === "number") position = packNumber(member, bytes, view, position);
-    else if (typeof member === "string") position = packText(member, bytes, position);
-    else position = packOther(member, bytes, view, position, limit, nesting + 1);
+    position = packPlainValue(member, bytes, view, position, limit, nesting + 1);
   }
   return position;
 }
