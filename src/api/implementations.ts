@@ -51,7 +51,7 @@ export const implementations = {
   "timer.pause": ({ commands }, { id }) => commands.pause(id),
   "timer.resume": ({ commands }, { id, catchUp }) => commands.resume(id, catchUp),
   "timer.cancel": ({ commands }, { id, abort = false }) => commands.cancel(id, abort),
-  async "timer.trigger"({ commands }, { id, payload, by, requestId, traceparent }) {
+  "timer.trigger"({ commands }, { id, payload, by, requestId, traceparent }) {
     const bytes = loggedBytes(payload);
     const request = requestOn("trigger", id, requestId);
     return commands.trigger(id, loggedPayload(payload), bytes, request, by, readTraceparent(traceparent));

@@ -327,7 +327,7 @@ export class Commands {
   }
 
   /** Makes a run now, within the overlap policy. It uses no occurrence. The same `requestId` gives the same run again. */
-  async trigger(
+  trigger(
     id: string,
     payload: unknown,
     payloadBytes: number,
@@ -336,12 +336,11 @@ export class Commands {
     traceparent?: string,
   ): Promise<TriggerResult> {
     const earlier = requestId === undefined ? undefined : this.#engine.data.requests.get(requestId)?.runs[0];
-    if (earlier !== undefined) return this.#triggered(id, earlier);
-    const before = this.#turns.before(id);
-    if (before !== undefined) await before;
-    const restoring = this.#engine.ended.restore(id);
-    if (restoring !== undefined) await restoring;
-    return this.#trigger(id, payload, payloadBytes, requestId, by, traceparent);
+    if (earlier !== undefined) return Promise.resolve(this.#triggered(id, earlier));
+    // It is not async, as thousands of calls may wait, and each garbage collection would copy their promises.
+    const make = () => this.#trigger(id, payload, payloadBytes, requestId, by, traceparent);
+    const restoreAndMake = () => this.#engine.ended.restore(id)?.then(make) ?? make();
+    return this.#turns.before(id)?.then(restoreAndMake) ?? restoreAndMake();
   }
 
   /**
