@@ -95,17 +95,21 @@ export type ImplementedName = keyof typeof implementations | ListName;
 
 const never = new AbortController().signal;
 
-/** Carries out an operation. A list is answered as a whole. `signal` ends a wait. */
-export async function carryOut<Name extends ImplementedName>(
+/** Carries out an operation. A list is answered as a whole. `signal` ends a wait. It is not async, as thousands of calls may wait. */
+export function carryOut<Name extends ImplementedName>(
   asked: Asked,
   name: Name,
   input: InputOf<Name>,
   signal: AbortSignal = never,
 ): Promise<AnswerOf<Name>> {
   // The types follow from the name, but the compiler cannot follow them for a name that is a parameter.
-  if (isList(name)) return (await wholeList<ListName>(asked, name, input as InputOf<ListName>)) as AnswerOf<Name>;
+  if (isList(name)) return wholeList<ListName>(asked, name, input as InputOf<ListName>) as Promise<AnswerOf<Name>>;
   const implementation = implementations[name as keyof typeof implementations] as (...given: unknown[]) => unknown;
-  return (await implementation(asked, input, signal)) as AnswerOf<Name>;
+  try {
+    return Promise.resolve(implementation(asked, input, signal) as AnswerOf<Name>);
+  } catch (error) {
+    return Promise.reject(error);
+  }
 }
 
 const selectionCode = lazily(() => import("./selection.ts"));
