@@ -79,7 +79,7 @@ function lengthFor(cell: number, length: number): number {
 }
 
 // The three classes have the same code on purpose. V8 compiles a method for all kinds of arrays that it has seen there, and puts that
-// into each caller. With one class, the first 30,000 jobs of a process take 5 % longer.
+// into each caller. With one class, a new process runs its first 30,000 jobs about 5 % slower.
 
 class FloatColumn extends Column<Float64Array> {
   get(slot: number): number {
