@@ -162,10 +162,11 @@ async function* candidates(asked: Asked, input: Input): AsyncGenerator<readonly 
   if (ids !== undefined) {
     const rows: TimerRow[] = [];
     const all = [...new Set(ids)].map((name) => (tenant === undefined ? name : (lookupId(tenant || null, name) ?? "")));
-    if (cursor !== undefined && !all.includes(cursor)) {
+    const from = cursor === undefined ? 0 : all.indexOf(cursor) + 1;
+    if (cursor !== undefined && from === 0) {
       throw optionError("cursor", "Expected cursor to be the next of a change of these ids, got something else");
     }
-    for (const id of cursor === undefined ? all : all.slice(all.indexOf(cursor) + 1)) {
+    for (const id of all.slice(from)) {
       if (rows.push((await getTimer(asked, { id })) as TimerRow) === rowsPerPage) yield rows.splice(0);
     }
     yield rows;
