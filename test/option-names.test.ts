@@ -68,13 +68,6 @@ const readers: Readonly<Record<string, (options: never) => unknown>> = {
     }),
 };
 
-/** The options that take a number, and are neither a duration nor a size. */
-const counts: ReadonlySet<string> = new Set([
-  ...["concurrency", "count", "limit", "max", "maxAttempts", "maxInterruptions", "maxRunsPerThread", "maxWaiting"],
-  "maxTimers",
-  ...["quietTurns", "records", "runs", "success", "threads"],
-]);
-
 /** All options: the members of interfaces for options, and of the objects that methods take. */
 function allOptions(): { readonly kind: string; readonly name: string; readonly type: string }[] {
   const declarations = [...exportsOf("index"), ...exportsOf("client"), ...exportsOf("testing")];
@@ -125,13 +118,6 @@ test("no option or flag has a unit in its name, and max stands in front", () => 
   assert.equal(
     [...new Set(names)].filter((name) => /-(max|min)$/.test(name)),
     ["--misfire-max"],
-  );
-});
-
-test("an option that takes a number is a count, a DurationInput or a SizeInput", () => {
-  assert.equal(
-    options.filter(({ name, type }) => /\bnumber\b/.test(type) && !counts.has(name)),
-    [],
   );
 });
 

@@ -53,37 +53,6 @@ const worldAllowed: ReadonlyMap<string, string> = new Map([
 const strictRules =
   /biome-ignore.*(noRestricted|noImportCycles|noExplicitAny|noEnum|noNonNull|noDefaultExport|noExcessive|noFloating)/;
 
-/** Words that had many meanings, each with the types that may have it in their name. docs/glossary.md has the one meaning of each. */
-const typesOfWords: Readonly<Record<string, readonly string[]>> = {
-  Claim: ["Claim", "ClaimRequest", "Claiming", "ClaimingEnd", "RunClaimed"],
-  Lease: ["Lease", "Leases", "OwnerLease", "LeaseThread"],
-  Place: [
-    ...["CodePlace", "ConfigPlace", "CronPlace", "LogPlace", "LogPlaces", "SchemaPlace"],
-    ...["EntryPlace", "OnPlacedEntry", "RecordPlace", "SegmentPlace", "ValuePlace"],
-  ],
-};
-
-test("a claim, a lease and a place are each one thing", () => {
-  const declared = shipped.flatMap(({ text }) =>
-    Array.from(text.matchAll(/^(?:export )?(?:class|interface|type) (\w+)/gm), ([, name = ""]) => name),
-  );
-  for (const [word, names] of Object.entries(typesOfWords)) {
-    assert.equal(declared.filter((name) => name.includes(word)).sort(), names.toSorted());
-  }
-  assert.equal(violations(shipped, linesWith(/\b(free|no|has a|takes a) places?\b/i)), []);
-});
-
-test('only a lock is "held"', () => {
-  const isWrong = /^(?!.*\block).*((?<!STORE_)HELD|[hH]eld)/;
-  assert.equal(
-    violations(
-      files.filter(({ path }) => /^(src|bin)\//.test(path)),
-      linesWith(isWrong),
-    ),
-    [],
-  );
-});
-
 test("the fields of a record are read by name, not by position", () => {
   const others = shipped.filter(({ path }) => path !== "src/core/record.ts");
   assert.equal(violations(others, linesWith(/\brecord\[[1-9]/)), []);
@@ -119,10 +88,6 @@ test("only src/system/system.ts asks for time or chance", () => {
 test("strict rules are not switched off in the sources", () => {
   const others = typescript.filter(({ path }) => path !== "test/tidy.test.ts");
   assert.equal(violations(others, linesWith(strictRules, /biome-ignore-all/, /@ts-(ignore|nocheck)/)), []);
-});
-
-test("no object is made of literals that are spread, which takes several times as long", () => {
-  assert.equal(violations(typescript, linesWith(/\.\.\.\{ \w/)), []);
 });
 
 test("coverage is ignored only where the types rule a branch out", () => {

@@ -1,0 +1,17 @@
+import * as assert from "uvu/assert";
+import { suite } from "../support/suite.ts";
+import { parsedCommand } from "./command-tree.ts";
+
+const test = suite("command aliases");
+
+test("accepts the command names of Kron for Python", () => {
+  const lines = ["job list", "job status a", "job history a", "log compact", "timer rm a", "tui"];
+  assert.equal(
+    lines.map((line) => parsedCommand(line.split(" "))),
+    ["timer list", "timer status", "timer history", "journal compact", "timer cancel", "top"].map(
+      (name) => `kron ${name}`,
+    ),
+  );
+});
+
+test.run();
