@@ -1,28 +1,48 @@
-// Builds the dashboard's program and style sheet from browser/ into dist/src/ui/assets.js, see src/ui/assets.d.ts.
+// Builds the dashboard in browser/ into dist/src/ui/assets.js (see src/ui/assets.d.ts), and lists the packages that it contains.
 
-import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
+import { mkdirSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
+import { relative, resolve } from "node:path";
 import { fileURLToPath } from "node:url";
 import { build } from "esbuild";
-import { joinedPackages, withoutRequire } from "./joined-packages.mjs";
 
-const at = (path) => fileURLToPath(new URL(`../${path}`, import.meta.url));
-const cronParser = joinedPackages["cron-parser"];
+process.chdir(fileURLToPath(new URL("..", import.meta.url)));
 
-const { outputFiles } = await build({
-  absWorkingDir: at(""),
+/** esbuild takes a .cts file with type exports for an ES module, so give it the compiled file. */
+const compiledCommonJs = {
+  name: "compiled-commonjs",
+  setup: ({ onResolve }) =>
+    onResolve({ filter: /\.cts$/ }, ({ path, resolveDir }) => ({
+      path: resolve("dist", relative(".", resolveDir), path.replace(/\.cts$/, ".cjs")),
+    })),
+};
+
+const { outputFiles, metafile } = await build({
+  absWorkingDir: process.cwd(),
   entryPoints: { script: "browser/main.tsx", style: "browser/style/kron.css" },
   outdir: "dist",
   write: false,
+  metafile: true,
   bundle: true,
   minify: true,
   format: "esm",
   target: ["chrome123", "firefox121", "safari17.5"],
   logLevel: "warning",
-  plugins: [withoutRequire({ ...cronParser.leftOut, "cron-parser": cronParser.exported }, at(""))],
+  plugins: [compiledCommonJs],
 });
 
-const textOf = (ending) => outputFiles.find(({ path }) => path.endsWith(ending)).text;
-const assets = { script: textOf(".js"), style: textOf(".css"), icon: readFileSync(at("browser/kron.svg"), "utf8") };
+const output = (extension) => outputFiles.find(({ path }) => path.endsWith(extension)).text;
+const assets = { script: output(".js"), style: output(".css"), icon: readFileSync("browser/kron.svg", "utf8") };
 const lines = Object.entries(assets).map(([name, text]) => `export const ${name} = ${JSON.stringify(text)};\n`);
-mkdirSync(at("dist/src/ui"), { recursive: true });
-writeFileSync(at("dist/src/ui/assets.js"), lines.join(""));
+mkdirSync("dist/src/ui", { recursive: true });
+writeFileSync("dist/src/ui/assets.js", lines.join(""));
+
+const packageRoots = Object.keys(metafile.inputs).flatMap(
+  (path) => /^(?:\(disabled\):)?(.*node_modules\/(?:@[^/]+\/)?[^/]+)/.exec(path)?.[1] ?? [],
+);
+writeFileSync("dist/dashboard-licenses.txt", [...new Set(packageRoots)].sort().map(licenseNotice).join("\n\n"));
+
+function licenseNotice(root) {
+  const { name, version } = JSON.parse(readFileSync(`${root}/package.json`, "utf8"));
+  const file = readdirSync(root).find((entry) => /^licen[cs]e/i.test(entry));
+  return `${name} ${version}\n\n${readFileSync(`${root}/${file}`, "utf8").trim()}\n`;
+}

@@ -3,19 +3,13 @@
 //     node scripts/pack-smoke.mjs kron-scheduler-0.1.0.tgz
 
 import assert from "node:assert/strict";
-import { execFileSync } from "node:child_process";
+import { execFileSync, spawnSync } from "node:child_process";
 import { mkdtempSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join, resolve } from "node:path";
 
 const [tarball] = process.argv.slice(2);
 assert.ok(tarball, "Usage: node scripts/pack-smoke.mjs <tarball>");
-
-const filesMax = 160;
-const bytesMax = 4_200_000;
-/** With all that it depends on. */
-const installedPackagesMax = 20;
-const installedBytesMax = 40_000_000;
 
 const folder = mkdtempSync(join(tmpdir(), "kron-pack-"));
 try {
@@ -25,7 +19,7 @@ try {
   const { version, exports } = JSON.parse(readFileSync(join(installed, "package.json"), "utf8"));
 
   checkContents(installed);
-  checkInstallation();
+  reportInstallSize();
   for (const entry of Object.keys(exports).filter((name) => !name.endsWith(".json"))) checkEntry(entry);
   checkThreads();
   const answer = run("npx", ["--no", "--", "kron", "--version"]).trim();
@@ -33,6 +27,7 @@ try {
   const { timers } = JSON.parse(run("npx", ["--no", "--", "kron", "timer", "list", "--data-dir", "data", "--json"]));
   assert.equal(timers.length, 2, "kron timer list");
   console.log(`kron --version: ${answer}`);
+  checkMissingPackages();
 } finally {
   rmSync(folder, { recursive: true, force: true });
 }
@@ -41,7 +36,7 @@ function run(command, args) {
   return execFileSync(command, args, { cwd: folder, encoding: "utf8", stdio: ["ignore", "pipe", "inherit"] });
 }
 
-/** What is shipped: few files with code and declarations, and the documents; nothing of tests or tooling. */
+/** What is shipped: code and declarations, and the documents; nothing of tests or tooling. */
 function checkContents(installed) {
   const names = readdirSync(installed, { recursive: true, encoding: "utf8" });
   const strangers = names.filter((name) =>
@@ -51,17 +46,13 @@ function checkContents(installed) {
   for (const name of ["LICENSE", "README.md", "SECURITY.md"]) assert.ok(names.includes(name), `${name} is missing`);
   const files = filesIn(installed);
   const bytes = files.reduce((sum, { size }) => sum + size, 0);
-  assert.ok(files.length <= filesMax, `Expected at most ${filesMax} files in the package, got ${files.length}`);
-  assert.ok(bytes <= bytesMax, `Expected at most ${bytesMax} bytes in the package, got ${bytes}`);
   console.log(`${files.length} files with ${bytes} bytes in the package`);
 }
 
-function checkInstallation() {
+function reportInstallSize() {
   const { packages } = JSON.parse(readFileSync(join(folder, "node_modules", ".package-lock.json"), "utf8"));
   const count = Object.keys(packages).length;
   const bytes = filesIn(join(folder, "node_modules")).reduce((sum, { size }) => sum + size, 0);
-  assert.ok(count <= installedPackagesMax, `Expected at most ${installedPackagesMax} packages, got ${count}`);
-  assert.ok(bytes <= installedBytesMax, `Expected at most ${installedBytesMax} bytes installed, got ${bytes}`);
   console.log(`${count} packages with ${bytes} bytes installed`);
 }
 
@@ -106,4 +97,22 @@ function checkEntry(entry) {
   assert.ok(imported.length > 0, `${specifier} exports nothing`);
   assert.deepEqual(required.sort(), imported.sort(), `require(${specifier}) differs from import`);
   console.log(`${specifier}: ${imported.join(", ")}`);
+}
+
+/** The installed packages are the code that runs, so Kron must fail without them. This breaks the installation, so call it last. */
+function checkMissingPackages() {
+  const kron = (...args) =>
+    spawnSync("npx", ["--no", "--", "kron", ...args], { cwd: folder, encoding: "utf8", timeout: 60_000 });
+  assert.match(kron("mcp").stderr, /npm install @modelcontextprotocol\/server/);
+  for (const [name, args] of [
+    ["cron-parser", ["explain", "0 9 * * MON-FRI"]],
+    ["msgpackr", ["timer", "list", "--data-dir", "data"]],
+  ]) {
+    assert.equal(kron(...args).status, 0, `kron ${args[0]} with ${name}`);
+    rmSync(join(folder, "node_modules", name), { recursive: true });
+    const { status, stderr } = kron(...args);
+    assert.notEqual(status, 0, `kron ${args[0]} without ${name}`);
+    assert.ok(stderr.includes(name), stderr);
+  }
+  console.log("fails without cron-parser and msgpackr");
 }

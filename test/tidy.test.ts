@@ -5,7 +5,6 @@
 
 import { existsSync, readFileSync } from "node:fs";
 import { dirname, posix } from "node:path";
-import { pathToFileURL } from "node:url";
 import * as assert from "uvu/assert";
 import { suite } from "./support/suite.ts";
 import { importedModules, repositoryFiles, repositoryPath, type SourceFile } from "./tooling/source-files.ts";
@@ -16,19 +15,17 @@ const files = repositoryFiles();
 const paths = new Set(files.map(({ path }) => path));
 const shipped = files.filter(({ path }) => /^(src|bin)\/.*\.ts$/.test(path));
 const typescript = files.filter(({ path }) => path.endsWith(".ts"));
-const { joinedPackages } = (await import(pathToFileURL(repositoryPath("scripts/joined-packages.mjs")).href)) as {
-  readonly joinedPackages: object;
-};
 const manifest = JSON.parse(readFileSync(repositoryPath("package.json"), "utf8")) as {
   readonly dependencies: Readonly<Record<string, string>>;
   readonly optionalDependencies: Readonly<Record<string, string>>;
+  readonly peerDependencies: Readonly<Record<string, string>>;
 };
 
 /** The files, or folders ending in `/`, that may import a package; those not named here may be used in one file. */
 const packageHomes: Readonly<Record<string, readonly string[]>> = {
   blessed: ["src/tui/blessed-screen.ts"],
   commander: ["bin/"],
-  "cron-parser": ["src/core/time/cron-parse.ts"],
+  "cron-parser": ["src/core/time/load-cron-parser.cts"],
   fastify: ["src/server/http/"],
   lmdb: ["src/snapshot/lmdb-thread.ts"],
   msgpackr: ["src/journal/codec.ts"],
@@ -302,8 +299,8 @@ function misplacedImports(within: readonly SourceFile[]): string[] {
   }
   return [...users].flatMap(([name, importers]) => {
     const homes = packageHomes[name];
-    const isInstalled = { ...manifest.dependencies, ...manifest.optionalDependencies }[name] !== undefined;
-    if (!isInstalled && !(name in joinedPackages)) return importers.map((path) => `${path}: ${name} is no dependency`);
+    const declared = { ...manifest.dependencies, ...manifest.optionalDependencies, ...manifest.peerDependencies };
+    if (!(name in declared)) return importers.map((path) => `${path}: ${name} is not a dependency`);
     if (homes === undefined) return new Set(importers).size > 1 ? [`${name} in ${importers.join(", ")}`] : [];
     return importers
       .filter((path) => !homes.some((home) => path === home || (home.endsWith("/") && path.startsWith(home))))

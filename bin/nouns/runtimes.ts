@@ -1,11 +1,24 @@
 /** The commands about processes: runtimes, supervised applications, workers. */
 
+import { codeOf, messageOf } from "../../src/core/errors.ts";
 import { logLevels } from "../../src/core/run-notes.ts";
 import { eventTypeNames, eventTypes } from "../../src/engine/event-types.ts";
 import { restartPolicies } from "../../src/supervisor/child.ts";
 import type { KronCommand } from "../command.ts";
+import { CommandError, ExitCode } from "../exit-codes.ts";
 
 const processes = () => import("../commands/processes.ts");
+
+/** The MCP SDK is an optional peer dependency, because it takes 21 MB. */
+async function loadMcp(): Promise<typeof import("../commands/mcp.ts")> {
+  const sdk = "@modelcontextprotocol/server";
+  try {
+    return await import("../commands/mcp.ts");
+  } catch (error) {
+    if (codeOf(error) !== "ERR_MODULE_NOT_FOUND" || !messageOf(error).includes(sdk)) throw error;
+    throw new CommandError(ExitCode.FAILURE, `kron mcp needs the ${sdk} package`, `Run: npm install ${sdk}`);
+  }
+}
 
 /** Types of events, and the names of `kron.on()` that stand for several. */
 const eventWords = [...eventTypeNames, ...new Set(Object.values(eventTypes))].filter(
@@ -87,7 +100,7 @@ export function addRuntimeCommands(program: KronCommand): void {
     .note("The agent's program starts this command. Write it into the list of MCP servers there.")
     .example("kron mcp --data-dir /var/lib/app/.kron", "Only reads, and dry runs")
     .example("kron mcp --allow-changes --allow command", "The agent may schedule commands")
-    .does(() => import("../commands/mcp.ts"), "mcp");
+    .does(loadMcp, "mcp");
   addSuperviseCommands(program);
   addWorkerCommand(program);
 }

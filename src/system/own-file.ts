@@ -6,9 +6,10 @@
 import { existsSync, realpathSync } from "node:fs";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
+import { loadCronParser } from "../core/time/load-cron-parser.cts";
 
 const installedPath = "node_modules/kron-scheduler/dist/lib";
-const loaders = new Set<() => Promise<unknown>>();
+const loaders = new Set<() => Promise<unknown>>([async () => loadCronParser()]);
 /** The folder of the application. Its path may have a link to the latest release. */
 let latestFolder: string | undefined;
 

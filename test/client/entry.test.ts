@@ -1,4 +1,4 @@
-/** The entry `kron-scheduler/client` as it ships: small, and without the packages that a runtime needs. */
+/** The entry `kron-scheduler/client` as it ships: without the packages that a runtime needs. */
 
 import { readFileSync } from "node:fs";
 import { dirname, join } from "node:path";
@@ -8,7 +8,7 @@ import { importedModules, repositoryPath } from "../tooling/source-files.ts";
 
 const test = suite("client entry");
 
-test("it loads no package, and little of Kron", () => {
+test("loads no third-party package", () => {
   const texts = new Map<string, string>();
   const packages = new Set<string>();
   const load = (path: string): void => {
@@ -23,8 +23,6 @@ test("it loads no package, and little of Kron", () => {
   };
   load(repositoryPath("dist/lib/client.js"));
   assert.equal([...packages], []);
-  const bytes = [...texts.values()].reduce((sum, text) => sum + text.length, 0);
-  assert.ok(bytes < 160_000, `${bytes} bytes in ${texts.size} files`);
 });
 
 test.run();

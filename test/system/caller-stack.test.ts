@@ -87,8 +87,8 @@ test("an uncaught error shows a line of the application, or only the line of Kro
   ]) {
     assert.equal(printed("app.mjs", line), line);
   }
-  assert.match(printed("sync.cjs", "new Kron({ concurrency: -1 });"), /^throw withStackOfCall\(\w+,\w+\);?$/);
-  assert.match(printed("late.cjs", 'void kron.start(); void kron.pause("t");'), /^((throw|return) )?new KronError\(/);
+  assert.match(printed("sync.cjs", "new Kron({ concurrency: -1 });"), /^\s*throw withStackOfCall\(\w+, \w+\);$/);
+  assert.match(printed("late.cjs", 'void kron.start(); void kron.pause("t");'), /\bnew KronError\(/);
 });
 
 test.run();

@@ -1,10 +1,10 @@
 /** The grammar of cron expressions, see `docs/cron.md`. */
 
-import { CronExpressionParser } from "cron-parser";
 import { BitSet } from "../bit-set.ts";
 import { KronError } from "../errors.ts";
 import { stableHash } from "../hash.ts";
 import { didYouMean } from "../suggest.ts";
+import { loadCronParser } from "./load-cron-parser.cts";
 
 /** The first year that a schedule can name or reach. */
 export const yearMin = 1970;
@@ -379,6 +379,7 @@ function readByParser(name: CronFieldName, text: string): ReadItem | undefined {
   const known = remembered.get(key);
   if (known !== undefined) return known;
   const expression = parserFields.map((field) => (field === name ? item : "*")).join(" ");
+  const { CronExpressionParser } = loadCronParser();
   try {
     const { fields } = CronExpressionParser.parse(expression, { currentDate: 0, tz: "UTC", hashSeed: "kron" });
     const { values } = fields[name as (typeof parserFields)[number]];

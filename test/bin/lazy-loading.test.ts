@@ -1,0 +1,63 @@
+/** Kron runs on small boards, so an app or a command only loads the packages that it uses. */
+
+import { execFileSync } from "node:child_process";
+import { readFileSync, statSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { pathToFileURL } from "node:url";
+import * as assert from "uvu/assert";
+import { suite } from "../support/suite.ts";
+import { repositoryPath } from "../tooling/source-files.ts";
+import { scratchDirectory } from "./command-line.ts";
+
+const test = suite("lazy loading");
+const cliPath = repositoryPath("dist/lib/kron.js");
+
+/** Records imports with a loader hook, and `require()` calls from the module cache. */
+const recorder = `
+  import { appendFileSync } from "node:fs";
+  import { createRequire, register } from "node:module";
+  import { isMainThread } from "node:worker_threads";
+  export function load(url, context, next) {
+    appendFileSync("loaded.txt", url + "\\n");
+    return next(url, context);
+  }
+  if (isMainThread) {
+    register(import.meta.url);
+    process.on("exit", () => appendFileSync("loaded.txt", Object.keys(createRequire(import.meta.url).cache).join("\\n")));
+  }`;
+
+function packagesLoadedBy(...args: readonly string[]): string[] {
+  const cwd = scratchDirectory();
+  writeFileSync(join(cwd, "recorder.mjs"), recorder);
+  execFileSync(process.execPath, ["--no-warnings", "--import", "./recorder.mjs", ...args], { cwd });
+  const paths = readFileSync(join(cwd, "loaded.txt"), "utf8").split("\n");
+  return [...new Set(paths.flatMap((path) => /.*node_modules\/([^/]+)/.exec(path)?.[1] ?? []))].sort();
+}
+
+function packagesLoadedByApp(schedule: object): string[] {
+  const app = `
+    import { Kron } from ${JSON.stringify(pathToFileURL(repositoryPath("dist/lib/index.js")))};
+    const kron = new Kron({ dataDir: "data" });
+    await kron.schedule("report", ${JSON.stringify(schedule)}, () => {});
+    await kron.start();
+    await kron.shutdown();`;
+  return packagesLoadedBy("--input-type=module", "--eval", app);
+}
+
+test("an app without cron expressions loads only msgpackr", () => {
+  assert.equal(packagesLoadedByApp({ every: "1h" }), ["msgpackr"]);
+});
+
+test("the first cron expression loads cron-parser", () => {
+  assert.equal(packagesLoadedByApp({ cron: "0 9 * * MON-FRI" }), ["cron-parser", "luxon", "msgpackr"]);
+});
+
+test("kron --help loads only commander", () => {
+  assert.equal(packagesLoadedBy(cliPath, "--help"), ["commander"]);
+});
+
+test("the built CLI is executable, for projects that link to a clone", () => {
+  assert.is(statSync(cliPath).mode & 0o111, 0o111);
+});
+
+test.run();
