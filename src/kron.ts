@@ -52,7 +52,6 @@ import {
 } from "./api/params.ts";
 import type { PauseResult, RuntimeView } from "./api/results.ts";
 import { fillPage, readSearchQuery, type SearchQuery } from "./api/search-query.ts";
-import type { ConnectionSettings } from "./client/connection-options.ts";
 import { checkKronOptions, type KronOptions, type KronSettings, ofConfiguration } from "./config/kron-options.ts";
 import { takeCallback, type WorkChoice, withZone } from "./config/schedule-call.ts";
 import type { StoreSettings } from "./config/store-options.ts";
@@ -787,8 +786,7 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
     let hasJoined = false;
     try {
       this.#dataDir = how.dataDir;
-      if (how.server !== undefined) this.#runtime = await this.#joinServer(how.server);
-      else if (this.#settings.store !== undefined) this.#runtime = await this.#share(this.#settings.store);
+      if (this.#settings.store !== undefined) this.#runtime = await this.#share(this.#settings.store);
       else this.#runtime = how.attaches ? await this.#join(how.dataDir) : await this.#embed(how.dataDir);
       this.#phase = "open";
       hasJoined = how.attaches && this.#mayTakeOver;
@@ -868,14 +866,6 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
     const { SpreadRuntime } = await import("./runtime/spread-runtime.ts");
     const runtime = await SpreadRuntime.open(store, this.#parts(), this.#givenUp.signal);
     this.#dataDir = runtime.directory;
-    this.#noteListeners();
-    return runtime;
-  }
-
-  async #joinServer(server: ConnectionSettings): Promise<Runtime> {
-    this.#dataDir = undefined;
-    const { attachToServer } = await import("./runtime/attach-to-server.ts");
-    const runtime = await attachToServer(server, { settings: this.#settings, events: this.#events });
     this.#noteListeners();
     return runtime;
   }

@@ -184,7 +184,6 @@ export class AppService {
       pid: peer.pid,
       process: request.process,
       isOwn: key !== undefined && isOwn?.(key) === true,
-      isAllowed: peer.isAllowed,
       output: (order, message) => passOutput(output, order, message),
       close: (error, isBlocked) => {
         this.#connections.delete(peer.id);

@@ -263,10 +263,7 @@ function read(
 }
 
 /** Throws `KRON_FORBIDDEN` if the caller may not use the kind of target. */
-export function checkTarget(
-  { definition }: Pick<Registration, "definition">,
-  targets: readonly string[] | undefined,
-): void {
+function checkTarget({ definition }: Pick<Registration, "definition">, targets: readonly string[] | undefined): void {
   if (definition.heartbeat !== undefined && targets?.includes("http") === false) {
     const hint =
       "The server sends it, so it needs the token of an admin without a tenant, and a server with --allow http";

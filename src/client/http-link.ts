@@ -40,8 +40,6 @@ export interface ApiRequest {
   readonly answerMs?: number;
   /** Whether the response is an endless stream. The deadline then applies to its beginning. */
   readonly isEndless?: boolean;
-  /** The protocol to change to. The answer then has the connection. */
-  readonly upgrade?: string;
   /** The id of the caller's last event, in a request for events. */
   readonly lastEventId?: string | undefined;
   readonly signal?: AbortSignal | undefined;
@@ -49,7 +47,7 @@ export interface ApiRequest {
 
 /** A response with a status below 300. */
 export interface ApiAnswer extends Pick<HttpAnswer, "status" | "headers" | "body"> {
-  /** The response itself, if it is endless, or if its connection now has another protocol. */
+  /** The response itself, if it is endless. */
   readonly stream?: IncomingMessage;
 }
 
@@ -184,7 +182,7 @@ class Attempts {
   /** The response, or undefined when the request has to be sent again. */
   async #ask(to: ServerAddress): Promise<ApiAnswer | undefined> {
     const { connections, token } = this.#parts;
-    const { method, isEndless = false, lastEventId, upgrade } = this.#request;
+    const { method, isEndless = false, lastEventId } = this.#request;
     const bearer = await token();
     const body = this.#body;
     const headers = {
@@ -192,7 +190,6 @@ class Attempts {
       "user-agent": "kron",
       accept: isEndless ? "text/event-stream" : "application/json",
       ...(lastEventId !== undefined && { "last-event-id": lastEventId }),
-      ...(upgrade !== undefined && { connection: "Upgrade", upgrade }),
       ...(bearer !== undefined && { authorization: `Bearer ${bearer}` }),
       ...(body !== undefined && { "content-type": "application/json", "content-length": String(body.length) }),
     };
@@ -201,7 +198,7 @@ class Attempts {
       const { basePath, ...server } = to;
       const message = { ...server, method, path: basePath + this.#path, headers, body };
       const stream = await connections.send(message, attempt.signal, attempt.connecting);
-      if (stream.statusCode === 101 || (isEndless && stream.statusCode === 200)) {
+      if (isEndless && stream.statusCode === 200) {
         return { status: stream.statusCode, headers: stream.headers, body: Buffer.alloc(0), stream };
       }
       const answer = await readAnswer(stream, answerBytesMax);

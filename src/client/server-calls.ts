@@ -4,17 +4,15 @@
  */
 
 import type { IncomingMessage } from "node:http";
-import type { Socket } from "node:net";
 import { fromJson } from "../api/json-form.ts";
 import type { ServerEvent } from "../api/results.ts";
 import { type HttpName, type RouteInput, type RouteOutput, requestOf, routes } from "../api/routes.ts";
 import { claims as claimsForm } from "../api/run-forms.ts";
 import { event } from "../api/server-forms.ts";
 import type { Claim, HeartbeatAnswer, ProgressReport, Report, ReportResult } from "../api/work-api.ts";
-import { isKronError, KronError } from "../core/errors.ts";
+import { isKronError } from "../core/errors.ts";
 import { isJsonValue } from "../core/exact-json.ts";
 import { formatRate, type TaskLimit } from "../core/task-limit.ts";
-import { prepareRemote } from "../ipc/endpoint.ts";
 import type { Clock, Random } from "../ports.ts";
 import { HttpConnections } from "../system/http-connections.ts";
 import { systemRandom } from "../system/system.ts";
@@ -33,7 +31,6 @@ export interface CallTerms extends Pick<ApiRequest, "deadlineMs" | "answerMs" | 
 
 type ItemOf<List> = List extends readonly (infer Item)[] ? Item : never;
 
-const attachRequest = { method: "GET", path: "/v1/attach", upgrade: "kron", isRepeatable: true } as const;
 const socketsMax = 64;
 const pageItems = 1_000;
 
@@ -58,18 +55,6 @@ export class ServerCalls {
   ): Promise<RouteOutput<Name>> {
     const answer = await this.link.exchange({ isRepeatable: true, ...requestOf(name, input, tenant), ...terms });
     return fromJson(routes[name].answer, jsonOf(answer)) as RouteOutput<Name>;
-  }
-
-  /** A connection to the leader, for the protocol of the socket. Rejects as `HttpLink.exchange` does. */
-  async attach(): Promise<Socket> {
-    const { stream } = await this.link.exchange({ ...attachRequest, deadlineMs: 10_000, answerMs: 3_000 });
-    if (stream?.statusCode !== 101) {
-      throw new KronError("KRON_HTTP_FAILED", "Expected a server of Kron that applications can attach to", {
-        hint: "Check the address; a proxy in between must pass on the header Upgrade",
-      });
-    }
-    prepareRemote(stream.socket);
-    return stream.socket;
   }
 
   /** All items of a list, page by page, or the first `limit`. */

@@ -89,8 +89,6 @@ export interface AppLink {
   readonly process?: string | undefined;
   /** Whether its attempts use the slots of this runtime, and are stopped by its shutdown: the runtime has started it, or is in its process. */
   readonly isOwn: boolean;
-  /** Whether its token is still valid; undefined if it needs none. */
-  readonly isAllowed?: (() => boolean) | undefined;
   /** Receives lines and progress. */
   output(order: Order, message: Message): void;
   /** Closes the connection. `isBlocked`: the process is in a callback that should have ended. */
@@ -345,8 +343,7 @@ export class Apps {
     link.onClose(() => {
       if (app.session !== session) return;
       this.#disconnect(app);
-      if (connection.isAllowed?.() === false) this.lose(app, "lost its token");
-      else this.#lookFor(app);
+      this.#lookFor(app);
     });
     return app;
   }
@@ -454,8 +451,8 @@ export class Apps {
     if (run.state !== "running" || !this.#isLeading || !this.#state.workers.isApp(run.worker)) return;
     const app = this.#byWorker.get(run.worker);
     const session = app?.state === "ready" ? app.session : undefined;
-    // It began to shut down, disconnected or lost its token before the start was committed.
-    if (app === undefined || session === undefined || session.connection.isAllowed?.() === false) {
+    // It began to shut down or disconnected before the start was committed.
+    if (app === undefined || session === undefined) {
       this.#parts.ledger.propose([Kind.RUN_RELEASED, run.id, run.token]);
     } else session.sender.send(startMessage(this.#add(app, run, 0).order));
   }

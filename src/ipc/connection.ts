@@ -15,8 +15,6 @@ export interface ConnectionOptions {
   readonly closeMs: number;
   /** Called once, when the socket is closed and the session has ended. */
   readonly onGone: () => void;
-  /** Asked before input is handled and before output is sent. If it says false, it must also close the socket. */
-  readonly isAllowed?: (() => boolean) | undefined;
 }
 
 /** One connection. */
@@ -55,7 +53,7 @@ export class Connection {
 
   #received(chunk: Buffer): void {
     const session = this.#session;
-    if (session.isEnded || this.#options.isAllowed?.() === false) return;
+    if (session.isEnded) return;
     session.feed(chunk);
     this.#steer();
   }
@@ -81,7 +79,7 @@ export class Connection {
 
   #flush(): void {
     this.#isFlushing = false;
-    if (this.#isWriting || this.#isGone || this.#options.isAllowed?.() === false) return;
+    if (this.#isWriting || this.#isGone) return;
     const bytes = this.#session.takeOutput();
     if (bytes === undefined) {
       if (this.#session.isEnded) this.#finish();

@@ -50,8 +50,6 @@ export interface IpcPeer {
   readonly id: number;
   /** The process id that it reports. */
   readonly pid: number | undefined;
-  /** Checks the token of a client of a server again, and closes the connection if it is no longer valid. */
-  readonly isAllowed?: (() => boolean) | undefined;
   /** Closes the connection, and sends the error if there is one. */
   close(error?: KronError): void;
 }

@@ -37,7 +37,6 @@ export interface ServerSessionOptions extends SessionOptions {
   readonly epoch: number;
   /** Called once, when the client is authenticated. */
   readonly onAuthenticated: () => void;
-  readonly isAllowed?: IpcPeer["isAllowed"];
 }
 
 type State =
@@ -160,8 +159,8 @@ export class ServerSession extends Session {
   }
 
   #open(hello: ClientHello): void {
-    const { limits, methods, epoch, isAllowed } = this.#options;
-    const peer: IpcPeer = { id: epoch, pid: hello.pid, isAllowed, close: (error) => this.close(error) };
+    const { limits, methods, epoch } = this.#options;
+    const peer: IpcPeer = { id: epoch, pid: hello.pid, close: (error) => this.close(error) };
     const requests = new ServerRequests({
       limits,
       methods,

@@ -123,9 +123,9 @@ export class IpcServer {
     return this.#access.methods;
   }
 
-  /** Serves a client that another listener has accepted and identified. It may call `methods` while `isAllowed` says so. */
-  admit(socket: Socket, methods = this.methods, isAllowed = (): boolean => true): void {
-    this.#connections.accept(socket, { token: undefined, port: 0, methods, isAllowed });
+  /** Serves a client that another listener has accepted and identified. */
+  admit(socket: Socket): void {
+    this.#connections.accept(socket, { token: undefined, port: 0, methods: this.methods });
   }
 
   /**
@@ -278,8 +278,6 @@ interface Access {
   readonly port: number;
   /** Looked up for each request. */
   readonly methods: ReadonlyMap<string, IpcMethod>;
-  /** See `ConnectionOptions`. */
-  readonly isAllowed?: () => boolean;
 }
 
 interface Client {
@@ -375,8 +373,7 @@ class ServerConnections {
       if (endError !== undefined) logger.debug({ error: endError }, "A connection of the socket for commands ended");
       if (this.#clients.size === 0) this.#whenEmpty();
     };
-    const { isAllowed } = access;
-    const connection = new Connection(socket, session, { clock, closeMs: limits.closeMs, onGone, isAllowed });
+    const connection = new Connection(socket, session, { clock, closeMs: limits.closeMs, onGone });
     const client: Client = { session, connection };
     this.#clients.add(client);
   }

@@ -35,7 +35,7 @@ import {
 } from "../runners/callback-context.ts";
 import { processName } from "../system/process-name.ts";
 import { systemClock, toDate } from "../system/system.ts";
-import { Conditions, Silence, within } from "../system/waiting.ts";
+import { Conditions, within } from "../system/waiting.ts";
 import { newAppId } from "./app-processes.ts";
 
 /** Time for a callback to end after its signal was aborted at shutdown. Then it is abandoned. */
@@ -52,8 +52,6 @@ export interface AttemptSource {
   callbackOf(order: StoppableOrder): Callback | undefined;
   /** Called when timers have ended, so that their callbacks can be dropped. */
   free(timerIds: readonly string[]): void;
-  /** Called when the engine has sent nothing for a lease. Only for an engine that pings, and executes no callbacks itself. */
-  readonly onSilent?: (() => void) | undefined;
 }
 
 /** The parts that `AppAttempts` needs. */
@@ -142,14 +140,8 @@ export class AppAttempts {
     for (const attempt of this.#abandoned) this.#tellAbandoned(attempt, true);
     for (const end of this.#ends.values()) sender.send(end);
     for (const attempt of this.#executing.values()) if (attempt.phase === "overdue") this.#tellOverdue(attempt);
-    const onSilent = (): void => void (this.#line === line && source.onSilent?.());
-    const silence = source.onSilent && new Silence(this.#realClock, appLeaseMs, onSilent);
-    link.onMessages((messages) => {
-      silence?.noteMessage();
-      this.#read(line, messages);
-    });
+    link.onMessages((messages) => this.#read(line, messages));
     link.onClose(() => {
-      silence?.stop();
       if (this.#line !== line) return;
       this.#line = undefined;
       this.onWaiting(this.ends);

@@ -33,10 +33,8 @@ export interface Dialled {
 /** The parts that a connection needs. */
 export interface AppConnectionOptions {
   readonly dataDir: string;
-  /** Connects to a server, or to the owner of a store, instead of the runtime of `dataDir`. */
+  /** Connects to the owner of a store instead of the runtime of `dataDir`. */
   readonly dial?: (() => Promise<Dialled>) | undefined;
-  /** Whether the runtime executes no callbacks itself, so that it is gone if it is silent for a lease. */
-  readonly isServer: boolean;
   readonly supervision: Supervision | undefined;
   readonly settings: KronSettings;
   /** These two outlast the connection. */
@@ -108,8 +106,6 @@ export class AppConnection implements AppCalls {
           return functions.of(order);
         },
         free: (timerIds) => functions.free(timerIds),
-        // Only an application on another machine is pinged while it is idle.
-        onSilent: isRemote && options.isServer ? () => socket?.destroy() : undefined,
       });
       return new AppConnection(client, options);
     } catch (error) {

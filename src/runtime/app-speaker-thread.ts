@@ -58,12 +58,8 @@ async function connect(route: Route): Promise<IpcClient> {
   const { IpcClient } = await import("../ipc/client.ts");
   const options = { clock, deadlineMs };
   if (route.kind === "directory") return IpcClient.connect(route.dataDir, options);
-  if (route.kind === "store") {
-    const { dialSecure } = await import("../ipc/secure-socket.ts");
-    return IpcClient.over((await dialSecure(await findOwner(route), route.secret, clock, deadlineMs)).socket, options);
-  }
-  const { ServerCalls } = await import("../client/server-calls.ts");
-  return IpcClient.over(await new ServerCalls({ ...route, token: () => route.token }, clock).attach(), options);
+  const { dialSecure } = await import("../ipc/secure-socket.ts");
+  return IpcClient.over((await dialSecure(await findOwner(route), route.secret, clock, deadlineMs)).socket, options);
 }
 
 /** The owner may have changed while this process computes. The known one counts if the database is away. */

@@ -5,22 +5,14 @@
  */
 
 import { Worker } from "node:worker_threads";
-import type { ServerAddress } from "../client/connection-options.ts";
 import type { CancelWait, Logger } from "../ports.ts";
 import type { OwnerRoute } from "../postgres/store-node.ts";
-import type { TlsOptions } from "../system/http-connections.ts";
 import { leaveDeletedFolder, ownFile } from "../system/own-file.ts";
 import { systemClock } from "../system/system.ts";
 
 /** How another thread reaches a runtime, as plain data. */
 export type Route =
   | { readonly kind: "directory"; readonly dataDir: string }
-  | {
-      readonly kind: "server";
-      readonly servers: readonly ServerAddress[];
-      readonly tls: TlsOptions;
-      readonly token: string | undefined;
-    }
   | ({ readonly kind: "store" } & OwnerRoute);
 
 /** A runtime that the thread speaks to, and the id of the application there. */

@@ -13,7 +13,6 @@ import { type AnswerOf, type InputOf, operations, takesRequestId } from "../api/
 import type { KronSettings } from "../config/kron-options.ts";
 import { isKronError, isUnanswered, KronError, outcomeUnknown } from "../core/errors.ts";
 import { asksForRun } from "../core/schedule-plan.ts";
-import { appLeaseMs } from "../core/state/worker-table.ts";
 import { FromApp } from "../engine/app-protocol.ts";
 import type { ScheduleResult } from "../engine/commands.ts";
 import type { EventHub } from "../engine/event-hub.ts";
@@ -49,7 +48,7 @@ export interface AttachedParts {
   readonly supervision: Supervision | undefined;
   /** Opens the directory here, and continues with this runtime. Rejects with `KRON_DIR_LOCKED` while another process holds it. */
   readonly takeOver?: ((successor: Successor) => Promise<Runtime>) | undefined;
-  /** Connects to the owner of a store or, without `takeOver`, to a server. Then the directory is only a name for it. */
+  /** Connects to the owner of a store. Then the directory is only a name for it. */
   readonly dial?: (() => Promise<Dialled>) | undefined;
   /** The attempts of this process, if they are older than this runtime and may outlast it. */
   readonly attempts?: AppAttempts | undefined;
@@ -84,7 +83,7 @@ interface Away {
   readonly sinceMs: number;
   /** Stops trying. */
   stop: () => void;
-  /** Why waiting is of no use: the token was refused, or the journal is gone. Calls reject with it at once. */
+  /** Why waiting is of no use: the journal is gone. Calls reject with it at once. */
   refusal?: KronError | undefined;
   /** The code of the last error that prevented a take-over. */
   obstacle?: string;
@@ -240,7 +239,7 @@ export class Attached implements Runtime {
     if (isLast) attempts.leave();
     const isUnrecorded =
       way.kind === "away" ? way.refusal === undefined : way.kind === "connected" && attempts.ends.length > 0;
-    // A server or a store has no directory here.
+    // A store has no directory here.
     if (isUnrecorded && this.#parts.dial === undefined)
       leaveEnds(this.#dataDir, attempts.id, [...attempts.ends, [FromApp.LEAVE]]);
     await this.#connection?.close();
@@ -248,10 +247,6 @@ export class Attached implements Runtime {
 
   get #isClosing(): boolean {
     return this.#phase === "closing" || this.#phase === "closed";
-  }
-
-  get #isServer(): boolean {
-    return this.#parts.dial !== undefined && this.#parts.takeOver === undefined;
   }
 
   get #connection(): AppConnection | undefined {
@@ -324,7 +319,7 @@ export class Attached implements Runtime {
 
   async #connect(): Promise<AppConnection> {
     const own = { dataDir: this.#dataDir, functions: this.#functions, attempts: this.#attempts };
-    const connection = await AppConnection.open({ ...this.#parts, ...own, isServer: this.#isServer });
+    const connection = await AppConnection.open({ ...this.#parts, ...own });
     const { server } = connection.client;
     if (this.#last !== undefined && this.#last.uuid !== server.uuid) {
       // This process continues with the other timers, as they already run.
@@ -351,22 +346,21 @@ export class Attached implements Runtime {
   }
 
   #noteLost(cause: KronError | undefined): void {
-    const { events, remoteEvents, settings, supervision, isMoved, dial, takeOver } = this.#parts;
+    const { events, remoteEvents, settings, supervision, isMoved, dial } = this.#parts;
     const away: Away = { kind: "away", sinceMs: this.#clock.monotonicMs(), stop: () => undefined };
     this.#way = away;
     remoteEvents.disconnect();
     if (this.#phase === "closed") return;
-    // A process of a supervisor ends in a few seconds. A server that cannot be reached may give the runs to others when the lease ends.
-    const abortInMs = supervision !== undefined ? 0 : this.#isServer ? appLeaseMs : undefined;
+    // A process of a supervisor ends in a few seconds.
     const abort = (): void => this.#attempts.abortAll("lost");
-    const cancelAbort = abortInMs === undefined ? undefined : this.#clock.wakeAfter(abortInMs, abort, false);
+    const cancelAbort = supervision === undefined ? undefined : this.#clock.wakeAfter(0, abort, false);
     const reconnecting = new Reconnecting({
       clock: this.#clock,
       logger: settings.logger,
       keepAlive: settings.keepAlive,
       isSupervised: supervision !== undefined,
       // An owner that shuts down says so, and still writes its last entries.
-      isUrgent: dial !== undefined && takeOver !== undefined && cause?.code === "KRON_DISCONNECTED",
+      isUrgent: dial !== undefined && cause?.code === "KRON_DISCONNECTED",
       connect: () => this.#connectAgain(away),
       // A process that shuts down ends by itself.
       end: () => void (this.#drained ?? process.exit(1)),
@@ -389,7 +383,6 @@ export class Attached implements Runtime {
     try {
       connection = await this.#connect();
     } catch (error) {
-      this.#noteRefusal(away, error);
       return await this.#takeOver(away, error);
     }
     try {
@@ -404,18 +397,6 @@ export class Attached implements Runtime {
     }
     if (this.#phase === "closed") await connection.close();
     else this.#use(connection);
-  }
-
-  /** The token may have been revoked. Kron goes on trying, as the token file of the server may only be wrong for a while. */
-  #noteRefusal(away: Away, error: unknown): void {
-    const isRefusal = isKronError(error, "KRON_UNAUTHORIZED") || isKronError(error, "KRON_FORBIDDEN");
-    if (!isRefusal || away.refusal !== undefined) return;
-    away.refusal = error;
-    this.#parts.settings.logger.error({ err: error }, "The token is no longer accepted, so this process gets no runs");
-    this.#parts.events.emit("warning", error);
-    // The server has given them to other processes.
-    this.#attempts.abortAll("lost");
-    this.#noteBack();
   }
 
   /** After a connection failed with `error`: opens the log here, or throws. Reports once why no process runs the timers. */

@@ -1,11 +1,5 @@
 /** Checks the arguments of a runtime's methods first. */
 
-import {
-  type ConnectionOptions,
-  type ConnectionSettings,
-  readConnection,
-  type TokenSource,
-} from "../client/connection-options.ts";
 import { describe } from "../core/describe.ts";
 import { KronError } from "../core/errors.ts";
 import { parseTimerId } from "../core/ids.ts";
@@ -23,22 +17,16 @@ import type { Registration } from "../engine/registration.ts";
 import { dataDirectory } from "../journal/ownership.ts";
 import type { Callback } from "../runners/callback-context.ts";
 import type { Supervision } from "../supervisor/supervision.ts";
-import type { TlsOptions } from "../system/http-connections.ts";
 
 /** The options of `start`. */
 export interface StartOptions {
   /** The data directory; default the one of the constructor. */
   readonly dataDir?: string | undefined;
   /**
-   * Joins the process that holds the directory instead of opening it, or a server: `"https://kron.internal:7379"`, or the
-   * addresses of several nodes. Callbacks run in this process. Default false; an application of `kron supervise` always
-   * joins its supervisor.
+   * Joins the process that holds the directory instead of opening it. Callbacks run in this process. Default false; an
+   * application of `kron supervise` always joins its supervisor.
    */
-  readonly attach?: boolean | string | readonly string[] | undefined;
-  /** For a server: the token of an admin without a tenant. Default: the variable `KRON_TOKEN`. */
-  readonly token?: TokenSource | undefined;
-  /** For a server: certificates, if those of Node do not suffice. */
-  readonly tls?: TlsOptions | undefined;
+  readonly attach?: boolean | undefined;
   /**
    * Shuts down at SIGINT (Ctrl-C) and SIGTERM, and ends the process when running attempts have ended: with 0, or 1 if the
    * shutdown failed. A second signal ends it at once, with 130 or 143. If the application listens to the signal as well,
@@ -59,12 +47,10 @@ export interface ShutdownOptions {
 export interface StartSettings {
   readonly dataDir: string;
   readonly attaches: boolean;
-  /** The server to join. */
-  readonly server: ConnectionSettings | undefined;
   readonly signals: boolean;
 }
 
-const startNames: ReadonlySet<string> = new Set(["dataDir", "attach", "token", "tls", "signals"]);
+const startNames: ReadonlySet<string> = new Set(["dataDir", "attach", "signals"]);
 const shutdownNames: ReadonlySet<string> = new Set(["drain", "timeout"]);
 
 /** Accepts any text, as an invalid id is just not found. Throws `KRON_ID_INVALID`. */
@@ -89,16 +75,12 @@ export function readStart(
   const { dataDir, attach = false, signals: asked = false } = raw;
   const given = dataDir === undefined ? ownDir : readText(dataDir, "dataDir");
   const signals = readFlag(asked, "signals");
-  if (typeof attach === "string" || Array.isArray(attach)) {
-    const server = readConnection(attach, raw as ConnectionOptions);
-    return { dataDir: dataDirectory(given), attaches: true, server, signals };
-  }
   const attaches = readFlag(attach, "attach");
   // The directory of the supervisor is used, also if its name is repeated.
   if (supervision !== undefined && (given === undefined || dataDirectory(given) === supervision.dataDir)) {
-    return { dataDir: supervision.dataDir, attaches: true, server: undefined, signals };
+    return { dataDir: supervision.dataDir, attaches: true, signals };
   }
-  return { dataDir: dataDirectory(given), attaches, server: undefined, signals };
+  return { dataDir: dataDirectory(given), attaches, signals };
 }
 
 /** The drain of `shutdown`, in milliseconds. Throws `KRON_OPTION_INVALID` and `KRON_DURATION_INVALID`. */

@@ -8,7 +8,6 @@ import { hostname } from "node:os";
 import { join } from "node:path";
 import { openApi, type ServerApi } from "../api/engine-api.ts";
 import type { ReadPast } from "../api/event-feeds.ts";
-import { networkMethods } from "../api/network-methods.ts";
 import type { RuntimePhase, ServedRuntime } from "../api/served-runtime.ts";
 import type { ApiStatus } from "../api/server-figures.ts";
 import { type ClusterView, clusterOf } from "../cluster/cluster-control.ts";
@@ -31,7 +30,6 @@ import { AuditWriter, CondensedAudit } from "../server/audit/audit-writer.ts";
 import { makeRateLimiter } from "../server/auth/rate-limit.ts";
 import { tokenFileName } from "../server/auth/token-entries.ts";
 import { TokenFile } from "../server/auth/token-file.ts";
-import type { AttachParts } from "../server/http/attach.ts";
 import { HttpServer } from "../server/http/http-server.ts";
 import {
   checkIsPrivate,
@@ -129,7 +127,6 @@ export class ServerNode {
         recurrences: new Recurrences(systemZones()),
         events,
         output,
-        network: {},
         waitsForApps: true,
         lockJournal,
       });
@@ -241,9 +238,7 @@ export class ServerNode {
     };
     const socket = await serveRuntime(service, runtime.logger, runtime.random, [["server.status", status]]);
     this.#embedded.beforeClosing(() => socket.close());
-    const server = await this.#listen(service, api, socket.methods, ip, (connection, { audit, isAllowed }) =>
-      socket.admit(connection, networkMethods(socket.methods, node.targets, audit), isAllowed),
-    );
+    const server = await this.#listen(service, api, socket.methods, ip);
     // Waiting workers and readers of events are answered before their connections are closed.
     this.#closers.push(() => api.close());
     if (runtime.metrics !== undefined)
@@ -263,7 +258,6 @@ export class ServerNode {
     api: ServerApi,
     methods: ReadonlyMap<string, IpcMethod>,
     ip: string,
-    attach: AttachParts["attach"],
   ): Promise<HttpServer> {
     const { dataDir, runtime, node, unavailable } = this.#parts;
     const { clock, logger, random } = runtime;
@@ -300,7 +294,6 @@ export class ServerNode {
         logger,
         nodeId: this.#name,
         version,
-        attach,
         httpAddress: addressText(advertised),
         limits: { ...httpLimits, connectionsPerAddressMax: node.connectionsPerAddressMax },
         cluster: service.cluster(),

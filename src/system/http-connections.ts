@@ -105,9 +105,10 @@ export class HttpConnections {
         response = begun;
         resolve(begun);
       });
-      sent.once("upgrade", (begun, socket, head) => {
-        if (head.length > 0) socket.unshift(head);
-        resolve(begun);
+      // Without this listener, Node drops the connection after a 101 and emits neither `response` nor `error`.
+      sent.once("upgrade", (_response, socket) => {
+        socket.destroy();
+        fail(new ExchangeError(new Error("The server switched to another protocol"), true));
       });
       signal.addEventListener("abort", cancel);
       connecting?.addEventListener("abort", cancelUnsent);

@@ -270,12 +270,4 @@ test("update() keeps the callback and the secrets of a timer", async () => {
   await embedded.shutdown();
 });
 
-test("an application on the network cannot update a timer with a target that the server does not allow", async () => {
-  await attached.schedule("local", { every: "1h", command: ["true"] });
-  const remote = make();
-  await remote.start({ attach: `http://${rig.address}`, token: adminToken });
-  is(await codeOf(() => remote.update("local", { env: { NODE_OPTIONS: "--require=x" } })), "KRON_FORBIDDEN");
-  await remote.shutdown();
-});
-
 test.run();

@@ -207,7 +207,7 @@ test("a run that never arrived costs no attempt", async () => {
   is(work.began.length, 1);
 });
 
-for (const how of ["dies", "drains", "loses its token"] as const) {
+for (const how of ["dies", "drains"] as const) {
   test(`another application gets a run if its application ${how} before the start is committed`, async () => {
     const rig = new EngineRig();
     const [first, second] = [await RigApp.start(rig), await RigApp.start(rig, { concurrency: 1 })];
@@ -217,11 +217,9 @@ for (const how of ["dies", "drains", "loses its token"] as const) {
     rig.log.isHeld = true;
     await rig.clock.advance("1s");
     if (how === "dies") first.kill();
-    else if (how === "drains") void rig.engine.apps.drain(first.app);
-    else first.isAllowed = false;
+    else void rig.engine.apps.drain(first.app);
     await rig.clock.settle();
     rig.log.release();
-    if (how === "loses its token") queueMicrotask(() => first.cut());
     await rig.clock.advance("1s");
     equal([ran, lastEvent(rig), checkState(rig.engine.data)], [["second"], "RUN_SUCCEEDED 1", []]);
   });
@@ -359,18 +357,6 @@ for (const [seconds, began] of [
     is(work.began.length, began);
   });
 }
-
-test("an application notices a server that has been silent for a lease", async () => {
-  const rig = new EngineRig();
-  let silentAtMs = 0;
-  await RigApp.start(rig, { isRemote: true, onSilent: () => (silentAtMs = rig.clock.nowMs()) });
-  await rig.clock.advance("1m");
-  is(silentAtMs, 0);
-  const crashMs = rig.clock.nowMs();
-  rig.crash();
-  await rig.clock.advance("1m");
-  ok(silentAtMs - crashMs >= 10_000 && silentAtMs - crashMs <= 11_000, `${silentAtMs - crashMs}`);
-});
 
 test("a process that is blocked beyond the timeout and grace of a callback is reported, and loses its runs", async () => {
   const { rig, app } = await working(600_000, {}, { timeout: "20s", grace: "5s" });

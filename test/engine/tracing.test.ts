@@ -1,6 +1,7 @@
 /** Spans of attempts, with the real SDK of OpenTelemetry. */
 
 import { createRequire } from "node:module";
+import { join } from "node:path";
 import { SpanKind, SpanStatusCode, trace } from "@opentelemetry/api";
 import { InMemorySpanExporter, NodeTracerProvider, SimpleSpanProcessor } from "@opentelemetry/sdk-trace-node";
 import { equal, is, ok } from "uvu/assert";
@@ -117,9 +118,9 @@ test("the link outlasts a restart, from the journal and from a snapshot", async 
 test("the link holds from attached applications and clients to applications and workers", async () => {
   const rig = new ServerRig();
   await rig.start();
-  const app = make();
+  const app = make({ dataDir: join(rig.directory, "data") });
   app.task("in-app", silent);
-  await app.start({ attach: `http://${rig.address}`, token: adminToken });
+  await app.start({ attach: true });
   const worker = new Worker(rig.address, { token: adminToken, logger: quiet });
   const working = worker.task("in-worker", ({ payload }) => ok(payload !== "bad")).run();
   using client = new Client(rig.address, { token: adminToken });

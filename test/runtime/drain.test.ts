@@ -5,6 +5,7 @@ import { readFileSync } from "node:fs";
 import { createServer, get, type IncomingMessage, type Server, type ServerResponse } from "node:http";
 import https from "node:https";
 import type { AddressInfo } from "node:net";
+import { join } from "node:path";
 import { equal, is } from "uvu/assert";
 import { Client, type Kron } from "../../src/index.ts";
 import { nodeDisk } from "../../src/journal/node-disk.ts";
@@ -162,8 +163,8 @@ test("a server that shuts down accepts jobs over HTTP until its runs have ended"
   const rig = new ServerRig();
   await rig.start();
   const server = `http://${rig.address}`;
-  const [kron, client] = [make(), new Client(server, { token: adminToken })];
-  await kron.start({ attach: server, token: adminToken });
+  const [kron, client] = [make({ dataDir: join(rig.directory, "data") }), new Client(server, { token: adminToken })];
+  await kron.start({ attach: true });
   const proceed = await heldJob(kron, () => kron.enqueue("mail", null, { id: "of-job" }));
   const stopped = rig.stop(60_000);
   is((await client.enqueue("mail", null, { id: "of-client" })).action, "created");

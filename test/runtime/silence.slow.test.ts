@@ -1,20 +1,17 @@
 /** Applications on other machines that compute or are frozen, and a database that is away. The leases take real time here. */
 
 import { spawn } from "node:child_process";
-import { once } from "node:events";
 import { existsSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { equal, is } from "uvu/assert";
 import { appLeaseMs } from "../../src/core/state/worker-table.ts";
 import type { Kron, KronOptions } from "../../src/index.ts";
-import { programPath } from "../bin/command-line.ts";
 import { LiveProcess } from "../bin/live-process.ts";
 import { until } from "../support/deadline.ts";
-import { freePort } from "../support/free-port.ts";
 import { PostgresServer, postgresMissing } from "../support/postgres-server.ts";
 import { quiet } from "../support/quiet.ts";
-import { codeOf, freshDirectory, make, removeDirectories } from "../support/runtimes.ts";
+import { freshDirectory, make, removeDirectories } from "../support/runtimes.ts";
 import { suite } from "../support/suite.ts";
 
 const test = suite("runtime/silence");
@@ -47,33 +44,6 @@ else {
     const kron = make({ dataDir });
     await kron.start();
     await checkToldApart(kron, { dataDir }, { attach: true });
-  });
-
-  test("the same holds for an application of a server, which also leaves a server that is frozen", async () => {
-    const start = { attach: `127.0.0.1:${await freePort()}`, token: "a-token-that-is-long-enough" };
-    const args = [
-      "server",
-      "start",
-      "--http",
-      start.attach,
-      "--data-dir",
-      freshDirectory(),
-      "--cluster-token",
-      start.token,
-    ];
-    const server = spawn(process.execPath, [programPath, ...args], { stdio: "ignore" });
-    const kron = make();
-    await until(async () => (await codeOf(() => kron.start(start))) === "none", "the server answers");
-    await checkToldApart(kron, {}, start);
-    const app = new LiveProcess(
-      spawn(process.execPath, [appPath, "{}", JSON.stringify(start)], { stdio: ["ignore", "pipe", "inherit"] }),
-    );
-    await app.line(/^ready$/);
-    server.kill("SIGSTOP");
-    await app.line(/^KRON_UNREACHABLE$/);
-    await app.kill();
-    server.kill("SIGKILL");
-    await once(server, "exit");
   });
 }
 

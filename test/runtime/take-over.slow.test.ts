@@ -78,11 +78,8 @@ test("work that was finished for a server is not repeated when the server is kil
   const args = [programPath, "server", "start", "--http", address, "--data-dir", dataDir, "--cluster-token", token];
   const start = (): ChildProcess => spawn(process.execPath, args, { stdio: "ignore" });
   let server = start();
-  const kron = make();
-  await until(
-    async () => (await codeOf(() => kron.start({ attach: address, token }))) === "none",
-    "the server answers",
-  );
+  const kron = make({ dataDir });
+  await until(async () => (await codeOf(() => kron.start({ attach: true }))) === "none", "the server answers");
   await checkNotRepeated(kron, server, async () => {
     server = start();
   });

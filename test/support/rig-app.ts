@@ -19,8 +19,6 @@ export interface RigAppOptions {
   readonly isOwn?: boolean;
   /** Whether it is on another machine. */
   readonly isRemote?: boolean;
-  /** See `AttemptSource`. */
-  readonly onSilent?: () => void;
 }
 
 /** An application. It is connected and ready after `connect`. */
@@ -33,7 +31,6 @@ export class RigApp {
   readonly closings: string[] = [];
   /** The messages that the runtime has sent. */
   readonly received: Message[] = [];
-  isAllowed = true;
   /** What the runtime sees of the link. */
   queuedBytes = 0;
   readonly #rig: EngineRig;
@@ -78,7 +75,6 @@ export class RigApp {
       link: far,
       pid: 7,
       isOwn: this.#options.isOwn === true,
-      isAllowed: () => this.isAllowed,
       output: (order, message) => passOutput(output, order, message),
       close: (_error, isBlocked) => {
         this.closings.push(isBlocked ? "blocked" : "closed");
@@ -88,7 +84,6 @@ export class RigApp {
     this.attempts.connect(near, {
       callbackOf: ({ target, timerId }) =>
         target.kind === "task" ? this.#tasks.get(target.task)?.callback : this.callbacks.get(timerId),
-      onSilent: this.#options.onSilent,
       free: (ids) => {
         for (const id of ids) this.callbacks.delete(id);
       },

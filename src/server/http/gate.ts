@@ -116,7 +116,7 @@ export function isOwnOrigin(origin: string | undefined, host: string | undefined
   return host !== undefined && /^https?:\/\/(.*)$/.exec(origin)?.[1] === host;
 }
 
-// Checks the tokens of requests that stay open: polls, streams, long lists, slow bodies and attached applications. A token may be revoked,
+// Checks the tokens of requests that stay open: polls, streams, long lists and slow bodies. A token may be revoked,
 // expire or lose rights meanwhile. So it is checked again before anything is done or sent, and from time to time while nothing is.
 
 /** The right of one admitted request to continue. */

@@ -11,7 +11,6 @@ import { checkIntegers } from "../../core/exact-json.ts";
 import type { NetworkAddress } from "../../core/options/option-reader.ts";
 import type { Clock, Logger } from "../../ports.ts";
 import type { AuditLog } from "../audit/audit-record.ts";
-import { AttachedSockets, type AttachParts } from "./attach.ts";
 import { Refusal, refusalOf, WaitingCallers } from "./call.ts";
 import { admit, arrivalOf, type GateParts, Passes } from "./gate.ts";
 import {
@@ -42,16 +41,12 @@ export interface HttpServerParts {
   readonly cluster?: RouteParts["cluster"];
   /** Removes a node from the cluster for good. */
   readonly removeNode: (id: number) => Promise<void>;
-  /** Serves the connection of an application that has attached. */
-  readonly attach?: AttachParts["attach"];
   /** Answers the requests for `/ui`. `closing` ends those that stay open. */
   readonly dashboard?: (request: IncomingMessage, response: ServerResponse, closing: AbortSignal) => void;
   /** Undefined: without TLS. */
   readonly credentials?: Credentials | undefined;
   readonly limits?: HttpLimits;
 }
-
-const closeCheckMs = 10;
 
 /** A server that listens. */
 export class HttpServer {
@@ -100,21 +95,6 @@ export class HttpServer {
           connections.add(socket);
           socket.once("close", () => connections.delete(socket));
         });
-        if (parts.attach !== undefined) {
-          const attach: AttachParts["attach"] = (socket, client) => {
-            connections.delete(socket);
-            parts.attach?.(socket, client);
-          };
-          const attached = new AttachedSockets({
-            gate,
-            passes,
-            audit,
-            clock,
-            requireLeader: () => requireLeader(api),
-            attach,
-          });
-          attached.serve(server, credentials !== undefined);
-        }
         return server;
       },
     });
@@ -139,28 +119,15 @@ export class HttpServer {
     server.setSecureContext(tlsOptions(credentials));
   }
 
-  /**
-   * Accepts no more connections, answers waiting requests, and gives the others `graceMs` to end; then it closes their connections.
-   * Attached applications stay connected, because their runs may continue.
-   */
+  /** Accepts no more connections, answers waiting requests, and gives the others `graceMs` to end; then it closes their connections. */
   async close(graceMs: number): Promise<void> {
     this.#waiting.close();
     const end = (): void => {
       for (const socket of this.#connections) socket.destroy();
     };
     const cancel = this.#clock.wakeAfter(graceMs, end, false);
-    await Promise.race([this.#app.close(), this.#untilUnused()]);
+    await this.#app.close();
     cancel();
-  }
-
-  #untilUnused(): Promise<void> {
-    return new Promise((resolve) => {
-      const check = (): void => {
-        if (!this.#app.server.listening && this.#connections.size === 0) resolve();
-        else this.#clock.wakeAfter(closeCheckMs, check, false);
-      };
-      check();
-    });
   }
 }
 
@@ -185,13 +152,6 @@ function listenFailed({ host, port }: NetworkAddress, cause: unknown): KronError
     cause,
     hint: "Another server may listen there: stop it, or choose another port with --http",
   });
-}
-
-/** Throws `KRON_NOT_LEADER`, with the address of the leader, unless this node leads. */
-function requireLeader(api: Pick<ServerApi, "status">): void {
-  const { role, leaderId, leaderHttp } = api.status();
-  if (role === "leader") return;
-  throw new KronError("KRON_NOT_LEADER", "Expected the leader", { details: { leaderId, leaderHttp } });
 }
 
 /** What the app needs. */
