@@ -22,7 +22,6 @@ import { copiedBytesMax } from "../core/state/payload-table.ts";
 import type { State } from "../core/state/state.ts";
 import { packValue, unpackValue } from "../journal/codec.ts";
 import { crc32 } from "../journal/frame.ts";
-import { beyondLimitBytesMax, packPlainValue } from "../journal/plain-packer.ts";
 import { ByteReader, ByteWriter } from "../snapshot/byte-codec.ts";
 import { deflate, deflateNow } from "./deflate.ts";
 import {
@@ -43,8 +42,6 @@ const stride = rowsMax + 8;
 /** A block takes no further row when its texts and values have this size. */
 const fullBytes = 32 * 1024;
 const firstBytes = 4_096;
-/** Plain values up to this size are packed without msgpackr, which takes several times as long. */
-const plainBytesMax = 1_024;
 /** Smaller blocks are not compressed. */
 const deflatedBytesMin = 512;
 
@@ -134,9 +131,6 @@ class Pieces {
   }
 
   addValue(value: unknown): number {
-    const from = this.reserve(plainBytesMax + beyondLimitBytesMax);
-    const plainEnd = packPlainValue(value, this.bytes, this.view, from, from + plainBytesMax);
-    if (plainEnd >= 0) return this.add(plainEnd);
     const { bytes, start, end } = packValue(value);
     const at = this.reserve(end - start);
     this.bytes.set(bytes.subarray(start, end), at);

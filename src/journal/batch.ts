@@ -6,13 +6,11 @@
  * segment has changed.
  */
 
-import { viewOf } from "../core/bytes.ts";
 import { KronError } from "../core/errors.ts";
 import type { Entry } from "../core/record.ts";
 import { isEntry, packValue } from "./codec.ts";
 import { roundToSectors, sectorBytes } from "./files.ts";
 import {
-  bodyBytesMax,
   bodyChecksum,
   emptyHeader,
   FRAME_FLAG,
@@ -23,7 +21,6 @@ import {
   readFields,
   writeHeader,
 } from "./frame.ts";
-import { packPlain } from "./plain-packer.ts";
 
 /** Index and checksums for the next frame. */
 export interface Stamp {
@@ -39,8 +36,6 @@ export interface Stamp {
 }
 
 const bytesAtFirst = 64 * 1024;
-/** Room behind a packed body for the end of its last item, its padding and that of the batch. */
-const spareBytes = 2 * sectorBytes;
 
 /** Frames that are being built. */
 export class Batch {
@@ -135,20 +130,13 @@ export class Batch {
 
   /** Packs a body at `at`, with its padding, and returns its bytes. */
   #pack(entry: Entry, at: number): number {
-    const limit = Math.min(this.#bytes.length, at + bodyBytesMax) - spareBytes;
-    let end = packPlain(entry, this.#bytes, viewOf(this.#bytes), at, limit);
-    if (end < 0) end = this.#packAny(entry, at);
-    const paddedEnd = at + paddedBytes(end - at);
-    for (let index = end; index < paddedEnd; index += 1) this.#bytes[index] = 0;
-    return end - at;
-  }
-
-  /** Encodes an entry that is not plain, or that may need a larger buffer. */
-  #packAny(entry: Entry, at: number): number {
     const { bytes, start, end } = packValue(entry);
-    this.#makeRoom(at + paddedBytes(end - start));
+    const length = end - start;
+    const paddedEnd = at + paddedBytes(length);
+    this.#makeRoom(paddedEnd);
     this.#bytes.set(bytes.subarray(start, end), at);
-    return at + (end - start);
+    this.#bytes.fill(0, at + length, paddedEnd);
+    return length;
   }
 
   #makeRoom(frameEnd: number): void {

@@ -1,7 +1,6 @@
 /**
  * Encodes and decodes entries: msgpack by msgpackr, with the bounded scan on both sides. Written bytes are scanned too,
- * so that no entry is acknowledged that a later start would refuse to read. Entries of small plain values
- * are encoded faster to the same bytes, see plain-packer.ts.
+ * so that no entry is acknowledged that a later start would refuse to read.
  */
 
 // "msgpackr" itself would also load streams and an addon for long strings, which takes three times as long.

@@ -2,7 +2,7 @@
  * The journal: the durable, ordered log of one process, in a directory of files. Start reading here.
  *
  *     lockJournal   lock, recover, replay                 opening.ts, recovery.ts, journal-files.ts, segment-scan.ts
- *     propose       pack into the current batch           batch.ts, plain-packer.ts, codec.ts, frame.ts
+ *     propose       pack into the current batch           batch.ts, codec.ts, frame.ts
  *     flush         one write, one sync, then commit      group-commit.ts, segments.ts
  *     in between    the next segment, the sidecar         segment-maker.ts, sidecar.ts
  *     dropBefore    old segments that a snapshot replaces segments.ts

@@ -6,13 +6,11 @@
  * the journal, but never ahead of it. docs/journal-format.md has the bytes.
  */
 
-import { viewOf } from "../core/bytes.ts";
 import { KronError } from "../core/errors.ts";
 import type { CancelWait, Clock, Disk, FileHandle } from "../ports.ts";
 import { packCopy, unpackUuidAndNumber, unpackValue } from "./codec.ts";
 import { quietly, readFully, replaceFile, writeFully } from "./files.ts";
 import { emptyHeader, FRAME_FLAG, FRAME_KIND, readSlot, slotBytes, writeFrame } from "./frame.ts";
-import { numberBytesMax, packNumber } from "./plain-packer.ts";
 import type { Report } from "./problems.ts";
 
 const fileBytes = 2 * slotBytes;
@@ -61,6 +59,10 @@ function readWrites(bytes: Uint8Array, start: number, end: number): number {
   return Number.isSafeInteger(writes) ? (writes as number) : 0;
 }
 
+function packBody(uuid: Uint8Array, firstIndex: number, writes: number): Uint8Array {
+  return packCopy(writes === 0 ? [uuid, firstIndex] : [uuid, firstIndex, writes]);
+}
+
 /** Writes a new sidecar, in place of any other. After a crash it is there completely or not at all. */
 export function createSidecar(
   disk: Disk,
@@ -74,7 +76,7 @@ export function createSidecar(
 ): void {
   const header = { ...emptyHeader(), kind: FRAME_KIND.sidecar, seq: 1, durable };
   const slots = Buffer.alloc(fileBytes);
-  writeFrame(slots, slotBytes, header, packCopy([uuid, firstIndex, ...(writes === 0 ? [] : [writes])]));
+  writeFrame(slots, slotBytes, header, packBody(uuid, firstIndex, writes));
   replaceFile(disk, path, slots);
 }
 
@@ -86,8 +88,6 @@ export class Sidecar {
   readonly #header = emptyHeader();
   #firstIndex: number;
   #writes = 0;
-  /** The body up to the number of writes, which is packed behind it each time. */
-  #body: Uint8Array;
   readonly #slot = Buffer.alloc(slotBytes);
   #serial: number;
 
@@ -98,7 +98,6 @@ export class Sidecar {
     this.#uuid = uuid;
     this.#firstIndex = firstIndex;
     this.#serial = serial;
-    this.#body = this.#packBody();
     this.#header.kind = FRAME_KIND.sidecar;
   }
 
@@ -110,29 +109,11 @@ export class Sidecar {
   /** Sets the first index for the next write. */
   set firstIndex(firstIndex: number) {
     this.#firstIndex = firstIndex;
-    this.#body = this.#packBody();
   }
 
   /** In a cluster: sets the number of the last synced write, for the next write here. */
   set writes(writes: number) {
-    const isSame = (writes === 0) === (this.#writes === 0);
     this.#writes = writes;
-    if (!isSame) this.#body = this.#packBody();
-  }
-
-  #packBody(): Uint8Array {
-    const body = [this.#uuid, this.#firstIndex];
-    // The last byte is a 0, which the number of writes replaces.
-    return this.#writes === 0 ? packCopy(body) : packCopy([...body, 0]).subarray(0, -1);
-  }
-
-  /** Packed by hand, as this runs with every write. */
-  #bodyNow(): Uint8Array {
-    if (this.#writes === 0) return this.#body;
-    const { length } = this.#body;
-    const body = new Uint8Array(length + numberBytesMax);
-    body.set(this.#body);
-    return body.subarray(0, packNumber(this.#writes, body, viewOf(body), length));
   }
 
   /** Records that everything up to `durable` is synced. Survives a crash of the machine only after a sync. */
@@ -141,7 +122,7 @@ export class Sidecar {
     this.#header.seq = serial;
     this.#header.durable = durable;
     this.#header.flags = syncFailed ? FRAME_FLAG.syncFailed : 0;
-    const bytes = writeFrame(this.#slot, 0, this.#header, this.#bodyNow());
+    const bytes = writeFrame(this.#slot, 0, this.#header, packBody(this.#uuid, this.#firstIndex, this.#writes));
     writeFully(this.#disk, this.#file, this.#slot.subarray(0, bytes), (serial % 2) * slotBytes);
     // After a failed write, the next one uses the same slot, and the other one stays good.
     this.#serial = serial;
