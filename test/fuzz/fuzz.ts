@@ -1,36 +1,51 @@
 /**
- * The fuzzer of sessions: `npm run fuzz -- [--seconds N] [--seed N]`, by default 10 seconds with a random seed. It prints the seed first.
- * Each round has its own seed that follows from it, and a failure names it.
+ * Runs a fuzzer: `npm run fuzz -- <target> [--seconds N] [--seed N] [--round N]`, by default for 10 seconds with a random seed. Each round's
+ * seed follows from the campaign's, and a failure prints the command that repeats the round.
  */
 
 import { parseArgs } from "node:util";
 import { Seeded, seedFromEnvironment } from "../support/seeded.ts";
-import { fuzzRound } from "./ipc-fuzz.ts";
 
-const { values } = parseArgs({
+/** Runs one round, and resolves with a label for how it went. Rejects if it finds a bug. */
+type Round = (random: Seeded) => Promise<string>;
+
+/** `minLabels`: a campaign whose rounds produced fewer distinct labels didn't exercise enough, and fails. */
+const targets: Readonly<Record<string, { readonly load: () => Promise<Round>; readonly minLabels: number }>> = {
+  ipc: { load: async () => (await import("./ipc-fuzz.ts")).fuzzRound, minLabels: 4 },
+};
+
+const { values, positionals } = parseArgs({
+  allowPositionals: true,
   options: { seconds: { type: "string", default: "10" }, seed: { type: "string" }, round: { type: "string" } },
 });
+const [name = ""] = positionals;
+const target = Object.hasOwn(targets, name) ? targets[name] : undefined;
+if (target === undefined) {
+  console.error(`Usage: npm run fuzz -- <${Object.keys(targets).join("|")}> [--seconds N] [--seed N] [--round N]`);
+  process.exit(2);
+}
+const runRound = await target.load();
 const seed = values.seed === undefined ? seedFromEnvironment() : Number(values.seed);
 const endMs = performance.now() + Number(values.seconds) * 1_000;
 console.log(`seed ${seed}`);
 
-/** Sessions that went on and that failed, of both sides: fewer ways to end are no test. */
-const endingsLeast = 4;
-const endings = new Map<string, number>();
+const labels = new Map<string, number>();
 let round = values.round === undefined ? 0 : Number(values.round);
 try {
   for (; performance.now() < endMs; round += 1) {
-    const ending = await fuzzRound(new Seeded(seed + round));
-    endings.set(ending, (endings.get(ending) ?? 0) + 1);
+    const label = await runRound(new Seeded(seed + round));
+    labels.set(label, (labels.get(label) ?? 0) + 1);
     if (values.round !== undefined) break;
   }
-  for (const [ending, count] of [...endings].sort()) console.log(`${String(count).padStart(9)}  ${ending}`);
-  const rounds = [...endings.values()].reduce((sum, count) => sum + count, 0);
-  const isEnough = values.round === undefined ? endings.size >= endingsLeast : rounds > 0;
+  for (const [label, count] of [...labels].sort()) console.log(`${String(count).padStart(9)}  ${label}`);
+  const rounds = [...labels.values()].reduce((sum, count) => sum + count, 0);
+  const isEnough = values.round === undefined ? labels.size >= target.minLabels : rounds > 0;
   console.log(`${rounds} rounds, ${isEnough ? "nothing found" : "FAILED: too little was tried"}`);
   if (!isEnough) process.exitCode = 1;
 } catch (error) {
-  console.log(`Round ${round} failed; again with: npm run fuzz -- --seed ${seed} --round ${round}`);
+  console.log(`Round ${round} failed. Repeat it with: npm run fuzz -- ${name} --seed ${seed} --round ${round}`);
   console.log(error instanceof Error ? error.stack : error);
   process.exitCode = 1;
 }
+// Targets may keep a server or a child process for the whole campaign. They clean up in an `exit` listener.
+process.exit();
