@@ -66,7 +66,7 @@ function constructorName(value: object): string {
   return typeof maker === "function" && /^[A-Za-z_$][\w$]{0,39}$/.test(maker.name) ? maker.name : "Object";
 }
 
-/** `text`, or its first `charsMax` characters and `…`. */
+/** Truncates `text` to `charsMax` UTF-16 code units plus `…`, without splitting a surrogate pair. */
 export function cutText(text: string, charsMax: number): string {
-  return text.length > charsMax ? `${text.slice(0, charsMax)}…` : text;
+  return text.length > charsMax ? `${text.slice(0, charsMax).replace(/[\ud800-\udbff]$/, "")}…` : text;
 }

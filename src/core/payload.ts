@@ -1,10 +1,10 @@
 /**
  * What can be a payload or a result: plain data that reads back as it was written.
  *
- * Allowed are null, booleans, finite numbers, 64-bit bigints, well-formed strings, `Uint8Array`, arrays without holes,
+ * Allowed are null, booleans, finite numbers, 64-bit bigints, strings, `Uint8Array`, arrays without holes,
  * and plain objects whose keys are neither symbols nor `__proto__`. Members that are undefined are left out, as in JSON.
  * Everything else is refused with the path to it, also `Date`, `Map`, `Set` and class instances, as they would lose their
- * type. `-0` becomes `0`.
+ * type. `-0` becomes `0`, and a lone surrogate becomes U+FFFD because UTF-8 can't represent it.
  */
 
 import { utf8Length } from "./bytes.ts";
@@ -71,8 +71,7 @@ function leafBytes(value: unknown, walk: Walk): number {
 
 function textBytes(text: string, walk: Walk): number {
   // A string has at least as many bytes as units, so one that is far too long need not be read.
-  const bytes = text.length > walk.bytesMax ? text.length : utf8Length(text);
-  if (bytes < 0) throw refusal(walk, "well-formed Unicode", text);
+  const bytes = text.length > walk.bytesMax ? text.length : utf8Length(text.toWellFormed());
   return headerBytes(bytes, 32) + bytes;
 }
 
@@ -190,6 +189,7 @@ function memberPath(what: string, path: readonly PropertyKey[]): string {
 
 /** A frozen deep copy of data that `checkPayload` has accepted. Bytes are copied too, but cannot be frozen. */
 export function copyPayload(value: unknown): unknown {
+  if (typeof value === "string") return value.toWellFormed();
   if (typeof value !== "object" || value === null) return value;
   if (value instanceof Uint8Array) return Uint8Array.from(value);
   if (Array.isArray(value)) return Object.freeze(value.map(copyPayload));
@@ -197,7 +197,7 @@ export function copyPayload(value: unknown): unknown {
   // `Object.entries` takes several times as long.
   for (const key of Object.keys(value)) {
     const member = (value as Readonly<Record<string, unknown>>)[key];
-    if (member !== undefined) copy[key] = copyPayload(member);
+    if (member !== undefined) copy[key.toWellFormed()] = copyPayload(member);
   }
   return Object.freeze(copy);
 }

@@ -7,13 +7,20 @@
 import { Packr, RESET_BUFFER_MODE, REUSE_BUFFER_MODE } from "msgpackr/pack";
 import { Unpackr } from "msgpackr/unpack";
 import { KronError } from "../core/errors.ts";
-import { isWhole } from "../core/options/option-reader.ts";
+import { isPlainObject, isWhole } from "../core/options/option-reader.ts";
 import type { Entry } from "../core/record.ts";
 import { bodyBytesMax } from "./frame.ts";
-import { hasByteOrderMark, scanMsgpack } from "./msgpack-scan.ts";
+import { hasByteOrderMark, type ScanFault, scanMsgpack } from "./msgpack-scan.ts";
 
 // Plain maps in their smallest form, no private extensions; buffers are copied out of the read window.
-const packr = new Packr({ useRecords: false, variableMapSize: true, encodeUndefinedAsNil: true, moreTypes: false });
+const packr = new Packr({
+  useRecords: false,
+  variableMapSize: true,
+  encodeUndefinedAsNil: true,
+  moreTypes: false,
+  // Otherwise msgpackr calls the `toJSON` property of any object that has its own `constructor` property, even if both are just data.
+  useToJSON: false,
+});
 const unpackr = new Unpackr({ useRecords: false, mapsAsObjects: true, copyBuffers: true });
 const packMode = REUSE_BUFFER_MODE | RESET_BUFFER_MODE;
 
@@ -33,12 +40,21 @@ interface ReusedBuffer extends Uint8Array {
 const packed = { bytes: new Uint8Array(0) as Uint8Array, start: 0, end: 0 };
 
 /**
- * The bytes of any value, valid until the next call.
+ * The bytes of any value, valid until the next call. Lone surrogates become U+FFFD.
  *
  * Throws `KRON_PAYLOAD_INVALID` for values that msgpack cannot encode, or that a reader would refuse (class instances with private
  * extensions, maps with keys that are not strings, nesting over 32), and over 16 MiB.
  */
 export function packValue(value: unknown): PackedBytes {
+  let fault = packAndScan(value);
+  // msgpackr replaces lone surrogates in long strings, but writes them as invalid UTF-8 in short ones.
+  if (fault === "invalid UTF-8") fault = packAndScan(replaceLoneSurrogates(value));
+  if (fault === undefined) return packed;
+  throw new KronError("KRON_PAYLOAD_INVALID", `Expected plain data that can be read back, got: ${fault}`);
+}
+
+/** Encodes `value` into `packed`, and returns the reason why a reader would reject those bytes, if there is one. */
+function packAndScan(value: unknown): ScanFault | undefined {
   let buffer: ReusedBuffer;
   try {
     buffer = packr.pack(value, packMode) as unknown as ReusedBuffer;
@@ -52,11 +68,16 @@ export function packValue(value: unknown): PackedBytes {
   if (length > bodyBytesMax) {
     throw new KronError("KRON_PAYLOAD_INVALID", `Expected at most ${bodyBytesMax} bytes, got ${length}`);
   }
-  const fault = scanMsgpack(buffer, packed.start, packed.end);
-  if (fault !== undefined) {
-    throw new KronError("KRON_PAYLOAD_INVALID", `Expected plain data that can be read back, got: ${fault}`);
-  }
-  return packed;
+  return scanMsgpack(buffer, packed.start, packed.end);
+}
+
+function replaceLoneSurrogates(value: unknown): unknown {
+  if (typeof value === "string") return value.toWellFormed();
+  if (Array.isArray(value)) return value.map(replaceLoneSurrogates);
+  if (!isPlainObject(value)) return value;
+  return Object.fromEntries(
+    Object.entries(value).map(([key, item]) => [key.toWellFormed(), replaceLoneSurrogates(item)]),
+  );
 }
 
 /** The bytes of any value, to keep. Throws as `packValue` does. */

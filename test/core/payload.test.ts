@@ -89,8 +89,6 @@ test("checkPayload() names the path of a refused value", () => {
     [[Number.NEGATIVE_INFINITY], "Expected payload[0] to be a finite number, got -Infinity"],
     [2n ** 64n, "Expected payload to be an integer of at most 64 bits, got a bigint"],
     [-(2n ** 63n) - 1n, "Expected payload to be an integer of at most 64 bits, got a bigint"],
-    ["a\ud800", 'Expected payload to be well-formed Unicode, got "a\\ud800"'],
-    [{ "\udc00": 1 }, 'Expected payload["\\udc00"] to be well-formed Unicode, got "\\udc00"'],
     [{ "two words": Symbol() }, 'Expected payload["two words"] to be plain data, got a symbol'],
     [{ [`x${"y".repeat(99)}`]: Symbol() }, `Expected payload["x${"y".repeat(59)}…"] to be plain data, got a symbol`],
     [{ at: new Date(0) }, "Expected payload.at to be plain data, got a Date"],

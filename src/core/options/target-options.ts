@@ -13,7 +13,7 @@ import {
 } from "../definition.ts";
 import { describe, quote, unsafeCharacterAt } from "../describe.ts";
 import { KronError } from "../errors.ts";
-import { checkPayload } from "../payload.ts";
+import { checkPayload, copyPayload } from "../payload.ts";
 import { isReference } from "../redact.ts";
 import {
   asInCode,
@@ -327,7 +327,7 @@ function readHeaderText(value: unknown, what: string): string {
 /** A copy, as the caller's own may change later. */
 function readBody(value: unknown, what: string): unknown {
   checkPayload(value, what);
-  return jsonCopy(value, what);
+  return jsonCopy(copyPayload(value), what);
 }
 
 /** A copy of plain data as JSON represents it. It is not made from JSON text, as a `toJSON` could change that. */
