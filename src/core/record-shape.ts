@@ -34,7 +34,8 @@ function rule(expected: string, fits: FieldRule["fits"]): FieldRule {
   return { expected, fits };
 }
 
-const isText = (value: unknown): boolean => typeof value === "string";
+// A lone surrogate wouldn't survive encoding, so the state would differ after a replay.
+const isText = (value: unknown): boolean => typeof value === "string" && value.isWellFormed();
 const isNote = (value: unknown): boolean => value === null || isText(value);
 const listOf = (fits: FieldRule["fits"]) => (value: unknown) => Array.isArray(value) && value.every(fits);
 
@@ -46,7 +47,7 @@ const fieldTypes = {
   timer: rule("a whole number from -1", (value) => value === timerBefore || isWhole(value)),
   delta: rule("a whole number", Number.isSafeInteger),
   format: rule("a whole number from 1", isFormat),
-  text: rule("a string", isText),
+  text: rule("a well-formed string", isText),
   texts: rule("texts", listOf(isText)),
   flag: rule("0 or 1", (value) => value === 0 || value === 1),
   start: rule("0, 1 or 2", (value) => value === 0 || value === 1 || value === 2),

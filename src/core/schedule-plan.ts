@@ -155,6 +155,9 @@ function planChange(planning: Planning, request: TimerRequest, definitionField: 
  */
 export type ChangePlan = (planning: Planning, slot: number) => readonly LogRecord[];
 
+/** A plan must fit into one log entry. Once the timer is cancelled, the scheduler cancels any runs beyond this limit. */
+const maxRecordsPerCancel = 10_000;
+
 /** Ends a timer, with its due occurrences and its runs that wait. */
 export const planCancel: ChangePlan = (planning, slot) => {
   const { timers, runs } = planning.state;
@@ -162,6 +165,7 @@ export const planCancel: ChangePlan = (planning, slot) => {
   const missed = missedBefore(planning, slot, "cancelled");
   const records: LogRecord[] = missed === undefined ? [] : [missed];
   for (const run of runs.ofSlot(slot)) {
+    if (records.length === maxRecordsPerCancel) break;
     if (run.state !== "running") records.push([Kind.RUN_CANCELLED, run.id, "timer-cancelled", 0]);
   }
   records.push([Kind.TIMER_CANCELLED, timers.reference(slot)]);

@@ -215,10 +215,7 @@ export class Commands {
     }
     const { missed, change, late } = plan;
     this.#warnIfOver(registration, nextAtMsOf(change));
-    if (!isNew) {
-      this.#proposeMissed(missed);
-      this.#engine.scheduler.beginChange(slot);
-    }
+    if (!isNew) this.#engine.scheduler.beginChange(slot);
     const settle = (outcome: Outcome | undefined, error: KronError | undefined): void => {
       if (!isNew) this.#engine.scheduler.endChange(slot);
       if (outcome === undefined) {
@@ -248,8 +245,11 @@ export class Commands {
       if (late !== undefined) ledger.propose(late, goesWithChange);
       if (startsPaused) ledger.propose([Kind.TIMER_PAUSED, timerBefore], goesWithChange);
     };
-    if (late === undefined && !startsPaused && requestId === undefined) propose();
-    else ledger.together(requestId, propose);
+    ledger.together(undefined, () => {
+      // Occurrences that are already due are recorded before their schedule changes. If more become due meanwhile, the change is retried.
+      if (missed !== undefined) ledger.propose(missed);
+      ledger.together(requestId, propose);
+    });
     return true;
   }
 
@@ -297,16 +297,14 @@ export class Commands {
   }
 
   async #change(id: string, plan: ChangePlan, requestId: string | undefined): Promise<ChangeResult> {
-    const { data, ledger } = this.#engine;
+    const { data } = this.#engine;
     for (let tries = 0; ; tries++) {
       if (requestId !== undefined && data.requests.get(requestId) !== undefined) return { timerId: id, changed: true };
       const slot = findTimer(data, id);
       const records = plan(this.#planning(), slot);
-      const change = records.at(-1);
-      if (change === undefined) return { timerId: id, changed: false };
+      if (records.length === 0) return { timerId: id, changed: false };
       this.#engine.requireOpen();
-      for (const record of records.slice(0, -1)) ledger.propose(record, goesWithChange);
-      const settled = ledger.ask(change, undefined, requestId);
+      const settled = this.#propose(records, requestId);
       // Otherwise a timer with a backlog would always begin its next occurrence first.
       this.#engine.scheduler.beginChange(slot);
       const outcome = await settled.finally(() => {
@@ -434,13 +432,15 @@ export class Commands {
   }
 
   /** Proposes the records of a `ChangePlan`, and resolves with the outcome of its change. */
-  #propose(records: readonly LogRecord[]): Promise<Outcome> {
+  #propose(records: readonly LogRecord[], requestId?: string): Promise<Outcome> {
     const { ledger } = this.#engine;
     const at = records.findLastIndex(([kind]) => kind !== Kind.RUN_DUE);
-    for (const record of records.slice(0, at)) ledger.propose(record, goesWithChange);
-    const settled = ledger.ask(records[at] as LogRecord);
-    for (const record of records.slice(at + 1)) ledger.propose(record, goesWithChange);
-    return settled;
+    return ledger.together(undefined, () => {
+      for (const record of records.slice(0, at)) ledger.propose(record, goesWithChange);
+      const settled = ledger.ask(records[at] as LogRecord, undefined, requestId);
+      for (const record of records.slice(at + 1)) ledger.propose(record, goesWithChange);
+      return settled;
+    });
   }
 
   /**
@@ -530,14 +530,6 @@ export class Commands {
       }
       return this.#engine.ended.restore(id)?.then(change) ?? change();
     });
-  }
-
-  /**
-   * Records occurrences that are due before their schedule changes. If more become due meanwhile, the log refuses the change, and it is
-   * tried again.
-   */
-  #proposeMissed(missed: LogRecord | undefined): void {
-    if (missed !== undefined) this.#engine.ledger.propose(missed);
   }
 
   #planning(): Planning {

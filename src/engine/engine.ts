@@ -49,6 +49,8 @@ const jumpAwareWakeMsMax = 2 ** 31 - 1;
 
 /** How long an engine leads before it raises the format. Meanwhile the other processes connect, and say which format they read. */
 const raiseAfterMs = 60_000;
+const invalidRetryMs = 1_000;
+const invalidLogIntervalMs = 60_000;
 
 /** The parts that an engine needs. */
 export interface EngineOptions extends Pick<AlertWatchParts, "notify" | "sendHeartbeat"> {
@@ -115,6 +117,7 @@ export class Engine implements LedgerListener {
   #cancelWake: CancelWait | undefined;
   #wakeAtMonotonicMs = Number.POSITIVE_INFINITY;
   #raiseFromMonotonicMs = 0;
+  #invalidLoggedAtMs = Number.NEGATIVE_INFINITY;
   readonly #cutRuns = new Map<number, CutRun>();
   #onIdle: (() => void) | undefined;
   #onSettled: () => void = () => undefined;
@@ -512,6 +515,15 @@ export class Engine implements LedgerListener {
     // This needs no wake-up: a log that refuses entries has others that will be settled, or becomes writable again.
     for (let i = 1; i < entry.length; i++) this.scheduler.noteSettled(entry[i] as LogRecord, undefined);
     this.#checkIdle();
+  }
+
+  invalid(error: KronError): void {
+    // The scheduler may propose the same record again, so both the retry and the log message are throttled.
+    if (this.isInService) this.#wakeIn(invalidRetryMs);
+    const monotonicMs = this.clock.monotonicMs();
+    if (monotonicMs < this.#invalidLoggedAtMs + invalidLogIntervalMs) return;
+    this.#invalidLoggedAtMs = monotonicMs;
+    this.logger.error({ err: error }, "An invalid record was kept out of the log");
   }
 
   writable(isWritable: boolean): void {

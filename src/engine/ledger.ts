@@ -1,17 +1,20 @@
 /**
  * The ledger: the only writer. Proposals of one turn of the event loop become one entry of the log. When the entry is committed, it is
  * applied to the state, and the callers get the outcomes. So nothing is acknowledged too early.
+ *
+ * An invalid record must not take the rest of its entry with it. When an entry can't be written, it's split into groups (the records of
+ * one `together` call, or a single record), and only the invalid group is rejected.
  */
 
 import type { Applied, Outcome } from "../core/applied.ts";
 import { apply } from "../core/apply.ts";
-import { assert } from "../core/assert.ts";
 import { BusyMap } from "../core/busy-map.ts";
-import { KronError } from "../core/errors.ts";
+import { isKronError, KronError, messageOf } from "../core/errors.ts";
 import { type Entry, Kind, type LogRecord } from "../core/record.ts";
 import { checkEntry } from "../core/record-shape.ts";
 import type { State } from "../core/state/state.ts";
 import type { CancelWait, Clock, Log, LogSink } from "../ports.ts";
+import { fallbackResult } from "./fallback-result.ts";
 
 /**
  * Called once with the outcome of a record, or with the error because of which it is not in the log. Facts without a callback, such as ends
@@ -29,6 +32,8 @@ export interface LedgerListener {
   gathered(): void;
   /** An entry was not written. Its proposed starts will not happen. */
   refused(entry: Entry): void;
+  /** Some records were invalid, which means that a check is missing further up. They're either replaced by a fallback or `refused`. */
+  invalid(error: KronError): void;
   /** The disk is full (false), or accepts writes again (true). */
   writable(isWritable: boolean): void;
   /** The log has failed for good. */
@@ -57,7 +62,10 @@ export class Ledger implements LogSink {
   #settles: (Settle | undefined)[] = [];
   #weight = 0;
   #isFlushQueued = false;
-  #isTogether = false;
+  /** The position in `#settles` of each group's first record. */
+  #groupStarts: number[] = [];
+  /** `open`: inside `together`, before its first record. `joining`: further records join that record's group. */
+  #group: "none" | "open" | "joining" = "none";
   #inLog = new BusyMap<Entry, (Settle | undefined)[]>();
   /** How long the latest measured entry took from its proposal until it was durable. */
   writeMs = 0;
@@ -107,7 +115,9 @@ export class Ledger implements LogSink {
   /** Adds a record to the entry of this turn. `weight` is its approximate size, which matters for large records. */
   propose(record: LogRecord, settle?: Settle, weight: number = plainWeight): void {
     const isFull = this.#batch.length > recordsPerEntryMax || this.#weight + weight > entryWeightMax;
-    if (isFull && !this.#isTogether) this.#flush();
+    if (isFull && this.#group === "none") this.#flush();
+    if (this.#group !== "joining") this.#groupStarts.push(this.#settles.length);
+    if (this.#group === "open") this.#group = "joining";
     this.#batch.push(record);
     this.#settles.push(settle);
     this.#weight += weight;
@@ -134,20 +144,22 @@ export class Ledger implements LogSink {
 
   /**
    * Puts all proposals of `propose` into one entry. With a `requestId`, a request that was carried out before is refused with its result,
-   * see `Refusal.earlier`.
+   * see `Refusal.earlier`. Calls can be nested.
    */
-  together(requestId: string | undefined, propose: () => void): void {
-    assert(!this.#isTogether, "what belongs together is proposed by one");
-    if (this.#batch.length > recordsPerEntryMax / 2 || this.#weight > entryWeightMax / 2) this.#flush();
+  together<Result>(requestId: string | undefined, propose: () => Result): Result {
+    const isOutermost = this.#group === "none";
+    if (isOutermost) {
+      if (this.#batch.length > recordsPerEntryMax / 2 || this.#weight > entryWeightMax / 2) this.#flush();
+      this.#group = "open";
+    }
     const request: [kind: typeof Kind.REQUEST_NOTED, id: string, count: number] | undefined =
       requestId === undefined ? undefined : [Kind.REQUEST_NOTED, requestId, 0];
     if (request !== undefined) this.propose(request);
     const before = this.#batch.length;
-    this.#isTogether = true;
     try {
-      propose();
+      return propose();
     } finally {
-      this.#isTogether = false;
+      if (isOutermost) this.#group = "none";
       if (request !== undefined) request[countAt] = this.#batch.length - before;
     }
   }
@@ -175,31 +187,68 @@ export class Ledger implements LogSink {
     if (this.#batch.length === 1) return;
     const entry = this.#batch;
     const settles = this.#settles;
+    const groupStarts = this.#groupStarts;
     this.#batch = [0];
     this.#settles = [];
+    this.#groupStarts = [];
     this.#weight = 0;
     entry[0] = atMs ?? this.#clock.nowMs();
-    // The log must never get an entry that a start would refuse, also not the start of an older member.
-    checkEntry(entry, "a proposal of this process", this.state.format);
-    const obstacle = this.#failure ?? this.#offer(entry);
-    if (obstacle !== undefined) {
-      // Later, as the callback may propose again, even during this call.
-      queueMicrotask(() => this.#refuse(entry, settles, obstacle));
-      return;
+    if (this.#write(entry, settles) === undefined) return;
+    for (const [index, start] of groupStarts.entries()) {
+      const end = groupStarts[index + 1] ?? settles.length;
+      this.#writeGroup(entry[0], entry.slice(start + 1, end + 1) as LogRecord[], settles.slice(start, end));
     }
-    this.#inLog.set(entry, settles);
-    if (this.#measured !== undefined) return;
-    this.#measured = entry;
-    this.#measuredSinceMs = this.#clock.monotonicMs();
   }
 
+  /** Writes one group as its own entry. If it's invalid, its callers get the error, but an attempt's result is still recorded. */
+  #writeGroup(atMs: number, records: readonly LogRecord[], settles: (Settle | undefined)[]): void {
+    const error = this.#write([atMs, ...records], settles);
+    if (error === undefined) return;
+    const isRejected = this.#write([atMs, ...records.map(fallbackResult)], settles) !== undefined;
+    queueMicrotask(() => {
+      if (isRejected) {
+        for (const settle of settles) settle?.(undefined, error);
+        this.#listener?.refused([atMs, ...records]);
+      }
+      this.#listener?.invalid(error);
+    });
+  }
+
+  /** Sends an entry to the log, or refuses it if the log is unavailable. If the entry itself is invalid, does neither and returns the error. */
+  #write(entry: Entry, settles: (Settle | undefined)[]): KronError | undefined {
+    let obstacle: KronError | undefined;
+    try {
+      // The log must never get an entry that a start would refuse, also not the start of an older member.
+      checkEntry(entry, "a proposal of this process", this.state.format);
+      obstacle = this.#failure ?? this.#offer(entry);
+    } catch (cause) {
+      if (isKronError(cause, "KRON_DATA_VERSION")) return cause;
+      return new KronError("KRON_PAYLOAD_INVALID", `Cannot write this change to the log: ${messageOf(cause)}`, {
+        cause,
+      });
+    }
+    if (obstacle !== undefined) {
+      const error = obstacle;
+      // Later, as the callback may propose again, even during this call.
+      queueMicrotask(() => this.#refuse(entry, settles, error));
+      return undefined;
+    }
+    this.#inLog.set(entry, settles);
+    if (this.#measured === undefined) {
+      this.#measured = entry;
+      this.#measuredSinceMs = this.#clock.monotonicMs();
+    }
+    return undefined;
+  }
+
+  /** Returns the reason why the log is unavailable, if it is. Throws if the log can't encode the entry. */
   #offer(entry: Entry): KronError | undefined {
     try {
       if (this.#log === undefined) return new KronError("KRON_NOT_STARTED", "The runtime is not running");
       this.#log.propose(entry);
       return undefined;
     } catch (error) {
-      if (error instanceof KronError) return error;
+      if (error instanceof KronError && error.code !== "KRON_PAYLOAD_INVALID") return error;
       throw error;
     }
   }

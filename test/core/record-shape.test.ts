@@ -106,7 +106,7 @@ test("every unknown kind gives a hint to use a newer version", () => {
 
 test("an invalid field is named, with its value", () => {
   for (const [record, message] of [
-    [[Kind.RUNTIME_STARTED, 5], /record 0 \(RUNTIME_STARTED\) has a bad boot: expected a string, got 5/],
+    [[Kind.RUNTIME_STARTED, 5], /record 0 \(RUNTIME_STARTED\) has a bad boot: expected a well-formed string, got 5/],
     [[Kind.CLOCK_STEPPED, 0.5], /bad deltaMs: expected a whole number/],
     [
       [Kind.TIMER_CREATED, "a", definition, 0, -1, null],

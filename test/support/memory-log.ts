@@ -69,6 +69,8 @@ export class MemoryLog implements Log {
     if (this.#isDead) return;
     if (this.obstacle !== undefined) throw this.obstacle;
     if (this.#isClosed) throw new KronError("KRON_STOPPED", "The log is closed");
+    // Like the real logs, throw if the entry can't be encoded.
+    packCopy(entry);
     this.#pending.push(entry);
     if (!this.isHeld) this.#commitNextTurn();
   }

@@ -1,0 +1,77 @@
+/** One bad record harms no other: not its neighbors in the entry, not its own run, and not the process. */
+
+import * as assert from "uvu/assert";
+import { codeOf } from "../../src/core/errors.ts";
+import { Kind, type LogRecord } from "../../src/core/record.ts";
+import { packCopy, unpackValue } from "../../src/journal/codec.ts";
+import { EngineRig } from "../support/engine-rig.ts";
+import { suite } from "../support/suite.ts";
+
+const test = suite("engine/invalid-records");
+
+const unencodable = new Map([[1, 2]]);
+const pause = (tenant: string, untilMs = 0): LogRecord => [Kind.ALL_PAUSED, tenant, untilMs, ""];
+
+test("the codec treats toJSON and constructor as data, and replaces lone surrogates in strings of any length", () => {
+  const roundTrip = (value: unknown): unknown => {
+    const bytes = packCopy(value);
+    return unpackValue(bytes, 0, bytes.length);
+  };
+  assert.is(JSON.stringify(roundTrip({ toJSON: 1, constructor: 1 })), '{"toJSON":1,"constructor":1}');
+  const long = "x".repeat(100);
+  assert.equal(roundTrip({ "\udc00": ["\ud800", `${long}\ud800`, 1] }), { "\ufffd": ["\ufffd", `${long}\ufffd`, 1] });
+});
+
+test("an invalid record is rejected, and the rest of its entry is written", async () => {
+  const invalid: LogRecord[] = [pause("bad", -1), pause("\ud800"), [Kind.RUN_TRIGGERED, 0, 0, unencodable]];
+  for (const record of invalid) {
+    const rig = new EngineRig();
+    const { ledger } = rig.engine;
+    const calls = [pause("a"), record, pause("b")].map((one) => ledger.ask(one).then(({ kind }) => kind, codeOf));
+    assert.equal(await rig.settle(Promise.all(calls)), ["noted", "KRON_PAYLOAD_INVALID", "noted"]);
+    assert.is(rig.warnings.length, 1);
+  }
+});
+
+test("records that belong together are rejected together", async () => {
+  const rig = new EngineRig();
+  const { ledger, data } = rig.engine;
+  ledger.propose(pause("before"));
+  ledger.together(undefined, () => {
+    ledger.propose(pause("first"));
+    ledger.together("request", () => ledger.propose(pause("bad", -1)));
+    ledger.propose(pause("last"));
+  });
+  ledger.propose(pause("after"));
+  await rig.clock.settle();
+  const paused = ["before", "first", "bad", "last", "after"].filter((tenant) => data.pauses.get(tenant));
+  assert.equal(paused, ["before", "after"]);
+});
+
+test("a run finishes even if its result record is invalid", async () => {
+  const results: Record<string, (run: number, token: number) => LogRecord> = {
+    SUCCEEDED: (run, token) => [Kind.RUN_SUCCEEDED, run, token, Number.NaN, 0, unencodable, null],
+    DEAD: (run, token) => [Kind.RUN_FAILED, run, token, -1, 0, 0, ["Error", "\ud800", null, null]],
+    CANCELLED: (run) => [Kind.RUN_CANCELLED, run, "requested", -1],
+  };
+  for (const [outcome, resultOf] of Object.entries(results)) {
+    const rig = new EngineRig();
+    await rig.add("job", { after: 0 }, () => new Promise(() => undefined));
+    for (const { id, token } of rig.engine.data.runs.values()) rig.engine.ledger.propose(resultOf(id, token));
+    await rig.clock.settle();
+    rig.restart();
+    assert.is(rig.history("job")[0]?.outcome, outcome);
+  }
+});
+
+test("payloads and results with odd keys and lone surrogates are the same before and after a restart", async () => {
+  const rig = new EngineRig();
+  const payload = { toJSON: 1, constructor: "🎉".slice(0, 1) };
+  await rig.add("job", { after: 0, payload }, (run) => run.payload);
+  const stored = () => JSON.stringify(rig.history("job")[0]?.result);
+  assert.is(stored(), '{"toJSON":1,"constructor":"\ufffd"}');
+  rig.restart();
+  assert.is(stored(), '{"toJSON":1,"constructor":"\ufffd"}');
+});
+
+test.run();
