@@ -1,4 +1,4 @@
-/** What is known about one module: where its file is, whether it can be loaded, and how many attempts fit into a batch. */
+/** What is known about one module: where its file is, and whether it can be loaded. */
 
 import { existsSync, statSync } from "node:fs";
 import { resolve, sep } from "node:path";
@@ -11,11 +11,6 @@ import { pathOf } from "../system/file-path.ts";
 /** The version of a file that is not there. */
 export const missingVersion = "missing";
 const versionAgeMsMax = 1_000;
-/** The longest time that a batch should take. */
-const batchMs = 10;
-const batchSizeMax = 1_024;
-/** The share of the last attempt in the mean duration. */
-const lastShare = 1 / 8;
 const waitMsMin = 1_000;
 const waitMsMax = 300_000;
 
@@ -26,11 +21,9 @@ export class ModuleFile {
   /** The path of its file, for messages. */
   readonly path: string;
   /** Attempts after which its thread is replaced. */
-  readonly runsMax: number;
+  readonly maxRuns: number;
   /** The version that a thread has loaded last; undefined after a failure. */
   loadedVersion: string | undefined;
-  /** The mean duration of its attempts. A new module gets one attempt at a time. */
-  #meanMs = batchMs;
   #version = "";
   #versionReadAtMs = Number.NEGATIVE_INFINITY;
   #failure:
@@ -41,7 +34,7 @@ export class ModuleFile {
     this.target = target;
     this.url = urlOf(target.path, baseDir);
     this.path = pathOf(this.url);
-    this.runsMax = target.isolate === "thread-per-run" ? 1 : target.maxRunsPerThread || Number.POSITIVE_INFINITY;
+    this.maxRuns = target.isolate === "thread-per-run" ? 1 : target.maxRunsPerThread || Number.POSITIVE_INFINITY;
   }
 
   /** A text that changes when the file does. The file is checked at most once a second. */
@@ -50,16 +43,6 @@ export class ModuleFile {
     this.#versionReadAtMs = nowMs;
     this.#version = versionOf(this.url);
     return this.#version;
-  }
-
-  /** The most attempts in the next batch. */
-  get batchSize(): number {
-    return Math.min(Math.floor(batchMs / this.#meanMs) || 1, batchSizeMax, this.runsMax);
-  }
-
-  /** Notes the duration of an attempt. */
-  noteDuration(tookMs: number): void {
-    this.#meanMs += (tookMs - this.#meanMs) * lastShare;
   }
 
   /** Notes that a thread has loaded this version. */

@@ -39,7 +39,7 @@ reportMemory();
 
 /** Not all that threads can copy goes over the channel. */
 function plain(message: PoolMessage): PoolMessage {
-  if (Array.isArray(message) || message.kind !== "line") return message;
+  if (message.kind !== "line") return message;
   return {
     ...message,
     text: plainText(message.text),

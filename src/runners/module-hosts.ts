@@ -15,7 +15,7 @@ import { ownGroup, type Reaper, signalTree } from "../supervisor/reaper.ts";
 import { ownFile } from "../system/own-file.ts";
 import { Silence } from "../system/waiting.ts";
 import { visibleTo } from "./environment.ts";
-import { type BatchPool, entryPath, type PoolMessage, type PoolRequest } from "./module-protocol.ts";
+import { entryPath, type PoolMessage, type PoolRequest, type TaskPool } from "./module-protocol.ts";
 import { ModuleRunner, type RunnerParts } from "./module-runner.ts";
 
 /** What hosts are created from. `threads` is the number in each host. */
@@ -113,7 +113,7 @@ export interface HostView {
 }
 
 /** One host process, from the wait before its start to its end, and the runner of its attempts. */
-class Host implements BatchPool {
+class Host implements TaskPool {
   readonly runner: ModuleRunner;
   readonly ended: Promise<void>;
   isReady = false;
@@ -127,7 +127,7 @@ class Host implements BatchPool {
   #onEnded: () => void = () => undefined;
   /** Cancels the one wait of its present state: for the start, for the first message, for further attempts, or for its end. */
   #cancelWait: CancelWait | undefined;
-  /** The waits for threads that were told to end, by batch. */
+  /** The waits for threads that were told to end, by task. */
   readonly #terminations = new Map<number, CancelWait>();
   #silence: Silence | undefined;
   #readyAtMs = Number.POSITIVE_INFINITY;
@@ -156,7 +156,7 @@ class Host implements BatchPool {
   send(request: PoolRequest): void {
     // An error is ignored: the exit of the process follows, and is handled.
     this.#child?.send(request, () => undefined);
-    if (request.kind === "batch") this.#child?.ref();
+    if (request.kind === "task") this.#child?.ref();
     if (request.kind !== "terminate") return;
     this.#terminations.set(
       request.id,
@@ -235,7 +235,7 @@ class Host implements BatchPool {
     if (!this.isReady) this.#becomeReady();
     this.#silence?.noteMessage();
     for (const message of messages) {
-      if (!Array.isArray(message) && message.kind === "answer") {
+      if (message.kind === "result") {
         this.#terminations.get(message.id)?.();
         this.#terminations.delete(message.id);
       }

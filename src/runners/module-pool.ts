@@ -1,4 +1,4 @@
-/** Executes batches in threads of this process. A batch is one task of piscina, which has one pool for each heap limit. */
+/** Executes modules in worker threads. Each attempt is one piscina task, and each heap limit has its own piscina pool. */
 
 import { EventEmitter } from "node:events";
 import { MessageChannel, type MessagePort, receiveMessageOnPort } from "node:worker_threads";
@@ -8,13 +8,13 @@ import { toLoggedError } from "../core/logged-error.ts";
 import type { Clock } from "../ports.ts";
 import { Silence, within } from "../system/waiting.ts";
 import {
-  type Answer,
-  type Batch,
-  type BatchPool,
   entryPath,
   notLoaded,
   type PoolMessage,
   type PoolRequest,
+  type Task,
+  type TaskPool,
+  type TaskResult,
   type ThreadMessage,
   type ThreadOutput,
 } from "./module-protocol.ts";
@@ -23,7 +23,7 @@ import {
 export interface PoolParts {
   /** The system's clock, even if timers follow a virtual one: threads run in real time. */
   readonly clock: Clock;
-  /** The most batches that the owner sends at a time. */
+  /** The most tasks that the owner sends concurrently. */
   readonly threads: number;
   /** How long a module may take to be loaded; default 10 s. */
   readonly loadTimeoutMs?: number;
@@ -33,8 +33,6 @@ export interface PoolParts {
 export type PoolListener = (message: PoolMessage, read?: () => void) => void;
 
 const loadTimeoutMsDefault = 10_000;
-/** The messages of a batch of quick attempts are read together with its answer, or after this time. An event for each would cost more. */
-const listenAfterMs = 20;
 /** Idle threads end after this time, except one of each pool. */
 const idleMsMax = 30_000;
 /**
@@ -45,26 +43,28 @@ const endMsMax = 10_000;
 /** How long `close` waits for a thread, from the time when it was told to end. */
 const closeMsMax = 2_000;
 
-/** A batch that piscina has. */
-interface Task {
-  readonly batch: Batch;
+/** A task that has been submitted to piscina. */
+interface Submission {
+  readonly task: Task;
   readonly piscina: Piscina;
   readonly port: MessagePort;
-  /** At its event `abort`, piscina ends the thread of the task. An `AbortController` costs much more time. */
+  /** On `abort`, piscina terminates the task's thread. An emitter is much cheaper than an `AbortController`. */
   readonly signal: EventEmitter;
   state: "sent" | "loading" | "executing";
-  /** Set when this pool ends the thread. */
-  answer?: Answer | Promise<Answer>;
+  /** What the thread reported. It wins over anything that happens to the thread afterwards. */
+  result?: TaskResult;
+  /** Set when this pool terminates the thread: the result to use if the thread hasn't reported one. */
+  termination?: Promise<TaskResult>;
 }
 
 /** The threads for modules in one process. */
-export class ModulePool implements BatchPool {
+export class ModulePool implements TaskPool {
   readonly isReady = true;
   readonly #parts: PoolParts;
   readonly #listener: PoolListener;
   readonly #entry = entryPath("./module-thread-entry.cjs");
   readonly #piscinas = new Map<string, Piscina>();
-  readonly #tasks = new Map<number, Task>();
+  readonly #submissions = new Map<number, Submission>();
   /** The waits of `close` for threads that were told to end. */
   readonly #endings = new Set<Promise<unknown>>();
 
@@ -78,63 +78,68 @@ export class ModulePool implements BatchPool {
   }
 
   get isIdle(): boolean {
-    return this.#tasks.size === 0;
+    return this.#submissions.size === 0;
   }
 
   send(request: PoolRequest): void {
-    const task = this.#tasks.get(request.id);
-    if (request.kind === "batch") {
-      // Node may be unable to create a thread.
-      const answered = this.#run(request).catch((error: unknown) => threadLost(request, error));
-      void answered.then((answer) => this.#listener(answer));
-    } else if (request.kind === "abort") task?.port.postMessage(request);
-    else if (task !== undefined) this.#terminate(task, threadLost(task.batch, "it was terminated"), endMsMax);
+    const { id } = request;
+    const submission = this.#submissions.get(id);
+    if (request.kind === "task") {
+      // `#run` rejects if Node.js can't create a thread.
+      void this.#run(request)
+        .catch(threadLost)
+        .then((result) => this.#listener({ kind: "result", id, result }));
+    } else if (request.kind === "abort") submission?.port.postMessage(request);
+    else if (submission !== undefined) this.#terminate(submission, threadLost("it was terminated"), endMsMax);
   }
 
   /** Asks all attempts to stop. */
   abortAll(reason: Error): void {
-    for (const id of this.#tasks.keys()) this.send({ kind: "abort", id, reason: toLoggedError(reason) });
+    for (const id of this.#submissions.keys()) this.send({ kind: "abort", id, reason: toLoggedError(reason) });
   }
 
   async close(): Promise<void> {
+    for (const [id, submission] of this.#submissions) {
+      this.#drain(submission);
+      if (submission.result !== undefined) this.#listener({ kind: "result", id, result: submission.result });
+    }
     for (const key of this.#piscinas.keys()) this.#destroy(key);
     await Promise.all(this.#endings);
   }
 
-  async #run(batch: Batch): Promise<Answer> {
+  async #run(task: Task): Promise<TaskResult> {
     const { clock, loadTimeoutMs = loadTimeoutMsDefault } = this.#parts;
-    const piscina = this.#piscinaFor(batch);
-    const { port1, port2: port } = new MessageChannel();
-    // A thread starts only while this one answers it, so the time in which this one is blocked must not count.
-    const loadWait = new Silence(clock, loadTimeoutMs, () => this.#giveUpLoad(task, loadTimeoutMs));
-    const task: Task = { batch, piscina, port: port1, signal: new EventEmitter(), state: "sent" };
-    this.#tasks.set(batch.id, task);
-    const listen = (): void => port1.on("message", (message: ThreadMessage) => this.#received(message, task)).unref();
-    const cancelListen = batch.orders.length > 1 ? clock.wakeAfter(listenAfterMs, listen) : void listen();
+    const piscina = this.#piscinaFor(task);
+    const { port1: port, port2: threadPort } = new MessageChannel();
+    // A new thread needs the main thread in order to start, so time that the main thread spends blocked must not count.
+    const loadWait = new Silence(clock, loadTimeoutMs, () => this.#giveUpLoad(submission, loadTimeoutMs));
+    const submission: Submission = { task, piscina, port, signal: new EventEmitter(), state: "sent" };
+    this.#submissions.set(task.id, submission);
+    port.on("message", (message: ThreadMessage) => this.#onMessage(message, submission)).unref();
+    let failure: TaskResult | undefined;
     try {
-      return await piscina.run({ batch, port }, { signal: task.signal, transferList: [port] });
+      await piscina.run({ task, port: threadPort }, { signal: submission.signal, transferList: [threadPort] });
     } catch (error) {
-      this.#drain(task);
-      if (task.answer !== undefined || task.state !== "loading") return await (task.answer ?? threadLost(batch, error));
-      return notLoaded(batch, `ended its thread: ${toLoggedError(error)[1]}`);
-    } finally {
-      // Messages use another channel than the answer, and may arrive after it.
-      this.#drain(task);
-      port1.close();
-      cancelListen?.();
-      loadWait.stop();
-      this.#tasks.delete(batch.id);
+      this.#drain(submission);
+      const crash = notLoaded(task, `ended its thread: ${toLoggedError(error)[1]}`);
+      failure = await (submission.termination ?? (submission.state === "loading" ? crash : threadLost(error)));
     }
+    // piscina has its own channel, so it can settle before the task's messages are emitted.
+    this.#drain(submission);
+    port.close();
+    loadWait.stop();
+    this.#submissions.delete(task.id);
+    return submission.result ?? failure ?? threadLost("it sent no result");
   }
 
   /** Threads for one run have a pool of their own, so that they do not replace threads with loaded modules. */
-  #piscinaFor({ maxHeapMb, runsMax }: Batch): Piscina {
-    const key = `${maxHeapMb} ${runsMax === 1}`;
-    const piscina = this.#piscinas.get(key) ?? this.#makePiscina(maxHeapMb, runsMax === 1 ? 0 : 1);
+  #piscinaFor({ maxHeapMb, maxRuns }: Task): Piscina {
+    const key = `${maxHeapMb} ${maxRuns === 1}`;
+    const piscina = this.#piscinas.get(key) ?? this.#makePiscina(maxHeapMb, maxRuns === 1 ? 0 : 1);
     this.#piscinas.set(key, piscina);
     if (this.#piscinas.size === 1) return piscina;
     // Pools without work end while there are too many threads.
-    const busy = [piscina, ...Array.from(this.#tasks.values(), (task) => task.piscina)];
+    const busy = [piscina, ...Array.from(this.#submissions.values(), (submission) => submission.piscina)];
     for (const [otherKey, other] of this.#piscinas) {
       if (!busy.includes(other) && this.threadCount > this.#parts.threads) this.#destroy(otherKey);
     }
@@ -148,7 +153,7 @@ export class ModulePool implements BatchPool {
       minThreads,
       maxThreads: this.#parts.threads,
       idleTimeout: idleMsMax,
-      // With atomics, the thread would block between batches. Timers left by one attempt would then fire during another.
+      // With atomics, the thread would block between tasks. Timers left by one attempt would then fire during another.
       atomics: "disabled",
       recordTiming: false,
       ...(maxHeapMb > 0 && { resourceLimits: { maxOldGenerationSizeMb: maxHeapMb } }),
@@ -158,9 +163,10 @@ export class ModulePool implements BatchPool {
     });
     // A thread without a task has died. If it was starting, piscina starts no other for the task that waits for it.
     piscina.on("error", (error: unknown) => {
-      for (const task of this.#tasks.values()) {
-        this.#drain(task);
-        if (task.piscina === piscina && task.state === "sent") this.#terminate(task, threadLost(task.batch, error));
+      for (const submission of this.#submissions.values()) {
+        this.#drain(submission);
+        if (submission.piscina === piscina && submission.state === "sent")
+          this.#terminate(submission, threadLost(error));
       }
     });
     return piscina;
@@ -180,36 +186,45 @@ export class ModulePool implements BatchPool {
     void ending.then(() => this.#endings.delete(ending));
   }
 
-  #giveUpLoad(task: Task, afterMs: number): void {
+  #giveUpLoad(submission: Submission, afterMs: number): void {
+    this.#drain(submission);
+    const { task, state } = submission;
     const hint = "Its top level must end: check for an await that never settles, or an endless loop";
-    this.#drain(task);
-    if (task.state === "sent") this.#terminate(task, threadLost(task.batch, `it did not answer within ${afterMs} ms`));
-    if (task.state === "loading") this.#terminate(task, notLoaded(task.batch, `took longer than ${afterMs} ms`, hint));
+    if (state === "sent") this.#terminate(submission, threadLost(`it did not answer within ${afterMs} ms`));
+    if (state === "loading") this.#terminate(submission, notLoaded(task, `took longer than ${afterMs} ms`, hint));
   }
 
-  /** Ends the thread of a task by force. Another thread may replace it at once. The answer waits `waitMs` at most for that end. */
-  #terminate(task: Task, answer: Answer, waitMs?: number): void {
-    if (task.answer !== undefined) return;
-    const before = task.piscina.threads;
-    task.signal.emit("abort");
-    const thread = before.find((one) => !task.piscina.threads.includes(one));
+  /** Kills a task's thread, which can be replaced immediately. With `waitMs`, the result waits up to that long for the thread to exit. */
+  #terminate(submission: Submission, result: TaskResult, waitMs?: number): void {
+    if (submission.termination !== undefined) return;
+    const { piscina, signal } = submission;
+    const before = piscina.threads;
+    signal.emit("abort");
+    const thread = before.find((one) => !piscina.threads.includes(one));
     const exited = new Promise((resolve) => (thread === undefined ? resolve(undefined) : thread.once("exit", resolve)));
-    task.answer = waitMs === undefined ? answer : within(this.#parts.clock, exited, waitMs).then(() => answer);
+    submission.termination =
+      waitMs === undefined ? Promise.resolve(result) : within(this.#parts.clock, exited, waitMs).then(() => result);
     this.#noteEnding(exited);
   }
 
-  #drain(task: Task): void {
-    for (let next = receiveMessageOnPort(task.port); next !== undefined; next = receiveMessageOnPort(task.port)) {
-      this.#received(next.message as ThreadMessage, task);
+  /** Handles the messages that the thread has sent but the port hasn't emitted yet. */
+  #drain(submission: Submission): void {
+    const { port } = submission;
+    for (let next = receiveMessageOnPort(port); next !== undefined; next = receiveMessageOnPort(port)) {
+      this.#onMessage(next.message as ThreadMessage, submission);
     }
   }
 
-  #received(message: ThreadMessage, task: Task): void {
-    if (Array.isArray(message)) task.state = "executing";
-    if (Array.isArray(message) || message.kind === "cut") this.#listener(message);
-    else if (message.kind === "output") this.#passOutput(message);
-    else if (message.kind === "loading") task.state = "loading";
-    else this.#terminate(task, message);
+  #onMessage(message: ThreadMessage, submission: Submission): void {
+    if (message.kind === "output") this.#passOutput(message);
+    else if (message.kind === "loading") submission.state = "loading";
+    else if (message.kind === "started") {
+      submission.state = "executing";
+      this.#listener({ ...message, id: submission.task.id });
+    } else {
+      submission.result = message.result;
+      if (!message.isReusable) this.#terminate(submission, message.result);
+    }
   }
 
   #passOutput({ output, unread }: ThreadOutput): void {
@@ -217,11 +232,11 @@ export class ModulePool implements BatchPool {
   }
 }
 
-function threadLost({ id }: Batch, error: unknown): Answer {
+function threadLost(error: unknown): TaskResult {
   const [, why, , code] = toLoggedError(error);
   const message =
     code === "ERR_WORKER_OUT_OF_MEMORY"
       ? `The thread ran out of memory: ${code} (Raise maxHeap, or keep less in memory at a time)`
       : `The thread ended during the attempt: ${why}`;
-  return { kind: "answer", id, lost: toLoggedError(new KronError("KRON_RUNNER_LOST", message)) };
+  return { kind: "lost", error: toLoggedError(new KronError("KRON_RUNNER_LOST", message)) };
 }

@@ -1,84 +1,68 @@
 /**
- * What a `ModuleRunner` and a pool of threads send each other. The pool is in the same process or in a host; the messages are the same.
+ * The messages between a `ModuleRunner` and a thread pool, which is either in the same process or in a host process.
  *
- * A batch is a list of orders of one module. One thread executes them one after another. It sends a `Step` before each attempt, and an
- * `Answer` after the last one. So the runner always knows which attempt is under way.
+ * Each attempt is one `Task`. The thread reports `started` just before it calls the module's function, and every task gets exactly one
+ * `TaskResult`. A task whose thread died before `started` is therefore safe to send again.
  */
 
 import { KronError } from "../core/errors.ts";
 import { toLoggedError } from "../core/logged-error.ts";
 import type { LoggedError } from "../core/record.ts";
+import type { OutputFile } from "../ports.ts";
 import { pathOf } from "../system/file-path.ts";
 import { ownFile } from "../system/own-file.ts";
-import type { LogLevel } from "./callback-context.ts";
+import type { ContextOrder, LogLevel } from "./callback-context.ts";
 
-/** Executes batches. It answers each `Batch` with exactly one `Answer`, and never during `send`. */
-export interface BatchPool {
-  /** Whether it takes batches. */
+/** Executes tasks. Never delivers a task's result synchronously from `send`. */
+export interface TaskPool {
   readonly isReady: boolean;
   send(request: PoolRequest): void;
-  /** Ends all threads. Resolves when they have ended, or soon if one cannot be ended. */
+  /** Delivers the results that threads have already sent, then stops all threads. Doesn't wait long for a thread that's stuck. */
   close(): Promise<void>;
 }
 
-/** A message to a pool. `terminate` ends the thread of a batch by force. */
-export type PoolRequest = Batch | Abort | { readonly kind: "terminate"; readonly id: number };
+/** A message to a pool. `terminate` kills the task's thread. */
+export type PoolRequest = Task | Abort | { readonly kind: "terminate"; readonly id: number };
 
-/** Attempts of one module. */
-export interface Batch {
-  readonly kind: "batch";
+/** One attempt of a module. */
+export interface Task {
+  readonly kind: "task";
   readonly id: number;
   readonly url: string;
   readonly exportName: string;
-  /** Changes with the file. A thread that has loaded another version executes nothing, and is replaced. */
+  /** Changes when the file does. A thread that has loaded another version declines the task and is replaced. */
   readonly version: string;
   readonly maxHeapMb: number;
-  /** Attempts after which the thread is replaced. */
-  readonly runsMax: number;
-  /** For each attempt its `OutputFile` and its `orderFields`. Lists are copied faster than objects. */
-  readonly orders: readonly (readonly [path: string | undefined, bytesMax: number, ...fields: unknown[]])[];
+  /** The thread is replaced after this many attempts. */
+  readonly maxRuns: number;
+  readonly order: ContextOrder;
+  readonly outputFile: OutputFile | undefined;
 }
 
-/** The members of an order that a thread needs. */
-export const orderFields = [
-  ...["timerId", "runId", "attempt", "maxAttempts", "isManual", "missedCount", "fencingToken"],
-  ...["scheduledAtMs", "dueAtMs", "startedAtMs", "payload"],
-] as const;
-
-/** The batch begins no further attempt. The one under way is asked to stop if it has `fencingToken`, or if that is absent. */
+/** Aborts the attempt's signal, or keeps the attempt from starting. */
 export interface Abort {
   readonly kind: "abort";
   readonly id: number;
-  readonly fencingToken?: number;
   readonly reason: LoggedError;
 }
 
-/** A message of a pool. After `cut`, the batch begins no further attempt. */
-export type PoolMessage = Step | Answer | Output | { readonly kind: "cut"; readonly id: number };
+/** A message from a pool. `atMs` is on the machine's monotonic clock. */
+export type PoolMessage =
+  | { readonly kind: "started"; readonly id: number; readonly atMs: number }
+  | { readonly kind: "result"; readonly id: number; readonly result: TaskResult }
+  | Output;
 
-/**
- * The attempt under way, if any, has ended with `end`. The next one has begun at `atMs` on the monotonic clock of the machine. This is the
- * most frequent message, so it is a list.
- */
-export type Step = [id: number, atMs: number, end?: BatchEnd];
-
-/** A batch is over. The attempt under way, if any, has ended with `end` at `atMs`, unless its thread was lost. Later ones have not begun. */
-export interface Answer {
-  readonly kind: "answer";
-  readonly id: number;
-  readonly end?: BatchEnd;
-  readonly atMs?: number;
-  /** Why the thread has ended. */
-  readonly lost?: LoggedError;
-  /** Why the module could not be loaded. */
-  readonly unusable?: LoggedError;
-}
-
-/** How an attempt ended. `undefined` is a success without a result. */
-export type BatchEnd =
-  | undefined
+/** How a task ended. */
+export type TaskResult =
+  /** `note` explains why the return value couldn't be stored. */
   | { readonly kind: "succeeded"; readonly result: unknown; readonly note?: string }
-  | { readonly kind: "failed"; readonly error: LoggedError };
+  | { readonly kind: "failed"; readonly error: LoggedError }
+  /** The thread died. */
+  | { readonly kind: "lost"; readonly error: LoggedError }
+  /** The module couldn't be loaded. */
+  | { readonly kind: "unusable"; readonly error: LoggedError }
+  /** The attempt never started, because it was aborted first or its thread has to be replaced. */
+  | { readonly kind: "declined" };
 
 /** What the attempt under way reports. `outside` is other text, and `trouble` an error that an attempt has caused after its end. */
 export type Output =
@@ -91,19 +75,25 @@ export type Output =
 export type ThreadOutput = { readonly kind: "output"; readonly output: Output; readonly unread: Int32Array };
 
 /**
- * What a thread sends over the port of its batch. Between batches it sends output over its `parentPort`. An `Answer` comes this way if
- * the thread must be replaced: if it finished its task, piscina would give it another.
+ * What a thread sends over its task's port. Between tasks, it sends output over `parentPort`.
+ *
+ * The result comes this way too, rather than as piscina's return value. piscina discards an unread return value when the thread exits,
+ * which would turn finished work into a lost attempt.
  */
-export type ThreadMessage = Exclude<PoolMessage, Output> | ThreadOutput | { readonly kind: "loading" };
+export type ThreadMessage =
+  | { readonly kind: "loading" }
+  | { readonly kind: "started"; readonly atMs: number }
+  | { readonly kind: "result"; readonly result: TaskResult; readonly isReusable: boolean }
+  | ThreadOutput;
 
 /** The error for a module that cannot be used. The hint is also in the message, as the history keeps no hints. */
 export function unusable(message: string, hint?: string): KronError {
   return new KronError("KRON_MODULE_UNUSABLE", hint === undefined ? message : `${message} (${hint})`, { hint });
 }
 
-/** The answer for a batch whose load did not end. `how` continues the sentence "Loading the file …". */
-export function notLoaded({ id, url }: Batch, how: string, hint?: string): Answer {
-  return { kind: "answer", id, unusable: toLoggedError(unusable(`Loading ${pathOf(url)} ${how}`, hint)) };
+/** The result for a task whose module didn't finish loading. `how` continues the sentence "Loading the file …". */
+export function notLoaded({ url }: Task, how: string, hint?: string): TaskResult {
+  return { kind: "unusable", error: toLoggedError(unusable(`Loading ${pathOf(url)} ${how}`, hint)) };
 }
 
 /** The path of the built file that a thread or a host starts with, or `otherwise`. Throws `KRON_MODULE_UNUSABLE` when a bundler left it out. */

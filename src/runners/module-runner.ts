@@ -1,9 +1,8 @@
 /**
- * Turns attempts of modules into batches for one pool of threads, and the pool's answers into ends. The pool is in this process
- * (`module-pool.ts`) or in a host (`module-hosts.ts`).
+ * Runs module attempts on a thread pool, which is either in this process (`module-pool.ts`) or in a host (`module-hosts.ts`).
  *
- * The pool gets a batch only when a thread can begin it. The reasons: `threads` limits all heap limits together, an attempt that waits ends
- * at once when it is aborted, and the size of a batch depends on the speed of those before it. Modules take turns.
+ * Attempts wait here until a thread is free, rather than in piscina's queue. That queue reorders abortable tasks, and doesn't replace a
+ * terminated thread for the tasks behind it. Modules take turns, so one module's backlog doesn't starve the others.
  */
 
 import type { ModuleTarget } from "../core/definition.ts";
@@ -11,18 +10,9 @@ import { KronError } from "../core/errors.ts";
 import { fromLoggedError, toLoggedError } from "../core/logged-error.ts";
 import type { Ending } from "../core/outcome.ts";
 import type { AttemptEnd, AttemptHandle, AttemptOrder, Clock, Logger, OutputFile, TargetRunner } from "../ports.ts";
-import type { OutputSink } from "./callback-context.ts";
+import type { ContextOrder, OutputSink } from "./callback-context.ts";
 import { ModuleFile, missingVersion } from "./module-file.ts";
-import {
-  type Answer,
-  type Batch,
-  type BatchEnd,
-  type BatchPool,
-  orderFields,
-  type PoolMessage,
-  type Step,
-  unusable,
-} from "./module-protocol.ts";
+import { type PoolMessage, type TaskPool, type TaskResult, unusable } from "./module-protocol.ts";
 
 /** What `ModuleRunner` needs from its owner. */
 export interface RunnerParts {
@@ -32,39 +22,34 @@ export interface RunnerParts {
   readonly output: OutputSink;
   /** The directory that relative paths of modules start from. */
   readonly baseDir: string;
-  /** Batches at a time, from 1. */
+  /** How many attempts run concurrently. At least 1. */
   readonly threads: number;
   /** Where the output of an attempt goes; undefined: nowhere. */
   readonly outputOf: (order: AttemptOrder) => OutputFile | undefined;
 }
 
 const filesKeptMax = 1_000;
-const succeeded: AttemptEnd = Object.freeze({ kind: "succeeded", result: undefined });
 
-/** An attempt, from its order to its end. */
 interface Attempt {
   readonly order: AttemptOrder;
   readonly file: ModuleFile;
-  /** Undefined after its end. */
+  /** Undefined once the attempt has finished. */
   done: ((end: AttemptEnd) => void) | undefined;
-  /** Undefined while it waits. */
-  batch?: SentBatch | undefined;
+  /** Undefined while the attempt is waiting for a thread. */
+  task: SentTask | undefined;
   abortReason?: Error;
   isTerminated?: boolean;
-  /** Whether a thread has died before it began the batch of this attempt. That may be chance; a second time counts as an interruption. */
-  wasDropped?: boolean;
+  /** How many threads died before they could start this attempt. */
+  dropCount: number;
 }
 
-/** A batch that the pool has. */
-interface SentBatch {
+/** A task that the pool hasn't reported a result for. */
+interface SentTask {
   readonly id: number;
-  readonly file: ModuleFile;
+  readonly attempt: Attempt;
   readonly version: string;
-  /** The attempts that have not begun. */
-  readonly rest: Attempt[];
-  /** The attempt under way, and when it began. */
-  current: Attempt | undefined;
-  beganAtMs: number;
+  /** When the module's function was called, on the monotonic clock. */
+  startedAtMs: number | undefined;
 }
 
 /** Executes modules in a pool. Its owner passes the pool's messages to `receive`. */
@@ -72,21 +57,20 @@ export class ModuleRunner implements TargetRunner {
   /** Attempts that have not ended. */
   activeCount = 0;
   readonly #parts: RunnerParts;
-  readonly #pool: BatchPool;
+  readonly #pool: TaskPool;
   readonly #onIdle: (() => void) | undefined;
   readonly #files = new Map<string, ModuleFile>();
   readonly #fileByTarget = new WeakMap<ModuleTarget, ModuleFile>();
   /** In the order of the modules' turns, and the oldest attempt first. The limit on concurrent attempts bounds their number. */
   readonly #waiting = new Map<ModuleFile, Set<Attempt>>();
-  readonly #batches = new Map<number, SentBatch>();
-  /** The batches that use a thread. A thread that was told to end is replaced at once. */
-  readonly #running = new Set<SentBatch>();
+  readonly #tasks = new Map<number, SentTask>();
+  /** The tasks that occupy a thread. A terminated thread is replaced immediately, so its task doesn't count. */
+  readonly #running = new Set<SentTask>();
   #lastId = 0;
-  #isSendDue = false;
   #isClosed = false;
 
   /** `onIdle` is called each time the last attempt has ended. */
-  constructor(parts: RunnerParts, pool: BatchPool, onIdle?: () => void) {
+  constructor(parts: RunnerParts, pool: TaskPool, onIdle?: () => void) {
     this.#parts = parts;
     this.#pool = pool;
     this.#onIdle = onIdle;
@@ -94,7 +78,7 @@ export class ModuleRunner implements TargetRunner {
 
   start(order: AttemptOrder, done: (end: AttemptEnd) => void): AttemptHandle {
     const file = this.#fileOf(order.target as ModuleTarget);
-    const attempt: Attempt = { order, file, done, batch: undefined };
+    const attempt: Attempt = { order, file, done, task: undefined, dropCount: 0 };
     this.activeCount += 1;
     const refusal = this.#isClosed ? attemptStopped() : file.refusal(this.#parts.clock);
     if (refusal !== undefined) this.#end(attempt, { kind: "failed", error: refusal });
@@ -110,56 +94,53 @@ export class ModuleRunner implements TargetRunner {
   }
 
   close(): Promise<void> {
+    this.#isClosed = true;
+    const closed = this.#pool.close();
     this.lose(attemptStopped(), "thread-terminated");
-    return this.#pool.close();
+    return closed;
   }
 
   /** The pool has ended. Attempts that were told to end by force get `ending`; all others are interrupted with `error`. */
   lose(error: Error, ending: Ending): void {
     this.#isClosed = true;
-    const sent = [...this.#batches.values()].flatMap(({ current, rest }) => [current ?? [], rest].flat());
-    const attempts = [...sent, ...[...this.#waiting.values()].flatMap((some) => [...some])];
-    for (const all of [this.#batches, this.#running, this.#waiting]) all.clear();
+    const sent = Array.from(this.#tasks.values(), ({ attempt }) => attempt);
+    const attempts = [...sent, ...[...this.#waiting.values()].flatMap((waiting) => [...waiting])];
+    for (const all of [this.#tasks, this.#running, this.#waiting]) all.clear();
     for (const attempt of attempts) this.#interrupt(attempt, error, ending);
   }
 
-  /** Sends batches while threads are free. */
+  /** Sends waiting attempts while there are free threads. */
   sendWaiting(): void {
     for (const [file, waiting] of this.#waiting) {
-      if (!this.#pool.isReady || this.#running.size >= this.#parts.threads) return;
-      if (this.#isOnTrial(file)) continue;
-      const attempts: Attempt[] = [];
-      const { batchSize } = file;
-      for (const attempt of waiting) {
-        waiting.delete(attempt);
-        if (attempts.push(attempt) === batchSize) break;
-      }
-      // The module goes behind the others, where this loop finds it again.
+      if (this.#isClosed || !this.#pool.isReady || this.#running.size >= this.#parts.threads) return;
+      if (this.#isLoadingFirstTime(file)) continue;
+      const [attempt] = waiting;
+      if (attempt !== undefined) waiting.delete(attempt);
+      // Move the module behind the others, where this loop finds it again.
       this.#waiting.delete(file);
       if (waiting.size > 0) this.#waiting.set(file, waiting);
-      if (attempts.length > 0) this.#send(file, attempts);
+      if (attempt !== undefined) this.#send(attempt);
     }
   }
 
-  /** Takes a message of the pool. */
+  /** Handles a message from the pool. */
   receive(message: PoolMessage): void {
     const { logger } = this.#parts;
-    if (Array.isArray(message)) this.#step(message);
-    else if (message.kind === "outside") {
+    if (message.kind === "outside") {
       logger.info({ runId: message.runId, output: message.text }, "Output of a thread outside of attempts");
     } else if (message.kind === "trouble") {
       const fields = { runId: message.runId, error: fromLoggedError(message.error) };
       logger.warn(fields, "An attempt caused an error after its end, so its thread was replaced");
-    } else this.#receiveOfBatch(message);
+    } else this.#onTaskMessage(message);
   }
 
-  #receiveOfBatch(message: Extract<PoolMessage, { id: number }>): void {
+  #onTaskMessage(message: Extract<PoolMessage, { id: number }>): void {
+    const task = this.#tasks.get(message.id);
+    if (task === undefined) return;
     const { output } = this.#parts;
-    const batch = this.#batches.get(message.id);
-    if (batch === undefined) return;
-    const order = batch.current?.order as AttemptOrder;
-    if (message.kind === "answer") this.#answer(batch, message);
-    else if (message.kind === "cut") this.#putBack(batch);
+    const { order } = task.attempt;
+    if (message.kind === "started") this.#onStarted(task, message.atMs);
+    else if (message.kind === "result") this.#onResult(task, message.result);
     else if (message.kind === "line") output.line(order, message.level, message.text, message.fields, message.atMs);
     else output.progress(order, message.fraction, message.note, message.atMs);
   }
@@ -176,50 +157,48 @@ export class ModuleRunner implements TargetRunner {
     return file;
   }
 
-  /** Waits for the end of the turn, so that attempts that start together are sent together. */
-  #sendSoon(): void {
-    if (this.#isSendDue) return;
-    this.#isSendDue = true;
-    queueMicrotask(() => {
-      this.#isSendDue = false;
-      this.sendWaiting();
-    });
-  }
-
-  /** A new version of a module is first loaded by one thread: if that hangs, it must not block them all. */
-  #isOnTrial(file: ModuleFile): boolean {
-    for (const batch of this.#running) {
-      if (batch.file === file && batch.current === undefined && batch.version !== file.loadedVersion) return true;
+  /** Only one thread loads a new version of a module at first, so a module that hangs while loading can't block them all. */
+  #isLoadingFirstTime(file: ModuleFile): boolean {
+    for (const { attempt, startedAtMs, version } of this.#running) {
+      if (attempt.file === file && startedAtMs === undefined && version !== file.loadedVersion) return true;
     }
     return false;
   }
 
-  #send(file: ModuleFile, attempts: Attempt[]): void {
+  #send(attempt: Attempt): void {
     const { clock, baseDir, outputOf } = this.#parts;
+    const { file, order } = attempt;
     const version = file.version(clock.monotonicMs());
-    this.#lastId += 1;
-    const id = this.#lastId;
-    const batch: SentBatch = { id, file, version, rest: attempts, current: undefined, beganAtMs: 0 };
     if (version === missingVersion) {
       const hint = `Relative paths begin at ${baseDir}; if the application has moved, start it in its folder, or set baseDir to that`;
-      this.#refuse(batch, unusable(`Expected a module at ${file.path}, there is no such file`, hint));
+      this.#rejectModule(attempt, version, unusable(`Expected a module at ${file.path}, there is no such file`, hint));
       return;
     }
-    for (const attempt of attempts) attempt.batch = batch;
-    this.#batches.set(id, batch);
-    this.#running.add(batch);
-    const { url, runsMax } = file;
-    const { export: exportName, maxHeapMb } = file.target;
-    const orders = attempts.map(({ order }) => toBatchOrder(order, outputOf(order)));
-    this.#pool.send({ kind: "batch", id, url, exportName, version, maxHeapMb, runsMax, orders });
+    this.#lastId += 1;
+    const id = this.#lastId;
+    attempt.task = { id, attempt, version, startedAtMs: undefined };
+    this.#tasks.set(id, attempt.task);
+    this.#running.add(attempt.task);
+    const { url, maxRuns, target } = file;
+    this.#pool.send({
+      kind: "task",
+      id,
+      url,
+      exportName: target.export,
+      version,
+      maxHeapMb: target.maxHeapMb,
+      maxRuns,
+      order: toPlainOrder(order),
+      outputFile: outputOf(order),
+    });
   }
 
   #abort(attempt: Attempt, reason: Error): void {
-    const { batch, file, order } = attempt;
+    const { task, file } = attempt;
     if (attempt.done === undefined || attempt.abortReason !== undefined) return;
     attempt.abortReason = reason;
-    if (batch !== undefined) {
-      this.#pool.send({ kind: "abort", id: batch.id, fencingToken: order.fencingToken, reason: toLoggedError(reason) });
+    if (task !== undefined) {
+      this.#pool.send({ kind: "abort", id: task.id, reason: toLoggedError(reason) });
       return;
     }
     this.#waiting.get(file)?.delete(attempt);
@@ -228,84 +207,67 @@ export class ModuleRunner implements TargetRunner {
 
   #terminate(attempt: Attempt): void {
     this.#abort(attempt, attemptStopped());
-    const { batch } = attempt;
-    if (attempt.done === undefined || batch === undefined) return;
+    const { task } = attempt;
+    if (task === undefined || !this.#running.delete(task)) return;
     attempt.isTerminated = true;
-    if (batch.current === undefined || batch.current === attempt) this.#terminateThread(batch);
-    // It waits behind another attempt, and the thread will not begin it.
-    else this.#end(attempt, { kind: "failed", error: attempt.abortReason });
-  }
-
-  #terminateThread(batch: SentBatch): void {
-    if (!this.#running.delete(batch)) return;
-    this.#pool.send({ kind: "terminate", id: batch.id });
+    this.#pool.send({ kind: "terminate", id: task.id });
     this.#sendSoon();
   }
 
-  #executingMs(attempt: Attempt): number | undefined {
-    const { batch } = attempt;
-    return batch?.current === attempt ? Math.max(0, this.#parts.clock.monotonicMs() - batch.beganAtMs) : undefined;
+  #executingMs({ task }: Attempt): number | undefined {
+    return task?.startedAtMs === undefined
+      ? undefined
+      : Math.max(0, this.#parts.clock.monotonicMs() - task.startedAtMs);
   }
 
-  #step([id, atMs, end]: Step): void {
-    const batch = this.#batches.get(id);
-    if (batch === undefined) return;
-    if (batch.current === undefined) {
-      batch.file.noteLoaded(batch.version);
-      this.#sendSoon();
-    }
-    this.#endCurrent(batch, end, atMs);
-    batch.current = batch.rest.shift();
-    batch.beganAtMs = atMs;
-    // The thread had begun it before the abort arrived.
-    if (batch.current?.isTerminated === true) this.#terminateThread(batch);
-  }
-
-  #answer(batch: SentBatch, { end, atMs, lost, unusable }: Answer): void {
-    this.#batches.delete(batch.id);
-    this.#running.delete(batch);
-    this.#sendSoon();
-    if (unusable !== undefined) this.#refuse(batch, fromLoggedError(unusable));
-    else if (lost !== undefined) this.#loseThread(batch, fromLoggedError(lost));
-    else this.#endCurrent(batch, end, atMs);
-    this.#putBack(batch);
-  }
-
-  #endCurrent({ file, current, beganAtMs }: SentBatch, end: BatchEnd, atMs: number | undefined): void {
-    if (current === undefined) return;
-    if (atMs !== undefined) file.noteDuration(atMs - beganAtMs);
-    this.#end(
-      current,
-      end?.kind === "failed" ? { kind: "failed", error: fromLoggedError(end.error) } : (end ?? succeeded),
-    );
-  }
-
-  #loseThread({ current, rest }: SentBatch, error: Error): void {
-    const lost = current === undefined ? rest.filter((one) => one.wasDropped || one.isTerminated) : [current];
-    for (const attempt of lost) this.#interrupt(attempt, error, "thread-terminated");
-    for (const attempt of rest) attempt.wasDropped = current === undefined;
-  }
-
-  /** Attempts that a thread has not begun go before the others of their module. */
-  #putBack({ file, rest }: SentBatch): void {
-    for (const attempt of rest) {
-      attempt.batch = undefined;
-      if (attempt.abortReason !== undefined) this.#end(attempt, { kind: "failed", error: attempt.abortReason });
-    }
-    const open = rest.splice(0).filter(({ done }) => done !== undefined);
-    if (open.length === 0) return;
-    this.#waiting.set(file, new Set([...open, ...(this.#waiting.get(file) ?? [])]));
+  #onStarted(task: SentTask, atMs: number): void {
+    task.startedAtMs = atMs;
+    task.attempt.file.noteLoaded(task.version);
     this.#sendSoon();
   }
 
-  /** Fails the attempts of a module that cannot be used, and further ones for a while. */
-  #refuse({ file, version, rest }: SentBatch, error: Error): void {
+  #onResult(task: SentTask, result: TaskResult): void {
+    const { attempt } = task;
+    this.#tasks.delete(task.id);
+    this.#running.delete(task);
+    attempt.task = undefined;
+    if (result.kind === "succeeded") this.#end(attempt, result);
+    else if (result.kind === "failed") this.#end(attempt, { kind: "failed", error: fromLoggedError(result.error) });
+    else if (result.kind === "unusable") this.#rejectModule(attempt, task.version, fromLoggedError(result.error));
+    else if (result.kind === "declined") this.#requeue(attempt);
+    else this.#onThreadLost(task, fromLoggedError(result.error));
+    this.#sendSoon();
+  }
+
+  /** Every idle thread could be about to die of a leftover error, so an attempt that never started gets one more chance per thread. */
+  #onThreadLost({ attempt, startedAtMs }: SentTask, error: Error): void {
+    attempt.dropCount += 1;
+    const canRetry = startedAtMs === undefined && !attempt.isTerminated && attempt.dropCount <= this.#parts.threads;
+    if (canRetry) this.#requeue(attempt);
+    else this.#interrupt(attempt, error, "thread-terminated");
+  }
+
+  /** Puts an attempt that never started at the front of its module's queue. */
+  #requeue(attempt: Attempt): void {
+    const { file, abortReason } = attempt;
+    if (abortReason !== undefined) this.#end(attempt, { kind: "failed", error: abortReason });
+    else this.#waiting.set(file, new Set([attempt, ...(this.#waiting.get(file) ?? [])]));
+  }
+
+  /** Fails `attempt` and those waiting for the same module. New ones fail too, until the file changes or a backoff has passed. */
+  #rejectModule(attempt: Attempt, version: string, error: Error): void {
     const { clock, logger } = this.#parts;
+    const { file } = attempt;
     const waitMs = file.noteFailure(error, version, clock.monotonicMs());
     logger.warn({ module: file.path, waitMs, reason: error.message }, "A module cannot be used");
     const waiting = this.#waiting.get(file) ?? [];
     this.#waiting.delete(file);
-    for (const attempt of [...rest, ...waiting]) this.#end(attempt, { kind: "failed", error });
+    for (const failed of [attempt, ...waiting]) this.#end(failed, { kind: "failed", error });
+  }
+
+  /** Defers `sendWaiting`, so that it never re-enters the pool or the engine. */
+  #sendSoon(): void {
+    if (this.#waiting.size > 0) queueMicrotask(() => this.sendWaiting());
   }
 
   #interrupt(attempt: Attempt, error: Error, ending: Ending): void {
@@ -326,8 +288,12 @@ export class ModuleRunner implements TargetRunner {
   }
 }
 
-function toBatchOrder(order: AttemptOrder, file: OutputFile | undefined): Batch["orders"][number] {
-  return [file?.path, file?.bytesMax ?? 0, ...orderFields.map((name) => order[name])];
+/** An order's fields may be getters, which don't survive structured cloning. */
+function toPlainOrder(order: AttemptOrder): ContextOrder {
+  const { timerId, runId, attempt, maxAttempts, isManual, missedCount, fencingToken, idempotencyKey } = order;
+  const { scheduledAtMs, dueAtMs, startedAtMs, payload } = order;
+  const identity = { timerId, runId, attempt, maxAttempts, isManual, missedCount, fencingToken, idempotencyKey };
+  return { ...identity, scheduledAtMs, dueAtMs, startedAtMs, payload };
 }
 
 /** The error of attempts that end with their runtime. */

@@ -1,5 +1,5 @@
 /**
- * A thread of `ModulePool`. piscina calls `run` with one batch at a time.
+ * A thread of `ModulePool`. piscina calls `run` with one task at a time.
  *
  * Async context tells which attempt an uncaught error belongs to, even one from a timer or promise that outlives the attempt. If the
  * attempt is under way, it fails; otherwise the error is reported alone. In both cases the thread is replaced.
@@ -15,9 +15,7 @@ import { describe, quote } from "../core/describe.ts";
 import { KronError } from "../core/errors.ts";
 import { fromLoggedError, toLoggedError } from "../core/logged-error.ts";
 import { keptResult } from "../core/payload.ts";
-import { idempotencyKeyOf } from "../core/run.ts";
 import { RunLogWriter } from "../logs/run-log-writer.ts";
-import type { OutputFile } from "../ports.ts";
 import { pathOf } from "../system/file-path.ts";
 import { outsideRequests } from "../system/no-request.ts";
 import { nextTurn, systemClock, toDate } from "../system/system.ts";
@@ -33,24 +31,20 @@ import {
 } from "./callback-context.ts";
 import {
   type Abort,
-  type Answer,
-  type Batch,
-  type BatchEnd,
   notLoaded,
   type Output,
-  orderFields,
+  type Task,
+  type TaskResult,
   type ThreadMessage,
   unusable,
 } from "./module-protocol.ts";
 
-/** A batch, and the port for its aborts and for all that the thread reports before the answer. */
-interface Task {
-  readonly batch: Batch;
+/** A task, and the port for its abort, its output and its result. */
+interface Assignment {
+  readonly task: Task;
   readonly port: MessagePort;
 }
 
-/** A batch begins no further attempt after this time. The runner then gives the rest to any thread. */
-const batchMsMax = 20;
 const outsideCharsMax = 4_096;
 /** Output is dropped while this number of messages is unread. They would otherwise fill the runtime's memory. */
 const unreadMax = 10_000;
@@ -61,44 +55,59 @@ const functions = new Map<string, Callback>();
 /** The version that was loaded, by URL. Node cannot load a file a second time. */
 const versions = new Map<string, string>();
 const unread = new Int32Array(new SharedArrayBuffer(Int32Array.BYTES_PER_ELEMENT));
-let task: Task | undefined;
-/** The attempt under way. Undefined during a task means that its module is being loaded. */
+let assignment: Assignment | undefined;
+/** The running attempt. If there's an assignment but no attempt, its module is still loading. */
 let current: ThreadAttempt | undefined;
-let isCut = false;
+let isAborted = false;
 let runCount = 0;
 let droppedCount = 0;
 /** False after an uncaught error or a failed load: the state of the thread is then unknown. */
 let isSound = true;
 
 captureOutput(takeOutput);
-process.on("uncaughtException", takeError).on("unhandledRejection", takeError).on("exit", takeExit);
+process
+  .on("uncaughtException", (thrown) => onUncaughtError(thrown, current?.result))
+  .on("unhandledRejection", (thrown) => onUncaughtError(thrown, undefined))
+  .on("exit", onExit);
 
-/** Executes a batch. */
-export async function run(given: Task): Promise<Answer> {
-  const { batch, port } = given;
-  task = given;
-  isCut = false;
-  port.on("message", abort);
-  let answer: Answer = { kind: "answer", id: batch.id };
+/** Executes a task, and sends the result over its port. Never resolves if the thread must be replaced, so piscina can't reuse it. */
+export async function run(given: Assignment): Promise<void> {
+  const { task, port } = given;
+  assignment = given;
+  isAborted = false;
+  port.on("message", onAbort);
+  const result = await loadAndExecute(given);
+  const isReusable = isFitFor(task);
+  // The pool terminates a thread that isn't reusable. If the thread exited by itself, Deno could lose the message.
+  finish(result, isReusable);
+  if (!isReusable) await new Promise(() => undefined);
+}
+
+function finish(result: TaskResult, isReusable: boolean): void {
+  say({ kind: "result", result, isReusable });
+  assignment = undefined;
+  current = undefined;
+}
+
+function isFitFor({ url, version, maxRuns }: Task): boolean {
+  return isSound && runCount < maxRuns && (versions.get(url) ?? version) === version;
+}
+
+async function loadAndExecute({ task, port }: Assignment): Promise<TaskResult> {
+  if (!isFitFor(task)) return { kind: "declined" };
+  let handler: Callback;
   try {
-    if (isFitFor(batch))
-      answer = { ...answer, end: await executeAll(given, await load(batch)), atMs: clock.monotonicMs() };
+    handler = await load(task);
   } catch (error) {
     isSound = false;
-    answer = { ...answer, unusable: toLoggedError(error) };
+    return { kind: "unusable", error: toLoggedError(error) };
   }
-  // The pool then ends the thread. If the thread ended itself, Deno could lose the message.
-  if (!isFitFor(batch)) say(answer);
-  task = undefined;
-  current = undefined;
-  return isFitFor(batch) ? answer : new Promise(() => undefined);
+  // Read the port directly, because an abort that arrived during a synchronous load hasn't been emitted yet.
+  if (isAborted || receiveMessageOnPort(port) !== undefined || !isFitFor(task)) return { kind: "declined" };
+  return execute(task, handler);
 }
 
-function isFitFor({ url, version, runsMax }: Batch): boolean {
-  return isSound && runCount < runsMax && (versions.get(url) ?? version) === version;
-}
-
-async function load({ url, exportName, version }: Batch): Promise<Callback> {
+async function load({ url, exportName, version }: Task): Promise<Callback> {
   const key = `${url}\n${exportName}`;
   if (!functions.has(key)) say({ kind: "loading" });
   const call = functions.get(key) ?? (await loadExport(url, exportName));
@@ -107,78 +116,50 @@ async function load({ url, exportName, version }: Batch): Promise<Callback> {
   return call;
 }
 
-/** Resolves with the end of the last attempt that has begun. It never rejects. */
-async function executeAll({ batch, port }: Task, call: Callback): Promise<BatchEnd> {
-  const cutAtMs = clock.monotonicMs() + batchMsMax;
-  const cancelCut = clock.wakeAfter(batchMsMax, cut);
-  let end: BatchEnd;
-  for (const order of batch.orders) {
-    const atMs = clock.monotonicMs();
-    const isLate = current !== undefined && atMs > cutAtMs;
-    // The port is read directly, as an abort may have arrived in this turn. It can only be for an attempt that is not under way.
-    if (isLate || isCut || receiveMessageOnPort(port) !== undefined || !isFitFor(batch)) break;
-    say([batch.id, atMs, end]);
-    const attempt = new ThreadAttempt(batch.id, order);
-    current = attempt;
-    runCount += 1;
-    try {
-      const result = outsideRequests(() => storage.run(attempt, call, forCallback(attempt.context)));
-      end = succeeded(isThenable(result) ? await result : result);
-    } catch (error) {
-      end = { kind: "failed", error: toLoggedError(error) };
-    }
-    // Node reports a rejection that the attempt has left behind at the end of this turn.
-    await nextTurn();
-    attempt.writer?.close();
+async function execute(task: Task, handler: Callback): Promise<TaskResult> {
+  say({ kind: "started", atMs: clock.monotonicMs() });
+  const attempt = new ThreadAttempt(task);
+  current = attempt;
+  runCount += 1;
+  try {
+    const value = outsideRequests(() => storage.run(attempt, handler, forCallback(attempt.context)));
+    attempt.result = succeeded(isThenable(value) ? await value : value);
+  } catch (error) {
+    attempt.result = { kind: "failed", error: toLoggedError(error) };
   }
-  cancelCut();
-  return end;
+  // Node.js reports an unhandled rejection at the end of this event loop iteration, and that still fails the attempt.
+  await nextTurn();
+  attempt.writer?.close();
+  return attempt.result;
 }
 
-/** If the attempt under way waits for something, the others of its batch do not wait for it. */
-function cut(): void {
-  if (task !== undefined && !isCut) say({ kind: "cut", id: task.batch.id });
-  isCut = true;
+function onAbort({ id, reason }: Abort): void {
+  if (id !== assignment?.task.id) return;
+  isAborted = true;
+  current?.context.abort(fromLoggedError(reason));
 }
 
-function abort({ id, fencingToken, reason }: Abort): void {
-  if (id !== task?.batch.id) return;
-  cut();
-  const context = current?.context;
-  if (fencingToken === undefined || fencingToken === context?.fencingToken) context?.abort(fromLoggedError(reason));
-}
-
-function succeeded(result: unknown): BatchEnd {
-  const kept = keptResult(result);
-  if (kept === undefined) return undefined;
-  return "note" in kept
+function succeeded(value: unknown): TaskResult {
+  const kept = keptResult(value);
+  return kept !== undefined && "note" in kept
     ? { kind: "succeeded", result: undefined, note: kept.note }
-    : { kind: "succeeded", result: kept.value };
+    : { kind: "succeeded", result: kept?.value };
 }
 
-/** An order from a batch. Few attempts need their key, and it costs time. */
-class ThreadOrder {
-  [field: string]: unknown;
-
-  get idempotencyKey(): string {
-    return idempotencyKeyOf(this as unknown as ContextOrder);
-  }
-}
-
-/** An attempt of the batch `id`, and its output. */
+/** An attempt's context and output. */
 class ThreadAttempt implements OutputSink {
   readonly context: CallbackContext;
   readonly toDate = toDate;
   writer: RunLogWriter | undefined;
+  /** Set as soon as the function has returned or thrown. */
+  result: TaskResult | undefined;
   readonly #id: number;
-  readonly #file: OutputFile | undefined;
+  readonly #file: Task["outputFile"];
 
-  constructor(id: number, [path, bytesMax, ...fields]: Batch["orders"][number]) {
-    const order = new ThreadOrder();
-    for (const [at, name] of orderFields.entries()) order[name] = fields[at];
-    this.context = new CallbackContext(order as unknown as ContextOrder, clock, this);
+  constructor({ id, order, outputFile }: Task) {
+    this.context = new CallbackContext(order, clock, this);
     this.#id = id;
-    this.#file = path === undefined ? undefined : { path, bytesMax };
+    this.#file = outputFile;
   }
 
   /** See `OutputSink`. */
@@ -206,27 +187,28 @@ class ThreadAttempt implements OutputSink {
   }
 }
 
-function takeExit(code: number): void {
-  if (task === undefined) return;
+function onExit(code: number): void {
+  if (assignment === undefined) return;
   const call = `process.exit(${code})`;
-  const lost = toLoggedError(new KronError("KRON_RUNNER_LOST", `The attempt called ${call}, which ended its thread`));
-  if (current === undefined) say(notLoaded(task.batch, `ended its thread: it called ${call}`));
-  else say({ kind: "answer", id: task.batch.id, lost });
+  const error = toLoggedError(new KronError("KRON_RUNNER_LOST", `The attempt called ${call}, which ended its thread`));
+  if (current === undefined) finish(notLoaded(assignment.task, `ended its thread: it called ${call}`), false);
+  else finish(current.result ?? { kind: "lost", error }, false);
 }
 
-/** Handles an uncaught error. One without a context most likely comes from the attempt or the load under way. */
-function takeError(thrown: unknown): void {
+/**
+ * Fails the attempt or load that caused the error, unless it already has a `finalResult`. An error without an async context is blamed on
+ * the current one.
+ */
+function onUncaughtError(thrown: unknown, finalResult: TaskResult | undefined): void {
   const owner = storage.getStore() ?? current;
   const error = toLoggedError(thrown);
   isSound = false;
-  if (task !== undefined && owner === current) {
-    const { batch } = task;
-    if (owner === undefined) say(notLoaded(batch, `caused an error: ${error[1]}`));
-    else say({ kind: "answer", id: batch.id, end: { kind: "failed", error } });
-    task = undefined;
-  } else sayIfRead({ kind: "trouble", runId: owner?.context.runId, error });
-  // An attempt under way that has not caused the error may finish.
-  if (task === undefined) process.exit(1);
+  if (assignment === undefined || owner !== current || finalResult !== undefined) {
+    sayIfRead({ kind: "trouble", runId: owner?.context.runId, error });
+  } else if (owner === undefined) finish(notLoaded(assignment.task, `caused an error: ${error[1]}`), false);
+  else finish({ kind: "failed", error }, false);
+  // An attempt that isn't to blame gets to finish.
+  if (assignment === undefined) process.exit(1);
 }
 
 /** Output belongs to the attempt in whose context it is written, otherwise to the attempt under way, otherwise to none. */
@@ -253,8 +235,8 @@ function sayIfRead(output: Output): void {
 
 /** Modules may use `parentPort` too, so Kron's messages are marked there. */
 function say(message: ThreadMessage): void {
-  if (task === undefined) parentPort?.postMessage({ kronMessage: message });
-  else task.port.postMessage(message);
+  if (assignment === undefined) parentPort?.postMessage({ kronMessage: message });
+  else assignment.port.postMessage(message);
 }
 
 /**

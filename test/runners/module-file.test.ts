@@ -10,32 +10,9 @@ const error = new Error("broken");
 
 test.after(() => files.remove());
 
-function makeFile(options: Partial<ModuleTarget> = {}): ModuleFile {
-  return new ModuleFile(files.order(files.write("a.mjs", ""), options).target as ModuleTarget, files.directory);
+function makeFile(): ModuleFile {
+  return new ModuleFile(files.order(files.write("a.mjs", "")).target as ModuleTarget, files.directory);
 }
-
-/** The size of a batch after `count` attempts of `eachMs`. */
-function sizeAfter(file: ModuleFile, count: number, eachMs: number): number {
-  for (let n = 0; n < count; n++) file.noteDuration(eachMs);
-  return file.batchSize;
-}
-
-test("a new module is sent one attempt at a time, a quick one ever more, up to a limit", () => {
-  const file = makeFile();
-  assert.equal(
-    [0, 5, 1, 1_000].map((count) => sizeAfter(file, count, 0.001)),
-    [1, 1, 2, 1_024],
-  );
-  assert.is(sizeAfter(makeFile({ maxRunsPerThread: 20 }), 1_000, 0.001), 20);
-  assert.is(sizeAfter(makeFile({ isolate: "thread-per-run" }), 1_000, 0.001), 1);
-});
-
-test("a batch is to take ten milliseconds at most, and shrinks after one long attempt", () => {
-  const file = makeFile();
-  assert.is(sizeAfter(file, 1_000, 0.49), 20);
-  assert.is(sizeAfter(file, 1, 100), 1);
-  assert.is(sizeAfter(file, 100, 60_000), 1);
-});
 
 test("a module that failed waits a second, twice as long with each failure, and five minutes at most", () => {
   const file = makeFile();

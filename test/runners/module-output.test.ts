@@ -31,7 +31,7 @@ test("what an attempt prints goes to the file of its run, in order, under a mark
   assert.match(readFileSync(join(files.directory, "logs", `${runId}.log`), "utf8"), '"attempt":1');
 });
 
-test("what attempts of one batch print goes to the file of each", async () => {
+test("output of attempts that share a thread goes to the file of each", async () => {
   files.write("name.mjs", "export default ({ runId }) => { console.log(runId); };");
   const pool = files.pool();
   const started = Array.from({ length: 200 }, () => begin(pool, files.order("name.mjs")));

@@ -235,14 +235,13 @@ test("a context that a module enters does not reach the next run of its thread",
     };`,
   );
   const pool = files.pool();
-  // The later ones are sent in batches.
   for (const count of [1, 200, 50]) {
     const runs = Array.from({ length: count }, () => begin(pool, files.order("enters.mjs")).end);
     assert.equal((await Promise.all(runs)).map(show), Array(count).fill("succeeded null"));
   }
 });
 
-test("a thread is replaced after as many runs as it may have, in batches too", async () => {
+test("a thread is replaced after as many runs as it may have, also with a backlog", async () => {
   const pairs = await threadsOf(7, { maxRunsPerThread: 3 });
   assert.equal(
     pairs.map(([, runs]) => runs),
@@ -305,16 +304,12 @@ test("one thread loads a new module, and an attempt that is aborted meanwhile ne
   assert.is(show(await second.end), 'succeeded "begun"');
 });
 
-test("attempts that wait for a long one move to another thread", async () => {
+test("a long attempt doesn't delay the others while a thread is free", async () => {
   const pool = files.pool({ threads: 2 });
   files.write(
     "uneven.mjs",
     "export default ({ payload, signal }) => payload === 'long' ? new Promise((resolve) => signal.addEventListener('abort', () => resolve())) : undefined;",
   );
-  // Quick enough to be sent in large batches.
-  for (let n = 0; n < 5; n++) {
-    await Promise.all(Array.from({ length: 300 }, () => begin(pool, files.order("uneven.mjs")).end));
-  }
   const payloads = ["long", ...Array(100).fill(null)];
   const [long, ...others] = payloads.map((payload) => begin(pool, files.order("uneven.mjs", { payload })));
   await Promise.all(others.map(({ end }) => end));

@@ -46,6 +46,29 @@ export class ModuleFiles {
     return name;
   }
 
+  /**
+   * Writes a module that returns "charged", then runs `afterwards` from a leftover timer. The returned function blocks this thread until
+   * that's about to happen, like an app that's too busy to read the result in time. Call it once the module has logged "charging".
+   */
+  writeLateCrash(name: string, afterwards: string): () => void {
+    const [gate, mark] = [join(this.directory, `${name}.gate`), join(this.directory, `${name}.mark`)];
+    this.write(
+      name,
+      `import { existsSync, writeFileSync } from "node:fs";
+       export default ({ log }) => {
+         log.info("charging");
+         while (!existsSync(${JSON.stringify(gate)}));
+         setTimeout(() => { writeFileSync(${JSON.stringify(mark)}, ""); ${afterwards}; }, 0);
+         for (const end = performance.now() + 2; performance.now() < end; );
+         return "charged";
+       };`,
+    );
+    return () => {
+      writeFileSync(gate, "");
+      while (!existsSync(mark));
+    };
+  }
+
   /** What the run has put out so far. */
   outputOf(runId: string): string {
     const path = this.#outputPath(runId);

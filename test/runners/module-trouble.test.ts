@@ -66,6 +66,35 @@ test("an error after the reported end is logged, and affects no other attempt", 
   assert.is(show(await begin(pool, files.order(fine)).end), 'succeeded "fine"');
 });
 
+for (const [name, afterwards] of [
+  ["throws", "throw new Error('a forgotten timer')"],
+  ["exits", "process.exit(1)"],
+] as const) {
+  test(`keeps the result of a module whose leftover timer ${name} while the app is busy`, async () => {
+    const pool = files.pool();
+    for (let round = 0; round < 5; round++) {
+      const path = `charge-${name}-${round}.mjs`;
+      const blockUntilCrash = files.writeLateCrash(path, afterwards);
+      files.said.length = 0;
+      const { end } = begin(pool, files.order(path));
+      await files.heard("charging");
+      blockUntilCrash();
+      assert.is(show(await end), 'succeeded "charged"');
+    }
+    assert.is(show(await begin(pool, files.order(fine)).end), 'succeeded "fine"');
+  });
+}
+
+test("keeps a result that is still unread when the pool closes", async () => {
+  const pool = files.pool();
+  const blockUntilCrash = files.writeLateCrash("charge-close.mjs", "");
+  const { end } = begin(pool, files.order("charge-close.mjs"));
+  await files.heard("charging");
+  blockUntilCrash();
+  await pool.close();
+  assert.is(show(await end), 'succeeded "charged"');
+});
+
 test("process.exit() loses its attempt, with any exit code, and keeps earlier output", async () => {
   const pool = files.pool();
   files.write(
@@ -94,7 +123,7 @@ test("a heap in which no thread could start is refused", () => {
   assert.is(readTarget({ module: "./job.js", maxHeap: "16MB" }).kind, "module");
 });
 
-test("process.exit() loses only its own attempt of a batch", async () => {
+test("process.exit() loses only its own attempt", async () => {
   const pool = files.pool();
   files.write(
     "picky.mjs",
@@ -111,7 +140,7 @@ test("process.exit() loses only its own attempt of a batch", async () => {
   );
 });
 
-test("of a batch, only the attempt that was under way is ended with its thread", async () => {
+test("terminating a thread spares the attempts that are waiting for it", async () => {
   const pool = files.pool();
   files.write(
     "stuck.mjs",
