@@ -1,18 +1,13 @@
 /** Makes a timer of each entry of a crontab, with the same times and the same behaviour as under cron. */
 
+import { commandName } from "../../src/core/command-name.ts";
 import type { TimerDefinition } from "../../src/core/definition.ts";
 import { isKronError } from "../../src/core/errors.ts";
 import type { ScheduleOptions } from "../../src/core/options/options.ts";
 import { redactTarget } from "../../src/core/redact.ts";
 import { parseCron } from "../../src/core/time/cron-parse.ts";
 import { shellWord } from "../text/printable.ts";
-import {
-  type CrontabEntry,
-  type CrontabProblem,
-  commandName,
-  endsInBackground,
-  splitCommand,
-} from "./crontab-lines.ts";
+import { type CrontabEntry, type CrontabProblem, endsInBackground, splitCommand } from "./crontab-lines.ts";
 
 /** What to do about users in a crontab of the system. */
 export type UserChoice = "refuse" | "same" | "runuser";
