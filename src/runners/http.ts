@@ -13,7 +13,7 @@ import { checkPayload } from "../core/payload.ts";
 import type { AttemptEnd, AttemptHandle, AttemptOrder, TargetRunner } from "../ports.ts";
 import { ExchangeError, type HttpAnswer, HttpConnections, readAnswer } from "../system/http-connections.ts";
 import { httpDateMs } from "../system/system.ts";
-import { type Environment, hasReference, withReferences } from "./environment.ts";
+import { type Environment, withReferences } from "./environment.ts";
 import { type PlainBytes, plainBytes } from "./plain-bytes.ts";
 
 /** What the runner of requests needs. */
@@ -222,7 +222,7 @@ interface HttpRequest {
   /** Lower-case names. */
   readonly headers: Readonly<Record<string, string>>;
   readonly body: Uint8Array | undefined;
-  /** Names of headers that are sent only to the original origin. */
+  /** The timer's own headers, except those that describe the body. Only the original origin gets them. */
   readonly secretHeaders: ReadonlySet<string>;
 }
 
@@ -231,7 +231,6 @@ const bodyTypes: Readonly<Record<"text" | "bytes" | "json", string>> = {
   bytes: "application/octet-stream",
   json: "application/json",
 };
-const credentialHeaders = ["authorization", "cookie", "proxy-authorization"];
 const bodyHeaders = ["content-type", "content-length", "content-encoding", "content-language", "content-location"];
 
 /** The request of an attempt. Throws `KRON_OPTION_INVALID` for a variable that is not set, `KRON_HTTP_FAILED` for a bad URL. */
@@ -240,7 +239,6 @@ function httpRequest(target: HttpTarget, order: AttemptOrder, environment: Envir
   const own = target.headers.map(
     ([name, value]) => [name, withReferences(value, environment, `http.headers.${name}`)] as const,
   );
-  const referring = target.headers.filter(([, value]) => hasReference(value)).map(([name]) => name);
   return {
     method: target.method,
     url: parseUrl(target.url),
@@ -258,13 +256,13 @@ function httpRequest(target: HttpTarget, order: AttemptOrder, environment: Envir
       "x-kron-attempt": String(order.attempt),
     },
     body: body.kind === "none" ? undefined : body.bytes,
-    secretHeaders: new Set([...credentialHeaders, ...referring]),
+    secretHeaders: new Set(own.map(([name]) => name).filter((name) => !bodyHeaders.includes(name))),
   };
 }
 
 /**
  * The request that follows a redirect, with the rules of fetch: 303, and 301 or 302 after POST, become GET without a body. Another origin
- * gets no credentials. Undefined when the location cannot be requested.
+ * gets none of `secretHeaders`. Undefined when the location cannot be requested.
  */
 function redirected(request: HttpRequest, status: number, location: string): HttpRequest | undefined {
   const url = URL.canParse(location, request.url.href) ? new URL(location, request.url) : undefined;
@@ -273,9 +271,7 @@ function redirected(request: HttpRequest, status: number, location: string): Htt
   const becomesGet = (status === 303 && method !== "HEAD") || ((status === 301 || status === 302) && method === "POST");
   const isElsewhere = url.origin !== request.url.origin;
   const left = Object.entries(request.headers).filter(
-    ([name]) =>
-      !(becomesGet && bodyHeaders.includes(name)) &&
-      !(isElsewhere && (request.secretHeaders.has(name) || name === "host")),
+    ([name]) => !(becomesGet && bodyHeaders.includes(name)) && !(isElsewhere && request.secretHeaders.has(name)),
   );
   return { ...request, url, headers: Object.fromEntries(left), ...(becomesGet && { method: "GET", body: undefined }) };
 }

@@ -224,13 +224,14 @@ test("redirects are followed as fetch does", async () => {
   }
 });
 
-test("another origin gets no credentials, neither the usual headers nor those from variables", async () => {
+test("a redirect to another origin drops the timer's headers, except those that describe the body", async () => {
   variables.API_TOKEN = "s3cret";
   const headers = {
     authorization: "Basic eA==",
     cookie: "a=b",
     "x-api-key": reference("API_TOKEN"),
     "x-plain": "1",
+    "content-type": "text/csv",
     host: "h",
   };
   server.on("/away", (_request, response) => response.writeHead(307, { location: `${other.url}/there` }).end());
@@ -238,7 +239,7 @@ test("another origin gets no credentials, neither the usual headers nor those fr
   assert.is(last().headers["x-api-key"], "s3cret");
   const away = last(other).headers;
   assert.equal([away.authorization, away.cookie, away["x-api-key"]], [undefined, undefined, undefined]);
-  assert.is(away["x-plain"], "1");
+  assert.equal([away["x-plain"], away["content-type"]], [undefined, "text/csv"]);
   assert.is(away.host, other.url.slice("http://".length));
   server.on("/within", (_request, response) => response.writeHead(307, { location: "/there" }).end());
   resultOf(await ask("/within", { headers }));
