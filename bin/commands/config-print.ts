@@ -1,7 +1,9 @@
 /** `kron config print`: prints the options of a configuration, and where each was set. Secrets are left out. */
 
+import type { ConfiguredTimer } from "../../src/config/config-timers.ts";
 import type { Config } from "../../src/config/read-config.ts";
-import { redacted } from "../../src/core/redact.ts";
+import { scheduleOptionsOf } from "../../src/core/options/definition-options.ts";
+import { redactDefinition, redacted } from "../../src/core/redact.ts";
 import { formatDuration } from "../../src/core/time/duration.ts";
 import { answer } from "../answer.ts";
 import type { CommandContext } from "../context.ts";
@@ -38,7 +40,7 @@ export async function configPrint(context: CommandContext, options: ConfigOption
   const { output } = context;
   const config = await commandConfig(context, options);
   const shown = shownOptions(config);
-  const timers = Object.fromEntries(config.timers.map((timer) => [timer.id, redacted(timer.options)]));
+  const timers = Object.fromEntries(config.timers.map((timer) => [timer.id, redactedOptions(timer)]));
   const { file = null, source, dataDir } = config;
   answer({ ...context, dataDir }, { file, source, options: shown, timers }, () => {
     output.line(`file: ${file === null ? "none" : printable(file)}`);
@@ -48,6 +50,15 @@ export async function configPrint(context: CommandContext, options: ConfigOption
     output.line(`${counted(config.timers.length, "timer")}${config.timers.length > 0 ? ":" : ""}`);
     for (const [id, timer] of Object.entries(timers)) output.line(`  ${printable(id)}  ${jsonText(timer)}`);
   });
+}
+
+/** The options as the user wrote them, except that those with secrets come from the redacted definition. */
+function redactedOptions({ options, definition }: ConfiguredTimer): unknown {
+  const { command, env, http } = scheduleOptionsOf(redactDefinition(definition), 0);
+  const replaced = Object.entries({ command, env, http }).filter(
+    ([name, value]) => name in options && value !== undefined,
+  );
+  return redacted({ ...options, ...Object.fromEntries(replaced) });
 }
 
 /** Options in one line each. */

@@ -3,7 +3,7 @@
 import { type SyncRequest, type SyncResult, syncTimers } from "../../src/config/sync.ts";
 import { cutText } from "../../src/core/describe.ts";
 import type { Tone } from "../../src/core/palette.ts";
-import { isSecretName, redacted } from "../../src/core/redact.ts";
+import { redacted } from "../../src/core/redact.ts";
 import type { OptionChange, SyncStep } from "../../src/core/sync-plan.ts";
 import { answer } from "../answer.ts";
 import type { CommandContext, Options } from "../context.ts";
@@ -149,7 +149,7 @@ function valueText(value: unknown): string {
   return value === undefined ? "none" : cutText(jsonText(value), textCharactersMax);
 }
 
+/** The plan has already redacted the target, but not the payload or the request body. */
 function redactedChange({ option, before, after }: OptionChange): OptionChange {
-  const name = option.split(".").find(isSecretName) ?? "";
-  return { option, before: redacted(before, name), after: redacted(after, name) };
+  return { option, before: redacted(before), after: redacted(after) };
 }

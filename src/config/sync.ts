@@ -4,7 +4,7 @@ import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { codeOf, KronError, messageOf } from "../core/errors.ts";
 import { isPlainObject } from "../core/options/option-reader.ts";
-import { redactedText } from "../core/redact.ts";
+import { redactedText } from "../core/redact-text.ts";
 import { fingerprint, type Mark, planSync, type RecordedTimer, type SyncStep } from "../core/sync-plan.ts";
 import { replaceFile } from "../journal/files.ts";
 import { nodeDisk } from "../journal/node-disk.ts";

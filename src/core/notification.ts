@@ -7,7 +7,7 @@
 import type { TimerDefinition } from "./definition.ts";
 import { durationText, groupedNumber } from "./figures.ts";
 import { type MissReason, missReasons } from "./record.ts";
-import { redactedInText } from "./redact.ts";
+import { redactErrorText } from "./redact-text.ts";
 import { formatInstant } from "./time/instant.ts";
 import type { ErrorInfo } from "./views.ts";
 
@@ -71,13 +71,8 @@ export type NotificationFacts = Omit<Notification, "text">;
 export function payloadToSend({ notification }: TimerDefinition, payload: unknown): unknown {
   if (notification === undefined) return payload;
   const { error, ...facts } = payload as NotificationFacts;
-  const shown = { ...facts, ...(error && { error: { ...error, message: withoutSecrets(error.message) } }) };
+  const shown = { ...facts, ...(error && { error: { ...error, message: redactErrorText(error.message) } }) };
   return { ...shown, text: textOf(shown) };
-}
-
-/** A long message was cut. If that was within a URL, its password cannot be recognised any more. */
-function withoutSecrets(message: string): string {
-  return redactedInText(message).replace(/:\/\/\S*…$/, "://…");
 }
 
 /** What has happened to one timer, and to a number of them. */

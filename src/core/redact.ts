@@ -1,54 +1,42 @@
-/** Definitions and options without secrets, for people and other programs. Runners read the definition itself. */
+/**
+ * Removes secrets from definitions and options before they're shown. Runners use the stored definition instead.
+ *
+ * Environment variables, headers and query parameters are always hidden, whatever their names. Command arguments and payloads are
+ * free-form, so they only get the best-effort treatment in `redact-text.ts`.
+ */
 
 import type { CommandTarget, HttpTarget, TargetSpec, TimerDefinition } from "./definition.ts";
 import { isPlainObject, optionError } from "./options/option-reader.ts";
 import { copyPayload } from "./payload.ts";
+import { isSecretName, redactCommandLine, redactedInText, redactedText, withoutUrls } from "./redact-text.ts";
 
-/** The text in place of a secret. */
-export const redactedText = "[redacted]";
-
-const secretName =
-  /secret|token|passw(?:or)?d|passphrase|pwd|(?:^|[^a-z])keys?(?:$|[^a-z])|(?:api|private|access|signing|encryption|master)[_-]?key|credential|authori[sz]ation|auth$|cookie|session|signature|\bdsn\b|_dsn$/i;
-
-/** Whether the value of a header, a variable, an option or a parameter of this name is taken for a secret. */
-export function isSecretName(name: string): boolean {
-  return secretName.test(name);
-}
-
-/** The definition with `[redacted]` for values with secret names, for user names and passwords in URLs, and for the URLs of hooks. */
+/** Redacts the target, and hides webhook and heartbeat URLs. Returns `definition` itself if it can't hold a secret. */
 export function redactDefinition(definition: TimerDefinition): TimerDefinition {
   const { heartbeat, notification } = definition;
   const target = redactTarget(definition.target);
-  if (notification !== undefined) {
-    const hide: Change = (text, place) => (place.startsWith("http.headers") ? redactedText : withoutUrls(text));
-    return { ...definition, target: mapTexts(target, hide) };
-  }
+  if (notification !== undefined) return { ...definition, target: mapStrings(target, withoutUrls) };
   if (heartbeat !== undefined) return { ...definition, target, heartbeat: withoutUrls(heartbeat) };
   return target === definition.target ? definition : { ...definition, target };
 }
 
-/** Whether a text is nothing but a reference to a variable, such as `${env:HOOK}`. */
+/** Whether `text` is exactly one variable reference, such as `${env:HOOK}`. */
 export function isReference(text: string): boolean {
   return /^\$\{env:[A-Za-z_]\w*\}$/.test(text);
 }
 
-/** The text without its URLs. Any part of the URL of a hook may be its secret, also the host. */
-export function withoutUrls(text: string): string {
-  return text.replace(/(https?:\/\/)\S+/gi, `$1${redactedText}`);
-}
-
-/** The target without secrets, see `redactDefinition`. */
+/** Hides environment, header and query values, and arguments that look like secrets. Variable references stay visible. */
 export function redactTarget(target: TargetSpec): TargetSpec {
-  return mapTexts(target, (text, place, isSecret) => {
-    if (isSecret) return text === "" ? "" : redactedText;
-    return place === "http.url" ? withoutSecretParameters(withoutUser(text)) : withoutUser(text);
+  const args = target.kind === "command" ? redactArguments(target) : [];
+  return mapStrings(target, (text, place, index) => {
+    if (index !== undefined) return args[index] as string;
+    return place === "http.url" ? redactUrl(text) : hide(text);
   });
 }
 
-/** The places of `[redacted]` in a target and a heartbeat: `env.TOKEN`, `http.headers.authorization`, `command[2]`, `http.url`, `heartbeat`. */
+/** Lists the options that contain `[redacted]`, such as `env.TOKEN`, `command[2]`, `http.url` or `heartbeat`. */
 export function redactedPlaces(target: TargetSpec, heartbeat = ""): string[] {
   const places = heartbeat.includes(redactedText) ? ["heartbeat"] : [];
-  mapTexts(target, (text, place) => {
+  mapStrings(target, (text, place) => {
     if (text.includes(redactedText)) places.push(place);
     return text;
   });
@@ -62,76 +50,57 @@ export function refuseRedacted(target: TargetSpec, hint: string): void {
   throw optionError(place, `Expected the secret of ${place}, got ${redactedText} in its place`, hint);
 }
 
-/** Gives a string of a target for another; `isSecret` when its name says that it is. */
-type Change = (text: string, place: string, isSecret: boolean) => string;
-
-function mapTexts(target: TargetSpec, change: Change): TargetSpec {
-  if (target.kind === "command") return mapCommand(target, change);
-  return target.kind === "http" ? mapRequest(target, change) : target;
-}
-
-function mapCommand(target: CommandTarget, change: Change): CommandTarget {
-  const { command, env, shell } = target;
-  const variables = Object.entries(env);
-  return Object.freeze({
-    ...target,
-    command: Object.freeze(command.map((text, index) => change(text, shell ? "command" : `command[${index}]`, false))),
-    env: Object.freeze(
-      Object.fromEntries(variables.map(([name, text]) => [name, change(text, `env.${name}`, isSecretName(name))])),
-    ),
-  });
-}
-
-function mapRequest(target: HttpTarget, change: Change): HttpTarget {
-  const { url, headers, body, success } = target;
-  return Object.freeze({
-    ...target,
-    url: change(url, "http.url", false),
-    headers: headers.map(([name, text]) => {
-      const isSecret = isSecretName(name);
-      return Object.freeze([name, change(text, `http.headers.${name}`, isSecret)] as const);
-    }),
-    body: copyPayload(body),
-    success: success.map(([from, to]) => [from, to] as const),
-  });
-}
-
-/** Lengths are limited so that the work stays in proportion to the text. */
-function withoutUser(text: string): string {
-  // The search takes far longer, and a list has it for each timer.
-  if (!text.includes("://")) return text;
-  return text.replace(/\b([a-z][a-z0-9+.-]{0,30}:\/\/)[^\s/?#]{1,4096}@/gi, `$1${redactedText}@`);
-}
-
-function withoutSecretParameters(url: string): string {
-  return url.replace(/([?&])([^=&#]*)=([^&#]+)/g, (whole, mark: string, name: string) =>
-    isSecretName(name) ? `${mark}${name}=${redactedText}` : whole,
-  );
-}
-
-// Shows options as people write them, without secrets by name or in URLs. A reference such as `${env:TOKEN}` is no
-// secret.
-
-const onlyReference = /^(?:[A-Za-z]+ )?\$\{env:[A-Za-z_][A-Za-z0-9_]*\}$/;
-const userInfo = /([a-z][a-z0-9+.-]*:\/\/)([^\s/?#@:]*):([^\s/?#@]+)@/gi;
-const parameter = /([?&])([^=&#\s]+)=([^&#\s]+)/g;
-const argument = /(--?[A-Za-z][\w-]*|\b[A-Za-z_]\w*)=("[^"]*"|'[^']*'|\S+)/g;
-const separateArgument = /(--[A-Za-z][\w-]*)(\s+)("[^"]*"|'[^']*'|[^\s-]\S*)/g;
-
-/** `value`, plain data under `name`, with everything that may be a secret replaced. */
+/** Redacts free-form data, such as a payload or a runtime option called `name`, on a best-effort basis. */
 export function redacted(value: unknown, name = ""): unknown {
   if ((name === "notify" || name === "heartbeat") && value !== undefined) return redacted(withoutHooks(value));
   if (isSecretName(name) && value !== undefined && value !== null) {
-    return typeof value === "string" && onlyReference.test(value) ? value : redactedText;
+    return typeof value === "string" ? hide(value) : redactedText;
   }
   if (typeof value === "string") return redactedInText(value);
-  if (Array.isArray(value)) return redactedArguments(value);
+  if (Array.isArray(value)) return value.map((item, index) => redacted(item, flagBefore(value, index)));
   if (!isPlainObject(value)) return value;
   return Object.fromEntries(Object.entries(value).map(([key, member]) => [key, redacted(member, key)]));
 }
 
+function hide(value: string): string {
+  return value === "" || isReference(value.replace(/^(?:Bearer|Basic) /, "")) ? value : redactedText;
+}
+
+function redactUrl(url: string): string {
+  const at = url.indexOf("?");
+  if (at < 0) return url;
+  // A parameter without `=` is all value.
+  const hideValue = (parameter: string): string => {
+    const start = parameter.indexOf("=") + 1;
+    return start === parameter.length ? parameter : parameter.slice(0, start) + redactedText;
+  };
+  return `${url.slice(0, at)}?${url
+    .slice(at + 1)
+    .split("&")
+    .map(hideValue)
+    .join("&")}`;
+}
+
+function redactArguments({ command, shell }: CommandTarget): string[] {
+  return command.map((argument, index) => {
+    const flag = flagBefore(command, index);
+    if (isSecretName(flag)) return hide(argument);
+    // Without a shell, as in `env NAME=value`, the value is the whole rest of the argument.
+    const [prefix] = shell || /^-\w*c$/.test(flag) ? [] : (/^[A-Z_][A-Z\d_]*=/.exec(argument) ?? []);
+    if (prefix !== undefined) return prefix + hide(argument.slice(prefix.length));
+    return redactCommandLine(argument).replace(/(:\/\/)[^\s/?#]{1,4096}@/g, `$1${redactedText}@`);
+  });
+}
+
+/** The flag that the argument at `index` is the value of, or "" if there is none. */
+function flagBefore(values: readonly unknown[], index: number): string {
+  const [before, value] = [values[index - 1], values[index]];
+  const isValue = typeof value === "string" && !value.startsWith("-");
+  return isValue && typeof before === "string" && /^--?[A-Za-z][\w-]*$/.test(before) ? before : "";
+}
+
 function withoutHooks(value: unknown): unknown {
-  if (typeof value === "string") return withoutUrls(value);
+  if (typeof value === "string") return redactCommandLine(withoutUrls(value));
   if (Array.isArray(value)) return value.map(withoutHooks);
   if (!isPlainObject(value)) return value;
   const members = Object.entries(value).map(([key, member]) => [
@@ -141,26 +110,31 @@ function withoutHooks(value: unknown): unknown {
   return Object.fromEntries(members);
 }
 
-/** A list of arguments: one that follows the name of a secret is one. */
-function redactedArguments(values: readonly unknown[]): unknown[] {
-  return values.map((value, at) => {
-    const before: unknown = values[at - 1];
-    const isNamed = typeof before === "string" && /^--?[A-Za-z][\w-]*$/.test(before) && isSecretName(before);
-    return redacted(value, isNamed && typeof value === "string" && !value.startsWith("-") ? before : "");
+/** `place` is the option that holds `text`. `index` is set for a command's arguments. */
+type MapString = (text: string, place: string, index?: number) => string;
+
+/** Returns a frozen copy of `target`, with `map` applied to each string that can hold a secret. */
+function mapStrings(target: TargetSpec, map: MapString): TargetSpec {
+  if (target.kind === "command") return mapCommand(target, map);
+  return target.kind === "http" ? mapRequest(target, map) : target;
+}
+
+function mapCommand(target: CommandTarget, map: MapString): CommandTarget {
+  const { command, env, shell } = target;
+  return Object.freeze({
+    ...target,
+    command: Object.freeze(command.map((text, index) => map(text, shell ? "command" : `command[${index}]`, index))),
+    env: Object.freeze(Object.fromEntries(Object.entries(env).map(([name, text]) => [name, map(text, `env.${name}`)]))),
   });
 }
 
-/** The text without passwords in URLs, and without the values of parameters and arguments that have secret names. */
-export function redactedInText(text: string): string {
-  const keep = (whole: string, name: string, secret: string, shown: string): string =>
-    isSecretName(name) && !onlyReference.test(secret) ? shown : whole;
-  return text
-    .replace(userInfo, `$1$2:${redactedText}@`)
-    .replace(parameter, (whole, sign: string, name: string, secret: string) =>
-      keep(whole, name, secret, `${sign}${name}=${redactedText}`),
-    )
-    .replace(argument, (whole, name: string, secret: string) => keep(whole, name, secret, `${name}=${redactedText}`))
-    .replace(separateArgument, (whole, name: string, space: string, secret: string) =>
-      keep(whole, name, secret, `${name}${space}${redactedText}`),
-    );
+function mapRequest(target: HttpTarget, map: MapString): HttpTarget {
+  const { url, headers, body, success } = target;
+  return Object.freeze({
+    ...target,
+    url: map(url, "http.url"),
+    headers: headers.map(([name, text]) => Object.freeze([name, map(text, `http.headers.${name}`)] as const)),
+    body: copyPayload(body),
+    success: success.map(([from, to]) => [from, to] as const),
+  });
 }

@@ -4,7 +4,7 @@ import { cutText } from "./describe.ts";
 import { wellFormed } from "./logged-error.ts";
 import { isWhole } from "./options/option-reader.ts";
 import { checkPayload } from "./payload.ts";
-import { isSecretName, redactedInText, redactedText } from "./redact.ts";
+import { isSecretName, redactedInText, redactedText } from "./redact-text.ts";
 import { instantMsMax } from "./time/instant.ts";
 import type { LogLine, ProcessName, WaitReason } from "./views.ts";
 
@@ -147,14 +147,8 @@ function keptMember(name: string, value: unknown): unknown {
   return typeof value === "string" || typeof value === "bigint" ? keptText(String(value)) : value;
 }
 
-/** Other processes send fields that are no plain data as Node prints them: `password: 'x'`. */
-const printedMember = /([\w-]{1,100})'?: ('[^']*'|"[^"]*")/g;
-
 function keptText(text: string): string {
-  const shown = redactedInText(text.slice(0, 2 * lineCharsMax)).replace(printedMember, (whole, name: string) =>
-    isSecretName(name) ? `${name}: ${redactedText}` : whole,
-  );
-  return wellFormed(cutText(shown, lineCharsMax));
+  return wellFormed(cutText(redactedInText(text.slice(0, 2 * lineCharsMax)), lineCharsMax));
 }
 
 /** The object in `json`; undefined if it is none, or too large or too deep for a line. */

@@ -166,13 +166,15 @@ function isSame(declared: DeclaredTimer, recorded: RecordedTimer): boolean {
   return isEqualPayload(declared.payload, recorded.payload) && isSameTags(declared.tags, recorded.tags);
 }
 
-/** The options that differ between a timer on record and the declared one, by their names. */
+/** The options that differ between a stored timer and its declaration. Compares the real values, but reports redacted ones. */
 export function optionChanges(recorded: RecordedTimer, declared: DeclaredTimer): OptionChange[] {
   const before = flattened(recorded, recorded.anchorMs);
   const after = flattened(declared, declared.atMs ?? 0);
+  const shownBefore = flattened({ ...recorded, definition: redactDefinition(recorded.definition) }, recorded.anchorMs);
+  const shownAfter = flattened({ ...declared, definition: redactDefinition(declared.definition) }, declared.atMs ?? 0);
   return [...new Set([...before.keys(), ...after.keys()])]
-    .map((option) => ({ option, before: before.get(option), after: after.get(option) }))
-    .filter((change) => !isEqualPayload(change.before, change.after));
+    .filter((option) => !isEqualPayload(before.get(option), after.get(option)))
+    .map((option) => ({ option, before: shownBefore.get(option), after: shownAfter.get(option) }));
 }
 
 function flattened(

@@ -10,6 +10,7 @@ import type { Context, ContextManager, Span, SpanContext, TracerProvider } from 
 import { splitScopedId } from "../core/ids.ts";
 import type { AttemptOutcome } from "../core/outcome.ts";
 import type { LoggedError } from "../core/record.ts";
+import { redactErrorText } from "../core/redact-text.ts";
 import type { AttemptOrder, AttemptSpan } from "../ports.ts";
 
 /** What the application has registered. */
@@ -89,8 +90,9 @@ export function beginSpan(order: TracedOrder): AttemptSpan | undefined {
 function endSpan(span: Span, outcome: AttemptOutcome, error: LoggedError | undefined): void {
   span.setAttribute("kron.outcome", outcome);
   if (error !== undefined && outcome !== "CANCELLED") {
-    const [name, message, stack, code] = error;
-    span.recordException({ name, message, ...(stack !== null && { stack }) });
+    const [name, rawMessage, stack, code] = error;
+    const message = redactErrorText(rawMessage);
+    span.recordException({ name, message, ...(stack !== null && { stack: redactErrorText(stack) }) });
     span.setAttribute("error.type", code ?? name).setStatus({ code: errorCode, message });
   }
   span.end();

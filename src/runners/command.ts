@@ -5,10 +5,11 @@ import { existsSync } from "node:fs";
 import { isAbsolute, resolve } from "node:path";
 import type { Readable } from "node:stream";
 import { assert } from "../core/assert.ts";
+import { commandName } from "../core/command-name.ts";
 import type { CommandTarget } from "../core/definition.ts";
 import { quote } from "../core/describe.ts";
 import { KronError } from "../core/errors.ts";
-import { redacted, withoutUrls } from "../core/redact.ts";
+import { redactCommandLine, redactedText } from "../core/redact-text.ts";
 import { formatInstant } from "../core/time/instant.ts";
 import { RunLogWriter } from "../logs/run-log-writer.ts";
 import type {
@@ -104,6 +105,7 @@ class CommandAttempt implements AttemptHandle {
   #release: (() => void) | undefined;
   #exit: { readonly exitCode: number | null; readonly signal: string | null } | undefined;
   #abortReason: Error | undefined;
+  #envValues: readonly string[] = [];
   #wasKilled = false;
   #cancelDrain: CancelWait | undefined;
   #isOver = false;
@@ -127,6 +129,7 @@ class CommandAttempt implements AttemptHandle {
     try {
       const { environment, reaper } = this.#parts;
       const variables = commandEnvironment(this.#target, this.#order, environment());
+      this.#envValues = Object.keys(this.#target.env).map((name) => variables[name] as string);
       expected = reaper.expect();
       const [name, mark] = expected.variable;
       const child = this.#spawn({ ...variables, [name]: mark });
@@ -198,12 +201,13 @@ class CommandAttempt implements AttemptHandle {
   #ended(): void {
     if (this.#exit === undefined || this.#isOver) return;
     this.#signal("SIGKILL");
-    const end = attemptEnd(shownTarget(this.#target, this.#order), {
+    const end = attemptEnd(this.#target, {
       ...this.#exit,
       abortReason: this.#abortReason,
       wasKilled: this.#wasKilled,
       stdout: this.#stdout,
       stderr: this.#stderr,
+      envValues: this.#envValues,
     });
     this.#finish(end);
   }
@@ -285,11 +289,8 @@ interface CommandEnd {
   readonly wasKilled: boolean;
   readonly stdout: TailBuffer;
   readonly stderr: TailBuffer;
-}
-
-/** The target as an error may show it. The command of a notification may have the URL of a hook, as with `curl`. */
-function shownTarget(target: CommandTarget, { notification }: AttemptOrder): CommandTarget {
-  return notification === undefined ? target : { ...target, command: target.command.map(withoutUrls) };
+  /** The resolved values of the target's `env`. */
+  readonly envValues: readonly string[];
 }
 
 /** The end of the attempt, from the end of its process. */
@@ -348,7 +349,7 @@ function endedBadly(target: CommandTarget, end: CommandEnd, details: Readonly<Re
     return new KronError(code, message, { hint, details });
   }
   const what = signal === null ? `exit code ${exitCode}` : signal;
-  const words = stderr.text().trimEnd().split("\n").at(-1)?.trim() ?? "";
+  const words = redactOutput(stderr.text(), end.envValues).trimEnd().split("\n").at(-1)?.trim() ?? "";
   const said = words === "" ? "" : `: ${quote(words)}`;
   const { command: argv } = target;
   // Of a shell, the command that it was given says more.
@@ -358,9 +359,15 @@ function endedBadly(target: CommandTarget, end: CommandEnd, details: Readonly<Re
   return new KronError("KRON_COMMAND_FAILED", message, { details, ...(signal === "SIGKILL" && { hint }) });
 }
 
-/** A program, or text for a shell, without its secrets. Only the beginning is shown, so the search for them is short. */
+/** The program alone. Errors end up in notifications and spans, and a command line can contain anything. */
 function quoteCommand(text = ""): string {
-  return quote(String(redacted(text.slice(0, 1_000))));
+  return quote(/^[\w./\\:-]*$/.test(text) ? text : commandName(text.slice(0, 1_000), "sh"));
+}
+
+/** Hides the values of the command's own variables in its output. Short values, such as `1` or `true`, would match by accident. */
+function redactOutput(output: string, values: readonly string[]): string {
+  const secrets = values.filter(({ length }) => length >= 6).sort((a, b) => b.length - a.length);
+  return redactCommandLine(secrets.reduce((text, secret) => text.replaceAll(secret, redactedText), output));
 }
 
 function tail(name: "stdout" | "stderr", buffer: TailBuffer): Readonly<Record<string, unknown>> {

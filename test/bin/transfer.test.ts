@@ -424,7 +424,7 @@ test("secrets are left out of an export, which says so, and an import refuses th
     [
       ["command", ["env.DB_PASSWORD"]],
       ["plain", undefined],
-      ["request", ["http.url", "http.headers.authorization"]],
+      ["request", ["http.url", "http.headers.authorization", "http.headers.accept"]],
     ],
   );
   const refused = importText(fresh(), stdout);

@@ -1,7 +1,8 @@
 import fc from "fast-check";
 import * as assert from "uvu/assert";
 import { type CommandTarget, encodeTarget, type HttpTarget, type TargetSpec } from "../../src/core/definition.ts";
-import { redactDefinition, redactedPlaces, redactedText, redactTarget } from "../../src/core/redact.ts";
+import { redactDefinition, redactedPlaces, redactTarget } from "../../src/core/redact.ts";
+import { redactedText } from "../../src/core/redact-text.ts";
 import { targets } from "../support/random-targets.ts";
 import { definitionOf } from "../support/state-lab.ts";
 import { suite } from "../support/suite.ts";
@@ -31,19 +32,27 @@ function http(parts: Partial<HttpTarget>): HttpTarget {
   }) as HttpTarget;
 }
 
-test("headers and variables with secret names are redacted, in upper and lower case", () => {
-  const secret = ["authorization", "proxy-authorization", "cookie", "set-cookie", "x-api-key", "x-auth-token"];
-  for (const name of [...secret, "client-secret", "my-password", "x-credential"])
-    assert.equal(http({ headers: [[name, "hunter2"]] }).headers, [[name, redactedText]]);
-  for (const name of ["accept", "content-type", "x-request-id"])
-    assert.equal(http({ headers: [[name, "v"]] }).headers, [[name, "v"]]);
-  const env = { DB_PASSWORD: "a", apiKey: "b", AWS_SECRET_ACCESS_KEY: "c", TOKEN: "d", PASSWD: "e", PASSPHRASE: "f" };
-  for (const value of Object.values(command({ env }).env)) assert.is(value, redactedText);
-  assert.equal(command({ env: { PATH: "/bin", LEVEL: "1", EMPTY_TOKEN: "" } }).env, {
-    PATH: "/bin",
-    LEVEL: "1",
-    EMPTY_TOKEN: "",
-  });
+test("hides every header and environment value, whatever its name", () => {
+  for (const value of ["hunter2", "postgres://app:a/b@db/app", `hunter2 \${env:A}`, `$\${env:A}`]) {
+    assert.equal(http({ headers: [["accept", value]] }).headers, [["accept", redactedText]]);
+    assert.equal(command({ env: { LEVEL: value } }).env, { LEVEL: redactedText });
+  }
+});
+
+test("shows empty values and variable references", () => {
+  for (const value of ["", `\${env:A}`, `Bearer \${env:A}`]) {
+    assert.equal(http({ headers: [["authorization", value]] }).headers, [["authorization", value]]);
+    assert.equal(command({ env: { TOKEN: value } }).env, { TOKEN: value });
+  }
+});
+
+test("hides variables and secret flags on a command line", () => {
+  const text = `DB='a b' HOME="$HOME" dd if=/x --password hunter2; X=hunter2;ls`;
+  const shown = `DB=[redacted] HOME="$HOME" dd if=/x --password [redacted] X=[redacted];ls`;
+  assert.equal(command({ command: [text], shell: true }).command, [shown]);
+  assert.equal(command({ command: ["sh", "-ec", text] }).command, ["sh", "-ec", shown]);
+  const { command: argv } = command({ command: ["env", "DB=a b", "curl", "--token", "hunter2", "--out", "x"] });
+  assert.equal(argv, ["env", "DB=[redacted]", "curl", "--token", redactedText, "--out", "x"]);
 });
 
 test("user names and passwords in URLs are redacted, at any position", () => {
@@ -52,37 +61,32 @@ test("user names and passwords in URLs are redacted, at any position", () => {
     ["see HTTPS://hunter2@a, b", "see HTTPS://[redacted]@a, b"],
     ["--url=redis://:p@ss@h:1", "--url=redis://[redacted]@h:1"],
     ["a://x:1@b c://y@d", "a://[redacted]@b c://[redacted]@d"],
+    ["postgres://me:a/b@db/x", "postgres://[redacted]@db/x"],
+    ["http://host:80/a@b", "http://host:80/a@b"],
     ["http://host/a@b", "http://host/a@b"],
     ["me@example.com", "me@example.com"],
     ["http://host?x=a@b", "http://host?x=a@b"],
   ] as const) {
     assert.equal(command({ command: ["x", text] }).command, ["x", shown]);
     assert.equal(command({ command: [text], shell: true }).command, [shown]);
-    assert.equal(command({ env: { URL: text } }).env, { URL: shown });
-    assert.is(http({ url: text }).url, shown);
-    assert.equal(http({ headers: [["referer", text]] }).headers, [["referer", shown]]);
   }
 });
 
-test("parameters of a request's URL are redacted by their names", () => {
-  assert.is(
-    http({ url: "https://a/?x=1&access_token=hunter2&y=&apiKey=3#token=4" }).url,
-    "https://a/?x=1&access_token=[redacted]&y=&apiKey=[redacted]#token=4",
-  );
-  assert.is(http({ url: "https://a/?token" }).url, "https://a/?token");
+test("hides every query value in a request's URL", () => {
+  assert.is(http({ url: "https://a/b?code=hunter2&y=&hunter2" }).url, "https://a/b?code=[redacted]&y=&[redacted]");
 });
 
 test("redactedPlaces() names where something was", () => {
-  assert.equal(redactedPlaces(command({ command: ["a", "b://c@d"], env: { KEY: "x", A: "b" } })), [
+  assert.equal(redactedPlaces(command({ command: ["a", "b://c@d"], env: { KEY: "x", A: "" } })), [
     "command[1]",
     "env.KEY",
   ]);
   assert.equal(redactedPlaces(command({ command: ["b://c@d"], shell: true })), ["command"]);
   const headers = [
-    ["accept", "b"],
+    ["accept", ""],
     ["cookie", "x"],
   ] as const;
-  assert.equal(redactedPlaces(http({ url: "a://b@c", headers })), ["http.url", "http.headers.cookie"]);
+  assert.equal(redactedPlaces(http({ url: "https://a?b=c", headers })), ["http.url", "http.headers.cookie"]);
   assert.equal(redactedPlaces({ kind: "callback" }), []);
   assert.equal(redactedPlaces(http({})), []);
 });
@@ -127,6 +131,9 @@ test("long texts take no longer than their length", () => {
     "a://".repeat(100_000),
     `a://${"b".repeat(500_000)}`,
     "?&=".repeat(150_000),
+    "://a:".repeat(20_000),
+    'a:"'.repeat(100_000),
+    "a-".repeat(200_000),
   ]) {
     assert.is(command({ command: [text] }).command[0], text);
     assert.is(http({ url: text }).url, text);

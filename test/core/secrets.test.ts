@@ -1,5 +1,6 @@
 import * as assert from "uvu/assert";
-import { isSecretName, redacted, redactedText } from "../../src/core/redact.ts";
+import { redacted } from "../../src/core/redact.ts";
+import { isSecretName, redactErrorText, redactedText } from "../../src/core/redact-text.ts";
 import { suite } from "../support/suite.ts";
 
 const test = suite("secrets");
@@ -62,6 +63,40 @@ test("redacted() hides the argument after the name of a secret", () => {
   assert.equal(redacted(command), [
     ...["curl", "--token", redactedText, "--password", "--verbose", "x", "-pwd", redactedText, 5],
   ]);
+});
+
+test("redactErrorText() removes tokens, URL paths and command lines", () => {
+  for (const text of [
+    'Headers.append: "Bearer hunter2\nx" is an invalid header value.',
+    "Rejected Basic dXNlcjphunter2==",
+    'Refused: {"user":"ada","password":"a \\" hunter2"}',
+    'Refused: {"password": "hunter2 and mo…',
+    'exit code 1: "{\\"api_key\\":\\"hunter2\\"}"',
+    "{ options: { token: 'hunter2' } }",
+    "X-Api-Key: hunter2",
+    "DB_PASS=hunter2",
+    'dsn="host=db password=hunter2"',
+    "No such key sk_live_0123456789hunter2",
+    "Cannot reach postgres://app:hunter2/8Zq@db/app",
+    "Cannot reach postgres://app:hunter2…",
+    "POST https://hooks.example.org/services/T0/hunter2, got 404",
+    "GET https://hunter2@example.org",
+    "Error: Command failed: mysqldump -phunter2 shop\n    at run",
+    "Command failed with exit code 1: curl -u bob:hunter2",
+  ]) {
+    assert.not.match(redactErrorText(text), "hunter2");
+  }
+  assert.is(redactErrorText("GET https://example.org:8443/a?b, got 503"), "GET https://example.org:8443/…, got 503");
+});
+
+test("redactErrorText() leaves ordinary errors and stack traces alone", () => {
+  for (const text of [
+    "Unexpected token: end of input",
+    "Basic validation failed for session: connection refused",
+    "Error: No route\n    at send (file:///srv/app/token.js:120:15)",
+  ]) {
+    assert.is(redactErrorText(text), text);
+  }
 });
 
 test.run();

@@ -65,6 +65,15 @@ test("missing timers are created, and equal ones unchanged, sorted by id", () =>
   assert.is(steps[0]?.kind === "unchanged" && steps[0].adopts, false);
 });
 
+test("an update doesn't reveal a changed heartbeat URL", () => {
+  const [step] = plan({
+    declared: [declare("a", { ...every, heartbeat: "https://a/sesame" })],
+    there: [recorded("a", { ...every, heartbeat: "https://a/hunter2" })],
+  });
+  const hidden = "https://[redacted]";
+  assert.equal(step?.kind === "update" && step.changes, [{ option: "heartbeat", before: hidden, after: hidden }]);
+});
+
 test("an update says which options change", () => {
   const before = { every: "1h", env: { A: "1" }, payload: { n: 1 }, retry: { maxAttempts: 5 } };
   const after = { cron: "@daily", env: { A: "2" }, payload: { n: 2 }, timeout: "5s" };
@@ -73,7 +82,7 @@ test("an update says which options change", () => {
   assert.equal(step?.kind === "update" && step.adopts, true);
   assert.equal(step?.kind === "update" && step.changes.map(({ option, before: was, after: is }) => [option, was, is]), [
     ["every", "1h", undefined],
-    ["env.A", "1", "2"],
+    ["env.A", "[redacted]", "[redacted]"],
     ["retry.maxAttempts", 5, 3],
     ["timeout", "0ms", "5s"],
     ["payload", { n: 1 }, { n: 2 }],
@@ -148,8 +157,10 @@ test("beside a runtime that hides secrets, the rest is compared, and it is said 
     plan({ declared: [declare("a", { ...every, env })], there: [there], marks })[0];
   const unsure = of({ TOKEN: "new", A: "1" });
   assert.equal([unsure?.kind, unsure?.kind === "unchanged" && unsure.isUnsure], ["unchanged", true]);
-  const changed = of({ TOKEN: "new", A: "2" });
-  assert.equal(changed?.kind === "update" && changed.changes, [{ option: "env.A", before: "1", after: "2" }]);
+  const changed = of({ TOKEN: "new", A: "1", B: "2" });
+  assert.equal(changed?.kind === "update" && changed.changes, [
+    { option: "env.B", before: undefined, after: "[redacted]" },
+  ]);
   assert.is(changed?.kind === "update" && changed.adopts, false, "marks know nothing of secrets");
   const open = { ...recorded("b", every), hidesSecrets: true };
   const [sure] = plan({ declared: [declare("b", every)], there: [open] });

@@ -93,6 +93,15 @@ test("each attempt has a span with its outcome, linked to the span that handed t
   is(query?.parentSpanContext?.spanId, failed?.spanContext().spanId);
 });
 
+test("a span's status and exception contain no secrets from the error", async () => {
+  await using kron = make({ logger: quiet });
+  kron.task("login", { retry: false }, () => Promise.reject(new Error('Refused: {"password":"hunter2"}')));
+  await kron.start();
+  await (await kron.enqueue("login")).finished();
+  const exported = JSON.stringify(attempts().map(({ status, events }) => [status, events]));
+  equal([exported.includes("Refused"), exported.includes("hunter2")], [true, false]);
+});
+
 test("the link outlasts a restart, from the journal and from a snapshot", async () => {
   const options = { dataDir: freshDirectory(), clock: new VirtualClock("2026-01-01T00:00:00Z"), logger: quiet };
   const first = new Kron({ ...options, snapshot: "file" });

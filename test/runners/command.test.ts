@@ -44,24 +44,34 @@ test("another exit code is a failure with code, last words and the end of standa
   assert.is(code, "KRON_COMMAND_FAILED");
   assert.match(message, /got exit code 3: "disk is full"/);
   for (const command of [["/bin/sh", "-c", "exit 4"], "exit 4"])
-    assert.match(
-      failureOf((await run({ command, shell: command === "exit 4" })).end).message,
-      /code 0 of "exit 4", got/,
-    );
+    assert.match(failureOf((await run({ command, shell: command === "exit 4" })).end).message, /code 0 of "sh", got/);
   assert.equal(details, { exitCode: 3, signal: null, stderr: "first\ndisk is full\n" });
   assert.is(ending, undefined);
   assert.match(printed() ?? "", /to-stdout/);
   assert.match(printed() ?? "", /first\ndisk is full/);
 });
 
-test("a failure names the program, or the text for a shell without its secrets", async () => {
+test("a failure names the program, but not its command line", async () => {
   const named = async (options: object) => failureOf((await run(options)).end).message;
-  assert.match(await named({ command: ["false", "-c", "/etc/backup.conf"] }), /code 0 of "false", got/);
-  const text = "API_TOKEN=abc123 false";
-  for (const options of [shell(text), { command: ["/bin/sh", "-c", text] }])
-    assert.match(await named(options), /code 0 of "API_TOKEN=\[redacted\] false", got/);
-  const unstarted = await named(shell(text, { cwd: "/nowhere" }));
-  assert.match(unstarted, /to start "API_TOKEN=\[redacted\] false" in/);
+  const text = "PASS='a hunter2' false -phunter2";
+  for (const options of [
+    { command: ["false", "-c", "hunter2"] },
+    shell(text),
+    { command: ["/bin/sh", "-c", text] },
+    shell(text, { cwd: "/nowhere" }),
+    { command: [text] },
+  ]) {
+    const message = await named(options);
+    assert.match(message, '"false"');
+    assert.not.match(message, "hunter2");
+  }
+});
+
+test("a failure's message hides the command's variables if it prints them", async () => {
+  rig.variables.SECRET = "s3cret-value";
+  const env = { A: "hunter2", B: reference("SECRET"), LEVEL: "1" };
+  const { message } = failureOf((await run(shell('echo "denied: $A $B $LEVEL" >&2; exit 3', { env }))).end);
+  assert.match(message, "denied: [redacted] [redacted] 1");
 });
 
 test("a signal from somewhere else is a failure that names it", async () => {
