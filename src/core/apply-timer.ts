@@ -65,18 +65,42 @@ export function slotOfRecord(state: State, timer: number, { outcomes }: Applied)
   return before?.kind === "timer" ? before.slot : undefined;
 }
 
-function create(state: State, atMs: number, record: TimerCreated): TimerChange | Refusal {
-  const { 1: id, 2: definitionField, 3: anchorMs, 4: nextAtMs, 5: payload, 6: tags = noTags, 7: traceparent } = record;
-  const { timers, definitions } = state;
+/** Returns the first refusal that applying these records in order would produce. Their IDs must be distinct. Changes nothing. */
+export function checkCreations(state: State, records: readonly TimerCreated[]): Refusal | undefined {
+  let { room } = state.timers;
+  for (const record of records) {
+    const [, id] = record;
+    const existing = state.timers.slotOf(id);
+    const checked = checkCreation(state, record, existing, room);
+    if ("kind" in checked) return checked;
+    if (existing === undefined) room -= 1;
+  }
+  return undefined;
+}
+
+/** Returns the new timer's definition, or the reason why it can't be created. `existing` is the slot that has its ID. */
+function checkCreation(
+  { timers, definitions }: State,
+  { 1: id, 2: definitionField, 4: nextAtMs }: TimerCreated,
+  existing: number | undefined,
+  room: number,
+): TimerDefinition | Refusal {
   if (!isHoldableId(id)) return refused("KRON_ID_INVALID", "an id has 1 to 200 bytes of well-formed text");
-  const existing = timers.slotOf(id);
   if (existing !== undefined && timers.status.get(existing) !== Status.CANCELLED) {
     return refused("KRON_CONFLICT", "a timer with this id exists");
   }
-  if (existing === undefined && timers.isFull) return refused("KRON_TIMERS_FULL", "there is no room for another timer");
+  if (existing === undefined && room === 0) return refused("KRON_TIMERS_FULL", "there is no room for another timer");
   const definition = definitions.read(definitionField);
   if (definition === undefined) return noDefinition();
-  if (nextAtMs === 0 && isOneShot(definition)) return noDueTime();
+  return nextAtMs === 0 && isOneShot(definition) ? noDueTime() : definition;
+}
+
+function create(state: State, atMs: number, record: TimerCreated): TimerChange | Refusal {
+  const { 1: id, 3: anchorMs, 4: nextAtMs, 5: payload, 6: tags = noTags, 7: traceparent } = record;
+  const { timers } = state;
+  const existing = timers.slotOf(id);
+  const definition = checkCreation(state, record, existing, timers.room);
+  if ("kind" in definition) return definition;
   state.changes.touch(existing ?? timers.nextSlot);
   const slot = existing ?? timers.insert(id);
   if (existing !== undefined) keepPayload(state, slot);

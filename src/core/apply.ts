@@ -8,7 +8,7 @@
 import { type Applied, type Noted, type Outcome, type Refusal, refused } from "./applied.ts";
 import { hasAlerts, noteRecord, passDeadlines } from "./apply-alerts.ts";
 import { applyRun, beginAttempt, endAttempt, giveToWorker, unknownWorker } from "./apply-run.ts";
-import { applyTimer, forgetRetired } from "./apply-timer.ts";
+import { applyTimer, checkCreations, forgetRetired } from "./apply-timer.ts";
 import { assert, unreachable } from "./assert.ts";
 import { requireFormat } from "./format.ts";
 import { isHoldableId } from "./ids.ts";
@@ -16,6 +16,7 @@ import { Status } from "./outcome.ts";
 import {
   type AllPaused,
   type AllResumed,
+  atomicBatch,
   type Entry,
   isMissedByChange,
   Kind,
@@ -86,15 +87,15 @@ export function apply(state: State, index: number, term: number, entry: Entry, a
 function applyRequest(state: State, entry: Entry, at: number, applied: Applied, after?: AfterRecord): number {
   const [, id, count] = entry[at] as RequestNoted;
   const atMs = entry[0];
-  const earlier = state.requests.get(id)?.runs;
   const last = Math.min(at + count, entry.length - 1);
+  const refusal =
+    id === atomicBatch ? checkBatch(state, entry.slice(at + 1, last + 1) as LogRecord[]) : checkRepeat(state, id);
   const runs: number[] = [];
   let hasChanged = false;
   for (let i = at + 1; i <= last; i++) {
     const record = entry[i] as LogRecord;
     state.recordCount += 1;
-    const outcome: Outcome =
-      earlier === undefined ? applyRecord(state, atMs, record, applied) : { ...carriedOut, earlier };
+    const outcome = refusal ?? applyRecord(state, atMs, record, applied);
     applied.outcomes.push(outcome);
     after?.(record, outcome);
     hasChanged ||= outcome.kind === "run" || (outcome.kind === "timer" && isScheduling(record));
@@ -105,8 +106,20 @@ function applyRequest(state: State, entry: Entry, at: number, applied: Applied, 
     // A run that was hastened has no new attempt, and its last one may have the number of the run.
     runs.push(record[0] === Kind.RUN_HASTENED ? state.recordCount : outcome.token);
   }
-  if (hasChanged) state.requests.note(id, { atMs, runs });
+  if (hasChanged && id !== atomicBatch) state.requests.note(id, { atMs, runs });
   return last;
+}
+
+function checkBatch(state: State, records: readonly LogRecord[]): Refusal | undefined {
+  return checkCreations(
+    state,
+    records.filter((record) => record[0] === Kind.TIMER_CREATED),
+  );
+}
+
+function checkRepeat(state: State, requestId: string): Refusal | undefined {
+  const earlier = state.requests.get(requestId)?.runs;
+  return earlier && { ...carriedOut, earlier };
 }
 
 /** A claim may also give a timer the options of its task, which is not what it was made for. */

@@ -102,6 +102,9 @@ export type MissReason = keyof typeof missReasons;
 /** Stands for the timer of the record before, in the same entry. A new timer has no reference until its record is applied. */
 export const timerBefore = -1;
 
+/** A request ID that isn't remembered. Instead, if any timer in the request can't be created, all of its records are refused. */
+export const atomicBatch = "";
+
 /** More record numbers than the entries can have had that a crash or a repair takes. */
 export const lostNumbersMax = 2 ** 32;
 
@@ -331,7 +334,7 @@ export type WorkerHeartbeat = readonly [kind: typeof Kind.WORKER_HEARTBEAT, work
 export type WorkerLost = readonly [kind: typeof Kind.WORKER_LOST, worker: number];
 /**
  * The next `count` records carry out the request `id`. If that was done before, they are refused with the earlier
- * result, so that a request whose answer was lost can be repeated.
+ * result, so that a request whose answer was lost can be repeated. See also `atomicBatch`.
  */
 export type RequestNoted = readonly [kind: typeof Kind.REQUEST_NOTED, id: string, count: number];
 /** These rules for notifications replace those of `source`. */

@@ -7,21 +7,14 @@ import { parseTimerId, tenantOf } from "../core/ids.ts";
 import { isPlainObject, type RawOptions } from "../core/options/option-reader.ts";
 import { Status } from "../core/outcome.ts";
 import { checkPayload, loggedPayload } from "../core/payload.ts";
-import { Kind } from "../core/record.ts";
+import { atomicBatch, Kind, type TimerCreated } from "../core/record.ts";
 import { planSchedule } from "../core/schedule-plan.ts";
 import { readTags } from "../core/tags.ts";
 import type { ScheduleResult } from "./commands.ts";
 import type { Engine } from "./engine.ts";
 import type { Settle } from "./ledger.ts";
 import type { Recurrences } from "./recurrences.ts";
-import {
-  type Registration,
-  readRegistration,
-  refuseTakenIds,
-  weightOf,
-  whyEndedIdTaken,
-  whyTaken,
-} from "./registration.ts";
+import { type Registration, readRegistration, refuseTakenIds, weightOf, whyEndedIdTaken } from "./registration.ts";
 
 /** The most bytes of payloads in one call; they must fit into one entry of the log. */
 const payloadBytesMax = 8 * 1024 * 1024;
@@ -75,6 +68,13 @@ function textOf(options: object, isInner = false): string | undefined {
   return text;
 }
 
+interface PlannedJob {
+  readonly record: TimerCreated;
+  readonly definition: TimerDefinition;
+  readonly nowMs: number;
+  readonly weight: number;
+}
+
 /** Makes jobs. */
 export class Jobs {
   readonly #engine: Engine;
@@ -88,10 +88,15 @@ export class Jobs {
    * `KRON_ID_TAKEN`, and `KRON_PAYLOAD_INVALID` if the payloads are too large together. `areIdsNew`: see `Runtime.enqueue`.
    */
   enqueue(jobs: readonly Registration[], areIdsNew = false): Promise<ScheduleResult[]> {
-    return new Promise((resolve, reject) => this.#makeAll(jobs, areIdsNew, new Call(jobs.length, resolve, reject)));
+    return new Promise((resolve, reject) => this.#enqueue(jobs, areIdsNew, resolve, reject));
   }
 
-  #makeAll(jobs: readonly Registration[], areIdsNew: boolean, call: Call): void {
+  #enqueue(
+    jobs: readonly Registration[],
+    areIdsNew: boolean,
+    resolve: (results: ScheduleResult[]) => void,
+    reject: (error: unknown) => void,
+  ): void {
     const bytes = jobs.reduce((sum, { payloadBytes }) => sum + payloadBytes, 0);
     if (bytes > payloadBytesMax) {
       throw new KronError(
@@ -101,53 +106,53 @@ export class Jobs {
       );
     }
     this.#engine.requireOpen();
-    // No job of a list is made if one of them is refused.
-    if (jobs.length > 1) refuseTakenIds(jobs, (id) => this.#definitionOf(id));
-    const haveEnded = areIdsNew ? undefined : jobs.map((job) => this.#hasEnded(job));
-    this.#engine.ledger.together(undefined, () => {
-      for (let at = 0; at < jobs.length; at++) {
-        const job = jobs[at] as Registration;
-        if (haveEnded?.[at] === true) call.answer(at, job, "unchanged");
-        else this.#make(job, call, at);
-      }
+    refuseTakenIds(jobs, (id) => this.#definitionOf(id));
+    const planned = new Map<string, PlannedJob>();
+    const results = jobs.map((job): ScheduleResult => {
+      const { id } = job;
+      const exists = planned.has(id) || this.#definitionOf(id) !== undefined || (!areIdsNew && this.#hasEnded(job));
+      if (!exists) planned.set(id, this.#plan(job));
+      return { timerId: id, action: exists ? "unchanged" : "created" };
     });
-    if (jobs.length === 0) call.resolve([]);
-  }
-
-  #make(job: Registration, call: Call, at: number): void {
-    const { id } = job;
-    const existing = this.#definitionOf(id);
-    if (existing !== undefined) {
-      const taken = whyTaken(existing, job, "enqueue");
-      if (taken === undefined) call.answer(at, job, "unchanged");
-      else call.reject(taken);
+    if (planned.size === 0) {
+      resolve(results);
       return;
     }
-    const settle: Settle = (outcome, error) => {
-      if (outcome === undefined) call.reject(error);
-      else if (outcome.kind !== "refused") call.answer(at, job, "created");
-      // Another call came first, or the shared definition no longer exists. In the second case the job is written with its own
-      // definition.
-      else if (outcome.code === "KRON_CONFLICT") this.#make(job, call, at);
-      else call.reject(new KronError(outcome.code, `Job "${job.id}" was not made: ${outcome.reason}`));
-    };
-    try {
-      this.#propose(job, settle);
-    } catch (error) {
-      // After a conflict the ledger calls this method, and it must not get the error.
-      call.reject(error);
-    }
+    this.#propose([...planned.values()], (outcome, error) => {
+      if (outcome === undefined) reject(error);
+      else if (outcome.kind !== "refused") resolve(results);
+      else if (outcome.code !== "KRON_CONFLICT")
+        reject(new KronError(outcome.code, `Cannot enqueue: ${outcome.reason}`));
+      else {
+        // A concurrent call took one of the IDs, or a shared definition is gone. Nothing was created, so start over with the new state.
+        try {
+          this.#enqueue(jobs, areIdsNew, resolve, reject);
+        } catch (thrown) {
+          reject(thrown);
+        }
+      }
+    });
   }
 
-  #propose(job: Registration, settle: Settle): void {
+  #plan(job: Registration): PlannedJob {
     const { data, recurrences, clock, taskDefaults } = this.#engine;
     const { definition, key } = taskDefaults.fill(job, tenantOf(job.id));
     const field = data.definitions.numberOf(key) || encodeDefinition(definition);
     const nowMs = clock.nowMs();
-    const plan = planSchedule({ state: data, recurrences, nowMs }, job, field);
-    assert(plan !== undefined, "a timer that is not there is made");
-    this.#engine.ledger.propose(plan.change, settle, weightOf(job));
-    if (plan.change[0] === Kind.TIMER_CREATED) this.#engine.scheduler.noteNewJob(definition, plan.change, nowMs);
+    const record = planSchedule({ state: data, recurrences, nowMs }, job, field)?.change;
+    assert(record?.[0] === Kind.TIMER_CREATED, "a job with a free ID is created");
+    return { record, definition, nowMs, weight: weightOf(job) };
+  }
+
+  /** The jobs are either all created or all refused, so `settle` is only called for the first. */
+  #propose(jobs: readonly PlannedJob[], settle: Settle): void {
+    const { ledger, scheduler } = this.#engine;
+    ledger.together(jobs.length > 1 ? atomicBatch : undefined, () => {
+      for (const [at, { record, definition, nowMs, weight }] of jobs.entries()) {
+        ledger.propose(record, at === 0 ? settle : undefined, weight);
+        scheduler.noteNewJob(definition, record, nowMs);
+      }
+    });
   }
 
   /** Whether a forgotten timer has done this job. Throws `KRON_ID_TAKEN` if that was of another task. */
@@ -167,26 +172,5 @@ export class Jobs {
     return slot === undefined || data.timers.status.get(slot) === Status.CANCELLED
       ? undefined
       : data.definitionOf(slot);
-  }
-}
-
-/** Gathers the results of one call. Thousands of calls may wait, and a promise for each job would take several times the memory. */
-class Call {
-  readonly resolve: (results: ScheduleResult[]) => void;
-  readonly reject: (error: unknown) => void;
-  readonly #results: ScheduleResult[];
-  #leftCount: number;
-
-  constructor(count: number, resolve: Call["resolve"], reject: Call["reject"]) {
-    this.resolve = resolve;
-    this.reject = reject;
-    this.#results = new Array(count);
-    this.#leftCount = count;
-  }
-
-  answer(at: number, { id }: Registration, action: ScheduleResult["action"]): void {
-    this.#results[at] = { timerId: id, action };
-    this.#leftCount -= 1;
-    if (this.#leftCount === 0) this.resolve(this.#results);
   }
 }

@@ -114,9 +114,14 @@ export class TimerTable {
     return this.#free.at(-1) ?? this.#slotCount;
   }
 
+  /** How many more timers fit. */
+  get room(): number {
+    return this.#free.length + Math.max(0, this.#timersMax - this.#slotCount);
+  }
+
   /** Whether the table is full. */
   get isFull(): boolean {
-    return this.#free.length === 0 && this.#slotCount >= this.#timersMax;
+    return this.room === 0;
   }
 
   slotOf(id: string): number | undefined {
