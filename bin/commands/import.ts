@@ -5,7 +5,7 @@ import type { Caller } from "../../src/api/operations.ts";
 import type { TimerDefinition } from "../../src/core/definition.ts";
 import { isKronError, KronError } from "../../src/core/errors.ts";
 import { parseExactJson } from "../../src/core/exact-json.ts";
-import { parseScopedId, scopedId, splitScopedId } from "../../src/core/ids.ts";
+import { parseScopedId, reservedPrefix, scopedId, splitScopedId } from "../../src/core/ids.ts";
 import {
   isPlainObject,
   optionError,
@@ -267,7 +267,9 @@ class ImportReader {
     const { status, unfinishedRuns } = line;
     if (!isPlainObject(line.options)) throw optionError("options", "Expected options to be an object");
     const options = { ...line.options, payload: untaggedPayload(line.options.payload) };
-    const { tenant, name } = splitScopedId(parseScopedId(line.id));
+    const { tenant, name: exportedName } = splitScopedId(parseScopedId(line.id));
+    // An exported `onDead` job is named after a run ID, which this log may yet assign to a run of its own.
+    const name = exportedName.startsWith(reservedPrefix) ? `imported:${exportedName}` : exportedName;
     const request = parseScheduleOptions(name, options, (schedule) => this.#recurrences.compile(name, schedule));
     const id = scopedId(tenant, name);
     const { definition, atMs, payloadBytes } = request;

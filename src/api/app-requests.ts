@@ -2,7 +2,7 @@
 
 import { decodeDefinition, definitionKey, encodeDefinition } from "../core/definition.ts";
 import { isKronError, KronError } from "../core/errors.ts";
-import { isHoldableId, parseScopedId } from "../core/ids.ts";
+import { isHoldableId, parseNewTimerId, parseScopedId, scopedId, splitScopedId } from "../core/ids.ts";
 import type { RuleSource } from "../core/notification.ts";
 import { isPlainObject, isWhole, type RawOptions } from "../core/options/option-reader.ts";
 import { parseScheduleOptions } from "../core/options/options.ts";
@@ -65,8 +65,9 @@ export function readRegistration(params: unknown, nowMs: number): Registration {
   if (!isWhole(ageMs)) throw refusal();
   if (requestId !== null && (typeof requestId !== "string" || requestId.length > 200)) throw refusal();
   const definition = readDefinition(encoded);
+  const { tenant, name } = splitScopedId(parseScopedId(id));
   return {
-    id: parseScopedId(id),
+    id: scopedId(tenant, parseNewTimerId(name)),
     definition,
     key: definitionKey(definition),
     atMs: atMs ?? undefined,

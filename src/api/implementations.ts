@@ -202,8 +202,13 @@ export function requestKey(method: string, scope: Tenant | undefined, id: string
 
 /** Schedules a timer. One with a callback can only be imported, or scheduled by the application that has the callback. */
 function scheduleTimer({ engine, commands }: Asked, input: InputOf<"timer.schedule">): Promise<ScheduleResult> {
-  const { id, options, isDeclared, ifAbsent, imported } = input;
-  const registration = read(engine, input, options, imported?.fromMs ?? engine.clock.nowMs());
+  const { id, options, isDeclared, ifAbsent, imported, requestId } = input;
+  const { tenant, name } = splitScopedId(id);
+  const askedAtMs = imported?.fromMs ?? engine.clock.nowMs();
+  const registration = {
+    ...ofTenant(tenant, readRegistration(name, options, engine.recurrences, askedAtMs)),
+    requestId,
+  };
   if (registration.definition.target.kind === "callback" && imported === undefined) {
     const hint = 'Only an application can schedule its own functions: write task: "remind" to name one';
     throw optionError("options", "Expected the option task, module, command or http, got none", hint);
@@ -211,7 +216,7 @@ function scheduleTimer({ engine, commands }: Asked, input: InputOf<"timer.schedu
   checkTarget(registration, input.targets);
   return commands.scheduleInTurn(id, (slot) => {
     if (ifAbsent === true && slot !== undefined && engine.data.timers.status.get(slot) !== Status.CANCELLED) {
-      throw new KronError("KRON_CONFLICT", `Timer ${quote(splitScopedId(id).name)} exists already`);
+      throw new KronError("KRON_CONFLICT", `Timer ${quote(name)} exists already`);
     }
     return { ...registration, isDeclared, imported, traceparent: readTraceparent(input.traceparent) };
   });
@@ -222,7 +227,7 @@ const endedStates: readonly TimerState[] = ["cancelled", "completed", "dead", "m
 /** Changes the given options of a timer. Its other options stay, also its secrets and its callback. */
 function updateTimer({ engine, commands }: Asked, input: InputOf<"timer.update">): Promise<ScheduleResult> {
   const { data, clock } = engine;
-  const { id, options: given } = input;
+  const { id, options: given, requestId } = input;
   const hasSchedule = hasOneOf(given, scheduleChoices);
   return commands.scheduleInTurn(id, () => {
     const slot = findTimer(data, id);
@@ -242,7 +247,9 @@ function updateTimer({ engine, commands }: Asked, input: InputOf<"timer.update">
     const payload = givenPayload(data.timers.payload(slot));
     const tags = data.timers.ownTags(slot);
     const before = { ...scheduleOptionsOf(definition, data.timers.anchorMs.get(slot)), payload, tags };
-    const registration = read(engine, input, changedOptions(before, given, input.timezone), clock.nowMs());
+    // An `onDead` job can be updated even though its ID is reserved, so the options are validated under a placeholder ID.
+    const options = changedOptions(before, given, input.timezone);
+    const registration = { ...readRegistration("update", options, engine.recurrences, clock.nowMs()), id, requestId };
     if (registration.definition.target.kind === "callback" && definition.target.kind !== "callback") {
       throw optionError("options", "Expected a timer to keep a target, got none", "Give it a function with schedule()");
     }
@@ -250,16 +257,6 @@ function updateTimer({ engine, commands }: Asked, input: InputOf<"timer.update">
     // A change of other options does not ask for a run.
     return { ...registration, isDeclared: !hasSchedule };
   });
-}
-
-function read(
-  { recurrences }: Engine,
-  { id, requestId }: InputOf<"timer.schedule">,
-  options: unknown,
-  askedAtMs: number,
-): Registration {
-  const { tenant, name } = splitScopedId(id);
-  return { ...ofTenant(tenant, readRegistration(name, options, recurrences, askedAtMs)), requestId };
 }
 
 /** Throws `KRON_FORBIDDEN` if the caller may not use the kind of target. */

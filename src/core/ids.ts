@@ -36,6 +36,22 @@ export function parseTimerId(id: unknown): string {
   return id;
 }
 
+/** Notifications and `onDead` jobs get predictable IDs with this prefix. If users could take them first, those jobs would be lost. */
+export const reservedPrefix = "kron:";
+
+/** Like `parseTimerId`, for a timer or job that a user creates. */
+export function parseNewTimerId(id: unknown): string {
+  const name = parseTimerId(id);
+  if (!name.startsWith(reservedPrefix)) return name;
+  throw new KronError(
+    "KRON_ID_INVALID",
+    `Cannot use the ID ${describe(name)}: the "${reservedPrefix}" prefix is reserved`,
+    {
+      hint: "Choose an ID with another prefix",
+    },
+  );
+}
+
 /** Whether the table of timers can hold `id`: well-formed, 1 to 200 bytes of UTF-8. */
 export function isHoldableId(id: string): boolean {
   if (id === "" || id.length > timerIdBytesMax) return false;

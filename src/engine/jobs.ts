@@ -3,7 +3,7 @@
 import { assert } from "../core/assert.ts";
 import { encodeDefinition, type TimerDefinition } from "../core/definition.ts";
 import { KronError } from "../core/errors.ts";
-import { parseTimerId, tenantOf } from "../core/ids.ts";
+import { parseNewTimerId, tenantOf } from "../core/ids.ts";
 import { isPlainObject, type RawOptions } from "../core/options/option-reader.ts";
 import { Status } from "../core/outcome.ts";
 import { checkPayload, loggedPayload } from "../core/payload.ts";
@@ -33,7 +33,7 @@ export function readJobTimer(id: unknown, options: object, recurrences: Recurren
     return registration;
   }
   const { definition, key } = known;
-  const timerId = parseTimerId(id);
+  const timerId = parseNewTimerId(id);
   const payloadBytes = payload === undefined ? 0 : checkPayload(payload, "payload");
   return {
     id: timerId,

@@ -19,7 +19,7 @@ import { describe } from "../core/describe.ts";
 import { codeOf, isKronError, KronError, type KronErrorCode, messageOf } from "../core/errors.ts";
 import { checkJsonPayload, parseExactJson } from "../core/exact-json.ts";
 import { lookupId, ofTenant, splitScopedId, type Tenant } from "../core/ids.ts";
-import { type Job, type JobOptions, readEnqueue } from "../core/options/job-options.ts";
+import { type Job, type JobOptions, jobIdPrefix, readEnqueue } from "../core/options/job-options.ts";
 import { isPlainObject, optionError, type RawOptions } from "../core/options/option-reader.ts";
 import { type PlainData, type ScheduleOptions, scheduleChoices } from "../core/options/options.ts";
 import { ownTargets } from "../core/options/target-options.ts";
@@ -330,7 +330,7 @@ export class Outbox {
         tenant = null,
         traceparent,
         ...given
-      }: RawOptions = isJob ? { id: `${String(job.task)}:${key}`, ...job } : job;
+      }: RawOptions = isJob ? { id: `${jobIdPrefix(String(job.task))}:${key}`, ...job } : job;
       const timer = { ...this.#read(given, tenant as Tenant), traceparent: readTraceparent(traceparent) };
       if (isJob) return { timer, isJob };
       // A virtual clock has not moved since the transaction.

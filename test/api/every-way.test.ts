@@ -1,6 +1,6 @@
 /** The same questions and changes in the process, on the socket, over HTTP, of the files and on the command line. */
 
-import { cpSync } from "node:fs";
+import { cpSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { equal, is, match } from "uvu/assert";
 import { type Callback, Client, Worker } from "../../src/client.ts";
@@ -267,6 +267,34 @@ test("update() keeps the callback and the secrets of a timer", async () => {
   const { options } = await embedded.update("secret", { cron: "0 0 1 1 *" });
   equal([options.env, options.timezone], [{ TOKEN: "[redacted]" }, "Europe/Rome"]);
   is((await (await embedded.trigger("secret")).finished()).outcome, "SUCCEEDED");
+  await embedded.shutdown();
+});
+
+test("the kron: ID prefix is reserved on every way in", async () => {
+  const embedded = make();
+  const id = "kron:dead:run_0000000100";
+  is(await codeOf(() => embedded.schedule(id, { task: "t", after: "1h" })), "KRON_ID_INVALID");
+  await embedded.start();
+  using client = new Client(rig.address, { token: adminToken, tenant: "reserved" });
+  for (const way of [embedded, attached.tenant("reserved"), client] as Client[]) {
+    // Generated IDs begin with the task's name where they can.
+    for (const task of ["kron", "kron:x", "a␟b"]) match((await way.enqueue(task)).timerId, /^job:/);
+    is(await codeOf(() => way.enqueue("kron", null, { id })), "KRON_ID_INVALID");
+    is(await codeOf(() => way.enqueue([{ task: "other", id }])), "KRON_ID_INVALID");
+    is(await codeOf(() => way.schedule(id, { task: "t", after: "1h" })), "KRON_ID_INVALID");
+  }
+  is((await kronBeside(["timer", "add", id, "--after", "1h", "--task", "t", "--data-dir", dataDir])).exitCode, 2);
+
+  embedded.task("fail", { retry: false, onDead: "refund" }, () => Promise.reject(new Error("declined")));
+  await (await embedded.enqueue("fail")).finished();
+  const [refund] = await embedded.list({ prefix: "kron:dead:" });
+  is((await embedded.update(refund?.id ?? "", { payload: 1 })).payload, 1);
+  const stateDir = freshDirectory();
+  const exported = join(rig.directory, "reserved.jsonl");
+  const line = { kind: "timer", id, options: { task: "refund", after: "1h" } };
+  writeFileSync(exported, `{"kind":"export","format":1}\n${JSON.stringify(line)}\n`);
+  is((await kronBeside(["import", exported, "--data-dir", stateDir])).exitCode, 0);
+  match((await kronBeside(["timer", "list", "--data-dir", stateDir])).stdout, `imported:${id}`);
   await embedded.shutdown();
 });
 

@@ -380,6 +380,17 @@ else {
     return rows.map(({ error }) => String(error));
   };
 
+  test("a row can't take a reserved ID, and gets a valid one whatever its task is called", async () => {
+    const schema = newSchema();
+    const { kron } = await start({ outbox: { url: server.url, schema } });
+    const reserved = { task: "note", id: "kron:notify:1-0" };
+    is(await codeOf(() => kron.within(pool).enqueue([reserved])), "KRON_ID_INVALID");
+    const rows = [reserved, { ...reserved, after: 0 }, { task: "n".repeat(200) }, { task: "kron" }];
+    is((await refusalsOf(pool, schema, rows)).length, 2);
+    is((await kron.list({ prefix: "job:" })).length, 2);
+    await kron.shutdown();
+  });
+
   test("a row names a task, never a command, module, request or callback", async () => {
     const schema = newSchema();
     const { kron } = await start({ outbox: { url: server.url, schema } });

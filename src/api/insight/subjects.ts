@@ -1,7 +1,7 @@
 /** Decides under which `Subject` a timer or a run is counted, so that a million timers fit on a screen. */
 
 import type { FinishedRun } from "../../core/history.ts";
-import { lookupId, type Tenant } from "../../core/ids.ts";
+import { lookupId, reservedPrefix, type Tenant } from "../../core/ids.ts";
 import { isDone, outcomeCode, Status } from "../../core/outcome.ts";
 import { isOneShot } from "../../core/recurrence.ts";
 import type { State } from "../../core/state/state.ts";
@@ -13,8 +13,6 @@ import { walked } from "./sums.ts";
 
 /** From this many timers on, those with the same prefix are one subject. */
 const sharedFrom = 20;
-/** Notifications have it, and always share a subject. */
-const ownPrefix = "kron:";
 const sharedMax = 100;
 const tasksMax = 10_000;
 
@@ -66,7 +64,7 @@ export class Subjects {
         subjects.#found[slot] = stampOf(data, slot) * stampUnit + kind;
       });
       const shared = known.all
-        .filter(({ count, text }) => count >= sharedFrom || text === ownPrefix)
+        .filter(({ count, text }) => count >= sharedFrom || text === reservedPrefix)
         .sort((a, b) => b.count - a.count);
       for (const prefix of shared.slice(0, sharedMax)) prefix.subject = { kind: "prefix", id: prefix.text };
       subjects.prefixes = shared.flatMap(({ subject }) => subject?.id ?? []).sort();

@@ -1,6 +1,7 @@
 /** Reads the arguments of `enqueue`, for runtimes, clients, the socket and the command line. */
 
 import { describe } from "../describe.ts";
+import { reservedPrefix, tenantSeparator } from "../ids.ts";
 import { readSchema, type StandardSchema } from "../payload.ts";
 import { readTaskLimit, type TaskLimit } from "../task-limit.ts";
 import { isPlainObject, optionError, type RawOptions, readOptions } from "./option-reader.ts";
@@ -145,8 +146,15 @@ function requestOf({ id, ...options }: RawOptions, random: RandomBytes): JobRequ
   return { id: id ?? newId(task, random), options: { ...options, task } };
 }
 
+/** The part of a generated job ID before the colon: the task's name, or `job` if that would make the ID invalid or unwieldy. */
+export function jobIdPrefix(task: string): string {
+  const isUsable =
+    task.length <= nameCharsMax && !task.includes(tenantSeparator) && !`${task}:`.startsWith(reservedPrefix);
+  return isUsable ? task : "job";
+}
+
 function newId(task: string, random: RandomBytes): string {
-  const head = task.length > nameCharsMax ? "job" : task;
+  const head = jobIdPrefix(task);
   const bytes = random.bytes(randomCount);
   const units = new Array<number>(head.length + 1 + randomCount);
   for (let at = 0; at < head.length; at++) units[at] = head.charCodeAt(at);

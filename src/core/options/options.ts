@@ -23,7 +23,7 @@ import {
 } from "../definition.ts";
 import { describe } from "../describe.ts";
 import type { Retention } from "../history.ts";
-import { parseTimerId } from "../ids.ts";
+import { parseNewTimerId } from "../ids.ts";
 import { checkPayload } from "../payload.ts";
 import { defaultRetry, noRetry, type RetryPolicy } from "../retry.ts";
 import { readTags } from "../tags.ts";
@@ -249,7 +249,7 @@ export function parseScheduleOptions(
   compile: (schedule: CronSpec) => Cron | undefined,
   named = asInCode,
 ): TimerRequest {
-  const timerId = parseTimerId(id);
+  const timerId = parseNewTimerId(id);
   if (typeof options === "string" || typeof options === "function")
     throw optionError("options", `Expected the options as second argument, got ${describe(options)}`, callHint);
   if (isPlainObject(options) && isPlainObject(options.schedule))
