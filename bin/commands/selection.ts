@@ -16,7 +16,7 @@ import { change, look, withLive } from "./live.ts";
 
 type SelectionFlags = Options<
   "prefix" | "task" | "error" | "limit" | "cursor" | "payload",
-  "dryRun" | "abort" | "catchUp"
+  "all" | "dryRun" | "abort" | "catchUp"
 > &
   WaitOptions & { readonly state?: readonly TimerState[]; readonly tag?: readonly string[] };
 
@@ -30,12 +30,12 @@ export async function changeTimers(
   ids: readonly string[],
   options: SelectionFlags,
 ): Promise<ExitCodeValue> {
-  const { prefix, tag, task, state, error, cursor, dryRun, abort, catchUp } = options;
-  const filter = { prefix, tags: tag?.flatMap((one) => one.split(",")), task, state, error };
+  const { all, prefix, tag, task, state, error, cursor, dryRun, abort, catchUp } = options;
+  const filter = { all, prefix, tags: tag?.flatMap((one) => one.split(",")), task, state, error };
   const hasFilter = Object.values(filter).some((value) => value !== undefined);
   const [id] = ids;
   if (id === undefined && !hasFilter) {
-    const hint = `Write kron timer ${action} <id>, or one of --prefix, --tag, --task, --state and --error`;
+    const hint = `Write kron timer ${action} <id>, or one of --all, --prefix, --tag, --task, --state and --error`;
     throw new CommandError(ExitCode.USAGE, "Expected a timer or a selection, got none", hint);
   }
   if (id !== undefined && ids.length === 1 && !hasFilter && dryRun !== true && cursor === undefined)

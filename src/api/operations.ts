@@ -266,7 +266,8 @@ export const operations = {
     input: object({
       action: choice(selectionActions),
       ids: optional(list(text(), "Only these timers; each must exist", selectionMax)),
-      prefix: optional(text("The beginning of their ids; empty for all", { max: 200 })),
+      all: optional(flag("Select all timers. Required if there is no other filter")),
+      prefix: optional(text("The beginning of their ids", { min: 1, max: 200 })),
       tags,
       task: optional(text("Only timers of this task", { min: 1, max: 200 })),
       state: optional(list(choice(timerStates), "Default: those that have not ended, and for retry also dead", 100)),

@@ -78,7 +78,9 @@ export interface TimersFilter {
 export interface Selection {
   /** Each must exist. */
   readonly ids?: readonly string[] | undefined;
-  /** The beginning of their ids; empty for all. */
+  /** Selects all timers. Required if there is no other filter, so that an unset variable can't select everything. */
+  readonly all?: boolean | undefined;
+  /** The beginning of their ids. Can't be empty. */
   readonly prefix?: string | undefined;
   /** They must have all of these. */
   readonly tags?: readonly string[] | undefined;
@@ -135,7 +137,7 @@ export interface SelectedTimer {
   readonly code?: string | undefined;
 }
 
-const selectionNames: ReadonlySet<string> = new Set(["ids", "prefix", "tags", "task", "state", "error"]);
+const selectionNames: ReadonlySet<string> = new Set(["ids", "all", "prefix", "tags", "task", "state", "error"]);
 const selectionOptionNames: ReadonlySet<string> = new Set(["dryRun", "limit", "cursor", "abort", "catchUp"]);
 
 /** The input of `selection.change`, from the arguments of `changeSelection`. Throws `KRON_OPTION_INVALID`. */

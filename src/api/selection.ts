@@ -83,10 +83,12 @@ async function changeKept(
   );
 }
 
-function checkInput({ action, ids, prefix, tags, task, state, error, abort, catchUp }: Input): void {
-  if ([ids, prefix, tags?.[0], task, state, error].every((member) => member === undefined)) {
-    const message = "Expected a selection with one of ids, prefix, tags, task, state and error, got none";
-    throw optionError("selection", message, "An empty prefix selects all timers");
+function checkInput({ action, ids, all, prefix, tags, task, state, error, abort, catchUp }: Input): void {
+  // An empty filter would match every timer. The schema rejects empty strings.
+  if (tags?.length === 0) throw optionError("tags", "Expected at least one tag, got an empty list");
+  if (all !== true && [ids, prefix, tags, task, state, error].every((filter) => filter === undefined)) {
+    const hint = "Filter by ids, prefix, tags, task, state or error, or pass all: true to select every timer";
+    throw optionError("selection", "The selection has no filter", hint);
   }
   readTags(tags);
   if (abort === true && action !== "cancel")

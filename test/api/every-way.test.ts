@@ -163,7 +163,7 @@ test("the answers for screens are the same by every way in, and only about their
     ],
   );
   equal(plain(await root.processes()), plain(await attached.processes()));
-  await timers.changeSelection("cancel", { prefix: "" });
+  await timers.changeSelection("cancel", { all: true });
 });
 
 test("a run has its process, its lines, its progress and who started it, wherever it executes", async () => {
@@ -245,10 +245,13 @@ test("changeSelection() changes only the timers of its tenant, by every way in",
       ],
     });
     is(await codeOf(() => way.changeSelection("cancel", { ids: ["many␟s:1"] })), "KRON_TIMER_NOT_FOUND");
+    for (const selection of [{}, { all: false }, { prefix: "" }, { prefix: "", all: true }, { tags: [], prefix: "s:" }])
+      is(await codeOf(() => way.changeSelection("cancel", selection)), "KRON_OPTION_INVALID");
     is(await codeOf(() => way.changeSelection("cancel", { prefix: "s:", task: null as never })), "KRON_OPTION_INVALID");
   }
   await embedded.shutdown();
   const resume = (...words: string[]) => kronBeside(["timer", "resume", ...words, "--data-dir", dataDir]);
+  is((await resume("--prefix", "")).exitCode, 2);
   equal((await resume("s:1", "many␟s:1")).stdout, "s:1: resumed\nmany␟s:1: resumed\n2 timers resumed\n");
   const { stdout } = await resume("--state", "paused", "--limit", "1", "--dry-run");
   equal(stdout, "many␟s:2: would be resumed\n1 of 4 timers would be resumed; 3 more are beyond the limit\n");

@@ -54,7 +54,7 @@ async function shop() {
 test("a timer must fit all members of a selection, and what has ended is selected only by name or state", async () => {
   const { service } = await shop();
   const found = (input: Omit<Input, "action">) => changedIds(service, { action: "trigger", dryRun: true, ...input });
-  equal(await found({ prefix: "" }), ["mail:later", "report:a", "report:b"]);
+  equal(await found({ all: true }), ["mail:later", "report:a", "report:b"]);
   equal(await found({ prefix: "report:" }), ["report:a", "report:b"]);
   equal(await found({ tags: ["night", "report:b"] }), ["report:b"]);
   equal(await found({ ids: ["mail:fine", "report:a"], tags: ["night"] }), ["report:a"]);
@@ -63,7 +63,7 @@ test("a timer must fit all members of a selection, and what has ended is selecte
   equal(await found({ state: ["dead"], error: "ROUTE to smtp" }), ["mail:smtp"]);
   equal(await found({ ids: ["report:b", "mail:fine", "report:b"] }), ["report:b", "mail:fine"]);
   equal(await found({ ids: ["report:b", "mail:fine", "mail:dns"], task: "mail", error: "dns" }), ["mail:dns"]);
-  equal(await found({ prefix: "", tenant: "acme" }), []);
+  equal(await found({ all: true, tenant: "acme" }), []);
 });
 
 test("a prefix that begins with a tenant, as ids are shown, selects timers of that tenant", async () => {
@@ -82,10 +82,10 @@ test("a dry run writes nothing, and names the same timers as the change", async 
   const { service, rig } = await shop();
   for (const action of ["pause", "resume", "trigger", "retry", "cancel"] as const) {
     const before = rig.engine.data.appliedIndex;
-    const planned = await changedIds(service, { action, prefix: "", dryRun: true });
+    const planned = await changedIds(service, { action, all: true, dryRun: true });
     is(rig.engine.data.appliedIndex, before, action);
     ok(planned.length > 0, action);
-    equal(await changedIds(service, { action, prefix: "" }), planned, action);
+    equal(await changedIds(service, { action, all: true }), planned, action);
   }
   assertAuditFindsNothing(rig.store.entries());
 });
@@ -124,13 +124,13 @@ test("thousands of timers are changed by one entry, also while they are due", as
 test("retry runs dead jobs again with their payloads, and begins attempts that wait", async () => {
   const world = await shop();
   world.isDown = false;
-  const { matchedCount, changedCount, timers } = await change(world.service, { action: "retry", prefix: "" });
+  const { matchedCount, changedCount, timers } = await change(world.service, { action: "retry", all: true });
   await world.rig.clock.advance("1s");
   equal([matchedCount, changedCount], [5, 3]);
   equal(world.sent.sort(), ["dns", "fine", "later", "smtp"]);
   match(timers[0]?.runId ?? "", /^run_/);
   equal([timers[3]?.timerId, timers[3]?.code], ["report:a", "KRON_TIMER_STATE"]);
-  equal(await changedIds(world.service, { action: "retry", prefix: "" }), []);
+  equal(await changedIds(world.service, { action: "retry", all: true }), []);
   assertAuditFindsNothing(world.rig.store.entries());
 });
 
@@ -166,7 +166,7 @@ test("trigger follows the overlap policy of each timer", async () => {
     );
   }
   const trigger = async () => {
-    const ids = await changedIds(service, { action: "trigger", prefix: "" });
+    const ids = await changedIds(service, { action: "trigger", all: true });
     await rig.clock.advance("1s");
     return ids;
   };
@@ -177,7 +177,7 @@ test("trigger follows the overlap policy of each timer", async () => {
     rig.account("replace").map((line) => line.split(" ")[0]),
     ["CANCELLED(replaced)", "CANCELLED(replaced)"],
   );
-  await change(service, { action: "cancel", prefix: "", abort: true });
+  await change(service, { action: "cancel", all: true, abort: true });
   await rig.clock.advance("1s");
   is(rig.engine.data.runs.size, 0);
 });
@@ -187,7 +187,7 @@ test("resume records the pause as missed unless it catches up, and runs a one-sh
   const { rig } = service;
   for (const id of ["plain", "catches"]) await rig.add(id, { cron: "* * * * *", timezone: "UTC", misfire: "all" });
   await rig.add("once", { after: "1m" });
-  await change(service, { action: "pause", prefix: "" });
+  await change(service, { action: "pause", all: true });
   await rig.clock.advance("150s");
   await change(service, { action: "resume", ids: ["catches"], catchUp: true });
   const { timers } = await change(service, { action: "resume", ids: ["plain", "once", "catches"] });
@@ -216,9 +216,9 @@ test("a repeated request makes no further runs", async () => {
 
 test("limit changes the first timers that need it, and counts the others", async () => {
   const { service } = await shop();
-  const { changedCount, leftCount } = await change(service, { action: "pause", prefix: "", limit: 2 });
+  const { changedCount, leftCount } = await change(service, { action: "pause", all: true, limit: 2 });
   equal([changedCount, leftCount], [2, 1]);
-  equal(await changedIds(service, { action: "pause", prefix: "", limit: 2 }), ["report:b"]);
+  equal(await changedIds(service, { action: "pause", all: true, limit: 2 }), ["report:b"]);
 });
 
 test("with next as its cursor, a change continues after the timers that it has changed", async () => {
@@ -246,7 +246,7 @@ test("nothing is changed by an empty selection, an unknown id, or too many timer
   const ids = Array.from({ length: 10_001 }, (_, at) => `many:${at}`);
   await rig.settle(Promise.all(ids.map((id) => rig.schedule(id, { every: "1h" }, () => undefined))));
   const before = rig.engine.data.appliedIndex;
-  match((await refusalOf(service, { action: "cancel", tags: [] })).message, "Expected a selection with one of");
+  is((await refusalOf(service, { action: "cancel", tags: [] })).code, "KRON_OPTION_INVALID");
   match((await refusalOf(service, { action: "pause", prefix: "r", abort: true })).message, "abort only with cancel");
   match(
     (await refusalOf(service, { action: "pause", prefix: "r", catchUp: true })).message,

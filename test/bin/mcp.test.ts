@@ -50,8 +50,9 @@ test("without --allow-changes an agent reads, and makes only dry runs", async ()
   is((await call("timer_get", { id: "c" })).error.code, "KRON_TIMER_NOT_FOUND");
 
   is((await call("timer_pause", { id: "a" })).error.hint, "Changes need kron mcp --allow-changes");
-  const cancel = { action: "cancel", prefix: "" };
+  const cancel = { action: "cancel", all: true };
   is((await call("selection_change_dry_run", cancel)).changedCount, 2);
+  is((await call("selection_change_dry_run", { action: "cancel", prefix: "" })).error.code, "KRON_OPTION_INVALID");
   is((await call("selection_change_dry_run", { ...cancel, dryRun: false })).error.code, "KRON_OPTION_INVALID");
   equal(
     (await kron.list()).map(({ state }) => state),

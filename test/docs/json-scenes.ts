@@ -112,7 +112,7 @@ export async function printBesideRuntime(outputs: JsonOutputs, directory: string
     await outputs.print(["timer", "add", "changed", "--every", "1h", ...here, "--", "true"]);
     await outputs.print(["timer", verb, "changed", ...example, ...here]);
   }
-  await outputs.print(["timer", "pause", "--prefix", "", "--dry-run", ...here]);
+  await outputs.print(["timer", "pause", "--all", "--dry-run", ...here]);
   await outputs.print(["timer", "trigger", "quick", "--wait", "--payload", "5", ...here]);
   await outputs.print(["timer", "trigger", "flaky", "--wait", ...here], 1);
   await outputs.print(["enqueue", "double", "5", "--wait", ...here]);

@@ -311,10 +311,10 @@ test("changes of many timers before the start keep their order with all others",
   await kron.pauseAll();
   await kron.resumeAll();
   for (const id of ["a", "b"]) await kron.schedule(id, { every: "1h" }, silent);
-  assert.is((await kron.changeSelection("pause", { prefix: "" })).changedCount, 2);
+  assert.is((await kron.changeSelection("pause", { all: true })).changedCount, 2);
   await kron.resume("b");
   await kron.schedule("c", { every: "1h" }, silent);
-  assert.is(await codeOf(() => kron.changeSelection("trigger", { prefix: "" })), "KRON_NOT_STARTED");
+  assert.is(await codeOf(() => kron.changeSelection("trigger", { all: true })), "KRON_NOT_STARTED");
   await kron.start();
   const states = (await kron.list()).map(({ state }) => state);
   assert.equal([await kron.pauses(), states], [[], ["paused", "scheduled", "scheduled"]]);
@@ -343,7 +343,7 @@ test("a selection before the start keeps its limit if the start begins again", a
   for (const id of ["a", "b", "c"]) await holder.schedule(id, { every: "1h" }, silent);
   await holder.start();
   const kron = make({ dataDir });
-  await kron.changeSelection("cancel", { prefix: "" }, { limit: 1 });
+  await kron.changeSelection("cancel", { all: true }, { limit: 1 });
   // As a first start has left it, whose next change got no answer.
   await holder.cancel("a");
   await kron.start({ attach: true });

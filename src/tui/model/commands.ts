@@ -464,12 +464,12 @@ const palette: readonly PaletteEntry[] = [
 function selectionEntry(text: string): PaletteEntry | undefined {
   const action = selectionActions.find((one) => text.startsWith(`${one} many `));
   if (action === undefined) return undefined;
-  return entryWithWords(text, `${action} many`, "id: prefix: tag: task: state: error:", (valuesOf) => {
+  return entryWithWords(text, `${action} many`, "id: prefix: tag: task: state: error: all:", (valuesOf) => {
     const [prefix, task, error] = ["prefix", "task", "error"].map((key) => valuesOf(key)?.at(-1));
     // The runtime checks the states, and that there is a word.
     const state = valuesOf("state") as TimerState[] | undefined;
     const input = { action, ids: valuesOf("id"), prefix, tags: valuesOf("tag"), task, state, error, dryRun: true };
-    return { kind: "selection.change", input };
+    return { kind: "selection.change", input: valuesOf("all")?.at(-1) === "true" ? { ...input, all: true } : input };
   });
 }
 
