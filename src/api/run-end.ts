@@ -75,7 +75,7 @@ export async function runEnd(runtime: AwaitedRuntime, awaited: AwaitedRun, signa
     const isCancelled = timers.status.get(slot) === Status.CANCELLED && isOneShot(data.definitionOf(slot));
     if (isCancelled) return cancelledBefore(timerId, timers.anchorMs.get(slot), data.atMs);
   }
-  const above = isKnown && run === undefined ? lastN - 1 : 0;
+  const above = isKnown && run === undefined ? Math.max(0, lastN - 1) : 0;
   const row = await newestRun(history, { timerId, run, below: lastN + 1, above });
   if (row !== undefined) return endOf(row);
   throw new KronError("KRON_RUN_NOT_FOUND", `The history of timer "${timerId}" has no ${awaited.runId ?? "run"}`, {

@@ -129,8 +129,9 @@ function takeFrom(positions: readonly Position[], n: number): FinishedRun[] {
   const taken: FinishedRun[] = [];
   let isMixed = false;
   for (const { rows } of positions) {
-    isMixed ||= taken.length > 0 && (rows.at(-1)?.n ?? 0) >= n;
-    while ((rows.at(-1)?.n ?? 0) >= n) taken.push(rows.pop() as FinishedRun);
+    const kept = rows.findLastIndex((row) => row.n < n) + 1;
+    isMixed ||= taken.length > 0 && kept < rows.length;
+    while (rows.length > kept) taken.push(rows.pop() as FinishedRun);
   }
   return isMixed ? taken.sort((one, other) => other.n - one.n) : taken;
 }

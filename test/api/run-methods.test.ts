@@ -1,7 +1,7 @@
 import { equal, is, match, ok } from "uvu/assert";
 import type { Tuple } from "../../src/api/results.ts";
 import { viewCodecs } from "../../src/api/wire-views.ts";
-import { isKronError, KronError, type KronErrorCode } from "../../src/core/errors.ts";
+import { codeOf, isKronError, KronError, type KronErrorCode } from "../../src/core/errors.ts";
 import { ServiceRig } from "../support/service-rig.ts";
 import { suite } from "../support/suite.ts";
 
@@ -153,6 +153,12 @@ test("run.wait ends when the caller disconnects", async () => {
   controller.abort(new KronError("KRON_CANCELLED", "Not wanted any more"));
   await refused(waiting, "KRON_CANCELLED");
   is(service.runtime.events.has("run"), false, "nobody listens any more");
+});
+
+test("run.wait rejects for a recurring timer that has never run", async () => {
+  const service = new ServiceRig();
+  await service.rig.add("yearly", { cron: "0 3 1 7 *" });
+  is(await service.call("run.wait", { id: "yearly" }).catch(codeOf), "KRON_RUN_NOT_FOUND");
 });
 
 test.run();
