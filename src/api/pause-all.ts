@@ -14,7 +14,7 @@ import { isDone, Status } from "../core/outcome.ts";
 import { Kind } from "../core/record.ts";
 import { countOccurrences, jitterOf, type Recurrence } from "../core/recurrence.ts";
 import { isSamePause, type Pause, pauseOf } from "../core/state/pauses.ts";
-import { parseDuration } from "../core/time/duration.ts";
+import { durationMsMax, parseDuration } from "../core/time/duration.ts";
 import { formatInstant, instantMsMax, parseInstant } from "../core/time/instant.ts";
 import type { Engine } from "../engine/engine.ts";
 import { systemClock } from "../system/system.ts";
@@ -87,6 +87,11 @@ function readEnd({ for: length, until }: InputOf<"all.pause">, nowMs: number): n
   }
   if (length !== undefined) return Math.min(instantMsMax, nowMs + parseDuration(length, "for", { minMs: 1 }));
   const untilMs = until === undefined ? 0 : parseInstant(until as string, "until");
+  // Counting the effect costs time for every year of the pause, so `until` has the same limit as `for`.
+  if (untilMs > nowMs + durationMsMax) {
+    const message = `Expected until to be within 100 years, got ${formatInstant(untilMs)}`;
+    throw optionError("until", message, "To pause indefinitely, leave it out");
+  }
   if (until === undefined || untilMs > nowMs) return untilMs;
   const hint = "To end a pause now, resume it";
   throw optionError("until", `Expected until to be in the future, got ${formatInstant(untilMs)}`, hint);

@@ -337,9 +337,6 @@ export function delayedBy({ data, scheduler, clock }: Engine, slot: number): str
   return isDue ? "all slots are taken" : undefined;
 }
 
-/** The number of timers between two checks whether the time slice is over. */
-const timersPerCheck = 16;
-
 /** Calls `visit` with the slot of each timer, in slices. Resolves with the time that this took. Rejects with the reason of `signal`. */
 export async function walkTimers(
   { engine, realClock }: Pick<ServedRuntime, "engine" | "realClock">,
@@ -352,7 +349,7 @@ export async function walkTimers(
   let fromMs = realClock.monotonicMs();
   for (let slot = 0; slot < timers.slotCount; slot++) {
     if (timers.has(slot)) visit(slot);
-    if (slot % timersPerCheck !== 0 || !slices.isOver) continue;
+    if (!slices.isOver) continue;
     walkMs += realClock.monotonicMs() - fromMs;
     await slices.next();
     signal?.throwIfAborted();

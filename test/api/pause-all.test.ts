@@ -52,4 +52,13 @@ test("a pause is seen by every way in, holds workers, and can be ended without a
   await Promise.all([next.shutdown(), polling]);
 });
 
+test("a pause can't end more than 100 years from now", async () => {
+  const embedded = make();
+  await embedded.start();
+  await embedded.schedule("daily", { task: "t", cron: "0 3 * * *", timezone: "Europe/Berlin" });
+  is((await embedded.pauseAll({ for: "36500d", dryRun: true })).timerCount, 1);
+  is(await codeOf(() => embedded.pauseAll({ until: "9999-12-31T00:00:00Z", dryRun: true })), "KRON_OPTION_INVALID");
+  await embedded.shutdown();
+});
+
 test.run();

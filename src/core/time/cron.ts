@@ -297,6 +297,11 @@ const secondMin = -62_135_596_800; // 0001-01-01T00:00Z
 const secondMax = 253_402_300_800; // 10000-01-01T00:00Z
 /** More than the difference between any two clocks on Earth, so a jump by local time cannot skip an instant. */
 const clockSpread = 2 * secondsPerDay;
+/**
+ * A search visits about two spans for each due time that falls into a gap. After some 100 of those in a row, we conclude that the schedule
+ * is never due, rather than probing 8,000 years of offsets.
+ */
+const maxSpansPerSearch = 200;
 
 /** The first due second at or after `from`, or undefined when there is none before the year 10000. */
 function nextDue(clock: CronClock, zone: Zone, rule: DstRule, from: number): number | undefined {
@@ -304,7 +309,7 @@ function nextDue(clock: CronClock, zone: Zone, rule: DstRule, from: number): num
   const first = Math.max(from, secondMin);
   let span = zone.spanAt(first);
   let low = first + span.offset;
-  for (;;) {
+  for (let visited = 0; visited < maxSpansPerSearch; visited++) {
     if (rule.makesUp && span.start >= first && missesDue(clock, span)) return span.start;
     const due = clock.next(rule.repeats ? low : Math.max(low, span.reached));
     if (due < span.end + span.offset) return due - span.offset;
@@ -315,6 +320,7 @@ function nextDue(clock: CronClock, zone: Zone, rule: DstRule, from: number): num
     span = zone.spanAt(near ? span.end : Math.max(span.end, due - clockSpread));
     low = span.start + span.offset;
   }
+  return undefined;
 }
 
 /** The last due second at or before `from`, or undefined when there is none since 1970. */
@@ -323,7 +329,7 @@ function prevDue(clock: CronClock, zone: Zone, rule: DstRule, from: number): num
   const last = Math.min(from, secondMax);
   let span = zone.spanAt(last);
   let high = last + span.offset;
-  for (;;) {
+  for (let visited = 0; visited < maxSpansPerSearch; visited++) {
     const due = clock.prev(high);
     const shown = span.start + span.offset;
     if (due >= (rule.repeats ? shown : Math.max(shown, span.reached))) return due - span.offset;
@@ -333,6 +339,7 @@ function prevDue(clock: CronClock, zone: Zone, rule: DstRule, from: number): num
     span = zone.spanAt(near ? span.start - 1 : Math.min(span.start - 1, due + clockSpread));
     high = span.end - 1 + span.offset;
   }
+  return undefined;
 }
 
 /** How many due seconds lie in [from, until). */

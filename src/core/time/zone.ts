@@ -92,6 +92,8 @@ const blockSeconds = 1024 * secondsPerDay;
 const probeStepSeconds = 6 * secondsPerDay;
 /** Offsets differ by less than this, so earlier changes cannot affect a block. */
 const lookBackSeconds = 2 * secondsPerDay;
+/** About 350 years. Without a limit, listing due times up to the year 9999 would pin more than a megabyte per zone. */
+const maxCachedBlocks = 128;
 
 /** The spans of one zone. Only blocks that were asked for are kept. */
 class ZoneTable {
@@ -112,6 +114,7 @@ class ZoneTable {
     let spans = this.#blocks.get(block);
     if (spans === undefined) {
       spans = this.#probe(block * blockSeconds, (block + 1) * blockSeconds);
+      if (this.#blocks.size === maxCachedBlocks) this.#blocks.clear();
       this.#blocks.set(block, spans);
     }
     const span = lastStartingBy(spans, second);

@@ -183,4 +183,17 @@ test("next() and prev() agree with brute force around every kind of change, unde
   fc.assert(property, { numRuns: 400 });
 });
 
+test("a schedule that always falls into a gap is never due, and finding that out takes bounded work", () => {
+  const berlin = zones.get("Europe/Berlin");
+  let lookups = 0;
+  const spanAt = (second: number) => {
+    lookups += 1;
+    return berlin.spanAt(second);
+  };
+  const cron = compileCron("0 30 2 25-31 3 0", { zone: { ...berlin, spanAt }, dayMatch: "and", dst: "skip" });
+  assert.equal(cron.next(Date.parse("2026-01-01T00:00Z")), undefined);
+  assert.equal(cron.prev(Date.parse("9999-01-01T00:00Z")), undefined);
+  assert.ok(lookups < 500, `${lookups} lookups`);
+});
+
 test.run();

@@ -122,4 +122,17 @@ test("Zones.get() refuses unknown names, with a suggestion", () => {
   assert.equal(hints["Mars/Olympus"], 'Use a name such as "Europe/Riga" or "UTC"');
 });
 
+test("a zone caches only a limited number of years", () => {
+  let probes = 0;
+  const offsetMs = () => {
+    probes += 1;
+    return 0;
+  };
+  const zone = new Zones({ canonicalName: (name) => name, offsetMs }).get("Made/Up");
+  spansOf(zone, 0, 100 * blockSeconds);
+  probes = 0;
+  zone.spanAt(0);
+  assert.ok(probes > 0);
+});
+
 test.run();
