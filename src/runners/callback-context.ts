@@ -4,7 +4,7 @@ import { inspect } from "node:util";
 import { cutText, describe } from "../core/describe.ts";
 import { splitScopedId, tenantOf } from "../core/ids.ts";
 import { wellFormed } from "../core/logged-error.ts";
-import { optionError } from "../core/options/option-reader.ts";
+import { isPlainObject, optionError } from "../core/options/option-reader.ts";
 import { checkPayload, copyPayload, givenPayload } from "../core/payload.ts";
 import type { AttemptHandle, AttemptOrder, Clock, ToDate } from "../ports.ts";
 import { outsideRequests } from "../system/no-request.ts";
@@ -281,7 +281,8 @@ export function clonableFields(fields: object): object {
 export function plainFields(fields: object): unknown {
   try {
     checkPayload(fields, "fields", fieldsBytesMax);
-    return copyPayload(fields);
+    // The receiver treats anything but an object as a protocol error, and JavaScript callers can pass any value.
+    return copyPayload(isPlainObject(fields) || fields === null ? fields : { value: fields });
   } catch {
     return { text: textOf(fields) };
   }

@@ -301,4 +301,11 @@ test("the kron: ID prefix is reserved on every way in", async () => {
   await embedded.shutdown();
 });
 
+test("an attached process can log fields that aren't an object", async () => {
+  attached.task("log-array", ({ log }) => log.info("ids", [1, 2]));
+  const job = await attached.enqueue("log-array");
+  is((await job.finished()).outcome, "SUCCEEDED");
+  equal((await attached.history(job.timerId))[0]?.log?.[0]?.fields, { value: [1, 2] });
+});
+
 test.run();
