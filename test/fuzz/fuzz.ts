@@ -5,6 +5,7 @@
 
 import { parseArgs } from "node:util";
 import { Seeded, seedFromEnvironment } from "../support/seeded.ts";
+import { startSandbox } from "./sandbox.ts";
 
 /** Runs one round, and resolves with a label for how it went. Rejects if it finds a bug. */
 type Round = (random: Seeded) => Promise<string>;
@@ -12,6 +13,8 @@ type Round = (random: Seeded) => Promise<string>;
 /** `minLabels`: a campaign whose rounds produced fewer distinct labels didn't exercise enough, and fails. */
 const targets: Readonly<Record<string, { readonly load: () => Promise<Round>; readonly minLabels: number }>> = {
   ipc: { load: async () => (await import("./ipc-fuzz.ts")).fuzzRound, minLabels: 4 },
+  reads: { load: async () => startSandbox("reads").round, minLabels: 30 },
+  values: { load: async () => startSandbox("values").round, minLabels: 3 },
 };
 
 const { values, positionals } = parseArgs({
