@@ -1,0 +1,31 @@
+import { writeFileSync } from "node:fs";
+import { join } from "node:path";
+import * as assert from "uvu/assert";
+import { scratchDirectory } from "../bin/command-line.ts";
+import { KronProcess, kronBeside } from "../bin/kron-process.ts";
+import { freePort } from "../support/free-port.ts";
+import { suite } from "../support/suite.ts";
+import { assertHealthy } from "./app.ts";
+
+const test = suite("server and worker, end to end");
+
+test("a worker runs a job that was enqueued on the server", async () => {
+  const cwd = scratchDirectory();
+  const dataDir = join(cwd, ".kron");
+  writeFileSync(join(cwd, "tasks.mjs"), "export const greet = ({ payload }) => 'Hello, ' + payload.name;");
+  const server = new KronProcess(["server", "start", "--http", `127.0.0.1:${await freePort()}`], { cwd });
+  await server.printed(/listening on .+\n/);
+  const worker = new KronProcess(["worker", "start", "tasks.mjs"], { cwd });
+
+  const job = await kronBeside(["enqueue", "greet", '{"name":"Ada"}', "--wait", "--data-dir", dataDir]);
+
+  assert.is(job.exitCode, 0, job.stderr);
+  assert.match(job.stdout, "Hello, Ada");
+  for (const running of [worker, server]) {
+    running.child.kill("SIGTERM");
+    assert.is((await running.ended()).exitCode, 0, running.stderr);
+  }
+  await assertHealthy(dataDir);
+});
+
+test.run();
