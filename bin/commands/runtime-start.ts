@@ -7,7 +7,6 @@ import { isKronError, type KronError } from "../../src/core/errors.ts";
 import type { TimerRow } from "../../src/core/views.ts";
 import { Kron, startPaused } from "../../src/kron.ts";
 import type { Clock, Logger } from "../../src/ports.ts";
-import { ownHeap } from "../../src/runners/own-heap.ts";
 import { reserve } from "../../src/runtime/service-files.ts";
 import { linkedDirectory } from "../../src/supervisor/linked-directory.ts";
 import { ServiceNotifier } from "../../src/supervisor/service-notifier.ts";
@@ -45,11 +44,9 @@ export async function runtimeStart(context: CommandContext, options: ConfigOptio
       ),
     reload: () => service.reload(),
   });
-  const leaveHeap = ownHeap(clock);
   try {
     return await service.run();
   } finally {
-    leaveHeap();
     silence();
     notifier.close();
   }

@@ -6,7 +6,6 @@ import { KronError } from "../../src/core/errors.ts";
 import { logRanks } from "../../src/core/run-notes.ts";
 import type { KronEvents } from "../../src/engine/events.ts";
 import type { Logger } from "../../src/ports.ts";
-import { ownHeap } from "../../src/runners/own-heap.ts";
 import { type NodeFlags, readNodeFlags } from "../../src/runtime/node-options.ts";
 import { pastReader } from "../../src/runtime/read-past.ts";
 import { ServerNode } from "../../src/runtime/server-node.ts";
@@ -41,7 +40,6 @@ export async function serverStart(context: CommandContext, options: ConfigOption
   if (options.clusterToken !== undefined)
     logger.warn({}, "Other users of this machine can see the token of --cluster-token: use --cluster-token-file");
   const runtime = ofConfiguration(checkKronOptions({ ...config.runtime, dataDir, baseDir, logger }));
-  const leaveHeap = ownHeap(runtime.clock);
   const notifier = new ServiceNotifier({ environment: process.env, pid: process.pid, clock: runtime.clock, logger });
   let end: (ending: Ending) => void = () => undefined;
   const ended = new Promise<Ending>((resolve) => {
@@ -112,7 +110,6 @@ export async function serverStart(context: CommandContext, options: ConfigOption
     logger.info({}, "The server stops while it waits for other nodes");
     return ExitCode.OK;
   } finally {
-    leaveHeap();
     silence();
     notifier.close();
   }

@@ -6,7 +6,6 @@ import { checkKronOptions, ofConfiguration } from "../../src/config/kron-options
 import { type Config, loadConfigFile } from "../../src/config/read-config.ts";
 import { isKronError, KronError } from "../../src/core/errors.ts";
 import { isPlainObject } from "../../src/core/options/option-reader.ts";
-import { ownHeap } from "../../src/runners/own-heap.ts";
 import { reserve } from "../../src/runtime/service-files.ts";
 import { Supervisor, type SupervisorParts, type SupervisorPhase } from "../../src/runtime/supervisor.ts";
 import { resolveLinked } from "../../src/supervisor/linked-directory.ts";
@@ -53,7 +52,6 @@ export async function supervise(
   // Removed from the environment here, so that the app cannot send messages for the service.
   const notifier = new ServiceNotifier({ environment: process.env, pid: process.pid, clock, logger });
   const signals = new Signals(print);
-  const leaveHeap = ownHeap(runtime.clock);
   try {
     const { depth, messageDepth } = context.output.options;
     const { stdout, stderr } = process;
@@ -80,7 +78,6 @@ export async function supervise(
     const end = await supervisor.whenEnded();
     return signals.exitCode ?? exitCodes[end];
   } finally {
-    leaveHeap();
     signals.close();
     notifier.close();
   }
