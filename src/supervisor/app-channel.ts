@@ -48,7 +48,7 @@ export interface ChannelSettings extends ReadyRule {
 }
 
 /** The address that a server binds to, as Node derives it from the arguments. A Unix socket has its path, and port -1. */
-export type Binding = readonly [address: string | null, port: number, type: number | "udp4" | "udp6", flags: number];
+export type Binding = readonly [address: string | null, port: number, type: number, flags: number];
 
 /** From the app. */
 export type AppMessage =
@@ -63,8 +63,6 @@ export type AppMessage =
   /** It has read `bound` with a call that blocks, and can now receive the socket. */
   | { readonly kron: "take" }
   | { readonly kron: "listening"; readonly isReady: boolean }
-  /** A worker of `node:cluster` has a server, which gets its connections from the primary. It gets `leave` too. */
-  | { readonly kron: "serving" }
   /** The app has closed its server. */
   | { readonly kron: "closed" };
 

@@ -8,7 +8,6 @@
  * the primary, and connections would pass through the supervisor.
  */
 
-import type { Socket as UdpSocket } from "node:dgram";
 import type { Server as HttpServer, IncomingMessage, ServerResponse } from "node:http";
 import type { Http2Session } from "node:http2";
 import type { AddressInfo, Server as NetServer, Socket } from "node:net";
@@ -17,7 +16,6 @@ import type { AppMessage, Binding, ChannelSettings, SupervisorMessage } from "./
   "resolution-mode": "import",
 };
 
-const dgram = require("node:dgram") as typeof import("node:dgram");
 const { fstatSync, readSync, writeSync } = require("node:fs") as typeof import("node:fs");
 const net = require("node:net") as typeof import("node:net");
 const { resolve } = require("node:path") as typeof import("node:path");
@@ -57,7 +55,6 @@ const outputVariable = "KRON_APP_OUTPUT";
 const loadedEvent = Symbol.for("kron.loaded");
 /** Idle connections are closed after this time. A request that arrives earlier is answered with `connection: close`. */
 const idleMs = 1_000;
-const passOnMs = 250;
 const checkMs = 1_000;
 const busyMsMax = 100;
 /** How long `listen()` waits for the supervisor. Then the app binds by itself. */
@@ -137,15 +134,16 @@ class Connection {
 
 const settings = JSON.parse(process.env[channelVariable] ?? "{}") as ChannelSettings;
 const mayBeMain = isMainThread && (settings.parentPid === null || settings.parentPid === process.ppid);
-/** The primary of `node:cluster` binds for its workers. */
-const isClusterWorker = (): boolean => (require("node:cluster") as { isWorker: boolean }).isWorker;
 let stateConnection: Connection | undefined;
 let sigterm: DelayedSigterm | undefined;
 if (settings.isPlain) {
   watchServers();
 } else if (settings.key !== undefined) {
-  shareServers();
-  shareUdp();
+  if (typeof (net.Server.prototype as Partial<Server>)._listen2 === "function") shareServers();
+  else {
+    process.emitWarning("kron supervise can't share ports on this Node.js version, so the app binds them itself");
+    watchServers();
+  }
 }
 if (mayBeMain) {
   if (settings.whenIdle && settings.managerParentPid !== process.ppid) tellWhenIdle();
@@ -302,24 +300,11 @@ function shareServers(): void {
     const bound = connection?.bind([name, port, addressType, flags ?? 0]);
     if (connection === undefined || bound === undefined) {
       begin();
-      if (this._handle && isClusterWorker()) leaveWithPrimary(this);
-      else if (this._handle) tellListening(state());
+      if (this._handle) tellListening(state());
       return;
     }
     sigterm?.hold();
     listenOnShared(this, connection, bound, begin);
-  };
-}
-
-/** In `node:cluster` the primary has the socket, and a worker has the connections. */
-function leaveWithPrimary(server: Server): void {
-  const connection = new Connection();
-  const sessions = sessionsOf(server);
-  connection.send({ kron: "serving" });
-  server.once("close", () => connection.socket.destroy());
-  connection.onMessage = (message) => {
-    // The primary first passes on the connections that it has accepted.
-    if (message?.kron === "leave") setTimeout(() => server._handle && void leave(server, sessions), passOnMs);
   };
 }
 
@@ -454,70 +439,4 @@ interface ActiveHandle {
 
 function activeHandles(): readonly ActiveHandle[] {
   return (process as unknown as { _getActiveHandles(): readonly ActiveHandle[] })._getActiveHandles();
-}
-
-type Lookup = (address: string, done: (error: Error | null, ip: string) => void) => void;
-
-/** What Node keeps of a UDP socket. */
-interface UdpState {
-  readonly handle: { lookup: Lookup; recvStop(): void } | null;
-  /** 0 when it is not bound. */
-  bindState: number;
-  readonly reuseAddr?: boolean;
-  readonly reusePort?: boolean;
-  readonly ipv6Only?: boolean;
-}
-
-/** Node resolves the address, and then binds. The socket of the supervisor is put in between. */
-function shareUdp(): void {
-  const { bind } = dgram.Socket.prototype;
-  dgram.Socket.prototype.bind = function (this: UdpSocket & { type: "udp4" | "udp6" }, ...args: unknown[]) {
-    const symbol = Object.getOwnPropertySymbols(this).find(({ description }) => description === "state symbol");
-    const udp = (symbol && Reflect.get(this, symbol)) as UdpState | undefined;
-    const options = (typeof args[0] === "object" ? args[0] : { port: args[0] }) as Record<string, unknown> | null;
-    const port = Number(options?.port);
-    // Sockets that allow others on their port need no help, and each of them must get its own copy of a multicast.
-    const isOwn = !(port > 0) || options?.exclusive || udp?.reuseAddr || udp?.reusePort || isClusterWorker();
-    if (!isOwn && udp?.handle && udp.bindState === 0) {
-      const { handle } = udp;
-      const { lookup } = handle;
-      handle.lookup = (address, done) => {
-        handle.lookup = lookup;
-        handle.lookup(address, (error, ip) => {
-          if (error !== null || udp.handle === null) return done(error, ip);
-          bindShared(udp, [ip, port, this.type, udp.ipv6Only ? 1 : 0], (shared) => {
-            if (shared === undefined) return done(null, ip);
-            udp.bindState = 0;
-            Reflect.apply(bind, this, [shared]);
-          });
-        });
-      };
-    }
-    return Reflect.apply(bind, this, args);
-  };
-}
-
-function bindShared(udp: UdpState, binding: Binding, begin: (shared?: Handle) => void): void {
-  const connection = Connection.forSocket();
-  if (connection.bind(binding) === undefined) {
-    begin();
-    return;
-  }
-  sigterm?.hold();
-  let isWaiting = true;
-  connection.onMessage = (message, handle) => {
-    if (message?.kron === "leave") {
-      sigterm?.expect();
-      udp.handle?.recvStop();
-      // The time to answer what it has received.
-      setTimeout(() => connection.socket.destroy(), idleMs);
-    } else if (isWaiting) {
-      isWaiting = false;
-      connection.socket.unref();
-      afterClose(handle, () => connection.release());
-      if (udp.handle === null) return handle?.close();
-      begin(handle);
-      tellListening(connection);
-    }
-  };
 }

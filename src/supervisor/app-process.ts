@@ -299,10 +299,9 @@ export class AppProcess implements ChildProcessHandle {
         peer.connection.send({ kron: "socket" }, peer.shared?.socket);
         break;
       case "listening":
-      case "serving":
-        peer.isListening = message.kron === "serving" || peer.shared !== undefined;
+        peer.isListening = peer.shared !== undefined;
         if (peer.isListening && this.#left !== undefined) peer.connection.send({ kron: "leave" });
-        if (message.kron === "listening" && message.isReady) this.ready();
+        if (message.isReady) this.ready();
         else this.checkReady();
         break;
       default:

@@ -6,7 +6,6 @@
  * end; the spare name is used to restore it.
  */
 
-import { createSocket } from "node:dgram";
 import { linkSync, rmSync, statSync, unlinkSync } from "node:fs";
 import net from "node:net";
 import { relative } from "node:path";
@@ -39,7 +38,6 @@ const pathBytesMax = process.platform === "linux" ? 107 : 103;
 interface Shared {
   /** -1 for a Unix socket. */
   readonly port: number;
-  readonly isUdp: boolean;
   /** The file of a Unix socket. */
   readonly path: string | undefined;
   readonly socket: BoundSocket;
@@ -67,9 +65,8 @@ export class AppSockets {
       const [address, port, type, flags] = binding;
       // After a restart, an app may bind the same port with other options.
       for (const [other, { port: taken, users }] of this.#sockets)
-        if (taken === port && port > 0 && users === 0 && typeof type === "number") this.#close(other);
-      if (typeof type !== "number") shared = bindUdp(address, port, type, flags);
-      else shared = port === -1 ? bindPath(address ?? "") : bindPort(address, port, type, flags);
+        if (taken === port && port > 0 && users === 0) this.#close(other);
+      shared = port === -1 ? bindPath(address ?? "") : bindPort(address, port, type, flags);
       if (shared === undefined) return undefined;
       this.#sockets.set(key, shared);
     }
@@ -86,8 +83,7 @@ export class AppSockets {
     if (shared === undefined) return;
     shared.users -= 1;
     if (shared.users > 0) restoreFile(shared);
-    // A UDP socket keeps the groups that an app has joined, and the next process could not join them.
-    else if (why === "closed" || shared.isUdp) this.#close(key);
+    else if (why === "closed") this.#close(key);
     else this.#closeLater(key, shared);
   }
 
@@ -126,17 +122,6 @@ function bindPort(address: string | null, port: number, addressType: number, fla
   return undefined;
 }
 
-/** The `bind` of a UDP socket would also receive. That of its handle does not. */
-function bindUdp(address: string | null, port: number, type: "udp4" | "udp6", flags: number): Shared | undefined {
-  const owner = createSocket(type);
-  const symbol = Object.getOwnPropertySymbols(owner).find(({ description }) => description === "state symbol");
-  const socket: (BoundSocket & { bind(...args: unknown[]): number }) | undefined =
-    symbol && Reflect.get(owner, symbol).handle;
-  if (socket?.bind(address, port, flags) === 0) return { ...newShared(port, undefined, socket), isUdp: true };
-  owner.close();
-  return undefined;
-}
-
 function bindPath(name: string): Shared | undefined {
   const [port, addressType] = [-1, -1];
   // An abstract name has no file.
@@ -166,7 +151,7 @@ function bindPath(name: string): Shared | undefined {
 }
 
 function newShared(port: number, path: string | undefined, socket: BoundSocket): Shared {
-  return { port, isUdp: false, path, socket, users: 0, cancelClose: undefined };
+  return { port, path, socket, users: 0, cancelClose: undefined };
 }
 
 /** The path of a socket is limited, so a long one is taken from the working directory. */

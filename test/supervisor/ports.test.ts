@@ -1,9 +1,8 @@
 /** Apps that listen on a port: instances share it, and a reload refuses no connections. */
 
-import { createSocket } from "node:dgram";
 import { once } from "node:events";
 import { readdirSync, statSync, writeFileSync } from "node:fs";
-import { createServer, get, request } from "node:http";
+import { createServer, get } from "node:http";
 import { connect } from "node:http2";
 import type { AddressInfo } from "node:net";
 import { dirname, join } from "node:path";
@@ -135,53 +134,21 @@ test("listen() fails and succeeds as it does without a supervisor", async () => 
   await supervised.stop();
 });
 
-test("a UDP port and a server in a worker thread are shared by instances, and over a reload", async () => {
+test("a server in a worker thread shares its port between instances, and across a reload", async () => {
   const port = await freePort();
   const supervised = startApp(
-    `import { createSocket } from "node:dgram";
-    import { Worker } from "node:worker_threads";
-    const udp = createSocket("udp4", (_, from) => udp.send(String(process.pid), from.port, from.address));
-    // freePort() holds this port on 127.0.0.1.
-    udp.bind(${port}, "127.0.0.2");
+    `import { Worker } from "node:worker_threads";
     const code = 'require("node:http").createServer((_, response) => response.end(String(process.pid))).listen(${port}, () => console.log("listens"))';
-    udp.once("listening", () => new Worker(code, { eval: true }));`,
+    new Worker(code, { eval: true });`,
     ["-i", "2"],
   );
   await until(() => supervised.lines.filter((line) => line.endsWith("listens")).length === 2, "both listen");
   const old = [...supervised.appPids];
-  assert.ok(old.includes(await askByUdp(port)));
   assert.ok(old.includes(Number(await ask({ port }))));
   supervised.signal("SIGHUP");
   for (const name of ["app-0", "app-1"]) await supervised.line(new RegExp(`${name} .*has replaced`));
   await until(() => !old.some(isAlive), "the old processes have ended");
-  assert.ok(supervised.appPids.slice(2).includes(await askByUdp(port)));
   assert.ok(supervised.appPids.slice(2).includes(Number(await ask({ port }))));
-  await supervised.stop();
-});
-
-test("a reload lets the workers of node:cluster answer their requests", async () => {
-  const port = await freePort();
-  const supervised = startApp(
-    `import cluster from "node:cluster";
-    if (cluster.isPrimary) cluster.fork();
-    else http.createServer((request, response) => {
-      console.log("asked");
-      request.resume().on("end", () => response.end(String(process.pid)));
-    }).listen(${port}, () => console.log("listens", process.pid));`,
-    ["--drain", "10m"],
-  );
-  const [, old] = await supervised.line(/listens (\d+)/);
-  await supervised.line(/is ready/);
-  const open = request({ port, host: "127.0.0.1", method: "POST", agent: false });
-  const answered = once(open, "response");
-  open.flushHeaders();
-  await supervised.line(/asked/);
-  supervised.signal("SIGHUP");
-  await supervised.line(/has replaced/);
-  while ((await ask({ port })) === old);
-  open.end();
-  assert.is(String(await once((await answered)[0], "data")), old);
-  await until(() => !isAlive(Number(old)), "the old worker has ended");
   await supervised.stop();
 });
 
@@ -230,12 +197,4 @@ function ask(place: { readonly port: number } | { readonly socketPath: string })
       response.on("end", () => resolve(text)).on("error", reject);
     }).on("error", reject);
   });
-}
-
-async function askByUdp(port: number): Promise<number> {
-  const socket = createSocket("udp4");
-  socket.send("who", port, "127.0.0.2");
-  const [answer] = await once(socket, "message");
-  socket.close();
-  return Number(String(answer));
 }
