@@ -2,7 +2,7 @@
 
 import type { Outcome } from "../core/applied.ts";
 import { BusySet } from "../core/busy-map.ts";
-import { KronError } from "../core/errors.ts";
+import { isKronError, KronError } from "../core/errors.ts";
 import { lookupId, scopedId, splitScopedId, type Tenant } from "../core/ids.ts";
 import { fromLoggedError, toLoggedError } from "../core/logged-error.ts";
 import { optionError, readCount } from "../core/options/option-reader.ts";
@@ -257,7 +257,12 @@ class Reports {
     const { run, token, stopReason } = lease;
     const { leases } = this.#engine.workforce;
     const tookUs = leases.tookUs(lease);
-    takeOutput(this.#engine, run, report);
+    try {
+      takeOutput(this.#engine, run, report);
+    } catch (error) {
+      // Invalid progress is dropped. Rejecting the request would lose every result in it, and those jobs would run again.
+      if (!isKronError(error, "KRON_PAYLOAD_INVALID")) throw error;
+    }
     if (report.outcome === "released") return { record: [Kind.RUN_RELEASED, run.id, token], weight: 64 };
     if (report.outcome === "succeeded" && stopReason !== "timeout") {
       return this.#ends.of(run, token, { kind: "succeeded", tookUs, result: report.result, note: undefined });

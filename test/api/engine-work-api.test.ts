@@ -363,6 +363,15 @@ test("a timer for workers waits without a limit, and its misfire policy applies 
   assert.equal(rig.account("often"), ["MISSED(late) 9x@60"]);
 });
 
+test("invalid progress in a final report doesn't lose its result", async () => {
+  const rig = new EngineRig();
+  const work = new WorkerRig(rig);
+  await rig.add("t", { after: 0, task: "mail" });
+  const report = { ...nameOf(await work.claimOne("w")), outcome: "succeeded", progress: "x".repeat(5_000) } as const;
+  assert.equal(await rig.settle(work.api.report("w", null, [report])), [{ ok: true }]);
+  assert.is(rig.view("t").succeededCount, 1);
+});
+
 test.run();
 
 function codeOf(error: unknown): unknown {
