@@ -113,7 +113,8 @@ const instantCodec: Codec = {
 
 function listCodec(item: Codec): Codec {
   return {
-    write: (value) => (value as readonly unknown[]).map((one) => item.write(one)),
+    // Anything else is sent as is, so that the server rejects it with a proper error.
+    write: (value) => (Array.isArray(value) ? value.map((one) => item.write(one)) : value),
     read: (json, what) => (json as readonly unknown[]).map((one) => item.read(one, what)),
   };
 }

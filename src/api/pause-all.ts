@@ -98,7 +98,7 @@ function readEnd({ for: length, until }: InputOf<"all.pause">, nowMs: number): n
 }
 
 function readReason(reason: string): string {
-  if (unsafeCharacterAt(reason) < 0) return reason;
+  if (unsafeCharacterAt(reason) < 0) return reason.toWellFormed();
   throw optionError("reason", `Expected reason to be one line without control characters, got ${describe(reason)}`);
 }
 

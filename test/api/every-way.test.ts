@@ -217,6 +217,10 @@ test("update() changes only the given options, by every way in", async () => {
     const refusals = [await codeOf(() => way.update("t", { task: null })), await codeOf(() => way.update("none", {}))];
     is(await codeOf(() => way.update("t", { http: { url: "http://a/", body: new Date() } })), "KRON_PAYLOAD_INVALID");
     await way.cancel("t");
+    is(
+      await codeOf(() => (way as Client).schedule("t", { task: "t", after: 0, tags: "a" as never })),
+      "KRON_OPTION_INVALID",
+    );
     refusals.push(await codeOf(() => way.update("t", { timeout: "1s" })));
     equal(refusals, ["KRON_OPTION_INVALID", "KRON_TIMER_NOT_FOUND", "KRON_TIMER_STATE"]);
   }

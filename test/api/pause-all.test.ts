@@ -61,4 +61,11 @@ test("a pause can't end more than 100 years from now", async () => {
   await embedded.shutdown();
 });
 
+test("a lone surrogate in a pause's reason is replaced", async () => {
+  const embedded = make();
+  await embedded.start();
+  is((await embedded.pauseAll({ reason: "move \ud83d" })).pause?.reason, "move \ufffd");
+  await embedded.shutdown();
+});
+
 test.run();
