@@ -58,7 +58,10 @@ const cursors = ["0", "1", "-1", "999999999999999", "1.1", "h1", "0:0", "[]", "N
 /** Plausible values by parameter name, so that most calls get past validation. */
 const hints: readonly (readonly [name: RegExp, values: readonly (string | number)[]])[] = [
   [/run_?id/i, runIds],
-  [/^(id|ids|timer_?id|prefix|match)$/i, [...ids, ...ids, ...runIds]],
+  [
+    /^(id|ids|timer_?id|prefix|match)$/i,
+    [...ids, ...runIds, ...["yearly", "done", "dead"].flatMap((id) => Array(6).fill(id))],
+  ],
   [/since|until|before/, [...instants, ...durations]],
   [/^(for|span|wait|late)$/, durations],
   [/cursor|after/, cursors],
@@ -168,7 +171,7 @@ async function requestOverHttp(world: World, name: HttpName, random: Seeded, ste
 
 function randomObject({ properties = {}, required = [] }: JsonSchema, random: Seeded): Record<string, unknown> {
   const fields = Object.entries(properties as Record<string, JsonSchema>);
-  const chance = Math.min(0.5, 2 / fields.length);
+  const chance = Math.min(0.35, 2 / fields.length);
   return Object.fromEntries(
     fields
       .filter(([name]) => (required as string[]).includes(name) || random.chance(chance))

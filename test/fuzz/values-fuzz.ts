@@ -1,5 +1,5 @@
 /**
- * Sends odd keys and lone surrogates through every place where data enters Kron: in process, from an attached process, and over HTTP.
+ * Sends odd keys, lone surrogates, huge strings and deep nesting through every place where data enters Kron: in process, from an attached process, and over HTTP.
  *
  * A call may be rejected with a typed error. But every accepted job must finish, ordinary jobs in the same turn must run exactly once, and
  * a restart must show the same timers and history.
@@ -42,6 +42,29 @@ const oddCharacters = ["\ud800", "\udc00", "\udc00\ud800", "🎉", "\0", "\ufeff
 /** Just below the lengths at which strings are encoded differently or truncated. */
 const paddings = [0, 0, 0, 1, 30, 59, 63, 99, 199, 999, 1_999, 4_095];
 
+/** Repeated to 200,000 characters, these expose parsers and regular expressions that take quadratic time. */
+const repeatedUnits = [
+  "a",
+  "1",
+  " ",
+  "1,",
+  "*/1,",
+  "1h",
+  "a=",
+  "a: '",
+  '"',
+  "\\",
+  "a://",
+  "a.",
+  "-",
+  "/",
+  "\n",
+  "%",
+  "(",
+];
+const optionNames =
+  "cron every at after timezone timeout jitter misfire retry expect tags http command module heartbeat".split(" ");
+
 /** Responds with the JSON in the request's query. */
 const mirror = createServer((request, response) => {
   const json = decodeURIComponent(request.url?.slice("/?".length) ?? "");
@@ -52,7 +75,7 @@ await once(mirror, "listening");
 /** The methods that `Kron` and `Client` have in common. */
 type Api = Pick<
   Kron,
-  "enqueue" | "schedule" | "update" | "trigger" | "pauseAll" | "resumeAll" | "finished" | "list" | "search"
+  "enqueue" | "cancel" | "schedule" | "update" | "trigger" | "pauseAll" | "resumeAll" | "finished" | "list" | "search"
 >;
 
 interface Deployment {
@@ -86,6 +109,16 @@ const entryPoints: Readonly<Record<string, (round: Round, value: unknown, text: 
   tag: async ({ api }, _, text) => (await api.enqueue("echo", null, { tags: [text] })).finished(),
   task: ({ api, id }, _, text) => api.schedule(id, { task: text, onDead: text, after: "1h" }),
   options: ({ api, id }, value) => api.schedule(id, { task: "echo", after: "1h", ...(value as object) }),
+  async option({ api, id, random }, value, text) {
+    const name = random.pick(optionNames);
+    const schedule = /^(cron|every|at|after)$/.test(name) ? {} : { cron: "0 3 29 2 *" };
+    const target = /^(http|command|module)$/.test(name) ? {} : { task: "echo" };
+    const option = random.pick([text, hugeText(random), value]);
+    await api.schedule(id, { ...schedule, ...target, [name]: option } as Parameters<Api["schedule"]>[1] & {
+      task: string;
+    });
+    await api.cancel(id);
+  },
   async update({ api, id }, value) {
     await api.schedule(id, { task: "echo", after: "1h" });
     await api.update(id, { payload: value as object });
@@ -143,7 +176,7 @@ export async function runRound(random: Seeded, step: Step): Promise<string> {
   for (let call = 0; call < callsPerRound; call++) {
     const [name, enter] = random.pick(Object.entries(entryPoints));
     const value = randomValue(random, 0);
-    const text = randomText(random);
+    const text = random.chance(0.15) ? hugeText(random) : randomText(random);
     await step(`${mode}, ${name}: ${inspect([text, value], { depth: 5, maxStringLength: 80 })}`, async () => {
       const odd = enter({ api, random, behaviors, id: `t${call}` }, value, text).catch((error: unknown) => {
         if (!isKronError(error) || !/_INVALID$|FORBIDDEN/.test(error.code)) throw error;
@@ -228,12 +261,21 @@ async function readAll(api: Api) {
   return { timers, history: (await api.search({ outcome: ["SUCCEEDED", "DEAD"] })).items };
 }
 
+function hugeText(random: Seeded): string {
+  return `${"".padEnd(200_000, random.pick(repeatedUnits))}!`;
+}
+
 function randomText(random: Seeded): string {
+  if (random.chance(0.05)) return hugeText(random);
   if (random.chance(0.2)) return random.pick(oddKeys);
   return "x".repeat(random.pick(paddings)) + random.pick(oddCharacters) + random.pick(["", "x"]);
 }
 
 function randomValue(random: Seeded, depth: number): unknown {
+  if (depth === 0 && random.chance(0.1)) {
+    const levels = random.pick([8, 25, 26, 27, 28, 31, 1_000]);
+    return JSON.parse(`${'{"a":'.repeat(levels)}1${"}".repeat(levels)}`);
+  }
   if (depth === 3 || random.chance(depth === 0 ? 0.1 : 0.6)) {
     return random.chance(0.5) ? randomText(random) : random.pick([1, 0, null, true, "Object", 1e300]);
   }
