@@ -477,7 +477,11 @@ else {
     const latin = new Pool({ connectionString: server.url.replace(/[^/]*$/, "latin") });
     const { kron, payloads } = await start({ outbox: { pool: latin } });
     const large = { task: "note", payload: "x".repeat(1024 * 1024) };
-    const refusals = await refusalsOf(latin, "kron", [{ task: "n".repeat(300) }, large, { task: "note", payload: 1 }]);
+    const refusals = await refusalsOf(latin, "kron", [
+      { task: "note", id: "n".repeat(300) },
+      large,
+      { task: "note", payload: 1 },
+    ]);
     match(refusals.join("\n"), /^Expected .*\.\.\..*\nExpected a job of at most 1048576 bytes[^\n]*$/);
     await until(() => payloads.length === 1, "the valid job");
     await kron.shutdown();
