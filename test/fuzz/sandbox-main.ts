@@ -45,6 +45,6 @@ process.on("message", async (seed: number) => {
   try {
     report("done", await (await fuzzer).runRound(new Seeded(seed), step));
   } catch (error) {
-    report("failed", inspect(error));
+    report("failed", inspect(error).slice(0, maxDescriptionLength));
   }
 });

@@ -94,8 +94,9 @@ interface Round {
 /** Each resolves once Kron has finished with the odd value. */
 const entryPoints: Readonly<Record<string, (round: Round, value: unknown, text: string) => Promise<unknown>>> = {
   async payload({ api }, value) {
-    const { result, resultNote } = await (await api.enqueue("echo", { value } as object)).finished();
-    if (resultNote === undefined) deepStrictEqual(result, { value: wellFormed(value) });
+    const { result } = await (await api.enqueue("echo", { value } as object)).finished();
+    // Results have a lower size limit than payloads.
+    if (JSON.stringify(value).length < 5_000) deepStrictEqual(result, { value: wellFormed(value) });
   },
   result: (round, value) => runJob(round, "SUCCEEDED", () => value),
   thrown: (round, value) => runJob(round, "DEAD", () => Promise.reject(value)),
