@@ -26,7 +26,7 @@ import { executeCallback, withSchema } from "../runners/callback.ts";
 import { type Callback, CallbackContext, type ContextOrder, type OutputSink } from "../runners/callback-context.ts";
 import { takeRetryWhen } from "../runners/retry-when.ts";
 import { withCallerStacks, withStackOfCall } from "../system/caller-stack.ts";
-import { defaultLogger } from "../system/logger.ts";
+import { parseLogger } from "../system/logger.ts";
 import { processName } from "../system/process-name.ts";
 import { randomId, systemClock, systemRandom, toDate } from "../system/system.ts";
 import { type ConnectionOptions, type ConnectionSettings, readConnection } from "./connection-options.ts";
@@ -43,8 +43,8 @@ export interface WorkerOptions extends ConnectionOptions {
    * lose their runs.
    */
   readonly lease?: DurationInput | undefined;
-  /** A logger in the shape of pino's; default on stderr. */
-  readonly logger?: Logger | undefined;
+  /** A pino-compatible logger, or `false` to turn logging off. The default writes to stderr. */
+  readonly logger?: Logger | false | undefined;
   /** The clock; a virtual one in tests (`kron-scheduler/testing`). */
   readonly clock?: Clock | undefined;
 }
@@ -92,7 +92,7 @@ export class Worker implements AsyncDisposable {
       this.#id = raw.id === undefined ? newWorkerId() : readText(raw.id, "id", idCharsMax);
       this.#concurrency = readCount(raw.concurrency ?? 16, "concurrency", 1, concurrencyMax);
       this.#leaseMs = readWorkerLease(raw.lease, "lease");
-      this.#logger = options.logger ?? defaultLogger();
+      this.#logger = parseLogger(raw.logger);
       this.#clock = options.clock ?? systemClock();
     } catch (error) {
       throw withStackOfCall(error, Worker);

@@ -25,7 +25,7 @@ import type { LogLevel } from "../core/run-notes.ts";
 import { type DurationInput, parseDuration } from "../core/time/duration.ts";
 import type { DeclaredRules } from "../engine/alert-watch.ts";
 import type { CheckpointTriggers, Clock, Disk, Durability, Logger, OutputLimits, Random } from "../ports.ts";
-import { defaultLogger, unfailing } from "../system/logger.ts";
+import { parseLogger } from "../system/logger.ts";
 import { systemClock, systemRandom } from "../system/system.ts";
 import { systemZones } from "../system/zone-source.ts";
 import type { TargetChoice } from "./schedule-call.ts";
@@ -108,10 +108,10 @@ export interface KronOptions {
   /** An address such as `"127.0.0.1:9464"` at which `GET /metrics` gives the metrics for Prometheus, without a token; default none. */
   readonly metrics?: string | undefined;
   /**
-   * A logger in the shape of pino's. The default writes to stderr: text on a terminal and in systemd's journal, else
-   * JSON.
+   * A pino-compatible logger, or `false` to turn logging off. The default writes to stderr: text on a terminal and in the systemd journal,
+   * JSON otherwise.
    */
-  readonly logger?: Logger | undefined;
+  readonly logger?: Logger | false | undefined;
   /** The clock; a virtual one in tests (`kron-scheduler/testing`). */
   readonly clock?: Clock | undefined;
   /** The file system; another one in tests of Kron itself. */
@@ -200,7 +200,6 @@ export const kronOptionNames: ReadonlySet<string> = new Set([
 ]);
 const checkpointNames: ReadonlySet<string> = new Set(["records", "size", "every"]);
 const outputNames: ReadonlySet<string> = new Set(["runSize", "runs", "age", "size"]);
-const loggerMethods = ["debug", "info", "warn", "error"] as const;
 const clockMethods = ["nowMs", "monotonicMs", "wakeAfter"] as const;
 const groupMsMax = 60_000;
 const runsMax = 60_000;
@@ -242,13 +241,8 @@ export function checkKronOptions(options: KronOptions, named = asInCode): KronSe
         : readSize(raw.segmentSize, "segmentSize", journalBytesMin, segmentBytesMax),
     ipc: readFlag(raw.ipc ?? raw.disk === undefined, "ipc"),
     metrics: raw.metrics === undefined ? undefined : readMetricsAddress(raw.metrics, named("metrics")),
-    logger: unfailing(
-      raw.logger === undefined ? defaultLogger() : readPort<Logger>(raw.logger, "logger", loggerMethods, "pino()"),
-    ),
-    clock:
-      raw.clock === undefined
-        ? systemClock()
-        : readPort<Clock>(raw.clock, "clock", clockMethods, "new VirtualClock(), from kron-scheduler/testing"),
+    logger: parseLogger(raw.logger),
+    clock: raw.clock === undefined ? systemClock() : parseClock(raw.clock),
     random: systemRandom(),
     disk: options.disk,
   };
@@ -272,12 +266,11 @@ function readMetricsAddress(value: unknown, what: string): NetworkAddress {
   return parseAddress(text, what, "Write 127.0.0.1:9464, or 0.0.0.0:9464 for other machines");
 }
 
-/** An object of the application with these methods. */
-function readPort<Port>(value: unknown, what: string, methods: readonly (keyof Port)[], example: string): Port {
-  const port = (value ?? {}) as Port;
-  const missing = methods.find((name) => typeof port[name] !== "function");
-  if (missing === undefined) return port;
-  throw optionError(what, `Expected ${what} to have a method ${String(missing)}(), got none`, `Pass ${example}`);
+function parseClock(value: unknown): Clock {
+  const missing = clockMethods.find((name) => typeof Object(value)[name] !== "function");
+  if (missing === undefined) return value as Clock;
+  const hint = "Pass new VirtualClock(), from kron-scheduler/testing";
+  throw optionError("clock", `Expected clock to have a method ${missing}(), got none`, hint);
 }
 
 function readCheckpoint(value: unknown, profile: "standard" | "edge"): CheckpointTriggers {

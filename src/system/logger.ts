@@ -7,6 +7,7 @@ import { fstatSync } from "node:fs";
 import { isatty } from "node:tty";
 import { inspect } from "node:util";
 import { quote, unsafeOnTerminal } from "../core/describe.ts";
+import { optionError } from "../core/options/option-reader.ts";
 import { backgroundOf, colourDepth, toneCode } from "../core/palette.ts";
 import { type LogLevel, logLevels, logRanks } from "../core/run-notes.ts";
 import type { Logger } from "../ports.ts";
@@ -33,6 +34,19 @@ const logFormats = ["json", "text", "journal"] as const;
 export type LineFormat = (line: LogLine) => string;
 
 const stderr = 2;
+
+/**
+ * Returns the logger for a `logger` option: the default one for `undefined`, a silent one for `false`, or the caller's own. The result never
+ * throws. Throws `KRON_OPTION_INVALID` for any other value.
+ */
+export function parseLogger(option: unknown): Logger {
+  if (option === false) return defaultLogger({ KRON_LOG_LEVEL: "silent" });
+  if (option === undefined) return unfailing(defaultLogger());
+  const missing = ["debug", "info", "warn", "error"].find((method) => typeof Object(option)[method] !== "function");
+  if (missing === undefined) return unfailing(option as Logger);
+  const message = `logger must be a pino-compatible logger, but it has no ${missing}() method`;
+  throw optionError("logger", message, "Pass pino(), or false to turn logging off");
+}
 
 /**
  * A logger that writes to stderr. `KRON_LOG_LEVEL` sets the lowest level: `trace`, `debug`, `info`, `warn` (the default), `error`, `fatal`

@@ -1,5 +1,8 @@
 import { execFile } from "node:child_process";
 import * as assert from "uvu/assert";
+import { Kron, Worker } from "../../src/index.ts";
+import { libraryPath } from "../support/library-path.ts";
+import { codeOf, freshDirectory } from "../support/runtimes.ts";
 import { suite } from "../support/suite.ts";
 
 const test = suite("logger");
@@ -116,6 +119,26 @@ test("defaultLogger() follows KRON_LOG_LEVEL", async () => {
   const [first, second] = await linesOf(code, "lound");
   assert.match(String(first?.msg), /^KRON_LOG_LEVEL is "lound", which is not a level; using "warn"$/);
   assert.is(second?.msg, "e");
+});
+
+test("logger: false turns logging off, in a runtime and in a worker", async () => {
+  const codeWith = (logger: string): string => `
+    const { Kron, Worker } = await import(${JSON.stringify(libraryPath)});
+    new Worker("http://127.0.0.1:1", { token: "token", logger: ${logger} });
+    const kron = new Kron({ dataDir: ${JSON.stringify(freshDirectory())}, snapshot: "file", logger: ${logger} });
+    await kron.start();
+    await kron.schedule("fails", { after: 0, retry: false }, () => { throw new Error("Gateway down"); });
+    await kron.finished("fails");
+    await kron.shutdown();`;
+  assert.match(await stderrOf(codeWith("undefined")), "Gateway down");
+  assert.is(await stderrOf(codeWith("false"), "debug"), "");
+});
+
+test("a runtime and a worker both reject an invalid logger", async () => {
+  for (const logger of [true, null, { warn: console.warn }] as never[]) {
+    assert.is(await codeOf(() => new Kron({ logger })), "KRON_OPTION_INVALID");
+    assert.is(await codeOf(() => new Worker("http://127.0.0.1:1", { token: "token", logger })), "KRON_OPTION_INVALID");
+  }
 });
 
 test.run();
