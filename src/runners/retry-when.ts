@@ -31,17 +31,25 @@ function judgedBy(when: RetryWhen, callback: Callback): Callback {
     try {
       return await callback(context);
     } catch (error) {
-      throw judged(error, when, context);
+      throw await judged(error, when, context);
     }
   };
 }
 
-function judged(error: unknown, when: RetryWhen, { signal, attempt }: RunContext): unknown {
+async function judged(error: unknown, when: RetryWhen, context: RunContext): Promise<unknown> {
+  const { signal, attempt } = context;
   // An attempt that was asked to stop has not failed, unless it reached its timeout.
   if (signal.aborted && !isKronError(signal.reason, "KRON_RUN_TIMEOUT")) return error;
-  const answer = when(error, attempt);
-  if (answer === undefined || answer === true) return error;
-  const verdict =
-    answer === false ? { noRetry: true } : { retryAfterMs: parseDuration(answer, "what retry.when gives") };
-  return fromLoggedError(withInstruction(toLoggedError(error), verdict));
+  try {
+    const decision = (await when(error, attempt)) ?? true;
+    if (decision === true) return error;
+    const instruction =
+      decision === false ? { noRetry: true } : { retryAfterMs: parseDuration(decision, "the result of retry.when") };
+    return fromLoggedError(withInstruction(toLoggedError(error), instruction));
+  } catch (whenError) {
+    // The history must show why the job failed, not why `when` did.
+    const [name, message] = toLoggedError(whenError);
+    context.log.warn(`retry.when failed, so the retry policy applies: ${name}: ${message}`);
+    return error;
+  }
 }

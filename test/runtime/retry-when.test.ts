@@ -69,13 +69,13 @@ test("retry.when ends a run, delays its next attempt, or leaves it to the policy
   await kron.shutdown();
 });
 
-test("retry.when is not called for aborted attempts, and its own error replaces that of the attempt", async () => {
+test("retry.when is not called for aborted attempts", async () => {
   const kron = make();
   await kron.start();
   const asked: unknown[] = [];
   const when = (error: unknown): boolean => {
     asked.push((error as KronError).code ?? error);
-    throw new TypeError("No status");
+    return true;
   };
   const untilAborted = ({ signal }: { readonly signal: AbortSignal }): Promise<never> =>
     new Promise((_, reject) => signal.addEventListener("abort", () => reject(signal.reason)));
@@ -87,7 +87,30 @@ test("retry.when is not called for aborted attempts, and its own error replaces 
   assert.is((await stopped).outcome, "CANCELLED");
   assert.equal(asked, []);
   await kron.schedule("slow", { after: 0, timeout: 5, retry: { maxAttempts: 1, when } }, untilAborted);
-  assert.equal([(await kron.finished("slow")).error?.message, asked], ["No status", ["KRON_RUN_TIMEOUT"]]);
+  assert.equal([(await kron.finished("slow")).error?.code, asked], ["KRON_RUN_TIMEOUT", ["KRON_RUN_TIMEOUT"]]);
+  await kron.shutdown();
+});
+
+test("retry.when may be async, and a faulty one doesn't hide the handler's error", async () => {
+  const kron = make();
+  const warned = new Set<string>();
+  kron.on("log", ({ timerId, level }) => level === "warn" && warned.add(timerId));
+  await kron.start();
+  const cases = [
+    ["async", async () => false, 1],
+    ["null", () => null, 2],
+    ["throws", (error: { response: { status: number } }) => error.response.status !== 404, 2],
+    ["rejects", () => Promise.reject(new TypeError("No status")), 2],
+    ["invalid", () => "soon", 2],
+  ] as const;
+  for (const [id, when, attempts] of cases) {
+    await kron.schedule(id, { after: 0, retry: { maxAttempts: 2, base: 1, when: when as never } }, () => {
+      throw new HttpError(500);
+    });
+    const { error } = await kron.finished(id);
+    assert.equal([id, error?.name, (await kron.history(id))[0]?.attempts], [id, "HttpError", attempts]);
+  }
+  assert.equal([...warned], ["throws", "rejects", "invalid"]);
   await kron.shutdown();
 });
 

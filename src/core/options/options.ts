@@ -50,10 +50,12 @@ import { readHookUrl, readTarget, readTaskName, type TargetOptions, targetOption
 export type InstantInput = string | number | { getTime(): number };
 
 /**
- * Judges the error of a failed attempt: false for no further attempt, a duration for the wait before the next one, and true or nothing
- * to go by the other options of `retry`.
+ * Decides what happens after a failed attempt. Return `false` to give up, a duration to set the delay, or `true` (or nothing) to follow the
+ * retry policy. It may be async. If it throws, Kron logs a warning with the run and follows the policy.
  */
-export type RetryWhen = (error: unknown, attempt: number) => boolean | DurationInput | undefined;
+export type RetryWhen = (error: unknown, attempt: number) => RetryDecision | PromiseLike<RetryDecision>;
+
+type RetryDecision = boolean | DurationInput | undefined;
 
 /** How failed attempts are tried again. */
 export interface RetryOptions {
