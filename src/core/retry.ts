@@ -132,6 +132,6 @@ export function isNonRetriable({ 0: name, 4: details }: LoggedError): boolean {
 export function retryDelayMs({ 4: details }: LoggedError, policyMs: number): number {
   const { retryAfterMs, retryAfter } = details ?? {};
   if (typeof retryAfterMs === "number" && Number.isSafeInteger(retryAfterMs) && retryAfterMs >= 0) return retryAfterMs;
-  if (typeof retryAfter !== "string" || !/^\d{1,9}$/.test(retryAfter)) return policyMs;
+  if (typeof retryAfter !== "string" || !/^\d+$/.test(retryAfter)) return policyMs;
   return Math.max(policyMs, Math.min(headerMsMax, Number(retryAfter) * secondMs));
 }

@@ -14,6 +14,7 @@ import type { AttemptEnd, AttemptHandle, AttemptOrder, Clock, Heartbeat, Logger,
 import { HttpConnections, readAnswer } from "../system/http-connections.ts";
 import { within } from "../system/waiting.ts";
 import { withReferences } from "./environment.ts";
+import { parseRetryAfter } from "./retry-after.ts";
 
 /** Sends the notifications of web hooks. */
 export class HookRunner implements TargetRunner {
@@ -226,7 +227,7 @@ async function call(
       throw failed("an answer", error.cause?.code ?? error.code ?? "none");
     });
   if (status >= 200 && status <= 299) return status;
-  const retryAfter = /^\d{1,9}/.exec(answered["retry-after"] ?? "")?.[0];
+  const retryAfter = parseRetryAfter(answered);
   throw failed("status 200-299", `${status}`, { status, ...(retryAfter !== undefined && { retryAfter }) });
 }
 

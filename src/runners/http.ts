@@ -12,9 +12,9 @@ import { parseExactJson } from "../core/exact-json.ts";
 import { checkPayload } from "../core/payload.ts";
 import type { AttemptEnd, AttemptHandle, AttemptOrder, TargetRunner } from "../ports.ts";
 import { ExchangeError, type HttpAnswer, HttpConnections, readAnswer } from "../system/http-connections.ts";
-import { httpDateMs } from "../system/system.ts";
 import { type Environment, withReferences } from "./environment.ts";
 import { type PlainBytes, plainBytes } from "./plain-bytes.ts";
+import { parseRetryAfter } from "./retry-after.ts";
 
 /** What the runner of requests needs. */
 export interface HttpRunnerParts {
@@ -127,15 +127,9 @@ function answered(target: HttpTarget, request: HttpRequest, answer: HttpAnswer):
   }
   const expected = target.success.map(([from, to]) => (from === to ? `${from}` : `${from}-${to}`)).join(", ");
   const message = `Expected status ${expected} from ${request.method} ${publicUrl(request.url)}, got ${status}`;
-  const retryAfter = secondsIn(headers["retry-after"], headers.date);
+  const retryAfter = parseRetryAfter(answer.headers);
   const details = { status, ...(retryAfter !== undefined && { retryAfter }), ...textOf(answer, bodyFailedMax) };
   return { kind: "failed", error: new KronError("KRON_HTTP_FAILED", message, { details }) };
-}
-
-/** The header `Retry-After` in seconds. A date is compared with that of the answer, as the clock of the server may differ. */
-function secondsIn(retryAfter: string | undefined, date = ""): string | undefined {
-  const ms = httpDateMs(retryAfter ?? "") - httpDateMs(date);
-  return Number.isNaN(ms) ? retryAfter : String(Math.max(0, ms / 1_000));
 }
 
 /** The end of an attempt whose request failed: `cause` says why. */

@@ -40,6 +40,7 @@ test("the header of an answer asks for the least time to wait, in seconds, up to
     [after(), after({ retryAfter: "120" }), after({ retryAfter: "5" }), after({ retryAfter: "999999999" })],
     [30_000, 120_000, 30_000, 86_400_000],
   );
+  assert.equal([after({ retryAfter: "9".repeat(400) }), after({ retryAfter: "0000000060" })], [86_400_000, 60_000]);
   // Dates are left to the policy, as are times that are none.
   assert.equal([after({ retryAfter: "Sun, 06 Nov 2026 08:49:37 GMT" }), after({ retryAfterMs: -1 })], [30_000, 30_000]);
 });

@@ -85,6 +85,9 @@ test("HookRunner fails without a word of the URL or the answer", async () => {
     { status: 429, retryAfter: "30" },
     undefined,
   ]);
+  const dates = { date: "Sun, 06 Nov 1994 08:49:37 GMT", "retry-after": "Sun, 06 Nov 1994 08:51:07 GMT" };
+  hook.answer = (response) => void response.writeHead(429, dates).end();
+  assert.equal((await failure())[1], { status: 429, retryAfter: "90" });
   hook.answer = (response) => void response.writeHead(302, { location: hook.url }).end();
   assert.equal(await failure(), ["Expected status 200-299 from the hook, got 302", { status: 302 }, undefined]);
   hook.answer = (response) => void response.destroy();

@@ -131,11 +131,20 @@ test("a date in retry-after counts from the date of the answer", async () => {
   for (const [retryAfter, seconds] of [
     ["Sun, 06 Nov 1994 08:51:07 GMT", "90"],
     ["Sun, 06 Nov 1994 08:49:00 GMT", "0"],
-    ["soon", "soon"],
+    ["9".repeat(400), String(Number.MAX_SAFE_INTEGER)],
+    ["soon", undefined],
   ]) {
     server.on("/later", (_request, response) => response.writeHead(429, { date, "retry-after": retryAfter }).end());
     assert.is(failureOf(await ask("/later")).details.retryAfter, seconds);
   }
+});
+
+test("a date in retry-after is compared with the local clock if the response has no date", async () => {
+  server.on("/later", (_request, response) => {
+    response.sendDate = false;
+    response.writeHead(429, { "retry-after": "Fri, 31 Dec 2100 23:59:59 GMT" }).end();
+  });
+  assert.match(String(failureOf(await ask("/later")).details.retryAfter), /^\d{9,}$/);
 });
 
 test("a timer says which status is a success", async () => {

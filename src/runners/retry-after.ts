@@ -1,0 +1,12 @@
+import type { IncomingHttpHeaders } from "node:http";
+import { httpDateMs, systemClock } from "../system/system.ts";
+
+/**
+ * Returns the delay that a response's `Retry-After` header asks for, as a decimal number of seconds, or undefined if the header is missing or
+ * invalid (RFC 9110, 10.2.3). A date is compared with the response's `Date` header if there is one, since the server's clock may differ.
+ */
+export function parseRetryAfter({ "retry-after": value = "", date = "" }: IncomingHttpHeaders): string | undefined {
+  if (/^\d+$/.test(value)) return String(Math.min(Number(value), Number.MAX_SAFE_INTEGER));
+  const delayMs = httpDateMs(value) - (httpDateMs(date) || systemClock().nowMs());
+  return Number.isNaN(delayMs) ? undefined : String(Math.max(0, Math.ceil(delayMs / 1_000)));
+}
