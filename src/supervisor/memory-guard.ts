@@ -35,14 +35,12 @@ export class MemoryGuard {
   }
 }
 
-const pageBytes = 4_096;
-
 /** The resident memory of a process in bytes; undefined when it is unknown. */
 export async function residentBytes(pid: number): Promise<number | undefined> {
   try {
-    // proc(5): the second number of statm counts resident pages.
-    const pages = Number(readFileSync(`/proc/${pid}/statm`, "latin1").split(" ")[1]);
-    return Number.isFinite(pages) ? pages * pageBytes : undefined;
+    // Unlike statm, which counts pages, this doesn't depend on the page size: 16 KiB on a Raspberry Pi 5, for example.
+    const [, kibibytes] = /^VmRSS:\s*(\d+) kB$/m.exec(readFileSync(`/proc/${pid}/status`, "latin1")) ?? [];
+    return kibibytes === undefined ? undefined : Number(kibibytes) * 1_024;
   } catch {
     // Another system than Linux, or the process has ended.
     return process.platform === "linux" ? undefined : askPs(pid);

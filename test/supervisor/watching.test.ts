@@ -1,5 +1,7 @@
 /** The parts of a supervisor that watch an app: its output and its memory. */
 
+import fs from "node:fs";
+import { syncBuiltinESMExports } from "node:module";
 import { PassThrough, Writable } from "node:stream";
 import * as assert from "uvu/assert";
 import { Reconnecting, type ReconnectingOptions } from "../../src/runtime/attached.ts";
@@ -98,6 +100,23 @@ test("residentBytes() gives the memory of a process, and undefined for an ended 
   const bytes = (await residentBytes(process.pid)) ?? 0;
   assert.ok(bytes > 10 * 1024 ** 2 && bytes < 4 * 1024 ** 3, String(bytes));
   assert.is(await residentBytes(2 ** 22 + 1), undefined);
+});
+
+test("residentBytes() doesn't assume 4 KiB memory pages", async () => {
+  const { readFileSync } = fs;
+  // 512 MiB, as a kernel with 16 KiB pages reports it.
+  const files: Record<string, string> = {
+    "/proc/1/statm": "65536 32768 0",
+    "/proc/1/status": "Name:\tnode\nVmRSS:\t  524288 kB\n",
+  };
+  Object.assign(fs, { readFileSync: (path: string) => files[path] });
+  syncBuiltinESMExports();
+  try {
+    assert.is(await residentBytes(1), 512 * 1024 ** 2);
+  } finally {
+    Object.assign(fs, { readFileSync });
+    syncBuiltinESMExports();
+  }
 });
 
 test("Reconnecting tries again, later each time, until it succeeds", async () => {
