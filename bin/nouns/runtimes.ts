@@ -122,7 +122,7 @@ function addSuperviseCommands(program: KronCommand): void {
       "-i, --instances <count>",
       "the number of processes, or max for one a processor; each run goes to one of them (default: 1)",
     )
-    .option("--watch", "reload the app when a file in its folder changes")
+    .option("--watch", "reload the app when a source file in its directory changes")
     .repeated("--watch-path <path>", "reload the app when this file or folder changes; may be given again")
     .repeated(
       "--watch-ignore <pattern>",

@@ -210,6 +210,7 @@ export interface WatchingOptions {
 
 /** Time between two checks of the memory. */
 const checkMs = 1_000;
+const codeFile = /\.([cm]?[jt]s|[jt]sx|node|wasm)$|[/\\]package\.json$/;
 
 /** Watches until it is stopped. */
 export class Watching {
@@ -262,6 +263,7 @@ export class Watching {
       this.#paths = new PathWatch({
         paths,
         ignore: app.watchIgnore,
+        includesFile: app.isWatchingCodeOnly ? (path) => path === app.script || codeFile.test(path) : undefined,
         dataDir,
         clock: runtime.clock,
         warn,

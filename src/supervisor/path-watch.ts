@@ -15,6 +15,8 @@ export interface PathWatchOptions {
   readonly paths: readonly string[];
   /** The patterns of `--watch-ignore`. */
   readonly ignore: readonly string[];
+  /** If given, only files that pass this test are watched. */
+  readonly includesFile?: ((path: string) => boolean) | undefined;
   readonly dataDir: string;
   readonly clock: Clock;
   readonly warn: (line: string) => void;
@@ -59,12 +61,15 @@ export class PathWatch {
   }
 
   #begin(): void {
-    const { paths, clock, warn, ready } = this.#options;
+    const { paths, includesFile, clock, warn, ready } = this.#options;
     const sinceMs = clock.nowMs();
     this.#closeWatcher();
     this.#identities = paths.map(identityAt);
     const watcher = watch([...paths], {
-      ignored: (path, stats) => this.#isIgnored(path) || this.#isOwn(path, stats),
+      ignored: (path, stats) =>
+        this.#isIgnored(path) ||
+        this.#isOwn(path, stats) ||
+        (stats?.isFile() === true && includesFile?.(path) === false),
       alwaysStat: true,
       ignorePermissionErrors: true,
       ...(this.#isPolling && { backend: "polling", pollingInterval: checkMs, pollingBinaryInterval: checkMs }),

@@ -37,6 +37,8 @@ export interface SuperviseSettings {
   readonly instances: number;
   /** Absolute paths whose changes reload the app; undefined when nothing is watched. */
   readonly watchPaths: readonly string[] | undefined;
+  /** True for a plain `--watch`. An app that writes data into its own directory would otherwise reload forever. */
+  readonly isWatchingCodeOnly: boolean;
   /** Patterns of names and paths that are not watched. */
   readonly watchIgnore: readonly string[];
   /** Resident memory above which an instance is reloaded; undefined for no limit. */
@@ -70,6 +72,7 @@ export function readSuperviseOptions(
     nodeArgs: [...typescriptArgs(path, options.nodeArg ?? [], node), ...(options.nodeArg ?? [])],
     instances: options.instances === undefined ? 1 : readInstances(options.instances),
     watchPaths: isWatched ? readWatchPaths(isCommand ? workingDirectory : resolve(path, ".."), watchPaths) : undefined,
+    isWatchingCodeOnly: watchPaths.length === 0,
     watchIgnore: readWatchIgnore(options.watchIgnore ?? [], isWatched),
     maxMemoryBytes:
       options.maxMemory === undefined ? undefined : readSize(options.maxMemory, "--max-memory", memoryBytesMin),

@@ -43,6 +43,25 @@ test("PathWatch notices each change, however the file or its folder is replaced"
   await Promise.all(ways.map(follow));
 });
 
+test("--watch reloads for source files, not for data that the app writes", async () => {
+  const folder = scratchDirectory();
+  const app = `require("node:fs").writeFileSync("cache.json", String(process.pid));
+    console.log("started"); process.send("ready"); setInterval(() => {}, 1_000);`;
+  writeFileSync(join(folder, "www"), app);
+  const run = new KronProcess(["supervise", "www", "--watch"], { cwd: folder });
+  const changed = (): string[] => `${run.stdout}${run.stderr}`.match(/[\w.]+(?= has changed)/g) ?? [];
+  await run.printed(/started/);
+  for (const [index, name] of ["lib.ts", "www"].entries()) {
+    writeFileSync(join(folder, name), `${app}\n`);
+    // A report names the last file of a burst, so it would name this one if it counted.
+    writeFileSync(join(folder, "output.txt"), name);
+    await until(() => run.stdout.split("started").length > index + 2, `the reload for ${name}`);
+  }
+  run.child.kill("SIGTERM");
+  await run.ended();
+  assert.equal(changed(), ["lib.ts", "www"]);
+});
+
 test("ignoredPaths() leaves out packages, hidden files and patterns, but nothing that is named as a path", () => {
   const paths = [".", "node_modules/mine", ".env", "/srv/.hidden/app"].map((path) => resolve(path));
   const isIgnored = ignoredPaths(paths, ["uploads/", "*.json", "./data", "src/**/*.test.js", "**/a(?).js"]);

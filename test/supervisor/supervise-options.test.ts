@@ -23,6 +23,7 @@ test("readSuperviseOptions() gives the defaults", () => {
     nodeArgs: [],
     instances: 1,
     watchPaths: undefined,
+    isWatchingCodeOnly: true,
     watchIgnore: [],
     maxMemoryBytes: undefined,
     policy: { ...defaultChildPolicy, waitReady: false },
