@@ -4,7 +4,9 @@
  *
  *     line     = blank | "#" … | variable | entry
  *     variable = name "=" value                 quotes around either are removed
- *     entry    = ( five fields | "@" nickname ) [ user ] command
+ *     entry    = [ "-" ] ( five fields | "@" nickname ) [ user ] [ "-n" | "-q" ] command
+ *
+ * The flags come from cronie and OpenBSD. They only control syslog and mail, so they're dropped.
  *
  * A variable applies to the entries below it. Nothing is expanded in values.
  */
@@ -99,7 +101,7 @@ class CrontabReader implements Crontab {
     } else if (text.includes("\0")) {
       this.#problem(line, text.indexOf("\0") + 1, "Expected text, got a NUL character");
     } else if (!this.#takeVariable(text, line)) {
-      this.#takeEntry(text, start, line);
+      this.#takeEntry(text, text[start] === "-" ? start + 1 : start, line);
     }
   }
 
@@ -128,7 +130,7 @@ class CrontabReader implements Crontab {
       return;
     }
     const words = this.#isSystem ? splitWord(head.rest) : undefined;
-    const command = words === undefined ? head.rest : words.rest;
+    const command = (words ?? head).rest.replace(/^(-[nq]+[ \t]+)+/, "");
     if (command.trim() === "") {
       const expected = this.#isSystem && (words?.word ?? "") === "" ? "a user and a command" : "a command";
       this.#problem(line, text.length + 1, `Expected ${expected} after ${expression}, got nothing`);

@@ -59,6 +59,14 @@ const defaultShell = "/bin/sh";
 const defaultPath = "/usr/bin:/bin";
 /** The sizes of the fields. A greater step only matches the first value, like a step of that size. */
 const fieldSizes = [60, 24, 31, 12, 7] as const;
+/** The bounds of an open random range in each field. Days stop at 28 so that the job runs every month. */
+const randomBounds = [
+  [0, 59],
+  [0, 23],
+  [1, 28],
+  [1, 12],
+  [0, 6],
+] as const;
 /** Users of Debian with the names of programs. */
 const programs: ReadonlySet<string> = new Set(["backup", "list", "lp", "mail", "man", "news", "sync"]);
 
@@ -107,7 +115,7 @@ function optionsOf(entry: CrontabEntry, settings: CrontabSettings): ScheduleOpti
   const home = variables.get("HOME") || settings.home;
   const env = user === undefined ? own : { ...userVariables(user, settings), ...own };
   return {
-    cron: stepsOfCron(entry.expression),
+    cron: hashRandomRanges(stepsOfCron(entry.expression)),
     timezone: variables.get("CRON_TZ") || settings.zone,
     ...(user === undefined ? plainCommand(text, shell) : { command: commandOfUser(user, settings, env, shell, text) }),
     // Another user may have access to a home directory that Kron's own has not, so the command itself changes to it.
@@ -124,9 +132,21 @@ function optionsOf(entry: CrontabEntry, settings: CrontabSettings): ScheduleOpti
 /** Converts steps to their meaning in Debian's cron: `5/15` is 5, and a step beyond the end of the field only matches the first value. */
 function stepsOfCron(expression: string): string {
   return expression.replace(/(?<![^\s,])(\w+)\/\S+/g, "$1").replace(/\/(\d+)/g, (whole, step, offset) => {
-    const size = fieldSizes[expression.slice(0, offset).split(/[ \t]+/).length - 1] ?? 1;
+    const size = fieldSizes[fieldIndexAt(expression, offset)] ?? 1;
     return Number(step) > size ? `/${size}` : whole;
   });
+}
+
+/** cronie and OpenBSD pick one random value from `0~59` when they load the crontab. `H(0-59)` picks one based on the timer's ID. */
+function hashRandomRanges(expression: string): string {
+  return expression.replace(/(\w*)~(\w*)/g, (_, from: string, to: string, offset: number) => {
+    const [min, max] = randomBounds[fieldIndexAt(expression, offset)] ?? [];
+    return `H(${from || min}-${to || Math.max(Number(from) || 0, max ?? 0)})`;
+  });
+}
+
+function fieldIndexAt(expression: string, offset: number): number {
+  return expression.slice(0, offset).split(/[ \t]+/).length - 1;
 }
 
 function plainCommand(text: string, shell: string): Pick<ScheduleOptions, "command" | "shell"> {

@@ -60,6 +60,20 @@ test("an entry becomes a command that runs as under cron", () => {
   });
 });
 
+test("cronie's random ranges become hashed ranges, and its logging flags are dropped", () => {
+  for (const [line, cron] of [
+    ["0~59 3 * * * job", "H(0-59) 3 * * *"],
+    ["~ ~5 20~ * mon~fri job", "H(0-59) H(0-5) H(20-28) * H(mon-fri)"],
+    ["0~29/10,45 * * * ~ job", "H(0-29)/10,45 * * * H(0-6)"],
+    ["-*/15 * * * * job", "*/15 * * * *"],
+    ["-@daily -n job", "@daily"],
+  ] as const) {
+    const options = onlyOptions(line);
+    assert.equal([options.cron, options.command], [cron, "job"]);
+  }
+  assert.is(onlyOptions("-0 3 * * * ada -n job -n", {}, true).command, "job -n");
+});
+
 test("variables go along, those that speak to cron do not", () => {
   const text = `MAILTO=x\nCRON_TZ=UTC\nPATH=/opt/bin:$PATH\nREF="${reference}"\nHOME=/srv\n@daily job%in`;
   const options = onlyOptions(text);
@@ -174,7 +188,7 @@ test("a background process continues after its command", () => {
 });
 
 test("errors of Kron's grammar have their place in the file", () => {
-  const { problems, timers } = make("X=1\n  0 25 * * * a\n*/0 * * * * b\n0~59 * * * * c\n@dayly d\n@daily ok");
+  const { problems, timers } = make("X=1\n  0 25 * * * a\n*/0 * * * * b\n0^59 * * * * c\n@dayly d\n@daily ok");
   assert.is(timers.length, 1);
   assert.equal(
     problems.map(({ line, column }) => [line, column]),
