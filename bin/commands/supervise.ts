@@ -1,7 +1,7 @@
 /** `kron supervise`: a supervisor as a process of the command line, from its signals to its exit code. */
 
 import { existsSync, readFileSync, type Stats, statSync } from "node:fs";
-import { basename, dirname, join, parse } from "node:path";
+import { basename, dirname, join, parse, resolve } from "node:path";
 import { checkKronOptions, ofConfiguration } from "../../src/config/kron-options.ts";
 import { type Config, loadConfigFile } from "../../src/config/read-config.ts";
 import { isKronError, KronError } from "../../src/core/errors.ts";
@@ -11,6 +11,7 @@ import { Supervisor, type SupervisorParts, type SupervisorPhase } from "../../sr
 import { resolveLinked } from "../../src/supervisor/linked-directory.ts";
 import { ServiceNotifier } from "../../src/supervisor/service-notifier.ts";
 import {
+  nodeCommands,
   readSuperviseOptions,
   type SuperviseOptions,
   type SuperviseSettings,
@@ -177,6 +178,7 @@ class Signals {
 type Fields = Readonly<Record<string, unknown>>;
 
 const extensions = ["", ".js", ".mjs", ".cjs", ".ts"];
+const otherLanguage = /\.(py|rb|php|sh)$/;
 const ecosystemName = /^(ecosystem|pm2|process)\b.*\.config\.[cm]?js$|^ecosystem\.[cm]?js$|\.(json5?|ya?ml)$/;
 /** Packages with timers in the memory of each process. */
 const timerPackages = ["node-cron", "node-schedule", "cron", "croner", "@nestjs/schedule", "toad-scheduler"];
@@ -188,25 +190,29 @@ const shownVariables = ["NODE_ENV", "PORT", "HOST", "TZ"];
  * `script` if there is none. Rejects with `KRON_OPTION_INVALID` for an ecosystem file of pm2, and for a program in another language.
  */
 export async function findEntry(script: string): Promise<string> {
+  const entry = resolveEntry(script);
+  if (entry === undefined || script === "") return script;
+  if (ecosystemName.test(basename(entry))) {
+    const message = `Expected the file of an app, got the configuration ${entry}`;
+    throw new KronError("KRON_OPTION_INVALID", message, { hint: await ecosystemHint(entry) });
+  }
+  if (otherLanguage.test(entry)) {
+    const hint = "Only Node apps are supervised. To run another program at set times, use kron timer add";
+    throw new KronError("KRON_OPTION_INVALID", `Expected the file of a Node app, got ${entry}`, { hint });
+  }
+  return entry;
+}
+
+function resolveEntry(script: string): string | undefined {
   const { main } = manifestIn(script) ?? {};
   const names = [
     script,
     ...(typeof main === "string" ? [join(script, main), join(script, main, "index")] : []),
     join(script, "index"),
   ];
-  const entry = names
+  return names
     .flatMap((name) => extensions.map((extension) => name + extension))
     .find((path) => statsOf(path)?.isFile());
-  if (entry === undefined || script === "") return script;
-  if (ecosystemName.test(basename(entry))) {
-    const message = `Expected the file of an app, got the configuration ${entry}`;
-    throw new KronError("KRON_OPTION_INVALID", message, { hint: await ecosystemHint(entry) });
-  }
-  if (/\.(py|rb|php|sh)$/.test(entry)) {
-    const hint = "Only Node apps are supervised. To run another program at set times, use kron timer add";
-    throw new KronError("KRON_OPTION_INVALID", `Expected the file of a Node app, got ${entry}`, { hint });
-  }
-  return entry;
 }
 
 /** Throws `KRON_OPTION_INVALID` unless `path` is a file. */
@@ -257,17 +263,38 @@ async function ecosystemHint(path: string): Promise<string> {
     .filter((app): app is Fields => isPlainObject(app) && typeof app.script === "string");
   if (apps.length === 0)
     return `Name the file that starts the app: kron supervise server.js; for the options of pm2 ${more}`;
-  const commands = apps.map((app) => commandOf(app, dirname(path), apps.length > 1));
-  const others = [...new Set(apps.flatMap(Object.keys))].filter((name) => !translated.includes(name));
-  return `Write ${commands.map((command) => `\`${command}\``).join(" and ")}${others.length > 0 ? `; for ${others.join(", ")} ${more}` : ""}`;
+  const nodeApps = apps.filter((app) => isNodeApp(app, dirname(path)));
+  const commands = nodeApps.map((app) => `\`${commandOf(app, dirname(path), apps.length > 1)}\``);
+  const others = [...new Set(nodeApps.flatMap(Object.keys))].filter((name) => !translated.includes(name));
+  const unsupported = apps.filter((app) => !nodeApps.includes(app)).map(({ name, script }) => name ?? script);
+  return [
+    commands.length > 0 && `Write ${commands.join(" and ")}`,
+    others.length > 0 && `for ${others.join(", ")} ${more}`,
+    unsupported.length > 0 &&
+      `Kron only supervises Node.js apps, so use another process manager for ${unsupported.join(", ")}`,
+  ]
+    .filter(Boolean)
+    .join("; ");
 }
 
-const listOf = (value: unknown): string[] =>
-  Array.isArray(value)
-    ? value.map(String)
-    : String(value ?? "")
-        .split(/\s+/)
-        .filter(Boolean);
+/** A script without an extension is either a file, as in `bin/www`, or a program on the PATH, as in `python`. */
+function isNodeApp({ script, cwd = ".", interpreter = "node" }: Fields, directory: string): boolean {
+  const [program = ""] = listOf(script);
+  if (nodeCommands.includes(basename(program)) || /\.[cm]?[jt]s$/.test(program)) return true;
+  const entry = resolveEntry(resolve(directory, String(cwd), program));
+  if (entry === undefined || otherLanguage.test(entry) || basename(String(interpreter)) !== "node") return false;
+  // Rules out binaries and the scripts of other interpreters.
+  const source = readFileSync(entry, "latin1");
+  return !source.includes("\0") && !/^#!(?!.*node)/.test(source);
+}
+
+/** Splits a string into words at whitespace outside of quotes, and removes the quotes. */
+function listOf(value: unknown): string[] {
+  if (Array.isArray(value)) return value.map(String);
+  const words = String(value ?? "").match(/(?:"[^"]*"|'[^']*'|\S)+/g) ?? [];
+  return words.map((word) => word.replace(/"([^"]*)"|'([^']*)'/g, "$1$2"));
+}
+
 const each = (option: string, value: unknown): string[] => listOf(value).flatMap((one) => [option, one]);
 
 /** The options of Kron for each field of an app. */

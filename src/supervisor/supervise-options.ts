@@ -46,7 +46,8 @@ export interface SuperviseSettings {
   readonly policy: ChildPolicy;
 }
 
-const commands = ["npm", "npx", "pnpm", "yarn", "node"];
+/** Programs that start Node.js, and can be supervised in place of a script. */
+export const nodeCommands = ["npm", "npx", "pnpm", "yarn", "node"];
 const instancesMax = 64;
 const timeoutMsMax = 86_400_000;
 const restartsMax = 1_000_000;
@@ -60,7 +61,7 @@ export function readSuperviseOptions(
   node: { readonly version: string; readonly stripsTypes: boolean },
 ): SuperviseSettings {
   const workingDirectory = linkedDirectory(readText(script, "the app"));
-  const isCommand = commands.includes(basename(script));
+  const isCommand = nodeCommands.includes(basename(script));
   const path = isCommand ? script : resolveLinked(workingDirectory, script);
   const watchPaths = options.watchPath ?? [];
   const isWatched = options.watch === true || watchPaths.length > 0;

@@ -92,6 +92,27 @@ test("findEntry() refuses an ecosystem file, and gives the commands for its apps
   assert.match(await hint("apps.yml"), /^Name the file/);
 });
 
+test("findEntry() keeps quoted arguments of an ecosystem file, and suggests no command for other languages", async () => {
+  const apps = [
+    { name: "web", script: "bin/www", args: `--title "My App" --motto='a b' ""`, cwd: "." },
+    { name: "api", script: "python", args: "-m server" },
+    { name: "job", script: "job.py" },
+    { name: "tool", script: "tool", interpreter: "ruby" },
+  ];
+  const folder = folderWith({
+    "apps.json": JSON.stringify(apps),
+    "py.json": JSON.stringify(apps.slice(1)),
+    tool: "",
+    "bin/www": "#!/usr/bin/env node",
+  });
+  const hint = await hintOf(() => findEntry(join(folder, "apps.json")));
+  assert.equal(hint.match(/kron supervise [^`]*/g), [
+    "kron supervise bin/www --data-dir .kron-web -- --title 'My App' '--motto=a b' ''",
+  ]);
+  assert.match(hint, "api, job, tool");
+  assert.not.match(await hintOf(() => findEntry(join(folder, "py.json"))), "kron supervise");
+});
+
 test("habitNotes() warns of socket.io in several instances, of timers in memory, and of a path after --watch", () => {
   const folder = folderWith({
     "package.json": JSON.stringify({ dependencies: { "socket.io": "4", "node-cron": "4" } }),
