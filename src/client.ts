@@ -53,4 +53,5 @@ export type {
   WaitReason,
 } from "./core/views.ts";
 export type { Callback, RunContext, RunLog } from "./runners/callback-context.ts";
+export type { Middleware } from "./runners/middleware.ts";
 export type { TlsOptions } from "./system/http-connections.ts";

@@ -99,6 +99,7 @@ export {
   type TenantTimers,
 } from "./kron.ts";
 export type { Clock, Logger } from "./ports.ts";
+export type { Middleware } from "./runners/middleware.ts";
 export type { ShutdownOptions, StartOptions } from "./runtime/call-arguments.ts";
 export type { Transaction, WithinTransaction } from "./runtime/outbox.ts";
 export type { Task, TaskTimerOptions } from "./runtime/tasks.ts";

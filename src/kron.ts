@@ -272,7 +272,7 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
 
   #scheduleOf(tenant: Tenant, id: string, options: object, callback?: Callback): Promise<ScheduleResult> {
     try {
-      const given = takeCallback(options, callback);
+      const given = takeCallback(options, callback, this.#settings.middleware);
       const completed = withZone(given.options, this.#settings.timezone);
       this.#notes.noteZone(id, completed);
       const isDeclared = this.#phase === "new" || this.#startsPaused;

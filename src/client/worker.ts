@@ -24,6 +24,7 @@ import { beginSpan, readTraceparent } from "../engine/tracing.ts";
 import type { AttemptEnd, AttemptHandle, AttemptSpan, Clock, Logger } from "../ports.ts";
 import { executeCallback, withSchema } from "../runners/callback.ts";
 import { type Callback, CallbackContext, type ContextOrder, type OutputSink } from "../runners/callback-context.ts";
+import { type Middleware, parseMiddleware, withMiddleware } from "../runners/middleware.ts";
 import { takeRetryWhen } from "../runners/retry-when.ts";
 import { withCallerStacks, withStackOfCall } from "../system/caller-stack.ts";
 import { parseLogger } from "../system/logger.ts";
@@ -43,13 +44,24 @@ export interface WorkerOptions extends ConnectionOptions {
    * lose their runs.
    */
   readonly lease?: DurationInput | undefined;
+  /** Functions that wrap every attempt, outermost first. Default: none. */
+  readonly middleware?: readonly Middleware[] | undefined;
   /** A pino-compatible logger, or `false` to turn logging off. The default writes to stderr. */
   readonly logger?: Logger | false | undefined;
   /** The clock; a virtual one in tests (`kron-scheduler/testing`). */
   readonly clock?: Clock | undefined;
 }
 
-const names: ReadonlySet<string> = new Set(["token", "tls", "id", "concurrency", "lease", "logger", "clock"]);
+const names: ReadonlySet<string> = new Set([
+  "token",
+  "tls",
+  "id",
+  "concurrency",
+  "lease",
+  "middleware",
+  "logger",
+  "clock",
+]);
 const idCharsMax = 200;
 const tasksMax = 1_000;
 const concurrencyMax = 10_000;
@@ -73,6 +85,7 @@ export class Worker implements AsyncDisposable {
   readonly #concurrency: number;
   readonly #leaseMs: number;
   readonly #clock: Clock;
+  readonly #middleware: readonly Middleware[];
   readonly #logger: Logger;
   readonly #tasks = new Map<string, { readonly callback: Callback; readonly limit: TaskLimit | undefined }>();
   readonly #tags: TaskTags[] = [];
@@ -92,6 +105,7 @@ export class Worker implements AsyncDisposable {
       this.#id = raw.id === undefined ? newWorkerId() : readText(raw.id, "id", idCharsMax);
       this.#concurrency = readCount(raw.concurrency ?? 16, "concurrency", 1, concurrencyMax);
       this.#leaseMs = readWorkerLease(raw.lease, "lease");
+      this.#middleware = parseMiddleware(raw.middleware);
       this.#logger = parseLogger(raw.logger);
       this.#clock = options.clock ?? systemClock();
     } catch (error) {
@@ -119,7 +133,8 @@ export class Worker implements AsyncDisposable {
     }
     if (this.#tasks.size === tasksMax) throw optionError("task", `Expected at most ${tasksMax} tasks, got another`);
     const { schema, limit, attempts } = readTaskOptions(task, options, true);
-    const { options: left, callback: judged } = takeRetryWhen(attempts, callback as Callback);
+    const handler = withMiddleware(this.#middleware, task, callback as Callback);
+    const { options: left, callback: judged } = takeRetryWhen(attempts, handler);
     if (left.retry !== undefined && (!isPlainObject(left.retry) || Object.keys(left.retry).length > 0)) {
       const hint = "Give the others with the timer or job: the server decides about them";
       throw optionError("retry", `Expected no other option of retry than when for the task "${task}"`, hint);

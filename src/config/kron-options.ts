@@ -25,6 +25,7 @@ import type { LogLevel } from "../core/run-notes.ts";
 import { type DurationInput, parseDuration } from "../core/time/duration.ts";
 import type { DeclaredRules } from "../engine/alert-watch.ts";
 import type { CheckpointTriggers, Clock, Disk, Durability, Logger, OutputLimits, Random } from "../ports.ts";
+import { type Middleware, parseMiddleware } from "../runners/middleware.ts";
 import { parseLogger } from "../system/logger.ts";
 import { systemClock, systemRandom } from "../system/system.ts";
 import { systemZones } from "../system/zone-source.ts";
@@ -107,6 +108,8 @@ export interface KronOptions {
   readonly ipc?: boolean | undefined;
   /** An address such as `"127.0.0.1:9464"` at which `GET /metrics` gives the metrics for Prometheus, without a token; default none. */
   readonly metrics?: string | undefined;
+  /** Functions that wrap every attempt of a task or callback in this process, outermost first. Default: none. */
+  readonly middleware?: readonly Middleware[] | undefined;
   /**
    * A pino-compatible logger, or `false` to turn logging off. The default writes to stderr: text on a terminal and in the systemd journal,
    * JSON otherwise.
@@ -165,6 +168,7 @@ export interface KronSettings {
   readonly segmentBytes: number | undefined;
   readonly ipc: boolean;
   readonly metrics: NetworkAddress | undefined;
+  readonly middleware: readonly Middleware[];
   readonly logger: Logger;
   readonly clock: Clock;
   readonly random: Random;
@@ -194,6 +198,7 @@ export const kronOptionNames: ReadonlySet<string> = new Set([
   "segmentSize",
   "ipc",
   "metrics",
+  "middleware",
   "logger",
   "clock",
   "disk",
@@ -241,6 +246,7 @@ export function checkKronOptions(options: KronOptions, named = asInCode): KronSe
         : readSize(raw.segmentSize, "segmentSize", journalBytesMin, segmentBytesMax),
     ipc: readFlag(raw.ipc ?? raw.disk === undefined, "ipc"),
     metrics: raw.metrics === undefined ? undefined : readMetricsAddress(raw.metrics, named("metrics")),
+    middleware: parseMiddleware(raw.middleware),
     logger: parseLogger(raw.logger),
     clock: raw.clock === undefined ? systemClock() : parseClock(raw.clock),
     random: systemRandom(),

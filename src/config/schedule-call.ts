@@ -4,6 +4,7 @@ import { isPlainObject, optionError } from "../core/options/option-reader.ts";
 import type { OneOf } from "../core/options/options.ts";
 import type { TargetOptions } from "../core/options/target-options.ts";
 import type { Callback } from "../runners/callback-context.ts";
+import { type Middleware, withMiddleware } from "../runners/middleware.ts";
 import { takeRetryWhen } from "../runners/retry-when.ts";
 
 type Targets = Pick<TargetOptions, "module" | "command" | "http" | "task">;
@@ -24,19 +25,23 @@ export function withZone(options: unknown, zone: string | undefined): unknown {
 }
 
 /**
- * Removes `fn` and `retry.when` from the options. The callback may be given as `fn` or as the third argument. Throws `KRON_OPTION_INVALID`.
+ * Removes `fn` and `retry.when` from the options. The callback may be given as `fn` or as the third argument, and is returned
+ * wrapped in `middleware`. Throws `KRON_OPTION_INVALID`.
  */
 export function takeCallback(
   options: object,
   callback: Callback | undefined,
+  middleware: readonly Middleware[],
 ): { readonly options: object; readonly callback: Callback | undefined } {
   // `parseScheduleOptions` refuses a value that is no object.
   if (typeof options !== "object" || options === null) return { options, callback };
   const other = otherNames.find((name) => name in options);
   if (other !== undefined) throw optionError(other, `Expected a known option, got "${other}"`, "Did you mean fn?");
-  if (!("fn" in options)) return takeRetryWhen(options, callback);
+  const wrap = (rest: object, handler: Callback | undefined) =>
+    takeRetryWhen(rest, typeof handler === "function" ? withMiddleware(middleware, null, handler) : handler);
+  if (!("fn" in options)) return wrap(options, callback);
   const { fn, ...others } = options;
-  if (fn === undefined) return takeRetryWhen(others, callback);
-  if (callback === undefined) return takeRetryWhen(others, fn as Callback);
+  if (fn === undefined) return wrap(others, callback);
+  if (callback === undefined) return wrap(others, fn as Callback);
   throw optionError("fn", "Expected one function, got fn and a third argument", "Leave one of them out");
 }

@@ -18,6 +18,7 @@ import type { Recurrences } from "../engine/recurrences.ts";
 import type { Registration } from "../engine/registration.ts";
 import { withSchema } from "../runners/callback.ts";
 import type { Callback } from "../runners/callback-context.ts";
+import { withMiddleware } from "../runners/middleware.ts";
 import { takeRetryWhen } from "../runners/retry-when.ts";
 import { isThenable } from "../system/waiting.ts";
 import type { Transaction } from "./outbox.ts";
@@ -58,10 +59,10 @@ export type TaskTimerOptions<Payload> = ScheduleOptions<Payload> & {
 /** The tasks of one application. */
 export class Tasks {
   readonly #tasks = new Map<string, NamedFunction & TaskSettings>();
-  readonly #settings: Pick<KronSettings, "clock" | "random">;
+  readonly #settings: Pick<KronSettings, "clock" | "random" | "middleware">;
   readonly #recurrences: Recurrences;
 
-  constructor(settings: Pick<KronSettings, "clock" | "random">, recurrences: Recurrences) {
+  constructor(settings: Pick<KronSettings, "clock" | "random" | "middleware">, recurrences: Recurrences) {
     this.#settings = settings;
     this.#recurrences = recurrences;
   }
@@ -86,7 +87,8 @@ export class Tasks {
   #add(name: unknown, given: readonly unknown[], runtime: Pick<Runtime, "task"> | undefined): string {
     const { task, options, callback } = readTaskArguments(name, given, this.#tasks);
     const settings = readTaskOptions(task, options);
-    const { options: attempts, callback: judged } = takeRetryWhen(settings.attempts, callback as Callback);
+    const handler = withMiddleware(this.#settings.middleware, task, callback as Callback);
+    const { options: attempts, callback: judged } = takeRetryWhen(settings.attempts, handler);
     // Checked like the options of a timer, so that errors appear here.
     parseScheduleOptions("task", { ...attempts, task, after: 0 }, () => undefined);
     const named = { ...settings, attempts, callback: withSchema(settings.schema, task, judged) };

@@ -222,6 +222,12 @@ test("retry.when of a worker's task decides about each error", async () => {
   assert.equal([outcome, error?.name, error?.message], ["DEAD", "TypeError", "Attempt 2"]);
 });
 
+test("a worker's middleware wraps its tasks", async () => {
+  const worker = workerOf({ middleware: [async ({ task }, next) => `${task}(${await next()})`] });
+  void worker.task("wrapped", () => "result").run();
+  assert.is((await (await client.enqueue("wrapped")).finished()).result, "wrapped(result)");
+});
+
 test("a run that is cancelled learns of it", async () => {
   const id = "long";
   const worker = workerOf({ lease: "6s" });

@@ -24,7 +24,7 @@ test("the frameworks can be installed beside Kron", () => {
   mkdirSync(folder);
   writeFileSync(join(folder, "package.json"), '{ "name": "user", "version": "1.0.0", "type": "module" }\n');
   const nest = "@nestjs/core@12 @nestjs/common@12 @nestjs/platform-express@12 reflect-metadata rxjs@7";
-  run(`npm install --prefer-offline express@5 fastify@5 ${nest} next@16 react@19 react-dom@19`);
+  run(`npm install --prefer-offline express@5 fastify@5 ${nest} next@16 react@19 react-dom@19 @sentry/node@11`);
   run("npm install --prefer-offline --save-dev jest@30 vitest@4");
   run(installation);
   for (const [, name = "", code = ""] of page.matchAll(/^```[jt]s file=(\S+)\n([\s\S]*?)^```$/gm)) {
@@ -80,6 +80,34 @@ test("next dev has edited callbacks take the place of the old ones", async () =>
   }
 });
 
+test("the Sentry middleware reports errors and spans, and keeps one job's user out of the next", () => {
+  const app = `
+    import * as Sentry from "@sentry/node";
+    import { Kron } from "kron-scheduler";
+    import { sentry } from "./sentry.js";
+
+    const items = [];
+    const transport = () => ({ send: async ([, sent]) => (items.push(...sent), {}), flush: async () => true });
+    Sentry.init({ dsn: "http://key@127.0.0.1:1/1", tracesSampleRate: 1, transport });
+    const kron = new Kron({ dataDir: "data/sentry", middleware: [sentry], logger: false });
+    kron.task("mail", { retry: false }, ({ payload }) => {
+      if (payload === "ada") Sentry.setUser({ id: "ada" });
+      throw new Error(payload);
+    });
+    await kron.start();
+    for (const name of ["ada", "bob"]) await (await kron.enqueue("mail", name)).finished();
+    await kron.shutdown();
+    await Sentry.flush();
+    const errors = items.flatMap(([, { exception, user }]) => (exception ? [[exception.values[0].value, user?.id]] : []));
+    console.log(JSON.stringify({ errors, hasSpan: JSON.stringify(items).includes("queue.process") }));`;
+  writeFileSync(join(folder, "sentry-app.js"), app);
+  const errors = [
+    ["ada", "ada"],
+    ["bob", null],
+  ];
+  assert.equal(JSON.parse(run("node sentry-app.js")), { errors, hasSpan: true });
+});
+
 test("tests with timers pass in Jest and Vitest", () => {
   assert.is(testRuns.trim().split("\n").length, 2);
   run(testRuns);
@@ -110,8 +138,8 @@ if (process.getuid?.() === 0) {
 }
 
 /** Runs commands in a shell, which ends at the first that fails. */
-function run(commands: string, cwd = folder): void {
-  execFileSync("/bin/sh", ["-ec", commands], { cwd, stdio: "pipe" });
+function run(commands: string, cwd = folder): string {
+  return execFileSync("/bin/sh", ["-ec", commands], { cwd, stdio: "pipe", encoding: "utf8" });
 }
 
 /** Starts an app, and asks it and its dashboard for its timers. */

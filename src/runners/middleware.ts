@@ -1,0 +1,32 @@
+import { describe } from "../core/describe.ts";
+import { optionError } from "../core/options/option-reader.ts";
+import type { Callback, RunContext } from "./callback-context.ts";
+
+/**
+ * Wraps every attempt of a task or callback. Call `next()` to run the handler, and return its result. Whatever the middleware returns or
+ * throws becomes the outcome of the attempt. `context.task` is null for a timer's own callback.
+ *
+ * Middleware runs after payload validation and before `retry.when`, and counts toward the timeout.
+ *
+ * @example
+ * new Kron({ middleware: [(_context, next) => Sentry.withIsolationScope(() => next())] });
+ */
+export type Middleware = (
+  context: RunContext & { readonly task: string | null },
+  next: () => Promise<unknown>,
+) => unknown;
+
+/** Validates a `middleware` option. Throws `KRON_OPTION_INVALID`. */
+export function parseMiddleware(option: unknown = []): readonly Middleware[] {
+  if (Array.isArray(option) && option.every((one) => typeof one === "function")) return [...option];
+  const message = `Expected middleware to be an array of functions, got ${describe(option)}`;
+  throw optionError("middleware", message, "Write middleware: [(context, next) => next()]");
+}
+
+/** Wraps `handler` in `middleware`, with the first one outermost. Returns `handler` itself if there is no middleware. */
+export function withMiddleware(middleware: readonly Middleware[], task: string | null, handler: Callback): Callback {
+  return middleware.reduceRight<Callback>(
+    (inner, outer) => (context) => outer(Object.assign(context, { task }), async () => inner(context)),
+    handler,
+  );
+}
