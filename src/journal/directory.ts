@@ -6,6 +6,7 @@
 import { dirname, join } from "node:path";
 import { KronError } from "../core/errors.ts";
 import type { Disk } from "../ports.ts";
+import { rejectBuildOutput } from "./build-output.ts";
 import { createFile, quietly } from "./files.ts";
 import { exposure, keepsModes, makePrivate, mayBecomePrivate, userOfProcess } from "./ownership.ts";
 import type { Report } from "./problems.ts";
@@ -22,6 +23,7 @@ export function prepareDirectory(
   userOf = userOfProcess,
   keeps = keepsModes,
 ): void {
+  rejectBuildOutput(directory, disk);
   if (disk.stat(directory) === undefined) {
     disk.makeDirectory(directory);
     disk.syncDirectory(dirname(directory));
