@@ -61,6 +61,28 @@ const turnsToSend = 5;
 /** How many runtimes of this process listen to signals. The last one to close ends the process. */
 let listening = 0;
 
+/** The Next.js listeners that are held back while `listening` is above zero. */
+const heldListeners = new Map<StopSignal, NodeJS.SignalsListener>();
+
+/**
+ * Next.js exits as soon as its HTTP server has closed, which would cut runs short, and it has no shutdown hook. We detach its listeners and
+ * call them once every runtime has shut down. We recognize them by a debug message in their source (next/dist/server/lib/start-server.js),
+ * because a standalone server doesn't set `NEXT_RUNTIME`.
+ */
+function holdNextListeners(): void {
+  for (const signal of ["SIGTERM", "SIGINT"] as const) {
+    const listener = process.listeners(signal).find((one) => String(one).includes("start-server process cleanup"));
+    if (listener === undefined || heldListeners.has(signal)) continue;
+    heldListeners.set(signal, listener);
+    process.off(signal, listener);
+  }
+}
+
+function restoreNextListeners(): void {
+  for (const [signal, listener] of heldListeners) process.on(signal, listener);
+  heldListeners.clear();
+}
+
 /** How many listeners the application has for a signal. Those of the package signal-exit only wait for the end of the process. */
 function ownListeners(signal: StopSignal): number {
   const versions: unknown[] = [
@@ -111,17 +133,21 @@ export function endBySignals(
       // The shutdown does not wait for this, as the process that runs the timers may be away.
       runtime.runtime().then(warn, () => undefined);
       const closed = runtime.shutdown();
-      onSignal(() => isLeftToOthers);
+      // Next.js doesn't close its server until we're done, so there is no point in waiting for that.
+      onSignal(() => isLeftToOthers && !heldListeners.has(signal));
       await closed;
     } catch (error) {
       logger.error({ err: error }, "The runtime could not be closed properly");
       process.exitCode = 1;
     }
+    const exitNext = heldListeners.get(signal);
     forget();
     // The last listener may be done just now. Its signal would then come too late to be heard.
     noteRemovals(signal);
+    if (listening > 0) return;
+    if (exitNext !== undefined) exitNext(signal);
     // The signal itself would not end the first process of a container.
-    if (listening === 0 && !isLeftToOthers) process.exit();
+    else if (!isLeftToOthers) process.exit();
   };
   /**
    * Whether listeners were removed since the last look. NestJS and terminus remove theirs when they are done, and send the signal again to
@@ -148,7 +174,9 @@ export function endBySignals(
     stopNoting();
     ignore();
     listening -= 1;
+    if (listening === 0) restoreNextListeners();
   };
+  holdNextListeners();
   listening += 1;
   // Without a runtime, signals have their default effect again.
   started.then(() => {

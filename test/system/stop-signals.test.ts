@@ -74,6 +74,43 @@ test("the application's own listener is called once, and ends the process when i
   }
 });
 
+test("under Next.js, runs finish before the framework's own listener exits the process", async () => {
+  const running = processWith(
+    scratchDirectory(),
+    `const cleanup = (signal) => { "start-server process cleanup"; console.log("Next.js got", signal, kron.state); process.exit(143); };
+    process.on("SIGINT", cleanup).on("SIGTERM", cleanup).on("SIGTERM", () => console.log("app"));
+    (await import("node:http")).createServer().listen(0, "127.0.0.1");
+    await kron.schedule("slow", { after: 0 }, async () => {
+      console.log("started");
+      await new Promise((resolve) => process.stdin.once("data", resolve));
+      console.log("finished");
+    });
+    // Far beyond the test's deadline, so the shutdown must not wait for the server to close.
+    const { shutdown } = kron;
+    kron.shutdown = () => shutdown.call(kron, { drain: "1h" });
+    await kron.start({ signals: true });`,
+  );
+  await running.line(/started/);
+  running.child.kill("SIGTERM");
+  await running.line(/app|Next/);
+  running.child.stdin?.write("end");
+  equal(await running.end(), 143);
+  equal(running.lines, ["started", "app", "finished", "Next.js got SIGTERM stopped"]);
+});
+
+test("under Next.js, a failed start hands the signals back to the framework", async () => {
+  const running = processWith(
+    join(scratchDirectory(), ".next/standalone/.kron"),
+    `const cleanup = () => { "start-server process cleanup"; process.exit(7); };
+    process.on("SIGTERM", cleanup);
+    setInterval(() => undefined, 1000);
+    await kron.start({ signals: true }).catch(({ code }) => console.log(code));`,
+  );
+  await running.line(/KRON_DIR_UNUSABLE/);
+  running.child.kill("SIGTERM");
+  equal(await running.end(), 7);
+});
+
 test("after a signal, requests can make jobs until the application has closed its web server", async () => {
   const running = processWith(
     scratchDirectory(),
