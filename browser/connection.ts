@@ -11,12 +11,16 @@ export class Refusal extends Error {
   readonly code: Refused["error"]["code"] | undefined;
   readonly hint: string | undefined;
   readonly login: Login | undefined;
+  /** The HTTP status, if the response came from a proxy or middleware rather than from Kron. */
+  readonly proxyStatus: number | undefined;
 
-  constructor({ error, login }: Partial<Refused> = {}) {
-    super(error?.message ?? "Kron has not answered");
+  constructor({ error, login }: Partial<Refused> = {}, proxyStatus?: number) {
+    const fallback = proxyStatus ? `A proxy or middleware responded with HTTP ${proxyStatus}` : "Kron has not answered";
+    super(error?.message ?? fallback);
     this.code = error?.code;
     this.hint = error?.hint;
     this.login = login;
+    this.proxyStatus = proxyStatus;
   }
 }
 
@@ -26,12 +30,24 @@ export interface Loss {
   readonly refusal: Refusal;
 }
 
+/** Why the viewer has to log in. */
+export interface LoginPrompt {
+  readonly kind: Login;
+  /** A token or link was not accepted. */
+  readonly isRefused: boolean;
+  /** Something in front of Kron responded with 403, which may be CSRF protection rather than a missing login. */
+  readonly isBlocked: boolean;
+}
+
 type Answer<Name extends CallableName> =
   Name extends MethodName<"stream"> ? { readonly items: readonly OutputOf<Name>[] } : OutputOf<Name>;
 
 const callMsMax = 65_000;
 /** After this time without a pulse, the connection counts as lost. */
 const silenceMsMax = 8_000;
+/** If the stream's first line takes longer than this, we assume that a proxy is buffering it, and poll instead. */
+const streamTimeoutMs = 3_000;
+const pollMs = 1_000;
 const retryDelaysMs = [1_000, 1_000, 2_000, 4_000, 8_000];
 const retryMsMax = 15_000;
 
@@ -41,8 +57,8 @@ class Connection extends EventTarget {
   /** The latest one. It stays when the connection is lost. */
   pulse: Pulse | undefined;
   loss: Loss | undefined;
-  /** Set while the viewer has to log in. `isRefused`: a token or link was not accepted. */
-  login: { readonly kind: Login; readonly isRefused: boolean } | undefined;
+  /** Set while the viewer has to log in. */
+  login: LoginPrompt | undefined;
   #clockOffsetMs = 0;
   #failureCount = 0;
   #stream = new AbortController();
@@ -85,10 +101,11 @@ class Connection extends EventTarget {
     let deadline = watch();
     try {
       await redeemLink(signal);
-      const [about, pulses] = await Promise.all([post("session", {}, signal), post("pulse", {}, signal)]);
-      const session: Session = await about.json();
-      for await (const line of linesOf(pulses)) {
-        const said: Pulse | Refused = JSON.parse(line);
+      const about = post("session", {}, signal).then((response): Promise<Session> => response.json());
+      const pulses = receivePulses(signal);
+      const [session, first] = await Promise.all([about, pulses.next()]);
+      for (let next = first; next.done !== true; next = await pulses.next()) {
+        const said = next.value;
         if ("error" in said) throw new Refusal(said);
         clearTimeout(deadline);
         deadline = watch();
@@ -123,7 +140,7 @@ class Connection extends EventTarget {
       this.loss = { retryAtMs: this.nowMs() + delayMs, refusal };
       this.#retry = setTimeout(() => this.open(), delayMs);
     } else {
-      this.login = { kind: refusal.login, isRefused: kept("token") !== "" };
+      this.login = { kind: refusal.login, isRefused: kept("token") !== "", isBlocked: refusal.proxyStatus === 403 };
       this.session = undefined;
       this.pulse = undefined;
       this.loss = undefined;
@@ -193,19 +210,44 @@ async function redeemLink(signal: AbortSignal): Promise<void> {
 async function post(what: string, body: unknown, signal: AbortSignal): Promise<Response> {
   const tenant = readRoute().query.get("tenant");
   const token = kept("token");
-  const response = await fetch(`?${what}${tenant ? `&tenant=${encodeURIComponent(tenant)}` : ""}`, {
-    method: "POST",
-    headers: { "x-kron": "1", "content-type": "application/json", ...(token && { authorization: `Bearer ${token}` }) },
-    body: JSON.stringify(body),
-    redirect: "manual",
-    signal,
-  });
+  // fetch() rejects a relative URL if the page's own URL contains a user name and password.
+  const response = await fetch(
+    `${location.origin}${location.pathname}?${what}${tenant ? `&tenant=${encodeURIComponent(tenant)}` : ""}`,
+    {
+      method: "POST",
+      headers: { "x-kron": "1", "content-type": "application/json", ...(token && { "x-kron-token": token }) },
+      body: JSON.stringify(body),
+      redirect: "manual",
+      signal,
+    },
+  );
   if (response.ok) return response;
   // The application in front of the dashboard may refuse in a form of its own, or redirect to its login.
   const refused: Partial<Refused> | null = await response.json().catch(() => null);
   if (refused?.error?.code !== undefined) throw new Refusal(refused);
   const isStranger = response.type === "opaqueredirect" || response.status === 401 || response.status === 403;
-  throw new Refusal(isStranger ? { login: "application" } : {});
+  throw new Refusal(isStranger ? { login: "application" } : {}, response.status);
+}
+
+/** Yields pulses from the stream, or by polling if the stream stays empty for `streamTimeoutMs`. */
+async function* receivePulses(signal: AbortSignal): AsyncGenerator<Pulse | Refused, void> {
+  const stalled = new AbortController();
+  const timeout = setTimeout(() => stalled.abort(), streamTimeoutMs);
+  try {
+    for await (const line of linesOf(await post("pulse", {}, AbortSignal.any([signal, stalled.signal])))) {
+      clearTimeout(timeout);
+      yield JSON.parse(line);
+    }
+    return;
+  } catch (error) {
+    if (!stalled.signal.aborted) throw error;
+  } finally {
+    clearTimeout(timeout);
+  }
+  for (;;) {
+    yield await (await post("call=pulse", {}, signal)).json();
+    await new Promise((resolve) => setTimeout(resolve, pollMs));
+  }
 }
 
 async function* linesOf({ body }: Response): AsyncGenerator<string, void> {

@@ -2,12 +2,11 @@
 
 import type { VNode } from "preact";
 import { useState } from "preact/hooks";
-import type { Login } from "../../src/ui/browser-protocol.ts";
-import { connection } from "../connection.ts";
+import { connection, type LoginPrompt } from "../connection.ts";
 import { Code } from "../parts.tsx";
 
 /** Says how to log in. The address stays, so a shared link leads to its view afterwards. */
-export function LoginScreen({ kind, isRefused }: { readonly kind: Login; readonly isRefused: boolean }): VNode {
+export function LoginScreen({ kind, isRefused, isBlocked }: LoginPrompt): VNode {
   const [token, setToken] = useState("");
   const submit = (event: Event): void => {
     event.preventDefault();
@@ -57,6 +56,12 @@ export function LoginScreen({ kind, isRefused }: { readonly kind: Login; readonl
             <p class="soft">
               This dashboard is a part of an application, which has not let you in. Log in there first.
             </p>
+            {isBlocked && (
+              <p class="soft">
+                A proxy or middleware responded with HTTP 403. If you're already logged in, exempt this path from your
+                CSRF protection. The dashboard has its own.
+              </p>
+            )}
             <div class="actions">
               <button type="button" onClick={() => location.reload()}>
                 Try again

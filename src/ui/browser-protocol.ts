@@ -10,7 +10,8 @@
  *     POST ?call=timer.get&tenant=…    the input of an operation → its answer; a list is `{ items }`, at most 500
  *     POST ?pulse&tenant=…             → a `Pulse` each second, as lines of JSON; it ends when its token is no longer valid
  *
- * Each POST has the header `x-kron: 1`, which the pages of other sites cannot send, and `authorization: Bearer …` if the browser has a token.
+ * Each POST has the header `x-kron: 1`, which the pages of other sites cannot send, and `x-kron-token` if the browser has a token. That
+ * leaves `authorization` to a proxy's basic authentication. Behind a proxy that buffers responses, the browser polls `?call=pulse`.
  * Kron sets no cookies. Ids are names within the tenant; without `tenant` they are those of the viewer's own tenant, or of none.
  */
 

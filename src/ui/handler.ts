@@ -271,6 +271,12 @@ function isFromOurPage(
   return isTrusted && isOwnOrigin(header("origin"), forwarded);
 }
 
+/** Returns the viewer's token as an `Authorization` value. The page sends `x-kron-token`, but a proxy that logs users in may send either. */
+export function authorizationOf({ header }: Pick<Arrival<unknown>, "header">): string | undefined {
+  const token = header("x-kron-token");
+  return token === undefined ? header("authorization") : `Bearer ${token}`;
+}
+
 /** The tenant that a request is about. Throws `KRON_FORBIDDEN` and `KRON_ID_INVALID`. */
 function tenantOf({ query }: Arrival<unknown>, viewer: Viewer): Tenant {
   const named = query.get("tenant") || null;

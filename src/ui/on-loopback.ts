@@ -11,7 +11,7 @@ import { KronError, messageOf } from "../core/errors.ts";
 import { makeServer } from "../server/http/node-server.ts";
 import { systemClock } from "../system/system.ts";
 import { answerNode } from "./adapters.ts";
-import { type Backend, Handler } from "./handler.ts";
+import { authorizationOf, type Backend, Handler } from "./handler.ts";
 
 /** What the server needs. */
 export interface LoopbackParts extends Pick<Backend<IncomingMessage>, "about" | "ask" | "logger"> {
@@ -50,7 +50,7 @@ export async function listenOnLoopback(parts: LoopbackParts): Promise<LoopbackDa
     hostNames: new Set(),
     clock: systemClock(),
     admit({ header }) {
-      if (tokens.has(hashOf(header("authorization") ?? ""))) return { name, canChange, tenant: null };
+      if (tokens.has(hashOf(authorizationOf({ header }) ?? ""))) return { name, canChange, tenant: null };
       throw unauthorized("Expected a browser that came by a link");
     },
     redeem(secret) {

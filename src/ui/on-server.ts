@@ -14,7 +14,7 @@ import { type Refusal, refusalOf } from "../server/http/call.ts";
 import { admit, arrivalOf, type GateParts } from "../server/http/gate.ts";
 import { systemClock } from "../system/system.ts";
 import { answerNode } from "./adapters.ts";
-import { Handler, type Viewer } from "./handler.ts";
+import { authorizationOf, Handler, type Viewer } from "./handler.ts";
 
 /** What the dashboard needs of its server. */
 export interface ServerDashboardParts {
@@ -43,10 +43,13 @@ export function serverDashboard(parts: ServerDashboardParts): RequestListener {
     clock: systemClock(),
     logger,
     about: () => ({ title, source: dataDir }),
-    admit({ native }) {
+    admit({ native, header }) {
       const { headers, remoteAddress } = arrivalOf(native);
       // The handler has checked the origin, also behind a proxy.
-      const arrival = { remoteAddress, headers: { ...headers, origin: undefined } };
+      const arrival = {
+        remoteAddress,
+        headers: { ...headers, origin: undefined, authorization: authorizationOf({ header }) },
+      };
       const { identity, refusal } = admit(gate, arrival, { role: "reader", scope: "tenant" });
       if (refusal !== undefined) refused("ui", identity, refusal);
       if (refusal?.status === 429) throw new KronError("KRON_QUEUE_FULL", "There are too many requests");
