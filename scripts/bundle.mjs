@@ -1,7 +1,7 @@
 // Bundles Kron's compiled code into dist/lib, which is what ships. Node.js loads a few files much faster than several hundred.
 // Dependencies stay external, so the installed packages are the ones that run.
 
-import { chmodSync, copyFileSync, rmSync, writeFileSync } from "node:fs";
+import { appendFileSync, chmodSync, copyFileSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { basename } from "node:path";
 import { fileURLToPath } from "node:url";
 import { build } from "esbuild";
@@ -69,6 +69,34 @@ for (const name of publicEntries) {
 }
 
 for (const path of commonJsFiles) copyFileSync(path, `lib/${basename(path)}`);
+
+// File tracers, such as the one behind Next.js's standalone output, only copy what they can find statically. Kron starts its threads and
+// processes by path and resolves pg at run time, so we list them in a file that the main entry refers to but never loads. `require.resolve`
+// is the one form that both Turbopack and @vercel/nft follow into a file's own dependencies.
+const tracedFiles = [...programEntries, ...commonJsFiles].map((path) => `./${basename(path)}`);
+// lmdb computes the name of its native binary. Only the package for the build machine's platform is installed, so only that one is copied.
+const { optionalDependencies } = JSON.parse(readFileSync("../node_modules/lmdb/package.json", "utf8"));
+const lmdbBinaries = Object.keys(optionalDependencies).flatMap((name) => {
+  const variants = name.includes("linux") ? ["napi.glibc", "napi.musl"] : ["napi"];
+  return [name, ...variants.map((variant) => `${name}/node.${variant}.node`)];
+});
+const traceHints = [...tracedFiles, ...lmdbBinaries, "pg"].map(
+  (name) => `try { require.resolve("${name}"); } catch {}\n`,
+);
+writeFileSync(
+  "lib/traced-files.cjs",
+  `// Never loaded. Tells file tracers what Kron needs at run time.\n${traceHints.join("")}`,
+);
+// Tracers disregard `webpackIgnore`, but it stops a bundler from pulling the CLI and native binaries into an app that bundles Kron.
+appendFileSync(
+  "lib/index.js",
+  'const forFileTracers = () => import(/* webpackIgnore: true */ "./traced-files.cjs");\n',
+);
+appendFileSync(
+  "lib/index.cjs",
+  'const forFileTracers = () => require(/* webpackIgnore: true */ "./traced-files.cjs");\n',
+);
+
 copyFileSync("dashboard-licenses.txt", "lib/dashboard-licenses.txt");
 // npm only sets this mode on install, but a project that links to this clone needs it after every build.
 chmodSync("lib/kron.js", 0o755);

@@ -1,0 +1,138 @@
+/**
+ * Builds the Next.js app from docs/guide/frameworks.md with `output: "standalone"`, then moves the output away from the project, as a
+ * Dockerfile does. From there, the server can only load what file tracing copied.
+ */
+
+import { execFileSync, spawn } from "node:child_process";
+import { cpSync, existsSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
+import { dirname, join } from "node:path";
+import * as assert from "uvu/assert";
+import { scratchDirectory } from "../bin/command-line.ts";
+import { LiveProcess } from "../bin/live-process.ts";
+import { freePort } from "../support/free-port.ts";
+import { PostgresServer, postgresMissing } from "../support/postgres-server.ts";
+import { suite } from "../support/suite.ts";
+import { repositoryPath } from "../tooling/source-files.ts";
+
+const test = suite("Next.js standalone", 600_000);
+
+const project = scratchDirectory();
+const image = scratchDirectory();
+
+/** Routes that use the parts of Kron that are loaded by path or on first use. */
+const routes = {
+  modules: `
+    const options = { dataDir: process.env.KRON_HOME + "-modules", snapshot: "lmdb" };
+    const outcomes = [];
+    for (const isolate of ["thread", "process"]) {
+      const own = new Kron({ ...options, isolate });
+      await own.start();
+      await own.schedule(isolate, { after: 0, module: process.env.JOB, retry: false });
+      const { outcome, error } = await own.finished(isolate);
+      outcomes.push(error?.message ?? outcome);
+      await own.checkpoint();
+      await own.shutdown();
+    }
+    return outcomes;`,
+  store: `
+    const own = new Kron({ store: process.env.DATABASE_URL });
+    const task = own.task("answer", () => 42);
+    await own.start();
+    const { result } = await (await task.enqueue()).finished();
+    await own.shutdown();
+    return result;`,
+  slow: `
+    await kron.schedule("slow", { after: 0 }, async () => {
+      console.log("run started");
+      await new Promise((resolve) => process.stdin.once("data", resolve));
+    });
+    return true;`,
+  history: 'return (await kron.history("slow")).map(({ outcome, attempts }) => [outcome, attempts]);',
+};
+
+test.before(() => {
+  const page = readFileSync(repositoryPath("docs/guide/frameworks.md"), "utf8");
+  for (const [, name = "", code = ""] of page.matchAll(/^```js file=(\S+)\n([\s\S]*?)^```$/gm)) write(name, code);
+  write("package.json", '{ "type": "module" }');
+  const config = readFileSync(join(project, "next.config.js"), "utf8");
+  write("next.config.js", config.replace("{", '{ output: "standalone",'));
+  for (const [name, body] of Object.entries(routes)) {
+    const handler = `export const POST = () => (async () => {${body}})().catch(String).then(Response.json);`;
+    write(`app/${name}/route.js`, `import { Kron, kron } from "kron-scheduler";\n${handler}`);
+  }
+  run("npm", "pack", "--ignore-scripts", repositoryPath(""));
+  run("sh", "-c", "npm install --prefer-offline next@16 react@19 react-dom@19 pg@8 ./kron-scheduler-*.tgz");
+  assert.not.match(run("npx", "next", "build"), /warning/i);
+  cpSync(join(project, ".next/standalone"), image, { recursive: true, verbatimSymlinks: true });
+  writeFileSync(join(image, "job.mjs"), "export default () => {};");
+});
+
+test("the default data directory is rejected, because the next build would delete it", async () => {
+  const standalone = join(project, ".next/standalone");
+  const { server } = await serve(standalone, { KRON_HOME: "" });
+  await server.said(/KRON_DIR_UNUSABLE/);
+  await server.kill();
+  assert.not(existsSync(join(standalone, ".kron")));
+});
+
+test("cron, modules, LMDB, the dashboard and the CLI work from the traced files", async () => {
+  const KRON_HOME = join(scratchDirectory(), "kron");
+  const { server, post, url } = await serve(image, { KRON_HOME, JOB: "./job.mjs", DASHBOARD: "open" });
+  assert.equal(await post("modules"), ["SUCCEEDED", "SUCCEEDED"]);
+  assert.match(await (await fetch(`${url}/kron`)).text(), "?file=kron.js");
+  const cli = join(image, "node_modules/kron-scheduler/dist/lib/kron.js");
+  assert.match(run(process.execPath, cli, "timer", "list", "--data-dir", KRON_HOME), "cleanup");
+  await server.kill();
+});
+
+if (postgresMissing === undefined) {
+  test("a PostgreSQL store works from the traced files", async () => {
+    const postgres = await PostgresServer.start("fsync=off");
+    try {
+      const { server, post } = await serve(image, { KRON_HOME: scratchDirectory(), DATABASE_URL: postgres.url });
+      assert.is(await post("store"), 42);
+      await server.kill();
+    } finally {
+      await postgres.remove();
+    }
+  });
+} else {
+  test.skip("a PostgreSQL store works from the traced files", postgresMissing);
+}
+
+test("SIGTERM lets a run finish before the server exits", async () => {
+  const env = { KRON_HOME: scratchDirectory() };
+  const { server, post } = await serve(image, env);
+  await post("slow");
+  await server.line(/run started/);
+  server.child.kill("SIGTERM");
+  await server.said(/1 run/);
+  server.child.stdin?.write("finish");
+  assert.is(await server.end(), 143);
+  const restarted = await serve(image, env);
+  assert.equal(await restarted.post("history"), [["SUCCEEDED", 1]]);
+  await restarted.server.kill();
+});
+
+test.run();
+
+function write(name: string, text: string): void {
+  mkdirSync(dirname(join(project, name)), { recursive: true });
+  writeFileSync(join(project, name), text);
+}
+
+/** Runs a command in the project, and returns its stdout and stderr. */
+function run(...command: string[]): string {
+  const env = { ...process.env, NEXT_TELEMETRY_DISABLED: "1" };
+  return execFileSync("sh", ["-c", '"$@" 2>&1', "sh", ...command], { cwd: project, env, encoding: "utf8" });
+}
+
+async function serve(directory: string, variables: Readonly<Record<string, string>>) {
+  const port = await freePort();
+  const env = { ...process.env, HOSTNAME: "127.0.0.1", PORT: String(port), ...variables };
+  const server = new LiveProcess(spawn(process.execPath, [join(directory, "server.js")], { env }));
+  await server.line(/Ready in/);
+  const url = `http://127.0.0.1:${port}`;
+  const post = async (route: string): Promise<unknown> => (await fetch(`${url}/${route}`, { method: "POST" })).json();
+  return { server, post, url };
+}
