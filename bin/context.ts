@@ -54,6 +54,8 @@ export interface CommandContext {
   readonly findOwner?: (dataDir: string) => Promise<void>;
   /** Writes the state of that database into one of these directories, if its runtime has ended since the command began. */
   readonly copyStore?: (dataDir: string) => Promise<void>;
+  /** Calls `read` with a temporary directory that has the current log of that database, without its history. */
+  readonly withCurrentLog?: <T>(dataDir: string, read: (copyDir: string) => Promise<T>) => Promise<T>;
   /** Why the application that runs the timers of that database cannot be asked. Then they can only be read. */
   readonly obstacle?: Error | undefined;
   /** When the database was copied to these directories. They have no later entries. */

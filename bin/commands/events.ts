@@ -124,14 +124,15 @@ async function showPast(
     const types = new Set([...(wanted.types ?? allTypes)].filter((type) => !space.repeats(type)));
     let count = 0;
     let atMs = 0;
-    await context.copyStore?.(context.dataDir);
-    const offline = await pastEvents(context, { ...wanted, untilIndex, types }, (shown) => {
+    const take = (shown: ShownEvent): void => {
       count += 1;
       // The events of one space keep their order, also if its clock has stepped back.
       atMs = Math.max(atMs, (shown.event as { atMs?: number }).atMs ?? 0);
       if (spaces.length === 1) space.show(shown);
       else gathered.push({ atMs, space, shown });
-    });
+    };
+    const read = (dataDir: string) => pastEvents({ ...context, dataDir }, { ...wanted, untilIndex, types }, take);
+    const offline = await (context.withCurrentLog?.(context.dataDir, read) ?? read(context.dataDir));
     if (ends !== undefined) continue;
     // A timer without events prints nothing. If the timer does not exist, that would be misleading.
     if (count === 0 && timerId !== undefined && offline.state.endedIds.get(timerId) === undefined) {
@@ -162,7 +163,7 @@ function pastOnceBegun(spaces: readonly Space[], wanted: PastEvents): OnBegin {
 
 /**
  * Prints the events of a space until the process is stopped. Events between two runtimes are read from the journal, so none is lost or
- * repeated, except in a store. Rejects with errors of the runtime, except its absence, and when `signal` aborts.
+ * repeated. Rejects with errors of the runtime, except its absence, and when `signal` aborts.
  */
 async function follow(space: Space, filter: Filter, first: OnBegin | undefined, signal: AbortSignal): Promise<never> {
   const { context, show } = space;
@@ -199,13 +200,7 @@ async function follow(space: Space, filter: Filter, first: OnBegin | undefined, 
     } finally {
       await client.close();
     }
-    if (context.store === undefined) {
-      onBegin ??= pastOnceBegun([space], { ...filter, ...everything, after: position });
-    } else if (onBegin === undefined) {
-      // A command copies the store only once.
-      const command = `kron events --after ${position.index} has them, with ?space=${space.number} in the URL`;
-      output.message(`note: events until the next owner are not shown; ${command}`);
-    }
+    onBegin ??= pastOnceBegun([space], { ...filter, ...everything, after: position });
   }
 }
 

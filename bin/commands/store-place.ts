@@ -3,7 +3,7 @@
  * the timers, the directory has its address. Otherwise it has a copy of the store, and changes by a command are written back.
  */
 
-import { closeSync, openSync } from "node:fs";
+import { closeSync, mkdtempSync, openSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { readStore } from "../../src/config/store-options.ts";
 import { assert } from "../../src/core/assert.ts";
@@ -67,6 +67,17 @@ export async function atStore<T>(
       const node = nodeAt(directory);
       if (node !== undefined && !copies.some((one) => one.node === node)) copies.push(await copy(node));
     };
+    const withCurrentLog = async <T>(directory: string, read: (copyDir: string) => Promise<T>): Promise<T> => {
+      const node = nodeAt(directory);
+      assert(node !== undefined, "the directory belongs to the store");
+      const copyDir = mkdtempSync(join(directory, "log-"));
+      try {
+        await writeFiles(node.space, copyDir, tools, { withHistory: false });
+        return await read(copyDir);
+      } finally {
+        rmSync(copyDir, { recursive: true, force: true });
+      }
+    };
     const nodeOf = (id: number): StoreNode => {
       const node = nodes.get(id) ?? (id === 0 ? main : main.beside(id));
       nodes.set(id, node);
@@ -99,7 +110,7 @@ export async function atStore<T>(
     const opened = isOverall ? used : [used.includes(named) ? named : 0];
     for (const id of opened) directories.push(await open(id));
     const [dataDir = main.directory, ...tenantDirs] = directories;
-    const files = { dataDir, tenantDirs, spaces: opened, copiedAtMs, copyStore, saveFiles, obstacle };
+    const files = { dataDir, tenantDirs, spaces: opened, copiedAtMs, copyStore, withCurrentLog, saveFiles, obstacle };
     const findAgain = async () =>
       new Map((isOverall ? await findSpaces(database, schema) : opened).map((id) => [id, nodeOf(id).directory]));
     return await work({

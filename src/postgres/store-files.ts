@@ -41,11 +41,20 @@ const ignored: LogSink = {
  * Writes the store to `directory`, which must be empty, and returns the index of its last entry. Rejects with errors of
  * the database, the disk and the journal.
  */
-export async function writeFiles(space: Space, directory: string, tools: Tools): Promise<number> {
+export async function writeFiles(
+  space: Space,
+  directory: string,
+  tools: Tools,
+  { withHistory = true } = {},
+): Promise<number> {
   const { uuid } = await space.head();
   // The owner may replace the copy and delete entries meanwhile.
   const read = async (query: Query): Promise<number> => {
     await query("set transaction isolation level repeatable read, read only");
+    if (withHistory) {
+      const history = new SegmentFiles({ directory, disk: nodeDisk, count: 0, retention: everyRow });
+      await downloadHistory(space, query, history).finally(() => history.close());
+    }
     return writeFrom(query, space, uuid, directory, tools);
   };
   return space.database
@@ -62,8 +71,6 @@ async function writeFrom(
 ): Promise<number> {
   const copy = await findCopy(space, query);
   if (copy !== undefined) await downloadCopy(space, copy, nodeDisk, snapshotPath(directory, copy.kind), query);
-  const history = new SegmentFiles({ directory, disk: nodeDisk, count: 0, retention: everyRow });
-  await downloadHistory(space, query, history).finally(() => history.close());
   const base = copy === undefined ? undefined : { index: copy.seq, term: termOf(copy.epoch), uuid };
   createJournal(directory, nodeDisk, { uuid, firstIndex: (copy?.seq ?? 0) + 1 });
   const journal = await openJournal(

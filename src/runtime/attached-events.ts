@@ -92,7 +92,7 @@ export class AttachedEvents {
     const place = this.#place;
     if (place === undefined) return () => undefined;
     const { appliedIndex } = snapshot;
-    if (appliedIndex > place.index) {
+    if (isBefore(place, appliedIndex)) {
       // An owner that ended normally has left a snapshot of everything. Its last events come a little later, from the log.
       const subscription = { types: this.#wanted().join(), ending: new AbortController() };
       this.#place = { index: appliedIndex, passed: Number.POSITIVE_INFINITY };
@@ -174,7 +174,7 @@ export class AttachedEvents {
   async #begin(subscription: Subscription, index: number): Promise<void> {
     const { signal } = subscription.ending;
     const place = this.#place;
-    if (this.#isBehind && place !== undefined && (place.index < index || place.passed < Number.POSITIVE_INFINITY)) {
+    if (this.#isBehind && place !== undefined && isBefore(place, index)) {
       await this.#catchUp(subscription, place, index);
     }
     // Otherwise the next subscription continues from here.
@@ -236,6 +236,11 @@ export class AttachedEvents {
       return true;
     };
   }
+}
+
+/** Whether the entries up to `index` may have events after `position`. */
+function isBefore(position: Position, index: number): boolean {
+  return position.index < index || (position.index === index && position.passed < Number.POSITIVE_INFINITY);
 }
 
 const names = Object.fromEntries(Object.values(eventTypes).map((name) => [name, true]));

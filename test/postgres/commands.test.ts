@@ -70,6 +70,24 @@ else {
     await Promise.all([following.ended(), second.shutdown()]);
   });
 
+  test("events -f shows what happened between two leaders exactly once", async () => {
+    const store = `${server.url}?schema=between`;
+    const first = make({ dataDir: undefined, store });
+    await first.start();
+    await first.schedule("before", { task: "mail", every: "1h" });
+    const following = new KronProcess(["events", "-f", "--since", "1h", "--type", "TIMER_CREATED", "--store", store]);
+    await following.printed(/(before)/);
+    await first.shutdown();
+    kronJson(["timer", "add", "between", "--every", "1h", "--task", "mail", "--store", store]);
+    const second = make({ dataDir: undefined, store });
+    await second.start();
+    await second.schedule("after", { task: "mail", every: "1h" });
+    await following.printed(/(after)/);
+    following.child.kill("SIGINT");
+    await Promise.all([following.ended(), second.shutdown()]);
+    equal(following.stdout.match(/before|between|after/g), ["before", "between", "after"]);
+  });
+
   test("events has all spaces in the order of time, and -f also a space that is new", async () => {
     const store = `${server.url}?schema=events`;
     const application = make({ dataDir: undefined, store });
