@@ -80,10 +80,23 @@ test("entries that the journal has dropped are reported", async () => {
   await batch.run(["timer", "add", "c", "--every", "1h", ...restored, "--", "true"]);
   const { stdout, stderr } = await batch.run(["events", "--after", "1", ...restored]);
   assert.match(stdout, /^\S+ \S+ UTC +TIMER_CREATED +c\n$/);
-  const [, lastIndex] = /^note: the journal no longer holds entries 2 to (\d+), /.exec(stderr) ?? [];
-  const lines = (await batch.run(["events", "--after", "1", "--jsonl", ...restored])).stdout.trimEnd().split("\n");
-  const dropped = { version: 1, type: "DROPPED", firstIndex: 2, lastIndex: Number(lastIndex) };
-  assert.equal(JSON.parse(lines.at(-1) ?? ""), dropped);
+  assert.match(stderr, /pruned/);
+  const droppedBy = async (...query: readonly string[]) => {
+    const lines = (await batch.run(["events", ...query, "--jsonl", ...restored])).stdout.trimEnd().split("\n");
+    return lines.map((line) => JSON.parse(line || "{}")).find(({ type }) => type === "DROPPED");
+  };
+  const { firstIndex, lastIndex, prunedUntilMs } = await droppedBy("--after", "1");
+  assert.is(firstIndex, 2);
+  for (const query of [[], ["--after", "0"], ["--since", "7d"]]) {
+    assert.equal(await droppedBy(...query), { version: 1, type: "DROPPED", firstIndex: 1, lastIndex, prunedUntilMs });
+  }
+  for (const query of [
+    ["-n", "1"],
+    ["--after", `${lastIndex}`],
+    ["--since", new Date(prunedUntilMs + 1).toISOString()],
+  ]) {
+    assert.is(await droppedBy(...query), undefined, query.join(" "));
+  }
 });
 
 test("-f continues with the next runtime, with each event exactly once", async () => {

@@ -10,7 +10,7 @@ import { systemClock } from "../../../src/system/system.ts";
 import type { CommandContext } from "../../context.ts";
 import { checkDirectory } from "../runtime-presence.ts";
 import { eventJson, type ShownEvent } from "../timer-text.ts";
-import { displayZone } from "../times.ts";
+import { displayZone, localTime } from "../times.ts";
 import { type Offline, offlineOf } from "./offline.ts";
 
 /** A position between two events: after `shown` events of an entry (infinity for all of them). */
@@ -54,15 +54,23 @@ export async function pastEvents(
   const offline = offlineOf(context, directory, displayZone(context));
   await offline.close();
   const firstIndex = gathering.firstIndex || offline.state.appliedIndex + 1;
-  const { index } = wanted.after;
-  if (index > 0 && firstIndex > index + 1) tellMissing(context, index + 1, firstIndex - 1);
+  const { after, untilIndex, sinceMs, count = Number.POSITIVE_INFINITY } = wanted;
+  const lastPrunedIndex = Math.min(firstIndex - 1, untilIndex);
+  const prunedUntilMs = directory.snapshot.file?.meta.atMs ?? 0;
+  const isPruned = lastPrunedIndex > after.index && prunedUntilMs >= sinceMs && gathering.heldCount < count;
+  if (isPruned) reportPruned(context, { firstIndex: after.index + 1, lastIndex: lastPrunedIndex, prunedUntilMs });
   return offline;
 }
 
-function tellMissing({ output }: CommandContext, firstIndex: number, lastIndex: number): void {
-  if (output.options.isJson) output.jsonLine(eventJson({ type: "DROPPED", event: { firstIndex, lastIndex } }));
+function reportPruned(
+  context: CommandContext,
+  event: Record<"firstIndex" | "lastIndex" | "prunedUntilMs", number>,
+): void {
+  const { output } = context;
+  if (output.options.isJson) output.jsonLine(eventJson({ type: "DROPPED", event }));
+  const time = localTime(event.prunedUntilMs, displayZone(context));
   output.message(
-    `note: the journal no longer holds entries ${firstIndex} to ${lastIndex}, so their events are missing; \`kron timer history\` shows how runs ended`,
+    `note: events up to ${time} (entries ${event.firstIndex} to ${event.lastIndex}) were pruned from the journal; \`kron history\` shows how those runs ended`,
   );
 }
 
@@ -81,6 +89,11 @@ class Gathering implements EventSink {
     this.#wanted = wanted;
     this.#show = show;
     this.#after = wanted.after;
+  }
+
+  /** How many events are held back for `end`. Only a query with a `count` holds any. */
+  get heldCount(): number {
+    return this.#last.length;
   }
 
   begin(): OnApplied {
