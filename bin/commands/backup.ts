@@ -12,6 +12,7 @@ import { digest } from "../../src/core/state/digest.ts";
 import { State } from "../../src/core/state/state.ts";
 import { blocksOf } from "../../src/history/archive.ts";
 import { type Block, deflatedNow } from "../../src/history/block.ts";
+import { goneRowsOf, readDropNote } from "../../src/history/dropping.ts";
 import type { History } from "../../src/history/history.ts";
 import { seriesNames } from "../../src/history/summary.ts";
 import { hex, type Skipped } from "../../src/journal/base.ts";
@@ -66,10 +67,11 @@ export async function backup(
       `note: the newest snapshot cannot be used (${printable(why)}); nothing is missing: run \`kron doctor\``,
     );
   }
-  if (isInPart) output.message("note: damaged history is missing: run `kron doctor`");
+  if (isInPart)
+    output.message("warning: some history is damaged or missing, so the backup lacks it; run `kron doctor`");
   const { asOfEntry, asOfMs, timers, unfinishedRuns, bytes } = written;
   const history = isInPart ? "all readable history" : "all history";
-  answer(context, { file: path, ...written, sha256 }, () =>
+  answer(context, { file: path, ...written, sha256, isHistoryDamaged: isInPart }, () =>
     printLabelled(output, [
       ["written:", printable(path)],
       ["as of:", `entry ${asOfEntry}, ${fullTime(asOfMs, zone, nowMs())}`],
@@ -242,8 +244,9 @@ async function write(
   return { digest: digest(state), snapshotCause: snapshot.cause, isInPart, skipped: reading.skipped };
 }
 
-/** Puts all blocks into the backup. Resolves with false if some are damaged. */
-async function putHistory({ archive, recent }: History, batch: SnapshotBatch, progress: Progress): Promise<boolean> {
+/** Puts all blocks into the backup. Resolves with false if some are damaged or missing. */
+async function putHistory(history: History, batch: SnapshotBatch, progress: Progress): Promise<boolean> {
+  const { archive, recent, count } = history;
   assert(archive !== undefined, "the history of files has an archive");
   const put = ({ header, bytes }: Block): void => {
     batch.put(blockKeyOf(seriesNames.indexOf(header.series), header.lastN), bytes);
@@ -257,9 +260,14 @@ async function putHistory({ archive, recent }: History, batch: SnapshotBatch, pr
   }
   recent.closeAll();
   for (const block of recent.waiting) put(deflatedNow(block));
-  const dropped = await archive.readDropped();
-  if (dropped !== undefined) batch.put(droppedKey, Buffer.from(dropped));
-  return isWhole;
+  const note = await readDropNote(archive);
+  // A running runtime may have dropped rows that are newer than the backup. A restored directory will reuse their numbers.
+  const ranges = note.ranges
+    .filter(({ firstN }) => firstN <= count)
+    .map((range) => ({ ...range, lastN: Math.min(range.lastN, count) }));
+  if (goneRowsOf(note) > 0) batch.put(droppedKey, Buffer.from(JSON.stringify({ ...note, ranges })));
+  await history.verify();
+  return isWhole && !history.isDamaged;
 }
 
 async function readBack(path: string, source: Source, progress: Progress): Promise<WrittenBackup> {

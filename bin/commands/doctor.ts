@@ -10,7 +10,7 @@ import { redacted } from "../../src/core/redact.ts";
 import { formatRunId, type Run } from "../../src/core/run.ts";
 import { pauseText } from "../../src/core/state/pauses.ts";
 import type { State } from "../../src/core/state/state.ts";
-import type { Dropped } from "../../src/history/dropping.ts";
+import { type Dropped, goneRowsOf } from "../../src/history/dropping.ts";
 import type { Series } from "../../src/history/summary.ts";
 import type { ExaminedSnapshot } from "../../src/snapshot/examine-snapshots.ts";
 import { systemClock } from "../../src/system/system.ts";
@@ -85,6 +85,7 @@ function print(context: CommandContext, examined: Examined, own: OwnView | undef
   line("snapshots", snapshotsText(snapshots, examined.zone, nowMs()));
   line("history", keptText(examined, nowMs()));
   for (const dropped of examined.history.dropped) line("dropped", droppedText(dropped, examined.zone, nowMs()));
+  if (examined.history.lostRows > 0) line("lost", `${counted(examined.history.lostRows, "row")}, written off`);
   line("next start", startText(start));
   if (disk !== undefined) {
     const { usedBytes, freeBytes, totalBytes } = disk;
@@ -141,12 +142,20 @@ const seriesWords: Readonly<Record<Series, string>> = {
   busy: "timers that are due more than twice an hour",
 };
 
-function keptText({ history: { kept, count }, state, zone }: Examined, nowMs: number): string {
-  const parts = kept.map(
+/** The rows that only the journal has, not counting those already dropped. */
+function journalRowsOf({ history, state: { historyCount } }: Examined): number {
+  const accounted = history.kept.reduce((sum, { rows }) => sum + rows, goneRowsOf(history) + history.missingRows);
+  return Math.max(0, historyCount - Math.max(history.count, accounted));
+}
+
+function keptText(examined: Examined, nowMs: number): string {
+  const { history, zone } = examined;
+  const parts = history.kept.map(
     ({ series, rows, bytes, sinceMs }) =>
       `${counted(rows, "row")} of ${seriesWords[series]} (${bytesText(bytes)}), the first ${timeInText(sinceMs, zone, nowMs)}`,
   );
-  if (state.historyCount > count) parts.push(`${counted(state.historyCount - count, "row")} in the journal`);
+  const journalRows = journalRowsOf(examined);
+  if (journalRows > 0) parts.push(`${counted(journalRows, "row")} in the journal`);
   return parts.join("; ") || "none";
 }
 
@@ -213,9 +222,10 @@ function reportJson({ nowMs: now }: CommandContext, examined: Examined, own: Own
     snapshots: snapshotsJson(snapshots),
     history: {
       rows: state.historyCount,
-      inJournal: Math.max(0, state.historyCount - examined.history.count),
+      inJournal: journalRowsOf(examined),
       kept: examined.history.kept,
-      dropped: examined.history.dropped.map(({ throughN: _, ...dropped }) => dropped),
+      dropped: examined.history.dropped,
+      lost: examined.history.lostRows,
       missing: examined.history.missingRows,
     },
     start: startJson(start),

@@ -298,7 +298,7 @@ async function compact(context: CommandContext, mayMend = true): Promise<number>
         // Nothing is proposed. The journal is only started to drop segments.
         const ignore = (): void => undefined;
         opened.journal.start({ committed: ignore, settled: ignore, refused: ignore, failed: ignore });
-        await snapshots.compact();
+        await snapshots.compact({ writeOffMissing: true });
         await snapshots.close();
         return snapshots.snapshotIndex;
       },

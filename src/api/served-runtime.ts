@@ -113,7 +113,7 @@ export async function shutdown(
 /** Writes a snapshot, and removes segments that the journal no longer needs. */
 export async function compact({ dataDir, disk, snapshots }: ServedRuntime): Promise<OutputOf<"journal.compact">> {
   const before = directorySizes(dataDir, disk);
-  await snapshots.compact();
+  await snapshots.compact({ writeOffMissing: true });
   return { asOfEntry: snapshots.snapshotIndex, before, after: directorySizes(dataDir, disk) };
 }
 

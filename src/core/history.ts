@@ -114,6 +114,22 @@ export interface HistoryPart {
   readonly reachedMs: number | undefined;
 }
 
+/** Explains why a query may not have found every finished run. Both properties are absent if nothing is missing. */
+export interface HistoryGaps {
+  /** Runs that finished up to this time may have been pruned by the `history` limits. Present only if the query reaches back that far. */
+  readonly prunedUntilMs?: number;
+  /** Some history is damaged or missing. `kron doctor` has the details. */
+  readonly isDamaged?: true;
+}
+
+/** The part of the history that a query has covered. */
+export interface HistoryScope extends Pick<HistoryFilter, "outcomes" | "sinceMs"> {
+  /** Set if the query is about a single timer. */
+  readonly isOneShot?: boolean | undefined;
+  /** That timer's own `history.age`. */
+  readonly ageMs?: number | undefined;
+}
+
 /** Gives finished occurrences, wherever they are kept. */
 export interface HistorySource {
   /** The `n` of the newest row. */
@@ -121,8 +137,12 @@ export interface HistorySource {
   readonly retention: Retention;
   /** Up to these `n`, all rows of one-shots that did not die, and all rows of dead runs, have been dropped. 0 until the first checkpoint. */
   readonly droppedThrough: { readonly jobs: number; readonly dead: number };
-  /** Whether `read` has left out damaged rows. */
+  /** The trusted time as of which retention was last enforced, or 0 if it hasn't been yet. */
+  readonly prunedAtMs: number;
+  /** Whether rows are known to be damaged or missing. Missing files only show up here once `gaps` has resolved. */
   readonly isDamaged: boolean;
+  /** Reports what a query may have missed. Call it after `read`, which is what finds damaged blocks. Rejects as `read` does. */
+  gaps(scope?: HistoryScope): Promise<HistoryGaps>;
   /**
    * The rows that exist at the call, newest first. It works in time slices, so it delays no run. Damaged rows are left out. Rejects with
    * errors of the disk or the database.

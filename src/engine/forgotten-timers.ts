@@ -35,7 +35,7 @@ export async function readForgotten(state: State, history: HistorySource, id: st
     if (rows.length === rowCount) break;
   }
   if (rows[0]?.n === lastRow) return forgottenOf(ended, rows);
-  if (!history.isDamaged) return undefined;
+  if (!(await history.gaps()).isDamaged) return undefined;
   throw new KronError("KRON_SNAPSHOT_CORRUPT", `The history of the ended timer ${quote(id)} may be damaged`, {
     hint: "Run `kron doctor`. To do its work again, use another id",
   });

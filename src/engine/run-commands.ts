@@ -150,7 +150,7 @@ export class RunCommands {
       }
       read.first = n;
     }
-    return this.#history.isDamaged || read.withOwnPayload.has(n);
+    return read.withOwnPayload.has(n) || (await this.#history.gaps()).isDamaged === true;
   }
 
   /** Whether a one-shot has work that has not begun. Its payload belongs to that work, which a retry must not do as well. */
@@ -178,7 +178,7 @@ export class RunCommands {
     const slot = findTimer(this.#engine.data, timerId);
     const finishedAtMs = timers.lastFinishedAtMs.get(slot);
     const row = await newestRun(history, { timerId, outcomes: ["DEAD"] });
-    if (history.isDamaged && row?.finishedAtMs !== finishedAtMs) {
+    if (row?.finishedAtMs !== finishedAtMs && (await history.gaps()).isDamaged) {
       throw new KronError(
         "KRON_SNAPSHOT_CORRUPT",
         `The history of timer "${timerId}" is damaged, so the payload is unknown`,

@@ -1,7 +1,7 @@
 /** Where blocks are kept for long: files in a directory (`segment-files.ts`), or rows of a database. */
 
 import { type Block, checkBlock, rowFinder, rowsOf } from "./block.ts";
-import { type DropNote, readDropNote } from "./dropping.ts";
+import { type DropNote, goneRowsOf, isDropped, readDropNote } from "./dropping.ts";
 import { type BlockFilter, blockFilterOf, type Series, type Summary, seriesNames } from "./summary.ts";
 
 /** Rows that a search has passed. `bytes` is their block if they may match; it is not checked yet. */
@@ -24,11 +24,8 @@ export interface Archive {
   sync(): Promise<void>;
   /** The groups of blocks that can be dropped; those of a series oldest first. */
   segments(): Promise<readonly Summary[]>;
-  /**
-   * Removes one of `segments`, unless it has changed since. Returns whether it did. `dropped` is the text for `writeDropped` afterwards. A
-   * database writes it in the same statement, so that no dump lacks rows that are not counted.
-   */
-  drop(segment: Summary, dropped: string): boolean | Promise<boolean>;
+  /** Removes one of `segments`. Does nothing if the segment has grown since. */
+  drop(segment: Summary): void | Promise<void>;
   /** The text that says what was dropped; undefined if nothing was. */
   readDropped(): string | undefined | Promise<string | undefined>;
   writeDropped(text: string): void | Promise<void>;
@@ -75,6 +72,7 @@ export async function examineHistory(archive: Archive, count: number): Promise<E
   const kept: KeptRows[] = [];
   const damaged: DamagedBlock[] = [];
   const find = rowFinder({}, blockFilterOf({}), { nowMs: 0, ageMs: 0 });
+  const counted = await readDropNote(archive);
   let below = 0;
   for await (const block of blocksOf(archive, count)) {
     if (!("header" in block)) {
@@ -87,13 +85,16 @@ export async function examineHistory(archive: Archive, count: number): Promise<E
       below = count + 1;
     }
     const sum = kept.at(-1) as KeptRows;
-    sum.rows += lastN < below ? rows : find(rowsOf(block), below).length;
+    sum.rows +=
+      lastN < below && !isDropped(counted, series, firstN, lastN)
+        ? rows
+        : find(rowsOf(block), below).filter(({ n }) => !isDropped(counted, series, n)).length;
     sum.bytes += bytes;
     sum.sinceMs = Math.min(sum.sinceMs, minMs);
     below = Math.min(below, firstN);
   }
-  // Read last, as a runtime may drop segments meanwhile.
+  // Read again, in case a runtime has dropped segments in the meantime.
   const note = await readDropNote(archive);
-  const known = [...kept, ...note.dropped].reduce((sum, { rows }) => sum + rows, 0);
+  const known = kept.reduce((sum, { rows }) => sum + rows, goneRowsOf(note));
   return { count, kept, ...note, damaged, missingRows: Math.max(0, count - known) };
 }

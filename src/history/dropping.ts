@@ -1,9 +1,11 @@
 /**
- * Decides which segments are dropped, and counts what was.
+ * Decides which segments to drop, and records what was dropped.
  *
- * A segment is dropped when all its rows are older than `history.age`. Above `history.size` the oldest segment of one series is dropped: of
- * busy timers while they have more than an eighth of the space, otherwise of the largest series. Dead runs are never dropped for space, and
- * the others keep half of it whatever these take.
+ * A segment is dropped once all of its rows are older than `history.age`. Above `history.size`, the oldest segment of one series goes: busy
+ * timers while they take more than an eighth of the space, then the largest series, and dead runs last.
+ *
+ * Dropped rows can come back, because replaying the log recreates every row after the snapshot. The drop note therefore records which row
+ * numbers it has counted, and a row in one of those ranges is never counted again, either as dropped or as retained.
  */
 
 import type { Retention } from "../core/history.ts";
@@ -21,9 +23,22 @@ export interface Dropped {
   readonly bytes: number;
   /** When the latest of them had finished. */
   readonly untilMs: number;
-  /** The series has no row left up to this `n`. */
-  readonly throughN: number;
 }
+
+/** Every row of the series from `firstN` through `lastN` has been counted as dropped. */
+export type DroppedRange = Pick<Summary, "series" | "firstN" | "lastN">;
+
+/** Accounts for the rows that an archive no longer has. */
+export interface DropNote {
+  readonly dropped: readonly Dropped[];
+  /** Ranges of the same series neither overlap nor touch. A series has several only if a longer `history.age` retains a segment. */
+  readonly ranges: readonly DroppedRange[];
+  /** Missing rows that `kron journal compact` has written off. */
+  readonly lostRows: number;
+}
+
+/** The note of an archive that has never dropped anything. */
+export const emptyDropNote: DropNote = { dropped: [], ranges: [], lostRows: 0 };
 
 const busyShare = 1 / 8;
 
@@ -33,69 +48,88 @@ export function chooseDropped(
   retention: Retention,
   nowMs: number,
 ): (readonly [Summary, DropReason])[] {
-  const isOld = ({ maxMs, ageMs }: Summary): boolean => maxMs < nowMs - Math.max(ageMs, retention.ageMs);
+  const isOld = (segment: Summary): boolean => expiryOf(segment, retention) < nowMs;
   const chosen = segments.filter(isOld).map((segment): readonly [Summary, DropReason] => [segment, "age"]);
   const kept = (series: Series): Summary[] => segments.filter((one) => one.series === series && !isOld(one));
-  const roomBytes = Math.max(retention.bytes - bytesOf(kept("dead")), retention.bytes / 2);
-  const busy = kept("busy");
-  const lists = [busy, kept("jobs"), kept("timers")];
-  while (bytesOf(lists.flat()) > roomBytes) {
-    // The newest segment of a series stays, as it has the runs that have just ended.
-    const [largest] = lists.filter(({ length }) => length > 1).sort((one, other) => bytesOf(other) - bytesOf(one));
-    const segment = (busy.length > 1 && bytesOf(busy) > roomBytes * busyShare ? busy : largest)?.shift();
+  const [busy, dead] = [kept("busy"), kept("dead")];
+  const others = [busy, kept("jobs"), kept("timers")];
+  // The newest segment of a series stays, because callers may still be waiting for the results in it.
+  const canShrink = ({ length }: readonly Summary[]): boolean => length > 1;
+  while (bytesOf([...others.flat(), ...dead]) > retention.bytes) {
+    const first = bytesOf(busy) > retention.bytes * busyShare ? [busy] : [];
+    const largestFirst = others.toSorted((one, other) => bytesOf(other) - bytesOf(one));
+    const segment = [...first, ...largestFirst, dead].find(canShrink)?.shift();
     if (segment === undefined) break;
     chosen.push([segment, "size"]);
   }
   return chosen;
 }
 
-/** `dropped` with one more segment. `throughN`: as in `Dropped`. */
+/** The time after which every row of a segment is past its `history.age`. */
+export function expiryOf({ maxMs, ageMs }: Summary, retention: Retention): number {
+  return maxMs + Math.max(ageMs, retention.ageMs);
+}
+
+/** The total size of these segments. */
+export function bytesOf(segments: readonly Summary[]): number {
+  return segments.reduce((sum, { bytes }) => sum + bytes, 0);
+}
+
+/**
+ * Adds a dropped segment to the note. `rows` excludes any that the note has already counted. `above` is the last row of the previous
+ * segment that is retained, or 0.
+ */
 export function withDropped(
-  dropped: readonly Dropped[],
-  { series, rows, bytes, maxMs }: Summary,
-  reason: DropReason,
-  throughN: number,
-): Dropped[] {
-  const before = dropped.find((one) => one.series === series && one.reason === reason);
+  note: DropNote,
+  { series, bytes, maxMs, lastN }: Summary,
+  { reason, rows, above }: { readonly reason: DropReason; readonly rows: number; readonly above: number },
+): DropNote {
+  const touching = note.ranges.filter((one) => one.series === series && one.lastN >= above && one.firstN <= lastN + 1);
+  const range: DroppedRange = {
+    series,
+    firstN: Math.min(above + 1, ...touching.map((one) => one.firstN)),
+    lastN: Math.max(lastN, ...touching.map((one) => one.lastN)),
+  };
+  const ranges = [...note.ranges.filter((one) => !touching.includes(one)), range];
+  if (rows === 0) return { ...note, ranges };
+  const before = note.dropped.find((one) => one.series === series && one.reason === reason);
   const sum: Dropped = {
     series,
     reason,
     rows: rows + (before?.rows ?? 0),
     bytes: bytes + (before?.bytes ?? 0),
     untilMs: Math.max(maxMs, before?.untilMs ?? 0),
-    throughN: Math.max(throughN, before?.throughN ?? 0),
   };
-  return [...dropped.filter((one) => one !== before), sum];
+  return { ...note, ranges, dropped: [...note.dropped.filter((one) => one !== before), sum] };
 }
 
-/** What an archive says about the limits of its history. */
-export interface DropNote {
-  readonly dropped: readonly Dropped[];
-  /** `history.size`, while dead runs take more than half of it. */
-  readonly exceededBytes?: number | undefined;
+/** Whether the note has counted any row of the series from `firstN` through `lastN`. */
+export function isDropped({ ranges }: DropNote, series: Series, firstN: number, lastN = firstN): boolean {
+  return ranges.some((one) => one.series === series && one.firstN <= lastN && firstN <= one.lastN);
 }
 
-/** `DropNote.exceededBytes` for these segments. */
-export function exceededBy(segments: readonly Summary[], { bytes }: Retention): number | undefined {
-  return bytesOf(segments.filter(({ series }) => series === "dead")) > bytes / 2 ? bytes : undefined;
+/** The number of rows that were dropped or written off. */
+export function goneRowsOf({ dropped, lostRows }: DropNote): number {
+  return dropped.reduce((sum, { rows }) => sum + rows, lostRows);
 }
 
-function bytesOf(segments: readonly Summary[]): number {
-  return segments.reduce((sum, { bytes }) => sum + bytes, 0);
-}
-
-/** The note of an archive; an empty one if it is damaged, as no row depends on it. Rejects as the archive does. */
+/** Reads the note of an archive. A damaged note counts as empty, so its rows are reported as missing. Rejects as the archive does. */
 export async function readDropNote(archive: Archive): Promise<DropNote> {
-  const text = (await archive.readDropped()) ?? '{"dropped":[]}';
-  const isGood = ({ series, reason, rows, bytes, untilMs, throughN }: Dropped): boolean =>
-    seriesNames.includes(series) &&
-    (reason === "age" || reason === "size") &&
-    [rows, bytes, untilMs, throughN].every(Number.isSafeInteger);
+  const text = await archive.readDropped();
+  if (text === undefined) return emptyDropNote;
+  const isValid = (series: Series, ...numbers: number[]): boolean =>
+    seriesNames.includes(series) && numbers.every(Number.isSafeInteger);
   try {
-    const { dropped, exceededBytes } = JSON.parse(text) as DropNote;
-    return { dropped: dropped.filter(isGood), ...(Number.isSafeInteger(exceededBytes) && { exceededBytes }) };
+    const { dropped, ranges, lostRows } = JSON.parse(text) as DropNote;
+    return {
+      dropped: dropped.filter(
+        ({ series, reason, rows, bytes, untilMs }) =>
+          (reason === "age" || reason === "size") && isValid(series, rows, bytes, untilMs),
+      ),
+      ranges: ranges.filter(({ series, firstN, lastN }) => isValid(series, firstN, lastN)),
+      lostRows: Number.isSafeInteger(lostRows) ? lostRows : 0,
+    };
   } catch {
-    // `kron doctor` then reports the rows as missing.
-    return { dropped: [] };
+    return emptyDropNote;
   }
 }

@@ -1,14 +1,14 @@
 /** Moves closed blocks from memory to the archive, and drops old ones there. Blocks are compressed, and synced only for a checkpoint. */
 
 import { assert } from "../core/assert.ts";
-import { KronError } from "../core/errors.ts";
+import { codeOf, KronError } from "../core/errors.ts";
 import type { CheckpointedHistory } from "../snapshot/checkpoint.ts";
 import { type ReportSnapshot, writeError } from "../snapshot/problems.ts";
 import type { Archive } from "./archive.ts";
 import { type Block, deflated } from "./block.ts";
-import { chooseDropped, type DropNote, exceededBy, readDropNote, withDropped } from "./dropping.ts";
+import { bytesOf, chooseDropped, type DropReason, expiryOf, withDropped } from "./dropping.ts";
 import type { History } from "./history.ts";
-import type { Series } from "./summary.ts";
+import type { Series, Summary } from "./summary.ts";
 
 /** Blocks that are compressed at one time. The syncs of the journal need the same threads. */
 const blocksAtOnce = 4;
@@ -17,15 +17,17 @@ const waitingBytesMax = 128 << 20;
 
 /** Writes the history of the process that owns a log. */
 export class HistoryWriter implements CheckpointedHistory {
+  onFull: () => void = () => undefined;
   readonly #history: History;
   readonly #archive: Archive;
   readonly #report: ReportSnapshot;
   /** Writes some of the blocks that wait. */
   #writing: Promise<void> | undefined;
-  #note: DropNote | undefined;
-  /** The note as the archive has it. */
-  #writtenNote: string | undefined;
-  #isExceeded = false;
+  /** False while the archive's drop note is behind `History.note`. */
+  #isNoteSaved = true;
+  /** The size of the archive after the last `dropOld`, plus the blocks appended since. */
+  #storedBytes = 0;
+  #hasReportedDeadRuns = false;
   #isClosed = false;
 
   constructor(history: History, report: ReportSnapshot) {
@@ -50,31 +52,64 @@ export class HistoryWriter implements CheckpointedHistory {
     }
   }
 
-  async dropOld(nowMs: number): Promise<void> {
-    const archive = this.#archive;
-    const { retention } = this.#history;
-    this.#note ??= await readDropNote(archive);
-    this.#writtenNote ??= JSON.stringify(this.#note);
-    let left = await archive.segments();
-    for (const [segment, reason] of chooseDropped(left, retention, nowMs)) {
-      const others = left.filter((one) => one !== segment);
-      const oldest = others.find(({ series }) => series === segment.series);
-      const throughN = Math.min(segment.lastN, (oldest?.firstN ?? Number.POSITIVE_INFINITY) - 1);
-      const note: DropNote = { dropped: withDropped(this.#note.dropped, segment, reason, throughN) };
-      if (await archive.drop(segment, JSON.stringify(note))) [left, this.#note] = [others, note];
+  async dropOld(nowMs: number, syncLog: () => Promise<void>): Promise<number> {
+    const history = this.#history;
+    await history.verify();
+    const segments = await this.#archive.segments();
+    const chosen = chooseDropped(segments, history.retention, nowMs);
+    const retained = segments.filter((segment) => !chosen.some(([one]) => one === segment));
+    this.#storedBytes = bytesOf(retained);
+    if (chosen.length > 0) {
+      // If a power failure took these rows' entries, their numbers would be reused for rows that the note claims to have counted.
+      await syncLog();
+      await this.#countDropped(segments, chosen);
     }
-    const { dropped } = this.#note;
+    // The note is saved first, so a crash in between leaves no row unaccounted for. A full disk needs the space first, though.
+    await this.#saveNote().catch((error: unknown) => {
+      if (codeOf(error) !== "ENOSPC" && codeOf(error) !== "EDQUOT") throw error;
+    });
+    for (const [segment] of chosen) await this.#archive.drop(segment);
+    await this.#saveNote();
     const through = (series: Series): number =>
-      Math.max(0, ...dropped.filter((one) => one.series === series).map(({ throughN }) => throughN));
-    this.#history.droppedThrough = { jobs: through("jobs"), dead: through("dead") };
-    const exceededBytes = exceededBy(left, retention);
-    if (exceededBytes !== undefined && !this.#isExceeded)
-      this.#report({ kind: "dead-runs-large", sizeBytes: exceededBytes });
-    this.#isExceeded = exceededBytes !== undefined;
-    // Written last, as a full disk needs the space first.
-    const text = JSON.stringify({ dropped, exceededBytes });
-    if (text !== this.#writtenNote) await archive.writeDropped(text);
-    this.#writtenNote = text;
+      history.note.ranges.find((range) => range.series === series && range.firstN === 1)?.lastN ?? 0;
+    history.droppedThrough = { jobs: through("jobs"), dead: through("dead") };
+    history.prunedAtMs = nowMs;
+    return Math.min(...retained.map((segment) => expiryOf(segment, history.retention)));
+  }
+
+  async #countDropped(
+    segments: readonly Summary[],
+    chosen: readonly (readonly [Summary, DropReason])[],
+  ): Promise<void> {
+    const history = this.#history;
+    let left = segments;
+    for (const [segment, reason] of chosen) {
+      left = left.filter((one) => one !== segment);
+      const above =
+        left.findLast(({ series, lastN }) => series === segment.series && lastN < segment.lastN)?.lastN ?? 0;
+      const rows = await history.countRowsOf(segment, history.note, above);
+      history.note = withDropped(history.note, segment, { reason, rows, above });
+      this.#isNoteSaved = false;
+      if (segment.series !== "dead" || reason !== "size" || this.#hasReportedDeadRuns) continue;
+      this.#hasReportedDeadRuns = true;
+      this.#report({ kind: "dead-runs-pruned", sizeBytes: history.retention.bytes });
+    }
+  }
+
+  async writeOffMissing(): Promise<void> {
+    const history = this.#history;
+    await history.verify();
+    if (history.missingRows === 0) return;
+    history.note = { ...history.note, lostRows: history.note.lostRows + history.missingRows };
+    history.missingRows = 0;
+    this.#isNoteSaved = false;
+    await this.#saveNote();
+  }
+
+  async #saveNote(): Promise<void> {
+    if (this.#isNoteSaved) return;
+    await this.#archive.writeDropped(JSON.stringify(this.#history.note));
+    this.#isNoteSaved = true;
   }
 
   async close(): Promise<void> {
@@ -109,7 +144,9 @@ export class HistoryWriter implements CheckpointedHistory {
       if (this.#isClosed) throw new KronError("KRON_STOPPED", "The runtime has been shut down");
       await this.#archive.append(block);
       recent.remove((one) => one === blocks[at]);
+      this.#storedBytes += block.bytes.length;
     }
+    if (this.#storedBytes > this.#history.retention.bytes) this.onFull();
   }
 
   #limitMemory(cause: unknown): void {

@@ -3,16 +3,34 @@
  * the next row, so a question about a run that has just ended touches no file.
  */
 
-import type { FinishedRun, HistoryFilter, HistoryPart, HistorySource, Retention } from "../core/history.ts";
+import type {
+  FinishedRun,
+  HistoryFilter,
+  HistoryGaps,
+  HistoryPart,
+  HistoryScope,
+  HistorySource,
+  Retention,
+} from "../core/history.ts";
 import { outcomeCode } from "../core/outcome.ts";
 import type { State } from "../core/state/state.ts";
 import type { Clock } from "../ports.ts";
+import type { ReportSnapshot } from "../snapshot/problems.ts";
 import { systemClock } from "../system/system.ts";
 import { TimeSlice } from "../system/time-slice.ts";
 import type { Archive } from "./archive.ts";
 import { type BlockRows, checkBlock, rowFinder, rowsOf, termsOf } from "./block.ts";
+import { type DropNote, emptyDropNote, goneRowsOf, isDropped, readDropNote } from "./dropping.ts";
 import { RecentBlocks } from "./recent-blocks.ts";
-import { type BlockFilter, blockFilterOf, mayMatch, type Series, seriesNames } from "./summary.ts";
+import {
+  type BlockFilter,
+  blockFilterOf,
+  mayMatch,
+  overlapBit,
+  type Series,
+  type Summary,
+  seriesNames,
+} from "./summary.ts";
 
 /** The parts that `History` needs. */
 export interface HistoryParts {
@@ -22,8 +40,8 @@ export interface HistoryParts {
   readonly archive?: Archive | undefined;
   readonly retention: Retention;
   readonly clock: Pick<Clock, "nowMs">;
-  /** Called when a search first leaves out a damaged block. */
-  readonly onDamaged?: (series: Series, firstN: number) => void;
+  /** Notified of missing rows, and of the first damaged block that a read skips. */
+  readonly report?: ReportSnapshot;
 }
 
 /** The result of one step in a series. */
@@ -51,8 +69,16 @@ export class History implements HistorySource {
   readonly archive: Archive | undefined;
   readonly retention: Retention;
   droppedThrough = { jobs: 0, dead: 0 };
-  isDamaged = false;
+  prunedAtMs = 0;
+  /** Loaded by `verify`, then kept current by `HistoryWriter`. */
+  note = emptyDropNote;
+  /** Rows that `verify` found neither stored nor accounted for in the note. */
+  missingRows = 0;
   readonly #parts: HistoryParts;
+  #hasDamagedBlock = false;
+  #verifying: Promise<void> | undefined;
+  /** The earliest finish time in the archive when it was verified. */
+  #oldestMs = Number.POSITIVE_INFINITY;
 
   constructor(parts: HistoryParts) {
     this.#parts = parts;
@@ -65,6 +91,81 @@ export class History implements HistorySource {
     return this.#parts.state.historyCount;
   }
 
+  get isDamaged(): boolean {
+    return this.#hasDamagedBlock || this.missingRows > 0;
+  }
+
+  /**
+   * Checks that every row is either stored or accounted for in the drop note, and sets `missingRows`. It runs once, and relies on segment
+   * summaries where it can, so it doesn't notice damage inside a block. Rejects as the archive does.
+   */
+  verify(): Promise<void> {
+    this.#verifying ??= this.#verify().catch((error: unknown) => {
+      this.#verifying = undefined;
+      throw error;
+    });
+    return this.#verifying;
+  }
+
+  async #verify(): Promise<void> {
+    const { archive, count } = this;
+    if (archive === undefined) return;
+    const note = await readDropNote(archive);
+    const segments = await archive.segments();
+    let rows = 0;
+    for (const series of seriesNames) {
+      let above = 0;
+      for (const segment of segments.filter((one) => one.series === series)) {
+        rows += await this.countRowsOf(segment, note, above, count);
+        above = segment.lastN;
+      }
+      rows += await this.#countRows(series, note, above, count);
+    }
+    this.#oldestMs = segments.reduce((oldestMs, { minMs }) => Math.min(oldestMs, minMs), this.#oldestMs);
+    // Read again, in case another process has dropped segments in the meantime.
+    this.note = await readDropNote(archive);
+    this.missingRows = Math.max(0, count - rows - goneRowsOf(this.note));
+    if (this.missingRows > 0) this.#parts.report?.({ kind: "history-missing", rows: this.missingRows });
+  }
+
+  /** Counts the distinct rows of a segment with `above < n <= through`, except those that `note` has already counted. */
+  async countRowsOf(segment: Summary, note: DropNote, above: number, through = segment.lastN): Promise<number> {
+    const { series, firstN, lastN, outcomes, rows } = segment;
+    const isInRange = firstN > above && lastN <= through;
+    if (isInRange && (outcomes & overlapBit) === 0 && !isDropped(note, series, firstN, lastN)) return rows;
+    return this.#countRows(series, note, Math.max(above, firstN - 1), Math.min(through, lastN));
+  }
+
+  async #countRows(series: Series, note: DropNote, above: number, through: number): Promise<number> {
+    const filter = blockFilterOf({ above, below: through + 1 });
+    const slices = new TimeSlice(systemClock());
+    let count = 0;
+    for await (const { rows, below } of this.#steps(series, filter, rowFinder({}, filter, { nowMs: 0, ageMs: 0 }))) {
+      count += rows.filter(({ n }) => !isDropped(note, series, n)).length;
+      if (below <= above + 1) break;
+      if (slices.isOver) await slices.next();
+    }
+    return count;
+  }
+
+  async gaps({
+    outcomes,
+    sinceMs = 0,
+    isOneShot,
+    ageMs = this.retention.ageMs,
+  }: HistoryScope = {}): Promise<HistoryGaps> {
+    await this.verify();
+    const isInScope = (series: Series): boolean =>
+      hasOutcomes(series, blockFilterOf({ outcomes })) &&
+      (isOneShot === undefined || series === "dead" || isOneShot === (series === "jobs"));
+    const times = this.note.dropped.filter(({ series }) => isInScope(series)).map(({ untilMs }) => untilMs);
+    // Reads hide expired rows before their segment is dropped.
+    const expiredMs = this.#parts.clock.nowMs() - ageMs;
+    if (Math.min(this.#oldestMs, this.recent.oldestMs) < expiredMs) times.push(expiredMs);
+    const prunedUntilMs = Math.max(...times);
+    return { ...(prunedUntilMs >= sinceMs && { prunedUntilMs }), ...(this.isDamaged && { isDamaged: true }) };
+  }
+
   read(filter: HistoryFilter): AsyncIterable<HistoryPart> {
     return this.#read(filter, blockFilterOf({ ...filter, below: Math.min(filter.below ?? Infinity, this.count + 1) }));
   }
@@ -72,7 +173,7 @@ export class History implements HistorySource {
   async *#read(filter: HistoryFilter, blocks: BlockFilter): AsyncGenerator<HistoryPart, void> {
     const find = rowFinder(filter, blocks, { nowMs: this.#parts.clock.nowMs(), ageMs: this.retention.ageMs });
     const positions = seriesNames
-      .filter((series) => (blocks.outcomes & (series === "dead" ? deadBit : ~deadBit)) !== 0)
+      .filter((series) => hasOutcomes(series, blocks))
       .map((series): Position => ({ steps: this.#steps(series, blocks, find), below: blocks.below, rows: [] }));
     const slices = new TimeSlice(systemClock());
     let reachedMs: number | undefined;
@@ -119,9 +220,14 @@ export class History implements HistorySource {
   }
 
   #noteDamage(series: Series, firstN: number): void {
-    if (!this.isDamaged) this.#parts.onDamaged?.(series, firstN);
-    this.isDamaged = true;
+    if (!this.#hasDamagedBlock) this.#parts.report?.({ kind: "history-damaged", series, firstN });
+    this.#hasDamagedBlock = true;
   }
+}
+
+/** Whether a series can hold rows with the outcomes that a filter selects. */
+function hasOutcomes(series: Series, { outcomes }: BlockFilter): boolean {
+  return (outcomes & (series === "dead" ? deadBit : ~deadBit)) !== 0;
 }
 
 /** Removes the rows from `n` on, and returns them newest first. */

@@ -18,6 +18,8 @@ export class RecentBlocks implements HistorySink {
   readonly baseCount: number;
   /** Called when a block begins to wait, during `apply`. Must not throw. */
   onClosed: () => void = () => undefined;
+  /** The earliest finish time of any row added so far. */
+  oldestMs = Number.POSITIVE_INFINITY;
   readonly #open: { [Name in Series]?: OpenBlock } = {};
   /** The `n` of the last row in a closed block. */
   readonly #closedCounts: { [Name in Series]?: number } = {};
@@ -58,6 +60,7 @@ export class RecentBlocks implements HistorySink {
     const series = seriesOf(this.state, slot, row);
     const open = this.#open[series] ?? this.#begin(series);
     open.add(this.state, slot, row, ownPayload);
+    this.oldestMs = Math.min(this.oldestMs, row.finishedAtMs);
     if (open.isFull) this.#close(series);
   }
 

@@ -4,7 +4,7 @@
  * A checkpoint syncs the files, and its snapshot has the number of the last row. Later rows may be incomplete after a crash, or of entries
  * that the journal has lost. So they are cut off, and the replay of the journal makes them again.
  *
- * A start only lists the folder. The files are first opened when a block is written or searched.
+ * The constructor only lists the directory. Files are opened on first use.
  */
 
 import { codeOf } from "../core/errors.ts";
@@ -81,7 +81,11 @@ export class SegmentFiles implements Archive {
       if (summary.series !== series || summary.firstN >= filter.below) continue;
       const choose = (reader: SegmentReader) =>
         Array.isArray(index) ? reader.choose(index, filter) : reader.find(index, filter);
-      const blocks = mayMatch(summary, filter) ? this.#read(path, choose) : undefined;
+      const blocks = mayMatch(summary, filter) ? this.#read(path, choose) : [];
+      // Only the lock holder drops files, so for it a missing file is damage. An empty block reports that.
+      if (blocks === undefined && this.#isWriter && this.#segments.includes(segment)) {
+        yield { firstN: summary.firstN, minMs: summary.minMs, bytes: Buffer.alloc(0) };
+      }
       for (const { header, at } of blocks?.reverse() ?? []) {
         const bytes = this.#read(path, (reader) => reader.read(at, header.bytes));
         if (bytes !== undefined) yield { firstN: header.firstN, minMs: header.minMs, bytes };
@@ -123,14 +127,13 @@ export class SegmentFiles implements Archive {
     return this.#segments.map(({ summary }) => summary);
   }
 
-  drop(summary: Summary): boolean {
+  drop(summary: Summary): void {
     // A segment that has got a block meanwhile has another summary.
     const segment = this.#segments.find((one) => one.summary === summary);
-    if (segment === undefined) return false;
+    if (segment === undefined) return;
     this.#release(segment);
     removeIfThere(this.#parts.disk, segment.path);
     this.#segments = this.#segments.filter((one) => one !== segment);
-    return true;
   }
 
   readDropped(): string | undefined {
@@ -147,6 +150,10 @@ export class SegmentFiles implements Archive {
   close(): void {
     this.#isClosed = true;
     for (const segment of [...this.#written.keys()]) this.#release(segment);
+  }
+
+  get #isWriter(): boolean {
+    return this.#parts.retention !== undefined && !this.#isClosed;
   }
 
   #loaded(): Promise<void> {
@@ -170,7 +177,7 @@ export class SegmentFiles implements Archive {
 
   /** Reads what a file has up to the snapshot, and cuts off the rest. Undefined if that is nothing. */
   #open(path: string): Segment | undefined {
-    const { disk, count, retention } = this.#parts;
+    const { disk, count } = this.#parts;
     const found = this.#read(path, (reader) => {
       const trailer = reader.trailer();
       if (trailer !== undefined && trailer.lastN <= count) return { index: trailer, size: reader.size };
@@ -179,7 +186,7 @@ export class SegmentFiles implements Archive {
     if (found === undefined) return undefined;
     const { index, size } = found;
     if (!Array.isArray(index)) return { path, summary: index, index };
-    const mayCut = retention !== undefined && !this.#isClosed;
+    const mayCut = this.#isWriter;
     const last = index.at(-1);
     if (last === undefined) {
       if (mayCut) disk.remove(path);

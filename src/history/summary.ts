@@ -18,7 +18,7 @@ export type Series = (typeof seriesNames)[number];
 export interface Summary {
   readonly series: Series;
   readonly rows: number;
-  /** A bit for the code of each outcome. */
+  /** A bit for the code of each outcome, and `overlapBit`. */
   readonly outcomes: number;
   readonly firstN: number;
   readonly lastN: number;
@@ -33,12 +33,15 @@ export interface Summary {
   readonly bytes: number;
 }
 
+/** Set in `Summary.outcomes` if some rows are in two blocks, which makes `Summary.rows` too high. See `Archive`. */
+export const overlapBit = 1 << 8;
+
 /** The summary of the rows of both. `one` has the older rows. */
 export function joined(one: Summary, other: Summary): Summary {
   return {
     series: one.series,
     rows: one.rows + other.rows,
-    outcomes: one.outcomes | other.outcomes,
+    outcomes: one.outcomes | other.outcomes | (other.firstN <= one.lastN ? overlapBit : 0),
     firstN: one.firstN,
     lastN: other.lastN,
     minMs: Math.min(one.minMs, other.minMs),

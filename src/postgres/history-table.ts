@@ -10,7 +10,7 @@
 import { KronError } from "../core/errors.ts";
 import type { Archive, Passed } from "../history/archive.ts";
 import { type Block, checkBlock, termsOf } from "../history/block.ts";
-import { type BlockFilter, type Series, type Summary, seriesNames } from "../history/summary.ts";
+import { type BlockFilter, overlapBit, type Series, type Summary, seriesNames } from "../history/summary.ts";
 import type { PgResult } from "../ports.ts";
 import { type Query, throwStoreError } from "./database.ts";
 import type { Space } from "./space.ts";
@@ -79,8 +79,9 @@ export class HistoryTable implements Archive {
     const text = `select series, sum(rows) as rows, bit_or(outcomes) as outcomes, min(first_n) as "firstN", max(last_n) as "lastN",
         min(min_ms) as "minMs", max(max_ms) as "maxMs", min(min_run) as "minRun", max(max_run) as "maxRun", max(age_ms) as "ageMs",
         sum(bytes) as bytes
-      from (select series, rows, outcomes, first_n, last_n, min_ms, max_ms, min_run, max_run, age_ms, length(block) as bytes,
-        ntile(${groups}) over (partition by series order by last_n) as part ${this.#rows}) blocks
+      from (select series, rows, first_n, last_n, min_ms, max_ms, min_run, max_run, age_ms, length(block) as bytes,
+        outcomes | case when first_n <= lag(last_n) over ordered then ${overlapBit} else 0 end as outcomes,
+        ntile(${groups}) over ordered as part ${this.#rows} window ordered as (partition by series order by last_n)) blocks
       group by series, part order by series, part`;
     return (await this.#query(text)).rows.map(({ series, ...numbers }) => {
       const read = Object.entries(numbers).map(([name, value]) => [name, Number(value)]);
@@ -88,13 +89,9 @@ export class HistoryTable implements Archive {
     });
   }
 
-  async drop({ series, firstN, lastN }: Summary, dropped: string): Promise<boolean> {
-    const { schema, id } = this.#space;
-    // It may be sent twice, so the answer must not depend on the rows that it deletes.
-    const text = `with noted as (update "${schema}".space set dropped = $4 where id = ${id} and epoch = ${this.#epoch} returning id),
-      gone as (delete ${this.#rows} and series = $1 and first_n >= $2 and last_n <= $3 and exists (select from noted))
-      select from noted`;
-    return (await this.#query(text, [series, firstN, lastN, dropped])).rowCount === 1;
+  async drop({ series, firstN, lastN }: Summary): Promise<void> {
+    const text = `delete ${this.#rows} and series = $1 and first_n >= $2 and last_n <= $3 and ${this.#isOwner}`;
+    await this.#query(text, [series, firstN, lastN]);
   }
 
   readDropped(): Promise<string | undefined> {

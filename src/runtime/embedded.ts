@@ -184,6 +184,7 @@ export class Embedded {
       throw error;
     }
     removeEnds(directory, engine.data);
+    snapshots.pruneHistory();
     const embedded = new Embedded(directory, opened, snapshots, parts);
     listeners.writtenAnew = () => embedded.#onWrittenAnew();
     embedded.#log({ ...found, tookMs: Math.round(realClock.monotonicMs() - beganMs) }, "The engine has started");
@@ -538,8 +539,10 @@ const noticeMessages: Readonly<Record<(JournalNotice | SnapshotNotice)["kind"], 
   "snapshot-set-aside": "A damaged snapshot was set aside; nothing is lost",
   "history-damaged": "Some history is damaged and not shown; no timers are lost. Run `kron doctor`, and check the disk",
   "history-lost": "History could not be written for too long, and some is lost; no timers are lost",
-  "dead-runs-large":
-    "Dead runs take more than half of history.size. They stay until history.age, so history can grow beyond its size",
+  "history-missing":
+    "Some history is missing because it was truncated or deleted. No timers are lost. Run `kron doctor`",
+  "dead-runs-pruned":
+    "Dead runs have filled history.size, so the oldest are being pruned. Fix the failures or raise the limit",
   "history-not-dropped": "Old history cannot be removed; Kron tries again",
   "checkpoint-failed": "A snapshot cannot be written; Kron tries again, and the journal keeps everything",
 };

@@ -138,7 +138,7 @@ export class DirectoryOpening<Journal> {
       archive: archiveOf?.(journal) ?? files,
       retention,
       clock,
-      onDamaged: (series, firstN) => reportSnapshot({ kind: "history-damaged", series, firstN }),
+      report: reportSnapshot,
     });
     return { journal, snapshot, history, isJournalDamaged: this.#isJournalDamaged };
   }

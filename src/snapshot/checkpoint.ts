@@ -30,8 +30,15 @@ export interface CheckpointedHistory {
   cut(): void;
   /** Resolves when the first `count` rows survive a power failure. */
   flush(count: number): Promise<void>;
-  /** Drops what is too old at `nowMs`, or too much. */
-  dropOld(nowMs: number): Promise<void>;
+  /**
+   * Enforces retention as of `nowMs`, and returns the time at which more will expire, or Infinity. Awaits `syncLog` before it drops
+   * anything. Must not run concurrently with `flush` or `writeOffMissing`.
+   */
+  dropOld(nowMs: number, syncLog: () => Promise<void>): Promise<number>;
+  /** Records missing rows as permanently lost, so they're no longer reported. */
+  writeOffMissing(): Promise<void>;
+  /** Called when the history has outgrown its size limit. */
+  onFull: () => void;
   close(): Promise<void>;
 }
 

@@ -67,6 +67,8 @@ interface CheckpointBeginning {
 
 const pauseMsMin = 5_000;
 const pauseMsMax = 600_000;
+/** The shortest wait before pruning by age again, and the delay after a failure. */
+const minPruneDelayMs = 60_000;
 
 /** Writes checkpoints, one at a time. */
 export class CheckpointKeeper {
@@ -78,6 +80,10 @@ export class CheckpointKeeper {
   #running: Promise<void> | undefined;
   #cancelWake: CancelWait | undefined;
   #cancelRetry: CancelWait | undefined;
+  #cancelPrune: CancelWait | undefined;
+  #isPruneWanted = false;
+  /** The time that the last pruning trusted, and when that was on the monotonic clock. */
+  #lastPrune: { readonly nowMs: number; readonly monotonicMs: number } | undefined;
   #isMakingRoom = false;
   #needsOlder: boolean;
   #failures = 0;
@@ -91,9 +97,10 @@ export class CheckpointKeeper {
     this.#serial = begin.serial;
     this.#lastIndex = begin.index;
     this.#lastRecords = begin.recordCount;
+    if (context.history !== undefined) context.history.onFull = () => this.pruneHistory();
   }
 
-  /** Whether a checkpoint is being written. */
+  /** Whether a checkpoint is being written or the history is being pruned. */
   get isBusy(): boolean {
     return this.#running !== undefined;
   }
@@ -132,12 +139,35 @@ export class CheckpointKeeper {
   async checkpoint(): Promise<void> {
     const wanted = this.#context.state.appliedIndex;
     // A running checkpoint may have started before the latest change.
-    await this.#runWhenIdle(false, () => this.#lastIndex < wanted);
+    await this.#whenIdle(async () => {
+      if (this.#lastIndex < wanted) await this.#write(false);
+    });
   }
 
-  /** Writes a checkpoint and a new older generation, so that all earlier segments can be dropped. Rejects as `checkpoint` does. */
-  async compact(): Promise<void> {
-    await this.#runWhenIdle(true, () => true);
+  /**
+   * Writes a checkpoint and a new older generation, so that all earlier segments can be dropped. Rejects as `checkpoint` does. Missing
+   * history can't be rebuilt from the journal afterward, and `writeOffMissing` records it as lost.
+   */
+  async compact({ writeOffMissing = false } = {}): Promise<void> {
+    await this.#whenIdle(async () => {
+      await this.#write(true);
+      if (writeOffMissing) await this.#context.history?.writeOffMissing();
+    });
+  }
+
+  /** Verifies the history and enforces its limits, as soon as no checkpoint is running. Failures are reported. */
+  pruneHistory(): void {
+    if (this.#isPruneWanted) return;
+    this.#isPruneWanted = true;
+    const prune = async (): Promise<void> => {
+      this.#isPruneWanted = false;
+      await this.#dropHistory();
+    };
+    // It only rejects after a shutdown. `note` does nothing while we're busy, so a checkpoint may be due by then.
+    this.#whenIdle(prune).then(
+      () => this.note(),
+      () => undefined,
+    );
   }
 
   /**
@@ -176,15 +206,16 @@ export class CheckpointKeeper {
   }
 
   /** The longest waiting caller continues first. The others find another checkpoint running and wait again. */
-  async #runWhenIdle(isCompacting: boolean, isWanted: () => boolean): Promise<void> {
+  async #whenIdle(work: () => Promise<void>): Promise<void> {
     while (this.#running !== undefined) await this.#running.catch(() => undefined);
     if (this.#isClosed) throw new KronError("KRON_STOPPED", "The runtime has been shut down");
-    if (isWanted()) await this.#run(isCompacting);
+    await this.#run(work);
   }
 
   #stop(): void {
     this.#isClosed = true;
     this.#cancelRetry?.();
+    this.#cancelPrune?.();
     this.#cancelWake?.();
     this.#cancelWake = undefined;
   }
@@ -206,7 +237,7 @@ export class CheckpointKeeper {
 
   async #runReported(isCompacting: boolean): Promise<void> {
     try {
-      await this.#run(isCompacting);
+      await this.#run(() => this.#write(isCompacting));
     } catch (cause) {
       if (isKronError(cause, "KRON_STOPPED")) return;
       const { clock, report } = this.#context;
@@ -216,11 +247,9 @@ export class CheckpointKeeper {
     }
   }
 
-  #run(isCompacting: boolean): Promise<void> {
+  #run(work: () => Promise<void>): Promise<void> {
     assert(this.#running === undefined, "one checkpoint runs at a time");
-    this.#cancelWake?.();
-    this.#cancelWake = undefined;
-    const running = this.#write(isCompacting).finally(() => {
+    const running = work().finally(() => {
       this.#running = undefined;
     });
     this.#running = running;
@@ -228,6 +257,8 @@ export class CheckpointKeeper {
   }
 
   async #write(isCompacting: boolean): Promise<void> {
+    this.#cancelWake?.();
+    this.#cancelWake = undefined;
     const { state, store, journal, clock, history, triggers, progress, logger } = this.#context;
     const beganMs = clock.monotonicMs();
     const bytes = journal.writtenBytes;
@@ -273,12 +304,33 @@ export class CheckpointKeeper {
 
   /** A failure is reported, and must not keep the journal from being dropped. */
   async #dropHistory(): Promise<void> {
-    const { state, history, clock, report } = this.#context;
+    const { state, history, journal, clock, report } = this.#context;
+    if (history === undefined) return;
+    const nowMs = this.#trustedNowMs();
+    let delayMs = 0;
     try {
-      // Uses the settled time: rows dropped as too old would not return when the clock is corrected.
-      await history?.dropOld(state.lived.settledMs(state.atMs, clock.nowMs()));
+      delayMs = (await history.dropOld(nowMs, () => journal.synced(state.appliedIndex))) - nowMs;
     } catch (cause) {
       if (!isKronError(cause, "KRON_STOPPED")) report({ kind: "history-not-dropped", cause });
     }
+    this.#cancelPrune?.();
+    if (this.#isClosed || delayMs === Number.POSITIVE_INFINITY) return;
+    // An idle runtime writes no checkpoints, but its history still expires.
+    const waitMs = Math.min(Math.max(delayMs + 1, minPruneDelayMs), waitMsMax);
+    this.#cancelPrune = clock.wakeAfter(waitMs, () => this.pruneHistory(), false);
+  }
+
+  /**
+   * Pruning can't be undone, so it ignores a clock step until that has settled. The log can't vouch for time that passed without entries,
+   * but the monotonic clock can.
+   */
+  #trustedNowMs(): number {
+    const { state, clock } = this.#context;
+    const monotonicMs = clock.monotonicMs();
+    const last = this.#lastPrune;
+    const measuredMs = last === undefined ? 0 : Math.min(clock.nowMs(), last.nowMs + monotonicMs - last.monotonicMs);
+    const nowMs = Math.max(state.lived.settledMs(state.atMs, clock.nowMs()), measuredMs);
+    this.#lastPrune = { nowMs, monotonicMs };
+    return nowMs;
   }
 }

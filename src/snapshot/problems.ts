@@ -21,8 +21,10 @@ export type SnapshotNotice =
   | { readonly kind: "history-damaged"; readonly series: string; readonly firstN: number }
   /** History could not be written for a long time, and took too much memory. */
   | { readonly kind: "history-lost"; readonly cause: unknown }
-  /** Dead runs take more than half of `history.size`, which is `sizeBytes`. Reported once while that lasts. */
-  | { readonly kind: "dead-runs-large"; readonly sizeBytes: number }
+  /** Rows are neither stored nor recorded as dropped, because files were truncated or deleted. Reported at startup. */
+  | { readonly kind: "history-missing"; readonly rows: number }
+  /** Dead runs were dropped to stay within `history.size`, which is `sizeBytes`. Reported once. */
+  | { readonly kind: "dead-runs-pruned"; readonly sizeBytes: number }
   /** Old history could not be removed. The next checkpoint tries again. */
   | { readonly kind: "history-not-dropped"; readonly cause: unknown }
   /** A checkpoint failed, and will be repeated. Reported once until one succeeds. The journal keeps everything meanwhile. */

@@ -76,7 +76,7 @@ test("a directory that is well is proved from the older generation on, and the n
     assert.equal([newest?.usable, older?.usable, newest?.error], [true, true, null]);
     assert.ok((newest?.values ?? 0) > 3);
     const { kept, ...history } = report.history as { kept: { rows: number }[] };
-    assert.equal(history, { rows: 1_520, inJournal: 0, dropped: [], missing: 0 });
+    assert.equal(history, { rows: 1_520, inJournal: 0, dropped: [], lost: 0, missing: 0 });
     assert.equal(
       kept.map(({ rows }) => rows),
       [10, 1_510],

@@ -160,7 +160,7 @@ test("retry() makes no run if the payload that died cannot be read, and says wha
   const rig = new EngineRig();
   await rig.add("t", { every: "1h", retry: false }, () => Promise.reject(new Error("boom")));
   await rig.clock.advance("1h");
-  const damaged = Object.assign(rig.source, { isDamaged: true, read: () => Readable.from([]) });
+  const damaged = Object.assign(rig.source, { missingRows: 1, read: () => Readable.from([]) });
   const commands = new RunCommands(rig.engine, rig.commands, damaged);
   const error = await rig.settle(commands.retry("t").then(String, (thrown: unknown) => thrown));
   assert.ok(isKronError(error, "KRON_SNAPSHOT_CORRUPT"), String(error));

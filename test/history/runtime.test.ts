@@ -1,4 +1,3 @@
-import { randomBytes } from "node:crypto";
 import { existsSync, readdirSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import * as assert from "uvu/assert";
@@ -64,23 +63,6 @@ test("a clock that is years ahead drops no row until it has lasted", async () =>
   );
 });
 
-test("the log and doctor say when dead runs make history larger than its size", async () => {
-  const dataDir = scratchDirectory();
-  const warnings: string[] = [];
-  const logger = { ...quiet, warn: (_: object, message: string) => warnings.push(message) };
-  const kron = await start(dataDir, { logger, history: { size: "4KiB" } });
-  kron.task("refund", { retry: false }, () => Promise.reject(new Error("refused")));
-  const notes = () => (kronJson(["doctor", "--data-dir", dataDir]).notes as { code: string }[]).map(({ code }) => code);
-  const counts: number[] = [];
-  for (const bytes of [10, 3_000, 10]) {
-    await (await kron.enqueue("refund", randomBytes(bytes))).finished();
-    await kron.checkpoint();
-    counts.push(warnings.filter((message) => message.startsWith("Dead runs take")).length);
-  }
-  await kron.shutdown();
-  assert.equal([counts, notes()], [[0, 1, 1], ["dead-runs-large"]]);
-});
-
 test("a deleted directory gets its history back", async () => {
   const dataDir = join(scratchDirectory(), "data");
   const first = await start(dataDir);
@@ -96,9 +78,9 @@ test("a deleted directory gets its history back", async () => {
   assert.equal(await resultsOf(third, "all"), [2, 1]);
   await third.shutdown();
   rmSync(join(dataDir, "history"), { recursive: true });
-  const { notes } = kronJson(["doctor", "--data-dir", dataDir]) as { notes: { code: string }[] };
+  const { problems } = kronJson(["doctor", "--data-dir", dataDir], 6) as { problems: { code: string }[] };
   assert.equal(
-    notes.map(({ code }) => code),
+    problems.map(({ code }) => code),
     ["history-missing"],
   );
 });

@@ -58,7 +58,7 @@ class FilesLab extends HistoryLab {
 
   async checkpoint(): Promise<void> {
     await this.flush();
-    await this.writer.dropOld(this.atMs);
+    await this.writer.dropOld(this.atMs, () => Promise.resolve());
   }
 
   /** Rounds of 30 jobs and some runs of timers, each with blocks of its own. */
@@ -287,15 +287,43 @@ test("a busy timer pushes out only its own rows", async () => {
   );
 });
 
-test("dead runs are not dropped for space, and do not take all of it from jobs", async () => {
+test("dead runs are dropped for space last", async () => {
   const lab = new FilesLab({ ...everyRow, bytes: 8 << 10 });
   for (let round = 0; round < 10; round++) {
     for (let i = 0; i < 200; i++) lab.job(`refund-${round}-${i}`, { isDead: true });
     lab.job(`mail-${round}`);
     await lab.checkpoint();
   }
-  assert.ok(lab.writtenBytes > 16 << 10);
-  assert.equal(known(await readAll(lab.history)), lab.rows);
+  const { kept, dropped, missingRows } = await lab.examine();
+  assert.ok(kept.reduce((sum, { bytes }) => sum + bytes, 0) <= 8 << 10);
+  assert.equal([dropped.map(({ series }) => series).sort(), missingRows], [["dead", "jobs"], 0]);
+  const { dead } = lab.history.droppedThrough;
+  assert.equal(
+    known(await readAll(lab.history)),
+    lab.rows.filter(({ n, outcome, timerId }) => (outcome === "DEAD" ? n > dead : timerId === "mail-9")),
+  );
+});
+
+test("a full disk doesn't prevent dropping, and the rows are counted once there is space", async () => {
+  const lab = new FilesLab({ ...everyRow, ageMs: dayMs });
+  await lab.fill(2);
+  lab.atMs += 2 * dayMs;
+  lab.faults = { write: "ENOSPC" };
+  assert.is(await lab.checkpoint().catch(({ code }) => code), "ENOSPC");
+  assert.equal(lab.pathsOf("jobs"), []);
+  lab.faults = {};
+  await lab.checkpoint();
+  const { dropped, missingRows } = await lab.examine();
+  assert.equal([dropped.reduce((sum, { rows }) => sum + rows, 0), missingRows], [lab.rows.length, 0]);
+});
+
+test("a file that disappears under its writer is reported as damage", async () => {
+  const lab = new FilesLab();
+  await lab.fill(20);
+  await lab.history.verify();
+  lab.sim.remove(lab.pathsOf("jobs")[0] as string);
+  await readAll(lab.history);
+  assert.equal(await lab.history.gaps(), { isDamaged: true });
 });
 
 test.run();

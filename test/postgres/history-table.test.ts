@@ -13,6 +13,8 @@ import { faultySpace, freshSpace } from "./spaces.ts";
 const test = suite("history in PostgreSQL");
 let server: PostgresServer;
 
+const synced = (): Promise<void> => Promise.resolve();
+
 /** An owner of a space. All owners make the same rows, as they would from the same log. */
 async function own(space: Space, ended?: number, retention = everyRow) {
   const { epoch = 0 } = (await space.take(ended)) ?? {};
@@ -71,11 +73,46 @@ else {
     const space = await freshSpace(server);
     const { lab, history, archive, writer, write } = await own(space, undefined, { ...everyRow, ageMs: 50_000 });
     await write(10, 10);
-    await writer.dropOld(lab.atMs);
+    await writer.dropOld(lab.atMs, synced);
     equal(known(await readAll(history)), lab.rows.slice(49));
     const { dropped, missingRows } = await examineHistory(archive, 100);
     equal([dropped.map(({ series, rows }) => `${series} ${rows}`), missingRows], [["dead 2", "jobs 38"], 0]);
     ok(history.droppedThrough.jobs === 40);
+    await space.database.close();
+  });
+
+  test("a new leader counts no row twice, whether its replay overlaps stored blocks or recreates dropped ones", async () => {
+    const space = await freshSpace(server);
+    let epoch: number | undefined;
+    // Each leader replays the same rows, but ends its blocks elsewhere. The last two drop everything.
+    for (const [blocks, jobs, ageMs] of [
+      [5, 10, 1e9],
+      [9, 7, 1e9],
+      [8, 9, 1],
+      [7, 12, 1],
+    ] as const) {
+      const leader = await own(space, epoch, { ...everyRow, ageMs });
+      epoch = leader.epoch;
+      await leader.write(blocks, jobs);
+      await leader.writer.dropOld(leader.lab.atMs + 10, synced);
+      const { kept, dropped } = await examineHistory(leader.archive, blocks * jobs);
+      is(
+        [...kept, ...dropped].reduce((sum, { rows }) => sum + rows, 0),
+        blocks * jobs,
+      );
+      is(leader.history.missingRows, 0);
+    }
+    await space.database.close();
+  });
+
+  test("overlapping blocks don't hide a deleted one", async () => {
+    const space = await freshSpace(server);
+    const first = await own(space);
+    await first.write(4, 10);
+    const { history, write } = await own(space, first.epoch);
+    await write(2, 30);
+    await space.database.query(`delete from "${space.schema}".history where series = 'jobs' and last_n = 10`);
+    equal([await history.gaps(), history.missingRows], [{ isDamaged: true }, 9]);
     await space.database.close();
   });
 
@@ -93,9 +130,9 @@ else {
     });
     const { lab, archive, writer, write } = await own(faulty, undefined, { ...everyRow, ageMs: 50_000 });
     await write(10, 10);
-    match(await writer.dropOld(lab.atMs).then(String, String), "The owner was killed");
+    match(await writer.dropOld(lab.atMs, synced).then(String, String), "The owner was killed");
     const { dropped, missingRows } = await examineHistory(archive, 100);
-    equal([dropped.map(({ series, rows }) => `${series} ${rows}`), missingRows], [["dead 2"], 0]);
+    equal([dropped.map(({ series, rows }) => `${series} ${rows}`), missingRows], [["dead 2", "jobs 38"], 0]);
     await space.database.close();
   });
 }

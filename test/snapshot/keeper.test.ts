@@ -2,6 +2,7 @@ import * as assert from "uvu/assert";
 import { KronError } from "../../src/core/errors.ts";
 import { Kind } from "../../src/core/record.ts";
 import type { CheckpointTriggers } from "../../src/ports.ts";
+import type { CheckpointedHistory } from "../../src/snapshot/checkpoint.ts";
 import { CheckpointKeeper } from "../../src/snapshot/keeper.ts";
 import { readMeta } from "../../src/snapshot/load.ts";
 import type { SnapshotNotice } from "../../src/snapshot/problems.ts";
@@ -31,13 +32,17 @@ class Lab extends StateLab {
   };
   readonly keeper: CheckpointKeeper;
 
-  constructor(triggers: CheckpointTriggers = { records: 10, bytes: 1_000, everyMs: 60_000 }) {
+  constructor(
+    triggers: CheckpointTriggers = { records: 10, bytes: 1_000, everyMs: 60_000 },
+    history?: CheckpointedHistory,
+  ) {
     super();
     this.keeper = new CheckpointKeeper(
       {
         state: this.state,
         store: this.store,
         journal: this.journal,
+        history,
         clock: this.clock,
         triggers,
         olderPath: (kind) => `${kind}.1`,
@@ -264,6 +269,20 @@ test("a checkpoint ends with its failed journal, and abandon() waits for that", 
   fail(failure());
   await over;
   assert.equal([lab.written, lab.keeper.isBusy], [0, false]);
+});
+
+test("prunes history when it expires, even if nothing is written for weeks", async () => {
+  const prunedAt: number[] = [];
+  const done = (): Promise<void> => Promise.resolve();
+  const dropOld = async (nowMs: number) =>
+    prunedAt.push(nowMs) === 1 ? nowMs + 20 * 86_400_000 : Number.POSITIVE_INFINITY;
+  const lab = new Lab(undefined, { cut: done, flush: done, writeOffMissing: done, close: done, onFull: done, dropOld });
+  const startMs = lab.clock.nowMs();
+  lab.state.atMs = startMs;
+  lab.state.lived.leap(0, startMs);
+  lab.keeper.pruneHistory();
+  await lab.clock.advance("60d");
+  assert.equal(prunedAt, [startMs, startMs + 20 * 86_400_000 + 1]);
 });
 
 test.run();

@@ -8,6 +8,7 @@ import { type Finding, findingsKept } from "../../../src/core/checks/audit-timer
 import { checkState } from "../../../src/core/checks/invariants.ts";
 import { isKronError, messageOf } from "../../../src/core/errors.ts";
 import { bytesText } from "../../../src/core/figures.ts";
+import { everyRow } from "../../../src/core/history.ts";
 import { findPending, type Pending } from "../../../src/core/pending.ts";
 import { refuseLater } from "../../../src/core/record-shape.ts";
 import { digest } from "../../../src/core/state/digest.ts";
@@ -26,6 +27,7 @@ import { readSidecar } from "../../../src/journal/sidecar.ts";
 import { findJournal } from "../../../src/journal/survey.ts";
 import type { Disk } from "../../../src/ports.ts";
 import { missingOfSlots } from "../../../src/runners/missing-here.ts";
+import { historyOfFiles, readDirectory } from "../../../src/runtime/read-directory.ts";
 import { verifyAudit } from "../../../src/server/audit/read-audit.ts";
 import { connects } from "../../../src/snapshot/choose-snapshot.ts";
 import {
@@ -121,7 +123,11 @@ async function examineOnce(context: CommandContext): Promise<Examined> {
   await reportSnapshots({ found, snapshots, reading, start }, report);
   progress.begin("verifying the history", "bytes");
   const count = (newest?.digest === undefined ? begin : newest).meta?.historyCount ?? 0;
-  const history = await examineHistory(new SegmentFiles({ directory, disk, count }), count);
+  let history = await examineHistory(new SegmentFiles({ directory, disk, count }), count);
+  // Rows dropped since the snapshot would hide as many missing ones, and only a replay can tell how many there are.
+  if (start.isPossible && history.ranges.some(({ lastN }) => lastN > count)) {
+    history = { ...history, missingRows: Math.max(history.missingRows, await countMissingByReplay(directory, disk)) };
+  }
   reportHistory(history, report);
   const files = checkFiles(directory, reading, runtime, report);
   const space = context.store === undefined ? checkSpace(directory, files, report) : undefined;
@@ -248,14 +254,16 @@ function reportSkipped(skipped: Skipped | undefined, isSpareLost: boolean, repor
     );
 }
 
-function reportHistory({ kept, damaged, missingRows, exceededBytes }: ExaminedHistory, report: Report): void {
-  const dead = kept.find(({ series }) => series === "dead");
-  if (dead !== undefined && exceededBytes !== undefined) {
-    report.note(
-      "dead-runs-large",
-      `Dead runs take ${bytesText(dead.bytes)}, and history.size is ${bytesText(exceededBytes)}. They stay until history.age, so history can grow beyond its size. Remove the cause of the failures, or lower history.age`,
-    );
-  }
+async function countMissingByReplay(directory: string, disk: Disk): Promise<number> {
+  const clock = systemClock();
+  const { state, snapshot } = await readDirectory(directory, disk, clock, { withHistory: true });
+  await snapshot.file?.store.close();
+  const history = historyOfFiles(directory, disk, { state, retention: everyRow, clock });
+  await history.verify();
+  return history.missingRows;
+}
+
+function reportHistory({ damaged, missingRows }: ExaminedHistory, report: Report): void {
   const [first] = damaged;
   const wayOut = "stop the runtime and run `kron journal compact`, which restores what the journal still has";
   if (first !== undefined) {
@@ -265,8 +273,11 @@ function reportHistory({ kept, damaged, missingRows, exceededBytes }: ExaminedHi
       `${where}; ${counted(missingRows, "row")} missing, but no timers. Check the disk; ${wayOut}`,
     );
   } else if (missingRows > 0) {
-    const message = `History lacks ${counted(missingRows, "row")} that Kron has not dropped: files were deleted or damaged. No timers are lost; ${wayOut}`;
-    report.note("history-missing", message);
+    const what = `${counted(missingRows, "row")} of history ${missingRows === 1 ? "is" : "are"} missing`;
+    report.problem(
+      "history-missing",
+      `${what}: files were truncated or deleted. No timers are lost. To fix this, ${wayOut} and writes off the rest`,
+    );
   }
 }
 

@@ -77,6 +77,8 @@ function noticeText(notice: JournalNotice | SnapshotNotice): string {
     }
     case "history-damaged":
       return "some history is damaged";
+    case "history-missing":
+      return `some history is missing (rows: ${notice.rows})`;
     case "snapshot-in-plain-file":
       return `a plain file keeps the snapshot: ${printable(notice.reason)}`;
     case "checkpoint-failed":

@@ -104,7 +104,7 @@ export interface HistoryOptions {
   readonly count?: number | undefined;
   /** Older ones are dropped; from 1 ms, default 30 days. */
   readonly age?: DurationInput | undefined;
-  /** Only for a runtime: space on the disk, from 4 KiB; default 256 MiB. Above it the oldest are dropped, but never dead runs. */
+  /** Only for a runtime: space on the disk, from 4 KiB; default 256 MiB. Above it the oldest are dropped, dead runs last. */
   readonly size?: SizeInput | undefined;
 }
 
