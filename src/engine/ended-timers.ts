@@ -10,6 +10,7 @@ import type { HistorySource } from "../core/history.ts";
 import { endStateOf } from "../core/outcome.ts";
 import { loggedBytes } from "../core/payload.ts";
 import { Kind } from "../core/record.ts";
+import { isOneShot } from "../core/recurrence.ts";
 import { floatColumn } from "../core/state/column.ts";
 import type { State } from "../core/state/state.ts";
 import type { TimerRow } from "../core/views.ts";
@@ -20,6 +21,7 @@ const callbacksMax = 1_000;
 /** The most bytes of payloads that the latest timers of one group take. */
 const bytesMax = 32 << 20;
 const checkedEvery = 1_000;
+const maxExpiredPerEntry = 2_000;
 /** While forgetting waits for due work, the state may have this multiple of its usual number of ended timers. */
 const postponedFactor = 5;
 /** The approximate size of a record that restores a timer, without its payload: it may have a definition and an error. */
@@ -60,7 +62,10 @@ export class EndedTimers {
   #forgetting: { readonly timers: readonly number[]; readonly settled: Promise<unknown> } | undefined;
   /** What is left of the last result of `#surplus`, and the last record at that time. */
   #found = { slots: [] as number[], untilRecord: 0 };
-  #isDropping = false;
+  /** Resolves when the log has settled the proposed `IDS_DROPPED`. */
+  #dropping: Promise<void> | undefined;
+  /** The `prunedAtMs` of the history as of which all expired jobs have been forgotten. */
+  #expiredAtMs = 0;
   /** By slot: the size of a payload, and the revision of the timer that had it. */
   readonly #bytes = floatColumn();
   readonly #measured = floatColumn();
@@ -96,16 +101,53 @@ export class EndedTimers {
     return hasRoom && this.#options.hasDueWork(applied);
   }
 
-  /** Drops the ended ids whose rows history has dropped. Only the leader calls it. The record gives all nodes the same ids. */
+  /**
+   * Forgets jobs that are older than `history.age`, and frees the IDs whose rows the history has dropped. Only the leader calls it, and
+   * its records keep all nodes in agreement.
+   */
   followHistory(): void {
+    if (!this.#ledger.isWritable) return;
+    const { prunedAtMs, retention, droppedThrough } = this.#options.history();
+    if (prunedAtMs !== this.#expiredAtMs && this.#forgetting === undefined) {
+      const expired = this.#findExpired(prunedAtMs, retention.ageMs);
+      if (expired.length < maxExpiredPerEntry) this.#expiredAtMs = prunedAtMs;
+      this.#proposeForgetting(expired);
+    }
     const { endedIds } = this.#state;
-    if (endedIds.size === 0 || this.#isDropping || !this.#ledger.isWritable) return;
-    const { jobs, dead } = this.#options.history().droppedThrough;
-    if (!endedIds.isBehind(jobs, dead)) return;
-    this.#isDropping = true;
-    this.#ledger.propose([Kind.IDS_DROPPED, jobs, dead], () => {
-      this.#isDropping = false;
+    const { jobs, dead } = droppedThrough;
+    if (endedIds.size === 0 || this.#dropping !== undefined || !endedIds.isBehind(jobs, dead)) return;
+    this.#dropping = new Promise((resolve) => {
+      this.#ledger.propose([Kind.IDS_DROPPED, jobs, dead], () => {
+        this.#dropping = undefined;
+        resolve();
+      });
     });
+  }
+
+  /** Like `followHistory`, but resolves once its records have settled. */
+  async catchUpWithHistory(): Promise<void> {
+    this.followHistory();
+    // Each applied entry calls `followHistory` again, which may propose the next record.
+    while ((this.#forgetting ?? this.#dropping) !== undefined) await (this.#forgetting?.settled ?? this.#dropping);
+  }
+
+  /** Only jobs expire. Other one-shots are usually declared at every startup, and would run again once their ID was free. */
+  #findExpired(nowMs: number, defaultAgeMs: number): number[] {
+    const { timers, retired } = this.#state;
+    const expired: number[] = [];
+    for (let slot = retired.newest; slot !== undefined; slot = retired.before(slot)) {
+      const definition = this.#state.definitionOf(slot);
+      // This is too early for a job that never ran, which is harmless: while history has its row, it can be restored.
+      const endedAtMs = Math.max(timers.lastFinishedAtMs.get(slot), timers.createdAtMs.get(slot));
+      if (endedAtMs >= nowMs - (definition.history?.ageMs ?? defaultAgeMs)) continue;
+      if (definition.target.kind !== "task" || !isOneShot(definition) || this.#isKept(slot)) continue;
+      if (expired.push(slot) === maxExpiredPerEntry) break;
+    }
+    return expired;
+  }
+
+  #isKept(slot: number): boolean {
+    return this.#kept.size > 0 && [...this.#kept].some((ids) => ids.has(this.#state.timers.idOf(slot) as string));
   }
 
   /**
@@ -151,10 +193,15 @@ export class EndedTimers {
   }
 
   #forget(forgottenMax: number): void {
-    const timers = this.#takeSurplus(forgottenMax).map((slot) => this.#state.timers.reference(slot));
-    this.#checkAt = this.#state.retired.size - timers.length + (timers.length < forgottenMax ? checkedEvery : 0);
-    this.#leftCount = this.#state.timers.size - timers.length;
-    if (timers.length === 0) return;
+    const slots = this.#takeSurplus(forgottenMax);
+    this.#checkAt = this.#state.retired.size - slots.length + (slots.length < forgottenMax ? checkedEvery : 0);
+    this.#leftCount = this.#state.timers.size - slots.length;
+    this.#proposeForgetting(slots);
+  }
+
+  #proposeForgetting(slots: readonly number[]): void {
+    if (slots.length === 0) return;
+    const timers = slots.map((slot) => this.#state.timers.reference(slot));
     const settled = new Promise<void>((resolve) => {
       const settle = (): void => {
         this.#forgetting = undefined;
@@ -184,11 +231,10 @@ export class EndedTimers {
     const { timers, retired, limits } = this.#state;
     const room = () => ({ count: limits.retiredMax, bytes: bytesMax });
     const [dead, cancelled, others] = [room(), room(), room()];
-    const kept = [...this.#kept];
     const surplus: number[] = [];
     for (let slot = retired.newest; slot !== undefined; slot = retired.before(slot)) {
       // Timers that were restored for a change take no room from others, which it may need next.
-      if (kept.length > 0 && kept.some((ids) => ids.has(timers.idOf(slot) as string))) continue;
+      if (this.#isKept(slot)) continue;
       const end = endStateOf(timers.status.get(slot), timers.lastOutcome.get(slot));
       const left = end === "dead" ? dead : end === "cancelled" ? cancelled : others;
       left.count -= 1;

@@ -132,10 +132,11 @@ export class EmbeddedRuntime implements Runtime {
     return this.#embedded.callbacks;
   }
 
-  checkpoint(): Promise<void> {
-    const { snapshots } = this.#embedded;
+  async checkpoint(): Promise<void> {
+    const { snapshots, engine } = this.#embedded;
     // The next start on another machine reads only what is in the store.
-    return this.#isShared ? snapshots.compact() : snapshots.checkpoint();
+    await (this.#isShared ? snapshots.compact() : snapshots.checkpoint());
+    if (engine.isInService) await engine.ended.catchUpWithHistory();
   }
 
   async figures(): Promise<RuntimeFigures> {
