@@ -5,6 +5,7 @@ import { join } from "node:path";
 import { Seeded } from "../support/seeded.ts";
 import { askDoctor } from "./doctor-check.ts";
 import type { Fact } from "./facts.ts";
+import { HistoryLedger } from "./history-ledger.ts";
 import { type Life, live } from "./life.ts";
 import { drawLife, type LifePlan, settlingLife } from "./life-plan.ts";
 import { Recorder } from "./recorder.ts";
@@ -57,6 +58,7 @@ class Chain {
   /** Whether the last process that came as far as to open the directory had a sync that failed. */
   #mayHaveFailedSync = false;
   /** All answers and actions, for finding out the cause. */
+  readonly #ledger: HistoryLedger;
   readonly #story: (
     | Fact
     | { readonly kind: "life"; readonly plan: LifePlan }
@@ -70,6 +72,7 @@ class Chain {
     this.#random = new Seeded(seed);
     this.#plan = drawDirectoryPlan(this.#random);
     this.#recorder = new Recorder(this.#plan.historyRows);
+    this.#ledger = new HistoryLedger(this.#plan.isPruned);
   }
 
   /** One life and the checks after it. */
@@ -83,14 +86,17 @@ class Chain {
     for (const fact of life.facts) {
       this.#story.push(fact);
       this.#recorder.take(fact);
+      this.#ledger.take(fact);
     }
     this.#recorder.endLife();
     this.#tally(life, settles);
     this.#tear(life);
-    const problems = [...life.troubles, ...this.#recorder.problems];
+    // The recorder needs each timer's latest rows, so a pruned directory is left to the ledger and the doctor.
+    const { isPruned } = this.#plan;
+    const problems = [...life.troubles, ...this.#ledger.problems, ...(isPruned ? [] : this.#recorder.problems)];
     // What the doctor would say of a directory that no process could settle is of no further interest.
     if (problems.length === 0 || !settles) problems.push(...(await this.#askDoctor(life, settles)));
-    if (settles && problems.length === 0) {
+    if (settles && !isPruned && problems.length === 0) {
       this.#recorder.finish();
       problems.push(...this.#recorder.problems);
       this.tally.stretches = this.#recorder.stretches;
@@ -124,6 +130,7 @@ class Chain {
     const expected = {
       mayBeEmpty: !this.#recorder.isFounded,
       mayHaveFailedSync: this.#mayHaveFailedSync,
+      mayMissHistory: this.#ledger.mayReportMissingRows,
       isSettled,
     };
     const inProcess = !isSettled && this.#random.chance(0.8);

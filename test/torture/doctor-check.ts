@@ -13,6 +13,8 @@ interface DoctorReport {
   readonly verdict: string;
   readonly problems: readonly { readonly code: string; readonly message: string }[];
   readonly runs: { readonly unfinished: number };
+  readonly history: Record<"rows" | "inJournal" | "missing", number> &
+    Record<"kept" | "dropped", readonly { readonly rows: number }[]>;
 }
 
 const program = fileURLToPath(new URL("../../lib/kron.js", import.meta.url));
@@ -25,6 +27,8 @@ export interface Expected {
   readonly mayBeEmpty: boolean;
   /** A process had a sync that failed, which the doctor has to say until the next start. */
   readonly mayHaveFailedSync: boolean;
+  /** See `HistoryLedger.mayReportMissingRows`. */
+  readonly mayMissHistory?: boolean;
   /** All runs have come to their end. */
   readonly isSettled: boolean;
 }
@@ -45,7 +49,11 @@ export async function askDoctor(
   }
   const problems = report.problems
     .filter((problem) => !(expected.mayHaveFailedSync && problem.code === "sync-failed"))
+    .filter((problem) => !(expected.mayMissHistory && problem.code === "history-missing"))
     .map((problem) => `kron doctor: ${problem.code}: ${problem.message}`);
+  const { rows, inJournal, missing, kept, dropped } = report.history;
+  const counted = [...kept, ...dropped].reduce((sum, part) => sum + part.rows, inJournal + missing);
+  if (counted !== rows) problems.push(`kron doctor accounts for ${counted} of ${rows} history rows`);
   if (problems.length === 0 && report.problems.length === 0 && (code !== 0 || report.verdict !== "ok"))
     problems.push(`kron doctor found no problem, but exited with ${code}: ${report.verdict}`);
   if (expected.isSettled && report.runs.unfinished > 0)

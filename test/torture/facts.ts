@@ -54,6 +54,12 @@ export interface SurveyedTimer {
   readonly rows: readonly SurveyedRow[];
 }
 
+export interface FoundRun {
+  readonly runId: string;
+  readonly outcome: RunOutcome;
+  readonly atMs: number;
+}
+
 /** One line. */
 export type Fact =
   | { readonly kind: "loaded" | "open" | "settled" | "checkpointing" | "closing" | "closed" }
@@ -64,7 +70,17 @@ export type Fact =
   /** The instant of the next survey. */
   | { readonly kind: "surveying" }
   | { readonly kind: "survey"; readonly timers: readonly SurveyedTimer[] }
-  | { readonly kind: "run"; readonly event: Pick<RunEvent, "type" | "timerId" | "runId" | "attempt"> }
+  | {
+      readonly kind: "run";
+      readonly event: Pick<RunEvent, "type" | "timerId" | "runId" | "attempt"> & { readonly atMs?: number };
+    }
+  /** Every finished run that a search found after the survey. */
+  | {
+      readonly kind: "searched";
+      readonly runs: readonly FoundRun[];
+      readonly prunedUntilMs?: number;
+      readonly isDamaged?: true;
+    }
   | { readonly kind: "missed"; readonly event: MissedEvent }
   | { readonly kind: "timer"; readonly event: TimerEvent }
   /** A callback was called. */

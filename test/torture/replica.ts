@@ -246,18 +246,34 @@ async function settle(): Promise<void> {
     // A job is `waiting` while its task has begun as many runs as its rate allows.
     const isOpen = ({ state }: { readonly state: string }): boolean => state === "scheduled" || state === "waiting";
     while ((await timers.runs()).length > 0 || (await timers.list()).some(isOpen)) await sleep(100);
+    const searched = await countSearchResults(timers);
     for (const { id } of await timers.list()) {
       for (const { runId, outcome, result, scheduledAtMs, lastScheduledAtMs, startedAtMs } of await timers.history(id, {
         limit: 100_000,
       })) {
         const times = { firstMs: scheduledAtMs, lastMs: lastScheduledAtMs, startedMs: startedAtMs };
         const run = runId && runOf(tenant, id, runId);
+        const foundCount = searched.get(`${id} ${runId}`) ?? 0;
+        if (run && foundCount !== 1) trouble(new Error(`Search found ${run} ${foundCount} times`));
         tell({ kind: "row", timer: `${tenant}/${id}`, run, outcome, token: result, ...times });
       }
     }
   }
   await kron.shutdown();
   await database?.close();
+}
+
+/** How often a search finds each finished run, keyed by timer ID and run ID. */
+async function countSearchResults(timers: TenantTimers): Promise<ReadonlyMap<string, number>> {
+  const counts = new Map<string, number>();
+  for (let cursor: string | undefined; ; ) {
+    const { items, next, isDamaged } = await timers.search({ state: "finished", limit: 1_000, cursor });
+    if (isDamaged) trouble(new Error("Search reports damaged history"));
+    for (const key of items.map(({ timerId, runId }) => `${timerId} ${runId}`))
+      counts.set(key, (counts.get(key) ?? 0) + 1);
+    if (next === undefined) return counts;
+    cursor = next;
+  }
 }
 
 /** Spaces count their runs separately. */

@@ -11,6 +11,8 @@ export interface DirectoryPlan {
   readonly historyRows: number;
   /** Whether there are thousands of timers at times. */
   readonly isBulky: boolean;
+  /** Whether `history.size` is so small that history is pruned all the time. */
+  readonly isPruned: boolean;
 }
 
 /** Draws what stays the same in all lives of one directory. */
@@ -19,6 +21,7 @@ export function drawDirectoryPlan(random: Seeded): DirectoryPlan {
     hasOwnDisk: random.chance(0.6),
     historyRows: random.pick([20, 50, 100]),
     isBulky: random.chance(0.06),
+    isPruned: random.chance(0.25),
   };
 }
 
@@ -32,7 +35,7 @@ export function runtimeOptions(random: Seeded, plan: DirectoryPlan): KronOptions
     orphanAfter: random.int(0, 30),
     segmentSize: random.pick([65_536, 65_536, 262_144]),
     checkpoint: { records: random.int(20, 500), size: 65_536, every: random.pick(["50ms", "1m"]) },
-    history: { count: plan.historyRows },
+    history: { count: plan.historyRows, ...(plan.isPruned && { size: "8KiB" }) },
     snapshot: plan.hasOwnDisk ? "file" : "auto",
   };
 }

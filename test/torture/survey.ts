@@ -1,7 +1,7 @@
 /** All that a runtime shows of its timers and their history, at one instant, through the public API alone. */
 
 import type { HistoryEntry, Kron } from "../../src/index.ts";
-import type { Fact, Mark, SurveyedRow, SurveyedTimer } from "./facts.ts";
+import type { Fact, FoundRun, Mark, SurveyedRow, SurveyedTimer } from "./facts.ts";
 
 const rowsMax = 100_000;
 
@@ -27,6 +27,17 @@ export async function survey(kron: Kron, tell: (fact: Fact) => void): Promise<vo
     };
   });
   tell({ kind: "survey", timers: await Promise.all(timers) });
+  tell(await searchAll(kron));
+}
+
+async function searchAll(kron: Kron): Promise<Fact> {
+  const runs: FoundRun[] = [];
+  for (let cursor: string | undefined; ; ) {
+    const { items, next, searchedToMs: _, ...gaps } = await kron.search({ state: "finished", limit: 500, cursor });
+    for (const { runId, outcome, atMs } of items) if (runId && outcome) runs.push({ runId, outcome, atMs });
+    if (next === undefined) return { kind: "searched", runs, ...gaps };
+    cursor = next;
+  }
 }
 
 function surveyRow(entry: HistoryEntry): SurveyedRow {

@@ -31,7 +31,9 @@ const kron = new Kron({
   dataDir: life.directory,
   logger: { debug: silent, info: silent, warn: silent, error: silent },
 });
-kron.on("run", ({ type, timerId, runId, attempt }) => tell({ kind: "run", event: { type, timerId, runId, attempt } }));
+kron.on("run", ({ type, timerId, runId, attempt, atMs }) =>
+  tell({ kind: "run", event: { type, timerId, runId, attempt, atMs } }),
+);
 kron.on("missed", (event) => tell({ kind: "missed", event }));
 kron.on("timer", (event) => tell({ kind: "timer", event }));
 kron.on("error", ({ code, message }) => tell({ kind: "failed", code, message }));
