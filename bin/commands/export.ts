@@ -13,6 +13,7 @@ import { ExitCode, type ExitCodeValue } from "../exit-codes.ts";
 import { taggedPayload } from "../payload-json.ts";
 import { counted } from "../text/printable.ts";
 import { type Offline, openOffline, reportReading } from "./offline/offline.ts";
+import { notePrunedHistory } from "./times.ts";
 
 /** Prints the lines, the timers sorted by id, then the history, newest first. */
 export async function exportLines(
@@ -42,6 +43,7 @@ export async function exportLines(
         for (const row of rows) output.jsonLine(historyLine({ ...viewRow(row.timerId, row), timerId: row.timerId }));
         context.progress.add(rows.length, "runs");
       }
+      notePrunedHistory(context, await history.gaps());
     }
   } finally {
     for (const source of sources) await source.close();

@@ -18,6 +18,7 @@ import {
 import { ask } from "../../src/api/wire-views.ts";
 import { quote } from "../../src/core/describe.ts";
 import { isKronError, messageOf } from "../../src/core/errors.ts";
+import type { HistoryGaps } from "../../src/core/history.ts";
 import { tenantSeparator } from "../../src/core/ids.ts";
 import {
   optionError,
@@ -186,12 +187,14 @@ async function answerOf(asked: Caller, name: MethodName, input: RawOptions, sign
   if (name === "run.output") return outputOf(asked, input as InputOf<"run.output">, signal);
   const { kind, view }: Operation = operations[name];
   const shown = (item: unknown): unknown => (view === "timer" && item !== null ? (item as TimerRow).timer : item);
+  const gaps: HistoryGaps = {};
+  const onGaps = (found: HistoryGaps) => Object.assign(gaps, found);
   // The runtime checks the input.
-  const get = (more: object) => ask(asked, name as "run.list", { ...input, ...more }, { deadlineMs, signal });
+  const get = (more: object) => ask(asked, name as "run.list", { ...input, ...more }, { deadlineMs, signal, onGaps });
   if (kind !== "stream") return shown(await get({}));
   const limit = readCount(input.limit ?? itemsDefault, "limit", 1, itemsMax);
   const items = await get({ limit: limit + 1 });
-  return { items: items.slice(0, limit).map(shown), hasMore: items.length > limit };
+  return { items: items.slice(0, limit).map(shown), hasMore: items.length > limit, ...gaps };
 }
 
 /** The end of what a run has printed. */

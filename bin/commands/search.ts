@@ -16,7 +16,15 @@ import { type Column, printLabelled, type Table, withoutEmptyColumns } from "../
 import { look } from "./live.ts";
 import type { With } from "./runtime-presence.ts";
 import { itemDetail, itemLines, payloadHead, scopedIdOf } from "./timer-text.ts";
-import { type DisplayZone, displayZone, localTime, notePauses, presentOf } from "./times.ts";
+import {
+  type DisplayZone,
+  displayZone,
+  historyGapsJson,
+  localTime,
+  noteHistoryGaps,
+  notePauses,
+  presentOf,
+} from "./times.ts";
 
 const labelWidth = 12;
 
@@ -45,14 +53,19 @@ export async function search(
       filter.text === undefined
         ? "(nothing found)"
         : `(nothing found with the text ${printable(filter.text.join(", "))})`;
-    answerList(context, { runtime: seen.runtime, next, searchedToMs }, ["items", items], none, () =>
-      itemsTable(items, zone),
+    answerList(
+      context,
+      { runtime: seen.runtime, next, searchedToMs, ...historyGapsJson(found) },
+      ["items", items],
+      none,
+      () => itemsTable(items, zone),
     );
   }
   if (next !== undefined && !output.options.isJson) {
     output.message(`note: there may be more; raise --limit, or add --cursor ${next}`);
   }
   notePauses(context, seen);
+  noteHistoryGaps(context, seen, found);
   return seen.report();
 }
 
@@ -61,12 +74,17 @@ export async function historyOfAll(
   context: CommandContext,
   range: Pick<InputOf<"search">, "since" | "until" | "limit">,
 ): Promise<ExitCodeValue> {
-  const { seen, items } = await findAll(context, { ...range, state: ["finished"] });
+  const { seen, items, ...gaps } = await findAll(context, { ...range, state: ["finished"] });
   const entries = items.map(({ entry, tenant }) => ({ ...entry, tenant }));
-  answerList(context, { runtime: seen.runtime, timerId: null }, ["entries", entries], "(no finished occurrences)", () =>
-    itemsTable(items, displayZone(context)),
+  answerList(
+    context,
+    { runtime: seen.runtime, timerId: null, ...historyGapsJson(gaps) },
+    ["entries", entries],
+    "(no finished occurrences)",
+    () => itemsTable(items, displayZone(context)),
   );
   notePauses(context, seen);
+  noteHistoryGaps(context, seen, gaps);
   return seen.report();
 }
 
@@ -107,7 +125,14 @@ export async function findAll(context: CommandContext, input: InputOf<"search">)
   );
   const next = pages.flatMap((page) => (page.next === undefined ? [] : `${page.space}.${page.next}`)).join(",");
   const [{ seen }] = firstPages as [(typeof firstPages)[number]];
-  return { seen, items: inOrder(pages), ...(next !== "" && { next }) };
+  const prunedUntilMs = Math.max(0, ...firstPages.map((page) => page.prunedUntilMs ?? 0));
+  return {
+    seen,
+    items: inOrder(pages),
+    ...(next !== "" && { next }),
+    ...(prunedUntilMs > 0 && { prunedUntilMs }),
+    ...(firstPages.some((page) => page.isDamaged) && { isDamaged: true }),
+  };
 }
 
 /** What has not finished comes first; in both parts the newest. */

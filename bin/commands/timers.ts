@@ -3,6 +3,7 @@
 import { ask, askTimer } from "../../src/api/wire-views.ts";
 import { isKronError } from "../../src/core/errors.ts";
 import { tookText } from "../../src/core/figures.ts";
+import type { HistoryGaps } from "../../src/core/history.ts";
 import { lookupId } from "../../src/core/ids.ts";
 import { toneOf } from "../../src/core/palette.ts";
 import { isFixedDelay } from "../../src/core/recurrence.ts";
@@ -35,8 +36,10 @@ import {
   type DisplayZone,
   displayZone,
   fullTime,
+  historyGapsJson,
   localTime,
   localTimeJson,
+  noteHistoryGaps,
   notePauses,
   readMoment,
   relativeTime,
@@ -225,14 +228,17 @@ export async function timerHistory(
     const { before: until, ...others } = range;
     return (await import("./search.ts")).historyOfAll(context, { ...others, until });
   }
-  const { seen, entries } = await look(context, async (asked) => ({
-    entries: await ask(asked, "timer.history", { ...range, id }),
-  }));
-  const facts = { runtime: seen.runtime, timerId: id };
+  const { seen, entries, gaps } = await look(context, async (asked) => {
+    const gaps: HistoryGaps = {};
+    const onGaps = (found: HistoryGaps) => Object.assign(gaps, found);
+    return { entries: await ask(asked, "timer.history", { ...range, id }, { onGaps }), gaps };
+  });
+  const facts = { runtime: seen.runtime, timerId: id, ...historyGapsJson(gaps) };
   answerList(context, facts, ["entries", entries], "(no finished occurrences)", () =>
     historyTable(entries, displayZone(context), context.nowMs()),
   );
   notePauses(context, seen);
+  noteHistoryGaps(context, seen, gaps);
   return seen.report();
 }
 

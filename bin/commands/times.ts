@@ -2,6 +2,7 @@
 
 import { KronError } from "../../src/core/errors.ts";
 import { durationText } from "../../src/core/figures.ts";
+import type { HistoryGaps } from "../../src/core/history.ts";
 import { pauseText } from "../../src/core/state/pauses.ts";
 import { formatInstant } from "../../src/core/time/instant.ts";
 import { type Present, parseMoment } from "../../src/core/time/moment.ts";
@@ -135,4 +136,28 @@ export function notePauses(context: CommandContext, { runtime: { pauses = [] } }
   if (context.output.options.isJson) return;
   const time = (ms: number): string => timeInText(ms, displayZone(context), context.nowMs());
   for (const pause of pauses) context.output.message(`note: ${printable(pauseText(pause, time))}`);
+}
+
+/** Explains on standard error why a query may not have found every run. */
+export function noteHistoryGaps(context: CommandContext, { runtime }: Seen, gaps: HistoryGaps): void {
+  // For files, `Seen.report` does this.
+  if (gaps.isDamaged && runtime.via === "socket") warnOfDamagedHistory(context);
+  if (!context.output.options.isJson) notePrunedHistory(context, gaps);
+}
+
+/** Also prints with `--json`, since not every command has a field for this. */
+export function warnOfDamagedHistory({ output }: CommandContext): void {
+  output.message("warning: some history is damaged or missing, so results may be incomplete\nhint: run `kron doctor`");
+}
+
+/** Prints nothing unless the query reached into pruned history. */
+export function notePrunedHistory(context: CommandContext, { prunedUntilMs }: HistoryGaps): void {
+  if (prunedUntilMs === undefined) return;
+  const time = localTime(prunedUntilMs, displayZone(context));
+  context.output.message(`note: runs that finished up to ${time} may have been pruned; see the \`history\` option`);
+}
+
+/** The JSON fields for the gaps of a query. */
+export function historyGapsJson({ prunedUntilMs, isDamaged }: HistoryGaps): object {
+  return { prunedUntilMs, isDamaged: isDamaged === true };
 }

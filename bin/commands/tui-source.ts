@@ -211,7 +211,9 @@ function asksOf(spaces: Spaces, dataDir: string, zone: DisplayZone): Asks {
         const pages = await spaces.each((client) => fillPage((part) => ask(client, "search", part, { signal }), input));
         const items = inOrder(pages).map((item) => foundFacts(item, zone));
         const isPart = items.length > foundMax || pages.some(({ next }) => next !== undefined);
-        return { items: items.slice(0, foundMax), isPart };
+        const isPruned = pages.some(({ prunedUntilMs }) => prunedUntilMs !== undefined);
+        const gap = pages.some(({ isDamaged }) => isDamaged) ? "damaged" : isPruned && "pruned";
+        return { items: items.slice(0, foundMax), isPart, ...(gap && { gap }) };
       } catch (error) {
         if (!isKronError(error, "KRON_OPTION_INVALID") && !isKronError(error, "KRON_DURATION_INVALID")) throw error;
         return { items: [], isPart: false, trouble: printable(error.message) };

@@ -37,7 +37,7 @@ export async function searchScreen({ query }: Route, timezone: string): Promise<
 
 function Search({
   words,
-  page: { items, next, searchedToMs },
+  page: { items, next, searchedToMs, prunedUntilMs, isDamaged },
   isLater,
 }: {
   readonly words: string;
@@ -75,6 +75,8 @@ function Search({
     ),
     `Searched ${texts.length > 0 ? "ids, tags, payloads, errors and log lines: " : ""}${reach}.`,
     next !== undefined && "There may be more.",
+    prunedUntilMs !== undefined && `Runs up to ${times.when(prunedUntilMs)} may have been pruned.`,
+    isDamaged === true && "Some history is damaged or missing; run kron doctor.",
   );
   const { task, tags: [tag] = [] } = items[0] ?? {};
   const hints = [

@@ -6,11 +6,12 @@
  */
 
 import { quote } from "../core/describe.ts";
-import type { HistorySource } from "../core/history.ts";
+import type { HistoryGaps, HistorySource } from "../core/history.ts";
 import { hasPrefix, splitScopedId } from "../core/ids.ts";
 import { optionError } from "../core/options/option-reader.ts";
 import { endStates } from "../core/outcome.ts";
 import { loggedBytes } from "../core/payload.ts";
+import { isOneShot } from "../core/recurrence.ts";
 import { parseRunId, type Run } from "../core/run.ts";
 import { pauseText } from "../core/state/pauses.ts";
 import { hasTags, readTags } from "../core/tags.ts";
@@ -75,7 +76,11 @@ export type ListName = ViewName<"stream">;
 type Part<Item> = readonly (readonly [item: Item, cursor: string | number])[];
 type Parts<Item> = Iterable<Part<Item>> | AsyncIterable<Part<Item>>;
 
-const lists: { readonly [Name in ListName]: (asked: Asked, input: InputOf<Name>) => Parts<OutputOf<Name>> } = {
+type OnGaps = (gaps: HistoryGaps) => void;
+
+const lists: {
+  readonly [Name in ListName]: (asked: Asked, input: InputOf<Name>, onGaps: OnGaps) => Parts<OutputOf<Name>>;
+} = {
   "timer.list": listTimers,
   "timer.history": listHistory,
   "run.list": listRuns,
@@ -106,7 +111,8 @@ export async function* pagesOf<Name extends ListName, Sent>(
   let items: Sent[] = [];
   let bytes = 0;
   let last: string | number = "";
-  for await (const part of lists[name](asked, input)) {
+  const gaps: HistoryGaps = {};
+  for await (const part of lists[name](asked, input, (found) => Object.assign(gaps, found))) {
     for (const [item, cursor] of part) {
       const sent = write(item);
       const size = Number.isFinite(bytesMax) ? roughBytes(sent) : 0;
@@ -122,7 +128,7 @@ export async function* pagesOf<Name extends ListName, Sent>(
     if (slices.isOver) await slices.next();
     signal?.throwIfAborted();
   }
-  yield { items, next: undefined };
+  yield { items, next: undefined, ...(Object.keys(gaps).length > 0 && { gaps }) };
 }
 
 /** All items of a list. Runs and history are those of one instant. Timers are read in slices, as there may be millions. */
@@ -260,16 +266,21 @@ function momentOf({ clock }: Asked["engine"], time: string | number | undefined,
 async function* listHistory(
   { engine, history }: Asked,
   input: InputOf<"timer.history">,
+  onGaps: OnGaps,
 ): AsyncIterable<Part<HistoryEntry>> {
   const { id: timerId } = input;
   const sinceMs = momentOf(engine, input.since, "since") ?? 0;
   const beforeMs = momentOf(engine, input.before, "before") ?? Number.POSITIVE_INFINITY;
   const below = readCursor(input.cursor) ?? Number.POSITIVE_INFINITY;
   let { limit: left = Number.POSITIVE_INFINITY } = input;
+  const { timers } = engine.data;
   // History may also have rows of a timer that the state has forgotten.
-  const last =
-    engine.data.timers.slotOf(timerId) === undefined ? await lastRowOf(engine.data, history, timerId) : undefined;
-  const definition = last === undefined ? engine.data.definitionOf(findTimer(engine.data, timerId)) : last.definition;
+  const last = timers.slotOf(timerId) === undefined ? await lastRowOf(engine.data, history, timerId) : undefined;
+  const slot = last === undefined ? findTimer(engine.data, timerId) : undefined;
+  const definition = slot === undefined ? last?.definition : engine.data.definitionOf(slot);
+  const createdAtMs = slot === undefined ? (last?.createdAtMs ?? 0) : timers.createdAtMs.get(slot);
+  // If we find as many rows as the timer has ever had, nothing is missing, whatever else was pruned.
+  let unseenRows = slot === undefined ? Number.POSITIVE_INFINITY : timers.historyCount.get(slot);
   let shownMax = definition?.history?.count ?? history.retention.count;
   // `history.count` counts from the newest row, also on later pages.
   const filter = Number.isFinite(shownMax) ? { timerId } : { timerId, sinceMs, beforeMs, below };
@@ -279,10 +290,19 @@ async function* listHistory(
       .filter(({ n, finishedAtMs }) => n < below && finishedAtMs >= sinceMs && finishedAtMs < beforeMs)
       .slice(0, left);
     yield wanted.map((row) => [viewRow(timerId, row), row.n]);
+    const hidden = rows[shownMax];
     shownMax -= rows.length;
     left -= wanted.length;
-    if (shownMax <= 0 || left === 0) return;
+    unseenRows -= rows.length;
+    if (left === 0) return onGaps(await history.gaps({ sinceMs: Number.POSITIVE_INFINITY }));
+    if (hidden === undefined) continue;
+    // Rows beyond `history.count` count as pruned.
+    const gaps = await history.gaps({ sinceMs: Number.POSITIVE_INFINITY });
+    return onGaps({ ...gaps, ...(hidden.finishedAtMs >= sinceMs && { prunedUntilMs: hidden.finishedAtMs }) });
   }
+  if (unseenRows <= 0) return;
+  const scope = { isOneShot: definition !== undefined && isOneShot(definition), ageMs: definition?.history?.ageMs };
+  onGaps(await history.gaps({ ...scope, sinceMs: Math.max(sinceMs, createdAtMs) }));
 }
 
 /** Runs in the order in which they were made. Runs that begin or end meanwhile may be missing. Throws as `listHistory` does. */

@@ -5,6 +5,7 @@
  */
 
 import type { ClusterView } from "../cluster/cluster-control.ts";
+import type { HistoryGaps } from "../core/history.ts";
 import type { Tenant } from "../core/ids.ts";
 import type { Ending } from "../core/outcome.ts";
 import type { Pause } from "../core/state/pauses.ts";
@@ -16,6 +17,8 @@ import type { EventType, TypesOf } from "../engine/event-types.ts";
 export interface Page<Item> {
   readonly items: readonly Item[];
   readonly next: string | undefined;
+  /** Only on the last page of `timer.history`, and only if something may be missing. */
+  readonly gaps?: HistoryGaps;
 }
 
 /** A view on the socket, see `wire-views.ts`. */

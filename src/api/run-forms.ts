@@ -182,6 +182,8 @@ export const runForms = {
         text("The `cursor` that continues after these items. With it there may be more, even after few items"),
       ),
       searchedToMs: optional(instant("About how far back the search has looked")),
+      prunedUntilMs: optional(instant("Runs that finished up to this time may have been pruned")),
+      isDamaged: optional(flag("Some history is damaged or missing")),
     }),
   },
   "run.status": { id: "runStatus", answer: nullable(run) },

@@ -73,11 +73,16 @@ export async function search(
   const shown = new Set(items.map(({ runId }) => runId));
   const endMs = clock.monotonicMs() + budgetMs;
   let reached: Pick<SearchPage, "searchedToMs"> = {};
-  for await (const part of asked.history.read({ ...matcher.historyFilter(), below })) {
+  const historyFilter = matcher.historyFilter();
+  const withGaps = async (page: SearchPage): Promise<SearchPage> => {
+    const sinceMs = page.next === undefined ? filter.since : (page.searchedToMs ?? Number.POSITIVE_INFINITY);
+    return { ...page, ...(await asked.history.gaps({ outcomes: historyFilter.outcomes, sinceMs })) };
+  };
+  for await (const part of asked.history.read({ ...historyFilter, below })) {
     for (const row of part.rows) {
       const isNew = row.run === 0 || !shown.has(formatRunId(row.run));
       if (isNew && matcher.fitsRow(row) && fills(finishedItem(row))) {
-        return { items, next: `f${row.n}`, searchedToMs: row.finishedAtMs };
+        return withGaps({ items, next: `f${row.n}`, searchedToMs: row.finishedAtMs });
       }
       if (slices.isOver) await pause();
     }
@@ -86,9 +91,9 @@ export async function search(
     signal.throwIfAborted();
     // Each page must get further than the one before.
     const hasAdvanced = part.below < (below ?? asked.history.count + 1) && part.below > 1;
-    if (hasAdvanced && clock.monotonicMs() >= endMs) return { items, next: `f${part.below}`, ...reached };
+    if (hasAdvanced && clock.monotonicMs() >= endMs) return withGaps({ items, next: `f${part.below}`, ...reached });
   }
-  return { items, ...reached };
+  return withGaps({ items, ...reached });
 }
 
 /** The order of unfinished items: when they were made, the slot of their timer, and their run; 0 for an occurrence that was scheduled. */

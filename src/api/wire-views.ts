@@ -6,6 +6,7 @@
 import { decodeDefinition, encodeDefinition, type TimerDefinition } from "../core/definition.ts";
 import { describe } from "../core/describe.ts";
 import { KronError } from "../core/errors.ts";
+import type { HistoryGaps } from "../core/history.ts";
 import { lookupId } from "../core/ids.ts";
 import { sharedOptions } from "../core/options/definition-options.ts";
 import { noTags } from "../core/tags.ts";
@@ -76,12 +77,13 @@ const runCodec = tupleCodec<RunView>(
 const itemNames = ["timerId", "tenant", "state", "atMs", "tags"] as const;
 const optionalItemNames = ["runId", "outcome", "task", "payload", "error", "delayedBy"] as const;
 const itemCodec = tupleCodec<SearchItem>(itemNames, optionalItemNames);
-const pageCodec = tupleCodec<SearchPage>([], ["next", "searchedToMs"]);
+const pageNames = ["next", "searchedToMs", "prunedUntilMs", "isDamaged"] as const;
+const pageCodec = tupleCodec<SearchPage>([], pageNames);
 
 /** The items follow the members of the page, and the entry or run of an item follows its members. Payloads may nest too deep for more levels. */
 const searchCodec: ViewCodec<SearchPage> = {
   pack: (page) => [...pageCodec.pack(page), ...page.items.map(packItem)],
-  unpack: (tuple) => ({ ...pageCodec.unpack(tuple), items: (tuple as Tuple).slice(2).map(unpackItem) }),
+  unpack: (tuple) => ({ ...pageCodec.unpack(tuple), items: (tuple as Tuple).slice(pageNames.length).map(unpackItem) }),
 };
 
 function packItem(item: SearchItem): unknown[] {
@@ -171,7 +173,7 @@ export async function ask<Name extends MethodName<"read" | "change"> | ViewName>
   caller: Caller,
   name: Name,
   input: InputOf<Name>,
-  options: CallOptions = {},
+  { onGaps, ...options }: CallOptions & { readonly onGaps?: (gaps: HistoryGaps) => void } = {},
 ): Promise<AnswerOf<Name>> {
   // The types follow from the table, but the compiler cannot follow them for a name that is a parameter.
   const client = caller as unknown as Pick<IpcClient, "call" | "stream">;
@@ -192,7 +194,9 @@ export async function ask<Name extends MethodName<"read" | "change"> | ViewName>
     for await (const page of client.stream(name, input, { window: pagesAhead, signal })) {
       cancel();
       cancel = clock.wakeAfter(silentMs, giveUp);
-      for (const tuple of (page as Page<unknown>).items) views.push(codec.unpack(tuple));
+      const { items, gaps } = page as Page<unknown>;
+      for (const tuple of items) views.push(codec.unpack(tuple));
+      if (gaps !== undefined) onGaps?.(gaps);
     }
   } finally {
     cancel();

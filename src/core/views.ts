@@ -1,6 +1,7 @@
 /** Timers, runs and history as users see them, everywhere. Times are epoch milliseconds. */
 
 import type { TargetSpec, TimerDefinition } from "./definition.ts";
+import type { HistoryGaps } from "./history.ts";
 import type { Tenant } from "./ids.ts";
 import type { ScheduleOptions } from "./options/options.ts";
 import type { AttemptOutcome, Ending, RunOutcome } from "./outcome.ts";
@@ -235,7 +236,7 @@ export interface SearchItem {
 }
 
 /** The answer of a search. */
-export interface SearchPage {
+export interface SearchPage extends HistoryGaps {
   /** What has not ended comes first. In both parts the newest comes first. */
   readonly items: readonly SearchItem[];
   /** The `cursor` that continues after these items; absent if the search has looked at everything. */

@@ -141,6 +141,8 @@ export interface FoundList {
   readonly items: readonly FoundFacts[];
   /** Whether there may be more. */
   readonly isPart: boolean;
+  /** Why finished runs may be missing from the results. */
+  readonly gap?: "damaged" | "pruned";
   /** What is wrong with the words. */
   readonly trouble?: string;
 }

@@ -192,8 +192,8 @@ test("backups, commands and doctor say that history is damaged, and journal comp
   const to = join(scratchDirectory(), "backup");
   const { exitCode, stderr } = kron(["backup", to, "--data-dir", dataDir]);
   assert.is(exitCode, 0, stderr);
-  assert.match(stderr, /damaged history is missing/);
-  assert.match(kron(["timer", "history", "t", "--data-dir", dataDir]).stderr, /some history is damaged and not shown/);
+  assert.match(stderr, /history is damaged or missing/);
+  assert.match(kron(["timer", "history", "t", "--data-dir", dataDir]).stderr, /history is damaged or missing/);
   const { problems } = kronJson(["doctor", "--data-dir", dataDir], 6) as { problems: { code: string }[] };
   assert.equal(
     problems.map(({ code }) => code),

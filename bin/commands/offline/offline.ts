@@ -12,7 +12,7 @@ import { printable } from "../../text/printable.ts";
 import { skippedText } from "../doctor/doctor-start.ts";
 import { makeRecurrences } from "../recurrences.ts";
 import { checkDirectory, checkThere, findRuntime, type RuntimePresence, type Source } from "../runtime-presence.ts";
-import { type DisplayZone, displayZone } from "../times.ts";
+import { type DisplayZone, displayZone, warnOfDamagedHistory } from "../times.ts";
 
 /** The content of a directory: its state, the snapshot, and the later entries of the journal. */
 export interface Offline extends DirectoryReading {
@@ -82,7 +82,7 @@ export function reportReading(context: CommandContext, { reading, state, snapsho
     const message = `the newest snapshot cannot be used (${why}); this comes from ${source}`;
     context.output.message(`kron: ${message}\nhint: run \`kron doctor\``);
   }
-  if (history.isDamaged) context.output.message("kron: some history is damaged and not shown\nhint: run `kron doctor`");
+  if (history.isDamaged) warnOfDamagedHistory(context);
   if (verdict.kind !== "corrupt") return ExitCode.OK;
   const { segment, offset, firstIndex, lastIndex, fault } = verdict;
   context.output.message(

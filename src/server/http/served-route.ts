@@ -119,8 +119,10 @@ export class ServedRoute {
     const hasEffect = this.#route.kind === "change" && !(this.#route.audit === "work" && isNoWork(answer));
     if (!hasEffect && !(answer instanceof Readable)) confirm(pass);
     await this.#audit(request, answer);
-    const { payload, next } = sentOf(answer, this.#route, pass);
+    const { payload, next, gaps } = sentOf(answer, this.#route, pass);
     if (next !== undefined) reply.header("link", nextLink(request.url, next));
+    if (gaps?.prunedUntilMs !== undefined) reply.header("kron-pruned-until-ms", gaps.prunedUntilMs);
+    if (gaps?.isDamaged) reply.header("kron-history-damaged", "true");
     // Clients of Kron for Python close the connection, and cannot read chunks.
     if (request.headers.connection === "close") reply.raw.removeHeader("transfer-encoding");
     return send(reply, 200, payload, this.#route.mediaType);
@@ -253,6 +255,7 @@ function isNoWork(answer: unknown): boolean {
 interface Sent {
   readonly payload: string | Readable;
   readonly next?: string | undefined;
+  readonly gaps?: Page<unknown>["gaps"] | undefined;
 }
 
 function sentOf(answer: unknown, { answer: schema, mediaType }: Route, pass: Pass): Sent {
@@ -262,8 +265,8 @@ function sentOf(answer: unknown, { answer: schema, mediaType }: Route, pass: Pas
     const pages = answer as AsyncIterable<readonly unknown[]>;
     return { payload: Readable.from(arrayText(pages, schema, pass), { highWaterMark: 1 }) };
   }
-  const { items, next } = answer as Page<unknown>;
-  return { payload: jsonText(schema, items), next };
+  const { items, next, gaps } = answer as Page<unknown>;
+  return { payload: jsonText(schema, items), next, gaps };
 }
 
 /** An application may have put a bigint into a payload. It is sent as digits, so that one payload does not make a whole list fail. */

@@ -210,7 +210,7 @@ function ageText({ nowMs }: Model, { state, startedAtMs, dueAtMs, retryAtMs }: R
 export function searchRows({ search, zone }: Model, columns: number, height: number): Row[] {
   const { words, found, cursor } = search;
   if (found === undefined) return [row([` ${words}`, "strong"]), row(["  …", "dim"])];
-  const { items, isPart, trouble } = found;
+  const { items, isPart, gap, trouble } = found;
   if (trouble !== undefined) return [row([` ${words}`, "strong"]), row([`  ${trouble}`, "bad"])];
   const visible = Math.max(1, height - 2);
   const top = Math.max(0, Math.min(cursor - Math.floor(visible / 2), items.length - visible));
@@ -228,7 +228,7 @@ export function searchRows({ search, zone }: Model, columns: number, height: num
         [payload, "dim"],
       ),
     );
-  const count = `${isPart ? "the first " : ""}${groupedNumber(items.length)} found`;
+  const count = `${isPart ? "the first " : ""}${groupedNumber(items.length)} found${gap === undefined ? "" : `; some history is ${gap}`}`;
   const headings = `  ${cell("WHEN", 14)} ${cell("TIMER", idWidth)} ${cell("STATE", 9)} DETAIL, PAYLOAD`;
   return [row([` ${words || "everything"}`, "strong"], [`: ${count}`, "dim"]), row([headings, "dim"]), ...lines];
 }

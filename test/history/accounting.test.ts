@@ -1,0 +1,150 @@
+/** Every finished run is either found, reported as pruned, or reported as missing. */
+
+import { randomBytes } from "node:crypto";
+import { cpSync, mkdirSync, readdirSync, rmSync, statSync, truncateSync } from "node:fs";
+import { join } from "node:path";
+import * as assert from "uvu/assert";
+import { Kron, type KronOptions } from "../../src/index.ts";
+import { VirtualClock } from "../../src/testing.ts";
+import { kron as command, kronJson, scratchDirectory } from "../bin/command-line.ts";
+import { until } from "../support/deadline.ts";
+import { quiet } from "../support/quiet.ts";
+import { suite } from "../support/suite.ts";
+
+const test = suite("history accounting");
+
+interface Report {
+  readonly problems: readonly { readonly code: string }[];
+  readonly history: Record<"rows" | "inJournal" | "missing" | "lost", number> &
+    Record<"kept" | "dropped", readonly { readonly rows: number }[]>;
+}
+
+/** Starts a runtime whose `work` jobs succeed and whose `fail` jobs die. `notices` collects the kinds of its warnings. */
+async function start(dataDir: string, options: KronOptions = {}) {
+  const notices: unknown[] = [];
+  const warn = ({ kind }: { readonly kind?: string }) => void (kind !== undefined && notices.push(kind));
+  const kron = new Kron({ dataDir, snapshot: "file", logger: { ...quiet, warn }, ...options });
+  kron.task("work", () => undefined);
+  kron.task("fail", { retry: false }, () => Promise.reject(new Error("down")));
+  await kron.start();
+  return { kron, notices };
+}
+
+async function runJobs(kron: Kron, task: string, count: number, payloadBytes = 16): Promise<void> {
+  const jobs = await kron.enqueue(Array.from({ length: count }, () => ({ task, payload: randomBytes(payloadBytes) })));
+  await Promise.all(jobs.map((job) => job.finished()));
+}
+
+function segmentsOf(dataDir: string): string[] {
+  const directory = join(dataDir, "history");
+  return readdirSync(directory).flatMap((name) => (name.endsWith(".seg") ? join(directory, name) : []));
+}
+
+function doctor(dataDir: string, exitCode = 0): Report {
+  return kronJson(["doctor", "--data-dir", dataDir], exitCode) as unknown as Report;
+}
+
+for (const [name, harm] of [
+  ["truncated", (path: string) => truncateSync(path, 150)],
+  ["deleted", (path: string) => rmSync(path)],
+] as const) {
+  test(`the log, search, backup and doctor report a ${name} file`, async () => {
+    const dataDir = scratchDirectory();
+    const first = await start(dataDir);
+    await runJobs(first.kron, "fail", 5);
+    await first.kron.shutdown();
+    for (const path of segmentsOf(dataDir)) harm(path);
+    assert.is(kronJson(["search", "dead", "--data-dir", dataDir]).isDamaged, true);
+    assert.is(kronJson(["backup", join(scratchDirectory(), "backup"), "--data-dir", dataDir]).isHistoryDamaged, true);
+    const { kron, notices } = await start(dataDir);
+    await until(() => notices.includes("history-missing"), "the log reports it without a query");
+    assert.equal(await kron.search("dead"), { items: [], isDamaged: true });
+    await kron.shutdown();
+    const { problems, history } = doctor(dataDir, 6);
+    assert.equal([problems.map(({ code }) => code), history.missing], [["history-missing"], 5]);
+  });
+}
+
+test("journal compact writes off missing rows that it can't restore", async () => {
+  const source = scratchDirectory();
+  const { kron } = await start(source);
+  await runJobs(kron, "work", 5);
+  await kron.shutdown();
+  // A restored directory has no journal to rebuild history from.
+  const [backup, dataDir] = [join(scratchDirectory(), "backup"), join(scratchDirectory(), "data")];
+  kronJson(["backup", backup, "--data-dir", source]);
+  kronJson(["restore", backup, "--data-dir", dataDir]);
+  for (const path of segmentsOf(dataDir)) rmSync(path);
+  kronJson(["journal", "compact", "--data-dir", dataDir]);
+  const { missing, lost } = doctor(dataDir).history;
+  assert.equal({ missing, lost }, { missing: 0, lost: 5 });
+});
+
+test("rows that a replay recreates after they were dropped are counted once, and hide no loss", async () => {
+  const [dataDir, crashed, harmed] = [scratchDirectory(), scratchDirectory(), scratchDirectory()];
+  const options = { history: { size: "8KiB" }, ipc: false };
+  const { kron } = await start(dataDir, options);
+  const obstacle = join(dataDir, "kron.snapshot.pages.next");
+  mkdirSync(join(obstacle, "x"), { recursive: true });
+  for (let round = 0; round < 6; round++) {
+    await runJobs(kron, "work", 100, 200);
+    await kron.checkpoint().catch(() => undefined);
+  }
+  rmSync(obstacle, { recursive: true });
+  // A copy of a running directory is what a crash would leave.
+  cpSync(dataDir, crashed, { recursive: true });
+  await kron.shutdown();
+  const totalOf = ({ history: { kept, dropped, inJournal } }: Report): number =>
+    [...kept, ...dropped].reduce((sum, { rows }) => sum + rows, inJournal);
+  assert.is(totalOf(doctor(crashed)), 600);
+  await (await start(crashed, options)).kron.shutdown();
+  const report = doctor(crashed);
+  assert.ok(report.history.dropped.length > 0);
+  assert.is(totalOf(report), 600);
+  cpSync(crashed, harmed, { recursive: true });
+  for (const path of segmentsOf(harmed)) rmSync(path);
+  assert.ok(doctor(harmed, 6).history.missing > 0);
+});
+
+test("dead jobs stay within history.size without a checkpoint, and queries say that they were pruned", async () => {
+  const dataDir = scratchDirectory();
+  const size = 256 << 10;
+  const { kron, notices } = await start(dataDir, { history: { size } });
+  await (await kron.enqueue("fail", null, { id: "first" })).finished();
+  for (let round = 0; round < 10; round++) await runJobs(kron, "fail", 10, 8_000);
+  const sizeOf = (path: string): number => statSync(path, { throwIfNoEntry: false })?.size ?? 0;
+  const storedBytes = (): number => segmentsOf(dataDir).reduce((sum, path) => sum + sizeOf(path), 0);
+  await until(() => notices.includes("dead-runs-pruned") && storedBytes() <= size, "dead jobs are pruned");
+  await kron.checkpoint();
+  const { items, prunedUntilMs = 0, isDamaged } = await kron.search({ outcome: "DEAD", limit: 1_000 });
+  assert.ok(items.length > 10 && items.length < 40 && prunedUntilMs > 0 && isDamaged === undefined);
+  assert.is((await kron.search({ outcome: "DEAD", since: prunedUntilMs + 1 })).prunedUntilMs, undefined);
+  assert.is((await kron.search({ outcome: "SUCCEEDED" })).prunedUntilMs, undefined);
+  await kron.shutdown();
+  for (const query of [["search", "dead"], ["history"], ["history", "first"]]) {
+    assert.is(kronJson([...query, "--data-dir", dataDir]).prunedUntilMs, prunedUntilMs, query.join(" "));
+    assert.match(command([...query, "--data-dir", dataDir]).stderr, /pruned/);
+  }
+});
+
+test("a finished job expires with history.age, but a declared one-shot doesn't run again", async () => {
+  const clock = new VirtualClock("2026-01-05T00:00:00Z");
+  const { kron } = await start(scratchDirectory(), { clock });
+  await kron.schedule("nightly", { cron: "0 3 * * *" }, () => undefined);
+  await kron.schedule("migrate", { after: "1s" }, () => undefined);
+  const enqueue = async (task: string) => (await kron.enqueue(task, "secret", { id: task })).action;
+  await enqueue("work");
+  await enqueue("fail");
+  await clock.advance("29d");
+  await kron.checkpoint();
+  assert.equal([await enqueue("work"), await enqueue("fail")], ["unchanged", "unchanged"]);
+  await clock.advance("2d");
+  assert.is((await kron.search({ id: "work" })).prunedUntilMs, clock.nowMs() - 30 * 86_400_000);
+  await kron.checkpoint();
+  const states = await Promise.all(["work", "fail", "migrate"].map(async (id) => (await kron.status(id))?.state));
+  assert.equal(states, [undefined, undefined, "completed"]);
+  assert.equal([await enqueue("work"), await enqueue("fail")], ["created", "created"]);
+  await kron.shutdown();
+});
+
+test.run();
