@@ -81,6 +81,7 @@ async function clusterLog(): Promise<OpenLog> {
       members: membersOf(journal),
       send: () => undefined,
       snapshot: () => undefined,
+      logTimeMs: () => 0,
       roles: {
         leading: () => {
           isLeading = true;

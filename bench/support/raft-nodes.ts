@@ -165,6 +165,7 @@ async function startNode(
   );
   const log = await ClusterLog.open({
     format: () => 1,
+    logTimeMs: () => 0,
     settings,
     journal,
     members: membersOf(journal),

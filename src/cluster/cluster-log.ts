@@ -28,6 +28,8 @@ interface ClusterLogParts {
   readonly members: Members;
   /** The format of the log, as far as it is applied. */
   readonly format: () => number;
+  /** See `NodeOptions.logTimeMs`. */
+  readonly logTimeMs: () => number;
   readonly clock: Clock;
   readonly random: Random;
   readonly sink: LogSink;
@@ -82,6 +84,7 @@ export class ClusterLog implements Log, ClusterControl {
       random: () => fractionOf(random),
       send: (messages) => this.#send(messages),
       snapshot: () => this.#snapshot(),
+      logTimeMs: parts.logTimeMs,
     });
     this.membership = new Membership({
       node: this.#log.node,

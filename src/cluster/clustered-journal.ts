@@ -109,6 +109,7 @@ export class ClusteredJournal implements RuntimeJournal {
       sink: engine.ledger,
       members: membersOf(this.#replica, snapshot.index, known),
       format: () => engine.data.format,
+      logTimeMs: () => engine.data.atMs,
       roles: {
         leading: () => {
           const fields = { ...this.logFields, term: engine.data.appliedTerm, interruptedRuns: engine.ownRunCount };

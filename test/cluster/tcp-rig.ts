@@ -107,6 +107,7 @@ export class TcpNode implements LogSink {
         replaced: () => undefined,
       },
       format: () => 1,
+      logTimeMs: () => 0,
       snapshots: undefined,
       onBehind: () => undefined,
       onMembers: () => undefined,

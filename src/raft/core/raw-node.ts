@@ -75,6 +75,11 @@ export class RawNode {
     this.#stepLocal({ type: "MsgHup" });
   }
 
+  /** On a leader, sends a round of heartbeats without waiting for the next tick. */
+  heartbeat(): void {
+    this.#stepLocal({ type: "MsgBeat" });
+  }
+
   /**
    * Handles a message from another node or from this node's own threads. Outdated ones are ignored. Throws
    * `KRON_FRAME_INVALID` for a type that is never sent, and `KRON_JOURNAL_CORRUPT` if entries are missing that this

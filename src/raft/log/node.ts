@@ -73,6 +73,8 @@ export interface NodeOptions {
   readonly listener: NodeListener;
   /** The snapshot for followers that lack entries which are no longer in this log; undefined if there is none. */
   readonly snapshot: () => Snapshot | undefined;
+  /** The wall time of the last applied entry. Settles which of two disagreeing clocks is wrong. */
+  readonly logTimeMs: () => number;
 }
 
 /** Maximum size of uncommitted entries. The engine's own limit is lower. */
@@ -109,6 +111,7 @@ export class ClusterNode {
   #cancelTurn: CancelWait | undefined;
   #cancelTick: CancelWait | undefined;
   #tickedMs: number;
+  #electedAtMs = 0;
 
   constructor(options: NodeOptions) {
     const { id, journal, clock, random, timing, members, snapshot } = options;
@@ -190,6 +193,8 @@ export class ClusterNode {
     this.peers.heard(messages);
     for (const message of messages) this.#raw.step(message);
     this.#pump();
+    // A new leader may have been waiting for these clock readings.
+    if (messages.some(({ type }) => type === "MsgHeartbeatResp")) this.#tellLead();
   }
 
   /** Proposes consecutive entries, which are sent with `goOn`. Throws `KRON_PROPOSAL_DROPPED`. */
@@ -275,11 +280,13 @@ export class ClusterNode {
       this.#catchUp();
       this.#tickLater();
       this.#reads.repeat();
-      this.#compareClocks();
+      const hasComparedClocks = this.#compareClocks();
       // The transfer of leadership may have failed.
       this.#tellLead();
       if (this.#options.journal.isRefused && this.#isLeadTold) this.#resign();
-      else if (this.#soft.raftState === "leader" && this.#isUnfit) this.#resign();
+      else if (this.#soft.raftState === "leader" && (hasComparedClocks || this.#isRetiring) && this.#isUnfit) {
+        this.#resign();
+      }
       this.#pump();
     });
   }
@@ -352,11 +359,18 @@ export class ClusterNode {
     return this.#members.confState.voters.length > 1 && (this.#isRetiring || this.peers.isOwnClockOff);
   }
 
-  #compareClocks(): void {
-    const { id, timing } = this.#options;
+  /**
+   * Returns whether we've heard enough to judge our own clock: a quorum agrees with it, or every voter has answered. If a voter is down, we
+   * settle for a quorum of answers after an election timeout.
+   */
+  #compareClocks(): boolean {
+    const { id, timing, clock, logTimeMs } = this.#options;
     const { voters } = this.#members.confState;
     const others = this.#soft.raftState === "leader" ? voters.filter((voter) => voter !== id) : [];
-    this.peers.compareClocks(others, timing.electionMs);
+    const { comparedCount, agreeingCount } = this.peers.compareClocks(others, timing.electionMs, logTimeMs());
+    const quorum = Math.floor(voters.length / 2) + 1;
+    const hasWaited = clock.monotonicMs() - this.#electedAtMs >= timing.electionMs;
+    return agreeingCount >= quorum || comparedCount > others.length || (hasWaited && comparedCount >= quorum);
   }
 
   /** Transfers the leadership, as this node is unfit or its disk refuses the log. */
@@ -368,7 +382,12 @@ export class ClusterNode {
   #changeRole(next: SoftState): void {
     const before = this.#soft;
     this.#soft = next;
-    if (next.raftState === "leader") return;
+    if (next.raftState === "leader") {
+      this.#electedAtMs = this.#options.clock.monotonicMs();
+      // The responses carry the clock readings that `#tellLead` waits for.
+      this.#raw.heartbeat();
+      return;
+    }
     if (!this.#isLeadTold && before.lead === next.lead) return;
     this.#isLeadTold = false;
     this.#options.listener.following(next.lead);
@@ -435,10 +454,14 @@ export class ClusterNode {
     this.#tellLead();
   }
 
-  /** Its own first entry comes after everything that earlier leaders have committed. */
+  /**
+   * Reports leadership once our first entry is applied, since it follows everything earlier leaders committed, and once our clock has been
+   * checked, since it decides what is due.
+   */
   #tellLead(): void {
     if (this.#isLeadTold || this.#isStopped || this.#soft.raftState !== "leader") return;
-    if (this.#appliedTerm !== this.#term || this.status().leadTransferee !== 0 || this.#isUnfit) return;
+    if (this.#appliedTerm !== this.#term || this.status().leadTransferee !== 0) return;
+    if (!this.#compareClocks() || this.#isUnfit) return;
     this.#isLeadTold = true;
     this.#options.listener.leading();
   }

@@ -18,6 +18,12 @@ export interface ClockOffset {
   readonly errorMs: number;
 }
 
+/** How many clocks were compared, and how many of them agree with ours. Both include our own. */
+export interface ClockComparison {
+  readonly comparedCount: number;
+  readonly agreeingCount: number;
+}
+
 /** Rounds of heartbeats whose answers may still come. */
 const roundsMax = 1_000;
 /** After this time, a newer measurement replaces a more exact one, as clocks drift. */
@@ -87,16 +93,17 @@ export class Peers {
   }
 
   /**
-   * Compares the clocks of those of `others` from which a message has arrived within `withinMs`. Only a leader has
-   * measurements.
+   * Compares our clock with those of `others` that were heard from within `withinMs`. Only a leader has measurements. `logTimeMs` is the
+   * time of the last applied entry.
    */
-  compareClocks(others: readonly number[], withinMs: number): void {
+  compareClocks(others: readonly number[], withinMs: number, logTimeMs: number): ClockComparison {
     const clocks = new Map([[0, { offsetMs: 0, errorMs: 0 }]]);
     for (const id of others) {
       const clock = this.clockOf(id);
       if (clock !== undefined && this.isHeard(id, withinMs)) clocks.set(id, clock);
     }
-    this.#off = clocksOff(clocks);
+    this.#off = clocksOff(clocks, logTimeMs - this.#clock.nowMs());
+    return { comparedCount: clocks.size, agreeingCount: [...clocks.values()].filter(agreesWithOurs).length };
   }
 
   /**
@@ -144,13 +151,28 @@ export class Peers {
 /** A node whose clock is further off than this does not lead, as the leader's clock says what is due. */
 export const clockOffMsMax = 5_000;
 
+function agreesWithOurs({ offsetMs, errorMs }: ClockOffset): boolean {
+  return Math.abs(offsetMs) <= clockOffMsMax + errorMs;
+}
+
 /**
- * The nodes whose clock differs from the median by more than `clockOffMsMax`, by the same keys as in `clocks`.
- * Undefined with fewer than three clocks, as it is unknown which of two is wrong. With an even number, every time
- * between the two middle ones counts as right.
+ * Returns the keys of the clocks that differ from the median by more than `clockOffMsMax`, or undefined if we only have our own. With an
+ * even number, any time between the two middle ones counts as right.
+ *
+ * Two clocks have no useful median. If they disagree we prefer the earlier one, since it can't run anything early, unless it's also earlier
+ * than the log. `logOffsetMs` is the log's time relative to our clock.
  */
-export function clocksOff(clocks: ReadonlyMap<number, ClockOffset>): ReadonlySet<number> | undefined {
-  if (clocks.size < 3) return undefined;
+export function clocksOff(
+  clocks: ReadonlyMap<number, ClockOffset>,
+  logOffsetMs: number,
+): ReadonlySet<number> | undefined {
+  const [earliest, second, third] = [...clocks].sort(([, one], [, other]) => one.offsetMs - other.offsetMs);
+  if (earliest === undefined || second === undefined) return undefined;
+  if (third === undefined) {
+    if ([...clocks.values()].every(agreesWithOurs)) return new Set();
+    const [earlierId, { offsetMs, errorMs }] = earliest;
+    return new Set([offsetMs + errorMs + clockOffMsMax < logOffsetMs ? earlierId : second[0]]);
+  }
   const sorted = [...clocks.values()].map(({ offsetMs }) => offsetMs).sort((one, other) => one - other);
   const low = sorted[Math.floor((sorted.length - 1) / 2)] ?? 0;
   const high = sorted[Math.floor(sorted.length / 2)] ?? 0;

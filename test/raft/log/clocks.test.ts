@@ -1,6 +1,7 @@
 /** Nodes whose clocks are off do not lead. */
 
 import { equal, is, ok } from "uvu/assert";
+import { Seeded } from "../../support/seeded.ts";
 import { suite } from "../../support/suite.ts";
 import { ClusterRig } from "./rig.ts";
 
@@ -49,6 +50,50 @@ test("the last voter leads, even with a wrong clock", async () => {
     rig.node(id).kill();
   }
   await rig.until(() => rig.hasLeader && rig.leader.id === 3, "it leads", 10_000);
+});
+
+/** Cuts the power, then boots one node for each entry of `offsetsMs`, with its clock off by that much. The others stay down. */
+async function powerCycle(rig: ClusterRig, offsetsMs: ReadonlyMap<number, number>): Promise<void> {
+  rig.logTimeMs = rig.clock.nowMs();
+  for (const node of rig.nodes) if (node.isUp) node.crash();
+  for (const [id, offMs] of offsetsMs) {
+    const node = rig.node(id);
+    node.roles.length = 0;
+    node.clock.offMs = offMs;
+    await node.start();
+  }
+}
+
+const aheadMs = 23 * 3_600_000;
+const behindMs = -365 * 86_400_000;
+
+test("a node that boots with a wrong clock never leads, even if it wins the election", async () => {
+  const random = new Seeded(1);
+  let wrongWins = 0;
+  for (const size of [3, 5]) {
+    const rig = await ClusterRig.of(size);
+    // The commit index reaches the disk with the next write. Until then, a restarted node doesn't know the last member.
+    await rig.agree(...rig.propose(1));
+    for (let boot = 0; boot < 12; boot++) {
+      const wrong = rig.node(random.int(1, size));
+      const offMs = random.pick([aheadMs, behindMs]);
+      const down = rig.nodes.find((node) => node !== wrong && boot % 3 === 0);
+      const up = rig.nodes.filter((node) => node !== down);
+      await powerCycle(rig, new Map(up.map((node) => [node.id, node === wrong ? offMs : 0])));
+      let hasWon = false;
+      const fairFromMs = rig.clock.monotonicMs() + (boot % 2 === 0 ? 3_000 : 0);
+      rig.filter = ({ type, from }) => {
+        hasWon ||= type === "MsgApp" && from === wrong.id;
+        // Every other boot, the wrong node gets a head start.
+        return hasWon || rig.clock.monotonicMs() >= fairFromMs || type !== "MsgPreVote" || from === wrong.id;
+      };
+      await rig.until(() => rig.hasLeader, "a node leads");
+      await rig.agree(...rig.propose(2));
+      is(wrong.roles.includes("leads"), false, `${size} nodes, boot ${boot}`);
+      if (hasWon) wrongWins += 1;
+    }
+  }
+  ok(wrongWins >= 6, `the wrong node won ${wrongWins} elections`);
 });
 
 test.run();

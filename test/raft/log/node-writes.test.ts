@@ -38,6 +38,7 @@ test("bug 27: a node writes new terms, votes and entries, and no commit index al
     send: ignore,
     listener: { appended: ignore, committed: ignore, leading: ignore, following: ignore, replaced: ignore },
     snapshot: () => undefined,
+    logTimeMs: () => 0,
   });
   const writtenFor = (fields: MessageFields): number => {
     const before = writes.length;

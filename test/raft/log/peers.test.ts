@@ -64,13 +64,15 @@ test("answers of another term, or to an unknown round, are not used to measure a
   assert.is(leader.clockOf(2), undefined);
 });
 
-test("clocksOff() uses the middle clock, and none of two", () => {
+test("clocksOff() uses the median clock, or the earlier of two", () => {
+  const far = clockOffMsMax + 2;
   const off = (...offsets: readonly number[]): readonly number[] | undefined => {
-    const found = clocksOff(new Map(offsets.map((offsetMs, id) => [id, { offsetMs, errorMs: 1 }])));
+    const found = clocksOff(new Map(offsets.map((offsetMs, id) => [id, { offsetMs, errorMs: 1 }])), -10 * far);
     return found && [...found];
   };
-  const far = clockOffMsMax + 2;
-  assert.is(off(0, far), undefined);
+  assert.is(off(0), undefined);
+  assert.equal([off(0, far - 1), off(0, far), off(0, -far)], [[], [1], [0]]);
+  assert.equal(off(0, -20 * far), [1], "the earlier clock is also earlier than the log");
   assert.equal(off(0, far - 1, 0), []);
   assert.equal(off(0, far, 0), [1]);
   assert.equal(off(0, -far, -far), [0]);

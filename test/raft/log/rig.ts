@@ -119,6 +119,7 @@ export class RigNode implements LogSink, Roles {
       sink: this,
       roles: this,
       snapshot: () => undefined,
+      logTimeMs: () => this.rig.logTimeMs,
     });
     this.isUp = true;
     this.log.start();
@@ -195,6 +196,8 @@ export class ClusterRig {
   readonly cuts = new Set<string>();
   /** May change or drop messages on their way. */
   filter: (message: Message) => boolean = () => true;
+  /** What the nodes take as the time of the last applied entry. */
+  logTimeMs = 0;
   #number = 0;
 
   constructor(timing: Timing = timings.standard) {
