@@ -276,7 +276,8 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
       const completed = withZone(given.options, this.#settings.timezone);
       this.#notes.noteZone(id, completed);
       const isDeclared = this.#phase === "new" || this.#startsPaused;
-      const read = readRegistration(id, completed, this.#recurrences, this.#settings.clock.nowMs(), isDeclared);
+      const { clock } = this.#settings;
+      const read = readRegistration(id, completed, this.#recurrences, clock.nowMs(), isDeclared, clock.monotonicMs());
       const registration = withActiveTrace(ofTenant(tenant, read));
       const checked = checkCallback(registration, given.callback);
       const checking = this.#tasks.check(registration);

@@ -99,7 +99,7 @@ test("virtual time waits for real work that takes long, also after a virtual wai
       return once(database, "data");
     },
   ];
-  const clock = new VirtualClock(0, { workTimeout: 50_000 });
+  const clock = new VirtualClock(undefined, { workTimeout: 50_000 });
   const kron = new Kron({ clock, dataDir: directory() });
   const tookMs: number[] = [];
   await kron.schedule("slow", { after: 0 }, async () => {
@@ -122,7 +122,7 @@ test("virtual time waits for real work that takes long, also after a virtual wai
 test("virtual time moves on with a warning when real work lasts longer than workTimeout", async () => {
   const warned: unknown[] = [];
   const logger = { ...quiet, warn: ({ timerId }: { timerId?: string }) => warned.push(timerId) };
-  const clock = new VirtualClock(0, { workTimeout: 20 });
+  const clock = new VirtualClock(undefined, { workTimeout: 20 });
   const kron = new Kron({ clock, logger, dataDir: directory() });
   await kron.schedule("endless", { after: "1h", command: [process.execPath, "-e", "setInterval(() => {}, 1000)"] });
   await kron.start();

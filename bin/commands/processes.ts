@@ -5,6 +5,7 @@ import { isKronError } from "../../src/core/errors.ts";
 import { bytesText, durationText } from "../../src/core/figures.ts";
 import { readDrain } from "../../src/core/options/option-reader.ts";
 import { redacted } from "../../src/core/redact.ts";
+import { distrustHint, distrustText } from "../../src/core/state/lived-time.ts";
 import { pauseText } from "../../src/core/state/pauses.ts";
 import { formatDuration } from "../../src/core/time/duration.ts";
 import { residentBytes } from "../../src/supervisor/memory-guard.ts";
@@ -35,8 +36,10 @@ export function runtimeStatus(context: CommandContext): Promise<void> {
     answer(context, { runtime }, () => {
       const zone = displayZone(context);
       const time = (ms: number): string => fullTime(ms, zone, context.nowMs());
+      const untilMs = status.clockDistrustedUntilMs;
       const lines: readonly LabelledText[] = [
         ["state", status.isWritable ? state : `${state}, and the disk is full: changes are refused`],
+        ...(untilMs === null ? [] : [["clock", `${distrustText(untilMs)}. ${distrustHint}`] as const]),
         ...status.pauses.map((pause) => ["paused", printable(pauseText(pause, time))] as const),
         ["process", `${pid}, ${mode}, Kron ${printable(version)}`],
         context.store === undefined
@@ -54,6 +57,16 @@ export function runtimeStatus(context: CommandContext): Promise<void> {
       ];
       const shown = lines.map(([label, text]) => [`${label}:`, text] as const);
       printLabelled(context.output, shown, 13);
+    });
+  });
+}
+
+/** Tells the runtime that its clock is right, even though it's earlier than the log. */
+export function trustClock(context: CommandContext): Promise<void> {
+  return withLive(context, async ({ client }) => {
+    const result = await client.call("clock.trust", {});
+    answer(context, result, () => {
+      context.output.line(result.changed ? "The clock is now trusted" : "The clock is already trusted");
     });
   });
 }

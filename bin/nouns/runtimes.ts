@@ -47,6 +47,13 @@ export function addRuntimeCommands(program: KronCommand): void {
     .description("show the state of the runtime")
     .example("kron runtime status --json", "State, load and memory, as JSON")
     .does(processes, "runtimeStatus");
+  runtime
+    .command("trust-clock")
+    .onStore("asks", "always")
+    .description("accept a clock that is earlier than the log, and move timers back to it")
+    .note("Check the clock first. If it's really behind, jobs will run early once it's corrected.")
+    .example("kron runtime trust-clock", "After correcting a clock that was ahead")
+    .does(processes, "trustClock");
   withDrain(runtime.command("shutdown"))
     .description("shut the runtime down; running attempts may finish")
     .example("kron runtime shutdown --drain 30s", "Give running attempts half a minute to finish");

@@ -77,6 +77,10 @@ export const implementations = {
   },
   "run.wait": runEnd,
   "notify.test": ({ engine }) => testNotifications(engine),
+  async "clock.trust"({ engine }) {
+    engine.requireOpen();
+    return { changed: await engine.clockMonitor.trust() };
+  },
   overview: insight("overview"),
   timeline: insight("timeline"),
   "timer.table": insight("timer.table"),

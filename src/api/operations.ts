@@ -694,6 +694,14 @@ export const operations = {
       "`[{ rule, channel, timerId, error? }]`; `run.wait` tells how each job ends",
     ),
   },
+  "clock.trust": {
+    ...change,
+    role: "admin",
+    scope: "server",
+    summary: "Accept a clock that is earlier than the log, and move timers back to it",
+    input: object({}),
+    output: gives<{ readonly changed: boolean }>("`{ changed }`, which is false if the clock was already trusted"),
+  },
   "journal.compact": {
     ...change,
     byLeader: false,

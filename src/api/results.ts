@@ -192,6 +192,8 @@ export interface RuntimeStatus extends RuntimeView {
   readonly pauses: readonly Pause[];
   /** Null without a cluster. */
   readonly cluster: ClusterView | null;
+  /** While the clock is distrusted, the time it has to reach. Otherwise null. */
+  readonly clockDistrustedUntilMs: number | null;
   /** The last entry that was applied, and when it was stamped. */
   readonly lastIndex: number;
   readonly lastAtMs: number;

@@ -94,6 +94,7 @@ export function runtimeStatus(runtime: ServedRuntime): RuntimeStatus {
     hosts: runtime.hosts(),
     pauses: engine.data.pauses.all,
     cluster: runtime.cluster?.()?.view() ?? null,
+    clockDistrustedUntilMs: engine.data.distrust?.untilMs ?? null,
     lastIndex: engine.data.appliedIndex,
     lastAtMs: engine.data.atMs,
   };

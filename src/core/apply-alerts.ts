@@ -231,7 +231,8 @@ function expectedByMs(state: State, slot: number): number {
 
 /** The time from which the timer owes a success. A due time during a run counts from the end of that run. */
 function expectedSinceMs({ timers }: State, slot: number): number {
-  return timers.expectedMs.get(slot) || Math.max(timers.nextAtMs.get(slot), timers.lastFinishedAtMs.get(slot));
+  const dueMs = Math.max(timers.nextAtMs.get(slot), timers.anchorMs.get(slot));
+  return timers.expectedMs.get(slot) || Math.max(dueMs, timers.lastFinishedAtMs.get(slot));
 }
 
 /** An occurrence of `dueMs` has become a run, or was missed. With `expect`, the timer owes a success from then on. */

@@ -1,6 +1,7 @@
 /** The part of `apply` for timers: their definitions, their status, and occurrences that will not run. */
 
 import { type Applied, type Refusal, refused, type TimerChange } from "./applied.ts";
+import { hasStaleDueTime } from "./apply-clock.ts";
 import { unreachable } from "./assert.ts";
 import type { TimerDefinition } from "./definition.ts";
 import { taskCheckOf } from "./hash.ts";
@@ -241,7 +242,7 @@ function rewind(state: State, atMs: number, slot: number, record: TimerRewound):
   const recordedMs = timers.nextAtMs.get(slot);
   // An interval whose run is under way has no due time, and gets none by this.
   const isEarlier = recordedMs === 0 ? nextAtMs === 0 : nextAtMs !== 0 && nextAtMs < recordedMs;
-  if (!isEarlier) return refused("KRON_CONFLICT", "the timer is due earlier already");
+  if (!isEarlier && !hasStaleDueTime(state, slot)) return refused("KRON_CONFLICT", "the timer is due earlier already");
   const lastMs = timers.lastScheduledAtMs.get(slot);
   if (aheadFromMs !== 0 && aheadFromMs <= lastMs) keepAhead(state, slot, nextAtMs, aheadFromMs, lastMs);
   timers.anchorMs.set(slot, anchorMs);
@@ -438,5 +439,7 @@ export function addHistory(state: State, slot: number, row: HistoryRow, ownPaylo
   timers.historyCount.add(slot, 1);
   state.historyCount += 1;
   timers.lastRow.set(slot, state.historyCount);
-  state.historySink?.add(slot, row, ownPayload);
+  // Retention counts from `finishedAtMs`. A row dated 1970 would expire as soon as the clock is corrected.
+  const earliestMs = state.distrust?.untilMs ?? 0;
+  state.historySink?.add(slot, row.finishedAtMs < earliestMs ? { ...row, finishedAtMs: earliestMs } : row, ownPayload);
 }

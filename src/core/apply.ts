@@ -7,6 +7,7 @@
 
 import { type Applied, type Noted, type Outcome, type Refusal, refused } from "./applied.ts";
 import { hasAlerts, noteRecord, passDeadlines } from "./apply-alerts.ts";
+import { applyClock, trackProvisional } from "./apply-clock.ts";
 import { applyRun, beginAttempt, endAttempt, giveToWorker, unknownWorker } from "./apply-run.ts";
 import { applyTimer, checkCreations, forgetRetired } from "./apply-timer.ts";
 import { assert, unreachable } from "./assert.ts";
@@ -146,6 +147,7 @@ function readAhead(state: State, record: LogRecord): void {
 
 function applyRecord(state: State, atMs: number, record: LogRecord, applied: Applied): Outcome {
   const outcome = changeState(state, atMs, record, applied);
+  if (state.distrust !== undefined) trackProvisional(state, state.distrust, atMs, record, outcome);
   if (hasAlerts(state)) noteRecord({ state, atMs, applied }, record, outcome);
   return outcome;
 }
@@ -213,6 +215,10 @@ function changeState(state: State, atMs: number, record: LogRecord, applied: App
       state.lived.leap(atMs - deltaMs, atMs);
       return noted;
     }
+    case Kind.CLOCK_DISTRUSTED:
+    case Kind.CLOCK_TRUSTED:
+      applyClock(state, atMs, record, applied);
+      return noted;
     case Kind.FORMAT_RAISED: {
       const [, format] = record;
       state.format = Math.max(state.format, format);
@@ -389,11 +395,16 @@ function addLines(state: State, record: RunLogged): Noted | Refusal {
   return noted;
 }
 
-/** Starts the next attempt of a run earlier. */
+/** Moves a run's next attempt forward to now, or to the given time after a clock that was ahead. */
 function hasten(state: State, atMs: number, record: RunHastened): Run | Refusal {
   const run = state.runs.get(runOf(record));
   if (run?.state !== "retrying") return refused("KRON_CONFLICT", "the run does not wait for a retry");
   state.changes.touch(run.slot, run);
-  run.retryAtMs = Math.max(1, Math.min(atMs, run.retryAtMs));
+  const { 2: retryAtMs } = record;
+  run.retryAtMs = Math.max(1, Math.min(retryAtMs ?? atMs, run.retryAtMs));
+  if (retryAtMs === undefined) return run;
+  // Times in the future are how `rewindRecords` recognizes a run that still needs correcting.
+  run.startedAtMs = Math.min(atMs, run.startedAtMs);
+  run.failures &&= run.failures.map((failure) => ({ ...failure, endedAtMs: Math.min(atMs, failure.endedAtMs) }));
   return run;
 }

@@ -94,6 +94,8 @@ const firstShapes = readShapes({
   RUNTIME_STOPPED: [],
   CLOCK_STEPPED: ["deltaMs: delta"],
   FORMAT_RAISED: ["format: format"],
+  CLOCK_DISTRUSTED: ["shiftMs: delta", "untilMs: time"],
+  CLOCK_TRUSTED: ["shiftMs: delta"],
   ALL_PAUSED: ["tenant: text", "untilMs: time", "reason: text"],
   ALL_RESUMED: ["tenant: text", "untilMs: time"],
   TIMER_CREATED: [
@@ -159,7 +161,7 @@ const firstShapes = readShapes({
   RUN_CLAIMED: ["run: count", "attempt: count", "worker: count", "countsMs?: count", "waitedFor?: count"],
   RUN_RELEASED: ["run: count", "token: count"],
   RUN_LEASE_EXPIRED: failure,
-  RUN_HASTENED: ["run: count"],
+  RUN_HASTENED: ["run: count", "retryAtMs?: time"],
   RUN_LOGGED: ["run: count", "lines: lines", "droppedCount: count", "progress?: value"],
   WORKER_REGISTERED: ["id: text", "tasks: texts", "leaseMs: count", "limits?: limits", "process?: note", "tags?: tags"],
   WORKER_HEARTBEAT: ["worker: count"],

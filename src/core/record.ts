@@ -47,6 +47,8 @@ export const Kind = {
   RUNTIME_STOPPED: 2,
   CLOCK_STEPPED: 3,
   FORMAT_RAISED: 4,
+  CLOCK_DISTRUSTED: 5,
+  CLOCK_TRUSTED: 6,
   ALL_PAUSED: 8,
   ALL_RESUMED: 9,
   TIMER_CREATED: 10,
@@ -126,6 +128,10 @@ export type RuntimeStarted = readonly [
 export type RuntimeStopped = readonly [kind: typeof Kind.RUNTIME_STOPPED];
 /** The wall clock moved `deltaMs` against the monotonic one: set, stepped, or the machine slept. */
 export type ClockStepped = readonly [kind: typeof Kind.CLOCK_STEPPED, deltaMs: number];
+/** The clock is earlier than `untilMs`, which is known to have passed. `shiftMs` is the running total of its steps; see `apply-clock.ts`. */
+export type ClockDistrusted = readonly [kind: typeof Kind.CLOCK_DISTRUSTED, shiftMs: number, untilMs: number];
+/** The clock is trusted again, and provisional deadlines are final. */
+export type ClockTrusted = readonly [kind: typeof Kind.CLOCK_TRUSTED, shiftMs: number];
 /** Later entries and snapshots may use this format, see `format.ts`. This record never changes its form. */
 export type FormatRaised = readonly [kind: typeof Kind.FORMAT_RAISED, format: number];
 /** No attempt of the tenant's timers begins; with an empty `tenant`, none at all. It replaces the end and the reason of a pause in effect. */
@@ -166,7 +172,7 @@ export type TimerResumed = readonly [kind: typeof Kind.TIMER_RESUMED, timer: num
 export type TimerCancelled = readonly [kind: typeof Kind.TIMER_CANCELLED, timer: number];
 /**
  * The wall clock had been ahead and was corrected: the timer continues at the earlier `nextAtMs`. Occurrences from `aheadFromMs` to the
- * latest one have run already; 0 for schedules without fixed instants.
+ * latest one have run already; 0 for schedules without fixed instants. `nextAtMs` may only be later for a timer that `hasStaleDueTime`.
  */
 export type TimerRewound = readonly [
   kind: typeof Kind.TIMER_REWOUND,
@@ -306,7 +312,7 @@ export type RunClaimed = readonly [
 /** A worker or the runtime gives an attempt back that it never began: it does not count, and the run waits again. */
 export type RunReleased = readonly [kind: typeof Kind.RUN_RELEASED, run: number, token: number];
 /** The next attempt of a run between two attempts is due now. */
-export type RunHastened = readonly [kind: typeof Kind.RUN_HASTENED, run: number];
+export type RunHastened = readonly [kind: typeof Kind.RUN_HASTENED, run: number, retryAtMs?: number];
 /** A run has written log lines, of which `droppedCount` are not here, and perhaps reported its progress. */
 export type RunLogged = readonly [
   kind: typeof Kind.RUN_LOGGED,
@@ -351,6 +357,8 @@ export type LogRecord =
   | RuntimeStarted
   | RuntimeStopped
   | ClockStepped
+  | ClockDistrusted
+  | ClockTrusted
   | FormatRaised
   | AllPaused
   | AllResumed

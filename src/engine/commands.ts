@@ -30,6 +30,7 @@ import {
   weightOf,
   whyRowMayNotChange,
   whyTaken,
+  withCurrentClock,
 } from "./registration.ts";
 
 /** The result of `schedule`. `queued`: kept in memory until `start`. `replaced`: a later call for the timer took its place. */
@@ -173,7 +174,8 @@ export class Commands {
     reject: (error: KronError | undefined) => void,
     tries: number,
   ): boolean {
-    const { registration, caller } = call;
+    const { caller } = call;
+    const registration = withCurrentClock(call.registration, this.#engine.clock);
     const { id } = registration;
     const attach = (at: number): void => {
       call.attach?.(at);

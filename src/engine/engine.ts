@@ -25,6 +25,7 @@ import type { CancelWait, Clock, Log, Logger, Runner } from "../ports.ts";
 import { AlertWatch, type AlertWatchParts } from "./alert-watch.ts";
 import { type AppSurroundings, Apps } from "./apps.ts";
 import type { Attempt, CutRun } from "./attempt.ts";
+import { ClockMonitor } from "./clock-monitor.ts";
 import { Dispatcher } from "./dispatcher.ts";
 import { EndedTimers } from "./ended-timers.ts";
 import { type EngineAction, type EngineEvent, type EngineState, engineTable, isInService } from "./engine-table.ts";
@@ -39,7 +40,6 @@ import { StallWarnings } from "./stall-warnings.ts";
 import { TaskDefaults } from "./task-defaults.ts";
 import { TaskLimits } from "./task-limits.ts";
 import { TaskOffers, TaskSignals } from "./task-offers.ts";
-import { WallWatch } from "./wall-watch.ts";
 import { type StopReason, Workforce } from "./workforce.ts";
 
 /** The longest wait, so that a changed clock is noticed within this time. */
@@ -103,12 +103,12 @@ export class Engine implements LedgerListener {
   readonly output: RunOutput;
   readonly graces: Graces;
   readonly ended: EndedTimers;
+  readonly clockMonitor: ClockMonitor;
   readonly #options: EngineOptions;
   #scheduler: Scheduler;
   #workforce: Workforce;
   #alerts: AlertWatch | undefined;
   #log: Omit<EngineLog, "log"> = { boot: "" };
-  readonly #wall: WallWatch;
   readonly #stops = new RunStops();
   readonly #stalls: StallWarnings;
   #state: EngineState = "new";
@@ -142,7 +142,7 @@ export class Engine implements LedgerListener {
         this.apps.free(slot, reference);
       },
     });
-    this.#wall = new WallWatch(options.clock, this.ledger, options.recurrences);
+    this.clockMonitor = new ClockMonitor(options.clock, this.ledger, options.recurrences, options.logger);
     this.output = new RunOutput(this.ledger, options.clock);
     this.ends = new RunEnds(options.state, options.clock, this.output);
     this.apps = new Apps({
@@ -189,6 +189,7 @@ export class Engine implements LedgerListener {
       slotlessCount: () => this.dispatcher.slotlessCount,
       prefetch: this.dispatcher.prefetch,
       graces: this.graces,
+      isClockInSync: () => this.clockMonitor.isInSync,
       clock,
       logger: this.logger,
     });
@@ -323,7 +324,7 @@ export class Engine implements LedgerListener {
     // The rules come before the runs that this start finds lost.
     this.#alerts = new AlertWatch(this.ledger, this.#options);
     const { data } = this;
-    this.#wall.begin(this.scheduler);
+    this.clockMonitor.begin(this.scheduler);
     this.#stalls.countFrom(this.clock.nowMs());
     this.workforce.start();
     this.apps.lead();
@@ -461,11 +462,14 @@ export class Engine implements LedgerListener {
       else if (run.state === "running" && run.worker === 0) this.dispatcher.reconcile(run);
     }
     this.dispatcher.prefetch.resume();
-    if (isFollowing) return;
+    if (isFollowing) {
+      this.clockMonitor.onFollowed();
+      return;
+    }
     // 5. Queue the timers that have changed.
     for (const slot of applied.slots) this.scheduler.arm(slot);
     this.#alerts?.applied(entry, applied);
-    this.#wall.applied();
+    this.clockMonitor.onApplied();
   }
 
   #logLost({ 4: retryAtMs, 6: error }: RunFailed, outcome: Outcome): void {
@@ -507,6 +511,10 @@ export class Engine implements LedgerListener {
   /** New runs take the slots of those that have just ended. So one entry, and one sync, has both the ends and the next starts. */
   gathered(): void {
     if (this.isInService && this.dispatcher.slotlessCount + this.apps.endingCount > 0) this.#pump();
+  }
+
+  leadingRecord(): LogRecord | undefined {
+    return this.#state === "following" ? undefined : this.clockMonitor.leadingRecord();
   }
 
   refused(entry: Entry): void {
@@ -574,12 +582,17 @@ export class Engine implements LedgerListener {
   }
 
   #pump(): void {
-    if (this.#state !== "following" && this.#wall.check(this.scheduler)) this.#stalls.countFrom(this.clock.nowMs());
+    if (this.#state !== "following" && this.clockMonitor.check(this.scheduler))
+      this.#stalls.countFrom(this.clock.nowMs());
     const nowMs = this.clock.nowMs();
-    if (this.isInService) this.#alerts?.pump(nowMs);
+    this.#activeAlerts?.pump(nowMs);
     this.scheduler.pump(nowMs);
     if (this.isInService) this.scheduler.tasks.remind(this.clock.monotonicMs());
     this.rearm();
+  }
+
+  get #activeAlerts(): AlertWatch | undefined {
+    return this.isInService && this.clockMonitor.isInSync ? this.#alerts : undefined;
   }
 
   /** Sets the only wake-up to the earliest deadline. Call it when another component has an earlier one. */
@@ -591,9 +604,9 @@ export class Engine implements LedgerListener {
       return;
     }
     if (!this.isInService && this.#state !== "draining") return;
-    const alertMs = (this.isInService ? this.#alerts?.nextWakeMs() : undefined) ?? Number.POSITIVE_INFINITY;
+    const alertMs = this.#activeAlerts?.nextWakeMs() ?? Number.POSITIVE_INFINITY;
     const dueInMs = Math.min(this.scheduler.nextWakeMs(), alertMs) - this.clock.nowMs();
-    const expiryMs = Math.min(this.workforce.nextDeadlineMs(), this.#wall.nextDeadlineMs, this.#taskFreeMs());
+    const expiryMs = Math.min(this.workforce.nextDeadlineMs(), this.clockMonitor.nextDeadlineMs, this.#taskFreeMs());
     const deadlineMs = Math.min(this.dispatcher.nextDeadlineMs(), expiryMs, this.graces.nextEndMs());
     const deadlineInMs = deadlineMs - this.clock.monotonicMs();
     this.#wakeIn(Math.max(0, Math.min(dueInMs, deadlineInMs, this.#reportInMs(), this.#wakeMsMax)));

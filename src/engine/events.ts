@@ -237,6 +237,8 @@ type WithoutEvent =
   | RecordsOf<"RUNTIME_">
   | RecordOf<
       | "FORMAT_RAISED"
+      | "CLOCK_DISTRUSTED"
+      | "CLOCK_TRUSTED"
       | "TIMER_REWOUND"
       | "TIMERS_FORGOTTEN"
       | "TIMER_RESTORED"

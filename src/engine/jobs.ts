@@ -44,6 +44,7 @@ export function readJobTimer(id: unknown, options: object, recurrences: Recurren
     payloadBytes,
     tags: tags === undefined ? undefined : readTags(tags),
     askedAtMs: nowMs,
+    askedMonotonicMs: undefined,
     isDeclared: false,
   };
 }

@@ -30,6 +30,8 @@ export interface LedgerListener {
   settled(): void;
   /** The proposals of this turn are about to be written. Records that are proposed now are written with them. */
   gathered(): void;
+  /** Returns a record to put at the start of the entry that is about to be written. It must be safe to lose or repeat. */
+  leadingRecord(): LogRecord | undefined;
   /** An entry was not written. Its proposed starts will not happen. */
   refused(entry: Entry): void;
   /** Some records were invalid, which means that a check is missing further up. They're either replaced by a fallback or `refused`. */
@@ -187,11 +189,17 @@ export class Ledger implements LogSink {
     if (this.#batch.length === 1) return;
     const entry = this.#batch;
     const settles = this.#settles;
-    const groupStarts = this.#groupStarts;
+    let groupStarts = this.#groupStarts;
     this.#batch = [0];
     this.#settles = [];
     this.#groupStarts = [];
     this.#weight = 0;
+    const leading = this.#listener?.leadingRecord();
+    if (leading !== undefined) {
+      entry.splice(1, 0, leading);
+      settles.unshift(undefined);
+      groupStarts = [0, ...groupStarts.map((start) => start + 1)];
+    }
     entry[0] = atMs ?? this.#clock.nowMs();
     if (this.#write(entry, settles) === undefined) return;
     for (const [index, start] of groupStarts.entries()) {

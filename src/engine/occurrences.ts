@@ -1,9 +1,10 @@
 /** Decides about due occurrences: they become runs, or are recorded as missed or skipped. */
 
+import { hasStaleDueTime } from "../core/apply-clock.ts";
 import type { TimerDefinition } from "../core/definition.ts";
 import { type DueSpan, passedRecord, planMisfires, restartMs } from "../core/misfire.ts";
-import { Kind, type RunDue, type RunStart, recordOf } from "../core/record.ts";
-import { isFixedDelay, isOneShot, jitterOf, type Recurrence } from "../core/recurrence.ts";
+import { Kind, type LogRecord, type RunDue, type RunStart, recordOf } from "../core/record.ts";
+import { isFixedDelay, isOneShot, jitterOf, nextOccurrence, type Recurrence } from "../core/recurrence.ts";
 import type { Run } from "../core/run.ts";
 import { byteColumn } from "../core/state/column.ts";
 import type { State } from "../core/state/state.ts";
@@ -43,6 +44,7 @@ export class Occurrences {
   readonly #slots: StartSlots;
   /** 1 for timers that were due during a pause of everything. */
   readonly #wasPaused = byteColumn();
+  readonly #rewinds = new WeakSet<LogRecord>();
 
   constructor(deps: OccurrenceDeps, slots: StartSlots) {
     this.#deps = deps;
@@ -58,6 +60,7 @@ export class Occurrences {
   /** Decides about occurrences of one timer that are due at `atMs`. `taker` gets the run, if it was in a queue of `TaskOffers`. */
   take(slot: number, atMs: number, taker: TaskTaker | undefined): Taken {
     const recurrence = this.#deps.recurrences.of(this.#state, slot);
+    if (hasStaleDueTime(this.#state, slot)) return this.#replaceDueTime(slot, recurrence);
     const firstMs = this.#state.timers.nextAtMs.get(slot);
     const delayMs = jitterOf(this.#state, slot, firstMs);
     // After the clock was set back, a due occurrence may have a later time. It counts as if that time had come.
@@ -75,6 +78,20 @@ export class Occurrences {
     // No runner can execute it, and it is not old enough to be recorded as missed.
     if (!isRunnable) return "nothing";
     return this.#makeRun(slot, recurrence, { firstMs, untilMs: nowMs - delayMs, nowMs }, taker);
+  }
+
+  #replaceDueTime(slot: number, recurrence: Recurrence): Taken {
+    const { anchorMs } = recurrence;
+    const nextAtMs = nextOccurrence(recurrence, anchorMs) ?? 0;
+    const record = [Kind.TIMER_REWOUND, this.#state.timers.reference(slot), anchorMs, nextAtMs, 0] as const;
+    this.#rewinds.add(record);
+    this.#deps.ledger.propose(record);
+    return "proposed";
+  }
+
+  /** Whether this `TIMER_REWOUND` came from `take`, rather than from the clock monitor. */
+  isOwn(record: LogRecord): boolean {
+    return this.#rewinds.has(record);
   }
 
   /** Under `replace`, cancels the timer's waiting runs and asks the running one to stop. Returns whether there is one. */

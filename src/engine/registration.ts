@@ -12,7 +12,9 @@ import { refuseRedacted } from "../core/redact.ts";
 import type { TimerRequest } from "../core/schedule-plan.ts";
 import { floatColumn } from "../core/state/column.ts";
 import type { EndedId } from "../core/state/ended-ids.ts";
+import { clockToleranceMs } from "../core/state/lived-time.ts";
 import { formatInstant } from "../core/time/instant.ts";
+import type { Clock } from "../ports.ts";
 import type { Recurrences } from "./recurrences.ts";
 
 /** A timer as `schedule` asks for it, read and checked. */
@@ -23,6 +25,16 @@ export interface Registration extends TimerRequest {
   readonly requestId?: string | undefined;
   /** Whether it is a row of the outbox, which may change only a job: see `whyRowMayNotChange`. */
   readonly isRow?: boolean | undefined;
+  /** `askedAtMs` on this machine's monotonic clock. Set for calls that may be queued. */
+  readonly askedMonotonicMs?: number | undefined;
+}
+
+/** Corrects `askedAtMs` if the clock has stepped since the call, such as when NTP answers between `schedule()` and `start()`. */
+export function withCurrentClock(registration: Registration, clock: Clock): Registration {
+  const { askedAtMs, askedMonotonicMs, definition } = registration;
+  if (askedMonotonicMs === undefined || definition.schedule.kind !== "after") return registration;
+  const currentMs = Math.max(0, Math.round(clock.nowMs() - (clock.monotonicMs() - askedMonotonicMs)));
+  return Math.abs(currentMs - askedAtMs) > clockToleranceMs ? { ...registration, askedAtMs: currentMs } : registration;
 }
 
 /**
@@ -78,6 +90,7 @@ export function readRegistration(
   recurrences: Recurrences,
   askedAtMs: number,
   isDeclared = false,
+  askedMonotonicMs?: number,
 ): Registration {
   const request = parseScheduleOptions(id, options, (schedule) =>
     // The id is checked before the schedule.
@@ -96,6 +109,7 @@ export function readRegistration(
     payloadBytes,
     tags,
     askedAtMs,
+    askedMonotonicMs,
     isDeclared,
   };
 }

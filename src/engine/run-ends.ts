@@ -143,7 +143,11 @@ export class RunEnds {
     const { schedule } = definition;
     if (schedule.kind !== "every" || !isFixedDelay(definition)) return 0;
     // Due times only grow, even if the wall clock was set back during the run.
-    return Math.max(this.#clock.nowMs() + schedule.everyMs, this.#state.timers.lastScheduledAtMs.get(run.slot) + 1);
+    const { distrust, timers } = this.#state;
+    // Only a provisional due time follows the clock when it's corrected, so any other counts from the last trusted time.
+    const earliestMs = distrust === undefined || distrust.timers.has(run.slot) ? 0 : distrust.untilMs;
+    const endedAtMs = Math.max(earliestMs, this.#clock.nowMs());
+    return Math.max(endedAtMs + schedule.everyMs, timers.lastScheduledAtMs.get(run.slot) + 1);
   }
 }
 

@@ -18,12 +18,14 @@
  *     #lists, ready  run     it needs only a slot                            a slot is free: `#startOne`
  *     tasks.waiting  either  a task, or a callback of applications, is due   a worker asks, or a process has a slot
  *     no queue       either  everything is paused                            the pause ends: `#notePause`
+ *     no queue       timer   it's a cron timer, and the clock is distrusted  the clock is trusted again
  *     prefetch       run     its start was recorded before a slot was free   a slot is free, or it is given back after 100 ms
  *
  * At the level `debug`, the logger is told when a due timer begins to wait, and why.
  */
 
 import type { Outcome } from "../core/applied.ts";
+import { awaitsTrustedClock } from "../core/apply-clock.ts";
 import { encodeDefinition, isSlotless, type TimerDefinition } from "../core/definition.ts";
 import { DueLine, DueQueue } from "../core/due-queue.ts";
 import { tenantOf } from "../core/ids.ts";
@@ -101,6 +103,8 @@ export interface SchedulerDeps extends OccurrenceDeps {
   readonly slotlessCount: () => number;
   readonly prefetch: Prefetch;
   readonly graces: Graces;
+  /** See `ClockMonitor.isInSync`. */
+  readonly isClockInSync: () => boolean;
   readonly clock: Clock;
   readonly logger: Logger;
 }
@@ -162,7 +166,7 @@ export class Scheduler implements StartSlots {
 
   /** Whether runs may begin. After a refused write, the records that the log still lacks come first, above all `RUNTIME_STARTED`. */
   #isStarting(): boolean {
-    return this.#isOpen && this.#deps.ledger.isWritable;
+    return this.#isOpen && this.#deps.ledger.isWritable && this.#deps.isClockInSync();
   }
 
   /**
@@ -465,6 +469,9 @@ export class Scheduler implements StartSlots {
       case Kind.RUN_MISSED:
       case Kind.RUN_SKIPPED_OVERLAP:
         this.#noteOccurrenceSettled(timerOf(record), outcome);
+        break;
+      case Kind.TIMER_REWOUND:
+        if (this.#occurrences.isOwn(record)) this.#noteOccurrenceSettled(timerOf(record), outcome);
         break;
       case Kind.TIMER_CREATED:
         if (record === this.#lastWaitingJob) this.#lastWaitingJob = undefined;
@@ -810,6 +817,7 @@ export class Scheduler implements StartSlots {
     const { timers } = this.#state;
     const nextAtMs = timers.nextAtMs.get(slot);
     if (nextAtMs === 0 || timers.status.get(slot) !== Status.ACTIVE || this.isInPause(slot)) return undefined;
+    if (awaitsTrustedClock(this.#state, slot)) return undefined;
     const canRun = this.#deps.canRun(slot);
     const isDue = nextAtMs <= this.#state.atMs;
     if (!canRun) this.waits.note(slot, "process");

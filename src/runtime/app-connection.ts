@@ -14,7 +14,7 @@ import { isPlainObject } from "../core/options/option-reader.ts";
 import { processText } from "../core/run-notes.ts";
 import type { StoppableOrder } from "../engine/attempt.ts";
 import type { ScheduleResult } from "../engine/commands.ts";
-import type { Registration } from "../engine/registration.ts";
+import { type Registration, withCurrentClock } from "../engine/registration.ts";
 import { IpcClient, type IpcClientOptions } from "../ipc/client.ts";
 import type { Callback } from "../runners/callback-context.ts";
 import type { Supervision } from "../supervisor/supervision.ts";
@@ -196,7 +196,8 @@ export class AppConnection implements AppCalls {
   }
 
   #pack(registration: Registration): readonly unknown[] {
-    return packRegistration(registration, this.#options.settings.clock.nowMs());
+    const { clock } = this.#options.settings;
+    return packRegistration(withCurrentClock(registration, clock), clock.nowMs());
   }
 }
 

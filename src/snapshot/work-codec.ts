@@ -14,7 +14,7 @@
 
 import type { AlertLists } from "../core/state/alerts.ts";
 import { type EndedIds, type EndedIdsHead, gatherGroups, type IdChanges } from "../core/state/ended-ids.ts";
-import type { Restart, Span } from "../core/state/lived-time.ts";
+import { type DistrustFields, distrustFields, type Restart, type Span } from "../core/state/lived-time.ts";
 import { type Pause, pauseOf } from "../core/state/pauses.ts";
 import type { NotedRequest, Starts, State } from "../core/state/state.ts";
 import type { Worker } from "../core/state/worker-table.ts";
@@ -36,10 +36,12 @@ export interface FrozenWork {
   readonly pauses: readonly Pause[];
   readonly alerts: AlertLists | undefined;
   readonly restarts: readonly [stoppedAtMs: number, ...all: Restart[]];
+  readonly distrust: DistrustFields | undefined;
 }
 
 /** The current lists, which may be encoded later. */
-export function freezeWork({ workers, requests, lived, taskStarts, pauses, alerts, restarts }: State): FrozenWork {
+export function freezeWork(state: State): FrozenWork {
+  const { workers, requests, lived, taskStarts, pauses, alerts, restarts, distrust } = state;
   return {
     workers: Array.from(workers.values(), (worker) => ({ ...worker })),
     requests: [...requests.entries()],
@@ -47,6 +49,7 @@ export function freezeWork({ workers, requests, lived, taskStarts, pauses, alert
     pauses: pauses.all,
     alerts: alerts.lists(),
     restarts: [restarts.stoppedAtMs, ...restarts.all],
+    distrust: distrust && distrustFields(distrust),
     starts: Array.from(taskStarts.entries(), ([task, { withinMs, timesMs }]) => {
       return [task, { withinMs, timesMs: [...timesMs] }];
     }),
@@ -62,9 +65,10 @@ export function encodeWork({
   pauses,
   alerts,
   restarts,
+  distrust,
 }: FrozenWork): Uint8Array | undefined {
-  if (workers.length + requests.length + spans.length + starts.length + pauses.length === 0 && alerts === undefined)
-    return undefined;
+  const listedCount = workers.length + requests.length + spans.length + starts.length + pauses.length;
+  if (listedCount === 0 && alerts === undefined && distrust === undefined) return undefined;
   return packCopy([
     workers.map(({ number, id, tasks, leaseMs, registeredAtMs, seenAtMs, isLost, limits, process, tags }) => {
       const fields = [number, id, tasks, leaseMs, registeredAtMs, seenAtMs, isLost ? 1 : 0];
@@ -78,6 +82,7 @@ export function encodeWork({
     pauses.map(({ tenant, sinceMs, untilMs = 0, reason = "" }) => [tenant ?? "", sinceMs, untilMs, reason]),
     alerts ?? null,
     restarts,
+    ...(distrust === undefined ? [] : [distrust]),
   ]);
 }
 
@@ -98,7 +103,7 @@ type RequestFields = [string, number, readonly number[]];
 /** Restores the result of `encodeWork`. Throws `KRON_SNAPSHOT_CORRUPT` if it is not complete. */
 export function restoreWork(state: State, meta: SnapshotMeta, bytes: Uint8Array | undefined): void {
   // The checksum was good, so the value is as it was written.
-  const [workers, requests, spans = [], starts = [], pauses = [], alerts, restarts = [0]] = (
+  const [workers, requests, spans = [], starts = [], pauses = [], alerts, restarts = [0], distrust] = (
     bytes === undefined ? [[], []] : unpackValue(bytes, 0, bytes.length)
   ) as [
     WorkerFields[],
@@ -108,6 +113,7 @@ export function restoreWork(state: State, meta: SnapshotMeta, bytes: Uint8Array 
     Parameters<typeof pauseOf>[]?,
     (AlertLists | null)?,
     [number, ...Restart[]]?,
+    DistrustFields?,
   ];
   if (workers.length !== meta.workerCount || requests.length !== meta.requestCount) throw missing("its workers");
   state.workers.restore(
@@ -133,6 +139,9 @@ export function restoreWork(state: State, meta: SnapshotMeta, bytes: Uint8Array 
   if (alerts) state.alerts.restore(alerts);
   [state.restarts.stoppedAtMs, ...state.restarts.all] = restarts;
   state.lived.restore(spans.map(([fromMs, toMs]) => ({ fromMs, toMs })));
+  if (distrust === undefined) return;
+  const [untilMs, shiftMs, timers, runs] = distrust;
+  state.distrust = { untilMs, shiftMs, timers: new Set(timers), runs: new Set(runs) };
 }
 
 // Ended ids in a snapshot: their head as msgpack, and their groups (`core/state/ended-ids.ts`).

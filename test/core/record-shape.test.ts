@@ -20,6 +20,8 @@ const good: readonly (readonly unknown[])[] = [
   [Kind.RUNTIME_STARTED, "boot", 4_294_967_296],
   [Kind.RUNTIME_STOPPED],
   [Kind.CLOCK_STEPPED, -5],
+  [Kind.CLOCK_DISTRUSTED, -5, 9],
+  [Kind.CLOCK_TRUSTED, 5],
   [Kind.FORMAT_RAISED, formatMax],
   [Kind.ALL_PAUSED, "acme", 5, "move"],
   [Kind.ALL_RESUMED, "", 0],

@@ -106,6 +106,7 @@ export async function printBesideRuntime(outputs: JsonOutputs, directory: string
   const follow = ["--jsonl", "events", "-f", ...here];
   const events = new KronProcess(follow);
   await outputs.print(["runtime", "status", ...here]);
+  await outputs.print(["runtime", "trust-clock", ...here]);
   await outputs.print(["ps", ...here]);
   await outputs.printLines(["ps", ...here]);
   for (const { verb, example } of timerChanges) {

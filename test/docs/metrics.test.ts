@@ -6,6 +6,7 @@ import { join } from "node:path";
 import { equal, is, ok } from "uvu/assert";
 import { VirtualClock } from "../../src/testing.ts";
 import { scratchDirectory } from "../bin/command-line.ts";
+import { kronAside } from "../bin/live-process.ts";
 import { adminToken, ServerRig } from "../client/server-rig.ts";
 import { findProgram } from "../support/postgres-server.ts";
 import { make } from "../support/runtimes.ts";
@@ -39,7 +40,8 @@ function check(words: readonly string[], { input = "", file }: { input?: string;
 /** The metrics of a shop after 30 hours. The clock begins in 1970, as that of promtool does. */
 async function shopMetrics(): Promise<string> {
   const clock = new VirtualClock(1_000);
-  await using kron = make({ clock, ipc: false });
+  const dataDir = scratchDirectory();
+  await using kron = make({ clock, dataDir });
   const fail = (): never => {
     throw new Error("No stock");
   };
@@ -48,6 +50,7 @@ async function shopMetrics(): Promise<string> {
   await kron.schedule("backup", { cron: "0 3 * * *" }, () => undefined);
   await kron.tenant('a "b" \\').schedule("digest", { cron: "0 4 * * *", task: "missing" });
   await kron.start();
+  await kronAside(["runtime", "trust-clock", "--data-dir", dataDir]);
   await kron.enqueue("mail");
   await clock.advance("30h");
   return await kron.metrics();

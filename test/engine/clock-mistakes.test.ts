@@ -61,7 +61,7 @@ test("a one-shot waits until a leap of the clock has lasted a minute, one made s
   assertAuditFindsNothing(rig.store.entries());
 });
 
-test("a process that starts while the clock is wrong drops no one-shot, and one that starts later continues", async () => {
+test("a process that starts while the clock is wrong drops no one-shot, and one that starts later continues once the clock is trusted", async () => {
   const rig = new EngineRig();
   const [work, once] = [new Work(rig, 0), new Work(rig, 0)];
   const add = async (): Promise<void> => {
@@ -82,6 +82,7 @@ test("a process that starts while the clock is wrong drops no one-shot, and one 
     rig.clock.jumpWall("-365d");
     rig.start();
     await add();
+    assert.is(await rig.settle(rig.engine.clockMonitor.trust()), true);
     const before = work.began.length;
     await rig.clock.advance("5m");
     assert.ok(work.began.length >= before + 4, `${work.began.length - before}`);
@@ -93,7 +94,7 @@ test("a process that starts while the clock is wrong drops no one-shot, and one 
   assertAuditFindsNothing(rig.store.entries());
 });
 
-test("timers that were made by a clock years ahead go on a minute after it was set right", async () => {
+test("timers created by a clock that was years ahead wait until the corrected clock is trusted", async () => {
   const rig = new EngineRig({ start: "2036-01-01T00:00:30Z" });
   const works = new Map(
     Object.entries({ ...minutely, once: { after: "30m" } }).map(([id, options]) => [
@@ -112,15 +113,34 @@ test("timers that were made by a clock years ahead go on a minute after it was s
   rig.clock.jumpWall("-3652d");
   await rig.settle(rig.commands.pause("failing"));
   const failedBefore = failures;
-  await rig.clock.advance("59s");
+  await rig.clock.advance("5m");
   assert.is(works.get("cron")?.work.began.length, 10);
-  await rig.clock.advance("10m1s");
+  await rig.settle(rig.engine.clockMonitor.trust());
+  await rig.clock.advance("10m");
   for (const id of Object.keys(minutely)) assert.ok(Number(works.get(id)?.work.began.length) >= 20, id);
-  assert.is(failures, failedBefore + 10, "what waited for another attempt gets it");
+  assert.is(failures, failedBefore, "retries keep the rest of their backoff");
   assert.is(works.get("once")?.work.began.length, 0);
   await rig.clock.advance("11m");
   assert.is(works.get("once")?.work.began.length, 1);
+  assert.is(failures, failedBefore + 10);
   assertAuditFindsNothing(rig.store.entries());
+});
+
+test("a retry from before the clock was ahead keeps its time", async () => {
+  const rig = new EngineRig();
+  await rig.add("t", { after: 0, retry: { base: "1d", maxDelay: "1d", jitter: false } }, () => {
+    throw new Error("Failed on purpose");
+  });
+  const retryTimes = () => Array.from(rig.engine.data.runs.values(), ({ retryAtMs }) => retryAtMs);
+  const before = retryTimes();
+  for (const step of ["1h", "-1h"]) {
+    rig.clock.jumpWall(step);
+    await rig.clock.advance("2m");
+  }
+  assert.equal(
+    [retryTimes(), rig.runEvents("t").filter((event) => event.startsWith("RUN_STARTED")).length],
+    [before, 1],
+  );
 });
 
 test("a clock that is a few seconds late changes nothing", async () => {

@@ -98,6 +98,7 @@ test("lead() uses the current clock after a leader whose clock was a year ahead"
   const options = { cron: "* * * * *" };
   await leader.add("beat", options);
   await leader.add("once", { after: "30d" });
+  follower.replicate(leader);
   await leader.clock.advance("5m10s");
   leader.clock.jumpWall("365d");
   await leader.clock.advance("5s");

@@ -209,6 +209,7 @@ test("the log names ten one-shots a minute that were missed, and then says that 
 test("one-shots of tasks run however late if they were made by a clock that was ahead", async () => {
   const rig = new EngineRig();
   const at = rig.clock.nowMs() + 3_600_000;
+  await rig.clock.settle();
   rig.clock.jumpWall("20d");
   await rig.clock.advance("1s");
   await rig.add("after", { after: "1h", task: "mail" });

@@ -133,7 +133,7 @@ const entries: Entry[] = [
   [2_009, [Kind.RUN_TRIGGERED, 7, 0, null], [Kind.RUN_CLAIMED, 0, 1, 31]],
   [2_010, [Kind.RUN_RELEASED, 32, 33], [Kind.RUN_CLAIMED, 32, 1, 31]],
   [2_011, [Kind.RUN_LEASE_EXPIRED, 32, 35, 5, 9_000, 0, error], [Kind.WORKER_HEARTBEAT, 31]],
-  [2_012, [Kind.RUN_HASTENED, 32], [Kind.REQUEST_NOTED, "request", 1], [Kind.RUN_CANCELLED, 32, "requested", 0]],
+  [2_012, [Kind.RUN_HASTENED, 32, 2_012], [Kind.REQUEST_NOTED, "request", 1], [Kind.RUN_CANCELLED, 32, "requested", 0]],
   [2_013, [Kind.WORKER_LOST, 31]],
   [2_014, [Kind.TIMER_CREATED, "interrupted", [every, [0], ...policies, null, 3, null], 1_000, 3_000, null]],
   [2_015, [Kind.RUN_TRIGGERED, 8, 1, null], [Kind.RUN_LOST, 43, 43, 5, 9_000, 0, error, null, 1]],
@@ -212,6 +212,13 @@ const entries: Entry[] = [
   ],
   [3_301, [Kind.TIMER_RESTORED, "ended", oneShot, 11, "payload", ["tag"], error, 3_300, 5, 5, 0, 0, 0, 0, 0, 1]],
   [3_302, [Kind.TIMERS_FORGOTTEN, [2 ** 24 + 14]], [Kind.IDS_DROPPED, 10, 1]],
+  // The clock is set back, a timer is created, and the clock is corrected.
+  [
+    100,
+    [Kind.CLOCK_DISTRUSTED, 0, 3_302],
+    [Kind.TIMER_CREATED, "provisional", [every, [0], ...policies, ...unset], 100, 1_100, null],
+  ],
+  [4_100, [Kind.CLOCK_TRUSTED, 4_000]],
 ];
 
 async function write(): Promise<SimDisk> {

@@ -108,10 +108,13 @@ test("the history of the clock is restored, with timers that ran too early", asy
   lab.atMs = 11_000;
   lab.entry([Kind.CLOCK_STEPPED, -4_990_000]);
   lab.entry([Kind.TIMER_REWOUND, timer, 0, 12_000, 5_000_000]);
+  lab.entry([Kind.CLOCK_DISTRUSTED, 7, 5_000_000]);
+  lab.create("provisional", definitionOf(), 12_000);
   const store = await storeOf(lab.state);
   const loaded = load(store);
   assert.is(digest(loaded), digest(lab.state));
   assert.equal(loaded.lived.spans, lab.state.lived.spans);
+  assert.equal(loaded.distrust, lab.state.distrust);
   assert.equal(loaded.timers.aheadOf(0), { fromMs: 5_000_000, toMs: 5_000_000 });
 });
 

@@ -68,12 +68,26 @@ class Checker {
 
   take(entry: Entry): void {
     const [atMs] = entry;
+    const provisional = this.state.distrust?.timers ?? [];
     // Record by record, so that each can be judged by the state just after it.
     apply(this.state, this.state.appliedIndex + 1, 0, entry, (record, outcome) => {
       if (outcome.kind === "run") this.#run(record, outcome);
       else if (outcome.kind === "timer") this.#timer(record, outcome.slot, atMs);
       else if (record[0] === Kind.RUNTIME_STARTED) this.#reboot(atMs);
+      else if (record[0] === Kind.CLOCK_DISTRUSTED || record[0] === Kind.CLOCK_TRUSTED) this.#followClock(provisional);
     });
+  }
+
+  /** Provisional due times move with the clock. `engine/bad-clocks` checks that they move by the right amount. */
+  #followClock(slots: Iterable<number>): void {
+    const { anchorMs, nextAtMs, lastScheduledAtMs } = this.state.timers;
+    for (const slot of slots) {
+      const account = this.#accountOf(slot);
+      account.anchorMs = anchorMs.get(slot);
+      account.nextAtMs = nextAtMs.get(slot);
+      account.latestAtMs = lastScheduledAtMs.get(slot);
+      account.lastAtMs = Math.min(account.lastAtMs, account.latestAtMs);
+    }
   }
 
   end(): void {

@@ -121,6 +121,10 @@ export class RandomRecords {
         return [kind];
       case Kind.CLOCK_STEPPED:
         return [kind, -draw.below(1_000)];
+      case Kind.CLOCK_DISTRUSTED:
+        return [kind, draw.below(3) * 500, this.atMs];
+      case Kind.CLOCK_TRUSTED:
+        return [kind, draw.below(3) * 500];
       // The tenants have no timers here, so that runs still begin.
       case Kind.ALL_PAUSED:
         return [kind, `tenant${draw.below(3)}`, draw.below(3), draw.below(2) === 0 ? "" : "move"];

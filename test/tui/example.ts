@@ -69,6 +69,7 @@ export function statsAt(second: number): RuntimeStats {
       drainMs: 10_000,
       rssBytes: 93 * 1024 * 1024,
       lastIndex: 1_482_117,
+      clockDistrustedUntilMs: null,
       lastAtMs: nowMs - (120 - second) * 1_000,
       uuid: "5f0c",
       apps: [

@@ -12,6 +12,7 @@ import { everyRow } from "../../../src/core/history.ts";
 import { findPending, type Pending } from "../../../src/core/pending.ts";
 import { refuseLater } from "../../../src/core/record-shape.ts";
 import { digest } from "../../../src/core/state/digest.ts";
+import { distrustedUntilMs, distrustHint, distrustText } from "../../../src/core/state/lived-time.ts";
 import { State } from "../../../src/core/state/state.ts";
 import { Recurrences } from "../../../src/engine/recurrences.ts";
 import { type ExaminedHistory, examineHistory } from "../../../src/history/archive.ts";
@@ -133,6 +134,9 @@ async function examineOnce(context: CommandContext): Promise<Examined> {
   const space = context.store === undefined ? checkSpace(directory, files, report) : undefined;
   checkAudit(directory, disk, report);
   checkCommands(state, report);
+  // A store goes by the database's clock, not this machine's.
+  const untilMs = context.store === undefined ? distrustedUntilMs(state, nowMs()) : state.distrust?.untilMs;
+  if (untilMs !== undefined) report.note("clock-behind", `${distrustText(untilMs)}. ${distrustHint}`);
   report.addFindings("problems", audit.findings.problems, audit.findings.problemCount);
   report.addFindings("notes", audit.findings.notes, audit.findings.noteCount);
   const pending = findPending(state, context.copiedAtMs ?? nowMs(), recurrenceOf, pendingListedMax);

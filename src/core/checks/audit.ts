@@ -40,9 +40,13 @@ export class LogAudit {
     // A log whose beginning is lost is audited from where it begins.
     if (this.state.appliedIndex === 0) this.state.appliedIndex = index - 1;
     let wasRunning = this.state.isRunning;
+    const provisional = this.state.distrust?.timers ?? [];
     const { made = [] } = apply(this.state, index, term, entry, (record, outcome) => {
       if (record[0] === Kind.RUNTIME_STARTED && wasRunning) this.crashCount += 1;
       wasRunning = this.state.isRunning;
+      if (record[0] === Kind.CLOCK_DISTRUSTED || record[0] === Kind.CLOCK_TRUSTED) {
+        for (const slot of provisional) this.timers.adopt(slot);
+      }
       this.#takeRecord(index, atMs, record, outcome);
     });
     for (const slot of made) this.timers.adopt(slot);

@@ -7,6 +7,7 @@
  */
 
 import type { AttemptRecord, Run } from "../run.ts";
+import { distrustFields } from "./lived-time.ts";
 import type { State } from "./state.ts";
 
 /** Sixteen hexadecimal digits that identify the whole state. */
@@ -30,6 +31,7 @@ export function digest(state: State): string {
   for (const part of state.endedIds.parts()) lanes.value(part);
   lanes.number(state.format);
   lanes.value(state.timers.freeSlots);
+  if (state.distrust !== undefined) lanes.value(distrustFields(state.distrust));
   return lanes.end();
 }
 

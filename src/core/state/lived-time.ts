@@ -7,6 +7,8 @@
  *                                     [ 13:01 … ]                                     corrected: the current span
  */
 
+import { formatInstant } from "../time/instant.ts";
+
 /** From one instant to another, both included. */
 export interface Span {
   readonly fromMs: number;
@@ -18,6 +20,48 @@ export interface Span {
  * undone.
  */
 export const leapLastsMs = 60_000;
+
+/** A clock may be this far behind the log and still be trusted. */
+export const clockToleranceMs = 60_000;
+
+/** A clock before 2015 was never set. Boards without an RTC typically start in 1970, 2000 or 2010. */
+const earliestPlausibleMs = 1_420_070_400_000;
+
+/** Present in the state while the clock is earlier than the log. See `apply-clock.ts`. */
+export interface Distrust {
+  /** The clock is trusted again when it reaches this time. */
+  readonly untilMs: number;
+  /** The sum of all steps that provisional deadlines have followed. */
+  readonly shiftMs: number;
+  /** Slots of the timers, and IDs of the retrying runs, whose deadlines are provisional. */
+  readonly timers: Set<number>;
+  readonly runs: Set<number>;
+}
+
+/** A `Distrust` as snapshots store it. */
+export type DistrustFields = readonly [untilMs: number, shiftMs: number, timers: number[], runs: number[]];
+
+/** Returns a copy that later records don't change. */
+export function distrustFields({ untilMs, shiftMs, timers, runs }: Distrust): DistrustFields {
+  return [untilMs, shiftMs, [...timers], [...runs]];
+}
+
+/** Returns the time that a clock showing `nowMs` has to reach before this log can trust it, or undefined if it already can. */
+export function distrustedUntilMs(
+  { distrust, atMs }: { readonly distrust: Distrust | undefined; readonly atMs: number },
+  nowMs: number,
+): number | undefined {
+  const untilMs = distrust?.untilMs ?? (atMs || earliestPlausibleMs);
+  return nowMs < untilMs - (distrust === undefined ? clockToleranceMs : 0) ? untilMs : undefined;
+}
+
+/** The warning in the log, `kron runtime status` and `kron doctor`. */
+export function distrustText(untilMs: number): string {
+  return `The clock looks wrong: it should be ${formatInstant(untilMs)} or later. Scheduled work is waiting for it`;
+}
+
+/** What to do about `distrustText`. */
+export const distrustHint = "Set the clock. If it's already right, run `kron runtime trust-clock`";
 
 /** Shorter leaps are believed at once. */
 const doubtMsMin = 86_400_000;
@@ -51,16 +95,24 @@ export class LivedTime {
     if (this.#spans.length > spansMax) this.#joinClosest();
   }
 
-  /** The latest span that is ahead of the current one: the clock was wrong then. */
-  get mistaken(): Span | undefined {
-    const nowFromMs = this.#spans.at(-1)?.fromMs ?? 0;
-    return this.#spans.findLast(({ fromMs }) => fromMs > nowFromMs);
+  /** Returns the latest span that reaches into the future, as seen from `nowMs`. */
+  latestAheadOf(nowMs: number): Span | undefined {
+    return this.#spans.findLast(({ toMs }) => toMs > nowMs + clockToleranceMs);
   }
 
-  /** Whether the clock showed the current time, or an earlier one, before it was last set. */
-  get isKnown(): boolean {
-    const nowFromMs = this.#spans.at(-1)?.fromMs ?? 0;
-    return this.#spans.slice(0, -1).some(({ fromMs }) => fromMs <= nowFromMs);
+  /**
+   * Whether the last leap undid an earlier leap forward: the clock is no earlier than it would be if it had kept running from before that
+   * leap. A clock that lands in a time it has already shown hasn't returned, it has gone back.
+   */
+  get hasReturned(): boolean {
+    const current = this.#spans.at(-1);
+    if (current === undefined || current.toMs > current.fromMs) return false;
+    let expectedMs: number | undefined;
+    for (const { fromMs, toMs } of this.#spans.slice(0, -1)) {
+      if (fromMs > current.fromMs) expectedMs = (expectedMs ?? Number.POSITIVE_INFINITY) + toMs - fromMs;
+      else if (toMs >= earliestPlausibleMs) expectedMs = Math.max(expectedMs ?? 0, toMs);
+    }
+    return expectedMs !== undefined && expectedMs <= current.fromMs + clockToleranceMs;
   }
 
   /**

@@ -10,7 +10,7 @@ import { Changes } from "./changes.ts";
 import { floatColumn, wordColumn } from "./column.ts";
 import { DefinitionTable } from "./definition-table.ts";
 import { EndedIds } from "./ended-ids.ts";
-import { LivedTime, Restarts } from "./lived-time.ts";
+import { type Distrust, LivedTime, Restarts } from "./lived-time.ts";
 import { type Pause, Pauses } from "./pauses.ts";
 import { TimerTable } from "./timer-table.ts";
 import { WorkerTable } from "./worker-table.ts";
@@ -36,6 +36,7 @@ export class State {
   readonly requests = new RequestTable();
   readonly taskStarts = new TaskStarts();
   readonly lived = new LivedTime();
+  distrust: Distrust | undefined;
   readonly restarts = new Restarts();
   readonly pauses = new Pauses();
   readonly alerts = new Alerts();

@@ -33,17 +33,20 @@ test("all time before the first that is known counts as lived", () => {
   assert.equal(lived.spans, [{ fromMs: 0, toMs: 5 * dayMs }]);
 });
 
-test("mistaken is the latest span after now, and isKnown shows whether the clock has reached now before", () => {
-  const lived = begun();
-  assert.equal([lived.mistaken, lived.isKnown], [undefined, false]);
-  lived.leap(2 * dayMs, 9 * dayMs);
-  assert.equal([lived.mistaken, lived.isKnown], [undefined, true]);
-  lived.leap(9 * dayMs + 5, 2 * dayMs + 5);
-  assert.equal([lived.mistaken, lived.isKnown], [{ fromMs: 9 * dayMs, toMs: 9 * dayMs + 5 }, true]);
-  const first = begun();
-  first.leap(2 * dayMs, hourMs);
-  assert.equal([first.mistaken, first.isKnown], [{ fromMs: dayMs, toMs: 2 * dayMs }, false]);
-  assert.equal([new LivedTime().mistaken, new LivedTime().isKnown], [undefined, false]);
+test("hasReturned is true only if the clock is back where it would have been without the leap forward", () => {
+  const hasReturned = (...leaps: (readonly [beforeMs: number, atMs: number])[]): boolean => {
+    const baseMs = Date.parse("2026-01-01T00:00:00Z");
+    const lived = new LivedTime();
+    lived.leap(0, baseMs);
+    for (const [beforeMs, atMs] of leaps) lived.leap(baseMs + beforeMs, baseMs + atMs);
+    return lived.hasReturned;
+  };
+  const ahead = [hourMs, 9 * dayMs] as const;
+  assert.is(hasReturned(ahead, [9 * dayMs + hourMs, 2 * hourMs]), true);
+  assert.is(hasReturned(ahead, [9 * dayMs + hourMs, hourMs + 5 * minuteMs]), false, "an hour has passed since");
+  assert.is(hasReturned(ahead, [12 * dayMs, 10 * dayMs]), false, "within the current span");
+  assert.is(hasReturned([hourMs, -9 * dayMs], [-9 * dayMs, dayMs], [dayMs, -5 * dayMs]), false, "before the log");
+  assert.equal([hasReturned(), new LivedTime().hasReturned], [false, false]);
 });
 
 test("settledMs() is the time before a leap of a day until that has lasted a minute", () => {
