@@ -28,6 +28,7 @@ import {
   readOptions,
 } from "../../src/core/options/option-reader.ts";
 import { ownTargets } from "../../src/core/options/target-options.ts";
+import { applicationTargets } from "../../src/core/privileges.ts";
 import { didYouMean } from "../../src/core/suggest.ts";
 import type { TimerRow } from "../../src/core/views.ts";
 import { RunLogSplitter } from "../../src/logs/run-log-format.ts";
@@ -79,7 +80,7 @@ export async function mcp(
   const { allowChanges = false, allow = [] } = options;
   if (allow.length > 0 && !allowChanges)
     throw new CommandError(ExitCode.USAGE, "Expected --allow only together with --allow-changes");
-  const targets = ["task", "callback", ...allow.map((kind) => readChoice(kind, "--allow", ownTargets))];
+  const targets = [...applicationTargets, ...allow.map((kind) => readChoice(kind, "--allow", ownTargets))];
   const offers = methodNames.flatMap((name) => offerOf(name, allowChanges, targets) ?? []);
   // Two changes of the files cannot have their lock at the same time.
   let lastChange: Promise<unknown> = Promise.resolve();

@@ -13,6 +13,7 @@ import { scheduleChoices } from "../core/options/options.ts";
 import { targetChoices, targetOptionNames } from "../core/options/target-options.ts";
 import { Status } from "../core/outcome.ts";
 import { givenPayload, loggedBytes, loggedPayload } from "../core/payload.ts";
+import { checkMayDefine } from "../core/privileges.ts";
 import { Kind, type NotifyRule } from "../core/record.ts";
 import { jitterMs, nextOccurrence } from "../core/recurrence.ts";
 import { noRetry } from "../core/retry.ts";
@@ -22,7 +23,7 @@ import type { ScheduleResult } from "../engine/commands.ts";
 import type { Engine } from "../engine/engine.ts";
 import { findTimer, isForgotten } from "../engine/find-timer.ts";
 import { Jobs, readJobTimer } from "../engine/jobs.ts";
-import { type Registration, readRegistration } from "../engine/registration.ts";
+import { readRegistration } from "../engine/registration.ts";
 import { RunCommands } from "../engine/run-commands.ts";
 import { readTraceparent } from "../engine/tracing.ts";
 import { nextDueMs, stateOf } from "../engine/views.ts";
@@ -51,10 +52,10 @@ export const implementations = {
   "timer.pause": ({ commands }, { id }) => commands.pause(id),
   "timer.resume": ({ commands }, { id, catchUp }) => commands.resume(id, catchUp),
   "timer.cancel": ({ commands }, { id, abort = false }) => commands.cancel(id, abort),
-  "timer.trigger"({ commands }, { id, payload, by, requestId, traceparent }) {
+  "timer.trigger"({ commands }, { id, payload, by, requestId, targets, traceparent }) {
     const bytes = loggedBytes(payload);
     const request = requestOn("trigger", id, requestId);
-    return commands.trigger(id, loggedPayload(payload), bytes, request, by, readTraceparent(traceparent));
+    return commands.trigger(id, loggedPayload(payload), bytes, request, by, readTraceparent(traceparent), targets);
   },
   "timer.retry": (asked, { id, by, requestId }) => runCommands(asked).retry(id, requestOn("retry", id, requestId), by),
   async "selection.change"(asked, input) {
@@ -217,7 +218,7 @@ function scheduleTimer({ engine, commands }: Asked, input: InputOf<"timer.schedu
     const hint = 'Only an application can schedule its own functions: write task: "remind" to name one';
     throw optionError("options", "Expected the option task, module, command or http, got none", hint);
   }
-  checkTarget(registration, input.targets);
+  checkMayDefine(registration.definition, input.targets);
   return commands.scheduleInTurn(id, (slot) => {
     if (ifAbsent === true && slot !== undefined && engine.data.timers.status.get(slot) !== Status.CANCELLED) {
       throw new KronError("KRON_CONFLICT", `Timer ${quote(name)} exists already`);
@@ -257,23 +258,10 @@ function updateTimer({ engine, commands }: Asked, input: InputOf<"timer.update">
     if (registration.definition.target.kind === "callback" && definition.target.kind !== "callback") {
       throw optionError("options", "Expected a timer to keep a target, got none", "Give it a function with schedule()");
     }
-    checkTarget(registration, input.targets);
+    checkMayDefine(registration.definition, input.targets);
     // A change of other options does not ask for a run.
     return { ...registration, isDeclared: !hasSchedule };
   });
-}
-
-/** Throws `KRON_FORBIDDEN` if the caller may not use the kind of target. */
-function checkTarget({ definition }: Pick<Registration, "definition">, targets: readonly string[] | undefined): void {
-  if (definition.heartbeat !== undefined && targets?.includes("http") === false) {
-    const hint =
-      "The server sends it, so it needs the token of an admin without a tenant, and a server with --allow http";
-    throw new KronError("KRON_FORBIDDEN", "Expected options that the server allows, got a heartbeat", { hint });
-  }
-  const { kind } = definition.target;
-  if (targets === undefined || targets.includes(kind)) return;
-  const hint = kind === "callback" ? "Only an application can change its own" : `Start the server with --allow ${kind}`;
-  throw new KronError("KRON_FORBIDDEN", `Expected a target that the server allows, got a ${kind}`, { hint });
 }
 
 const cronNames = ["timezone", "dst", "dayMatch"];

@@ -97,7 +97,7 @@ export const routes: { readonly [Name in HttpName]: Route } = Object.fromEntries
     const own = { ...operation, method, path, id, action: name };
     if (form.answer !== undefined) return [[name, { ...own, ...form }]];
     // These are in the path, or follow from the token.
-    const asked = input === undefined ? undefined : without(input, "id", "runId", "tenant");
+    const asked = input === undefined ? undefined : without(input, "id", "runId", "tenant", "targets");
     const hasMembers = asked !== undefined && Object.keys(asked.json.properties).length > 0;
     const given = hasMembers && (method === "DELETE" || method === "GET" ? { query: asked } : { body: asked });
     return [[name, { ...own, ...given, answer: output, ...form }]];

@@ -8,6 +8,7 @@ import { tenantOf } from "../core/ids.ts";
 import { wellFormed } from "../core/logged-error.ts";
 import { isDone, Status } from "../core/outcome.ts";
 import { loggedBytes } from "../core/payload.ts";
+import { type AllowedTargets, checkMayPassPayload } from "../core/privileges.ts";
 import { Kind, type LogRecord, nextAtMsOf, timerBefore, timerOf } from "../core/record.ts";
 import { isOneShot } from "../core/recurrence.ts";
 import { formatRunId } from "../core/run.ts";
@@ -334,11 +335,12 @@ export class Commands {
     requestId?: string,
     by?: string,
     traceparent?: string,
+    allowed?: AllowedTargets,
   ): Promise<TriggerResult> {
     const earlier = requestId === undefined ? undefined : this.#engine.data.requests.get(requestId)?.runs[0];
     if (earlier !== undefined) return Promise.resolve(this.#triggered(id, earlier));
     // It is not async, as thousands of calls may wait, and each garbage collection would copy their promises.
-    const make = () => this.#trigger(id, payload, payloadBytes, requestId, by, traceparent);
+    const make = () => this.#trigger(id, payload, payloadBytes, requestId, by, traceparent, allowed);
     const restoreAndMake = () => this.#engine.ended.restore(id)?.then(make) ?? make();
     return this.#turns.before(id)?.then(restoreAndMake) ?? restoreAndMake();
   }
@@ -366,10 +368,12 @@ export class Commands {
     requestId?: string,
     by?: string,
     traceparent?: string,
+    allowed?: AllowedTargets,
   ): Promise<TriggerResult> {
     for (let tries = 0; ; tries++) {
       const slot = findTimer(this.#engine.data, id);
       this.#engine.requireOpen();
+      if (payload !== undefined) checkMayPassPayload(this.#engine.data.definitionOf(slot), allowed);
       this.#refuseTrigger(id, slot);
       const worker = this.#engine.scheduler.takerOfNewRun(slot)?.worker;
       const startsNow = worker !== undefined;

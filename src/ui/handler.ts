@@ -13,7 +13,7 @@ import { describe } from "../core/describe.ts";
 import { isKronError, KronError, type KronErrorCode } from "../core/errors.ts";
 import { lookupId, parseTimerId, type Tenant, withName } from "../core/ids.ts";
 import { isPlainObject, optionError, type RawOptions } from "../core/options/option-reader.ts";
-import type { TimerRow } from "../core/views.ts";
+import { applicationTargets } from "../core/privileges.ts";
 import type { Clock, Logger } from "../ports.ts";
 import { refusalOf } from "../server/http/call.ts";
 import { isOurHost, isOwnOrigin } from "../server/http/gate.ts";
@@ -165,19 +165,10 @@ export class Handler<Native, Who extends Viewer = Viewer> {
     if (this.#callCount >= callsMax) throw tooMany(callsMax, "calls");
     this.#callCount += 1;
     try {
-      if (input.payload !== undefined) await this.#checkPayload(input.id, arrival.signal);
       return await this.#ask(name, input, arrival.signal);
     } finally {
       this.#callCount -= 1;
     }
-  }
-
-  /** The payload of a command, module or request may decide what is executed. */
-  async #checkPayload(id: unknown, signal: AbortSignal): Promise<void> {
-    const { kind } = ((await this.#ask("timer.get", { id }, signal)) as TimerRow).definition.target;
-    if (kind === "task" || kind === "callback") return;
-    const hint = "Run it without changes, or use: kron timer trigger --payload";
-    throw new KronError("KRON_FORBIDDEN", `Expected a task or callback for a changed payload, got a ${kind}`, { hint });
   }
 
   #ask(name: CallableName, input: object, signal: AbortSignal): Promise<unknown> {
@@ -297,6 +288,7 @@ function scopedInput(name: CallableName, given: unknown, tenant: Tenant, viewer:
   // Without a tenant, these two are about everything, and the others about the timers that have none.
   if ("tenant" in properties) input.tenant = tenant ?? (name.startsWith("all.") ? undefined : "");
   if ("wait" in properties) input.wait = typeof input.wait === "number" ? Math.min(input.wait, waitMs) : waitMs;
+  if ("targets" in properties) input.targets = applicationTargets;
   if ("by" in properties) input.by = viewer.name?.slice(0, 100) ?? "dashboard";
   if (operations[name].kind === "stream") input.limit = Math.min(Number(input.limit ?? listedMax), listedMax);
   return input;

@@ -89,6 +89,13 @@ test("with --allow-changes an agent plans work, also while no runtime is running
   is((await call("timer_schedule", command)).error.code, "KRON_FORBIDDEN");
   is((await call("timer_schedule", { ...command, targets: ["command"] })).error.code, "KRON_OPTION_INVALID");
   is((await call("timer_update", { id: "double", options: { command: ["true"] } })).error.code, "KRON_FORBIDDEN");
+
+  await kron.schedule("tidy", { every: "1h", command: ["true"] });
+  for (const payload of [{ file: "/etc/passwd" }, "", 0]) {
+    is((await call("timer_trigger", { id: "tidy", payload })).error?.code, "KRON_FORBIDDEN");
+  }
+  is((await call("timer_trigger", { id: "tidy" })).timerId, "tidy");
+  is((await call("timer_trigger", { id: "ping", payload: 1 })).timerId, "ping");
 });
 
 test.run();

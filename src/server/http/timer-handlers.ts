@@ -1,5 +1,5 @@
 /**
- * Handlers of timers, jobs and runs. They add the tenant of the request, and check what its token may execute. The operations do the rest, as
+ * Handlers of timers, jobs and runs. They add the tenant of the request, and the targets that its token may use. The operations do the rest, as
  * on the socket. An operation without a form of its own needs no code here.
  */
 
@@ -12,11 +12,8 @@ import type { Page } from "../../api/results.ts";
 import type { HttpName, RouteOutput } from "../../api/routes.ts";
 import { pageItemsMax, type TimerAnswer, type TimerBody } from "../../api/timer-forms.ts";
 import { roughBytes } from "../../api/wire-views.ts";
-import { isKronError, KronError } from "../../core/errors.ts";
 import { lookupId, scopedId, type Tenant, withName } from "../../core/ids.ts";
-import type { RawOptions } from "../../core/options/option-reader.ts";
 import { scheduleChoices } from "../../core/options/options.ts";
-import { ownTargets } from "../../core/options/target-options.ts";
 import type { TimerRow } from "../../core/views.ts";
 import type { Clock } from "../../ports.ts";
 import type { Identity } from "../auth/identity.ts";
@@ -33,9 +30,7 @@ const payloadBytesMax = 4 * 1024;
 /** Creates the handlers. */
 export function timerHandlers(api: ServerApi, clock: Clock): Handlers<TimerRoute> {
   const find = (tenant: Tenant | undefined, id: string) => api.ask("timer.get", { id: idOf(tenant, id), orNull: true });
-  /** With the options of a timer, or a payload, the caller decides what is executed. */
-  const checkOwner = async (identity: Identity, tenant: Tenant | undefined, id: string): Promise<void> =>
-    checkRole(identity, (await find(tenant, id))?.timer.options ?? {});
+  // Modules, commands and requests run with the rights of the server, which can read the data of every tenant.
   const targetsOf = (identity: Identity) => api.targets.filter((kind) => kind === "task" || isOwner(identity));
   const scheduled = async ({ timerId: id, action }: OutputOf<"timer.schedule">, isPython: boolean) => {
     const row = (await api.ask("timer.get", { id })) as TimerRow;
@@ -45,7 +40,6 @@ export function timerHandlers(api: ServerApi, clock: Clock): Handlers<TimerRoute
     const { id: name, ifAbsent, requestId, traceparent, tenantId, ...options } = input;
     const id = scopedId(tenantFor(tenant, input), name);
     if (scheduleChoices.filter((choice) => options[choice] !== undefined).length !== 1) throw noSchedule();
-    checkRole(identity, options);
     const targets = targetsOf(identity);
     return scheduled(
       await api.ask("timer.schedule", { id, options, ifAbsent, requestId, targets, traceparent }),
@@ -53,9 +47,8 @@ export function timerHandlers(api: ServerApi, clock: Clock): Handlers<TimerRoute
     );
   };
   const plain = async (name: ImplementedName, { identity, tenant, input }: Call<TimerRoute>): Promise<unknown> => {
-    const { id, payload } = input as { readonly id?: string; readonly payload?: unknown };
-    if (id !== undefined && payload !== undefined) await checkOwner(identity, tenant, id);
-    const scoped = { ...input, tenant: tenant ?? undefined, id: id && idOf(tenant, id) };
+    const { id } = input as { readonly id?: string };
+    const scoped = { ...input, tenant: tenant ?? undefined, id: id && idOf(tenant, id), targets: targetsOf(identity) };
     const by = "by" in operations[name].input.json.properties && startedBy(identity, input);
     return withName(await api.ask(name, { ...scoped, ...by } as InputOf<ImplementedName>));
   };
@@ -72,14 +65,8 @@ export function timerHandlers(api: ServerApi, clock: Clock): Handlers<TimerRoute
       const own = tenantFor(tenant, input);
       const removed = nulls.map(camelName).filter((member) => member !== "tenantId");
       const options = { ...Object.fromEntries(removed.map((member) => [member, null])), ...given };
-      checkRole(identity, given);
       const targets = targetsOf(identity);
-      const update = api.ask("timer.update", { id: idOf(own, name), options, requestId, targets });
-      const made = await update.catch(async (error: unknown) => {
-        // The role may be the reason, and not the options of the server.
-        if (isKronError(error, "KRON_FORBIDDEN")) await checkOwner(identity, own, name);
-        throw error;
-      });
+      const made = await api.ask("timer.update", { id: idOf(own, name), options, requestId, targets });
       return scheduled(made, isPython);
     },
     async "job.enqueue"({ tenant, input }) {
@@ -195,17 +182,4 @@ function startedBy({ actor }: Identity, input: object): { readonly by: string } 
 
 function isOwner({ role, tenant }: Identity): boolean {
   return role === "admin" && tenant === null;
-}
-
-/**
- * Throws `KRON_FORBIDDEN` if `options` have a target that `identity` may not use. Tasks have the rights of their worker. Modules, commands
- * and requests have those of the server, which can read the data of all tenants, so they need an admin without a tenant.
- */
-function checkRole(identity: Identity, options: object): void {
-  const named = ownTargets.find((name) => (options as RawOptions)[name] !== undefined);
-  if (named === undefined || isOwner(identity)) return;
-  throw new KronError("KRON_FORBIDDEN", `Expected a token of an admin without a tenant for a ${named} on the server`, {
-    hint: "Name a task, which a worker executes",
-    details: { requiredRole: "admin" },
-  });
 }

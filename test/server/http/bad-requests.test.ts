@@ -199,7 +199,7 @@ const wrongRequests: readonly Wrong[] = [
     token: "operator",
     body: { name: "sh", command: ["id"], every: "1h" },
     status: 403,
-    error: /admin without a tenant/,
+    error: /command target/,
   },
   {
     what: "a command from the admin of a tenant",
@@ -208,7 +208,7 @@ const wrongRequests: readonly Wrong[] = [
     token: "admin@acme",
     body: { name: "sh", command: ["id"], every: "1h" },
     status: 403,
-    error: /admin without a tenant/,
+    error: /command target/,
   },
   { what: "the tenant of others", path: "/v1/timers?tenant_id=b", token: "reader@acme", status: 400, error: /tenant/ },
 ];
