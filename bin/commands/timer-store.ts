@@ -89,7 +89,7 @@ export async function withStore<Result extends object | number>(
 function storeOf(asked: Caller, find: TimerCalls["find"], atOnce: number): OpenStore {
   const calls: TimerCalls = {
     find,
-    schedule: (id, options) => asked.call("timer.schedule", { id, options, isDeclared: true }),
+    schedule: (id, options) => asked.call("timer.schedule", { id, options: { ...options }, isDeclared: true }),
     cancel: (id) => asked.call("timer.cancel", { id }),
   };
   return { ...timerStore(calls, atOnce), asked, atOnce };

@@ -186,7 +186,7 @@ export const operations = {
     summary: "Create a timer with a target, or change the options of an existing one",
     input: object({
       id,
-      options: anything(
+      options: openObject(
         'The options of `schedule()`: one of `cron`, `every`, `after` and `at`, one of `task`, `command`, `http` and `module`, and any others. For example `{ "cron": "0 2 * * *", "timezone": "Europe/Rome", "task": "report", "payload": 1 }`',
       ),
       isDeclared: optional(flag("Keep an equal one-shot, as before `start()`")),
@@ -481,8 +481,8 @@ export const operations = {
     ...change,
     summary: "Pause everything: no attempt begins until the end. Running ones continue, and new jobs wait",
     input: object({
-      for: optional(anything("How long it lasts, such as `2h`; default until it is resumed")),
-      until: optional(anything("The instant at which it ends, instead of `for`")),
+      for: optional(duration("How long it lasts, such as `2h`; default until it is resumed")),
+      until: moment("The instant at which it ends, instead of `for`"),
       reason: optional(text("Shown wherever the pause is shown", { max: 200 })),
       dryRun: pauseDryRun,
       tenant: pausedTenant,

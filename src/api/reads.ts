@@ -111,6 +111,7 @@ export async function* pagesOf<Name extends ListName, Sent>(
   let items: Sent[] = [];
   let bytes = 0;
   let last: string | number = "";
+  let count = 0;
   const gaps: HistoryGaps = {};
   for await (const part of lists[name](asked, input, (found) => Object.assign(gaps, found))) {
     for (const [item, cursor] of part) {
@@ -124,11 +125,13 @@ export async function* pagesOf<Name extends ListName, Sent>(
       items.push(sent);
       bytes += size;
       last = cursor;
+      count += 1;
     }
     if (slices.isOver) await slices.next();
     signal?.throwIfAborted();
   }
-  yield { items, next: undefined, ...(Object.keys(gaps).length > 0 && { gaps }) };
+  // A list that stopped at its limit may have more items.
+  yield { items, next: count === input.limit ? String(last) : undefined, ...(Object.keys(gaps).length > 0 && { gaps }) };
 }
 
 /** All items of a list. Runs and history are those of one instant. Timers are read in slices, as there may be millions. */

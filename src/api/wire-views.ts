@@ -19,6 +19,7 @@ import {
   type InputOf,
   type MethodName,
   type Operation,
+  type OutputOf,
   operations,
   type ViewName,
 } from "./operations.ts";
@@ -176,32 +177,49 @@ export async function ask<Name extends MethodName<"read" | "change"> | ViewName>
   { onGaps, ...options }: CallOptions & { readonly onGaps?: (gaps: HistoryGaps) => void } = {},
 ): Promise<AnswerOf<Name>> {
   // The types follow from the table, but the compiler cannot follow them for a name that is a parameter.
-  const client = caller as unknown as Pick<IpcClient, "call" | "stream">;
+  const client = caller as unknown as Pick<IpcClient, "call">;
   const { kind, view }: Operation = operations[name];
-  const codec = view && viewCodecs[view]();
-  if (kind !== "stream" || codec === undefined) {
-    const answer = await client.call(name, input, options);
-    return (codec === undefined || answer === null ? answer : codec.unpack(answer)) as AnswerOf<Name>;
+  if (kind === "stream") {
+    const { items, gaps } = await askList(caller, name as ListName, input as InputOf<ListName>, options);
+    if (gaps !== undefined) onGaps?.(gaps);
+    return items as AnswerOf<Name>;
   }
+  const answer = await client.call(name, input, options);
+  return (view === undefined || answer === null ? answer : viewCodecs[view]().unpack(answer)) as AnswerOf<Name>;
+}
+
+type ListName = ViewName<"stream">;
+
+/** Like `ask` for a list, but also returns the cursor if the list stopped at its `limit`. */
+export async function askList<Name extends ListName>(
+  caller: Caller,
+  name: Name,
+  input: InputOf<Name>,
+  options: CallOptions = {},
+): Promise<Page<OutputOf<Name>>> {
+  const client = caller as unknown as Pick<IpcClient, "stream">;
+  const codec = viewCodecs[operations[name].view]();
   const silence = new AbortController();
   const signal = options.signal === undefined ? silence.signal : AbortSignal.any([options.signal, silence.signal]);
   const giveUp = (): void =>
     silence.abort(new KronError("KRON_DEADLINE", `The runtime has sent nothing for ${silentMs} ms`));
   const clock = systemClock();
-  const views: unknown[] = [];
+  const items: OutputOf<Name>[] = [];
+  let gaps: HistoryGaps | undefined;
+  let next: string | undefined;
   let cancel = clock.wakeAfter(silentMs, giveUp);
   try {
     for await (const page of client.stream(name, input, { window: pagesAhead, signal })) {
       cancel();
       cancel = clock.wakeAfter(silentMs, giveUp);
-      const { items, gaps } = page as Page<unknown>;
-      for (const tuple of items) views.push(codec.unpack(tuple));
-      if (gaps !== undefined) onGaps?.(gaps);
+      for (const tuple of (page as Page<unknown>).items) items.push(codec.unpack(tuple) as OutputOf<Name>);
+      next = (page as Page<unknown>).next ?? undefined;
+      gaps = (page as Page<unknown>).gaps ?? gaps;
     }
   } finally {
     cancel();
   }
-  return views as AnswerOf<Name>;
+  return { items, next, ...(gaps && { gaps }) };
 }
 
 /** A timer. Rejects with `KRON_TIMER_NOT_FOUND`. */

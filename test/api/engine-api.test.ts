@@ -22,7 +22,12 @@ function open(): { api: ServerApi; rig: EngineRig } {
   return { api: openApi(served.runtime), rig: served.rig };
 }
 
-function schedule(api: ServerApi, id: string, options: object, more: object = {}): Promise<ScheduleResult> {
+function schedule(
+  api: ServerApi,
+  id: string,
+  options: Record<string, unknown>,
+  more: object = {},
+): Promise<ScheduleResult> {
   return api.ask("timer.schedule", { id, options, targets: api.targets, ...more });
 }
 
