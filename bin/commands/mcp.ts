@@ -126,7 +126,10 @@ function offerOf(name: MethodName, mayChange: boolean, targets: readonly string[
   const properties = Object.fromEntries(
     Object.entries(json.properties)
       .filter(([member]) => !hidden.includes(member))
-      .map(([member, schema]): [string, JsonSchema] => [member, (schema.type ?? schema.anyOf) ? schema : { ...schema, ...anyJson }]),
+      .map(([member, schema]): [string, JsonSchema] => [
+        member,
+        (schema.type ?? schema.anyOf) ? schema : { ...schema, ...anyJson },
+      ]),
   );
   if (isPaged(name)) {
     const description = `Default ${itemsDefault}. A page has fewer items if they're large`;
@@ -172,7 +175,12 @@ async function callTool(context: CommandContext, offer: Offer, given: unknown, s
 }
 
 /** Sends the call to the runtime, the files or the store. */
-async function dispatch(context: CommandContext, offer: Offer, input: RawOptions, signal: AbortSignal): Promise<unknown> {
+async function dispatch(
+  context: CommandContext,
+  offer: Offer,
+  input: RawOptions,
+  signal: AbortSignal,
+): Promise<unknown> {
   if (context.store === undefined) return answerIn(context, offer, input, signal);
   const { name } = offer;
   const isPause = name === "all.pause" || name === "all.resume";
@@ -233,7 +241,8 @@ async function outputOf(asked: Caller, { cursor, ...input }: RawOptions, signal:
   let length = 0;
   for await (const chunk of asked.stream("run.output", input as InputOf<"run.output">, { signal })) {
     for (const piece of splitter.push(chunk)) {
-      const text = piece.kind === "output" ? decoder.decode(piece.bytes, { stream: true }) : `${jsonText(piece.mark)}\n`;
+      const text =
+        piece.kind === "output" ? decoder.decode(piece.bytes, { stream: true }) : `${jsonText(piece.mark)}\n`;
       const wanted = text.slice(0, end - length);
       output = (output + wanted).slice(-outputCharsMax);
       length += wanted.length;

@@ -3,6 +3,7 @@
 import { randomBytes } from "node:crypto";
 import { rmSync } from "node:fs";
 import { basename, dirname, join, resolve } from "node:path";
+import { hasAlerts } from "../../src/core/apply-alerts.ts";
 import { everyRow } from "../../src/core/history.ts";
 import { digest } from "../../src/core/state/digest.ts";
 import type { State } from "../../src/core/state/state.ts";
@@ -15,6 +16,7 @@ import { createJournal } from "../../src/journal/opening.ts";
 import type { Progress, SnapshotStore } from "../../src/ports.ts";
 import { missingOfSlots } from "../../src/runners/missing-here.ts";
 import type { OpenedDirectory } from "../../src/runtime/open-directory.ts";
+import { markAsCopy } from "../../src/runtime/origin-file.ts";
 import { allOf, droppedKey, everything, isHistoryKey, metaKey } from "../../src/snapshot/keys.ts";
 import { encodeMeta, type SnapshotMeta } from "../../src/snapshot/meta.ts";
 import { openStore } from "../../src/snapshot/open-store.ts";
@@ -53,6 +55,11 @@ export async function restore(context: CommandContext, file: string): Promise<vo
       output.message(
         "note: this is a copy. Do not run both it and the original, as each would run every timer. Runs that the original executed after the backup are executed again",
       );
+      if (hasAlerts(state)) {
+        output.message(
+          "note: the first start removes notification rules and heartbeats that it doesn't declare again. To keep them, delete kron.origin in the restored directory",
+        );
+      }
       noteMissing(context, state);
     });
   } finally {
@@ -119,6 +126,7 @@ async function makeDirectoryOf(backup: OpenedBackup, context: CommandContext): P
     progress.begin("writing the history", "bytes");
     await writeHistory(backup, unfinished, progress);
     await checkOpens({ ...context, dataDir: unfinished }, backup);
+    if (hasAlerts(backup.state)) markAsCopy(unfinished);
     nodeDisk.syncDirectory(unfinished);
     place(unfinished, directory);
     return { uuid: hex(uuid), kind };

@@ -249,7 +249,14 @@ export const operations = {
   "timer.trigger": {
     ...change,
     summary: "Run a timer now, in addition to its schedule",
-    input: object({ id, payload: optional(anything("Replaces the payload of the timer")), by, requestId, targets, traceparent }),
+    input: object({
+      id,
+      payload: optional(anything("Replaces the payload of the timer")),
+      by,
+      requestId,
+      targets,
+      traceparent,
+    }),
     output: object({ timerId, runId, state: runBegun }),
     http: "POST /v1/timers/:id/trigger",
   },

@@ -12,7 +12,9 @@ import { beginsAttempt, type Entry, Kind, type LogRecord, type NotifyRule } from
 import type { Run } from "../core/run.ts";
 import type { State } from "../core/state/state.ts";
 import type { Clock, Heartbeat, Logger } from "../ports.ts";
+import { type DataOrigin, removeInheritedHooks } from "./inherited-hooks.ts";
 import type { Ledger } from "./ledger.ts";
+import type { Recurrences } from "./recurrences.ts";
 import { RunRetries } from "./run-lists.ts";
 
 /** The option `notify` of a process. `rules` is undefined if it has none. */
@@ -25,7 +27,10 @@ export interface DeclaredRules {
 export interface AlertWatchParts {
   readonly clock: Clock;
   readonly logger: Logger;
+  readonly recurrences: Recurrences;
   readonly notify?: DeclaredRules | undefined;
+  /** Undefined if copies can't be detected. */
+  readonly origin?: DataOrigin | undefined;
   /** Sends a heartbeat. Must not throw or wait. */
   readonly sendHeartbeat?: ((heartbeat: Heartbeat) => void) | undefined;
 }
@@ -57,13 +62,14 @@ export class AlertWatch {
     this.#state = ledger.state;
     this.#parts = parts;
     this.#slowFromMs = parts.clock.nowMs() + settlingMs;
+    if (parts.origin?.isCopy() === true) removeInheritedHooks(ledger, parts.origin, parts);
     if (parts.notify !== undefined) this.#declare(parts.notify);
     if (hasAlerts(this.#state)) this.#armAll();
   }
 
   #declare({ source, rules }: DeclaredRules): void {
     if (rules !== undefined) declareRules(this.#ledger, source, rules);
-    else if (this.#state.alerts.rulesOf(source).length > 0) {
+    else if (this.#state.alerts.rulesOf(source).length > 0 && this.#parts.origin?.isCopy() !== true) {
       this.#parts.logger.warn(
         { hint: "Give all processes the same option; notify: [] removes the rules" },
         "This process has no option notify, so the rules of an earlier start stay in use",
@@ -75,6 +81,8 @@ export class AlertWatch {
   applied(entry: Entry, applied: Applied): void {
     const state = this.#state;
     if (!hasAlerts(state)) return;
+    const { origin } = this.#parts;
+    if (origin?.isCopy() === false) origin.claim();
     for (const [at, outcome] of applied.outcomes.entries()) {
       const record = entry[at + 1] as LogRecord;
       if (outcome.kind === "run") this.#beat(record, outcome);

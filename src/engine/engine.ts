@@ -53,7 +53,7 @@ const invalidRetryMs = 1_000;
 const invalidLogIntervalMs = 60_000;
 
 /** The parts that an engine needs. */
-export interface EngineOptions extends Pick<AlertWatchParts, "notify" | "sendHeartbeat"> {
+export interface EngineOptions extends Pick<AlertWatchParts, "notify" | "origin" | "sendHeartbeat"> {
   readonly state: State;
   readonly clock: Clock;
   readonly recurrences: Recurrences;

@@ -17,6 +17,7 @@ import { killMsMax } from "../engine/attempt.ts";
 import { Commands, type ScheduleResult } from "../engine/commands.ts";
 import { Engine } from "../engine/engine.ts";
 import type { EventSink } from "../engine/events.ts";
+import type { DataOrigin } from "../engine/inherited-hooks.ts";
 import type { Recurrences } from "../engine/recurrences.ts";
 import { GivenCallbacks, type Registration } from "../engine/registration.ts";
 import type { Replay } from "../journal/journal.ts";
@@ -39,6 +40,7 @@ import { shutdownTimeout } from "./call-arguments.ts";
 import type { DirectoryNews } from "./guarded-directory.ts";
 import { keepingOutput } from "./keeping-output.ts";
 import { DirectoryOpening, type DirectorySettings, keepSnapshots, type OpenedDirectory } from "./open-directory.ts";
+import { directoryOrigin } from "./origin-file.ts";
 import type { OnApplied } from "./read-directory.ts";
 import type { NamedFunction } from "./runtime.ts";
 import { workCheck } from "./work-check.ts";
@@ -153,13 +155,16 @@ export class Embedded {
     const directorySettings = reportingTo(directory, parts, listeners);
     const opening = new DirectoryOpening<RuntimeJournal>(directory, directorySettings);
     let opened: Opened;
+    const isReplica = (): boolean => (opened.journal.cluster?.()?.view().nodes.length ?? 1) > 1;
+    const hasOwnFiles = parts.isTemporary !== true && settings.disk === undefined;
+    const origin = hasOwnFiles ? directoryOrigin(directory, isReplica) : undefined;
     try {
       // 1. Lock the log: the directory, or the space in a database.
       const log = await opening.lock(parts.lockJournal ?? lockOwnJournal);
       // 2. Load the state from the snapshot.
       const snapshot = await opening.loadSnapshot(log);
       // 3. Make an engine with this state, and its runners.
-      const made = makeEngine(directory, snapshot.state, () => opened.history, parts);
+      const made = makeEngine(directory, snapshot.state, () => opened.history, origin, parts);
       // 4. Apply the entries after the snapshot.
       const replay = replayInto(made.engine, parts.onReplay?.(snapshot.state));
       opened = { ...(await opening.recover(log, snapshot, replay, ({ archive }) => archive)), ...made };
@@ -183,6 +188,8 @@ export class Embedded {
       await journal.close();
       throw error;
     }
+    // A heartbeat that's declared again must not be compared with the one that's being removed.
+    if (origin?.isCopy() === true) await engine.ledger.caughtUp();
     removeEnds(directory, engine.data);
     snapshots.pruneHistory();
     const embedded = new Embedded(directory, opened, snapshots, parts);
@@ -477,6 +484,7 @@ function makeEngine(
   dataDir: string,
   state: State,
   history: () => HistorySource,
+  origin: DataOrigin | undefined,
   parts: EmbeddedParts,
 ): Omit<Opened, keyof OpenedDirectory> {
   const { settings, events, recurrences } = parts;
@@ -506,6 +514,7 @@ function makeEngine(
     process: processText(processName()),
     surroundings: appSurroundings(dataDir, network),
     notify: settings.notify,
+    origin,
     sendHeartbeat: (heartbeat) => tools.sendHeartbeat(heartbeat),
     heir:
       heir &&

@@ -116,7 +116,9 @@ test("results fit an agent's context, and cursors reach everything", async () =>
   kron.task("mail", { retry: false }, () => Promise.reject(new Error("550 no such mailbox")));
   await kron.start();
   const bodyOf = (n: number) => (n === 7 ? "x".repeat(200_000) : "lorem ".repeat(200));
-  const jobs = await kron.enqueue(Array.from({ length: 80 }, (_, n) => ({ task: "mail", payload: { body: bodyOf(n) } })));
+  const jobs = await kron.enqueue(
+    Array.from({ length: 80 }, (_, n) => ({ task: "mail", payload: { body: bodyOf(n) } })),
+  );
   const ids = jobs.map(({ timerId }) => timerId);
   await Promise.all(ids.map((id) => kron.finished(id)));
   await kron.schedule("noisy", { cron: "@daily", command: [process.execPath, "--print", "'0123456789'.repeat(2000)"] });
