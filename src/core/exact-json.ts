@@ -3,8 +3,11 @@
 import { cutText } from "./describe.ts";
 import { KronError } from "./errors.ts";
 
-/** Texts, so that digits in them are skipped, and numbers. */
-const tokens = /"[^"\\]*(?:\\.[^"\\]*)*"|-?\d[\d.eE+-]*/gs;
+/**
+ * Escapes, quotes and numbers. Matching whole strings instead would take quadratic time on an unterminated one, because the search restarts
+ * at each escaped quote.
+ */
+const tokens = /\\.|"|-?\d[\d.eE+-]*/gs;
 
 /** The value of a JSON text. Throws a `SyntaxError` for invalid JSON, and what `checkIntegers` throws. */
 export function parseExactJson(text: string): unknown {
@@ -17,8 +20,10 @@ export function parseExactJson(text: string): unknown {
 export function checkIntegers(text: string): void {
   // Shorter integers are exact, and most texts have no such digits.
   if (!/\d{16}/.test(text)) return;
+  let isInString = false;
   for (const [token] of text.matchAll(tokens)) {
-    if (!/^-?\d{16,}$/.test(token) || isExact(token)) continue;
+    if (token === '"') isInString = !isInString;
+    if (isInString || !/^-?\d{16,}$/.test(token) || isExact(token)) continue;
     const shown = cutText(token, 40);
     throw new KronError("KRON_PAYLOAD_INVALID", `Expected integers of at most 53 bits in JSON, got ${shown}`, {
       hint: `Write it as text: "${shown}"`,

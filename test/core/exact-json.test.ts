@@ -2,7 +2,7 @@
 
 import * as assert from "uvu/assert";
 import { isKronError } from "../../src/core/errors.ts";
-import { parseExactJson } from "../../src/core/exact-json.ts";
+import { checkIntegers, parseExactJson } from "../../src/core/exact-json.ts";
 import { suite } from "../support/suite.ts";
 
 const test = suite("core/exact-json");
@@ -25,6 +25,11 @@ test("parseExactJson() refuses integers that would be rounded, and invalid JSON"
     }
   }
   assert.throws(() => parseExactJson("{"), SyntaxError);
+});
+
+test("checkIntegers() takes linear time on an unterminated string", () => {
+  // Quadratic time would take hours.
+  checkIntegers(`1234567890123456"${'\\"'.repeat(1_000_000)}`);
 });
 
 test.run();
