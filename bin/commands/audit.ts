@@ -34,6 +34,7 @@ export async function auditVerify(context: CommandContext, options: Options<"kno
     progress.begin("reading the audit log", "bytes", auditBytes(nodeDisk, dataDir));
     return verifyAudit(nodeDisk, dataDir, { known, progress });
   });
+  if (records === 0) throw noAuditLog(dataDir);
   const last = { lastSeq: end?.seq ?? 0, lastHash: end?.hash ?? null };
   answer(context, { records, firstSeq, expiredSeq, ...last, unfinishedBytes, gaps, isBehind }, () => {
     output.line(`Audit chain verified: ${records} records OK`);
@@ -49,6 +50,12 @@ export async function auditVerify(context: CommandContext, options: Options<"kno
       output.message(`note: ${cut} of an unfinished write follow; the next start moves them to another file`);
     }
   });
+}
+
+/** A missing log must not pass for an intact one: it may have been deleted, or the directory may be the wrong one. */
+function noAuditLog(dataDir: string): CommandError {
+  const hint = "A server writes one from its first request on. Check --data-dir, or find out who deleted the log";
+  return new CommandError(ExitCode.NOT_FOUND, `There is no audit log in ${printable(dataDir)}`, hint);
 }
 
 function readKnown(text: string): ChainEnd {
@@ -69,7 +76,9 @@ export async function auditQuery(
   let beforeMs = before === undefined ? Number.POSITIVE_INFINITY : readMoment(before, "--before", context);
   // `--to` of Kron for Python includes the instant or day.
   if (to !== undefined) beforeMs = readMoment(to, "--to", context, true);
-  progress.begin("reading the audit log", "bytes", auditBytes(nodeDisk, dataDir));
+  const bytes = auditBytes(nodeDisk, dataDir);
+  if (bytes === 0) throw noAuditLog(dataDir);
+  progress.begin("reading the audit log", "bytes", bytes);
   for (const record of readAudit(nodeDisk, dataDir, { progress })) {
     const isAsked = (actor ?? record.actor) === record.actor && (action ?? record.action) === record.action;
     const atMs = parseInstant(record.ts, "ts");
@@ -84,6 +93,7 @@ export async function auditTail(context: CommandContext, options: Options<"limit
   const limit = readCount(options.limit, "--limit", 20, 0, 100_000);
   // Reads at least the last record, as new ones must follow it.
   const there = besideWriter(() => [...readAudit(nodeDisk, dataDir, { last: Math.max(1, limit) })]);
+  if (there.length === 0 && options.follow === false) throw noAuditLog(dataDir);
   for (const record of limit === 0 ? [] : there) printRecord(output, record);
   let seen: ChainEnd = there.at(-1) ?? { seq: 0, hash: "" };
   const path = join(dataDir, auditFileName);

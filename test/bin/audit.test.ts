@@ -48,8 +48,16 @@ test("verify reports a complete log, or the missing records", async () => {
   writeFileSync(path, lines.join("\n").replace('"status":403', '"status":200'));
   const { exitCode, stderr } = await verify();
   assert.equal([exitCode, stderr.split("\n")[0]], [6, "kron: TAMPERED: record seq=3 hash mismatch"]);
-  const empty = await batch.run(["audit", "verify", "--data-dir", scratchDirectory()]);
-  assert.is(empty.stdout, "Audit chain verified: 0 records OK\n");
+});
+
+test("a missing or emptied log is an error", async () => {
+  const emptied = logDirectory();
+  writeFileSync(join(emptied, "kron.audit.jsonl"), "");
+  for (const directory of [scratchDirectory(), emptied]) {
+    for (const args of [["verify"], ["query"], ["tail", "--no-follow"]]) {
+      assert.is((await batch.run(["audit", ...args, "--data-dir", directory])).exitCode, 3, args[0]);
+    }
+  }
 });
 
 test("verify prints the gaps that the server has left", async () => {
