@@ -1,7 +1,8 @@
 /** `kron ui`: the dashboard on 127.0.0.1. It asks the runtime of the directory or store, and the files while there is none. */
 
 import { spawn } from "node:child_process";
-import { existsSync, readdirSync, statSync } from "node:fs";
+import { existsSync, mkdtempSync, readdirSync, rmSync, statSync, writeFileSync } from "node:fs";
+import { homedir, tmpdir } from "node:os";
 import { basename, dirname, join } from "node:path";
 import { tenantAsked } from "../../src/api/implementations.ts";
 import { operations } from "../../src/api/operations.ts";
@@ -28,6 +29,7 @@ export async function ui(context: CommandContext, options: Options<"port", "allo
     output.line(`${what}: ${output.toned("strong", link)}`);
     output.flush();
   };
+  let removeRedirect: (() => void) | undefined;
   try {
     await sources.check();
     const title = store === undefined ? basename(basename(dataDir) === ".kron" ? dirname(dataDir) : dataDir) : "";
@@ -41,33 +43,50 @@ export async function ui(context: CommandContext, options: Options<"port", "allo
       },
       about: () => ({ title, source: store === undefined ? dataDir : "PostgreSQL" }),
       ask: (name, input, signal) => sources.ask(name, input, signal),
-      onLink: (link) => show(link, "For another browser"),
+      onLink(link) {
+        removeRedirect?.();
+        show(link, "For another browser");
+      },
     });
     const stopped = new Promise((resolve) => process.once("SIGINT", resolve).once("SIGTERM", resolve));
     show(server.link, "The dashboard");
     const role = canChange ? "" : " It is for reading; --allow-changes adds the buttons.";
     output.message(`Each link works once.${role} Ctrl-C ends it.`);
-    if (options.open !== false && process.stdout.isTTY) openBrowser(server.link);
+    if (options.open !== false && process.stdout.isTTY) removeRedirect = openBrowser(server.link);
     await stopped;
     await server.close();
   } finally {
+    removeRedirect?.();
     await sources.close();
   }
 }
 
-function openBrowser(link: string): void {
+/**
+ * Other users can read a command line with `ps`, so the browser gets a private file that redirects to the link. Returns a function that
+ * removes the file, or undefined if no browser was opened. Either way, the user has the printed link.
+ */
+function openBrowser(link: string): (() => void) | undefined {
   const { platform, env } = process;
   const isDesktop = platform === "darwin" || platform === "win32" || Boolean(env.DISPLAY || env.WAYLAND_DISPLAY);
-  if (!isDesktop) return;
+  if (!isDesktop) return undefined;
   const commands: Partial<Record<string, string[]>> = {
     darwin: ["open"],
     win32: ["rundll32", "url.dll,FileProtocolHandler"],
   };
   const [command = "xdg-open", ...words] = commands[platform] ?? [];
-  // If there is no browser, the user has the printed link.
-  spawn(command, [...words, link], { stdio: "ignore", detached: true })
-    .on("error", () => undefined)
-    .unref();
+  try {
+    // Browsers installed as snaps, as on Ubuntu, can read neither /tmp nor hidden directories in the home directory.
+    const parent = existsSync(join(homedir(), "snap")) ? homedir() : tmpdir();
+    const directory = mkdtempSync(join(parent, "kron-ui-"));
+    const path = join(directory, "login.html");
+    writeFileSync(path, `<!doctype html>\n<meta http-equiv="refresh" content="0; url=${link}">\n`, { mode: 0o600 });
+    spawn(command, [...words, path], { stdio: "ignore", detached: true })
+      .on("error", () => undefined)
+      .unref();
+    return () => rmSync(directory, { recursive: true, force: true });
+  } catch {
+    return undefined;
+  }
 }
 
 /** A connection to a runtime, or its files as they were read. */

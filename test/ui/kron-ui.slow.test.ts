@@ -1,8 +1,11 @@
 /** `kron ui`. */
 
+import { existsSync, readFileSync, statSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
 import * as assert from "uvu/assert";
 import type { Overview, Pulse } from "../../src/api/insight/answers.ts";
 import type { Session } from "../../src/ui/browser-protocol.ts";
+import { scratchDirectory } from "../bin/command-line.ts";
 import { KronProcess, kronBeside } from "../bin/kron-process.ts";
 import { Stores } from "../postgres/stores.ts";
 import { until } from "../support/deadline.ts";
@@ -56,6 +59,30 @@ test("a link works once, only on this machine, and is for reading", async () => 
   assert.is((await ui.ended()).exitCode, 0);
   await kron.shutdown();
 });
+
+if (process.platform !== "linux") test.skip("the browser gets a private file instead of the link", "needs xdg-open");
+else {
+  test("the browser gets a private file instead of the link", async () => {
+    const bin = scratchDirectory();
+    const argumentsPath = join(bin, "arguments");
+    writeFileSync(join(bin, "xdg-open"), `#!/bin/sh\necho "$@" > ${argumentsPath}\n`, { mode: 0o755 });
+    const asTerminal = "--import=data:text/javascript,process.stdout.isTTY=true";
+    const env = { DISPLAY: ":9", PATH: bin, HOME: bin, NO_COLOR: "1", NODE_OPTIONS: asTerminal };
+    const ui = new KronProcess(["ui", "--data-dir", dataDir], { env });
+    const url = new URL((await ui.printed(/The dashboard: (\S+)\n/)) ?? "");
+    const link = url.hash.replace("#link=", "");
+    const path = await until(
+      () => existsSync(argumentsPath) && readFileSync(argumentsPath, "utf8").trim(),
+      "the browser starts",
+    );
+    assert.not.match(path, link);
+    assert.equal([statSync(path).mode & 0o777, readFileSync(path, "utf8").includes(url.href)], [0o600, true]);
+    await new Page(Number(url.port), "/").post("login", { link });
+    assert.is(existsSync(path), false, "the file is removed once the link is used");
+    ui.child.kill();
+    await ui.ended();
+  });
+}
 
 test("it shows the files while no runtime is running, and then changes nothing", async () => {
   const { ui, page } = await open("--allow-changes");
