@@ -3,8 +3,9 @@
  * of its own, and Prometheus keeps each series for long.
  */
 
+import { takeRoundRobin } from "../core/fair-share.ts";
 import { type HistoryFilter, newestRun } from "../core/history.ts";
-import { splitScopedId } from "../core/ids.ts";
+import { splitScopedId, type Tenant, tenantOf } from "../core/ids.ts";
 import { isDone, outcomeOf, Status } from "../core/outcome.ts";
 import { isOneShot, jitterOf } from "../core/recurrence.ts";
 import type { Engine } from "../engine/engine.ts";
@@ -85,33 +86,75 @@ interface TaskLoad {
   succeededAtMs: number;
 }
 
-/** One walk over all timers. `timers` are the references of those that get series: tagged ones first, then failing ones, then others. */
+/** A tenant's candidates for series. Timers are stored as references. */
+interface Candidates {
+  readonly tasks: Set<string>;
+  readonly tagged: number[];
+  readonly failing: number[];
+  readonly others: number[];
+}
+
+/**
+ * Scans all timers, and picks the tasks and timers that get series. Tenants take turns, so that one can't crowd out the others. Within a
+ * tenant, tagged timers come first, then failing ones.
+ */
 async function survey(engine: Engine, tenant: string | undefined, maxTimers: number) {
   const { data, scheduler, clock } = engine;
   const { timers } = data;
   const nowMs = clock.nowMs();
-  const tasks = new Map<string, TaskLoad>();
-  const loadOf = (task: string): TaskLoad => {
-    const load = tasks.get(task) ?? { waiting: 0, running: 0, retrying: 0, waitedMs: 0, succeededAtMs: 0 };
-    if (tasks.size < tasksMax) tasks.set(task, load);
-    return load;
+  const byTenant = new Map<Tenant, Candidates>();
+  const candidatesOf = (owner: Tenant): Candidates => {
+    const candidates = byTenant.get(owner) ?? { tasks: new Set(), tagged: [], failing: [], others: [] };
+    byTenant.set(owner, candidates);
+    return candidates;
   };
-  if (tenant === undefined) for (const task of scheduler.tasks.knownTasks()) loadOf(task);
-  const [tagged, failing, others]: [number[], number[], number[]] = [[], [], []];
+  // Created first, so that it has a turn however many tenants there are.
+  const untenanted = candidatesOf(null);
+  const loads = new Map<string, TaskLoad>();
+  const addTask = (owner: Tenant, task: string): void => {
+    const { tasks } = candidatesOf(owner);
+    if (tasks.size >= tasksMax) return;
+    tasks.add(task);
+    if (!loads.has(task)) loads.set(task, { waiting: 0, running: 0, retrying: 0, waitedMs: 0, succeededAtMs: 0 });
+  };
+  if (tenant === undefined) {
+    for (const task of scheduler.tasks.knownTasks()) if (scheduler.tasks.hasFunction(task)) addTask(null, task);
+    for (const { id, isLost, tasks } of data.workers.values())
+      if (!isLost) for (const task of tasks) addTask(tenantOf(id), task);
+  }
   let [recurringCount, failingCount] = [0, 0];
   await walkTimers({ engine, realClock: systemClock() }, (slot) => {
-    if (tenant !== undefined && (timers.tenantOf(slot) ?? "") !== tenant) return;
+    const owner = timers.tenantOf(slot);
+    if (tenant !== undefined && (owner ?? "") !== tenant) return;
     const task = scheduler.tasks.taskOf(slot);
-    if (task !== undefined) addLoad(loadOf(task), engine, slot, nowMs);
+    if (task !== undefined) {
+      addTask(owner, task);
+      const load = loads.get(task);
+      if (load !== undefined) addLoad(load, engine, slot, nowMs);
+    }
     if (isDone(timers.status.get(slot)) || isOneShot(data.definitionOf(slot))) return;
     const isFailing = outcomeOf(timers.lastOutcome.get(slot)) === "DEAD";
     recurringCount += 1;
     failingCount += Number(isFailing);
-    const rank = data.tagsOf(slot).includes(firstTag) ? tagged : isFailing ? failing : others;
+    const rank =
+      candidatesOf(owner)[data.tagsOf(slot).includes(firstTag) ? "tagged" : isFailing ? "failing" : "others"];
     if (rank.length < maxTimers) rank.push(timers.reference(slot));
   });
-  const chosen = [...tagged, ...failing, ...others].slice(0, maxTimers);
-  return { tasks, timers: chosen, failingCount, omittedCount: recurringCount - chosen.length };
+  const all = [...byTenant.values()];
+  const tasks = takeRoundRobin(
+    all.map((one) => [...one.tasks]),
+    tasksMax,
+  );
+  // The operator's own tagged timers don't wait for a turn.
+  const pinned = untenanted.tagged.splice(0);
+  const ranked = all.map(({ tagged, failing, others }) => [...tagged, ...failing, ...others]);
+  const chosen = [...pinned, ...takeRoundRobin(ranked, maxTimers - pinned.length)];
+  return {
+    tasks: new Map(tasks.map((task) => [task, loads.get(task) as TaskLoad])),
+    timers: chosen,
+    failingCount,
+    omittedCount: recurringCount - chosen.length,
+  };
 }
 
 /** It reads only the state, so each node of a cluster has the same figures. */

@@ -2,6 +2,7 @@
 
 import type { ClusterView } from "../cluster/cluster-control.ts";
 import type { Outcome } from "../core/applied.ts";
+import { TenantQuota } from "../core/fair-share.ts";
 import type { Tenant } from "../core/ids.ts";
 import { Status } from "../core/outcome.ts";
 import { Kind, type KindName, kindName, type LogRecord } from "../core/record.ts";
@@ -128,6 +129,8 @@ export function figuresOf(runtime: Pick<ServedRuntime, "engine" | "events">): Fi
 export class Figures {
   readonly #runtime: Pick<ServedRuntime, "engine">;
   readonly #tasks = new Map<string, TaskTally>();
+  /** Each entry of `#tasks` counts against the tenant that first finished a run of that task. */
+  readonly #taskQuota = new TenantQuota(tasksMax);
   /** Counts by kind number. */
   readonly #records: number[] = [];
   readonly #lateness = new Buckets(latenessBounds);
@@ -146,9 +149,7 @@ export class Figures {
 
   /** The counts of a task, of all tenants together. */
   ofTask(task: string): TaskTally {
-    const tally = this.#tasks.get(task) ?? { ended: { succeeded: 0, dead: 0 }, succeededAtMs: 0 };
-    if (this.#tasks.size < tasksMax) this.#tasks.set(task, tally);
-    return tally;
+    return this.#tasks.get(task) ?? { ended: { succeeded: 0, dead: 0 }, succeededAtMs: 0 };
   }
 
   /** Current figures, and counts since the start. */
@@ -180,7 +181,7 @@ export class Figures {
   }
 
   #take(atMs: number, record: LogRecord, outcome: Outcome): void {
-    const { state, scheduler } = this.#runtime.engine;
+    const { state, scheduler, data } = this.#runtime.engine;
     // The next engine of this process has the same events, and another state.
     if (state === "stopped" || state === "failed") this.#stop();
     if (outcome.kind === "refused" || state === "stopped" || state === "failed") return;
@@ -192,9 +193,12 @@ export class Figures {
     }
     this.#tally.take(atMs, record, outcome);
     const isEnd = outcome.kind === "run" && outcome.state === "finished" && record[0] !== Kind.RUN_CANCELLED;
-    const task = isEnd ? scheduler.tasks.taskOf(outcome.slot) : undefined;
+    if (!isEnd) return;
+    const task = scheduler.tasks.taskOf(outcome.slot);
     if (task === undefined) return;
     const tally = this.ofTask(task);
+    if (!this.#tasks.has(task) && this.#taskQuota.tryAcquire(data.timers.tenantOf(outcome.slot)))
+      this.#tasks.set(task, tally);
     tally.ended[record[0] === Kind.RUN_SUCCEEDED ? "succeeded" : "dead"] += 1;
     if (record[0] === Kind.RUN_SUCCEEDED) tally.succeededAtMs = atMs;
   }

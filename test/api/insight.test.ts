@@ -9,7 +9,7 @@ import type { InsightName } from "../../src/api/insight/insight.ts";
 import { Prefixes } from "../../src/api/insight/prefixes.ts";
 import type { Watched } from "../../src/api/insight/processes.ts";
 import { Subjects } from "../../src/api/insight/subjects.ts";
-import { FollowedSum, unlessFirstIsLate, WaitLimit, walked } from "../../src/api/insight/sums.ts";
+import { FollowedSum, kept, unlessFirstIsLate, WaitLimit, walked } from "../../src/api/insight/sums.ts";
 import type { AnswerOf, InputOf } from "../../src/api/operations.ts";
 import type { FinishedRun, HistorySource } from "../../src/core/history.ts";
 import type { ScheduleOptions } from "../../src/core/options/options.ts";
@@ -203,7 +203,7 @@ test("with very many timers, requests at the same time share one walk", async ()
   const counts = async (size: number): Promise<number> => {
     const engine = { data: { timers: { size } } } as Engine;
     let count = 0;
-    await Promise.all([1, 2].map(() => walked(engine, [], async () => ++count)));
+    await Promise.all([1, 2].map(() => walked(engine, null, [], async () => ++count)));
     return count;
   };
   assert.equal([await counts(19_999), await counts(20_000)], [2, 1]);
@@ -211,18 +211,30 @@ test("with very many timers, requests at the same time share one walk", async ()
 
 test("with very many timers, only 64 different walks are under way at a time", async () => {
   const engine = { data: { timers: { size: 20_000 } } } as Engine;
-  const ask = async (key: number): Promise<number> => walked(engine, [key], async () => key);
+  const ask = async (key: number): Promise<number> => walked(engine, null, [key], async () => key);
   const first = Array.from({ length: 64 }, (_, key) => ask(key));
   const [shared, refused] = [ask(63), codeOf(() => ask(64))];
   await Promise.all(first);
   assert.equal([await shared, await refused, await ask(64)], [63, "KRON_QUEUE_FULL", 64]);
 });
 
+test("one tenant can neither take all scans nor evict another tenant's cache", async () => {
+  const engine = { data: { timers: { size: 20_000 } } } as Engine;
+  const cached = kept(engine, "b", [], () => ({}));
+  const scan = (tenant: string, key: number) => codeOf(async () => walked(engine, tenant, [key], async () => key));
+  const codes = await Promise.all([...Array.from({ length: 64 }, (_, key) => scan("a", key)), scan("b", 0)]);
+  assert.equal([codes[31], codes[32], codes[64]], ["none", "KRON_QUEUE_FULL", "none"]);
+  assert.is(
+    kept(engine, "b", [], () => ({})),
+    cached,
+  );
+});
+
 test("of very many timers, only the first request gives up a walk", async () => {
   const engine = { data: { timers: { size: 20_000 } } } as Engine;
   const walk = new EventEmitter();
   const walking = once(walk, "end");
-  const ask = () => unlessFirstIsLate(engine, [], walking, new WaitLimit(-1_000));
+  const ask = () => unlessFirstIsLate(engine, null, [], walking, new WaitLimit(-1_000));
   const [first, second] = [ask(), ask()];
   assert.is(await first, undefined);
   walk.emit("end", 1);

@@ -158,7 +158,7 @@ export async function failureList(
   const { tenant, prefixes } = subjects;
   const atMs = engine.clock.nowMs();
   const detailsFromMs = roundedDown(period.fromMs, 6 * hourMs);
-  const followed = kept(engine, ["failures", tenant, prefixes, detailsFromMs], () => {
+  const followed = kept(engine, tenant, ["failures", prefixes, detailsFromMs], () => {
     const sinceMs = detailsFromMs - comparedDays * dayMs;
     return new FollowedSum(new FailureSum(subjects, detailsFromMs), { tenant, sinceMs, outcomes: ["DEAD"] });
   });

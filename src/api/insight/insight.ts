@@ -84,7 +84,7 @@ const tenantsMax = 1_000;
 
 function listTenants(watched: Watched): Promise<readonly string[]> {
   const { timers } = watched.engine.data;
-  return walked(watched.engine, ["tenants"], async () => {
+  return walked(watched.engine, null, ["tenants"], async () => {
     const tenants = new Set<string>();
     await walkAll(watched, (slot) => {
       const tenant = timers.tenantOf(slot);

@@ -41,7 +41,7 @@ const missed = outcomeCode("MISSED");
 export async function overview(watched: Watched, subjects: Subjects, time: WaitLimit): Promise<Overview> {
   const { engine, history } = watched;
   const { tenant } = subjects;
-  const surveyed = await unlessFirstIsLate(engine, ["survey", tenant], surveyOf(watched, subjects), time);
+  const surveyed = await unlessFirstIsLate(engine, tenant, ["survey"], surveyOf(watched, subjects), time);
   const survey = surveyed ?? new Survey(watched, subjects);
   const failures = await failureList(watched, subjects, lastPeriod(watched, dayMs), time.half());
   const { isWhole, lastHour } = await lastHourOf(watched, subjects, time);
@@ -186,7 +186,7 @@ class Survey {
 }
 
 function surveyOf(watched: Watched, subjects: Subjects): Promise<Survey> {
-  return walked(watched.engine, ["survey", subjects.tenant], async () => {
+  return walked(watched.engine, subjects.tenant, ["survey"], async () => {
     const survey = new Survey(watched, subjects);
     await subjects.walk(watched, (slot, shared) => survey.visit(slot, shared));
     return survey;
@@ -302,7 +302,7 @@ async function lastHourOf(
 ): Promise<{ readonly isWhole: boolean; readonly lastHour: Lateness }> {
   const { fromMs } = lastPeriod(asked, hourMs);
   const sinceMs = roundedDown(fromMs, hourMs / 2);
-  const followed = kept(asked.engine, ["hour", tenant, sinceMs], () => {
+  const followed = kept(asked.engine, tenant, ["hour", sinceMs], () => {
     return new FollowedSum(new HourSum(asked.engine.data), { tenant, sinceMs, outcomes: ["SUCCEEDED", "DEAD"] });
   });
   const isWhole = await followed.catchUp(asked, time);

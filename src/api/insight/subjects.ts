@@ -51,7 +51,7 @@ export class Subjects {
   /** Finds the subjects of a tenant. */
   static of(asked: Asked, tenant: Tenant): Promise<Subjects> {
     const { data } = asked.engine;
-    return walked(asked.engine, ["subjects", tenant], async () => {
+    return walked(asked.engine, tenant, ["subjects"], async () => {
       const subjects = new Subjects(data, tenant);
       const known = subjects.#known;
       await walkAll(asked, (slot) => {

@@ -6,7 +6,9 @@
  */
 
 import { KronError } from "../../core/errors.ts";
+import { pickEviction, TenantQuota } from "../../core/fair-share.ts";
 import type { FinishedRun, HistoryFilter } from "../../core/history.ts";
+import type { Tenant } from "../../core/ids.ts";
 import type { Engine } from "../../engine/engine.ts";
 import type { CancelWait } from "../../ports.ts";
 import { systemClock } from "../../system/system.ts";
@@ -31,19 +33,22 @@ const walkGraceMs = 150;
 const walksMax = 64;
 
 const clock = systemClock();
-type Kept = Map<string, { readonly value: unknown; readonly cancel: CancelWait }>;
+type Kept = Map<string, { readonly owner: Tenant; readonly value: unknown; readonly cancel: CancelWait }>;
 const keptOf = new WeakMap<Engine, Kept>();
-const walkCounts = new WeakMap<Engine, number>();
+const walkQuotas = new WeakMap<Engine, TenantQuota>();
 
-/** The value under `key`, which `make` creates if there is none. The values that were used last are kept for some minutes. */
-export function kept<Value>(engine: Engine, key: readonly unknown[], make: () => Value): Value {
+/**
+ * Returns the tenant's cached value for `key`, calling `make` on a miss. Entries expire after five idle minutes. When the cache is full, the
+ * tenant with the most entries loses its least recently used one.
+ */
+export function kept<Value>(engine: Engine, tenant: Tenant, key: readonly unknown[], make: () => Value): Value {
   const all: Kept = keptOf.get(engine) ?? new Map();
   keptOf.set(engine, all);
-  const name = JSON.stringify(key);
+  const name = JSON.stringify([tenant, key]);
   const value = (all.get(name)?.value ?? make()) as Value;
   drop(all, name);
-  all.set(name, { value, cancel: dropLater(new WeakRef(all), name) });
-  for (const oldest of all.keys()) if (all.size > keptMax) drop(all, oldest);
+  all.set(name, { owner: tenant, value, cancel: dropLater(new WeakRef(all), name) });
+  if (all.size > keptMax) drop(all, pickEviction(all));
   return value;
 }
 
@@ -61,24 +66,27 @@ function dropLater(all: WeakRef<Kept>, name: string): CancelWait {
  * The result of `walk`, which looks at all timers. If there are many, requests with the same `key` share it for a while, and it throws
  * `KRON_QUEUE_FULL` while too many other walks are under way.
  */
-export function walked<Result>(engine: Engine, key: readonly unknown[], walk: () => Promise<Result>): Promise<Result> {
+export function walked<Result>(
+  engine: Engine,
+  tenant: Tenant,
+  key: readonly unknown[],
+  walk: () => Promise<Result>,
+): Promise<Result> {
   if (engine.data.timers.size < timersMany) return walk();
-  const last = kept<{ result?: Promise<Result>; staleAtMs: number }>(engine, ["walk", ...key], () => ({
+  const last = kept<{ result?: Promise<Result>; staleAtMs: number }>(engine, tenant, ["walk", ...key], () => ({
     staleAtMs: 0,
   }));
   const fromMs = clock.monotonicMs();
   if (last.result !== undefined && fromMs < last.staleAtMs) return last.result;
-  const count = walkCounts.get(engine) ?? 0;
-  if (count >= walksMax) {
-    throw new KronError("KRON_QUEUE_FULL", `Expected at most ${walksMax} different requests for screens at a time`, {
-      hint: "Try again in a moment",
-    });
+  const quota = walkQuotas.get(engine) ?? new TenantQuota(walksMax);
+  walkQuotas.set(engine, quota);
+  if (!quota.tryAcquire(tenant)) {
+    throw new KronError("KRON_QUEUE_FULL", "Too many concurrent dashboard queries", { hint: "Try again in a moment" });
   }
   last.staleAtMs = Number.POSITIVE_INFINITY;
   last.result = walk();
-  walkCounts.set(engine, count + 1);
   const note = (factor: number) => (): void => {
-    walkCounts.set(engine, (walkCounts.get(engine) as number) - 1);
+    quota.release(tenant);
     last.staleAtMs = clock.monotonicMs() + factor * (clock.monotonicMs() - fromMs);
   };
   last.result.then(note(reuseFactor), note(0));
@@ -91,12 +99,13 @@ export function walked<Result>(engine: Engine, key: readonly unknown[], walk: ()
  */
 export function unlessFirstIsLate<Result>(
   engine: Engine,
+  tenant: Tenant,
   key: readonly unknown[],
   walking: Promise<Result>,
   time: WaitLimit,
 ): Promise<Result | undefined> {
   if (engine.data.timers.size < timersMany) return walking;
-  const requests = kept(engine, ["requests", ...key], () => ({ count: 0 }));
+  const requests = kept(engine, tenant, ["requests", ...key], () => ({ count: 0 }));
   return requests.count++ === 0 ? time.within(walking, walkGraceMs) : walking;
 }
 

@@ -172,8 +172,8 @@ export async function timeline(
   // A picture that moves with the time keeps its sum for a quarter of its width.
   const quarterMs = Math.ceil(spanMs / 4);
   const sinceMs = roundedDown(picture.fromMs, quarterMs);
-  const key = ["timeline", tenant, prefixes, stepMs, wanted, sinceMs, match];
-  const followed = kept(engine, key, () => {
+  const key = ["timeline", prefixes, stepMs, wanted, sinceMs, match];
+  const followed = kept(engine, tenant, key, () => {
     const past = new PastSum(subjects, stepMs, toMs + quarterMs, match);
     return new FollowedSum(past, { tenant, sinceMs, beforeMs: toMs + spanMs + dayMs });
   });
@@ -185,8 +185,8 @@ export async function timeline(
       failed.filter((one) => needsSomebody(one, isUsual)).map(({ kind, id }) => sum.rowOf({ kind, id }, true)),
     ),
   );
-  const walking = walked(engine, [...key, picture.fromMs], () => presentRows(watched, subjects, sum, picture));
-  const present = await unlessFirstIsLate(engine, key, walking, time);
+  const walking = walked(engine, tenant, [...key, picture.fromMs], () => presentRows(watched, subjects, sum, picture));
+  const present = await unlessFirstIsLate(engine, tenant, key, walking, time);
   const isWhole = (await followed.catchUp(watched, time)) && failures.isWhole && present !== undefined;
   const slices = new TimeSlice(systemClock());
   const rows: TimelineRow[] = [];

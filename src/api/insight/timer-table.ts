@@ -42,7 +42,7 @@ export async function timerTable(
 ): Promise<TimerTable> {
   const { limit = 50 } = input;
   const { data, scheduler } = asked.engine;
-  const { positions, ...table } = await walked(asked.engine, ["table", input], () =>
+  const { positions, ...table } = await walked(asked.engine, subjects.tenant, ["table", input], () =>
     walk(asked, subjects, input, limit + 1),
   );
   const rows: TableTimer[] = [];
@@ -196,7 +196,7 @@ export async function lastRunsOf(asked: Asked, timerId: string): Promise<readonl
 
 /** By the id of the timer, with the number of the newest row. */
 function rememberedRuns({ engine }: Asked): Map<string, { readonly n: number; readonly runs: readonly LastRun[] }> {
-  return kept(engine, ["last runs"], () => new Map());
+  return kept(engine, null, ["last runs"], () => new Map());
 }
 
 const letters: Readonly<Record<RunOutcome, string>> = {

@@ -3,6 +3,7 @@
  * was lost later, or longer while it has runs. Users never see an application as a worker.
  */
 
+import { isWithinQuota } from "../fair-share.ts";
 import { type Tenant, tenantOf, tenantSeparator } from "../ids.ts";
 import type { TaskTags } from "../tags.ts";
 import type { TaskLimit } from "../task-limit.ts";
@@ -119,7 +120,7 @@ export class WorkerTable {
   register(worker: Omit<Worker, "isLost" | "runningCount">): Worker | undefined {
     const known = this.#byId.get(worker.id);
     const isNew = known === undefined || known.isLost;
-    if (isNew && !isAppId(worker.id) && this.aliveCount >= this.#limits.aliveMax) return undefined;
+    if (isNew && !isAppId(worker.id) && !this.#hasRoomFor(tenantOf(worker.id))) return undefined;
     if (known === undefined) return this.#hold({ ...worker, isLost: false, runningCount: 0 });
     known.tasks = worker.tasks;
     known.limits = worker.limits;
@@ -149,6 +150,16 @@ export class WorkerTable {
     // A lost worker that came back is in the order of its number.
     for (const worker of [...workers].sort((a, b) => a.number - b.number)) this.#hold(worker);
     for (const worker of workers) if (worker.isLost) this.#lost.add(worker);
+  }
+
+  #hasRoomFor(tenant: Tenant): boolean {
+    const { aliveCount } = this;
+    const free = this.#limits.aliveMax - aliveCount;
+    // Skip the count if the tenant would have room even if all workers were its own.
+    if (isWithinQuota(tenant, aliveCount, free)) return true;
+    let held = 0;
+    for (const { id, isLost } of this.#byNumber.values()) if (!isLost && tenantOf(id) === tenant) held += 1;
+    return isWithinQuota(tenant, held, free);
   }
 
   #hold(worker: Worker): Worker {

@@ -1,4 +1,5 @@
 import * as assert from "uvu/assert";
+import { scopedId } from "../../../src/core/ids.ts";
 import { type Worker, WorkerTable } from "../../../src/core/state/worker-table.ts";
 import { suite } from "../../support/suite.ts";
 
@@ -47,6 +48,20 @@ test("restore() gives back what values() gave, in that order", () => {
   for (const one of [table, other]) add(one, "a", 9);
   assert.equal(idsOf(other), ["a", "b", "c"]);
   assert.equal([...other.values()], [...table.values()]);
+});
+
+test("register() leaves room for the workers of other tenants", () => {
+  const table = new WorkerTable({ aliveMax: 6, lostMax: 5 });
+  const addFor = (tenant: string, number: number) => add(table, scopedId(tenant, `w${number}`), number);
+  const [first, ...others] = [1, 2, 3, 4].map((number) => addFor("a", number));
+  assert.equal(others.map(Boolean), [true, true, false]);
+  table.lose(first as Worker);
+  assert.equal([addFor("a", 5), addFor("b", 6), addFor("b", 7), addFor("a", 8)].map(Boolean), [
+    true,
+    true,
+    true,
+    false,
+  ]);
 });
 
 test.run();
