@@ -9,6 +9,8 @@ import { connect, createServer, type Server } from "node:tls";
 import { codeOf, KronError } from "../core/errors.ts";
 import { addressText, type NetworkAddress } from "../core/options/option-reader.ts";
 import type { Clock } from "../ports.ts";
+import { systemClock } from "../system/system.ts";
+import { UnauthenticatedConnections } from "../system/unauthenticated-connections.ts";
 import { within } from "../system/waiting.ts";
 import { prepareRemote } from "./endpoint.ts";
 
@@ -78,11 +80,14 @@ export function listenSecure(
     spaces.set(socket, Number(identity.slice(identityPrefix.length)));
     return keyOf(token);
   };
+  const unauthenticated = new UnauthenticatedConnections(systemClock());
   const server = createServer({ ...suite, pskCallback }, (socket) => {
+    unauthenticated.markAuthenticated(socket);
     prepareRemote(socket);
     socket.on("error", () => socket.destroy());
     accept(socket, spaces.get(socket) ?? 0);
   });
+  server.on("connection", (socket: Socket) => unauthenticated.add(socket));
   return new Promise((resolve, reject) => {
     server.once("error", (cause) => {
       reject(

@@ -10,6 +10,7 @@ import { join } from "node:path";
 import { KronError } from "../core/errors.ts";
 import { FRAME_KIND } from "../journal/frame.ts";
 import type { Clock, Logger, Random } from "../ports.ts";
+import { UnauthenticatedConnections } from "../system/unauthenticated-connections.ts";
 import { within } from "../system/waiting.ts";
 import { Connection } from "./connection.ts";
 import {
@@ -295,13 +296,20 @@ class ServerConnections {
   readonly #clients = new Set<Client>();
   /** Refused connections that are still being sent the reason. */
   readonly #turnedAway = new Set<Socket>();
-  #unauthenticated = 0;
+  readonly #unauthenticated: UnauthenticatedConnections;
   #epoch: number;
   #isClosing = false;
   #whenEmpty: () => void = () => undefined;
 
   constructor(parts: ServerConnectionsParts) {
     this.#parts = parts;
+    const { unauthenticatedMax, helloMs, closeMs } = parts.limits;
+    // A session times out each handshake step itself and tells the client why, so this timeout is only a backstop.
+    const timeoutMs = 2 * (helloMs + closeMs);
+    this.#unauthenticated = new UnauthenticatedConnections(parts.clock, {
+      maxConnections: unauthenticatedMax,
+      timeoutMs,
+    });
     const start = parts.random.bytes(4);
     this.#epoch = new DataView(start.buffer, start.byteOffset, 4).getUint32(0);
   }
@@ -334,28 +342,18 @@ class ServerConnections {
 
   /** Accepts a connection, or refuses it with the reason. */
   accept(socket: Socket, access: Access): void {
-    const { connectionsMax, unauthenticatedMax } = this.#parts.limits;
-    const overloaded = (max: number, what: string) =>
-      new KronError("KRON_IPC_OVERLOADED", `Expected at most ${max} ${what}`);
-    let why: KronError | undefined;
-    if (this.#isClosing) why = shuttingDown();
-    else if (this.#clients.size >= connectionsMax) why = overloaded(connectionsMax, "connections");
-    else if (this.#unauthenticated >= unauthenticatedMax)
-      why = overloaded(unauthenticatedMax, "unauthenticated connections");
-    if (why === undefined) this.#welcome(socket, access);
-    else this.#turnAway(socket, why);
+    const { connectionsMax } = this.#parts.limits;
+    if (this.#isClosing) this.#turnAway(socket, shuttingDown());
+    else if (this.#clients.size < connectionsMax) this.#welcome(socket, access);
+    else
+      this.#turnAway(socket, new KronError("KRON_IPC_OVERLOADED", `Too many connections (limit: ${connectionsMax})`));
   }
 
   #welcome(socket: Socket, access: Access): void {
     const { identity, random, clock, logger, limits, keepAlive } = this.#parts;
     if (!keepAlive) socket.unref();
     this.#epoch = (this.#epoch + 1) >>> 0 || 1;
-    let isNew = true;
-    const known = (): void => {
-      if (isNew) this.#unauthenticated -= 1;
-      isNew = false;
-    };
-    this.#unauthenticated += 1;
+    if (access.token !== undefined) this.#unauthenticated.add(socket);
     const session = new ServerSession({
       limits,
       now: () => clock.monotonicMs(),
@@ -364,10 +362,9 @@ class ServerConnections {
       random,
       ...access,
       epoch: this.#epoch,
-      onAuthenticated: known,
+      onAuthenticated: () => this.#unauthenticated.markAuthenticated(socket),
     });
     const onGone = (): void => {
-      known();
       this.#clients.delete(client);
       const { endError } = session;
       if (endError !== undefined) logger.debug({ error: endError }, "A connection of the socket for commands ended");

@@ -21,6 +21,9 @@ const leasesMax = 30;
 /** How often the event loop notes the time for a thread that listens. */
 const turnMs = 1_000;
 const answerMs = 2_000;
+/** The thread's program can't import `UnauthenticatedConnections`, so it enforces simpler limits of its own. */
+const maxConnections = 512;
+const maxConnectionsPerAddress = 32;
 
 /** What a thread says on its port. */
 interface ThreadAnswer {
@@ -71,6 +74,21 @@ function answer(socket) {
 
 function listen({ host, key }) {
   const server = require("node:tls").createServer({ pskCallback: () => key }, answer);
+  const open = new Set();
+  server.maxConnections = ${maxConnections};
+  server.on("connection", (socket) => {
+    const fromAddress = [...open].filter((other) => other.remoteAddress === socket.remoteAddress);
+    if (fromAddress.length >= ${maxConnectionsPerAddress}) drop(fromAddress[0]);
+    const timeout = setTimeout(drop, ${answerMs}, socket);
+    open.add(socket.on("close", () => {
+      clearTimeout(timeout);
+      open.delete(socket);
+    }));
+  });
+  function drop(socket) {
+    open.delete(socket);
+    socket.destroy();
+  }
   server.listen({ host, port: 0, exclusive: true }, () => parentPort.postMessage(server.address()));
 }
 

@@ -1,7 +1,9 @@
 /** Serves the metrics of a runtime at an address of their own, for the option `metrics`. It needs no token, and offers nothing else. */
 
 import { once } from "node:events";
-import { createServer, type IncomingMessage } from "node:http";
+import type { IncomingMessage } from "node:http";
+import { Socket } from "node:net";
+import { hostname } from "node:os";
 import { carryOut } from "../api/implementations.ts";
 import { metricsText, processMetrics, roleMetrics } from "../api/metrics.ts";
 import { readInput } from "../api/params.ts";
@@ -10,24 +12,44 @@ import { figuresOf } from "../api/server-figures.ts";
 import { isKronError, KronError, messageOf } from "../core/errors.ts";
 import { addressText, type NetworkAddress, numberIn } from "../core/options/option-reader.ts";
 import type { Logger } from "../ports.ts";
+import { isOurHost } from "../server/http/gate.ts";
+import { httpLimits, makeServer } from "../server/http/node-server.ts";
 import { systemClock } from "../system/system.ts";
 
 /** Gives the text of `kron.metrics()`. */
 export type MetricsSource = (options: { readonly maxTimers?: number | undefined }) => Promise<string>;
 
-const connectionsMax = 16;
-const timeoutMs = 30_000;
+/** Each scrape scans all timers, and keeps going if its client disconnects. */
+const maxConcurrentScrapes = 16;
+const limits = { ...httpLimits, unauthenticated: { maxConnections: 64, timeoutMs: 60_000 } };
+/** Names that public DNS can't resolve, so a website can't rebind them: `app`, `app.local`, `host.docker.internal`. */
+const privateHost = /^([\w-]+|[\w.-]+\.(local|internal))(:\d+)?$/i;
 
-/** Listens, without keeping the process running. Resolves with a function that ends this. Rejects with `KRON_LISTEN_FAILED`. */
+/**
+ * Listens, without keeping the process running. Resolves with a function that ends this. Rejects with `KRON_LISTEN_FAILED`.
+ * `extraHostNames` are accepted in the `Host` header, along with this machine's own names.
+ */
 export async function serveMetrics(
   address: NetworkAddress,
   source: MetricsSource,
   logger: Pick<Logger, "info" | "warn">,
+  extraHostNames: readonly string[] = [],
 ): Promise<() => void> {
   const startedAtMs = systemClock().nowMs();
-  const answer = async ({ method, url = "" }: IncomingMessage): Promise<readonly [status: number, text: string]> => {
+  const hostNames = new Set([address.host, hostname(), ...extraHostNames].map((name) => name.toLowerCase()));
+  let scrapes = 0;
+  const answer = async ({
+    method,
+    url = "",
+    headers: { host },
+  }: IncomingMessage): Promise<readonly [status: number, text: string]> => {
+    if (!isOurHost(host, hostNames) && !privateHost.test(host ?? "")) {
+      return [421, "Unknown host name. Scrape by IP address, or use this name in the metrics address.\n"];
+    }
     const [path, query] = url.split("?", 2);
     if (path !== "/metrics" || (method !== "GET" && method !== "HEAD")) return [404, "Expected GET /metrics\n"];
+    if (scrapes >= maxConcurrentScrapes) return [503, `Too many concurrent scrapes (limit: ${maxConcurrentScrapes})\n`];
+    scrapes += 1;
     try {
       const maxTimers = numberIn(new URLSearchParams(query).get("max_timers") ?? undefined);
       return [
@@ -36,16 +58,22 @@ export async function serveMetrics(
       ];
     } catch (error) {
       return [isKronError(error, "KRON_OPTION_INVALID") ? 400 : 503, `${messageOf(error)}\n`];
+    } finally {
+      scrapes -= 1;
     }
   };
-  const server = createServer((request, response) => {
-    const headers = { "content-type": "text/plain; version=0.0.4; charset=utf-8", "x-content-type-options": "nosniff" };
-    void answer(request).then(([status, text]) => response.writeHead(status, headers).end(text));
-  });
-  // One request on each connection, so that the limit of connections also limits the work.
-  Object.assign(server, { maxConnections: connectionsMax, maxRequestsPerSocket: 1, timeout: timeoutMs });
-  Object.assign(server, { headersTimeout: timeoutMs, requestTimeout: timeoutMs });
-  server.on("connection", (socket) => socket.unref());
+  const headers = {
+    "content-type": "text/plain; version=0.0.4; charset=utf-8",
+    "x-content-type-options": "nosniff",
+    connection: "close",
+  };
+  const server = makeServer(
+    (request, response) => void answer(request).then(([status, text]) => response.writeHead(status, headers).end(text)),
+    undefined,
+    limits,
+  );
+  // A replayed request arrives on a plain stream, see `makeServer`.
+  server.on("connection", (socket) => socket instanceof Socket && socket.unref());
   try {
     await once(server.listen(address.port, address.host), "listening");
   } catch (cause) {
@@ -63,6 +91,7 @@ export function serveOwnMetrics(
   address: NetworkAddress,
   runtime: ServedRuntime,
   logger: Pick<Logger, "info" | "warn">,
+  extraHostNames: readonly string[] = [],
 ): Promise<() => void> {
   figuresOf(runtime);
   const source: MetricsSource = async (options) => {
@@ -73,5 +102,5 @@ export function serveOwnMetrics(
       ...metrics,
     ]);
   };
-  return serveMetrics(address, source, logger);
+  return serveMetrics(address, source, logger, extraHostNames);
 }

@@ -242,7 +242,7 @@ export class ServerNode {
     // Waiting workers and readers of events are answered before their connections are closed.
     this.#closers.push(() => api.close());
     if (runtime.metrics !== undefined)
-      this.#closers.push(await serveOwnMetrics(runtime.metrics, service, runtime.logger));
+      this.#closers.push(await serveOwnMetrics(runtime.metrics, service, runtime.logger, node.hostNames));
     this.#listensAt = server.address;
     this.#address = addressText({ host: node.http.host, port: server.address.port });
     this.#phase = "running";

@@ -16,6 +16,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import type { Clock, Random } from "../ports.ts";
 import { randomId } from "../system/system.ts";
+import { UnauthenticatedConnections } from "../system/unauthenticated-connections.ts";
 
 /** The variable with the `ChannelSettings`. */
 export const channelVariable = "KRON_APP_CHANNEL";
@@ -98,13 +99,14 @@ interface Pipe {
 }
 
 const lineCharsMax = 4_096;
-const keyMsMax = 30_000;
+/** Any local user can connect to an abstract socket. */
+const unauthenticatedLimits = { maxConnections: 256, timeoutMs: 30_000 };
 
 /** Accepts the connections of apps. */
 export class AppChannel {
   /** On Linux an abstract name: it needs no folder that can be written, and nothing can remove it. */
   readonly path: string;
-  readonly #clock: Clock;
+  readonly #unauthenticated: UnauthenticatedConnections;
   readonly #accept: (key: unknown, peer: AppPeer) => AppPeerListener | undefined;
   readonly #server: Server;
   readonly #sockets = new Set<Socket>();
@@ -112,7 +114,7 @@ export class AppChannel {
   /** `accept` returns undefined for a key that it does not know. */
   constructor(clock: Clock, random: Random, accept: (key: unknown, peer: AppPeer) => AppPeerListener | undefined) {
     this.path = channelPath(`kron-${randomId(random)}`);
-    this.#clock = clock;
+    this.#unauthenticated = new UnauthenticatedConnections(clock, unauthenticatedLimits);
     this.#accept = accept;
     this.#server = createServer({ pauseOnConnect: true }, (accepted) => this.#take(accepted));
     // Without the channel an app binds by itself.
@@ -137,7 +139,7 @@ export class AppChannel {
       },
       close: () => socket.destroy(),
     };
-    const cancelClose = this.#clock.wakeAfter(keyMsMax, peer.close, false);
+    this.#unauthenticated.add(socket);
     let listener: AppPeerListener | undefined;
     let rest = "";
     this.#sockets.add(socket);
@@ -147,7 +149,7 @@ export class AppChannel {
       for (const message of lines.map(parseLine)) {
         listener ??= this.#accept(message?.key, peer);
         if (message === undefined || listener === undefined) return peer.close();
-        cancelClose();
+        this.#unauthenticated.markAuthenticated(socket);
         listener.message(message);
       }
       if (rest.length > lineCharsMax) peer.close();
@@ -155,7 +157,6 @@ export class AppChannel {
     // `close` follows an error.
     socket.on("error", () => undefined).on("end", peer.close);
     socket.on("close", () => {
-      cancelClose();
       this.#sockets.delete(socket);
       listener?.closed();
     });

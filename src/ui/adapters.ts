@@ -5,6 +5,7 @@ import type { IncomingMessage, Server, ServerResponse } from "node:http";
 import { messageOf } from "../core/errors.ts";
 import { checkIntegers } from "../core/exact-json.ts";
 import { optionError } from "../core/options/option-reader.ts";
+import { nextTurn } from "../system/system.ts";
 import type { Answer, Arrival } from "./handler.ts";
 
 /** A handler, as far as the adapters need it. */
@@ -23,8 +24,6 @@ export interface NodeExchange<Native> {
   readonly closing?: AbortSignal | undefined;
 }
 
-const bodyBytesMax = 1024 * 1024;
-
 /** Answers a request of `node:http`. Never rejects. */
 export async function answerNode<Native>(handler: Answering<Native>, exchange: NodeExchange<Native>): Promise<void> {
   const { native, request, response, parsed, closing } = exchange;
@@ -39,11 +38,18 @@ export async function answerNode<Native>(handler: Answering<Native>, exchange: N
     query: new URLSearchParams(/\?(.*)/.exec(request.url ?? "")?.[1]),
     header: (name) =>
       (request.headers[name] ?? request.headers[`:${name === "host" ? "authority" : name}`])?.toString(),
-    json: async () => (request.readableEnded ? reread(parsed) : readJson(request.iterator({ destroyOnReturn: false }))),
+    json: async (maxBytes) =>
+      request.readableEnded
+        ? reread(parsed, maxBytes)
+        : readJson(request.iterator({ destroyOnReturn: false }), maxBytes),
   });
   try {
     response.writeHead(status, headers);
     if (typeof body === "string" || body instanceof Uint8Array) return void response.end(body);
+    // A pipelined response never emits `close` if its connection drops, so its stream would stay open forever. Over TLS, Node notices only
+    // later in this turn that the previous response is complete.
+    if (response.socket === null) await nextTurn();
+    if (response.socket === null) return void response.end();
     const { socket } = request;
     const { server } = socket as { readonly server?: Server };
     for await (const line of body) {
@@ -71,7 +77,7 @@ export async function answerFetch(handler: Answering<Request>, request: Request)
     // The framework, or the server in front of it, decides about compression.
     header: (name) =>
       name === "accept-encoding" ? undefined : (request.headers.get(name) ?? (name === "host" ? url.host : undefined)),
-    json: () => readJson(request.body ?? []),
+    json: (maxBytes) => readJson(request.body ?? [], maxBytes),
   });
   if (typeof body === "string" || body instanceof Uint8Array) {
     return new Response(body.length === 0 || request.method === "HEAD" ? null : body, { status, headers });
@@ -91,16 +97,18 @@ export async function answerFetch(handler: Answering<Request>, request: Request)
   return new Response(lines, { status, headers });
 }
 
-function reread(parsed: unknown): unknown {
-  return typeof parsed === "string" || parsed instanceof Uint8Array ? readJson([Buffer.from(parsed)]) : parsed;
+function reread(parsed: unknown, maxBytes: number): unknown {
+  return typeof parsed === "string" || parsed instanceof Uint8Array
+    ? readJson([Buffer.from(parsed)], maxBytes)
+    : parsed;
 }
 
-async function readJson(body: AsyncIterable<Uint8Array> | Iterable<Uint8Array>): Promise<unknown> {
+async function readJson(body: AsyncIterable<Uint8Array> | Iterable<Uint8Array>, maxBytes: number): Promise<unknown> {
   const chunks: Uint8Array[] = [];
   let bytes = 0;
   for await (const chunk of body) {
     bytes += chunk.length;
-    if (bytes > bodyBytesMax) throw optionError("body", `Expected a body of at most ${bodyBytesMax} bytes, got more`);
+    if (bytes > maxBytes) throw optionError("body", `Expected a body of at most ${maxBytes} bytes, got more`);
     chunks.push(chunk);
   }
   const text = Buffer.concat(chunks).toString("utf8");

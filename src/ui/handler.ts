@@ -11,6 +11,7 @@ import { type Operation, operations } from "../api/operations.ts";
 import { readInput } from "../api/params.ts";
 import { describe } from "../core/describe.ts";
 import { isKronError, KronError, type KronErrorCode } from "../core/errors.ts";
+import { TenantQuota } from "../core/fair-share.ts";
 import { lookupId, parseTimerId, type Tenant, withName } from "../core/ids.ts";
 import { isPlainObject, optionError, type RawOptions } from "../core/options/option-reader.ts";
 import { applicationTargets } from "../core/privileges.ts";
@@ -30,7 +31,7 @@ export interface Arrival<Native> {
   /** `name` is in lower case. */
   header(name: string): string | undefined;
   /** The JSON of the body. Rejects with `KRON_OPTION_INVALID`. */
-  json(): Promise<unknown>;
+  json(maxBytes: number): Promise<unknown>;
   /** Aborted when the browser no longer waits. */
   readonly signal: AbortSignal;
 }
@@ -65,6 +66,14 @@ export const callable = [
 /** The name of such an operation. */
 export type CallableName = (typeof callable)[number];
 
+/** A call as the browser sent it, before validation. */
+export interface DashboardCall {
+  readonly name: CallableName;
+  readonly tenant: string | null;
+  /** Undefined if the body couldn't be parsed. */
+  readonly input: unknown;
+}
+
 /** What the handler needs of its surroundings. */
 export interface Backend<Native, Who extends Viewer = Viewer> {
   readonly login: Login;
@@ -81,9 +90,12 @@ export interface Backend<Native, Who extends Viewer = Viewer> {
   /** Carries out an operation. Ids include their tenant, and a list is answered as a whole. */
   ask(name: CallableName, input: object, signal: AbortSignal): Promise<unknown>;
   /** Records a call, with its error if it has failed. The answer waits for this. */
-  record?(viewer: Who, name: CallableName, error: unknown): Promise<void>;
+  record?(viewer: Who, call: DashboardCall, error: unknown): Promise<void>;
 }
 
+const maxBodyBytes = 1024 * 1024;
+/** The only body that is read before authentication. */
+const maxLoginBytes = 1024;
 const callsMax = 64;
 const pulsesMax = 500;
 const pulseMs = 1_000;
@@ -97,8 +109,8 @@ const waitMs = 300;
 /** Answers the requests of one dashboard. */
 export class Handler<Native, Who extends Viewer = Viewer> {
   readonly #backend: Backend<Native, Who>;
-  #callCount = 0;
-  #pulseCount = 0;
+  readonly #calls = new TenantQuota(callsMax);
+  readonly #streams = new TenantQuota(pulsesMax);
 
   constructor(backend: Backend<Native, Who>) {
     this.#backend = backend;
@@ -126,7 +138,7 @@ export class Handler<Native, Who extends Viewer = Viewer> {
       throw new KronError("KRON_FORBIDDEN", "Requests from other sites are refused", { hint });
     }
     if (query.has("login") && backend.redeem !== undefined) {
-      const body = await arrival.json();
+      const body = await arrival.json(maxLoginBytes);
       return json({ token: backend.redeem(isPlainObject(body) ? body.link : undefined) });
     }
     const viewer = await backend.admit(arrival);
@@ -136,11 +148,13 @@ export class Handler<Native, Who extends Viewer = Viewer> {
     if (name === undefined) {
       throw optionError("call", `Expected an operation of the dashboard, got ${describe(query.get("call"))}`);
     }
-    const output = await this.#call(arrival, viewer, name).catch(async (error: unknown) => {
-      if (!arrival.signal.aborted || operations[name].kind === "change") await backend.record?.(viewer, name, error);
+    const body = arrival.json(maxBodyBytes);
+    const call = { name, tenant: query.get("tenant"), input: await body.catch(() => undefined) };
+    const output = await this.#call(arrival, viewer, name, body).catch(async (error: unknown) => {
+      if (!arrival.signal.aborted || operations[name].kind === "change") await backend.record?.(viewer, call, error);
       throw error;
     });
-    await backend.record?.(viewer, name, undefined);
+    await backend.record?.(viewer, call, undefined);
     return json(operations[name].kind === "stream" ? { items: output } : withName(output));
   }
 
@@ -150,7 +164,7 @@ export class Handler<Native, Who extends Viewer = Viewer> {
     return { login: this.#backend.login, name, canChange, tenant, ...shown, version: packageVersion() };
   }
 
-  async #call(arrival: Arrival<Native>, viewer: Viewer, name: CallableName): Promise<unknown> {
+  async #call(arrival: Arrival<Native>, viewer: Viewer, name: CallableName, body: Promise<unknown>): Promise<unknown> {
     const { role, scope }: Operation = operations[name];
     if (role !== "reader" && !viewer.canChange) {
       const details = { requiredRole: role };
@@ -159,15 +173,14 @@ export class Handler<Native, Who extends Viewer = Viewer> {
     if (scope === "server" && viewer.tenant !== null) {
       throw new KronError("KRON_FORBIDDEN", `Expected a viewer of all tenants for ${name}`);
     }
-    const input = scopedInput(name, await arrival.json(), tenantOf(arrival, viewer), viewer);
+    const input = scopedInput(name, await body, tenantOf(arrival, viewer), viewer);
     // The body may have come long after the headers.
     if (this.#backend.login === "token") await this.#backend.admit(arrival);
-    if (this.#callCount >= callsMax) throw tooMany(callsMax, "calls");
-    this.#callCount += 1;
+    if (!this.#calls.tryAcquire(viewer.tenant)) throw tooMany("concurrent dashboard requests");
     try {
       return await this.#ask(name, input, arrival.signal);
     } finally {
-      this.#callCount -= 1;
+      this.#calls.release(viewer.tenant);
     }
   }
 
@@ -181,16 +194,21 @@ export class Handler<Native, Who extends Viewer = Viewer> {
 
   #openPulse(arrival: Arrival<Native>, viewer: Viewer): Answer {
     const input = { tenant: tenantOf(arrival, viewer) ?? "" };
-    if (this.#pulseCount >= pulsesMax) throw tooMany(pulsesMax, "open dashboards");
+    if (!this.#streams.canAcquire(viewer.tenant)) throw tooMany("open dashboards");
     // Proxies and compression would otherwise collect the lines.
     const unbuffered = { "cache-control": "no-store, no-transform", "x-accel-buffering": "no" };
     const headers = { ...securityHeaders, ...unbuffered, "content-type": "application/x-ndjson" };
-    return { status: 200, headers, body: this.#pulses(arrival, input) };
+    return { status: 200, headers, body: this.#pulses(arrival, input, viewer.tenant) };
   }
 
-  async *#pulses(arrival: Arrival<Native>, input: { readonly tenant: string }): AsyncGenerator<string, void> {
+  async *#pulses(
+    arrival: Arrival<Native>,
+    input: { readonly tenant: string },
+    owner: Tenant,
+  ): AsyncGenerator<string, void> {
     const { signal } = arrival;
-    this.#pulseCount += 1;
+    // Acquired here because `finally` never runs if the generator isn't started. When this loses a race, the browser reconnects.
+    if (!this.#streams.tryAcquire(owner)) return;
     try {
       for (let count = 1; !signal.aborted; count++) {
         yield `${JSON.stringify(await this.#ask("pulse", input, signal))}\n`;
@@ -202,7 +220,7 @@ export class Handler<Native, Who extends Viewer = Viewer> {
     } catch (error) {
       if (!signal.aborted) yield `${JSON.stringify(this.#refusal(error, signal).refused)}\n`;
     } finally {
-      this.#pulseCount -= 1;
+      this.#streams.release(owner);
     }
   }
 
@@ -294,8 +312,8 @@ function scopedInput(name: CallableName, given: unknown, tenant: Tenant, viewer:
   return input;
 }
 
-function tooMany(max: number, what: string): KronError {
-  return new KronError("KRON_QUEUE_FULL", `Expected at most ${max} ${what} at a time`, {
+function tooMany(what: string): KronError {
+  return new KronError("KRON_QUEUE_FULL", `Too many ${what}`, {
     hint: "Try again in a moment",
   });
 }

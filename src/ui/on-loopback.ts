@@ -8,6 +8,7 @@ import { once } from "node:events";
 import type { IncomingMessage } from "node:http";
 import type { AddressInfo } from "node:net";
 import { KronError, messageOf } from "../core/errors.ts";
+import { markAuthenticated } from "../server/http/connection-limits.ts";
 import { makeServer } from "../server/http/node-server.ts";
 import { systemClock } from "../system/system.ts";
 import { answerNode } from "./adapters.ts";
@@ -49,9 +50,11 @@ export async function listenOnLoopback(parts: LoopbackParts): Promise<LoopbackDa
     login: "link",
     hostNames: new Set(),
     clock: systemClock(),
-    admit({ header }) {
-      if (tokens.has(hashOf(authorizationOf({ header }) ?? ""))) return { name, canChange, tenant: null };
-      throw unauthorized("Expected a browser that came by a link");
+    admit({ header, native }) {
+      if (!tokens.has(hashOf(authorizationOf({ header }) ?? "")))
+        throw unauthorized("Expected a browser that came by a link");
+      markAuthenticated(native.socket, null);
+      return { name, canChange, tenant: null };
     },
     redeem(secret) {
       if (typeof secret !== "string" || hashOf(secret) !== linkHash)

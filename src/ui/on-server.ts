@@ -9,9 +9,10 @@ import { KronError } from "../core/errors.ts";
 import type { IpcMethod } from "../ipc/methods.ts";
 import type { Logger } from "../ports.ts";
 import type { AuditLog } from "../server/audit/audit-record.ts";
+import { auditTarget } from "../server/audit/audit-target.ts";
 import { allows, type Identity } from "../server/auth/identity.ts";
 import { type Refusal, refusalOf } from "../server/http/call.ts";
-import { admit, arrivalOf, type GateParts } from "../server/http/gate.ts";
+import { admit, type GateParts } from "../server/http/gate.ts";
 import { systemClock } from "../system/system.ts";
 import { answerNode } from "./adapters.ts";
 import { authorizationOf, Handler, type Viewer } from "./handler.ts";
@@ -34,8 +35,13 @@ const stranger = { actor: "anonymous", role: "none", tenant: null } as const;
 export function serverDashboard(parts: ServerDashboardParts): RequestListener {
   const { title, dataDir, methods, gate, audit, logger, closing } = parts;
   const caller = localCaller((name) => methods.get(name) as IpcMethod);
-  const refused = (action: string, identity: Identity | undefined, { status, audited }: Refusal): void => {
-    if (audited !== null) audit.record({ ...(identity ?? stranger), ...audited, action, status });
+  const refused = (
+    action: string,
+    identity: Identity | undefined,
+    { status, audited }: Refusal,
+    target?: string,
+  ): void => {
+    if (audited !== null) audit.record({ ...(identity ?? stranger), ...audited, action, status, target });
   };
   const handler = new Handler<IncomingMessage, Viewer & { readonly identity: Identity }>({
     login: "token",
@@ -43,13 +49,9 @@ export function serverDashboard(parts: ServerDashboardParts): RequestListener {
     clock: systemClock(),
     logger,
     about: () => ({ title, source: dataDir }),
-    admit({ native, header }) {
-      const { headers, remoteAddress } = arrivalOf(native);
+    admit({ native: { headers, socket }, header }) {
       // The handler has checked the origin, also behind a proxy.
-      const arrival = {
-        remoteAddress,
-        headers: { ...headers, origin: undefined, authorization: authorizationOf({ header }) },
-      };
+      const arrival = { socket, headers: { ...headers, origin: undefined, authorization: authorizationOf({ header }) } };
       const { identity, refusal } = admit(gate, arrival, { role: "reader", scope: "tenant" });
       if (refusal !== undefined) refused("ui", identity, refusal);
       if (refusal?.status === 429) throw new KronError("KRON_QUEUE_FULL", "There are too many requests");
@@ -60,11 +62,13 @@ export function serverDashboard(parts: ServerDashboardParts): RequestListener {
       return { identity, name: identity.actor, tenant: identity.tenant, canChange: allows(identity.role, "operator") };
     },
     ask: (name, input, signal) => ask(caller, name, input as never, { signal }),
-    async record({ identity }, name, error) {
+    async record({ identity }, { name, tenant, input }, error) {
+      const target = auditTarget(input, tenant);
       const action = routes[name as HttpName]?.action ?? name;
       const kind = operations[name].audit;
-      if (error !== undefined) refused(action, identity, refusalOf(error));
-      else if (kind !== "refusals") audit.record({ ...identity, action, status: 200, outcome: "ok", reason: null });
+      if (error !== undefined) refused(action, identity, refusalOf(error), target);
+      else if (kind !== "refusals")
+        audit.record({ ...identity, action, status: 200, outcome: "ok", reason: null, target });
       if (kind === "change") await audit.flushed();
     },
   });

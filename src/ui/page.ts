@@ -35,17 +35,18 @@ const page = `<!doctype html>
 
 interface File {
   readonly type: string;
-  readonly text: string;
+  /** Shared by all responses. Node would copy a string for each client that is slow to read it. */
+  readonly bytes: Buffer;
   /** Made at the first request. */
   tag?: string;
   packed?: Promise<Uint8Array>;
 }
 
 const files = new Map<string | null, File>([
-  [null, { type: "text/html", text: page }],
-  ["kron.js", { type: "text/javascript", text: script }],
-  ["kron.css", { type: "text/css", text: style }],
-  ["kron.svg", { type: "image/svg+xml", text: icon }],
+  [null, { type: "text/html", bytes: Buffer.from(page) }],
+  ["kron.js", { type: "text/javascript", bytes: Buffer.from(script) }],
+  ["kron.css", { type: "text/css", bytes: Buffer.from(style) }],
+  ["kron.svg", { type: "image/svg+xml", bytes: Buffer.from(icon) }],
 ]);
 
 /** The answer to a request for the file `name`, or for the page if that is null. */
@@ -59,11 +60,11 @@ export async function fileAnswer(
 }> {
   const file = files.get(name);
   if (file === undefined) return { status: 404, headers: securityHeaders, body: "" };
-  file.tag ??= `W/"${createHash("sha256").update(file.text).digest("base64url").slice(0, 22)}"`;
+  file.tag ??= `W/"${createHash("sha256").update(file.bytes).digest("base64url").slice(0, 22)}"`;
   const caching = { "cache-control": "no-cache", etag: file.tag, vary: "accept-encoding" };
   const headers = { ...securityHeaders, ...caching, "content-type": `${file.type}; charset=utf-8` };
   if (header("if-none-match") === file.tag) return { status: 304, headers, body: "" };
-  if (!/\bgzip\b/.test(header("accept-encoding") ?? "")) return { status: 200, headers, body: file.text };
-  file.packed ??= promisify(gzip)(file.text);
+  if (!/\bgzip\b/.test(header("accept-encoding") ?? "")) return { status: 200, headers, body: file.bytes };
+  file.packed ??= promisify(gzip)(file.bytes);
   return { status: 200, headers: { ...headers, "content-encoding": "gzip" }, body: await file.packed };
 }

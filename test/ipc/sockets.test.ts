@@ -306,7 +306,7 @@ test("18: thousands of idle connections, or of one byte, take a bounded part of 
     return framesIn(Buffer.concat(chunks)).map(({ body }) => body[0]);
   });
   const codes = (await Promise.all(told)).flat().sort();
-  equal([codes[0], codes.at(-1)], ["KRON_IPC_OVERLOADED", "KRON_IPC_PROTOCOL"]);
+  equal(codes, Array(8).fill("KRON_IPC_PROTOCOL"), "four are evicted, and the others time out");
   await calm();
   ok(most <= 9, `${most} connections at a time`);
   is(await (await rig.connect()).call("echo", "there is room again"), "there is room again");

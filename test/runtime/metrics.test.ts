@@ -4,7 +4,10 @@ import { equal, is, match, not } from "uvu/assert";
 import { VirtualClock } from "../../src/testing.ts";
 import { scratchDirectory } from "../bin/command-line.ts";
 import { KronProcess } from "../bin/kron-process.ts";
+import { ask } from "../server/http/http-rig.ts";
+import { until } from "../support/deadline.ts";
 import { freePort } from "../support/free-port.ts";
+import { openIdleSockets } from "../support/idle-sockets.ts";
 import { codeOf, freshDirectory, make, silent } from "../support/runtimes.ts";
 import { suite } from "../support/suite.ts";
 
@@ -83,6 +86,34 @@ test("at most maxTimers have series: tagged ones first, then failing ones", asyn
     equal([numberOf(text, "kron_timers_omitted"), numberOf(text, "kron_timers_failing")], [4 - maxTimers, 1]);
   }
   is(await codeOf(() => kron.metrics({ maxTimers: -1 })), "KRON_OPTION_INVALID");
+});
+
+test("one tenant can't crowd out the series of the others", async () => {
+  await using kron = make();
+  await kron.start();
+  const [noisy, quiet] = [kron.tenant("noisy"), kron.tenant("quiet")];
+  await noisy.enqueue(Array.from({ length: 1_000 }, (_, index) => ({ task: `task${index}` })));
+  for (const id of ["a", "b", "c"]) await noisy.schedule(id, { every: "1h", task: "task0", tags: ["metrics"] });
+  await quiet.schedule("d", { every: "1h", task: "mail" });
+  await kron.schedule("e", { every: "1h", task: "report" });
+  const text = await kron.metrics({ maxTimers: 3 });
+  equal(
+    [...text.matchAll(/^kron_timer_failing\{timer="(\w+)"/gm)].map(([, id]) => id),
+    ["e", "a", "d"],
+  );
+  for (const task of ["mail", "report"]) is(numberOf(text, `kron_task_runs{task="${task}",state="waiting"}`), 0);
+});
+
+test("the metrics port rejects host names that a website could rebind, and isn't blocked by idle connections", async () => {
+  const port = await freePort();
+  await using kron = make({ metrics: `127.0.0.1:${port}` });
+  await kron.start();
+  using idle = await openIdleSockets({ host: "127.0.0.1", port }, 100);
+  const statusFor = async (host: string) => (await ask(port, "GET", "/metrics", { headers: { host } })).status;
+  for (const host of ["localhost", "10.0.0.1:9464", "app:9464", "host.docker.internal"])
+    is(await statusFor(host), 200, host);
+  for (const host of ["evil.example:9464", "app.local.evil.example"]) is(await statusFor(host), 421, host);
+  await until(() => idle.openCount() <= 64, "the oldest are closed");
 });
 
 test("an address serves only the metrics, also those of another process, until the shutdown", async () => {

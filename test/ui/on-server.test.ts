@@ -1,6 +1,8 @@
 /** The dashboard at `/ui` of a server. */
 
+import { once } from "node:events";
 import { readFileSync } from "node:fs";
+import { connect, type Socket } from "node:net";
 import { join } from "node:path";
 import * as assert from "uvu/assert";
 import type { Overview, TimerTable } from "../../src/api/insight/answers.ts";
@@ -71,8 +73,29 @@ test("a token has its role and its tenant, and its calls are in the audit log", 
     .map((line) => JSON.parse(line));
   const pauses = records
     .filter(({ action }) => action === "timer.pause")
-    .map(({ actor, outcome }) => `${actor} ${outcome}`);
-  assert.equal(pauses.sort(), ["acme error", "operator ok", "reader forbidden"]);
+    .map(({ actor, outcome, target }) => `${actor} ${outcome} ${target}`);
+  assert.equal(pauses.sort(), ["acme error timer=report", "operator ok timer=report", "reader forbidden timer=report"]);
+});
+
+test("one tenant can't use up the open dashboards, and pipelined ones don't leak", async () => {
+  const request = `POST /ui?pulse HTTP/1.1\r\nhost: localhost\r\nx-kron: 1\r\nauthorization: Bearer ${tokens.get("acme")}\r\n\r\n`;
+  const sockets: Socket[] = [];
+  const isAccepted = async (pipelined: number): Promise<boolean> => {
+    const socket = connect(port(), "127.0.0.1");
+    sockets.push(socket);
+    socket.write(request.repeat(pipelined));
+    return String((await once(socket, "data"))[0]).startsWith("HTTP/1.1 200");
+  };
+  try {
+    let count = 0;
+    while (await isAccepted(count < 10 ? 5 : 1)) count += 1;
+    assert.is(count, 250);
+    const other = as("operator").pulses();
+    assert.is((await other.next()).value?.isLive, true);
+    await other.return();
+  } finally {
+    for (const socket of sockets) socket.destroy();
+  }
 });
 
 test("an open page ends when its token is revoked, and when the server stops", async () => {

@@ -10,6 +10,7 @@ import { addressText, parseAddress } from "../../core/options/option-reader.ts";
 import { packCopy } from "../../journal/codec.ts";
 import { FRAME_KIND } from "../../journal/frame.ts";
 import type { Clock, Logger } from "../../ports.ts";
+import { UnauthenticatedConnections } from "../../system/unauthenticated-connections.ts";
 import { memberIds } from "../core/membership.ts";
 import type { Message } from "../core/message.ts";
 import type { Members } from "../log/members.ts";
@@ -250,7 +251,6 @@ export async function callNode(
   }
 }
 
-const strangersMax = 64;
 const connectionsMax = 1_024;
 /** Refused nodes try again and again. This limits how often that is logged. */
 const logEveryMs = 10_000;
@@ -266,7 +266,7 @@ class Acceptor {
   readonly #context: AcceptorContext;
   readonly #server: Server;
   readonly #links = new Set<FrameSocket>();
-  #strangers = 0;
+  readonly #unauthenticated: UnauthenticatedConnections;
   #silentUntilMs = 0;
 
   private constructor(context: AcceptorContext) {
@@ -275,6 +275,8 @@ class Acceptor {
     const onSocket = (socket: Socket): void => void this.#accept(socket);
     this.#server = tls === undefined ? createTcpServer(onSocket) : makeTlsServer(tls, onSocket);
     this.#server.maxConnections = connectionsMax;
+    this.#unauthenticated = new UnauthenticatedConnections(context.clock);
+    this.#server.on("connection", (socket) => this.#unauthenticated.add(socket));
     this.#server.on("tlsClientError", (error, socket: Socket) => {
       this.#logRefusal(socket.remoteAddress, error.message);
       socket.destroy();
@@ -311,31 +313,26 @@ class Acceptor {
 
   /** Ends all connections, and stops listening. */
   close(): Promise<void> {
+    this.#unauthenticated.closeAll();
     for (const link of this.#links) link.destroy();
     return new Promise((resolve) => this.#server.close(() => resolve()));
   }
 
   async #accept(socket: Socket): Promise<void> {
     const link = new FrameSocket(socket);
-    if (this.#strangers >= strangersMax) {
-      link.destroy();
-      return;
-    }
-    this.#strangers += 1;
     this.#links.add(link);
     socket.once("close", () => this.#links.delete(link));
     const { remoteAddress } = socket;
     try {
       requireAuthorized(link);
       const hello = await welcome(link, this.#context, this.#context.judge);
+      this.#unauthenticated.markAuthenticated(socket);
       this.#context.onLink(link, hello);
     } catch (error) {
       // A node that knows the key has received the reason. Others get none.
       this.#logRefusal(remoteAddress, messageOf(error));
       link.end();
       link.socket.destroySoon();
-    } finally {
-      this.#strangers -= 1;
     }
   }
 

@@ -30,6 +30,8 @@ export interface AuditEvent {
   readonly tenant: string | null;
   /** `forbidden`: the required role; `unauthorized`: the refusal; `error`: the error; `ok`: null. */
   readonly reason: string | null;
+  /** What the request acts on, see `auditTarget`. */
+  readonly target?: string | undefined;
 }
 
 /** The audit log of a node. */
@@ -56,6 +58,8 @@ export interface AuditFields {
   readonly role: string;
   readonly tenant_id: string | null;
   readonly reason: string | null;
+  /** Omitted rather than null, so that records written by Kron for Python keep their form and their hash. */
+  readonly target?: string | undefined;
   /** The hash of the record before; empty in the first one. */
   readonly prev_hash: string;
 }
@@ -78,7 +82,7 @@ export const emptyChain: ChainEnd = { seq: 0, hash: "" };
 /** Texts from outside are cut to this length, in UTF-16 units, so that no line is longer than `auditLineBytesMax`. */
 const textLengthMax = 1_000;
 /** A longer line was not written by Kron. */
-export const auditLineBytesMax = 32 * 1024;
+export const auditLineBytesMax = 48 * 1024;
 
 const texts = ["ts", "node_id", "action", "outcome", "actor", "role", "prev_hash", "hash"] as const;
 const textsOrNull = ["tenant_id", "reason"] as const;
@@ -97,6 +101,7 @@ export function nextRecord(end: ChainEnd, event: AuditEvent, nodeId: string, now
     role: event.role,
     tenant_id: event.tenant === null ? null : cleaned(event.tenant),
     reason: event.reason === null ? null : cleaned(event.reason),
+    ...(event.target !== undefined && { target: cleaned(event.target) }),
     prev_hash: end.hash,
   };
   return { ...fields, hash: hashOf(fields) };
@@ -104,15 +109,43 @@ export function nextRecord(end: ChainEnd, event: AuditEvent, nodeId: string, now
 
 /** The SHA-256 of the fields as compact JSON, sorted by name, with `+00:00` in place of the `Z` of the time. */
 export function hashOf(fields: AuditFields): string {
-  const { action, actor, node_id, outcome, prev_hash, reason, role, seq, status, tenant_id, ts } = fields;
-  const sorted = { action, actor, node_id, outcome, prev_hash, reason, role, seq, status, tenant_id };
+  const { action, actor, node_id, outcome, prev_hash, reason, role, seq, status, target, tenant_id, ts } = fields;
+  const sorted = { action, actor, node_id, outcome, prev_hash, reason, role, seq, status, target, tenant_id };
   return hash("sha256", JSON.stringify({ ...sorted, ts: ts.replace(/Z$/, "+00:00") }), "hex");
 }
 
 /** The record as a line, without the line end. */
 export function auditLine(record: AuditRecord): string {
-  const { seq, ts, node_id, action, outcome, status, actor, role, tenant_id, reason, prev_hash, hash: own } = record;
-  const fields = { seq, ts, node_id, action, outcome, status, actor, role, tenant_id, reason, prev_hash, hash: own };
+  const {
+    seq,
+    ts,
+    node_id,
+    action,
+    outcome,
+    status,
+    actor,
+    role,
+    tenant_id,
+    reason,
+    target,
+    prev_hash,
+    hash: own,
+  } = record;
+  const fields = {
+    seq,
+    ts,
+    node_id,
+    action,
+    outcome,
+    status,
+    actor,
+    role,
+    tenant_id,
+    reason,
+    target,
+    prev_hash,
+    hash: own,
+  };
   return JSON.stringify(fields);
 }
 
@@ -136,6 +169,7 @@ function isRecord(value: unknown): value is AuditRecord {
     Number.isSafeInteger(fields.seq) &&
     Number.isSafeInteger(fields.status) &&
     texts.every((name) => typeof fields[name] === "string") &&
+    (fields.target === undefined || typeof fields.target === "string") &&
     textsOrNull.every((name) => fields[name] === null || typeof fields[name] === "string")
   );
 }

@@ -3,13 +3,14 @@
  * route also need a valid token, so that strangers do not learn which paths exist.
  */
 
-import type { IncomingMessage } from "node:http";
-import { isIP } from "node:net";
+import { isIP, type Socket } from "node:net";
 import type { Route } from "../../api/routes.ts";
 import type { CancelWait, Clock } from "../../ports.ts";
+import { addressKey } from "../../system/address-key.ts";
 import { type Authenticator, allows, type Identity, type NoIdentity, type Role } from "../auth/identity.ts";
-import { addressKey, type RateLimiter } from "../auth/rate-limit.ts";
+import type { RateLimiter } from "../auth/rate-limit.ts";
 import { Refusal } from "./call.ts";
+import { markAuthenticated } from "./connection-limits.ts";
 
 /** The parts of a request that the decision needs. */
 interface Arrival {
@@ -18,12 +19,7 @@ interface Arrival {
     readonly origin?: string | undefined;
     readonly authorization?: string | undefined;
   };
-  readonly remoteAddress: string;
-}
-
-/** These parts of a request. */
-export function arrivalOf({ headers, socket }: Pick<IncomingMessage, "headers" | "socket">): Arrival {
-  return { headers, remoteAddress: socket.remoteAddress ?? "unknown" };
+  readonly socket: Socket;
 }
 
 /** The parts that the decision needs. */
@@ -49,7 +45,7 @@ const anonymous: Identity = { actor: "anonymous", role: "reader", tenant: null }
 /** Decides about a request. `route` is undefined if none matches. */
 export function admit(
   parts: GateParts,
-  { headers, remoteAddress }: Arrival,
+  { headers, socket }: Arrival,
   route: Pick<Route, "role" | "scope"> | undefined,
 ): Admission {
   const { hostNames, authenticator, strangers, callers } = parts;
@@ -63,12 +59,16 @@ export function admit(
   const found = authenticator.authenticate(headers.authorization);
   if ("refusal" in found) {
     // Requests beyond the rate limit are not recorded, as they would fill the audit log.
-    const { refusal } = takeTurn(strangers, `address:${addressKey(remoteAddress)}`, anonymous);
+    const { refusal } = takeTurn(strangers, `address:${addressKey(socket.remoteAddress ?? "unknown")}`, anonymous);
     if (refusal !== undefined) return { identity: undefined, refusal };
     return { identity: undefined, refusal: unauthorized(found.refusal) };
   }
   const turn = takeTurn(callers, `token:${found.actor}`, found);
-  if (turn.refusal !== undefined || route === undefined) return turn;
+  if (turn.refusal !== undefined) return turn;
+  if (!markAuthenticated(socket, found.tenant)) {
+    return refused(429, "too many open connections for this tenant", {}, { "retry-after": "1", connection: "close" });
+  }
+  if (route === undefined) return turn;
   const { role, scope } = route;
   const isInScope = scope !== "server" || found.tenant === null;
   if (allows(found.role, role) && isInScope) return turn;

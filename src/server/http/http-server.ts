@@ -12,7 +12,7 @@ import type { NetworkAddress } from "../../core/options/option-reader.ts";
 import type { Clock, Logger } from "../../ports.ts";
 import type { AuditLog } from "../audit/audit-record.ts";
 import { Refusal, refusalOf, WaitingCallers } from "./call.ts";
-import { admit, arrivalOf, type GateParts, Passes } from "./gate.ts";
+import { admit, type GateParts, Passes } from "./gate.ts";
 import {
   type Credentials,
   type HttpLimits,
@@ -187,7 +187,7 @@ function makeApp(parts: AppParts): FastifyInstance {
   for (const name of Object.keys(routes)) new ServedRoute(parts, validator, name as HttpName).serve(app);
   app.addHook("onRequest", (request, _reply, done) => {
     // Without a valid token, a caller does not learn which paths exist.
-    done(request.is404 ? admit(parts.gate, arrivalOf(request), undefined).refusal : undefined);
+    done(request.is404 ? admit(parts.gate, request, undefined).refusal : undefined);
   });
   app.setNotFoundHandler((request, reply) => refuse(reply, notFound(request)));
   app.setErrorHandler((error, _request, reply) => void refuse(reply, refusalOf(error)));

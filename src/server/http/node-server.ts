@@ -8,14 +8,16 @@ import { once } from "node:events";
 import { readFileSync, statSync } from "node:fs";
 import { createServer, type IncomingMessage, type Server, type ServerOptions, type ServerResponse } from "node:http";
 import { createServer as createSecureServer, type ServerOptions as SecureServerOptions } from "node:https";
-import { isIPv4, type Server as NetServer, type Socket } from "node:net";
+import { isIPv4, type Server as NetServer, Socket } from "node:net";
 import { Duplex } from "node:stream";
 import { createSecureContext, type SecureContextOptions, type TlsOptions } from "node:tls";
 import { KronError, messageOf } from "../../core/errors.ts";
 import type { NetworkAddress } from "../../core/options/option-reader.ts";
 import type { CancelWait, Clock, Logger } from "../../ports.ts";
+import { addressKey } from "../../system/address-key.ts";
+import type { UnauthenticatedLimits } from "../../system/unauthenticated-connections.ts";
 import { pause } from "../../system/waiting.ts";
-import { addressKey } from "../auth/rate-limit.ts";
+import { ConnectionLimits } from "./connection-limits.ts";
 
 /** Keys and certificates, in PEM. */
 export interface Credentials extends Pick<SecureContextOptions, "key" | "cert" | "ca"> {
@@ -37,6 +39,7 @@ export interface HttpLimits {
   readonly connectionsMax: number;
   /** The most connections of one address. Those of this machine are not limited, as they may come from a proxy for all clients. */
   readonly connectionsPerAddressMax: number;
+  readonly unauthenticated: UnauthenticatedLimits;
   /** How often the times are checked. */
   readonly lookEveryMs: number;
 }
@@ -51,6 +54,7 @@ export const httpLimits: HttpLimits = {
   handshakeMs: 5_000,
   connectionsMax: 4_096,
   connectionsPerAddressMax: 1_024,
+  unauthenticated: { maxConnections: 512, timeoutMs: 30_000 },
   lookEveryMs: 1_000,
 };
 
@@ -68,7 +72,9 @@ const refusals: Readonly<Record<string, readonly [status: string, error: string]
 export function makeServer(handle: Handle, credentials: Credentials | undefined, limits = httpLimits): Server {
   const { headersMax, handshakeMs, connectionsMax } = limits;
   const options = serverOptions(limits);
+  const connections = new ConnectionLimits(limits);
   const take: Handle = (request, response) => {
+    if (!connections.onRequest(request, response)) return;
     if (request.rawHeaders.length <= 2 * headersMax) handle(request, response);
     else refuseHeaders(response);
   };
@@ -79,8 +85,11 @@ export function makeServer(handle: Handle, credentials: Credentials | undefined,
   // With a limit, Node would silently drop further headers.
   server.maxHeadersCount = 0;
   server.maxConnections = connectionsMax;
+  server.on("connection", (socket) => connections.onConnection(socket));
   server.on("clientError", (error: ParseError, socket) => {
-    const repaired = credentials === undefined ? withEncodedUrl(error) : undefined;
+    // Node reports the error again for each further packet. Replaying only a connection's first packet gives it at most one more parser.
+    const isFirstPacket = socket instanceof Socket && socket.bytesRead === error.rawPacket?.length;
+    const repaired = credentials === undefined && isFirstPacket ? withEncodedUrl(error) : undefined;
     if (repaired === undefined) refuseBytes(error, socket);
     else server.emit("connection", replay(repaired, socket as Socket));
   });
@@ -169,7 +178,7 @@ function replay(request: Buffer, socket: Socket): Duplex {
       done(error);
     },
   });
-  Object.defineProperty(connection, "remoteAddress", { value: socket.remoteAddress });
+  Object.assign(connection, { remoteAddress: socket.remoteAddress, remotePort: socket.remotePort });
   socket.once("close", () => connection.destroy());
   connection.push(request);
   return connection;

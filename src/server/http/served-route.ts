@@ -13,6 +13,7 @@ import type { Tenant } from "../../core/ids.ts";
 import { optionHint } from "../../core/options/option-reader.ts";
 import type { Logger } from "../../ports.ts";
 import type { AuditLog } from "../audit/audit-record.ts";
+import { auditTarget } from "../audit/audit-target.ts";
 import type { Identity } from "../auth/identity.ts";
 import {
   type Call,
@@ -23,7 +24,7 @@ import {
   type WaitingCallers,
   waitingCaller,
 } from "./call.ts";
-import { admit, arrivalOf, confirm, type GateParts, type Pass, type Passes } from "./gate.ts";
+import { admit, confirm, type GateParts, type Pass, type Passes } from "./gate.ts";
 import { isFromPython, pythonRefusal } from "./kron-python.ts";
 import type { RequestTally } from "./server-handlers.ts";
 
@@ -66,6 +67,8 @@ export class ServedRoute {
   readonly #name: HttpName;
   readonly #route: Route;
   readonly #admitted = new WeakMap<FastifyRequest, Pass>();
+  /** The parsed input of requests that passed validation. */
+  readonly #inputs = new WeakMap<FastifyRequest, object>();
   readonly #checkQuery: Check;
   readonly #checkBody: Check;
 
@@ -99,9 +102,8 @@ export class ServedRoute {
   /** Decides about the request before its body is read. */
   #letIn(request: FastifyRequest): Refusal | undefined {
     const { gate, passes } = this.#parts;
-    const arrival = arrivalOf(request);
-    const { identity, refusal } = admit(gate, arrival, this.#route);
-    if (identity !== undefined) this.#admitted.set(request, passes.issue(arrival, identity, this.#route.role));
+    const { identity, refusal } = admit(gate, request, this.#route);
+    if (identity !== undefined) this.#admitted.set(request, passes.issue(request, identity, this.#route.role));
     return refusal;
   }
 
@@ -181,13 +183,13 @@ export class ServedRoute {
       waiting: this.#parts.waiting,
     });
     const body = (request.body ?? {}) as object;
-    const params = Object.entries(request.params as object).map(([name, value]) => [paramName(name), value]);
     const { query: inQuery, body: inBody } = this.#route;
     const input = {
       ...(inQuery && fromJson(inQuery, request.query ?? {})),
       ...(inBody && fromJson(inBody, body)),
-      ...Object.fromEntries(params),
+      ...pathInput(request),
     };
+    this.#inputs.set(request, input);
     const nulls = Object.entries(body).flatMap(([name, value]) => (value === null ? [name] : []));
     const isPython = isFromPython(request.raw);
     return { identity, tenant: tenantOf(identity, named), input, nulls, isPython, caller };
@@ -222,8 +224,12 @@ export class ServedRoute {
     status: number,
     audited: { readonly outcome: "ok" | "forbidden" | "unauthorized" | "error"; readonly reason: string | null },
   ): void {
-    const { actor = "anonymous", role = "none", tenant = null } = this.#admitted.get(request)?.identity ?? {};
-    this.#parts.audit.record({ ...audited, action: this.#route.action, status, actor, role, tenant });
+    const identity = this.#admitted.get(request)?.identity;
+    const { actor = "anonymous", role = "none", tenant = null } = identity ?? {};
+    const input: { readonly tenantId?: string } = this.#inputs.get(request) ?? pathInput(request);
+    // Anonymous clients don't get to write their own text into the log.
+    const target = identity && auditTarget(input, (request.query as Query).tenant_id ?? input.tenantId);
+    this.#parts.audit.record({ ...audited, action: this.#route.action, status, actor, role, tenant, target });
   }
 }
 
@@ -238,6 +244,10 @@ function send(reply: FastifyReply, status: number, payload: unknown, mediaType =
     .headers({ "cache-control": "no-store", "x-content-type-options": "nosniff" })
     .type(mediaType)
     .send(payload);
+}
+
+function pathInput({ params }: FastifyRequest): object {
+  return Object.fromEntries(Object.entries(params as object).map(([name, value]) => [paramName(name), value]));
 }
 
 function tenantOf({ tenant }: Identity, named: string | undefined): Tenant | undefined {

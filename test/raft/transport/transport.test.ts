@@ -10,10 +10,12 @@ import { genesis, type Member, type Members } from "../../../src/raft/log/member
 import { fetchSnapshot, type SnapshotFile } from "../../../src/raft/transport/snapshot-transfer.ts";
 import { Transport, type TransportOptions } from "../../../src/raft/transport/transport.ts";
 import { systemClock, systemRandom } from "../../../src/system/system.ts";
+import { VirtualClock } from "../../../src/testing.ts";
 import { silent, testKey } from "../../cluster/tcp-rig.ts";
 import { turns } from "../../journal/harness.ts";
 import { until } from "../../support/deadline.ts";
 import { freePort } from "../../support/free-port.ts";
+import { openIdleSockets } from "../../support/idle-sockets.ts";
 import { SimDisk } from "../../support/sim-disk.ts";
 import { suite } from "../../support/suite.ts";
 
@@ -84,6 +86,17 @@ test("bug 9: a node is known by its number, and may be reached at another addres
   await sendUntil(two, 2, 1, () => one.heard.length > 0, "node 1 hears node 2");
   await sendUntil(one, 1, 2, () => two.heard.length > 0, "node 2 is answered where it is");
   equal([one.heard[0]?.from, two.heard[0]?.from], [2, 1]);
+  for (const { transport } of [one, two]) await transport.close();
+});
+
+test("idle connections to the Raft port don't keep a node out", async () => {
+  let members = genesis;
+  // Idle connections never time out on this clock.
+  const [one, two] = [await listen(1, () => members), await listen(2, () => members, { clock: new VirtualClock(0) })];
+  members = membersAt([1, one.transport.address], [2, two.transport.address]);
+  using idle = await openIdleSockets({ host: "127.0.0.1", port: Number(two.transport.address.split(":")[1]) }, 300);
+  await sendUntil(one, 1, 2, () => two.heard.length > 0, "node 2 hears node 1");
+  await until(() => idle.openCount() <= 256, "the oldest are closed");
   for (const { transport } of [one, two]) await transport.close();
 });
 

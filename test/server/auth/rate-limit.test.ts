@@ -1,6 +1,7 @@
 import fc from "fast-check";
 import * as assert from "uvu/assert";
-import { addressKey, makeRateLimiter } from "../../../src/server/auth/rate-limit.ts";
+import { makeRateLimiter } from "../../../src/server/auth/rate-limit.ts";
+import { addressKey } from "../../../src/system/address-key.ts";
 import { VirtualClock } from "../../../src/testing.ts";
 import { suite } from "../../support/suite.ts";
 

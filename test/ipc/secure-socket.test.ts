@@ -1,0 +1,26 @@
+/** The port on which the processes of a store reach each other. */
+
+import type { AddressInfo } from "node:net";
+import { is } from "uvu/assert";
+import { dialSecure, listenSecure } from "../../src/ipc/secure-socket.ts";
+import { systemClock } from "../../src/system/system.ts";
+import { until } from "../support/deadline.ts";
+import { openIdleSockets } from "../support/idle-sockets.ts";
+import { suite } from "../support/suite.ts";
+
+const test = suite("ipc/secure-socket");
+
+test("connections that never finish the TLS handshake are limited, and don't displace one that has", async () => {
+  const key = new Uint8Array(32);
+  const server = await listenSecure({ host: "127.0.0.1", port: 0 }, key, (socket) => socket.write("hello\n"));
+  const address = { host: "127.0.0.1", port: (server.address() as AddressInfo).port };
+  const before = await dialSecure(address, key, systemClock(), 60_000);
+  using idle = await openIdleSockets(address, 300);
+  await until(() => idle.openCount() <= 256, "the oldest are closed");
+  const after = await dialSecure(address, key, systemClock(), 60_000);
+  is(before.socket.destroyed, false);
+  for (const { socket } of [before, after]) socket.destroy();
+  server.close();
+});
+
+test.run();

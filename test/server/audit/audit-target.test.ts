@@ -1,0 +1,67 @@
+/** The `target` field of audit records. */
+
+import { equal, is, match } from "uvu/assert";
+import { AuditChain, auditLine, emptyChain, nextRecord } from "../../../src/server/audit/audit-record.ts";
+import { auditTarget } from "../../../src/server/audit/audit-target.ts";
+import { suite } from "../../support/suite.ts";
+import { startRig } from "../http/http-rig.ts";
+import { eventOf } from "./audit-rig.ts";
+
+const test = suite("audit target");
+
+test("a request's record names its target, whether or not it succeeds, but never its payload", async () => {
+  const rig = await startRig();
+  const timer = { task: "mail", every: "1h", payload: "secret" };
+  const cases: readonly (readonly [request: string, token: string, body: unknown, target: string | undefined])[] = [
+    ["POST /v1/timers", "admin", { ...timer, id: "a" }, "timer=a task=mail"],
+    ["PUT /v1/timers/b?tenant_id=acme", "admin", timer, "tenant=acme timer=b task=mail"],
+    ["DELETE /v1/timers/a", "reader", undefined, "timer=a"],
+    ["DELETE /v1/timers/a", "wrong", undefined, undefined],
+    ["POST /v1/timers/x%20timer%3Dy/pause", "admin", undefined, 'timer="x timer=y"'],
+    ["POST /v1/runs/r1/fail", "worker", { worker_id: "w", fencing_token: 1, error: "secret" }, "run=r1 worker=w"],
+    [
+      "POST /v1/selection",
+      "admin",
+      { action: "pause", prefix: "a", dry_run: true },
+      "action=pause dry_run=true prefix=a",
+    ],
+    [
+      "POST /v1/jobs",
+      "admin",
+      {
+        jobs: [
+          { task: "mail", id: "c" },
+          { task: "mail", id: "d" },
+        ],
+      },
+      "timer=c timer=d task=mail",
+    ],
+    ["POST /v1/cluster/leave", "admin", { node_id: "n3" }, "node=n3"],
+    ["GET /v1/timers", "reader", undefined, undefined],
+  ];
+  try {
+    for (const [request, token, body] of cases)
+      await rig.ask(...(request.split(" ") as [string, string]), { token, body });
+    equal(
+      rig.audited.map(({ target }) => target),
+      cases.map(([, , , target]) => target),
+    );
+  } finally {
+    await rig.close();
+  }
+});
+
+test("a long list is shortened, and its length is recorded", () => {
+  const ids = Array.from({ length: 500 }, (_, index) => `t${index}`);
+  match(auditTarget({ ids }, null) ?? "", /^timer_count=500 timer=t0 .* timer=t9$/);
+});
+
+test("the hash covers the target", () => {
+  const line = auditLine(nextRecord(emptyChain, { ...eventOf("reason"), target: "timer=a" }, "n1", 0));
+  is(new AuditChain().check(line, 1).kind, "good");
+  for (const changed of [line.replace("timer=a", "timer=b"), line.replace('"target":"timer=a",', "")]) {
+    is(new AuditChain().check(changed, 1).kind, "bad");
+  }
+});
+
+test.run();
