@@ -12,6 +12,13 @@ type Round = (random: Seeded) => Promise<string>;
 
 /** `minLabels`: a campaign whose rounds produced fewer distinct labels didn't exercise enough, and fails. */
 const targets: Readonly<Record<string, { readonly load: () => Promise<Round>; readonly minLabels: number }>> = {
+  http: {
+    async load() {
+      const fuzzer = await (await import("./http-fuzz.ts")).HttpFuzzer.start();
+      return (random) => fuzzer.round(random);
+    },
+    minLabels: 10,
+  },
   ipc: { load: async () => (await import("./ipc-fuzz.ts")).fuzzRound, minLabels: 4 },
   reads: { load: async () => startSandbox("reads").round, minLabels: 30 },
   values: { load: async () => startSandbox("values").round, minLabels: 3 },
