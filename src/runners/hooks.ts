@@ -4,21 +4,21 @@
  */
 
 import { createHash } from "node:crypto";
-import { urlToHttpOptions } from "node:url";
 import { assert, unreachable } from "../core/assert.ts";
 import type { NotificationFormat } from "../core/definition.ts";
 import { cutText } from "../core/error-pattern.ts";
-import { KronError, messageOf } from "../core/errors.ts";
+import { isKronError, KronError, messageOf } from "../core/errors.ts";
 import type { Notification } from "../core/notification.ts";
 import type { AttemptEnd, AttemptHandle, AttemptOrder, Clock, Heartbeat, Logger, TargetRunner } from "../ports.ts";
-import { HttpConnections, readAnswer } from "../system/http-connections.ts";
+import { readAnswer } from "../system/http-connections.ts";
 import { within } from "../system/waiting.ts";
 import { withReferences } from "./environment.ts";
+import { OutboundHttp, type OutboundRequest } from "./outbound-http.ts";
 import { parseRetryAfter } from "./retry-after.ts";
 
 /** Sends the notifications of web hooks. */
 export class HookRunner implements TargetRunner {
-  readonly #connections = new HttpConnections();
+  readonly #connections = new OutboundHttp();
 
   start(order: AttemptOrder, done: (end: AttemptEnd) => void): AttemptHandle {
     const stop = new AbortController();
@@ -116,7 +116,7 @@ const closeMsMax = 2_000;
 export class Heartbeats {
   readonly #clock: Clock;
   readonly #logger: Logger;
-  readonly #connections = new HttpConnections({}, 16);
+  readonly #connections = new OutboundHttp(16);
   /** The last heartbeat of each URL, until it is sent or dropped. */
   readonly #lines = new Map<string, Promise<void>>();
   #waitingCount = 0;
@@ -184,7 +184,7 @@ const healthchecksPath = { start: "/start", success: "", failure: "/fail" } as c
  * The request of a heartbeat: for the URL of a monitor of Sentry Crons as https://docs.sentry.io/product/crons/getting-started/http/ has it,
  * otherwise as https://healthchecks.io/docs/http_api/ has it. Both pair the two steps by a UUID, which is the same for every leader.
  */
-function heartbeatRequest({ url: given, step, runKey }: Heartbeat): HookRequest {
+function heartbeatRequest({ url: given, step, runKey }: Heartbeat): OutboundRequest {
   const url = hookUrl(given, "heartbeat");
   const digits = createHash("sha256").update(runKey).digest("hex");
   const uuid = digits.replace(/^(.{8})(.{4}).(.{3}).(.{3})(.{12}).*/, "$1-$2-4$3-8$4-$5");
@@ -198,13 +198,6 @@ function heartbeatRequest({ url: given, step, runKey }: Heartbeat): HookRequest 
   return { method: "POST", url, headers: {} };
 }
 
-interface HookRequest {
-  readonly method: string;
-  readonly url: URL;
-  readonly headers: Readonly<Record<string, string>>;
-  readonly body?: Uint8Array;
-}
-
 function hookUrl(given: string, what: string): URL {
   const text = withReferences(given, process.env, what);
   if (/^https?:/i.test(text) && URL.canParse(text)) return new URL(text);
@@ -212,18 +205,14 @@ function hookUrl(given: string, what: string): URL {
 }
 
 /** Resolves with the status of a success. Rejects with `KRON_HTTP_FAILED`, or with the reason of `signal`. */
-async function call(
-  connections: HttpConnections,
-  { url, ...request }: HookRequest,
-  signal: AbortSignal,
-): Promise<number> {
+async function call(connections: OutboundHttp, request: OutboundRequest, signal: AbortSignal): Promise<number> {
   const headers = { "user-agent": "kron", ...request.headers };
-  const message = { ...urlToHttpOptions(url), ...request, headers, isSecure: url.protocol === "https:", timeout: 0 };
   const { status, headers: answered } = await connections
-    .send(message, signal)
+    .send({ ...request, headers }, signal)
     .then((response) => readAnswer(response, 4_096))
     .catch((error: { readonly cause?: { readonly code?: string }; readonly code?: string }) => {
       signal.throwIfAborted();
+      if (isKronError(error)) throw error;
       throw failed("an answer", error.cause?.code ?? error.code ?? "none");
     });
   if (status >= 200 && status <= 299) return status;

@@ -4,15 +4,15 @@
  */
 
 import type { IncomingHttpHeaders } from "node:http";
-import { urlToHttpOptions } from "node:url";
 import { assert } from "../core/assert.ts";
 import type { HttpTarget } from "../core/definition.ts";
-import { KronError, messageOf } from "../core/errors.ts";
+import { isKronError, KronError, messageOf } from "../core/errors.ts";
 import { parseExactJson } from "../core/exact-json.ts";
 import { checkPayload } from "../core/payload.ts";
 import type { AttemptEnd, AttemptHandle, AttemptOrder, TargetRunner } from "../ports.ts";
-import { ExchangeError, type HttpAnswer, HttpConnections, readAnswer } from "../system/http-connections.ts";
+import { ExchangeError, type HttpAnswer, readAnswer } from "../system/http-connections.ts";
 import { type Environment, withReferences } from "./environment.ts";
+import { OutboundHttp } from "./outbound-http.ts";
 import { type PlainBytes, plainBytes } from "./plain-bytes.ts";
 import { parseRetryAfter } from "./retry-after.ts";
 
@@ -34,7 +34,7 @@ const repeatableMethods: ReadonlySet<string> = new Set(["GET", "HEAD", "PUT", "D
 export class HttpRunner implements TargetRunner {
   readonly #environment: () => Environment;
   readonly #idleMs: number;
-  readonly #connections = new HttpConnections();
+  readonly #connections = new OutboundHttp();
   readonly #attempts = new Map<AbortController, Promise<void>>();
 
   constructor({ environment, idleMs = idleMsDefault }: HttpRunnerParts) {
@@ -71,8 +71,7 @@ export class HttpRunner implements TargetRunner {
   /** Sends the request, and again where it is redirected to. Rejects with the reason of `signal`. */
   async #ask(target: HttpTarget, request: HttpRequest, signal: AbortSignal, redirects = 0): Promise<AttemptEnd> {
     const { method, url, headers, body } = request;
-    const isSecure = url.protocol === "https:";
-    const message = { ...urlToHttpOptions(url), isSecure, method, headers, body, timeout: this.#idleMs };
+    const message = { url, method, headers, body, timeout: this.#idleMs };
     try {
       const response = await this.#connections.send(message, signal);
       const { statusCode: status = 0, headers } = response;
@@ -88,7 +87,7 @@ export class HttpRunner implements TargetRunner {
       if (redirects === redirectsMax) return misdirected(request, status, `more than ${redirectsMax} redirects`);
       return await this.#ask(target, next, signal, redirects + 1);
     } catch (error) {
-      if (signal.aborted) throw error;
+      if (signal.aborted || isKronError(error)) throw error;
       const isExchange = error instanceof ExchangeError;
       if (isExchange && error.isStale && repeatableMethods.has(method)) {
         return this.#ask(target, request, signal, redirects);

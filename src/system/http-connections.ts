@@ -24,7 +24,9 @@ export interface HttpMessage extends Pick<RequestOptions, "host" | "hostname" | 
   readonly headers: Readonly<Record<string, string>>;
   readonly body?: Uint8Array | undefined;
   /** The request fails after this time without data; default never. */
-  readonly timeout?: number;
+  readonly timeout?: number | undefined;
+  /** Overrides the pool's own agent, to go through a proxy. */
+  readonly agent?: RequestOptions["agent"];
 }
 
 /** A request without a complete response. `cause` says why. */
@@ -41,8 +43,8 @@ export class ExchangeError extends Error {
   }
 }
 
-// Many servers close idle connections after 5 s. The client closes earlier, unless the server names a time.
-const agentOptions = { keepAlive: true, maxFreeSockets: 16, timeout: 4_000 } as const;
+/** Many servers close idle connections after 5 s. The client closes earlier, unless the server names a time. */
+export const agentOptions = { keepAlive: true, maxFreeSockets: 16, timeout: 4_000 } as const;
 
 /** Connections to any number of servers. */
 export class HttpConnections {
@@ -65,8 +67,8 @@ export class HttpConnections {
     const options = { ...more, timeout };
     return new Promise((resolve, reject) => {
       const sent = isSecure
-        ? secureRequest({ ...options, agent: this.#secureAgent })
-        : request({ ...options, agent: this.#agent });
+        ? secureRequest({ agent: this.#secureAgent, ...options })
+        : request({ agent: this.#agent, ...options });
       let response: IncomingMessage | undefined;
       let wasSent = false;
       const fail = (reason: Error): void => {

@@ -1,0 +1,114 @@
+/**
+ * Sends the requests of `http` timers, webhooks and heartbeats, honoring `HTTP_PROXY`, `HTTPS_PROXY` and `NO_PROXY`. Traffic between Kron's
+ * own processes doesn't come through here, and is never proxied.
+ */
+
+import type { Agent, IncomingMessage } from "node:http";
+import { isIP } from "node:net";
+import { checkServerIdentity, type PeerCertificate } from "node:tls";
+import { urlToHttpOptions } from "node:url";
+import { getProxyForUrl } from "proxy-from-env";
+import { KronError } from "../core/errors.ts";
+import { agentOptions, HttpConnections, type HttpMessage } from "../system/http-connections.ts";
+import { lazily } from "../system/own-file.ts";
+import { systemClock } from "../system/system.ts";
+
+const loadHttpAgent = lazily(() => import("http-proxy-agent"));
+const loadHttpsAgent = lazily(() => import("https-proxy-agent"));
+
+/** How long a proxy may take to accept a connection and open a tunnel. */
+const connectTimeoutMs = 30_000;
+
+/** A request to any `http:` or `https:` URL. */
+export interface OutboundRequest extends Pick<HttpMessage, "headers" | "body" | "timeout"> {
+  readonly method: string;
+  readonly url: URL;
+}
+
+/** A connection pool that routes each request directly or through a proxy, depending on the environment. */
+export class OutboundHttp {
+  readonly #direct: HttpConnections;
+  readonly #maxSockets: number;
+  /** Keyed by the target's protocol and the proxy's URL. */
+  readonly #agents = new Map<string, Agent>();
+  readonly #connecting = new Set<AbortController>();
+
+  /** `maxSockets` limits the connections per server. */
+  constructor(maxSockets = Number.POSITIVE_INFINITY) {
+    this.#direct = new HttpConnections({}, maxSockets);
+    this.#maxSockets = maxSockets;
+  }
+
+  /** Like `HttpConnections.send`. Also rejects with `KRON_OPTION_INVALID` if the proxy variable isn't an HTTP or HTTPS URL. */
+  async send({ url, ...request }: OutboundRequest, signal: AbortSignal): Promise<IncomingMessage> {
+    const isSecure = url.protocol === "https:";
+    const message = { ...urlToHttpOptions(url), ...request, isSecure };
+    const proxy = proxyFor(url);
+    if (proxy === undefined) return this.#direct.send(message, signal);
+    const ProxyAgent = isSecure ? (await loadHttpsAgent()).HttpsProxyAgent : (await loadHttpAgent()).HttpProxyAgent;
+    const key = `${url.protocol} ${proxy.href}`;
+    let agent = this.#agents.get(key);
+    if (agent === undefined) {
+      agent = this.#limitConnect(new ProxyAgent(proxy, { ...agentOptions, maxSockets: this.#maxSockets }));
+      // Without this, the agent guesses the protocol from the stack trace.
+      Object.assign(agent, { protocol: url.protocol });
+      this.#agents.set(key, agent);
+    }
+    // Given a relative path, the agent takes the destination from the Host header, which a timer can override.
+    const route = isSecure ? identityCheckFor(message.hostname ?? "") : { path: `${url.origin}${message.path}` };
+    return this.#direct.send({ ...message, ...route, agent }, signal);
+  }
+
+  /** Closes all connections, including busy ones. */
+  close(): void {
+    this.#direct.close();
+    for (const agent of this.#agents.values()) agent.destroy();
+    for (const controller of this.#connecting) controller.abort();
+  }
+
+  /** Neither the request nor the agent owns a socket until `connect` resolves, so an unresponsive proxy would keep it open forever. */
+  #limitConnect(agent: ProxyAgent): Agent {
+    const connect = agent.connect.bind(agent);
+    agent.connect = async (...args) => {
+      const controller = new AbortController();
+      const cancelTimeout = systemClock().wakeAfter(connectTimeoutMs, () => controller.abort(), false);
+      this.#connecting.add(controller);
+      agent.connectOpts = { ...agent.connectOpts, signal: controller.signal };
+      try {
+        return await connect(...args);
+      } finally {
+        cancelTimeout();
+        this.#connecting.delete(controller);
+      }
+    };
+    return agent;
+  }
+}
+
+interface ProxyAgent extends Agent {
+  connectOpts: object;
+  connect(...args: never[]): Promise<unknown>;
+}
+
+function proxyFor(url: URL): URL | undefined {
+  const found = getProxyForUrl(url.href);
+  if (found === "") return undefined;
+  // The library completes a bare `host:port` with the target's scheme. For curl, Go and Python it means plain HTTP.
+  const isVerbatim = ["https_proxy", "HTTPS_PROXY", "all_proxy", "ALL_PROXY"].some(
+    (name) => process.env[name] === found,
+  );
+  const proxy = isVerbatim || url.protocol === "http:" ? found : found.replace(/^https:/, "http:");
+  if (/^https?:/i.test(proxy) && URL.canParse(proxy)) return new URL(proxy);
+  // The value may contain a password, so the error doesn't show it.
+  throw new KronError("KRON_OPTION_INVALID", "The configured proxy isn't an http:// or https:// URL", {
+    hint: "Check HTTP_PROXY, HTTPS_PROXY and ALL_PROXY, or add the host to NO_PROXY",
+  });
+}
+
+/** An IP address isn't sent as the TLS server name, so inside a tunnel Node would check the certificate against the proxy's name. */
+function identityCheckFor(hostname: string): object {
+  if (isIP(hostname) === 0) return {};
+  return {
+    checkServerIdentity: (_: string, certificate: PeerCertificate) => checkServerIdentity(hostname, certificate),
+  };
+}

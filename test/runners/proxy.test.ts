@@ -1,0 +1,141 @@
+import { once } from "node:events";
+import { readFileSync } from "node:fs";
+import { createServer, type Server } from "node:http";
+import { createServer as createSecureServer } from "node:https";
+import { type AddressInfo, connect, type Socket } from "node:net";
+import { text } from "node:stream/consumers";
+import tls from "node:tls";
+import * as assert from "uvu/assert";
+import type { AttemptOrder } from "../../src/ports.ts";
+import { Heartbeats, HookRunner } from "../../src/runners/hooks.ts";
+import { HttpRunner } from "../../src/runners/http.ts";
+import { systemClock } from "../../src/system/system.ts";
+import { until } from "../support/deadline.ts";
+import { HookServer } from "../support/hook-server.ts";
+import { quiet } from "../support/quiet.ts";
+import { suite } from "../support/suite.ts";
+import { repositoryPath } from "../tooling/source-files.ts";
+import { failureOf, orderOf, resultOf, start } from "./target-rig.ts";
+
+const test = suite("runners/proxy");
+const pem = (name: string) => readFileSync(repositoryPath(`test/data/tls/${name}.pem`));
+const portOf = (server: Server) => (server.address() as AddressInfo).port;
+
+// The same effect as NODE_EXTRA_CA_CERTS, which can't be set once the process has started.
+const { createSecureContext } = tls;
+Object.assign(tls, { createSecureContext: (options: object) => createSecureContext({ ...options, ca: pem("ca") }) });
+
+/** Its certificate is valid for localhost and 127.0.0.1. */
+const origin = createSecureServer({ cert: pem("server"), key: pem("server.key") }, (_, response) => response.end("ok"));
+const seen: string[] = [];
+const tunnels: Socket[] = [];
+let authorization: string | undefined;
+let runner: HttpRunner;
+
+/** Responds to plain requests itself, and tunnels to `origin` whatever the requested host. */
+const proxy = createServer(async (request, response) => {
+  seen.push(`${request.method} ${request.url} ${await text(request)}`.trim());
+  response.end();
+}).on("connect", (request, socket: Socket) => {
+  seen.push(`CONNECT ${request.url}`);
+  authorization = request.headers["proxy-authorization"];
+  tunnels.push(socket.on("error", () => undefined));
+  if (request.url === "hangs.invalid:443") socket.resume();
+  else if (request.url === "denied.invalid:443") socket.end("HTTP/1.1 403 Forbidden\r\ncontent-length: 0\r\n\r\n");
+  else {
+    socket.write("HTTP/1.1 200 OK\r\n\r\n");
+    socket.pipe(connect(portOf(origin), "127.0.0.1").on("error", () => undefined)).pipe(socket);
+  }
+});
+
+const request = (http: object | string) => start(runner, orderOf({ http })).end;
+
+test.before(async () => {
+  for (const server of [origin, proxy]) await once(server.listen(0, "127.0.0.1"), "listening");
+});
+
+test.beforeEach(() => {
+  for (const name of Object.keys(process.env)) if (/_proxy$/i.test(name)) delete process.env[name];
+  process.env.HTTP_PROXY = `http://127.0.0.1:${portOf(proxy)}`;
+  process.env.HTTPS_PROXY = `http://ada:pw@127.0.0.1:${portOf(proxy)}`;
+  seen.length = 0;
+  runner = new HttpRunner({ environment: () => ({}) });
+});
+
+test.afterEach(() => runner.close());
+
+test.after(() => {
+  for (const socket of tunnels) socket.destroy();
+  for (const server of [origin, proxy]) server.close().closeAllConnections();
+});
+
+test("http timers, webhooks and heartbeats go through HTTP_PROXY", async () => {
+  for (const body of ["first", "second"])
+    resultOf(await request({ url: "http://timer.invalid/a?b", method: "POST", body }));
+  const hooks = new HookRunner();
+  const notification = { notification: "json", payload: { count: 1 } } as Partial<AttemptOrder>;
+  resultOf(await start(hooks, orderOf({ http: "http://hook.invalid:81/" }, notification)).end);
+  await hooks.close();
+  const heartbeats = new Heartbeats(systemClock(), quiet);
+  heartbeats.send({ url: "http://beat.invalid/x", step: "success", timerId: "t", runKey: "one" });
+  await until(() => seen.length === 4, "the heartbeat has arrived");
+  await heartbeats.close();
+  assert.equal(
+    seen.map((line) => line.replace(/\?rid=.*/, "")),
+    [
+      "POST http://timer.invalid/a?b first",
+      "POST http://timer.invalid/a?b second",
+      'POST http://hook.invalid:81/ {"count":1}',
+      "POST http://beat.invalid/x",
+    ],
+  );
+});
+
+test("neither a Host header nor a double slash changes the destination", async () => {
+  await request({ url: "http://timer.invalid//other.invalid/", headers: { host: "vhost.invalid" } });
+  assert.equal(seen, ["GET http://timer.invalid//other.invalid/"]);
+});
+
+test("HTTPS requests share an authenticated tunnel", async () => {
+  for (let n = 0; n < 2; n++) assert.is(resultOf(await request("https://localhost/s3cret")).body, "ok");
+  assert.equal([seen, authorization], [["CONNECT localhost:443"], `Basic ${btoa("ada:pw")}`]);
+});
+
+test("the certificate is checked against the target, including an IP address", async () => {
+  resultOf(await request("https://127.0.0.1/"));
+  for (const host of ["other.invalid", "192.0.2.1"]) {
+    assert.is(failureOf(await request(`https://${host}/`)).details.cause, "ERR_TLS_CERT_ALTNAME_INVALID");
+  }
+});
+
+test("a proxy without a scheme speaks plain HTTP", async () => {
+  process.env.HTTPS_PROXY = `127.0.0.1:${portOf(proxy)}`;
+  resultOf(await request("https://localhost/"));
+  assert.equal(seen, ["CONNECT localhost:443"]);
+});
+
+test("NO_PROXY is checked again after a redirect", async () => {
+  const hook = await HookServer.start();
+  hook.answer = (response) => void response.writeHead(302, { location: "http://next.invalid/" }).end();
+  process.env.NO_PROXY = "example.com,127.0.0.1";
+  resultOf(await request(hook.url));
+  assert.equal([hook.calls.length, seen], [1, ["GET http://next.invalid/"]]);
+});
+
+test("a denied tunnel or an unusable proxy fails the attempt without exposing the password", async () => {
+  assert.is(failureOf(await request("https://denied.invalid/")).details.status, 403);
+  process.env.HTTPS_PROXY = "socks5://ada:s3cret@127.0.0.1:1";
+  const failure = failureOf(await request("https://localhost/"));
+  assert.is(failure.code, "KRON_OPTION_INVALID");
+  assert.not.match(JSON.stringify(failure), "s3cret");
+});
+
+test("close() drops the connection to an unresponsive proxy", async () => {
+  const end = request("https://hangs.invalid/");
+  await until(() => seen.length === 1, "the proxy has the request");
+  await runner.close();
+  assert.is(failureOf(await end).code, "KRON_STOPPED");
+  await until(() => tunnels.at(-1)?.readableEnded, "the connection is closed");
+});
+
+test.run();
