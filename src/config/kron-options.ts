@@ -76,7 +76,7 @@ export interface KronOptions {
   /** Whether waiting for timers keeps the process running; default true. */
   readonly keepAlive?: boolean | undefined;
   /**
-   * Who is told when a run is dead, missed, late or slow, and when it is well again. The rules are kept with the timers, so they stay
+   * Who is told when a run is dead, missed, late or slow, and when it has recovered. The rules are kept with the timers, so they stay
    * after a start without this option; `[]` removes them.
    */
   readonly notify?: readonly NotifyOptions[] | undefined;

@@ -7,22 +7,24 @@
  * No record says by itself that a timer is late, a run slow, or a trouble over. These have deadlines, which follow from the state. The
  * leader writes `DEADLINES_PASSED` at such a time (`engine/alert-watch.ts`), and `apply` checks it again.
  *
- * A notification waits a moment, and gathers all that has the same cause. It goes on gathering until it is delivered, so a cause has one job
- * at a time. The next one waits longer, and the number of causes is limited. So neither a storm nor a channel that fails makes many jobs.
+ * This file detects problems. `apply-notifications.ts` groups them into messages.
  */
 
-import type { Applied, Outcome } from "./applied.ts";
-import { applyTimer } from "./apply-timer.ts";
-import { encodeDefinition, oneShotMisfire, taskDecides } from "./definition.ts";
-import { cutText, errorPattern } from "./error-pattern.ts";
-import { lookupId, splitScopedId } from "./ids.ts";
+import type { Outcome } from "./applied.ts";
 import {
-  type DeadJob,
-  type NotificationFacts,
-  type NotifiedTimer,
-  type NotifyEvent,
-  notificationPrefix,
-} from "./notification.ts";
+  cancelRecovering,
+  createJob,
+  markRecovering,
+  type News,
+  onDeliveryAttempt,
+  report,
+  reportRecoveries,
+  type Step,
+} from "./apply-notifications.ts";
+import { encodeDefinition, oneShotMisfire, taskDecides } from "./definition.ts";
+import { cutText } from "./error-pattern.ts";
+import { lookupId, splitScopedId } from "./ids.ts";
+import type { DeadJob, NotifiedTimer } from "./notification.ts";
 import { Status } from "./outcome.ts";
 import { checkPayload, givenPayload, payloadOfRun } from "./payload.ts";
 import {
@@ -32,7 +34,6 @@ import {
   Kind,
   type LoggedError,
   type LogRecord,
-  type NotifyRule,
   nextAtMsOf,
   type RunDue,
   type RunMissed,
@@ -41,38 +42,15 @@ import {
 import { isOneShot } from "./recurrence.ts";
 import { defaultRetry } from "./retry.ts";
 import { formatRunId, type Run } from "./run.ts";
-import type { Gathering } from "./state/alerts.ts";
 import type { State } from "./state/state.ts";
 
 /** A recurring timer without `expect` is late if its run has not begun after this time. */
 export const lateMs = 15 * 60_000;
 /** A run is slow after twice the time of the longest success, and at least this much more. */
 const slowMarginMs = 60_000;
-/** A task is well again when no job has died for this time after a success. Other jobs may succeed all the time. */
-const taskWellMs = 60_000;
-/** The longest `gather` and `repeat` of a rule. */
-export const quietMsMax = 86_400_000;
 /** In the column `expectedMs`: the timer was reported as late, and has had no success since. */
 const reported = 1;
-const timersMax = 10;
-/** With so many causes on a channel, further errors share one notification. */
-const causesMax = 10;
 const errorCharsMax = 500;
-
-/** Where and when `apply` is. */
-interface Step {
-  readonly state: State;
-  readonly atMs: number;
-  readonly applied: Applied;
-}
-
-/** One thing to tell. Those with the same event and `cause` are gathered. */
-interface News extends Pick<NotificationFacts, "error" | "reason"> {
-  readonly event: NotifyEvent;
-  readonly timer: NotifiedTimer;
-  readonly cause?: string;
-  readonly count?: number;
-}
 
 /** Whether any rule or timer needs `noteRecord`. */
 export function hasAlerts({ alerts, definitions }: State): boolean {
@@ -86,8 +64,10 @@ export function noteRecord(step: Step, record: LogRecord, outcome: Outcome): voi
   const { slot } = outcome;
   // A notification causes no other one.
   if (step.state.definitionOf(slot).notification !== undefined) {
-    if (outcome.kind === "run" && outcome.state !== "running") noteAttemptEnd(step, outcome);
+    if (outcome.kind === "run" && outcome.state !== "running") onDeliveryAttempt(step, record, outcome);
   } else if (outcome.kind === "run" && outcome.state === "finished") noteEnd(step, record, outcome);
+  else if (outcome.kind === "run" && (record[0] === Kind.RUN_FAILED || record[0] === Kind.RUN_TIMED_OUT))
+    noteRetry(step, outcome);
   else if (record[0] === Kind.RUN_DUE) noteDue(step.state, slot, record);
   else if (record[0] === Kind.RUN_MISSED && !isMissedByChange(record)) noteMissed(step, record, slot);
   else if (record[0] === Kind.RUN_MISSED || record[0] === Kind.RUN_SKIPPED_OVERLAP) excuse(step.state, slot, record);
@@ -106,7 +86,7 @@ function noteDue(state: State, slot: number, { 2: scheduledAtMs }: RunDue): void
 function noteEnd(step: Step, record: LogRecord, run: Run): void {
   const { state } = step;
   state.alerts.slowRuns.delete(run.id);
-  if (record[0] === Kind.RUN_SUCCEEDED) noteSuccess(step, run.slot, tookUsOf(record));
+  if (record[0] === Kind.RUN_SUCCEEDED) noteSuccess(step, run, tookUsOf(record));
   // The user has ended the timer, so its run had no further attempts.
   else if (record[0] !== Kind.RUN_CANCELLED && state.timers.status.get(run.slot) !== Status.CANCELLED) {
     noteDead(step, run, run.failures?.at(-1)?.error as LoggedError);
@@ -117,12 +97,12 @@ function noteDead(step: Step, run: Run, [name, message, , code]: LoggedError): v
   const { state } = step;
   const { onDead } = state.definitionOf(run.slot);
   const error = { name, message, ...(code !== null && { code }) };
-  const timer = { ...named(state, run.slot, run.scheduledAtMs), runId: formatRunId(run.id) };
+  const { timer, isOneOff } = subjectAt(state, run.slot, run.scheduledAtMs);
   if (onDead !== undefined) handOver(step, run, onDead, error);
-  report(step, jobSubject(state, run.slot) ?? timerSubject(state, run.slot), {
+  report(step, {
     event: "dead",
-    timer,
-    cause: `${name} ${code} ${errorPattern(message)}`,
+    timer: { ...timer, runId: formatRunId(run.id) },
+    isOneOff,
     error: { ...error, message: cutText(message, errorCharsMax) },
   });
 }
@@ -147,7 +127,7 @@ function handOver(step: Step, run: Run, task: string, error: DeadJob["error"]): 
     taskDecides: taskDecides.retry + taskDecides.timeout + taskDecides.grace + taskDecides.expect,
   });
   const payload = givenPayload(payloadOfRun(run.payload, state.timers.payload(run.slot)));
-  makeJob(step, lookupId(tenant, `kron:dead:${runId}`) as string, definition, atMs, withPayload(job, payload));
+  createJob(step, lookupId(tenant, `kron:dead:${runId}`) as string, definition, atMs, withPayload(job, payload));
 }
 
 function withPayload(job: DeadJob, payload: unknown): DeadJob {
@@ -164,11 +144,14 @@ function withPayload(job: DeadJob, payload: unknown): DeadJob {
 function noteMissed(step: Step, [, , firstAtMs, , count, , reason]: RunMissed, slot: number): void {
   const { state } = step;
   expectSuccess(state, slot, firstAtMs);
-  const news = { event: "missed", timer: named(state, slot, firstAtMs), cause: reason, reason, count } as const;
-  report(step, jobSubject(state, slot) ?? timerSubject(state, slot), news);
+  report(step, { event: "missed", ...subjectAt(state, slot, firstAtMs), reason, count });
 }
 
-function noteSuccess(step: Step, slot: number, tookUs: number): void {
+function noteRetry(step: Step, { slot }: Run): void {
+  if (step.state.alerts.troubles.size > 0) cancelRecovering(step, subjectAt(step.state, slot, 0).timer);
+}
+
+function noteSuccess(step: Step, { slot, token }: Run, tookUs: number): void {
   const { state, atMs } = step;
   const { timers, alerts } = state;
   // The success may be in the log before the deadline is, as after a callback that has blocked the process.
@@ -177,23 +160,15 @@ function noteSuccess(step: Step, slot: number, tookUs: number): void {
   timers.expectedMs.set(slot, 0);
   const tookMs = Math.floor(tookUs / 1_000) + 1;
   if (alerts.wants("slow") && tookMs > longestMsOf(state, slot)) {
-    const task = jobSubject(state, slot);
+    const task = taskOfJob(state, slot);
     if (task === undefined) timers.longestMs.set(slot, tookMs);
     else alerts.noteLongest(task, tookMs);
   }
   if (alerts.troubles.size === 0) return;
-  noteWell(step, timerSubject(state, slot), slot, false);
-  const task = jobSubject(state, slot);
-  if (task !== undefined) noteWell(step, task, slot, true);
-}
-
-/** "Well again" comes after the notification of the trouble. A new trouble before then takes it back. */
-function noteWell({ state, atMs }: Step, subject: string, slot: number, isTask: boolean): void {
-  const trouble = state.alerts.troubles.get(subject);
-  if (trouble === undefined || trouble.well !== undefined) return;
-  const timer = { ...named(state, slot, trouble.sinceMs), ...(isTask && { isTask }) };
-  const wellMs = Math.max(atMs + (isTask ? taskWellMs : 0), Math.min(trouble.toldAtMs + 1_000, atMs + quietMsMax));
-  state.alerts.noteTrouble(subject, { ...trouble, well: { timer, atMs: wellMs } });
+  if (alerts.slowRuns.size > 0 && state.runs.ofSlot(slot).some(({ id }) => alerts.slowRuns.has(id))) return;
+  const subject = subjectAt(state, slot, 0);
+  markRecovering(step, subject, token);
+  if (subject.timer.isTask) markRecovering(step, { timer: named(state, slot, 0), isOneOff: true }, token);
 }
 
 // Deadlines.
@@ -209,7 +184,7 @@ export function passDeadlines(step: Step, [, references, runs]: DeadlinesPassed)
     const run = state.runs.get(id);
     if (run !== undefined && slowAtMs(state, run) <= atMs) noteSlow(step, run);
   }
-  if (state.alerts.nextWellMs <= atMs) endTroubles(step);
+  if (state.alerts.nextWellMs <= atMs) reportRecoveries(step);
 }
 
 /** When the timer in a slot is late, unless something happens before; Infinity if it cannot be. */
@@ -274,12 +249,13 @@ function expectAllFrom({ state, atMs }: Step, [, tenant]: AllResumed): void {
 function noteLate(step: Step, slot: number): void {
   const { state, applied } = step;
   const { expectMs } = state.definitionOf(slot);
-  const timer = { ...named(state, slot, expectedSinceMs(state, slot)), ...(expectMs && { withinMs: expectMs }) };
+  const subject = subjectAt(state, slot, expectedSinceMs(state, slot));
+  const timer = { ...subject.timer, ...(expectMs && { withinMs: expectMs }) };
   state.changes.touch(slot);
   state.timers.expectedMs.set(slot, reported);
   applied.late = applied.late ?? [];
   applied.late.push(timer);
-  report(step, timerSubject(state, slot), { event: "late", timer });
+  report(step, { event: "late", ...subject, timer });
 }
 
 /** When the attempt of a run is slow; Infinity if it cannot be. */
@@ -293,186 +269,16 @@ export function slowAtMs(state: State, run: Run): number {
 /** Jobs are compared with the other jobs of their task. 0: there was no success yet. */
 function longestMsOf(state: State, slot: number): number {
   if (state.definitionOf(slot).notification !== undefined) return 0;
-  const task = jobSubject(state, slot);
+  const task = taskOfJob(state, slot);
   return task === undefined ? state.timers.longestMs.get(slot) : (state.alerts.longestMs.get(task) ?? 0);
 }
 
 function noteSlow(step: Step, { id, slot, startedAtMs }: Run): void {
   const { state } = step;
   state.alerts.slowRuns.add(id);
-  const timer = { ...named(state, slot, startedAtMs), runId: formatRunId(id), longestMs: longestMsOf(state, slot) };
-  report(step, timerSubject(state, slot), { event: "slow", timer });
-}
-
-function endTroubles(step: Step): void {
-  const { alerts } = step.state;
-  alerts.nextWellMs = Number.POSITIVE_INFINITY;
-  for (const [subject, { well, events }] of alerts.troubles) {
-    if (well === undefined) continue;
-    if (well.atMs > step.atMs) alerts.nextWellMs = Math.min(alerts.nextWellMs, well.atMs);
-    else {
-      alerts.troubles.delete(subject);
-      // A rule that has not told of the trouble does not tell of its end, unless it asks for nothing else.
-      const hasTold = (on: readonly string[]): boolean => on.length === 1 || on.some((one) => events.includes(one));
-      notify(step, { event: "recovered", timer: well.timer }, hasTold);
-    }
-  }
-}
-
-// Notifications.
-
-/** Tells of a trouble, and keeps it until it is over. */
-function report(step: Step, subject: string, news: News): void {
-  const { state, atMs } = step;
-  const toldAtMs = notify(step, news, () => true);
-  if (!state.alerts.wants("recovered")) return;
-  const before = state.alerts.troubles.get(subject) ?? { sinceMs: atMs, events: [], toldAtMs };
-  state.alerts.noteTrouble(subject, {
-    sinceMs: before.sinceMs,
-    events: [...new Set([...before.events, news.event])],
-    toldAtMs: Math.max(before.toldAtMs, toldAtMs),
-  });
-}
-
-/** Tells each channel once, by the first of its rules that asks for it. Returns when the last of these notifications is due. */
-function notify(step: Step, news: News, isWanted: (on: readonly string[]) => boolean): number {
-  const told = new Set<string>();
-  let toldAtMs = 0;
-  for (const [channel, rule] of step.state.alerts.rules) {
-    const { 1: on, 4: match } = rule;
-    if (told.has(channel) || !on.includes(news.event) || !isWanted(on) || !matches(match, news.timer)) continue;
-    told.add(channel);
-    toldAtMs = Math.max(toldAtMs, gather(step, channel, rule, news));
-  }
-  return toldAtMs;
-}
-
-function matches(patterns: readonly string[], { timerId, task = timerId }: NotifiedTimer): boolean {
-  const fits = (pattern: string, name: string): boolean =>
-    pattern.endsWith("*") ? name.startsWith(pattern.slice(0, -1)) : name === pattern;
-  return patterns.length === 0 || patterns.some((pattern) => fits(pattern, timerId) || fits(pattern, task));
-}
-
-/** Adds the news to the notification of its cause, or makes one. Returns when that is due. */
-function gather(step: Step, channel: string, rule: NotifyRule, news: News): number {
-  const { state, atMs } = step;
-  const { gatherings } = state.alerts;
-  const [definition, , gatherMs, repeatMs, , name] = rule;
-  const { event, timer, cause = "", count = 1, error, reason } = news;
-  const ownKey = `${channel} ${event} ${cause}`;
-  const isOneTooMany = event === "dead" && !gatherings.has(ownKey) && countCauses(step, channel) >= causesMax;
-  const key = isOneTooMany ? `${channel} ${event}` : ownKey;
-  const found = gatherings.get(key);
-  // A later time comes from a clock that was ahead.
-  const last = found !== undefined && found.dueMs <= atMs + Math.max(gatherMs, repeatMs) ? found : undefined;
-  const facts: NotificationFacts = {
-    event,
-    ...(name !== "" && { name }),
-    count,
-    firstAtMs: atMs,
-    lastAtMs: atMs,
-    timers: [timer],
-    ...(error && { error }),
-    ...(isOneTooMany && { hasOtherErrors: true }),
-    ...(reason && { reason }),
-  };
-  const dueMs = Math.max(atMs + gatherMs, last === undefined ? 0 : last.dueMs + last.repeatMs);
-  const slot = last && liveSlotOf(state, last);
-  if (last === undefined || slot === undefined) {
-    // The end of a trouble has waited for the notification of that trouble already.
-    makeNotification(step, key, { channel, dueMs, repeatMs: event === "recovered" ? 0 : repeatMs }, definition, facts);
-    return dueMs;
-  }
-  if (state.timers.runningRuns.get(slot) === 0) {
-    addFacts(step, slot, facts);
-    return last.dueMs;
-  }
-  const unsent =
-    last.unsent === undefined ? { dueMs, facts } : { ...last.unsent, facts: joined(last.unsent.facts, facts) };
-  gatherings.set(key, { ...last, unsent });
-  return unsent.dueMs;
-}
-
-/** What has happened during an attempt joins the notification if that is tried again. Otherwise it becomes the next one. */
-function noteAttemptEnd(step: Step, { slot, state: phase, startedAtMs }: Run): void {
-  const { timers, alerts } = step.state;
-  const id = timers.idOf(slot);
-  for (const [key, { unsent, ...last }] of alerts.gatherings) {
-    if (last.id !== id) continue;
-    const dueMs = Math.max(last.dueMs, startedAtMs);
-    alerts.gatherings.set(key, { ...last, dueMs });
-    if (unsent === undefined) continue;
-    const next = { ...last, dueMs: Math.max(unsent.dueMs, dueMs + last.repeatMs) };
-    if (phase === "finished") makeNotification(step, key, next, timers.definition.get(slot), unsent.facts);
-    else addFacts(step, slot, unsent.facts);
-  }
-}
-
-function makeNotification(
-  step: Step,
-  key: string,
-  gathering: Omit<Gathering, "id">,
-  definition: unknown,
-  facts: NotificationFacts,
-): void {
-  const id = `${notificationPrefix}${step.state.recordCount.toString(36)}-${step.applied.made?.length ?? 0}`;
-  makeJob(step, id, definition, gathering.dueMs, facts);
-  step.state.alerts.gatherings.set(key, { ...gathering, id });
-}
-
-/** How many causes a channel has now. Forgets those that are over, of all channels. */
-function countCauses({ state, atMs }: Step, channel: string): number {
-  const { gatherings } = state.alerts;
-  let count = 0;
-  for (const [key, gathering] of gatherings) {
-    const isOver = gathering.dueMs + gathering.repeatMs <= atMs && liveSlotOf(state, gathering) === undefined;
-    if (isOver) gatherings.delete(key);
-    else if (gathering.channel === channel) count += 1;
-  }
-  return count;
-}
-
-/** The slot of a notification that is still to be sent. */
-function liveSlotOf(state: State, { id }: Gathering): number | undefined {
-  const slot = state.timers.slotOf(id);
-  if (slot === undefined || state.timers.status.get(slot) !== Status.ACTIVE) return undefined;
-  // An application may have given the id to a timer of its own.
-  return state.definitionOf(slot).notification === undefined ? undefined : slot;
-}
-
-function addFacts({ state, atMs, applied }: Step, slot: number, more: NotificationFacts): void {
-  const { timers } = state;
-  const facts = joined(timers.payload(slot) as NotificationFacts, more);
-  const definition = timers.definition.get(slot);
-  applyTimer(state, atMs, [Kind.TIMER_UPDATED, timers.reference(slot), definition, 0, -1, facts], applied);
-}
-
-function joined(first: NotificationFacts, more: NotificationFacts): NotificationFacts {
-  const isNew = ({ timerId, tenant }: NotifiedTimer): boolean =>
-    !first.timers.some((one) => one.timerId === timerId && one.tenant === tenant);
-  const timers = [...first.timers, ...more.timers.filter(isNew)];
-  return {
-    ...first,
-    count: first.count + more.count,
-    lastAtMs: more.lastAtMs,
-    timers: timers.slice(0, timersMax),
-    ...((more.hasMoreTimers || timers.length > timersMax) && { hasMoreTimers: true }),
-  };
-}
-
-/** Makes a one-shot as its record would. Nothing is made if the id is taken, or if there is no room for another timer. */
-function makeJob(
-  { state, atMs, applied }: Step,
-  id: string,
-  definition: unknown,
-  dueMs: number,
-  payload: object,
-): void {
-  const made = applyTimer(state, atMs, [Kind.TIMER_CREATED, id, definition, dueMs, dueMs, payload], applied);
-  if (made.kind === "refused") return;
-  applied.slots.push(made.slot);
-  applied.made = applied.made ?? [];
-  applied.made.push(made.slot);
+  const subject = subjectAt(state, slot, startedAtMs);
+  const timer = { ...subject.timer, runId: formatRunId(id), longestMs: longestMsOf(state, slot) };
+  report(step, { event: "slow", ...subject, timer });
 }
 
 function named(state: State, slot: number, sinceMs: number): NotifiedTimer {
@@ -486,12 +292,15 @@ function named(state: State, slot: number, sinceMs: number): NotifiedTimer {
   };
 }
 
-function timerSubject({ timers }: State, slot: number): string {
-  return `timer ${timers.idOf(slot)}`;
+/** Identifies the timer in a notification, where a job stands for its task. */
+function subjectAt(state: State, slot: number, sinceMs: number): Pick<News, "timer" | "isOneOff"> {
+  const timer = named(state, slot, sinceMs);
+  if (taskOfJob(state, slot) !== undefined) return { timer: { ...timer, isTask: true }, isOneOff: false };
+  return { timer, isOneOff: isOneShot(state.definitionOf(slot)) };
 }
 
-/** The task of a job, which stands for all of its jobs; undefined for other timers. */
-function jobSubject(state: State, slot: number): string | undefined {
+/** Undefined for timers that aren't jobs. */
+function taskOfJob(state: State, slot: number): string | undefined {
   const definition = state.definitionOf(slot);
-  return definition.target.kind === "task" && isOneShot(definition) ? `task ${definition.target.task}` : undefined;
+  return definition.target.kind === "task" && isOneShot(definition) ? definition.target.task : undefined;
 }

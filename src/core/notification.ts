@@ -1,10 +1,11 @@
 /**
- * Notifications: the rules that ask for them, what they say, and their text. `apply-alerts.ts` makes them.
+ * Notifications: the rules that ask for them, what they say, and their text. `apply-notifications.ts` creates them.
  *
  * A notification is a job whose payload has the facts. The text is added when an attempt begins, so its words can change without a new format.
  */
 
 import type { TimerDefinition } from "./definition.ts";
+import { cutText } from "./error-pattern.ts";
 import { durationText, groupedNumber } from "./figures.ts";
 import { type MissReason, missReasons } from "./record.ts";
 import { redactErrorText } from "./redact-text.ts";
@@ -36,8 +37,12 @@ export interface NotifiedTimer {
   readonly withinMs?: number;
   /** With `slow`: how long its longest success took. */
   readonly longestMs?: number;
-  /** With `recovered`: set if the task is well again. Then `timerId` is the job that has succeeded. */
+  /** Set if this entry stands for the jobs of `task`. `timerId` is then the first of them. */
   readonly isTask?: true;
+  /** How many times it happened, if more than once. */
+  readonly count?: number;
+  /** With `dead`: its first error, if that differs from the notification's. */
+  readonly error?: ErrorInfo;
 }
 
 /** What a web hook with the format `json`, a command and a task get. */
@@ -52,7 +57,7 @@ export interface Notification {
   /** When it has happened first and last. */
   readonly firstAtMs: number;
   readonly lastAtMs: number;
-  /** The first ten. */
+  /** One entry per timer or task, up to 20. */
   readonly timers: readonly NotifiedTimer[];
   /** Set if there are more than these. */
   readonly hasMoreTimers?: true;
@@ -70,61 +75,97 @@ export type NotificationFacts = Omit<Notification, "text">;
 /** The payload that a timer gives to its attempts: that of a notification has its text, and no secrets in its error. */
 export function payloadToSend({ notification }: TimerDefinition, payload: unknown): unknown {
   if (notification === undefined) return payload;
-  const { error, ...facts } = payload as NotificationFacts;
-  const shown = { ...facts, ...(error && { error: { ...error, message: redactErrorText(error.message) } }) };
+  const facts = payload as NotificationFacts;
+  const shown = { ...redactError(facts), timers: facts.timers.map(redactError) };
   return { ...shown, text: textOf(shown) };
 }
 
-/** What has happened to one timer, and to a number of them. */
-const headlines: Readonly<Record<NotifyEvent, readonly [one: string, many: string]>> = {
-  dead: ["has failed", "runs have failed"],
-  missed: ["did not run", "runs were missed"],
-  late: ["is late", "timers are late"],
-  slow: ["runs much longer than ever before", "runs take much longer than ever before"],
-  recovered: ["is well again", "timers and tasks are well again"],
+function redactError<Holder extends { readonly error?: ErrorInfo }>(holder: Holder): Holder {
+  const { error } = holder;
+  return error === undefined ? holder : { ...holder, error: { ...error, message: redactErrorText(error.message) } };
+}
+
+/** The headline for one timer, and the ones that follow a count of jobs or of anything else. */
+const headlines: Readonly<Record<NotifyEvent, readonly [one: string, jobs: string, many: string]>> = {
+  dead: ["has failed", "have failed", "runs have failed"],
+  missed: ["did not run", "did not run", "runs were missed"],
+  late: ["is late", "are late", "runs are late"],
+  slow: [
+    "is taking much longer than usual",
+    "are taking much longer than usual",
+    "runs are taking much longer than usual",
+  ],
+  recovered: ["has recovered", "have recovered", "timers and tasks have recovered"],
 };
+/** Where an error that follows a timer's name is truncated. */
+const maxInlineErrorChars = 160;
 
 function textOf(facts: NotificationFacts): string {
   const { event, name = "Kron", count, timers, error, reason } = facts;
   if (event === "test") return `${name}: this is a test. Notifications arrive here.`;
-  const lines = linesOf(event, name, count, timers);
+  const [headline, ...details] =
+    timers.length > 1 ? listLines(event, count, timers) : singleLines(event, count, timers[0] as NotifiedTimer);
+  const lines = [`${name}: ${headline}`];
+  if (error !== undefined)
+    lines.push(`${facts.hasOtherErrors && count > 1 ? "First of several errors: " : ""}${errorText(error)}`);
+  lines.push(...details);
   if (facts.hasMoreTimers) lines.push("and more");
   if (reason !== undefined) lines.push(`Reason: ${missReasons[reason]}`);
-  if (error !== undefined) {
-    const errorLine = `${error.name}: ${error.message}`;
-    // The error comes before the list, as a long text may be cut.
-    lines.splice(1, 0, facts.hasOtherErrors && count > 1 ? `Several errors, the first is ${errorLine}` : errorLine);
-  }
+  if (reason === "orphaned")
+    lines.push("If you removed the timer from your code, stop these alerts with: kron timer cancel <id>");
   return lines.join("\n");
 }
 
-/** The first line names the timer if there is only one, as a phone may show no more than that line. */
-function linesOf(event: NotifyEvent, name: string, count: number, timers: readonly NotifiedTimer[]): string[] {
-  const [one, many] = headlines[event];
-  if (timers.length > 1) {
-    const details = timers.map((each) => `${labelOf(each)}: ${detailOf(event, each)}`);
-    return [`${name}: ${groupedNumber(count)} ${many}`, ...details];
-  }
-  const [timer] = timers as [NotifiedTimer];
-  const [headline, detail] = [`${name}: ${labelOf(timer)} ${one}`, detailOf(event, timer)];
-  return count === 1 ? [headline, detail] : [`${headline}, ${groupedNumber(count)} times`, `first: ${detail}`];
+/** The headline names the timer or task, because a phone may show nothing else. */
+function singleLines(event: NotifyEvent, count: number, timer: NotifiedTimer): string[] {
+  const [one, jobs] = headlines[event];
+  const detail = detailOf(event, timer);
+  if (count === 1) return [`${labelOf(event, timer)} ${one}`, detail];
+  if (!timer.isTask) return [`${labelOf(event, timer)} ${one} ${groupedNumber(count)} times`, `first: ${detail}`];
+  return [`${jobsLabel(timer, count)} ${jobs}`, `first: ${timer.timerId}, ${detail}`];
 }
 
-function labelOf({ timerId, tenant, task, isTask }: NotifiedTimer): string {
-  if (isTask) return `task ${task}`;
-  const more = [...(task === undefined ? [] : [`task ${task}`]), ...(tenant === undefined ? [] : [`tenant ${tenant}`])];
-  return more.length === 0 ? timerId : `${timerId} (${more.join(", ")})`;
+function listLines(event: NotifyEvent, count: number, timers: readonly NotifiedTimer[]): string[] {
+  const [, , many] = headlines[event];
+  const lineOf = (timer: NotifiedTimer): string => {
+    const { count: own = 1, isTask, error } = timer;
+    const ownError =
+      error === undefined ? "" : `, ${cutText(errorText(error).replace(/\s+/g, " "), maxInlineErrorChars)}`;
+    const detail = `${detailOf(event, timer)}${ownError}`;
+    if (own === 1) return `${labelOf(event, timer)}: ${detail}`;
+    if (isTask) return `${jobsLabel(timer, own)}, first: ${timer.timerId}, ${detail}`;
+    return `${labelOf(event, timer)}, ${groupedNumber(own)} times, first: ${detail}`;
+  };
+  return [`${groupedNumber(count)} ${many}`, ...timers.map(lineOf)];
+}
+
+function errorText({ name, message }: ErrorInfo): string {
+  return `${name}: ${message}`;
+}
+
+function labelOf(event: NotifyEvent, { timerId, tenant, task, isTask }: NotifiedTimer): string {
+  if (isTask && event === "recovered") return `task ${task}${tenantSuffix(tenant)}`;
+  if (task === undefined) return `${timerId}${tenantSuffix(tenant)}`;
+  return `${timerId} (task ${task}${tenant === undefined ? "" : `, tenant ${tenant}`})`;
+}
+
+function jobsLabel({ task, tenant }: NotifiedTimer, count: number): string {
+  return `${groupedNumber(count)} ${task} jobs${tenantSuffix(tenant)}`;
+}
+
+function tenantSuffix(tenant: string | undefined): string {
+  return tenant === undefined ? "" : ` (tenant ${tenant})`;
 }
 
 function detailOf(event: NotifyEvent, { runId, sinceMs, withinMs, longestMs = 0 }: NotifiedTimer): string {
   const since = `${formatInstant(sinceMs).slice(0, 19).replace("T", " ")} UTC`;
-  const expected = withinMs === undefined ? "did not begin in time" : `no success within ${durationText(withinMs)}`;
+  const expected = withinMs === undefined ? "did not start on time" : `no success within ${durationText(withinMs)}`;
   return {
     dead: `due ${since}, ${runId}`,
     missed: `due ${since}`,
     late: `due ${since}, ${expected}`,
-    slow: `began ${since}, ${runId}; the longest success took ${durationText(Math.max(1_000, longestMs))}`,
-    recovered: `the trouble began ${since}`,
+    slow: `started ${since}, ${runId}; the longest success took ${durationText(Math.max(1_000, longestMs))}`,
+    recovered: `the problem started ${since}`,
   }[event];
 }
 

@@ -40,8 +40,7 @@ export class HookRunner implements TargetRunner {
     const body = Buffer.from(JSON.stringify(bodyOf(notification === "auto" ? formatOf(url) : notification, message)));
     const headers = {
       "content-type": "application/json",
-      // A notification that has gathered more since its last attempt is no repetition.
-      "idempotency-key": `${idempotencyKey}:${message.count}`,
+      "idempotency-key": idempotencyKey,
       ...Object.fromEntries(
         target.headers.map(([name, text]) => [name, withReferences(text, process.env, "notify.headers")]),
       ),
@@ -82,7 +81,7 @@ export function bodyOf(format: Format, notification: Notification): object {
     }
     // https://discord.com/developers/docs/resources/webhook#execute-webhook
     case "discord": {
-      const content = cutText(text.replace(/[\\*_~`|[\]<>#]/g, "\\$&"), 2_000);
+      const content = fitLines(text.replace(/[\\*_~`|[\]<>#]/g, "\\$&"), 2_000);
       return { content, flags: suppressEmbeds, allowed_mentions: { parse: [] } };
     }
     // The trigger "When a Teams webhook request is received" of Workflows. A `TextRun`, unlike a `TextBlock`, reads no Markdown.
@@ -98,6 +97,14 @@ export function bodyOf(format: Format, notification: Notification): object {
     default:
       return unreachable(format);
   }
+}
+
+/** Shortens every line of a text that's too long. Cutting off its end would hide the last timers. */
+function fitLines(text: string, maxChars: number): string {
+  if (text.length <= maxChars) return text;
+  const lines = text.split("\n").filter((line) => line !== "");
+  const maxLineChars = Math.max(1, Math.floor((maxChars + 1) / lines.length) - 1);
+  return lines.map((line) => cutText(line, maxLineChars)).join("\n");
 }
 
 /** How long a heartbeat may take, and the waits before its further attempts. */

@@ -86,7 +86,7 @@ test("notify tells of a dead run after its last attempt, and of the next success
     "Error: No stock at postgres://ada:[redacted]@db/shop",
     "due 2026-01-01 02:00:00 UTC, RUN",
   ]);
-  assert.equal(well, ["shop: import is well again", "the trouble began 2026-01-01 02:01:30 UTC"]);
+  assert.equal(well, ["shop: import has recovered", "the problem started 2026-01-01 02:01:30 UTC"]);
   rig.check();
 });
 
@@ -102,10 +102,10 @@ test("notify gathers a hundred failures of one cause in one message", async () =
   for (let n = 0; n < 100; n++) await rig.mail(`m${n}`, `Mailbox ${n} is full`);
   await rig.mail("acme\u241fother", "timeout");
   await rig.clock.advance("1m");
-  assert.equal(rig.lines, ["00:00:10 dead 100 m0,m1,m2,m3,m4,m5,m6,m7,m8,m9", "00:00:10 dead 1 other"]);
+  assert.equal(rig.lines, ["00:00:10 dead 100 m0", "00:00:10 dead 1 other"]);
   assert.match(
     rig.sent[0]?.text ?? "",
-    /^Kron: 100 runs have failed\nError: Mailbox 0 is full\nm0 \(task mail\): .*\nand more$/s,
+    /^Kron: 100 mail jobs have failed\nError: Mailbox 0 is full\nfirst: m0, due .*$/,
   );
   assert.match(rig.sent[1]?.text ?? "", "other (task mail, tenant acme) has failed");
   assert.is(rig.sent[1]?.error?.code, "ETIMEDOUT");
@@ -116,13 +116,13 @@ test("notify lets many causes share one message, and forgets causes that are ove
   const rig = Rig.with();
   for (const letter of "abcdefghijklmno") await rig.mail(letter, `error ${letter}`);
   await rig.clock.advance("1h");
-  assert.equal(rig.lines.slice(9), ["00:00:10 dead 1 j", "00:00:10 dead 5 k,l,m,n,o"]);
-  assert.match(rig.sent[10]?.text ?? "", "Several errors, the first is Error: error k");
+  assert.equal(rig.lines.slice(9), ["00:00:10 dead 1 j", "00:00:10 dead 5 k"]);
+  assert.match(rig.sent[10]?.text ?? "", "First of several errors: Error: error k");
   await rig.mail("z", "error z");
   assert.is(rig.engine.data.alerts.gatherings.size, 1);
 });
 
-test("notify repeats a cause after its time, and a timer that flaps is well only at the end", async () => {
+test("a relapse is reported promptly, and its recovery must then last for the repeat interval", async () => {
   const rig = Rig.with();
   let count = 0;
   await rig.add("poll", { every: "1m", retry: false }, () =>
@@ -132,8 +132,9 @@ test("notify repeats a cause after its time, and a timer that flaps is well only
   assert.equal(rig.lines, [
     "00:01:10 dead 1 poll",
     "00:02:10 recovered 1 poll",
-    "00:16:10 dead 5 poll",
-    "00:16:21 recovered 1 poll",
+    "00:03:10 dead 1 poll",
+    "00:18:10 dead 4 poll",
+    "00:27:10 recovered 1 poll",
   ]);
 });
 
@@ -154,7 +155,178 @@ test("notify counts a task as well a minute after a success, unless a job dies",
     "00:15:10 dead 1 c",
     "00:31:40 recovered 1 d",
   ]);
-  assert.match(rig.sent[3]?.text ?? "", "Kron: task mail is well again");
+  assert.match(rig.sent[3]?.text ?? "", "Kron: task mail has recovered");
+});
+
+test("a timer that fails among a task's jobs is reported promptly, with its own error", async () => {
+  const rig = Rig.with({ on: ["dead"] });
+  await rig.add("payroll", { cron: "10 0 1 * *", retry: false }, failWith("ftp://ada:pw@bank refused 192.0.2.7"));
+  await rig.add("report", { cron: "10 0 1 * *", retry: false }, failWith("ftp://ada:pw@bank refused 192.0.2.8"));
+  for (let n = 0; n < 36; n++) {
+    await rig.mail(`m${n}`, "ftp://ada:pw@db refused 10.0.0.5");
+    await rig.clock.advance("20s");
+  }
+  await rig.clock.advance("1h");
+  assert.equal(rig.lines, ["00:00:10 dead 1 m0", "00:10:10 dead 2 payroll,report", "00:15:10 dead 35 m1"]);
+  assert.match(rig.sent[1]?.text ?? "", /192\.0\.2\.7\npayroll: .*\nreport: .*192\.0\.2\.8$/);
+  assert.not.match(JSON.stringify(rig.sent), ":pw@");
+  rig.check();
+});
+
+test("every recurring timer in a storm is named, up to a limit, and each repeats only after the interval", async () => {
+  const rig = Rig.with({ on: ["dead"] });
+  for (let n = 0; n < 530; n++) await rig.add(`t${n}`, { cron: "1,2,3 0 * * *", retry: false }, failWith("down"));
+  await rig.clock.advance("15m");
+  assert.is(rig.sent.length, 26);
+  assert.is(new Set(rig.sent.flatMap(({ timers }) => timers.map(({ timerId }) => timerId))).size, 520);
+  assert.equal(
+    rig.sent.filter(({ hasMoreTimers }) => hasMoreTimers).map(({ count }) => count),
+    [30],
+  );
+  await rig.clock.advance("1h");
+  assert.is(rig.sent.length, 52);
+  assert.match(rig.sent[26]?.text ?? "", /\nt\d+, 2 times, first: due/);
+});
+
+test("a storm of one-shots doesn't crowd out a recurring timer or a task", async () => {
+  const rig = Rig.with({ on: ["dead"] });
+  for (let n = 0; n < 100; n++) await rig.add(`once:${n}`, { after: 0, retry: false }, failWith("down"));
+  await rig.add("payroll", { every: "1m", retry: false }, failWith("down"));
+  await rig.clock.advance("1m");
+  for (const id of ["a", "b"]) await rig.mail(id, "down");
+  await rig.clock.advance("30s");
+  assert.equal(rig.lines.slice(4), ["00:01:10 dead 3 payroll,a"]);
+  assert.match(rig.sent[4]?.text ?? "", "\n2 mail jobs, first: a, due");
+});
+
+test("a slow rule delays neither the alerts nor the recoveries of another", async () => {
+  for (const other of [http, `${http}/2`]) {
+    const digestRule = { http, name: "digest", gather: "1h" };
+    const rig = new Rig({ notify: [digestRule, { http: other, name: "pager", gather: 0, match: ["payroll"] }] });
+    await rig.mail("m", "down");
+    await rig.add("payroll", { after: 0, retry: false }, failWith("down"));
+    await rig.add("payroll", { after: "1m" });
+    await rig.clock.advance("3h");
+    assert.equal(
+      rig.lines.map((line, at) => `${rig.sent[at]?.name} ${line}`),
+      [
+        "pager 00:00:00 dead 1 payroll",
+        "pager 00:01:00 recovered 1 payroll",
+        "digest 01:00:00 dead 2 m,payroll",
+        "digest 02:00:01 recovered 1 payroll",
+      ],
+    );
+  }
+});
+
+test("a task hasn't recovered because of an older job, another tenant's job, or a success amid failing attempts", async () => {
+  const rig = Rig.with({ on: ["recovered"] });
+  rig.task("sync", async ({ payload }) => (payload === "fail" ? failWith("down")() : rig.sleep(payload as number)));
+  await rig.enqueue("older", { task: "sync", payload: 5_000 });
+  await rig.enqueue("dies", { task: "sync", payload: "fail", retry: false });
+  await rig.clock.advance("5m");
+  await rig.enqueue("acme\u241fother", { task: "sync", payload: 0 });
+  await rig.clock.advance("5m");
+  await rig.enqueue("fluke", { task: "sync", payload: 0 });
+  await rig.clock.advance("1s");
+  await rig.enqueue("retries", { task: "sync", payload: "fail", retry: { base: "1h" } });
+  await rig.clock.advance("5m");
+  assert.equal(rig.lines, []);
+  await rig.enqueue("fine", { task: "sync", payload: 0 });
+  await rig.clock.advance("5m");
+  assert.equal(rig.lines, ["00:16:11 recovered 1 fine"]);
+});
+
+test("a timer hasn't recovered while its slow run is still going", async () => {
+  const rig = Rig.with();
+  let count = 0;
+  await rig.add("t", { every: "1m", overlap: "allow" }, () => ++count === 2 && rig.sleep(630_000));
+  await rig.clock.advance("1h");
+  assert.equal(rig.lines, ["00:03:10 slow 1 t", "00:12:40 recovered 1 t"]);
+});
+
+/** Adds timers that run only when the returned function triggers them. */
+async function manualTimers(rig: Rig, ...ids: string[]) {
+  let isFailing = true;
+  for (const id of ids) await rig.add(id, { every: "30d", retry: false }, () => isFailing && failWith("down")());
+  return async (id: string, outcome: "fails" | "succeeds", wait: string): Promise<void> => {
+    isFailing = outcome === "fails";
+    await rig.settle(rig.commands.trigger(id, undefined, 0));
+    await rig.clock.advance(wait);
+  };
+}
+
+test("a recovery that hasn't been sent is withdrawn when the timer fails again", async () => {
+  const rig = Rig.with();
+  const run = await manualTimers(rig, "a", "b", "c");
+  for (const id of ["a", "b", "c"]) await run(id, "fails", "1m");
+  await run("a", "succeeds", "1s");
+  await run("b", "succeeds", "1s");
+  await run("a", "fails", "1m");
+  await run("c", "succeeds", "1s");
+  await run("c", "fails", "1h");
+  assert.equal(rig.lines.slice(3), ["00:03:10 recovered 1 b", "00:03:12 dead 1 a", "00:04:12 dead 1 c"]);
+  rig.check();
+});
+
+test("a channel that was down never hears a stale recovery", async () => {
+  const rig = Rig.with();
+  const run = await manualTimers(rig, "t");
+  await run("t", "fails", "1h");
+  rig.hook = "fails";
+  await run("t", "succeeds", "1h");
+  await run("t", "fails", "1s");
+  rig.hook = "answers";
+  await rig.clock.advance("1h");
+  assert.equal(
+    rig.sent.map(({ event }) => event),
+    ["dead", "dead", "dead"],
+  );
+  rig.check();
+});
+
+test("a recovery waits until its problem has been delivered", async () => {
+  const rig = Rig.with();
+  const run = await manualTimers(rig, "t");
+  rig.hook = "fails";
+  await run("t", "fails", "1h");
+  await run("t", "fails", "1s");
+  await run("t", "succeeds", "1s");
+  rig.hook = "answers";
+  await rig.clock.advance("1h");
+  assert.equal(
+    rig.sent.map(({ event }) => event),
+    ["dead", "dead", "recovered"],
+  );
+});
+
+test("a notification that's sent again after a crash has the same key and body", async () => {
+  const rig = Rig.with({ on: ["dead"] });
+  rig.hook = "hangs";
+  await rig.mail("a", "down");
+  await rig.clock.advance("11s");
+  await rig.mail("b", "down");
+  const { idempotencyKey, payload } = rig.targets.attempts[0]?.order ?? {};
+  rig.hook = "answers";
+  rig.crash();
+  rig.start();
+  await rig.clock.advance("1m");
+  const again = rig.targets.attempts.at(-1)?.order;
+  assert.equal([again?.idempotencyKey, again?.payload, rig.sent.length], [idempotencyKey, payload, 1]);
+  await rig.clock.advance("1h");
+  assert.equal(
+    rig.sent.map(({ timers }) => timers[0]?.timerId),
+    ["a", "b"],
+  );
+});
+
+test("alerts about a timer without a handler say how to stop them", async () => {
+  const rig = Rig.with({ on: ["missed"] });
+  await rig.declare("old", { cron: "*/5 * * * *" });
+  rig.restart();
+  await rig.clock.advance("1h");
+  assert.ok(rig.sent.length > 0);
+  for (const { text } of rig.sent) assert.match(text, "kron timer cancel");
 });
 
 test("expect tells once of a timer without a success in time, whatever the reason", async () => {
@@ -219,8 +391,8 @@ test("notify tells of runs that come late or not at all, as the machine was off"
     "09:00:21 recovered 1 import",
     "09:30:10 recovered 1 hourly",
   ]);
-  assert.match(rig.sent[0]?.text ?? "", "due 2026-01-01 02:00:00 UTC, did not begin in time");
-  assert.match(rig.sent[1]?.text ?? "", /hourly did not run, 9 times\nfirst: due .*Reason: too late to run/s);
+  assert.match(rig.sent[0]?.text ?? "", "due 2026-01-01 02:00:00 UTC, did not start on time");
+  assert.match(rig.sent[1]?.text ?? "", /hourly did not run 9 times\nfirst: due .*Reason: too late to run/s);
   rig.check();
 });
 
@@ -297,7 +469,7 @@ test("notify tells once of a run that takes twice as long as the longest success
     "04:38:10 slow 1 t",
     "04:50:10 recovered 1 t",
   ]);
-  assert.match(rig.sent[2]?.text ?? "", /began 2026-01-01 04:00:00 UTC, run_\w+; the longest success took 19m/);
+  assert.match(rig.sent[2]?.text ?? "", /started 2026-01-01 04:00:00 UTC, run_\w+; the longest success took 19m/);
   assert.is(rig.engine.data.alerts.slowRuns.size, 0);
 });
 
@@ -372,17 +544,18 @@ test("notify: [] removes the rules, and equal rules are not written again", asyn
   assert.equal([records.filter(([kind]) => kind === Kind.RULES_DECLARED).length, rig.jobCount], [2, 0]);
 });
 
-test("a hook that fails for a day makes one job, which has the whole count in the end", async () => {
+test("a hook that fails for a day makes one job, and the next one has the rest of the count", async () => {
   const rig = Rig.with({ on: ["dead"] });
   rig.hook = "fails";
   await rig.add("t", { every: "10m", retry: false }, failWith("down"));
   await rig.clock.advance("1d");
   assert.is(rig.jobCount, 1);
   rig.hook = "answers";
-  await rig.clock.advance("9m");
+  await rig.settle(rig.commands.cancel("t", false));
+  await rig.clock.advance("30m");
   assert.equal(
     rig.sent.map(({ count }) => count),
-    [144],
+    [1, 143],
   );
   rig.check();
 });
@@ -398,7 +571,7 @@ test("a hook that hangs for hours makes one job, also if runs die while it is se
   await rig.clock.advance("1h");
   assert.equal(
     rig.sent.map(({ count }) => count),
-    [400],
+    [2, 398],
   );
   rig.check();
 });
@@ -415,7 +588,7 @@ test("what happens while a notification is sent is in the next one, which waits 
   rig.targets.attempts.at(-1)?.end({ kind: "succeeded", result: undefined });
   rig.hook = "answers";
   await rig.clock.advance("1h");
-  assert.equal(rig.lines, ["00:15:15 dead 2 b,c"]);
+  assert.equal(rig.lines, ["00:15:15 dead 2 b"]);
   rig.check();
 });
 
@@ -451,7 +624,13 @@ test("notify does not gather in a job that a user has cancelled or replaced, or 
   await rig.mail("a", "down");
   await rig.settle(rig.commands.cancel(latestId(), false));
   await rig.mail("b", "down");
-  await rig.add(latestId(), { after: "1d" });
+  // The API rejects the reserved ID, so replace the job with a record.
+  await rig.add("own", { at: "2026-02-01T00:00:00Z" });
+  const { timers } = rig.engine.data;
+  const [replaced, own] = [timers.slotOf(latestId()), timers.slotOf("own")] as [number, number];
+  await rig.settle(
+    rig.engine.ledger.ask([Kind.TIMER_UPDATED, timers.reference(replaced), timers.definition.get(own), 0, -1, null]),
+  );
   await rig.mail("c", "down");
   const { gatherings } = rig.engine.data.alerts;
   for (const [key, one] of gatherings) gatherings.set(key, { ...one, dueMs: one.dueMs + 86_400_000 });
@@ -473,16 +652,14 @@ test("Alerts keeps at most 10,000 troubles, and restores its lists", async () =>
   const { alerts } = rig.engine.data;
   alerts.slowRuns.add(7);
   const copy = new Alerts();
-  copy.restore(alerts.lists() ?? [[], [], [], [], []]);
+  copy.restore(alerts.lists() ?? [[], [], [], [], [], []]);
   assert.equal([copy.lists(), copy.nextWellMs, copy.rules], [alerts.lists(), alerts.nextWellMs, alerts.rules]);
-  const trouble = { sinceMs: 1, events: [], toldAtMs: 1 };
+  const trouble = { sinceMs: 1, toldAtMs: 1, afterToken: 0, holdMs: 0 };
+  const [oldest = ""] = copy.troubles.keys();
   for (let n = 1; n < 10_000; n++) copy.noteTrouble(`timer ${n}`, trouble);
   assert.is(copy.troubles.size, 10_000);
   copy.noteTrouble("one more", trouble);
-  assert.equal(
-    [copy.troubles.size, copy.troubles.has("task mail"), copy.troubles.has("one more")],
-    [9_000, false, true],
-  );
+  assert.equal([copy.troubles.size, copy.troubles.has(oldest), copy.troubles.has("one more")], [9_000, false, true]);
 });
 
 test("onDead gives a dead job with its error to another task once, also after a crash", async () => {

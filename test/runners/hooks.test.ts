@@ -54,6 +54,9 @@ test("bodyOf() lets no error become a mention or a link", () => {
   });
   const long = bodyOf("discord", { ...notification, text: "_".repeat(1_500) }) as { content: string };
   assert.is(long.content.length, 2_000);
+  const lines = Array.from({ length: 22 }, (_, n) => `timer${n}: ${"x".repeat(200)}`);
+  const { content } = bodyOf("discord", { ...notification, text: lines.join("\n") }) as { content: string };
+  assert.equal([content.length <= 2_000, content.match(/^timer\d+: /gm)?.length], [true, 22]);
   assert.match(
     JSON.stringify(bodyOf("teams", notification)),
     /^{"type":"message","attachments":\[{"contentType":"application\/vnd.microsoft.card.adaptive","content":{.*"type":"AdaptiveCard".*"type":"TextRun","text":"<!channel>/,
@@ -69,7 +72,7 @@ test("HookRunner posts the notification, with the URL and headers from variables
     result: { status: 200 },
   });
   const [{ line, headers } = assert.unreachable() as never] = hook.calls;
-  assert.equal([line, headers["x-from"], headers["idempotency-key"]], ["POST /s3cret", hook.url, "key:3"]);
+  assert.equal([line, headers["x-from"], headers["idempotency-key"]], ["POST /s3cret", hook.url, "key"]);
   assert.equal(hook.notifications, [notification]);
 });
 

@@ -1,6 +1,6 @@
 /** Reads the option `notify`. Its errors show no texts from it, as each may be the URL of a hook. */
 
-import { quietMsMax } from "../apply-alerts.ts";
+import { quietMsMax } from "../apply-notifications.ts";
 import { encodeDefinition, oneShotMisfire, type TargetSpec } from "../definition.ts";
 import { describe } from "../describe.ts";
 import { type NotifyEvent, notifyEvents } from "../notification.ts";
@@ -30,7 +30,7 @@ export interface NotifyOptions {
   readonly name?: string | undefined;
   /** How long a notification waits for more of the same cause, up to a day; default 10 s. */
   readonly gather?: DurationInput | undefined;
-  /** The shortest time between two notifications of one cause, up to a day; default 15 minutes. */
+  /** The minimum interval between notifications about the same timer or task and cause, up to a day; default 15 minutes. */
   readonly repeat?: DurationInput | undefined;
 }
 

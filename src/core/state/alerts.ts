@@ -1,35 +1,47 @@
 /** What the state keeps for notifications, besides their jobs. Changed by `apply` alone: see `apply-alerts.ts`. */
 
+import { decodeDefinition, type TimerDefinition } from "../definition.ts";
 import { stableHash } from "../hash.ts";
 import type { NotificationFacts, NotifiedTimer } from "../notification.ts";
 import type { NotifyRule } from "../record.ts";
 
-/** The latest notification of one cause on one channel. */
+/** A series of notifications about subjects that share a rule, an event and a cause. See `apply-notifications.ts`. */
 export interface Gathering {
-  readonly channel: string;
+  readonly ruleKey: string;
+  /** With `dead`: the error pattern, or "" for mixed errors. */
+  readonly cause?: string;
+  readonly subjects: readonly string[];
   /** The id of its job. */
   readonly id: string;
   /** When it is due, or when its last attempt began. */
   readonly dueMs: number;
   /** The next one of this cause comes this much later, at the earliest. */
   readonly repeatMs: number;
-  /** What has happened since its running attempt began. */
+  /** News that arrived after the job's first attempt began. */
   readonly unsent?: { readonly dueMs: number; readonly facts: NotificationFacts };
 }
 
-/** A timer or task that was reported, and not yet as well again. */
+/** A problem of one subject, whose recovery one rule is waiting to report. */
 export interface Trouble {
   readonly sinceMs: number;
-  /** What was reported. */
-  readonly events: readonly string[];
   /** When the last notification about it is due. */
   readonly toldAtMs: number;
-  /** After a success: the timer that had it, and when it counts as well again. */
-  readonly well?: { readonly timer: NotifiedTimer; readonly atMs: number };
+  /** Only an attempt with a higher fencing token, which started after the last failure, proves a recovery. */
+  readonly afterToken: number;
+  /** How long it must go without a failure after a success. Nonzero after a relapse, so that flapping doesn't flood the channel. */
+  readonly holdMs: number;
+  /** After a success: the subject to report, and when. */
+  readonly well?: { readonly timer: NotifiedTimer; readonly isOneOff: boolean; readonly atMs: number };
 }
 
-/** A rule with a name for its channel. Rules with the same channel have the same name. */
-export type ChannelRule = readonly [channel: string, rule: NotifyRule];
+/** A rule, with hashes that identify its channel and the rule itself. */
+export type ChannelRule = readonly [channel: string, rule: NotifyRule, ruleKey: string];
+
+/** `rule` is the rule's position, from 1, as `kron notify test` shows it. `failingSinceMs` is undefined unless its last delivery failed. */
+export interface ChannelHealth {
+  readonly rule: number;
+  readonly failingSinceMs: number | undefined;
+}
 
 /** All of it as plain data, for snapshots and the digest. */
 export type AlertLists = readonly [
@@ -38,6 +50,7 @@ export type AlertLists = readonly [
   troubles: readonly (readonly [subject: string, trouble: Trouble])[],
   longestMs: readonly (readonly [task: string, ms: number])[],
   slowRuns: readonly number[],
+  failingChannels: readonly (readonly [channel: string, sinceMs: number])[],
 ];
 
 /** The most troubles, and the most tasks whose longest run is known. */
@@ -50,9 +63,10 @@ export class Alerts {
   readonly #bySource = new Map<string, readonly NotifyRule[]>();
   #rules: readonly ChannelRule[] = [];
   #events: ReadonlySet<string> = new Set();
-  /** By channel and cause. */
+  readonly #failingSinceMs = new Map<string, number>();
+  /** Keyed by rule, event, cause and number. */
   readonly gatherings = new Map<string, Gathering>();
-  /** By timer or task; the one that was noted last is the last. */
+  /** Keyed by rule and subject, least recently updated first. */
   readonly troubles = new Map<string, Trouble>();
   /** How long the longest success of the jobs of each task took. That of a timer is a column. */
   readonly longestMs = new Map<string, number>();
@@ -80,8 +94,28 @@ export class Alerts {
     if (rules.length === 0) this.#bySource.delete(source);
     else this.#bySource.set(source, rules);
     const all = [...this.#bySource.values()].flat();
-    this.#rules = all.map((rule) => [channelOf(rule), rule]);
+    this.#rules = all.map((rule) => [channelOf(decodeDefinition(rule[0])), rule, hashOf(rule)]);
     this.#events = new Set(all.flatMap(([, on]) => on));
+    for (const channel of this.#failingSinceMs.keys())
+      if (!this.#hasChannel(channel)) this.#failingSinceMs.delete(channel);
+  }
+
+  #hasChannel(channel: string): boolean {
+    return this.#rules.some(([own]) => own === channel);
+  }
+
+  /** One entry per rule. A channel is failing from a failed delivery until the next successful one. */
+  get channelHealth(): ChannelHealth[] {
+    return this.#rules.map(([channel], at) => ({ rule: at + 1, failingSinceMs: this.#failingSinceMs.get(channel) }));
+  }
+
+  markChannelFailing(notification: TimerDefinition, atMs: number): void {
+    const channel = channelOf(notification);
+    if (this.#hasChannel(channel) && !this.#failingSinceMs.has(channel)) this.#failingSinceMs.set(channel, atMs);
+  }
+
+  markChannelHealthy(notification: TimerDefinition): void {
+    if (this.#failingSinceMs.size > 0) this.#failingSinceMs.delete(channelOf(notification));
   }
 
   /** Notes a trouble, and forgets the oldest beyond the limit. */
@@ -97,22 +131,35 @@ export class Alerts {
   /** Undefined if there is nothing. */
   lists(): AlertLists | undefined {
     const { gatherings, troubles, longestMs, slowRuns } = this;
-    const lists: AlertLists = [[...this.#bySource], [...gatherings], [...troubles], [...longestMs], [...slowRuns]];
+    const lists: AlertLists = [
+      [...this.#bySource],
+      [...gatherings],
+      [...troubles],
+      [...longestMs],
+      [...slowRuns],
+      [...this.#failingSinceMs],
+    ];
     return lists.some(({ length }) => length > 0) ? lists : undefined;
   }
 
   /** Restores the result of `lists`. */
-  restore([rules, gatherings, troubles, longestMs, slowRuns]: AlertLists): void {
+  restore([rules, gatherings, troubles, longestMs, slowRuns, failingChannels]: AlertLists): void {
     for (const [source, own] of rules) this.declare(source, own);
     for (const [cause, gathering] of gatherings) this.gatherings.set(cause, gathering);
     for (const [subject, trouble] of troubles) this.noteTrouble(subject, trouble);
     for (const [task, ms] of longestMs) this.noteLongest(task, ms);
     for (const run of slowRuns) this.slowRuns.add(run);
+    for (const [channel, sinceMs] of failingChannels) this.#failingSinceMs.set(channel, sinceMs);
   }
 }
 
-function channelOf([definition]: NotifyRule): string {
-  const text = JSON.stringify(definition);
+/** Ignores the retry policy, so that a test notification counts for its channel. */
+function channelOf({ target, notification }: TimerDefinition): string {
+  return hashOf([target, notification]);
+}
+
+function hashOf(value: unknown): string {
+  const text = JSON.stringify(value);
   return `${stableHash(text)}-${stableHash(text, 1)}`;
 }
 
