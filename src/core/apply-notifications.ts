@@ -397,7 +397,7 @@ function createNotification(
 function liveSlotOf(state: State, { id }: Gathering): number | undefined {
   const slot = state.timers.slotOf(id);
   if (slot === undefined || state.timers.status.get(slot) !== Status.ACTIVE) return undefined;
-  // An application may have given the id to a timer of its own.
+  // The API reserves the ID, but `apply` can't rely on that: a record may have given it to another timer.
   return state.definitionOf(slot).notification === undefined ? undefined : slot;
 }
 

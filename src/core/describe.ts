@@ -43,8 +43,8 @@ export function describe(value: unknown): string {
 }
 
 /** `text` in double quotes, escaped and cut to 60 characters. */
-export function quote(text: string): string {
-  return JSON.stringify(cutText(text, shownLengthMax)).replace(unsafeEverywhere, escapeCharacter);
+export function quote(text: string, maxLength = shownLengthMax): string {
+  return JSON.stringify(cutText(text, maxLength)).replace(unsafeEverywhere, escapeCharacter);
 }
 
 /** `\u001b` for the character with this code. */

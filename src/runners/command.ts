@@ -25,6 +25,7 @@ import type {
 import { type Expected, ownGroup, type Reaper, signalTree } from "../supervisor/reaper.ts";
 import { Conditions, within } from "../system/waiting.ts";
 import { type Environment, visibleTo, withReferences } from "./environment.ts";
+import { findFailureReason } from "./failure-reason.ts";
 import { plainBytes } from "./plain-bytes.ts";
 
 /** How long `close` waits for processes that were killed. */
@@ -83,6 +84,10 @@ interface CommandParts {
 const stdoutBytesMax = 4 * 1024;
 /** Bytes of errors that are kept with a failure, whose details have to fit into 2 KiB. */
 const stderrBytesMax = 1_536;
+/** Bytes of errors that are searched for the reason of a failure, which may precede a long stack trace. */
+const searchedBytesMax = 16 * 1024;
+/** How much of that reason goes into the error message. */
+const reasonCharsMax = 300;
 /** How long output may stay open after its process has ended. */
 const drainMs = 1_000;
 
@@ -100,6 +105,7 @@ class CommandAttempt implements AttemptHandle {
   readonly #log: RunLogWriter;
   readonly #stdout = new TailBuffer(stdoutBytesMax);
   readonly #stderr = new TailBuffer(stderrBytesMax);
+  readonly #longStderr = new TailBuffer(searchedBytesMax);
   readonly #directory: string;
   #child: ChildProcess | undefined;
   #release: (() => void) | undefined;
@@ -180,7 +186,7 @@ class CommandAttempt implements AttemptHandle {
       else this.#parts.logger.warn({ err: error, ...this.#names() }, "A command could not be reached");
     });
     this.#read(child.stdout, this.#stdout);
-    this.#read(child.stderr, this.#stderr);
+    this.#read(child.stderr, this.#stderr, this.#longStderr);
     child.once("exit", (exitCode, signal) => {
       this.#exit = { exitCode, signal };
       this.#cancelDrain = this.#parts.clock.wakeAfter(drainMs, () => this.#ended());
@@ -189,9 +195,9 @@ class CommandAttempt implements AttemptHandle {
   }
 
   /** Each chunk is written before the next is read. Output of any size then takes no memory, and slows its process. */
-  #read(stream: Readable | null, tail: TailBuffer): void {
+  #read(stream: Readable | null, ...tails: TailBuffer[]): void {
     stream?.on("data", (bytes: Buffer) => {
-      tail.add(bytes);
+      for (const tail of tails) tail.add(bytes);
       this.#log.write(bytes);
     });
     // Not an outcome: the end of the process decides.
@@ -207,6 +213,7 @@ class CommandAttempt implements AttemptHandle {
       wasKilled: this.#wasKilled,
       stdout: this.#stdout,
       stderr: this.#stderr,
+      longStderr: this.#longStderr,
       envValues: this.#envValues,
     });
     this.#finish(end);
@@ -289,6 +296,7 @@ interface CommandEnd {
   readonly wasKilled: boolean;
   readonly stdout: TailBuffer;
   readonly stderr: TailBuffer;
+  readonly longStderr: TailBuffer;
   /** The resolved values of the target's `env`. */
   readonly envValues: readonly string[];
 }
@@ -342,15 +350,17 @@ function hintFor(code: string | undefined, { command: argv, shell }: CommandTarg
 }
 
 function endedBadly(target: CommandTarget, end: CommandEnd, details: Readonly<Record<string, unknown>>): KronError {
-  const { exitCode, signal, abortReason, stderr } = end;
+  const { exitCode, signal, abortReason, longStderr, stdout, envValues } = end;
   // The reason for stopping is the error; how the process ended goes into its details.
   if (abortReason instanceof KronError) {
     const { code, message, hint } = abortReason;
     return new KronError(code, message, { hint, details });
   }
   const what = signal === null ? `exit code ${exitCode}` : signal;
-  const words = redactOutput(stderr.text(), end.envValues).trimEnd().split("\n").at(-1)?.trim() ?? "";
-  const said = words === "" ? "" : `: ${quote(words)}`;
+  // A process that was killed had no chance to explain itself, so its stdout is just progress.
+  const printed = signal === null ? redactOutput(stdout.text(), envValues) : "";
+  const reason = findFailureReason(redactOutput(longStderr.text(), envValues), printed);
+  const said = reason === "" ? "" : `: ${quote(reason, reasonCharsMax)}`;
   const { command: argv } = target;
   // Of a shell, the command that it was given says more.
   const isForShell = argv.at(-2) === "-c" && /^(?:.*\/)?(?:ba|da|z|k|a)?sh$/.test(argv[0] ?? "");

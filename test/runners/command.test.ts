@@ -51,6 +51,19 @@ test("another exit code is a failure with code, last words and the end of standa
   assert.match(printed() ?? "", /first\ndisk is full/);
 });
 
+test("a failure quotes its reason, not a stack frame or the version of Node", async () => {
+  const long = `certificate ${"very ".repeat(20)}expired`;
+  for (const [source, reason] of [
+    [`throw Object.assign(new TypeError("${long}\\nmore"), { body: "x".repeat(3000) })`, `TypeError: ${long}`],
+    ["require('not-there')", "Error: Cannot find module 'not-there'"],
+    ["console.error(new Error('caught')); process.exitCode = 1", "Error: caught"],
+    ["process.emitWarning('old'); console.log('API returned 503'); process.exitCode = 2", "API returned 503"],
+    ["console.error('  indented'); process.exitCode = 2", "indented"],
+  ] as const) {
+    assert.match(failureOf((await run(script(source))).end).message, `: "${reason}"`);
+  }
+});
+
 test("a failure names the program, but not its command line", async () => {
   const named = async (options: object) => failureOf((await run(options)).end).message;
   const text = "PASS='a hunter2' false -phunter2";
