@@ -88,7 +88,7 @@ export interface TimerDefinition {
 export const taskDecides = { retry: 1, timeout: 2, grace: 4, expect: 8, onDead: 16 } as const;
 
 /** Every format of the body for a web hook, in the order of their numbers in the log. With `auto` it follows from the URL. */
-const notificationFormats = ["auto", "json", "slack", "teams", "discord"] as const;
+const notificationFormats = ["auto", "json", "slack", "teams", "discord", "google-chat"] as const;
 
 /** One of `notificationFormats`. */
 export type NotificationFormat = (typeof notificationFormats)[number];

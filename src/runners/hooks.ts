@@ -61,7 +61,8 @@ const hosts: readonly (readonly [Format, RegExp])[] = [
 ];
 
 /** The format that the service at a URL understands. */
-export function formatOf({ hostname }: URL): Format {
+export function formatOf({ hostname, pathname }: URL): Format {
+  if (/^\/v1\/spaces\/[^/]+\/messages$/.test(pathname)) return "google-chat";
   return hosts.find(([, pattern]) => pattern.test(hostname))?.[0] ?? "json";
 }
 
@@ -84,6 +85,9 @@ export function bodyOf(format: Format, notification: Notification): object {
       const content = fitLines(text.replace(/[\\*_~`|[\]<>#]/g, "\\$&"), 2_000);
       return { content, flags: suppressEmbeds, allowed_mentions: { parse: [] } };
     }
+    // https://developers.google.com/workspace/chat/format-messages. Unknown fields are rejected, and `<…>` can't be escaped.
+    case "google-chat":
+      return { text: fitLines(text.replaceAll("<", "‹").replaceAll(">", "›"), 4_000) };
     // The trigger "When a Teams webhook request is received" of Workflows. A `TextRun`, unlike a `TextBlock`, reads no Markdown.
     case "teams": {
       const headline = { weight: "Bolder", color: event === "recovered" || event === "test" ? "Good" : "Attention" };
@@ -163,7 +167,8 @@ export class Heartbeats {
       const giveUp = (): void => stop.abort(failed("an answer", `none within ${heartbeatMsMax / 1_000} s`));
       const cancel = this.#clock.wakeAfter(heartbeatMsMax, giveUp, false);
       try {
-        await call(this.#connections, heartbeatRequest(heartbeat), stop.signal);
+        const request = heartbeatRequest(heartbeat);
+        if (request !== undefined) await call(this.#connections, request, stop.signal);
         return;
       } catch (error) {
         this.#warn(heartbeat, error);
@@ -185,21 +190,31 @@ export class Heartbeats {
 }
 
 const sentryStatus = { start: "in_progress", success: "ok", failure: "error" } as const;
+const cronitorState = { start: "run", success: "complete", failure: "fail" } as const;
 const healthchecksPath = { start: "/start", success: "", failure: "/fail" } as const;
 
 /**
- * The request of a heartbeat: for the URL of a monitor of Sentry Crons as https://docs.sentry.io/product/crons/getting-started/http/ has it,
- * otherwise as https://healthchecks.io/docs/http_api/ has it. Both pair the two steps by a UUID, which is the same for every leader.
+ * Builds a heartbeat's request in the protocol that the URL's path identifies, or returns undefined if that protocol has no such step. The
+ * steps of a run are paired by a UUID, which is the same for every leader.
  */
-function heartbeatRequest({ url: given, step, runKey }: Heartbeat): OutboundRequest {
+function heartbeatRequest({ url: given, step, runKey }: Heartbeat): OutboundRequest | undefined {
   const url = hookUrl(given, "heartbeat");
   const digits = createHash("sha256").update(runKey).digest("hex");
   const uuid = digits.replace(/^(.{8})(.{4}).(.{3}).(.{3})(.{12}).*/, "$1-$2-4$3-8$4-$5");
-  if (/\/api\/\d+\/cron\//.test(url.pathname)) {
-    url.searchParams.set("check_in_id", uuid);
-    url.searchParams.set("status", sentryStatus[step]);
+  const get = (query: Readonly<Record<string, string>>): OutboundRequest => {
+    for (const [name, value] of Object.entries(query)) url.searchParams.set(name, value);
     return { method: "GET", url, headers: {} };
+  };
+  // https://docs.sentry.io/product/crons/getting-started/http/
+  if (/\/api\/\d+\/cron\//.test(url.pathname)) return get({ check_in_id: uuid, status: sentryStatus[step] });
+  // https://cronitor.io/docs/telemetry-api
+  if (/^\/p\/[^/]+\/[^/]+\/?$/.test(url.pathname)) return get({ series: uuid, state: cronitorState[step] });
+  // Uptime Kuma would count a start as a success.
+  if (/\/api\/push\/[^/]+\/?$/.test(url.pathname)) {
+    if (step === "start") return undefined;
+    return get(step === "success" ? { status: "up", msg: "OK" } : { status: "down", msg: "Failed" });
   }
+  // https://healthchecks.io/docs/http_api/
   url.pathname = url.pathname.replace(/\/$/, "") + healthchecksPath[step];
   url.searchParams.set("rid", uuid);
   return { method: "POST", url, headers: {} };

@@ -125,6 +125,32 @@ test("Heartbeats speaks the protocols of healthchecks.io and Sentry Crons, in or
   );
 });
 
+test("Heartbeats reports to Cronitor and Uptime Kuma in the query, and never marks a start as up", async () => {
+  const hook = await HookServer.start();
+  for (const path of ["/p/key/nightly?env=prod", "/api/push/key?status=up&msg=OK&ping="]) {
+    const heartbeats = new Heartbeats(new VirtualClock("2026-01-01T00:00:00Z"), quiet);
+    const url = new URL(path, hook.url).href;
+    for (const step of ["start", "success", "failure"] as const)
+      heartbeats.send({ url, step, timerId: "t", runKey: "one" });
+    await heartbeats.close();
+  }
+  assert.equal(
+    hook.calls.map(({ line }) => line.replace(/series=[\w-]{36}/, "series=ID")),
+    [
+      "GET /p/key/nightly?env=prod&series=ID&state=run",
+      "GET /p/key/nightly?env=prod&series=ID&state=complete",
+      "GET /p/key/nightly?env=prod&series=ID&state=fail",
+      "GET /api/push/key?status=up&msg=OK&ping=",
+      "GET /api/push/key?status=down&msg=Failed&ping=",
+    ],
+  );
+});
+
+test("Google Chat gets only a text, without mentions", () => {
+  const format = formatOf(new URL("https://chat.googleapis.com/v1/spaces/AAA/messages?key=k&token=t"));
+  assert.equal(bodyOf(format, { ...notification, text: "hi <users/all>" }), { text: "hi ‹users/all›" });
+});
+
 test("Heartbeats gives up a hook that hangs, and drops old heartbeats", async () => {
   const hook = await HookServer.start();
   const clock = new VirtualClock("2026-01-01T00:00:00Z");

@@ -17,7 +17,7 @@ export interface NotifyOptions {
   /** The URL of a web hook, or `"${env:NAME}"` for a variable that has it. */
   readonly http?: string | undefined;
   /** The body for `http`; by default it follows from the URL, and is `"json"` for an unknown one. */
-  readonly format?: "json" | "slack" | "teams" | "discord" | undefined;
+  readonly format?: "json" | "slack" | "teams" | "discord" | "google-chat" | undefined;
   /** Headers for `http`. */
   readonly headers?: Readonly<Record<string, string>> | undefined;
   /** A program and its arguments. It reads the `Notification` as JSON from its standard input. */
@@ -82,7 +82,9 @@ function readRule(value: unknown, what: string): NotifyRule {
     jitterMode: "stable",
     concurrency: 0,
     notification:
-      format === undefined ? "auto" : readChoice(format, `${what}.format`, ["json", "slack", "teams", "discord"]),
+      format === undefined
+        ? "auto"
+        : readChoice(format, `${what}.format`, ["json", "slack", "teams", "discord", "google-chat"]),
   });
   const patterns = match === undefined ? [] : readList(match, `${what}.match`, 1, patternsMax);
   return [
