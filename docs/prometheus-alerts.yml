@@ -1,9 +1,16 @@
-# Alert rules for Kron, see metrics.md. Each process gives the figures of all timers, so the rules take the maximum of a job.
+# Alert rules for Kron, see metrics.md. Every process reports all timers, so the rules take the maximum per job.
+# Kron's series disappear while it's down, which would resolve every alert. The lines with job:kron_ready:none keep them firing instead.
 groups:
   - name: kron
     rules:
+      # A job that has reported in the last week, or is still a scrape target since then, but has no ready process.
+      - record: job:kron_ready:none
+        expr: |
+          group by (job) (last_over_time(kron_ready[7d]) or job:kron_ready:none and on (job) up)
+          unless on (job) kron_ready == 1
+
       - alert: KronIsDown
-        expr: max by (job) (kron_ready) == 0 or absent(kron_ready)
+        expr: job:kron_ready:none or absent(kron_ready) unless on () job:kron_ready:none
         for: 5m
         annotations:
           summary: No process of Kron is ready
@@ -12,46 +19,74 @@ groups:
       - alert: KronTimerHasNoSuccess
         expr: |
           time() - max by (job, tenant, timer) (
-            {__name__=~"kron_timer_(last_success|created)_timestamp_seconds", timer=~"import|backup"}
+            last_over_time({__name__=~"kron_timer_(last_success|created)_timestamp_seconds", timer=~"import|backup"}[7d])
           ) > 26 * 3600
+          or max by (job, tenant, timer) (ALERTS{alertname="KronTimerHasNoSuccess"}) and on (job) job:kron_ready:none
         annotations:
           summary: "Timer {{ $labels.timer }} has not succeeded for 26 hours"
 
       # Write the names of the tasks that run each day here.
       - alert: KronTaskHasNoSuccess
-        expr: time() - max by (job, task) (kron_task_last_success_timestamp_seconds{task=~"mail"}) > 26 * 3600
+        expr: |
+          time() - max by (job, task) (last_over_time(kron_task_last_success_timestamp_seconds{task=~"mail"}[7d])) > 26 * 3600
+          or max by (job, task) (ALERTS{alertname="KronTaskHasNoSuccess"}) and on (job) job:kron_ready:none
         annotations:
           summary: "Task {{ $labels.task }} has not succeeded for 26 hours"
 
       - alert: KronTimerIsFailing
-        expr: max by (job, tenant, timer) (kron_timer_failing) == 1
+        expr: |
+          max by (job, tenant, timer) (kron_timer_failing) == 1
+          or max by (job, tenant, timer) (ALERTS{alertname="KronTimerIsFailing"}) and on (job) job:kron_ready:none
         annotations:
           summary: "The last run of timer {{ $labels.timer }} is dead"
 
+      # A missed occurrence moves the due time forward, so this keeps firing until the timer succeeds.
       - alert: KronTimerIsOverdue
         expr: |
-          time() - max by (job, tenant, timer) (kron_timer_next_run_timestamp_seconds) > 15 * 60
-          unless max by (job, tenant, timer) (kron_timer_paused) == 1
+          (
+            time() - max by (job, tenant, timer) (kron_timer_next_run_timestamp_seconds) > 15 * 60
+            or max by (job, tenant, timer) (ALERTS{alertname="KronTimerIsOverdue"})
+              and time() - max by (job, tenant, timer) (kron_timer_last_success_timestamp_seconds) > 15 * 60
+          ) unless max by (job, tenant, timer) (kron_timer_paused) == 1
+          or max by (job, tenant, timer) (ALERTS{alertname="KronTimerIsOverdue"}) and on (job) job:kron_ready:none
         annotations:
           summary: "Timer {{ $labels.timer }} was due more than 15 minutes ago"
 
+      # Fires for at least 15 minutes, and until the task succeeds again. increase() would miss a counter that starts at 1.
       - alert: KronJobsDie
-        expr: max by (job, task) (increase(kron_task_ended_total{outcome="dead"}[15m])) > 0
+        expr: |
+          max by (job, task) (kron_task_ended_total{outcome="dead"}) > max by (job, task) (kron_task_ended_total{outcome="dead"} offset 15m)
+          or (max by (job, task) (kron_task_last_dead_timestamp_seconds) > 0) > time() - 15 * 60
+          or max by (job, task) (kron_task_last_dead_timestamp_seconds) > max by (job, task) (kron_task_last_success_timestamp_seconds)
+          or max by (job, task) (ALERTS{alertname="KronJobsDie"}) and on (job) job:kron_ready:none
         annotations:
           summary: "Runs of task {{ $labels.task }} have died"
 
       - alert: KronJobsWait
-        expr: max by (job, task) (kron_task_waiting_seconds) > 15 * 60 unless on (job) kron_paused == 1
+        expr: |
+          max by (job, task) (kron_task_waiting_seconds) > 15 * 60 unless on (job) kron_paused == 1
+          or max by (job, task) (ALERTS{alertname="KronJobsWait"}) and on (job) job:kron_ready:none
         annotations:
           summary: "A run of task {{ $labels.task }} has waited for more than 15 minutes"
 
+      - alert: KronNotificationsFail
+        expr: |
+          max by (job, rule) (kron_notification_failing_seconds) > 15 * 60
+          or max by (job, rule) (ALERTS{alertname="KronNotificationsFail"}) and on (job) job:kron_ready:none
+        annotations:
+          summary: "Notifications for rule {{ $labels.rule }} have been failing for more than 15 minutes"
+
       - alert: KronIsPaused
-        expr: max by (job) (kron_paused) == 1
+        expr: |
+          max by (job) (kron_paused) == 1
+          or max by (job) (ALERTS{alertname="KronIsPaused"}) and on (job) job:kron_ready:none
         for: 6h
         annotations:
           summary: Everything has been paused for 6 hours
 
       - alert: KronDiskIsFull
-        expr: kron_journal_writable == 0
+        expr: |
+          max by (job, instance) (kron_journal_writable) == 0
+          or max by (job, instance) (ALERTS{alertname="KronDiskIsFull"}) and on (job) job:kron_ready:none
         annotations:
           summary: "The disk of {{ $labels.instance }} accepts no writes"

@@ -195,6 +195,19 @@ function NeedItem({ need }: { readonly need: Need }): VNode {
       />
     );
   }
+  if (need.kind === "notification") {
+    return (
+      <Item
+        sign="failed"
+        name={`Notifications for rule ${need.rule} aren't being delivered`}
+        says={`The first failure was ${times.recently(need.sinceMs)}. Run "kron notify test" to check the channel.`}
+      >
+        <a class="button" href={searchHref("prefix:kron:notify:")}>
+          Show them
+        </a>
+      </Item>
+    );
+  }
   const { subject, count } = need;
   const isOne = subject.kind === "timer" || count === 1;
   if (need.kind === "missed") {
@@ -312,6 +325,7 @@ function Empty(): VNode {
 
 function keyOf(need: Need): string {
   if (need.kind === "disk-full") return need.kind;
+  if (need.kind === "notification") return `${need.kind} ${need.rule}`;
   return `${need.kind} ${need.subject.kind} ${need.subject.id} ${need.kind === "dead" ? need.group.key : ""}`;
 }
 

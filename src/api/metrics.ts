@@ -31,15 +31,16 @@ export async function readMetrics(asked: Asked, input: InputOf<"runtime.metrics"
   const { engine } = asked;
   const figures = figuresOf(asked);
   const found = await survey(engine, tenant, maxTimers);
-  const successes = new Successes(asked, figures);
+  const lastRuns = new LastRuns(asked, figures);
+  const failing = await confirmFailing(engine, found.suspects, lastRuns);
   const pause = engine.data.pauses.of(tenant || null);
   return [
-    ...(tenant === undefined ? engineMetrics(figures.read()) : []),
+    ...(tenant === undefined ? [...engineMetrics(figures.read()), channelMetric(engine)] : []),
     gauge("kron_paused", "Whether everything is paused.", pause !== undefined),
-    gauge("kron_timers_failing", "Recurring timers whose last run is dead.", found.failingCount),
+    gauge("kron_timers_failing", "Recurring timers whose last run is dead.", failing.size),
     gauge("kron_timers_omitted", "Recurring timers without series of their own.", found.omittedCount),
-    ...(await taskMetrics(found.tasks, tenant, figures, successes)),
-    ...(await timerMetrics(engine, found.timers, successes)),
+    ...(await taskMetrics(found.tasks, tenant, figures, lastRuns)),
+    ...(await timerMetrics(engine, found.timers, failing, lastRuns)),
   ];
 }
 
@@ -63,6 +64,18 @@ function engineMetrics(figures: ApiMetrics): Metric[] {
   ];
 }
 
+function channelMetric({ data, clock }: Engine): Metric {
+  const nowMs = clock.nowMs();
+  const samples = data.alerts.channelHealth.flatMap(({ rule, failingSinceMs = nowMs }) =>
+    seconds({ rule: String(rule) }, Math.max(0, nowMs - failingSinceMs)),
+  );
+  return gauge(
+    "kron_notification_failing_seconds",
+    "How long a rule's deliveries have been failing; 0 if they work.",
+    samples,
+  );
+}
+
 type Load = Pick<ApiMetrics, "timers" | "waiting" | "workersAlive" | "workersWaiting">;
 
 /** The metrics that a server also has for each tenant. */
@@ -84,6 +97,7 @@ interface TaskLoad {
   /** How long the first of them has waited for its first attempt. */
   waitedMs: number;
   succeededAtMs: number;
+  diedAtMs: number;
 }
 
 /** A tenant's candidates for series. Timers are stored as references. */
@@ -115,14 +129,16 @@ async function survey(engine: Engine, tenant: string | undefined, maxTimers: num
     const { tasks } = candidatesOf(owner);
     if (tasks.size >= tasksMax) return;
     tasks.add(task);
-    if (!loads.has(task)) loads.set(task, { waiting: 0, running: 0, retrying: 0, waitedMs: 0, succeededAtMs: 0 });
+    if (!loads.has(task))
+      loads.set(task, { waiting: 0, running: 0, retrying: 0, waitedMs: 0, succeededAtMs: 0, diedAtMs: 0 });
   };
   if (tenant === undefined) {
     for (const task of scheduler.tasks.knownTasks()) if (scheduler.tasks.hasFunction(task)) addTask(null, task);
     for (const { id, isLost, tasks } of data.workers.values())
       if (!isLost) for (const task of tasks) addTask(tenantOf(id), task);
   }
-  let [recurringCount, failingCount] = [0, 0];
+  const suspects: number[] = [];
+  let recurringCount = 0;
   await walkTimers({ engine, realClock: systemClock() }, (slot) => {
     const owner = timers.tenantOf(slot);
     if (tenant !== undefined && (owner ?? "") !== tenant) return;
@@ -133,9 +149,9 @@ async function survey(engine: Engine, tenant: string | undefined, maxTimers: num
       if (load !== undefined) addLoad(load, engine, slot, nowMs);
     }
     if (isDone(timers.status.get(slot)) || isOneShot(data.definitionOf(slot))) return;
-    const isFailing = outcomeOf(timers.lastOutcome.get(slot)) === "DEAD";
+    const isFailing = mayBeFailing(data, slot);
     recurringCount += 1;
-    failingCount += Number(isFailing);
+    if (isFailing) suspects.push(timers.reference(slot));
     const rank =
       candidatesOf(owner)[data.tagsOf(slot).includes(firstTag) ? "tagged" : isFailing ? "failing" : "others"];
     if (rank.length < maxTimers) rank.push(timers.reference(slot));
@@ -152,9 +168,36 @@ async function survey(engine: Engine, tenant: string | undefined, maxTimers: num
   return {
     tasks: new Map(tasks.map((task) => [task, loads.get(task) as TaskLoad])),
     timers: chosen,
-    failingCount,
+    suspects,
     omittedCount: recurringCount - chosen.length,
   };
+}
+
+/** A missed, skipped or cancelled occurrence overwrites the last outcome, but doesn't end a failure. */
+function mayBeFailing({ timers }: Engine["data"], slot: number): boolean {
+  const outcome = outcomeOf(timers.lastOutcome.get(slot));
+  return (
+    outcome === "DEAD" || (outcome !== "SUCCEEDED" && timers.deadCount.get(slot) > 0 && timers.lastErrors.has(slot))
+  );
+}
+
+/** Returns the `suspects` that haven't succeeded since their last dead run. One that the history can't clear stays failing. */
+async function confirmFailing(
+  { data: { timers } }: Engine,
+  suspects: readonly number[],
+  lastRuns: LastRuns,
+): Promise<Set<number>> {
+  const failing = new Set(suspects);
+  for (const reference of suspects) {
+    const slot = timers.resolve(reference);
+    if (slot === undefined || outcomeOf(timers.lastOutcome.get(slot)) === "DEAD") continue;
+    const timerId = timers.idOf(slot) ?? "";
+    const [succeeded, dead] = [timers.succeededCount.get(slot), timers.deadCount.get(slot)];
+    const succeededAtMs = await lastRuns.find("SUCCEEDED", `timer ${timerId}`, { timerId }, succeeded, 0);
+    const diedAtMs = await lastRuns.find("DEAD", `timer ${timerId}`, { timerId }, dead, 0);
+    if (diedAtMs !== undefined && (succeededAtMs ?? 0) > diedAtMs) failing.delete(reference);
+  }
+  return failing;
 }
 
 /** It reads only the state, so each node of a cluster has the same figures. */
@@ -170,8 +213,9 @@ function addLoad(load: TaskLoad, { data }: Engine, slot: number, nowMs: number):
   }
   const dueMs = timers.liveRuns.get(slot) === 0 ? dueWithJitterMs(data, slot) : undefined;
   if (dueMs !== undefined && dueMs <= nowMs) waitsSince(dueMs);
-  if (outcomeOf(timers.lastOutcome.get(slot)) !== "SUCCEEDED") return;
-  load.succeededAtMs = Math.max(load.succeededAtMs, timers.lastFinishedAtMs.get(slot));
+  const [outcome, finishedAtMs] = [outcomeOf(timers.lastOutcome.get(slot)), timers.lastFinishedAtMs.get(slot)];
+  if (outcome === "SUCCEEDED") load.succeededAtMs = Math.max(load.succeededAtMs, finishedAtMs);
+  if (outcome === "DEAD") load.diedAtMs = Math.max(load.diedAtMs, finishedAtMs);
 }
 
 function dueWithJitterMs(state: Engine["data"], slot: number): number | undefined {
@@ -193,17 +237,30 @@ async function taskMetrics(
   tasks: ReadonlyMap<string, TaskLoad>,
   tenant: string | undefined,
   figures: Figures,
-  successes: Successes,
+  lastRuns: LastRuns,
 ): Promise<Metric[]> {
-  const rows: (TaskLoad & { labels: { task: string }; lastMs: number | undefined; ended: Sample[] })[] = [];
+  const rows: (TaskLoad & {
+    labels: { task: string };
+    lastMs: number | undefined;
+    lastDeadMs: number | undefined;
+    ended: Sample[];
+  })[] = [];
   for (const [task, load] of tasks) {
     const labels = { task };
     // The figures are those of all tenants together.
     const tally = tenant === undefined ? figures.ofTask(task) : undefined;
     const knownMs = Math.max(load.succeededAtMs, tally?.succeededAtMs ?? 0);
     const filter = { task, tenant: tenant === undefined ? undefined : tenant || null };
-    const lastMs = await successes.find(`task ${tenant} ${task}`, filter, 0, knownMs);
-    rows.push({ ...load, labels, lastMs, ended: tally === undefined ? [] : samplesBy("outcome", labels, tally.ended) });
+    const lastMs = await lastRuns.find("SUCCEEDED", `task ${tenant} ${task}`, filter, 0, knownMs);
+    const knownDeadMs = Math.max(load.diedAtMs, tally?.diedAtMs ?? 0);
+    const lastDeadMs = await lastRuns.find("DEAD", `task ${tenant} ${task}`, filter, 0, knownDeadMs);
+    rows.push({
+      ...load,
+      labels,
+      lastMs,
+      lastDeadMs,
+      ended: tally === undefined ? [] : samplesBy("outcome", labels, tally.ended),
+    });
   }
   const each = (samples: (row: (typeof rows)[number]) => Sample[]): Sample[] => rows.flatMap(samples);
   return [
@@ -227,10 +284,20 @@ async function taskMetrics(
       "When a run last succeeded; 0 if none is known.",
       each(({ labels, lastMs }) => seconds(labels, lastMs)),
     ),
+    gauge(
+      "kron_task_last_dead_timestamp_seconds",
+      "When a run last died; 0 if none is known.",
+      each(({ labels, lastDeadMs }) => seconds(labels, lastDeadMs)),
+    ),
   ];
 }
 
-async function timerMetrics({ data }: Engine, references: readonly number[], successes: Successes): Promise<Metric[]> {
+async function timerMetrics(
+  { data }: Engine,
+  references: readonly number[],
+  failing: ReadonlySet<number>,
+  lastRuns: LastRuns,
+): Promise<Metric[]> {
   const { timers } = data;
   const slices = new TimeSlice(systemClock());
   const rows: Record<"ended" | "failing" | "paused" | "created" | "next" | "duration" | "success", Sample[]>[] = [];
@@ -251,7 +318,7 @@ async function timerMetrics({ data }: Engine, references: readonly number[], suc
     const knownMs = outcome === "SUCCEEDED" ? finishedAtMs : 0;
     rows.push({
       ended: samplesBy("outcome", labels, { succeeded, dead, missed, skipped }),
-      failing: [{ labels, value: Number(outcome === "DEAD") }],
+      failing: [{ labels, value: Number(failing.has(reference)) }],
       paused: [
         {
           labels,
@@ -263,7 +330,7 @@ async function timerMetrics({ data }: Engine, references: readonly number[], suc
       duration: seconds(labels, finishedAtMs === 0 ? undefined : timers.lastTookUs.get(slot) / 1_000),
       success: seconds(
         labels,
-        succeeded === 0 ? 0 : await successes.find(`timer ${timerId}`, { timerId }, succeeded, knownMs),
+        succeeded === 0 ? 0 : await lastRuns.find("SUCCEEDED", `timer ${timerId}`, { timerId }, succeeded, knownMs),
       ),
     });
   }
@@ -283,11 +350,11 @@ async function timerMetrics({ data }: Engine, references: readonly number[], suc
   ];
 }
 
-/** The last successes that are known of each engine, by timer or task. */
+/** Each engine's cache for `LastRuns`, keyed by outcome and timer or task. */
 const remembered = new WeakMap<Figures, Map<string, { readonly count: number; readonly atMs: number }>>();
 
-/** Finds last successes for one answer. The state has only the last end of a timer, so earlier ones are searched once in the history. */
-class Successes {
+/** Finds the latest successful or dead runs for one response. The state has only a timer's last result, so earlier ones come from the history. */
+class LastRuns {
   readonly #asked: Asked;
   readonly #known: Map<string, { readonly count: number; readonly atMs: number }>;
   readonly #untilMs = systemClock().monotonicMs() + searchMsMax;
@@ -300,15 +367,22 @@ class Successes {
   }
 
   /**
-   * When a run of `filter` last succeeded; 0 if none is known, and undefined if there was no time to search. `knownMs` is the answer if it is
+   * When a run of `filter` last had this outcome; 0 if none is known, and undefined if there was no time to search. `knownMs` is the answer if it is
    * not 0. The history is searched again when `count` has changed.
    */
-  async find(key: string, filter: HistoryFilter, count: number, knownMs: number): Promise<number | undefined> {
+  async find(
+    outcome: "SUCCEEDED" | "DEAD",
+    subject: string,
+    filter: HistoryFilter,
+    count: number,
+    knownMs: number,
+  ): Promise<number | undefined> {
+    const key = `${outcome} ${subject}`;
     const before = this.#known.get(key);
     let atMs = Math.max(knownMs, before?.atMs ?? 0);
     if (knownMs === 0 && before?.count !== count) {
       if (systemClock().monotonicMs() > this.#untilMs) return before?.atMs;
-      const run = await newestRun(this.#asked.history, { ...filter, outcomes: ["SUCCEEDED"] });
+      const run = await newestRun(this.#asked.history, { ...filter, outcomes: [outcome] });
       atMs = run?.finishedAtMs ?? atMs;
     }
     this.#known.set(key, { count, atMs });

@@ -102,7 +102,8 @@ const processRow = shape<Answer.ProcessRow>({
 const deadOnly = Object.fromEntries(Object.entries(dead).map(([name, member]) => [name, optional<unknown>(member)]));
 
 const need = shape<Answer.Need>({
-  kind: choice(["dead", "missed", "waiting", "disk-full"]),
+  kind: choice(["dead", "missed", "waiting", "notification", "disk-full"]),
+  rule: optional(count()),
   subject: optional(object({ ...subject, ...deadOnly, ...deadSince })),
   group: optional(failureGroup),
   count: optional(count()),

@@ -113,6 +113,7 @@ const attemptBounds = [0.001, 0.005, 0.01, 0.05, 0.1, 0.5, 1, 5, 10, 30, 60, 300
 interface TaskTally {
   readonly ended: { succeeded: number; dead: number };
   succeededAtMs: number;
+  diedAtMs: number;
 }
 
 const tasksMax = 10_000;
@@ -149,7 +150,7 @@ export class Figures {
 
   /** The counts of a task, of all tenants together. */
   ofTask(task: string): TaskTally {
-    return this.#tasks.get(task) ?? { ended: { succeeded: 0, dead: 0 }, succeededAtMs: 0 };
+    return this.#tasks.get(task) ?? { ended: { succeeded: 0, dead: 0 }, succeededAtMs: 0, diedAtMs: 0 };
   }
 
   /** Current figures, and counts since the start. */
@@ -200,7 +201,7 @@ export class Figures {
     if (!this.#tasks.has(task) && this.#taskQuota.tryAcquire(data.timers.tenantOf(outcome.slot)))
       this.#tasks.set(task, tally);
     tally.ended[record[0] === Kind.RUN_SUCCEEDED ? "succeeded" : "dead"] += 1;
-    if (record[0] === Kind.RUN_SUCCEEDED) tally.succeededAtMs = atMs;
+    tally[record[0] === Kind.RUN_SUCCEEDED ? "succeededAtMs" : "diedAtMs"] = atMs;
   }
 }
 

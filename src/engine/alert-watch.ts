@@ -5,6 +5,7 @@
 
 import type { Applied } from "../core/applied.ts";
 import { hasAlerts, lateAtMs, slowAtMs } from "../core/apply-alerts.ts";
+import { decodeDefinition } from "../core/definition.ts";
 import { DueQueue } from "../core/due-queue.ts";
 import type { RuleSource } from "../core/notification.ts";
 import { isEqualPayload } from "../core/payload.ts";
@@ -31,6 +32,8 @@ export interface AlertWatchParts {
   readonly notify?: DeclaredRules | undefined;
   /** Undefined if copies can't be detected. */
   readonly origin?: DataOrigin | undefined;
+  /** Returns the variables that a text refers to with `${env:NAME}`, but that this process lacks. */
+  readonly missingVariables?: ((text: string) => string[]) | undefined;
   /** Sends a heartbeat. Must not throw or wait. */
   readonly sendHeartbeat?: ((heartbeat: Heartbeat) => void) | undefined;
 }
@@ -55,6 +58,7 @@ export class AlertWatch {
   readonly #late = new DueQueue();
   readonly #slow = new RunRetries();
   readonly #slowFromMs: number;
+  readonly #warnedVariables = new Set<string>();
   #proposedCount = 0;
 
   constructor(ledger: Ledger, parts: AlertWatchParts) {
@@ -65,6 +69,28 @@ export class AlertWatch {
     if (parts.origin?.isCopy() === true) removeInheritedHooks(ledger, parts.origin, parts);
     if (parts.notify !== undefined) this.#declare(parts.notify);
     if (hasAlerts(this.#state)) this.#armAll();
+    // Rules that this process is about to replace are checked once their record is applied.
+    const { notify } = parts;
+    const isCurrent =
+      notify?.rules === undefined || isEqualPayload(this.#state.alerts.rulesOf(notify.source), notify.rules);
+    if (isCurrent) this.#checkVariables();
+  }
+
+  /** The leader sends the notifications, so it needs their variables no matter which process declared the rules. */
+  #checkVariables(): void {
+    for (const [at, [, [definition]]] of this.#state.alerts.rules.entries()) {
+      const { target } = decodeDefinition(definition);
+      if (target.kind !== "http") continue;
+      for (const variable of this.#parts.missingVariables?.([target.url, ...target.headers.flat()].join(" ")) ?? []) {
+        if (this.#warnedVariables.has(variable)) continue;
+        this.#warnedVariables.add(variable);
+        const rule = at + 1;
+        this.#parts.logger.warn(
+          { rule, variable },
+          `Notifications for rule ${rule} can't be sent because ${variable} isn't set`,
+        );
+      }
+    }
   }
 
   #declare({ source, rules }: DeclaredRules): void {
@@ -87,6 +113,7 @@ export class AlertWatch {
       const record = entry[at + 1] as LogRecord;
       if (outcome.kind === "run") this.#beat(record, outcome);
       else if (record[0] === Kind.RULES_DECLARED || record[0] === Kind.ALL_RESUMED) this.#armAll();
+      if (record[0] === Kind.RULES_DECLARED) this.#checkVariables();
     }
     for (const slot of applied.slots) this.#armTimer(slot);
     for (const run of applied.runs) this.#armRun(run);

@@ -53,7 +53,8 @@ const invalidRetryMs = 1_000;
 const invalidLogIntervalMs = 60_000;
 
 /** The parts that an engine needs. */
-export interface EngineOptions extends Pick<AlertWatchParts, "notify" | "origin" | "sendHeartbeat"> {
+export interface EngineOptions
+  extends Pick<AlertWatchParts, "notify" | "origin" | "sendHeartbeat" | "missingVariables"> {
   readonly state: State;
   readonly clock: Clock;
   readonly recurrences: Recurrences;

@@ -27,6 +27,13 @@ export function hasReference(text: string): boolean {
   return [...text.matchAll(referencePattern)].some(([reference]) => !reference.startsWith("$$"));
 }
 
+/** The variables that `text` refers to, but that aren't available in `environment`. */
+export function missingVariables(text: string, environment: Environment): string[] {
+  return [...text.matchAll(referencePattern)].flatMap(([reference, name = ""]) =>
+    reference.startsWith("$$") || (environment[name] !== undefined && !ownPattern.test(name)) ? [] : [name],
+  );
+}
+
 /**
  * `text` with its references replaced. `what` names the option in the `KRON_OPTION_INVALID` that is thrown for a
  * variable that is not set.

@@ -26,6 +26,7 @@ import type { JournalNotice } from "../journal/problems.ts";
 import type { Clock, Logger } from "../ports.ts";
 import { CallbackRunner } from "../runners/callback.ts";
 import type { Callback, OutputSink } from "../runners/callback-context.ts";
+import { missingVariables } from "../runners/environment.ts";
 import type { ModuleHosts } from "../runners/module-hosts.ts";
 import { makeTargetRunners, RunnerSet, TargetTools } from "../runners/target-runners.ts";
 import type { CheckpointKeeper } from "../snapshot/keeper.ts";
@@ -515,6 +516,7 @@ function makeEngine(
     surroundings: appSurroundings(dataDir, network),
     notify: settings.notify,
     origin,
+    missingVariables: (text) => missingVariables(text, process.env),
     sendHeartbeat: (heartbeat) => tools.sendHeartbeat(heartbeat),
     heir:
       heir &&

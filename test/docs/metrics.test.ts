@@ -100,6 +100,40 @@ else {
     const tests = [{ interval: "5m", input_series: series, promql_expr_test: [asked] }];
     check(["test", "rules"], { file: { rule_files: [rulesPath], evaluation_interval: "1h", tests } });
   });
+
+  test("an alert resolves only when its problem does", () => {
+    const series = {
+      'kron_ready{job="shop"}': "1x60",
+      'kron_ready{job="billing"}': "1x9 stale _x29 1x20",
+      'kron_timer_failing{job="billing",timer="import"}': "1x9 stale _x29 0x20",
+      // The job died before the first scrape, and the task succeeds after 40 minutes.
+      'kron_task_last_dead_timestamp_seconds{job="shop",task="mail"}': "1x60",
+      'kron_task_last_success_timestamp_seconds{job="shop",task="mail"}': "0x39 2400x20",
+      // The occurrence is recorded as missed after 20 minutes, and the timer succeeds after 40.
+      'kron_timer_next_run_timestamp_seconds{job="shop",timer="sync"}': "0x19 9000x40",
+      'kron_timer_last_success_timestamp_seconds{job="shop",timer="sync"}': "0x39 2400x20",
+      'kron_notification_failing_seconds{job="shop",rule="1"}': "0+60x39 0x20",
+    };
+    const firing = [
+      'alertname="KronIsDown", job="billing"',
+      'alertname="KronTimerIsFailing", job="billing"',
+      'alertname="KronJobsDie", job="shop"',
+      'alertname="KronTimerIsOverdue", job="shop"',
+      'alertname="KronNotificationsFail", job="shop"',
+    ].map((labels) => ({ labels: `{${labels}}`, value: 1 }));
+    const expr = 'count by (alertname, job) (ALERTS{alertstate="firing"})';
+    const tests = [
+      {
+        interval: "1m",
+        input_series: Object.entries(series).map(([name, values]) => ({ series: name, values })),
+        promql_expr_test: [
+          { expr, eval_time: "35m", exp_samples: firing },
+          { expr, eval_time: "45m", exp_samples: [] },
+        ],
+      },
+    ];
+    check(["test", "rules"], { file: { rule_files: [rulesPath], tests } });
+  });
 }
 
 test.run();

@@ -66,6 +66,54 @@ test("tasks count their ends from the first call on, and say what waits", async 
   not.match(text, /timer="|^process_/m);
 });
 
+test("a timer stays failing through missed occurrences, and a dead job is known after a restart", async () => {
+  const clock = new VirtualClock(startMs);
+  const dataDir = freshDirectory();
+  const first = make({ clock, dataDir });
+  first.task("mail", { retry: false }, fail);
+  let count = 0;
+  await first.schedule("broken", { cron: "0 * * * *", retry: false }, fail);
+  // It dies once, and then succeeds on a retry.
+  await first.schedule("fixed", { cron: "0 * * * *", retry: { maxAttempts: 2 } }, () => ++count === 4 || fail());
+  await first.start();
+  await first.enqueue("mail");
+  await clock.advance("150m");
+  await first.shutdown();
+  await using second = make({ clock, dataDir });
+  await second.start();
+  await clock.advance("2h");
+  const text = await second.metrics();
+  const series = [
+    'kron_timer_failing{timer="broken"}',
+    'kron_timer_failing{timer="fixed"}',
+    'kron_task_last_dead_timestamp_seconds{task="mail"}',
+  ];
+  equal(
+    series.map((one) => numberOf(text, one)),
+    [1, 0, startMs / 1_000],
+  );
+});
+
+test("a broken channel is reported until a delivery succeeds, even after its notification is dropped", async () => {
+  const clock = new VirtualClock(startMs);
+  await using kron = make({ clock, notify: [{ on: ["dead"], task: "page" }] });
+  let isBroken = true;
+  kron.task("page", () => {
+    if (isBroken) throw Object.assign(new Error("No"), { name: "NonRetriableError" });
+  });
+  await kron.start();
+  const healthAfter = async (id: string) => {
+    await kron.schedule(id, { after: 0, retry: false }, fail);
+    await clock.advance("1h");
+    const { needs } = await kron.overview();
+    const failingSeconds = numberOf(await kron.metrics(), 'kron_notification_failing_seconds{rule="1"}');
+    return [failingSeconds, needs.filter(({ kind }) => kind === "notification").length];
+  };
+  equal(await healthAfter("a"), [3_590, 1]);
+  isBroken = false;
+  equal(await healthAfter("b"), [0, 0]);
+});
+
 test("at most maxTimers have series: tagged ones first, then failing ones", async () => {
   await using kron = make();
   await kron.start();

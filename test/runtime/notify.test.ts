@@ -43,6 +43,19 @@ test("two replicas tell of a dead job once, by the rules of the one that is atta
   for (const kron of replicas.toReversed()) await kron.shutdown();
 });
 
+test("a rule whose variable isn't set causes a warning at every start", async () => {
+  const dataDir = freshDirectory();
+  const variables: unknown[] = [];
+  const warn = (fields: { variable?: string }): void => void (fields.variable && variables.push(fields.variable));
+  for (let n = 0; n < 2; n++) {
+    const logger = { debug: silent, info: silent, error: silent, warn };
+    const kron = make({ dataDir, logger, notify: [{ http: ["$", "{env:UNSET_HOOK}"].join("") }] });
+    await kron.start();
+    await kron.shutdown();
+  }
+  assert.equal(variables, ["UNSET_HOOK", "UNSET_HOOK"]);
+});
+
 test("a snapshot keeps the rules and the troubles", async () => {
   const hook = await HookServer.start();
   const dataDir = freshDirectory();

@@ -141,6 +141,12 @@ export type Need =
       /** The processes that have its task, if all of them are silent. */
       readonly silent: readonly ProcessRow[];
     }
+  | {
+      /** Deliveries of the `notify` rule at this position, from 1, have been failing for more than a minute. */
+      readonly kind: "notification";
+      readonly rule: number;
+      readonly sinceMs: number;
+    }
   | { readonly kind: "disk-full" };
 
 /** The attempts of one subject that run now. */

@@ -50,6 +50,7 @@ export async function overview(watched: Watched, subjects: Subjects, time: WaitL
   const missing = await missedNeeds(watched, survey);
   const needs: Need[] = [
     ...(isLive(watched) && !engine.ledger.isWritable ? [{ kind: "disk-full" } as const] : []),
+    ...(tenant === null ? failingChannels(engine) : []),
     ...[...survey.waiting.values()].sort((a, b) => a.atMs - b.atMs).map((one) => waitingNeed(watched, one, processes)),
     ...groups.flatMap((group) =>
       group.subjects
@@ -79,6 +80,12 @@ export async function overview(watched: Watched, subjects: Subjects, time: WaitL
     crowd: survey.crowd(),
     zones: [...survey.zones].map(([timezone, timers]) => ({ timezone, timers })),
   };
+}
+
+function failingChannels({ data, clock }: Engine): Need[] {
+  return data.alerts.channelHealth.flatMap(({ rule, failingSinceMs: sinceMs }) =>
+    sinceMs !== undefined && sinceMs < clock.nowMs() - lateMsMin ? [{ kind: "notification", rule, sinceMs }] : [],
+  );
 }
 
 /** Timers of one subject with something in common. `atMs` and `id` are those of the one with the earliest time. */
