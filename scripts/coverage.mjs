@@ -3,8 +3,8 @@
 //
 //     node scripts/coverage.mjs [--no-thresholds] [arguments of dist/test/run.js …]
 //
-// NODE_V8_COVERAGE is inherited by child processes and worker threads; a process that is killed writes nothing. Slow
-// test files run without it.
+// NODE_V8_COVERAGE is inherited by child processes and worker threads; a process that is killed writes nothing. Campaigns
+// are left out.
 // The counts line of the suite is printed again as the last line. See coverage/ for the reports.
 
 import { spawn, spawnSync } from "node:child_process";
@@ -47,11 +47,15 @@ function renameInDist(from, to) {
 
 /** The suite's exit code and its counts line; everything it prints goes through as it comes. */
 function runSuite() {
-  const child = spawn(process.execPath, [join(root, "dist/test/run.js"), ...testArguments], {
-    stdio: ["ignore", "pipe", "inherit"],
-    // The joined files of dist/lib cannot be told apart by their sources, so the program is run from what they are made of.
-    env: { ...process.env, NODE_V8_COVERAGE: rawFolder, TEST_KRON_PROGRAM: "dist/bin/kron.js", TEST_WHOLE: "1" },
-  });
+  const child = spawn(
+    process.execPath,
+    [join(root, "dist/test/run.js"), "--tier=unit", "--tier=integration", ...testArguments],
+    {
+      stdio: ["ignore", "pipe", "inherit"],
+      // The joined files of dist/lib cannot be told apart by their sources, so the program is run from what they are made of.
+      env: { ...process.env, NODE_V8_COVERAGE: rawFolder, TEST_KRON_PROGRAM: "dist/bin/kron.js", TEST_WHOLE: "1" },
+    },
+  );
   let tail = "";
   child.stdout.on("data", (chunk) => {
     process.stdout.write(chunk);

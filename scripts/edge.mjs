@@ -107,7 +107,7 @@ function testsFor({ withoutLmdb }) {
   if (values.tests !== "") return values.tests.split(",");
   const quick = ["journal", "snapshot", "runners"].flatMap((folder) =>
     readdirSync(join(repository, "test", folder))
-      .filter((name) => /(?<!\.slow)\.test\.ts$/.test(name))
+      .filter((name) => /(?<!\.campaign)\.test\.ts$/.test(name))
       .map((name) => `${folder}/${name}`),
   );
   const left = quick.filter(

@@ -73,7 +73,7 @@ async function tryWindows() {
   if (!isInstalled) npm(clone, "ci", ...target);
   const quick = windowsFolders.flatMap((name) =>
     readdirSync(join(clone, "dist/test", name))
-      .filter((file) => /(?<!\.slow)\.test\.js$/.test(file))
+      .filter((file) => /(?<!\.campaign)\.test\.js$/.test(file))
       .map((file) => `test/${name}/${file}`),
   );
   const patterns = values.tests?.split(",") ?? [""];

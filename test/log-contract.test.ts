@@ -152,11 +152,7 @@ const logs = [
 
 for (const [name, make, missing] of logs) {
   const test = suite(`log contract: ${name}`);
-  if (missing !== undefined) {
-    test.skip("all", missing);
-    test.run();
-    continue;
-  }
+  test.skipRest(missing);
 
   test("entries are committed in order and each once, as the very objects, and later lives have them", async () => {
     const open = await make();

@@ -1,10 +1,12 @@
 /**
  * The test runner: one process and one deadline per test file, and no way to pass in silence.
  *
- *     node dist/test/run.js [--all] [--jobs N] [--root DIR] [--silence-ms N] [pattern …]
+ *     node dist/test/run.js [--tier NAME …] [--all] [--no-skips] [--jobs N] [--root DIR] [--silence-ms N] [pattern …]
  *
- * A pattern is a part of a file's path below the root, which is `dist/test`. `*.slow.test.ts` run when a pattern names
- * them, and with `--all`. A file passes when its process exits 0 by itself, leaves no child behind that holds its
+ * By default it runs the unit tier (see `find-test-files.ts`). A pattern is part of a file's path under the root, `dist/test`, and searches
+ * every tier. `--all` runs every tier, with complete campaigns and a fresh seed. `--no-skips` fails the run if a test is skipped.
+ *
+ * A file passes when its process exits 0 by itself, leaves no child behind that holds its
  * output, and reports that every test it registered finished and passed. A pattern that matches nothing counts
  * as a failure. The exit code is 0 only if at least one test passed and nothing failed; the last line is always
  * `N passed, N failed, N skipped`.
@@ -14,8 +16,9 @@ import { availableParallelism } from "node:os";
 import { dirname } from "node:path";
 import { fileURLToPath } from "node:url";
 import { parseArgs } from "node:util";
-import { findTestFiles } from "./support/find-test-files.ts";
+import { findTestFiles, type Tier, tiers } from "./support/find-test-files.ts";
 import { type FileResult, killTestProcesses, runTestFile } from "./support/run-test-file.ts";
+import { freshSeed } from "./support/seeded.ts";
 
 /** For a test, this comes after its own deadline, as `suite.ts` says better what hangs. */
 const usualSilenceMs = 60_000;
@@ -44,6 +47,8 @@ async function main(): Promise<number> {
     allowPositionals: true,
     options: {
       all: { type: "boolean", default: false },
+      tier: { type: "string", multiple: true },
+      "no-skips": { type: "boolean", default: false },
       jobs: { type: "string", default: String(usualJobs) },
       root: { type: "string", default: dirname(fileURLToPath(import.meta.url)) },
       "silence-ms": { type: "string", default: String(usualSilenceMs) },
@@ -51,10 +56,15 @@ async function main(): Promise<number> {
   });
   const jobs = wholeNumber("--jobs", values.jobs);
   const silenceMs = wholeNumber("--silence-ms", values["silence-ms"]);
-  const { files, unmatched } = findTestFiles(values.root, positionals, values.all);
+  const wanted = values.tier?.map(parseTier) ?? (values.all || positionals.length > 0 ? tiers : ["unit" as const]);
+  const { files, unmatched } = findTestFiles(values.root, positionals, wanted);
   // In another zone Kron warns of cron expressions without a zone.
   process.env.TZ = "UTC";
-  if (values.all) process.env.TEST_WHOLE = "1";
+  if (values.all) {
+    process.env.TEST_WHOLE = "1";
+    process.env.KRON_BASE_SEED ??= String(freshSeed());
+    console.log(`KRON_BASE_SEED=${process.env.KRON_BASE_SEED}`);
+  }
   const results: FileResult[] = [];
   const queue = [...files];
   const work = async (): Promise<void> => {
@@ -65,7 +75,13 @@ async function main(): Promise<number> {
     }
   };
   await Promise.all(Array.from({ length: jobs }, work));
-  return summarize(results, unmatched);
+  return summarize(results, unmatched, !values["no-skips"]);
+}
+
+function parseTier(name: string): Tier {
+  const tier = tiers.find((known) => known === name);
+  if (tier === undefined) throw new Error(`--tier must be one of ${tiers.join(", ")}, not ${name}`);
+  return tier;
 }
 
 function wholeNumber(option: string, text: string): number {
@@ -83,7 +99,7 @@ function print({ file, report, troubles, output, seconds }: FileResult): void {
   if (troubles.length > 0) console.log(`${output.slice(-outputTailCharsMax)}\n  ${troubles.join("\n  ")}\n`);
 }
 
-function summarize(results: readonly FileResult[], unmatched: readonly string[]): number {
+function summarize(results: readonly FileResult[], unmatched: readonly string[], allowsSkips: boolean): number {
   let passed = 0;
   let failed = unmatched.length;
   let skipped = 0;
@@ -93,13 +109,18 @@ function summarize(results: readonly FileResult[], unmatched: readonly string[])
     if (troubles.length > 0) failed += Math.max(1, report?.failed ?? 0);
   }
   // A sample of a campaign may lack the case that has failed.
-  const again = process.env.TEST_WHOLE === undefined ? "npm test --" : "npm test -- --all";
+  const again =
+    process.env.KRON_BASE_SEED === undefined
+      ? "npm test --"
+      : `KRON_BASE_SEED=${process.env.KRON_BASE_SEED} npm test -- --all`;
   for (const { file, troubles } of results)
     if (troubles.length > 0)
       console.log(`FAIL ${file}: ${firstLine(troubles)}\n     again, alone: ${again} ${file.replace(/\.js$/, "")}`);
   for (const pattern of unmatched) console.log(`FAIL No test file matches ${pattern}`);
+  const hasForbiddenSkips = skipped > 0 && !allowsSkips;
+  if (hasForbiddenSkips) console.log("FAIL Tests were skipped, and --no-skips is set");
   console.log(`${passed} passed, ${failed} failed, ${skipped} skipped`);
-  return failed === 0 && passed > 0 ? 0 : 1;
+  return failed === 0 && passed > 0 && !hasForbiddenSkips ? 0 : 1;
 }
 
 function firstLine(troubles: readonly string[]): string {

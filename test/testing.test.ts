@@ -1,10 +1,10 @@
 import { readFile } from "node:fs/promises";
 import { fileURLToPath } from "node:url";
-import fc from "fast-check";
 import * as assert from "uvu/assert";
 import { AssertionError } from "../src/core/assert.ts";
 import { isKronError } from "../src/core/errors.ts";
 import { VirtualClock } from "../src/testing.ts";
+import { fc } from "./support/fast-check.ts";
 import { suite } from "./support/suite.ts";
 
 const test = suite("testing");

@@ -1,4 +1,3 @@
-# GitHub, Gitea and Forgejo read this file. All checks are in .ci/run, which also runs on your own machine.
 name: CI
 
 on:
@@ -14,22 +13,38 @@ concurrency:
   cancel-in-progress: ${{ github.event_name == 'pull_request' }}
 
 jobs:
-  checks:
+  linux:
+    name: Node.js ${{ matrix.node }}
     runs-on: ubuntu-latest
-    timeout-minutes: 90
+    timeout-minutes: 60
+    strategy:
+      fail-fast: false
+      matrix:
+        node: [20, 22, 24]
+    env:
+      # Ubuntu only packages Chromium as a snap.
+      CHROMIUM: /usr/bin/google-chrome
     steps:
       - uses: actions/checkout@v4
         with:
           persist-credentials: false
       - uses: actions/setup-node@v4
         with:
-          node-version: 20
+          node-version: ${{ matrix.node }}
+      # Root installs the test tools, and mounts the small file systems for the full-disk tests.
+      - run: sudo --preserve-env=CI,CHROMIUM env "PATH=$PATH" bash .ci/run
+
+  macos:
+    name: macOS
+    runs-on: macos-latest
+    timeout-minutes: 30
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - uses: actions/setup-node@v4
+        with:
+          node-version: 24
           cache: npm
-      # .ci/run installs these itself if it runs as root.
-      - name: Install what the tests start
-        run: |
-          if [ "$(id -u)" != 0 ]; then
-            sudo apt-get update -qq
-            sudo apt-get install -y -qq --no-install-recommends tmux postgresql pgbouncer
-          fi
-      - run: bash .ci/run
+      - run: npm ci
+      - run: npm test

@@ -1,8 +1,8 @@
 /** The grammar of crontabs, against samples in the style of crontab(5) and of the files that Debian installs. */
 
-import fc from "fast-check";
 import * as assert from "uvu/assert";
 import { lineCharactersMax, readCrontab, splitCommand } from "../../bin/crontab/crontab-lines.ts";
+import { fc } from "../support/fast-check.ts";
 import { suite } from "../support/suite.ts";
 
 const test = suite("crontab lines");

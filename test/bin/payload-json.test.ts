@@ -1,8 +1,8 @@
-import fc from "fast-check";
 import * as assert from "uvu/assert";
 import { taggedPayload, untaggedPayload } from "../../bin/payload-json.ts";
 import { isKronError } from "../../src/core/errors.ts";
 import { isEqualPayload } from "../../src/core/payload.ts";
+import { fc } from "../support/fast-check.ts";
 import { suite } from "../support/suite.ts";
 
 const test = suite("payload-json");

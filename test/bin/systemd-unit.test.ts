@@ -1,8 +1,8 @@
 /** Values of units, read back by a model of systemd's own reading: extract-word.c, unit-printf.c, exec-util. */
 
-import fc from "fast-check";
 import * as assert from "uvu/assert";
 import { execWord, listedPath, plainPath, systemdUnit, type UnitOptions } from "../../bin/commands/install-service.ts";
+import { fc } from "../support/fast-check.ts";
 import { suite } from "../support/suite.ts";
 
 const test = suite("systemd unit");

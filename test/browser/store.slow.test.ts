@@ -35,62 +35,61 @@ async function shows(page: Page, route: string, text: string): Promise<void> {
   await page.getByText(text).filter({ visible: true }).first().waitFor();
 }
 
-if (missing !== undefined) test.skip("all", missing);
-else {
-  test("all screens show each tenant, also a new one, and continue after the owner is killed", async () => {
-    const store = `${stores.url}?schema=shown`;
-    const owner = await startApplication(stores.url, "shown", "1h", ["acme"]);
-    const kron = new Kron({ store: { url: stores.url, schema: "shown", lease: "1h" }, logger: quiet });
-    const server = createServer(dashboard(kron, { authorize: () => "operator" })).listen(0, "127.0.0.1");
-    const ui = new KronProcess(["ui", "--store", store, "--allow-changes"]);
-    const [browser] = await Promise.all([startChromium(), once(server, "listening")]);
-    try {
-      kron.task("fail", () => Promise.reject(new Error("no route")));
-      await kron.start();
-      for (const timers of [kron, kron.tenant("acme")]) {
-        await timers.schedule("digest", { task: "fail", every: "1h", retry: false });
-        await timers.trigger("digest");
-      }
-      const troubles: unknown[] = [];
-      const link = (await ui.printed(/The dashboard: (\S+)\n/)) ?? "";
-      const pages: Page[] = [];
-      for (const url of [link, `http://127.0.0.1:${(server.address() as AddressInfo).port}/`]) {
-        const page = await browser.newPage(inBerlin);
-        page.on("pageerror", (error) => troubles.push(error)).setDefaultTimeout(60_000);
-        await page.goto(url);
-        await page.locator("main h1").waitFor();
-        pages.push(page);
-      }
-      const allShow = (route: string, text: string) => Promise.all(pages.map((page) => shows(page, route, text)));
-      await allShow("processes", "2 processes are known.");
-      await allShow("now?tenant=globex", "No timers yet.");
-      await kron.tenant("globex").schedule("welcome", { task: "fail", every: "1h" });
-      await allShow("timers?tenant=globex", "welcome");
-      await end(owner);
-      await allShow("processes", "1 process is known.");
-      await allShow("processes?tenant=acme", "This tenant has no worker of its own.");
-      for (const tenant of ["", "acme"]) {
-        for (const [route, text] of screens) await allShow(`${route}tenant=${tenant}`, text);
-      }
-      for (const page of pages) {
-        await shows(page, "timers?tenant=acme", "digest");
-        await page.getByRole("button", { name: "Pause all…" }).click();
-        await page.getByLabel("Reason").fill("move");
-        await page.getByRole("button", { name: "Pause all", exact: true }).click();
-        await until(async () => (await kron.pauses()).length === 1, "the pause");
-        await shows(page, "now?tenant=acme", "Paused until");
-        await Promise.all([kron.resumeAll(), kron.tenant("acme").resumeAll()]);
-      }
-      await kron.shutdown();
-      await shows(pages[0] as Page, "now?tenant=acme", "Kron is not running.");
-      assert.equal(troubles, []);
-    } finally {
-      await browser.close();
-      ui.child.kill("SIGINT");
-      server.close();
-      await Promise.all([ui.ended(), end(owner), kron.shutdown()]);
+test.skipRest(missing);
+
+test("all screens show each tenant, also a new one, and continue after the owner is killed", async () => {
+  const store = `${stores.url}?schema=shown`;
+  const owner = await startApplication(stores.url, "shown", "1h", ["acme"]);
+  const kron = new Kron({ store: { url: stores.url, schema: "shown", lease: "1h" }, logger: quiet });
+  const server = createServer(dashboard(kron, { authorize: () => "operator" })).listen(0, "127.0.0.1");
+  const ui = new KronProcess(["ui", "--store", store, "--allow-changes"]);
+  const [browser] = await Promise.all([startChromium(), once(server, "listening")]);
+  try {
+    kron.task("fail", () => Promise.reject(new Error("no route")));
+    await kron.start();
+    for (const timers of [kron, kron.tenant("acme")]) {
+      await timers.schedule("digest", { task: "fail", every: "1h", retry: false });
+      await timers.trigger("digest");
     }
-  });
-}
+    const troubles: unknown[] = [];
+    const link = (await ui.printed(/The dashboard: (\S+)\n/)) ?? "";
+    const pages: Page[] = [];
+    for (const url of [link, `http://127.0.0.1:${(server.address() as AddressInfo).port}/`]) {
+      const page = await browser.newPage(inBerlin);
+      page.on("pageerror", (error) => troubles.push(error)).setDefaultTimeout(60_000);
+      await page.goto(url);
+      await page.locator("main h1").waitFor();
+      pages.push(page);
+    }
+    const allShow = (route: string, text: string) => Promise.all(pages.map((page) => shows(page, route, text)));
+    await allShow("processes", "2 processes are known.");
+    await allShow("now?tenant=globex", "No timers yet.");
+    await kron.tenant("globex").schedule("welcome", { task: "fail", every: "1h" });
+    await allShow("timers?tenant=globex", "welcome");
+    await end(owner);
+    await allShow("processes", "1 process is known.");
+    await allShow("processes?tenant=acme", "This tenant has no worker of its own.");
+    for (const tenant of ["", "acme"]) {
+      for (const [route, text] of screens) await allShow(`${route}tenant=${tenant}`, text);
+    }
+    for (const page of pages) {
+      await shows(page, "timers?tenant=acme", "digest");
+      await page.getByRole("button", { name: "Pause all…" }).click();
+      await page.getByLabel("Reason").fill("move");
+      await page.getByRole("button", { name: "Pause all", exact: true }).click();
+      await until(async () => (await kron.pauses()).length === 1, "the pause");
+      await shows(page, "now?tenant=acme", "Paused until");
+      await Promise.all([kron.resumeAll(), kron.tenant("acme").resumeAll()]);
+    }
+    await kron.shutdown();
+    await shows(pages[0] as Page, "now?tenant=acme", "Kron is not running.");
+    assert.equal(troubles, []);
+  } finally {
+    await browser.close();
+    ui.child.kill("SIGINT");
+    server.close();
+    await Promise.all([ui.ended(), end(owner), kron.shutdown()]);
+  }
+});
 
 test.run();

@@ -142,7 +142,7 @@ test("a certificate that is refused says what to do", async () => {
   assert.is(unknown.code, "KRON_UNREACHABLE");
   assert.match(unknown.hint ?? "", "tls: { ca }");
   const connections = new HttpConnections({ ca: read("ca") });
-  const named = await failureOf(linkThrough(connections, `https://127.0.0.2:${port}`).request(get));
+  const named = await failureOf(linkThrough(connections, `https://0.0.0.0:${port}`).request(get));
   assert.match(named.hint ?? "", "a name or address that its certificate has");
 });
 

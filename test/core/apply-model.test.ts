@@ -4,7 +4,6 @@
  */
 
 import { inspect } from "node:util";
-import fc from "fast-check";
 import * as assert from "uvu/assert";
 import type { Outcome } from "../../src/core/applied.ts";
 import { apply } from "../../src/core/apply.ts";
@@ -16,6 +15,7 @@ import type { Run } from "../../src/core/run.ts";
 import { digest } from "../../src/core/state/digest.ts";
 import { State, type StateLimits } from "../../src/core/state/state.ts";
 import { RecentBlocks } from "../../src/history/recent-blocks.ts";
+import { fc } from "../support/fast-check.ts";
 import { Draw, RandomRecords } from "../support/random-records.ts";
 import { recentRows } from "../support/recent-rows.ts";
 import { roundsOf } from "../support/seeded.ts";

@@ -1,8 +1,8 @@
 import { getHeapStatistics, setFlagsFromString } from "node:v8";
 import { runInNewContext } from "node:vm";
-import fc from "fast-check";
 import * as assert from "uvu/assert";
 import { BusyMap, BusySet, NumberMap } from "../../src/core/busy-map.ts";
+import { fc } from "../support/fast-check.ts";
 import { suite } from "../support/suite.ts";
 
 const test = suite("busy-map");

@@ -1,7 +1,7 @@
-import fc from "fast-check";
 import * as assert from "uvu/assert";
 import { copyBytes, isAscii, readUtf8, sameBytes, viewOf, writeUtf8 } from "../../src/core/bytes.ts";
 import { codePoint } from "../support/code-points.ts";
+import { fc } from "../support/fast-check.ts";
 import { suite } from "../support/suite.ts";
 
 const test = suite("bytes");

@@ -1,4 +1,3 @@
-import fc from "fast-check";
 import { Packr } from "msgpackr";
 import * as assert from "uvu/assert";
 import {
@@ -18,6 +17,7 @@ import {
 } from "../../src/core/definition.ts";
 import { isKronError } from "../../src/core/errors.ts";
 import { defaultRetry } from "../../src/core/retry.ts";
+import { fc } from "../support/fast-check.ts";
 import { suite } from "../support/suite.ts";
 
 const test = suite("definition");

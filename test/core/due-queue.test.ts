@@ -1,7 +1,7 @@
-import fc from "fast-check";
 import * as assert from "uvu/assert";
 import { AssertionError } from "../../src/core/assert.ts";
 import { DueLine, DueQueue, dueQueueItemMax } from "../../src/core/due-queue.ts";
+import { fc } from "../support/fast-check.ts";
 import { suite } from "../support/suite.ts";
 
 const test = suite("due-queue");

@@ -1,5 +1,4 @@
 import { runInNewContext } from "node:vm";
-import fc from "fast-check";
 import * as assert from "uvu/assert";
 import { KronError } from "../../src/core/errors.ts";
 import {
@@ -11,6 +10,7 @@ import {
 } from "../../src/core/logged-error.ts";
 import { checkPayload } from "../../src/core/payload.ts";
 import { codePoint } from "../support/code-points.ts";
+import { fc } from "../support/fast-check.ts";
 import { suite } from "../support/suite.ts";
 
 const test = suite("logged-error");

@@ -1,10 +1,10 @@
 import { runInNewContext } from "node:vm";
-import fc from "fast-check";
 import { Packr } from "msgpackr";
 import * as assert from "uvu/assert";
 import { describe } from "../../src/core/describe.ts";
 import { isKronError, type KronError } from "../../src/core/errors.ts";
 import { checkPayload, copyPayload, payloadBytesMax, payloadDepthMax } from "../../src/core/payload.ts";
+import { fc } from "../support/fast-check.ts";
 import { suite } from "../support/suite.ts";
 
 const test = suite("payload");

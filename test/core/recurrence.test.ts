@@ -1,4 +1,3 @@
-import fc from "fast-check";
 import * as assert from "uvu/assert";
 import { defaultMisfire, type MisfirePolicy, type TimerDefinition } from "../../src/core/definition.ts";
 import { lateGraceMs, type MisfirePlan, passedUntil, planMisfires, restartMs } from "../../src/core/misfire.ts";
@@ -12,6 +11,7 @@ import {
 } from "../../src/core/recurrence.ts";
 import { compileCron } from "../../src/core/time/cron.ts";
 import { Zones } from "../../src/core/time/zone.ts";
+import { fc } from "../support/fast-check.ts";
 import { cronOf, definitionOf, onceOf } from "../support/state-lab.ts";
 import { suite } from "../support/suite.ts";
 

@@ -1,8 +1,8 @@
-import fc from "fast-check";
 import * as assert from "uvu/assert";
 import { type CommandTarget, encodeTarget, type HttpTarget, type TargetSpec } from "../../src/core/definition.ts";
 import { redactDefinition, redactedPlaces, redactTarget } from "../../src/core/redact.ts";
 import { redactedText } from "../../src/core/redact-text.ts";
+import { fc } from "../support/fast-check.ts";
 import { targets } from "../support/random-targets.ts";
 import { definitionOf } from "../support/state-lab.ts";
 import { suite } from "../support/suite.ts";

@@ -1,4 +1,3 @@
-import fc from "fast-check";
 import * as assert from "uvu/assert";
 import {
   defaultRetry,
@@ -8,6 +7,7 @@ import {
   noRetry,
   type RetryPolicy,
 } from "../../src/core/retry.ts";
+import { fc } from "../support/fast-check.ts";
 import { suite } from "../support/suite.ts";
 
 const test = suite("retry");

@@ -1,9 +1,9 @@
-import fc from "fast-check";
 import * as assert from "uvu/assert";
 import { isDone, outcomeCode, outcomeOf, Status } from "../../src/core/outcome.ts";
 import { Kind, kindName } from "../../src/core/record.ts";
 import { isOneShot } from "../../src/core/recurrence.ts";
 import { formatRunId, idempotencyKeyOf, parseRunId } from "../../src/core/run.ts";
+import { fc } from "../support/fast-check.ts";
 import { cronOf, definitionOf, onceOf } from "../support/state-lab.ts";
 import { suite } from "../support/suite.ts";
 

@@ -1,6 +1,5 @@
 /** The plan of a sync: single cases, and properties over a model that carries plans out. */
 
-import fc from "fast-check";
 import * as assert from "uvu/assert";
 import type { TimerDefinition } from "../../src/core/definition.ts";
 import { parseScheduleOptions, type ScheduleOptions } from "../../src/core/options/options.ts";
@@ -15,6 +14,7 @@ import {
   type SyncInput,
   type SyncStep,
 } from "../../src/core/sync-plan.ts";
+import { fc } from "../support/fast-check.ts";
 import { suite } from "../support/suite.ts";
 
 const test = suite("sync plan");

@@ -1,4 +1,3 @@
-import fc from "fast-check";
 import { Packr } from "msgpackr";
 import * as assert from "uvu/assert";
 import {
@@ -11,6 +10,7 @@ import {
   targetKey,
 } from "../../src/core/definition.ts";
 import { isKronError } from "../../src/core/errors.ts";
+import { fc } from "../support/fast-check.ts";
 import { targets } from "../support/random-targets.ts";
 import { definitionOf } from "../support/state-lab.ts";
 import { suite } from "../support/suite.ts";

@@ -14,7 +14,9 @@ const namesByPath = new Map<string, ReadonlySet<string> | undefined>();
 function namesIn(path: string): ReadonlySet<string> | undefined {
   const known = namesByPath.get(path);
   if (known !== undefined) return known;
-  const file = [".test.ts", ".slow.test.ts"].map((end) => repositoryPath(`test/${path}${end}`)).find(existsSync);
+  const file = [".test.ts", ".integration.test.ts", ".campaign.test.ts"]
+    .map((end) => repositoryPath(`test/${path}${end}`))
+    .find(existsSync);
   const names = file === undefined ? undefined : testNamesOf(readFileSync(file, "utf8"));
   namesByPath.set(path, names);
   return names;

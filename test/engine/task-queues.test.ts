@@ -1,7 +1,7 @@
-import fc from "fast-check";
 import * as assert from "uvu/assert";
 import type { Tenant } from "../../src/core/ids.ts";
 import { TaskQueues, type WaitingTask } from "../../src/engine/task-queues.ts";
+import { fc } from "../support/fast-check.ts";
 import { suite } from "../support/suite.ts";
 
 const test = suite("task-queues");

@@ -4,7 +4,7 @@
  */
 
 import { parseArgs } from "node:util";
-import { Seeded, seedFromEnvironment } from "../support/seeded.ts";
+import { freshSeed, Seeded } from "../support/seeded.ts";
 import { startSandbox } from "./sandbox.ts";
 
 /** Runs one round, and resolves with a label for how it went. Rejects if it finds a bug. */
@@ -35,7 +35,7 @@ if (target === undefined) {
   process.exit(2);
 }
 const runRound = await target.load();
-const seed = values.seed === undefined ? seedFromEnvironment() : Number(values.seed);
+const seed = values.seed === undefined ? freshSeed() : Number(values.seed);
 const endMs = performance.now() + Number(values.seconds) * 1_000;
 console.log(`seed ${seed}`);
 

@@ -1,7 +1,7 @@
-import fc from "fast-check";
 import { equal, is, ok } from "uvu/assert";
 import { packCopy, packValue, unpackValue } from "../../src/journal/codec.ts";
 import { depthMax, scanMsgpack } from "../../src/journal/msgpack-scan.ts";
+import { fc } from "../support/fast-check.ts";
 import { suite } from "../support/suite.ts";
 
 const test = suite("msgpack scan");

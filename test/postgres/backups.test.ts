@@ -49,130 +49,129 @@ function checkNumbers(runs: Shop["runs"]): void {
   );
 }
 
-if (postgresMissing !== undefined) test.skip("all", postgresMissing);
-else {
-  test.before(async () => {
-    server = await PostgresServer.start("fsync=off");
-  });
-  test.after(() => server.remove());
+test.skipRest(postgresMissing);
 
-  test("a dump has all timers of its beginning, however many checkpoints come before it reads", async () => {
-    const store = { url: server.url, schema: "dumped", lease: "1h" };
-    const kron = make({ dataDir: undefined, store });
-    kron.task("mail", () => undefined);
-    await kron.start();
-    const snapshots: OpenSnapshot[] = [];
-    for (const id of ["a", "b", "c"]) {
-      await (await kron.enqueue("mail", id, { id })).finished();
-      snapshots.push((await Promise.all([server.openSnapshot(), kron.checkpoint()]))[0]);
-    }
-    await kron.shutdown();
-    const dumps = await Promise.all(snapshots.map((snapshot) => server.dump("dumped", snapshot)));
-    await Promise.all(snapshots.map((snapshot) => snapshot.close()));
-    for (const [at, dump] of dumps.entries()) {
-      await server.restore("dumped", dump);
-      const restored = make({ dataDir: undefined, store });
-      await restored.start();
-      equal(
-        (await restored.list()).map(({ id }) => id),
-        ["a", "b", "c"].slice(0, at + 1),
-      );
-      equal((await restored.search()).items.map(({ payload }) => payload).reverse(), ["a", "b", "c"].slice(0, at + 1));
-      await restored.shutdown();
-    }
-  });
+test.before(async () => {
+  server = await PostgresServer.start("fsync=off");
+});
+test.after(() => server.remove());
 
-  test("each start from the same dump has new keys and greater tokens, and says that changes may be lost", async () => {
-    const shops = [await new Shop("restored").start()];
-    await shops[0]?.kron.shutdown();
-    const dump = await server.dump("restored");
-    for (const isRestored of [false, true, true, false]) {
-      if (isRestored) await server.restore("restored", dump);
-      const shop = await new Shop("restored").start();
-      shops.push(shop);
-      await shop.charge();
-      await shop.kron.shutdown();
-      equal(
-        shop.losses.map(({ details }) => details?.isCertain),
-        isRestored ? [false] : [],
-      );
-    }
-    checkNumbers(shops.flatMap(({ runs }) => runs));
-  });
-
-  test("an idle owner notices a restore, says which entries are lost, and continues with new numbers", async () => {
-    const shop = await new Shop("replaced", "2s").start();
-    const dump = await server.dump("replaced");
-    await shop.charge();
-    await shop.kron.schedule("lost", { after: "1h", task: "charge" });
-    await server.restore("replaced", dump);
-    await until(() => shop.losses.length > 0, "the loss is reported");
-    match(String(shop.losses[0]?.message), /lost entries that it had confirmed: \d+ to \d+, the changes after 20/);
+test("a dump has all timers of its beginning, however many checkpoints come before it reads", async () => {
+  const store = { url: server.url, schema: "dumped", lease: "1h" };
+  const kron = make({ dataDir: undefined, store });
+  kron.task("mail", () => undefined);
+  await kron.start();
+  const snapshots: OpenSnapshot[] = [];
+  for (const id of ["a", "b", "c"]) {
+    await (await kron.enqueue("mail", id, { id })).finished();
+    snapshots.push((await Promise.all([server.openSnapshot(), kron.checkpoint()]))[0]);
+  }
+  await kron.shutdown();
+  const dumps = await Promise.all(snapshots.map((snapshot) => server.dump("dumped", snapshot)));
+  await Promise.all(snapshots.map((snapshot) => snapshot.close()));
+  for (const [at, dump] of dumps.entries()) {
+    await server.restore("dumped", dump);
+    const restored = make({ dataDir: undefined, store });
+    await restored.start();
     equal(
-      (await shop.kron.list()).map(({ id }) => id),
-      ["charge"],
+      (await restored.list()).map(({ id }) => id),
+      ["a", "b", "c"].slice(0, at + 1),
     );
+    equal((await restored.search()).items.map(({ payload }) => payload).reverse(), ["a", "b", "c"].slice(0, at + 1));
+    await restored.shutdown();
+  }
+});
+
+test("each start from the same dump has new keys and greater tokens, and says that changes may be lost", async () => {
+  const shops = [await new Shop("restored").start()];
+  await shops[0]?.kron.shutdown();
+  const dump = await server.dump("restored");
+  for (const isRestored of [false, true, true, false]) {
+    if (isRestored) await server.restore("restored", dump);
+    const shop = await new Shop("restored").start();
+    shops.push(shop);
     await shop.charge();
     await shop.kron.shutdown();
-    checkNumbers(shop.runs);
-  });
-
-  test("missing entries are reported by the start, by calls before it, and by commands", async () => {
-    const store = `${server.url}?kron_schema=damaged`;
-    const shop = await new Shop("damaged").start();
-    await shop.charge();
-    await shop.kron.shutdown();
-    const dump = await server.dump("damaged");
-    for (const rows of ["position = 3", "position > 3", "true"]) {
-      await server.restore("damaged", `${dump}; delete from damaged.log where ${rows};`);
-      is(await codeOf(() => make({ dataDir: undefined, store }).list()), "KRON_JOURNAL_CORRUPT", rows);
-      is(await codeOf(() => make({ dataDir: undefined, store }).start()), "KRON_JOURNAL_CORRUPT", rows);
-    }
-    const { exitCode, stderr } = command(["timer", "list", "--store", store]);
-    ok(exitCode !== 0);
-    match(stderr, /Expected entries up to \d+ or later in the database, found none/);
-  });
-
-  test("no statement of an owner reads more pages after many changes in the time of an open transaction", async () => {
-    const direct = await freshSpace(server);
-    const { database } = direct;
-    let pages = 0;
-    // Executes each statement twice, first in a transaction that is rolled back.
-    const query: PgPool["query"] = async (text, values) => {
-      const measured = database.transaction(async (inside) => {
-        const { rows } = await inside(`explain (analyze, buffers, format json) ${text}`, values);
-        pages += JSON.parse(String(rows[0]?.["QUERY PLAN"]))[0].Plan["Shared Hit Blocks"];
-        throw new Error("undone");
-      });
-      await measured.catch((error) => is(error.message, "undone"));
-      return database.query(text, values);
-    };
-    const space = new Space(
-      Database.open({ query, connect: () => Promise.reject(new Error("unused")) }),
-      direct.schema,
-      60_000,
+    equal(
+      shop.losses.map(({ details }) => details?.isCertain),
+      isRestored ? [false] : [],
     );
-    const snapshot = await server.openSnapshot();
-    let epoch = (await direct.take())?.epoch ?? 0;
-    let seq = 0;
-    const change = async (by: Space): Promise<void> => {
-      ok(await by.append(seq, seq + 1, epoch, new Uint8Array(200)));
-      seq += 1;
-      ok(await by.renew(epoch, seq));
-    };
-    const pagesAfter = async (changes: number): Promise<number> => {
-      while (seq < changes) await change(direct);
-      pages = 0;
-      await change(space);
-      await space.head();
-      epoch = (await space.take(epoch))?.epoch ?? 0;
-      return pages;
-    };
-    const [early, late] = [await pagesAfter(400), await pagesAfter(1_200)];
-    ok(early > 0 && late <= early + 5, `${early} pages, then ${late}`);
-    await snapshot.close();
-    await database.close();
-  });
-}
+  }
+  checkNumbers(shops.flatMap(({ runs }) => runs));
+});
+
+test("an idle owner notices a restore, says which entries are lost, and continues with new numbers", async () => {
+  const shop = await new Shop("replaced", "2s").start();
+  const dump = await server.dump("replaced");
+  await shop.charge();
+  await shop.kron.schedule("lost", { after: "1h", task: "charge" });
+  await server.restore("replaced", dump);
+  await until(() => shop.losses.length > 0, "the loss is reported");
+  match(String(shop.losses[0]?.message), /lost entries that it had confirmed: \d+ to \d+, the changes after 20/);
+  equal(
+    (await shop.kron.list()).map(({ id }) => id),
+    ["charge"],
+  );
+  await shop.charge();
+  await shop.kron.shutdown();
+  checkNumbers(shop.runs);
+});
+
+test("missing entries are reported by the start, by calls before it, and by commands", async () => {
+  const store = `${server.url}?kron_schema=damaged`;
+  const shop = await new Shop("damaged").start();
+  await shop.charge();
+  await shop.kron.shutdown();
+  const dump = await server.dump("damaged");
+  for (const rows of ["position = 3", "position > 3", "true"]) {
+    await server.restore("damaged", `${dump}; delete from damaged.log where ${rows};`);
+    is(await codeOf(() => make({ dataDir: undefined, store }).list()), "KRON_JOURNAL_CORRUPT", rows);
+    is(await codeOf(() => make({ dataDir: undefined, store }).start()), "KRON_JOURNAL_CORRUPT", rows);
+  }
+  const { exitCode, stderr } = command(["timer", "list", "--store", store]);
+  ok(exitCode !== 0);
+  match(stderr, /Expected entries up to \d+ or later in the database, found none/);
+});
+
+test("no statement of an owner reads more pages after many changes in the time of an open transaction", async () => {
+  const direct = await freshSpace(server);
+  const { database } = direct;
+  let pages = 0;
+  // Executes each statement twice, first in a transaction that is rolled back.
+  const query: PgPool["query"] = async (text, values) => {
+    const measured = database.transaction(async (inside) => {
+      const { rows } = await inside(`explain (analyze, buffers, format json) ${text}`, values);
+      pages += JSON.parse(String(rows[0]?.["QUERY PLAN"]))[0].Plan["Shared Hit Blocks"];
+      throw new Error("undone");
+    });
+    await measured.catch((error) => is(error.message, "undone"));
+    return database.query(text, values);
+  };
+  const space = new Space(
+    Database.open({ query, connect: () => Promise.reject(new Error("unused")) }),
+    direct.schema,
+    60_000,
+  );
+  const snapshot = await server.openSnapshot();
+  let epoch = (await direct.take())?.epoch ?? 0;
+  let seq = 0;
+  const change = async (by: Space): Promise<void> => {
+    ok(await by.append(seq, seq + 1, epoch, new Uint8Array(200)));
+    seq += 1;
+    ok(await by.renew(epoch, seq));
+  };
+  const pagesAfter = async (changes: number): Promise<number> => {
+    while (seq < changes) await change(direct);
+    pages = 0;
+    await change(space);
+    await space.head();
+    epoch = (await space.take(epoch))?.epoch ?? 0;
+    return pages;
+  };
+  const [early, late] = [await pagesAfter(400), await pagesAfter(1_200)];
+  ok(early > 0 && late <= early + 5, `${early} pages, then ${late}`);
+  await snapshot.close();
+  await database.close();
+});
 
 test.run();

@@ -22,308 +22,306 @@ function idsAt(store: string, ...more: readonly string[]): unknown[] {
   return (timers as TimerView[]).map(({ id, tenant }) => (tenant === null ? id : `${tenant}␟${id}`));
 }
 
-if (postgresMissing !== undefined) test.skip("all", postgresMissing);
-else {
-  test.before(async () => {
-    server = await PostgresServer.start("fsync=off");
-  });
-  test.after(() => server.remove());
+test.skipRest(postgresMissing);
 
-  test("without an application, commands read the store and change it", async () => {
-    const store = `${server.url}?schema=alone`;
-    const missing = kron(["timer", "list", "--store", store]);
-    is(missing.exitCode, 1);
-    match(missing.stderr, /no tables of Kron in the schema alone/);
-    const first = make({ dataDir: undefined, store });
-    await first.start();
-    await first.schedule("later", { after: "1h" }, () => undefined);
-    await first.shutdown();
-    equal(idsAt(store), ["later"]);
-    is(kron(["timer", "add", "nightly", "--cron", "0 3 * * *", "--store", store, "--", "true"]).exitCode, 0);
-    equal(idsAt(store), ["later", "nightly"]);
-    const checked = kron(["doctor", "--store", store.replace("postgres@", "postgres:secret@")]);
-    is(checked.exitCode, 0);
-    match(checked.stdout, /^store +postgres:\/\/postgres:\[redacted\]@.*schema=alone\nruntime +stopped, /);
-    is(kron(["timer", "pause", "later", "--store", store]).exitCode, 0);
-    const triggered = kron(["timer", "trigger", "later", "--store", store]);
-    equal([triggered.exitCode, triggered.stderr.split("\n")[0]], [4, "kron: No process runs the timers of the store"]);
-    const second = make({ dataDir: undefined, store });
-    await second.start();
-    equal([(await second.status("nightly"))?.state, (await second.status("later"))?.state], ["scheduled", "paused"]);
-    await second.shutdown();
-  });
+test.before(async () => {
+  server = await PostgresServer.start("fsync=off");
+});
+test.after(() => server.remove());
 
-  test("events -f continues with the next owner", async () => {
-    const store = `${server.url}?schema=followed`;
-    const first = await startApplication(server.url, "followed", "2s");
-    const following = new KronProcess(["events", "-f", "--store", store]);
-    await following.printed(/(RUN_STARTED)/);
-    await end(first);
-    const second = make({ dataDir: undefined, store });
-    await second.start();
-    let count = 0;
-    await until(async () => {
-      await second.schedule("next", { task: "mail", every: "1h", payload: count++ });
-      return following.stdout.includes("next");
-    }, "an event of the next owner");
-    following.child.kill("SIGINT");
-    await Promise.all([following.ended(), second.shutdown()]);
-  });
+test("without an application, commands read the store and change it", async () => {
+  const store = `${server.url}?schema=alone`;
+  const missing = kron(["timer", "list", "--store", store]);
+  is(missing.exitCode, 1);
+  match(missing.stderr, /no tables of Kron in the schema alone/);
+  const first = make({ dataDir: undefined, store });
+  await first.start();
+  await first.schedule("later", { after: "1h" }, () => undefined);
+  await first.shutdown();
+  equal(idsAt(store), ["later"]);
+  is(kron(["timer", "add", "nightly", "--cron", "0 3 * * *", "--store", store, "--", "true"]).exitCode, 0);
+  equal(idsAt(store), ["later", "nightly"]);
+  const checked = kron(["doctor", "--store", store.replace("postgres@", "postgres:secret@")]);
+  is(checked.exitCode, 0);
+  match(checked.stdout, /^store +postgres:\/\/postgres:\[redacted\]@.*schema=alone\nruntime +stopped, /);
+  is(kron(["timer", "pause", "later", "--store", store]).exitCode, 0);
+  const triggered = kron(["timer", "trigger", "later", "--store", store]);
+  equal([triggered.exitCode, triggered.stderr.split("\n")[0]], [4, "kron: No process runs the timers of the store"]);
+  const second = make({ dataDir: undefined, store });
+  await second.start();
+  equal([(await second.status("nightly"))?.state, (await second.status("later"))?.state], ["scheduled", "paused"]);
+  await second.shutdown();
+});
 
-  test("events -f shows what happened between two leaders exactly once", async () => {
-    const store = `${server.url}?schema=between`;
-    const first = make({ dataDir: undefined, store });
-    await first.start();
-    await first.schedule("before", { task: "mail", every: "1h" });
-    const following = new KronProcess(["events", "-f", "--since", "1h", "--type", "TIMER_CREATED", "--store", store]);
-    await following.printed(/(before)/);
-    await first.shutdown();
-    kronJson(["timer", "add", "between", "--every", "1h", "--task", "mail", "--store", store]);
-    const second = make({ dataDir: undefined, store });
-    await second.start();
-    await second.schedule("after", { task: "mail", every: "1h" });
-    await following.printed(/(after)/);
-    following.child.kill("SIGINT");
-    await Promise.all([following.ended(), second.shutdown()]);
-    equal(following.stdout.match(/before|between|after/g), ["before", "between", "after"]);
-  });
+test("events -f continues with the next owner", async () => {
+  const store = `${server.url}?schema=followed`;
+  const first = await startApplication(server.url, "followed", "2s");
+  const following = new KronProcess(["events", "-f", "--store", store]);
+  await following.printed(/(RUN_STARTED)/);
+  await end(first);
+  const second = make({ dataDir: undefined, store });
+  await second.start();
+  let count = 0;
+  await until(async () => {
+    await second.schedule("next", { task: "mail", every: "1h", payload: count++ });
+    return following.stdout.includes("next");
+  }, "an event of the next owner");
+  following.child.kill("SIGINT");
+  await Promise.all([following.ended(), second.shutdown()]);
+});
 
-  test("events has all spaces in the order of time, and -f also a space that is new", async () => {
-    const store = `${server.url}?schema=events`;
-    const application = make({ dataDir: undefined, store });
-    await application.start();
-    const later = { task: "mail", after: "1h" };
-    const add = async (tenant: string | null, id: string): Promise<void> => {
-      await (tenant === null ? application : application.tenant(tenant)).schedule(id, later);
-      const nowMs = Date.now();
-      await until(() => Date.now() > nowMs, "the next millisecond");
+test("events -f shows what happened between two leaders exactly once", async () => {
+  const store = `${server.url}?schema=between`;
+  const first = make({ dataDir: undefined, store });
+  await first.start();
+  await first.schedule("before", { task: "mail", every: "1h" });
+  const following = new KronProcess(["events", "-f", "--since", "1h", "--type", "TIMER_CREATED", "--store", store]);
+  await following.printed(/(before)/);
+  await first.shutdown();
+  kronJson(["timer", "add", "between", "--every", "1h", "--task", "mail", "--store", store]);
+  const second = make({ dataDir: undefined, store });
+  await second.start();
+  await second.schedule("after", { task: "mail", every: "1h" });
+  await following.printed(/(after)/);
+  following.child.kill("SIGINT");
+  await Promise.all([following.ended(), second.shutdown()]);
+  equal(following.stdout.match(/before|between|after/g), ["before", "between", "after"]);
+});
+
+test("events has all spaces in the order of time, and -f also a space that is new", async () => {
+  const store = `${server.url}?schema=events`;
+  const application = make({ dataDir: undefined, store });
+  await application.start();
+  const later = { task: "mail", after: "1h" };
+  const add = async (tenant: string | null, id: string): Promise<void> => {
+    await (tenant === null ? application : application.tenant(tenant)).schedule(id, later);
+    const nowMs = Date.now();
+    await until(() => Date.now() > nowMs, "the next millisecond");
+  };
+  await add("acme", "first");
+  await add(null, "second");
+  await add("acme", "third");
+  const events = ["events", "--type", "TIMER_CREATED", "--jsonl", "--store", store];
+  const shownIn = (text: string): string[] =>
+    [...text.matchAll(/"space":(\d+).*"timerId":"(?:\w+␟)?(\w+)"/g)].map(([, space, id]) => `${id} ${space !== "0"}`);
+  const following = new KronProcess([...events, "-f", "-n", "2"]);
+  await following.printed(/(third)/);
+  await add("acme", "fourth");
+  await following.printed(/(fourth)/);
+  await add("globex", "fifth");
+  await following.printed(/(fifth)/);
+  await application.pauseAll();
+  following.child.kill("SIGINT");
+  await Promise.all([following.ended(), application.shutdown()]);
+  const all = ["first true", "second false", "third true", "fourth true", "fifth true"];
+  equal(shownIn(following.stdout), all.slice(1));
+  equal(shownIn(kron(events).stdout), all);
+  is(kron(["events", "--store", store]).stdout.match(/ALL_PAUSED/g)?.length, 1);
+  const refused = kron([...events, "--after", "1"]);
+  is(refused.exitCode, 2);
+  match(refused.stderr, /An index belongs to one space/);
+  equal(shownIn(kron([...events.slice(0, -1), `${store}&space=0`, "--after", "0"]).stdout), ["second false"]);
+  // So an application reads the events that it has missed.
+  const missed: JournalEvent[] = [];
+  const read = pastReader({ url: server.url, schema: "events", space: 0 }, "TIMER_CREATED");
+  await read(1, 1_000, (past) => void missed.push(past), new AbortController().signal);
+  equal(
+    missed.map((past) => past.kind === "event" && Object.keys(past.event)),
+    [["type", "timerId", "atMs"]],
+  );
+});
+
+test("timers of tenants are listed, changed and examined, beside an application and without one", async () => {
+  const store = `${server.url}?schema=tenants`;
+  const application = await startApplication(server.url, "tenants", "2s", ["acme", "globex"]);
+  const check = (): void => {
+    equal(idsAt(store), ["acme\u241ftick", "globex\u241ftick"]);
+    const { items } = kronJson(["search", "scheduled paused waiting running", "--store", store]) as {
+      items: { tenant: string }[];
     };
-    await add("acme", "first");
-    await add(null, "second");
-    await add("acme", "third");
-    const events = ["events", "--type", "TIMER_CREATED", "--jsonl", "--store", store];
-    const shownIn = (text: string): string[] =>
-      [...text.matchAll(/"space":(\d+).*"timerId":"(?:\w+␟)?(\w+)"/g)].map(([, space, id]) => `${id} ${space !== "0"}`);
-    const following = new KronProcess([...events, "-f", "-n", "2"]);
-    await following.printed(/(third)/);
-    await add("acme", "fourth");
-    await following.printed(/(fourth)/);
-    await add("globex", "fifth");
-    await following.printed(/(fifth)/);
-    await application.pauseAll();
-    following.child.kill("SIGINT");
-    await Promise.all([following.ended(), application.shutdown()]);
-    const all = ["first true", "second false", "third true", "fourth true", "fifth true"];
-    equal(shownIn(following.stdout), all.slice(1));
-    equal(shownIn(kron(events).stdout), all);
-    is(kron(["events", "--store", store]).stdout.match(/ALL_PAUSED/g)?.length, 1);
-    const refused = kron([...events, "--after", "1"]);
-    is(refused.exitCode, 2);
-    match(refused.stderr, /An index belongs to one space/);
-    equal(shownIn(kron([...events.slice(0, -1), `${store}&space=0`, "--after", "0"]).stdout), ["second false"]);
-    // So an application reads the events that it has missed.
-    const missed: JournalEvent[] = [];
-    const read = pastReader({ url: server.url, schema: "events", space: 0 }, "TIMER_CREATED");
-    await read(1, 1_000, (past) => void missed.push(past), new AbortController().signal);
+    equal([...new Set(items.map(({ tenant }) => tenant))].sort(), ["acme", "globex"]);
+    const { verdict, tenants } = kronJson(["doctor", "--store", store]) as Record<string, unknown>;
+    const { spaces } = kronJson(["store", "status", "--store", store]) as { spaces: { space: number }[] };
     equal(
-      missed.map((past) => past.kind === "event" && Object.keys(past.event)),
-      [["type", "timerId", "atMs"]],
+      spaces.map(({ space }) => space),
+      [0, 10, 11],
     );
-  });
+    equal([verdict, (tenants as { verdict: string }[]).map((one) => one.verdict)], ["ok", ["ok", "ok"]]);
+  };
+  check();
+  match(kron(["runtime", "status", "--store", store]).stdout, /\nstore: +postgres:[\s\S]*\ntimers: +2,/);
+  const examined = kron(["doctor", "--store", store]).stdout.match(/^space +\d+|^no problems/gm);
+  equal(
+    examined?.map((line) => line.replace(/ +/, " ")),
+    ["space 10", "space 11", "space 0", "no problems"],
+  );
+  match(kron(["journal", "dump", "--store", store]).stderr, /about timers without a tenant; .* space 10, 11/);
+  match(kron(["export", "--store", `${store}&space=11`]).stdout, /acme/);
+  const file = `${freshDirectory()}.backup`;
+  const refused = kron(["backup", file, "--store", store]);
+  is(refused.exitCode, 2);
+  match(refused.stderr, /in spaces 0, 10, 11: .*\n.*pg_dump/);
+  is(kron(["backup", file, "--store", `${store}&space=11`]).exitCode, 0);
+  is(kron(["timer", "pause", "acme\u241ftick", "--store", store]).exitCode, 0);
+  // A run that has begun continues. If the application were killed meanwhile, the run would stay open.
+  const status = ["timer", "status", "acme\u241ftick", "--store", store];
+  await until(() => (kronJson(status).timer as { state: string }).state === "paused", "the last run has ended");
+  await end(application);
+  check();
+  for (const change of ["resume", "pause"]) {
+    const { exitCode, stderr } = kron(["timer", change, "acme\u241ftick", "--store", store]);
+    is(exitCode, 0, stderr);
+  }
+  const next = make({ dataDir: undefined, store });
+  is((await next.tenant("acme").status("tick"))?.state, "paused");
+  equal(await next.tenant("nobody").list(), []);
+  await next.start();
+  for (const tenant of ["acme", "globex"]) await next.tenant(tenant).enqueue("mail", undefined, { id: "mail" });
+  await next.shutdown();
+  const last = await startApplication(server.url, "tenants", "2s", ["acme", "globex"]);
+  const { tasks } = kronJson(["task", "list", "--store", store]) as { tasks: TaskView[] };
+  equal(
+    tasks.map(({ task, waitingCount }) => [task, waitingCount]),
+    [["mail", 2]],
+  );
+  const { runId } = kronJson(["timer", "trigger", "acme\u241fmail", "--store", store]);
+  for (const filter of [[], ["--timer", "acme\u241fmail"]]) {
+    match(kron(["run", "list", ...filter, "--store", store]).stdout, String(runId));
+  }
+  await end(last);
+});
 
-  test("timers of tenants are listed, changed and examined, beside an application and without one", async () => {
-    const store = `${server.url}?schema=tenants`;
-    const application = await startApplication(server.url, "tenants", "2s", ["acme", "globex"]);
-    const check = (): void => {
-      equal(idsAt(store), ["acme\u241ftick", "globex\u241ftick"]);
-      const { items } = kronJson(["search", "scheduled paused waiting running", "--store", store]) as {
-        items: { tenant: string }[];
-      };
-      equal([...new Set(items.map(({ tenant }) => tenant))].sort(), ["acme", "globex"]);
-      const { verdict, tenants } = kronJson(["doctor", "--store", store]) as Record<string, unknown>;
-      const { spaces } = kronJson(["store", "status", "--store", store]) as { spaces: { space: number }[] };
-      equal(
-        spaces.map(({ space }) => space),
-        [0, 10, 11],
-      );
-      equal([verdict, (tenants as { verdict: string }[]).map((one) => one.verdict)], ["ok", ["ok", "ok"]]);
-    };
-    check();
-    match(kron(["runtime", "status", "--store", store]).stdout, /\nstore: +postgres:[\s\S]*\ntimers: +2,/);
-    const examined = kron(["doctor", "--store", store]).stdout.match(/^space +\d+|^no problems/gm);
-    equal(
-      examined?.map((line) => line.replace(/ +/, " ")),
-      ["space 10", "space 11", "space 0", "no problems"],
-    );
-    match(kron(["journal", "dump", "--store", store]).stderr, /about timers without a tenant; .* space 10, 11/);
-    match(kron(["export", "--store", `${store}&space=11`]).stdout, /acme/);
-    const file = `${freshDirectory()}.backup`;
-    const refused = kron(["backup", file, "--store", store]);
-    is(refused.exitCode, 2);
-    match(refused.stderr, /in spaces 0, 10, 11: .*\n.*pg_dump/);
-    is(kron(["backup", file, "--store", `${store}&space=11`]).exitCode, 0);
-    is(kron(["timer", "pause", "acme\u241ftick", "--store", store]).exitCode, 0);
-    // A run that has begun continues. If the application were killed meanwhile, the run would stay open.
-    const status = ["timer", "status", "acme\u241ftick", "--store", store];
-    await until(() => (kronJson(status).timer as { state: string }).state === "paused", "the last run has ended");
-    await end(application);
-    check();
-    for (const change of ["resume", "pause"]) {
-      const { exitCode, stderr } = kron(["timer", change, "acme\u241ftick", "--store", store]);
-      is(exitCode, 0, stderr);
-    }
-    const next = make({ dataDir: undefined, store });
-    is((await next.tenant("acme").status("tick"))?.state, "paused");
-    equal(await next.tenant("nobody").list(), []);
-    await next.start();
-    for (const tenant of ["acme", "globex"]) await next.tenant(tenant).enqueue("mail", undefined, { id: "mail" });
-    await next.shutdown();
-    const last = await startApplication(server.url, "tenants", "2s", ["acme", "globex"]);
-    const { tasks } = kronJson(["task", "list", "--store", store]) as { tasks: TaskView[] };
-    equal(
-      tasks.map(({ task, waitingCount }) => [task, waitingCount]),
-      [["mail", 2]],
-    );
-    const { runId } = kronJson(["timer", "trigger", "acme\u241fmail", "--store", store]);
-    for (const filter of [[], ["--timer", "acme\u241fmail"]]) {
-      match(kron(["run", "list", ...filter, "--store", store]).stdout, String(runId));
-    }
-    await end(last);
-  });
+test("the cursor of a search continues in all spaces, and a dry run of a retry needs no application", async () => {
+  const store = `${server.url}?schema=paged`;
+  const source = make({ dataDir: undefined, store });
+  source.task("mail", { retry: false }, () => Promise.reject(new Error("refused")));
+  await source.start();
+  const [acme, globex] = [source.tenant("acme"), source.tenant("globex")];
+  for (const [at, owner] of [source, acme, globex, acme, acme].entries()) {
+    await (await owner.enqueue("mail", at, { id: `mail:${at}` })).finished();
+  }
+  await source.shutdown();
+  const pages: string[] = [];
+  for (let more: string[] | undefined = []; more !== undefined; ) {
+    const { items, next } = kronJson(["search", "dead", "--limit", "2", "--store", store, ...more]);
+    pages.push((items as { payload: number }[]).map(({ payload }) => payload).join());
+    more = typeof next === "string" ? ["--cursor", next] : undefined;
+  }
+  equal(pages, ["4,3", "2,1", "0"]);
+  match(kron(["search", "--cursor", "f3", "--store", store]).stderr, /Expected --cursor to be that of an earlier/);
+  match(
+    kron(["timer", "retry", "--task", "mail", "--dry-run", "--store", store]).stdout,
+    /^5 timers would be retried/m,
+  );
+  const retry = ["timer", "retry", "--task", "mail", "--dry-run", "--limit", "2", "--store", store];
+  const [counts, retried] = [[] as unknown[], new Set<string>()];
+  for (let more: string[] | undefined = []; more !== undefined; ) {
+    const { timers, changedCount, leftCount, next } = kronJson([...retry, ...more]);
+    for (const { timerId } of timers as { timerId: string }[]) retried.add(timerId);
+    counts.push(`${changedCount} + ${leftCount}`);
+    more = typeof next === "string" ? ["--cursor", next] : undefined;
+  }
+  equal([counts, retried.size], [["2 + 3", "2 + 1", "1 + 0"], 5]);
+  match(kron(retry).stderr, /for the others, add --cursor '(acme|globex).mail:\d'/);
+});
 
-  test("the cursor of a search continues in all spaces, and a dry run of a retry needs no application", async () => {
-    const store = `${server.url}?schema=paged`;
-    const source = make({ dataDir: undefined, store });
-    source.task("mail", { retry: false }, () => Promise.reject(new Error("refused")));
-    await source.start();
-    const [acme, globex] = [source.tenant("acme"), source.tenant("globex")];
-    for (const [at, owner] of [source, acme, globex, acme, acme].entries()) {
-      await (await owner.enqueue("mail", at, { id: `mail:${at}` })).finished();
-    }
-    await source.shutdown();
-    const pages: string[] = [];
-    for (let more: string[] | undefined = []; more !== undefined; ) {
-      const { items, next } = kronJson(["search", "dead", "--limit", "2", "--store", store, ...more]);
-      pages.push((items as { payload: number }[]).map(({ payload }) => payload).join());
-      more = typeof next === "string" ? ["--cursor", next] : undefined;
-    }
-    equal(pages, ["4,3", "2,1", "0"]);
-    match(kron(["search", "--cursor", "f3", "--store", store]).stderr, /Expected --cursor to be that of an earlier/);
-    match(
-      kron(["timer", "retry", "--task", "mail", "--dry-run", "--store", store]).stdout,
-      /^5 timers would be retried/m,
-    );
-    const retry = ["timer", "retry", "--task", "mail", "--dry-run", "--limit", "2", "--store", store];
-    const [counts, retried] = [[] as unknown[], new Set<string>()];
-    for (let more: string[] | undefined = []; more !== undefined; ) {
-      const { timers, changedCount, leftCount, next } = kronJson([...retry, ...more]);
-      for (const { timerId } of timers as { timerId: string }[]) retried.add(timerId);
-      counts.push(`${changedCount} + ${leftCount}`);
-      more = typeof next === "string" ? ["--cursor", next] : undefined;
-    }
-    equal([counts, retried.size], [["2 + 3", "2 + 1", "1 + 0"], 5]);
-    match(kron(retry).stderr, /for the others, add --cursor '(acme|globex).mail:\d'/);
-  });
+test("an export has the timers of all tenants, and an import puts each where it belongs", async () => {
+  const [first, second] = ["exported", "imported"].map((schema) => `${server.url}?schema=${schema}`) as [
+    string,
+    string,
+  ];
+  const source = make({ dataDir: undefined, store: first });
+  await source.start();
+  const ids = ["acme\u241fdigest", "digest", "globex\u241fdigest"];
+  for (const timers of [source, source.tenant("acme"), source.tenant("globex")]) {
+    await timers.schedule("digest", { cron: "0 8 * * *" }, () => undefined);
+  }
+  await source.shutdown();
+  const directory = freshDirectory();
+  const copy = (from: readonly string[], to: readonly string[]): void => {
+    const lines = kron(["export", ...from]).stdout;
+    const { exitCode, stdout, stderr } = kron(["import", ...to], {}, lines);
+    equal([exitCode, stdout], [0, "imported: 3 created, 0 replaced, 0 skipped\n"], stderr);
+  };
+  copy(["--store", first], ["--data-dir", directory]);
+  is(kron(["store", "migrate", "--store", second]).exitCode, 0);
 
-  test("an export has the timers of all tenants, and an import puts each where it belongs", async () => {
-    const [first, second] = ["exported", "imported"].map((schema) => `${server.url}?schema=${schema}`) as [
-      string,
-      string,
-    ];
-    const source = make({ dataDir: undefined, store: first });
-    await source.start();
-    const ids = ["acme\u241fdigest", "digest", "globex\u241fdigest"];
-    for (const timers of [source, source.tenant("acme"), source.tenant("globex")]) {
-      await timers.schedule("digest", { cron: "0 8 * * *" }, () => undefined);
-    }
-    await source.shutdown();
-    const directory = freshDirectory();
-    const copy = (from: readonly string[], to: readonly string[]): void => {
-      const lines = kron(["export", ...from]).stdout;
-      const { exitCode, stdout, stderr } = kron(["import", ...to], {}, lines);
-      equal([exitCode, stdout], [0, "imported: 3 created, 0 replaced, 0 skipped\n"], stderr);
-    };
-    copy(["--store", first], ["--data-dir", directory]);
-    is(kron(["store", "migrate", "--store", second]).exitCode, 0);
+  copy(["--data-dir", directory], ["--store", second]);
+  equal(idsAt(second), ids);
+  const target = make({ dataDir: undefined, store: second });
+  await target.start();
+  is(typeof (await target.tenant("acme").status("digest"))?.options.cron, "string");
+  await target.shutdown();
+});
 
-    copy(["--data-dir", directory], ["--store", second]);
-    equal(idsAt(second), ids);
-    const target = make({ dataDir: undefined, store: second });
-    await target.start();
-    is(typeof (await target.tenant("acme").status("digest"))?.options.cron, "string");
-    await target.shutdown();
-  });
+test("a dry run of an import uses no space of tenants", async () => {
+  const store = `${server.url}?schema=dry`;
+  const target = make({ dataDir: undefined, store });
+  await target.start();
+  await target.shutdown();
+  const dataDir = freshDirectory();
+  const source = make({ dataDir });
+  await source.start();
+  await source.tenant("acme").schedule("digest", { cron: "0 8 * * *" }, () => undefined);
+  await source.shutdown();
+  const lines = kron(["export", "--data-dir", dataDir]).stdout;
+  match(kron(["import", "--store", store, "--dry-run"], {}, lines).stdout, /1 created/);
+  const database = Database.open(server.url);
+  const { rows } = await database.query("select id from dry.space where epoch > 0");
+  await database.close();
+  equal(rows, [{ id: 0 }]);
+});
 
-  test("a dry run of an import uses no space of tenants", async () => {
-    const store = `${server.url}?schema=dry`;
-    const target = make({ dataDir: undefined, store });
-    await target.start();
-    await target.shutdown();
-    const dataDir = freshDirectory();
-    const source = make({ dataDir });
-    await source.start();
-    await source.tenant("acme").schedule("digest", { cron: "0 8 * * *" }, () => undefined);
-    await source.shutdown();
-    const lines = kron(["export", "--data-dir", dataDir]).stdout;
-    match(kron(["import", "--store", store, "--dry-run"], {}, lines).stdout, /1 created/);
-    const database = Database.open(server.url);
-    const { rows } = await database.query("select id from dry.space where epoch > 0");
-    await database.close();
-    equal(rows, [{ id: 0 }]);
-  });
+test("an import beside an application gives it the timers", async () => {
+  const application = await startApplication(server.url, "running", "1h");
+  const store = `${server.url}?schema=running`;
+  const lines = '{"kind":"export","format":1}\n{"kind":"timer","id":"new","options":{"every":"1h"},"status":"paused"}';
+  equal(kron(["import", "--store", store], {}, lines).stdout, "imported: 1 created, 0 replaced, 0 skipped\n");
+  match(kron(["timer", "status", "new", "--store", store]).stdout, /paused/);
+  await end(application);
+});
 
-  test("an import beside an application gives it the timers", async () => {
-    const application = await startApplication(server.url, "running", "1h");
-    const store = `${server.url}?schema=running`;
-    const lines =
-      '{"kind":"export","format":1}\n{"kind":"timer","id":"new","options":{"every":"1h"},"status":"paused"}';
-    equal(kron(["import", "--store", store], {}, lines).stdout, "imported: 1 created, 0 replaced, 0 skipped\n");
-    match(kron(["timer", "status", "new", "--store", store]).stdout, /paused/);
-    await end(application);
-  });
+test("doctor asks the application why a job waits", async () => {
+  const application = await startApplication(server.url, "waits", "1h");
+  const store = `${server.url}?schema=waits`;
+  is(kron(["enqueue", "greet", "--id", "hello", "--store", store]).exitCode, 0);
+  const { delayedBy } = kronJson(["timer", "status", "hello", "--store", store]).timer as TimerView;
+  is(delayedBy, 'no process has the task "greet"');
+  const { pending, runtime } = kronJson(["doctor", "--store", store]) as {
+    pending: { due: { timerId: string; why: string }[] };
+    runtime: { own: { reachable: boolean } };
+  };
+  // On a busy machine, the application's own timer is due, too.
+  const hello = pending.due.filter(({ timerId }) => timerId === "hello");
+  equal([runtime.own.reachable, hello.map(({ why }) => why)], [true, [delayedBy]]);
+  await end(application);
+});
 
-  test("doctor asks the application why a job waits", async () => {
-    const application = await startApplication(server.url, "waits", "1h");
-    const store = `${server.url}?schema=waits`;
-    is(kron(["enqueue", "greet", "--id", "hello", "--store", store]).exitCode, 0);
-    const { delayedBy } = kronJson(["timer", "status", "hello", "--store", store]).timer as TimerView;
-    is(delayedBy, 'no process has the task "greet"');
-    const { pending, runtime } = kronJson(["doctor", "--store", store]) as {
-      pending: { due: { timerId: string; why: string }[] };
-      runtime: { own: { reachable: boolean } };
-    };
-    // On a busy machine, the application's own timer is due, too.
-    const hello = pending.due.filter(({ timerId }) => timerId === "hello");
-    equal([runtime.own.reachable, hello.map(({ why }) => why)], [true, [delayedBy]]);
-    await end(application);
-  });
+test("a change with --offline beside an application is refused, and the hint helps", async () => {
+  const application = await startApplication(server.url, "offline", "1h");
+  const enqueue = ["enqueue", "greet", "--store", `${server.url}?schema=offline`];
+  const refused = kron([...enqueue, "--offline"]);
+  equal([refused.exitCode, refused.stdout], [5, ""], refused.stderr);
+  match(refused.stderr, /An application ran the timers.*\n.*without --offline/);
+  is(kron(enqueue).exitCode, 0);
+  await end(application);
+});
 
-  test("a change with --offline beside an application is refused, and the hint helps", async () => {
-    const application = await startApplication(server.url, "offline", "1h");
-    const enqueue = ["enqueue", "greet", "--store", `${server.url}?schema=offline`];
-    const refused = kron([...enqueue, "--offline"]);
-    equal([refused.exitCode, refused.stdout], [5, ""], refused.stderr);
-    match(refused.stderr, /An application ran the timers.*\n.*without --offline/);
-    is(kron(enqueue).exitCode, 0);
-    await end(application);
-  });
+test("a command that cannot reach the application reads the database, changes nothing, and names the address", async () => {
+  const application = await startApplication(server.url, "walled", "1h");
+  const store = `${server.url}?schema=walled`;
+  const database = Database.open(server.url);
+  await database.query(`update walled.space set address = (address::jsonb || '{"port":1,"machine":""}')::text`);
+  await database.close();
+  equal(idsAt(store), ["tick"]);
+  const { exitCode, stdout, stderr } = kron(["timer", "pause", "tick", "--store", store]);
+  equal([exitCode, stdout], [4, ""]);
+  match(stderr, /kron: .* cannot be reached at 127.0.0.1:1: .*\n.*store.advertise/);
+  await end(application);
+});
 
-  test("a command that cannot reach the application reads the database, changes nothing, and names the address", async () => {
-    const application = await startApplication(server.url, "walled", "1h");
-    const store = `${server.url}?schema=walled`;
-    const database = Database.open(server.url);
-    await database.query(`update walled.space set address = (address::jsonb || '{"port":1,"machine":""}')::text`);
-    await database.close();
-    equal(idsAt(store), ["tick"]);
-    const { exitCode, stdout, stderr } = kron(["timer", "pause", "tick", "--store", store]);
-    equal([exitCode, stdout], [4, ""]);
-    match(stderr, /kron: .* cannot be reached at 127.0.0.1:1: .*\n.*store.advertise/);
-    await end(application);
-  });
-
-  test("a command that makes no sense for a store is refused", () => {
-    is(kron(["supervise", "app.js", "--store", server.url]).exitCode, 2);
-  });
-}
+test("a command that makes no sense for a store is refused", () => {
+  is(kron(["supervise", "app.js", "--store", server.url]).exitCode, 2);
+});
 
 test.run();

@@ -38,159 +38,158 @@ function atEachStatement(relay: Relay, seen: Set<string>, strike: (near: Socket,
   };
 }
 
-if (postgresMissing !== undefined) test.skip("all", postgresMissing);
-else {
-  test.before(async () => {
-    server = await PostgresServer.start("fsync=off");
-    standby = await server.startStandby(server.port);
-    database = Database.open(server.url);
-  });
-  test.after(async () => {
-    await database.close();
-    await standby.remove();
-    await server.remove();
-  });
+test.skipRest(postgresMissing);
 
-  for (const fault of ["is cut before", "is cut after", "moves to a standby at"] as const) {
-    test(`no call fails, and each job runs once, if the connection ${fault} each statement`, async () => {
-      const relay = await Relay.to(server.port);
-      const seen = new Set<string>();
-      let strikes = 0;
-      atEachStatement(relay, seen, (near, far) => {
-        strikes += 1;
-        (fault === "is cut after" ? near : far).destroy();
-        if (fault === "moves to a standby at") relay.target = standby.port;
-      });
-      const strike = relay.onRequest;
-      // The name leads to the primary again, but the connection to the standby stays.
-      relay.onRequest = (chunk, near, far) => {
-        if (chunk[0] === 0) relay.target = server.port;
-        strike?.(chunk, near, far);
-      };
-      const url = server.url.replace(`:${server.port}`, `:${relay.port}`);
-      // A process that waited for a lease would not end this test.
-      const store = { url, schema: fault.replaceAll(" ", "_"), lease: "1h" };
-      const ran: string[] = [];
-      const jobs: string[] = [];
-      const start = async (): Promise<Kron> => {
-        const kron = make({ dataDir: undefined, store });
-        kron.task("note", ({ timerId }) => void ran.push(timerId));
-        seen.clear();
-        await kron.start();
-        return kron;
-      };
-      const work = async (kron: Kron): Promise<void> => {
-        const named = () => ({ id: `job-${jobs.push(`job-${jobs.length + 1}`)}` });
-        await (await kron.enqueue("note", 0, named())).finished();
-        await (await kron.tenant("acme").enqueue("note", 0, named())).finished();
-        await database.transaction(async (query) => {
-          await kron.within((text) => query(text)).enqueue("note", 0, named());
-          await kron.within((text) => query(text)).schedule(named().id, { task: "note", after: 0 });
-        });
-        await until(() => ran.length >= jobs.length, "the jobs of the transaction");
-        const isEmpty = async () => (await database.query(`select from ${store.schema}.outbox`)).rowCount === 0;
-        await until(isEmpty, "an empty outbox");
-      };
-      const first = await start();
-      await work(first);
-      const second = await start();
-      await first.checkpoint();
-      seen.clear();
-      await first.shutdown();
-      await work(second);
-      const third = await start();
-      await work(third);
-      for (const kron of [third, second]) await kron.shutdown();
-      equal(ran.sort(), jobs.sort());
-      ok(strikes > 50, `${strikes} statements`);
-      relay.close();
-    });
-  }
+test.before(async () => {
+  server = await PostgresServer.start("fsync=off");
+  standby = await server.startStandby(server.port);
+  database = Database.open(server.url);
+});
+test.after(async () => {
+  await database.close();
+  await standby.remove();
+  await server.remove();
+});
 
-  test("the outbox leaves a read-only server that does not have its jobs", async () => {
+for (const fault of ["is cut before", "is cut after", "moves to a standby at"] as const) {
+  test(`no call fails, and each job runs once, if the connection ${fault} each statement`, async () => {
     const relay = await Relay.to(server.port);
+    const seen = new Set<string>();
+    let strikes = 0;
+    atEachStatement(relay, seen, (near, far) => {
+      strikes += 1;
+      (fault === "is cut after" ? near : far).destroy();
+      if (fault === "moves to a standby at") relay.target = standby.port;
+    });
+    const strike = relay.onRequest;
+    // The name leads to the primary again, but the connection to the standby stays.
+    relay.onRequest = (chunk, near, far) => {
+      if (chunk[0] === 0) relay.target = server.port;
+      strike?.(chunk, near, far);
+    };
     const url = server.url.replace(`:${server.port}`, `:${relay.port}`);
-    const kron = make({ outbox: { url, schema: "stale" } });
-    let hasRun = false;
-    kron.task("note", () => {
-      hasRun = true;
-    });
-    await kron.start();
-    const old = Database.open(standby.url);
-    const hasTable = async () => (await old.query("select to_regclass('stale.outbox') as name")).rows[0]?.name !== null;
-    await until(hasTable, "the standby has the table");
-    await old.query("select pg_wal_replay_pause()");
-    relay.target = standby.port;
-    relay.link.close();
-    await new Promise<void>((resolve) => {
-      relay.onRequest = (chunk) => void (chunk.includes("outbox") && relay.target === standby.port && resolve());
-    });
-    relay.target = server.port;
-    await database.query(`insert into stale.outbox (job) values ('{"task":"note"}')`);
-    await until(() => hasRun, "the job");
-    await old.query("select pg_wal_replay_resume()");
-    await old.close();
-    await kron.shutdown();
+    // A process that waited for a lease would not end this test.
+    const store = { url, schema: fault.replaceAll(" ", "_"), lease: "1h" };
+    const ran: string[] = [];
+    const jobs: string[] = [];
+    const start = async (): Promise<Kron> => {
+      const kron = make({ dataDir: undefined, store });
+      kron.task("note", ({ timerId }) => void ran.push(timerId));
+      seen.clear();
+      await kron.start();
+      return kron;
+    };
+    const work = async (kron: Kron): Promise<void> => {
+      const named = () => ({ id: `job-${jobs.push(`job-${jobs.length + 1}`)}` });
+      await (await kron.enqueue("note", 0, named())).finished();
+      await (await kron.tenant("acme").enqueue("note", 0, named())).finished();
+      await database.transaction(async (query) => {
+        await kron.within((text) => query(text)).enqueue("note", 0, named());
+        await kron.within((text) => query(text)).schedule(named().id, { task: "note", after: 0 });
+      });
+      await until(() => ran.length >= jobs.length, "the jobs of the transaction");
+      const isEmpty = async () => (await database.query(`select from ${store.schema}.outbox`)).rowCount === 0;
+      await until(isEmpty, "an empty outbox");
+    };
+    const first = await start();
+    await work(first);
+    const second = await start();
+    await first.checkpoint();
+    seen.clear();
+    await first.shutdown();
+    await work(second);
+    const third = await start();
+    await work(third);
+    for (const kron of [third, second]) await kron.shutdown();
+    equal(ran.sort(), jobs.sort());
+    ok(strikes > 50, `${strikes} statements`);
     relay.close();
   });
-
-  test("a copy of the database, from a dump or from its files, is a store of its own at once", async () => {
-    const original = make({ dataDir: undefined, store: { url: server.url, schema: "copied", lease: "1h" } });
-    original.task("mail", () => undefined);
-    await original.start();
-    await original.schedule("mail", { task: "mail", after: "1d" });
-    const branch = await server.startStandby(server.port);
-    await branch.promote();
-    for (const url of [branch.url, await server.copyDatabase("staging")]) {
-      const warnings: string[] = [];
-      const logger = { ...quiet, warn: (_fields: object, message: string) => void warnings.push(message) };
-      const copy = make({ dataDir: undefined, store: { url, schema: "copied", lease: "1h" }, logger });
-      await copy.start();
-      is((await copy.cancel("mail")).changed, true);
-      await copy.shutdown();
-      match(warnings.join(), /This database is a copy/);
-    }
-    is((await original.status("mail"))?.state, "scheduled");
-    await original.shutdown();
-    await branch.remove();
-  });
-
-  test("a callback that computes for longer than the lease succeeds with one attempt", async () => {
-    const places = { busy_url: { url: server.url }, busy_stream: { pool: poolWith("stream", server.url) } };
-    const stores = Object.entries(places).map(async ([schema, place]) => {
-      const owner = make({ dataDir: undefined, store: { ...place, schema, lease: "3s" } });
-      await owner.start();
-      const space = new Space(database, schema, 0);
-      return { owner, space, before: await space.head(), other: await startApplication(server.url, schema, "3s") };
-    });
-    const started = await Promise.all(stores);
-    const computing = started.at(-1)?.owner as Kron;
-    computing.task("report", () => void Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 7_000));
-    await (await computing.enqueue("report", 0, { id: "report" })).finished();
-    const { outcome, attempts } = (await computing.history("report"))[0] ?? {};
-    equal([outcome, attempts], ["SUCCEEDED", 1]);
-    for (const { owner, space, before, other } of started) {
-      is((await space.head()).epoch, before.epoch, space.schema);
-      await end(other);
-      await owner.shutdown();
-    }
-  });
-
-  test("the lease of a main thread that hangs is renewed for 30 times its length, and no longer", async () => {
-    const space = await freshSpace(server, 1_000);
-    const { epoch = 0 } = (await space.take()) ?? {};
-    const isOwned = async (): Promise<boolean> => (await space.head()).isOwned;
-    await until(async () => !(await isOwned()), "the lease expires");
-    await server.addUserWithPassword("renewer", "token");
-    const pool = poolWith("password", server.url.replace("postgres@", "renewer:token@"));
-    const thread = new LeaseThread(Database.open(pool), systemClock(), quiet);
-    // This clock never wakes the main thread, which has hung for 22 s.
-    thread.keep(new OwnerLease(space, new VirtualClock(), epoch, systemClock().monotonicMs() - 22_000));
-    await until(isOwned, "the thread renews the lease");
-    await until(async () => (await space.take()) !== undefined, "another process takes the space");
-    await thread.close();
-    await space.database.close();
-  });
 }
+
+test("the outbox leaves a read-only server that does not have its jobs", async () => {
+  const relay = await Relay.to(server.port);
+  const url = server.url.replace(`:${server.port}`, `:${relay.port}`);
+  const kron = make({ outbox: { url, schema: "stale" } });
+  let hasRun = false;
+  kron.task("note", () => {
+    hasRun = true;
+  });
+  await kron.start();
+  const old = Database.open(standby.url);
+  const hasTable = async () => (await old.query("select to_regclass('stale.outbox') as name")).rows[0]?.name !== null;
+  await until(hasTable, "the standby has the table");
+  await old.query("select pg_wal_replay_pause()");
+  relay.target = standby.port;
+  relay.link.close();
+  await new Promise<void>((resolve) => {
+    relay.onRequest = (chunk) => void (chunk.includes("outbox") && relay.target === standby.port && resolve());
+  });
+  relay.target = server.port;
+  await database.query(`insert into stale.outbox (job) values ('{"task":"note"}')`);
+  await until(() => hasRun, "the job");
+  await old.query("select pg_wal_replay_resume()");
+  await old.close();
+  await kron.shutdown();
+  relay.close();
+});
+
+test("a copy of the database, from a dump or from its files, is a store of its own at once", async () => {
+  const original = make({ dataDir: undefined, store: { url: server.url, schema: "copied", lease: "1h" } });
+  original.task("mail", () => undefined);
+  await original.start();
+  await original.schedule("mail", { task: "mail", after: "1d" });
+  const branch = await server.startStandby(server.port);
+  await branch.promote();
+  for (const url of [branch.url, await server.copyDatabase("staging")]) {
+    const warnings: string[] = [];
+    const logger = { ...quiet, warn: (_fields: object, message: string) => void warnings.push(message) };
+    const copy = make({ dataDir: undefined, store: { url, schema: "copied", lease: "1h" }, logger });
+    await copy.start();
+    is((await copy.cancel("mail")).changed, true);
+    await copy.shutdown();
+    match(warnings.join(), /This database is a copy/);
+  }
+  is((await original.status("mail"))?.state, "scheduled");
+  await original.shutdown();
+  await branch.remove();
+});
+
+test("a callback that computes for longer than the lease succeeds with one attempt", async () => {
+  const places = { busy_url: { url: server.url }, busy_stream: { pool: poolWith("stream", server.url) } };
+  const stores = Object.entries(places).map(async ([schema, place]) => {
+    const owner = make({ dataDir: undefined, store: { ...place, schema, lease: "3s" } });
+    await owner.start();
+    const space = new Space(database, schema, 0);
+    return { owner, space, before: await space.head(), other: await startApplication(server.url, schema, "3s") };
+  });
+  const started = await Promise.all(stores);
+  const computing = started.at(-1)?.owner as Kron;
+  computing.task("report", () => void Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 7_000));
+  await (await computing.enqueue("report", 0, { id: "report" })).finished();
+  const { outcome, attempts } = (await computing.history("report"))[0] ?? {};
+  equal([outcome, attempts], ["SUCCEEDED", 1]);
+  for (const { owner, space, before, other } of started) {
+    is((await space.head()).epoch, before.epoch, space.schema);
+    await end(other);
+    await owner.shutdown();
+  }
+});
+
+test("the lease of a main thread that hangs is renewed for 30 times its length, and no longer", async () => {
+  const space = await freshSpace(server, 1_000);
+  const { epoch = 0 } = (await space.take()) ?? {};
+  const isOwned = async (): Promise<boolean> => (await space.head()).isOwned;
+  await until(async () => !(await isOwned()), "the lease expires");
+  await server.addUserWithPassword("renewer", "token");
+  const pool = poolWith("password", server.url.replace("postgres@", "renewer:token@"));
+  const thread = new LeaseThread(Database.open(pool), systemClock(), quiet);
+  // This clock never wakes the main thread, which has hung for 22 s.
+  thread.keep(new OwnerLease(space, new VirtualClock(), epoch, systemClock().monotonicMs() - 22_000));
+  await until(isOwned, "the thread renews the lease");
+  await until(async () => (await space.take()) !== undefined, "another process takes the space");
+  await thread.close();
+  await space.database.close();
+});
 
 test.run();

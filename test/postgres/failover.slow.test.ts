@@ -74,86 +74,85 @@ class Pair {
   }
 }
 
-if (postgresMissing !== undefined) test.skip("all", postgresMissing);
-else {
-  test("no acknowledged job is lost or runs twice when a synchronous standby takes over under load", async () => {
-    const pair = await Pair.start();
-    await pair.synchronize();
-    await checkLoad(pair.url, () => pair.failOver());
-    await pair.remove();
-  });
+test.skipRest(postgresMissing);
 
-  test("a dump from a standby succeeds however often an idle owner renews its lease, and shares out tenants", async () => {
-    const primary = await PostgresServer.start("fsync=off", "max_standby_streaming_delay=0");
-    const space = await freshSpace(primary);
-    const epoch = (await space.take())?.epoch ?? 0;
-    const shares = new TenantShares(space.database, space.schema, systemRandom());
-    const standby = await primary.startStandby(primary.port);
-    const snapshot = await standby.openSnapshot();
-    for (let times = 0; times < 500; times += 1) await Promise.all([space.renew(epoch, 0), shares.meet(1)]);
-    // The last statement makes the server send all before it.
-    const end = await primary.sql("vacuum; create table last (); select pg_current_wal_flush_lsn()");
-    await until(
-      async () => (await standby.sql(`select pg_last_wal_replay_lsn() >= '${end}'`)) === "t",
-      "the standby has all",
-    );
-    match(await standby.dump(space.schema, snapshot), /COPY \w+\.log /);
-    await Promise.all([snapshot.close(), space.database.close()]);
-    await standby.remove();
-    await primary.remove();
-  });
+test("no acknowledged job is lost or runs twice when a synchronous standby takes over under load", async () => {
+  const pair = await Pair.start();
+  await pair.synchronize();
+  await checkLoad(pair.url, () => pair.failOver());
+  await pair.remove();
+});
 
-  test("after a crash with everysec, a new process says that changes may be lost, and has greater tokens", async () => {
-    const server = await PostgresServer.start("synchronous_commit=off", "wal_writer_delay=10s");
-    const codes: unknown[] = [];
-    const tokenOfNext = async (): Promise<number> => {
-      const kron = make({ dataDir: undefined, store: server.url, durability: "everysec" });
-      kron.task("charge", ({ fencingToken }) => fencingToken);
-      kron.on("warning", ({ code }) => codes.push(code));
-      await kron.start();
-      const { result } = await (await kron.enqueue("charge")).finished();
-      await kron.shutdown();
-      return Number(result);
-    };
-    await tokenOfNext();
-    await server.sql("checkpoint");
-    const lost = await tokenOfNext();
-    await server.stop("SIGQUIT");
-    await server.restart();
-    ok((await tokenOfNext()) > lost);
-    equal(codes, ["KRON_CHANGES_LOST"]);
-    await server.remove();
-  });
+test("a dump from a standby succeeds however often an idle owner renews its lease, and shares out tenants", async () => {
+  const primary = await PostgresServer.start("fsync=off", "max_standby_streaming_delay=0");
+  const space = await freshSpace(primary);
+  const epoch = (await space.take())?.epoch ?? 0;
+  const shares = new TenantShares(space.database, space.schema, systemRandom());
+  const standby = await primary.startStandby(primary.port);
+  const snapshot = await standby.openSnapshot();
+  for (let times = 0; times < 500; times += 1) await Promise.all([space.renew(epoch, 0), shares.meet(1)]);
+  // The last statement makes the server send all before it.
+  const end = await primary.sql("vacuum; create table last (); select pg_current_wal_flush_lsn()");
+  await until(
+    async () => (await standby.sql(`select pg_last_wal_replay_lsn() >= '${end}'`)) === "t",
+    "the standby has all",
+  );
+  match(await standby.dump(space.schema, snapshot), /COPY \w+\.log /);
+  await Promise.all([snapshot.close(), space.database.close()]);
+  await standby.remove();
+  await primary.remove();
+});
 
-  test("an application reports that a standby lacks changes, and continues from the state of the standby", async () => {
-    const pair = await Pair.start();
-    const kron = make({ dataDir: undefined, store: { url: pair.url, lease: "3s" } });
-    let isSaid = false;
-    kron.on("warning", ({ code, details }) => {
-      isSaid ||= code === "KRON_CHANGES_LOST" && details?.isCertain === true;
-    });
-    const tokens: number[] = [];
-    let runs = 0;
-    await kron.schedule("tick", { every: "20ms" }, ({ fencingToken }) => {
-      runs = tokens.push(fencingToken);
-    });
+test("after a crash with everysec, a new process says that changes may be lost, and has greater tokens", async () => {
+  const server = await PostgresServer.start("synchronous_commit=off", "wal_writer_delay=10s");
+  const codes: unknown[] = [];
+  const tokenOfNext = async (): Promise<number> => {
+    const kron = make({ dataDir: undefined, store: server.url, durability: "everysec" });
+    kron.task("charge", ({ fencingToken }) => fencingToken);
+    kron.on("warning", ({ code }) => codes.push(code));
     await kron.start();
-    await until(() => runs > 5, "runs");
-    pair.behind.link.cut();
-    const before = runs;
-    await until(() => runs > before + 5, "runs that the standby does not hear of");
-    await pair.failOver();
-    await until(() => isSaid, "it is said");
-    const after = runs;
-    await until(() => runs > after + 5, "more runs");
-    is((await kron.status("tick"))?.id, "tick");
-    ok(
-      tokens.every((token, at) => token > (tokens[at - 1] ?? 0)),
-      "tokens grow",
-    );
+    const { result } = await (await kron.enqueue("charge")).finished();
     await kron.shutdown();
-    await pair.remove();
+    return Number(result);
+  };
+  await tokenOfNext();
+  await server.sql("checkpoint");
+  const lost = await tokenOfNext();
+  await server.stop("SIGQUIT");
+  await server.restart();
+  ok((await tokenOfNext()) > lost);
+  equal(codes, ["KRON_CHANGES_LOST"]);
+  await server.remove();
+});
+
+test("an application reports that a standby lacks changes, and continues from the state of the standby", async () => {
+  const pair = await Pair.start();
+  const kron = make({ dataDir: undefined, store: { url: pair.url, lease: "3s" } });
+  let isSaid = false;
+  kron.on("warning", ({ code, details }) => {
+    isSaid ||= code === "KRON_CHANGES_LOST" && details?.isCertain === true;
   });
-}
+  const tokens: number[] = [];
+  let runs = 0;
+  await kron.schedule("tick", { every: "20ms" }, ({ fencingToken }) => {
+    runs = tokens.push(fencingToken);
+  });
+  await kron.start();
+  await until(() => runs > 5, "runs");
+  pair.behind.link.cut();
+  const before = runs;
+  await until(() => runs > before + 5, "runs that the standby does not hear of");
+  await pair.failOver();
+  await until(() => isSaid, "it is said");
+  const after = runs;
+  await until(() => runs > after + 5, "more runs");
+  is((await kron.status("tick"))?.id, "tick");
+  ok(
+    tokens.every((token, at) => token > (tokens[at - 1] ?? 0)),
+    "tokens grow",
+  );
+  await kron.shutdown();
+  await pair.remove();
+});
 
 test.run();

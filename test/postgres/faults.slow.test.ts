@@ -25,227 +25,226 @@ const test = suite("postgres faults");
 let server: PostgresServer;
 const urlOver = ({ port }: Relay): string => server.url.replace(`:${server.port}`, `:${port}`);
 
-if (postgresMissing !== undefined) test.skip("all", postgresMissing);
-else {
-  test.before(async () => {
-    server = await PostgresServer.start();
-  });
-  test.after(() => server.remove());
+test.skipRest(postgresMissing);
 
-  test("another process takes over when the owner is killed, without waiting for its lease", async () => {
-    const first = await startApplication(server.url, "killed", "1h");
-    const second = await startApplication(server.url, "killed", "1h");
-    await until(() => said(first, "run").length > 1, "the first process runs the timer");
-    is(said(second, "run").length, 0);
-    await end(first);
-    await until(() => said(second, "end").length > 1, "the second process runs it");
-    checkOnce(first, second);
-    await end(second);
-    const third = await startApplication(server.url, "killed", "1h");
-    await until(() => said(third, "end").length > 0, "a new process of the same machine runs it");
-    await end(third);
-  });
+test.before(async () => {
+  server = await PostgresServer.start();
+});
+test.after(() => server.remove());
 
-  test("another process need not wait for the lease of an owner that was killed while it started", async () => {
-    const program = fileURLToPath(new URL("./starting.js", import.meta.url));
-    is(spawnSync(process.execPath, [program, server.url, "starting"]).signal, "SIGKILL");
-    const next = await startApplication(server.url, "starting", "1h");
-    await until(() => said(next, "end").length > 0, "the next process runs the timer");
-    await end(next);
-  });
+test("another process takes over when the owner is killed, without waiting for its lease", async () => {
+  const first = await startApplication(server.url, "killed", "1h");
+  const second = await startApplication(server.url, "killed", "1h");
+  await until(() => said(first, "run").length > 1, "the first process runs the timer");
+  is(said(second, "run").length, 0);
+  await end(first);
+  await until(() => said(second, "end").length > 1, "the second process runs it");
+  checkOnce(first, second);
+  await end(second);
+  const third = await startApplication(server.url, "killed", "1h");
+  await until(() => said(third, "end").length > 0, "a new process of the same machine runs it");
+  await end(third);
+});
 
-  test("the directory of a process that has ended is removed, also if another one has its id now", async () => {
-    const open = (): Promise<StoreNode> =>
-      StoreNode.open(readStore({ url: server.url }), { clock: systemClock(), random: systemRandom() });
-    const node = await open();
-    const left = node.directory.replace(new RegExp(`-${process.pid}-\\d+-`), `-${process.pid}-1-`);
-    mkdirSync(left);
-    const next = await open();
-    equal(
-      [node.directory, left].map((path) => existsSync(path)),
-      [true, false],
-    );
-    for (const one of [next, node]) await one.close();
-  });
+test("another process need not wait for the lease of an owner that was killed while it started", async () => {
+  const program = fileURLToPath(new URL("./starting.js", import.meta.url));
+  is(spawnSync(process.execPath, [program, server.url, "starting"]).signal, "SIGKILL");
+  const next = await startApplication(server.url, "starting", "1h");
+  await until(() => said(next, "end").length > 0, "the next process runs the timer");
+  await end(next);
+});
 
-  test("an owner that was frozen starts no runs when it wakes up, and joins its successor", async () => {
-    const first = await startApplication(server.url, "frozen");
-    await until(() => said(first, "end").length > 0, "the first process runs the timer");
-    const second = await startApplication(server.url, "frozen");
-    first.process.kill("SIGSTOP");
-    await until(() => said(second, "end").length > 1, "the second process runs it");
-    const before = first.lines.length;
-    first.process.kill("SIGCONT");
-    await until(() => said(second, "end").length > 4, "the second process continues");
-    checkOnce(first, second);
-    await end(second);
-    await until(() => said({ ...first, lines: first.lines.slice(before) }, "end").length > 1, "the first has joined");
-    checkOnce(first, second);
-    await end(first);
-  });
+test("the directory of a process that has ended is removed, also if another one has its id now", async () => {
+  const open = (): Promise<StoreNode> =>
+    StoreNode.open(readStore({ url: server.url }), { clock: systemClock(), random: systemRandom() });
+  const node = await open();
+  const left = node.directory.replace(new RegExp(`-${process.pid}-\\d+-`), `-${process.pid}-1-`);
+  mkdirSync(left);
+  const next = await open();
+  equal(
+    [node.directory, left].map((path) => existsSync(path)),
+    [true, false],
+  );
+  for (const one of [next, node]) await one.close();
+});
 
-  test("a shutdown ends although the network to the database swallows everything", async () => {
-    const relay = await Relay.to(server.port);
-    const url = urlOver(relay);
-    const kron = make({ dataDir: undefined, store: { url, schema: "silent", lease: "1h" } });
-    let runs = 0;
-    await kron.schedule("tick", { every: "20ms" }, () => {
-      runs += 1;
+test("an owner that was frozen starts no runs when it wakes up, and joins its successor", async () => {
+  const first = await startApplication(server.url, "frozen");
+  await until(() => said(first, "end").length > 0, "the first process runs the timer");
+  const second = await startApplication(server.url, "frozen");
+  first.process.kill("SIGSTOP");
+  await until(() => said(second, "end").length > 1, "the second process runs it");
+  const before = first.lines.length;
+  first.process.kill("SIGCONT");
+  await until(() => said(second, "end").length > 4, "the second process continues");
+  checkOnce(first, second);
+  await end(second);
+  await until(() => said({ ...first, lines: first.lines.slice(before) }, "end").length > 1, "the first has joined");
+  checkOnce(first, second);
+  await end(first);
+});
+
+test("a shutdown ends although the network to the database swallows everything", async () => {
+  const relay = await Relay.to(server.port);
+  const url = urlOver(relay);
+  const kron = make({ dataDir: undefined, store: { url, schema: "silent", lease: "1h" } });
+  let runs = 0;
+  await kron.schedule("tick", { every: "20ms" }, () => {
+    runs += 1;
+  });
+  await kron.start();
+  await until(() => runs > 0, "a run");
+  relay.link.cut();
+  await kron.shutdown({ drain: 100 }).catch(() => undefined);
+  relay.close();
+});
+
+test("a process without its database ends at SIGTERM, however long the lease is", async () => {
+  const relay = await Relay.to(server.port);
+  const application = await startApplication(urlOver(relay), "terminated", "1h");
+  await until(() => said(application, "end").length > 0, "a run has ended");
+  const ended = once(application.process, "exit");
+  relay.link.cut();
+  application.process.kill("SIGTERM");
+  await ended;
+  relay.close();
+});
+
+test("a shutdown ends a start that waits for the lease of another process", async () => {
+  const options = { dataDir: undefined, store: { url: server.url, schema: "held", lease: "1h" } };
+  const first = make(options);
+  await first.start();
+  await first.shutdown();
+  const database = Database.open(server.url);
+  await new Space(database, "held", 3_600_000).take();
+  await database.close();
+  const second = make(options);
+  const code = codeOf(() => second.start());
+  await second.shutdown();
+  is(await code, "KRON_STOPPED");
+});
+
+test("a shutdown ends a start that fails, so that an application does not try again", async () => {
+  const away = createServer((socket) => {
+    void kron.shutdown();
+    socket.destroy();
+  });
+  await once(away.listen(0, "127.0.0.1"), "listening");
+  const url = `postgres://postgres@127.0.0.1:${(away.address() as AddressInfo).port}/postgres`;
+  const kron = make({ dataDir: undefined, store: { url } });
+  is(await codeOf(() => kron.start()), "KRON_STOPPED");
+  away.close();
+});
+
+test("an owner without its database later emits the events of its successor", async () => {
+  const relay = await Relay.to(server.port);
+  const store = { schema: "cut_off", lease: "3s" };
+  const first = make({ dataDir: undefined, store: { ...store, url: urlOver(relay) } });
+  const second = make({ dataDir: undefined, store: { ...store, url: server.url } });
+  const told = [first, second].map((kron): string[] => {
+    const ids: string[] = [];
+    kron.on("timer", ({ timerId }) => void ids.push(timerId));
+    return ids;
+  });
+  await first.start();
+  await second.start();
+  const schedule = (id: string): Promise<unknown> => second.schedule(id, { after: "1h" }, () => undefined);
+  await schedule("before");
+  relay.link.cut();
+  await schedule("meanwhile");
+  await schedule("more");
+  relay.link.mend();
+  await until(() => told.every(({ length }) => length === 3), "all events");
+  equal(told, [
+    ["before", "meanwhile", "more"],
+    ["before", "meanwhile", "more"],
+  ]);
+  await first.shutdown();
+  await second.shutdown();
+  relay.close();
+});
+
+test("a statement on a pool without limits fails when the server does not answer", async () => {
+  const forever = new Promise<never>(() => undefined);
+  const database = Database.open({ query: () => forever, connect: () => forever });
+  match(await database.query("select 1").then(String, String), "No answer");
+});
+
+test("the server ends the transaction of a process that is frozen or cut off, and frees its locks", async () => {
+  const database = Database.open(server.url);
+  const text = "select setting::int as ms from pg_settings where name = 'idle_in_transaction_session_timeout'";
+  const limitMs = await database.transaction(async (query) => (await query(text)).rows[0]?.ms);
+  is(limitMs, 30_000);
+  is((await database.query(text)).rows[0]?.ms, 0, "the connection is as before");
+  await database.close();
+});
+
+test("a transaction begins with one request", async () => {
+  const requests: string[] = [];
+  const query = async (text: string): Promise<PgResult> => {
+    requests.push(text);
+    return { rows: [], rowCount: 0 };
+  };
+  const database = Database.open({ query, connect: async () => ({ query, release: () => undefined }) });
+  await database.transaction((execute) => execute("select 1"));
+  equal(requests.slice(1), ["select 1", "commit"]);
+});
+
+test("close() can be called twice", async () => {
+  const database = Database.open(server.url);
+  await database.query("select 1");
+  await Promise.all([database.close(), database.close()]);
+  await database.close();
+});
+
+test("a connection that ends within a transaction affects only that transaction", async () => {
+  const database = Database.open(server.url);
+  const transaction = database.transaction(async (query) => {
+    const { rows } = await query("select pg_backend_pid() as pid");
+    await database.query("select pg_terminate_backend($1)", [rows[0]?.pid]);
+    // An unhandled error would end this process within a few turns.
+    for (let turns = 0; turns < 100; turns += 1) await database.query("select 1");
+    await query("select 1");
+  });
+  match(await transaction.then(String, String), "Error");
+  await database.close();
+});
+
+test("timers continue after the database was away for longer than the lease", async () => {
+  const messages: string[] = [];
+  const warn = (_fields: object, message: string): void => void messages.push(message);
+  const store = { url: server.url, schema: "away", lease: "1s" };
+  const kron = make({ dataDir: undefined, store, logger: { ...quiet, warn } });
+  let runs = 0;
+  await kron.schedule("tick", { every: "20ms" }, () => {
+    runs += 1;
+  });
+  await kron.start();
+  await until(() => runs > 0, "a run");
+  await server.stop("SIGKILL");
+  await until(() => messages.some((message) => message.startsWith("The store cannot be used yet")), "it is told");
+  const before = runs;
+  await server.restart();
+  await until(() => runs > before, "another run");
+  is((await kron.status("tick"))?.id, "tick");
+  await kron.shutdown();
+});
+
+test("no acknowledged job is lost or runs twice over a slow network", async () => {
+  const relay = await Relay.to(server.port);
+  await checkLoad(urlOver(relay), async () => {
+    relay.link.delayMs = 150;
+  });
+  relay.close();
+});
+
+for (const signal of ["SIGKILL", "SIGQUIT"] as const) {
+  test(`no acknowledged job is lost or runs twice when the server gets ${signal} under load`, async () => {
+    await checkLoad(server.url, async () => {
+      await server.stop(signal);
+      await server.restart();
     });
-    await kron.start();
-    await until(() => runs > 0, "a run");
-    relay.link.cut();
-    await kron.shutdown({ drain: 100 }).catch(() => undefined);
-    relay.close();
   });
-
-  test("a process without its database ends at SIGTERM, however long the lease is", async () => {
-    const relay = await Relay.to(server.port);
-    const application = await startApplication(urlOver(relay), "terminated", "1h");
-    await until(() => said(application, "end").length > 0, "a run has ended");
-    const ended = once(application.process, "exit");
-    relay.link.cut();
-    application.process.kill("SIGTERM");
-    await ended;
-    relay.close();
-  });
-
-  test("a shutdown ends a start that waits for the lease of another process", async () => {
-    const options = { dataDir: undefined, store: { url: server.url, schema: "held", lease: "1h" } };
-    const first = make(options);
-    await first.start();
-    await first.shutdown();
-    const database = Database.open(server.url);
-    await new Space(database, "held", 3_600_000).take();
-    await database.close();
-    const second = make(options);
-    const code = codeOf(() => second.start());
-    await second.shutdown();
-    is(await code, "KRON_STOPPED");
-  });
-
-  test("a shutdown ends a start that fails, so that an application does not try again", async () => {
-    const away = createServer((socket) => {
-      void kron.shutdown();
-      socket.destroy();
-    });
-    await once(away.listen(0, "127.0.0.1"), "listening");
-    const url = `postgres://postgres@127.0.0.1:${(away.address() as AddressInfo).port}/postgres`;
-    const kron = make({ dataDir: undefined, store: { url } });
-    is(await codeOf(() => kron.start()), "KRON_STOPPED");
-    away.close();
-  });
-
-  test("an owner without its database later emits the events of its successor", async () => {
-    const relay = await Relay.to(server.port);
-    const store = { schema: "cut_off", lease: "3s" };
-    const first = make({ dataDir: undefined, store: { ...store, url: urlOver(relay) } });
-    const second = make({ dataDir: undefined, store: { ...store, url: server.url } });
-    const told = [first, second].map((kron): string[] => {
-      const ids: string[] = [];
-      kron.on("timer", ({ timerId }) => void ids.push(timerId));
-      return ids;
-    });
-    await first.start();
-    await second.start();
-    const schedule = (id: string): Promise<unknown> => second.schedule(id, { after: "1h" }, () => undefined);
-    await schedule("before");
-    relay.link.cut();
-    await schedule("meanwhile");
-    await schedule("more");
-    relay.link.mend();
-    await until(() => told.every(({ length }) => length === 3), "all events");
-    equal(told, [
-      ["before", "meanwhile", "more"],
-      ["before", "meanwhile", "more"],
-    ]);
-    await first.shutdown();
-    await second.shutdown();
-    relay.close();
-  });
-
-  test("a statement on a pool without limits fails when the server does not answer", async () => {
-    const forever = new Promise<never>(() => undefined);
-    const database = Database.open({ query: () => forever, connect: () => forever });
-    match(await database.query("select 1").then(String, String), "No answer");
-  });
-
-  test("the server ends the transaction of a process that is frozen or cut off, and frees its locks", async () => {
-    const database = Database.open(server.url);
-    const text = "select setting::int as ms from pg_settings where name = 'idle_in_transaction_session_timeout'";
-    const limitMs = await database.transaction(async (query) => (await query(text)).rows[0]?.ms);
-    is(limitMs, 30_000);
-    is((await database.query(text)).rows[0]?.ms, 0, "the connection is as before");
-    await database.close();
-  });
-
-  test("a transaction begins with one request", async () => {
-    const requests: string[] = [];
-    const query = async (text: string): Promise<PgResult> => {
-      requests.push(text);
-      return { rows: [], rowCount: 0 };
-    };
-    const database = Database.open({ query, connect: async () => ({ query, release: () => undefined }) });
-    await database.transaction((execute) => execute("select 1"));
-    equal(requests.slice(1), ["select 1", "commit"]);
-  });
-
-  test("close() can be called twice", async () => {
-    const database = Database.open(server.url);
-    await database.query("select 1");
-    await Promise.all([database.close(), database.close()]);
-    await database.close();
-  });
-
-  test("a connection that ends within a transaction affects only that transaction", async () => {
-    const database = Database.open(server.url);
-    const transaction = database.transaction(async (query) => {
-      const { rows } = await query("select pg_backend_pid() as pid");
-      await database.query("select pg_terminate_backend($1)", [rows[0]?.pid]);
-      // An unhandled error would end this process within a few turns.
-      for (let turns = 0; turns < 100; turns += 1) await database.query("select 1");
-      await query("select 1");
-    });
-    match(await transaction.then(String, String), "Error");
-    await database.close();
-  });
-
-  test("timers continue after the database was away for longer than the lease", async () => {
-    const messages: string[] = [];
-    const warn = (_fields: object, message: string): void => void messages.push(message);
-    const store = { url: server.url, schema: "away", lease: "1s" };
-    const kron = make({ dataDir: undefined, store, logger: { ...quiet, warn } });
-    let runs = 0;
-    await kron.schedule("tick", { every: "20ms" }, () => {
-      runs += 1;
-    });
-    await kron.start();
-    await until(() => runs > 0, "a run");
-    await server.stop("SIGKILL");
-    await until(() => messages.some((message) => message.startsWith("The store cannot be used yet")), "it is told");
-    const before = runs;
-    await server.restart();
-    await until(() => runs > before, "another run");
-    is((await kron.status("tick"))?.id, "tick");
-    await kron.shutdown();
-  });
-
-  test("no acknowledged job is lost or runs twice over a slow network", async () => {
-    const relay = await Relay.to(server.port);
-    await checkLoad(urlOver(relay), async () => {
-      relay.link.delayMs = 150;
-    });
-    relay.close();
-  });
-
-  for (const signal of ["SIGKILL", "SIGQUIT"] as const) {
-    test(`no acknowledged job is lost or runs twice when the server gets ${signal} under load`, async () => {
-      await checkLoad(server.url, async () => {
-        await server.stop(signal);
-        await server.restart();
-      });
-    });
-  }
 }
 
 test.run();

@@ -36,105 +36,104 @@ async function own(space: Space, ended?: number, retention = everyRow) {
   return { epoch, lab, archive, history, writer, write };
 }
 
-if (postgresMissing !== undefined) test.skip("all", postgresMissing);
-else {
-  test.before(async () => {
-    server = await PostgresServer.start("fsync=off");
-  });
+test.skipRest(postgresMissing);
 
-  test.after(() => server.remove());
+test.before(async () => {
+  server = await PostgresServer.start("fsync=off");
+});
 
-  test("a search finds each row once, although two owners have ended blocks at different rows", async () => {
-    const space = await freshSpace(server);
-    const first = await own(space);
-    await first.write(10, 10);
-    const { lab, history, archive, write } = await own(space, first.epoch);
-    await write(20, 7);
-    await first.write(10, 10);
-    is((await storedCounts(space)).get("jobs"), 140, "a former owner adds nothing");
-    const { rows } = lab;
-    const cases: readonly (readonly [HistoryFilter, typeof rows])[] = [
-      [{}, rows],
-      [{ timerId: "job-99" }, rows.slice(99, 100)],
-      [{ run: rows[5]?.run }, rows.slice(5, 6)],
-      [{ tags: ["customer:3"], task: "task-0" }, rows.filter(({ n }) => n % 120 === 4)],
-      [{ outcomes: ["DEAD"], above: 1 }, rows.filter(({ n }) => n % 25 === 1 && n > 1)],
-      [{ sinceMs: rows[30]?.finishedAtMs, beforeMs: Number.POSITIVE_INFINITY, below: 104 }, rows.slice(30, 103)],
-    ];
-    for (const [filter, wanted] of cases) equal(known(await readAll(history, filter)), wanted, JSON.stringify(filter));
-    equal(
-      (await examineHistory(archive, 140)).kept.map((kept) => kept.rows),
-      [6, 134],
+test.after(() => server.remove());
+
+test("a search finds each row once, although two owners have ended blocks at different rows", async () => {
+  const space = await freshSpace(server);
+  const first = await own(space);
+  await first.write(10, 10);
+  const { lab, history, archive, write } = await own(space, first.epoch);
+  await write(20, 7);
+  await first.write(10, 10);
+  is((await storedCounts(space)).get("jobs"), 140, "a former owner adds nothing");
+  const { rows } = lab;
+  const cases: readonly (readonly [HistoryFilter, typeof rows])[] = [
+    [{}, rows],
+    [{ timerId: "job-99" }, rows.slice(99, 100)],
+    [{ run: rows[5]?.run }, rows.slice(5, 6)],
+    [{ tags: ["customer:3"], task: "task-0" }, rows.filter(({ n }) => n % 120 === 4)],
+    [{ outcomes: ["DEAD"], above: 1 }, rows.filter(({ n }) => n % 25 === 1 && n > 1)],
+    [{ sinceMs: rows[30]?.finishedAtMs, beforeMs: Number.POSITIVE_INFINITY, below: 104 }, rows.slice(30, 103)],
+  ];
+  for (const [filter, wanted] of cases) equal(known(await readAll(history, filter)), wanted, JSON.stringify(filter));
+  equal(
+    (await examineHistory(archive, 140)).kept.map((kept) => kept.rows),
+    [6, 134],
+  );
+  await space.database.close();
+});
+
+test("old blocks are deleted, and counted", async () => {
+  const space = await freshSpace(server);
+  const { lab, history, archive, writer, write } = await own(space, undefined, { ...everyRow, ageMs: 50_000 });
+  await write(10, 10);
+  await writer.dropOld(lab.atMs, synced);
+  equal(known(await readAll(history)), lab.rows.slice(49));
+  const { dropped, missingRows } = await examineHistory(archive, 100);
+  equal([dropped.map(({ series, rows }) => `${series} ${rows}`), missingRows], [["dead 2", "jobs 38"], 0]);
+  ok(history.droppedThrough.jobs === 40);
+  await space.database.close();
+});
+
+test("a new leader counts no row twice, whether its replay overlaps stored blocks or recreates dropped ones", async () => {
+  const space = await freshSpace(server);
+  let epoch: number | undefined;
+  // Each leader replays the same rows, but ends its blocks elsewhere. The last two drop everything.
+  for (const [blocks, jobs, ageMs] of [
+    [5, 10, 1e9],
+    [9, 7, 1e9],
+    [8, 9, 1],
+    [7, 12, 1],
+  ] as const) {
+    const leader = await own(space, epoch, { ...everyRow, ageMs });
+    epoch = leader.epoch;
+    await leader.write(blocks, jobs);
+    await leader.writer.dropOld(leader.lab.atMs + 10, synced);
+    const { kept, dropped } = await examineHistory(leader.archive, blocks * jobs);
+    is(
+      [...kept, ...dropped].reduce((sum, { rows }) => sum + rows, 0),
+      blocks * jobs,
     );
-    await space.database.close();
-  });
+    is(leader.history.missingRows, 0);
+  }
+  await space.database.close();
+});
 
-  test("old blocks are deleted, and counted", async () => {
-    const space = await freshSpace(server);
-    const { lab, history, archive, writer, write } = await own(space, undefined, { ...everyRow, ageMs: 50_000 });
-    await write(10, 10);
-    await writer.dropOld(lab.atMs, synced);
-    equal(known(await readAll(history)), lab.rows.slice(49));
-    const { dropped, missingRows } = await examineHistory(archive, 100);
-    equal([dropped.map(({ series, rows }) => `${series} ${rows}`), missingRows], [["dead 2", "jobs 38"], 0]);
-    ok(history.droppedThrough.jobs === 40);
-    await space.database.close();
-  });
+test("overlapping blocks don't hide a deleted one", async () => {
+  const space = await freshSpace(server);
+  const first = await own(space);
+  await first.write(4, 10);
+  const { history, write } = await own(space, first.epoch);
+  await write(2, 30);
+  await space.database.query(`delete from "${space.schema}".history where series = 'jobs' and last_n = 10`);
+  equal([await history.gaps(), history.missingRows], [{ isDamaged: true }, 9]);
+  await space.database.close();
+});
 
-  test("a new leader counts no row twice, whether its replay overlaps stored blocks or recreates dropped ones", async () => {
-    const space = await freshSpace(server);
-    let epoch: number | undefined;
-    // Each leader replays the same rows, but ends its blocks elsewhere. The last two drop everything.
-    for (const [blocks, jobs, ageMs] of [
-      [5, 10, 1e9],
-      [9, 7, 1e9],
-      [8, 9, 1],
-      [7, 12, 1],
-    ] as const) {
-      const leader = await own(space, epoch, { ...everyRow, ageMs });
-      epoch = leader.epoch;
-      await leader.write(blocks, jobs);
-      await leader.writer.dropOld(leader.lab.atMs + 10, synced);
-      const { kept, dropped } = await examineHistory(leader.archive, blocks * jobs);
-      is(
-        [...kept, ...dropped].reduce((sum, { rows }) => sum + rows, 0),
-        blocks * jobs,
-      );
-      is(leader.history.missingRows, 0);
-    }
-    await space.database.close();
+test("no row is missing in a dump between two statements of a drop, nor after a lost answer", async () => {
+  const space = await freshSpace(server);
+  let deletes = 0;
+  const faulty = faultySpace(space, (text) => {
+    if (!text.includes("delete")) return "none";
+    deletes += 1;
+    return deletes === 4
+      ? Object.assign(new Error("The owner was killed"), { code: "XX000" })
+      : deletes === 1
+        ? "lost"
+        : "none";
   });
-
-  test("overlapping blocks don't hide a deleted one", async () => {
-    const space = await freshSpace(server);
-    const first = await own(space);
-    await first.write(4, 10);
-    const { history, write } = await own(space, first.epoch);
-    await write(2, 30);
-    await space.database.query(`delete from "${space.schema}".history where series = 'jobs' and last_n = 10`);
-    equal([await history.gaps(), history.missingRows], [{ isDamaged: true }, 9]);
-    await space.database.close();
-  });
-
-  test("no row is missing in a dump between two statements of a drop, nor after a lost answer", async () => {
-    const space = await freshSpace(server);
-    let deletes = 0;
-    const faulty = faultySpace(space, (text) => {
-      if (!text.includes("delete")) return "none";
-      deletes += 1;
-      return deletes === 4
-        ? Object.assign(new Error("The owner was killed"), { code: "XX000" })
-        : deletes === 1
-          ? "lost"
-          : "none";
-    });
-    const { lab, archive, writer, write } = await own(faulty, undefined, { ...everyRow, ageMs: 50_000 });
-    await write(10, 10);
-    match(await writer.dropOld(lab.atMs, synced).then(String, String), "The owner was killed");
-    const { dropped, missingRows } = await examineHistory(archive, 100);
-    equal([dropped.map(({ series, rows }) => `${series} ${rows}`), missingRows], [["dead 2", "jobs 38"], 0]);
-    await space.database.close();
-  });
-}
+  const { lab, archive, writer, write } = await own(faulty, undefined, { ...everyRow, ageMs: 50_000 });
+  await write(10, 10);
+  match(await writer.dropOld(lab.atMs, synced).then(String, String), "The owner was killed");
+  const { dropped, missingRows } = await examineHistory(archive, 100);
+  equal([dropped.map(({ series, rows }) => `${series} ${rows}`), missingRows], [["dead 2", "jobs 38"], 0]);
+  await space.database.close();
+});
 
 test.run();

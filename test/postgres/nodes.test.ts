@@ -55,258 +55,254 @@ async function inTemporaryFolder(folder: string, work: () => Promise<void>): Pro
   });
 }
 
-if (postgresMissing !== undefined) test.skip("all", postgresMissing);
-else {
-  test("processes join, take over and write snapshots after their temporary files were removed", async () => {
-    const folder = freshDirectory();
-    mkdirSync(folder);
-    const clean = (): void => {
-      for (const name of readdirSync(folder)) rmSync(join(folder, name), { recursive: true });
-    };
-    await inTemporaryFolder(folder, async () => {
-      const [first, second, third] = [node("cleaned"), node("cleaned"), node("cleaned")];
-      for (const kron of [first, second]) await kron.start();
-      await (await first.enqueue("echo", 1, { id: "early" })).finished();
-      await first.checkpoint();
-      // Nothing is locked, as an image may lack the command for that.
-      acquireLock((await first.runtime()).dataDir ?? "").release();
-      clean();
-      await third.start();
-      await echo(third, 2);
-      await first.checkpoint();
-      clean();
-      await first.shutdown();
-      for (const kron of [second, third]) is((await kron.history("early"))[0]?.result, 1);
-      await third.checkpoint();
-      for (const kron of [second, third]) await kron.shutdown();
-    });
-    equal(readdirSync(folder), []);
+test.skipRest(postgresMissing);
+
+test("processes join, take over and write snapshots after their temporary files were removed", async () => {
+  const folder = freshDirectory();
+  mkdirSync(folder);
+  const clean = (): void => {
+    for (const name of readdirSync(folder)) rmSync(join(folder, name), { recursive: true });
+  };
+  await inTemporaryFolder(folder, async () => {
+    const [first, second, third] = [node("cleaned"), node("cleaned"), node("cleaned")];
+    for (const kron of [first, second]) await kron.start();
+    await (await first.enqueue("echo", 1, { id: "early" })).finished();
+    await first.checkpoint();
+    // Nothing is locked, as an image may lack the command for that.
+    acquireLock((await first.runtime()).dataDir ?? "").release();
+    clean();
+    await third.start();
+    await echo(third, 2);
+    await first.checkpoint();
+    clean();
+    await first.shutdown();
+    for (const kron of [second, third]) is((await kron.history("early"))[0]?.result, 1);
+    await third.checkpoint();
+    for (const kron of [second, third]) await kron.shutdown();
   });
+  equal(readdirSync(folder), []);
+});
 
-  test("start() names the folder for temporary files if it cannot be written", () =>
-    inTemporaryFolder("/dev/null/tmp", async () => {
-      match(await failureOf(node("unwritable").start()), /^KRON_DIR_UNUSABLE: .* at \/dev\/null\/tmp, .*\n.*TMPDIR/);
-    }));
+test("start() names the folder for temporary files if it cannot be written", () =>
+  inTemporaryFolder("/dev/null/tmp", async () => {
+    match(await failureOf(node("unwritable").start()), /^KRON_DIR_UNUSABLE: .* at \/dev\/null\/tmp, .*\n.*TMPDIR/);
+  }));
 
-  test("calls work while the application has all connections of the pool that it gave to Kron", async () => {
-    const { Pool } = createRequire(import.meta.url)("pg") as {
-      Pool: new (options: object) => PgPool & { on(event: string, listener: () => void): void; end(): Promise<void> };
-    };
-    const pool = new Pool({ connectionString: stores.url, max: 1 });
-    let connections = 0;
-    pool.on("connect", () => connections++);
-    const request = await pool.connect();
-    const kron = node("pooled", { pool });
+test("calls work while the application has all connections of the pool that it gave to Kron", async () => {
+  const { Pool } = createRequire(import.meta.url)("pg") as {
+    Pool: new (options: object) => PgPool & { on(event: string, listener: () => void): void; end(): Promise<void> };
+  };
+  const pool = new Pool({ connectionString: stores.url, max: 1 });
+  let connections = 0;
+  pool.on("connect", () => connections++);
+  const request = await pool.connect();
+  const kron = node("pooled", { pool });
+  await kron.start();
+  await echo(kron, 1);
+  await kron.shutdown();
+  ok(connections > 1, "the listeners of the pool prepare Kron's connections, too");
+  request.release();
+  await pool.end();
+});
+
+test("the same holds for a pool that connects in its own way, also after its connection was ended", async () => {
+  const { Pool } = createRequire(import.meta.url)("pg") as {
+    Pool: new (options: object) => PgPool & { on(event: string, listener: () => void): void; end(): Promise<void> };
+  };
+  const inner = new Pool({ connectionString: stores.url, max: 3, application_name: "own-way" });
+  inner.on("error", () => undefined);
+  const pool: PgPool = { connect: () => inner.connect(), query: (text, values) => inner.query(text, values) };
+  const kron = node("own_way", { pool, listen: `127.0.0.1:${await freePort()}` });
+  await kron.start();
+  match(kron.warnings.join(), /^The pool connects in its own way.* unless other processes reach 127.0.0.1:\d+$/);
+  await stores.pool.query(
+    "select pg_terminate_backend(pid, 30000) from pg_stat_activity where application_name = 'own-way'",
+  );
+  await echo(kron, 0);
+  const request = async (payload: number): Promise<void> => {
+    const client = await pool.connect();
+    await echo(kron, payload).finally(() => client.release());
+  };
+  await Promise.all([1, 2, 3, 4, 5, 6].map(request));
+  await kron.shutdown();
+  await inner.end();
+});
+
+test("start() rejects with the address of a database that is not there, and works when it is", async () => {
+  const relay = await Relay.to(await freePort());
+  const { port } = new URL(stores.url);
+  const kron = node("late", { url: stores.url.replace(port, `${relay.port}`) });
+  match(await failureOf(kron.start()), `KRON_STORE_FAILED: The database at 127.0.0.1:${relay.port} cannot be reached`);
+  relay.target = Number(port);
+  await kron.start();
+  await kron.shutdown();
+  relay.close();
+});
+
+test("an owner that cannot be reached keeps the timers, and the error names its address and the way out", async () => {
+  const advertise = `127.0.0.1:${await freePort()}`;
+  const owner = node("walled", { advertise });
+  await owner.start();
+  const tools = { clock: systemClock(), random: systemRandom() };
+  const other = await StoreNode.open(readStore({ url: stores.url, schema: "walled" }), tools);
+  const failureWith = async (change: string): Promise<string> => {
+    await stores.pool.query(`update walled.space set address = (address::jsonb ${change})::text where id = 0`);
+    const failure = await failureOf(other.dial());
+    is(await other.endedOwner(), undefined);
+    return failure;
+  };
+  match(
+    await failureWith(""),
+    new RegExp(`^KRON_UNREACHABLE: .* at ${advertise}: .*ECONNREFUSED.*\n.*store.advertise`),
+  );
+  match(await failureWith(`- 'listens' || '{"machine":"other"}'`), /\n.*sidecar.*store.listen.*store.advertise/);
+  match(await failureWith(`|| '{"host":"0.0.0.0"}'`), /\n.*firewall may block port \d+.*store.listen/);
+  await other.close();
+  await owner.shutdown();
+});
+
+test("a command waits for an owner that is starting, but not for ever", async () => {
+  const settings = readStore({ url: stores.url, schema: "starting" });
+  const tools = { clock: systemClock(), random: systemRandom() };
+  const owner = await StoreNode.open(settings, tools);
+  const files = { directory: owner.directory, disk: nodeDisk, profile: "standard" } as const;
+  await owner.lockJournal({ ...tools, ...files, durability: { kind: "always" }, report: silent });
+  let passedMs = 0;
+  let inPause = (): void => {
+    passedMs += 3_000;
+  };
+  const clock: Clock = {
+    nowMs: tools.clock.nowMs,
+    monotonicMs: () => tools.clock.monotonicMs() + passedMs,
+    wakeAfter: (ms, wake, keepAlive) => {
+      if (ms === 100) inPause();
+      return tools.clock.wakeAfter(ms, wake, keepAlive);
+    },
+  };
+  const command = await StoreNode.open(settings, { ...tools, clock });
+  try {
+    match(await failureOf(command.pointToOwner()), /^KRON_UNREACHABLE: .*it starts or ends/);
+    inPause = () => owner.serve({ admit: (socket: Socket) => void socket.on("error", silent).resume() } as IpcServer);
+    is(await command.pointToOwner(), true);
+  } finally {
+    await command.close();
+    await owner.close();
+  }
+});
+
+test("a command that waits for an owner goes on waiting between two owners", async () => {
+  const settings = readStore({ url: stores.url, schema: "between" });
+  const tools = { clock: systemClock(), random: systemRandom() };
+  const owner = await StoreNode.open(settings, tools);
+  const files = { directory: owner.directory, disk: nodeDisk, profile: "standard" } as const;
+  const lock = async () => owner.lockJournal({ ...tools, ...files, durability: { kind: "always" }, report: silent });
+  const { abandon } = await lock();
+  const server = { admit: (socket: Socket) => void socket.on("error", silent).resume() } as IpcServer;
+  const inPauses = [async () => abandon(), () => lock().then(() => owner.serve(server))];
+  const clock: Clock = {
+    nowMs: tools.clock.nowMs,
+    monotonicMs: tools.clock.monotonicMs,
+    wakeAfter: (ms, wake, keepAlive) => {
+      const inPause = ms === 100 ? inPauses.shift() : undefined;
+      if (inPause === undefined) return tools.clock.wakeAfter(ms, wake, keepAlive);
+      void inPause().then(wake);
+      return silent;
+    },
+  };
+  const command = await StoreNode.open(settings, { ...tools, clock });
+  try {
+    is(await command.pointToOwner(), true);
+  } finally {
+    await command.close();
+    await owner.close();
+  }
+});
+
+test("a process that listens on all addresses publishes one of them, and one without its port takes no timers", async () => {
+  const listen = `0.0.0.0:${await freePort()}`;
+  const [owner, other] = [node("wide", { listen }), node("wide", { listen })];
+  await Promise.all([owner.start(), other.start()]);
+  const { rows } = await stores.pool.query("select address from wide.space where id = 0");
+  ok(JSON.parse(String(rows[0]?.address)).host !== "0.0.0.0");
+  match(await failureOf(node("taken", { listen }).start()), /^KRON_LISTEN_FAILED: .*\n.*store.listen/);
+  for (const kron of [owner, other]) await kron.shutdown();
+});
+
+test("a change whose answer is lost rejects with KRON_OUTCOME_UNKNOWN, although later tries reach nobody", async () => {
+  const [port, closed] = [await freePort(), await freePort()];
+  const relay = await Relay.to(port);
+  const owner = node("unanswered", { listen: `127.0.0.1:${port}`, advertise: `127.0.0.1:${relay.port}` });
+  const caller = node("unanswered");
+  for (const kron of [owner, caller]) await kron.start();
+  const payload = "x".repeat(5_000);
+  relay.onRequest = (chunk, near) => {
+    if (chunk.length < payload.length) return;
+    relay.target = closed;
+    near.destroy();
+  };
+  const code = codeOf(() => caller.enqueue("other", payload, { id: "order" }));
+  await until(() => owner.status("order"), "the job is made");
+  await caller.shutdown({ drain: 0 });
+  is(await code, "KRON_OUTCOME_UNKNOWN");
+  await owner.shutdown();
+  relay.close();
+});
+
+test("start() begins again if the answer to a change from before it is lost", async () => {
+  const port = await freePort();
+  const relay = await Relay.to(port);
+  const owner = node("restarted", { listen: `127.0.0.1:${port}`, advertise: `127.0.0.1:${relay.port}` });
+  await owner.start();
+  await owner.schedule("digest", { task: "echo", every: "1h" });
+  const joining = node("restarted");
+  const acme = joining.tenant("acme");
+  await acme.schedule("answered", { every: "1h" }, () => "ran");
+  // A change of all timers waits for the answers to those before it.
+  await joining.resumeAll();
+  await joining.pause("digest");
+  owner.on("timer", ({ type }) => type === "TIMER_PAUSED" && relay.link.close());
+  await joining.start();
+  is((await (await acme.trigger("answered")).finished()).result, "ran");
+  is((await joining.status("digest"))?.state, "paused");
+  for (const kron of [joining, owner]) await kron.shutdown();
+  relay.close();
+});
+
+test("the time of the database counts, also in an owner whose clock is ahead or is set, and it says so", async () => {
+  const clock = skewedClock(dayMs);
+  const [ahead, next] = [node("skewed", {}, { clock }), node("skewed")];
+  let ticks = 0;
+  const declared = ahead.schedule("later", { task: "echo", after: "1h" });
+  for (const kron of [ahead, next]) {
+    await kron.schedule("tick", { cron: "* * * * * *" }, () => void ticks++);
     await kron.start();
-    await echo(kron, 1);
-    await kron.shutdown();
-    ok(connections > 1, "the listeners of the pool prepare Kron's connections, too");
-    request.release();
-    await pool.end();
-  });
+  }
+  await declared;
+  is(Math.round((((await next.status("later"))?.nextRunAtMs ?? 0) - Date.now()) / 3_600_000), 1);
+  match(ahead.warnings.join(), /clock of this machine is 86\d{6} ms ahead of the database/);
+  clock.aheadMs = 2 * dayMs;
+  await echo(ahead, 1);
+  await until(() => ticks > 0, "the timer runs");
+  await ahead.shutdown();
+  const before = ticks;
+  await until(() => ticks > before, "the timer runs in the next owner");
+  ok((await next.history("tick")).every(({ scheduledAtMs }) => scheduledAtMs <= Date.now()));
+  await next.shutdown();
+});
 
-  test("the same holds for a pool that connects in its own way, also after its connection was ended", async () => {
-    const { Pool } = createRequire(import.meta.url)("pg") as {
-      Pool: new (options: object) => PgPool & { on(event: string, listener: () => void): void; end(): Promise<void> };
-    };
-    const inner = new Pool({ connectionString: stores.url, max: 3, application_name: "own-way" });
-    inner.on("error", () => undefined);
-    const pool: PgPool = { connect: () => inner.connect(), query: (text, values) => inner.query(text, values) };
-    const kron = node("own_way", { pool, listen: `127.0.0.1:${await freePort()}` });
+test("two applications in one schema are noticed by their names, or by a timer that one replaces", async () => {
+  const [shop, same] = [node("both", { application: "shop" }), node("both", { application: "shop" })];
+  const unnamed = node("both");
+  for (const [at, kron] of [shop, same, unnamed].entries()) {
+    await kron.schedule("digest", { cron: `${at} 8 * * *` }, silent);
     await kron.start();
-    match(kron.warnings.join(), /^The pool connects in its own way.* unless other processes reach 127.0.0.1:\d+$/);
-    await stores.pool.query(
-      "select pg_terminate_backend(pid, 30000) from pg_stat_activity where application_name = 'own-way'",
-    );
-    await echo(kron, 0);
-    const request = async (payload: number): Promise<void> => {
-      const client = await pool.connect();
-      await echo(kron, payload).finally(() => client.release());
-    };
-    await Promise.all([1, 2, 3, 4, 5, 6].map(request));
-    await kron.shutdown();
-    await inner.end();
-  });
-
-  test("start() rejects with the address of a database that is not there, and works when it is", async () => {
-    const relay = await Relay.to(await freePort());
-    const { port } = new URL(stores.url);
-    const kron = node("late", { url: stores.url.replace(port, `${relay.port}`) });
-    match(
-      await failureOf(kron.start()),
-      `KRON_STORE_FAILED: The database at 127.0.0.1:${relay.port} cannot be reached`,
-    );
-    relay.target = Number(port);
-    await kron.start();
-    await kron.shutdown();
-    relay.close();
-  });
-
-  test("an owner that cannot be reached keeps the timers, and the error names its address and the way out", async () => {
-    const advertise = `127.0.0.1:${await freePort()}`;
-    const owner = node("walled", { advertise });
-    await owner.start();
-    const tools = { clock: systemClock(), random: systemRandom() };
-    const other = await StoreNode.open(readStore({ url: stores.url, schema: "walled" }), tools);
-    const failureWith = async (change: string): Promise<string> => {
-      await stores.pool.query(`update walled.space set address = (address::jsonb ${change})::text where id = 0`);
-      const failure = await failureOf(other.dial());
-      is(await other.endedOwner(), undefined);
-      return failure;
-    };
-    match(
-      await failureWith(""),
-      new RegExp(`^KRON_UNREACHABLE: .* at ${advertise}: .*ECONNREFUSED.*\n.*store.advertise`),
-    );
-    match(await failureWith(`- 'listens' || '{"machine":"other"}'`), /\n.*sidecar.*store.listen.*store.advertise/);
-    match(await failureWith(`|| '{"host":"0.0.0.0"}'`), /\n.*firewall may block port \d+.*store.listen/);
-    await other.close();
-    await owner.shutdown();
-  });
-
-  test("a command waits for an owner that is starting, but not for ever", async () => {
-    const settings = readStore({ url: stores.url, schema: "starting" });
-    const tools = { clock: systemClock(), random: systemRandom() };
-    const owner = await StoreNode.open(settings, tools);
-    const files = { directory: owner.directory, disk: nodeDisk, profile: "standard" } as const;
-    await owner.lockJournal({ ...tools, ...files, durability: { kind: "always" }, report: silent });
-    let passedMs = 0;
-    let inPause = (): void => {
-      passedMs += 3_000;
-    };
-    const clock: Clock = {
-      nowMs: tools.clock.nowMs,
-      monotonicMs: () => tools.clock.monotonicMs() + passedMs,
-      wakeAfter: (ms, wake, keepAlive) => {
-        if (ms === 100) inPause();
-        return tools.clock.wakeAfter(ms, wake, keepAlive);
-      },
-    };
-    const command = await StoreNode.open(settings, { ...tools, clock });
-    try {
-      match(await failureOf(command.pointToOwner()), /^KRON_UNREACHABLE: .*it starts or ends/);
-      inPause = () => owner.serve({ admit: (socket: Socket) => void socket.on("error", silent).resume() } as IpcServer);
-      is(await command.pointToOwner(), true);
-    } finally {
-      await command.close();
-      await owner.close();
-    }
-  });
-
-  test("a command that waits for an owner goes on waiting between two owners", async () => {
-    const settings = readStore({ url: stores.url, schema: "between" });
-    const tools = { clock: systemClock(), random: systemRandom() };
-    const owner = await StoreNode.open(settings, tools);
-    const files = { directory: owner.directory, disk: nodeDisk, profile: "standard" } as const;
-    const lock = async () => owner.lockJournal({ ...tools, ...files, durability: { kind: "always" }, report: silent });
-    const { abandon } = await lock();
-    const server = { admit: (socket: Socket) => void socket.on("error", silent).resume() } as IpcServer;
-    const inPauses = [async () => abandon(), () => lock().then(() => owner.serve(server))];
-    const clock: Clock = {
-      nowMs: tools.clock.nowMs,
-      monotonicMs: tools.clock.monotonicMs,
-      wakeAfter: (ms, wake, keepAlive) => {
-        const inPause = ms === 100 ? inPauses.shift() : undefined;
-        if (inPause === undefined) return tools.clock.wakeAfter(ms, wake, keepAlive);
-        void inPause().then(wake);
-        return silent;
-      },
-    };
-    const command = await StoreNode.open(settings, { ...tools, clock });
-    try {
-      is(await command.pointToOwner(), true);
-    } finally {
-      await command.close();
-      await owner.close();
-    }
-  });
-
-  test("a process that listens on all addresses publishes one of them, and one without its port takes no timers", async () => {
-    const listen = `0.0.0.0:${await freePort()}`;
-    const [owner, other] = [node("wide", { listen }), node("wide", { listen })];
-    await Promise.all([owner.start(), other.start()]);
-    const { rows } = await stores.pool.query("select address from wide.space where id = 0");
-    ok(JSON.parse(String(rows[0]?.address)).host !== "0.0.0.0");
-    match(await failureOf(node("taken", { listen }).start()), /^KRON_LISTEN_FAILED: .*\n.*store.listen/);
-    for (const kron of [owner, other]) await kron.shutdown();
-  });
-
-  test("a change whose answer is lost rejects with KRON_OUTCOME_UNKNOWN, although later tries reach nobody", async () => {
-    const [port, closed] = [await freePort(), await freePort()];
-    const relay = await Relay.to(port);
-    const owner = node("unanswered", { listen: `127.0.0.1:${port}`, advertise: `127.0.0.1:${relay.port}` });
-    const caller = node("unanswered");
-    for (const kron of [owner, caller]) await kron.start();
-    const payload = "x".repeat(5_000);
-    relay.onRequest = (chunk, near) => {
-      if (chunk.length < payload.length) return;
-      relay.target = closed;
-      near.destroy();
-    };
-    const code = codeOf(() => caller.enqueue("other", payload, { id: "order" }));
-    await until(() => owner.status("order"), "the job is made");
-    await caller.shutdown({ drain: 0 });
-    is(await code, "KRON_OUTCOME_UNKNOWN");
-    await owner.shutdown();
-    relay.close();
-  });
-
-  test("start() begins again if the answer to a change from before it is lost", async () => {
-    const port = await freePort();
-    const relay = await Relay.to(port);
-    const owner = node("restarted", { listen: `127.0.0.1:${port}`, advertise: `127.0.0.1:${relay.port}` });
-    await owner.start();
-    await owner.schedule("digest", { task: "echo", every: "1h" });
-    const joining = node("restarted");
-    const acme = joining.tenant("acme");
-    await acme.schedule("answered", { every: "1h" }, () => "ran");
-    // A change of all timers waits for the answers to those before it.
-    await joining.resumeAll();
-    await joining.pause("digest");
-    owner.on("timer", ({ type }) => type === "TIMER_PAUSED" && relay.link.close());
-    await joining.start();
-    is((await (await acme.trigger("answered")).finished()).result, "ran");
-    is((await joining.status("digest"))?.state, "paused");
-    for (const kron of [joining, owner]) await kron.shutdown();
-    relay.close();
-  });
-
-  test("the time of the database counts, also in an owner whose clock is ahead or is set, and it says so", async () => {
-    const clock = skewedClock(dayMs);
-    const [ahead, next] = [node("skewed", {}, { clock }), node("skewed")];
-    let ticks = 0;
-    const declared = ahead.schedule("later", { task: "echo", after: "1h" });
-    for (const kron of [ahead, next]) {
-      await kron.schedule("tick", { cron: "* * * * * *" }, () => void ticks++);
-      await kron.start();
-    }
-    await declared;
-    is(Math.round((((await next.status("later"))?.nextRunAtMs ?? 0) - Date.now()) / 3_600_000), 1);
-    match(ahead.warnings.join(), /clock of this machine is 86\d{6} ms ahead of the database/);
-    clock.aheadMs = 2 * dayMs;
-    await echo(ahead, 1);
-    await until(() => ticks > 0, "the timer runs");
-    await ahead.shutdown();
-    const before = ticks;
-    await until(() => ticks > before, "the timer runs in the next owner");
-    ok((await next.history("tick")).every(({ scheduledAtMs }) => scheduledAtMs <= Date.now()));
-    await next.shutdown();
-  });
-
-  test("two applications in one schema are noticed by their names, or by a timer that one replaces", async () => {
-    const [shop, same] = [node("both", { application: "shop" }), node("both", { application: "shop" })];
-    const unnamed = node("both");
-    for (const [at, kron] of [shop, same, unnamed].entries()) {
-      await kron.schedule("digest", { cron: `${at} 8 * * *` }, silent);
-      await kron.start();
-    }
-    equal([shop.warnings, same.warnings], [[], []]);
-    match(
-      unnamed.warnings.join("\n"),
-      /^The applications "kron-scheduler" and "shop" share the schema both.*\n.*"digest"/,
-    );
-    for (const kron of [unnamed, same, shop]) await kron.shutdown();
-  });
-}
+  }
+  equal([shop.warnings, same.warnings], [[], []]);
+  match(
+    unnamed.warnings.join("\n"),
+    /^The applications "kron-scheduler" and "shop" share the schema both.*\n.*"digest"/,
+  );
+  for (const kron of [unnamed, same, shop]) await kron.shutdown();
+});
 
 test.run();

@@ -21,560 +21,556 @@ import { suite } from "../support/suite.ts";
 const test = suite("outbox");
 const noFiles = { dataDir: undefined, snapshot: undefined };
 
-if (postgresMissing !== undefined) test.skip("all", postgresMissing);
-else {
-  const { Pool } = createRequire(import.meta.url)("pg") as {
-    Pool: new (options: object) => PgPool & { end(): Promise<void> };
+test.skipRest(postgresMissing);
+
+const { Pool } = createRequire(import.meta.url)("pg") as {
+  Pool: new (options: object) => PgPool & { end(): Promise<void> };
+};
+let server: PostgresServer;
+let pool: PgPool & { end(): Promise<void> };
+test.before(async () => {
+  server = await PostgresServer.start("fsync=off");
+  pool = new Pool({ connectionString: server.url });
+});
+test.after(async () => {
+  await pool.end();
+  await server.remove();
+});
+
+let schemas = 0;
+const newSchema = (): string => {
+  schemas += 1;
+  return `outbox_${schemas}`;
+};
+
+/** Starts a runtime over files with a task that notes its payloads. */
+const start = async (options: object): Promise<{ kron: Kron; payloads: unknown[] }> => {
+  const kron = make(options);
+  const payloads: unknown[] = [];
+  kron.task("note", ({ payload }: RunContext) => {
+    payloads.push(payload);
+  });
+  await kron.start();
+  return { kron, payloads };
+};
+
+const inTransaction = async (end: "commit" | "rollback", work: (tx: PgPool) => Promise<unknown>): Promise<void> => {
+  const client = await pool.connect();
+  await client.query("begin");
+  await work(client as unknown as PgPool);
+  await client.query(end);
+  client.release();
+};
+
+const tablesOf = async (database: PgPool): Promise<string[]> => {
+  const text = "select schemaname || '.' || tablename as name from pg_tables where schemaname !~ '^(pg_|information)'";
+  return (await database.query(text)).rows.map(({ name }) => String(name)).sort();
+};
+
+/** Rows are removed after their jobs were made. */
+const untilEmpty = (schema: string): Promise<unknown> =>
+  until(async () => (await pool.query(`select 1 from ${schema}.outbox`)).rows.length === 0, "an empty outbox");
+
+test("a virtual clock moves only when committed jobs exist, also those of callbacks", async () => {
+  const clock = new VirtualClock(0);
+  const kron = make({ clock, outbox: { url: server.url, schema: newSchema() } });
+  const sentAtMs: number[] = [];
+  const later = () =>
+    inTransaction("commit", (tx) => kron.within(tx).schedule(`mail-${sentAtMs.length}`, { task: "mail", after: "1m" }));
+  kron.task("mail", async () => {
+    if (sentAtMs.push(clock.nowMs()) < 3) await later();
+  });
+  await kron.start();
+  await later();
+  await clock.advance("1h");
+  equal(sentAtMs, [60_000, 120_000, 180_000]);
+  await kron.shutdown();
+});
+
+test("a job exists once when its transaction commits, and never when it is rolled back", async () => {
+  const schema = newSchema();
+  const { kron, payloads } = await start({ outbox: { url: server.url, schema } });
+  await inTransaction("rollback", (tx) => kron.within(tx).enqueue("note", "lost"));
+  let id = "";
+  await inTransaction("commit", async (tx) => {
+    ({ timerId: id } = await kron.within(tx).enqueue("note", { name: "Ada's $1 ? \\ \u0000 é" }));
+    await kron.within(tx).enqueue([
+      { task: "note", payload: 1 },
+      { task: "note", payload: 2, id: "two" },
+    ]);
+    await kron.within(tx).schedule("later", { task: "note", after: "1h" });
+    is(payloads.length, 0);
+  });
+  await until(() => payloads.length === 3, "three jobs");
+  equal(payloads, [{ name: "Ada's $1 ? \\ \u0000 é" }, 1, 2]);
+  is((await kron.finished(id)).outcome, "SUCCEEDED");
+  is((await kron.status("later"))?.state, "scheduled");
+  await untilEmpty(schema);
+  await kron.shutdown();
+});
+
+test("within() works in a new database during the first start, also of several processes at once", async () => {
+  for (const option of ["outbox", "store"]) {
+    const options = { [option]: { url: server.url, schema: newSchema() }, ...(option === "store" && noFiles) };
+    const processes = [make(options), make(options)];
+    const started = processes.map((kron) => kron.start());
+    await Promise.all(processes.map((kron) => inTransaction("commit", (tx) => kron.within(tx).enqueue("note"))));
+    await Promise.all(started);
+    await Promise.all(processes.map((kron) => kron.shutdown()));
+  }
+});
+
+test("start() goes on without a database that is away, and the first within() after it makes the table", async () => {
+  let isAway = true;
+  const unsteady: PgPool = {
+    query: (text, values) => (isAway ? Promise.reject(new Error("Connection refused")) : pool.query(text, values)),
+    connect: () => pool.connect(),
   };
-  let server: PostgresServer;
-  let pool: PgPool & { end(): Promise<void> };
-  test.before(async () => {
-    server = await PostgresServer.start("fsync=off");
-    pool = new Pool({ connectionString: server.url });
-  });
-  test.after(async () => {
-    await pool.end();
-    await server.remove();
-  });
+  const { kron } = await start({ outbox: { pool: unsteady, schema: newSchema() } });
+  isAway = false;
+  await inTransaction("commit", (tx) => kron.within(tx).enqueue("note", 1, { id: "first" }));
+  is((await kron.finished("first")).outcome, "SUCCEEDED");
+  await kron.shutdown();
+});
 
-  let schemas = 0;
-  const newSchema = (): string => {
-    schemas += 1;
-    return `outbox_${schemas}`;
-  };
-
-  /** Starts a runtime over files with a task that notes its payloads. */
-  const start = async (options: object): Promise<{ kron: Kron; payloads: unknown[] }> => {
-    const kron = make(options);
-    const payloads: unknown[] = [];
-    kron.task("note", ({ payload }: RunContext) => {
-      payloads.push(payload);
-    });
-    await kron.start();
-    return { kron, payloads };
-  };
-
-  const inTransaction = async (end: "commit" | "rollback", work: (tx: PgPool) => Promise<unknown>): Promise<void> => {
-    const client = await pool.connect();
-    await client.query("begin");
-    await work(client as unknown as PgPool);
-    await client.query(end);
-    client.release();
-  };
-
-  const tablesOf = async (database: PgPool): Promise<string[]> => {
-    const text =
-      "select schemaname || '.' || tablename as name from pg_tables where schemaname !~ '^(pg_|information)'";
-    return (await database.query(text)).rows.map(({ name }) => String(name)).sort();
-  };
-
-  /** Rows are removed after their jobs were made. */
-  const untilEmpty = (schema: string): Promise<unknown> =>
-    until(async () => (await pool.query(`select 1 from ${schema}.outbox`)).rows.length === 0, "an empty outbox");
-
-  test("a virtual clock moves only when committed jobs exist, also those of callbacks", async () => {
-    const clock = new VirtualClock(0);
-    const kron = make({ clock, outbox: { url: server.url, schema: newSchema() } });
-    const sentAtMs: number[] = [];
-    const later = () =>
-      inTransaction("commit", (tx) =>
-        kron.within(tx).schedule(`mail-${sentAtMs.length}`, { task: "mail", after: "1m" }),
-      );
-    kron.task("mail", async () => {
-      if (sentAtMs.push(clock.nowMs()) < 3) await later();
-    });
-    await kron.start();
-    await later();
-    await clock.advance("1h");
-    equal(sentAtMs, [60_000, 120_000, 180_000]);
-    await kron.shutdown();
-  });
-
-  test("a job exists once when its transaction commits, and never when it is rolled back", async () => {
-    const schema = newSchema();
-    const { kron, payloads } = await start({ outbox: { url: server.url, schema } });
-    await inTransaction("rollback", (tx) => kron.within(tx).enqueue("note", "lost"));
-    let id = "";
-    await inTransaction("commit", async (tx) => {
-      ({ timerId: id } = await kron.within(tx).enqueue("note", { name: "Ada's $1 ? \\ \u0000 é" }));
-      await kron.within(tx).enqueue([
-        { task: "note", payload: 1 },
-        { task: "note", payload: 2, id: "two" },
-      ]);
-      await kron.within(tx).schedule("later", { task: "note", after: "1h" });
-      is(payloads.length, 0);
-    });
-    await until(() => payloads.length === 3, "three jobs");
-    equal(payloads, [{ name: "Ada's $1 ? \\ \u0000 é" }, 1, 2]);
-    is((await kron.finished(id)).outcome, "SUCCEEDED");
-    is((await kron.status("later"))?.state, "scheduled");
-    await untilEmpty(schema);
-    await kron.shutdown();
-  });
-
-  test("within() works in a new database during the first start, also of several processes at once", async () => {
-    for (const option of ["outbox", "store"]) {
-      const options = { [option]: { url: server.url, schema: newSchema() }, ...(option === "store" && noFiles) };
-      const processes = [make(options), make(options)];
-      const started = processes.map((kron) => kron.start());
-      await Promise.all(processes.map((kron) => inTransaction("commit", (tx) => kron.within(tx).enqueue("note"))));
-      await Promise.all(started);
-      await Promise.all(processes.map((kron) => kron.shutdown()));
-    }
-  });
-
-  test("start() goes on without a database that is away, and the first within() after it makes the table", async () => {
-    let isAway = true;
-    const unsteady: PgPool = {
-      query: (text, values) => (isAway ? Promise.reject(new Error("Connection refused")) : pool.query(text, values)),
-      connect: () => pool.connect(),
-    };
-    const { kron } = await start({ outbox: { pool: unsteady, schema: newSchema() } });
-    isAway = false;
-    await inTransaction("commit", (tx) => kron.within(tx).enqueue("note", 1, { id: "first" }));
-    is((await kron.finished("first")).outcome, "SUCCEEDED");
-    await kron.shutdown();
-  });
-
-  test("start() fails if jobs of the outbox could never run, and works after the cause is removed", async () => {
-    const schema = newSchema();
-    await pool.query(`create role ${schema} login`);
-    const kron = make({ outbox: { url: server.url.replace("postgres@", `${schema}@`), schema } });
-    is(await codeOf(() => kron.start()), "KRON_STORE_UNUSABLE");
-    // The user may not create a schema, and needs not.
-    await pool.query(`create schema ${schema} authorization ${schema}`);
-    await kron.start();
-    await kron.shutdown();
-    is(await codeOf(() => make({ outbox: `${server.url}-none` }).start()), "KRON_STORE_FAILED");
-    for (const tls of ["sslmode=verify-full", "sslcert=none.pem"]) {
-      const failure = await make({ outbox: `${server.url}?${tls}` })
-        .start()
-        .catch((error) => error);
-      match(failure?.hint, /sslrootcert=FILE/);
-      match(failure?.message, tls.endsWith(".pem") ? "none.pem" : `at 127.0.0.1:${server.port}`);
-    }
-  });
-
-  test("start() fails without the package pg", async () => {
-    const modules = Module as unknown as { _load(name: string, ...more: unknown[]): unknown };
-    const load = modules._load;
-    modules._load = (name, ...more) => load.call(modules, name === "pg" ? "not-installed" : name, ...more);
-    const failure = await make({ outbox: server.url })
+test("start() fails if jobs of the outbox could never run, and works after the cause is removed", async () => {
+  const schema = newSchema();
+  await pool.query(`create role ${schema} login`);
+  const kron = make({ outbox: { url: server.url.replace("postgres@", `${schema}@`), schema } });
+  is(await codeOf(() => kron.start()), "KRON_STORE_UNUSABLE");
+  // The user may not create a schema, and needs not.
+  await pool.query(`create schema ${schema} authorization ${schema}`);
+  await kron.start();
+  await kron.shutdown();
+  is(await codeOf(() => make({ outbox: `${server.url}-none` }).start()), "KRON_STORE_FAILED");
+  for (const tls of ["sslmode=verify-full", "sslcert=none.pem"]) {
+    const failure = await make({ outbox: `${server.url}?${tls}` })
       .start()
       .catch((error) => error);
-    modules._load = load;
-    equal([failure?.code, failure?.hint], ["KRON_STORE_UNUSABLE", "Run `npm install pg`"]);
-  });
+    match(failure?.hint, /sslrootcert=FILE/);
+    match(failure?.message, tls.endsWith(".pem") ? "none.pem" : `at 127.0.0.1:${server.port}`);
+  }
+});
 
-  test("the URL of Prisma never puts Kron's tables among those of the application", async () => {
-    await pool.query("create database prisma");
-    const url = server.url.replace(/[^/]*$/, "prisma");
-    const shop = new Pool({ connectionString: url });
-    await shop.query("create table store (name text); create table outbox (topic text)");
-    await shop.query("create schema shop; create table shop.orders (id int)");
-    const before = await tablesOf(shop);
-    for (const option of ["outbox", "store"]) {
-      const startAt = (parameters: string) =>
-        start({ [option]: `${url}?${parameters}`, ...(option === "store" && noFiles) });
-      is(await codeOf(() => startAt("schema=shop")), "KRON_STORE_UNUSABLE");
-      is(await codeOf(() => startAt("kron_schema=public")), "KRON_STORE_UNUSABLE");
-      for (const schema of ["schema=public", "schema=shop&kron_schema=kron"]) {
-        const { kron } = await startAt(`connection_limit=1&${schema}&pool_timeout=0&pgbouncer=true&socket_timeout=3`);
-        const { timerId } = await kron.within(shop).enqueue("note");
-        is((await kron.finished(timerId)).outcome, "SUCCEEDED");
-        await kron.shutdown();
-      }
-    }
-    equal(
-      (await tablesOf(shop)).filter((name) => !name.startsWith("kron.")),
-      before,
-    );
-    await shop.end();
-  });
+test("start() fails without the package pg", async () => {
+  const modules = Module as unknown as { _load(name: string, ...more: unknown[]): unknown };
+  const load = modules._load;
+  modules._load = (name, ...more) => load.call(modules, name === "pg" ? "not-installed" : name, ...more);
+  const failure = await make({ outbox: server.url })
+    .start()
+    .catch((error) => error);
+  modules._load = load;
+  equal([failure?.code, failure?.hint], ["KRON_STORE_UNUSABLE", "Run `npm install pg`"]);
+});
 
-  test("a timer of a task runs however late it is taken over, unless it has a limit", async () => {
-    const schema = newSchema();
-    const { kron } = await start({ outbox: { url: server.url, schema } });
-    const at = new Date(Date.now() - 10 * 86_400_000).toISOString();
-    const jobs = [
-      { id: "after", after: "1h" },
-      { id: "at", at },
-      { id: "limit", after: "1h", misfire: { within: "1d" } },
-    ].map((job) => JSON.stringify({ ...job, task: "note" }));
-    await pool.query(
-      `insert into ${schema}.outbox (job, made) select job::json, now() - interval '3 days' from unnest($1::text[]) job`,
-      [jobs],
-    );
-    await untilEmpty(schema);
-    is((await kron.finished("after")).outcome, "SUCCEEDED");
-    is((await kron.finished("at")).outcome, "SUCCEEDED");
-    is((await kron.finished("limit")).outcome, "MISSED");
-    await kron.shutdown();
-  });
-
-  test("every process finds a job as soon as its transaction has committed", async () => {
-    const options = { store: { url: server.url, schema: newSchema() }, ...noFiles };
-    const processes = [(await start(options)).kron, (await start(options)).kron];
-    for (const [at, kron] of [...processes, ...processes].entries()) {
-      await inTransaction("commit", async (tx) => {
-        await kron.within(tx).enqueue("note", at, { id: `job-${at}` });
-        await kron.within(tx).schedule(`later-${at}`, { task: "note", after: "1h" });
-      });
-      const [first, second] = at % 2 === 0 ? processes : [...processes].reverse();
-      is((await first?.finished(`job-${at}`))?.outcome, "SUCCEEDED");
-      ok(await second?.cancel(`later-${at}`));
-    }
-    await Promise.all(processes.map((kron) => kron.shutdown()));
-  });
-
-  test("status() finds a timer as soon as its transaction has committed", async () => {
-    const schema = newSchema();
-    const { kron } = await start({ outbox: { url: server.url, schema } });
-    for (const id of ["a", "b", "c"]) {
-      await inTransaction("commit", (tx) => kron.within(tx).schedule(id, { task: "note", after: "1h" }));
-      is((await kron.status(id))?.state, "scheduled");
-    }
-    is(await kron.status("missing"), undefined);
-    await kron.shutdown();
-  });
-
-  test("status() of unknown timers does not wait for a database that is away, and finds timers when it is back", async () => {
-    const schema = newSchema();
-    let isAway = false;
-    let callCount = 0;
-    const ask = <Answer>(answer: () => Promise<Answer>): Promise<Answer> => {
-      callCount += 1;
-      return isAway ? Promise.reject(new Error("Connection refused")) : answer();
-    };
-    const unsteady: PgPool = {
-      query: (text, values) => ask(() => pool.query(text, values)),
-      connect: () => ask(() => pool.connect()),
-    };
-    const { kron } = await start({ outbox: { pool: unsteady, schema } });
-    isAway = true;
-    is(await kron.status("missing"), undefined);
-    callCount = 0;
-    for (let times = 0; times < 500; times += 1) is(await kron.status("missing"), undefined);
-    ok(callCount < 250, `${callCount} calls`);
-    isAway = false;
-    await inTransaction("commit", (tx) => kron.within(tx).schedule("a", { task: "note", after: "1h" }));
-    is((await kron.status("a"))?.state, "scheduled");
-    await kron.shutdown();
-  });
-
-  test("a frozen process that holds a job does not keep others from theirs", async () => {
-    const schema = newSchema();
-    const warnings: string[] = [];
-    const logger = { ...quiet, warn: (_details: object, message: string) => void warnings.push(message) };
-    const options = { outbox: { url: server.url, schema }, logger };
-    const first = await start(options);
-    await first.kron.shutdown();
-    await pool.query(`insert into ${schema}.outbox (job) values ('{"task":"note","payload":"held"}')`);
-    const frozen = await pool.connect();
-    await frozen.query("begin");
-    await frozen.query(`select 1 from ${schema}.outbox for update`);
-    const { kron, payloads } = await start(options);
-    is(await codeOf(() => kron.history("missing")), "KRON_TIMER_NOT_FOUND");
-    await inTransaction("commit", (tx) => kron.within(tx).enqueue("note", "free"));
-    await until(() => payloads.length === 1, "the free job");
-    equal([payloads, warnings], [["free"], []]);
-    await frozen.query("rollback");
-    frozen.release();
-    await until(() => payloads.length === 2, "the other job");
-    await kron.shutdown();
-  });
-
-  test("finished() and status() say why a committed job cannot be taken over, not that it is unknown", async () => {
-    const schema = newSchema();
-    let isFull = false;
-    const write: Disk["write"] = (...given) => {
-      if (isFull) throw Object.assign(new Error("no space left on device"), { code: "ENOSPC" });
-      return nodeDisk.write(...given);
-    };
-    const { kron, payloads } = await start({ outbox: { url: server.url, schema }, disk: { ...nodeDisk, write } });
-    isFull = true;
-    await inTransaction("commit", (tx) => kron.within(tx).enqueue("note", "late", { id: "job" }));
-    // The first call finds the reason, the second one is answered without another look.
-    for (let times = 0; times < 2; times += 1) is(await codeOf(() => kron.finished("job")), "KRON_DISK_FULL");
-    is(await codeOf(() => kron.status("job")), "KRON_DISK_FULL");
-    isFull = false;
-    await until(() => payloads.length === 1, "the job");
-    is((await kron.finished("job")).outcome, "SUCCEEDED");
-    await kron.shutdown();
-  });
-
-  test("jobs and timers of a tenant are its own", async () => {
-    const schema = newSchema();
-    const { kron, payloads } = await start({ outbox: { url: server.url, schema } });
-    const acme = kron.tenant("acme");
-    await inTransaction("commit", async (tx) => {
-      is((await acme.within(tx).enqueue("note", "job", { id: "job" })).timerId, "job");
-      await acme.within(tx).schedule("later", { task: "note", after: "1h" });
-    });
-    await untilEmpty(schema);
-    is((await acme.finished("job")).outcome, "SUCCEEDED");
-    equal(payloads, ["job"]);
-    equal([(await acme.list()).map(({ id }) => id).sort(), await kron.list()], [["job", "later"], []]);
-    await kron.shutdown();
-  });
-
-  test("a job runs once although the database fails after it was taken over", async () => {
-    const schema = newSchema();
-    let failures = 0;
-    const failing: PgPool = {
-      query: (text, values) => pool.query(text, values),
-      connect: async () => {
-        const client = await pool.connect();
-        return {
-          release: (error) => client.release(error),
-          query: (text, values) => {
-            if (text !== "commit" || failures === 2) return client.query(text, values);
-            failures += 1;
-            return Promise.reject(new Error("Connection terminated"));
-          },
-        };
-      },
-    };
-    const { kron, payloads } = await start({ outbox: { pool: failing, schema } });
-    await inTransaction("commit", async (tx) => {
-      await kron.within(tx).enqueue("note", "job");
-      await kron.within(tx).schedule("timer", { task: "note", at: Date.now() - 3 * 86_400_000, payload: "replaced" });
-      await kron.within(tx).schedule("timer", { task: "note", after: 0, payload: "timer" });
-    });
-    await untilEmpty(schema);
-    // The rows are deleted when the timers exist, which may be before they have run.
-    await until(() => payloads.length >= 2, "both have run");
-    is(failures, 2);
-    equal([...payloads].sort(), ["job", "timer"]);
-    await kron.shutdown();
-  });
-
-  test("rows can be written with SQL, and an invalid one stays with the reason", async () => {
-    const schema = newSchema();
-    const { kron, payloads } = await start({ outbox: { url: server.url, schema } });
-    const jobs = [
-      '{"task":"note","payload":1}',
-      '{"task":"note","after":"soon","id":"x"}',
-      "[]",
-      '{"task":"note","payload":2}',
-    ];
-    await pool.query(`insert into ${schema}.outbox (job) select unnest($1::text[])::json`, [jobs]);
-    await until(() => payloads.length === 2, "two jobs");
-    equal(payloads, [1, 2]);
-    await until(async () => {
-      const { rows } = await pool.query(`select error from ${schema}.outbox where error is not null`);
-      return rows.length === 2;
-    }, "two refused jobs");
-    const { rows } = await pool.query(`select error from ${schema}.outbox order by id`);
-    match(String(rows[0]?.error), /Expected after to be a duration/);
-    await kron.shutdown();
-  });
-
-  /** Writes rows as another program would, and returns the reasons of those that stay. */
-  const refusalsOf = async (database: PgPool, schema: string, jobs: readonly object[]): Promise<string[]> => {
-    const texts = jobs.map((job) => JSON.stringify(job));
-    await database.query(`insert into ${schema}.outbox (job) select unnest($1::text[])::json`, [texts]);
-    const waiting = `select 1 from ${schema}.outbox where error is null`;
-    await until(async () => (await database.query(waiting)).rows.length === 0, "all rows are taken or refused");
-    const { rows } = await database.query(`select error from ${schema}.outbox order by id`);
-    return rows.map(({ error }) => String(error));
-  };
-
-  test("a row can't take a reserved ID, and gets a valid one whatever its task is called", async () => {
-    const schema = newSchema();
-    const { kron } = await start({ outbox: { url: server.url, schema } });
-    const reserved = { task: "note", id: "kron:notify:1-0" };
-    is(await codeOf(() => kron.within(pool).enqueue([reserved])), "KRON_ID_INVALID");
-    const rows = [reserved, { ...reserved, after: 0 }, { task: "n".repeat(200) }, { task: "kron" }];
-    is((await refusalsOf(pool, schema, rows)).length, 2);
-    is((await kron.list({ prefix: "job:" })).length, 2);
-    await kron.shutdown();
-  });
-
-  test("a row names a task, never a command, module, request or callback", async () => {
-    const schema = newSchema();
-    const { kron } = await start({ outbox: { url: server.url, schema } });
-    const targets = [{ command: "true", shell: true }, { module: "./job.js" }, { http: "http://127.0.0.1/" }, {}];
-    const jobs = targets.flatMap((target) => [target, { ...target, id: "x", after: "1h" }]);
-    const refusals = await refusalsOf(pool, schema, jobs);
-    equal(
-      refusals.map((text) => /^Expected a task/.test(text)),
-      jobs.map(() => true),
-    );
-    equal(await kron.list(), []);
-    const asked = () => kron.within(pool).schedule("x", { after: "1h", command: ["true"] } as never);
-    is(await codeOf(asked), "KRON_OPTION_INVALID");
-    await kron.shutdown();
-  });
-
-  test("a row changes only one-shots of its task, whichever process takes it over", async () => {
-    for (const isAttached of [false, true]) {
-      const schema = newSchema();
-      const outbox = { url: server.url, schema };
-      const { kron } = await start(isAttached ? {} : { outbox });
-      const taker = isAttached ? make({ outbox, dataDir: (await kron.runtime()).dataDir }) : kron;
-      await taker.start({ attach: true });
-      await kron.schedule("callback", { after: "1h" }, () => undefined);
-      await kron.schedule("command", { after: "1h", command: ["true"] });
-      await kron.schedule("daily", { every: "1d", task: "note" });
-      await kron.schedule("other", { after: "1h", task: "other" });
-      const before = await kron.list();
-      await kron.schedule("own", { after: "1h", task: "note" });
-      const changes = [...before, { id: "own" }].map(({ id }) => ({ id, task: "note", after: "2h", payload: 1 }));
-      const weekly = { id: "weekly", task: "note", every: "7d" };
-      const payloadOnly = { id: "daily", every: "1d", task: "note", payload: 1 };
-      const refusals = await refusalsOf(pool, schema, [...changes, payloadOnly, weekly, weekly]);
-      const refused = refusals.map(
-        (text) => /^(?:Timer|The id) "(\w+)" (?:exists and is no one-shot|belongs to)/.exec(text)?.[1],
-      );
-      equal(refused, ["callback", "command", "daily", "other", "daily"]);
-      const after = await kron.list();
-      equal(after.slice(0, 4), before);
-      equal(
-        after.slice(4).map(({ id, payload }) => [id, payload]),
-        [
-          ["own", 1],
-          ["weekly", undefined],
-        ],
-      );
-      is(await codeOf(() => taker.within(pool).schedule("weekly", { task: "note", every: "1d" })), "KRON_FORBIDDEN");
-      await taker.shutdown();
+test("the URL of Prisma never puts Kron's tables among those of the application", async () => {
+  await pool.query("create database prisma");
+  const url = server.url.replace(/[^/]*$/, "prisma");
+  const shop = new Pool({ connectionString: url });
+  await shop.query("create table store (name text); create table outbox (topic text)");
+  await shop.query("create schema shop; create table shop.orders (id int)");
+  const before = await tablesOf(shop);
+  for (const option of ["outbox", "store"]) {
+    const startAt = (parameters: string) =>
+      start({ [option]: `${url}?${parameters}`, ...(option === "store" && noFiles) });
+    is(await codeOf(() => startAt("schema=shop")), "KRON_STORE_UNUSABLE");
+    is(await codeOf(() => startAt("kron_schema=public")), "KRON_STORE_UNUSABLE");
+    for (const schema of ["schema=public", "schema=shop&kron_schema=kron"]) {
+      const { kron } = await startAt(`connection_limit=1&${schema}&pool_timeout=0&pgbouncer=true&socket_timeout=3`);
+      const { timerId } = await kron.within(shop).enqueue("note");
+      is((await kron.finished(timerId)).outcome, "SUCCEEDED");
       await kron.shutdown();
     }
-  });
+  }
+  equal(
+    (await tablesOf(shop)).filter((name) => !name.startsWith("kron.")),
+    before,
+  );
+  await shop.end();
+});
 
-  test("each request in a transaction counts, also in the same millisecond", async () => {
+test("a timer of a task runs however late it is taken over, unless it has a limit", async () => {
+  const schema = newSchema();
+  const { kron } = await start({ outbox: { url: server.url, schema } });
+  const at = new Date(Date.now() - 10 * 86_400_000).toISOString();
+  const jobs = [
+    { id: "after", after: "1h" },
+    { id: "at", at },
+    { id: "limit", after: "1h", misfire: { within: "1d" } },
+  ].map((job) => JSON.stringify({ ...job, task: "note" }));
+  await pool.query(
+    `insert into ${schema}.outbox (job, made) select job::json, now() - interval '3 days' from unnest($1::text[]) job`,
+    [jobs],
+  );
+  await untilEmpty(schema);
+  is((await kron.finished("after")).outcome, "SUCCEEDED");
+  is((await kron.finished("at")).outcome, "SUCCEEDED");
+  is((await kron.finished("limit")).outcome, "MISSED");
+  await kron.shutdown();
+});
+
+test("every process finds a job as soon as its transaction has committed", async () => {
+  const options = { store: { url: server.url, schema: newSchema() }, ...noFiles };
+  const processes = [(await start(options)).kron, (await start(options)).kron];
+  for (const [at, kron] of [...processes, ...processes].entries()) {
+    await inTransaction("commit", async (tx) => {
+      await kron.within(tx).enqueue("note", at, { id: `job-${at}` });
+      await kron.within(tx).schedule(`later-${at}`, { task: "note", after: "1h" });
+    });
+    const [first, second] = at % 2 === 0 ? processes : [...processes].reverse();
+    is((await first?.finished(`job-${at}`))?.outcome, "SUCCEEDED");
+    ok(await second?.cancel(`later-${at}`));
+  }
+  await Promise.all(processes.map((kron) => kron.shutdown()));
+});
+
+test("status() finds a timer as soon as its transaction has committed", async () => {
+  const schema = newSchema();
+  const { kron } = await start({ outbox: { url: server.url, schema } });
+  for (const id of ["a", "b", "c"]) {
+    await inTransaction("commit", (tx) => kron.within(tx).schedule(id, { task: "note", after: "1h" }));
+    is((await kron.status(id))?.state, "scheduled");
+  }
+  is(await kron.status("missing"), undefined);
+  await kron.shutdown();
+});
+
+test("status() of unknown timers does not wait for a database that is away, and finds timers when it is back", async () => {
+  const schema = newSchema();
+  let isAway = false;
+  let callCount = 0;
+  const ask = <Answer>(answer: () => Promise<Answer>): Promise<Answer> => {
+    callCount += 1;
+    return isAway ? Promise.reject(new Error("Connection refused")) : answer();
+  };
+  const unsteady: PgPool = {
+    query: (text, values) => ask(() => pool.query(text, values)),
+    connect: () => ask(() => pool.connect()),
+  };
+  const { kron } = await start({ outbox: { pool: unsteady, schema } });
+  isAway = true;
+  is(await kron.status("missing"), undefined);
+  callCount = 0;
+  for (let times = 0; times < 500; times += 1) is(await kron.status("missing"), undefined);
+  ok(callCount < 250, `${callCount} calls`);
+  isAway = false;
+  await inTransaction("commit", (tx) => kron.within(tx).schedule("a", { task: "note", after: "1h" }));
+  is((await kron.status("a"))?.state, "scheduled");
+  await kron.shutdown();
+});
+
+test("a frozen process that holds a job does not keep others from theirs", async () => {
+  const schema = newSchema();
+  const warnings: string[] = [];
+  const logger = { ...quiet, warn: (_details: object, message: string) => void warnings.push(message) };
+  const options = { outbox: { url: server.url, schema }, logger };
+  const first = await start(options);
+  await first.kron.shutdown();
+  await pool.query(`insert into ${schema}.outbox (job) values ('{"task":"note","payload":"held"}')`);
+  const frozen = await pool.connect();
+  await frozen.query("begin");
+  await frozen.query(`select 1 from ${schema}.outbox for update`);
+  const { kron, payloads } = await start(options);
+  is(await codeOf(() => kron.history("missing")), "KRON_TIMER_NOT_FOUND");
+  await inTransaction("commit", (tx) => kron.within(tx).enqueue("note", "free"));
+  await until(() => payloads.length === 1, "the free job");
+  equal([payloads, warnings], [["free"], []]);
+  await frozen.query("rollback");
+  frozen.release();
+  await until(() => payloads.length === 2, "the other job");
+  await kron.shutdown();
+});
+
+test("finished() and status() say why a committed job cannot be taken over, not that it is unknown", async () => {
+  const schema = newSchema();
+  let isFull = false;
+  const write: Disk["write"] = (...given) => {
+    if (isFull) throw Object.assign(new Error("no space left on device"), { code: "ENOSPC" });
+    return nodeDisk.write(...given);
+  };
+  const { kron, payloads } = await start({ outbox: { url: server.url, schema }, disk: { ...nodeDisk, write } });
+  isFull = true;
+  await inTransaction("commit", (tx) => kron.within(tx).enqueue("note", "late", { id: "job" }));
+  // The first call finds the reason, the second one is answered without another look.
+  for (let times = 0; times < 2; times += 1) is(await codeOf(() => kron.finished("job")), "KRON_DISK_FULL");
+  is(await codeOf(() => kron.status("job")), "KRON_DISK_FULL");
+  isFull = false;
+  await until(() => payloads.length === 1, "the job");
+  is((await kron.finished("job")).outcome, "SUCCEEDED");
+  await kron.shutdown();
+});
+
+test("jobs and timers of a tenant are its own", async () => {
+  const schema = newSchema();
+  const { kron, payloads } = await start({ outbox: { url: server.url, schema } });
+  const acme = kron.tenant("acme");
+  await inTransaction("commit", async (tx) => {
+    is((await acme.within(tx).enqueue("note", "job", { id: "job" })).timerId, "job");
+    await acme.within(tx).schedule("later", { task: "note", after: "1h" });
+  });
+  await untilEmpty(schema);
+  is((await acme.finished("job")).outcome, "SUCCEEDED");
+  equal(payloads, ["job"]);
+  equal([(await acme.list()).map(({ id }) => id).sort(), await kron.list()], [["job", "later"], []]);
+  await kron.shutdown();
+});
+
+test("a job runs once although the database fails after it was taken over", async () => {
+  const schema = newSchema();
+  let failures = 0;
+  const failing: PgPool = {
+    query: (text, values) => pool.query(text, values),
+    connect: async () => {
+      const client = await pool.connect();
+      return {
+        release: (error) => client.release(error),
+        query: (text, values) => {
+          if (text !== "commit" || failures === 2) return client.query(text, values);
+          failures += 1;
+          return Promise.reject(new Error("Connection terminated"));
+        },
+      };
+    },
+  };
+  const { kron, payloads } = await start({ outbox: { pool: failing, schema } });
+  await inTransaction("commit", async (tx) => {
+    await kron.within(tx).enqueue("note", "job");
+    await kron.within(tx).schedule("timer", { task: "note", at: Date.now() - 3 * 86_400_000, payload: "replaced" });
+    await kron.within(tx).schedule("timer", { task: "note", after: 0, payload: "timer" });
+  });
+  await untilEmpty(schema);
+  // The rows are deleted when the timers exist, which may be before they have run.
+  await until(() => payloads.length >= 2, "both have run");
+  is(failures, 2);
+  equal([...payloads].sort(), ["job", "timer"]);
+  await kron.shutdown();
+});
+
+test("rows can be written with SQL, and an invalid one stays with the reason", async () => {
+  const schema = newSchema();
+  const { kron, payloads } = await start({ outbox: { url: server.url, schema } });
+  const jobs = [
+    '{"task":"note","payload":1}',
+    '{"task":"note","after":"soon","id":"x"}',
+    "[]",
+    '{"task":"note","payload":2}',
+  ];
+  await pool.query(`insert into ${schema}.outbox (job) select unnest($1::text[])::json`, [jobs]);
+  await until(() => payloads.length === 2, "two jobs");
+  equal(payloads, [1, 2]);
+  await until(async () => {
+    const { rows } = await pool.query(`select error from ${schema}.outbox where error is not null`);
+    return rows.length === 2;
+  }, "two refused jobs");
+  const { rows } = await pool.query(`select error from ${schema}.outbox order by id`);
+  match(String(rows[0]?.error), /Expected after to be a duration/);
+  await kron.shutdown();
+});
+
+/** Writes rows as another program would, and returns the reasons of those that stay. */
+const refusalsOf = async (database: PgPool, schema: string, jobs: readonly object[]): Promise<string[]> => {
+  const texts = jobs.map((job) => JSON.stringify(job));
+  await database.query(`insert into ${schema}.outbox (job) select unnest($1::text[])::json`, [texts]);
+  const waiting = `select 1 from ${schema}.outbox where error is null`;
+  await until(async () => (await database.query(waiting)).rows.length === 0, "all rows are taken or refused");
+  const { rows } = await database.query(`select error from ${schema}.outbox order by id`);
+  return rows.map(({ error }) => String(error));
+};
+
+test("a row can't take a reserved ID, and gets a valid one whatever its task is called", async () => {
+  const schema = newSchema();
+  const { kron } = await start({ outbox: { url: server.url, schema } });
+  const reserved = { task: "note", id: "kron:notify:1-0" };
+  is(await codeOf(() => kron.within(pool).enqueue([reserved])), "KRON_ID_INVALID");
+  const rows = [reserved, { ...reserved, after: 0 }, { task: "n".repeat(200) }, { task: "kron" }];
+  is((await refusalsOf(pool, schema, rows)).length, 2);
+  is((await kron.list({ prefix: "job:" })).length, 2);
+  await kron.shutdown();
+});
+
+test("a row names a task, never a command, module, request or callback", async () => {
+  const schema = newSchema();
+  const { kron } = await start({ outbox: { url: server.url, schema } });
+  const targets = [{ command: "true", shell: true }, { module: "./job.js" }, { http: "http://127.0.0.1/" }, {}];
+  const jobs = targets.flatMap((target) => [target, { ...target, id: "x", after: "1h" }]);
+  const refusals = await refusalsOf(pool, schema, jobs);
+  equal(
+    refusals.map((text) => /^Expected a task/.test(text)),
+    jobs.map(() => true),
+  );
+  equal(await kron.list(), []);
+  const asked = () => kron.within(pool).schedule("x", { after: "1h", command: ["true"] } as never);
+  is(await codeOf(asked), "KRON_OPTION_INVALID");
+  await kron.shutdown();
+});
+
+test("a row changes only one-shots of its task, whichever process takes it over", async () => {
+  for (const isAttached of [false, true]) {
     const schema = newSchema();
-    const clock = new VirtualClock();
-    const { kron, payloads } = await start({ outbox: { url: server.url, schema }, clock });
-    for (let count = 1; count <= 2; count++) {
-      await kron.within(pool).schedule("page", { task: "note", after: 0 });
-      await untilEmpty(schema);
-      await clock.advance(count - 1);
-    }
+    const outbox = { url: server.url, schema };
+    const { kron } = await start(isAttached ? {} : { outbox });
+    const taker = isAttached ? make({ outbox, dataDir: (await kron.runtime()).dataDir }) : kron;
+    await taker.start({ attach: true });
+    await kron.schedule("callback", { after: "1h" }, () => undefined);
+    await kron.schedule("command", { after: "1h", command: ["true"] });
+    await kron.schedule("daily", { every: "1d", task: "note" });
+    await kron.schedule("other", { after: "1h", task: "other" });
+    const before = await kron.list();
+    await kron.schedule("own", { after: "1h", task: "note" });
+    const changes = [...before, { id: "own" }].map(({ id }) => ({ id, task: "note", after: "2h", payload: 1 }));
+    const weekly = { id: "weekly", task: "note", every: "7d" };
+    const payloadOnly = { id: "daily", every: "1d", task: "note", payload: 1 };
+    const refusals = await refusalsOf(pool, schema, [...changes, payloadOnly, weekly, weekly]);
+    const refused = refusals.map(
+      (text) => /^(?:Timer|The id) "(\w+)" (?:exists and is no one-shot|belongs to)/.exec(text)?.[1],
+    );
+    equal(refused, ["callback", "command", "daily", "other", "daily"]);
+    const after = await kron.list();
+    equal(after.slice(0, 4), before);
+    equal(
+      after.slice(4).map(({ id, payload }) => [id, payload]),
+      [
+        ["own", 1],
+        ["weekly", undefined],
+      ],
+    );
+    is(await codeOf(() => taker.within(pool).schedule("weekly", { task: "note", every: "1d" })), "KRON_FORBIDDEN");
+    await taker.shutdown();
     await kron.shutdown();
-    is(payloads.length, 2);
-  });
+  }
+});
 
-  test("the id of another task is refused in the transaction, and a row with it stays with the reason", async () => {
-    const schema = newSchema();
-    const { kron } = await start({ outbox: { url: server.url, schema } });
-    await kron.enqueue("note", 1, { id: "42" });
-    const tx = kron.within(pool);
-    is(await codeOf(() => tx.enqueue("invoice", 1, { id: "42" })), "KRON_ID_TAKEN");
-    is(await codeOf(() => tx.enqueue([{ task: "note" }, { task: "invoice", id: "42" }])), "KRON_ID_TAKEN");
-    is(await codeOf(() => tx.schedule("42", { task: "invoice", after: 0 })), "KRON_ID_TAKEN");
-    const refusals = await refusalsOf(pool, schema, [
-      { task: "invoice", id: "42" },
-      { task: "note", id: "42" },
-    ]);
-    equal(refusals, ['The id "42" belongs to a one-shot of the task "note", so "invoice" cannot have it']);
-    await kron.shutdown();
-  });
+test("each request in a transaction counts, also in the same millisecond", async () => {
+  const schema = newSchema();
+  const clock = new VirtualClock();
+  const { kron, payloads } = await start({ outbox: { url: server.url, schema }, clock });
+  for (let count = 1; count <= 2; count++) {
+    await kron.within(pool).schedule("page", { task: "note", after: 0 });
+    await untilEmpty(schema);
+    await clock.advance(count - 1);
+  }
+  await kron.shutdown();
+  is(payloads.length, 2);
+});
 
-  test("rows that are too large, or whose reason the database cannot store, hold back no others", async () => {
-    await pool.query("create database latin template template0 encoding 'LATIN1' lc_collate 'C' lc_ctype 'C'");
-    const latin = new Pool({ connectionString: server.url.replace(/[^/]*$/, "latin") });
-    const { kron, payloads } = await start({ outbox: { pool: latin } });
-    const large = { task: "note", payload: "x".repeat(1024 * 1024) };
-    const refusals = await refusalsOf(latin, "kron", [
-      { task: "note", id: "n".repeat(300) },
-      large,
-      { task: "note", payload: 1 },
-    ]);
-    match(refusals.join("\n"), /^Expected .*\.\.\..*\nExpected a job of at most 1048576 bytes[^\n]*$/);
-    await until(() => payloads.length === 1, "the valid job");
-    await kron.shutdown();
-    await latin.end();
-  });
+test("the id of another task is refused in the transaction, and a row with it stays with the reason", async () => {
+  const schema = newSchema();
+  const { kron } = await start({ outbox: { url: server.url, schema } });
+  await kron.enqueue("note", 1, { id: "42" });
+  const tx = kron.within(pool);
+  is(await codeOf(() => tx.enqueue("invoice", 1, { id: "42" })), "KRON_ID_TAKEN");
+  is(await codeOf(() => tx.enqueue([{ task: "note" }, { task: "invoice", id: "42" }])), "KRON_ID_TAKEN");
+  is(await codeOf(() => tx.schedule("42", { task: "invoice", after: 0 })), "KRON_ID_TAKEN");
+  const refusals = await refusalsOf(pool, schema, [
+    { task: "invoice", id: "42" },
+    { task: "note", id: "42" },
+  ]);
+  equal(refusals, ['The id "42" belongs to a one-shot of the task "note", so "invoice" cannot have it']);
+  await kron.shutdown();
+});
 
-  test("a job may have any letter, and a row with bytes that are no letters holds back no others", async () => {
-    await pool.query("create database windows template template0 encoding 'WIN1252' lc_collate 'C' lc_ctype 'C'");
-    const windows = new Pool({ connectionString: server.url.replace(/[^/]*$/, "windows") });
-    const { kron, payloads } = await start({ outbox: { pool: windows } });
-    await windows.query(`insert into kron.outbox (job, made) values
+test("rows that are too large, or whose reason the database cannot store, hold back no others", async () => {
+  await pool.query("create database latin template template0 encoding 'LATIN1' lc_collate 'C' lc_ctype 'C'");
+  const latin = new Pool({ connectionString: server.url.replace(/[^/]*$/, "latin") });
+  const { kron, payloads } = await start({ outbox: { pool: latin } });
+  const large = { task: "note", payload: "x".repeat(1024 * 1024) };
+  const refusals = await refusalsOf(latin, "kron", [
+    { task: "note", id: "n".repeat(300) },
+    large,
+    { task: "note", payload: 1 },
+  ]);
+  match(refusals.join("\n"), /^Expected .*\.\.\..*\nExpected a job of at most 1048576 bytes[^\n]*$/);
+  await until(() => payloads.length === 1, "the valid job");
+  await kron.shutdown();
+  await latin.end();
+});
+
+test("a job may have any letter, and a row with bytes that are no letters holds back no others", async () => {
+  await pool.query("create database windows template template0 encoding 'WIN1252' lc_collate 'C' lc_ctype 'C'");
+  const windows = new Pool({ connectionString: server.url.replace(/[^/]*$/, "windows") });
+  const { kron, payloads } = await start({ outbox: { pool: windows } });
+  await windows.query(`insert into kron.outbox (job, made) values
       (('{"task":"note","payload":"' || chr(129) || '"}')::json, now()), ('{"task":"note","id":"a","after":0}', '-infinity')`);
-    await kron.within(windows).enqueue("note", "東 😀");
-    match((await refusalsOf(windows, "kron", [])).join("\n"), /^.*0x81.*\n.*after 1970$/);
-    await until(() => payloads.length === 1, "the valid job");
-    equal(payloads, ["東 😀"]);
-    await kron.shutdown();
-    await windows.end();
-  });
+  await kron.within(windows).enqueue("note", "東 😀");
+  match((await refusalsOf(windows, "kron", [])).join("\n"), /^.*0x81.*\n.*after 1970$/);
+  await until(() => payloads.length === 1, "the valid job");
+  equal(payloads, ["東 😀"]);
+  await kron.shutdown();
+  await windows.end();
+});
 
-  test("after counts from the call, whatever the clocks of the writer and the database show", async () => {
-    const outbox = { url: server.url, schema: newSchema() };
-    const clock = skewedClock(-86_400_000);
-    const { kron } = await start({ outbox, clock });
-    const beforeMs = clock.nowMs();
-    await make({ outbox, clock: skewedClock(86_400_000) })
-      .within(pool)
-      .schedule("later", { task: "note", after: "1h" });
-    const askedMs = ((await kron.status("later"))?.nextRunAtMs ?? 0) - 3_600_000;
-    ok(askedMs >= beforeMs - 1 && askedMs <= clock.nowMs(), `${askedMs - beforeMs}`);
-    await kron.shutdown();
-  });
+test("after counts from the call, whatever the clocks of the writer and the database show", async () => {
+  const outbox = { url: server.url, schema: newSchema() };
+  const clock = skewedClock(-86_400_000);
+  const { kron } = await start({ outbox, clock });
+  const beforeMs = clock.nowMs();
+  await make({ outbox, clock: skewedClock(86_400_000) })
+    .within(pool)
+    .schedule("later", { task: "note", after: "1h" });
+  const askedMs = ((await kron.status("later"))?.nextRunAtMs ?? 0) - 3_600_000;
+  ok(askedMs >= beforeMs - 1 && askedMs <= clock.nowMs(), `${askedMs - beforeMs}`);
+  await kron.shutdown();
+});
 
-  test("within() refuses what Kron could not carry out, before a row is written", async () => {
-    const kron = make({ outbox: server.url });
-    const statements: string[] = [];
-    const within = kron.within(async (statement: string) => {
-      statements.push(statement);
-    });
-    is(await codeOf(() => within.enqueue("note", new Uint8Array(1))), "KRON_PAYLOAD_INVALID");
-    is(await codeOf(() => within.enqueue("")), "KRON_OPTION_INVALID");
-    is(await codeOf(() => within.schedule("x", { task: "note", after: "soon" })), "KRON_DURATION_INVALID");
-    is(await codeOf(() => within.schedule("x", { after: 1, fn: () => 0 } as never)), "KRON_OPTION_INVALID");
-    is(statements.length, 0);
-    await within.enqueue("note");
-    match(statements[0] ?? "", /^insert into "kron"\.outbox/);
-    const prisma = { $executeRawUnsafe: () => Promise.reject(new Error("Raw query failed. Code: `42P01`.")) };
-    is(await codeOf(() => kron.within(prisma).enqueue("note")), "KRON_STORE_UNUSABLE");
-    is(await codeOf(() => make({}).within(pool)), "KRON_OPTION_INVALID");
-    is(await codeOf(() => kron.within(5 as never)), "KRON_OPTION_INVALID");
+test("within() refuses what Kron could not carry out, before a row is written", async () => {
+  const kron = make({ outbox: server.url });
+  const statements: string[] = [];
+  const within = kron.within(async (statement: string) => {
+    statements.push(statement);
   });
+  is(await codeOf(() => within.enqueue("note", new Uint8Array(1))), "KRON_PAYLOAD_INVALID");
+  is(await codeOf(() => within.enqueue("")), "KRON_OPTION_INVALID");
+  is(await codeOf(() => within.schedule("x", { task: "note", after: "soon" })), "KRON_DURATION_INVALID");
+  is(await codeOf(() => within.schedule("x", { after: 1, fn: () => 0 } as never)), "KRON_OPTION_INVALID");
+  is(statements.length, 0);
+  await within.enqueue("note");
+  match(statements[0] ?? "", /^insert into "kron"\.outbox/);
+  const prisma = { $executeRawUnsafe: () => Promise.reject(new Error("Raw query failed. Code: `42P01`.")) };
+  is(await codeOf(() => kron.within(prisma).enqueue("note")), "KRON_STORE_UNUSABLE");
+  is(await codeOf(() => make({}).within(pool)), "KRON_OPTION_INVALID");
+  is(await codeOf(() => kron.within(5 as never)), "KRON_OPTION_INVALID");
+});
 
-  test("a runtime that cannot read jobs for a while reports it once, and gets them later", async () => {
-    const logged: string[] = [];
-    const note = (_details: object, message: string): void => {
-      logged.push(message);
-    };
-    const outbox = { place: pool, schema: newSchema(), mayShareSchema: true };
-    const settings = checkKronOptions({ logger: { ...quiet, warn: note, info: note } });
-    let tries = 0;
-    const enqueue = async (): Promise<readonly ScheduleResult[]> => {
-      tries += 1;
-      if (tries < 4) throw new Error("The disk is full");
-      return [];
-    };
-    const taking = new Outbox({
-      outbox,
-      settings,
-      recurrences: new Recurrences(systemZones()),
-      tasks: { check: () => undefined },
-      finished: () => Promise.reject(new Error("Not asked for")),
-      starting: () => undefined,
-      isResponsible: () => true,
-      ask: (question) => question({ enqueue } as unknown as Runtime),
-    });
-    await taking.open();
-    taking.begin();
-    await taking.within(pool, null).enqueue("note");
-    await until(() => logged.length === 2, "a warning and its end");
-    is(tries, 4);
-    equal(logged, ["Jobs cannot be read from the outbox in the database", "Jobs can be read from the outbox again"]);
-    await taking.end();
+test("a runtime that cannot read jobs for a while reports it once, and gets them later", async () => {
+  const logged: string[] = [];
+  const note = (_details: object, message: string): void => {
+    logged.push(message);
+  };
+  const outbox = { place: pool, schema: newSchema(), mayShareSchema: true };
+  const settings = checkKronOptions({ logger: { ...quiet, warn: note, info: note } });
+  let tries = 0;
+  const enqueue = async (): Promise<readonly ScheduleResult[]> => {
+    tries += 1;
+    if (tries < 4) throw new Error("The disk is full");
+    return [];
+  };
+  const taking = new Outbox({
+    outbox,
+    settings,
+    recurrences: new Recurrences(systemZones()),
+    tasks: { check: () => undefined },
+    finished: () => Promise.reject(new Error("Not asked for")),
+    starting: () => undefined,
+    isResponsible: () => true,
+    ask: (question) => question({ enqueue } as unknown as Runtime),
   });
+  await taking.open();
+  taking.begin();
+  await taking.within(pool, null).enqueue("note");
+  await until(() => logged.length === 2, "a warning and its end");
+  is(tries, 4);
+  equal(logged, ["Jobs cannot be read from the outbox in the database", "Jobs can be read from the outbox again"]);
+  await taking.end();
+});
 
-  test("with a store the outbox is in the same database, and any process can hand over", async () => {
-    const store = { url: server.url, schema: newSchema(), lease: "2s" };
-    const { kron, payloads } = await start({ dataDir: undefined, store });
-    const producer = make({ dataDir: undefined, store });
-    await inTransaction("commit", (tx) => producer.within(tx).enqueue("note", 7));
-    await until(() => payloads.length === 1, "a job");
-    ok(payloads[0] === 7);
-    await kron.shutdown();
-  });
-}
+test("with a store the outbox is in the same database, and any process can hand over", async () => {
+  const store = { url: server.url, schema: newSchema(), lease: "2s" };
+  const { kron, payloads } = await start({ dataDir: undefined, store });
+  const producer = make({ dataDir: undefined, store });
+  await inTransaction("commit", (tx) => producer.within(tx).enqueue("note", 7));
+  await until(() => payloads.length === 1, "a job");
+  ok(payloads[0] === 7);
+  await kron.shutdown();
+});
 
 test.run();

@@ -155,188 +155,187 @@ test("a lease is not lost if the process was too busy to read the answer of the 
   answers[1]?.();
 });
 
-if (postgresMissing !== undefined) test.skip("all", postgresMissing);
-else {
-  test.before(async () => {
-    server = await PostgresServer.start("fsync=off");
-  });
-  test.after(() => server.remove());
+test.skipRest(postgresMissing);
 
-  for (const fault of ["lost", "unsent"] as const) {
-    test(`an append whose answer is ${fault} is settled, and its entries exist once`, async () => {
-      const space = await freshSpace(server);
-      const { log, sink, lease, faults } = await own(space);
-      faults.next = once(fault);
-      const entries = [entryOf(1), entryOf(2), entryOf(3)];
-      for (const entry of entries) log.propose(entry);
-      await log.close();
-      equal(
-        sink.committedEntries.map(([index, , entry]) => [index, entry]),
-        entries.map((entry, at) => [at + 1, entry]),
-      );
-      equal(await entriesOf(space), entries);
-      await lease.close();
-      await space.database.close();
-    });
-  }
+test.before(async () => {
+  server = await PostgresServer.start("fsync=off");
+});
+test.after(() => server.remove());
 
-  test("an owner of an earlier epoch cannot complete a copy of the state", async () => {
-    const space = await freshSpace(server);
-    const first = await own(space);
-    const second = await takeFrom(space, first.lease.epoch);
-    // Any file.
-    const path = fileURLToPath(import.meta.url);
-    const copy = { seq: 0, kind: "file", number: 1 } as const;
-    const upload = (epoch: number) => uploadCopy(space, { ...copy, epoch }, nodeDisk, path, () => true);
-    is(await codeOf(() => upload(first.lease.epoch)), "KRON_NOT_LEADER");
-    is(await findCopy(space), undefined);
-    await upload(second);
-    equal(await findCopy(space), { ...copy, epoch: second, parts: 1, position: 2 });
-    await first.lease.close();
-    await space.database.close();
-  });
-
-  test("a log that another process took over while it was read is held, not damaged", async () => {
-    const space = await freshSpace(server);
-    const directory = mkdtempSync(join(tmpdir(), "kron-taken-"));
-    const tools = { clock, random: systemRandom(), disk: nodeDisk, report: () => undefined };
-    const options = { ...tools, directory, profile: "standard", durability: { kind: "always" } } as const;
-    const locked = await PostgresJournal.lock(space, undefined, options);
-    await space.database.query(`select setval('${space.schema}.lease_0', 0)`);
-    const next = await own(space);
-    next.log.propose(entryOf(1));
-    await next.log.drain();
-    next.lease.lose("the test is over");
-    is(await codeOf(async () => locked.recover(undefined, () => undefined)), "KRON_JOURNAL_CORRUPT");
-    is(await codeOf(async () => locked.abandon()), "KRON_STORE_HELD");
-    rmSync(directory, { recursive: true });
-    await space.database.close();
-  });
-
-  test("an owner of an earlier epoch cannot write, and gets an error", async () => {
-    const space = await freshSpace(server);
-    const first = await own(space);
-    first.log.propose(entryOf(1));
-    await first.log.drain();
-    const second = await takeFrom(space, first.lease.epoch);
-    first.log.propose(entryOf(2));
-    await first.log.drain();
-    equal([first.sink.refusedEntries, first.sink.refusals[0]?.code], [[entryOf(2)], "KRON_NOT_LEADER"]);
-    is(first.lease.lost?.code, "KRON_NOT_LEADER");
-    equal(await entriesOf(space), [entryOf(1)]);
-    is(await space.append(1, 2, second + 1, new Uint8Array(0)), false, "a later epoch");
-    is(await space.append(0, 1, second, new Uint8Array(0)), false, "a position before the end");
-    is(await space.append(2, 3, second, new Uint8Array(0)), false, "a position behind the end");
-    await space.database.close();
-  });
-
-  test("an append waits for the disk of the server also if synchronous_commit is turned off later", async () => {
-    const { database, schema } = await freshSpace(server);
-    // A deferred trigger sees the setting that the commit has.
-    await database.query(`create table ${schema}.seen (setting text default current_setting('synchronous_commit'));
-      create function ${schema}.see() returns trigger language plpgsql as 'begin insert into ${schema}.seen default values; return null; end';
-      create constraint trigger see after insert on ${schema}.log initially deferred for each row
-        when (new.frames is not null) execute function ${schema}.see()`);
-    const space = new Space(Database.open(`${server.url}?options=-c%20synchronous_commit%3Doff`), schema, 60_000);
-    const epoch = await takeFrom(space, 0);
-    for (const [seq, isSynced] of [true, false].entries())
-      ok(await space.append(seq, seq + 1, epoch, new Uint8Array(8), isSynced));
-    equal((await database.query(`select setting from ${schema}.seen`)).rows, [{ setting: "on" }, { setting: "off" }]);
-    await Promise.all([database.close(), space.database.close()]);
-  });
-
-  test("an append that began before another owner took over writes nothing", async () => {
-    const space = await freshSpace(server);
-    const first = await takeFrom(space, 0);
-    const waiting = "select from pg_locks where not granted";
-    const { appended } = await space.database.transaction(async (query) => {
-      const inside = Database.open({ query, connect: () => Promise.reject(new Error("unused")) });
-      await takeFrom(new Space(inside, space.schema, 60_000), first);
-      const appended = space.append(0, 1, first, new Uint8Array(8));
-      await until(async () => (await query(waiting)).rows.length > 0, "the append has read the end of the log");
-      return { appended };
-    });
-    equal([await appended, await space.lastSeq()], [false, 0]);
-    await space.database.close();
-  });
-
-  test("the server parses and plans an append once", async () => {
-    const space = await freshSpace(server);
-    const epoch = (await space.take())?.epoch ?? 0;
-    for (let seq = 0; seq < 110; seq += 1) ok(await space.append(seq, seq + 1, epoch, new Uint8Array(8)));
-    const { rows } = await space.database.query("select statement from pg_prepared_statements");
-    is(rows.length, 1);
-    match(String(rows[0]?.statement), "insert into");
-    await space.database.close();
-  });
-
-  test("an owner gets an epoch that follows from the time, as a standby may not know the last one", async () => {
-    const space = await freshSpace(server);
-    const microseconds = Date.now() * 1_000;
-    ok((await takeFrom(space, 0)) >= microseconds);
-    await space.database.close();
-  });
-
-  test("an entry that was written just before the log was lost counts as committed", async () => {
+for (const fault of ["lost", "unsent"] as const) {
+  test(`an append whose answer is ${fault} is settled, and its entries exist once`, async () => {
     const space = await freshSpace(server);
     const { log, sink, lease, faults } = await own(space);
-    faults.next = (text) => (text.includes("insert into") ? "lost" : "none");
-    log.propose(entryOf(1));
-    await until(async () => (await space.lastSeq()) === 1, "it is in the database");
-    await takeFrom(space, lease.epoch);
-    lease.lose("another node has the space");
-    await log.drain();
-    equal([sink.committedEntries.length, sink.refusedEntries.length], [1, 0]);
-    await space.database.close();
-  });
-
-  test("entries have an unknown outcome when the database stays away until the lease is over", async () => {
-    const space = await freshSpace(server);
-    const { log, sink, lease, faults } = await own(space);
-    faults.next = () => "unsent";
-    log.propose(entryOf(1));
-    await new Promise((resolve) => setImmediate(resolve));
-    log.propose(entryOf(2));
-    lease.lose("the database is away");
-    await log.drain();
-    equal(
-      sink.refusals.map(({ code }) => code),
-      ["KRON_NOT_LEADER", "KRON_OUTCOME_UNKNOWN"],
-    );
-    await space.database.close();
-  });
-
-  test("a database that has lost confirmed entries, as a standby may, is noticed before more are written", async () => {
-    const direct = await freshSpace(server);
-    const { space, log, sink, lease } = await own(direct);
-    log.propose(entryOf(1));
-    await log.drain();
-    is(await space.renew(lease.epoch, space.confirmedSeq), true);
-    await space.database.query(`delete from ${space.schema}.log where last = 1`);
-    is(await space.renew(lease.epoch, space.confirmedSeq), false, "an idle owner notices it, too");
-    log.propose(entryOf(2));
-    await log.drain();
-    equal([sink.refusedEntries, await entriesOf(space)], [[entryOf(2)], []]);
-    match(String(lease.lost?.message), /lost entries/);
-    match(String((await space.findLoss(false))?.message), /had confirmed: 1 to 1, the changes after 20/);
-    is(await space.findLoss(false), undefined, "it is said once");
-    await direct.database.close();
-  });
-
-  test("a full disk refuses entries, and later ones take their place", async () => {
-    const space = await freshSpace(server);
-    const { log, sink, lease, faults } = await own(space);
-    faults.next = once(diskFull);
-    log.propose(entryOf(1));
-    await new Promise((resolve) => setImmediate(resolve));
-    log.propose(entryOf(2));
+    faults.next = once(fault);
+    const entries = [entryOf(1), entryOf(2), entryOf(3)];
+    for (const entry of entries) log.propose(entry);
     await log.close();
-    equal([sink.refusedEntries, sink.refusals[0]?.code], [[entryOf(1)], "KRON_DISK_FULL"]);
-    equal(await entriesOf(space), [entryOf(2)]);
+    equal(
+      sink.committedEntries.map(([index, , entry]) => [index, entry]),
+      entries.map((entry, at) => [at + 1, entry]),
+    );
+    equal(await entriesOf(space), entries);
     await lease.close();
     await space.database.close();
   });
 }
+
+test("an owner of an earlier epoch cannot complete a copy of the state", async () => {
+  const space = await freshSpace(server);
+  const first = await own(space);
+  const second = await takeFrom(space, first.lease.epoch);
+  // Any file.
+  const path = fileURLToPath(import.meta.url);
+  const copy = { seq: 0, kind: "file", number: 1 } as const;
+  const upload = (epoch: number) => uploadCopy(space, { ...copy, epoch }, nodeDisk, path, () => true);
+  is(await codeOf(() => upload(first.lease.epoch)), "KRON_NOT_LEADER");
+  is(await findCopy(space), undefined);
+  await upload(second);
+  equal(await findCopy(space), { ...copy, epoch: second, parts: 1, position: 2 });
+  await first.lease.close();
+  await space.database.close();
+});
+
+test("a log that another process took over while it was read is held, not damaged", async () => {
+  const space = await freshSpace(server);
+  const directory = mkdtempSync(join(tmpdir(), "kron-taken-"));
+  const tools = { clock, random: systemRandom(), disk: nodeDisk, report: () => undefined };
+  const options = { ...tools, directory, profile: "standard", durability: { kind: "always" } } as const;
+  const locked = await PostgresJournal.lock(space, undefined, options);
+  await space.database.query(`select setval('${space.schema}.lease_0', 0)`);
+  const next = await own(space);
+  next.log.propose(entryOf(1));
+  await next.log.drain();
+  next.lease.lose("the test is over");
+  is(await codeOf(async () => locked.recover(undefined, () => undefined)), "KRON_JOURNAL_CORRUPT");
+  is(await codeOf(async () => locked.abandon()), "KRON_STORE_HELD");
+  rmSync(directory, { recursive: true });
+  await space.database.close();
+});
+
+test("an owner of an earlier epoch cannot write, and gets an error", async () => {
+  const space = await freshSpace(server);
+  const first = await own(space);
+  first.log.propose(entryOf(1));
+  await first.log.drain();
+  const second = await takeFrom(space, first.lease.epoch);
+  first.log.propose(entryOf(2));
+  await first.log.drain();
+  equal([first.sink.refusedEntries, first.sink.refusals[0]?.code], [[entryOf(2)], "KRON_NOT_LEADER"]);
+  is(first.lease.lost?.code, "KRON_NOT_LEADER");
+  equal(await entriesOf(space), [entryOf(1)]);
+  is(await space.append(1, 2, second + 1, new Uint8Array(0)), false, "a later epoch");
+  is(await space.append(0, 1, second, new Uint8Array(0)), false, "a position before the end");
+  is(await space.append(2, 3, second, new Uint8Array(0)), false, "a position behind the end");
+  await space.database.close();
+});
+
+test("an append waits for the disk of the server also if synchronous_commit is turned off later", async () => {
+  const { database, schema } = await freshSpace(server);
+  // A deferred trigger sees the setting that the commit has.
+  await database.query(`create table ${schema}.seen (setting text default current_setting('synchronous_commit'));
+      create function ${schema}.see() returns trigger language plpgsql as 'begin insert into ${schema}.seen default values; return null; end';
+      create constraint trigger see after insert on ${schema}.log initially deferred for each row
+        when (new.frames is not null) execute function ${schema}.see()`);
+  const space = new Space(Database.open(`${server.url}?options=-c%20synchronous_commit%3Doff`), schema, 60_000);
+  const epoch = await takeFrom(space, 0);
+  for (const [seq, isSynced] of [true, false].entries())
+    ok(await space.append(seq, seq + 1, epoch, new Uint8Array(8), isSynced));
+  equal((await database.query(`select setting from ${schema}.seen`)).rows, [{ setting: "on" }, { setting: "off" }]);
+  await Promise.all([database.close(), space.database.close()]);
+});
+
+test("an append that began before another owner took over writes nothing", async () => {
+  const space = await freshSpace(server);
+  const first = await takeFrom(space, 0);
+  const waiting = "select from pg_locks where not granted";
+  const { appended } = await space.database.transaction(async (query) => {
+    const inside = Database.open({ query, connect: () => Promise.reject(new Error("unused")) });
+    await takeFrom(new Space(inside, space.schema, 60_000), first);
+    const appended = space.append(0, 1, first, new Uint8Array(8));
+    await until(async () => (await query(waiting)).rows.length > 0, "the append has read the end of the log");
+    return { appended };
+  });
+  equal([await appended, await space.lastSeq()], [false, 0]);
+  await space.database.close();
+});
+
+test("the server parses and plans an append once", async () => {
+  const space = await freshSpace(server);
+  const epoch = (await space.take())?.epoch ?? 0;
+  for (let seq = 0; seq < 110; seq += 1) ok(await space.append(seq, seq + 1, epoch, new Uint8Array(8)));
+  const { rows } = await space.database.query("select statement from pg_prepared_statements");
+  is(rows.length, 1);
+  match(String(rows[0]?.statement), "insert into");
+  await space.database.close();
+});
+
+test("an owner gets an epoch that follows from the time, as a standby may not know the last one", async () => {
+  const space = await freshSpace(server);
+  const microseconds = Date.now() * 1_000;
+  ok((await takeFrom(space, 0)) >= microseconds);
+  await space.database.close();
+});
+
+test("an entry that was written just before the log was lost counts as committed", async () => {
+  const space = await freshSpace(server);
+  const { log, sink, lease, faults } = await own(space);
+  faults.next = (text) => (text.includes("insert into") ? "lost" : "none");
+  log.propose(entryOf(1));
+  await until(async () => (await space.lastSeq()) === 1, "it is in the database");
+  await takeFrom(space, lease.epoch);
+  lease.lose("another node has the space");
+  await log.drain();
+  equal([sink.committedEntries.length, sink.refusedEntries.length], [1, 0]);
+  await space.database.close();
+});
+
+test("entries have an unknown outcome when the database stays away until the lease is over", async () => {
+  const space = await freshSpace(server);
+  const { log, sink, lease, faults } = await own(space);
+  faults.next = () => "unsent";
+  log.propose(entryOf(1));
+  await new Promise((resolve) => setImmediate(resolve));
+  log.propose(entryOf(2));
+  lease.lose("the database is away");
+  await log.drain();
+  equal(
+    sink.refusals.map(({ code }) => code),
+    ["KRON_NOT_LEADER", "KRON_OUTCOME_UNKNOWN"],
+  );
+  await space.database.close();
+});
+
+test("a database that has lost confirmed entries, as a standby may, is noticed before more are written", async () => {
+  const direct = await freshSpace(server);
+  const { space, log, sink, lease } = await own(direct);
+  log.propose(entryOf(1));
+  await log.drain();
+  is(await space.renew(lease.epoch, space.confirmedSeq), true);
+  await space.database.query(`delete from ${space.schema}.log where last = 1`);
+  is(await space.renew(lease.epoch, space.confirmedSeq), false, "an idle owner notices it, too");
+  log.propose(entryOf(2));
+  await log.drain();
+  equal([sink.refusedEntries, await entriesOf(space)], [[entryOf(2)], []]);
+  match(String(lease.lost?.message), /lost entries/);
+  match(String((await space.findLoss(false))?.message), /had confirmed: 1 to 1, the changes after 20/);
+  is(await space.findLoss(false), undefined, "it is said once");
+  await direct.database.close();
+});
+
+test("a full disk refuses entries, and later ones take their place", async () => {
+  const space = await freshSpace(server);
+  const { log, sink, lease, faults } = await own(space);
+  faults.next = once(diskFull);
+  log.propose(entryOf(1));
+  await new Promise((resolve) => setImmediate(resolve));
+  log.propose(entryOf(2));
+  await log.close();
+  equal([sink.refusedEntries, sink.refusals[0]?.code], [[entryOf(1)], "KRON_DISK_FULL"]);
+  equal(await entriesOf(space), [entryOf(2)]);
+  await lease.close();
+  await space.database.close();
+});
 
 /** Another node takes the space although the lease of `epoch` has not expired; returns its epoch. */
 async function takeFrom(space: Space, epoch: number): Promise<number> {

@@ -33,67 +33,66 @@ function fileOf(text: string): string {
   return path;
 }
 
-if (postgresMissing !== undefined) test.skip("all", postgresMissing);
-else {
-  test("a key in the transaction of the work keeps a second attempt from doing it again", async () => {
-    const { pool } = stores;
-    await pool.query(/^create table done .*;$/m.exec(page)?.[0] ?? "no statement");
-    await pool.query("create table account as select 7 as id, 0 as cents");
-    const kron = make();
-    let attempts = 0;
-    const { defineCredit } = await import(fileOf("defineCredit"));
-    const credit = defineCredit(kron, async (work: (query: Query) => Promise<void>) => {
-      await pool.transaction(work);
-      if (++attempts === 1) throw new Error("The answer to the commit is lost");
-    });
-    await kron.start();
-    for (const _ of [1, 2]) await (await credit.enqueue({ customer: 7, cents: 5 }, { retry: { base: 1 } })).finished();
-    equal([attempts, (await pool.query("select cents from account")).rows[0]?.cents], [3, 10]);
-    await kron.shutdown();
-  });
+test.skipRest(postgresMissing);
 
-  test("a runtime that is never started makes jobs in a transaction", async () => {
-    const kron = make({ outbox: stores.url });
-    const payloads: unknown[] = [];
-    kron.task("receipt", ({ payload }) => void payloads.push(payload));
-    await kron.start();
-    process.env.DATABASE_URL = stores.url;
-    const { orderReceipt } = await import(fileOf("orderReceipt"));
-    await stores.pool.transaction((query) => orderReceipt((statement: string) => query(statement), 42));
-    await until(() => payloads.length > 0, "the job has run");
-    equal(payloads, [{ order: 42 }]);
-    await kron.shutdown();
+test("a key in the transaction of the work keeps a second attempt from doing it again", async () => {
+  const { pool } = stores;
+  await pool.query(/^create table done .*;$/m.exec(page)?.[0] ?? "no statement");
+  await pool.query("create table account as select 7 as id, 0 as cents");
+  const kron = make();
+  let attempts = 0;
+  const { defineCredit } = await import(fileOf("defineCredit"));
+  const credit = defineCredit(kron, async (work: (query: Query) => Promise<void>) => {
+    await pool.transaction(work);
+    if (++attempts === 1) throw new Error("The answer to the commit is lost");
   });
+  await kron.start();
+  for (const _ of [1, 2]) await (await credit.enqueue({ customer: 7, cents: 5 }, { retry: { base: 1 } })).finished();
+  equal([attempts, (await pool.query("select cents from account")).rows[0]?.cents], [3, 10]);
+  await kron.shutdown();
+});
 
-  test("a task makes jobs and timers in a transaction, and their end can be awaited after the commit", async () => {
-    const kron = make({ outbox: stores.url });
-    const double = kron.task("double", ({ payload }: RunContext<number>) => 2 * payload);
-    await kron.start();
-    const jobs = await stores.pool.transaction(async (query) => {
-      const tx = (statement: string) => query(statement);
-      await double.within(tx).schedule("double:later", { after: "1h", payload: 1 });
-      return [await double.within(tx).enqueue(21), await kron.tenant("acme").within(tx).enqueue("double", 4)];
-    });
-    equal(await Promise.all(jobs.map(async (job) => (await job.finished()).result)), [42, 8]);
-    is((await kron.status("double:later"))?.payload, 1);
-    await kron.shutdown();
-  });
+test("a runtime that is never started makes jobs in a transaction", async () => {
+  const kron = make({ outbox: stores.url });
+  const payloads: unknown[] = [];
+  kron.task("receipt", ({ payload }) => void payloads.push(payload));
+  await kron.start();
+  process.env.DATABASE_URL = stores.url;
+  const { orderReceipt } = await import(fileOf("orderReceipt"));
+  await stores.pool.transaction((query) => orderReceipt((statement: string) => query(statement), 42));
+  await until(() => payloads.length > 0, "the job has run");
+  equal(payloads, [{ order: 42 }]);
+  await kron.shutdown();
+});
 
-  test("the pod gets ready, and ends at SIGTERM", async () => {
-    const port = await freePort();
-    const env = { ...process.env, DATABASE_URL: `${stores.url}?kron_schema=preview_42`, PORT: String(port) };
-    const pod = spawn(process.execPath, [fileOf("createServer")], { env, stdio: "ignore" });
-    const statusOf = async (path: string) =>
-      (await fetch(`http://127.0.0.1:${port}${path}`).catch(() => undefined))?.status;
-    try {
-      await until(async () => (await statusOf("/ready")) === 200, "it is ready");
-      is(await statusOf("/alive"), 200);
-      is((await stores.pool.query("select from preview_42.space")).rows.length > 0, true);
-    } finally {
-      pod.kill("SIGTERM");
-    }
-    equal(await once(pod, "exit"), [0, null]);
+test("a task makes jobs and timers in a transaction, and their end can be awaited after the commit", async () => {
+  const kron = make({ outbox: stores.url });
+  const double = kron.task("double", ({ payload }: RunContext<number>) => 2 * payload);
+  await kron.start();
+  const jobs = await stores.pool.transaction(async (query) => {
+    const tx = (statement: string) => query(statement);
+    await double.within(tx).schedule("double:later", { after: "1h", payload: 1 });
+    return [await double.within(tx).enqueue(21), await kron.tenant("acme").within(tx).enqueue("double", 4)];
   });
-}
+  equal(await Promise.all(jobs.map(async (job) => (await job.finished()).result)), [42, 8]);
+  is((await kron.status("double:later"))?.payload, 1);
+  await kron.shutdown();
+});
+
+test("the pod gets ready, and ends at SIGTERM", async () => {
+  const port = await freePort();
+  const env = { ...process.env, DATABASE_URL: `${stores.url}?kron_schema=preview_42`, PORT: String(port) };
+  const pod = spawn(process.execPath, [fileOf("createServer")], { env, stdio: "ignore" });
+  const statusOf = async (path: string) =>
+    (await fetch(`http://127.0.0.1:${port}${path}`).catch(() => undefined))?.status;
+  try {
+    await until(async () => (await statusOf("/ready")) === 200, "it is ready");
+    is(await statusOf("/alive"), 200);
+    is((await stores.pool.query("select from preview_42.space")).rows.length > 0, true);
+  } finally {
+    pod.kill("SIGTERM");
+  }
+  equal(await once(pod, "exit"), [0, null]);
+});
 
 test.run();

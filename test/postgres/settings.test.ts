@@ -48,115 +48,114 @@ async function useStore(store: StoreOptions, application: Database): Promise<voi
   await next.shutdown();
 }
 
-if (postgresMissing !== undefined) test.skip("all", postgresMissing);
-else {
-  test("a store works with other formats of values, without a search path, and with a publication of all tables", async () => {
-    const formats = ["bytea_output = escape", "datestyle = German", "standard_conforming_strings = off"];
-    const url = await databaseWith("formats", ...formats, "search_path = ''");
-    const application = Database.open(url);
-    await application.query("create publication everything for all tables");
-    await useStore({ url }, application);
-    await application.close();
-  });
+test.skipRest(postgresMissing);
 
-  test("a store works with little memory for a statement, and without temporary files", async () => {
-    const url = await databaseWith("small", "work_mem = '64kB'", "temp_file_limit = 0");
-    const application = Database.open(url);
-    await useStore({ url }, application);
-    await application.close();
-  });
+test("a store works with other formats of values, without a search path, and with a publication of all tables", async () => {
+  const formats = ["bytea_output = escape", "datestyle = German", "standard_conforming_strings = off"];
+  const url = await databaseWith("formats", ...formats, "search_path = ''");
+  const application = Database.open(url);
+  await application.query("create publication everything for all tables");
+  await useStore({ url }, application);
+  await application.close();
+});
 
-  test("start() does not blame the address if the database has reached a limit", async () => {
-    await stores.pool.query("create role limited login connection limit 0");
-    const started = node({ url: stores.url.replace("postgres@", "limited@") }).start();
-    const { message, hint } = (await started.catch((error) => error)) as KronError;
-    match(message, /has reached a limit: too many connections for role/);
-    match(String(hint), /^Raise that limit/);
-  });
+test("a store works with little memory for a statement, and without temporary files", async () => {
+  const url = await databaseWith("small", "work_mem = '64kB'", "temp_file_limit = 0");
+  const application = Database.open(url);
+  await useStore({ url }, application);
+  await application.close();
+});
 
-  test("the outbox is emptied while others write to it, if transactions are serializable by default", async () => {
-    const database = Database.open(await databaseWith("strict", "default_transaction_isolation = serializable"));
-    await makeOutbox(database, { schema: "kron", mayShareSchema: false }, systemClock());
-    const insert = insertIntoOutbox("kron", ["{}"]);
-    await database.query(insert);
-    const count = await takeFromOutbox(database, "kron", async (jobs) => {
-      await database.query(`with seen as (select count(*) from kron.outbox) ${insert} returning (table seen)`);
-      return jobs.map(() => "taken");
-    });
-    is(count, 1);
-    await database.close();
-  });
+test("start() does not blame the address if the database has reached a limit", async () => {
+  await stores.pool.query("create role limited login connection limit 0");
+  const started = node({ url: stores.url.replace("postgres@", "limited@") }).start();
+  const { message, hint } = (await started.catch((error) => error)) as KronError;
+  match(message, /has reached a limit: too many connections for role/);
+  match(String(hint), /^Raise that limit/);
+});
 
-  test("a change waits for a locked table, also after lock_timeout", async () => {
-    const url = await databaseWith("impatient", "lock_timeout = 20");
-    const [kron, admin] = [node({ url }), Database.open(url)];
-    await kron.start();
-    const tries = new Set<unknown>();
-    const waiting = "select query_start::text from pg_stat_activity where wait_event = 'relation'";
-    let outcome: string | undefined;
-    await admin.transaction(async (query) => {
-      await query("set local lock_timeout = 0");
-      await query("lock table kron.log in share mode");
-      void kron.enqueue("echo").then(
-        ({ action }) => (outcome = action),
-        ({ code }) => (outcome = code),
-      );
-      await until(async () => {
-        for (const row of (await stores.pool.query(waiting)).rows) tries.add(row.query_start);
-        return tries.size > 2 || outcome !== undefined;
-      }, "the change is sent again");
-    });
-    await until(() => outcome !== undefined, "the call has ended");
-    is(outcome, "created");
-    await Promise.all([kron.shutdown(), admin.close()]);
+test("the outbox is emptied while others write to it, if transactions are serializable by default", async () => {
+  const database = Database.open(await databaseWith("strict", "default_transaction_isolation = serializable"));
+  await makeOutbox(database, { schema: "kron", mayShareSchema: false }, systemClock());
+  const insert = insertIntoOutbox("kron", ["{}"]);
+  await database.query(insert);
+  const count = await takeFromOutbox(database, "kron", async (jobs) => {
+    await database.query(`with seen as (select count(*) from kron.outbox) ${insert} returning (table seen)`);
+    return jobs.map(() => "taken");
   });
+  is(count, 1);
+  await database.close();
+});
 
-  test("a read and a transaction take another connection if the server has just ended an idle one", async () => {
-    const database = Database.open(await databaseWith("idle"), 1);
-    const reads = [() => database.query("select 1"), () => database.transaction((query) => query("select 1"))];
-    for (const read of reads) {
-      await database.query("set idle_session_timeout = 20");
-      // The pool cannot hear of the end while this thread waits for it.
-      const ended =
-        "loop perform pg_stat_clear_snapshot(); exit when not exists (select from pg_stat_activity where datname = 'idle'); end loop";
-      stores.server.sqlNow(`do 'begin ${ended.replaceAll("'", "''")}; end'`);
-      is((await read()).rowCount, 1);
-    }
-    await database.close();
+test("a change waits for a locked table, also after lock_timeout", async () => {
+  const url = await databaseWith("impatient", "lock_timeout = 20");
+  const [kron, admin] = [node({ url }), Database.open(url)];
+  await kron.start();
+  const tries = new Set<unknown>();
+  const waiting = "select query_start::text from pg_stat_activity where wait_event = 'relation'";
+  let outcome: string | undefined;
+  await admin.transaction(async (query) => {
+    await query("set local lock_timeout = 0");
+    await query("lock table kron.log in share mode");
+    void kron.enqueue("echo").then(
+      ({ action }) => (outcome = action),
+      ({ code }) => (outcome = code),
+    );
+    await until(async () => {
+      for (const row of (await stores.pool.query(waiting)).rows) tries.add(row.query_start);
+      return tries.size > 2 || outcome !== undefined;
+    }, "the change is sent again");
   });
+  await until(() => outcome !== undefined, "the call has ended");
+  is(outcome, "created");
+  await Promise.all([kron.shutdown(), admin.close()]);
+});
 
-  test("a store works whatever the application has told the driver about types", async () => {
-    const { Pool } = createRequire(import.meta.url)("pg") as { Pool: new (options: object) => PgPool };
-    const url = await databaseWith("typed");
-    const application = Database.open(url);
-    const types = { getTypeParser: () => (text: string) => ({ text }) };
-    await useStore({ pool: new Pool({ connectionString: url, types, binary: true }) }, application);
-    await application.close();
-  });
+test("a read and a transaction take another connection if the server has just ended an idle one", async () => {
+  const database = Database.open(await databaseWith("idle"), 1);
+  const reads = [() => database.query("select 1"), () => database.transaction((query) => query("select 1"))];
+  for (const read of reads) {
+    await database.query("set idle_session_timeout = 20");
+    // The pool cannot hear of the end while this thread waits for it.
+    const ended =
+      "loop perform pg_stat_clear_snapshot(); exit when not exists (select from pg_stat_activity where datname = 'idle'); end loop";
+    stores.server.sqlNow(`do 'begin ${ended.replaceAll("'", "''")}; end'`);
+    is((await read()).rowCount, 1);
+  }
+  await database.close();
+});
 
-  test("tables without any rows, as from a dump of the schema alone, are a new store", async () => {
-    const url = await databaseWith("emptied");
-    const application = Database.open(url);
-    await useStore({ url }, application);
-    await application.query("truncate kron.store");
-    is(await codeOf(() => node({ url }).start()), "KRON_JOURNAL_CORRUPT");
-    await application.query("truncate kron.space, kron.log, kron.snapshot, kron.history, kron.witness");
-    await useStore({ url }, application);
-    await application.close();
-  });
+test("a store works whatever the application has told the driver about types", async () => {
+  const { Pool } = createRequire(import.meta.url)("pg") as { Pool: new (options: object) => PgPool };
+  const url = await databaseWith("typed");
+  const application = Database.open(url);
+  const types = { getTypeParser: () => (text: string) => ({ text }) };
+  await useStore({ pool: new Pool({ connectionString: url, types, binary: true }) }, application);
+  await application.close();
+});
 
-  test("start() names row-level security if that hides the rows of the store", async () => {
-    const url = await databaseWith("hidden");
-    const admin = Database.open(url);
-    await useStore({ url }, admin);
-    await admin.query("create role app login in role pg_read_all_data, pg_write_all_data");
-    await admin.query("alter table kron.store enable row level security");
-    const started = node({ url: url.replace("postgres@", "app@") }).start();
-    const { code, hint } = (await started.catch((error) => error)) as KronError;
-    is(code, "KRON_STORE_FAILED");
-    match(String(hint), /row-level security/);
-    await admin.close();
-  });
-}
+test("tables without any rows, as from a dump of the schema alone, are a new store", async () => {
+  const url = await databaseWith("emptied");
+  const application = Database.open(url);
+  await useStore({ url }, application);
+  await application.query("truncate kron.store");
+  is(await codeOf(() => node({ url }).start()), "KRON_JOURNAL_CORRUPT");
+  await application.query("truncate kron.space, kron.log, kron.snapshot, kron.history, kron.witness");
+  await useStore({ url }, application);
+  await application.close();
+});
+
+test("start() names row-level security if that hides the rows of the store", async () => {
+  const url = await databaseWith("hidden");
+  const admin = Database.open(url);
+  await useStore({ url }, admin);
+  await admin.query("create role app login in role pg_read_all_data, pg_write_all_data");
+  await admin.query("alter table kron.store enable row level security");
+  const started = node({ url: url.replace("postgres@", "app@") }).start();
+  const { code, hint } = (await started.catch((error) => error)) as KronError;
+  is(code, "KRON_STORE_FAILED");
+  match(String(hint), /row-level security/);
+  await admin.close();
+});
 
 test.run();

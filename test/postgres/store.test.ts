@@ -59,309 +59,305 @@ async function checkOrder(timers: Pick<Kron, "trigger">): Promise<void> {
   );
 }
 
-if (postgresMissing !== undefined) test.skip("all", postgresMissing);
-else {
-  test("calls keep their order while the space of their tenant opens", async () => {
-    const make = stores.make();
-    const [owner, other] = [make(), make()];
-    for (const kron of [owner, other]) await kron.start();
-    await owner.tenant("acme").schedule("t", { task: "none", every: "1h", overlap: "allow" });
-    await checkOrder(other.tenant("acme"));
-    for (const kron of [other, owner]) await kron.shutdown();
-  });
+test.skipRest(postgresMissing);
 
-  test("calls keep their order while their process has lost the log", async () => {
-    let checked: Promise<void> | undefined;
-    const warn = (_: object, message: string): void => {
-      if (message.includes("no longer runs the timers")) checked ??= setImmediate().then(() => checkOrder(owner));
-    };
-    const owner = stores.make({ logger: { ...quiet, warn } })();
-    await owner.start();
-    await owner.schedule("t", { task: "none", every: "1h", overlap: "allow" });
-    const tools = { clock: systemClock(), random: systemRandom() };
-    const other = await StoreNode.open(readStore({ url: stores.url, schema: stores.schema }), tools);
-    const taken = await other.space.take((await other.space.head()).epoch);
-    await other.space.release(taken?.epoch ?? 0);
-    await other.close();
-    await owner.schedule("refused", { task: "none", every: "1h" });
-    ok(checked !== undefined);
-    await checked;
-    await owner.shutdown();
-  });
+test("calls keep their order while the space of their tenant opens", async () => {
+  const make = stores.make();
+  const [owner, other] = [make(), make()];
+  for (const kron of [owner, other]) await kron.start();
+  await owner.tenant("acme").schedule("t", { task: "none", every: "1h", overlap: "allow" });
+  await checkOrder(other.tenant("acme"));
+  for (const kron of [other, owner]) await kron.shutdown();
+});
 
-  test("calls that wait for an owner hold no more memory with each try", async () => {
-    let hasLost = false;
-    const warn = (_: object, message: string): void => {
-      hasLost ||= message.includes("no longer runs the timers");
-    };
-    const owner = stores.make({ logger: { ...quiet, warn } })();
-    await owner.start();
-    const tools = { clock: systemClock(), random: systemRandom() };
-    const other = await StoreNode.open(readStore({ url: stores.url, schema: stores.schema }), tools);
-    const taken = await other.space.take((await other.space.head()).epoch);
-    const first = owner.enqueue("none");
-    await until(() => hasLost, "the process has lost the log");
-    const calls = Array.from({ length: 1_000 }, () => owner.enqueue("none"));
-    const made: WeakRef<object>[] = [];
-    const stop = promiseHooks.onInit((promise) => made.push(new WeakRef(promise)));
-    await until(() => made.length > 20 * calls.length, "each call was tried several times").finally(() => stop());
-    await setImmediate();
-    setFlagsFromString("--expose-gc");
-    runInNewContext("gc()");
-    const keptCount = made.filter((promise) => promise.deref() !== undefined).length;
-    await other.space.release(taken?.epoch ?? 0);
-    await other.close();
-    await Promise.all([first, ...calls]);
-    await owner.shutdown();
-    // A call keeps three promises of its first try.
-    ok(keptCount < 5 * calls.length, `${keptCount} of ${made.length} promises were kept`);
-  });
+test("calls keep their order while their process has lost the log", async () => {
+  let checked: Promise<void> | undefined;
+  const warn = (_: object, message: string): void => {
+    if (message.includes("no longer runs the timers")) checked ??= setImmediate().then(() => checkOrder(owner));
+  };
+  const owner = stores.make({ logger: { ...quiet, warn } })();
+  await owner.start();
+  await owner.schedule("t", { task: "none", every: "1h", overlap: "allow" });
+  const tools = { clock: systemClock(), random: systemRandom() };
+  const other = await StoreNode.open(readStore({ url: stores.url, schema: stores.schema }), tools);
+  const taken = await other.space.take((await other.space.head()).epoch);
+  await other.space.release(taken?.epoch ?? 0);
+  await other.close();
+  await owner.schedule("refused", { task: "none", every: "1h" });
+  ok(checked !== undefined);
+  await checked;
+  await owner.shutdown();
+});
 
-  test("a job hands over work for tenants while the only process shuts down, and it runs after the restart", async () => {
-    const make = stores.make();
-    const [old, next] = [make(), make()];
-    const ran: string[] = [];
-    for (const [name, kron] of Object.entries({ old, next })) kron.task("mail", () => ran.push(name));
-    await old.start();
-    await old.tenant("known").list();
-    await old.schedule("later", { task: "mail", after: "1h" });
-    const proceed = await heldJob(old, async () => {
-      for (const timers of [old, old.tenant("known"), old.tenant("new")]) await timers.enqueue("mail");
+test("calls that wait for an owner hold no more memory with each try", async () => {
+  let hasLost = false;
+  const warn = (_: object, message: string): void => {
+    hasLost ||= message.includes("no longer runs the timers");
+  };
+  const owner = stores.make({ logger: { ...quiet, warn } })();
+  await owner.start();
+  const tools = { clock: systemClock(), random: systemRandom() };
+  const other = await StoreNode.open(readStore({ url: stores.url, schema: stores.schema }), tools);
+  const taken = await other.space.take((await other.space.head()).epoch);
+  const first = owner.enqueue("none");
+  await until(() => hasLost, "the process has lost the log");
+  const calls = Array.from({ length: 1_000 }, () => owner.enqueue("none"));
+  const made: WeakRef<object>[] = [];
+  const stop = promiseHooks.onInit((promise) => made.push(new WeakRef(promise)));
+  await until(() => made.length > 20 * calls.length, "each call was tried several times").finally(() => stop());
+  await setImmediate();
+  setFlagsFromString("--expose-gc");
+  runInNewContext("gc()");
+  const keptCount = made.filter((promise) => promise.deref() !== undefined).length;
+  await other.space.release(taken?.epoch ?? 0);
+  await other.close();
+  await Promise.all([first, ...calls]);
+  await owner.shutdown();
+  // A call keeps three promises of its first try.
+  ok(keptCount < 5 * calls.length, `${keptCount} of ${made.length} promises were kept`);
+});
+
+test("a job hands over work for tenants while the only process shuts down, and it runs after the restart", async () => {
+  const make = stores.make();
+  const [old, next] = [make(), make()];
+  const ran: string[] = [];
+  for (const [name, kron] of Object.entries({ old, next })) kron.task("mail", () => ran.push(name));
+  await old.start();
+  await old.tenant("known").list();
+  await old.schedule("later", { task: "mail", after: "1h" });
+  const proceed = await heldJob(old, async () => {
+    for (const timers of [old, old.tenant("known"), old.tenant("new")]) await timers.enqueue("mail");
+  });
+  const closed = old.shutdown();
+  const refused = codeOf(() => old.finished("later")).then((code) => [code, old.state]);
+  proceed();
+  await closed;
+  equal(await refused, ["KRON_STOPPED", "draining"]);
+  await next.start();
+  is((await next.finished("held")).outcome, "SUCCEEDED");
+  await until(() => ran.length === 3, "three mails");
+  equal(ran, ["next", "next", "next"]);
+  await next.shutdown();
+});
+
+test("two runtimes run each occurrence once between them, and the second continues after the first", async () => {
+  const make = stores.make();
+  const [first, second] = [make(), make()];
+  const { counts, callback } = counting();
+  for (const kron of [first, second]) await kron.schedule("tick", { cron: "* * * * * *" }, callback);
+  await Promise.all([first.start(), second.start()]);
+  await until(() => counts.size >= 2, "two occurrences");
+  await first.shutdown();
+  const before = counts.size;
+  await until(() => counts.size >= before + 2, "two more");
+  const history = await second.history("tick");
+  await second.shutdown();
+  ok([...counts.values()].every((count) => count === 1));
+  checkEverySecond(history);
+});
+
+test("runs continue in other processes when the process that runs the timers ends", async () => {
+  const make = stores.make();
+  const [first, second, third] = [make(), make(), make()];
+  for (const kron of [first, second, third]) await kron.start();
+  let context: RunContext | undefined;
+  let finish = (): void => undefined;
+  third.task("encode", (run) => {
+    context = run;
+    return new Promise<void>((resolve) => {
+      finish = resolve;
     });
-    const closed = old.shutdown();
-    const refused = codeOf(() => old.finished("later")).then((code) => [code, old.state]);
-    proceed();
-    await closed;
-    equal(await refused, ["KRON_STOPPED", "draining"]);
-    await next.start();
-    is((await next.finished("held")).outcome, "SUCCEEDED");
-    await until(() => ran.length === 3, "three mails");
-    equal(ran, ["next", "next", "next"]);
-    await next.shutdown();
   });
+  const { timerId } = await third.enqueue("encode");
+  await until(() => context !== undefined, "the run has begun");
+  await first.shutdown();
+  is((await second.runs()).length, 1);
+  finish();
+  await third.finished(timerId);
+  equal(
+    (await second.history(timerId)).map(({ outcome, attempts }) => [outcome, attempts]),
+    [["SUCCEEDED", 1]],
+  );
+  is(context?.signal.aborted, false);
+  await Promise.all([second.shutdown(), third.shutdown()]);
+});
 
-  test("two runtimes run each occurrence once between them, and the second continues after the first", async () => {
-    const make = stores.make();
-    const [first, second] = [make(), make()];
-    const { counts, callback } = counting();
-    for (const kron of [first, second]) await kron.schedule("tick", { cron: "* * * * * *" }, callback);
-    await Promise.all([first.start(), second.start()]);
-    await until(() => counts.size >= 2, "two occurrences");
-    await first.shutdown();
-    const before = counts.size;
-    await until(() => counts.size >= before + 2, "two more");
-    const history = await second.history("tick");
-    await second.shutdown();
-    ok([...counts.values()].every((count) => count === 1));
-    checkEverySecond(history);
+test("each runtime accepts changes and questions, with any process running the timers", async () => {
+  const make = stores.make();
+  const [first, second] = [make(), make()];
+  await first.start();
+  await second.start();
+  let payload: unknown;
+  first.task("greet", (run) => {
+    payload = run.payload;
+    return "hello";
   });
+  const job = await second.enqueue("greet", { name: "Ada" });
+  const { outcome, result } = await job.finished();
+  equal([outcome, result, payload], ["SUCCEEDED", "hello", { name: "Ada" }]);
+  await second.schedule("later", { after: "1h" }, () => undefined);
+  is((await first.status("later"))?.state, "scheduled");
+  await first.pause("later");
+  is((await second.status("later"))?.state, "paused");
+  await Promise.all([first.shutdown(), second.shutdown()]);
+});
 
-  test("runs continue in other processes when the process that runs the timers ends", async () => {
-    const make = stores.make();
-    const [first, second, third] = [make(), make(), make()];
-    for (const kron of [first, second, third]) await kron.start();
-    let context: RunContext | undefined;
-    let finish = (): void => undefined;
-    third.task("encode", (run) => {
-      context = run;
-      return new Promise<void>((resolve) => {
-        finish = resolve;
-      });
-    });
-    const { timerId } = await third.enqueue("encode");
-    await until(() => context !== undefined, "the run has begun");
-    await first.shutdown();
-    is((await second.runs()).length, 1);
-    finish();
-    await third.finished(timerId);
+test("the state is copied to the database, and entries that it replaces are removed", async () => {
+  const make = stores.make();
+  const first = make();
+  first.task("add", ({ payload }) => payload);
+  await first.start();
+  const table = (name: string): string => `select count(*)::int as count from ${stores.schema}.${name}`;
+  const countOf = async (name: string): Promise<number> =>
+    Number((await stores.pool.query(table(name))).rows[0]?.count);
+  let jobs = 0;
+  for (let round = 0; round < 4; round += 1) {
+    const more = Array.from({ length: 500 }, (_, at) => ({ task: "add", id: `job-${jobs + at}`, payload: at }));
+    jobs += more.length;
+    const made = await first.enqueue(more);
+    await Promise.all(made.map((job) => job.finished()));
+    await first.checkpoint();
+  }
+  equal([await countOf("snapshot where part = -1"), await countOf("log where frames is not null")], [1, 1]);
+  const before = await first.list();
+  await first.shutdown();
+  const second = make();
+  await second.start();
+  equal(await second.list(), before);
+  is((await second.history("job-7"))[0]?.result, 7);
+  await second.shutdown();
+});
+
+test("the state is copied after less than a megabyte of entries, so that the next owner has little to read", async () => {
+  const kron = stores.make()();
+  await kron.start();
+  await fill(kron, 0.8);
+  await until(async () => !(await hasRow("log where last = 1 and frames is not null")), "the first entry is replaced");
+  await kron.shutdown();
+});
+
+test("while a copy is overdue, another process reads the log ahead, and takes over with what it has read", async () => {
+  const starts: unknown[] = [];
+  const info = (fields: object, message: string): void => {
+    if (message === "The engine has started") starts.push(Object(fields).wasReader);
+  };
+  const make = stores.make({ logger: { ...quiet, info } }, "4s");
+  const [owner, reader, last] = [make(), make(), make()];
+  owner.task("add", ({ payload }) => payload);
+  await owner.start();
+  await reader.start();
+  const add = async (id: string): Promise<unknown> => (await owner.enqueue("add", id, { id })).finished();
+  await add("copied");
+  await owner.checkpoint();
+  await add("logged");
+  await stores.pool.transaction(async (query) => {
+    // Copies can be read, but not written.
+    await query(`lock table ${stores.schema}.snapshot in exclusive mode`);
+    await fill(owner, 5);
+    await until(() => hasRow("space where reader <> ''"), "there is a reader");
+    await add("late");
+    await owner.shutdown();
+    await until(() => starts.length === 2, "the reader has taken over");
+  });
+  await reader.checkpoint();
+  is(await hasRow("space where reader is not null"), false);
+  await reader.shutdown();
+  await last.start();
+  for (const id of ["copied", "logged", "late"])
     equal(
-      (await second.history(timerId)).map(({ outcome, attempts }) => [outcome, attempts]),
-      [["SUCCEEDED", 1]],
+      (await last.history(id)).map(({ result }) => result),
+      [id],
     );
-    is(context?.signal.aborted, false);
-    await Promise.all([second.shutdown(), third.shutdown()]);
-  });
+  match(String((await last.status("large"))?.payload), /^24 /);
+  await last.shutdown();
+  equal(starts, [false, true, false]);
+});
 
-  test("each runtime accepts changes and questions, with any process running the timers", async () => {
-    const make = stores.make();
-    const [first, second] = [make(), make()];
-    await first.start();
-    await second.start();
-    let payload: unknown;
-    first.task("greet", (run) => {
-      payload = run.payload;
-      return "hello";
-    });
-    const job = await second.enqueue("greet", { name: "Ada" });
-    const { outcome, result } = await job.finished();
-    equal([outcome, result, payload], ["SUCCEEDED", "hello", { name: "Ada" }]);
-    await second.schedule("later", { after: "1h" }, () => undefined);
-    is((await first.status("later"))?.state, "scheduled");
-    await first.pause("later");
-    is((await second.status("later"))?.state, "paused");
-    await Promise.all([first.shutdown(), second.shutdown()]);
-  });
-
-  test("the state is copied to the database, and entries that it replaces are removed", async () => {
-    const make = stores.make();
-    const first = make();
-    first.task("add", ({ payload }) => payload);
-    await first.start();
-    const table = (name: string): string => `select count(*)::int as count from ${stores.schema}.${name}`;
-    const countOf = async (name: string): Promise<number> =>
-      Number((await stores.pool.query(table(name))).rows[0]?.count);
-    let jobs = 0;
-    for (let round = 0; round < 4; round += 1) {
-      const more = Array.from({ length: 500 }, (_, at) => ({ task: "add", id: `job-${jobs + at}`, payload: at }));
-      jobs += more.length;
-      const made = await first.enqueue(more);
-      await Promise.all(made.map((job) => job.finished()));
-      await first.checkpoint();
-    }
-    equal([await countOf("snapshot where part = -1"), await countOf("log where frames is not null")], [1, 1]);
-    const before = await first.list();
-    await first.shutdown();
-    const second = make();
-    await second.start();
-    equal(await second.list(), before);
-    is((await second.history("job-7"))[0]?.result, 7);
-    await second.shutdown();
-  });
-
-  test("the state is copied after less than a megabyte of entries, so that the next owner has little to read", async () => {
-    const kron = stores.make()();
-    await kron.start();
-    await fill(kron, 0.8);
-    await until(
-      async () => !(await hasRow("log where last = 1 and frames is not null")),
-      "the first entry is replaced",
-    );
-    await kron.shutdown();
-  });
-
-  test("while a copy is overdue, another process reads the log ahead, and takes over with what it has read", async () => {
-    const starts: unknown[] = [];
-    const info = (fields: object, message: string): void => {
-      if (message === "The engine has started") starts.push(Object(fields).wasReader);
-    };
-    const make = stores.make({ logger: { ...quiet, info } }, "4s");
-    const [owner, reader, last] = [make(), make(), make()];
-    owner.task("add", ({ payload }) => payload);
-    await owner.start();
-    await reader.start();
-    const add = async (id: string): Promise<unknown> => (await owner.enqueue("add", id, { id })).finished();
-    await add("copied");
-    await owner.checkpoint();
-    await add("logged");
-    await stores.pool.transaction(async (query) => {
-      // Copies can be read, but not written.
-      await query(`lock table ${stores.schema}.snapshot in exclusive mode`);
-      await fill(owner, 5);
-      await until(() => hasRow("space where reader <> ''"), "there is a reader");
-      await add("late");
-      await owner.shutdown();
-      await until(() => starts.length === 2, "the reader has taken over");
-    });
-    await reader.checkpoint();
-    is(await hasRow("space where reader is not null"), false);
-    await reader.shutdown();
-    await last.start();
-    for (const id of ["copied", "logged", "late"])
-      equal(
-        (await last.history(id)).map(({ result }) => result),
-        [id],
-      );
-    match(String((await last.status("large"))?.payload), /^24 /);
-    await last.shutdown();
-    equal(starts, [false, true, false]);
-  });
-
-  test("changes continue while the tables are read for long, as by pg_dump", async () => {
-    const kron = stores.make()();
-    kron.task("add", ({ payload }) => payload);
-    await kron.start();
-    const add = async (): Promise<unknown> => (await (await kron.enqueue("add", 1)).finished()).result;
+test("changes continue while the tables are read for long, as by pg_dump", async () => {
+  const kron = stores.make()();
+  kron.task("add", ({ payload }) => payload);
+  await kron.start();
+  const add = async (): Promise<unknown> => (await (await kron.enqueue("add", 1)).finished()).result;
+  await add();
+  await kron.checkpoint();
+  await stores.pool.transaction(async (query) => {
+    await query(`lock table ${stores.schema}.log, ${stores.schema}.snapshot in access share mode`);
     await add();
     await kron.checkpoint();
-    await stores.pool.transaction(async (query) => {
-      await query(`lock table ${stores.schema}.log, ${stores.schema}.snapshot in access share mode`);
-      await add();
-      await kron.checkpoint();
-      is(await add(), 1);
-    });
-    await kron.checkpoint();
+    is(await add(), 1);
+  });
+  await kron.checkpoint();
+  await kron.shutdown();
+});
+
+test("a shutdown does not wait for a copy of the state that the database cannot take", async () => {
+  const kron = stores.make()();
+  await kron.start();
+  await kron.schedule("later", { after: "1h" }, () => undefined);
+  await stores.pool.transaction(async (query) => {
+    // This holds up the copy, and no changes of timers.
+    await query(`lock table ${stores.schema}.snapshot`);
+    const copied = codeOf(() => kron.checkpoint());
     await kron.shutdown();
+    is(await copied, "KRON_STOPPED");
   });
+});
 
-  test("a shutdown does not wait for a copy of the state that the database cannot take", async () => {
-    const kron = stores.make()();
-    await kron.start();
-    await kron.schedule("later", { after: "1h" }, () => undefined);
-    await stores.pool.transaction(async (query) => {
-      // This holds up the copy, and no changes of timers.
-      await query(`lock table ${stores.schema}.snapshot`);
-      const copied = codeOf(() => kron.checkpoint());
-      await kron.shutdown();
-      is(await copied, "KRON_STOPPED");
-    });
+test("a wait for the end of a run continues when the runtime changes hands", async () => {
+  const make = stores.make();
+  const [first, second] = [make(), make()];
+  await first.start();
+  await second.start();
+  let isDone = false;
+  second.task("wait", async () => {
+    await until(() => isDone, "the test continues");
+    return "done";
   });
+  const job = await second.enqueue("wait");
+  const finished = job.finished();
+  await until(async () => (await second.runs()).some(({ state }) => state === "running"), "it runs");
+  await first.shutdown({ drain: 0 });
+  isDone = true;
+  is((await finished).result, "done");
+  is((await second.trigger(job.timerId)).timerId, job.timerId);
+  await second.shutdown();
+});
 
-  test("a wait for the end of a run continues when the runtime changes hands", async () => {
-    const make = stores.make();
-    const [first, second] = [make(), make()];
-    await first.start();
-    await second.start();
-    let isDone = false;
-    second.task("wait", async () => {
-      await until(() => isDone, "the test continues");
-      return "done";
-    });
-    const job = await second.enqueue("wait");
-    const finished = job.finished();
-    await until(async () => (await second.runs()).some(({ state }) => state === "running"), "it runs");
-    await first.shutdown({ drain: 0 });
-    isDone = true;
-    is((await finished).result, "done");
-    is((await second.trigger(job.timerId)).timerId, job.timerId);
-    await second.shutdown();
-  });
+test("questions before the start are answered from the store, with the changes that wait", async () => {
+  const make = stores.make();
+  const first = make();
+  await first.start();
+  await first.schedule("later", { after: "1h" }, () => undefined);
+  await first.shutdown();
+  const second = make();
+  await second.schedule("sooner", { after: "1m" }, () => undefined);
+  equal(
+    (await second.list()).map(({ id }) => id),
+    ["later", "sooner"],
+  );
+});
 
-  test("questions before the start are answered from the store, with the changes that wait", async () => {
-    const make = stores.make();
-    const first = make();
-    await first.start();
-    await first.schedule("later", { after: "1h" }, () => undefined);
-    await first.shutdown();
-    const second = make();
-    await second.schedule("sooner", { after: "1m" }, () => undefined);
-    equal(
-      (await second.list()).map(({ id }) => id),
-      ["later", "sooner"],
-    );
-  });
+test("a database that may lose confirmed changes is refused, unless durability allows it", async () => {
+  await stores.pool.query("alter role postgres set synchronous_commit = off");
+  const make = stores.make();
+  is(await codeOf(() => make().start()), "KRON_STORE_UNUSABLE");
+  const kron = stores.make({ durability: "everysec" })();
+  await kron.start();
+  await kron.shutdown();
+  await stores.pool.query("alter role postgres reset synchronous_commit");
+});
 
-  test("a database that may lose confirmed changes is refused, unless durability allows it", async () => {
-    await stores.pool.query("alter role postgres set synchronous_commit = off");
-    const make = stores.make();
-    is(await codeOf(() => make().start()), "KRON_STORE_UNUSABLE");
-    const kron = stores.make({ durability: "everysec" })();
-    await kron.start();
-    await kron.shutdown();
-    await stores.pool.query("alter role postgres reset synchronous_commit");
-  });
-
-  test("a restart finds all timers", async () => {
-    const make = stores.make();
-    const first = make();
-    await first.start();
-    await first.schedule("later", { after: "1h", payload: { n: 1 } }, () => undefined);
-    await first.shutdown();
-    const second = make();
-    await second.start();
-    equal((await second.status("later"))?.payload, { n: 1 });
-    await second.shutdown();
-  });
-}
+test("a restart finds all timers", async () => {
+  const make = stores.make();
+  const first = make();
+  await first.start();
+  await first.schedule("later", { after: "1h", payload: { n: 1 } }, () => undefined);
+  await first.shutdown();
+  const second = make();
+  await second.start();
+  equal((await second.status("later"))?.payload, { n: 1 });
+  await second.shutdown();
+});
 
 test("a missing URL is refused, as each machine would run all timers", async () => {
   throws(() => makeLocal({ store: undefined }), "got undefined");

@@ -83,26 +83,25 @@ await Promise.all([sql.end(), knex.destroy(), source.destroy()]);
 await pool.end();
 `;
 
-if (postgresMissing !== undefined) test.skip("all", postgresMissing);
-else {
-  test("a job exists if the transaction commits, and the types fit", async () => {
-    mkdirSync(folder);
-    writeFileSync(join(folder, "app.ts"), app);
-    writeFileSync(join(folder, "package.json"), '{ "name": "user", "version": "1.0.0", "type": "module" }\n');
-    const run = (program: string, ...words: readonly string[]): void => {
-      execFileSync(program, words, { cwd: folder, stdio: ["ignore", "inherit", "inherit"] });
-    };
-    run("npm", "install", "--prefer-offline", "--no-audit", "--no-fund", ...packages);
-    const options = ["--module", "nodenext", "--target", "es2023", "--strict", "--skipLibCheck", "--types", "node"];
-    run(process.execPath, repositoryPath("node_modules/typescript/bin/tsc"), ...options, "app.ts");
-    const server = await PostgresServer.start("fsync=off");
-    try {
-      const { stdout } = await promisify(execFile)(process.execPath, ["app.js", server.url], { cwd: folder });
-      assert.equal(JSON.parse(stdout), ["pg", "postgres.js", "knex ?", "kysely", "drizzle", "typeorm", "a function"]);
-    } finally {
-      await server.remove();
-    }
-  });
-}
+test.skipRest(postgresMissing);
+
+test("a job exists if the transaction commits, and the types fit", async () => {
+  mkdirSync(folder);
+  writeFileSync(join(folder, "app.ts"), app);
+  writeFileSync(join(folder, "package.json"), '{ "name": "user", "version": "1.0.0", "type": "module" }\n');
+  const run = (program: string, ...words: readonly string[]): void => {
+    execFileSync(program, words, { cwd: folder, stdio: ["ignore", "inherit", "inherit"] });
+  };
+  run("npm", "install", "--prefer-offline", "--no-audit", "--no-fund", ...packages);
+  const options = ["--module", "nodenext", "--target", "es2023", "--strict", "--skipLibCheck", "--types", "node"];
+  run(process.execPath, repositoryPath("node_modules/typescript/bin/tsc"), ...options, "app.ts");
+  const server = await PostgresServer.start("fsync=off");
+  try {
+    const { stdout } = await promisify(execFile)(process.execPath, ["app.js", server.url], { cwd: folder });
+    assert.equal(JSON.parse(stdout), ["pg", "postgres.js", "knex ?", "kysely", "drizzle", "typeorm", "a function"]);
+  } finally {
+    await server.remove();
+  }
+});
 
 test.run();

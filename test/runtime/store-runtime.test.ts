@@ -16,61 +16,60 @@ import { suite } from "../support/suite.ts";
 
 const test = suite("runtime/store-runtime");
 
-if (postgresMissing !== undefined) test.skip("all", postgresMissing);
-else {
-  let server: PostgresServer;
-  test.before(async () => {
-    server = await PostgresServer.start("fsync=off");
-  });
-  test.after(() => server.remove());
+test.skipRest(postgresMissing);
 
-  const prepare = async (schema: string) => {
-    const { url } = server;
-    const node = await StoreNode.open(readStore({ url, schema, lease: "2s" }), {
-      clock: systemClock(),
-      random: systemRandom(),
-    });
-    const told: string[] = [];
-    const info = (fields: { schema?: string }, message: string): void => void told.push(`${fields.schema}: ${message}`);
-    const parts = {
-      settings: checkKronOptions({ store: { url }, logger: { ...quiet, info } }),
-      recurrences: new Recurrences(systemZones()),
-      events: new EventHub({ has: () => false, emit: silent }),
-      phase: () => "starting" as const,
-      drainMs: () => 0,
-      shutdown: silent,
-    };
-    return { node, parts, told };
+let server: PostgresServer;
+test.before(async () => {
+  server = await PostgresServer.start("fsync=off");
+});
+test.after(() => server.remove());
+
+const prepare = async (schema: string) => {
+  const { url } = server;
+  const node = await StoreNode.open(readStore({ url, schema, lease: "2s" }), {
+    clock: systemClock(),
+    random: systemRandom(),
+  });
+  const told: string[] = [];
+  const info = (fields: { schema?: string }, message: string): void => void told.push(`${fields.schema}: ${message}`);
+  const parts = {
+    settings: checkKronOptions({ store: { url }, logger: { ...quiet, info } }),
+    recurrences: new Recurrences(systemZones()),
+    events: new EventHub({ has: () => false, emit: silent }),
+    phase: () => "starting" as const,
+    drainMs: () => 0,
+    shutdown: silent,
   };
+  return { node, parts, told };
+};
 
-  test("a runtime that is closed while it leaves a space to others does not open it", async () => {
-    const { node, parts } = await prepare("given");
-    const closing = new AbortController();
-    const holdInMs = (): number => {
-      setImmediate(() => closing.abort());
-      return 3_600_000;
-    };
-    is(await codeOf(() => StoreRuntime.open(node, parts, closing.signal, holdInMs)), "KRON_STOPPED");
-    await node.close();
-  });
+test("a runtime that is closed while it leaves a space to others does not open it", async () => {
+  const { node, parts } = await prepare("given");
+  const closing = new AbortController();
+  const holdInMs = (): number => {
+    setImmediate(() => closing.abort());
+    return 3_600_000;
+  };
+  is(await codeOf(() => StoreRuntime.open(node, parts, closing.signal, holdInMs)), "KRON_STOPPED");
+  await node.close();
+});
 
-  test("a runtime that has lost its lease before it is open takes the space again", async () => {
-    const { node, parts, told } = await prepare("lost");
-    const { lockJournal } = node;
-    let opened = 0;
-    const openLate: typeof lockJournal = async (...given) => {
-      const journal = (await lockJournal(...given)) as Awaited<ReturnType<typeof PostgresJournal.lock>>;
-      opened += 1;
-      if (opened === 1) journal.lease.lose("The state took longer to read than the lease lasts");
-      return journal;
-    };
-    Object.assign(node, { lockJournal: openLate });
-    const runtime = await StoreRuntime.open(node, parts, new AbortController().signal);
-    await until(() => opened === 2 && runtime.hasEngine, "the space is opened again");
-    await runtime.closeNow();
-    is(told.slice(-2).join(), "lost: The engine has started,lost: The engine has stopped");
-    await node.close();
-  });
-}
+test("a runtime that has lost its lease before it is open takes the space again", async () => {
+  const { node, parts, told } = await prepare("lost");
+  const { lockJournal } = node;
+  let opened = 0;
+  const openLate: typeof lockJournal = async (...given) => {
+    const journal = (await lockJournal(...given)) as Awaited<ReturnType<typeof PostgresJournal.lock>>;
+    opened += 1;
+    if (opened === 1) journal.lease.lose("The state took longer to read than the lease lasts");
+    return journal;
+  };
+  Object.assign(node, { lockJournal: openLate });
+  const runtime = await StoreRuntime.open(node, parts, new AbortController().signal);
+  await until(() => opened === 2 && runtime.hasEngine, "the space is opened again");
+  await runtime.closeNow();
+  is(told.slice(-2).join(), "lost: The engine has started,lost: The engine has stopped");
+  await node.close();
+});
 
 test.run();

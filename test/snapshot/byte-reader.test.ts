@@ -1,6 +1,6 @@
-import fc from "fast-check";
 import * as assert from "uvu/assert";
 import { ByteReader, ByteWriter } from "../../src/snapshot/byte-codec.ts";
+import { fc } from "../support/fast-check.ts";
 import { suite } from "../support/suite.ts";
 
 const test = suite("byte-reader");

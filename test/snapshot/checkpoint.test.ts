@@ -3,7 +3,6 @@
  * random; what is loaded equals the state as it was at the index that the snapshot names.
  */
 
-import fc from "fast-check";
 import * as assert from "uvu/assert";
 import { apply } from "../../src/core/apply.ts";
 import { checkState } from "../../src/core/checks/invariants.ts";
@@ -14,6 +13,7 @@ import { digest } from "../../src/core/state/digest.ts";
 import { State } from "../../src/core/state/state.ts";
 import { writeCheckpoint } from "../../src/snapshot/checkpoint.ts";
 import { loadSnapshot, readMeta } from "../../src/snapshot/load.ts";
+import { fc } from "../support/fast-check.ts";
 import { MemorySnapshots } from "../support/memory-snapshots.ts";
 import { Draw, RandomRecords } from "../support/random-records.ts";
 import { definitionOf, onceOf } from "../support/state-lab.ts";

@@ -1,45 +1,50 @@
-/** Which test files a run of `run.ts` is about. */
+/** Selects the test files for a run of `run.ts`. */
 
 import { readdirSync, readFileSync, statSync } from "node:fs";
 import { dirname, join } from "node:path";
 
-/** Whether `file` runs only when it is asked for. */
-export const isSlow = (file: string): boolean => file.endsWith(".slow.test.js");
+/**
+ * - `unit`: `npm test`. Fast, deterministic and offline, and needs nothing but Node.js.
+ * - `integration`: needs many processes, PostgreSQL, tmux or Chromium.
+ * - `campaign`: injects faults at length, or installs packages from the registry.
+ */
+export const tiers = ["unit", "integration", "campaign"] as const;
 
-/** Tests in this folder install packages from the registry, so they run only when a pattern names them. */
+export type Tier = (typeof tiers)[number];
+
+/** Tests in this directory install packages. */
 export const isForRegistry = (file: string): boolean => file.startsWith("registry/");
 
+export function tierOf(file: string): Tier {
+  if (file.endsWith(".campaign.test.js") || isForRegistry(file)) return "campaign";
+  return file.endsWith(".integration.test.js") ? "integration" : "unit";
+}
+
 /**
- * Paths below `root` of the built test files that contain one of `patterns` (all files when there is none),
- * slow ones first and then by size, so that few long ones are left for the end. Without patterns the slow ones need `all`.
- * `unmatched` has the patterns that match nothing.
+ * Returns the compiled test files under `root` that are in one of `wanted` and contain one of `patterns`, if there are any. The slowest
+ * come first, so that a run doesn't end with one long file. `unmatched` lists the patterns that match nothing.
  */
 export function findTestFiles(
   root: string,
   patterns: readonly string[],
-  all: boolean,
+  wanted: readonly Tier[],
 ): { readonly files: readonly string[]; readonly unmatched: readonly string[] } {
-  const built = readdirSync(root, { recursive: true, encoding: "utf8" })
-    .filter((name) => name.endsWith(".test.js"))
-    .map((name) => ({ name, bytes: bytesOf(join(root, name)) }))
-    .sort((one, other) => other.bytes - one.bytes)
-    .map(({ name }) => name);
+  const built = readdirSync(root, { recursive: true, encoding: "utf8" }).filter((name) => name.endsWith(".test.js"));
   if (built.length === 0) throw new Error(`No test files under ${root}; run \`npm run build\` first`);
-  const unmatched = patterns.filter((pattern) => !built.some((name) => name.includes(pattern)));
-  const wanted = built.filter((name) =>
-    patterns.length === 0 ? !isForRegistry(name) : patterns.some((pattern) => name.includes(pattern)),
-  );
-  const slow = wanted.filter(isSlow);
-  const fast = wanted.filter((name) => !isSlow(name));
-  return { files: all || patterns.length > 0 ? [...slow, ...fast] : fast, unmatched };
+  const candidates = built.filter((name) => wanted.includes(tierOf(name)));
+  const files = candidates
+    .filter((name) => patterns.length === 0 || patterns.some((pattern) => name.includes(pattern)))
+    .map((name) => ({ name, rank: tiers.indexOf(tierOf(name)), bytes: bytesOf(join(root, name)) }))
+    .sort((one, other) => other.rank - one.rank || other.bytes - one.bytes)
+    .map(({ name }) => name);
+  return { files, unmatched: patterns.filter((pattern) => !candidates.some((name) => name.includes(pattern))) };
 }
 
-/** With what the file imports from its folder, where the work of some tests is. Tests that start processes take longer than others. */
+/** A rough measure of a file's running time: its size plus that of the helpers it imports from its own directory. */
 function bytesOf(path: string): number {
   const text = readFileSync(path, "utf8");
-  const bytes = [...text.matchAll(/ from "(\.\/[^"]+)"/g)].reduce(
+  return [...text.matchAll(/ from "(\.\/[^"]+)"/g)].reduce(
     (sum, [, name = ""]) => sum + (statSync(join(dirname(path), name), { throwIfNoEntry: false })?.size ?? 0),
     text.length,
   );
-  return /child_process|command-line|postgres-server|supervised/.test(text) ? 4 * bytes : bytes;
 }

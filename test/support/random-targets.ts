@@ -1,8 +1,8 @@
 /** Random targets, as definitions have them and as options ask for them. */
 
-import fc from "fast-check";
 import { isolations, type TargetSpec } from "../../src/core/definition.ts";
 import type { TargetOptions } from "../../src/core/options/target-options.ts";
+import { fc } from "./fast-check.ts";
 
 /** Records with the usual prototype; those without one are not what `assert.equal` takes for equal. */
 function record<T>(model: { [K in keyof T]: fc.Arbitrary<T[K]> }): fc.Arbitrary<T> {

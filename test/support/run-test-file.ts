@@ -8,7 +8,7 @@ import { join } from "node:path";
 import type { Readable } from "node:stream";
 import { fileURLToPath } from "node:url";
 import { Deadline } from "./deadline.ts";
-import { isForRegistry, isSlow } from "./find-test-files.ts";
+import { isForRegistry, tierOf } from "./find-test-files.ts";
 import { END_OF_FILE, REPORT_FD, REPORT_VARIABLE, type TestReport } from "./report.ts";
 
 /** What became of one test file; it has passed if `troubles` is empty. */
@@ -21,7 +21,7 @@ export interface FileResult {
 }
 
 const outputGraceMs = 3_000;
-/** Slow tests do at length what others have covered; being watched would double their time. They try the program as it ships. */
+/** Campaigns do at length what others have covered; being watched would double their time. They try the program as it ships. */
 const unwatched = { NODE_V8_COVERAGE: undefined, TEST_KRON_PROGRAM: undefined };
 /** From Node 22 on, the many processes of a run share here what was compiled. The next build removes it. */
 const compiledPath = fileURLToPath(new URL("../../compiled", import.meta.url));
@@ -48,7 +48,7 @@ export async function runTestFile(root: string, file: string, silenceMs: number,
       ...ownEnvironment(),
       // Coverage is less exact for functions that come from a cache.
       ...(process.env.NODE_V8_COVERAGE === undefined ? { NODE_COMPILE_CACHE: compiledPath } : {}),
-      ...(isSlow(file) ? unwatched : {}),
+      ...(tierOf(file) === "campaign" ? unwatched : {}),
       ...(isForRegistry(file) ? {} : { NODE_EXTRA_CA_CERTS: undefined }),
       [REPORT_VARIABLE]: String(REPORT_FD),
     },

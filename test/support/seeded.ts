@@ -33,13 +33,20 @@ export class Seeded {
   }
 }
 
-/** The seed of `KRON_SEED`, else a fresh one. */
+/**
+ * The seed for a random test, which is fixed unless the environment says otherwise. `KRON_SEED` replays one failed round, and
+ * `KRON_BASE_SEED` changes where all tests start.
+ */
 export function seedFromEnvironment(): number {
-  const given = process.env.KRON_SEED;
-  return given === undefined ? Math.floor(Math.random() * 2 ** 31) : Number(given);
+  return Number(process.env.KRON_SEED ?? process.env.KRON_BASE_SEED ?? 1);
 }
 
-/** Whether campaigns are complete: for `npm run coverage`, `npm run test:all` and `.ci/run`. */
+/** A new seed, for campaigns. */
+export function freshSeed(): number {
+  return Math.floor(Math.random() * 2 ** 30);
+}
+
+/** Whether campaigns are complete, as in `npm run coverage` and `npm run test:all`. */
 const isWhole = process.env.TEST_WHOLE !== undefined;
 /** Prime to the sizes of numbers and frames, so that a sample has bytes from each part of them. */
 const sampleStep = 5;

@@ -20,6 +20,8 @@ export interface Suite {
   (name: string, body: TestBody): void;
   /** Counts a test as skipped and prints why. */
   skip(name: string, why: string): void;
+  /** If `why` is set, skips every test and hook that is added from here on. */
+  skipRest(why: string | undefined): void;
   before(hook: TestBody): void;
   after(hook: TestBody): void;
   beforeEach(hook: TestBody): void;
@@ -57,13 +59,15 @@ export function suite(name: string, deadlineMs = testMs): Suite {
   suitesNotRun.add(key);
   suitesUnfinished += 1;
 
+  let restSkipReason: string | undefined;
+
   const skip = (title: string, why: string): void => {
     counts.skipped += 1;
     process.stdout.write(`skipped: ${name}: ${title} (${why})\n`);
   };
 
   const add = (title: string, body: TestBody): void => {
-    const why = process.platform === "win32" ? whyNotOnWindows(title) : undefined;
+    const why = restSkipReason ?? (process.platform === "win32" ? whyNotOnWindows(title) : undefined);
     if (why !== undefined) {
       skip(title, why);
       return;
@@ -83,16 +87,24 @@ export function suite(name: string, deadlineMs = testMs): Suite {
   };
 
   // uvu loses what a hook throws, or dies of it without a word about the suite; so it never sees it.
-  const guard = (kind: string, hook: TestBody) => async (): Promise<void> => {
-    try {
-      await withDeadline(hook, deadlineMs, `${kind} hook of ${name}`);
-    } catch (error) {
-      troubles.push(`${kind} hook of suite "${name}" failed: ${error instanceof Error ? error.stack : String(error)}`);
-    }
+  const guard = (kind: string, hook: TestBody): TestBody => {
+    if (restSkipReason !== undefined) return () => undefined;
+    return async () => {
+      try {
+        await withDeadline(hook, deadlineMs, `${kind} hook of ${name}`);
+      } catch (error) {
+        troubles.push(
+          `${kind} hook of suite "${name}" failed: ${error instanceof Error ? error.stack : String(error)}`,
+        );
+      }
+    };
   };
 
   return Object.assign(add, {
     skip,
+    skipRest(why: string | undefined): void {
+      restSkipReason ??= why;
+    },
     before: (hook: TestBody): void => inner.before(guard("before", hook)),
     after: (hook: TestBody): void => inner.after(guard("after", hook)),
     beforeEach: (hook: TestBody): void => inner.before.each(guard("beforeEach", hook)),

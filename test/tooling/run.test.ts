@@ -158,17 +158,39 @@ test("patterns choose files by part of their path", () => {
   assert.is(run.exitCode, 0);
 });
 
-test("slow files run with --all, or when a pattern names them", () => {
-  const files = { "a.test.js": good, "b.slow.test.js": good };
-  assert.is(runFixtures(files).lastLine, "1 passed, 0 failed, 0 skipped");
-  assert.is(runFixtures(files, ["--all"]).lastLine, "2 passed, 0 failed, 0 skipped");
-  assert.is(runFixtures(files, ["b"]).lastLine, "1 passed, 0 failed, 0 skipped");
+test("runs the unit tier by default, and other tiers on request", () => {
+  const files = {
+    "a.test.js": good,
+    "b.integration.test.js": good,
+    "c.campaign.test.js": good,
+    "registry/d.test.js": good,
+  };
+  const ran = (...args: string[]): string[] =>
+    Array.from(runFixtures(files, args).output.matchAll(/^ok +(?:registry\/)?(\w)/gm), ([, name = ""]) => name).sort();
+  assert.equal(ran(), ["a"]);
+  assert.equal(ran("--tier", "integration"), ["b"]);
+  assert.equal(ran("--all"), ["a", "b", "c", "d"]);
+  assert.equal(ran("c.campaign"), ["c"]);
+});
+
+test("counts each skipped test, and fails on a skip with --no-skips", () => {
+  const source = `const test = suite("s"); test("runs", () => {}); test.skipRest("no database");
+    test.before(() => { throw new Error("must not run"); }); test("one", () => {}); test("two", () => {}); test.run();`;
+  const outcomes = [[], ["--no-skips"]].map((args) => runFixtures({ "a.test.js": source }, args));
+  assert.equal(
+    outcomes.map(({ lastLine, exitCode }) => [lastLine, exitCode]),
+    [
+      ["1 passed, 0 failed, 2 skipped", 0],
+      ["1 passed, 0 failed, 2 skipped", 1],
+    ],
+  );
 });
 
 /** Calls that must be refused before anything runs. */
 const refusals: readonly (readonly [title: string, said: RegExp, args: readonly string[]])[] = [
   ["--jobs that is no number", /--jobs must be a whole number/, ["--jobs", "many"]],
   ["--jobs 0", /--jobs must be a whole number/, ["--jobs", "0"]],
+  ["an unknown tier", /--tier must be one of/, ["--tier", "fast"]],
   ["an unknown option", /Unknown option '--fast'/, ["--fast"]],
 ];
 
@@ -180,7 +202,7 @@ test("a pattern without a match fails the run, which continues with the others",
 
 for (const [title, said, args] of refusals) {
   test(`${title} is refused`, () => {
-    const run = runFixtures({ "good.test.js": good, "b.slow.test.js": good }, args);
+    const run = runFixtures({ "good.test.js": good }, args);
     assert.match(run.output, said);
     assert.is(run.lastLine, "0 passed, 1 failed, 0 skipped");
     assert.is(run.exitCode, 1);

@@ -1,6 +1,5 @@
 /** Audits that begin at a state, as one that a snapshot holds, and not at the first entry. */
 
-import fc from "fast-check";
 import * as assert from "uvu/assert";
 import { apply } from "../../../src/core/apply.ts";
 import { LogAudit } from "../../../src/core/checks/audit.ts";
@@ -11,6 +10,7 @@ import { defaultRetry } from "../../../src/core/retry.ts";
 import { State } from "../../../src/core/state/state.ts";
 import { Recurrences } from "../../../src/engine/recurrences.ts";
 import { systemZones } from "../../../src/system/zone-source.ts";
+import { fc } from "../../support/fast-check.ts";
 import { Draw, RandomRecords } from "../../support/random-records.ts";
 import { boom, cronOf, onceOf } from "../../support/state-lab.ts";
 import { suite } from "../../support/suite.ts";

@@ -1,4 +1,3 @@
-import fc from "fast-check";
 import * as assert from "uvu/assert";
 import { LogAudit, RunAudit } from "../../../src/core/checks/audit.ts";
 import { Findings, findingsKept, type RecurrenceOf, TimerAudit } from "../../../src/core/checks/audit-timers.ts";
@@ -11,6 +10,7 @@ import type { Run } from "../../../src/core/run.ts";
 import { State, type StateLimits } from "../../../src/core/state/state.ts";
 import { Crons } from "../../../src/core/time/cron.ts";
 import { systemZones } from "../../../src/system/zone-source.ts";
+import { fc } from "../../support/fast-check.ts";
 import { Draw, RandomRecords } from "../../support/random-records.ts";
 import { boom, cronOf, definitionOf, onceOf, StateLab } from "../../support/state-lab.ts";
 import { suite } from "../../support/suite.ts";

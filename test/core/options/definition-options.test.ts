@@ -1,8 +1,8 @@
-import fc from "fast-check";
 import * as assert from "uvu/assert";
 import { decodeDefinition, definitionKey, encodeDefinition } from "../../../src/core/definition.ts";
 import { scheduleOptionsOf } from "../../../src/core/options/definition-options.ts";
 import { parseScheduleOptions, type ScheduleOptions, type TimerRequest } from "../../../src/core/options/options.ts";
+import { fc } from "../../support/fast-check.ts";
 import { targetOptions } from "../../support/random-targets.ts";
 import { suite } from "../../support/suite.ts";
 

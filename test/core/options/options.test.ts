@@ -1,4 +1,3 @@
-import fc from "fast-check";
 import * as assert from "uvu/assert";
 import {
   type CronSpec,
@@ -20,6 +19,7 @@ import {
 import { defaultRetry, noRetry } from "../../../src/core/retry.ts";
 import { compileCron } from "../../../src/core/time/cron.ts";
 import { systemZones } from "../../../src/system/zone-source.ts";
+import { fc } from "../../support/fast-check.ts";
 import { suite } from "../../support/suite.ts";
 
 const test = suite("options");

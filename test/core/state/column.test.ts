@@ -1,6 +1,6 @@
-import fc from "fast-check";
 import * as assert from "uvu/assert";
 import { byteColumn, floatColumn, wordColumn } from "../../../src/core/state/column.ts";
+import { fc } from "../../support/fast-check.ts";
 import { suite } from "../../support/suite.ts";
 
 const test = suite("column");

@@ -1,8 +1,8 @@
-import fc from "fast-check";
 import * as assert from "uvu/assert";
 import { Kind } from "../../../src/core/record.ts";
 import type { AttemptRecord, Run } from "../../../src/core/run.ts";
 import { digest } from "../../../src/core/state/digest.ts";
+import { fc } from "../../support/fast-check.ts";
 import { boomWith, cronOf, definitionOf, onceOf, StateLab } from "../../support/state-lab.ts";
 import { suite } from "../../support/suite.ts";
 

@@ -1,8 +1,8 @@
-import fc from "fast-check";
 import * as assert from "uvu/assert";
 import { viewOf } from "../../../src/core/bytes.ts";
 import { IdTable, idHash } from "../../../src/core/state/id-table.ts";
 import { codePoint } from "../../support/code-points.ts";
+import { fc } from "../../support/fast-check.ts";
 import { suite } from "../../support/suite.ts";
 
 const test = suite("id-table");

@@ -1,9 +1,9 @@
-import fc from "fast-check";
 import * as assert from "uvu/assert";
 import { viewOf } from "../../../src/core/bytes.ts";
 import { checkPayload } from "../../../src/core/payload.ts";
 import { PayloadTable } from "../../../src/core/state/payload-table.ts";
 import { packCopy } from "../../../src/journal/codec.ts";
+import { fc } from "../../support/fast-check.ts";
 import { suite } from "../../support/suite.ts";
 
 const test = suite("payload-table");

@@ -1,6 +1,6 @@
-import fc from "fast-check";
 import * as assert from "uvu/assert";
 import { RetiredTimers } from "../../../src/core/state/state.ts";
+import { fc } from "../../support/fast-check.ts";
 import { suite } from "../../support/suite.ts";
 
 const test = suite("retired-timers");

@@ -1,8 +1,8 @@
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
-import fc from "fast-check";
 import { isKronError, type KronError } from "../../../src/core/errors.ts";
 import { fieldsKey, parseCron, refuseOpenWeek } from "../../../src/core/time/cron-parse.ts";
+import { fc } from "../../support/fast-check.ts";
 import { suite } from "../../support/suite.ts";
 import { repositoryPath } from "../../tooling/source-files.ts";
 

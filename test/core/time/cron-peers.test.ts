@@ -2,9 +2,9 @@ import assert from "node:assert/strict";
 import { CronTime } from "cron";
 import { CronExpressionParser } from "cron-parser";
 import { Cron as Croner } from "croner";
-import fc from "fast-check";
 import { compileCron } from "../../../src/core/time/cron.ts";
 import { systemZones } from "../../../src/system/zone-source.ts";
+import { fc } from "../../support/fast-check.ts";
 import { roundsOf } from "../../support/seeded.ts";
 import { suite } from "../../support/suite.ts";
 

@@ -1,9 +1,9 @@
 import assert from "node:assert/strict";
-import fc from "fast-check";
 import { isKronError } from "../../../src/core/errors.ts";
 import { stableHash } from "../../../src/core/hash.ts";
 import { type Cron, type CronOptions, compileCron } from "../../../src/core/time/cron.ts";
 import { systemZones } from "../../../src/system/zone-source.ts";
+import { fc } from "../../support/fast-check.ts";
 import { suite } from "../../support/suite.ts";
 
 const test = suite("cron");

@@ -1,7 +1,7 @@
-import fc from "fast-check";
 import * as assert from "uvu/assert";
 import { isKronError } from "../../../src/core/errors.ts";
 import { durationMsMax, formatDuration, parseDuration } from "../../../src/core/time/duration.ts";
+import { fc } from "../../support/fast-check.ts";
 import { suite } from "../../support/suite.ts";
 
 const test = suite("duration");

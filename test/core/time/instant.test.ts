@@ -1,8 +1,8 @@
-import fc from "fast-check";
 import * as assert from "uvu/assert";
 import { AssertionError } from "../../../src/core/assert.ts";
 import { isKronError } from "../../../src/core/errors.ts";
 import { formatInstant, instantMsMax, instantMsMin, parseInstant } from "../../../src/core/time/instant.ts";
+import { fc } from "../../support/fast-check.ts";
 import { suite } from "../../support/suite.ts";
 
 const test = suite("instant");

@@ -1,8 +1,8 @@
 import assert from "node:assert/strict";
-import fc from "fast-check";
 import { isKronError } from "../../../src/core/errors.ts";
 import { type OffsetSource, type Zone, type ZoneSpan, Zones } from "../../../src/core/time/zone.ts";
 import { intlOffsetSource } from "../../../src/system/zone-source.ts";
+import { fc } from "../../support/fast-check.ts";
 import { suite } from "../../support/suite.ts";
 
 const test = suite("zone");

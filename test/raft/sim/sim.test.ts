@@ -5,7 +5,7 @@ import { badSeeds } from "./bad-seeds.ts";
 import { simulate } from "./simulate.ts";
 
 const test = suite("raft simulation");
-/** New seeds in each run. sim.slow.test.ts has thousands, which are always the same. */
+/** A sample. sim.campaign.test.ts runs thousands of seeds. */
 const count = 50;
 
 test("a seed run twice leaves the same trace, and another seed another one", () => {

@@ -1,8 +1,8 @@
-import fc from "fast-check";
 import * as assert from "uvu/assert";
 import { makeRateLimiter } from "../../../src/server/auth/rate-limit.ts";
 import { addressKey } from "../../../src/system/address-key.ts";
 import { VirtualClock } from "../../../src/testing.ts";
+import { fc } from "../../support/fast-check.ts";
 import { suite } from "../../support/suite.ts";
 
 const test = suite("rate limit");

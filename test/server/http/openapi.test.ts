@@ -2,11 +2,12 @@
 
 import { readFileSync } from "node:fs";
 import { Ajv, type ValidateFunction } from "ajv";
-import fc from "fast-check";
 import * as assert from "uvu/assert";
 import { type Operation as ListedOperation, operations } from "../../../src/api/operations.ts";
 import { routes } from "../../../src/api/routes.ts";
 import { roles } from "../../../src/server/auth/identity.ts";
+import { fc } from "../../support/fast-check.ts";
+import { seedFromEnvironment } from "../../support/seeded.ts";
 import { suite } from "../../support/suite.ts";
 import { repositoryPath } from "../../tooling/source-files.ts";
 import { type Answer, type HttpRig, startRig } from "./http-rig.ts";
@@ -31,7 +32,7 @@ interface Document {
 
 const ajv = new Ajv({ strict: false, validateFormats: false });
 const checks = new Map<object, ValidateFunction>();
-const seed = Number(process.env.KRON_SEED ?? Date.now() % 1_000_000);
+const seed = seedFromEnvironment();
 
 /** Those that never end, or end the server. */
 const special: ReadonlySet<string> = new Set(["events", "shutdown"]);

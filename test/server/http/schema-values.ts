@@ -1,6 +1,6 @@
 /** Values that a JSON schema lets through, as far as our schemas use its words. */
 
-import fc from "fast-check";
+import { fc } from "../../support/fast-check.ts";
 
 interface Schema {
   readonly type?: string | readonly string[];
