@@ -1,6 +1,6 @@
 /**
  * The rules of CONTRIBUTING.md that the linter cannot express, checked over the sources. What Biome can say
- * (layers, lengths, `any`, clocks, cycles …) stands in `biome.json` and is proven in `tooling/lint.test.ts`.
+ * (layers, lengths, `any`, clocks, cycles …) stands in `biome.json` and is proven in `tooling/lint.integration.test.ts`.
  */
 
 import { existsSync, readFileSync } from "node:fs";

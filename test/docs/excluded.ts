@@ -23,7 +23,7 @@ export const excluded: readonly Exclusion[] = [
     { page: "docs/troubleshooting.md", what: "kron " },
     { page: "docs/operations.md", what: "kron " },
     { page: "docs/cluster-runbooks.md", what: "kron " },
-  ].map((one) => ({ ...one, why: "run in the situation that its block names, by scenes.slow.test.ts" })),
+  ].map((one) => ({ ...one, why: "run in the situation that its block names, by scenes.integration.test.ts" })),
   { page: "docs/cron-replacement.md", what: "crontab -l >", why: "would remove the crontab of whoever runs the tests" },
   {
     page: "docs/cli.md",
@@ -35,21 +35,21 @@ export const excluded: readonly Exclusion[] = [
     what: "source <(kron completion",
     why: "is for bash and zsh, in which test/bin/completion tries the scripts",
   },
-  { page: "docs/json.md", what: "kron ", why: "needs jq; what it is given is compared by test/docs/json.test.ts" },
+  { page: "docs/json.md", what: "kron ", why: "needs jq; what it is given is compared by test/docs/json.integration.test.ts" },
   {
     page: "docs/server-mode.md",
     what: "kron server start --http 0.0.0.0",
-    why: "would listen to the network; test/bin/server.test.ts has a server with a certificate",
+    why: "would listen to the network; test/bin/server.integration.test.ts has a server with a certificate",
   },
   ...[
-    { what: "const kron = new Kron({ store", why: "needs a database; test/postgres/store.test.ts has one" },
+    { what: "const kron = new Kron({ store", why: "needs a database; test/postgres/store.integration.test.ts has one" },
     { what: "docker run", why: "needs Docker" },
-    { what: "kron --store", why: "needs a database; test/postgres/commands.test.ts has one" },
+    { what: "kron --store", why: "needs a database; test/postgres/commands.integration.test.ts has one" },
   ].map((one) => ({ ...one, page: "docs/postgres.md" })),
   {
     page: "docs/guide/recipes.md",
     what: "import { createServer }",
-    why: "needs a database; test/postgres/recipes.test.ts has one",
+    why: "needs a database; test/postgres/recipes.integration.test.ts has one",
   },
   { page: "docs/tui.md", what: "kron top", why: "needs a terminal; test/tui/terminal.test.ts has one" },
 ];

@@ -1,6 +1,6 @@
 /**
  * Every command and every snippet of README.md and docs/, run as it stands there. CONTRIBUTING.md says how a page is
- * written so that it can be. `node dist/test/docs/pages.slow.test.js guide` runs the pages with `guide` in their path.
+ * written so that it can be. `node dist/test/docs/pages.integration.test.js guide` runs the pages with `guide` in their path.
  */
 
 // Servers of the pages listen on fixed ports.

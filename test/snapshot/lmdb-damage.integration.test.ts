@@ -1,6 +1,6 @@
 /**
  * A damaged LMDB file is refused, or reads back right, or is reported value by value; it never ends the process.
- * lmdb-damage.slow.test.ts tries more of them.
+ * lmdb-damage.campaign.test.ts tries more of them.
  */
 
 import { equal, ok } from "node:assert/strict";
