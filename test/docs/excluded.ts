@@ -51,5 +51,5 @@ export const excluded: readonly Exclusion[] = [
     what: "import { createServer }",
     why: "needs a database; test/postgres/recipes.integration.test.ts has one",
   },
-  { page: "docs/tui.md", what: "kron top", why: "needs a terminal; test/tui/terminal.test.ts has one" },
+  { page: "docs/tui.md", what: "kron top", why: "needs a terminal; test/tui/tui.integration.test.ts has one" },
 ];

@@ -1,4 +1,4 @@
-/** The same as lmdb-damage.test.ts with many more files. `KRON_SEED` begins elsewhere. */
+/** The same as lmdb-damage.integration.test.ts with many more files. `KRON_SEED` begins elsewhere. */
 
 import { equal } from "node:assert/strict";
 import { suite } from "../support/suite.ts";
