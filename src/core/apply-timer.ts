@@ -9,6 +9,7 @@ import type { HistoryRow } from "./history.ts";
 import { isHoldableId } from "./ids.ts";
 import { isDone, outcomeCode, type RunOutcome, Status } from "./outcome.ts";
 import { noPayload } from "./payload.ts";
+import { isPrivilegeChange } from "./privileges.ts";
 import {
   Kind,
   type RecordsOf,
@@ -102,6 +103,7 @@ function create(state: State, atMs: number, record: TimerCreated): TimerChange |
   const existing = timers.slotOf(id);
   const definition = checkCreation(state, record, existing, timers.room);
   if ("kind" in definition) return definition;
+  if (existing !== undefined && wouldCarryPayload(state, existing, definition, record)) return payloadInUse();
   state.changes.touch(existing ?? timers.nextSlot);
   const slot = existing ?? timers.insert(id);
   if (existing !== undefined) keepPayload(state, slot);
@@ -145,6 +147,7 @@ function update(
   if (another === 1 && nextAtMs === -1 && timers.nextAtMs.get(slot) === 0) {
     return refused("KRON_CONFLICT", "the one-shot has begun, so new work needs a new due time");
   }
+  if (wouldCarryPayload(state, slot, definition, record)) return payloadInUse();
   if (another === 1) keepPayload(state, slot);
   define(state, slot, definition, payload);
   if (tags !== undefined) timers.setTags(slot, tags);
@@ -160,6 +163,23 @@ function update(
   if (timers.status.get(slot) !== Status.PAUSED) timers.status.set(slot, Status.ACTIVE);
   keepGoing(state, slot, atMs);
   return { kind: "timer", slot };
+}
+
+/** Whether `change` would pass an unfinished run's payload to a command, module or request that it wasn't meant for. */
+export function wouldCarryPayload(
+  state: State,
+  slot: number,
+  { target }: TimerDefinition,
+  change: TimerCreated | TimerUpdated,
+): boolean {
+  if (!isPrivilegeChange(state.definitionOf(slot).target.kind, target.kind)) return false;
+  const keepsPayload = change[0] === Kind.TIMER_CREATED || change[6] === 1;
+  const inherited = keepsPayload ? state.timers.payload(slot) : null;
+  return state.runs.ofSlot(slot).some((run) => (run.payload ?? inherited ?? noPayload) !== noPayload);
+}
+
+function payloadInUse(): Refusal {
+  return refused("KRON_CONFLICT", "an unfinished run has a payload for another kind of target");
 }
 
 /** Unfinished runs belong to the work that the timer had so far. Their further attempts must not get the payload of new work. */

@@ -26,6 +26,12 @@ export function checkMayPassPayload({ target: { kind } }: TimerDefinition, allow
   if (!applicationTargets.includes(kind)) requireTarget(kind, allowed, `pass a payload to a ${kind} target`);
 }
 
+/** Whether changing a timer's target gives its payloads to a kind of target that their senders may not be allowed to use. */
+export function isPrivilegeChange(from: string, to: string): boolean {
+  // Only the application defines callbacks, so nobody else can set up a change from one.
+  return from !== to && from !== "callback" && !applicationTargets.includes(to);
+}
+
 function requireTarget(kind: string, allowed: AllowedTargets, action: string): void {
   if (allowed === undefined || allowed.includes(kind)) return;
   const hint =

@@ -1,6 +1,7 @@
 /** Turns requests of users into records: schedule, pause, resume, cancel, trigger. */
 
 import { type Outcome, type Refusal, refused } from "../core/applied.ts";
+import { wouldCarryPayload } from "../core/apply-timer.ts";
 import { BusyMap } from "../core/busy-map.ts";
 import { encodeDefinition } from "../core/definition.ts";
 import { isKronError, KronError } from "../core/errors.ts";
@@ -209,8 +210,10 @@ export class Commands {
       return false;
     }
     const isChecked = !isNew && registration.isRow === true;
+    const carriesPayload = slot !== undefined && wouldCarryPayload(data, slot, registration.definition, plan.change);
     const obstacle =
       (isChecked ? whyRowMayNotChange(id, data.definitionOf(slot), registration.definition) : undefined) ??
+      (carriesPayload ? payloadInUse(registration) : undefined) ??
       (tries < conflictsMax ? this.#engine.whyNoChange() : tooManyConflicts(id));
     if (obstacle !== undefined) {
       reject(obstacle);
@@ -581,6 +584,13 @@ function mayReplace(later: Registration, earlier: Registration): boolean {
 async function resultOf(next: NextSchedule, registration: Registration): Promise<ScheduleResult> {
   const result = await next.result;
   return next.call.registration === registration ? result : { timerId: registration.id, action: "replaced" };
+}
+
+function payloadInUse({ id, definition: { target } }: Registration): KronError {
+  const message = `Timer "${id}" can't change its target to ${target.kind} while an unfinished run has a payload for the current target`;
+  return new KronError("KRON_TIMER_STATE", message, {
+    hint: "Wait for its runs to finish or cancel them, then try again",
+  });
 }
 
 function tooManyConflicts(id: string): KronError {

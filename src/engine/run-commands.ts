@@ -5,6 +5,7 @@ import { KronError } from "../core/errors.ts";
 import { type HistorySource, newestRun } from "../core/history.ts";
 import { outcomeOf } from "../core/outcome.ts";
 import { noPayload } from "../core/payload.ts";
+import { isPrivilegeChange } from "../core/privileges.ts";
 import { Kind, type LogRecord } from "../core/record.ts";
 import { isOneShot } from "../core/recurrence.ts";
 import { formatRunId, parseRunId, type Run } from "../core/run.ts";
@@ -35,6 +36,12 @@ export interface RetryResult {
   readonly runId: string;
   readonly state: "running" | "waiting";
   readonly isNewRun: boolean;
+}
+
+/** The payload that a retry passes to the new run, and the task that the dead run executed, if any. */
+interface DeadPayload {
+  readonly payload: unknown;
+  readonly task: string | undefined;
 }
 
 /** Changes to runs. Each promise resolves when the change is durable. */
@@ -109,11 +116,14 @@ export class RunCommands {
     if (run !== undefined) return this.#hasten(timerId, run, requestId);
     this.#requireDead(timerId, slot);
     const lastRow = data.timers.lastRow.get(slot);
-    const payload = await this.#payloadThatDied(timerId);
-    // Another retry may have come first.
-    const isStillDead = (): boolean =>
-      data.timers.lastRow.get(slot) === lastRow && data.timers.liveRuns.get(slot) === 0;
-    const triggered = await this.#commands.triggerIf(timerId, isStillDead, payload, requestId, by);
+    const dead = await this.#payloadThatDied(timerId);
+    const isStillDead = (): boolean => {
+      // Another retry may have come first.
+      if (data.timers.lastRow.get(slot) !== lastRow || data.timers.liveRuns.get(slot) > 0) return false;
+      this.#checkTarget(timerId, slot, dead);
+      return true;
+    };
+    const triggered = await this.#commands.triggerIf(timerId, isStillDead, dead?.payload, requestId, by);
     return triggered === undefined ? this.#retry(timerId, requestId, by) : { ...triggered, isNewRun: true };
   }
 
@@ -125,10 +135,11 @@ export class RunCommands {
         runs.ofSlot(at).flatMap(({ id, state }) => (state === "retrying" ? [[Kind.RUN_HASTENED, id] as const] : []));
     }
     this.#requireDead(timerId, slot);
-    const payload = (await this.#mayHaveOwnPayload(slot)) ? await this.#payloadThatDied(timerId) : undefined;
-    const trigger = this.#commands.planTrigger(payload, by);
+    const dead = (await this.#mayHaveOwnPayload(slot)) ? await this.#payloadThatDied(timerId) : undefined;
+    const trigger = this.#commands.planTrigger(dead?.payload, by);
     return (planning, at) => {
       this.#requireDead(timerId, at);
+      this.#checkTarget(timerId, at, dead);
       return trigger(planning, at);
     };
   }
@@ -159,6 +170,14 @@ export class RunCommands {
     return data.timers.nextAtMs.get(slot) !== 0 && isOneShot(data.definitionOf(slot));
   }
 
+  /** Throws `KRON_TIMER_STATE` if a retry would pass a task's payload to a command, module or request. */
+  #checkTarget(timerId: string, slot: number, dead: DeadPayload | undefined): void {
+    const { kind } = this.#engine.data.definitionOf(slot).target;
+    if (dead?.task === undefined || dead.payload === noPayload || !isPrivilegeChange("task", kind)) return;
+    const message = `The dead run of timer "${timerId}" has a payload for task "${dead.task}", but the target is now ${kind}`;
+    throw new KronError("KRON_TIMER_STATE", message, { hint: "Use `kron timer trigger` to start a new run" });
+  }
+
   #requireDead(timerId: string, slot: number): void {
     const { timers } = this.#engine.data;
     const isDead = hasDied(timers, slot) || outcomeOf(timers.lastOutcome.get(slot)) === "DEAD";
@@ -172,7 +191,7 @@ export class RunCommands {
    * The payload of the last run that died; undefined if it was that of the timer, or the run is no longer in the history. Throws
    * `KRON_SNAPSHOT_CORRUPT`, as another payload would be worse than no run.
    */
-  async #payloadThatDied(timerId: string): Promise<unknown> {
+  async #payloadThatDied(timerId: string): Promise<DeadPayload | undefined> {
     const history = this.#history;
     const { timers } = this.#engine.data;
     const slot = findTimer(this.#engine.data, timerId);
@@ -187,7 +206,8 @@ export class RunCommands {
         },
       );
     }
-    return row !== undefined && (row.hasOwnPayload || this.#isDueAgain(slot)) ? (row.payload ?? noPayload) : undefined;
+    if (row === undefined || !(row.hasOwnPayload || this.#isDueAgain(slot))) return undefined;
+    return { payload: row.payload ?? noPayload, task: row.task };
   }
 
   /** Begins the next attempt of a run now. Throws `KRON_TIMER_STATE` for one that is not between two attempts. */

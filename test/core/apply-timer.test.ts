@@ -1,6 +1,7 @@
 import * as assert from "uvu/assert";
 import { checkState } from "../../src/core/checks/invariants.ts";
 import { encodeDefinition, type TimerDefinition } from "../../src/core/definition.ts";
+import { readTarget } from "../../src/core/options/target-options.ts";
 import { outcomeOf, Status } from "../../src/core/outcome.ts";
 import { Kind, type LogRecord, timerBefore } from "../../src/core/record.ts";
 import { noRetry } from "../../src/core/retry.ts";
@@ -384,6 +385,14 @@ test("a run by hand keeps a finished one-shot from being forgotten", () => {
   lab.fail(run, 0);
   assert.is(lab.status("a"), Status.COMPLETED);
   assert.is(lab.state.timers.slotOf("b"), undefined);
+});
+
+test("a cancelled task timer can't be recreated as a command while a run has a payload", () => {
+  const lab = new StateLab();
+  const timer = lab.create("a", definitionOf({ target: { kind: "task", task: "t" } }), 11_000);
+  lab.do([Kind.RUN_TRIGGERED, timer, 0, "payload"]);
+  lab.do([Kind.TIMER_CANCELLED, timer]);
+  lab.refused(creation("a", definitionOf({ target: readTarget({ command: ["sh"] }) }), 11_000), "KRON_CONFLICT");
 });
 
 test.run();
