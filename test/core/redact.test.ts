@@ -135,8 +135,11 @@ test("long texts take no longer than their length", () => {
     'a:"'.repeat(100_000),
     "a-".repeat(200_000),
   ]) {
-    assert.is(command({ command: [text] }).command[0], text);
-    assert.is(http({ url: text }).url, text);
+    // Not `assert.is`, which would take minutes to diff these strings on a failure.
+    assert.ok(command({ command: [text] }).command[0] === text, `command ${text.slice(0, 10)}`);
+    // Every query value is hidden, and here each value is a question mark.
+    const url = text.replaceAll("=?", "=[redacted]");
+    assert.ok(http({ url: text }).url === url, `URL ${text.slice(0, 10)}`);
   }
 });
 

@@ -333,7 +333,7 @@ test("a job begins with the entry that makes it, unless it has no slot or an old
   const [, ...records] = rig.store.entries().at(-1) ?? [0];
   assert.equal(
     records.map(([kind]) => kindName(kind)),
-    ["TIMER_CREATED", "RUN_DUE", "TIMER_CREATED"],
+    ["REQUEST_NOTED", "TIMER_CREATED", "RUN_DUE", "TIMER_CREATED"],
   );
   await rig.clock.advance("1500ms");
   // The slot becomes free before `c` is committed.
