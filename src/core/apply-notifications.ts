@@ -374,7 +374,10 @@ export function onDeliveryAttempt(step: Step, [kind]: LogRecord, { slot, state: 
     const { unsent, ...last } = gathering;
     const dueMs = Math.max(last.dueMs, startedAtMs);
     if (unsent === undefined || phase !== "finished") alerts.gatherings.set(key, { ...gathering, dueMs });
-    else {
+    else if (kind === Kind.RUN_CANCELLED && !alerts.rules.some(([, , ruleKey]) => ruleKey === last.ruleKey)) {
+      // This is how a copy of the data drops inherited notifications. A follow-up would go to the original's channel.
+      alerts.gatherings.delete(key);
+    } else {
       const next = { ...last, dueMs: Math.max(unsent.dueMs, dueMs + last.repeatMs) };
       createNotification(step, key, next, timers.definition.get(slot), unsent.facts);
     }

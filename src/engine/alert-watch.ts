@@ -66,8 +66,9 @@ export class AlertWatch {
     this.#state = ledger.state;
     this.#parts = parts;
     this.#slowFromMs = parts.clock.nowMs() + settlingMs;
-    if (parts.origin?.isCopy() === true) removeInheritedHooks(ledger, parts.origin, parts);
+    // Replace the rules first: a cancelled notification gets a follow-up as long as its rule exists.
     if (parts.notify !== undefined) this.#declare(parts.notify);
+    if (parts.origin?.isCopy() === true) removeInheritedHooks(ledger, parts.origin, parts);
     if (hasAlerts(this.#state)) this.#armAll();
     // Rules that this process is about to replace are checked once their record is applied.
     const { notify } = parts;

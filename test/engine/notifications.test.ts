@@ -560,6 +560,27 @@ test("a hook that fails for a day makes one job, and the next one has the rest o
   rig.check();
 });
 
+test("cancelling a stuck notification keeps its follow-up only while the rule exists", async () => {
+  for (const hasRule of [true, false]) {
+    const rig = Rig.with({ on: ["dead"] });
+    rig.hook = "fails";
+    await rig.add("other", { at: "2030-01-01T00:00:00Z", onDead: "cleanup" });
+    await rig.mail("a", "down");
+    await rig.clock.advance("11s");
+    await rig.mail("b", "down");
+    if (!hasRule) await rig.settle(rig.engine.ledger.ask([Kind.RULES_DECLARED, "application", []]));
+    const [stuck] = rig.engine.data.alerts.gatherings.values();
+    await rig.settle(rig.commands.cancel(stuck?.id ?? "", false));
+    rig.hook = "answers";
+    await rig.clock.advance("1h");
+    assert.equal(
+      rig.sent.map(({ timers }) => timers[0]?.timerId),
+      hasRule ? ["b"] : [],
+    );
+    rig.check();
+  }
+});
+
 test("a hook that hangs for hours makes one job, also if runs die while it is sent", async () => {
   const rig = Rig.with({ on: ["dead"] });
   rig.hook = "hangs";

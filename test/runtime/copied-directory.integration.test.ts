@@ -110,6 +110,26 @@ test("a copy doesn't retry a delivery that was failing", async () => {
   );
 });
 
+test("a copy doesn't send the failures that piled up behind a failing delivery", async () => {
+  const root = scratchDirectory();
+  const original = createKron({
+    dataDir: join(root, "original"),
+    notify: [{ http: "http://127.0.0.1:1/", gather: 0 }],
+  });
+  await original.start();
+  await original.enqueue("import");
+  await until(async () => (await original.list({ state: "retrying" })).length > 0, "a failed delivery");
+  await (await original.enqueue("import")).finished();
+  await original.shutdown();
+  cpSync(join(root, "original"), join(root, "copy"), { recursive: true });
+  await using copy = createKron({ dataDir: join(root, "copy"), notify: [{ http: "http://127.0.0.1:2/" }] });
+  await copy.start();
+  equal(
+    (await copy.list({ prefix: "kron:notify:" })).map(({ state }) => state),
+    ["cancelled"],
+  );
+});
+
 test("a copy doesn't send a notification that became due while it was stopped", async () => {
   const { original, copy } = await createOriginal();
   cpSync(original, copy, { recursive: true });
