@@ -28,15 +28,16 @@ export interface OutboundRequest extends Pick<HttpMessage, "headers" | "body" | 
 /** A connection pool that routes each request directly or through a proxy, depending on the environment. */
 export class OutboundHttp {
   readonly #direct: HttpConnections;
-  readonly #maxSockets: number;
   /** Keyed by the target's protocol and the proxy's URL. */
   readonly #agents = new Map<string, Agent>();
   readonly #connecting = new Set<AbortController>();
 
-  /** `maxSockets` limits the connections per server. */
+  /**
+   * `maxSockets` limits the direct connections per server. Proxy agents get no limit, because Node would reconnect for a queued request in an
+   * endless loop if the proxy denied the tunnel.
+   */
   constructor(maxSockets = Number.POSITIVE_INFINITY) {
     this.#direct = new HttpConnections({}, maxSockets);
-    this.#maxSockets = maxSockets;
   }
 
   /** Like `HttpConnections.send`. Also rejects with `KRON_OPTION_INVALID` if the proxy variable isn't an HTTP or HTTPS URL. */
@@ -49,9 +50,11 @@ export class OutboundHttp {
     const key = `${url.protocol} ${proxy.href}`;
     let agent = this.#agents.get(key);
     if (agent === undefined) {
-      agent = this.#limitConnect(new ProxyAgent(proxy, { ...agentOptions, maxSockets: this.#maxSockets }));
+      agent = this.#limitConnect(new ProxyAgent(proxy, agentOptions));
       // Without this, the agent guesses the protocol from the stack trace.
       Object.assign(agent, { protocol: url.protocol });
+      // HttpsProxyAgent discards its options, so idle tunnels would never expire.
+      Object.assign(Reflect.get(agent, "options"), { timeout: agentOptions.timeout });
       this.#agents.set(key, agent);
     }
     // Given a relative path, the agent takes the destination from the Host header, which a timer can override.

@@ -9,6 +9,7 @@ import * as assert from "uvu/assert";
 import type { AttemptOrder } from "../../src/ports.ts";
 import { Heartbeats, HookRunner } from "../../src/runners/hooks.ts";
 import { HttpRunner } from "../../src/runners/http.ts";
+import { OutboundHttp } from "../../src/runners/outbound-http.ts";
 import { systemClock } from "../../src/system/system.ts";
 import { until } from "../support/deadline.ts";
 import { HookServer } from "../support/hook-server.ts";
@@ -101,6 +102,13 @@ test("HTTPS requests share an authenticated tunnel", async () => {
   assert.equal([seen, authorization], [["CONNECT localhost:443"], `Basic ${btoa("ada:pw")}`]);
 });
 
+test("an idle tunnel is closed before the server's keep-alive timeout", async () => {
+  origin.keepAliveTimeout = 0;
+  origin.prependOnceListener("request", (_, response) => response.setHeader("keep-alive", "timeout=2"));
+  resultOf(await request("https://localhost/"));
+  await until(() => tunnels.at(-1)?.readableEnded, "the tunnel is closed");
+});
+
 test("the certificate is checked against the target, including an IP address", async () => {
   resultOf(await request("https://127.0.0.1/"));
   for (const host of ["other.invalid", "192.0.2.1"]) {
@@ -128,6 +136,14 @@ test("a denied tunnel or an unusable proxy fails the attempt without exposing th
   const failure = failureOf(await request("https://localhost/"));
   assert.is(failure.code, "KRON_OPTION_INVALID");
   assert.not.match(JSON.stringify(failure), "s3cret");
+});
+
+test("requests beyond the connection limit also fail when the proxy denies the tunnel", async () => {
+  const http = new OutboundHttp(1);
+  const denied = { method: "GET", url: new URL("https://denied.invalid/"), headers: {} };
+  const send = async () => (await http.send(denied, AbortSignal.timeout(10_000))).resume().statusCode;
+  assert.equal(await Promise.all([send(), send()]).finally(() => http.close()), [403, 403]);
+  assert.is(seen.length, 2);
 });
 
 test("close() drops the connection to an unresponsive proxy", async () => {
