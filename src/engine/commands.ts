@@ -182,6 +182,7 @@ export class Commands {
     const attach = (at: number): void => {
       call.attach?.(at);
       caller?.add(at, this.#timers.reference(at));
+      if (registration.isDeclared === true) this.#engine.ended.noteDeclared(at);
     };
     const { data, taskDefaults } = this.#engine;
     const slot = this.#timers.slotOf(id);

@@ -10,7 +10,6 @@ import type { HistorySource } from "../core/history.ts";
 import { endStateOf } from "../core/outcome.ts";
 import { loggedBytes } from "../core/payload.ts";
 import { Kind } from "../core/record.ts";
-import { isOneShot } from "../core/recurrence.ts";
 import { floatColumn } from "../core/state/column.ts";
 import type { State } from "../core/state/state.ts";
 import type { TimerRow } from "../core/views.ts";
@@ -40,6 +39,8 @@ interface EndedOptions {
   readonly free: (slot: number, reference: number) => void;
   /** Throws if no change can be made now. */
   readonly requireOpen: () => void;
+  /** Whether the application may still be declaring its timers. */
+  readonly isStarting: () => boolean;
   /** Whether work begins with this entry, is due in this process, or has ended and waits for the log. */
   readonly hasDueWork: (applied: Applied) => boolean;
 }
@@ -69,6 +70,8 @@ export class EndedTimers {
   /** By slot: the size of a payload, and the revision of the timer that had it. */
   readonly #bytes = floatColumn();
   readonly #measured = floatColumn();
+  /** By slot: the reference of a timer that was declared to this engine, plus 1. */
+  readonly #declared = floatColumn();
   /** The ids of the calls of `keeping`. */
   readonly #kept = new Set<ReadonlySet<string>>();
   /** History is read for one timer at a time, as an application may schedule thousands of them at its start. */
@@ -108,7 +111,7 @@ export class EndedTimers {
   followHistory(): void {
     if (!this.#ledger.isWritable) return;
     const { prunedAtMs, retention, droppedThrough } = this.#options.history();
-    if (prunedAtMs !== this.#expiredAtMs && this.#forgetting === undefined) {
+    if (prunedAtMs !== this.#expiredAtMs && this.#forgetting === undefined && !this.#options.isStarting()) {
       const expired = this.#findExpired(prunedAtMs, retention.ageMs);
       if (expired.length < maxExpiredPerEntry) this.#expiredAtMs = prunedAtMs;
       this.#proposeForgetting(expired);
@@ -131,7 +134,15 @@ export class EndedTimers {
     while ((this.#forgetting ?? this.#dropping) !== undefined) await (this.#forgetting?.settled ?? this.#dropping);
   }
 
-  /** Only jobs expire. Other one-shots are usually declared at every startup, and would run again once their ID was free. */
+  /** Exempts a declared timer from expiring by age. */
+  noteDeclared(slot: number): void {
+    this.#declared.set(slot, this.#state.timers.reference(slot) + 1);
+  }
+
+  /**
+   * Only enqueued jobs expire. Other one-shots may be declared at every startup, and would run again once their ID was free. The log stores
+   * an enqueued job as a task with `after: 0`, so only `noteDeclared` tells it from a declaration with those options.
+   */
   #findExpired(nowMs: number, defaultAgeMs: number): number[] {
     const { timers, retired } = this.#state;
     const expired: number[] = [];
@@ -140,7 +151,9 @@ export class EndedTimers {
       // This is too early for a job that never ran, which is harmless: while history has its row, it can be restored.
       const endedAtMs = Math.max(timers.lastFinishedAtMs.get(slot), timers.createdAtMs.get(slot));
       if (endedAtMs >= nowMs - (definition.history?.ageMs ?? defaultAgeMs)) continue;
-      if (definition.target.kind !== "task" || !isOneShot(definition) || this.#isKept(slot)) continue;
+      const { target, schedule } = definition;
+      if (target.kind !== "task" || schedule.kind !== "after" || schedule.afterMs !== 0) continue;
+      if (this.#declared.get(slot) === timers.reference(slot) + 1 || this.#isKept(slot)) continue;
       if (expired.push(slot) === maxExpiredPerEntry) break;
     }
     return expired;

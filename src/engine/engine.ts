@@ -134,6 +134,7 @@ export class Engine implements LedgerListener {
     this.ended = new EndedTimers(this.ledger, {
       history: options.history,
       requireOpen: () => this.requireOpen(),
+      isStarting: () => this.#state === "paused",
       hasDueWork: ({ runs }) =>
         this.dispatcher.activeCount > this.dispatcher.executingCount ||
         this.scheduler.hasDueWork(this.data.atMs) ||

@@ -147,4 +147,25 @@ test("a finished job expires with history.age, but a declared one-shot doesn't r
   await kron.shutdown();
 });
 
+test("a declared task doesn't run again after history.age, whether Kron was up or down", async () => {
+  const [dataDir, clock] = [scratchDirectory(), new VirtualClock("2026-01-05T00:00:00Z")];
+  const schedules = { now: { after: 0 }, soon: { after: "1s" }, at: { at: clock.nowMs() + 2_000 } };
+  const runs: string[] = [];
+  for (const [downMs, upMs] of [
+    [0, 3 * 3_600_000],
+    [3 * 3_600_000, 60_000],
+    [0, 60_000],
+  ] as const) {
+    clock.suspend(downMs);
+    const kron = new Kron({ dataDir, clock, snapshot: "file", logger: quiet, history: { age: "1h" } });
+    kron.task("migrate", ({ timerId }) => void runs.push(timerId));
+    for (const [id, schedule] of Object.entries(schedules)) await kron.schedule(id, { ...schedule, task: "migrate" });
+    await kron.start();
+    await clock.advance(upMs);
+    await kron.checkpoint();
+    await kron.shutdown();
+  }
+  assert.equal(runs, ["now", "soon", "at"]);
+});
+
 test.run();
