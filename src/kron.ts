@@ -75,7 +75,7 @@ import { EventHub } from "./engine/event-hub.ts";
 import { checkEventName } from "./engine/event-types.ts";
 import type { KronEvents } from "./engine/events.ts";
 import { Recurrences } from "./engine/recurrences.ts";
-import { type Registration, readRegistration } from "./engine/registration.ts";
+import { isLikeEnqueuedJob, type Registration, readRegistration } from "./engine/registration.ts";
 import type { RetryResult, RunCancelResult } from "./engine/run-commands.ts";
 import { withActiveTrace } from "./engine/tracing.ts";
 import type { Logger, ToDate } from "./ports.ts";
@@ -198,6 +198,8 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
 
   #settings: KronSettings;
   readonly #recurrences = new Recurrences(systemZones());
+  /** See `EngineOptions.declaredIds`. */
+  readonly #declaredIds = new Set<string>();
   readonly #beforeStart = new BeforeStart(async () => {
     const { FilesCopy } = await import("./runtime/files-engine.ts");
     return new FilesCopy(readStart({}, this.#settings.dataDir, supervision).dataDir, this.#settings, this.#recurrences);
@@ -292,6 +294,7 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
   #schedule(registration: Registration, callback: Callback | undefined): Promise<ScheduleResult> {
     const { id } = registration;
     if (this.#phase === "stopped") throw stopped();
+    if (registration.isDeclared === true && isLikeEnqueuedJob(registration.definition)) this.#declaredIds.add(id);
     if (callback === undefined) this.#notes.noteTarget(registration);
     else if (this.#phase === "open") this.#notes.noteCallback(registration);
     // An engine in this process needs no count of open calls: it makes all requested changes before it closes.
@@ -852,6 +855,7 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
     return {
       settings: this.#settings,
       recurrences: this.#recurrences,
+      declaredIds: this.#declaredIds,
       events: this.#events,
       phase: () => this.state,
       drainMs: () => this.#drainMs(),

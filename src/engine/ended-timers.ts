@@ -15,6 +15,7 @@ import type { State } from "../core/state/state.ts";
 import type { TimerRow } from "../core/views.ts";
 import { type Forgotten, readForgotten, sourceOfView } from "./forgotten-timers.ts";
 import type { Ledger } from "./ledger.ts";
+import { isLikeEnqueuedJob } from "./registration.ts";
 
 const callbacksMax = 1_000;
 /** The most bytes of payloads that the latest timers of one group take. */
@@ -39,6 +40,8 @@ interface EndedOptions {
   readonly free: (slot: number, reference: number) => void;
   /** Throws if no change can be made now. */
   readonly requireOpen: () => void;
+  /** See `EngineOptions.declaredIds`. */
+  readonly declaredIds: ReadonlySet<string> | undefined;
   /** Whether the application may still be declaring its timers. */
   readonly isStarting: () => boolean;
   /** Whether work begins with this entry, is due in this process, or has ended and waits for the log. */
@@ -139,10 +142,14 @@ export class EndedTimers {
     this.#declared.set(slot, this.#state.timers.reference(slot) + 1);
   }
 
-  /**
-   * Only enqueued jobs expire. Other one-shots may be declared at every startup, and would run again once their ID was free. The log stores
-   * an enqueued job as a task with `after: 0`, so only `noteDeclared` tells it from a declaration with those options.
-   */
+  /** The log doesn't record declarations, so we only know of those made to this engine or by this process. */
+  #isDeclared(slot: number): boolean {
+    const { timers } = this.#state;
+    if (this.#declared.get(slot) === timers.reference(slot) + 1) return true;
+    return this.#options.declaredIds?.has(timers.idOf(slot) as string) === true;
+  }
+
+  /** Only enqueued jobs expire. Other one-shots may be declared at every startup, and would run again once their ID was free. */
   #findExpired(nowMs: number, defaultAgeMs: number): number[] {
     const { timers, retired } = this.#state;
     const expired: number[] = [];
@@ -151,9 +158,7 @@ export class EndedTimers {
       // This is too early for a job that never ran, which is harmless: while history has its row, it can be restored.
       const endedAtMs = Math.max(timers.lastFinishedAtMs.get(slot), timers.createdAtMs.get(slot));
       if (endedAtMs >= nowMs - (definition.history?.ageMs ?? defaultAgeMs)) continue;
-      const { target, schedule } = definition;
-      if (target.kind !== "task" || schedule.kind !== "after" || schedule.afterMs !== 0) continue;
-      if (this.#declared.get(slot) === timers.reference(slot) + 1 || this.#isKept(slot)) continue;
+      if (!isLikeEnqueuedJob(definition) || this.#isDeclared(slot) || this.#isKept(slot)) continue;
       if (expired.push(slot) === maxExpiredPerEntry) break;
     }
     return expired;

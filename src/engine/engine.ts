@@ -58,6 +58,8 @@ export interface EngineOptions
   readonly state: State;
   readonly clock: Clock;
   readonly recurrences: Recurrences;
+  /** IDs of the one-time tasks that this process declared, possibly to an earlier leader. They don't expire by age. */
+  readonly declaredIds?: ReadonlySet<string> | undefined;
   readonly runner: Runner;
   readonly events: EventSink;
   readonly logger: Logger;
@@ -134,6 +136,7 @@ export class Engine implements LedgerListener {
     this.ended = new EndedTimers(this.ledger, {
       history: options.history,
       requireOpen: () => this.requireOpen(),
+      declaredIds: options.declaredIds,
       isStarting: () => this.#state === "paused",
       hasDueWork: ({ runs }) =>
         this.dispatcher.activeCount > this.dispatcher.executingCount ||

@@ -121,6 +121,11 @@ function refuseSeconds(atMs: number, nowMs: number): void {
   throw optionError("at", `Expected at to be a recent or future time, got ${formatInstant(atMs)}`, hint);
 }
 
+/** Whether `enqueue` could have created this definition. The log stores an enqueued job as a task with `after: 0`. */
+export function isLikeEnqueuedJob({ target, schedule }: TimerDefinition): boolean {
+  return target.kind === "task" && schedule.kind === "after" && schedule.afterMs === 0;
+}
+
 // An id belongs to one task. A job of another task is refused, as one of the two would not run, and would get the result of the other.
 
 /** The task of a definition; undefined for other targets. */

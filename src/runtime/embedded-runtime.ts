@@ -28,6 +28,8 @@ import type { NamedFunction, Runtime, RuntimeFigures } from "./runtime.ts";
 export interface EmbeddedRuntimeParts {
   readonly settings: KronSettings;
   readonly recurrences: Recurrences;
+  /** See `EngineOptions.declaredIds`. */
+  readonly declaredIds?: ReadonlySet<string> | undefined;
   readonly events: EventHub;
   phase(): RuntimePhase;
   drainMs(): number;
@@ -77,6 +79,7 @@ export class EmbeddedRuntime implements Runtime {
     const embedded = await Embedded.open(dataDir, {
       settings,
       recurrences,
+      declaredIds: parts.declaredIds,
       events,
       output,
       lockJournal: store?.lockJournal,

@@ -62,6 +62,8 @@ export type OnReplay = (state: State) => OnApplied;
 export interface EmbeddedParts {
   readonly settings: KronSettings;
   readonly recurrences: Recurrences;
+  /** See `EngineOptions.declaredIds`. */
+  readonly declaredIds?: ReadonlySet<string> | undefined;
   readonly events: EventSink;
   readonly output: OutputSink;
   /** Locks the log; default the journal of this process alone. */
@@ -509,6 +511,7 @@ function makeEngine(
     events,
     logger,
     recurrences,
+    declaredIds: parts.declaredIds,
     concurrency,
     orphanAfterMs,
     keepAlive,

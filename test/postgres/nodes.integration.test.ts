@@ -290,6 +290,24 @@ test("the time of the database counts, also in an owner whose clock is ahead or 
   await next.shutdown();
 });
 
+test("a declared task doesn't expire under a process that declared it before taking over", async () => {
+  const options = { history: { age: 1 } };
+  const [first, second] = [node("declared", {}, options), node("declared", {}, options)];
+  for (const kron of [first, second]) {
+    await kron.schedule("migrate", { task: "echo", after: 0 });
+    await kron.start();
+  }
+  await first.enqueue("echo", 1, { id: "job" });
+  await until(async () => (await first.status("migrate"))?.state === "completed", "the task has run");
+  await first.shutdown();
+  await until(async () => {
+    await second.checkpoint().catch(() => undefined);
+    return (await second.status("job")) === undefined;
+  }, "the job has expired");
+  is((await second.status("migrate"))?.state, "completed");
+  await second.shutdown();
+});
+
 test("two applications in one schema are noticed by their names, or by a timer that one replaces", async () => {
   const [shop, same] = [node("both", { application: "shop" }), node("both", { application: "shop" })];
   const unnamed = node("both");
