@@ -262,7 +262,7 @@ function* sorted(ids: string[]): Generator<string | undefined> {
 }
 
 function momentOf({ clock }: Asked["engine"], time: string | number | undefined, what: string): number | undefined {
-  return typeof time === "string" ? parseUtcMoment(time, what, clock.nowMs()) : time;
+  return time === undefined || typeof time === "number" ? time : parseUtcMoment(time, what, clock.nowMs());
 }
 
 /** Finished occurrences, newest first. The cursor is the number of a row. Throws `KRON_TIMER_NOT_FOUND` and `KRON_OPTION_INVALID`. */

@@ -339,4 +339,13 @@ test("metrics() and status() count past and current runs", async () => {
   assert.equal([api.metrics().events.RUN_FAILED, api.metrics().events.RUN_DEAD], [1, 1]);
 });
 
+test("rejects a time filter that is neither a string nor a number", async () => {
+  const { api, rig } = open();
+  await rig.settle(schedule(api, "a", mail));
+  for (const since of [{ toString: 1, valueOf: 1 }, [], true] as never[]) {
+    await refuses(api.ask("timer.list", { since }), "KRON_OPTION_INVALID");
+    await refuses(api.ask("timer.history", { id: "a", since }), "KRON_OPTION_INVALID");
+  }
+});
+
 test.run();
