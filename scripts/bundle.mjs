@@ -65,7 +65,7 @@ await build({
   banner: { js: '"use strict";\nconst importMetaUrl = require("node:url").pathToFileURL(__filename).href;' },
 });
 for (const name of publicEntries) {
-  writeFileSync(`lib/${name}.cjs`, `module.exports = require("./commonjs.cjs").${name}();\n`);
+  writeFileSync(`lib/${name}.cjs`, `Object.assign(exports, require("./commonjs.cjs").${name}());\n`);
 }
 
 for (const path of commonJsFiles) copyFileSync(path, `lib/${basename(path)}`);
