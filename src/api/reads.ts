@@ -131,7 +131,11 @@ export async function* pagesOf<Name extends ListName, Sent>(
     signal?.throwIfAborted();
   }
   // A list that stopped at its limit may have more items.
-  yield { items, next: count === input.limit ? String(last) : undefined, ...(Object.keys(gaps).length > 0 && { gaps }) };
+  yield {
+    items,
+    next: count === input.limit ? String(last) : undefined,
+    ...(Object.keys(gaps).length > 0 && { gaps }),
+  };
 }
 
 /** All items of a list. Runs and history are those of one instant. Timers are read in slices, as there may be millions. */

@@ -51,7 +51,10 @@ export function serverDashboard(parts: ServerDashboardParts): RequestListener {
     about: () => ({ title, source: dataDir }),
     admit({ native: { headers, socket }, header }) {
       // The handler has checked the origin, also behind a proxy.
-      const arrival = { socket, headers: { ...headers, origin: undefined, authorization: authorizationOf({ header }) } };
+      const arrival = {
+        socket,
+        headers: { ...headers, origin: undefined, authorization: authorizationOf({ header }) },
+      };
       const { identity, refusal } = admit(gate, arrival, { role: "reader", scope: "tenant" });
       if (refusal !== undefined) refused("ui", identity, refusal);
       if (refusal?.status === 429) throw new KronError("KRON_QUEUE_FULL", "There are too many requests");

@@ -35,7 +35,11 @@ export const excluded: readonly Exclusion[] = [
     what: "source <(kron completion",
     why: "is for bash and zsh, in which test/bin/completion tries the scripts",
   },
-  { page: "docs/json.md", what: "kron ", why: "needs jq; what it is given is compared by test/docs/json.integration.test.ts" },
+  {
+    page: "docs/json.md",
+    what: "kron ",
+    why: "needs jq; what it is given is compared by test/docs/json.integration.test.ts",
+  },
   {
     page: "docs/server-mode.md",
     what: "kron server start --http 0.0.0.0",
