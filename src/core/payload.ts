@@ -19,7 +19,7 @@ export const payloadBytesMax = 256 * 1024;
 const resultBytesMax = 16 * 1024;
 
 /**
- * The deepest nesting of arrays and objects. A frame has 32 levels, four of which belong to what contains the payload.
+ * The deepest nesting of arrays and objects. A frame allows 40 levels, which leaves room for whatever contains the payload.
  */
 export const payloadDepthMax = 28;
 

@@ -43,7 +43,7 @@ const packed = { bytes: new Uint8Array(0) as Uint8Array, start: 0, end: 0 };
  * The bytes of any value, valid until the next call. Lone surrogates become U+FFFD.
  *
  * Throws `KRON_PAYLOAD_INVALID` for values that msgpack cannot encode, or that a reader would refuse (class instances with private
- * extensions, maps with keys that are not strings, nesting over 32), and over 16 MiB.
+ * extensions, maps with keys that are not strings, nesting over 40), and over 16 MiB.
  */
 export function packValue(value: unknown): PackedBytes {
   let fault = packAndScan(value);

@@ -1,14 +1,14 @@
 /**
  * The bounded scan: checks that bytes are valid msgpack before they are decoded, without creating any values. It refuses extension types
- * other than timestamps, depth over 32, lengths beyond the available bytes, map keys that are not strings or come twice, `__proto__` as a
+ * other than timestamps, depth over 40, lengths beyond the available bytes, map keys that are not strings or come twice, `__proto__` as a
  * key, invalid UTF-8 and trailing bytes.
  *
  * It runs over every byte that is replayed or written, so it is one loop over numbers with a stack of typed arrays. It is not re-entrant,
  * and need not be, as it calls no other code.
  */
 
-/** The deepest allowed nesting of arrays and maps. */
-export const depthMax = 32;
+/** The deepest allowed nesting of arrays and maps: a payload, with room for the record or message around it. */
+export const depthMax = 40;
 
 /** Why bytes were refused. */
 export type ScanFault =

@@ -90,8 +90,8 @@ test("28: an array32 of 16 M elements with 5 following bytes", () => {
 test("29, 30: 100,000 nested arrays, 50,000 nested maps", () => {
   refused(Buffer.alloc(100_000, 0x91));
   refused(Buffer.concat(Array.from({ length: 50_000 }, () => hex("81 a1 61"))));
-  read(Buffer.concat([Buffer.alloc(31, 0x91), Buffer.of(1)]), nested(31));
-  is(asParams(Buffer.concat([Buffer.alloc(32, 0x91), Buffer.of(1)])), "KRON_IPC_PROTOCOL body", "32 in a tuple is 33");
+  read(Buffer.concat([Buffer.alloc(39, 0x91), Buffer.of(1)]), nested(39));
+  is(asParams(Buffer.concat([Buffer.alloc(40, 0x91), Buffer.of(1)])), "KRON_IPC_PROTOCOL body", "40 in a tuple is 41");
 });
 
 test("31, 32: __proto__ as a key is refused; constructor and prototype are names as any other", () => {

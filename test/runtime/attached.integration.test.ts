@@ -4,6 +4,7 @@ import { chmodSync, renameSync } from "node:fs";
 import { connect, createServer } from "node:net";
 import { join } from "node:path";
 import * as assert from "uvu/assert";
+import { payloadDepthMax } from "../../src/core/payload.ts";
 import { isKronError, Kron, type RunEvent } from "../../src/index.ts";
 import { scratchDirectory } from "../bin/command-line.ts";
 import { until } from "../support/deadline.ts";
@@ -12,6 +13,21 @@ import { skewedClock } from "../support/skewed-clock.ts";
 import { suite } from "../support/suite.ts";
 
 const test = suite("attached");
+
+test("deeply nested error details don't break reads over the socket", async () => {
+  const { holder, attached } = await pair();
+  holder.task("fail", { retry: false }, ({ payload }) => {
+    throw Object.assign(new Error("failed"), { details: payload });
+  });
+  let details: unknown = 1;
+  for (let depth = 1; depth <= payloadDepthMax; depth++) {
+    details = { details };
+    await (await holder.enqueue("fail", details as object)).finished();
+    assert.is((await attached.list()).length, depth);
+    assert.is((await attached.search({ outcome: ["DEAD"] })).items.length, depth);
+  }
+  await close(attached, holder);
+});
 
 test("a second runtime joins with attach: true, and its callbacks run there", async () => {
   const { holder, attached } = await pair();

@@ -206,7 +206,7 @@ function notFound({ url }: FastifyRequest): Refusal {
   return new Refusal(405, { error: "method not allowed" }, { allow: methods.join(", ") });
 }
 
-/** A payload can have 32 levels, and the request around it adds a few. */
+/** A payload can have 28 levels, and the request around it adds a few. */
 const depthMax = 64;
 /** Each takes about 56 bytes of memory, and as few as 3 bytes of a body. A payload can have up to 262,000. */
 const containersMax = 300_000;
