@@ -114,39 +114,26 @@ export function hashOf(fields: AuditFields): string {
   return hash("sha256", JSON.stringify({ ...sorted, ts: ts.replace(/Z$/, "+00:00") }), "hex");
 }
 
-/** The record as a line, without the line end. */
+/** The fields of a line, in the order they're written. */
+const lineFields: (keyof AuditRecord)[] = [
+  "seq",
+  "ts",
+  "node_id",
+  "action",
+  "outcome",
+  "status",
+  "actor",
+  "role",
+  "tenant_id",
+  "reason",
+  "target",
+  "prev_hash",
+  "hash",
+];
+
+/** Serializes a record as one line, without the trailing newline. */
 export function auditLine(record: AuditRecord): string {
-  const {
-    seq,
-    ts,
-    node_id,
-    action,
-    outcome,
-    status,
-    actor,
-    role,
-    tenant_id,
-    reason,
-    target,
-    prev_hash,
-    hash: own,
-  } = record;
-  const fields = {
-    seq,
-    ts,
-    node_id,
-    action,
-    outcome,
-    status,
-    actor,
-    role,
-    tenant_id,
-    reason,
-    target,
-    prev_hash,
-    hash: own,
-  };
-  return JSON.stringify(fields);
+  return JSON.stringify(record, lineFields);
 }
 
 /** Parses a line; returns what is wrong with it as a string. `AuditChain` checks the hashes. */
