@@ -71,7 +71,7 @@ export function apply(state: State, index: number, term: number, entry: Entry, a
     if (record[0] === Kind.RUNTIME_STARTED) {
       const { 1: boot, 3: process = "" } = record;
       state.lived.leap(beforeMs, atMs);
-      state.restarts.noteRuntime(boot, process, atMs, beforeMs, state.isRunning);
+      state.restarts.recordRuntime(boot, process, atMs, beforeMs, state.isRunning);
     }
     const outcome = applyRecord(state, atMs, record, applied);
     applied.outcomes.push(outcome);
@@ -329,7 +329,7 @@ function register(state: State, atMs: number, record: WorkerRegistered): Noted |
   const process = named ?? undefined;
   const limits = given?.length === 0 ? undefined : given;
   if (!isHoldableId(id)) return refused("KRON_ID_INVALID", "an id has 1 to 200 bytes of well-formed text");
-  if (isAppId(id) && state.workers.withId(id) === undefined) state.restarts.noteApplication(id, process ?? "", atMs);
+  if (isAppId(id) && state.workers.withId(id) === undefined) state.restarts.recordApplication(id, process ?? "", atMs);
   const number = state.recordCount;
   const worker = state.workers.register({
     number,

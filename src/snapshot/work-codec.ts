@@ -14,8 +14,9 @@
 
 import type { AlertLists } from "../core/state/alerts.ts";
 import { type EndedIds, type EndedIdsHead, gatherGroups, type IdChanges } from "../core/state/ended-ids.ts";
-import { type DistrustFields, distrustFields, type Restart, type Span } from "../core/state/lived-time.ts";
+import { type DistrustFields, distrustFields, type Span } from "../core/state/lived-time.ts";
 import { type Pause, pauseOf } from "../core/state/pauses.ts";
+import type { Restart } from "../core/state/restarts.ts";
 import type { NotedRequest, Starts, State } from "../core/state/state.ts";
 import type { Worker } from "../core/state/worker-table.ts";
 import type { TaskTags } from "../core/tags.ts";

@@ -10,8 +10,9 @@ import { Changes } from "./changes.ts";
 import { floatColumn, wordColumn } from "./column.ts";
 import { DefinitionTable } from "./definition-table.ts";
 import { EndedIds } from "./ended-ids.ts";
-import { type Distrust, LivedTime, Restarts } from "./lived-time.ts";
+import { type Distrust, LivedTime } from "./lived-time.ts";
 import { type Pause, Pauses } from "./pauses.ts";
+import { Restarts } from "./restarts.ts";
 import { TimerTable } from "./timer-table.ts";
 import { WorkerTable } from "./worker-table.ts";
 
