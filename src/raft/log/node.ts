@@ -6,22 +6,18 @@
  * meanwhile the next one is collected. Committed entries go to the listener, in order.
  */
 
-import { BusyMap } from "../../core/busy-map.ts";
 import { KronError } from "../../core/errors.ts";
 import type { CancelWait, Clock, ReplicaJournal, ReplicaState } from "../../ports.ts";
 import { atEndOfTurn } from "../../system/system.ts";
 import type { Entry, Snapshot } from "../core/entry.ts";
 import { type ConfChange, decodeConfChange } from "../core/membership.ts";
-import {
-  LOCAL_APPEND_THREAD,
-  LOCAL_APPLY_THREAD,
-  type Message,
-  type ReadState,
-  type SoftState,
-} from "../core/message.ts";
+import { LOCAL_APPEND_THREAD, LOCAL_APPLY_THREAD, type Message, type SoftState } from "../core/message.ts";
 import { RawNode, type SnapshotStatus, type Status } from "../core/raw-node.ts";
+import { CommitIndexBatcher } from "./commit-index-batcher.ts";
+import { FastElection } from "./fast-election.ts";
 import { type Members, membersAfter } from "./members.ts";
 import { Peers } from "./peers.ts";
+import { PendingReads } from "./pending-reads.ts";
 import { StableLog } from "./stable-log.ts";
 
 /** How fast a cluster notices that its leader is gone. */
@@ -92,9 +88,9 @@ export class ClusterNode {
   readonly #options: NodeOptions;
   readonly #raw: RawNode;
   readonly #log: StableLog;
-  readonly #reads: Reads;
-  readonly #news: CommitNews;
-  readonly #succession: Succession;
+  readonly #reads: PendingReads;
+  readonly #commitBatcher: CommitIndexBatcher;
+  readonly #fastElection: FastElection;
   #members: Members;
   #appends: Message[] = [];
   #writing: PendingWrite | undefined;
@@ -133,14 +129,14 @@ export class ClusterNode {
       maxSizePerMsg: messageBytesMax,
       maxInflightBytes: inflightBytesMax,
     });
-    this.#reads = new Reads((context) => this.#raw.readIndex(context));
-    this.#news = new CommitNews(clock, options.send);
-    this.#succession = new Succession({
+    this.#reads = new PendingReads(clock, (context) => this.#raw.readIndex(context));
+    this.#commitBatcher = new CommitIndexBatcher(clock, options.send);
+    this.#fastElection = new FastElection({
       raw: this.#raw,
       clock,
       random,
-      timing,
-      goOn: () => this.#pump(),
+      heartbeatMs: timing.heartbeatMs,
+      processReady: () => this.#pump(),
       isVoting: () => this.#isVoting,
     });
     this.#tickedMs = clock.monotonicMs();
@@ -219,7 +215,7 @@ export class ClusterNode {
    * Resolves when everything committed before the call is applied here. Rejects with `KRON_DEADLINE` after `timeoutMs`.
    */
   readIndex(timeoutMs: number): Promise<void> {
-    const read = this.#reads.ask(this.#options.clock, timeoutMs);
+    const read = this.#reads.add(timeoutMs);
     this.#pumpLater();
     return read;
   }
@@ -242,7 +238,7 @@ export class ClusterNode {
 
   /** Reports that the process of a node has ended. */
   reportGone(id: number): void {
-    if (!this.#isStopped) this.#succession.gone(id);
+    if (!this.#isStopped) this.#fastElection.onNodeGone(id);
   }
 
   /** Reports how sending a snapshot ended. */
@@ -264,11 +260,11 @@ export class ClusterNode {
   /** Stops taking part. The journal may be closed afterwards. */
   stop(): void {
     this.#isStopped = true;
-    this.#succession.stop();
-    this.#news.flush();
+    this.#fastElection.stop();
+    this.#commitBatcher.flush();
     this.#cancelTurn?.();
     this.#cancelTick?.();
-    this.#reads.end(new KronError("KRON_STOPPED", "The node has stopped"));
+    this.#reads.rejectAll(new KronError("KRON_STOPPED", "The node has stopped"));
   }
 
   /** Schedules the next tick at a fixed rate. Otherwise late wake-ups would add up and delay elections. */
@@ -279,7 +275,7 @@ export class ClusterNode {
     this.#cancelTick = clock.wakeAfter(Math.max(1, Math.ceil(leftMs)), () => {
       this.#catchUp();
       this.#tickLater();
-      this.#reads.repeat();
+      this.#reads.retry();
       const hasComparedClocks = this.#compareClocks();
       // The transfer of leadership may have failed.
       this.#tellLead();
@@ -343,7 +339,7 @@ export class ClusterNode {
     for (const message of messages) {
       if (message.to === LOCAL_APPEND_THREAD) this.#appends.push(message);
       else if (message.to === LOCAL_APPLY_THREAD) applies.push(message);
-      else if (!this.#news.holds(message)) outgoing.push(message);
+      else if (!this.#commitBatcher.defer(message)) outgoing.push(message);
     }
     if (outgoing.length > 0) this.#options.send(this.peers.leaving(outgoing));
     this.#write();
@@ -351,7 +347,7 @@ export class ClusterNode {
       this.#apply(committed);
       for (const response of responses) this.#raw.step(response);
     }
-    this.#reads.answer(readStates, this.#appliedIndex);
+    this.#reads.advance(readStates, this.#appliedIndex);
   }
 
   /** Whether another node should lead: this one is about to stop, or its clock is wrong. A single node must lead. */
@@ -504,49 +500,6 @@ function mergeAppends(appends: readonly Message[], written: ReplicaState): Pendi
 }
 
 /**
- * The delay of messages that only have the commit index. Reads do not wait for it, as heartbeats have the index too.
- * Longer than a usual commit, so that the next entries can include it.
- */
-export const noteDelayMs = 5;
-
-/**
- * Delays messages that only have the commit index, as the next entries include it. One change after another then
- * costs each follower one message and one answer, not two of each. Only the latest message for each follower is delayed.
- */
-export class CommitNews {
-  readonly #clock: Clock;
-  readonly #send: (messages: readonly Message[]) => void;
-  readonly #delayed = new BusyMap<number, Message>();
-  #cancel: CancelWait | undefined;
-
-  constructor(clock: Clock, send: (messages: readonly Message[]) => void) {
-    this.#clock = clock;
-    this.#send = send;
-  }
-
-  /** Whether `message` is delayed. It is sent later, unless entries for the same node are sent first. */
-  holds(message: Message): boolean {
-    if (message.type !== "MsgApp") return false;
-    if (message.entries.length > 0) {
-      this.#delayed.delete(message.to);
-      return false;
-    }
-    this.#delayed.set(message.to, message);
-    this.#cancel ??= this.#clock.wakeAfter(noteDelayMs, () => this.flush(), false);
-    return true;
-  }
-
-  /** Sends the delayed messages. */
-  flush(): void {
-    this.#cancel?.();
-    this.#cancel = undefined;
-    const messages = [...this.#delayed.values()];
-    this.#delayed.clear();
-    if (messages.length > 0) this.#send(messages);
-  }
-}
-
-/**
  * Decodes the data of a committed entry with `read`. Any error becomes `KRON_JOURNAL_CORRUPT`, because a node cannot
  * skip a committed entry.
  */
@@ -558,146 +511,5 @@ export function readCommitted<Value>({ index, data }: Entry, read: (data: Uint8A
       cause,
       hint: "Run `kron doctor`",
     });
-  }
-}
-
-// Linearizable reads: the leader reports the commit index, and the read continues when it is applied here.
-
-interface Read {
-  readonly context: Uint8Array;
-  readonly resolve: () => void;
-  readonly reject: (error: KronError) => void;
-  readonly cancelDeadline: CancelWait;
-  /** Unknown until the leader has answered. */
-  index: number | undefined;
-}
-
-/** Waiting reads. Those of one turn share one request. */
-class Reads {
-  readonly #ask: (context: Uint8Array) => void;
-  readonly #reads = new Map<number, Read>();
-  #lastNumber = 0;
-
-  constructor(ask: (context: Uint8Array) => void) {
-    this.#ask = ask;
-  }
-
-  /** Resolves when the state is at least as new as the call. Rejects with `KRON_DEADLINE`. */
-  ask(clock: Clock, timeoutMs: number): Promise<void> {
-    this.#lastNumber += 1;
-    const number = this.#lastNumber;
-    const context = contextOf(number);
-    return new Promise((resolve, reject) => {
-      const cancelDeadline = clock.wakeAfter(timeoutMs, () => {
-        this.#reads.delete(number);
-        const hint =
-          "Too few nodes can be reached to confirm the latest state; over HTTP, ?consistency=stale reads the state of this node";
-        reject(new KronError("KRON_DEADLINE", `No leader confirmed a read within ${timeoutMs} ms`, { hint }));
-      });
-      this.#reads.set(number, { context, resolve, reject, cancelDeadline, index: undefined });
-      this.#ask(context);
-    });
-  }
-
-  /** Repeats unanswered requests, as they may get lost. */
-  repeat(): void {
-    for (const read of this.#reads.values()) if (read.index === undefined) this.#ask(read.context);
-  }
-
-  /** Handles answers, and ends the reads whose index is applied. */
-  answer(states: readonly ReadState[], appliedIndex: number): void {
-    for (const { index, requestCtx } of states) {
-      const read = this.#reads.get(numberOf(requestCtx));
-      if (read !== undefined) read.index ??= index;
-    }
-    if (this.#reads.size === 0) return;
-    for (const [number, read] of this.#reads) {
-      if (read.index === undefined || read.index > appliedIndex) continue;
-      this.#reads.delete(number);
-      read.cancelDeadline();
-      read.resolve();
-    }
-  }
-
-  /** No more answers will come. */
-  end(error: KronError): void {
-    for (const read of this.#reads.values()) {
-      read.cancelDeadline();
-      read.reject(error);
-    }
-    this.#reads.clear();
-  }
-}
-
-function contextOf(number: number): Uint8Array {
-  const bytes = new Uint8Array(8);
-  new DataView(bytes.buffer).setFloat64(0, number);
-  return bytes;
-}
-
-function numberOf(context: Uint8Array): number {
-  if (context.length !== 8) return 0;
-  return new DataView(context.buffer, context.byteOffset, 8).getFloat64(0);
-}
-
-// Starts an election early when the process of the leader has ended, instead of after an election timeout. The end
-// shows when nothing listens at the leader's address. If the leader still exists, its next message ends the attempt,
-// and nodes that hear from it do not vote against it.
-
-const bidsMax = 3;
-
-interface SuccessionParts {
-  readonly raw: RawNode;
-  readonly clock: Clock;
-  readonly random: () => number;
-  readonly timing: Timing;
-  /** Processes the pending work of the core. */
-  readonly goOn: () => void;
-  /** Whether a vote may still be being written. */
-  readonly isVoting: () => boolean;
-}
-
-/** The attempt of a follower to replace a leader that is gone. */
-class Succession {
-  readonly #parts: SuccessionParts;
-  #cancelBid: CancelWait | undefined;
-
-  constructor(parts: SuccessionParts) {
-    this.#parts = parts;
-  }
-
-  /** The process of node `id` has ended. */
-  gone(id: number): void {
-    const { raw, goOn } = this.#parts;
-    const { lead, state } = raw.status();
-    if (lead !== id || state !== "follower") return;
-    raw.forgetLeader();
-    goOn();
-    this.#bidLater(0);
-  }
-
-  /**
-   * The other nodes must notice it too before they vote, and not all should campaign at once, as votes would be split.
-   * If that still happens, they try again with growing waits, before the election timeout does.
-   */
-  #bidLater(earlier: number): void {
-    const { raw, clock, random, timing, goOn, isVoting } = this.#parts;
-    const waitMs = Math.round(timing.heartbeatMs * (0.5 + 2 * random()) * 2 ** earlier);
-    this.#cancelBid?.();
-    this.#cancelBid = clock.wakeAfter(waitMs, () => {
-      if (raw.status().lead !== 0) return;
-      if (isVoting()) {
-        this.#bidLater(earlier);
-        return;
-      }
-      raw.campaign();
-      goOn();
-      if (earlier + 1 < bidsMax) this.#bidLater(earlier + 1);
-    });
-  }
-
-  /** Ends the attempt. */
-  stop(): void {
-    this.#cancelBid?.();
   }
 }

@@ -2,7 +2,7 @@
 
 import { equal, is, ok } from "uvu/assert";
 import { type Message, messageOf } from "../../../src/raft/core/message.ts";
-import { CommitNews, noteDelayMs } from "../../../src/raft/log/node.ts";
+import { CommitIndexBatcher, commitIndexDelayMs } from "../../../src/raft/log/commit-index-batcher.ts";
 import { VirtualClock } from "../../../src/testing.ts";
 import { suite } from "../../support/suite.ts";
 
@@ -16,12 +16,12 @@ function append(to: number, commit: number, isEmpty = true): Message {
 test("news alone leave a moment later, the latest of them for each node", async () => {
   const clock = new VirtualClock();
   const sent: [to: number, commit: number][] = [];
-  const news = new CommitNews(clock, (messages) =>
+  const batcher = new CommitIndexBatcher(clock, (messages) =>
     sent.push(...messages.map(({ to, commit }) => [to, commit] as never)),
   );
-  ok([append(2, 5), append(3, 5), append(2, 6)].every((message) => news.holds(message)));
+  ok([append(2, 5), append(3, 5), append(2, 6)].every((message) => batcher.defer(message)));
   equal(sent, []);
-  await clock.advance(noteDelayMs);
+  await clock.advance(commitIndexDelayMs);
   equal(sent, [
     [2, 6],
     [3, 5],
@@ -33,14 +33,14 @@ test("news alone leave a moment later, the latest of them for each node", async 
 test("commit news go with the next entries, and delay no others", async () => {
   const clock = new VirtualClock();
   const sent: Message[] = [];
-  const news = new CommitNews(clock, (messages) => sent.push(...messages));
-  ok(news.holds(append(2, 5)));
-  ok(!news.holds(append(2, 5, false)));
-  ok(!news.holds(messageOf({ type: "MsgHeartbeat", from: 1, to: 2, term: 1 })));
+  const batcher = new CommitIndexBatcher(clock, (messages) => sent.push(...messages));
+  ok(batcher.defer(append(2, 5)));
+  ok(!batcher.defer(append(2, 5, false)));
+  ok(!batcher.defer(messageOf({ type: "MsgHeartbeat", from: 1, to: 2, term: 1 })));
   await clock.advance(100);
   equal(sent, []);
-  ok(news.holds(append(3, 6)));
-  news.flush();
+  ok(batcher.defer(append(3, 6)));
+  batcher.flush();
   is(sent.length, 1);
 });
 
