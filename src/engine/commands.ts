@@ -25,6 +25,7 @@ import {
 import { isReboot } from "../core/state/definition-table.ts";
 import type { Engine } from "./engine.ts";
 import { findTimer } from "./find-timer.ts";
+import { KeyedMutex } from "./keyed-mutex.ts";
 import {
   type GivenCallbacks,
   type Registration,
@@ -87,7 +88,7 @@ export class Commands {
   readonly #isHeapFull: () => boolean;
   #isFull = false;
   #triggerCount = 0;
-  readonly #turns = new Turns();
+  readonly #locks = new KeyedMutex();
   /** The waiting `schedule` call of each timer, if no other call for the timer came after it. */
   readonly #next = new BusyMap<string, NextSchedule>();
 
@@ -118,13 +119,13 @@ export class Commands {
       next.call = call;
       return resultOf(next, registration);
     }
-    if (this.#turns.before(id) !== undefined) return this.#scheduleNext(call);
+    if (this.#locks.whenUnlocked(id) !== undefined) return this.#scheduleNext(call);
     let isChange = false;
     const result = new Promise<ScheduleResult>((resolve, reject) => {
       isChange = this.#schedule(call, resolve, reject);
     });
     // After a start most timers are unchanged, and their calls are settled by now.
-    if (isChange) this.#turns.hold(id, result);
+    if (isChange) this.#locks.hold(id, result);
     return result;
   }
 
@@ -138,12 +139,12 @@ export class Commands {
         const registration = read(this.#timers.slotOf(id));
         this.#schedule({ registration, attach: undefined, caller: undefined }, resolve, reject);
       });
-    return this.#inTurn(id, change);
+    return this.#withLock(id, change);
   }
 
   async #scheduleNext(call: ScheduleCall): Promise<ScheduleResult> {
     const { id } = call.registration;
-    const result = this.#inTurn(id, () => {
+    const result = this.#withLock(id, () => {
       if (this.#next.get(id) === next) this.#next.delete(id);
       return new Promise<ScheduleResult>((resolve, reject) => {
         this.#schedule(next.call, resolve, reject);
@@ -234,7 +235,7 @@ export class Commands {
         // The timer itself is checked next in any case, but not the runs of an earlier process.
         if (this.#timers.liveRuns.get(outcome.slot) > 0) this.#engine.noteCallback(outcome.slot);
         // A pause that was requested right after this call must take effect before the first run.
-        if (this.#turns.hasNext(id) && !this.#beforeChange.has(id)) {
+        if (this.#locks.hasWaiters(id) && !this.#beforeChange.has(id)) {
           this.#beforeChange.set(id, outcome.slot);
           this.#engine.scheduler.beginChange(outcome.slot);
         }
@@ -276,17 +277,17 @@ export class Commands {
   }
 
   async pause(id: string): Promise<ChangeResult> {
-    return this.#inTurn(id, () => this.#changeStatus(id, planPause));
+    return this.#withLock(id, () => this.#changeStatus(id, planPause));
   }
 
   /** Occurrences of the pause are recorded as missed, or with `catchUp` left to the misfire policy. A one-shot runs in any case. */
   async resume(id: string, catchUp = false): Promise<ChangeResult> {
-    return this.#inTurn(id, () => this.#changeStatus(id, planResume(catchUp)));
+    return this.#withLock(id, () => this.#changeStatus(id, planResume(catchUp)));
   }
 
   /** Ends a timer for good. Waiting and retrying runs are cancelled. A running one can finish, unless `abort` is true. */
   async cancel(id: string, abort: boolean): Promise<ChangeResult> {
-    return this.#inTurn(id, async () => {
+    return this.#withLock(id, async () => {
       const timer = this.#timers.reference(findTimer(this.#engine.data, id));
       const result = await this.#change(id, planCancel, undefined);
       if (abort && result.changed) this.abortRuns(timer);
@@ -300,7 +301,7 @@ export class Commands {
    * `requestId`. Rejects with `KRON_TIMER_NOT_FOUND`, and with what `plan` throws.
    */
   async change(id: string, plan: ChangePlan, requestId: string | undefined): Promise<ChangeResult> {
-    return this.#inTurn(id, () => this.#change(id, plan, requestId));
+    return this.#withLock(id, () => this.#change(id, plan, requestId));
   }
 
   async #change(id: string, plan: ChangePlan, requestId: string | undefined): Promise<ChangeResult> {
@@ -346,7 +347,7 @@ export class Commands {
     // It is not async, as thousands of calls may wait, and each garbage collection would copy their promises.
     const make = () => this.#trigger(id, payload, payloadBytes, requestId, by, traceparent, allowed);
     const restoreAndMake = () => this.#engine.ended.restore(id)?.then(make) ?? make();
-    return this.#turns.before(id)?.then(restoreAndMake) ?? restoreAndMake();
+    return this.#locks.whenUnlocked(id)?.then(restoreAndMake) ?? restoreAndMake();
   }
 
   /**
@@ -360,7 +361,7 @@ export class Commands {
     requestId?: string,
     by?: string,
   ): Promise<TriggerResult | undefined> {
-    return this.#inTurn(id, async () =>
+    return this.#withLock(id, async () =>
       isWanted() ? this.#trigger(id, payload, loggedBytes(payload), requestId, by) : undefined,
     );
   }
@@ -459,10 +460,12 @@ export class Commands {
    */
   async changeMany(plans: ReadonlyMap<string, TimerPlan>, requestId?: string): Promise<(Outcome | undefined)[]> {
     const ids = [...plans.keys()];
-    const result = Promise.all(ids.map((id) => this.#turns.before(id))).then(() => this.#changeMany(plans, requestId));
+    const result = Promise.all(ids.map((id) => this.#locks.whenUnlocked(id))).then(() =>
+      this.#changeMany(plans, requestId),
+    );
     for (const id of ids) {
       this.#next.delete(id);
-      this.#turns.hold(id, result);
+      this.#locks.hold(id, result);
     }
     return result;
   }
@@ -525,14 +528,14 @@ export class Commands {
 
   /** Resolves when the changes that were requested so far are made or refused, including those that wait for others. */
   settled(): Promise<void> {
-    return this.#turns.settled();
+    return this.#locks.settled();
   }
 
   /** Calls `change` once the changes of the timer before it are settled: now, if there are none. */
-  #inTurn<Result>(id: string, change: () => Promise<Result>): Promise<Result> {
+  #withLock<Result>(id: string, change: () => Promise<Result>): Promise<Result> {
     // Later changes must not overtake earlier ones.
     this.#next.delete(id);
-    return this.#turns.take(id, () => {
+    return this.#locks.run(id, () => {
       const slot = this.#beforeChange.get(id);
       if (slot !== undefined) {
         this.#beforeChange.delete(id);
@@ -601,67 +604,4 @@ function tooManyConflicts(id: string): KronError {
 function refusal(id: string, outcome: Outcome): KronError {
   if (outcome.kind !== "refused") return new KronError("KRON_CONFLICT", `Timer "${id}" was not changed`);
   return new KronError(outcome.code, `Timer "${id}" was not changed: ${outcome.reason}`);
-}
-
-/** Maximum number of waiting changes, over all timers. */
-const waitingMax = 100_000;
-
-/** Runs the changes of each timer one after another, in the order of the calls. Each change needs the state after the one before. */
-export class Turns {
-  /** The latest change of each timer that is not settled, by the timer's id. */
-  readonly #latest = new BusyMap<string, Promise<unknown>>();
-  /** How many changes of a timer wait, for those that have any. */
-  readonly #waiting = new BusyMap<string, number>();
-  #waitingCount = 0;
-
-  /** Resolves when all changes of the timer that were requested so far are settled; undefined if there are none. */
-  before(id: string): Promise<unknown> | undefined {
-    return this.#latest.get(id);
-  }
-
-  /** Whether another change of the timer waits for the current one. */
-  hasNext(id: string): boolean {
-    return this.#waiting.get(id) !== undefined;
-  }
-
-  /** Calls `change` when earlier changes are settled: at once, if there are none. Throws `KRON_BACKLOG_FULL`. */
-  take<Result>(id: string, change: () => Promise<Result>): Promise<Result> {
-    const before = this.#latest.get(id);
-    if (before !== undefined && this.#waitingCount >= waitingMax) throw tooManyWait();
-    const result = before === undefined ? change() : this.#wait(id, before, change);
-    this.hold(id, result);
-    return result;
-  }
-
-  /** Makes later changes of the timer wait for `result`. */
-  hold(id: string, result: Promise<unknown>): void {
-    const end = (): void => {
-      if (this.#latest.get(id) === turn) this.#latest.delete(id);
-    };
-    const turn: Promise<unknown> = result.then(end, end);
-    this.#latest.set(id, turn);
-  }
-
-  /** Resolves when the changes that were requested so far are settled. */
-  async settled(): Promise<void> {
-    await Promise.all(this.#latest.values());
-  }
-
-  #wait<Result>(id: string, before: Promise<unknown>, change: () => Promise<Result>): Promise<Result> {
-    this.#waitingCount += 1;
-    this.#waiting.set(id, (this.#waiting.get(id) ?? 0) + 1);
-    return before.then(() => {
-      this.#waitingCount -= 1;
-      const count = (this.#waiting.get(id) ?? 1) - 1;
-      if (count === 0) this.#waiting.delete(id);
-      else this.#waiting.set(id, count);
-      return change();
-    });
-  }
-}
-
-function tooManyWait(): KronError {
-  return new KronError("KRON_BACKLOG_FULL", `${waitingMax} changes wait for others of the same timers`, {
-    hint: "Await the promises of earlier calls before making more",
-  });
 }
