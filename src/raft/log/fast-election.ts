@@ -19,6 +19,7 @@ interface FastElectionDeps {
   readonly isVoting: () => boolean;
 }
 
+/** Runs on a follower. */
 export class FastElection {
   readonly #deps: FastElectionDeps;
   #cancelCampaign: CancelWait | undefined;

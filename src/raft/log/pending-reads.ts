@@ -13,6 +13,7 @@ interface PendingRead {
   index: number | undefined;
 }
 
+/** Tracks the reads that are waiting on one node. */
 export class PendingReads {
   readonly #clock: Clock;
   readonly #requestIndex: (context: Uint8Array) => void;
