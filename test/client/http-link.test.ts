@@ -6,8 +6,11 @@ import * as assert from "uvu/assert";
 import { readAddresses } from "../../src/client/connection-options.ts";
 import { type ApiRequest, HttpLink } from "../../src/client/http-link.ts";
 import { isKronError, type KronError } from "../../src/core/errors.ts";
+import type { Clock } from "../../src/ports.ts";
 import { HttpConnections } from "../../src/system/http-connections.ts";
 import { systemClock, systemRandom } from "../../src/system/system.ts";
+import { until } from "../support/deadline.ts";
+import { freePort } from "../support/free-port.ts";
 import { suite } from "../support/suite.ts";
 import { repositoryPath } from "../tooling/source-files.ts";
 import { HttpDouble, type Reply } from "./http-double.ts";
@@ -25,6 +28,32 @@ async function serve(answer: Parameters<typeof HttpDouble.listen>[0]): Promise<H
   return double;
 }
 
+/** Timeouts this long expire only when a test says so, so that they can't race the network. Shorter waits take real time. */
+const deadlineMs = 86_400_000;
+const answerMs = 3_600_000;
+const timeouts = new Set<{ readonly ms: number; readonly wake: () => void }>();
+const realClock = systemClock();
+const clock: Clock = {
+  ...realClock,
+  wakeAfter(ms, wake) {
+    if (ms < answerMs) return realClock.wakeAfter(ms, wake);
+    const timeout = { ms, wake };
+    timeouts.add(timeout);
+    return () => void timeouts.delete(timeout);
+  },
+};
+
+/** Fires the pending timeouts of length `ms` as soon as `isReady` returns true. */
+async function expire(ms: number, isReady: () => boolean): Promise<void> {
+  await until(isReady, "the request has arrived");
+  const due = [...timeouts].filter((timeout) => timeout.ms === ms);
+  assert.ok(due.length > 0, "a timeout is pending");
+  for (const timeout of due) {
+    timeouts.delete(timeout);
+    timeout.wake();
+  }
+}
+
 function linkTo(...servers: string[]): HttpLink {
   return linkThrough(new HttpConnections(), ...servers);
 }
@@ -32,11 +61,11 @@ function linkTo(...servers: string[]): HttpLink {
 function linkThrough(connections: HttpConnections, ...servers: string[]): HttpLink {
   open.push(connections);
   const addresses = readAddresses(servers);
-  return new HttpLink({ addresses, connections, token: () => "secret", clock: systemClock(), random: systemRandom() });
+  return new HttpLink({ addresses, connections, token: () => "secret", clock, random: systemRandom() });
 }
 
-const get: ApiRequest = { method: "GET", path: "/v1/timers/a%2Fb", isRepeatable: true, deadlineMs: 5_000 };
-const post: ApiRequest = { method: "POST", path: "/v1/x", body: { a: 1 }, isRepeatable: false, deadlineMs: 5_000 };
+const get: ApiRequest = { method: "GET", path: "/v1/timers/a%2Fb", isRepeatable: true, deadlineMs };
+const post: ApiRequest = { method: "POST", path: "/v1/x", body: { a: 1 }, isRepeatable: false, deadlineMs };
 
 async function failureOf(work: Promise<unknown>): Promise<KronError> {
   const error: unknown = await work.then(
@@ -47,11 +76,9 @@ async function failureOf(work: Promise<unknown>): Promise<KronError> {
   throw new Error(`Expected a KronError, got ${String(error)}`);
 }
 
-/** An address at which nothing listens. */
+/** An address at which nothing listens, and which no other test process can take. */
 async function deadAddress(): Promise<string> {
-  const double = await HttpDouble.listen(() => undefined);
-  await double.close();
-  return double.address;
+  return `127.0.0.1:${await freePort()}`;
 }
 
 test("requests carry token and JSON, one after another over one connection", async () => {
@@ -85,7 +112,7 @@ test("during an election it waits for a leader; nodes that point at each other a
   };
   nodes.push(await serve(answer), await serve(answer));
   const link = linkTo(...nodes.map(({ address }) => address));
-  assert.is(await link.request({ ...post, deadlineMs: 20_000 }), "done");
+  assert.is(await link.request(post), "done");
   assert.is(asked, 5);
 });
 
@@ -110,10 +137,10 @@ test("a follower that still names a killed leader is asked until there is anothe
     return refusals < 0 ? { json: "new" } : { status: 409, json: { error: "not_leader", leader_http: dead } };
   });
   const link = linkTo(dead, follower.address);
-  assert.is(await link.request({ ...post, deadlineMs: 25_000 }), "new");
+  assert.is(await link.request(post), "new");
 
   refusals = 40;
-  const many = Array.from({ length: 16 }, () => link.request({ ...post, deadlineMs: 25_000 }));
+  const many = Array.from({ length: 16 }, () => link.request(post));
   assert.equal(new Set(await Promise.all(many)), new Set(["new"]), "also when many send each other there");
 });
 
@@ -147,11 +174,17 @@ test("a certificate that is refused says what to do", async () => {
 });
 
 test("a server that only closes connections may have TLS", async () => {
-  const server = createServer((socket) => socket.on("data", () => socket.destroy())).listen(0, "127.0.0.1");
+  let connections = 0;
+  const server = createServer((socket) => {
+    connections += 1;
+    socket.on("data", () => socket.destroy());
+  }).listen(0, "127.0.0.1");
   open.push(server);
   await once(server, "listening");
   const to = `127.0.0.1:${(server.address() as AddressInfo).port}`;
-  const { code, hint } = await failureOf(linkTo(`http://${to}`).request({ ...get, deadlineMs: 300 }));
+  const failure = failureOf(linkTo(`http://${to}`).request(get));
+  await expire(deadlineMs, () => connections > 1);
+  const { code, hint } = await failure;
   assert.is(code, "KRON_DEADLINE");
   assert.match(hint ?? "", `write https://${to}`);
 });
@@ -159,7 +192,9 @@ test("a server that only closes connections may have TLS", async () => {
 test("a server that has answered meanwhile has no TLS", async () => {
   let count = 0;
   const server = await serve(() => (count++ === 0 ? "hangUp" : { status: 503, text: "busy" }));
-  const { code, hint } = await failureOf(linkTo(server.address).request({ ...get, deadlineMs: 500 }));
+  const failure = failureOf(linkTo(server.address).request(get));
+  await expire(deadlineMs, () => count > 2);
+  const { code, hint } = await failure;
   assert.equal([code, hint], ["KRON_DEADLINE", undefined]);
 });
 
@@ -167,14 +202,16 @@ test("a server that takes requests and never answers is left for another", async
   const frozen = await serve(() => undefined);
   const server = await serve(() => ({ json: "here" }));
   const link = linkTo(frozen.address, server.address);
-  assert.is((await failureOf(link.request({ ...post, deadlineMs: 50 }))).code, "KRON_OUTCOME_UNKNOWN");
+  const failure = failureOf(link.request({ ...post, answerMs }));
+  await expire(answerMs, () => frozen.asked.length === 1);
+  await expire(deadlineMs, () => true);
+  assert.is((await failure).code, "KRON_OUTCOME_UNKNOWN");
+  assert.is(server.asked.length, 0, "a request that can't be repeated isn't sent twice");
   assert.is(await link.request(post), "here");
 
-  const other = linkTo(frozen.address, server.address);
-  assert.is(await other.request({ ...get, answerMs: 50, deadlineMs: 25_000 }), "here", "within one request");
-  const late = { ...post, answerMs: 50, deadlineMs: 200 };
-  const error = await failureOf(linkTo(frozen.address, server.address).request(late));
-  assert.is(error.code, "KRON_OUTCOME_UNKNOWN", "what must not be done twice is not sent twice");
+  const response = linkTo(frozen.address, server.address).request({ ...get, answerMs });
+  await expire(answerMs, () => frozen.asked.length === 2);
+  assert.is(await response, "here", "within one request");
 });
 
 test("a leader that only the other nodes reach is asked by way of them, and not waited for again and again", async () => {
@@ -183,23 +220,30 @@ test("a leader that only the other nodes reach is asked by way of them, and not 
   const follower = await serve(({ path }) => (path.endsWith("?forward=true") ? { json: "done" } : refusal));
   for (const addresses of [[follower.address], [leader.address, follower.address]]) {
     const link = linkTo(...addresses);
-    const change = { ...post, isRepeatable: true, answerMs: 50 };
     const before = leader.asked.length;
-    assert.is(await link.request(change), "done");
-    assert.is(await link.request({ ...post, answerMs: 50 }), "done", "nothing was done by who refused it");
-    assert.ok(leader.asked.length <= before + 1);
+    const response = link.request({ ...post, isRepeatable: true, answerMs });
+    await expire(answerMs, () => leader.asked.length > before);
+    assert.is(await response, "done");
+    assert.is(await link.request({ ...post, answerMs }), "done", "nothing was done by who refused it");
+    assert.is(leader.asked.length, before + 1);
   }
 });
 
 test("a request that must not be repeated goes to another node if no connection could be made", async () => {
   // Takes connections, and never speaks TLS, so that nothing can be sent.
-  const silent = createServer((socket) => void open.push({ close: () => socket.destroy() }));
+  let isAccepted = false;
+  const silent = createServer((socket) => {
+    isAccepted = true;
+    open.push({ close: () => socket.destroy() });
+  });
   silent.listen(0, "127.0.0.1");
   await once(silent, "listening");
   open.push(silent);
   const server = await serve(() => ({ json: "here" }));
   const cut = `https://127.0.0.1:${(silent.address() as AddressInfo).port}`;
-  assert.is(await linkTo(cut, server.address).request({ ...post, answerMs: 50 }), "here");
+  const response = linkTo(cut, server.address).request({ ...post, answerMs });
+  await expire(answerMs, () => isAccepted);
+  assert.is(await response, "here");
 });
 
 test("a lost answer is asked for again only when the second request does no more than the first", async () => {
@@ -271,7 +315,9 @@ test("a busy server gets the request again; its refusals have code, hint and sta
 test("a request ends at its deadline, or when it is taken back, and its connection with it", async () => {
   const server = await serve(() => undefined);
   const link = linkTo(server.address);
-  assert.is((await failureOf(link.request({ ...get, deadlineMs: 50 }))).code, "KRON_DEADLINE");
+  const failure = failureOf(link.request(get));
+  await expire(deadlineMs, () => server.asked.length === 1);
+  assert.is((await failure).code, "KRON_DEADLINE");
   const controller = new AbortController();
   const asking = failureOf(link.request({ ...get, signal: controller.signal }));
   controller.abort();
