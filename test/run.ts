@@ -113,9 +113,12 @@ function summarize(results: readonly FileResult[], unmatched: readonly string[],
     process.env.KRON_BASE_SEED === undefined
       ? "npm test --"
       : `KRON_BASE_SEED=${process.env.KRON_BASE_SEED} npm test -- --all`;
-  for (const { file, troubles } of results)
-    if (troubles.length > 0)
-      console.log(`FAIL ${file}: ${firstLine(troubles)}\n     again, alone: ${again} ${file.replace(/\.js$/, "")}`);
+  for (const { file, troubles, output } of results) {
+    if (troubles.length === 0) continue;
+    console.log(`FAIL ${file}: ${firstLine(troubles)}\n     again, alone: ${again} ${file.replace(/\.js$/, "")}`);
+    // Repeated here because CI systems often keep only the end of a long log.
+    console.log(/^ +FAIL .*(\n.*){0,8}/m.exec(output)?.[0].slice(0, 1_500) ?? output.slice(-500));
+  }
   for (const pattern of unmatched) console.log(`FAIL No test file matches ${pattern}`);
   const hasForbiddenSkips = skipped > 0 && !allowsSkips;
   if (hasForbiddenSkips) console.log("FAIL Tests were skipped, and --no-skips is set");
