@@ -88,15 +88,6 @@ test("lines wait for a data directory that was deleted, and do not create it", (
   log.close();
 });
 
-test("a full disk loses output, and is reported once, and again after it had space", () => {
-  const { log, troubles } = fresh({ path: "/dev/full" });
-  log.write("a\n");
-  log.write("b\n");
-  log.close();
-  assert.is(troubles.length, 1);
-  assert.match(troubles[0] ?? "", /ENOSPC/);
-});
-
 test("a folder that cannot be made costs output too", () => {
   const blocked = join(directory, "blocked");
   writeFileSync(blocked, "");
@@ -104,6 +95,17 @@ test("a folder that cannot be made costs output too", () => {
   log.write("a\n");
   log.close();
   assert.is(troubles.length, 1);
+});
+
+test.skipRest(existsSync("/dev/full") ? undefined : "this system has no /dev/full");
+
+test("a full disk loses output, and is reported once, and again after it had space", () => {
+  const { log, troubles } = fresh({ path: "/dev/full" });
+  log.write("a\n");
+  log.write("b\n");
+  log.close();
+  assert.is(troubles.length, 1);
+  assert.match(troubles[0] ?? "", /ENOSPC/);
 });
 
 test.run();

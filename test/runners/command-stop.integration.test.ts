@@ -1,6 +1,6 @@
 /** Commands that are stopped, that leave processes behind, or print more than is kept. */
 
-import { readFileSync, statSync } from "node:fs";
+import { existsSync, readFileSync, statSync } from "node:fs";
 import { join } from "node:path";
 import * as assert from "uvu/assert";
 import { KronError } from "../../src/core/errors.ts";
@@ -137,17 +137,6 @@ test("1 GiB of output is limited, with a note, and never in memory at once", asy
   assert.is(log.split(`\u001e{"cut":${bytesMax}}\n`).length, 2, "said once");
 });
 
-test("a full disk loses only output, and is reported once", async () => {
-  const warned = rig.warnings.length;
-  const full = commandRunner({ ...rig, output: { fileOf: () => ({ path: "/dev/full", bytesMax }) } });
-  for (const attempt of [1, 2]) {
-    const { end } = start(full.runner, orderOf({ command: ["echo", "hello"] }, { attempt }));
-    assert.is(resultOf(await end).stdout, "hello\n");
-  }
-  full.reaper.close();
-  assert.equal(rig.warnings.slice(warned), ["Output of commands cannot be written and is dropped"]);
-});
-
 test("files of logs are for their owner only", () => {
   const path = join(rig.directory, "logs", "runs", "t");
   assert.is(statSync(path).mode & 0o777, 0o700);
@@ -161,6 +150,19 @@ test("close() kills running commands, and waits for them", async () => {
   await another.close();
   for (const end of ends) assert.is(failureOf(await end).ending, "process-killed");
   itsReaper.close();
+});
+
+test.skipRest(existsSync("/dev/full") ? undefined : "this system has no /dev/full");
+
+test("a full disk loses only output, and is reported once", async () => {
+  const warned = rig.warnings.length;
+  const full = commandRunner({ ...rig, output: { fileOf: () => ({ path: "/dev/full", bytesMax }) } });
+  for (const attempt of [1, 2]) {
+    const { end } = start(full.runner, orderOf({ command: ["echo", "hello"] }, { attempt }));
+    assert.is(resultOf(await end).stdout, "hello\n");
+  }
+  full.reaper.close();
+  assert.equal(rig.warnings.slice(warned), ["Output of commands cannot be written and is dropped"]);
 });
 
 test.run();
