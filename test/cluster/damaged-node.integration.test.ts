@@ -3,16 +3,15 @@
 import { closeSync, openSync, writeSync } from "node:fs";
 import { join } from "node:path";
 import { equal, is, ok } from "uvu/assert";
-import { until } from "../support/deadline.ts";
 import { suite } from "../support/suite.ts";
-import { leaderOf, type ServerProcess, startCluster } from "./server-cluster.ts";
+import { addTimer, leaderOf, type ServerProcess, startCluster, waitForTimer } from "./server-cluster.ts";
 
 const test = suite("damaged nodes", 150_000);
-const timer = { every: "1h", task: "none" } as const;
 
 let nodes: readonly ServerProcess[] = [];
 
-test.before(async () => {
+// A node that has recovered has a new, almost empty journal, so each test needs a fresh cluster to damage.
+test.beforeEach(async () => {
   nodes = await startCluster();
 });
 
@@ -20,13 +19,13 @@ test("a damaged node gets the state from the others when it starts", async () =>
   const leader = await leaderOf(nodes);
   const [damaged] = nodes.filter((node) => node !== leader);
   ok(damaged !== undefined);
-  await leader.client.schedule("before", timer);
-  await damaged.client.status("before");
+  await addTimer(nodes, "before");
+  await waitForTimer(damaged, "before");
   await damaged.kill();
   damage(damaged);
   await damaged.restart();
   await damaged.process.said(/files of this node are damaged(.|\n)*has the state of the cluster again/);
-  await until(() => damaged.client.status("before").catch(() => undefined), "it has the timer");
+  await waitForTimer(damaged, "before");
   const { problems } = (await damaged.command("doctor")) as { readonly problems: readonly unknown[] };
   equal(problems, []);
 });
@@ -36,7 +35,7 @@ test("entries that only a damaged node and a lost one confirmed are not dropped"
   const [behind, damaged] = nodes.filter((node) => node !== leader);
   ok(behind !== undefined && damaged !== undefined);
   await behind.kill();
-  await leader.client.schedule("acknowledged", timer);
+  await addTimer([leader, damaged], "acknowledged");
   await leader.kill();
   await damaged.kill();
   damage(damaged);
@@ -52,12 +51,10 @@ test("entries that only a damaged node and a lost one confirmed are not dropped"
   await damaged.process.said(/files of this node are damaged/);
   await leader.restart();
   await damaged.listening();
-  for (const node of nodes) {
-    await until(() => node.client.status("acknowledged").catch(() => undefined), "it has the timer");
-  }
+  for (const node of nodes) await waitForTimer(node, "acknowledged");
 });
 
-test.after(async () => {
+test.afterEach(async () => {
   for (const node of nodes) {
     node.client.close();
     await node.kill();

@@ -3,7 +3,7 @@
 import { is, ok } from "uvu/assert";
 import { until } from "../support/deadline.ts";
 import { suite } from "../support/suite.ts";
-import { leaderOf, type ServerProcess, startCluster } from "./server-cluster.ts";
+import { addTimer, leaderOf, type ServerProcess, startCluster, waitForTimer } from "./server-cluster.ts";
 
 const test = suite("nodes left behind", 150_000);
 const payload = "x".repeat(200_000);
@@ -25,10 +25,7 @@ test("a node that was stopped for long has the only other one lead, gets the sta
   const asked = new AbortController();
   const refusals = refusalsOf(away, asked.signal);
   const left = nodes.filter((node) => node !== lost);
-  await until(async () => {
-    const leader = await leaderOf(left);
-    return leader.client.schedule("again", { every: "1h", task: "none" }).catch(() => undefined);
-  }, "the two take changes again");
+  await addTimer(left, "again");
   // It gets the state once, and opens its directory with that.
   await away.process.said(/away for too long(.|\n)*The server listens again/);
   asked.abort();
@@ -40,6 +37,8 @@ test("a node that was stopped for long has the only other one lead, gets the sta
 
 test("a node that was frozen catches up without a restart", async () => {
   const away = await followerOf(nodes);
+  // The previous test may have made the same process reopen its directory.
+  away.process.stderr = "";
   away.process.child.kill("SIGSTOP");
   try {
     await moveOn("frozen", away);
@@ -67,12 +66,9 @@ async function followerOf(all: readonly ServerProcess[]): Promise<ServerProcess>
 /** Has the others make so many entries that their oldest segments go, and `away` cannot get on by what is left. */
 async function moveOn(name: string, away: ServerProcess): Promise<void> {
   const others = nodes.filter((node) => node !== away);
-  const leader = await leaderOf(others);
-  for (let number = 0; number < 20; number += 1) {
-    await leader.client.schedule(`${name}-${number}`, { every: "1h", task: "none", payload });
-  }
+  for (let number = 0; number < 20; number += 1) await addTimer(others, `${name}-${number}`, payload);
   await until(async () => {
-    return (await nodesSeenBy(leader)).some(({ health }) => health === "silent") || undefined;
+    return (await nodesSeenBy(await leaderOf(others))).some(({ health }) => health === "silent");
   }, "it is missed");
   for (const node of others) await node.command("journal", "compact");
 }
@@ -95,8 +91,8 @@ async function nodesSeenBy(leader: ServerProcess): Promise<readonly { id: number
 }
 
 async function checkCaughtUp(name: string, node: ServerProcess): Promise<void> {
-  await until(() => node.client.status(`${name}-19`).catch(() => undefined), "it has the newest timer");
-  await node.client.status(`${name}-0`);
+  await waitForTimer(node, `${name}-19`);
+  await waitForTimer(node, `${name}-0`);
   await until(async () => {
     const { cluster } = (await node.command("server", "nodes")) as { cluster: { nodeId: number } };
     const seen = await nodesSeenBy(await leaderOf(nodes));

@@ -178,6 +178,22 @@ export async function leaderOf(nodes: readonly ServerProcess[]): Promise<ServerP
   return until(look, () => `one of them leads\n${seen()}`);
 }
 
+/**
+ * Creates a timer that never runs, on whichever of `nodes` is the leader. Retries until the change is acknowledged, because a busy machine
+ * can miss the client's short deadline or cause an election.
+ */
+export async function addTimer(nodes: readonly ServerProcess[], id: string, payload?: string): Promise<void> {
+  await until(async () => {
+    const leader = await leaderOf(nodes);
+    return await leader.client.schedule(id, { every: "1h", task: "none", payload }).catch(() => undefined);
+  }, `${id} is acknowledged`);
+}
+
+/** Resolves once `node` reports the timer. */
+export async function waitForTimer(node: ServerProcess, id: string): Promise<void> {
+  await until(() => node.client.status(id).catch(() => undefined), `${node.url} has ${id}`);
+}
+
 /** Resolves after so many milliseconds of real time, which other processes need to get on. */
 export function waitMs(ms: number): Promise<void> {
   return new Promise((resolve) => setTimeout(resolve, ms));
