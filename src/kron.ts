@@ -19,15 +19,6 @@ import {
   withFinished,
 } from "./api/finished.ts";
 import type { ImplementedName } from "./api/implementations.ts";
-import type {
-  FailureList,
-  Overview,
-  ProcessList,
-  RunExplained,
-  ScreenName,
-  TimelineView,
-  TimerTable,
-} from "./api/insight/answers.ts";
 import { type AnswerOf, type InputOf, type TimerChange, timerChanges } from "./api/operations.ts";
 import {
   type HistoryQuery,
@@ -40,9 +31,7 @@ import {
   readHistoryQuery,
   readInput,
   readPauseCall,
-  readScreenCall,
   readSelection,
-  type ScreenOptions,
   type Selection,
   type SelectionAction,
   type SelectionOptions,
@@ -119,7 +108,7 @@ const startRepeatsMax = 5;
 /** The methods whose first argument is the id of a timer. */
 const timerMethods = [
   ...timerChanges.map(({ verb }) => verb),
-  ...(["update", "trigger", "retry", "finished", "status", "history", "nextRuns", "explain"] as const),
+  ...(["update", "trigger", "retry", "finished", "status", "history", "nextRuns"] as const),
 ];
 
 type OtherMethod =
@@ -135,12 +124,7 @@ type OtherMethod =
   | "pauses"
   | "cancelRun"
   | "retryRun"
-  | "changeSelection"
-  | "overview"
-  | "timeline"
-  | "timerTable"
-  | "failures"
-  | "processes";
+  | "changeSelection";
 
 /** The timers of a tenant, with these calls of `Kron`. */
 export type TenantTimers = {
@@ -409,11 +393,6 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
       run: (runId: string) => this.#runOf(tenant, runId),
       pauseAll: (options: PauseAllOptions = {}) => this.#changePause("all.pause", tenant, options),
       resumeAll: (options: ResumeAllOptions = {}) => this.#changePause("all.resume", tenant, options),
-      overview: (options?: object) => this.#screenOf(tenant, "overview", options),
-      timeline: (options?: object) => this.#screenOf(tenant, "timeline", options),
-      timerTable: (options?: object) => this.#screenOf(tenant, "timer.table", options),
-      failures: (options?: object) => this.#screenOf(tenant, "failure.list", options),
-      processes: () => this.#screenOf(tenant, "process.list"),
       pauses: () => this.#read("pause.list", { tenant }),
       cancelRun: (runId: string) => this.#changeRun("run.cancel", tenant, runId),
       retryRun: (runId: string) => this.#changeRun("run.retry", tenant, runId),
@@ -636,45 +615,6 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
   async #searchOf(tenant: Tenant, query: string | SearchQuery): Promise<SearchPage> {
     const input = { ...readSearchQuery(query, this.#settings.timezone), tenant: tenant ?? "" };
     return fillPage((part) => this.#read("search", part), input);
-  }
-
-  /** What needs somebody and why, what runs now, and how late runs began in the last hour. */
-  async overview(options: ScreenOptions<"overview"> = {}): Promise<Overview> {
-    return this.#screenOf(null, "overview", options);
-  }
-
-  /** What ran and what is due, as counts by row and step of time. */
-  async timeline(options: ScreenOptions<"timeline"> = {}): Promise<TimelineView> {
-    return this.#screenOf(null, "timeline", options);
-  }
-
-  /** A page of timers with their last runs: dead ones first, then running ones, then by due time. */
-  async timerTable(options: ScreenOptions<"timer.table"> = {}): Promise<TimerTable> {
-    return this.#screenOf(null, "timer.table", options);
-  }
-
-  /** Dead runs, grouped by their error, with what is known about the cause. */
-  async failures(options: ScreenOptions<"failure.list"> = {}): Promise<FailureList> {
-    return this.#screenOf(null, "failure.list", options);
-  }
-
-  /** One run of a timer or job with its payload and output, the runs with the same error, and what came before and after it. */
-  async explain(id: string, options: ScreenOptions<"run.explain"> = {}): Promise<RunExplained> {
-    return this.#read("run.explain", readScreenCall("run.explain", options, readId(id)));
-  }
-
-  /** The processes that execute runs, the nodes of the cluster, and the latest starts. */
-  async processes(): Promise<ProcessList> {
-    return this.#screenOf(null, "process.list");
-  }
-
-  /** The first 1,000 tenants that have timers, sorted. */
-  async tenants(): Promise<readonly string[]> {
-    return this.#read("tenant.list", {});
-  }
-
-  async #screenOf<Name extends ScreenName>(tenant: Tenant, name: Name, options: unknown = {}): Promise<AnswerOf<Name>> {
-    return this.#read(name, { ...readScreenCall(name, options), tenant: tenant ?? "" });
   }
 
   /** Finished occurrences of a timer, newest first. Rejects with `KRON_TIMER_NOT_FOUND`. */

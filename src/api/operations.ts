@@ -399,8 +399,7 @@ export const operations = {
     ...read,
     summary: "What needs somebody and why, what runs now, and how late runs began in the last hour",
     input: object({ tenant: oneTenant, wait }),
-    output: gives<Overview>("`{ needs, running, processes, lastHour, … }`, see [ui.md](ui.md#the-operations)"),
-    http: "GET /v1/overview",
+    output: gives<Overview>("`{ needs, running, processes, lastHour, … }`"),
   },
   timeline: {
     ...read,
@@ -414,7 +413,6 @@ export const operations = {
       wait,
     }),
     output: gives<TimelineView>("`{ fromMs, stepMs, all, rows, starts, off, … }`"),
-    http: "GET /v1/timeline",
   },
   "timer.table": {
     ...read,
@@ -429,7 +427,6 @@ export const operations = {
       wait,
     }),
     output: gives<TimerTable>("`{ counts, groups, rows, total, next }`"),
-    http: "GET /v1/timer-table",
   },
   "failure.list": {
     ...read,
@@ -440,21 +437,18 @@ export const operations = {
       wait,
     }),
     output: gives<FailureList>("`{ count, groups, … }`"),
-    http: "GET /v1/failures",
   },
   "run.explain": {
     ...read,
     summary: "One run with its payload and output, the runs with the same error, and what came before and after it",
     input: object({ id, runId: optional(text("Default: the run that has not ended, or else the latest")), wait }),
     output: gives<RunExplained>("`{ entry, run, payload, output, group, … }`"),
-    http: "GET /v1/timers/:id/explain",
   },
   "process.list": {
     ...read,
     summary: "The processes that execute runs, the nodes of the cluster, and the latest starts",
     input: object({ tenant: oneTenant }),
     output: gives<ProcessList>("`{ processes, cluster, starts, … }`"),
-    http: "GET /v1/processes",
   },
   "tenant.list": {
     ...read,
@@ -462,7 +456,6 @@ export const operations = {
     summary: "The first 1,000 tenants that have timers",
     input: object({}),
     output: gives<readonly string[]>("their names, sorted"),
-    http: "GET /v1/tenants",
   },
   pulse: {
     ...read,

@@ -15,9 +15,7 @@ import { checkPayload, copyPayload } from "../core/payload.ts";
 import { type DurationInput, parseDuration } from "../core/time/duration.ts";
 import { formatInstant, parseInstant } from "../core/time/instant.ts";
 import type { RunView, TimerState } from "../core/views.ts";
-import type { ScreenName } from "./insight/answers.ts";
 import { type InputOf, type MethodName, operations, optionsOf, type TimerChange } from "./operations.ts";
-import { without } from "./schema.ts";
 
 const textLengthMax = 1_000;
 
@@ -42,21 +40,6 @@ export function readCall(name: TimerChange, id: string, options: object): InputO
   const members = optionsOf(name).map(([member]) => member);
   readOptions(options, `the options of ${name.slice("timer.".length)}()`, "", new Set(members));
   return readInput(name, { ...options, id });
-}
-
-/** The options of the method for a screen. */
-export type ScreenOptions<Name extends ScreenName> = {
-  readonly [Member in keyof Omit<InputOf<Name>, "tenant" | "id">]?: Member extends "since"
-    ? InstantInput | undefined
-    : InputOf<Name>[Member];
-};
-
-/** The input of an operation for screens, from the options of its method on `Kron` or `Client`. Throws `KRON_OPTION_INVALID`. */
-export function readScreenCall<Name extends ScreenName>(name: Name, options: unknown, id?: string): InputOf<Name> {
-  const members = Object.keys(without<object, string>(operations[name].input, "tenant", "id").json.properties);
-  const given = readOptions(options, "the options", "", new Set(members));
-  const since = given.since !== undefined && { since: timeText(given.since as InstantInput, "since") };
-  return readInput(name, { ...given, ...since, ...(id !== undefined && { id }) });
 }
 
 /** A time for a request. The runtime reads a text, as it may be relative to its clock. Throws `KRON_OPTION_INVALID`. */

@@ -26,7 +26,6 @@ import {
   type ValueOf,
   without,
 } from "./schema.ts";
-import { screenForms } from "./screen-forms.ts";
 import { serverForms } from "./server-forms.ts";
 import { timerForms } from "./timer-forms.ts";
 
@@ -44,9 +43,7 @@ interface Form {
   readonly mediaType?: "text/plain; version=0.0.4; charset=utf-8" | "text/event-stream";
 }
 
-const forms = { ...timerForms, ...runForms, ...serverForms, ...screenForms } as const satisfies Partial<
-  Record<HttpName, Form>
->;
+const forms = { ...timerForms, ...runForms, ...serverForms } as const satisfies Partial<Record<HttpName, Form>>;
 
 /** An operation over HTTP. */
 export interface Route extends Operation, Form {

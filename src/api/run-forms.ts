@@ -48,7 +48,7 @@ const output = {
 const done = object({ ok: flag("Always true") });
 
 /** A run that has not ended. */
-export const run = object({
+const run = object({
   runId: text(),
   timerId: text(),
   tenant: nullable(text()),

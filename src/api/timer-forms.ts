@@ -116,13 +116,13 @@ export function pageLimit(unlessGiven: string) {
 }
 
 /** How an occurrence can end. */
-export const outcomes = ["SUCCEEDED", "DEAD", "CANCELLED", "MISSED", "SKIPPED_OVERLAP"] as const;
+const outcomes = ["SUCCEEDED", "DEAD", "CANCELLED", "MISSED", "SKIPPED_OVERLAP"] as const;
 
 /** The states that Kron for Python knows. */
 const pythonStates = ["Scheduled", "Running", "Retrying", "Dead", "Orphaned", "Paused", "Cancelled"] as const;
 
 /** A `TimerView`, and what only HTTP adds. */
-export const timer = object({
+const timer = object({
   id: text("Unique within its tenant"),
   tenant: nullable(text()),
   state: choice([...timerStates, ...pythonStates], "Only Kron for Python gets those with a capital letter"),

@@ -10,21 +10,12 @@ import {
   type TriggeredRun,
   triggered,
 } from "../api/finished.ts";
-import type {
-  FailureList,
-  Overview,
-  ProcessList,
-  RunExplained,
-  TimelineView,
-  TimerTable,
-} from "../api/insight/answers.ts";
 import { type InputOf, type TimerChange, takesRequestId, type VerbOf } from "../api/operations.ts";
 import type {
   HistoryQuery,
   PauseAllOptions,
   ResumeAllOptions,
   RunsFilter,
-  ScreenOptions,
   Selection,
   SelectionAction,
   SelectionOptions,
@@ -32,15 +23,7 @@ import type {
   TimerChanges,
   TimersFilter,
 } from "../api/params.ts";
-import {
-  plainOptions,
-  readCall,
-  readFilter,
-  readHistoryQuery,
-  readPauseCall,
-  readScreenCall,
-  readSelection,
-} from "../api/params.ts";
+import { plainOptions, readCall, readFilter, readHistoryQuery, readPauseCall, readSelection } from "../api/params.ts";
 import type { ApiEventType, PauseResult, ServerEvent } from "../api/results.ts";
 import type { HttpName, RouteInput, RouteOutput } from "../api/routes.ts";
 import { fillPage, readSearchQuery, type SearchQuery } from "../api/search-query.ts";
@@ -300,45 +283,6 @@ export class Client implements Disposable {
       } as SearchPage;
     };
     return fillPage(ask, readSearchQuery(others));
-  }
-
-  /** What needs somebody and why, what runs now, and how late runs began in the last hour. */
-  async overview(options: ScreenOptions<"overview"> = {}): Promise<Overview> {
-    return this.#ask("overview", readScreenCall("overview", options));
-  }
-
-  /** What ran and what is due, as counts by row and step of time. */
-  async timeline(options: ScreenOptions<"timeline"> = {}): Promise<TimelineView> {
-    return this.#ask("timeline", readScreenCall("timeline", options));
-  }
-
-  /** A page of timers with their last runs: dead ones first, then running ones, then by due time. */
-  async timerTable(options: ScreenOptions<"timer.table"> = {}): Promise<TimerTable> {
-    return this.#ask("timer.table", readScreenCall("timer.table", options));
-  }
-
-  /** Dead runs, grouped by their error, with what is known about the cause. */
-  async failures(options: ScreenOptions<"failure.list"> = {}): Promise<FailureList> {
-    return this.#ask("failure.list", readScreenCall("failure.list", options));
-  }
-
-  /** One run of a timer or job with its payload and output, the runs with the same error, and what came before and after it. */
-  async explain(id: string, options: ScreenOptions<"run.explain"> = {}): Promise<RunExplained> {
-    const { run, timer, ...explained } = await this.#ask(
-      "run.explain",
-      readScreenCall("run.explain", options, readId(id)),
-    );
-    return { ...explained, run: run && readRun(run), timer: timer && readTimer(timer as unknown as TimerAnswer) };
-  }
-
-  /** The processes that execute runs, the nodes of the cluster, and the latest starts. */
-  async processes(): Promise<ProcessList> {
-    return this.#ask("process.list", {});
-  }
-
-  /** The first 1,000 tenants that have timers, sorted. Not for a token of a tenant. */
-  async tenants(): Promise<readonly string[]> {
-    return this.#ask("tenant.list", {});
   }
 
   /** The next `count` (default 10, at most 10,000) due times. */

@@ -114,58 +114,6 @@ test("timers, runs and history are the same by every way in", async () => {
   await kron.shutdown();
 });
 
-test("the answers for screens are the same by every way in, and only about their tenant", async () => {
-  const timers = attached.tenant("screens");
-  attached.task("breaks", { retry: false }, () => Promise.reject(new Error("no row 17")));
-  for (const id of ["a", "b"]) await timers.schedule(id, { task: "breaks", cron: "0 9 1 1 *", payload: { aB: 1 } });
-  await (await timers.trigger("a")).finished();
-  await timers.schedule("waits", { task: "absent", after: "1h" });
-  await timers.trigger("waits");
-  const picture = { since: new Date(Date.now() - 3_600_000), span: "62d", steps: 2 };
-  const screensOf = async (
-    way: Pick<TenantTimers, "overview" | "timeline" | "timerTable" | "failures" | "explain" | "processes">,
-  ) => {
-    const table = await way.timerTable({ limit: 1 });
-    const { fromMs: _, ...failures } = await way.failures({ wait: "4s" });
-    const { rows, ...timeline } = await way.timeline(picture);
-    const counted = [await way.overview(), timeline, table, await way.timerTable({ cursor: table.next }), failures];
-    const wrong = [
-      () => way.explain("b"),
-      () => way.timerTable({ cursor: "x" }),
-      () => way.overview({ tenant: "acme" } as object),
-    ];
-    return {
-      // The times of the answers differ.
-      counted: counted.map((answer) => ({ ...answer, atMs: 0 })),
-      rows: rows.map((row) => ({ ...row, waitingCount: 0, waitingSinceMs: 0 })),
-      explained: [await way.explain("a"), await way.explain("waits")],
-      processes: await way.processes(),
-      refused: await Promise.all(wrong.map(codeOf)),
-    };
-  };
-  const plain = (value: unknown): unknown => JSON.parse(JSON.stringify(value));
-  using client = new Client(rig.address, { token: adminToken, tenant: "screens" });
-  const expected = await screensOf(timers);
-  equal(plain(await screensOf(client)), plain(expected));
-  equal(
-    expected.rows.map(({ id }) => id),
-    ["a", "b", "absent"],
-  );
-  equal([expected.explained[0]?.group?.openIds, expected.explained[0]?.payload], [["a"], { aB: 1 }]);
-  equal(expected.refused, ["KRON_RUN_NOT_FOUND", "KRON_OPTION_INVALID", "KRON_OPTION_INVALID"]);
-  using root = new Client(rig.address, { token: adminToken });
-  equal([(await root.failures()).count, (await attached.failures()).count], [0, 0]);
-  equal(
-    [await root.tenants(), await attached.tenants()],
-    [
-      ["acme", "screens"],
-      ["acme", "screens"],
-    ],
-  );
-  equal(plain(await root.processes()), plain(await attached.processes()));
-  await timers.changeSelection("cancel", { all: true });
-});
-
 test("a run has its process, its lines, its progress and who started it, wherever it executes", async () => {
   const work: Callback = ({ log, progress }) => {
     log.info("skipped line 17", { token: "hidden", at: new Date(0) });

@@ -18,7 +18,6 @@ type Row = readonly string[];
 
 /** The operations of each table of docs/http-api.md, by the first part of their names. */
 const sections = {
-  Screens: /^(overview|timeline|timer\.table|failure\.|run\.explain|process\.|tenant\.)/,
   Timers: /^(timer|job)\./,
   Runs: /^run\./,
   Workers: /^worker\./,

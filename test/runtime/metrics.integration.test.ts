@@ -1,6 +1,7 @@
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { equal, is, match, not } from "uvu/assert";
+import { watch } from "../../src/kron.ts";
 import { VirtualClock } from "../../src/testing.ts";
 import { scratchDirectory } from "../bin/command-line.ts";
 import { KronProcess } from "../bin/kron-process.ts";
@@ -105,7 +106,7 @@ test("a broken channel is reported until a delivery succeeds, even after its not
   const healthAfter = async (id: string) => {
     await kron.schedule(id, { after: 0, retry: false }, fail);
     await clock.advance("1h");
-    const { needs } = await kron.overview();
+    const { needs } = await watch(kron).ask("overview", {});
     const failingSeconds = numberOf(await kron.metrics(), 'kron_notification_failing_seconds{rule="1"}');
     return [failingSeconds, needs.filter(({ kind }) => kind === "notification").length];
   };

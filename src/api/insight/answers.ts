@@ -12,16 +12,6 @@ import type { Pause } from "../../core/state/pauses.ts";
 import type { HistoryEntry, RunView, TimerState, TimerView } from "../../core/views.ts";
 import type { Lateness } from "../results.ts";
 
-/** The operations for screens that have a route and a method. */
-export type ScreenName =
-  | "overview"
-  | "timeline"
-  | "timer.table"
-  | "failure.list"
-  | "run.explain"
-  | "process.list"
-  | "tenant.list";
-
 /** What all answers have. */
 export interface Counted {
   /** When it was counted. With very many timers, an answer is used again for some seconds. */

@@ -4,7 +4,6 @@ import { type Tenant, tenantOf } from "../../core/ids.ts";
 import { isPlainObject } from "../../core/options/option-reader.ts";
 import { parseDuration } from "../../core/time/duration.ts";
 import type { InputOf, OutputOf } from "../operations.ts";
-import type { ScreenName } from "./answers.ts";
 import { forecast } from "./due-counts.ts";
 import { explainRun } from "./explain-run.ts";
 import { failureList, lastPeriod } from "./failures.ts";
@@ -16,7 +15,17 @@ import { timeline } from "./timeline.ts";
 import { timerOutcomes, timerTable } from "./timer-table.ts";
 
 /** Their names. */
-export type InsightName = ScreenName | "timer.timeline" | "timer.outcomes" | "pulse";
+export type InsightName =
+  | "overview"
+  | "timeline"
+  | "timer.table"
+  | "failure.list"
+  | "run.explain"
+  | "process.list"
+  | "tenant.list"
+  | "timer.timeline"
+  | "timer.outcomes"
+  | "pulse";
 
 /** Answers one of them. The answer has no undefined members, as the socket would make them null. */
 export async function answerInsight<Name extends InsightName>(

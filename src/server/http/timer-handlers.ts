@@ -104,10 +104,6 @@ export function timerHandlers(api: ServerApi, clock: Clock): Handlers<TimerRoute
       const asked = { ...filterOf(tenant, input), cursor, timerId: timerId && idOf(tenant, timerId) };
       return pageOf(api, "run.list", asked, limit, (run) => run);
     },
-    async "run.explain"({ tenant, input }) {
-      const { timer, ...explained } = await api.ask("run.explain", { ...input, id: idOf(tenant, input.id) });
-      return { ...explained, timer: timer && { ...timer, options: { ...timer.options, payload: undefined } } };
-    },
     async "timer.events"({ tenant, input }) {
       const row = await find(tenant, input.id);
       if (row === null) return [];
