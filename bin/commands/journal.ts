@@ -3,7 +3,7 @@
 import { basename } from "node:path";
 import type { DirectorySizes } from "../../src/api/results.ts";
 import { directorySizes } from "../../src/api/served-runtime.ts";
-import { decodeDefinition } from "../../src/core/definition.ts";
+import { decodeDefinition } from "../../src/core/definition-codec.ts";
 import { isKronError, KronError, messageOf } from "../../src/core/errors.ts";
 import { bytesText } from "../../src/core/figures.ts";
 import { everyRow } from "../../src/core/history.ts";

@@ -1,6 +1,6 @@
 /** The requests of attached applications: packed in the application, read and checked in the runtime. */
 
-import { decodeDefinition, definitionKey, encodeDefinition } from "../core/definition.ts";
+import { decodeDefinition, definitionKey, encodeDefinition } from "../core/definition-codec.ts";
 import { isKronError, KronError } from "../core/errors.ts";
 import { isHoldableId, parseNewTimerId, parseScopedId, scopedId, splitScopedId } from "../core/ids.ts";
 import type { RuleSource } from "../core/notification.ts";

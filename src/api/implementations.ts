@@ -1,7 +1,8 @@
 /** Implements the operations on timers and runs, over an engine or over a state that was read from files. */
 
 import { utf8Length } from "../core/bytes.ts";
-import { decodeDefinition, definitionKey, type TargetSpec } from "../core/definition.ts";
+import type { TargetSpec } from "../core/definition.ts";
+import { decodeDefinition, definitionKey } from "../core/definition-codec.ts";
 import { quote } from "../core/describe.ts";
 import { isKronError, KronError } from "../core/errors.ts";
 import { ofTenant, splitScopedId, type Tenant, tenantOf, tenantSeparator } from "../core/ids.ts";

@@ -3,7 +3,8 @@
  * do not repeat the names.
  */
 
-import { decodeDefinition, encodeDefinition, type TimerDefinition } from "../core/definition.ts";
+import type { TimerDefinition } from "../core/definition.ts";
+import { decodeDefinition, encodeDefinition } from "../core/definition-codec.ts";
 import { describe } from "../core/describe.ts";
 import { KronError } from "../core/errors.ts";
 import type { HistoryGaps } from "../core/history.ts";

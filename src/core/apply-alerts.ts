@@ -21,7 +21,8 @@ import {
   reportRecoveries,
   type Step,
 } from "./apply-notifications.ts";
-import { encodeDefinition, oneShotMisfire, taskDecides } from "./definition.ts";
+import { oneShotMisfire, taskDecides } from "./definition.ts";
+import { encodeDefinition } from "./definition-codec.ts";
 import { cutText } from "./error-pattern.ts";
 import { lookupId, splitScopedId } from "./ids.ts";
 import type { DeadJob, NotifiedTimer } from "./notification.ts";

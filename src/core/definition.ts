@@ -9,8 +9,7 @@
 import { unreachable } from "./assert.ts";
 import { describe } from "./describe.ts";
 import { KronError } from "./errors.ts";
-import { refuseUnreleased } from "./format.ts";
-import { defaultRetry, type RetryPolicy } from "./retry.ts";
+import type { RetryPolicy } from "./retry.ts";
 import type { DayMatch, DstPolicy } from "./time/cron.ts";
 import { durationMsMax } from "./time/duration.ts";
 
@@ -88,7 +87,7 @@ export interface TimerDefinition {
 export const taskDecides = { retry: 1, timeout: 2, grace: 4, expect: 8, onDead: 16 } as const;
 
 /** Every format of the body for a web hook, in the order of their numbers in the log. With `auto` it follows from the URL. */
-const notificationFormats = ["auto", "json", "slack", "teams", "discord", "google-chat"] as const;
+export const notificationFormats = ["auto", "json", "slack", "teams", "discord", "google-chat"] as const;
 
 /** One of `notificationFormats`. */
 export type NotificationFormat = (typeof notificationFormats)[number];
@@ -115,223 +114,12 @@ export const backoffs: readonly RetryPolicy["backoff"][] = ["fixed", "linear", "
 export const misfireModes: readonly MisfirePolicy["mode"][] = ["skip", "once", "all"];
 /** Every `JitterMode`, in the order of their numbers in the log. */
 export const jitterModes: readonly JitterMode[] = ["stable", "random"];
-const scheduleKinds: readonly ScheduleSpec["kind"][] = ["cron", "every", "after", "at"];
-
-const fieldCount = 16;
 
 /** One run for all missed occurrences of the last day. */
 export const defaultMisfire: MisfirePolicy = Object.freeze({ mode: "once", withinMs: 86_400_000, max: 1_000 });
 
 /** A one-shot has no later occurrence that could replace it, so it runs however late. */
 export const oneShotMisfire: MisfirePolicy = Object.freeze({ ...defaultMisfire, withinMs: durationMsMax });
-
-/** A text that is equal for two definitions exactly when they are equal; for interning, not for storing. */
-export function definitionKey(definition: TimerDefinition): string {
-  const { schedule, target, overlap, retry, misfire, timeoutMs, graceMs, jitterMs, concurrency } = definition;
-  const decides = definition.taskDecides === undefined ? "" : ` ${definition.taskDecides}`;
-  const timing = `${timeoutMs},${graceMs},${jitterMs} ${definition.jitterMode},${concurrency}${decides}`;
-  const alerts = encodeAlerts(definition);
-  // User text comes last, and as JSON where there are several, so that it cannot look like another field.
-  return `${target.kind},${overlap},${retryKey(retry)},${misfireKey(misfire)},${timing},${historyKey(definition.history)},${alerts === null ? "" : JSON.stringify(alerts)}${targetKey(target)}${scheduleKey(schedule)}`;
-}
-
-/** The definition without the options that its task decides, as these may change at each start of a process. */
-export function ownDefinition(definition: TimerDefinition): TimerDefinition {
-  const { taskDecides: decided = 0, target } = definition;
-  if (target.kind !== "task") return definition;
-  const { expectMs, onDead, ...others } = definition;
-  return {
-    ...others,
-    ...(expectMs !== undefined && (decided & taskDecides.expect) === 0 && { expectMs }),
-    ...(onDead !== undefined && (decided & taskDecides.onDead) === 0 && { onDead }),
-    target: { kind: "task", task: target.task },
-    ...((decided & taskDecides.retry) !== 0 && { retry: defaultRetry }),
-    ...((decided & taskDecides.timeout) !== 0 && { timeoutMs: 0 }),
-    ...((decided & taskDecides.grace) !== 0 && { graceMs: 0 }),
-  };
-}
-
-/** Defaults, which nearly all timers have, are left out: a key is built for every call of `schedule`. */
-function retryKey(retry: RetryPolicy): string {
-  const { maxAttempts, maxInterruptions, backoff, baseMs, maxDelayMs, jitter } = retry;
-  const isDefault =
-    maxInterruptions === undefined &&
-    maxAttempts === defaultRetry.maxAttempts &&
-    backoff === defaultRetry.backoff &&
-    baseMs === defaultRetry.baseMs &&
-    maxDelayMs === defaultRetry.maxDelayMs &&
-    jitter === defaultRetry.jitter;
-  return isDefault
-    ? ""
-    : `${maxAttempts} ${backoff} ${baseMs} ${maxDelayMs} ${jitter}${interruptionsKey(maxInterruptions)}`;
-}
-
-function interruptionsKey(maxInterruptions: number | undefined): string {
-  return maxInterruptions === undefined ? "" : ` ${maxInterruptions}`;
-}
-
-function misfireKey({ mode, withinMs, max }: MisfirePolicy): string {
-  const isDefault = mode === defaultMisfire.mode && withinMs === defaultMisfire.withinMs && max === defaultMisfire.max;
-  return isDefault ? "" : `${mode} ${withinMs} ${max}`;
-}
-
-function historyKey(history: HistoryPolicy | undefined): string {
-  return history === undefined ? "" : `${history.count} ${history.ageMs}`;
-}
-
-function scheduleKey(schedule: ScheduleSpec): string {
-  switch (schedule.kind) {
-    case "cron":
-      return `cron,${schedule.dst},${schedule.dayMatch},${schedule.timezone},${schedule.expression}`;
-    case "every":
-      return `every,${schedule.everyMs}`;
-    case "after":
-      return `after,${schedule.afterMs}`;
-    default:
-      return schedule.kind;
-  }
-}
-
-/**
- * The definition for the log: `[schedule, target, overlap, maxAttempts, backoff, baseMs, maxDelayMs, jittered (0 or 1), [misfire mode,
- * withinMs, max], timeoutMs, graceMs, [jitterMs, jitterMode], concurrency, [count, ageMs, bytes], maxInterruptions, taskDecides,
- * [expectMs, heartbeat, onDead, notification]]`.
- *
- * The last four fields, and each member of the lists among them, are null if they are not set; but the last is then left out. The schedule is `[0, expression, timezone, dst,
- * dayMatch]`, `[1, everyMs]`, `[2, afterMs]` or `[3]`; see also `encodeTarget`.
- */
-export function encodeDefinition(definition: TimerDefinition): unknown {
-  const { schedule, target, overlap, retry, misfire, history } = definition;
-  const alerts = encodeAlerts(definition);
-  return [
-    encodeSchedule(schedule),
-    encodeTarget(target),
-    overlapPolicies.indexOf(overlap),
-    retry.maxAttempts,
-    backoffs.indexOf(retry.backoff),
-    retry.baseMs,
-    retry.maxDelayMs,
-    retry.jitter ? 1 : 0,
-    [misfireModes.indexOf(misfire.mode), misfire.withinMs, misfire.max],
-    definition.timeoutMs,
-    definition.graceMs,
-    [definition.jitterMs, jitterModes.indexOf(definition.jitterMode)],
-    definition.concurrency,
-    history === undefined ? null : [history.count ?? null, history.ageMs ?? null],
-    retry.maxInterruptions ?? null,
-    definition.taskDecides ?? null,
-    ...(alerts === null ? [] : [alerts]),
-  ];
-}
-
-function encodeAlerts({ expectMs, heartbeat, onDead, notification }: TimerDefinition): unknown[] | null {
-  if ((expectMs ?? heartbeat ?? onDead ?? notification) === undefined) return null;
-  const format = notification === undefined ? null : notificationFormats.indexOf(notification);
-  return [expectMs ?? null, heartbeat ?? null, onDead ?? null, format];
-}
-
-function decodeAlerts(value: unknown): Partial<TimerDefinition> {
-  const [expectMs, heartbeat, onDead, format] = asTuple(value, 4, "alerts");
-  return {
-    ...(expectMs !== null && { expectMs: asCount(expectMs, "expectMs", 1) }),
-    ...(heartbeat !== null && { heartbeat: asText(heartbeat, "heartbeat") }),
-    ...(onDead !== null && { onDead: asText(onDead, "onDead") }),
-    ...(format !== null && { notification: asChoice(format, notificationFormats, "notification") }),
-  };
-}
-
-/** Reverses `encodeDefinition`. Throws `KRON_JOURNAL_CORRUPT` for a wrong shape, and as `refuseUnreleased` does. */
-export function decodeDefinition(value: unknown): TimerDefinition {
-  refuseUnreleased(value);
-  const fields = asTuple(
-    value,
-    Array.isArray(value) && value.length > fieldCount ? fieldCount + 1 : fieldCount,
-    "definition",
-  );
-  const [schedule, target, overlap, maxAttempts, backoff, baseMs, maxDelayMs, jittered] = fields;
-  const [misfire, timeoutMs, graceMs, jitter, concurrency, history, maxInterruptions, decided, alerts] =
-    fields.slice(8);
-  const [mode, withinMs, max] = asTuple(misfire, 3, "misfire");
-  const [jitterMs, jitterMode] = asTuple(jitter, 2, "jitter");
-  return {
-    schedule: decodeSchedule(schedule),
-    target: decodeTarget(target),
-    overlap: asChoice(overlap, overlapPolicies, "overlap"),
-    retry: {
-      maxAttempts: asCount(maxAttempts, "maxAttempts", 1),
-      backoff: asChoice(backoff, backoffs, "backoff"),
-      baseMs: asCount(baseMs, "baseMs"),
-      maxDelayMs: asCount(maxDelayMs, "maxDelayMs"),
-      jitter: asChoice(jittered, [false, true], "retry jitter"),
-      ...(maxInterruptions !== null && { maxInterruptions: asCount(maxInterruptions, "maxInterruptions") }),
-    },
-    misfire: {
-      mode: asChoice(mode, misfireModes, "misfire mode"),
-      withinMs: asCount(withinMs, "withinMs"),
-      max: asCount(max, "misfire max", 1),
-    },
-    timeoutMs: asCount(timeoutMs, "timeoutMs"),
-    graceMs: asCount(graceMs, "graceMs"),
-    jitterMs: asCount(jitterMs, "jitterMs"),
-    jitterMode: asChoice(jitterMode, jitterModes, "jitter mode"),
-    concurrency: asCount(concurrency, "concurrency"),
-    ...(history !== null && { history: decodeHistory(history) }),
-    ...(decided !== null && { taskDecides: asCount(decided, "taskDecides", 1) }),
-    ...(alerts !== undefined && decodeAlerts(alerts)),
-  };
-}
-
-function decodeHistory(value: unknown): HistoryPolicy {
-  const [count, ageMs] = asTuple(value, 2, "history");
-  return {
-    ...(count !== null && { count: asCount(count, "history count", 1) }),
-    ...(ageMs !== null && { ageMs: asCount(ageMs, "history age", 1) }),
-  };
-}
-
-function encodeSchedule(schedule: ScheduleSpec): unknown[] {
-  const kind = scheduleKinds.indexOf(schedule.kind);
-  switch (schedule.kind) {
-    case "cron": {
-      const { expression, timezone, dst, dayMatch } = schedule;
-      return [kind, expression, timezone, dstPolicies.indexOf(dst), dayMatches.indexOf(dayMatch)];
-    }
-    case "every":
-      return [kind, schedule.everyMs];
-    case "after":
-      return [kind, schedule.afterMs];
-    case "at":
-      return [kind];
-    default:
-      return unreachable(schedule);
-  }
-}
-
-function decodeSchedule(value: unknown): ScheduleSpec {
-  const fields = asArray(value, "schedule");
-  const kind = asChoice(fields[0], scheduleKinds, "schedule");
-  switch (kind) {
-    case "cron":
-      asTuple(fields, 5, "cron schedule");
-      return {
-        kind,
-        expression: asText(fields[1], "expression"),
-        timezone: asText(fields[2], "timezone"),
-        dst: asChoice(fields[3], dstPolicies, "dst"),
-        dayMatch: asChoice(fields[4], dayMatches, "dayMatch"),
-      };
-    case "every":
-      return { kind, everyMs: asCount(asTuple(fields, 2, "every schedule")[1], "everyMs", 1) };
-    case "after":
-      return { kind, afterMs: asCount(asTuple(fields, 2, "after schedule")[1], "afterMs") };
-    case "at":
-      asTuple(fields, 1, "at schedule");
-      return { kind };
-    /* c8 ignore next 2 */
-    default:
-      return unreachable(kind);
-  }
-}
 
 // Targets: what a run of a timer executes. Callbacks live in a process, which attaches them at each start. Other
 // targets are in the definition, so any runtime of the directory can execute them.
@@ -535,7 +323,7 @@ export function asArray(value: unknown, what: string): readonly unknown[] {
 }
 
 /** An array of exactly `length` fields. */
-function asTuple(value: unknown, length: number, what: string): readonly unknown[] {
+export function asTuple(value: unknown, length: number, what: string): readonly unknown[] {
   const fields = asArray(value, what);
   if (fields.length !== length) throw corrupt(what, `${length} fields`, fields.length);
   return fields;
@@ -548,14 +336,14 @@ export function asText(value: unknown, what: string): string {
 }
 
 /** A whole number from `min` on. */
-function asCount(value: unknown, what: string, min = 0): number {
+export function asCount(value: unknown, what: string, min = 0): number {
   if (typeof value !== "number" || !Number.isSafeInteger(value) || value < min)
     throw corrupt(what, `a whole number from ${min}`, value);
   return value;
 }
 
 /** One of `choices`, stored by its position among them. */
-function asChoice<Choice>(value: unknown, choices: readonly Choice[], what: string): Choice {
+export function asChoice<Choice>(value: unknown, choices: readonly Choice[], what: string): Choice {
   const index = asCount(value, what);
   const choice = choices[index];
   if (choice === undefined) throw corrupt(what, `a number below ${choices.length}`, index);

@@ -3,7 +3,7 @@
  * them.
  */
 
-import { decodeDefinition } from "./definition.ts";
+import { decodeDefinition } from "./definition-codec.ts";
 import { describe } from "./describe.ts";
 import { isKronError, KronError } from "./errors.ts";
 import { formatMax, laterVersionError, requireFormat } from "./format.ts";

@@ -9,7 +9,8 @@
 
 import { assert } from "./assert.ts";
 import type { RecurrenceOf } from "./checks/audit-timers.ts";
-import { defaultMisfire, definitionKey, oneShotMisfire, ownDefinition, type TimerDefinition } from "./definition.ts";
+import { defaultMisfire, oneShotMisfire, type TimerDefinition } from "./definition.ts";
+import { definitionKey, ownDefinition } from "./definition-codec.ts";
 import { KronError } from "./errors.ts";
 import { oldestToRunMs, passedRecord, restartMs } from "./misfire.ts";
 import { isDone, Status } from "./outcome.ts";

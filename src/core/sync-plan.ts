@@ -5,7 +5,8 @@
  * fingerprint must be one of the mark.
  */
 
-import { definitionKey, encodeDefinition, ownDefinition, type TimerDefinition } from "./definition.ts";
+import type { TimerDefinition } from "./definition.ts";
+import { definitionKey, encodeDefinition, ownDefinition } from "./definition-codec.ts";
 import { stableHash } from "./hash.ts";
 import { scheduleOptionsOf } from "./options/definition-options.ts";
 import { isPlainObject } from "./options/option-reader.ts";

@@ -5,7 +5,7 @@
 
 import type { Applied } from "../core/applied.ts";
 import { hasAlerts, lateAtMs, slowAtMs } from "../core/apply-alerts.ts";
-import { decodeDefinition } from "../core/definition.ts";
+import { decodeDefinition } from "../core/definition-codec.ts";
 import { DueQueue } from "../core/due-queue.ts";
 import type { RuleSource } from "../core/notification.ts";
 import { isEqualPayload } from "../core/payload.ts";

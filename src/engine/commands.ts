@@ -3,7 +3,7 @@
 import { type Outcome, type Refusal, refused } from "../core/applied.ts";
 import { wouldCarryPayload } from "../core/apply-timer.ts";
 import { BusyMap } from "../core/busy-map.ts";
-import { encodeDefinition } from "../core/definition.ts";
+import { encodeDefinition } from "../core/definition-codec.ts";
 import { isKronError, KronError } from "../core/errors.ts";
 import { tenantOf } from "../core/ids.ts";
 import { wellFormed } from "../core/logged-error.ts";

@@ -4,7 +4,7 @@
  */
 
 import { restoreTimer } from "../core/apply-timer.ts";
-import { encodeDefinition } from "../core/definition.ts";
+import { encodeDefinition } from "../core/definition-codec.ts";
 import { quote } from "../core/describe.ts";
 import { KronError } from "../core/errors.ts";
 import { type FinishedRun, type HistoryFilter, type HistorySource, newestRun } from "../core/history.ts";

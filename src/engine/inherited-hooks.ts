@@ -5,7 +5,7 @@
  * the copy then counts as new, so production gets its hooks back when it starts from a backup.
  */
 
-import { decodeDefinition, definitionKey, encodeDefinition } from "../core/definition.ts";
+import { decodeDefinition, definitionKey, encodeDefinition } from "../core/definition-codec.ts";
 import { isDone, Status } from "../core/outcome.ts";
 import { loggedBytes } from "../core/payload.ts";
 import { Kind, type LogRecord, type NotifyRule } from "../core/record.ts";

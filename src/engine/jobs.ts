@@ -1,7 +1,8 @@
 /** Jobs: one-shots of tasks that are due at once. */
 
 import { assert } from "../core/assert.ts";
-import { encodeDefinition, type TimerDefinition } from "../core/definition.ts";
+import type { TimerDefinition } from "../core/definition.ts";
+import { encodeDefinition } from "../core/definition-codec.ts";
 import { KronError } from "../core/errors.ts";
 import { parseNewTimerId, tenantOf } from "../core/ids.ts";
 import { isPlainObject, type RawOptions } from "../core/options/option-reader.ts";

@@ -1,6 +1,7 @@
 /** Checks the arguments of `schedule`, converts them for the engine, and says which timers a call may not change. */
 
-import { definitionKey, type TimerDefinition } from "../core/definition.ts";
+import type { TimerDefinition } from "../core/definition.ts";
+import { definitionKey } from "../core/definition-codec.ts";
 import { KronError } from "../core/errors.ts";
 import { taskCheckOf } from "../core/hash.ts";
 import { splitScopedId } from "../core/ids.ts";

@@ -26,7 +26,8 @@
 
 import type { Outcome } from "../core/applied.ts";
 import { awaitsTrustedClock } from "../core/apply-clock.ts";
-import { encodeDefinition, isSlotless, type TimerDefinition } from "../core/definition.ts";
+import { isSlotless, type TimerDefinition } from "../core/definition.ts";
+import { encodeDefinition } from "../core/definition-codec.ts";
 import { DueLine, DueQueue } from "../core/due-queue.ts";
 import { tenantOf } from "../core/ids.ts";
 import { oldestToRunMs } from "../core/misfire.ts";

@@ -4,7 +4,8 @@
  * Of the tasks of workers only the tags count. They are in the log, so the next leader has them too.
  */
 
-import { type CronSpec, definitionKey, type TimerDefinition } from "../core/definition.ts";
+import type { CronSpec, TimerDefinition } from "../core/definition.ts";
+import { definitionKey } from "../core/definition-codec.ts";
 import { type Tenant, tenantOf } from "../core/ids.ts";
 import type { RawOptions } from "../core/options/option-reader.ts";
 import { withTaskOptions } from "../core/options/options.ts";

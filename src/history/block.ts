@@ -11,7 +11,8 @@
 
 import { inflateRawSync } from "node:zlib";
 import { copyBytes, isAscii, readUtf8, sameBytes, viewOf, writeUtf8 } from "../core/bytes.ts";
-import { decodeDefinition, encodeDefinition, type TimerDefinition } from "../core/definition.ts";
+import type { TimerDefinition } from "../core/definition.ts";
+import { decodeDefinition, encodeDefinition } from "../core/definition-codec.ts";
 import type { FinishedRun, HistoryDetail, HistoryFilter, HistoryRow } from "../core/history.ts";
 import { tenantOf, tenantSeparator } from "../core/ids.ts";
 import { outcomeCode, outcomeOf, type RunOutcome } from "../core/outcome.ts";

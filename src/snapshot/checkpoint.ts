@@ -5,7 +5,7 @@
  */
 
 import { assert } from "../core/assert.ts";
-import { encodeDefinition } from "../core/definition.ts";
+import { encodeDefinition } from "../core/definition-codec.ts";
 import type { Run } from "../core/run.ts";
 import { type FrozenChanges, slotsPerPage } from "../core/state/changes.ts";
 import type { DefinitionChanges } from "../core/state/definition-table.ts";

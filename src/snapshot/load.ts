@@ -1,6 +1,6 @@
 /** Reads a snapshot into an empty state, and checks that it is complete. */
 
-import { decodeDefinition } from "../core/definition.ts";
+import { decodeDefinition } from "../core/definition-codec.ts";
 import type { Run } from "../core/run.ts";
 import { slotsPerPage } from "../core/state/changes.ts";
 import type { State } from "../core/state/state.ts";

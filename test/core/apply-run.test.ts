@@ -1,5 +1,6 @@
 import * as assert from "uvu/assert";
-import { encodeDefinition, type TimerDefinition } from "../../src/core/definition.ts";
+import type { TimerDefinition } from "../../src/core/definition.ts";
+import { encodeDefinition } from "../../src/core/definition-codec.ts";
 import { outcomeOf, Status } from "../../src/core/outcome.ts";
 import { Kind, type LogRecord } from "../../src/core/record.ts";
 import { defaultRetry, noRetry } from "../../src/core/retry.ts";

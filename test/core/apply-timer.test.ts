@@ -1,6 +1,7 @@
 import * as assert from "uvu/assert";
 import { checkState } from "../../src/core/checks/invariants.ts";
-import { encodeDefinition, type TimerDefinition } from "../../src/core/definition.ts";
+import type { TimerDefinition } from "../../src/core/definition.ts";
+import { encodeDefinition } from "../../src/core/definition-codec.ts";
 import { readTarget } from "../../src/core/options/target-options.ts";
 import { outcomeOf, Status } from "../../src/core/outcome.ts";
 import { Kind, type LogRecord, timerBefore } from "../../src/core/record.ts";

@@ -1,7 +1,7 @@
 import * as assert from "uvu/assert";
 import { apply } from "../../src/core/apply.ts";
 import { checkState } from "../../src/core/checks/invariants.ts";
-import { encodeDefinition } from "../../src/core/definition.ts";
+import { encodeDefinition } from "../../src/core/definition-codec.ts";
 import { type Entry, Kind } from "../../src/core/record.ts";
 import { defaultWorkerLimits } from "../../src/core/state/worker-table.ts";
 import { boom, definitionOf, StateLab } from "../support/state-lab.ts";

@@ -2,7 +2,7 @@ import * as assert from "uvu/assert";
 import { apply } from "../../src/core/apply.ts";
 import { applyRun, type RunRecord } from "../../src/core/apply-run.ts";
 import { applyTimer, type TimerRecord } from "../../src/core/apply-timer.ts";
-import { encodeDefinition } from "../../src/core/definition.ts";
+import { encodeDefinition } from "../../src/core/definition-codec.ts";
 import { isKronError } from "../../src/core/errors.ts";
 import { Kind, type LogRecord } from "../../src/core/record.ts";
 import { digest } from "../../src/core/state/digest.ts";

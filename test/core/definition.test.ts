@@ -3,18 +3,15 @@ import * as assert from "uvu/assert";
 import {
   backoffs,
   dayMatches,
-  decodeDefinition,
   defaultMisfire,
-  definitionKey,
   dstPolicies,
-  encodeDefinition,
   jitterModes,
   misfireModes,
   overlapPolicies,
-  ownDefinition,
   type ScheduleSpec,
   type TimerDefinition,
 } from "../../src/core/definition.ts";
+import { decodeDefinition, definitionKey, encodeDefinition, ownDefinition } from "../../src/core/definition-codec.ts";
 import { isKronError } from "../../src/core/errors.ts";
 import { defaultRetry } from "../../src/core/retry.ts";
 import { fc } from "../support/fast-check.ts";

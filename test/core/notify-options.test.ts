@@ -1,5 +1,5 @@
 import * as assert from "uvu/assert";
-import { decodeDefinition, definitionKey, encodeDefinition, ownDefinition } from "../../src/core/definition.ts";
+import { decodeDefinition, definitionKey, encodeDefinition, ownDefinition } from "../../src/core/definition-codec.ts";
 import { payloadToSend } from "../../src/core/notification.ts";
 import { scheduleOptionsOf } from "../../src/core/options/definition-options.ts";
 import { readNotify } from "../../src/core/options/notify-options.ts";

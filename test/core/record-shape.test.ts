@@ -2,7 +2,7 @@ import { readFileSync } from "node:fs";
 import { inspect } from "node:util";
 import * as assert from "uvu/assert";
 import { apply } from "../../src/core/apply.ts";
-import { encodeDefinition } from "../../src/core/definition.ts";
+import { encodeDefinition } from "../../src/core/definition-codec.ts";
 import { isKronError } from "../../src/core/errors.ts";
 import { formatMax } from "../../src/core/format.ts";
 import { type Entry, Kind } from "../../src/core/record.ts";

@@ -1,5 +1,6 @@
 import * as assert from "uvu/assert";
-import { definitionKey, encodeDefinition, type ScheduleSpec, type TimerDefinition } from "../../src/core/definition.ts";
+import type { ScheduleSpec, TimerDefinition } from "../../src/core/definition.ts";
+import { definitionKey, encodeDefinition } from "../../src/core/definition-codec.ts";
 import { Kind } from "../../src/core/record.ts";
 import { jitterMs } from "../../src/core/recurrence.ts";
 import { noRetry } from "../../src/core/retry.ts";

@@ -1,14 +1,7 @@
 import { Packr } from "msgpackr";
 import * as assert from "uvu/assert";
-import {
-  decodeDefinition,
-  decodeTarget,
-  definitionKey,
-  encodeDefinition,
-  encodeTarget,
-  type TargetSpec,
-  targetKey,
-} from "../../src/core/definition.ts";
+import { decodeTarget, encodeTarget, type TargetSpec, targetKey } from "../../src/core/definition.ts";
+import { decodeDefinition, definitionKey, encodeDefinition } from "../../src/core/definition-codec.ts";
 import { isKronError } from "../../src/core/errors.ts";
 import { fc } from "../support/fast-check.ts";
 import { targets } from "../support/random-targets.ts";

@@ -1,7 +1,8 @@
 /** Makes many finished runs by `apply`, and remembers each as it should be read. */
 
 import { apply } from "../../src/core/apply.ts";
-import { encodeDefinition, type TimerDefinition } from "../../src/core/definition.ts";
+import type { TimerDefinition } from "../../src/core/definition.ts";
+import { encodeDefinition } from "../../src/core/definition-codec.ts";
 import type { FinishedRun, HistoryFilter, HistorySource } from "../../src/core/history.ts";
 import { Kind, type LogRecord } from "../../src/core/record.ts";
 import type { Run } from "../../src/core/run.ts";

@@ -1,5 +1,5 @@
 import * as assert from "uvu/assert";
-import { decodeDefinition } from "../../src/core/definition.ts";
+import { decodeDefinition } from "../../src/core/definition-codec.ts";
 import type { Notification } from "../../src/core/notification.ts";
 import { type NotifyOptions, readNotify } from "../../src/core/options/notify-options.ts";
 import type { AttemptEnd, AttemptHandle, AttemptOrder, Heartbeat } from "../../src/ports.ts";

@@ -6,7 +6,7 @@
 import * as assert from "uvu/assert";
 import { apply } from "../../src/core/apply.ts";
 import { checkState } from "../../src/core/checks/invariants.ts";
-import { encodeDefinition } from "../../src/core/definition.ts";
+import { encodeDefinition } from "../../src/core/definition-codec.ts";
 import { type Entry, Kind, type LogRecord } from "../../src/core/record.ts";
 import { checkEntry } from "../../src/core/record-shape.ts";
 import { digest } from "../../src/core/state/digest.ts";

@@ -5,7 +5,7 @@
 
 import * as assert from "uvu/assert";
 import { checkState } from "../../src/core/checks/invariants.ts";
-import { encodeDefinition } from "../../src/core/definition.ts";
+import { encodeDefinition } from "../../src/core/definition-codec.ts";
 import { isKronError } from "../../src/core/errors.ts";
 import { type Entry, Kind } from "../../src/core/record.ts";
 import { digest } from "../../src/core/state/digest.ts";

@@ -6,7 +6,7 @@
 import { deepEqual, equal, ok, rejects } from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { basename } from "node:path";
-import { encodeDefinition } from "../../src/core/definition.ts";
+import { encodeDefinition } from "../../src/core/definition-codec.ts";
 import { type Entry, Kind } from "../../src/core/record.ts";
 import { digest } from "../../src/core/state/digest.ts";
 import { readJournal } from "../../src/journal/reader.ts";

@@ -3,7 +3,7 @@
  * another engine over the same log, as a restart would.
  */
 
-import { definitionKey } from "../../src/core/definition.ts";
+import { definitionKey } from "../../src/core/definition-codec.ts";
 import { KronError } from "../../src/core/errors.ts";
 import { defaultRetention } from "../../src/core/history.ts";
 import type { WorkerTaskOptions } from "../../src/core/options/job-options.ts";

@@ -1,6 +1,7 @@
 /** Random records for model tests of the state machine: sensible ones that are mostly taken, and hostile ones. */
 
-import { encodeDefinition, overlapPolicies, type ScheduleSpec } from "../../src/core/definition.ts";
+import { overlapPolicies, type ScheduleSpec } from "../../src/core/definition.ts";
+import { encodeDefinition } from "../../src/core/definition-codec.ts";
 import { readNotify } from "../../src/core/options/notify-options.ts";
 import type { Ending } from "../../src/core/outcome.ts";
 import { Kind, type LogRecord } from "../../src/core/record.ts";

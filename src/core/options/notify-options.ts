@@ -1,7 +1,8 @@
 /** Reads the option `notify`. Its errors show no texts from it, as each may be the URL of a hook. */
 
 import { quietMsMax } from "../apply-notifications.ts";
-import { encodeDefinition, oneShotMisfire, type TargetSpec } from "../definition.ts";
+import { oneShotMisfire, type TargetSpec } from "../definition.ts";
+import { encodeDefinition } from "../definition-codec.ts";
 import { describe } from "../describe.ts";
 import { type NotifyEvent, notifyEvents } from "../notification.ts";
 import type { NotifyRule } from "../record.ts";

@@ -15,12 +15,12 @@ import {
   type OverlapPolicy,
   oneShotMisfire,
   overlapPolicies,
-  ownDefinition,
   policyNames,
   type ScheduleSpec,
   type TimerDefinition,
   taskDecides,
 } from "../definition.ts";
+import { ownDefinition } from "../definition-codec.ts";
 import { describe } from "../describe.ts";
 import type { Retention } from "../history.ts";
 import { parseNewTimerId } from "../ids.ts";

@@ -1,6 +1,7 @@
 /** What the state keeps for notifications, besides their jobs. Changed by `apply` alone: see `apply-alerts.ts`. */
 
-import { decodeDefinition, type TimerDefinition } from "../definition.ts";
+import type { TimerDefinition } from "../definition.ts";
+import { decodeDefinition } from "../definition-codec.ts";
 import { stableHash } from "../hash.ts";
 import type { NotificationFacts, NotifiedTimer } from "../notification.ts";
 import type { NotifyRule } from "../record.ts";

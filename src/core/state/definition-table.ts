@@ -4,7 +4,8 @@
  */
 
 import { assert } from "../assert.ts";
-import { decodeDefinition, definitionKey, type TimerDefinition } from "../definition.ts";
+import type { TimerDefinition } from "../definition.ts";
+import { decodeDefinition, definitionKey } from "../definition-codec.ts";
 
 interface Shared {
   readonly number: number;

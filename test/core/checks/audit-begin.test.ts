@@ -3,7 +3,7 @@
 import * as assert from "uvu/assert";
 import { apply } from "../../../src/core/apply.ts";
 import { LogAudit } from "../../../src/core/checks/audit.ts";
-import { encodeDefinition } from "../../../src/core/definition.ts";
+import { encodeDefinition } from "../../../src/core/definition-codec.ts";
 import { type Entry, Kind, type LogRecord } from "../../../src/core/record.ts";
 import { checkEntry } from "../../../src/core/record-shape.ts";
 import { defaultRetry } from "../../../src/core/retry.ts";

@@ -1,7 +1,8 @@
 import * as assert from "uvu/assert";
 import { LogAudit, RunAudit } from "../../../src/core/checks/audit.ts";
 import { Findings, findingsKept, type RecurrenceOf, TimerAudit } from "../../../src/core/checks/audit-timers.ts";
-import { encodeDefinition, type TimerDefinition } from "../../../src/core/definition.ts";
+import type { TimerDefinition } from "../../../src/core/definition.ts";
+import { encodeDefinition } from "../../../src/core/definition-codec.ts";
 import { KronError } from "../../../src/core/errors.ts";
 import { Kind, type LogRecord } from "../../../src/core/record.ts";
 import { checkEntry } from "../../../src/core/record-shape.ts";

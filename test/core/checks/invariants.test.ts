@@ -1,6 +1,6 @@
 import * as assert from "uvu/assert";
 import { checkState } from "../../../src/core/checks/invariants.ts";
-import { encodeDefinition } from "../../../src/core/definition.ts";
+import { encodeDefinition } from "../../../src/core/definition-codec.ts";
 import { Status } from "../../../src/core/outcome.ts";
 import { Kind } from "../../../src/core/record.ts";
 import { noRetry } from "../../../src/core/retry.ts";

@@ -1,12 +1,6 @@
 import * as assert from "uvu/assert";
-import {
-  type CronSpec,
-  decodeDefinition,
-  defaultMisfire,
-  definitionKey,
-  encodeDefinition,
-  type ScheduleSpec,
-} from "../../../src/core/definition.ts";
+import { type CronSpec, defaultMisfire, type ScheduleSpec } from "../../../src/core/definition.ts";
+import { decodeDefinition, definitionKey, encodeDefinition } from "../../../src/core/definition-codec.ts";
 import { isKronError, KronError } from "../../../src/core/errors.ts";
 import {
   parseScheduleOptions,

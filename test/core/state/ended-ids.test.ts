@@ -1,5 +1,5 @@
 import { equal, is, ok } from "uvu/assert";
-import { encodeDefinition } from "../../../src/core/definition.ts";
+import { encodeDefinition } from "../../../src/core/definition-codec.ts";
 import { keyedHash } from "../../../src/core/hash.ts";
 import { outcomeCode, Status } from "../../../src/core/outcome.ts";
 import { Kind, type TimerRestored } from "../../../src/core/record.ts";
