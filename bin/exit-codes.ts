@@ -2,19 +2,30 @@
 
 import { isKronError, type KronErrorCode } from "../src/core/errors.ts";
 
-/** All exit codes; docs/cli.md has the table for users. */
+/** The exit codes. Their docstrings appear in the CLI reference. */
 export const ExitCode = {
+  /** Success. For `runtime start` and `supervise`, a normal shutdown. */
   OK: 0,
+  /**
+   * Any other failure: permission denied, a rejected change, an unsuccessful run with `--wait`, a supervised app that
+   * failed too often, or a bug in Kron.
+   */
   FAILURE: 1,
+  /** Usage error: an unknown command or option, or an invalid value, configuration or cron expression. */
   USAGE: 2,
+  /** The directory, its journal, the timer or the run wasn't found. */
   NOT_FOUND: 3,
+  /** The runtime is unreachable, or the connection was lost. */
   UNREACHABLE: 4,
+  /** Another process has locked the directory. Nothing was changed. */
   LOCKED: 5,
+  /** `doctor`, `journal verify` or `audit` found problems. For other commands, acknowledged data can't be read. */
   PROBLEMS: 6,
-  /** A shutdown stopped attempts that took too long. */
+  /** A shutdown interrupted attempts that outlasted the drain timeout. They run again after the next start. */
   INCOMPLETE: 7,
-  /** A second signal ended `runtime start` or `supervise` at once; 128 plus its number, as in shells. */
+  /** A second SIGINT stopped `runtime start` or `supervise` immediately. */
   FORCED_BY_SIGINT: 130,
+  /** A second SIGTERM stopped `runtime start` or `supervise` immediately. */
   FORCED_BY_SIGTERM: 143,
 } as const;
 

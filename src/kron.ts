@@ -155,7 +155,11 @@ export function watch(kron: Kron): Watched {
   return method.call(kron);
 }
 
-/** A runtime: timers over one data directory, in this process. */
+/**
+ * A runtime: timers over one data directory, in this process. It's an `EventEmitter` for
+ * [`KronEvents`](docs/reference/api.md#kronevents). The constructor validates its options and opens no files. See the
+ * [lifecycle](docs/api.md#lifecycle) for how calls behave before `start()` and after `shutdown()`.
+ */
 export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
   static {
     withCallerStacks(Kron.prototype);
@@ -241,7 +245,11 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
    * A call before `start()` declares the timer: an equal one-shot keeps its time, and is not repeated. A call after
    * `start()` is a request and always counts: `after` begins again. The first call of a process with a callback also
    * declares, within a minute of `start()` or while the one-shot waits for it. An `at` runs once for each instant and
-   * payload. Rejects with `KRON_ID_TAKEN` if a request has the id of another task.
+   * payload. Rejects with `KRON_ID_TAKEN` if a request has the id of another task. See [declarations and
+   * requests](docs/guide/tasks.md#declarations-and-requests).
+   *
+   * @throws `KRON_ID_INVALID`, `KRON_OPTION_INVALID`, `KRON_DURATION_INVALID`, `KRON_CRON_INVALID`,
+   * `KRON_ZONE_INVALID`, `KRON_PAYLOAD_INVALID`, `KRON_TIMERS_FULL`
    */
   schedule<Payload = unknown>(
     id: string,
@@ -291,7 +299,9 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
 
   /**
    * Gives a function a name. The function executes all timers and jobs with `task: name`, also those that an earlier
-   * process made. Call it at each start. With a schema as `payload`, payloads are checked, and have its types.
+   * process made. Call it at each start. With a schema as `payload`, payloads are checked, and have its types. `retry`,
+   * `maxAttempts`, `timeout` and `grace` become the defaults for the task's timers and jobs, including existing ones.
+   * See [Jobs](docs/guide/tasks.md).
    */
   task<Schema extends StandardSchema, Result = unknown>(
     name: string,
@@ -326,7 +336,9 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
 
   /**
    * Executes a task once, as soon as a process that has it is free. Resolves when the job is durable. With an array,
-   * Kron makes all jobs or none.
+   * Kron makes all jobs or none. An array can hold up to 1,000 jobs.
+   *
+   * @throws The same errors as `schedule`.
    */
   enqueue<Payload = unknown, Result = unknown>(
     task: string,
@@ -430,8 +442,11 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
   }
 
   /**
-   * Changes only the given `options` of a timer; null removes one. The timer keeps its callback, and without a new schedule also its due time.
-   * Rejects with `KRON_TIMER_NOT_FOUND`, or with `KRON_TIMER_STATE` if the timer has ended and gets no new schedule.
+   * Changes only the given `options` of a timer; null removes one. The timer keeps its callback, and without a new
+   * schedule also its due time. Rejects with `KRON_TIMER_NOT_FOUND`, or with `KRON_TIMER_STATE` if the timer has ended
+   * and gets no new schedule. Secrets are preserved.
+   *
+   * @throws The same errors as `schedule` and `cancel`.
    */
   async update<Payload = unknown>(id: string, options: TimerChanges<Payload>): Promise<TimerView> {
     const input = { id: readId(id), options: plainOptions(options), timezone: this.#settings.timezone };
@@ -450,12 +465,20 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
     await this.#tasks.check({ definition: { ...row.definition, target: { kind: "task", task } }, payload });
   }
 
-  /** Ends a timer permanently, and cancels its waiting runs. A running one can finish, unless `abort` is true. */
+  /**
+   * Ends a timer permanently, and cancels its waiting runs. A running one can finish, unless `abort` is true.
+   *
+   * @throws `KRON_TIMER_NOT_FOUND`, `KRON_TIMER_STATE`
+   */
   async cancel(id: string, options: { readonly abort?: boolean | undefined } = {}): Promise<ChangeResult> {
     return this.#change("timer.cancel", id, options);
   }
 
-  /** Pauses a timer until `resume`. Its current run continues. */
+  /**
+   * Pauses a timer until `resume`. Its current run continues.
+   *
+   * @throws `KRON_TIMER_NOT_FOUND`, `KRON_TIMER_STATE`
+   */
   async pause(id: string): Promise<ChangeResult> {
     return this.#change("timer.pause", id);
   }
@@ -463,14 +486,18 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
   /**
    * Resumes a paused timer. Occurrences that were due in between do not run, and are recorded as missed; with `catchUp`
    * the misfire policy decides about them. A one-shot whose time has passed runs now.
+   *
+   * @throws `KRON_TIMER_NOT_FOUND`, `KRON_TIMER_STATE`
    */
   async resume(id: string, options: { readonly catchUp?: boolean | undefined } = {}): Promise<ChangeResult> {
     return this.#change("timer.resume", id, options);
   }
 
   /**
-   * Pauses everything: when this resolves, no attempt begins in any process, also after a restart. Running attempts continue. New jobs and
-   * triggered runs wait. Another call replaces the end of the pause. The result says what will happen to the due times that pass.
+   * Pauses everything: when this resolves, no attempt begins in any process, also after a restart. Running attempts
+   * continue. New jobs and triggered runs wait. Another call replaces the end of the pause. The result says what will
+   * happen to the due times that pass. Called on `tenant(name)`, it pauses only that tenant. See [Pausing
+   * everything](docs/operations.md#pausing-everything).
    */
   async pauseAll(options: PauseAllOptions = {}): Promise<PauseResult> {
     return this.#changePause("all.pause", undefined, options);
@@ -491,7 +518,12 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
     return this.#read("pause.list", {});
   }
 
-  /** Runs a timer now, in addition to its schedule. Resolves when the run is durable, not when it has ended. `by` says who asks. */
+  /**
+   * Runs a timer now, in addition to its schedule. Resolves when the run is durable, not when it has ended. `by` says
+   * who asks. It's recorded as the run's `startedBy`.
+   *
+   * @throws `KRON_TIMER_NOT_FOUND`, `KRON_TIMER_STATE`, `KRON_QUEUE_FULL`, `KRON_PAYLOAD_INVALID`
+   */
   async trigger<Payload = unknown, Result = unknown>(
     id: string,
     options: { readonly payload?: (Payload & PlainData<Payload>) | undefined; readonly by?: string | undefined } = {},
@@ -506,8 +538,11 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
   }
 
   /**
-   * Resolves when a run has ended, with any outcome and in any process; at once if it has already ended. `id` is that of the run, or of a
-   * timer: then it is the run that is due or running, else the latest.
+   * Resolves when a run has ended, with any outcome and in any process; at once if it has already ended. `id` is that
+   * of the run, or of a timer: then it is the run that is due or running, else the latest.
+   *
+   * @throws `KRON_RUN_NOT_FOUND` if the run has been pruned from the history, or the signal's reason if `signal` is
+   * aborted.
    */
   async finished<Result = unknown>(id: string, options: FinishedOptions = {}): Promise<RunResult<Result>> {
     // A shutdown does not wait for this call, as the run may begin only after the next start.
@@ -527,6 +562,8 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
   /**
    * Repeats a failed run of a timer. If the run waits for its next attempt, the attempt starts now. If the last run
    * died, Kron makes a new one with the same payload. Rejects with `KRON_TIMER_STATE` when no run has failed.
+   *
+   * @throws `KRON_TIMER_NOT_FOUND`, `KRON_TIMER_STATE`
    */
   async retry(id: string): Promise<RetryResult> {
     return this.#ask((runtime) => runtime.ask("timer.retry", { id: readId(id) }));
@@ -552,7 +589,11 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
     return this.#ask((runtime) => runtime.ask("selection.change", input));
   }
 
-  /** Starts the next attempt of a run now. Rejects with `KRON_TIMER_STATE` if the run does not wait for one. */
+  /**
+   * Starts the next attempt of a run now. Rejects with `KRON_TIMER_STATE` if the run does not wait for one.
+   *
+   * @throws `KRON_RUN_NOT_FOUND`, `KRON_TIMER_STATE`
+   */
   async retryRun(runId: string): Promise<RetryResult> {
     return this.#changeRun("run.retry", undefined, runId);
   }
@@ -562,7 +603,11 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
     return withName(await this.#ask((runtime) => runtime.ask(name, input)));
   }
 
-  /** Runs that have not ended, oldest first. They are those of the timers in `list`. */
+  /**
+   * Runs that have not ended, oldest first. They are those of the timers in `list`.
+   *
+   * @throws `KRON_TIMER_NOT_FOUND`, `KRON_OPTION_INVALID`
+   */
   async runs(filter: RunsFilter = {}): Promise<RunView[]> {
     return this.#runsOf(null, filter);
   }
@@ -686,7 +731,11 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
   /**
    * Opens the data directory and starts to run timers. With `StartOptions.attach` it joins the process that holds the
    * directory instead. Resolves when all timers that were scheduled before are durable. After it rejected, you can call
-   * it again. While it is starting or running, another call changes nothing, so modules that share a runtime may each start it.
+   * it again. While it is starting or running, another call changes nothing, so modules that share a runtime may each
+   * start it.
+   *
+   * @throws `KRON_ALREADY_STARTED`, `KRON_DIR_LOCKED`, `KRON_DIR_UNUSABLE`, `KRON_DISK_FULL`, `KRON_JOURNAL_CORRUPT`,
+   * `KRON_SNAPSHOT_CORRUPT`, `KRON_UNREACHABLE`
    */
   async start(options: StartOptions = {}): Promise<void> {
     if (this.#phase !== "starting" && this.#phase !== "open") this.#started = this.#startOnce(options);
@@ -779,6 +828,7 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
     await this.#closing;
   }
 
+  /** Calls `shutdown()` at the end of an `await using` block. */
   async [Symbol.asyncDispose](): Promise<void> {
     await this.shutdown();
   }

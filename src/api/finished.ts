@@ -26,7 +26,7 @@ export interface FinishedOptions {
   readonly runId?: string | undefined;
 }
 
-/** The result of `enqueue`. */
+/** The result of `enqueue`. `action` is `"unchanged"` if a job with the same ID and task already existed. */
 export interface EnqueuedJob<Result = unknown> extends ScheduleResult {
   /** Resolves when the job has ended, with any outcome. */
   finished(options?: Pick<FinishedOptions, "signal">): Promise<RunResult<Result>>;

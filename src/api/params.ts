@@ -70,7 +70,7 @@ export interface Selection {
   readonly task?: string | undefined;
   /** Default without `ids`: those that have not ended, and for `retry` also `dead`. */
   readonly state?: TimerState | readonly TimerState[] | undefined;
-  /** A part of their last error, in upper or lower case. */
+  /** A case-insensitive substring of the name, message or code of the timer's last error. */
   readonly error?: string | undefined;
 }
 
@@ -81,7 +81,7 @@ export type SelectionAction = "pause" | "resume" | "cancel" | "trigger" | "retry
 export interface SelectionOptions {
   /** Only says what would change. */
   readonly dryRun?: boolean | undefined;
-  /** The most timers to change, in the order of their ids; up to 10,000. */
+  /** The maximum number of timers to change, in ID order; up to 10,000. Without it, a larger selection is rejected. */
   readonly limit?: number | undefined;
   /** The `next` of an earlier change with a limit, to continue after its timers. */
   readonly cursor?: string | undefined;
@@ -101,9 +101,9 @@ export interface SelectionResult {
   readonly changedCount: number;
   /** Timers that were not changed because of `limit`. */
   readonly leftCount: number;
-  /** If timers are left: the `cursor` for them. */
+  /** If timers are left: the `cursor` for them. Absent if Kron had to repeat a trigger or retry. */
   readonly next?: string | undefined;
-  /** All that were changed or named in `ids`, and the first 100 others. */
+  /** All that were changed or named in `ids`, and the first 100 others. Empty if Kron had to repeat a trigger or retry. */
   readonly timers: readonly SelectedTimer[];
 }
 
@@ -149,8 +149,12 @@ export interface RunsFilter {
 export interface HistoryQuery {
   /** From 1 to 100,000; default 100. */
   readonly limit?: number | undefined;
-  /** An instant, a day in UTC, `today`, `yesterday`, or how long ago: `24h`. So is `before`. */
+  /**
+   * Only runs that finished at or after this time: an instant, a day in UTC, `"today"`, `"yesterday"`, or an age such
+   * as `"24h"`.
+   */
   readonly since?: InstantInput | undefined;
+  /** Only runs that finished before this time. Accepts the same values as `since`. */
   readonly before?: InstantInput | undefined;
 }
 
@@ -162,7 +166,9 @@ export interface ResumeAllOptions {
 
 /** The options of `pauseAll`. Without `for` and `until`, the pause lasts until `resumeAll`. */
 export interface PauseAllOptions {
+  /** How long the pause lasts. */
   readonly for?: DurationInput | undefined;
+  /** When the pause ends, at most 100 years ahead. An alternative to `for`. */
   readonly until?: InstantInput | undefined;
   /** Shown wherever the pause is shown; at most 200 characters. */
   readonly reason?: string | undefined;

@@ -75,7 +75,9 @@ export interface PauseResult {
   readonly waitingCount: number;
   /** Due times that pass, also those of jobs. By the misfire policies, `runCount` of them run at the end, and `missedCount` do not. */
   readonly passedCount: number;
+  /** How many of the `passedCount` due times run when the pause ends. */
   readonly runCount: number;
+  /** How many of them don't run. */
   readonly missedCount: number;
   /** Of the timers with such due times, the 20 that miss the most. */
   readonly timers: readonly PausedTimer[];
@@ -85,7 +87,9 @@ export interface PauseResult {
 export interface PausedTimer {
   readonly timerId: string;
   readonly tenant: Tenant;
+  /** Due times that run when the pause ends. */
   readonly runCount: number;
+  /** Due times that don't run. */
   readonly missedCount: number;
 }
 
@@ -140,10 +144,13 @@ export type EventOrGap =
 /** An overview of the runtime. */
 export interface RuntimeView {
   readonly state: "new" | "starting" | "running" | "draining" | "stopped" | "failed";
+  /** The absolute path; undefined before `start()`. */
   readonly dataDir: string | undefined;
+  /** The number of timers, including finished ones. */
   readonly timers: number;
-  /** Running attempts, and their limit. */
+  /** Attempts running now. */
   readonly running: number;
+  /** The limit on running attempts. */
   readonly concurrency: number;
   /** Runs that wait for a slot or for the run before them. */
   readonly waiting: number;

@@ -21,7 +21,9 @@ export interface SearchQuery {
   readonly task?: string | undefined;
   /** Only what has all of these tags. */
   readonly tags?: readonly string[] | undefined;
+  /** Only runs that finished with one of these outcomes. */
   readonly outcome?: RunOutcome | readonly RunOutcome[] | undefined;
+  /** Only items in one of these states. */
   readonly state?: SearchState | readonly SearchState[] | undefined;
   /** Each is a part of the id, the task, a tag, an error, the payload or a log line, in any case of letters. */
   readonly text?: string | readonly string[] | undefined;

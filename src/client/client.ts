@@ -110,10 +110,14 @@ const answerMs = 5_000;
 const waitMs = 20_000;
 
 /**
- * Timers of a server, from anywhere on the network. Every call rejects with a `KronError`.
+ * Manages a server's timers over the network. Failed calls reject with a `KronError`. See [Clients and
+ * workers](docs/client.md).
  *
- *     const client = new Client("https://kron.example.org:7379", { token });
- *     await client.schedule("digest", { cron: "0 8 * * MON", task: "send-digest" });
+ * @example
+ * ```ts
+ * const client = new Client("https://kron.example.org:7379", { token });
+ * await client.schedule("digest", { cron: "0 8 * * MON", task: "send-digest" });
+ * ```
  */
 export class Client implements Disposable {
   static {
@@ -362,6 +366,7 @@ export class Client implements Disposable {
     void this.#calls?.then((calls) => calls.close());
   }
 
+  /** Calls `close()` at the end of a `using` block. */
   [Symbol.dispose](): void {
     this.close();
   }

@@ -69,11 +69,14 @@ const graceMs = 5_000;
 const waitMsMax = 60_000;
 
 /**
- * Executes tasks of timers that a server has.
+ * Runs a server's jobs on any machine. See the [worker guide](docs/guide/workers.md).
  *
- *     const worker = new Worker("https://kron.example.org:7379", { token });
- *     worker.task("send-mail", async ({ payload, signal }) => { … });
- *     await worker.run();
+ * @example
+ * ```ts
+ * const worker = new Worker("https://kron.example.org:7379", { token });
+ * worker.task("send-mail", ({ payload, signal }) => sendMail(payload, { signal }));
+ * await worker.run();
+ * ```
  */
 export class Worker implements AsyncDisposable {
   static {
@@ -183,6 +186,7 @@ export class Worker implements AsyncDisposable {
     await this.#stopping;
   }
 
+  /** Calls `shutdown()` at the end of an `await using` block. */
   async [Symbol.asyncDispose](): Promise<void> {
     await this.shutdown();
   }

@@ -44,13 +44,13 @@ export interface KronOptions {
   /** The data directory, relative to the working directory; default `KRON_HOME`, else `.kron`. */
   readonly dataDir?: string | undefined;
   /**
-   * A PostgreSQL database in place of a data directory: its URL, or `StoreOptions`. All processes with the same store run
-   * each timer once between them.
+   * A PostgreSQL database in place of a data directory: its URL, or `StoreOptions`. All processes with the same store
+   * run each timer once between them. See [PostgreSQL](docs/postgres.md).
    */
   readonly store?: string | StoreOptions | undefined;
   /**
    * The PostgreSQL database of your application, if timers are kept in files: its URL, or `OutboxOptions`. Needed for
-   * `kron.within`.
+   * `kron.within`. With `store`, it defaults to the store's database.
    */
   readonly outbox?: string | OutboxOptions | undefined;
   /**
@@ -62,13 +62,13 @@ export interface KronOptions {
   /** `"edge"` is for SD cards: smaller files, and fewer heartbeats between nodes of a cluster; default `"standard"`. */
   readonly profile?: "standard" | "edge" | undefined;
   /**
-   * The most attempts of this process at a time, from 1 to 60,000; default 64. With more than one process, a callback or task runs in the
-   * least busy one.
+   * The most attempts of this process at a time, from 1 to 60,000; default 64. With more than one process, a callback
+   * or task runs in the least busy one. Tasks and timers can set a lower `concurrency`.
    */
   readonly concurrency?: number | undefined;
   /**
    * How many runs of one timer may wait, from 0; default as many as memory allows. Then `trigger` rejects with
-   * `KRON_QUEUE_FULL`.
+   * `KRON_QUEUE_FULL`. A waiting run uses about 400 bytes plus its payload.
    */
   readonly maxWaiting?: number | undefined;
   /** How long Kron waits after the start for the callback of a timer; default 5 s. Then the timer is orphaned. */
@@ -76,8 +76,9 @@ export interface KronOptions {
   /** Whether waiting for timers keeps the process running; default true. */
   readonly keepAlive?: boolean | undefined;
   /**
-   * Who is told when a run is dead, missed, late or slow, and when it has recovered. The rules are kept with the timers, so they stay
-   * after a start without this option; `[]` removes them.
+   * Who is told when a run is dead, missed, late or slow, and when it has recovered. The rules are kept with the
+   * timers, so they stay after a start without this option; `[]` removes them. Up to 20 rules. See
+   * [Notifications](docs/guide/notify.md).
    */
   readonly notify?: readonly NotifyOptions[] | undefined;
   /** When Kron writes a checkpoint by itself. */
@@ -117,7 +118,7 @@ export interface KronOptions {
   readonly logger?: Logger | false | undefined;
   /** The clock; a virtual one in tests (`kron-scheduler/testing`). */
   readonly clock?: Clock | undefined;
-  /** The file system; another one in tests of Kron itself. */
+  /** The file system; another one in tests of Kron itself. Setting it changes the default of `ipc` to false. */
   readonly disk?: Disk | undefined;
 }
 

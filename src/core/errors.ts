@@ -95,8 +95,11 @@ export interface KronErrorOptions {
 
 /** An error that callers can handle by its `code`. `hint`, if there is one, says how to solve the problem. */
 export class KronError extends Error {
+  /** One of the [error codes](docs/reference/errors.md). */
   readonly code: KronErrorCode;
+  /** What you can do about it. */
   readonly hint: string | undefined;
+  /** Machine-readable data, which depends on the code. */
   readonly details: Readonly<Record<string, unknown>> | undefined;
 
   constructor(code: KronErrorCode, message: string, options: KronErrorOptions = {}) {

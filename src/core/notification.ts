@@ -54,8 +54,9 @@ export interface Notification {
   readonly name?: string;
   /** How often it has happened. */
   readonly count: number;
-  /** When it has happened first and last. */
+  /** When it first happened. */
   readonly firstAtMs: number;
+  /** When it last happened. */
   readonly lastAtMs: number;
   /** One entry per timer or task, up to 20. */
   readonly timers: readonly NotifiedTimer[];
@@ -65,7 +66,7 @@ export interface Notification {
   readonly error?: ErrorInfo;
   /** Set if the others may have other errors, as there were too many causes at a time. */
   readonly hasOtherErrors?: true;
-  /** With `missed`. */
+  /** With `missed`: `"late"` or `"orphaned"`. */
   readonly reason?: MissReason;
 }
 
@@ -175,7 +176,9 @@ export interface DeadJob<Payload = unknown> {
   readonly timerId: string;
   readonly task?: string;
   readonly runId: string;
+  /** When the dead run was scheduled. */
   readonly scheduledAtMs: number;
+  /** How many attempts the run used. */
   readonly attempts: number;
   /** The error of the last attempt, without stack and details. */
   readonly error: ErrorInfo;

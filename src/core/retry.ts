@@ -103,7 +103,10 @@ const secondMs = 1_000;
 /** A server that asks for more than a day is not believed. */
 const headerMsMax = 86_400_000;
 
-/** Thrown by a callback or task when a retry cannot help: the run is dead at once. This also holds for subclasses. */
+/**
+ * Thrown by a callback or task when a retry cannot help: the run is dead at once. This also holds for subclasses.
+ * Construct it like any error: `new NonRetriableError(message, { cause })`.
+ */
 export class NonRetriableError extends Error {
   override name: string = finalName;
 }

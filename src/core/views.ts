@@ -33,13 +33,17 @@ export const timerStates: readonly TimerState[] = [
 export interface ErrorInfo {
   readonly name: string;
   readonly message: string;
+  /** The stack trace, truncated to fit in the journal. */
   readonly stack?: string;
   readonly code?: string;
   /** Particulars such as `exitCode`, `signal`, `status` or the end of `stderr`; up to 2 KiB as msgpack. */
   readonly details?: LoggedDetails;
 }
 
-/** A timer. Times are epoch milliseconds; undefined when there is none. */
+/**
+ * A timer. Times are epoch milliseconds; undefined when there is none. `Kron`, `Client`, [HTTP](docs/http-api.md) and
+ * [`--json`](docs/json.md) all return these fields.
+ */
 export interface TimerView {
   /** Unique within its tenant. */
   readonly id: string;
@@ -47,10 +51,12 @@ export interface TimerView {
   readonly tenant: Tenant;
   readonly state: TimerState;
   /**
-   * The options with which `schedule()` would create it again, with its payload. Values that may be secrets, in headers, variables and
-   * URLs, are `[redacted]`. They are frozen, as timers with equal options share them.
+   * The options with which `schedule()` would create it again, with its payload. Values that may be secrets, in
+   * headers, variables and URLs, are `[redacted]`. They are frozen, as timers with equal options share them. Durations
+   * are strings.
    */
   readonly options: ScheduleOptions;
+  /** A copy of the payload. */
   readonly payload: unknown;
   /** Its own tags, which are also in `options`, and those of its task. */
   readonly tags: readonly string[];
@@ -59,18 +65,29 @@ export interface TimerView {
   readonly nextRunAtMs: number | undefined;
   /** When the next attempt of a run that failed is due. */
   readonly nextRetryAtMs: number | undefined;
+  /** The scheduled time of the most recently finished occurrence. */
   readonly lastScheduledAtMs: number | undefined;
+  /** When that occurrence finished. */
   readonly lastFinishedAtMs: number | undefined;
+  /** How long its attempts took. */
   readonly lastDurationMs: number | undefined;
+  /** Its outcome. */
   readonly lastOutcome: RunOutcome | undefined;
   /** The latest error, of the current run or of the last one. A run that succeeds at its first attempt clears it. */
   readonly lastError: ErrorInfo | undefined;
+  /** Attempts running now. */
   readonly runningCount: number;
+  /** Runs waiting to start. */
   readonly waitingCount: number;
+  /** Successful runs over the timer's lifetime. */
   readonly succeededCount: number;
+  /** Dead runs over the timer's lifetime. */
   readonly deadCount: number;
+  /** Missed occurrences over the timer's lifetime. */
   readonly missedCount: number;
+  /** Occurrences skipped because of `overlap`, over the timer's lifetime. */
   readonly skippedCount: number;
+  /** Retry attempts in the last seven days. */
   readonly retriesIn7Days: number;
   /** The token of the latest attempt; 0 before the first. It never decreases, even if the timer is cancelled and made again. */
   readonly fencingToken: number;
@@ -91,19 +108,26 @@ export interface TimerRow {
 
 /** A process that executes runs. */
 export interface ProcessName {
+  /** `KRON_PROCESS_NAME`, else `process.title`, else the package and script name. */
   readonly name: string;
+  /** `KRON_HOST_NAME`, else the machine's host name. */
   readonly host: string;
   readonly pid: number;
 }
 
-/** What a late run has waited for, see `waitReasons`. */
+/**
+ * What a late run waited for: a free `slot`, a `process` with its handler, its task's `limit`, an earlier `run` of its
+ * timer, the `runtime` to start, or the end of a `pause`.
+ */
 export type WaitReason = "slot" | "process" | "limit" | "run" | "runtime" | "pause";
 
 /** A line that a function has written with `context.log`. */
 export interface LogLine {
   readonly atMs: number;
   readonly attempt: number;
+  /** `debug` lines aren't stored with the run. */
   readonly level: "debug" | "info" | "warn" | "error";
+  /** Truncated to 1,000 characters. */
   readonly message: string;
   /** As JSON has them. Values with secret names are `[redacted]`. */
   readonly fields?: Readonly<Record<string, unknown>>;
@@ -130,17 +154,22 @@ export interface RunView extends RunFacts {
   readonly runId: string;
   readonly timerId: string;
   readonly tenant: Tenant;
+  /** `waiting` for a slot or for the previous run, `running`, or `retrying` (between attempts). */
   readonly state: "waiting" | "running" | "retrying";
+  /** Whether the run was triggered manually. */
   readonly isManual: boolean;
   /** The number of the running attempt, or of the latest; 0 before the first. */
   readonly attempt: number;
   readonly maxAttempts: number;
+  /** The scheduled time of the occurrence. */
   readonly scheduledAtMs: number;
+  /** When the run was recorded as due. */
   readonly dueAtMs: number;
   /** When the running attempt, or the latest, was started. */
   readonly startedAtMs: number | undefined;
   /** When the next attempt is due, between two. */
   readonly retryAtMs: number | undefined;
+  /** How many occurrences were missed just before this one. */
   readonly missedCount: number;
   readonly target: TargetSpec["kind"];
   readonly task: string | undefined;
@@ -164,6 +193,7 @@ export const lateMsMin = 1_000;
 
 /** One attempt that did not succeed. */
 export interface AttemptView {
+  /** The attempt number, starting at 1. */
   readonly attempt: number;
   readonly outcome: AttemptOutcome;
   readonly endedAtMs: number;
@@ -183,20 +213,31 @@ export interface HistoryEntry extends RunFacts {
   readonly outcome: RunOutcome;
   /** Undefined when no run was made (MISSED, SKIPPED_OVERLAP). */
   readonly runId: string | undefined;
+  /** Whether the run was triggered manually. */
   readonly isManual: boolean;
+  /** The scheduled time of the first occurrence in this entry. */
   readonly scheduledAtMs: number;
+  /** The scheduled time of the last one. */
   readonly lastScheduledAtMs: number;
+  /** The number of occurrences in this entry. More than 1 only if they didn't run. */
   readonly count: number;
+  /** When the occurrence was recorded as due. */
   readonly dueAtMs: number;
+  /** When the last attempt started. */
   readonly startedAtMs: number | undefined;
   readonly finishedAtMs: number;
+  /** How long the last attempt took. */
   readonly durationMs: number | undefined;
   readonly attempts: number;
+  /** How many occurrences were missed just before this one. */
   readonly missedCount: number;
   /** The first 4 and the last 16 of them, when there were more. */
   readonly failures: readonly AttemptView[];
+  /** The handler's return value. */
   readonly result?: unknown;
+  /** Why there's no result, if it couldn't be stored. */
   readonly resultNote?: string;
+  /** Why the occurrence was cancelled or missed. */
   readonly reason?: string;
   /** Of a run that was cancelled: how its last attempt was ended by force. */
   readonly ending?: Ending;
@@ -220,6 +261,7 @@ export interface SearchItem {
   readonly state: SearchState;
   /** When it has finished; until then its due time. */
   readonly atMs: number;
+  /** The timer's and its task's tags. For a finished run, as they were when it finished. */
   readonly tags: readonly string[];
   readonly runId?: string;
   readonly outcome?: RunOutcome;

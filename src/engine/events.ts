@@ -21,7 +21,24 @@ import { isAppId } from "../core/state/worker-table.ts";
 import type { ErrorInfo } from "../core/views.ts";
 import type { TypesOf } from "./event-types.ts";
 
-/** The types of run events in history, command line and documents. */
+/**
+ * What happened to a run, and which optional fields of `RunEvent` come with it.
+ *
+ * - `RUN_DUE`: An occurrence became due, or the timer was triggered.
+ * - `RUN_STARTED`: An attempt is starting. Its start is already on disk.
+ * - `RUN_CLAIMED`: A worker started an attempt. Emitted instead of `RUN_STARTED`, with `workerId` and `fencingToken`.
+ * - `RUN_RELEASED`: An attempt was released before it started. The run is waiting for a free slot or worker.
+ * - `RUN_SUCCEEDED`: The attempt succeeded, and the run is finished. Has `durationMs` and `result`.
+ * - `RUN_FAILED`: The attempt threw, rejected, or ended with a failing exit code or status. Has `durationMs` and
+ *   `error`.
+ * - `RUN_TIMED_OUT`: The attempt exceeded its `timeout`. Has `durationMs`, `error` and `ending`.
+ * - `RUN_LOST`: The attempt's process or thread exited, or the runtime was killed. Has `durationMs` and `error`.
+ * - `RUN_LEASE_EXPIRED`: The attempt's worker sent no heartbeat for a whole lease. Has `durationMs` and `error`.
+ * - `RUN_RETRYING`: Follows a failure if there will be another attempt. Has `retryAtMs`.
+ * - `RUN_DEAD`: Follows a failure if no attempts are left. The run is finished. Has `error`.
+ * - `RUN_CANCELLED`: The run was cancelled, manually or by `overlap: "replace"`, and is finished. Has `reason` and
+ *   `ending`.
+ */
 export type RunEventType = TypesOf<"run">;
 
 /** Something happened to a run. Times are epoch milliseconds. */
@@ -31,13 +48,19 @@ export interface RunEvent {
   /** The tenant of the timer, if it has one. */
   readonly tenant?: string;
   readonly runId: string;
+  /** The attempt number: 0 for `RUN_DUE`, and the upcoming attempt for `RUN_RETRYING`. */
   readonly attempt: number;
+  /** When the event was recorded. */
   readonly atMs: number;
+  /** The scheduled time of the occurrence. */
   readonly scheduledAtMs: number;
+  /** How many occurrences were missed just before this one. */
   readonly missedCount: number;
   /** With RUN_SUCCEEDED and the failures. */
   readonly durationMs?: number;
+  /** The handler's return value, for `RUN_SUCCEEDED`. */
   readonly result?: unknown;
+  /** Set for failures and `RUN_DEAD`. */
   readonly error?: ErrorInfo;
   /** How the attempt was ended by force, with the failures and RUN_CANCELLED; absent if it ended by itself. */
   readonly ending?: Ending;
@@ -59,9 +82,16 @@ export interface MissedEvent {
   /** The tenant of the timer, if it has one. */
   readonly tenant?: string;
   readonly atMs: number;
+  /** The scheduled time of the first occurrence. */
   readonly firstAtMs: number;
+  /** The scheduled time of the last one. */
   readonly lastAtMs: number;
+  /** The number of occurrences. */
   readonly count: number;
+  /**
+   * `"overlap"` if they were skipped. Otherwise `"late"` (too late to run), `"orphaned"` (no process could run them),
+   * or `"cancelled"`, `"updated"` or `"paused"` for what happened to the timer.
+   */
   readonly reason: string;
 }
 
@@ -76,6 +106,7 @@ export interface TimerEvent {
 
 /** A worker registered, sent a heartbeat, or was lost. */
 export interface WorkerEvent {
+  /** Only some heartbeats produce an event. */
   readonly type: TypesOf<"worker">;
   readonly workerId: string;
   readonly atMs: number;
@@ -93,7 +124,9 @@ export interface PauseEvent {
 
 /** The wall clock moved against the monotonic one by `deltaMs`: it was set, or the machine slept. */
 export interface ClockEvent {
+  /** When the change was noticed, by the new clock. */
   readonly atMs: number;
+  /** How far the wall clock moved; negative if it was set back. */
   readonly deltaMs: number;
 }
 
@@ -130,17 +163,25 @@ export interface ShutdownEvent {
 
 /** All events of a runtime, by name, with the arguments of their listeners. */
 export interface KronEvents {
+  /** A run changed state. */
   run: [event: RunEvent];
+  /** Occurrences were missed or skipped. */
   missed: [event: MissedEvent];
+  /** A timer was created, updated, paused, resumed or cancelled. */
   timer: [event: TimerEvent];
+  /** A worker registered, sent a heartbeat, or was lost. */
   worker: [event: WorkerEvent];
+  /** Everything, or a whole tenant, was paused or resumed. */
   pause: [event: PauseEvent];
+  /** The wall clock was changed, or the machine slept. */
   clock: [event: ClockEvent];
+  /** A callback or module wrote a line with `log`. */
   log: [event: OutputEvent];
+  /** A callback or module called `progress()`. */
   progress: [event: ProgressEvent];
   /** The disk is full (`false`), or accepts writes again (`true`). */
   writable: [isWritable: boolean];
-  /** The runtime has failed and accepts no more changes. */
+  /** The runtime has failed and accepts no more changes. Without a listener, the error is logged rather than thrown. */
   error: [error: KronError];
   /** Something failed, such as the socket for commands, but the runtime continues. */
   warning: [error: KronError];

@@ -27,9 +27,11 @@ export interface RunContext<Payload = unknown> {
   readonly dueAt: ReturnType<ToDate>;
   /** When this attempt began. */
   readonly startedAt: ReturnType<ToDate>;
-  /** The same three in epoch milliseconds. */
+  /** `scheduledAt` in epoch milliseconds. */
   readonly scheduledAtMs: number;
+  /** `dueAt` in epoch milliseconds. */
   readonly dueAtMs: number;
+  /** `startedAt` in epoch milliseconds. */
   readonly startedAtMs: number;
   /** How many occurrences were missed just before this one. */
   readonly missedCount: number;
@@ -45,7 +47,10 @@ export interface RunContext<Payload = unknown> {
   readonly signal: AbortSignal;
   /** Writes a line that is kept with the run, and goes to the runtime's `log` event. */
   readonly log: RunLog;
-  /** Reports how far the work is, from 0 to 1, to the run and to the runtime's `progress` event. */
+  /**
+   * Reports how far the work is, from 0 to 1, to the run and to the runtime's `progress` event. Passing a percentage or
+   * an object logs a warning with the run.
+   */
   readonly progress: (fraction: number, note?: string) => void;
 }
 

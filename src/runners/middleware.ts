@@ -3,13 +3,16 @@ import { optionError } from "../core/options/option-reader.ts";
 import type { Callback, RunContext } from "./callback-context.ts";
 
 /**
- * Wraps every attempt of a task or callback. Call `next()` to run the handler, and return its result. Whatever the middleware returns or
- * throws becomes the outcome of the attempt. `context.task` is null for a timer's own callback.
+ * Wraps every attempt of a task or callback. Call `next()` to run the handler, and return its result. Whatever the
+ * middleware returns or throws becomes the outcome of the attempt. `context.task` is null for a timer's own callback.
  *
- * Middleware runs after payload validation and before `retry.when`, and counts toward the timeout.
+ * Middleware runs after payload validation and before `retry.when`, and counts toward the timeout. See
+ * [Middleware](docs/guide/tasks.md#middleware).
  *
  * @example
+ * ```ts
  * new Kron({ middleware: [(_context, next) => Sentry.withIsolationScope(() => next())] });
+ * ```
  */
 export type Middleware = (
   context: RunContext & { readonly task: string | null },

@@ -27,13 +27,7 @@ import type { NamedFunction, Runtime } from "./runtime.ts";
 /** A defined task. It makes jobs and timers, with the types of its payload and result. */
 export interface Task<Payload = unknown, Result = unknown> {
   readonly name: string;
-  /**
-   * Makes a job, and resolves when it is durable.
-   *
-   * @example
-   * const job = await remind.enqueue({ to: "ada" }, { id: "remind:ada" });
-   * const { outcome, result } = await job.finished();
-   */
+  /** Enqueues a job, and resolves once it's durable: `await remind.enqueue({ to: "ada" }, { id: "remind:ada" })`. */
   readonly enqueue: Enqueue<Payload, Result>;
   /** As `kron.schedule`. */
   schedule(id: string, options: TaskTimerOptions<Payload>): Promise<ScheduleResult>;

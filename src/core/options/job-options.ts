@@ -13,7 +13,10 @@ export type AttemptOptions = Pick<TimerOptions, "retry" | "maxAttempts" | "timeo
 
 /** How runs of a task are executed, unless the timer or job says otherwise. */
 export interface TaskOptions extends AttemptOptions {
-  /** Each timer and job of the task has these tags, besides its own. */
+  /**
+   * Each timer and job of the task has these tags, besides its own. Existing ones get the tags when their next attempt
+   * starts.
+   */
   readonly tags?: readonly string[] | undefined;
   /** Runs of the task that this process executes at a time, from 1 to 10,000; default as many as it may execute at all. */
   readonly concurrency?: number | undefined;

@@ -94,17 +94,26 @@ export interface MisfireOptions {
 export interface JitterOptions {
   /** The longest delay. */
   readonly maxDelay: DurationInput;
-  /** The same delay at every occurrence (the default), or a new one each time. */
+  /** `"stable"` (the default) uses the same delay for every occurrence; `"random"` picks a new one each time. */
   readonly mode?: JitterMode | undefined;
 }
 
-/** How much history is kept. A timer takes missing members from its runtime, a runtime from the defaults. */
+/**
+ * How much history is kept. A timer takes missing members from its runtime, a runtime from the defaults.
+ *
+ * The limits apply to dead runs too. A finished job expires with its history, which frees its ID. Kron drops [whole
+ * files](docs/history-format.md#series-and-files), so the limits have [some slack](docs/limits.md#history) on disk.
+ * Tenants share `size`, so a busy tenant can push out the history of others.
+ */
 export interface HistoryOptions {
   /** The most occurrences that the history of one timer shows, from 1 to 10,000,000; default no limit. A search finds all. */
   readonly count?: number | undefined;
   /** Older ones are dropped; from 1 ms, default 30 days. */
   readonly age?: DurationInput | undefined;
-  /** Only for a runtime: space on the disk, from 4 KiB; default 256 MiB. Above it the oldest are dropped, dead runs last. */
+  /**
+   * Disk space, at least 4 KiB; default 256 MiB. Runtime only. Above it, the oldest entries are dropped: busy timers
+   * first, dead runs last.
+   */
   readonly size?: SizeInput | undefined;
 }
 
@@ -116,7 +125,7 @@ export interface ExpectOptions {
 
 /** The options of a timer. It executes the callback that is passed with them, or one of `module`, `command`, `http` and `task`. */
 export interface TimerOptions<Payload = unknown> extends TargetOptions {
-  /** A cron expression, for instance `"0 9 * * 1-5"`. */
+  /** A cron expression, for instance `"0 9 * * 1-5"`. See [Cron](docs/cron.md). */
   readonly cron?: string | undefined;
   /**
    * 10 ms or more, counted from the end of each run. With another `overlap` than `"delay"`, counted from its due time.
@@ -148,7 +157,7 @@ export interface TimerOptions<Payload = unknown> extends TargetOptions {
   readonly jitter?: DurationInput | JitterOptions | undefined;
   /** Runs of this timer at a time in all processes, from 1 to 100,000; default no limit. More than 1 only with `overlap: "allow"`. */
   readonly concurrency?: number | undefined;
-  /** How much history is kept of this timer. */
+  /** How much history is kept of this timer. Defaults to the runtime's `history`. */
   readonly history?: Omit<HistoryOptions, "size"> | undefined;
   /** Words by which `search` and `list` find the timer and its runs: up to 20, each of 1 to 100 characters without spaces, commas and quotes. */
   readonly tags?: readonly string[] | undefined;
@@ -158,7 +167,7 @@ export interface TimerOptions<Payload = unknown> extends TargetOptions {
   readonly heartbeat?: string | undefined;
   /** A task that gets a job for each dead run, with a `DeadJob` as its payload. */
   readonly onDead?: string | undefined;
-  /** Given to every run: plain data up to 256 KiB, at most 28 levels deep. */
+  /** Given to every run: plain data up to 256 KiB, at most 28 levels deep. Lone surrogates are replaced with U+FFFD. */
   readonly payload?: (Payload & PlainData<Payload>) | undefined;
 }
 

@@ -32,25 +32,28 @@ import {
   type SizeInput,
 } from "./option-reader.ts";
 
-/** The part of `ScheduleOptions` that chooses what a timer executes. Without any of these, it is the callback given to `schedule`. */
+/**
+ * The part of `ScheduleOptions` that chooses what a timer executes. Without any of these, it is the callback given to
+ * `schedule`. Together, these options can take up to 128 KiB. See [Targets](docs/targets.md).
+ */
 export interface TargetOptions {
-  /** A file whose export is run in a thread: a path, relative to the runtime's base directory, or a `file:` URL. */
+  /** A file whose export runs in a thread: a path relative to the runtime's `baseDir`, or a `file:` URL. */
   readonly module?: string | { readonly href: string } | undefined;
   /** The name of the export; default `default`. Only with `module`. */
   readonly export?: string | undefined;
   /** Default `"thread"`: threads shared with other modules. Only with `module`. */
   readonly isolate?: Isolation | undefined;
-  /** The heap of the thread, from 1 MiB; default that of Node. Only with `module`. */
+  /** The thread's heap limit, at least 16 MiB. Defaults to Node's own limit. Only with `module`. */
   readonly maxHeap?: SizeInput | undefined;
-  /** Attempts after which the thread is replaced. Only with `module`. */
+  /** Replaces the thread after this many attempts. By default it's never replaced. Only with `module`. */
   readonly maxRunsPerThread?: number | undefined;
-  /** Resident memory of the hosting process above which it is replaced. Only with `module`. */
+  /** Replaces the host process when its resident memory exceeds this. No limit by default. Only with `module`. */
   readonly maxMemory?: SizeInput | undefined;
-  /** A program and its arguments, or with `shell` one string. */
+  /** A program and up to 1,000 arguments, such as `["pg_dump", "--file", "x.sql"]`. With `shell`, a single string. */
   readonly command?: readonly string[] | string | undefined;
-  /** Default the runtime's base directory. Only with `command`. */
+  /** The working directory. Defaults to the runtime's `baseDir`. Only with `command`. */
   readonly cwd?: string | undefined;
-  /** Variables besides those of the runtime. Only with `command`. */
+  /** Up to 1,000 environment variables, added to the runtime's own. Only with `command`. */
   readonly env?: Readonly<Record<string, string>> | undefined;
   /** Whether `command` is one string for the shell; default false. */
   readonly shell?: boolean | undefined;
@@ -68,9 +71,12 @@ export interface HttpOptions {
   readonly url: string;
   /** GET, HEAD, POST, PUT, PATCH, DELETE or OPTIONS; default GET, or POST where there is a body. */
   readonly method?: string | undefined;
-  /** Names in any case, each once. */
+  /** Up to 100 headers. Names are case-insensitive and must be unique; each value is a single line of Latin-1. */
   readonly headers?: Readonly<Record<string, string>> | undefined;
-  /** A string as it is, other plain data as JSON; default the payload, where the method has a body. */
+  /**
+   * A string as it is, other plain data as JSON; default the payload, where the method has a body. Not allowed with GET
+   * or HEAD.
+   */
   readonly body?: unknown;
   /** Which status codes are a success: `"2xx"` (the default), `"200-299"`, a number, or a list of these. */
   readonly success?: number | string | readonly (number | string)[] | undefined;
