@@ -16,19 +16,11 @@ export interface Example {
 /** The function of a command. It gets the arguments, and then the options. Without an exit code it has succeeded. */
 export type Work = (context: CommandContext, ...given: never[]) => Promise<ExitCodeValue> | Promise<void>;
 
-/** How a command works with `--store`. */
-export interface StoreUse {
-  /**
-   * `asks`: it asks the runtime, or without one uses a copy of the store in files. `copy`: it reads a copy in any case. `both`: it reads a
-   * copy, and also asks the runtime. `itself`: it opens the database itself. `never`: it refuses the option.
-   */
-  readonly way: "asks" | "copy" | "both" | "itself" | "never";
-  /**
-   * Its spaces, unless the URL names one. `named`: that of the timer that it is given. `all`: all, if it is given no timer. `always`: all.
-   * `one`: the only one that has timers. `each`: that of each timer that it makes.
-   */
-  readonly spaces: "named" | "all" | "always" | "one" | "each";
-}
+/**
+ * How a command works with `--store`. `asks`: it asks the runtime, or without one uses a copy of the store in files. `copy`: it reads a
+ * copy in any case. `both`: it reads a copy, and also asks the runtime. `itself`: it opens the database itself. `never`: it refuses the option.
+ */
+export type StoreUse = "asks" | "copy" | "both" | "itself" | "never";
 
 type Words = readonly string[];
 type Parse = (text: string, option: Option, before?: Words) => string | Words;
@@ -86,9 +78,9 @@ export class KronCommand extends Command {
     return this;
   }
 
-  /** Says how the command, or each command of the group, works with `--store`. Without this it asks the runtime of the named timer. */
-  onStore(way: StoreUse["way"], spaces: StoreUse["spaces"] = "named"): this {
-    this.#storeUse = { way, spaces };
+  /** Says how the command, or each command of the group, works with `--store`. Without this it asks the runtime. */
+  onStore(use: StoreUse): this {
+    this.#storeUse = use;
     return this;
   }
 
@@ -173,14 +165,13 @@ export class KronCommand extends Command {
         // The shell shows all that a completion prints.
         context = (await import("./commands/installed-services.ts")).atService(context, this.name() === "__complete");
       }
-      const use = this.#storeUse ?? (this.parent as KronCommand).#storeUse ?? { way: "asks", spaces: "named" };
-      if (store !== undefined && use.way === "never") {
+      const use = this.#storeUse ?? (this.parent as KronCommand).#storeUse ?? "asks";
+      if (store !== undefined && use === "never") {
         throw new CommandError(ExitCode.USAGE, `${this.path} does not work with --store`);
       }
-      const given = [...this.args, this.opts<{ timer?: string }>().timer ?? []].flat();
-      const exitCode = await (store === undefined || use.way === "itself"
+      const exitCode = await (store === undefined || use === "itself"
         ? work(context)
-        : (await import("./commands/store-place.ts")).atStore(store, use, context, given, work));
+        : (await import("./commands/store-place.ts")).atStore(store, use, context, work));
       process.exitCode = typeof exitCode === "number" ? exitCode : ExitCode.OK;
       output.flush();
     } catch (error) {

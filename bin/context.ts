@@ -37,31 +37,18 @@ export interface CommandContext {
   readonly dataDir: string;
   /** The URL of the database that `dataDir` represents. */
   readonly store?: string | undefined;
-  /** Directories that represent the spaces of tenants in that database, for commands about all timers. */
-  readonly tenantDirs?: readonly string[];
-  /** The numbers of the spaces of `dataDir` and `tenantDirs`. */
-  readonly spaces?: readonly number[];
-  /**
-   * Gives the directory for a timer of that database, for commands that make timers of several tenants. With `isRead`, it is empty if the
-   * space is not in use.
-   */
-  readonly dirOfTimer?: (id: string, isRead: boolean) => Promise<string>;
-  /** The directories by space as they are now, for commands that stay: a space is new with its first tenant. */
-  readonly findSpaces?: () => Promise<ReadonlyMap<number, string>>;
-  /** The number of the space that a timer belongs to. */
-  readonly spaceOfTimer?: (id: string) => number;
-  /** Gives one of these directories the address of its present owner, if that can be reached. */
-  readonly findOwner?: (dataDir: string) => Promise<void>;
-  /** Writes the state of that database into one of these directories, if its runtime has ended since the command began. */
-  readonly copyStore?: (dataDir: string) => Promise<void>;
+  /** Points `dataDir` at the current leader, if that can be reached. */
+  readonly findOwner?: () => Promise<void>;
+  /** Copies the database into `dataDir`, for when its runtime has exited since the command started. */
+  readonly copyStore?: () => Promise<void>;
   /** Calls `read` with a temporary directory that has the current log of that database, without its history. */
-  readonly withCurrentLog?: <T>(dataDir: string, read: (copyDir: string) => Promise<T>) => Promise<T>;
+  readonly withCurrentLog?: <T>(read: (copyDir: string) => Promise<T>) => Promise<T>;
   /** Why the application that runs the timers of that database cannot be asked. Then they can only be read. */
   readonly obstacle?: Error | undefined;
-  /** When the database was copied to these directories. They have no later entries. */
+  /** When the database was copied to `dataDir`, which has no later entries. */
   readonly copiedAtMs?: number;
-  /** Writes the changes in one of these directories to the database. Call it before a change is reported. */
-  readonly saveFiles?: (directory: string) => Promise<void>;
+  /** Writes the changes in `dataDir` to the database. Call it before a change is reported. */
+  readonly saveFiles?: () => Promise<void>;
   readonly output: Output;
   /** The current time, in epoch milliseconds. Call it after an answer has arrived, which can take seconds. */
   readonly nowMs: () => number;

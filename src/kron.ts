@@ -858,8 +858,8 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
       const message = "The option store cannot be used under kron supervise, which keeps timers in files";
       throw optionError("store", message, "Leave out store, or keep the application alive with systemd or the like");
     }
-    const { SpreadRuntime } = await import("./runtime/spread-runtime.ts");
-    const runtime = await SpreadRuntime.open(store, this.#parts(), this.#givenUp.signal);
+    const { StoreRuntime } = await import("./runtime/store-runtime.ts");
+    const runtime = await StoreRuntime.open(store, this.#parts(), this.#givenUp.signal);
     this.#dataDir = runtime.directory;
     this.#noteListeners();
     return runtime;

@@ -32,33 +32,22 @@ import { type DisplayZone, localTime, relativeTime, timeInText } from "./times.t
 const messageCharactersMax = 400;
 const indent = "  ";
 
-/** Examines the directory of `context`, and those of tenants, and prints the results. */
+/** Examines the data directory or store, and prints the results. */
 export async function doctor(context: CommandContext): Promise<ExitCodeValue> {
-  const { output, tenantDirs = [] } = context;
-  const tenants: object[] = [];
-  let problemCount = 0;
-  // The main directory comes last, because its JSON contains that of the others.
-  for (const dataDir of [...tenantDirs, context.dataDir]) {
-    const here = { ...context, dataDir };
-    const own = await askRuntime(here);
-    const examined = await examine(here);
-    reportSilence(own, examined.runtime, examined.report);
-    problemCount += examined.report.problemCount;
-    const space = tenantDirs.length === 0 ? undefined : context.spaces?.[tenantDirs.indexOf(dataDir) + 1];
-    const found = reportJson(here, examined, own);
-    if (dataDir !== context.dataDir && output.options.isJson) tenants.push({ dataDir, ...found });
-    else answer(here, { ...found, ...(tenants.length > 0 && { tenants }) }, () => print(here, examined, own, space));
-    if (dataDir !== context.dataDir && !output.options.isJson) output.line();
-  }
-  if (!output.options.isJson && (problemCount === 0 || tenantDirs.length > 0)) {
-    const found = `${counted(problemCount, "problem")} in the spaces above`;
+  const { output } = context;
+  const own = await askRuntime(context);
+  const examined = await examine(context);
+  reportSilence(own, examined.runtime, examined.report);
+  answer(context, reportJson(context, examined, own), () => print(context, examined, own));
+  if (examined.report.problemCount > 0) return ExitCode.PROBLEMS;
+  if (!output.options.isJson) {
     output.line();
-    output.line(problemCount === 0 ? output.toned("good", "no problems found") : output.toned("bad", found));
+    output.line(output.toned("good", "no problems found"));
   }
-  return problemCount > 0 ? ExitCode.PROBLEMS : ExitCode.OK;
+  return ExitCode.OK;
 }
 
-function print(context: CommandContext, examined: Examined, own: OwnView | undefined, space: number | undefined): void {
+function print(context: CommandContext, examined: Examined, own: OwnView | undefined): void {
   const { dataDir, store, output, nowMs } = context;
   const { audit, disk, report, pending, reading, state, runtime, snapshots, start } = examined;
   const { tally: runs } = audit.runs;
@@ -68,8 +57,6 @@ function print(context: CommandContext, examined: Examined, own: OwnView | undef
   const line = (label: string, text: string): void => printHanging(output, label.padEnd(13), text);
   if (store === undefined) line("data_dir", printable(dataDir));
   else line("store", printable(String(redacted(store))));
-  if (space !== undefined)
-    line("space", `${space}, with the timers ${space === 0 ? "without a tenant" : "of tenants"}`);
   line(
     "runtime",
     `${runtime.state}${pid}, started ${times(audit.startCount)}, ${times(audit.crashCount)} after a crash`,

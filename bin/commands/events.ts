@@ -8,7 +8,6 @@ import { pause } from "../../src/system/waiting.ts";
 import { type CommandContext, type Options, readCount } from "../context.ts";
 import { CommandError, ExitCode, type ExitCodeValue } from "../exit-codes.ts";
 import { printable } from "../text/printable.ts";
-import { isInAllSpaces, spacesOf, watchSpaces } from "./all-spaces.ts";
 import { connectLive, hasEndpoint, isGone, type Live } from "./live.ts";
 import type { EventPosition, PastEvents } from "./offline/past-events.ts";
 import { checkDirectory } from "./runtime-presence.ts";
@@ -22,15 +21,6 @@ type EventsOptions = Options<"limit" | "since" | "after" | "to" | "timer", "foll
 type Filter = Pick<PastEvents, "types" | "timerId">;
 type Past = Omit<PastEvents, keyof Filter>;
 type Show = (event: ShownEvent) => void;
-
-/** One log: a data directory, or a space of a store. */
-interface Space {
-  readonly number: number;
-  readonly context: CommandContext;
-  /** Whether its events of this type only repeat those of the first space, which is shown too. */
-  readonly repeats: (type: EventType) => boolean;
-  readonly show: Show;
-}
 
 const everything: Past = {
   after: { index: 0, shown: Number.POSITIVE_INFINITY },
@@ -50,43 +40,17 @@ export async function events(context: CommandContext, options: EventsOptions): P
   const past = pastOf(options, context);
   const filter = { types: typesOf(options.type), timerId: options.timer };
   const zone = displayZone(context);
-  const found = await spacesOf(context);
-  const spaceOf = (number: number, own: CommandContext): Space => ({
-    number,
-    context: own,
-    repeats: (type) => number > 0 && found.has(0) && isInAllSpaces(type),
-    show(event) {
-      const space = context.store === undefined ? undefined : number;
-      if (output.options.isJson) output.jsonLine(eventJson({ ...event, space }));
-      else output.line(eventLine(event, zone, output));
-    },
-  });
-  const spaces = [...found].map(([number, own]) => spaceOf(number, own));
-  if (spaces.length > 1 && (options.after ?? options.to) !== undefined) {
-    const message = `An index belongs to one space, but the timers are in spaces ${[...found.keys()].join(", ")}`;
-    throw new CommandError(ExitCode.USAGE, message, "Add ?space=… to the URL; --json shows the space of each event");
-  }
-  if (options.follow !== true) return await showPast(spaces, { ...filter, ...past });
+  const show: Show = (event) => {
+    if (output.options.isJson) output.jsonLine(eventJson(event));
+    else output.line(eventLine(event, zone, output));
+  };
+  if (options.follow !== true) return await showPast(context, { ...filter, ...past }, show);
   if (context.isOffline) {
     throw new CommandError(ExitCode.USAGE, "-f needs a running runtime, so it does not work with --offline");
   }
   if (options.to !== undefined) throw new CommandError(ExitCode.USAGE, "-f and --to cannot be used together");
   const isPastWanted = [options.limit, options.since, options.after].some((option) => option !== undefined);
-  const stop = new AbortController();
-  try {
-    return await new Promise<never>((_, reject) => {
-      const begin = (some: readonly Space[], wanted: Past | undefined): void => {
-        const onBegin = wanted && pastOnceBegun(some, { ...filter, ...wanted });
-        for (const space of some) follow(space, filter, onBegin, stop.signal).catch(reject);
-      };
-      begin(spaces, isPastWanted ? past : undefined);
-      const isWanted = (): boolean => !stop.signal.aborted;
-      // All events of a new space are new.
-      watchSpaces(context, found, isWanted, (number, own) => begin([spaceOf(number, own)], everything));
-    });
-  } finally {
-    stop.abort();
-  }
+  return follow(context, filter, isPastWanted ? past : undefined, show);
 }
 
 /** Without options, the last twenty. */
@@ -107,110 +71,74 @@ function typesOf(words: readonly string[] | undefined): ReadonlySet<EventType> |
   return new Set(allTypes.filter((type) => words.includes(type) || words.includes(eventTypes[type])));
 }
 
-/** Prints the earlier events of all spaces in the order of their times. `ends` has the last entry of each, if they differ. */
-async function showPast(
-  spaces: readonly Space[],
-  wanted: PastEvents,
-  ends?: ReadonlyMap<Space, number>,
-): Promise<ExitCodeValue> {
-  const { pastEvents } = await import("./offline/past-events.ts");
+/** Prints past events, followed by any problems found in the files. */
+async function showPast(context: CommandContext, wanted: PastEvents, show: Show): Promise<ExitCodeValue> {
   const { reportReading } = await import("./offline/offline.ts");
-  const gathered: { atMs: number; space: Space; shown: ShownEvent }[] = [];
-  let exitCode: ExitCodeValue = ExitCode.OK;
-  for (const space of spaces) {
-    const { context } = space;
-    const { timerId } = wanted;
-    const untilIndex = ends?.get(space) ?? wanted.untilIndex;
-    const types = new Set([...(wanted.types ?? allTypes)].filter((type) => !space.repeats(type)));
-    let count = 0;
-    let atMs = 0;
-    const take = (shown: ShownEvent): void => {
-      count += 1;
-      // The events of one space keep their order, also if its clock has stepped back.
-      atMs = Math.max(atMs, (shown.event as { atMs?: number }).atMs ?? 0);
-      if (spaces.length === 1) space.show(shown);
-      else gathered.push({ atMs, space, shown });
-    };
-    const read = (dataDir: string) => pastEvents({ ...context, dataDir }, { ...wanted, untilIndex, types }, take);
-    const offline = await (context.withCurrentLog?.(context.dataDir, read) ?? read(context.dataDir));
-    if (ends !== undefined) continue;
-    // A timer without events prints nothing. If the timer does not exist, that would be misleading.
-    if (count === 0 && timerId !== undefined && offline.state.endedIds.get(timerId) === undefined) {
-      (await import("../../src/engine/find-timer.ts")).findTimer(offline.state, timerId);
-    }
-    exitCode = reportReading(context, offline) || exitCode;
+  const { timerId } = wanted;
+  let count = 0;
+  const offline = await replay(context, wanted, (event) => {
+    count += 1;
+    show(event);
+  });
+  // A timer without events prints nothing. If the timer does not exist, that would be misleading.
+  if (count === 0 && timerId !== undefined && offline.state.endedIds.get(timerId) === undefined) {
+    (await import("../../src/engine/find-timer.ts")).findTimer(offline.state, timerId);
   }
-  gathered.sort((one, other) => one.atMs - other.atMs);
-  for (const { space, shown } of gathered.slice(-(wanted.count ?? 0))) space.show(shown);
-  return exitCode;
+  return reportReading(context, offline);
 }
 
-/** Called with the entry after which the new events of a space begin. These wait for the result. */
-type OnBegin = (space: Space, index: number) => Promise<unknown>;
-
-/** Prints the earlier events when all spaces have said where their new ones begin. */
-function pastOnceBegun(spaces: readonly Space[], wanted: PastEvents): OnBegin {
-  const ends = new Map<Space, number>();
-  let allHaveBegun = (): void => undefined;
-  const shown = new Promise<void>((resolve) => {
-    allHaveBegun = resolve;
-  }).then(() => showPast(spaces, wanted, ends));
-  return (space, index) => {
-    if (ends.set(space, index).size === spaces.length) allHaveBegun();
-    return shown;
-  };
+async function replay(context: CommandContext, wanted: PastEvents, show: Show) {
+  const { pastEvents } = await import("./offline/past-events.ts");
+  const read = (dataDir: string) => pastEvents({ ...context, dataDir }, wanted, show);
+  return context.withCurrentLog?.(read) ?? read(context.dataDir);
 }
 
 /**
- * Prints the events of a space until the process is stopped. Events between two runtimes are read from the journal, so none is lost or
- * repeated. Rejects with errors of the runtime, except its absence, and when `signal` aborts.
+ * Prints `past`, then new events until the process is stopped. Events between two runtimes are read from the journal, so none is lost or
+ * repeated. Rejects with errors of the runtime, except its absence.
  */
-async function follow(space: Space, filter: Filter, first: OnBegin | undefined, signal: AbortSignal): Promise<never> {
-  const { context, show } = space;
+async function follow(context: CommandContext, filter: Filter, past: Past | undefined, show: Show): Promise<never> {
   const { output } = context;
   const asked = { types: filter.types && [...filter.types], timerId: filter.timerId, begin: true };
-  let onBegin = first;
+  let backlog = past;
   let position: EventPosition = { index: 0, shown: 0 };
   const take = async (item: FeedItem): Promise<void> => {
     if (item.kind === "dropped") {
       show({ type: "DROPPED", event: { atMs: systemClock().nowMs(), count: item.count } });
     } else if (item.kind === "begin") {
-      await onBegin?.(space, item.index);
-      onBegin = undefined;
+      if (backlog !== undefined) await replay(context, { ...filter, ...backlog, untilIndex: item.index }, show);
+      backlog = undefined;
       position = { index: item.index, shown: Number.POSITIVE_INFINITY };
     } else {
-      if (!space.repeats(item.type)) show(item);
+      show(item);
       const { index } = item;
       if (index !== undefined) position = { index, shown: index === position.index ? position.shown + 1 : 1 };
     }
   };
-  // The first space speaks for all of them.
-  const isQuiet = space.number !== (context.spaces?.[0] ?? 0);
-  for (let isTold = isQuiet; ; isTold = true) {
-    const { client } = await awaitLive(context, isTold, signal);
+  for (let isTold = false; ; isTold = true) {
+    const { client } = await awaitLive(context, isTold);
     try {
-      for await (const item of client.stream("events", asked, { window, signal })) {
+      for await (const item of client.stream("events", asked, { window })) {
         await take(item);
         output.flush();
       }
     } catch (error) {
       if (!isGone(error)) throw error;
       const how = isKronError(error, "KRON_STOPPED") ? "has stopped" : "is gone";
-      if (!isQuiet) output.message(`note: the runtime ${how}; waiting for the next`);
+      output.message(`note: the runtime ${how}; waiting for the next`);
     } finally {
       await client.close();
     }
-    onBegin ??= pastOnceBegun([space], { ...filter, ...everything, after: position });
+    backlog ??= { ...everything, after: position };
   }
 }
 
 /** The runtime of the directory, as soon as there is one. Prints a message about the wait, unless `isTold`. */
-async function awaitLive(context: CommandContext, isTold: boolean, signal: AbortSignal): Promise<Live> {
+async function awaitLive(context: CommandContext, isTold: boolean): Promise<Live> {
   const { dataDir, output } = context;
   for (let mustTell = !isTold; ; mustTell = false) {
-    signal.throwIfAborted();
     try {
-      await context.findOwner?.(dataDir);
+      await context.findOwner?.();
       if (hasEndpoint(dataDir)) return await connectLive(context);
     } catch (error) {
       if (!(error instanceof CommandError) || error.exitCode !== ExitCode.UNREACHABLE) throw error;

@@ -9,10 +9,10 @@ import type { HistoryEntry } from "../../src/core/views.ts";
 import { viewRow } from "../../src/engine/views.ts";
 import { hex } from "../../src/journal/base.ts";
 import { type CommandContext, jsonVersion, type Options } from "../context.ts";
-import { ExitCode, type ExitCodeValue } from "../exit-codes.ts";
+import type { ExitCodeValue } from "../exit-codes.ts";
 import { taggedPayload } from "../payload-json.ts";
 import { counted } from "../text/printable.ts";
-import { type Offline, openOffline, reportReading } from "./offline/offline.ts";
+import { openOffline, reportReading } from "./offline/offline.ts";
 import { notePrunedHistory } from "./times.ts";
 
 /** Prints the lines, the timers sorted by id, then the history, newest first. */
@@ -20,24 +20,23 @@ export async function exportLines(
   context: CommandContext,
   { history: hasHistory = false, secrets = false }: Options<never, "history" | "secrets">,
 ): Promise<ExitCodeValue> {
-  const { output, nowMs, tenantDirs = [] } = context;
-  const sources: Offline[] = [];
+  const { output, nowMs } = context;
+  const source = await openOffline(context);
+  const { state, history } = source;
   let unfinished = 0;
   let redacted = 0;
   try {
-    for (const dataDir of [context.dataDir, ...tenantDirs]) sources.push(await openOffline({ ...context, dataDir }));
-    const states = sources.map(({ state }) => state);
-    output.jsonLine(headLine(states, { uuid: sources[0]?.reading.uuid, nowMs: nowMs(), hasHistory }));
-    const timers = sources.flatMap((source) => timersOf(source)).sort((one, other) => (one.id < other.id ? -1 : 1));
+    output.jsonLine(headLine(state, { uuid: source.reading.uuid, nowMs: nowMs(), hasHistory }));
+    const timers = timersOf(state).sort((one, other) => (one.id < other.id ? -1 : 1));
     context.progress.begin("writing timers", "timers", timers.length);
-    for (const { slot, source } of timers) {
-      const line = timerLine(source.state, slot, secrets);
+    for (const { slot } of timers) {
+      const line = timerLine(state, slot, secrets);
       output.jsonLine(line);
       context.progress.add(1, "timers");
       if (line.redacted !== undefined) redacted += 1;
-      unfinished += source.state.timers.liveRuns.get(slot);
+      unfinished += state.timers.liveRuns.get(slot);
     }
-    for (const { history } of hasHistory ? sources : []) {
+    if (hasHistory) {
       context.progress.begin("writing history", "runs");
       for await (const { rows } of history.read({})) {
         for (const row of rows) output.jsonLine(historyLine({ ...viewRow(row.timerId, row), timerId: row.timerId }));
@@ -46,13 +45,13 @@ export async function exportLines(
       notePrunedHistory(context, await history.gaps());
     }
   } finally {
-    for (const source of sources) await source.close();
+    await source.close();
   }
   if (unfinished > 0) {
     const what = unfinished === 1 ? "one run has not ended: it is" : `${unfinished} runs have not ended: they are`;
     output.message(`note: ${what} not in the export; \`kron backup\` keeps them`);
   }
-  const endedCount = sources.reduce((sum, { state }) => sum + state.endedIds.size, 0);
+  const endedCount = state.endedIds.size;
   if (endedCount > 0) {
     output.message(
       `note: older jobs that have ended are not in the export (${endedCount}); \`kron backup\` keeps them`,
@@ -63,18 +62,16 @@ export async function exportLines(
       `note: ${counted(redacted, "timer")} had secrets, which are not in the export; fill them in before you import it, or export with --secrets`,
     );
   }
-  const codes = sources.map((offline) => reportReading(context, offline));
-  return codes.find((code) => code !== ExitCode.OK) ?? ExitCode.OK;
+  return reportReading(context, source);
 }
 
-function timersOf(source: Offline): { readonly id: string; readonly slot: number; readonly source: Offline }[] {
-  const { timers } = source.state;
+function timersOf(state: State): { readonly id: string; readonly slot: number }[] {
+  const { timers } = state;
   const found = [];
   for (let slot = 0; slot < timers.slotCount; slot++) {
     const id = timers.idOf(slot);
     // A notification belongs to the rules of its runtime.
-    if (id !== undefined && source.state.definitionOf(slot).notification === undefined)
-      found.push({ id, slot, source });
+    if (id !== undefined && state.definitionOf(slot).notification === undefined) found.push({ id, slot });
   }
   return found;
 }
@@ -110,17 +107,17 @@ export interface TimerLine {
   readonly [name: string]: unknown;
 }
 
-/** The first line. `states`: those of the directories; the entry is that of the first. */
-function headLine(states: readonly State[], { uuid, nowMs, hasHistory }: ExportSource): object {
+/** The first line. */
+function headLine(state: State, { uuid, nowMs, hasHistory }: ExportSource): object {
   return {
     kind: "export",
     version: jsonVersion,
     format: exportFormat,
     source: uuid === undefined ? null : hex(uuid),
-    asOfEntry: states[0]?.appliedIndex,
-    asOfMs: Math.max(...states.map(({ atMs }) => atMs)),
+    asOfEntry: state.appliedIndex,
+    asOfMs: state.atMs,
     exportedAtMs: nowMs,
-    timers: states.reduce((sum, { timers }) => sum + timers.size, 0),
+    timers: state.timers.size,
     history: hasHistory,
   };
 }

@@ -46,42 +46,17 @@ export async function importLines(
   for await (const line of linesOf(file ?? "-", context.progress)) reader.take(line);
   reader.finish();
   if (reader.problemCount > 0) return reportProblems(context, reader);
-  const directories = await byDirectory(context, reader.timers, dryRun);
-  const importAll = async (isDryRun: boolean): Promise<Tally> => {
-    const tally: Tally = { created: 0, replaced: 0, skipped: 0 };
-    try {
-      for (const [dataDir, timers] of directories) {
-        await importInto({ ...context, dataDir }, timers, { onConflict, isDryRun }, tally);
-      }
-      return tally;
-    } catch (error) {
-      const done = isDryRun ? 0 : tally.created + tally.replaced;
-      const note = `note: up to ${counted(done, "timer")} were imported before this; continue with --on-conflict skip`;
-      if (done > 0) context.output.message(note);
-      throw error;
-    }
-  };
-  // A conflict in one directory is found before another one is changed.
-  if (!dryRun && directories.size > 1) await importAll(true);
-  report(context, reader, await importAll(dryRun), dryRun);
-  return ExitCode.OK;
-}
-
-/** The timers by the directory that they belong to. */
-async function byDirectory(
-  { dataDir, dirOfTimer }: CommandContext,
-  timers: readonly ImportedTimer[],
-  isRead: boolean,
-): Promise<ReadonlyMap<string, readonly ImportedTimer[]>> {
-  if (dirOfTimer === undefined) return new Map([[dataDir, timers]]);
-  const directories = new Map<string, ImportedTimer[]>();
-  for (const timer of timers) {
-    const directory = await dirOfTimer(timer.id, isRead);
-    const there = directories.get(directory);
-    if (there === undefined) directories.set(directory, [timer]);
-    else there.push(timer);
+  const tally: Tally = { created: 0, replaced: 0, skipped: 0 };
+  try {
+    await importInto(context, reader.timers, { onConflict, isDryRun: dryRun }, tally);
+  } catch (error) {
+    const done = dryRun ? 0 : tally.created + tally.replaced;
+    const note = `note: up to ${counted(done, "timer")} were imported before this; continue with --on-conflict skip`;
+    if (done > 0) context.output.message(note);
+    throw error;
   }
-  return directories;
+  report(context, reader, tally, dryRun);
+  return ExitCode.OK;
 }
 
 /** Imports timers into the directory of `context`, and counts them in `tally`. */

@@ -32,7 +32,7 @@ export function hasEndpoint(dataDir: string): boolean {
 /** Asks the runtime; undefined if there is none, or if it ends or hangs meanwhile. Then the files give the answer. */
 export async function askLive<T>(context: CommandContext, ask: (live: Live) => Promise<T>): Promise<T | undefined> {
   const answer = await askIfThere(context, ask);
-  if (answer === undefined) await context.copyStore?.(context.dataDir);
+  if (answer === undefined) await context.copyStore?.();
   return answer;
 }
 
@@ -146,16 +146,6 @@ export async function look<T extends object>(
     ...(await ask(live.client)),
   }));
   return found ?? (await (await import("./offline/files-client.ts")).readFiles(context, ask));
-}
-
-/** As `look`, for a list: with the items of all tenants of a store after those of the directory itself. */
-export async function lookAll<Item>(
-  context: CommandContext,
-  ask: (asked: Caller) => Promise<readonly Item[]>,
-): Promise<With<{ readonly items: Item[] }>> {
-  const lookIn = (dataDir: string) => look({ ...context, dataDir }, async (asked) => ({ items: await ask(asked) }));
-  const all = await Promise.all([lookIn(context.dataDir), ...(context.tenantDirs ?? []).map(lookIn)]);
-  return { seen: all[0].seen, items: all.flatMap(({ items }) => items) };
 }
 
 /** The runtime as a source. */

@@ -182,27 +182,8 @@ async function dispatch(
   signal: AbortSignal,
 ): Promise<unknown> {
   if (context.store === undefined) return answerIn(context, offer, input, signal);
-  const { name } = offer;
-  const isPause = name === "all.pause" || name === "all.resume";
-  const isOverall = isPause || (name === "search" && input.tenant === undefined);
-  const work = async (place: CommandContext) => {
-    if (!isOverall) return answerIn(place, offer, input, signal);
-    if (isPause) return (await import("./pause-all.ts")).changePause(place, name, input);
-    const { readInput } = await import("../../src/api/params.ts");
-    const { limit = itemsDefault, ...query } = readInput("search", input);
-    const { seen: _, ...page } = await (await import("./search.ts")).findAll(place, { ...query, limit });
-    return page;
-  };
   const { atStore } = await import("./store-place.ts");
-  const ids = [input.id, input.timerId, input.ids, input.tenant && `${input.tenant}${tenantSeparator}`].flat();
-  const named = ids.filter((id) => typeof id === "string");
-  return atStore(
-    context.store,
-    { way: "asks", spaces: isOverall ? "all" : "named" },
-    context,
-    isOverall ? [] : named,
-    work,
-  );
+  return atStore(context.store, "asks", context, (place) => answerIn(place, offer, input, signal));
 }
 
 async function answerIn(context: CommandContext, { name, tool }: Offer, input: RawOptions, signal: AbortSignal) {

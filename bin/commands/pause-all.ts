@@ -1,7 +1,6 @@
 /** `kron pause --all` and `kron resume --all`: they print what happens to the due times of the pause. */
 
 import type { Caller, InputOf } from "../../src/api/operations.ts";
-import { changeInSpaces, type PauseSpace } from "../../src/api/pause-spaces.ts";
 import type { PauseResult } from "../../src/api/results.ts";
 import { lookupId } from "../../src/core/ids.ts";
 import { pauseText } from "../../src/core/state/pauses.ts";
@@ -79,21 +78,14 @@ function requireAll(verb: string, timers: readonly string[], { all }: ResumeOpti
   );
 }
 
-/** Pauses or resumes in the directory, and in those of the tenants of a store. */
-export function changePause(
+async function changePause(
   context: CommandContext,
   name: "all.pause" | "all.resume",
   input: InputOf<"all.pause">,
 ): Promise<PauseResult> {
-  const spaceIn =
-    (dataDir: string): PauseSpace =>
-    async (_, asked) => {
-      const here = { ...context, dataDir };
-      const ask = async (caller: Caller) => ({ result: await caller.call(name, asked) });
-      const made = asked.dryRun === true ? look(here, ask) : change(here, ({ client }) => ask(client), ask);
-      return (await made).result;
-    };
-  return changeInSpaces(name, input, spaceIn(context.dataDir), async () => (context.tenantDirs ?? []).map(spaceIn));
+  const ask = async (caller: Caller) => ({ result: await caller.call(name, input) });
+  const made = input.dryRun === true ? look(context, ask) : change(context, ({ client }) => ask(client), ask);
+  return (await made).result;
 }
 
 function timeOf(context: CommandContext): (ms: number) => string {

@@ -16,21 +16,13 @@ import type { CommandContext, Options } from "../context.ts";
 import { CommandError, ExitCode, type ExitCodeValue } from "../exit-codes.ts";
 import { counted, printable } from "../text/printable.ts";
 import { type Cell, type Column, type LabelledText, printLabelled } from "../text/table.ts";
-import { bothStatuses } from "./all-spaces.ts";
-import { type Live, look, withLive } from "./live.ts";
+import { type Live, withLive } from "./live.ts";
 import { findLockHolder } from "./runtime-presence.ts";
 import { displayZone, fullTime } from "./times.ts";
 
 /** Prints the state of the runtime. Exits with 4 if there is none. */
 export function runtimeStatus(context: CommandContext): Promise<void> {
-  return withLive(context, async (live) => {
-    let { status } = live;
-    for (const dataDir of context.tenantDirs ?? []) {
-      const other = await look({ ...context, dataDir }, async (asked) => ({
-        status: await asked.call("runtime.status"),
-      }));
-      status = bothStatuses(status, other.status);
-    }
+  return withLive(context, async ({ status }) => {
     const { dataDir, ...runtime } = status;
     const { state, mode, pid, version, startedAtMs, timers, running, concurrency, waiting, due, abandoned } = status;
     answer(context, { runtime }, () => {

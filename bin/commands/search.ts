@@ -4,7 +4,6 @@ import type { InputOf } from "../../src/api/operations.ts";
 import { fillPage } from "../../src/api/search-query.ts";
 import { ask } from "../../src/api/wire-views.ts";
 import { tookText } from "../../src/core/figures.ts";
-import { optionError } from "../../src/core/options/option-reader.ts";
 import { toneOf } from "../../src/core/palette.ts";
 import { readSearchWords } from "../../src/core/search-words.ts";
 import type { SearchItem, SearchPage } from "../../src/core/views.ts";
@@ -88,57 +87,8 @@ export async function historyOfAll(
   return seen.report();
 }
 
-/**
- * The first items of all spaces together. The cursor of several spaces has that of each space which has more: `0.f12,3.f7`. It is `new` if
- * nothing of the space was shown.
- */
-export async function findAll(context: CommandContext, input: InputOf<"search">): Promise<With<SearchPage>> {
-  const { dataDir: mainDir, tenantDirs = [], spaces = [0] } = context;
-  const findIn = (dataDir: string, own: InputOf<"search">) =>
-    look({ ...context, dataDir }, (asked) => fillPage((part) => ask(asked, "search", part), { ...input, ...own }));
-  if (tenantDirs.length === 0) return findIn(mainDir, {});
-  const directories = [mainDir, ...tenantDirs];
-  const firstPages = await Promise.all(
-    (input.cursor?.split(",") ?? spaces.map((space) => `${space}.new`)).map(async (position) => {
-      const [, space, cursor] = /^(\d+)\.(?:new|(.+))$/.exec(position) ?? [];
-      const dataDir = directories[spaces.indexOf(Number(space))];
-      if (dataDir === undefined) {
-        throw optionError(
-          "cursor",
-          "Expected --cursor to be that of an earlier search in this store, got something else",
-        );
-      }
-      return { space, dataDir, cursor, ...(await findIn(dataDir, { cursor })) };
-    }),
-  );
-  const shown = new Set(inOrder(firstPages).slice(0, input.limit));
-  const pages = await Promise.all(
-    firstPages.map(async ({ space, dataDir, cursor, items, next }) => {
-      const limit = items.filter((item) => shown.has(item)).length;
-      if (limit === items.length) return { space, items, next };
-      // Only the space knows the cursor after a part of its page.
-      return {
-        space,
-        ...(limit === 0 ? { items: [], next: cursor ?? "new" } : await findIn(dataDir, { cursor, limit })),
-      };
-    }),
-  );
-  const next = pages.flatMap((page) => (page.next === undefined ? [] : `${page.space}.${page.next}`)).join(",");
-  const [{ seen }] = firstPages as [(typeof firstPages)[number]];
-  const prunedUntilMs = Math.max(0, ...firstPages.map((page) => page.prunedUntilMs ?? 0));
-  return {
-    seen,
-    items: inOrder(pages),
-    ...(next !== "" && { next }),
-    ...(prunedUntilMs > 0 && { prunedUntilMs }),
-    ...(firstPages.some((page) => page.isDamaged) && { isDamaged: true }),
-  };
-}
-
-/** What has not finished comes first; in both parts the newest. */
-export function inOrder(pages: readonly Pick<SearchPage, "items">[]): SearchItem[] {
-  const rankOf = ({ state }: SearchItem): number => (state === "finished" ? 1 : 0);
-  return pages.flatMap(({ items }) => items).sort((one, other) => rankOf(one) - rankOf(other) || other.atMs - one.atMs);
+function findAll(context: CommandContext, input: InputOf<"search">): Promise<With<SearchPage>> {
+  return look(context, (asked) => fillPage((part) => ask(asked, "search", part), input));
 }
 
 const columns: readonly Column[] = [

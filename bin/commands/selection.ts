@@ -3,7 +3,6 @@
 import type { Caller, InputOf } from "../../src/api/operations.ts";
 import type { SelectionAction, SelectionResult } from "../../src/api/params.ts";
 import { changedText, selectionText } from "../../src/api/selection-words.ts";
-import { tenantOf } from "../../src/core/ids.ts";
 import { numberIn } from "../../src/core/options/option-reader.ts";
 import type { TimerState } from "../../src/core/views.ts";
 import { userName } from "../../src/system/process-name.ts";
@@ -43,13 +42,9 @@ export async function changeTimers(
   if ((options.payload ?? options.wait ?? options.waitTimeout) !== undefined) {
     throw new CommandError(ExitCode.USAGE, "Expected --payload and --wait only with one timer, got a selection");
   }
-  if (context.store !== undefined && new Set(ids.map(tenantOf)).size > 1) {
-    const hint = "Their timers may be in different logs: give one command for each tenant";
-    throw new CommandError(ExitCode.USAGE, "Expected the ids of one tenant with --store, got those of several", hint);
-  }
   const limit = numberIn(options.limit) as number | undefined;
   const input = { action, ids: id === undefined ? undefined : ids, ...filter, limit, cursor, dryRun, abort, catchUp };
-  const result = await changeInSpaces(context, input);
+  const result = await changeIn(context, input);
   answer(context, result, () => {
     for (const { timerId, changed, runId, reason } of result.timers) {
       const what = changed ? [changedText(result), runId ?? []].flat().join(" ") : `not changed. ${reason}`;
@@ -68,33 +63,6 @@ async function changeOne(context: CommandContext, action: SelectionAction, id: s
   return ExitCode.OK;
 }
 
-/** Each space of a store has a log of its own, and so a change of its own. The cursor is an id, which also names its space. */
-async function changeInSpaces(context: CommandContext, input: InputOf<"selection.change">): Promise<SelectionResult> {
-  const { dataDir, tenantDirs = [], spaces = [], spaceOfTimer } = context;
-  const { limit, cursor } = input;
-  const first = cursor === undefined ? 0 : Math.max(0, spaces.indexOf(spaceOfTimer?.(cursor) ?? 0));
-  const [place = context, ...later] = [dataDir, ...tenantDirs]
-    .slice(first)
-    .map((dir) => ({ ...context, dataDir: dir }));
-  let result = await changeIn(place, input);
-  for (const space of later) {
-    // A timer that was refused at the last moment has also counted for the limit.
-    const room = result.next === undefined ? limit && limit - result.changedCount : 0;
-    const whole = { ...input, cursor: undefined };
-    if (room !== 0) result = bothResults(result, await changeIn(space, { ...whole, limit: room }));
-    else result = withLeft(result, await changeIn(space, { ...whole, limit: 1, dryRun: true }));
-  }
-  return result;
-}
-
-/** A result that has reached its limit, with the dry run of a further space. */
-function withLeft(result: SelectionResult, dryRun: SelectionResult): SelectionResult {
-  const leftCount = result.leftCount + dryRun.changedCount + dryRun.leftCount;
-  const next = result.next ?? result.timers.findLast(({ changed }) => changed)?.timerId;
-  const matchedCount = result.matchedCount + dryRun.matchedCount;
-  return { ...result, matchedCount, leftCount, ...(leftCount > 0 && { next }) };
-}
-
 /** Runs need a runtime. Dry runs only read the files, and the other changes are also made in the files. */
 async function changeIn(context: CommandContext, input: InputOf<"selection.change">): Promise<SelectionResult> {
   const ask = (asked: Caller) => asked.call("selection.change", { ...input, by: userName() }, { deadlineMs });
@@ -105,16 +73,4 @@ async function changeIn(context: CommandContext, input: InputOf<"selection.chang
   if (input.action === "trigger" || input.action === "retry") return withLive(context, ({ client }) => ask(client));
   const { via: _, ...result } = await change(context, ({ client }) => ask(client), ask);
   return result;
-}
-
-/** The results of two spaces as one. */
-export function bothResults(one: SelectionResult, other: SelectionResult): SelectionResult {
-  return {
-    ...one,
-    matchedCount: one.matchedCount + other.matchedCount,
-    changedCount: one.changedCount + other.changedCount,
-    leftCount: one.leftCount + other.leftCount,
-    ...(other.next !== undefined && { next: other.next }),
-    timers: [...one.timers, ...other.timers],
-  };
 }

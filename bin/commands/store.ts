@@ -9,17 +9,9 @@ import { noTables } from "../../src/postgres/store-node.ts";
 import { systemClock, systemRandom } from "../../src/system/system.ts";
 import { type CommandContext, jsonVersion } from "../context.ts";
 import { CommandError, ExitCode, type ExitCodeValue } from "../exit-codes.ts";
-import { type Column, printLabelled, printTable } from "../text/table.ts";
+import { printLabelled } from "../text/table.ts";
 
-const spaceColumns: readonly Column[] = [
-  { heading: "SPACE", align: "right" },
-  { heading: "TIMERS" },
-  { heading: "OWNER" },
-  { heading: "ENTRIES", align: "right" },
-  { heading: "IN A COPY", align: "right" },
-];
-
-/** Prints which processes run the timers, and how much there is. */
+/** Prints which process runs the timers, and how much there is. */
 export function storeStatus(context: CommandContext): Promise<void> {
   return withStore(context, async (database, schema) => {
     const facts = await readStoreFacts(database, schema);
@@ -28,13 +20,9 @@ export function storeStatus(context: CommandContext): Promise<void> {
       printLabelled(output, [
         ["schema", facts.schema],
         ["size", bytesText(facts.bytes)],
+        ["leader", facts.owner ?? "none"],
+        ["entries", `${facts.entries} (${facts.copiedEntries} in the latest snapshot)`],
       ]);
-      output.line();
-      const rows = facts.spaces.map(({ space, owner, entries, copiedEntries }) => {
-        const timers = space === 0 ? "without a tenant" : "of tenants";
-        return [String(space), timers, owner ?? "none", String(entries), String(copiedEntries)];
-      });
-      printTable(output, { columns: spaceColumns, rows });
     });
   });
 }

@@ -7,7 +7,7 @@ import { didYouMean } from "../../src/core/suggest.ts";
 import { answerList } from "../answer.ts";
 import type { CommandContext } from "../context.ts";
 import type { Cell, Column } from "../text/table.ts";
-import { askLive, type Live, sourceOf, withLive } from "./live.ts";
+import { type Live, sourceOf, withLive } from "./live.ts";
 
 const columns: readonly Column[] = [
   { heading: "TASK", widthMin: 16, isId: true },
@@ -20,11 +20,8 @@ const columns: readonly Column[] = [
 
 /** Prints the tasks, sorted by name, with the work of all tenants. Exits with 4 if there is no runtime. */
 export function taskList(context: CommandContext): Promise<void> {
-  const { tenantDirs = [] } = context;
   return withLive(context, async (live) => {
-    const ask = ({ client }: Live): Promise<readonly TaskView[]> => client.call("task.list");
-    const ofTenants = await Promise.all(tenantDirs.map((dataDir) => askLive({ ...context, dataDir }, ask)));
-    const tasks = mergedTasks([...(await ask(live)), ...ofTenants.flatMap((views) => views ?? [])]);
+    const tasks = await live.client.call("task.list");
     const isDelayed = tasks.some(({ delayedBy }) => delayedBy !== null);
     const delay: readonly Column[] = isDelayed ? [{ heading: "DELAYED BY" }] : [];
     const rows = tasks.map((task) => [...rowOf(task), ...delay.map(() => task.delayedBy ?? "-")]);
@@ -33,29 +30,6 @@ export function taskList(context: CommandContext): Promise<void> {
       rows,
     }));
   });
-}
-
-/** One view of each task, sorted by name. */
-export function mergedTasks(views: readonly TaskView[]): readonly TaskView[] {
-  const found = new Map<string, TaskView>();
-  for (const view of views) {
-    const other = found.get(view.task);
-    found.set(view.task, other === undefined ? view : sumOf(other, view));
-  }
-  return [...found.values()].sort((a, b) => (a.task < b.task ? -1 : 1));
-}
-
-function sumOf(one: TaskView, other: TaskView): TaskView {
-  return {
-    task: one.task,
-    pids: [...new Set([...one.pids, ...other.pids])],
-    workers: [...new Set([...one.workers, ...other.workers])],
-    waitingCount: one.waitingCount + other.waitingCount,
-    runningCount: one.runningCount + other.runningCount,
-    retryingCount: one.retryingCount + other.retryingCount,
-    deadCount: one.deadCount + other.deadCount,
-    delayedBy: one.delayedBy ?? other.delayedBy,
-  };
 }
 
 /** What delays the new run of a timer, if anything. Prints it as a note, unless the output is JSON. */

@@ -116,8 +116,6 @@ export interface ShownEvent {
   readonly event: unknown;
   /** The log entry of the event; undefined for events that are not in the log. */
   readonly index?: number | undefined;
-  /** The space of a store that has this log. */
-  readonly space?: number | undefined;
 }
 
 const eventCharactersMax = 200;
@@ -126,9 +124,8 @@ const typeWidth = 19;
 const timeWidth = 27;
 
 /** An event as JSON. */
-export function eventJson({ type, event, index, space }: ShownEvent): object {
-  const place = { ...(space !== undefined && { space }), ...(index !== undefined && { index }) };
-  return { version: jsonVersion, ...place, type, ...membersOf(event) };
+export function eventJson({ type, event, index }: ShownEvent): object {
+  return { version: jsonVersion, ...(index !== undefined && { index }), type, ...membersOf(event) };
 }
 
 /** `2026-11-24 07:00:00.250 UTC  RUN_FAILED  nightly  run_… attempt 1 in 25ms: Error: boom`. */

@@ -21,7 +21,7 @@ import {
   type Table,
   withoutEmptyColumns,
 } from "../text/table.ts";
-import { look, lookAll, noteNoRuntime } from "./live.ts";
+import { look, noteNoRuntime } from "./live.ts";
 import type { With } from "./runtime-presence.ts";
 import {
   commandText,
@@ -64,8 +64,7 @@ export async function timerList(
   const limit = options.limit === undefined ? undefined : readCount(options.limit, "--limit", 1, 1, 100_000_000);
   // One more shows whether the list is complete.
   const query = { state, task, prefix, tags, since, limit: limit && limit + 1 };
-  const { seen, items: all } = await lookAll(context, (asked) => ask(asked, "timer.list", query));
-  if (context.tenantDirs?.length) all.sort((one, other) => (one.id < other.id ? -1 : 1));
+  const { seen, items: all } = await look(context, async (asked) => ({ items: await ask(asked, "timer.list", query) }));
   const rows = all.slice(0, limit);
   const timers = rows.map(({ timer }) => timer);
   let none = state === undefined ? "(no timers registered)" : "(no timers in that state)";
@@ -310,7 +309,9 @@ export async function runList(
   context: CommandContext,
   { state, timer }: Options<"timer"> & { readonly state?: readonly RunView["state"][] },
 ): Promise<ExitCodeValue> {
-  const { seen, items: runs } = await lookAll(context, (asked) => ask(asked, "run.list", { timerId: timer, state }));
+  const { seen, items: runs } = await look(context, async (asked) => ({
+    items: await ask(asked, "run.list", { timerId: timer, state }),
+  }));
   answerList(context, { runtime: seen.runtime }, ["runs", runs], "(no unfinished runs)", () =>
     runsTable(runs, displayZone(context), context.nowMs()),
   );

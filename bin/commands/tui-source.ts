@@ -1,7 +1,6 @@
 /** The data source of the live view: a runtime over its socket, or the files. All strings are safe to show. */
 
 import { type InputOf, type OutputOf, operations } from "../../src/api/operations.ts";
-import type { PauseSpace } from "../../src/api/pause-spaces.ts";
 import type { DirectorySizes, EventOrGap, ProcessView, RuntimeStats } from "../../src/api/results.ts";
 import { fillPage } from "../../src/api/search-query.ts";
 import { selectionText, timersText } from "../../src/api/selection-words.ts";
@@ -36,11 +35,7 @@ import type {
 import type { CommandContext } from "../context.ts";
 import { jsonText } from "../output.ts";
 import { counted, printable, shortened } from "../text/printable.ts";
-import { bothStats, bothTimelines, inStep, mixedEvents, type Spaces, windowOfAll } from "./all-spaces.ts";
 import type { FilesCaller } from "./offline/files-client.ts";
-import { inOrder } from "./search.ts";
-import { bothResults } from "./selection.ts";
-import { mergedTasks } from "./task-list.ts";
 import {
   errorHead,
   eventDetail,
@@ -64,27 +59,26 @@ const eventsAhead = 64;
 
 /** A runtime over its socket, or the files if there is none. */
 export class LiveSource implements Source {
-  readonly #spaces: Spaces;
+  readonly #client: FilesCaller;
   readonly #asks: Asks;
   /** Shown in place of the temporary directory of its owner. */
   readonly #store: string | undefined;
 
-  constructor(spaces: Spaces, { dataDir, store }: CommandContext, zone: DisplayZone) {
+  constructor(client: FilesCaller, { dataDir, store }: CommandContext, zone: DisplayZone) {
     this.#store = store && String(redacted(store));
-    this.#spaces = spaces;
-    this.#asks = asksOf(spaces, dataDir, zone);
+    this.#client = client;
+    this.#asks = asksOf(client, dataDir, zone);
   }
 
   async *stats(signal: AbortSignal): AsyncGenerator<RuntimeStats> {
-    const streams = this.#spaces.all.map((client) => client.stream("stats", null, { window: 4, signal }));
-    for await (const items of inStep(streams)) yield await statsFacts(items.reduce(bothStats), this.#store);
+    for await (const stats of this.#client.stream("stats", null, { window: 4, signal }))
+      yield await statsFacts(stats, this.#store);
   }
 
   async *events({ timerId, types }: EventsQuery, signal: AbortSignal): AsyncGenerator<EventFacts> {
     const params = { timerId, types: types as readonly EventType[] | undefined, keep: eventsAhead };
-    const clients = timerId === undefined ? this.#spaces.all : [this.#spaces.of(timerId)];
-    const streams = clients.map((client) => client.stream("events", params, { window: eventsAhead, signal }));
-    for await (const item of mixedEvents(streams as AsyncIterable<EventOrGap>[])) yield eventFacts(item);
+    const stream = this.#client.stream("events", params, { window: eventsAhead, signal });
+    for await (const item of stream as AsyncIterable<EventOrGap>) yield eventFacts(item);
   }
 
   ask<Name extends DataName>(name: Name, query: Query<Name>, signal: AbortSignal): Promise<Answer<Name>> {
@@ -92,8 +86,7 @@ export class LiveSource implements Source {
   }
 
   async act(action: Action): Promise<string | Question> {
-    const spaces = this.#spaces;
-    const client = "timerId" in action ? spaces.of(action.timerId) : spaces.all[0];
+    const client = this.#client;
     switch (action.kind) {
       case "timer.trigger": {
         const { runId } = await client.call(action.kind, { id: action.timerId, by: userName() });
@@ -105,19 +98,12 @@ export class LiveSource implements Source {
       }
       case "selection.change": {
         const { kind, input } = action;
-        const change = (space: FilesCaller, ids?: readonly string[]) =>
-          space.call(kind, { ...input, ids, by: userName() }, { deadlineMs: compactMsMax });
-        const results = await (input.ids === undefined
-          ? spaces.each((space) => change(space))
-          : spaces.eachOf(input.ids, change));
-        return selectionOutcome(input, results.reduce(bothResults));
+        const result = await client.call(kind, { ...input, by: userName() }, { deadlineMs: compactMsMax });
+        return selectionOutcome(input, result);
       }
       case "all.pause":
-      case "all.resume": {
-        const { changeInSpaces } = await import("../../src/api/pause-spaces.ts");
-        const others = async () => spaces.all.slice(1).map(pauseSpace);
-        return pauseOutcome(action, await changeInSpaces(action.kind, action.input, pauseSpace(client), others));
-      }
+      case "all.resume":
+        return pauseOutcome(action, await client.call(action.kind, action.input, { deadlineMs: compactMsMax }));
       case "run.cancel": {
         const { state } = await client.call(action.kind, { runId: action.runId });
         return `${action.runId}: ${state}`;
@@ -135,18 +121,12 @@ export class LiveSource implements Source {
   }
 
   onClose(listener: (why: string) => void): void {
-    for (const client of this.#spaces.all) {
-      client.onClose((error) => listener(printable(error?.message ?? "It has closed the connection")));
-    }
+    this.#client.onClose((error) => listener(printable(error?.message ?? "It has closed the connection")));
   }
 
   close(): Promise<void> {
-    return this.#spaces.close();
+    return this.#client.close();
   }
-}
-
-function pauseSpace(client: FilesCaller): PauseSpace {
-  return (name, input) => client.call(name, input, { deadlineMs: compactMsMax });
 }
 
 /** The requests for each kind of data. */
@@ -154,12 +134,11 @@ type Asks = {
   readonly [Name in DataName]: (query: Query<Name>, signal: AbortSignal) => Promise<Answer<Name>>;
 };
 
-function asksOf(spaces: Spaces, dataDir: string, zone: DisplayZone): Asks {
-  const window = (query: Parameters<typeof windowOfAll>[0], signal: AbortSignal) =>
-    windowOfAll(query, spaces, async (client, own) => {
-      const answer = await client.call("timer.window", own, { signal });
-      return { ...answer, rows: answer.rows.map(viewCodecs.timer().unpack) };
-    });
+function asksOf(client: FilesCaller, dataDir: string, zone: DisplayZone): Asks {
+  const window = async (query: InputOf<"timer.window">, signal: AbortSignal) => {
+    const answer = await client.call("timer.window", query, { signal });
+    return { ...answer, rows: answer.rows.map(viewCodecs.timer().unpack) };
+  };
   return {
     async timers({ match, state, ...rest }, signal) {
       const params = { ...rest, match: match || undefined, state: state && [state] };
@@ -171,22 +150,12 @@ function asksOf(spaces: Spaces, dataDir: string, zone: DisplayZone): Asks {
       const failures = rows.map((row, at) => failureFacts(row, -(places[at]?.[0] ?? 0), zone));
       return { failures, walkMs };
     },
-    async outcomes(timerIds, signal) {
-      const byId = new Map<string, string>();
-      await spaces.eachOf(timerIds, async (client, ids) => {
-        const outcomes = await client.call("timer.outcomes", { ids }, { signal });
-        for (const [at, id] of ids.entries()) byId.set(id, outcomes[at] ?? "");
-      });
-      return timerIds.map((id) => byId.get(id) ?? "");
-    },
+    outcomes: async (ids, signal) => (ids.length === 0 ? [] : client.call("timer.outcomes", { ids }, { signal })),
     async timeline(range, signal) {
-      const timeline = (await spaces.each((client) => client.call("timer.timeline", range, { signal }))).reduce(
-        bothTimelines,
-      );
+      const timeline = await client.call("timer.timeline", range, { signal });
       return { ...timeline, peaks: timeline.peaks.map((peak) => ({ ...peak, ids: peak.ids.map(printable) })) };
     },
     async detail(id, signal) {
-      const client = spaces.of(id);
       const [row, nextRunsMs, history, runs] = await Promise.all([
         askTimer(client, id, { signal }),
         client.call("timer.next", { id, count: nextRuns }, { signal }),
@@ -208,26 +177,24 @@ function asksOf(spaces: Spaces, dataDir: string, zone: DisplayZone): Asks {
     async search({ words }, signal) {
       try {
         const input = { words, timezone: zone.name, limit: foundMax };
-        const pages = await spaces.each((client) => fillPage((part) => ask(client, "search", part, { signal }), input));
-        const items = inOrder(pages).map((item) => foundFacts(item, zone));
-        const isPart = items.length > foundMax || pages.some(({ next }) => next !== undefined);
-        const isPruned = pages.some(({ prunedUntilMs }) => prunedUntilMs !== undefined);
-        const gap = pages.some(({ isDamaged }) => isDamaged) ? "damaged" : isPruned && "pruned";
-        return { items: items.slice(0, foundMax), isPart, ...(gap && { gap }) };
+        const page = await fillPage((part) => ask(client, "search", part, { signal }), input);
+        const items = page.items.map((item) => foundFacts(item, zone));
+        const gap = page.isDamaged ? "damaged" : page.prunedUntilMs !== undefined && "pruned";
+        return { items, isPart: page.next !== undefined, ...(gap && { gap }) };
       } catch (error) {
         if (!isKronError(error, "KRON_OPTION_INVALID") && !isKronError(error, "KRON_DURATION_INVALID")) throw error;
         return { items: [], isPart: false, trouble: printable(error.message) };
       }
     },
     async runs(_all, signal) {
-      const lists = await spaces.each((client) => ask(client, "run.list", { limit: runsMax }, { signal }));
-      return { runs: lists.flat().map(withTenant), isPart: lists.some((runs) => runs.length === runsMax) };
+      const runs = await ask(client, "run.list", { limit: runsMax }, { signal });
+      return { runs: runs.map(withTenant), isPart: runs.length === runsMax };
     },
     async tasks(_all, signal) {
       const clock = systemClock();
       const askedMs = clock.monotonicMs();
-      const lists = await spaces.each((client) => client.call("task.list", undefined, { signal }));
-      const tasks = mergedTasks(lists.flat()).map(({ pids, workers, ...task }) => ({
+      const views = await client.call("task.list", undefined, { signal });
+      const tasks = views.map(({ pids, workers, ...task }) => ({
         ...task,
         task: printable(task.task),
         holders: [...pids.map((pid) => `pid ${pid ?? "?"}`), ...workers.map(printable)],
@@ -237,7 +204,7 @@ function asksOf(spaces: Spaces, dataDir: string, zone: DisplayZone): Asks {
   };
 }
 
-/** Only the oldest runs of each space are shown, as there may be very many. */
+/** Only the oldest runs are shown, as there may be very many. */
 const runsMax = 500;
 
 const foundMax = 200;

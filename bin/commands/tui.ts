@@ -8,7 +8,6 @@ import { BlessedScreen } from "../../src/tui/blessed-screen.ts";
 import type { ViewName } from "../../src/tui/model/model.ts";
 import type { CommandContext } from "../context.ts";
 import { CommandError, ExitCode, type ExitCodeValue } from "../exit-codes.ts";
-import { Spaces } from "./all-spaces.ts";
 import { connectLive, withLive } from "./live.ts";
 import { findLockHolder } from "./runtime-presence.ts";
 import { displayZone } from "./times.ts";
@@ -45,20 +44,13 @@ export async function tui(context: CommandContext, view: ViewName | undefined): 
   if (view === "cluster") await withLive(context, ({ client }) => client.call("cluster.status"));
   const connect = async (): Promise<LiveSource> => {
     if (context.isOffline) throw new CommandError(ExitCode.UNREACHABLE, `There is no data directory at ${dataDir}`);
-    const spaces = await Spaces.open(context, async (space) => {
-      await context.findOwner?.(space.dataDir);
-      return (await connectLive(space)).client;
-    });
-    spaces.watch(context);
-    return new LiveSource(spaces, context, zone);
+    await context.findOwner?.();
+    return new LiveSource((await connectLive(context)).client, context, zone);
   };
   const files = async (): Promise<LiveSource> => {
     const { askFiles } = await import("./offline/files-client.ts");
-    const spaces = await Spaces.open(context, async (space) => {
-      await context.copyStore?.(space.dataDir);
-      return askFiles(space);
-    });
-    return new LiveSource(spaces, context, zone);
+    await context.copyStore?.();
+    return new LiveSource(await askFiles(context), context, zone);
   };
   let isLive = true;
   const source = await connect().catch((error: unknown) => {

@@ -4,18 +4,16 @@ import { spawn } from "node:child_process";
 import { existsSync, mkdtempSync, readdirSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { homedir, tmpdir } from "node:os";
 import { basename, dirname, join } from "node:path";
-import { tenantAsked } from "../../src/api/implementations.ts";
 import { operations } from "../../src/api/operations.ts";
 import { ask } from "../../src/api/wire-views.ts";
 import { isKronError, KronError, messageOf } from "../../src/core/errors.ts";
-import { lookupId, type Tenant } from "../../src/core/ids.ts";
 import { userName } from "../../src/system/process-name.ts";
 import type { CallableName } from "../../src/ui/handler.ts";
 import { listenOnLoopback } from "../../src/ui/on-loopback.ts";
 import { type CommandContext, type Options, readCount } from "../context.ts";
 import { CommandError, ExitCode } from "../exit-codes.ts";
 import { printable } from "../text/printable.ts";
-import { connectLive, lookAll, withLive } from "./live.ts";
+import { connectLive } from "./live.ts";
 import type { FilesCaller } from "./offline/files-client.ts";
 
 /** Serves the dashboard until a signal comes. Exits with 3 if there is neither a runtime nor its files. */
@@ -103,10 +101,10 @@ interface Source {
 /** Files that have changed are read again after this time, or after 20 times as long as the reading took. That also finds a runtime that has started. */
 const filesMsMin = 2_000;
 
-/** The sources of the answers: one for a directory, and one for each space of a store. */
+/** Keeps one source open, and replaces it when it goes stale. */
 class Sources {
   readonly #context: CommandContext;
-  readonly #bySpace = new Map<number, Promise<Source>>();
+  #opening: Promise<Source> | undefined;
 
   constructor(context: CommandContext) {
     this.#context = context;
@@ -114,15 +112,12 @@ class Sources {
 
   /** Rejects if there is nothing to show. */
   async check(): Promise<void> {
-    await this.#of(null);
+    await this.#current();
   }
 
   async ask(name: CallableName, input: object, signal: AbortSignal, isRepeated = false): Promise<unknown> {
     try {
-      const { store } = this.#context;
-      const isOverall = name === "tenant.list" || name === "all.pause" || name === "all.resume";
-      if (isOverall && store !== undefined) return await this.#askAllSpaces(store, name, input);
-      const { client, calls } = await this.#of(tenantAsked(input));
+      const { client, calls } = await this.#current();
       const call = ask(client, name, input as never, { signal });
       calls.add(call);
       return await call.finally(() => calls.delete(call));
@@ -135,49 +130,33 @@ class Sources {
   }
 
   async close(): Promise<void> {
-    await Promise.allSettled([...this.#bySpace.values()].map(async (source) => (await source).close()));
+    await this.#opening?.then((source) => source.close()).catch(() => undefined);
   }
 
-  async #askAllSpaces(url: string, name: "tenant.list" | "all.pause" | "all.resume", input: object): Promise<unknown> {
-    const [{ atStore }, { changePause }] = await Promise.all([import("./store-place.ts"), import("./pause-all.ts")]);
-    return atStore(url, { way: "asks", spaces: "all" }, this.#context, [], async (context) => {
-      // The dashboard changes nothing while no runtime is running.
-      if (name !== "tenant.list") return withLive(context, () => changePause(context, name, input));
-      return (await lookAll(context, (asked) => asked.call(name))).items.sort();
-    });
-  }
-
-  async #of(tenant: Tenant): Promise<Source> {
-    const isStore = this.#context.store !== undefined;
-    const space = isStore ? (await import("../../src/postgres/tenant-shares.ts")).spaceOf(tenant) : 0;
-    const known = this.#bySpace.get(space);
+  async #current(): Promise<Source> {
+    const known = this.#opening;
     const source = await known?.catch(() => undefined);
     if (source !== undefined && (performance.now() < source.staleAtMs || source.isCurrent())) return source;
     // Another call may have opened it again meanwhile.
-    const latest = this.#bySpace.get(space);
+    const latest = this.#opening;
     if (latest !== undefined && latest !== known) return latest;
-    const opening = (async () => {
+    this.#opening = (async () => {
       await Promise.allSettled(source?.calls ?? []);
       await source?.close();
-      return this.#open(tenant, space);
+      return this.#open();
     })();
-    this.#bySpace.set(space, opening);
-    return opening;
+    return this.#opening;
   }
 
   /** The directory that stands for a store exists until the source is closed. */
-  async #open(tenant: Tenant, space: number): Promise<Source> {
+  async #open(): Promise<Source> {
     const { store } = this.#context;
     const fromMs = performance.now();
     if (store === undefined) return openSource(this.#context, fromMs);
     const { atStore } = await import("./store-place.ts");
     return new Promise((resolve, reject) => {
-      const use = { way: "asks", spaces: "named" } as const;
-      const used = atStore(store, use, this.#context, [lookupId(tenant, "") ?? ""], async (context) => {
+      const used = atStore(store, "asks", this.#context, async (context) => {
         const source = await openSource(context, fromMs);
-        // The first space answers for one that is not in use, until its tenant gets a timer.
-        if (!context.spaces?.includes(space))
-          source.staleAtMs = Math.min(source.staleAtMs, performance.now() + filesMsMin);
         const { close } = source;
         await new Promise((release) => {
           resolve(
@@ -197,7 +176,7 @@ class Sources {
 async function openSource(context: CommandContext, fromMs: number): Promise<Source> {
   const before = filesText(context.dataDir);
   const live = context.isOffline ? undefined : await connectLive(context).catch(unlessAway);
-  if (live === undefined) await context.copyStore?.(context.dataDir);
+  if (live === undefined) await context.copyStore?.();
   const client = live?.client ?? (await (await import("./offline/files-client.ts")).askFiles(context));
   context.output.progress.clear();
   const nowMs = performance.now();

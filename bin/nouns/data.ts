@@ -77,7 +77,7 @@ function addServiceCommand(program: KronCommand): void {
 export function addDataCommands(program: KronCommand): void {
   program
     .command("doctor")
-    .onStore("both", "all")
+    .onStore("both")
     .description("check that nothing is lost, and that every occurrence has an outcome")
     .example("kron doctor --data-dir /var/lib/app/.kron", "Check a directory, also beside its runtime")
     .example("kron doctor --json", "For monitoring; exit code 6 says that there are problems")
@@ -85,7 +85,7 @@ export function addDataCommands(program: KronCommand): void {
   addJournalCommands(program);
   program
     .command("backup <file>")
-    .onStore("copy", "one")
+    .onStore("copy")
     .description("write everything to one file, also beside a runtime")
     .option("--force", "replace an existing file")
     .option("--uncommitted", "for a node whose cluster is lost: include changes that no majority has confirmed")
@@ -103,7 +103,7 @@ export function addDataCommands(program: KronCommand): void {
     .does(() => import("../commands/restore.ts"), "restore");
   program
     .command("export")
-    .onStore("copy", "all")
+    .onStore("copy")
     .description("print all timers as lines of JSON")
     .option("--history", "print their history too")
     .option("--secrets", "include the secrets of commands and requests")
@@ -153,7 +153,6 @@ function addJournalCommands(program: KronCommand): void {
 function addImportCommands(program: KronCommand): void {
   const imports = program
     .command("import [file]")
-    .onStore("asks", "each")
     .description("create the timers of an export, from a file or standard input")
     .choice("--on-conflict <choice>", "what to do about existing timers (default: fail)", [
       ...["fail", "skip", "replace"],
@@ -164,7 +163,6 @@ function addImportCommands(program: KronCommand): void {
     .does(() => import("../commands/import.ts"), "importLines");
   // This command has priority over `kron import [file]`, where a file with the name `crontab` is `./crontab`.
   withSync(imports.command("crontab [files...]"))
-    .onStore("asks")
     .alsoAs("--zone", "--tz")
     .description(
       "make timers from the entries of crontabs: files, /etc/cron.d, standard input (-) or `crontab -l` (--user)",

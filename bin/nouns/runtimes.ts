@@ -43,13 +43,11 @@ export function addRuntimeCommands(program: KronCommand): void {
     .does(() => import("../commands/runtime-start.ts"), "runtimeStart");
   runtime
     .command("status")
-    .onStore("asks", "always")
     .description("show the state of the runtime")
     .example("kron runtime status --json", "State, load and memory, as JSON")
     .does(processes, "runtimeStatus");
   runtime
     .command("trust-clock")
-    .onStore("asks", "always")
     .description("accept a clock that is earlier than the log, and move timers back to it")
     .note("Check the clock first. If it's really behind, jobs will run early once it's corrected.")
     .example("kron runtime trust-clock", "After correcting a clock that was ahead")
@@ -60,7 +58,6 @@ export function addRuntimeCommands(program: KronCommand): void {
   program
     .command("top")
     .hiddenAlias("tui")
-    .onStore("asks", "always")
     .description("watch a runtime live, and control its timers and runs; ? shows the keys")
     .example("kron top", "The runtime of this directory")
     .example("kron top --data-dir /var/lib/app/.kron --tz Europe/Riga", "The runtime of another directory")
@@ -78,7 +75,6 @@ export function addRuntimeCommands(program: KronCommand): void {
     .does(() => import("../commands/ui.ts"), "ui");
   program
     .command("events")
-    .onStore("asks", "all")
     .description("show the latest events, or with -f new ones as they happen")
     .option("-f, --follow", "show new events as they happen, even across restarts of the runtime")
     .option("-n, --limit <count>", "how many of the last ones (default: 20, with -f none)")

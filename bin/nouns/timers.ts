@@ -43,7 +43,6 @@ export function addTimerCommands(program: KronCommand): void {
 
 function withHistory(command: KronCommand): KronCommand {
   return command
-    .onStore("asks", "all")
     .description("show how the occurrences of a timer, or of all, ended, the newest first")
     .option("-n, --limit <count>", "how many at most (default: 100)")
     .option("--since <when>", "finished at or after an instant, a day, or this long ago: 2026-11-24T00:00Z, 24h")
@@ -54,7 +53,6 @@ function withHistory(command: KronCommand): KronCommand {
 function addSearch(program: KronCommand): void {
   program
     .command("search [words...]")
-    .onStore("asks", "always")
     .description("find runs and jobs of all timers, the newest first")
     .option("-n, --limit <count>", "how many at most (default: 100)")
     .option("-l, --long", "show everything about each: attempts, process, log lines")
@@ -80,7 +78,6 @@ function addSearch(program: KronCommand): void {
 function addReads(timer: KronCommand): void {
   timer
     .command("list")
-    .onStore("asks", "all")
     .description("list all timers, sorted by id")
     .choices("--state <states>", "only those in these states, separated by commas", timerStates)
     .option("--task <name>", "only the jobs and timers of this task")
@@ -139,7 +136,6 @@ function addChanges(timer: KronCommand): void {
 function addAction(timer: KronCommand, action: (typeof selectionActions)[number]): KronCommand {
   return timer
     .command(`${action} [timer...]`)
-    .onStore("asks", "all")
     .optionsGroup("Many timers, which fit all of:")
     .option("--all", "select every timer")
     .option("--prefix <text>", "the beginning of their ids")
@@ -175,7 +171,6 @@ function addRuns(program: KronCommand): void {
   const run = program.command("run").description("runs, and their output");
   run
     .command("list")
-    .onStore("asks", "all")
     .description("list the runs that have not ended")
     .choices("--state <states>", "only those in these states, separated by commas", runStates)
     .option("--timer <id>", "only those of one timer")
@@ -192,7 +187,6 @@ function addRuns(program: KronCommand): void {
     .command("task")
     .description("named functions of applications and workers")
     .command("list")
-    .onStore("asks", "all")
     .description("show which process has each task, and how many of its jobs wait, run or are dead")
     .example("kron task list", "All tasks, also those that no process has")
     .does(() => import("../commands/task-list.ts"), "taskList");
@@ -213,7 +207,6 @@ function addPauses(program: KronCommand): void {
     program
       .command(`${verb} [timers...]`)
       .usage("--all [options]")
-      .onStore("asks", "all")
       .option("--all", `required; \`kron timer ${verb}\` takes single timers`)
       .option("--tenant <name>", "only the timers of this tenant")
       .option("--dry-run", "change nothing, and print the effect");

@@ -5,7 +5,7 @@ import type { TargetSpec } from "../core/definition.ts";
 import { decodeDefinition, definitionKey } from "../core/definition-codec.ts";
 import { quote } from "../core/describe.ts";
 import { isKronError, KronError } from "../core/errors.ts";
-import { ofTenant, splitScopedId, type Tenant, tenantOf, tenantSeparator } from "../core/ids.ts";
+import { ofTenant, splitScopedId, type Tenant, tenantSeparator } from "../core/ids.ts";
 import { type NotificationFacts, notificationPrefix } from "../core/notification.ts";
 import { scheduleOptionsOf } from "../core/options/definition-options.ts";
 import { readJobs } from "../core/options/job-options.ts";
@@ -126,12 +126,6 @@ const insightCode = lazily(() => import("./insight/insight.ts"));
 function insight<Name extends InsightName>(name: Name) {
   return async (asked: Asked, input: InputOf<Name>, signal: AbortSignal): Promise<OutputOf<Name>> =>
     (await insightCode()).answerInsight(name, asked, input, signal);
-}
-
-/** The tenant that an operation is about. */
-export function tenantAsked(input: object): Tenant {
-  const { tenant, id, timerId } = input as Readonly<Record<string, string | undefined>>;
-  return tenant || tenantOf(id ?? timerId ?? "");
 }
 
 function runCommands({ engine, commands, history }: Asked): RunCommands {

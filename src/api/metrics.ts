@@ -437,32 +437,17 @@ export function processMetrics(startedAtMs: number): Metric[] {
   ];
 }
 
-/** The text for Prometheus. Metrics of the same name, as from the spaces of a store, become one. */
+/** Renders metrics in the Prometheus text format. */
 export function metricsText(metrics: readonly Metric[]): string {
-  const byName = new Map<string, { readonly metric: Metric; readonly series: Map<string, number> }>();
-  for (const metric of metrics) {
-    const { name, samples } = metric;
-    const series = byName.get(name)?.series ?? new Map<string, number>();
-    byName.set(name, { metric, series });
+  let text = "";
+  for (const { name, help, kind, samples } of metrics) {
+    text += `# HELP ${name} ${help}\n# TYPE ${name} ${kind}\n`;
     for (const { suffix = "", labels = {}, value } of samples) {
       const pairs = Object.entries(labels).map(([label, text]) => `${label}="${escaped(text)}"`);
-      const key = `${name}${suffix}${pairs.length === 0 ? "" : `{${pairs.join(",")}}`}`;
-      const before = series.get(key);
-      series.set(key, before === undefined ? value : together(metric, before, value));
+      text += `${name}${suffix}${pairs.length === 0 ? "" : `{${pairs.join(",")}}`} ${value}\n`;
     }
   }
-  let text = "";
-  for (const [name, { metric, series }] of byName) {
-    text += `# HELP ${name} ${metric.help}\n# TYPE ${name} ${metric.kind}\n`;
-    for (const [key, value] of series) text += `${key} ${value}\n`;
-  }
   return text;
-}
-
-/** Counts are added. Of times the latest or longest counts, and of flags the one that needs attention. */
-function together({ name, kind }: Metric, one: number, other: number): number {
-  if (name === "kron_journal_writable") return Math.min(one, other);
-  return kind === "gauge" && /_seconds$|_paused$/.test(name) ? Math.max(one, other) : one + other;
 }
 
 function escaped(text: string): string {

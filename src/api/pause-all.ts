@@ -19,9 +19,11 @@ import { formatInstant, instantMsMax, parseInstant } from "../core/time/instant.
 import type { Engine } from "../engine/engine.ts";
 import { systemClock } from "../system/system.ts";
 import type { InputOf } from "./operations.ts";
-import { mostMissed, namedMax } from "./pause-spaces.ts";
 import { type Asked, walkTimers } from "./reads.ts";
 import type { PausedTimer, PauseResult } from "./results.ts";
+
+/** A `PauseResult` lists at most this many timers: those that miss the most due times. */
+const maxNamedTimers = 20;
 
 /** The effect of a pause without an end is counted for this time. */
 const openEndMs = 3_600_000;
@@ -123,8 +125,8 @@ async function effectOf(engine: Engine, asOfMs: number, isWanted: (tenant: Tenan
     if (passed === undefined) return;
     sums.runCount += passed.runCount;
     sums.missedCount += passed.missedCount;
-    if (named.length < namedMax || passed.missedCount > (named.at(-1)?.missedCount ?? 0)) {
-      named = mostMissed([...named, passed]);
+    if (named.length < maxNamedTimers || passed.missedCount > (named.at(-1)?.missedCount ?? 0)) {
+      named = [...named, passed].sort((one, other) => other.missedCount - one.missedCount).slice(0, maxNamedTimers);
     }
   });
   return { asOfMs, ...sums, passedCount: sums.runCount + sums.missedCount, timers: named };

@@ -166,8 +166,6 @@ interface AppAttempt {
 
 /** The applications of an engine, with their attempts and leases. */
 export class Apps {
-  /** Whether applications get all runs that they can execute, as this process wants to leave the log to one of them. */
-  arePreferred = false;
   readonly #parts: AppsParts;
   readonly #state: State;
   readonly #byId = new Map<string, App>();

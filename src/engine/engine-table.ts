@@ -5,9 +5,9 @@
  * ```
  *          open               lead             drain              stop
  *   new ────────▶ following ────────▶ running ───────▶ draining ───────▶ stopped
- *                  ▲     │             │   ▲
- *            yield │     │ leadPaused  │   │ resume
- *                  │     │       pause ▼   │
+ *                  ▲     │                 ▲
+ *            yield │     │ leadPaused      │ resume
+ *                  │     │                 │
  *    each state that leads └─────────▶ paused
  * ```
  *
@@ -20,7 +20,7 @@ export type EngineState =
   | "new"
   /** It applies and reports the entries that another engine writes, and decides nothing. */
   | "following"
-  /** It leads, but no run begins: the application makes its first changes, or the process prepares to leave the log. */
+  /** It leads, but no run begins: the application makes its first changes. */
   | "paused"
   /** It leads, and runs begin. */
   | "running"
@@ -43,7 +43,6 @@ export type EngineEvent =
   | "leadPaused"
   /** The log accepts no more proposals, as another engine leads. */
   | "yield"
-  | "pause"
   | "resume"
   | "retire"
   | "drain"
@@ -99,7 +98,6 @@ export const engineTable: Readonly<Record<EngineState, Row>> = {
     lead: ["new"],
     leadPaused: ["new"],
     yield: ["new"],
-    pause: ["new"],
     resume: ["new"],
     retire: ["new"],
     drain: ["new"],
@@ -111,7 +109,6 @@ export const engineTable: Readonly<Record<EngineState, Row>> = {
     lead: ["running", "takeOver", "openScheduler"],
     leadPaused: ["paused", "takeOver"],
     yield: ["following"],
-    pause: ["following"],
     resume: ["following"],
     retire: ["following"],
     drain: ["following"],
@@ -123,7 +120,6 @@ export const engineTable: Readonly<Record<EngineState, Row>> = {
     lead: ["paused"],
     leadPaused: ["paused"],
     yield: follow,
-    pause: ["paused"],
     resume: ["running", "openScheduler"],
     retire,
     drain,
@@ -135,7 +131,6 @@ export const engineTable: Readonly<Record<EngineState, Row>> = {
     lead: ["running"],
     leadPaused: ["running"],
     yield: follow,
-    pause: ["paused", "closeScheduler"],
     resume: ["running"],
     retire,
     drain,
@@ -147,7 +142,6 @@ export const engineTable: Readonly<Record<EngineState, Row>> = {
     lead: ["retiring"],
     leadPaused: ["retiring"],
     yield: follow,
-    pause: ["retiring", "closeScheduler"],
     resume: ["retiring", "openScheduler"],
     retire,
     drain,
@@ -159,7 +153,6 @@ export const engineTable: Readonly<Record<EngineState, Row>> = {
     lead: ["draining"],
     leadPaused: ["draining"],
     yield: follow,
-    pause: ["draining"],
     resume: ["draining"],
     retire: ["draining", "dropOwnWork"],
     drain: ["draining"],
@@ -172,7 +165,6 @@ export const engineTable: Readonly<Record<EngineState, Row>> = {
     lead: ["stopped"],
     leadPaused: ["stopped"],
     yield: ["stopped"],
-    pause: ["stopped"],
     resume: ["stopped"],
     retire: ["stopped"],
     drain: ["stopped"],
@@ -185,7 +177,6 @@ export const engineTable: Readonly<Record<EngineState, Row>> = {
     lead: ["failed"],
     leadPaused: ["failed"],
     yield: ["failed"],
-    pause: ["failed"],
     resume: ["failed"],
     retire: ["failed"],
     drain: ["failed"],

@@ -14,9 +14,6 @@ interface Subscription {
   readonly listener: EventListener;
 }
 
-/** Events that each engine of a store has. */
-const inAllSpaces: ReadonlySet<EventName> = new Set(["clock", "pause"]);
-
 /** Passes events on. */
 export class EventHub implements EventSink {
   /** Gets events without the other listeners. */
@@ -28,20 +25,6 @@ export class EventHub implements EventSink {
 
   constructor(owner: EventSink) {
     this.owner = owner;
-  }
-
-  /**
-   * A hub for another engine of the same owner. Listeners of one do not get events of the other, except that the owner gets events of the clock
-   * and of pauses only from this one.
-   */
-  beside(): EventHub {
-    const { owner } = this;
-    return new EventHub({
-      has: (name, isUsual) => !inAllSpaces.has(name) && owner.has(name, isUsual),
-      emit: (name, event) => {
-        if (!inAllSpaces.has(name)) owner.emit(name, event);
-      },
-    });
   }
 
   has(name: EventName, isUsual?: boolean): boolean {

@@ -318,9 +318,9 @@ export class Scheduler implements StartSlots {
 
   /** Whether this process takes work of a queue, rather than `app`. */
   #comesFirst(queue: string, app: App | undefined): boolean {
-    const { concurrency, apps } = this.#deps;
+    const { concurrency } = this.#deps;
     const freeCount = concurrency - this.#usedCount();
-    if (freeCount <= 0 || (app !== undefined && (apps.arePreferred || app.freeCount > freeCount))) return false;
+    if (freeCount <= 0 || (app !== undefined && app.freeCount > freeCount)) return false;
     return this.tasks.ownQueues.includes(queue) && this.tasks.limits.obstacleOf(queue, 0) === undefined;
   }
 

@@ -32,7 +32,7 @@ export type IpcEndpoint =
   | { readonly kind: "unix"; readonly path: string }
   | { readonly kind: "tcp"; readonly host: string; readonly port: number }
   /** On another machine; encrypted with a key from the token. */
-  | { readonly kind: "tls"; readonly host: string; readonly port: number; readonly space: number | undefined };
+  | { readonly kind: "tls"; readonly host: string; readonly port: number };
 
 /** The path of the Unix socket of `directory`; undefined if the path is too long, or on Windows. */
 export function socketPath(directory: string): string | undefined {
@@ -63,9 +63,9 @@ export function findEndpoint(directory: string): IpcEndpoint | undefined {
   return readPort(join(directory, portName));
 }
 
-/** The content of `kron.port`. With a `host`, the server is on another machine, and has a runtime for each `space`. */
-export function portFileContent(port: number, pid: number, host?: string, space?: number): Uint8Array {
-  return Buffer.from(`${JSON.stringify({ port, pid, host, space })}\n`);
+/** The content of `kron.port`. With a `host`, the server is on another machine. */
+export function portFileContent(port: number, pid: number, host?: string): Uint8Array {
+  return Buffer.from(`${JSON.stringify({ port, pid, host })}\n`);
 }
 
 function readPort(path: string): IpcEndpoint | undefined {
@@ -82,10 +82,10 @@ function readPort(path: string): IpcEndpoint | undefined {
 
 function endpointIn(text: string): IpcEndpoint | undefined {
   try {
-    const { port, host, space } = JSON.parse(text) as { port?: unknown; host?: unknown; space?: unknown };
+    const { port, host } = JSON.parse(text) as { port?: unknown; host?: unknown };
     if (typeof port !== "number" || !Number.isInteger(port) || port <= 0 || port >= 0x1_0000) return undefined;
     if (typeof host !== "string") return { kind: "tcp", host: loopback, port };
-    return { kind: "tls", host, port, space: typeof space === "number" ? space : undefined };
+    return { kind: "tls", host, port };
   } catch {
     // Invalid JSON has no port.
     return undefined;

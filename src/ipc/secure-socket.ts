@@ -14,8 +14,6 @@ import { UnauthenticatedConnections } from "../system/unauthenticated-connection
 import { within } from "../system/waiting.ts";
 import { prepareRemote } from "./endpoint.ts";
 
-/** The prefix of a client's identity in the handshake, before the number of the space. */
-const identityPrefix = "kron";
 const suite = { ciphers: "TLS_AES_128_GCM_SHA256", minVersion: "TLSv1.3" } as const;
 const backlog = 511;
 
@@ -26,11 +24,11 @@ export interface Greeted {
 }
 
 /**
- * Connects to a server on another machine. `space`: which runtime is meant, where several listen on the same port. Rejects with
- * `KRON_UNREACHABLE`, whose message says why; its cause is the error of the socket.
+ * Connects to a server on another machine. Rejects with `KRON_UNREACHABLE`, whose message says why; its cause is
+ * the error of the socket.
  */
 export async function dialSecure(
-  { host, port, space = 0 }: NetworkAddress & { readonly space?: number | undefined },
+  { host, port }: NetworkAddress,
   token: Uint8Array,
   clock: Clock,
   deadlineMs: number,
@@ -42,7 +40,7 @@ export async function dialSecure(
     // Called only if the server shows a certificate instead of the key.
     checkServerIdentity: () => new Error("The server does not have the key"),
     ...(isIP(host) === 0 && { servername: host }),
-    pskCallback: () => ({ psk: keyOf(token), identity: `${identityPrefix}${space}` }),
+    pskCallback: () => ({ psk: keyOf(token), identity: "kron" }),
   });
   prepareRemote(socket);
   let received = Buffer.alloc(0);
@@ -66,26 +64,18 @@ export async function dialSecure(
   throw new KronError("KRON_UNREACHABLE", isInTime ? failed : `it did not answer within ${deadlineMs} ms`, { cause });
 }
 
-/**
- * Listens for other machines; port 0 for any free port. `accept` gets the runtime that the client asks for. Rejects with
- * `KRON_LISTEN_FAILED`.
- */
+/** Listens for other machines; port 0 for any free port. Rejects with `KRON_LISTEN_FAILED`. */
 export function listenSecure(
   address: NetworkAddress,
   token: Uint8Array,
-  accept: (socket: Socket, space: number) => void,
+  accept: (socket: Socket) => void,
 ): Promise<Server> {
-  const spaces = new WeakMap<Socket, number>();
-  const pskCallback = (socket: Socket, identity: string): Buffer => {
-    spaces.set(socket, Number(identity.slice(identityPrefix.length)));
-    return keyOf(token);
-  };
   const unauthenticated = new UnauthenticatedConnections(systemClock());
-  const server = createServer({ ...suite, pskCallback }, (socket) => {
+  const server = createServer({ ...suite, pskCallback: () => keyOf(token) }, (socket) => {
     unauthenticated.markAuthenticated(socket);
     prepareRemote(socket);
     socket.on("error", () => socket.destroy());
-    accept(socket, spaces.get(socket) ?? 0);
+    accept(socket);
   });
   server.on("connection", (socket: Socket) => unauthenticated.add(socket));
   return new Promise((resolve, reject) => {

@@ -56,7 +56,7 @@ interface DriverPool extends PgPool {
 
 type PoolClass = new (options: object, client?: unknown) => DriverPool;
 
-/** Each space makes one change at a time. Connections are opened when all others are in use, and closed when they are not used. */
+/** Connections are opened on demand and closed when idle. */
 const connectionsUsual = 8;
 const unusedMs = 10_000;
 /** A connection may lead to a server that was replaced, and still answers. */

@@ -1,5 +1,5 @@
 /**
- * The archive of a space: each block of history is a row of the table `history`, with its summary and its terms in columns.
+ * The archive in PostgreSQL: each block of history is a row of the table `history`, with its summary and its terms in columns.
  *
  * The terms are a Bloom filter, and have no index. A GIN index would keep the term of each job for ever, also after its block was dropped.
  *
@@ -24,7 +24,7 @@ const groups = 32;
 const bitsPerTerm = 14;
 const probes = [0, 1, 2, 3, 4, 5, 6, 7];
 
-/** The blocks of the space that this process owns. */
+/** The history blocks, as the leader reads and writes them. */
 export class HistoryTable implements Archive {
   readonly #space: Space;
   readonly #epoch: number;
@@ -37,12 +37,12 @@ export class HistoryTable implements Archive {
     this.#space = space;
     this.#epoch = epoch;
     this.#rows = rowsOf(space);
-    this.#isOwner = `exists (select from "${space.schema}".space where id = ${space.id} and epoch = ${epoch})`;
+    this.#isOwner = `exists (select from "${space.schema}".head where epoch = ${epoch})`;
   }
 
   async *find(series: Series, filter: BlockFilter): AsyncGenerator<Passed, void> {
     const { terms, outcomes, run = null, sinceMs, beforeMs, below, above } = filter;
-    const text = `select first_n, last_n, min_ms, block ${this.#rows} and series = $1 and last_n < $2 and last_n > $3
+    const text = `select first_n, last_n, min_ms, block ${this.#rows} where series = $1 and last_n < $2 and last_n > $3
       and first_n < $4 and max_ms >= $5 and min_ms < $6 and outcomes & $7 <> 0 and ($8::bigint is null or $8 between min_run and max_run)
       ${terms.map(mayHaveTerm).join(" ")} order by last_n desc limit $9`;
     const numbers = [above, below, sinceMs, beforeMs].map(asBigint);
@@ -56,14 +56,14 @@ export class HistoryTable implements Archive {
   }
 
   async append({ header, bytes }: Block): Promise<void> {
-    const { schema, id, confirmedSeq } = this.#space;
+    const { schema, confirmedSeq } = this.#space;
     const { series, firstN, lastN, rows, outcomes, minMs, maxMs, minRun, maxRun, ageMs } = header;
     // A standby that has taken over may lack the entries of these rows.
     const text = `insert into "${schema}".history
-        (space, series, first_n, last_n, rows, outcomes, min_ms, max_ms, min_run, max_run, age_ms, terms, block)
-      select ${id}, $1::text, $2, $3::bigint, $4, $5, $6, $7, $8, $9, $10, $11, $12
-      where ${this.#isOwner} and not exists (select ${this.#rows} and series = $1 and last_n >= $3)
-        and (select last from "${schema}".log where space = ${id} order by position desc limit 1) >= $13
+        (series, first_n, last_n, rows, outcomes, min_ms, max_ms, min_run, max_run, age_ms, terms, block)
+      select $1::text, $2, $3::bigint, $4, $5, $6, $7, $8, $9, $10, $11, $12
+      where ${this.#isOwner} and not exists (select ${this.#rows} where series = $1 and last_n >= $3)
+        and (select last from "${schema}".log order by position desc limit 1) >= $13
       on conflict do nothing`;
     const terms = bloomFilterOf(termsOf(bytes, header));
     const summary = [series, firstN, lastN, rows, outcomes, minMs, maxMs, minRun, maxRun, ageMs];
@@ -90,7 +90,7 @@ export class HistoryTable implements Archive {
   }
 
   async drop({ series, firstN, lastN }: Summary): Promise<void> {
-    const text = `delete ${this.#rows} and series = $1 and first_n >= $2 and last_n <= $3 and ${this.#isOwner}`;
+    const text = `delete ${this.#rows} where series = $1 and first_n >= $2 and last_n <= $3 and ${this.#isOwner}`;
     await this.#query(text, [series, firstN, lastN]);
   }
 
@@ -99,11 +99,8 @@ export class HistoryTable implements Archive {
   }
 
   async writeDropped(dropped: string): Promise<void> {
-    const { schema, id } = this.#space;
-    await this.#query(`update "${schema}".space set dropped = $1 where id = ${id} and epoch = $2`, [
-      dropped,
-      this.#epoch,
-    ]);
+    const { schema } = this.#space;
+    await this.#query(`update "${schema}".head set dropped = $1 where epoch = $2`, [dropped, this.#epoch]);
   }
 
   /** Calls that wait reject with `KRON_STOPPED`, as a shutdown does not wait for the database. */
@@ -130,15 +127,15 @@ export class HistoryTable implements Archive {
 /** The `n` of the last row that the database has of each series. Rejects with the error of the driver. */
 export async function storedCounts(space: Space): Promise<ReadonlyMap<Series, number>> {
   const counts = seriesNames.map(
-    (series) => `(select max(last_n) ${rowsOf(space)} and series = '${series}') as ${series}`,
+    (series) => `(select max(last_n) ${rowsOf(space)} where series = '${series}') as ${series}`,
   );
   const [row] = (await space.database.query(`select ${counts.join()}`)).rows;
   return new Map(seriesNames.map((series) => [series, Number(row?.[series] ?? 0)]));
 }
 
-/** Copies the history of a space to another archive, without damaged blocks. Rejects with errors of the driver and of `to`. */
+/** Copies the history to another archive, without damaged blocks. Rejects with errors of the driver and of `to`. */
 export async function downloadHistory(space: Space, query: Query, to: Archive): Promise<void> {
-  const text = `select series, last_n, block ${rowsOf(space)} and (series, last_n) > ($1, $2)
+  const text = `select series, last_n, block ${rowsOf(space)} where (series, last_n) > ($1, $2)
     order by series, last_n limit ${4 * blocksMax}`;
   for (let after: unknown[] = ["", 0]; ; ) {
     const { rows } = await query(text, after);
@@ -153,8 +150,8 @@ export async function downloadHistory(space: Space, query: Query, to: Archive): 
   if (dropped !== undefined) await to.writeDropped(dropped);
 }
 
-async function droppedOf({ schema, id }: Space, query: Query): Promise<string | undefined> {
-  const [row] = (await query(`select dropped from "${schema}".space where id = ${id}`)).rows;
+async function droppedOf({ schema }: Space, query: Query): Promise<string | undefined> {
+  const [row] = (await query(`select dropped from "${schema}".head`)).rows;
   return typeof row?.dropped === "string" ? row.dropped : undefined;
 }
 
@@ -179,8 +176,8 @@ function hashOf(term: number, probe: number): number {
   return Math.imul(mixed ^ (mixed >>> 15), 0xc2b2ae35) >>> 1;
 }
 
-function rowsOf({ schema, id }: Space): string {
-  return `from "${schema}".history where space = ${id}`;
+function rowsOf({ schema }: Space): string {
+  return `from "${schema}".history`;
 }
 
 /** A limit of a filter may be infinite, or have a fraction. */

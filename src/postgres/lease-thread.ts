@@ -2,7 +2,7 @@
  * Keeps the leases of a process while its main thread computes. Without this, a long callback would end the lease, its result would be
  * refused, and the next owner would do the same.
  *
- * One thread serves all spaces. It loads the driver and connects only when the main thread is late. It gives a lease up when the main
+ * The thread loads the driver and connects only when the main thread is late. It gives a lease up when the main
  * thread has not renewed it for `leasesMax` lengths of the lease, as no run begins on any machine meanwhile.
  *
  * A thread cannot call the functions of an application's pool, so it may fail to reach the database. Then it also listens on a port.

@@ -1,4 +1,4 @@
-/** Where a process listens for the other nodes: one port for all spaces that it owns. */
+/** Where a process listens for the other nodes. */
 
 import { type AddressInfo, isIPv4, type Server, type Socket } from "node:net";
 import { networkInterfaces } from "node:os";
@@ -23,20 +23,19 @@ interface Listening {
   readonly address: NetworkAddress;
 }
 
-/** Listens while this process takes or owns a space. */
+/** Listens while this process is the leader, or is trying to become it. */
 export class NodeListener {
   readonly #parts: NodeListenerParts;
-  /** A space has no server while its state is read. */
-  readonly #servers = new Map<number, IpcServer | undefined>();
+  /** Undefined while the state is still loading. */
+  #server: IpcServer | undefined;
   #listening: Promise<Listening> | undefined;
 
   constructor(parts: NodeListenerParts) {
     this.#parts = parts;
   }
 
-  /** Listens for a space until `stop`, and returns the address. Rejects with `KRON_LISTEN_FAILED` and errors of the database. */
-  async open(space: number): Promise<NetworkAddress> {
-    this.#servers.set(space, undefined);
+  /** Listens until `stop`, and returns the address. Rejects with `KRON_LISTEN_FAILED` and errors of the database. */
+  async open(): Promise<NetworkAddress> {
     this.#listening ??= this.#listen();
     const listening = this.#listening;
     try {
@@ -47,15 +46,14 @@ export class NodeListener {
     }
   }
 
-  /** Lets other processes reach the runtime of a space that is open. */
-  serve(space: number, server: IpcServer): void {
-    if (this.#servers.has(space)) this.#servers.set(space, server);
+  /** Starts admitting clients to `server`. Has no effect after `stop`. */
+  serve(server: IpcServer): void {
+    if (this.#listening !== undefined) this.#server = server;
   }
 
-  /** Ends that. */
-  stop(space: number): void {
-    this.#servers.delete(space);
-    if (this.#servers.size > 0) return;
+  /** Stops listening. */
+  stop(): void {
+    this.#server = undefined;
     // The caller of `open` has the error.
     this.#listening?.then(({ server }) => server.close()).catch(() => undefined);
     this.#listening = undefined;
@@ -72,16 +70,16 @@ export class NodeListener {
   async #listen(): Promise<Listening> {
     const host = await this.findHost();
     const { listen = { host, port: 0 }, secret } = this.#parts;
-    const server = await listenSecure(listen, secret, (socket, space) => void this.#greet(socket, space));
+    const server = await listenSecure(listen, secret, (socket) => void this.#greet(socket));
     server.unref();
     return { server, address: { host, port: (server.address() as AddressInfo).port } };
   }
 
-  async #greet(socket: Socket, space: number): Promise<void> {
+  async #greet(socket: Socket): Promise<void> {
     socket.unref();
     const about = await this.#parts.introduce();
     if (socket.destroyed) return;
-    const server = this.#servers.get(space);
+    const server = this.#server;
     socket.write(`${JSON.stringify({ ...about, isServing: server !== undefined })}\n`);
     if (server === undefined) socket.destroySoon();
     else server.admit(socket);

@@ -135,7 +135,7 @@ export class PostgresJournal implements RuntimeJournal {
 
   get logFields(): object {
     const { space, lease, wasReader } = this.#opened;
-    return { schema: space.schema, space: space.id, epoch: lease.epoch, wasReader };
+    return { schema: space.schema, epoch: lease.epoch, wasReader };
   }
 
   readonly isRemote = true;

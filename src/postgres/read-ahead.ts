@@ -3,7 +3,7 @@
  * So it asks for a _reader_: one other process, which loads the copy and applies entries as they come. The others let the reader take over
  * first. After the next copy the reader drops its state, so an idle store has none.
  *
- *     space.reader    null ──the owner asks──▶ '' ──a process answers──▶ its id ──the owner has made a copy──▶ null
+ *     head.reader    null ──the owner asks──▶ '' ──a process answers──▶ its id ──the owner has made a copy──▶ null
  */
 
 import { join } from "node:path";
@@ -53,12 +53,12 @@ const turnMs = 500;
 const leaveMsMax = 1_000;
 
 /** Asks for a reader, or says that none is needed. An earlier reader stops. Rejects with the error of the driver. */
-export async function askForReader({ database, schema, id }: Space, epoch: number, isNeeded: boolean): Promise<void> {
-  const text = `update "${schema}".space set reader = $2 where id = ${id} and epoch = $1 and reader is distinct from $2`;
+export async function askForReader({ database, schema }: Space, epoch: number, isNeeded: boolean): Promise<void> {
+  const text = `update "${schema}".head set reader = $2 where epoch = $1 and reader is distinct from $2`;
   await database.query(text, [epoch, isNeeded ? "" : null]);
 }
 
-/** This process as a possible reader of one space. */
+/** This process as a possible reader of the log. */
 export class ReadAhead {
   readonly #parts: ReadAheadParts;
   #reading: { readonly result: Promise<Ahead | undefined>; readonly end: AbortController } | undefined;
@@ -69,7 +69,7 @@ export class ReadAhead {
     this.#parts = parts;
   }
 
-  /** Call it with `space.reader` while another process is the owner. */
+  /** Call it with `head.reader` while another process is the owner. */
   note(reader: string | null): void {
     this.#isElsewhere = reader !== null && reader !== "" && reader !== this.#parts.id;
     if (reader !== "" || this.#reading !== undefined || this.#isClosed) return;
@@ -85,12 +85,11 @@ export class ReadAhead {
     });
   }
 
-  /** How long to leave a free space to others; `usualMs` if there is no reader. Waits only once for a reader, as that may have ended. */
-  waitMs(usualMs: number): number {
+  /** How long to hold back so that the reader can take over first. Applies only once per reader, which may have exited. */
+  waitMs(): number {
     const isElsewhere = this.#isElsewhere;
     this.#isElsewhere = false;
-    if (isElsewhere) return usualMs + turnMs;
-    return this.#reading === undefined ? usualMs : 0;
+    return isElsewhere ? turnMs : 0;
   }
 
   /** Stops reading. Resolves with what was read, if this process is the reader. */
@@ -115,14 +114,14 @@ export class ReadAhead {
   }
 
   async #replaceReader(before: string, after: string): Promise<boolean> {
-    const { database, schema, id } = this.#parts.space;
-    const text = `update "${schema}".space set reader = $2 where id = ${id} and reader = $1`;
+    const { database, schema } = this.#parts.space;
+    const text = `update "${schema}".head set reader = $2 where reader = $1`;
     return (await database.query(text, [before, after])).rowCount === 1;
   }
 
   async #isReader(): Promise<boolean> {
-    const { database, schema, id } = this.#parts.space;
-    const text = `select from "${schema}".space where id = ${id} and reader = $1`;
+    const { database, schema } = this.#parts.space;
+    const text = `select from "${schema}".head where reader = $1`;
     return (await database.query(text, [this.#parts.id])).rowCount === 1;
   }
 

@@ -58,7 +58,7 @@ export async function readLog(space: Space, onEntry: OnEntry, reader: LogReader 
   const text = `select position, epoch, last, frames from (
       select *, coalesce(sum(length(frames)) over (order by position rows between unbounded preceding and 1 preceding), 0) as before
       from (select position, epoch, last, case when position > $1 then frames end as frames from "${space.schema}".log
-        where space = ${space.id} and position >= $1 order by position limit ${rowsMax}) b
+        where position >= $1 order by position limit ${rowsMax}) b
     ) c where before < ${answerBytesMax} order by position`;
   const expected = await space.lastSeq(query);
   let cursor: LogCursor = reader.from ?? { position: 0, epoch: 0, seq: 0 };
@@ -83,8 +83,8 @@ export async function readLog(space: Space, onEntry: OnEntry, reader: LogReader 
 }
 
 /** Whether the log still has this row. Rejects with `KRON_STORE_FAILED`. */
-export async function hasRow({ database, schema, id }: Space, { position, epoch, seq }: LogCursor): Promise<boolean> {
-  const text = `select from "${schema}".log where space = ${id} and position = $1 and epoch = $2 and last = $3`;
+export async function hasRow({ database, schema }: Space, { position, epoch, seq }: LogCursor): Promise<boolean> {
+  const text = `select from "${schema}".log where position = $1 and epoch = $2 and last = $3`;
   return (await database.query(text, [position, epoch, seq]).catch(throwStoreError)).rowCount === 1;
 }
 

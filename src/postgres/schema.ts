@@ -2,13 +2,12 @@
  * The tables of a store. Their document is docs/postgres-format.md.
  *
  *     store       one row: version of the tables, and the secret that nodes know each other by
- *     space       one row for each log: which node may write to it
+ *     head        one row: the ID of the log, and which node may write to it
  *     log         batches of entries, and a row for each new owner
  *     snapshot    copies of the state, in parts
  *     history     blocks of finished runs: see `history-table.ts`
- *     lease_0, …  a sequence for each space: when the lease of its owner ends
+ *     lease       a sequence: when the leader's lease expires
  *     witness     shows whether the database has crashed or was replaced
- *     node        the processes that share the spaces of tenants
  *     outbox      jobs of the transactions of applications: see `outbox-table.ts`
  *
  * No row is updated often, as its old versions would slow every reader while somebody's transaction is open. No table is truncated, as it
@@ -26,14 +25,10 @@ import { incomplete } from "./space.ts";
 /** The version of the tables. */
 export const schemaVersion = 1;
 
-/** Spaces of tenants, numbered from 1. It must not change, as a tenant would be looked for in another space. */
-export const tenantSpaceCount = 16;
-
 /** The schema for Kron's tables. */
 export type SchemaPlace = Pick<OutboxSettings, "schema" | "mayShareSchema">;
 
-const ownTables = "^(store|space|log|snapshot|history|witness|node|outbox)$";
-const spaceIds = Array.from({ length: 1 + tenantSpaceCount }, (_, id) => id);
+const ownTables = "^(store|head|log|snapshot|history|witness|outbox)$";
 const outboxColumns = ["id", "made", "job", "error"];
 const secretBytes = 32;
 const uuidBytes = 16;
@@ -82,14 +77,10 @@ export async function migrate(
     if (rows[0]?.missing) for (const statement of storeStatements(schema, rows[0].lz4 === true)) await query(statement);
     const secret = Buffer.from(random.bytes(secretBytes));
     await query(`insert into "${schema}".store (version, secret) values ($1, $2)`, [schemaVersion, secret]);
-    if ((await query(`select from "${schema}".space`)).rowCount !== 0)
+    if ((await query(`select from "${schema}".head`)).rowCount !== 0)
       throw incomplete("a row in the table store", "none");
-    const uuids = spaceIds.map(() => Buffer.from(random.bytes(uuidBytes)));
-    await query(`insert into "${schema}".space (id, uuid) select * from unnest($1::int[], $2::bytea[])`, [
-      spaceIds,
-      uuids,
-    ]);
-    await query(`insert into "${schema}".log (space, position, last, epoch) select id, 0, 0, 0 from "${schema}".space`);
+    await query(`insert into "${schema}".head (uuid) values ($1)`, [Buffer.from(random.bytes(uuidBytes))]);
+    await query(`insert into "${schema}".log (position, last, epoch) values (0, 0, 0)`);
   };
   return untilMade(database, schema, clock, () => readSecret(database, schema), make);
 }
@@ -166,28 +157,26 @@ function forbidden(schema: string, cause: unknown): KronError {
 function storeStatements(schema: string, hasLz4: boolean): readonly string[] {
   // To shrink a file, vacuum takes a lock that ends dumps from a standby.
   const unshrunk = "with (vacuum_truncate = false, toast.vacuum_truncate = false)";
+  const singleRow = "id int primary key default 0 check (id = 0)";
   return [
     `create table "${schema}".store (version int not null, secret bytea not null)`,
     `create unique index on "${schema}".store ((true))`,
-    `create table "${schema}".space (id int primary key, uuid bytea not null, epoch bigint not null default 0,
+    `create table "${schema}".head (${singleRow}, uuid bytea not null, epoch bigint not null default 0,
       seq bigint not null default 0, address text, reader text, dropped text)`,
-    `create table "${schema}".log (space int not null, position bigint not null, last bigint not null, epoch bigint not null,
-      made timestamptz not null default clock_timestamp(), frames bytea, primary key (space, position)) ${unshrunk}`,
-    `create index on "${schema}".log (space, epoch) where frames is null`,
-    `create table "${schema}".snapshot (space int not null, epoch bigint not null, number int not null, part int not null,
-      bytes bytea not null, primary key (space, epoch, number, part)) ${unshrunk}`,
-    `create table "${schema}".history (space int not null, series text collate "C" not null, first_n bigint not null, last_n bigint not null,
+    `create table "${schema}".log (position bigint not null, last bigint not null, epoch bigint not null,
+      made timestamptz not null default clock_timestamp(), frames bytea, primary key (position)) ${unshrunk}`,
+    `create index on "${schema}".log (epoch) where frames is null`,
+    `create table "${schema}".snapshot (epoch bigint not null, number int not null, part int not null,
+      bytes bytea not null, primary key (epoch, number, part)) ${unshrunk}`,
+    `create table "${schema}".history (series text collate "C" not null, first_n bigint not null, last_n bigint not null,
       rows int not null, outcomes int not null, min_ms bigint not null, max_ms bigint not null, min_run bigint not null,
       max_run bigint not null, age_ms bigint not null, terms bytea not null, block bytea not null,
-      primary key (space, series, last_n)) ${unshrunk}`,
+      primary key (series, last_n)) ${unshrunk}`,
     // The usual compression would cost the server more time than it saves. LZ4 does not, but an older server lacks it.
     `alter table "${schema}".log alter column frames set storage ${hasLz4 ? "extended, alter column frames set compression lz4" : "external"}`,
     `alter table "${schema}".snapshot alter column bytes set storage external`,
     `alter table "${schema}".history alter column block set storage external, alter column terms set storage main`,
-    spaceIds.map((id) => `create sequence "${schema}".lease_${id} minvalue 0`).join("; "),
-    `create unlogged table "${schema}".witness (space int primary key, xact bigint not null default txid_current())`,
-    // New statistics would replace rows of the catalog, which ends dumps from a standby.
-    `create unlogged table "${schema}".node (made timestamptz not null, id text not null, spaces int, primary key (made, id))
-      with (vacuum_truncate = false, autovacuum_analyze_threshold = 2000000000)`,
+    `create sequence "${schema}".lease minvalue 0`,
+    `create unlogged table "${schema}".witness (${singleRow}, xact bigint not null default txid_current())`,
   ];
 }

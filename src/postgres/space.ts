@@ -1,5 +1,5 @@
 /**
- * One log in the database, and the right to write to it.
+ * The log in the database, and the right to write to it.
  *
  * The log is a chain of rows with consecutive positions, and each position can be taken once. A new owner appends a row without entries, which
  * has its epoch. An owner appends only behind a row of its own. So a process that was frozen or cut off can do no harm. The lease only
@@ -30,11 +30,6 @@ export interface Head {
   readonly address: string | undefined;
   /** Whether the lease is valid. */
   readonly isOwned: boolean;
-}
-
-/** What the other processes watch. */
-interface Watched {
-  readonly epoch: number;
   /** See `read-ahead.ts`. */
   readonly reader: string | null;
 }
@@ -71,8 +66,6 @@ export class Space {
   readonly database: Database;
   readonly schema: string;
   readonly leaseMs: number;
-  /** 0 for timers without a tenant. */
-  readonly id: number;
   /** The last row of the log, as a subquery. */
   readonly #tail: string;
   readonly #lease: string;
@@ -84,20 +77,19 @@ export class Space {
   #confirmed: Confirmed[] = [];
   #doubt: KronError | undefined;
 
-  constructor(database: Database, schema: string, leaseMs: number, id = 0) {
+  constructor(database: Database, schema: string, leaseMs: number) {
     this.database = database;
     this.schema = schema;
     this.leaseMs = leaseMs;
-    this.id = id;
-    this.#tail = `(select position, last, epoch, made from "${schema}".log where space = ${id} order by position desc limit 1) tail`;
-    this.#lease = `"${schema}".lease_${id}`;
-    this.#isWitnessed = `exists (select from "${schema}".witness where space = ${id} and xmin::text::bigint = xact % 4294967296)`;
+    this.#tail = `(select position, last, epoch, made from "${schema}".log order by position desc limit 1) tail`;
+    this.#lease = `"${schema}".lease`;
+    this.#isWitnessed = `exists (select from "${schema}".witness where xmin::text::bigint = xact % 4294967296)`;
     // The setting of the server may change at any time.
     const synced = `case when $5 and current_setting('synchronous_commit') = 'off'
       then set_config('synchronous_commit', 'on', true) = 'on' else true end`;
-    this.#append = prepare(`insert into "${schema}".log (space, position, last, epoch, frames)
-      select ${id}, position + 1, $2, epoch, $4 from ${this.#tail} where last = $1 and epoch = $3 and ${synced}
-      on conflict (space, position) do nothing`);
+    this.#append = prepare(`insert into "${schema}".log (position, last, epoch, frames)
+      select position + 1, $2, epoch, $4 from ${this.#tail} where last = $1 and epoch = $3 and ${synced}
+      on conflict (position) do nothing`);
   }
 
   /** The expression that begins a lease. A sequence changes in place, and leaves no dead rows. */
@@ -111,37 +103,28 @@ export class Space {
 
   /** The statement that writes the row in `witness`, if `source` has a row. */
   #witness(source: string): string {
-    return `insert into "${this.schema}".witness (space) select ${this.id} from ${source} where not ${this.#isWitnessed}
-      on conflict (space) do update set xact = excluded.xact`;
+    return `insert into "${this.schema}".witness (id) select 0 from ${source} where not ${this.#isWitnessed}
+      on conflict (id) do update set xact = excluded.xact`;
   }
 
   /** Rejects with `KRON_STORE_FAILED` and `KRON_JOURNAL_CORRUPT`. */
   async head(): Promise<Head> {
-    const text = `select uuid, epoch, address, ${this.#isOwned} as owned from "${this.schema}".space where id = ${this.id}`;
+    const text = `select uuid, epoch, address, reader, ${this.#isOwned} as owned from "${this.schema}".head`;
     const [row] = (await this.database.query(text).catch(throwStoreError)).rows;
-    if (row === undefined) throw incomplete(`a row for space ${this.id}`, "none");
+    if (row === undefined) throw incomplete("a row in the table head", "none");
     return {
       uuid: new Uint8Array(row.uuid as Buffer),
       epoch: Number(row.epoch),
       address: typeof row.address === "string" ? row.address : undefined,
       isOwned: row.owned === true,
+      reader: row.reader as string | null,
     };
-  }
-
-  /** The owner of each of `spaces` whose lease is valid, by id. They are of one store. Rejects with the error of the driver. */
-  static async ownersOf(spaces: readonly [Space, ...Space[]]): Promise<ReadonlyMap<number, Watched>> {
-    const [{ database, schema }] = spaces;
-    const owned = spaces.map((space) => `id = ${space.id} and ${space.#isOwned}`).join(" or ");
-    const { rows } = await database.query(`select id, epoch, reader from "${schema}".space where ${owned}`);
-    return new Map(
-      rows.map(({ id, epoch, reader }) => [Number(id), { epoch: Number(epoch), reader: reader as string | null }]),
-    );
   }
 
   /** The last entry. Rejects with `KRON_STORE_FAILED`, and with `KRON_JOURNAL_CORRUPT` if the end of the log is missing. */
   async lastSeq(query: Query = (text) => this.database.query(text)): Promise<number> {
-    const text = `select seq, last, tail.epoch = space.epoch and last >= seq as whole
-      from "${this.schema}".space left join ${this.#tail} on true where id = ${this.id}`;
+    const text = `select seq, last, tail.epoch = head.epoch and last >= seq as whole
+      from "${this.schema}".head left join ${this.#tail} on true`;
     const { seq = 0, last, whole } = (await query(text).catch(throwStoreError)).rows[0] ?? {};
     if (whole !== true) throw incomplete(`entries up to ${seq} or later`, last ?? "none");
     return Number(last);
@@ -152,17 +135,17 @@ export class Space {
    * this process. Rejects as `lastSeq` does.
    */
   async take(ended = 0, address: string | null = null): Promise<Holding | undefined> {
-    const { schema, id } = this;
+    const { schema } = this;
     // A standby that takes the place of the server may not know the last owner. So that no two get the same epoch, it follows from the time.
     const text = `with before as (
-        select tail.*, tail.epoch > 0 and not ${this.#isWitnessed} as doubted from "${schema}".space, ${this.#tail}
-        where id = ${id} and tail.epoch = space.epoch and last >= seq and (space.epoch = $1 or not ${this.#isOwned})
+        select tail.*, tail.epoch > 0 and not ${this.#isWitnessed} as doubted from "${schema}".head, ${this.#tail}
+        where tail.epoch = head.epoch and last >= seq and (head.epoch = $1 or not ${this.#isOwned})
       ), mark as (
-        insert into "${schema}".log (space, position, last, epoch)
-        select ${id}, position + 1, last, greatest(epoch + 1, ${nowUs}) from before
-        on conflict (space, position) do nothing returning last, epoch
+        insert into "${schema}".log (position, last, epoch)
+        select position + 1, last, greatest(epoch + 1, ${nowUs}) from before
+        on conflict (position) do nothing returning last, epoch
       ), witnessed as (${this.#witness("mark")})
-      update "${schema}".space set epoch = mark.epoch, seq = mark.last, address = $2 from mark, before where id = ${id}
+      update "${schema}".head set epoch = mark.epoch, seq = mark.last, address = $2 from mark, before
       returning uuid, mark.epoch, mark.last, before.epoch as earlier, doubted, ${msOf("made")} as made, ${this.#extend}`;
     // With the isolation `repeatable read`, the loser of two takers gets an error.
     const lose = (error: unknown) => (codeOf(error) === "40001" ? { rows: [] } : throwStoreError(error));
@@ -174,7 +157,7 @@ export class Space {
     const [seq, epoch, mayLackEntries] = [Number(row.last), Number(row.epoch), row.doubted === true];
     // The last owner knows whether anything is lost.
     const wasOwner = this.#confirmed.at(-1)?.epoch === Number(row.earlier);
-    if (mayLackEntries && !wasOwner) this.#doubt = perhapsLost(id, seq, Number(row.made));
+    if (mayLackEntries && !wasOwner) this.#doubt = perhapsLost(seq, Number(row.made));
     this.#confirmed.push({ epoch, seq });
     return { seq, epoch, uuid: new Uint8Array(row.uuid as Buffer), mayLackEntries };
   }
@@ -195,8 +178,8 @@ export class Space {
 
   /** Releases the space, so that another node can take it at once. */
   async release(epoch: number): Promise<void> {
-    const text = `update "${this.schema}".space set address = null, seq = greatest(seq, last) from ${this.#tail}
-      where id = ${this.id} and space.epoch = $1 returning setval('${this.#lease}', 0)`;
+    const text = `update "${this.schema}".head set address = null, seq = greatest(seq, last) from ${this.#tail}
+      where head.epoch = $1 returning setval('${this.#lease}', 0)`;
     await this.database.query(text, [epoch]);
   }
 
@@ -227,10 +210,10 @@ export class Space {
 
   /** Where the entries of an owner end. Rows of new owners are never removed, so this is always known. Rejects with the error of the driver. */
   async endOf(epoch: number): Promise<End> {
-    const { schema, id } = this;
-    const marks = `from "${schema}".log where space = ${id} and frames is null`;
+    const { schema } = this;
+    const marks = `from "${schema}".log where frames is null`;
     const text = `select coalesce(next.last, tail.last) as last, tail.epoch = $1 as owner, exists (select ${marks} and epoch = $1) as known,
-        (select ${msOf("made")} from "${schema}".log where space = ${id} and position = coalesce(next.position - 1, tail.position)) as made
+        (select ${msOf("made")} from "${schema}".log where position = coalesce(next.position - 1, tail.position)) as made
       from ${this.#tail} left join (select position, last ${marks} and epoch > $1 order by epoch limit 1) next on true`;
     const { last = 0, made, known, owner } = (await this.database.query(text, [epoch])).rows[0] ?? {};
     return {
@@ -250,7 +233,7 @@ export class Space {
     const earlier = this.#confirmed.slice(0, isOwner ? -1 : undefined);
     for (const { epoch, seq } of earlier) {
       const end = await this.endOf(epoch);
-      if (end.seq < seq) loss = lost(this.id, end, seq);
+      if (end.seq < seq) loss = lost(end, seq);
     }
     this.#confirmed = this.#confirmed.filter((one) => !earlier.includes(one));
     loss ??= this.#doubt;
@@ -278,18 +261,18 @@ function msOf(time: string): string {
 const lossHint =
   "Repeat the calls of that time. Its runs may run again, with the same idempotency keys; new runs get new keys and greater tokens";
 
-function lost(space: number, { seq, madeAtMs }: End, confirmedSeq: number): KronError {
+function lost({ seq, madeAtMs }: End, confirmedSeq: number): KronError {
   const since = madeAtMs === undefined ? "" : `, the changes after ${formatInstant(madeAtMs)}`;
   const message = `The database has lost entries that it had confirmed: ${seq + 1} to ${confirmedSeq}${since}`;
-  const details = { space, isCertain: true, keptIndex: seq, keptAtMs: madeAtMs, lostEntries: confirmedSeq - seq };
+  const details = { isCertain: true, keptIndex: seq, keptAtMs: madeAtMs, lostEntries: confirmedSeq - seq };
   return new KronError("KRON_CHANGES_LOST", message, { hint: lossHint, details });
 }
 
-function perhapsLost(space: number, seq: number, madeAtMs: number): KronError {
+function perhapsLost(seq: number, madeAtMs: number): KronError {
   const message = `The database may have lost the changes after ${formatInstant(madeAtMs)} (entry ${seq}): it was restored, a standby took over, or it crashed`;
   return new KronError("KRON_CHANGES_LOST", message, {
     hint: `A crash or a synchronous standby loses nothing, unless durability is "everysec". Otherwise: ${lossHint}`,
-    details: { space, isCertain: false, keptIndex: seq, keptAtMs: madeAtMs },
+    details: { isCertain: false, keptIndex: seq, keptAtMs: madeAtMs },
   });
 }
 

@@ -38,7 +38,7 @@ const zlibOptions = { level: constants.Z_BEST_SPEED, chunkSize: partBytes };
 /** The newest complete copy; undefined if there is none. Rejects with `KRON_STORE_FAILED`. */
 export async function findCopy(space: Space, query = queryOf(space)): Promise<StateCopy | undefined> {
   const text = `select bytes from "${space.schema}".snapshot
-    where space = ${space.id} and part = ${headPart} order by epoch desc, number desc limit 1`;
+    where part = ${headPart} order by epoch desc, number desc limit 1`;
   const [row] = (await query(text).catch(throwStoreError)).rows;
   return row === undefined ? undefined : (JSON.parse(String(row.bytes)) as StateCopy);
 }
@@ -52,7 +52,7 @@ export async function downloadCopy(
   query = queryOf(space),
 ): Promise<void> {
   const text = `select part, bytes from "${space.schema}".snapshot
-    where space = ${space.id} and epoch = $1 and number = $2 and part >= $3 and part < $3 + ${partsAtOnce}`;
+    where epoch = $1 and number = $2 and part >= $3 and part < $3 + ${partsAtOnce}`;
   const file = disk.openWrite(path, { create: true });
   try {
     for (let first = 0; first < copy.parts; first += partsAtOnce) {
@@ -82,14 +82,14 @@ export async function uploadCopy(
   path: string,
   isWanted: () => boolean,
 ): Promise<StateCopy> {
-  const { database, schema, id } = space;
+  const { database, schema } = space;
   const { epoch, number, seq } = copy;
-  const log = `from "${schema}".log where space = ${id}`;
-  const found = await database.query(`select position ${log} and last <= $1 order by position desc limit 1`, [seq]);
+  const log = `from "${schema}".log`;
+  const found = await database.query(`select position ${log} where last <= $1 order by position desc limit 1`, [seq]);
   const position = Number(found.rows[0]?.position ?? 0);
   const insert = async (part: number, bytes: Uint8Array, condition: string): Promise<void> => {
-    const text = `insert into "${schema}".snapshot (space, epoch, number, part, bytes)
-      select id, epoch, $2::int, $3::int, $4::bytea from "${schema}".space where id = ${id} and epoch = $1 ${condition}`;
+    const text = `insert into "${schema}".snapshot (epoch, number, part, bytes)
+      select epoch, $2::int, $3::int, $4::bytea from "${schema}".head where epoch = $1 ${condition}`;
     if (!isWanted() || (await database.query(text, [epoch, number, part, bytes])).rowCount !== 1) throw notOwner();
   };
   const file = disk.openRead(path);
@@ -109,8 +109,8 @@ export async function uploadCopy(
     }
     const made = { ...copy, position, parts };
     // A standby may have taken over since the first part.
-    const isWhole = `and exists (select ${log} and position = ${position} and last = ${seq})
-      and ${parts} = (select count(*) from "${schema}".snapshot where space = ${id} and epoch = $1 and number = $2)`;
+    const isWhole = `and exists (select ${log} where position = ${position} and last = ${seq})
+      and ${parts} = (select count(*) from "${schema}".snapshot where epoch = $1 and number = $2)`;
     await insert(headPart, Buffer.from(JSON.stringify(made)), `${isWhole} for share`);
     return made;
   } finally {
@@ -122,23 +122,23 @@ export async function uploadCopy(
  * Deletes the copies and entries that `copy` replaces. Deletes nothing once another process owns
  * the space, as that may be reading them. Rejects with the error of the driver.
  */
-export async function deleteBefore({ database, schema, id }: Space, copy: StateCopy): Promise<void> {
+export async function deleteBefore({ database, schema }: Space, copy: StateCopy): Promise<void> {
   const { epoch, number, position } = copy;
-  const isAllowed = `exists (select from "${schema}".space where id = ${id} and epoch = $1 for share)
-    and exists (select from "${schema}".snapshot where space = ${id} and epoch = $1 and number = $2 and part = ${headPart})`;
+  const isAllowed = `exists (select from "${schema}".head where epoch = $1 for share)
+    and exists (select from "${schema}".snapshot where epoch = $1 and number = $2 and part = ${headPart})`;
   // The oldest copy says where an earlier call has ended, as it is deleted last. A search in the log would pass all its dead rows.
-  const oldest = `select bytes from "${schema}".snapshot where space = ${id} and part = ${headPart}
+  const oldest = `select bytes from "${schema}".snapshot where part = ${headPart}
     and (epoch, number) < ($1, $2) order by epoch, number limit 1`;
   const before = JSON.parse(
     String((await database.query(oldest, [epoch, number])).rows[0]?.bytes ?? "{}"),
   ) as Partial<StateCopy>;
   // The last row stays, as the next append looks for it. The rows of new owners stay, as they keep earlier owners out.
   const entries = `delete from "${schema}".log
-    where space = ${id} and position >= $3 and position < $4 and frames is not null and ${isAllowed}`;
+    where position >= $3 and position < $4 and frames is not null and ${isAllowed}`;
   for (let first = before.position ?? 0; first < position; first += deletedRowsMax) {
     await database.query(entries, [epoch, number, first, Math.min(first + deletedRowsMax, position)]);
   }
-  const copies = `delete from "${schema}".snapshot where space = ${id} and (epoch, number) < ($1, $2) and ${isAllowed}`;
+  const copies = `delete from "${schema}".snapshot where (epoch, number) < ($1, $2) and ${isAllowed}`;
   await database.query(copies, [epoch, number]);
 }
 

@@ -3,21 +3,13 @@
 import { type Database, throwStoreError } from "./database.ts";
 import { Space } from "./space.ts";
 import { findCopy } from "./state-copies.ts";
-import { findSpaces } from "./tenant-shares.ts";
 
 /** A summary of a store. */
 export interface StoreFacts {
   readonly schema: string;
   /** Size of all tables with their indexes. */
   readonly bytes: number;
-  /** Those in use. The first has the timers without a tenant, the others those of tenants. */
-  readonly spaces: readonly SpaceFacts[];
-}
-
-/** A summary of one log of the store. */
-export interface SpaceFacts {
-  readonly space: number;
-  /** The address of the process that runs its timers; null if there is none. */
+  /** The address of the process that runs the timers; null if there is none. */
   readonly owner: string | null;
   /** Grows with each owner. */
   readonly epoch: number;
@@ -42,16 +34,13 @@ export async function readStoreFacts(database: Database, schema: string): Promis
   const text = `select sum(pg_total_relation_size(c.oid))::text as bytes from pg_class c
     join pg_namespace n on n.oid = c.relnamespace where n.nspname = $1 and c.relkind = 'r'`;
   const { rows } = await database.query(text, [schema]).catch(throwStoreError);
-  const spaces = (await findSpaces(database, schema)).map((id) => readSpaceFacts(new Space(database, schema, 0, id)));
-  return { schema, bytes: Number(rows[0]?.bytes ?? 0), spaces: await Promise.all(spaces) };
-}
-
-async function readSpaceFacts(space: Space): Promise<SpaceFacts> {
+  const space = new Space(database, schema, 0);
   const { epoch, address, isOwned } = await space.head();
   const { host, port } = JSON.parse(address ?? "{}") as { host?: string; port?: number };
   const owner = isOwned && host !== undefined ? `${host}:${port}` : null;
   return {
-    space: space.id,
+    schema,
+    bytes: Number(rows[0]?.bytes ?? 0),
     owner,
     epoch,
     entries: await space.lastSeq(),

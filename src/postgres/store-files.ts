@@ -3,7 +3,6 @@
  * after it, and the history. Entries that a command has added are then appended to the store, if it has not changed meanwhile.
  */
 
-import { join } from "node:path";
 import type { StoreSettings } from "../config/store-options.ts";
 import { isKronError, KronError } from "../core/errors.ts";
 import { everyRow } from "../core/history.ts";
@@ -20,10 +19,9 @@ import { type Query, throwStoreError } from "./database.ts";
 import { downloadHistory } from "./history-table.ts";
 import { PostgresLog, type PostgresLogParts } from "./postgres-log.ts";
 import { readLog } from "./read-log.ts";
-import { OwnerLease, Space, termOf } from "./space.ts";
+import { OwnerLease, type Space, termOf } from "./space.ts";
 import { downloadCopy, findCopy } from "./state-copies.ts";
 import { StoreNode } from "./store-node.ts";
-import { findSpaces } from "./tenant-shares.ts";
 
 interface Tools {
   readonly clock: Clock;
@@ -95,25 +93,19 @@ async function writeFrom(
   }
 }
 
-/**
- * Calls `read` with a space of the store as files, which are removed afterwards. Rejects as `StoreNode.open` and `writeFiles` do.
- */
-export async function withStoreFiles<Result>(
+/** Copies the store to a temporary directory. Rejects as `StoreNode.open` and `writeFiles` do. */
+export async function copyStore(
   settings: StoreSettings,
   random: Random,
-  space: number,
-  read: (directory: string) => Promise<Result>,
-): Promise<Result> {
+): Promise<{ readonly directory: string; readonly remove: () => Promise<void> }> {
   const tools = { clock: systemClock(), random };
   const node = await StoreNode.open(settings, tools);
   try {
-    const { database, schema, leaseMs } = node.space;
-    // A directory that is not there has no timers, either.
-    if (!(await findSpaces(database, schema)).includes(space)) return await read(join(node.directory, "none"));
-    await writeFiles(new Space(database, schema, leaseMs, space), node.directory, tools);
-    return await read(node.directory);
-  } finally {
+    await writeFiles(node.space, node.directory, tools);
+    return { directory: node.directory, remove: () => node.close() };
+  } catch (error) {
     await node.close();
+    throw error;
   }
 }
 

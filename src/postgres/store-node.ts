@@ -52,13 +52,13 @@ export interface StoreNodeTools {
 
 /** How another thread reaches the owner, as plain data. */
 export interface OwnerRoute {
-  readonly owner: NetworkAddress & { readonly space: number };
+  readonly owner: NetworkAddress;
   readonly secret: Uint8Array;
   /** How it reads the address of a later owner; undefined if only this thread can connect to the database. */
   readonly lookup: (ThreadConnection & { readonly text: string }) | undefined;
 }
 
-/** An owner, as in `space.address`. */
+/** An owner, as in `head.address`. */
 interface Owner extends NetworkAddress {
   /** A random id of its process. */
   readonly node: string;
@@ -76,22 +76,8 @@ interface Greeting {
   /** See `identify`. Missing if the node cannot reach its database. */
   readonly database?: string;
   readonly application?: string;
-  /** Whether the session for the space follows. */
+  /** Whether a session follows. */
   readonly isServing: boolean;
-}
-
-/** What the nodes of all spaces in one process share. */
-interface Shared {
-  readonly settings: StoreSettings;
-  readonly tools: StoreNodeTools;
-  readonly id: string;
-  readonly secret: Uint8Array;
-  readonly listener: NodeListener;
-  readonly thread: LeaseThread | undefined;
-  threadAddress?: NetworkAddress | undefined;
-  readonly watch: OwnerWatch;
-  /** The warnings that were given. */
-  readonly said: Set<string>;
 }
 
 interface Reached {
@@ -127,7 +113,14 @@ export class StoreNode {
   /** A private directory of this process. */
   readonly directory: string;
   readonly space: Space;
-  readonly #shared: Shared;
+  readonly #settings: StoreSettings;
+  readonly #tools: StoreNodeTools;
+  readonly #id: string;
+  readonly #secret: Uint8Array;
+  readonly #listener: NodeListener;
+  readonly #thread: LeaseThread | undefined;
+  #threadAddress: NetworkAddress | undefined;
+  readonly #loggedWarnings = new Set<string>();
   /** Of the log that this process opened last. */
   #lease: OwnerLease | undefined;
   #readAhead: ReadAhead | undefined;
@@ -140,9 +133,19 @@ export class StoreNode {
   /** The owner that cannot be reached. */
   #failure: Failure | undefined;
 
-  private constructor(space: Space, shared: Shared) {
-    this.space = space;
-    this.#shared = shared;
+  private constructor(database: Database, secret: Uint8Array, settings: StoreSettings, tools: StoreNodeTools) {
+    this.space = new Space(database, settings.schema, settings.leaseMs);
+    this.#settings = settings;
+    this.#tools = tools;
+    this.#id = randomId(tools.random);
+    this.#secret = secret;
+    const introduce = async () => ({
+      node: this.#id,
+      application: applicationOf(settings),
+      database: await identify(this.space).catch(() => undefined),
+    });
+    this.#listener = new NodeListener({ listen: settings.listen, database, secret, introduce });
+    this.#thread = tools.logger && new LeaseThread(database, tools.clock, tools.logger);
     this.directory = makeDirectory();
   }
 
@@ -152,22 +155,11 @@ export class StoreNode {
   static async open(settings: StoreSettings, tools: StoreNodeTools): Promise<StoreNode> {
     const database = Database.openReserved(settings.place);
     try {
-      const { schema, leaseMs, listen } = settings;
-      const { clock, random, logger, signal } = tools;
+      const { schema } = settings;
       const find = () => (tools.isNewRefused ? readSecret(database, schema) : migrate(database, settings, tools));
-      const secret = await database.whenThere(find, signal);
+      const secret = await database.whenThere(find, tools.signal);
       if (secret === undefined) throw noTables(schema);
-      const space = new Space(database, schema, leaseMs);
-      const id = randomId(random);
-      const introduce = async () => ({
-        node: id,
-        application: applicationOf(settings),
-        database: await identify(space).catch(() => undefined),
-      });
-      const listener = new NodeListener({ listen, database, secret, introduce });
-      const thread = logger && new LeaseThread(database, clock, logger);
-      const watch = new OwnerWatch(clock, Math.ceil(leaseMs / 4));
-      return new StoreNode(space, { settings, tools, id, secret, listener, thread, watch, said: new Set() });
+      return new StoreNode(database, secret, settings, tools);
     } catch (error) {
       await database.close();
       throw error;
@@ -179,11 +171,11 @@ export class StoreNode {
    * a space. Rejects with `KRON_STORE_FAILED`.
    */
   async openThreadPort(): Promise<void> {
-    const { settings, listener, thread, secret } = this.#shared;
+    const [settings, listener, thread, secret] = [this.#settings, this.#listener, this.#thread, this.#secret];
     const { database } = this.space;
     if (!database.hasOwnWay) return;
-    this.#shared.threadAddress ??= await thread?.listen(await listener.findHost().catch(throwStoreError), secret);
-    const { threadAddress } = this.#shared;
+    this.#threadAddress ??= await thread?.listen(await listener.findHost().catch(throwStoreError), secret);
+    const threadAddress = this.#threadAddress;
     const mayBeWalled = settings.advertise !== undefined || (settings.listen?.port ?? 0) !== 0;
     if (threadAddress === undefined || !mayBeWalled || database.forThread() !== undefined) return;
     const hint = "Let the other processes reach all ports of this one, or give the store a url in place of the pool";
@@ -191,29 +183,22 @@ export class StoreNode {
     this.#warnOnce({ hint }, message);
   }
 
-  /** This process as a node of a space of tenants. It must be closed before this one. Throws `KRON_DIR_UNUSABLE`. */
-  beside(id: number): StoreNode {
-    const { database, schema, leaseMs } = this.space;
-    return new StoreNode(new Space(database, schema, leaseMs, id), this.#shared);
-  }
-
   /** From now on this process reads the log ahead if the owner asks for that. Commands do not. */
   offerToRead(logger: Logger): ReadAhead {
-    const { id, tools } = this.#shared;
     this.#readAhead = new ReadAhead({
       space: this.space,
       directory: this.directory,
-      id,
-      clock: tools.clock,
+      id: this.#id,
+      clock: this.#tools.clock,
       logger,
     });
     return this.#readAhead;
   }
 
   /** Where the log is, for commands; undefined if only the application can connect to the database. */
-  get log(): { readonly url: string; readonly schema: string; readonly space: number } | undefined {
-    const { place, schema } = this.#shared.settings;
-    return typeof place === "string" ? { url: place, schema, space: this.space.id } : undefined;
+  get log(): { readonly url: string; readonly schema: string } | undefined {
+    const { place, schema } = this.#settings;
+    return typeof place === "string" ? { url: place, schema } : undefined;
   }
 
   /**
@@ -235,7 +220,7 @@ export class StoreNode {
       const { lease, recover, abandon } = locked;
       this.#lease = lease;
       this.#failure = undefined;
-      this.#shared.thread?.keep(lease);
+      this.#thread?.keep(lease);
       return {
         ...locked,
         abandon: () => Promise.resolve(abandon()).finally(release),
@@ -257,16 +242,15 @@ export class StoreNode {
   }
 
   async #listen(): Promise<Owner> {
-    const { id, listener, settings, tools } = this.#shared;
-    const listens = await listener.open(this.space.id).catch(async (error: unknown) => {
+    const listens = await this.#listener.open().catch(async (error: unknown) => {
       if (!isKronError(error)) throwStoreError(error);
-      await pause(tools.clock, portMs);
+      await pause(this.#tools.clock, portMs);
       await this.#requireFree();
       throw error;
     });
-    const { advertise } = settings;
+    const { advertise } = this.#settings;
     const address = advertise === undefined ? listens : { ...advertise, listens };
-    return { ...address, node: id, machine: machineId(), thread: this.threadAddress };
+    return { ...address, node: this.#id, machine: machineId(), thread: this.threadAddress };
   }
 
   /** Calls `listener` once, when this process loses the log that it opened last; at once if it has already lost it. */
@@ -276,15 +260,15 @@ export class StoreNode {
 
   /** Lets other nodes reach the engine. Without a server they never could, so the log is given up. */
   serve(server: IpcServer | undefined): void {
-    const [lease, { listener, tools }] = [this.#lease, this.#shared];
-    if (server !== undefined) listener.serve(this.space.id, server);
+    const lease = this.#lease;
+    if (server !== undefined) this.#listener.serve(server);
     // The pause is for the case that this process takes the log again, and fails again.
-    else tools.clock.wakeAfter(portMs, () => lease?.lose("Other processes cannot connect to this one"), false);
+    else this.#tools.clock.wakeAfter(portMs, () => lease?.lose("Other processes cannot connect to this one"), false);
   }
 
   /** Stops listening. */
   stopServing(): void {
-    this.#shared.listener.stop(this.space.id);
+    this.#listener.stop();
   }
 
   /** Why calls cannot reach an owner now. */
@@ -306,22 +290,36 @@ export class StoreNode {
     if (found === undefined) throw this.unreachable;
     this.#joinedEpoch = found.epoch;
     const { epoch, socket } = found;
-    this.#shared.watch.add({ space: this.space, epoch, socket, readAhead: this.#readAhead, head: () => this.#head() });
+    this.#watchLeader(epoch, socket);
     const { host, port } = found.owner;
-    const { database, schema, id } = this.space;
+    const { database, schema } = this.space;
     const connection = database.forThread();
-    const lookup = connection && { ...connection, text: `select address from "${schema}".space where id = ${id}` };
-    return { socket, owner: { host, port, space: id }, secret: this.#shared.secret, lookup };
+    const lookup = connection && { ...connection, text: `select address from "${schema}".head` };
+    return { socket, owner: { host, port }, secret: this.#secret, lookup };
+  }
+
+  /** Polls the database while `socket` is open, and destroys it once the leader of `epoch` has lost its lease or been replaced. */
+  #watchLeader(epoch: number, socket: Socket): void {
+    const check = async (): Promise<void> => {
+      if (socket.destroyed) return;
+      // A database outage says nothing about the leader, so keep the connection.
+      const head = await this.#head().catch(() => undefined);
+      if (head !== undefined && (head.epoch !== epoch || !head.isOwned)) socket.destroy();
+      if (socket.destroyed) return;
+      if (head !== undefined) this.#readAhead?.note(head.reader);
+      this.#watchLeader(epoch, socket);
+    };
+    this.#tools.clock.wakeAfter(Math.ceil(this.space.leaseMs / 4), () => void check(), false);
   }
 
   /** Where the thread of this process listens; undefined if it need not. See `lease-thread.ts`. */
   get threadAddress(): NetworkAddress | undefined {
-    return this.#shared.threadAddress;
+    return this.#threadAddress;
   }
 
   /** Whether the thread that listens at `address` says that its process computes. */
   async isComputing(address: NetworkAddress): Promise<boolean> {
-    return (await askThread(address, this.#shared.secret, this.#shared.tools.clock))?.isComputing === true;
+    return (await askThread(address, this.#secret, this.#tools.clock))?.isComputing === true;
   }
 
   /** As `Space.head`, but first renews the expired lease of an owner whose thread says that it computes. */
@@ -331,7 +329,7 @@ export class StoreNode {
     if (isOwned) this.#askedEpoch = undefined;
     const { thread } = JSON.parse(address ?? "{}") as Partial<Owner>;
     if (isOwned || thread === undefined || epoch === this.#askedEpoch) return head;
-    const answer = await askThread(thread, this.#shared.secret, this.#shared.tools.clock);
+    const answer = await askThread(thread, this.#secret, this.#tools.clock);
     if (answer?.epochs.includes(epoch)) await this.space.renew(epoch, 0).catch(throwStoreError);
     else this.#askedEpoch = epoch;
     return this.space.head();
@@ -343,19 +341,19 @@ export class StoreNode {
     if (found === undefined) return false;
     found.socket.destroy();
     const { host, port } = found.owner;
-    writeToken(this.directory, this.#shared.secret);
-    writePrivateFile(join(this.directory, portName), portFileContent(port, 0, host, this.space.id));
+    writeToken(this.directory, this.#secret);
+    writePrivateFile(join(this.directory, portName), portFileContent(port, 0, host));
     return true;
   }
 
-  /** As `#reach`, but it waits for an owner that starts or ends. That is usual, as processes hand spaces over to each other. */
+  /** As `#reach`, but it waits for an owner that starts or ends. */
   async #reachWhenServing(): Promise<Reached | undefined> {
-    const { clock } = this.#shared.tools;
+    const { clock } = this.#tools;
     const untilMs = clock.monotonicMs() + servingWaitMs;
     for (let isFirst = true; ; isFirst = false) {
       try {
         const found = await this.#reach();
-        // During a hand-over the space has no owner for a moment.
+        // There is briefly no leader during a failover.
         if (found !== undefined || isFirst || clock.monotonicMs() >= untilMs) return found;
       } catch (error) {
         const isChanging = this.#failure?.why === notServing && this.#failure.error === error;
@@ -379,7 +377,7 @@ export class StoreNode {
     if (!isOwned || address === undefined) return undefined;
     const owner = JSON.parse(address) as Owner;
     // This process has lost the answer when it took the space, or could not release it.
-    const socket = owner.node === this.#shared.id ? undefined : await this.#connect(epoch, owner);
+    const socket = owner.node === this.#id ? undefined : await this.#connect(epoch, owner);
     this.#failure = undefined;
     if (socket === undefined) this.#endedEpoch = epoch;
     return socket && { epoch, owner, socket };
@@ -412,14 +410,8 @@ export class StoreNode {
   }
 
   async #greet(address: NetworkAddress, node: string): Promise<Answer> {
-    const { secret, tools } = this.#shared;
     try {
-      const { socket, greeting: text } = await dialSecure(
-        { ...address, space: this.space.id },
-        secret,
-        tools.clock,
-        dialMs,
-      );
+      const { socket, greeting: text } = await dialSecure(address, this.#secret, this.#tools.clock, dialMs);
       const greeting = JSON.parse(text) as Greeting;
       if (greeting.node === node) return { kind: "greeted", socket, greeting };
       socket.destroy();
@@ -442,7 +434,7 @@ export class StoreNode {
   }
 
   #noteFailure(epoch: number, owner: Owner, why: string, hint: string): KronError {
-    const nowMs = this.#shared.tools.clock.monotonicMs();
+    const nowMs = this.#tools.clock.monotonicMs();
     const message = `The process that runs the timers cannot be reached at ${addressText(owner)}: ${why}`;
     const error = new KronError("KRON_UNREACHABLE", message, { hint });
     this.#failure = { epoch, sinceMs: this.#failure?.sinceMs ?? nowMs, why, error };
@@ -451,79 +443,23 @@ export class StoreNode {
   }
 
   #compareApplications({ application: theirs }: Greeting): void {
-    const { settings, tools } = this.#shared;
-    const own = tools.logger && applicationOf(settings);
+    const own = this.#tools.logger && applicationOf(this.#settings);
     if (own === undefined || theirs === undefined || own === theirs) return;
-    const message = `The applications "${own}" and "${theirs}" share the schema ${settings.schema}, and so their timers and tasks`;
+    const message = `The applications "${own}" and "${theirs}" share the schema ${this.space.schema}, and so their timers and tasks`;
     this.#warnOnce({ hint: twoApplicationsHint }, message);
   }
 
   #warnOnce(fields: object, message: string): void {
-    const { said, tools } = this.#shared;
-    if (!said.has(message)) tools.logger?.warn({ ...fields }, message);
-    said.add(message);
+    if (!this.#loggedWarnings.has(message)) this.#tools.logger?.warn({ ...fields }, message);
+    this.#loggedWarnings.add(message);
   }
 
-  /** Removes the directory. The node of timers without a tenant also closes what all share. */
+  /** Closes the database connections and removes the directory. */
   async close(): Promise<void> {
     this.stopServing();
     await this.#readAhead?.close();
-    if (this.space.id === 0) await Promise.all([this.#shared.thread?.close(), this.space.database.close()]);
+    await Promise.all([this.#thread?.close(), this.space.database.close()]);
     quietly(() => rmSync(this.directory, { recursive: true, force: true }));
-  }
-}
-
-/** A connection to the owner of a space. */
-interface Joined {
-  readonly space: Space;
-  readonly epoch: number;
-  readonly socket: Socket;
-  readonly readAhead: ReadAhead | undefined;
-  /** Renews the lease of an owner that computes. */
-  readonly head: () => Promise<Head>;
-}
-
-/** Cuts the connections to owners that have lost their lease, or were replaced. One statement asks about all spaces. */
-class OwnerWatch {
-  readonly #clock: Clock;
-  readonly #everyMs: number;
-  readonly #joined = new Set<Joined>();
-  #isWatching = false;
-
-  constructor(clock: Clock, everyMs: number) {
-    this.#clock = clock;
-    this.#everyMs = everyMs;
-  }
-
-  /** Watches an owner until the socket is closed. */
-  add(joined: Joined): void {
-    this.#joined.add(joined);
-    if (!this.#isWatching) this.#wait();
-  }
-
-  #wait(): void {
-    this.#isWatching = true;
-    this.#clock.wakeAfter(this.#everyMs, () => void this.#check(), false);
-  }
-
-  async #check(): Promise<void> {
-    for (const one of this.#joined) if (one.socket.destroyed) this.#joined.delete(one);
-    const joined = [...this.#joined];
-    const [first, ...others] = joined.map(({ space }) => space);
-    this.#isWatching = first !== undefined;
-    if (first === undefined) return;
-    // If the database is away, the owners may still be there.
-    const owners = await Space.ownersOf([first, ...others]).catch(() => undefined);
-    const check = async ({ space, epoch, socket, readAhead, head }: Joined): Promise<void> => {
-      const owner = owners?.get(space.id);
-      if (owner === undefined) {
-        const found = await head().catch(() => undefined);
-        if (found?.epoch !== epoch || !found.isOwned) socket.destroy();
-      } else if (owner.epoch !== epoch) socket.destroy();
-      else if (!socket.destroyed) readAhead?.note(owner.reader);
-    };
-    if (owners !== undefined) await Promise.all(joined.map(check));
-    this.#wait();
   }
 }
 
@@ -548,7 +484,7 @@ export function noTables(schema: string): KronError {
  * text changes with each start of the server, and must be read anew for each comparison. Rejects with `KRON_STORE_FAILED`.
  */
 async function identify({ database, schema }: Space): Promise<string> {
-  const table = `"${schema}".space`;
+  const table = `"${schema}".head`;
   const text = `select concat_ws(' ', extract(epoch from pg_postmaster_start_time()), oid, '${table}'::regclass::oid) as identity
     from pg_database where datname = current_database() and ${onPrimary(table)}`;
   return String((await database.query(text).catch(throwStoreError)).rows[0]?.identity);

@@ -52,8 +52,6 @@ export interface AttachedParts {
   readonly dial?: (() => Promise<Dialled>) | undefined;
   /** The attempts of this process, if they are older than this runtime and may outlast it. */
   readonly attempts?: AppAttempts | undefined;
-  /** Whether other processes regularly take over the runtime, so that a lost connection needs no warning. */
-  readonly isMoved?: boolean | undefined;
 }
 
 /** How long calls wait for a new connection, from the loss of the last one. */
@@ -346,7 +344,7 @@ export class Attached implements Runtime {
   }
 
   #noteLost(cause: KronError | undefined): void {
-    const { events, remoteEvents, settings, supervision, isMoved, dial } = this.#parts;
+    const { events, remoteEvents, settings, supervision, dial } = this.#parts;
     const away: Away = { kind: "away", sinceMs: this.#clock.monotonicMs(), stop: () => undefined };
     this.#way = away;
     remoteEvents.disconnect();
@@ -369,7 +367,7 @@ export class Attached implements Runtime {
       cancelAbort?.();
       reconnecting.stop();
     };
-    if (isMoved === true || this.#isClosing) return;
+    if (this.#isClosing) return;
     settings.logger.warn(
       { dataDir: this.#dataDir },
       "The process that runs the timers has ended, or cannot be reached",

@@ -155,11 +155,6 @@ export class EmbeddedRuntime implements Runtime {
     // Events are created here only if they have listeners, which is checked each time.
   }
 
-  /** As `Embedded.rest`. */
-  rest(waitMs: number): Promise<boolean> {
-    return this.#embedded.rest(waitMs);
-  }
-
   /** As `Embedded.leave`. */
   leave(): Promise<void> {
     return this.#embedded.leave().finally(() => this.#stopWaiting());

@@ -52,9 +52,6 @@ const abortGraceMs = 2_000;
 /** Time for the short runs of applications to end before this runtime does. */
 const handOverMs = 500;
 
-/** How long other processes get all runs that they can execute, before this one tries again to leave the log. */
-const leavingMs = 30_000;
-
 /** Called when an engine has loaded the snapshot, before it replays what follows. */
 export type OnReplay = (state: State) => OnApplied;
 
@@ -162,7 +159,7 @@ export class Embedded {
     const hasOwnFiles = parts.isTemporary !== true && settings.disk === undefined;
     const origin = hasOwnFiles ? directoryOrigin(directory, isReplica) : undefined;
     try {
-      // 1. Lock the log: the directory, or the space in a database.
+      // 1. Lock the log: the directory, or the log in a database.
       const log = await opening.lock(parts.lockJournal ?? lockOwnJournal);
       // 2. Load the state from the snapshot.
       const snapshot = await opening.loadSnapshot(log);
@@ -255,25 +252,7 @@ export class Embedded {
     this.#scheduled.endStart(this.engine.clock.monotonicMs());
   }
 
-  /**
-   * Begins no more runs, and waits up to `waitMs` until only other processes execute some. If that fails, runs begin again, and this resolves
-   * with false. Then other processes get the runs that they can execute for a while, so that a later call succeeds.
-   */
-  async rest(waitMs: number): Promise<boolean> {
-    const { apps } = this.engine;
-    if (await within(this.#clock, this.#step("pause"), waitMs)) return true;
-    this.engine.step("resume");
-    if (waitMs > 0) {
-      apps.arePreferred = true;
-      const stay = (): void => {
-        apps.arePreferred = false;
-      };
-      this.#clock.wakeAfter(leavingMs, stay, false);
-    }
-    return false;
-  }
-
-  /** Leaves the log to another process, after `rest`. Runs of other processes continue. */
+  /** Leaves the log to another process. Runs of other processes continue. */
   async leave(): Promise<void> {
     await within(this.#clock, Promise.all([this.#step("drain"), this.commands.settled()]), abortGraceMs);
     await this.closeNow();
@@ -381,7 +360,7 @@ export class Embedded {
   }
 
   /** Changes the state of the engine. Resolves when the attempts of this process and of its own applications have ended. */
-  async #step(event: "pause" | "retire" | "drain"): Promise<void> {
+  async #step(event: "retire" | "drain"): Promise<void> {
     const { engine } = this;
     await new Promise<void>((whenIdle) => engine.step(event, whenIdle));
     await engine.apps.whenIdle(({ isOwn }) => isOwn);

@@ -3,11 +3,11 @@
  * and a `Kron` before its start.
  */
 
-import { carryOut, type ImplementedName, tenantAsked } from "../api/implementations.ts";
+import { carryOut, type ImplementedName } from "../api/implementations.ts";
 import type { AnswerOf, InputOf } from "../api/operations.ts";
 import type { Asked } from "../api/reads.ts";
 import type { KronSettings } from "../config/kron-options.ts";
-import { type Tenant, tenantOf } from "../core/ids.ts";
+import type { StoreSettings } from "../config/store-options.ts";
 import type { Entry } from "../core/record.ts";
 import { State } from "../core/state/state.ts";
 import { Commands, type ScheduleResult } from "../engine/commands.ts";
@@ -45,17 +45,15 @@ export function filesEngine(
   return { engine, commands: new Commands(engine, Number.POSITIVE_INFINITY), history, events };
 }
 
-/** A copy of a directory or store in memory. Changes stay in it. Each space of a store is read with the first call for it. Must be closed. */
+/** A copy of a directory or store in memory. Changes stay in it. It is read on the first call. Must be closed. */
 export class FilesCopy implements TimerCalls {
   readonly #directory: string;
   readonly #settings: KronSettings;
   readonly #recurrences: Recurrences;
-  readonly #spaces = new Map<number, Promise<Asked>>();
-  /** The files of each space are removed when this is called. */
-  readonly #releases: (() => void)[] = [];
-  readonly #copies: Promise<unknown>[] = [];
-  /** All calls wait for the same promise, so they keep their order. */
-  #storeCode: ReturnType<typeof loadStoreCode> | undefined;
+  /** All calls wait for this one promise, so they keep their order. */
+  #loaded: Promise<Asked> | undefined;
+  /** Deletes the temporary copy of a store. */
+  #removeFiles: (() => Promise<void>) | undefined;
 
   constructor(directory: string, settings: KronSettings, recurrences: Recurrences) {
     this.#directory = directory;
@@ -64,43 +62,31 @@ export class FilesCopy implements TimerCalls {
   }
 
   async schedule(registration: Registration): Promise<ScheduleResult> {
-    return (await this.#of(tenantOf(registration.id))).commands.schedule(registration);
+    return (await this.#load()).commands.schedule(registration);
   }
 
   async ask<Name extends ImplementedName>(name: Name, input: InputOf<Name>): Promise<AnswerOf<Name>> {
-    return carryOut(await this.#of(tenantAsked(input)), name, input);
+    return carryOut(await this.#load(), name, input);
   }
 
   async close(): Promise<void> {
-    await Promise.allSettled(this.#spaces.values());
-    for (const release of this.#releases) release();
-    await Promise.allSettled(this.#copies);
+    await this.#loaded?.catch(nothing);
+    await this.#removeFiles?.();
   }
 
-  /** Rejects as `readDirectory` does. */
-  async #of(tenant: Tenant): Promise<Asked> {
-    const { store, random } = this.#settings;
-    if (store === undefined) return this.#once(0, () => this.#read(this.#directory));
-    this.#storeCode ??= loadStoreCode();
-    const [{ spaceOf }, { withStoreFiles }] = await this.#storeCode;
-    const space = spaceOf(tenant);
-    // History is read from the files when it is asked for, so they stay until `close`.
-    const read = (resolve: (asked: Asked) => void, reject: (error: unknown) => void): void => {
-      const keep = async (files: string): Promise<void> => {
-        const asked = await this.#read(files);
-        const released = new Promise<void>((release) => this.#releases.push(release));
-        resolve(asked);
-        await released;
-      };
-      this.#copies.push(withStoreFiles(store, random, space, keep).catch(reject));
-    };
-    return this.#once(space, () => new Promise(read));
+  /** Rejects as `readDirectory` and `copyStore` do. */
+  #load(): Promise<Asked> {
+    const { store } = this.#settings;
+    this.#loaded ??= store === undefined ? this.#read(this.#directory) : this.#readStore(store);
+    return this.#loaded;
   }
 
-  #once(space: number, read: () => Promise<Asked>): Promise<Asked> {
-    const reading = this.#spaces.get(space) ?? read();
-    this.#spaces.set(space, reading);
-    return reading;
+  /** History is read from the files on demand, so they stay until `close`. */
+  async #readStore(store: StoreSettings): Promise<Asked> {
+    const { copyStore } = await import("../postgres/store-files.ts");
+    const { directory, remove } = await copyStore(store, this.#settings.random);
+    this.#removeFiles = remove;
+    return this.#read(directory);
   }
 
   async #read(directory: string): Promise<Asked> {
@@ -115,10 +101,6 @@ export class FilesCopy implements TimerCalls {
     asked.engine.ledger.open(memoryLog(asked.engine), asked.engine);
     return asked;
   }
-}
-
-function loadStoreCode() {
-  return Promise.all([import("../postgres/tenant-shares.ts"), import("../postgres/store-files.ts")]);
 }
 
 /** Commits each entry in the turn in which it is proposed. */

@@ -13,9 +13,7 @@ import { visibleTo } from "../runners/environment.ts";
 import { ownFile } from "../system/own-file.ts";
 
 /** A log that the command line can read: in a directory, or in a schema of the database at `url`. */
-export type LogPlace =
-  | { readonly dataDir: string }
-  | { readonly url: string; readonly schema: string; readonly space: number };
+export type LogPlace = { readonly dataDir: string } | { readonly url: string; readonly schema: string };
 
 const readerPriority = 10;
 
@@ -47,7 +45,6 @@ function optionsOf(log: LogPlace): { readonly place: readonly string[]; readonly
   const url = new URL(log.url);
   const { password } = url;
   url.searchParams.set("schema", log.schema);
-  url.searchParams.set("space", String(log.space));
   // Other users of the machine can see the options.
   url.password = "";
   return {
@@ -65,7 +62,7 @@ function programPath(): string {
 }
 
 function journalEvent(line: string): JournalEvent {
-  const { version: _, space: __, index, ...event } = JSON.parse(line);
+  const { version: _, index, ...event } = JSON.parse(line);
   const { firstIndex, lastIndex } = event;
   return event.type === "DROPPED" ? { kind: "dropped", firstIndex, lastIndex } : { kind: "event", index, event };
 }

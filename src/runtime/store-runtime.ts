@@ -7,11 +7,17 @@
 import type { ImplementedName } from "../api/implementations.ts";
 import type { AnswerOf } from "../api/operations.ts";
 import { type InputOf, operations, takesRequestId } from "../api/operations.ts";
+import type { StoreSettings } from "../config/store-options.ts";
 import { isKronError, isUnanswered, KronError, outcomeUnknown } from "../core/errors.ts";
+import { isOneShot } from "../core/recurrence.ts";
 import type { ScheduleResult } from "../engine/commands.ts";
 import type { Registration } from "../engine/registration.ts";
 import type { Clock } from "../ports.ts";
-import type { StoreNode } from "../postgres/store-node.ts";
+import { type Database, throwStoreError } from "../postgres/database.ts";
+import type { ReadAhead } from "../postgres/read-ahead.ts";
+import { StoreClock } from "../postgres/store-clock.ts";
+import { findProblems } from "../postgres/store-facts.ts";
+import { StoreNode, twoApplicationsHint } from "../postgres/store-node.ts";
 import type { Callback } from "../runners/callback-context.ts";
 import { randomId, systemClock } from "../system/system.ts";
 import { pause } from "../system/waiting.ts";
@@ -27,8 +33,8 @@ import type { NamedFunction, Runtime } from "./runtime.ts";
 const startMsMax = 20_000;
 const pauseMs = 50;
 const retryMs = 1_000;
-/** Time for another process to take a space that was handed over. */
-const leftMs = 5_000;
+/** How long after startup we assume that the application is still declaring its timers. */
+const startupMs = 60_000;
 
 /** A `wait` is a read that takes any time. A `single change` must not be sent again once it may have arrived. */
 type CallKind = "read" | "wait" | "change" | "single change";
@@ -36,7 +42,7 @@ type CallKind = "read" | "wait" | "change" | "single change";
 /** Makes a call of a runtime. `isRepeated`: it was tried before. */
 type Make<Answer> = (runtime: Runtime, isRepeated: boolean) => Promise<Answer>;
 
-/** One of the processes that share a space of a store. */
+/** One of the processes that share a store. */
 export class StoreRuntime implements Runtime {
   readonly isFailed = false;
   readonly #parts: EmbeddedRuntimeParts;
@@ -54,38 +60,67 @@ export class StoreRuntime implements Runtime {
   #moving: Promise<void> | undefined;
   /** The pause of the calls that found no owner. They share it, and new calls join it, so that all keep their order. */
   #pausing: Promise<void> | undefined;
-  readonly #holdInMs: () => number;
-  /** Until then this process does not take back a space that it has handed over. */
-  #leftUntilMs = 0;
+  readonly #readAhead: ReadAhead;
+  /** Undefined with a virtual clock. */
+  readonly #storeClock: StoreClock | undefined;
+  /** IDs that this process has scheduled during startup. Set only while the leader might be a different application. */
+  #startupTimerIds: Set<string> | undefined;
   // These calls can be repeated without a further effect, as jobs have ids.
   readonly register = this.#relay("register");
   readonly finished = this.#relay("finished", "wait");
   readonly checkpoint = this.#relay("checkpoint");
   readonly figures = this.#relay("figures");
 
-  private constructor(node: StoreNode, parts: EmbeddedRuntimeParts, signal: AbortSignal, holdInMs: () => number) {
+  private constructor(node: StoreNode, parts: EmbeddedRuntimeParts, signal: AbortSignal) {
     this.#end = AbortSignal.any([signal, this.#closing.signal]);
     this.#node = node;
     this.#attempts = new AppAttempts({ ...parts.settings, threadAddress: node.threadAddress });
     this.#parts = { ...parts, store: node, attempts: this.#attempts };
-    const readAhead = node.offerToRead(parts.settings.logger);
-    this.#holdInMs = () => readAhead.waitMs(holdInMs());
+    this.#readAhead = node.offerToRead(parts.settings.logger);
+    this.#storeClock = parts.settings.clock instanceof StoreClock ? parts.settings.clock : undefined;
     this.#remoteEvents = AttachedEvents.withLog(parts.events, parts.settings.logger, node.log);
   }
 
+  /** Connects to the database, then leads or joins the leader. Rejects as `StoreNode.open` and `leadOrJoin` do. */
+  static async open(store: StoreSettings, parts: EmbeddedRuntimeParts, signal: AbortSignal): Promise<StoreRuntime> {
+    const { settings } = parts;
+    const { random, durability, logger } = settings;
+    const node = await StoreNode.open(store, { clock: systemClock(), random, logger, signal });
+    const { database } = node.space;
+    const clock = settings.clock.onIdle === undefined ? new StoreClock(settings.clock, database, logger) : undefined;
+    try {
+      const check = async (): Promise<void> => {
+        // Some poolers reject transactions. Find that out now, not when we first need one.
+        await database.transaction(() => Promise.resolve()).catch(throwStoreError);
+        if (durability.kind !== "everysec") await requireSafeCommits(database);
+        await clock?.measure();
+        await node.openThreadPort();
+      };
+      await database.whenThere(check, signal);
+      const withClock = { ...parts, settings: { ...settings, clock: clock ?? settings.clock } };
+      const runtime = await StoreRuntime.leadOrJoin(node, withClock, signal);
+      if (!runtime.hasEngine && store.application === undefined) runtime.#watchForReplacedTimers();
+      return runtime;
+    } catch (error) {
+      clock?.close();
+      await node.close();
+      throw error;
+    }
+  }
+
   /**
-   * Opens the space here, or joins the process that owns it. `holdInMs`: how long to leave a free space to other processes. Rejects
-   * with `KRON_UNREACHABLE`, with `KRON_STOPPED` when `signal` is aborted, and as `StoreNode.lockJournal` does.
+   * Becomes the leader, or joins the current one. Closing the runtime closes `node`. Rejects with `KRON_UNREACHABLE`, with `KRON_STOPPED`
+   * when `signal` is aborted, and as `StoreNode.lockJournal` does.
    */
-  static async open(
-    node: StoreNode,
-    parts: EmbeddedRuntimeParts,
-    signal: AbortSignal,
-    holdInMs: () => number = () => 0,
-  ): Promise<StoreRuntime> {
-    const runtime = new StoreRuntime(node, parts, signal, holdInMs);
+  static async leadOrJoin(node: StoreNode, parts: EmbeddedRuntimeParts, signal: AbortSignal): Promise<StoreRuntime> {
+    const runtime = new StoreRuntime(node, parts, signal);
     runtime.#continueWith(await runtime.#joinOrHold());
     return runtime;
+  }
+
+  /** This process's private temporary directory. */
+  get directory(): string {
+    return this.#node.directory;
   }
 
   get #isClosing(): boolean {
@@ -96,14 +131,42 @@ export class StoreRuntime implements Runtime {
     return this.#current?.hasEngine === true;
   }
 
-  schedule(registration: Registration, callback: Callback | undefined): Promise<ScheduleResult> {
+  async schedule(registration: Registration, callback: Callback | undefined): Promise<ScheduleResult> {
+    const { id, definition } = registration;
+    const isDeclaration = callback !== undefined && !isOneShot(definition) && this.#startupTimerIds?.has(id) === false;
+    if (isDeclaration) this.#startupTimerIds?.add(id);
     // The next owner must know whether the call was carried out.
-    const call = withRequestId(registration, this.#parts.settings.random);
-    return this.#do((runtime) => runtime.schedule(call, callback), "change");
+    const call = withRequestId(this.#toDatabaseTime(registration), this.#parts.settings.random);
+    const result = await this.#do((runtime) => runtime.schedule(call, callback), "change");
+    if (isDeclaration && result.action === "updated") this.#warnOfReplacedTimer(id);
+    return result;
   }
 
   enqueue(jobs: readonly Registration[], areIdsNew = false): Promise<readonly ScheduleResult[]> {
-    return this.#do((runtime, isRepeated) => runtime.enqueue(jobs, areIdsNew && !isRepeated), "change");
+    const adjusted = jobs.map((job) => this.#toDatabaseTime(job));
+    return this.#do((runtime, isRepeated) => runtime.enqueue(adjusted, areIdsNew && !isRepeated), "change");
+  }
+
+  /** The caller took its timestamp from this machine's clock. */
+  #toDatabaseTime(registration: Registration): Registration {
+    const aheadMs = this.#storeClock?.aheadMs ?? 0;
+    return aheadMs === 0 ? registration : { ...registration, askedAtMs: registration.askedAtMs - aheadMs };
+  }
+
+  /** A process that redefines a running leader's timer at startup may be a second application that shares the schema by accident. */
+  #watchForReplacedTimers(): void {
+    this.#startupTimerIds = new Set();
+    const stop = (): void => {
+      this.#startupTimerIds = undefined;
+    };
+    this.#clock.wakeAfter(startupMs, stop, false);
+  }
+
+  #warnOfReplacedTimer(timerId: string): void {
+    if (this.#startupTimerIds === undefined) return;
+    this.#startupTimerIds = undefined;
+    const message = `This process has replaced the timer "${timerId}" of a running one. If it is no new version, two applications share the schema ${this.#node.space.schema}`;
+    this.#parts.settings.logger.warn({ timerId, hint: twoApplicationsHint }, message);
   }
 
   ask<Name extends ImplementedName>(name: Name, input: InputOf<Name>): Promise<AnswerOf<Name>> {
@@ -155,8 +218,14 @@ export class StoreRuntime implements Runtime {
 
   async #close(end: (runtime: Runtime | undefined) => Promise<void>): Promise<void> {
     this.#closing.abort();
-    await this.#moving;
-    await end(this.#current).finally(() => this.#attempts.leave());
+    try {
+      await this.#moving;
+      await end(this.#current);
+    } finally {
+      this.#attempts.leave();
+      this.#storeClock?.close();
+      await this.#node.close();
+    }
   }
 
   /** The method `name` of the current runtime, for calls that may be repeated. */
@@ -233,10 +302,7 @@ export class StoreRuntime implements Runtime {
   }
 
   async #hold(successor?: Successor): Promise<EmbeddedRuntime> {
-    if (this.#clock.monotonicMs() < this.#leftUntilMs) {
-      throw new KronError("KRON_STORE_HELD", "Another process runs these timers now");
-    }
-    const waitMs = this.#holdInMs();
+    const waitMs = this.#readAhead.waitMs();
     if (waitMs > 0) await pause(this.#clock, waitMs, this.#end);
     if (this.#isClosing && this.#attempts.ends.length === 0) throw stoppedEarly();
     const { onReplay } = this.#remoteEvents;
@@ -255,7 +321,6 @@ export class StoreRuntime implements Runtime {
         const { socket, ...route } = await this.#node.dial();
         return { socket, route: { kind: "store", ...route } };
       },
-      isMoved: this.#node.space.id > 0,
       takeOver: async (successor) => {
         const runtime = await this.#hold(successor);
         // A process that shuts down takes the log only to record its last ends.
@@ -265,30 +330,19 @@ export class StoreRuntime implements Runtime {
     });
   }
 
-  /** Leaves the space to another process, if no run is running within `waitMs`. Meanwhile no run begins. Resolves with whether it did. */
-  async handOver(waitMs: number): Promise<boolean> {
-    const before = this.#current;
-    if (this.#isDraining || !(before instanceof EmbeddedRuntime) || !(await before.rest(waitMs))) return false;
-    if (this.#isClosing || this.#current !== before) return false;
-    this.#leftUntilMs = this.#clock.monotonicMs() + leftMs;
-    await this.#joinAgain(before, () => before.leave());
-    return true;
-  }
-
-  /** Closes the engine here and joins another process, or opens the space again if there is none. */
-  #joinAgain(before: EmbeddedRuntime, end: () => Promise<void>): Promise<void> {
-    const moving = this.#leave(before, end).finally(() => {
+  /** Closes the engine here and joins another process, or takes the lead again if there is none. */
+  #joinAgain(before: EmbeddedRuntime): void {
+    const moving = this.#leave(before).finally(() => {
       // The next runtime may have lost the log at once.
       if (this.#moving === moving) this.#moving = undefined;
     });
     this.#moving = moving;
-    return moving;
   }
 
-  async #leave(before: EmbeddedRuntime, end: () => Promise<void>): Promise<void> {
+  async #leave(before: EmbeddedRuntime): Promise<void> {
     const { logger } = this.#parts.settings;
     this.#current = undefined;
-    await end().catch((err: unknown) => logger.warn({ err }, "The runtime could not be closed properly"));
+    await before.closeNow().catch((err: unknown) => logger.warn({ err }, "The runtime could not be closed properly"));
     // Pending `schedule` calls have been carried out.
     const { callbacks } = before;
     this.#remoteEvents.notePassed(before.appliedIndex);
@@ -320,10 +374,7 @@ export class StoreRuntime implements Runtime {
 
   async #begin(runtime: EmbeddedRuntime | Attached, callbacks: ReadonlyMap<string, Callback>): Promise<void> {
     const { logger } = this.#parts.settings;
-    const { id } = this.#node.space;
-    if (runtime instanceof EmbeddedRuntime) {
-      logger[id === 0 ? "warn" : "debug"]({ space: id }, "This process runs the timers of the store now");
-    }
+    if (runtime instanceof EmbeddedRuntime) logger.warn({}, "This process runs the timers of the store now");
     await runtime.register(callbacks);
     for (const [name, task] of this.#tasks) runtime.task(name, task);
     this.#continueWith(runtime);
@@ -341,7 +392,7 @@ export class StoreRuntime implements Runtime {
       if (this.#current !== runtime || this.#isClosing) return;
       const { logger } = this.#parts.settings;
       logger.warn({ reason: error.message }, "This process no longer runs the timers, and joins the one that does");
-      void this.#joinAgain(runtime, () => runtime.closeNow());
+      this.#joinAgain(runtime);
     });
   }
 
@@ -358,4 +409,10 @@ export class StoreRuntime implements Runtime {
 /** Whether no owner has carried a call out, so that the next one may. */
 function isNotReceived(error: unknown): boolean {
   return isKronError(error) && ["KRON_NOT_LEADER", "KRON_STOPPED", "KRON_UNREACHABLE"].includes(error.code);
+}
+
+/** Throws `KRON_STORE_UNUSABLE` if the database could lose committed changes in a crash. */
+async function requireSafeCommits(database: Database): Promise<void> {
+  const problem = (await findProblems(database)).find(({ name }) => name === "synchronous_commit");
+  if (problem !== undefined) throw new KronError("KRON_STORE_UNUSABLE", problem.message, { hint: problem.hint });
 }

@@ -14,7 +14,6 @@ const events: readonly EngineEvent[] = [
   "lead",
   "leadPaused",
   "yield",
-  "pause",
   "resume",
   "retire",
   "drain",
@@ -24,14 +23,14 @@ const events: readonly EngineEvent[] = [
 
 /** The state after each event, in the order of `events`; "-": it stays. */
 const expected: Readonly<Record<EngineState, string>> = {
-  new: "      following -       -      -         -      -       -        -        stopped failed",
-  following: "-         running paused -         -      -       -        -        stopped failed",
-  paused: "   -         -       -      following -      running retiring draining stopped failed",
-  running: "  -         -       -      following paused -       retiring draining stopped failed",
-  retiring: " -         -       -      following -      -       -        draining stopped failed",
-  draining: " -         -       -      following -      -       -        -        stopped failed",
-  stopped: "  -         -       -      -         -      -       -        -        -       failed",
-  failed: "   -         -       -      -         -      -       -        -        -       -",
+  new: "      following -       -      -         -       -        -        stopped failed",
+  following: "-         running paused -         -       -        -        stopped failed",
+  paused: "   -         -       -      following running retiring draining stopped failed",
+  running: "  -         -       -      following -       retiring draining stopped failed",
+  retiring: " -         -       -      following -       -        draining stopped failed",
+  draining: " -         -       -      following -       -        -        stopped failed",
+  stopped: "  -         -       -      -         -       -        -        -       failed",
+  failed: "   -         -       -      -         -       -        -        -       -",
 };
 
 /** The events that bring a new engine into each state. */

@@ -1,7 +1,6 @@
 import { equal, is, match } from "uvu/assert";
 import { carryOut } from "../../src/api/implementations.ts";
 import type { InputOf } from "../../src/api/operations.ts";
-import { copyPauses, type PauseSpace } from "../../src/api/pause-spaces.ts";
 import type { Asked } from "../../src/api/reads.ts";
 import { ofTenant } from "../../src/core/ids.ts";
 import { Kind } from "../../src/core/record.ts";
@@ -17,12 +16,10 @@ function askedOf({ engine, commands, source }: EngineRig): Asked {
   return { engine, commands, history: source, events: new EventHub({ has: () => false, emit: () => undefined }) };
 }
 
-function spaceOf(rig: EngineRig): PauseSpace {
-  return (name, input) => rig.settle(carryOut(askedOf(rig), name, input));
-}
-
-const pause = (rig: EngineRig, input: InputOf<"all.pause"> = {}) => spaceOf(rig)("all.pause", input);
-const resume = (rig: EngineRig, input: InputOf<"all.resume"> = {}) => spaceOf(rig)("all.resume", input);
+const pause = (rig: EngineRig, input: InputOf<"all.pause"> = {}) =>
+  rig.settle(carryOut(askedOf(rig), "all.pause", input));
+const resume = (rig: EngineRig, input: InputOf<"all.resume"> = {}) =>
+  rig.settle(carryOut(askedOf(rig), "all.resume", input));
 
 function enqueue(rig: EngineRig, tenant: string | undefined, ...ids: string[]): Promise<unknown> {
   const jobs = ids.map((id) => ({ id, task: "mail" }));
@@ -181,14 +178,6 @@ test("a wrong end or reason is refused", async () => {
   for (const input of wrong) is(await codeOf(() => pause(rig, input)), "KRON_OPTION_INVALID");
   is(await codeOf(() => pause(rig, { for: "soon" })), "KRON_DURATION_INVALID");
   equal(rig.engine.data.pauses.all, []);
-});
-
-test("copyPauses() gives a space the pauses of the first one", async () => {
-  const [first, other] = [new EngineRig(), new EngineRig()];
-  await pause(first, { for: "1h", reason: "move" });
-  await pause(other, { tenant: "acme" });
-  await copyPauses(spaceOf(other), other.engine.data.pauses.all, first.engine.data.pauses.all);
-  equal(other.engine.data.pauses.all, first.engine.data.pauses.all);
 });
 
 test.run();

@@ -1,6 +1,6 @@
 /** The `kron` command with `--store`, beside an application and without one. */
 
-import { equal, is, match } from "uvu/assert";
+import { equal, is, match, ok } from "uvu/assert";
 import type { JournalEvent } from "../../src/api/event-feeds.ts";
 import type { TaskView } from "../../src/api/results.ts";
 import type { TimerView } from "../../src/core/views.ts";
@@ -88,22 +88,19 @@ test("events -f shows what happened between two leaders exactly once", async () 
   equal(following.stdout.match(/before|between|after/g), ["before", "between", "after"]);
 });
 
-test("events has all spaces in the order of time, and -f also a space that is new", async () => {
+test("events shows all tenants in log order, including new ones with -f", async () => {
   const store = `${server.url}?schema=events`;
   const application = make({ dataDir: undefined, store });
   await application.start();
   const later = { task: "mail", after: "1h" };
   const add = async (tenant: string | null, id: string): Promise<void> => {
     await (tenant === null ? application : application.tenant(tenant)).schedule(id, later);
-    const nowMs = Date.now();
-    await until(() => Date.now() > nowMs, "the next millisecond");
   };
   await add("acme", "first");
   await add(null, "second");
   await add("acme", "third");
   const events = ["events", "--type", "TIMER_CREATED", "--jsonl", "--store", store];
-  const shownIn = (text: string): string[] =>
-    [...text.matchAll(/"space":(\d+).*"timerId":"(?:\w+␟)?(\w+)"/g)].map(([, space, id]) => `${id} ${space !== "0"}`);
+  const shownIn = (text: string): string[] => text.match(/first|second|third|fourth|fifth/g) ?? [];
   const following = new KronProcess([...events, "-f", "-n", "2"]);
   await following.printed(/(third)/);
   await add("acme", "fourth");
@@ -113,21 +110,18 @@ test("events has all spaces in the order of time, and -f also a space that is ne
   await application.pauseAll();
   following.child.kill("SIGINT");
   await Promise.all([following.ended(), application.shutdown()]);
-  const all = ["first true", "second false", "third true", "fourth true", "fifth true"];
+  const all = ["first", "second", "third", "fourth", "fifth"];
   equal(shownIn(following.stdout), all.slice(1));
   equal(shownIn(kron(events).stdout), all);
   is(kron(["events", "--store", store]).stdout.match(/ALL_PAUSED/g)?.length, 1);
-  const refused = kron([...events, "--after", "1"]);
-  is(refused.exitCode, 2);
-  match(refused.stderr, /An index belongs to one space/);
-  equal(shownIn(kron([...events.slice(0, -1), `${store}&space=0`, "--after", "0"]).stdout), ["second false"]);
+  equal(shownIn(kron([...events, "--after", "0"]).stdout), all);
   // So an application reads the events that it has missed.
   const missed: JournalEvent[] = [];
-  const read = pastReader({ url: server.url, schema: "events", space: 0 }, "TIMER_CREATED");
+  const read = pastReader({ url: server.url, schema: "events" }, "TIMER_CREATED");
   await read(1, 1_000, (past) => void missed.push(past), new AbortController().signal);
   equal(
-    missed.map((past) => past.kind === "event" && Object.keys(past.event)),
-    [["type", "timerId", "atMs"]],
+    missed.map((past) => past.kind === "event" && shownIn(JSON.stringify(past.event))[0]),
+    all,
   );
 });
 
@@ -140,28 +134,16 @@ test("timers of tenants are listed, changed and examined, beside an application 
       items: { tenant: string }[];
     };
     equal([...new Set(items.map(({ tenant }) => tenant))].sort(), ["acme", "globex"]);
-    const { verdict, tenants } = kronJson(["doctor", "--store", store]) as Record<string, unknown>;
-    const { spaces } = kronJson(["store", "status", "--store", store]) as { spaces: { space: number }[] };
-    equal(
-      spaces.map(({ space }) => space),
-      [0, 10, 11],
-    );
-    equal([verdict, (tenants as { verdict: string }[]).map((one) => one.verdict)], ["ok", ["ok", "ok"]]);
+    is(kronJson(["doctor", "--store", store]).verdict, "ok");
+    ok(Number(kronJson(["store", "status", "--store", store]).entries) > 0);
   };
   check();
   match(kron(["runtime", "status", "--store", store]).stdout, /\nstore: +postgres:[\s\S]*\ntimers: +2,/);
-  const examined = kron(["doctor", "--store", store]).stdout.match(/^space +\d+|^no problems/gm);
-  equal(
-    examined?.map((line) => line.replace(/ +/, " ")),
-    ["space 10", "space 11", "space 0", "no problems"],
-  );
-  match(kron(["journal", "dump", "--store", store]).stderr, /about timers without a tenant; .* space 10, 11/);
-  match(kron(["export", "--store", `${store}&space=11`]).stdout, /acme/);
-  const file = `${freshDirectory()}.backup`;
-  const refused = kron(["backup", file, "--store", store]);
-  is(refused.exitCode, 2);
-  match(refused.stderr, /in spaces 0, 10, 11: .*\n.*pg_dump/);
-  is(kron(["backup", file, "--store", `${store}&space=11`]).exitCode, 0);
+  for (const command of [["journal", "dump"], ["export"]]) {
+    const { stdout } = kron([...command, "--store", store]);
+    ok(stdout.includes("acme") && stdout.includes("globex"), command.join(" "));
+  }
+  is(kron(["backup", `${freshDirectory()}.backup`, "--store", store]).exitCode, 0);
   is(kron(["timer", "pause", "acme\u241ftick", "--store", store]).exitCode, 0);
   // A run that has begun continues. If the application were killed meanwhile, the run would stay open.
   const status = ["timer", "status", "acme\u241ftick", "--store", store];
@@ -191,7 +173,7 @@ test("timers of tenants are listed, changed and examined, beside an application 
   await end(last);
 });
 
-test("the cursor of a search continues in all spaces, and a dry run of a retry needs no application", async () => {
+test("the cursor of a search continues across tenants, and a dry run of a retry needs no application", async () => {
   const store = `${server.url}?schema=paged`;
   const source = make({ dataDir: undefined, store });
   source.task("mail", { retry: false }, () => Promise.reject(new Error("refused")));
@@ -208,7 +190,6 @@ test("the cursor of a search continues in all spaces, and a dry run of a retry n
     more = typeof next === "string" ? ["--cursor", next] : undefined;
   }
   equal(pages, ["4,3", "2,1", "0"]);
-  match(kron(["search", "--cursor", "f3", "--store", store]).stderr, /Expected --cursor to be that of an earlier/);
   match(
     kron(["timer", "retry", "--task", "mail", "--dry-run", "--store", store]).stdout,
     /^5 timers would be retried/m,
@@ -254,24 +235,6 @@ test("an export has the timers of all tenants, and an import puts each where it 
   await target.shutdown();
 });
 
-test("a dry run of an import uses no space of tenants", async () => {
-  const store = `${server.url}?schema=dry`;
-  const target = make({ dataDir: undefined, store });
-  await target.start();
-  await target.shutdown();
-  const dataDir = freshDirectory();
-  const source = make({ dataDir });
-  await source.start();
-  await source.tenant("acme").schedule("digest", { cron: "0 8 * * *" }, () => undefined);
-  await source.shutdown();
-  const lines = kron(["export", "--data-dir", dataDir]).stdout;
-  match(kron(["import", "--store", store, "--dry-run"], {}, lines).stdout, /1 created/);
-  const database = Database.open(server.url);
-  const { rows } = await database.query("select id from dry.space where epoch > 0");
-  await database.close();
-  equal(rows, [{ id: 0 }]);
-});
-
 test("an import beside an application gives it the timers", async () => {
   const application = await startApplication(server.url, "running", "1h");
   const store = `${server.url}?schema=running`;
@@ -311,7 +274,7 @@ test("a command that cannot reach the application reads the database, changes no
   const application = await startApplication(server.url, "walled", "1h");
   const store = `${server.url}?schema=walled`;
   const database = Database.open(server.url);
-  await database.query(`update walled.space set address = (address::jsonb || '{"port":1,"machine":""}')::text`);
+  await database.query(`update walled.head set address = (address::jsonb || '{"port":1,"machine":""}')::text`);
   await database.close();
   equal(idsAt(store), ["tick"]);
   const { exitCode, stdout, stderr } = kron(["timer", "pause", "tick", "--store", store]);

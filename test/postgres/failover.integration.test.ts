@@ -2,8 +2,6 @@
 
 import { equal, is, match, ok } from "uvu/assert";
 import { Database } from "../../src/postgres/database.ts";
-import { TenantShares } from "../../src/postgres/tenant-shares.ts";
-import { systemRandom } from "../../src/system/system.ts";
 import { until } from "../support/deadline.ts";
 import { Relay } from "../support/link.ts";
 import { PostgresServer, postgresMissing } from "../support/postgres-server.ts";
@@ -83,14 +81,13 @@ test("no acknowledged job is lost or runs twice when a synchronous standby takes
   await pair.remove();
 });
 
-test("a dump from a standby succeeds however often an idle owner renews its lease, and shares out tenants", async () => {
+test("a dump from a standby succeeds however often an idle owner renews its lease", async () => {
   const primary = await PostgresServer.start("fsync=off", "max_standby_streaming_delay=0");
   const space = await freshSpace(primary);
   const epoch = (await space.take())?.epoch ?? 0;
-  const shares = new TenantShares(space.database, space.schema, systemRandom());
   const standby = await primary.startStandby(primary.port);
   const snapshot = await standby.openSnapshot();
-  for (let times = 0; times < 500; times += 1) await Promise.all([space.renew(epoch, 0), shares.meet(1)]);
+  for (let times = 0; times < 500; times += 1) await space.renew(epoch, 0);
   // The last statement makes the server send all before it.
   const end = await primary.sql("vacuum; create table last (); select pg_current_wal_flush_lsn()");
   await until(

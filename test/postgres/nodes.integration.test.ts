@@ -146,7 +146,7 @@ test("an owner that cannot be reached keeps the timers, and the error names its 
   const tools = { clock: systemClock(), random: systemRandom() };
   const other = await StoreNode.open(readStore({ url: stores.url, schema: "walled" }), tools);
   const failureWith = async (change: string): Promise<string> => {
-    await stores.pool.query(`update walled.space set address = (address::jsonb ${change})::text where id = 0`);
+    await stores.pool.query(`update walled.head set address = (address::jsonb ${change})::text`);
     const failure = await failureOf(other.dial());
     is(await other.endedOwner(), undefined);
     return failure;
@@ -222,7 +222,7 @@ test("a process that listens on all addresses publishes one of them, and one wit
   const listen = `0.0.0.0:${await freePort()}`;
   const [owner, other] = [node("wide", { listen }), node("wide", { listen })];
   await Promise.all([owner.start(), other.start()]);
-  const { rows } = await stores.pool.query("select address from wide.space where id = 0");
+  const { rows } = await stores.pool.query("select address from wide.head");
   ok(JSON.parse(String(rows[0]?.address)).host !== "0.0.0.0");
   match(await failureOf(node("taken", { listen }).start()), /^KRON_LISTEN_FAILED: .*\n.*store.listen/);
   for (const kron of [owner, other]) await kron.shutdown();

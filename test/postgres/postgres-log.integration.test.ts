@@ -202,7 +202,7 @@ test("a log that another process took over while it was read is held, not damage
   const tools = { clock, random: systemRandom(), disk: nodeDisk, report: () => undefined };
   const options = { ...tools, directory, profile: "standard", durability: { kind: "always" } } as const;
   const locked = await PostgresJournal.lock(space, undefined, options);
-  await space.database.query(`select setval('${space.schema}.lease_0', 0)`);
+  await space.database.query(`select setval('${space.schema}.lease', 0)`);
   const next = await own(space);
   next.log.propose(entryOf(1));
   await next.log.drain();

@@ -88,7 +88,7 @@ test("the pod gets ready, and ends at SIGTERM", async () => {
   try {
     await until(async () => (await statusOf("/ready")) === 200, "it is ready");
     is(await statusOf("/alive"), 200);
-    is((await stores.pool.query("select from preview_42.space")).rows.length > 0, true);
+    is((await stores.pool.query("select from preview_42.head")).rows.length > 0, true);
   } finally {
     pod.kill("SIGTERM");
   }

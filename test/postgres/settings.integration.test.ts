@@ -140,7 +140,7 @@ test("tables without any rows, as from a dump of the schema alone, are a new sto
   await useStore({ url }, application);
   await application.query("truncate kron.store");
   is(await codeOf(() => node({ url }).start()), "KRON_JOURNAL_CORRUPT");
-  await application.query("truncate kron.space, kron.log, kron.snapshot, kron.history, kron.witness");
+  await application.query("truncate kron.head, kron.log, kron.snapshot, kron.history, kron.witness");
   await useStore({ url }, application);
   await application.close();
 });

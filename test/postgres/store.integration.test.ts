@@ -61,15 +61,6 @@ async function checkOrder(timers: Pick<Kron, "trigger">): Promise<void> {
 
 test.skipRest(postgresMissing);
 
-test("calls keep their order while the space of their tenant opens", async () => {
-  const make = stores.make();
-  const [owner, other] = [make(), make()];
-  for (const kron of [owner, other]) await kron.start();
-  await owner.tenant("acme").schedule("t", { task: "none", every: "1h", overlap: "allow" });
-  await checkOrder(other.tenant("acme"));
-  for (const kron of [other, owner]) await kron.shutdown();
-});
-
 test("calls keep their order while their process has lost the log", async () => {
   let checked: Promise<void> | undefined;
   const warn = (_: object, message: string): void => {
@@ -254,13 +245,13 @@ test("while a copy is overdue, another process reads the log ahead, and takes ov
     // Copies can be read, but not written.
     await query(`lock table ${stores.schema}.snapshot in exclusive mode`);
     await fill(owner, 5);
-    await until(() => hasRow("space where reader <> ''"), "there is a reader");
+    await until(() => hasRow("head where reader <> ''"), "there is a reader");
     await add("late");
     await owner.shutdown();
     await until(() => starts.length === 2, "the reader has taken over");
   });
   await reader.checkpoint();
-  is(await hasRow("space where reader is not null"), false);
+  is(await hasRow("head where reader is not null"), false);
   await reader.shutdown();
   await last.start();
   for (const id of ["copied", "logged", "late"])

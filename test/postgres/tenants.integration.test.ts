@@ -1,27 +1,16 @@
-/** Tenants are spread over spaces of the database, which the processes share out among themselves. */
+/** Tenants on PostgreSQL. They all share one log, so limits and pauses apply across them. */
 
-import { equal, is, match, ok } from "uvu/assert";
-import type { Kron } from "../../src/index.ts";
-import { spaceOf, TenantShares } from "../../src/postgres/tenant-shares.ts";
-import { systemRandom } from "../../src/system/system.ts";
+import { equal, is, match } from "uvu/assert";
 import { until } from "../support/deadline.ts";
 import { postgresMissing } from "../support/postgres-server.ts";
 import { silent } from "../support/runtimes.ts";
 import { suite } from "../support/suite.ts";
-import { type Application, checkEverySecond, checkOnce, end, startApplication } from "./applications.ts";
+import { type Application, checkOnce, end, startApplication } from "./applications.ts";
 import { Stores } from "./stores.ts";
 
 const test = suite("postgres tenants");
-const names = Array.from({ length: 1_000 }, (_, n) => `tenant-${n}`);
-/** One in each of eight spaces. */
-const tenants = Array.from({ length: 8 }, (_, at) => names.find((name) => spaceOf(name) === at + 1) ?? "");
+const tenants = Array.from({ length: 8 }, (_, n) => `tenant-${n}`);
 const stores = new Stores(test);
-
-/** How many spaces of tenants each process has, the fewest first. */
-async function sharesOf(schema: string): Promise<number[]> {
-  const text = `select count(*)::int as count from ${schema}.space where id > 0 and address is not null group by address`;
-  return (await stores.pool.query(text)).rows.map(({ count }) => Number(count)).sort((a, b) => a - b);
-}
 
 test.skipRest(postgresMissing);
 
@@ -48,7 +37,7 @@ test("each runtime has the timers of all tenants, and those without a tenant are
   await Promise.all([first.shutdown(), second.shutdown()]);
 });
 
-test("a pause of everything holds the spaces of all tenants, also new ones", async () => {
+test("a pause of everything applies to all tenants, including new ones", async () => {
   const make = stores.make();
   const [first, second] = [make(), make()];
   const [old = "", fresh = ""] = tenants;
@@ -66,137 +55,41 @@ test("a pause of everything holds the spaces of all tenants, also new ones", asy
   await Promise.all([first.shutdown(), second.shutdown()]);
 });
 
-test("concurrency counts for each space by itself", async () => {
-  const kron = stores.make({ concurrency: 1 })();
-  const begun: (string | null)[] = [];
+/** Enqueues one blocking job per tenant on two processes, and checks how many `limit` lets start. */
+async function checkStarts(limit: { concurrency: number } | { rate: string }, expected: number): Promise<void> {
+  const make = stores.make();
+  const [leader, follower] = [make(), make()];
+  let startCount = 0;
   let finish = (): void => undefined;
-  const over = new Promise<void>((resolve) => {
+  const finished = new Promise<void>((resolve) => {
     finish = resolve;
   });
-  kron.task("wait", ({ tenant }) => {
-    begun.push(tenant);
-    return over;
-  });
-  await kron.start();
-  const [one = "", other = ""] = tenants;
-  const jobs = [one, one, other].map((tenant) => kron.tenant(tenant).enqueue("wait"));
-  await until(() => begun.includes(one) && begun.includes(other), "a run in each space");
-  is(begun.length, 2);
-  finish();
-  for (const job of jobs) await (await job).finished();
-  await kron.shutdown();
-});
-
-test("without tenants there are no tables for them", async () => {
-  const make = stores.make();
-  const kron = make();
-  await kron.start();
-  await kron.schedule("own", { after: "1h" }, silent);
-  const text = "select tablename from pg_tables where schemaname = $1 and tablename like 'space\\__%'";
-  const { rows } = await stores.pool.query(text, [stores.schema]);
-  await kron.shutdown();
-  equal(rows, []);
-});
-
-test("a process that joins gets some of the spaces, and the others take over when it ends", async () => {
-  const make = stores.make();
-  const schema = stores.schema;
-  const counts = new Map<string, number>();
-  const start = async (): Promise<Kron> => {
-    const kron = make();
-    for (const tenant of tenants) {
-      await kron.tenant(tenant).schedule("tick", { cron: "* * * * * *" }, ({ scheduledAtMs }) => {
-        const key = `${tenant} ${scheduledAtMs}`;
-        counts.set(key, (counts.get(key) ?? 0) + 1);
-      });
-    }
-    await kron.start();
-    return kron;
-  };
-  const nodes = [await start()];
-  equal(await sharesOf(schema), [8]);
-  nodes.push(await start());
-  await until(async () => String(await sharesOf(schema)) === "4,4", "two have four each");
-  nodes.push(await start(), await start());
-  await until(async () => String(await sharesOf(schema)) === "2,2,2,2", "four have two each");
-  await nodes[0]?.shutdown();
-  await until(async () => (await sharesOf(schema)).reduce((sum, count) => sum + count, 0) === 8, "none is left alone");
-  const before = counts.size;
-  await until(() => counts.size >= before + 2 * tenants.length, "all continue");
-  const histories = await Promise.all(tenants.map((tenant) => nodes[1]?.tenant(tenant).history("tick")));
-  await Promise.all(nodes.slice(1).map((kron) => kron.shutdown()));
-  ok([...counts.values()].every((count) => count === 1));
-  for (const history of histories) checkEverySecond(history ?? []);
-});
-
-test("a space with constant runs moves to a process that joins, without interrupting them", async () => {
-  const make = stores.make();
-  const schema = stores.schema;
-  const attempts: number[] = [];
-  const endLast = new Map<unknown, () => void>();
-  let isOver = false;
-  const start = async (): Promise<Kron> => {
-    const kron = make();
-    // Each run lasts until the next one of its tenant has begun.
-    kron.task("work", async ({ attempt, tenant }) => {
-      attempts.push(attempt);
-      endLast.get(tenant)?.();
-      if (!isOver) await new Promise<void>((resolve) => endLast.set(tenant, resolve));
+  for (const kron of [leader, follower]) {
+    kron.task("limited", limit, () => {
+      startCount += 1;
+      return finished;
     });
+    kron.task("marker", () => undefined);
     await kron.start();
-    return kron;
-  };
-  const first = await start();
-  for (const tenant of tenants.slice(0, 2)) {
-    for (const id of ["one", "two"]) {
-      await first.tenant(tenant).schedule(id, { every: "20ms", overlap: "skip", task: "work" });
-    }
   }
-  await until(() => attempts.length > 10, "runs");
-  const second = await start();
-  await until(async () => String(await sharesOf(schema)) === "1,1", "each has one");
-  const before = attempts.length;
-  await until(() => attempts.length > before + 20, "runs continue");
-  isOver = true;
-  for (const resolve of endLast.values()) resolve();
-  await Promise.all([first.shutdown(), second.shutdown()]);
-  equal(new Set(attempts), new Set([1]));
-});
+  await Promise.all(tenants.map((tenant) => follower.tenant(tenant).enqueue("limited")));
+  // Jobs start in order, so once a later job has finished, only the limit can be holding the earlier ones back.
+  for (const tenant of tenants) await (await follower.tenant(tenant).enqueue("marker")).finished();
+  await until(() => startCount >= expected, "the first jobs have started");
+  const runs = (await Promise.all(tenants.map((tenant) => leader.tenant(tenant).runs()))).flat();
+  const counts = [startCount, runs.filter(({ state }) => state === "running").length];
+  finish();
+  await Promise.all([leader.shutdown(), follower.shutdown()]);
+  equal(counts, [expected, expected]);
+}
 
-test("a process that has taken the spaces of a killed one gives none of them back to it", async () => {
-  const kron = stores.make()();
-  await kron.start();
-  await kron.shutdown();
-  const node = () => new TenantShares(stores.pool, stores.schema, systemRandom());
-  const [survivor, killed, next] = [node(), node(), node()];
-  const gives = async (spaces: number): Promise<boolean> => {
-    await survivor.meet(spaces);
-    return survivor.hasTooMany(spaces);
-  };
-  await gives(2);
-  await killed.meet(2);
-  equal([await gives(4), await gives(4)], [false, false]);
-  await next.meet(0);
-  is(await gives(4), true);
-});
+test("a task's concurrency limit holds across tenants in each process", () => checkStarts({ concurrency: 1 }, 2));
 
-test("a new process gives no space to one that was killed just before its start", async () => {
-  const kron = stores.make()();
-  await kron.start();
-  await kron.shutdown();
-  const node = () => new TenantShares(stores.pool, stores.schema, systemRandom());
-  const [killed, fresh] = [node(), node()];
-  await killed.meet(2);
-  for (let looks = 0; looks < 2; looks++) {
-    await fresh.meet(4);
-    is(fresh.hasTooMany(4), false);
-  }
-});
+test("a task's rate limit holds across tenants and processes", () => checkStarts({ rate: "1/1h" }, 1));
 
-test("the spaces of a process that is killed continue in the others", async () => {
+test("every tenant's timers continue after the leader is killed", async () => {
   const start = (): Promise<Application> => startApplication(stores.url, "killed", "1h", tenants);
   const [first, ...others] = [await start(), await start(), await start()];
-  await until(async () => (await sharesOf("killed")).length === 3, "each process has spaces");
   await end(first as Application);
   const stillRuns = (tenant: string, from: readonly number[]): boolean =>
     others.reduce((sum, one, at) => sum + countOf(one, tenant, from[at]), 0) > 2;

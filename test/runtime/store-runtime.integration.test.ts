@@ -43,18 +43,19 @@ const prepare = async (schema: string) => {
   return { node, parts, told };
 };
 
-test("a runtime that is closed while it leaves a space to others does not open it", async () => {
+test("a runtime that is closed while it waits for the reader to take over does not become the leader", async () => {
   const { node, parts } = await prepare("given");
   const closing = new AbortController();
-  const holdInMs = (): number => {
+  const waitMs = (): number => {
     setImmediate(() => closing.abort());
     return 3_600_000;
   };
-  is(await codeOf(() => StoreRuntime.open(node, parts, closing.signal, holdInMs)), "KRON_STOPPED");
+  Object.assign(node, { offerToRead: () => ({ waitMs }) });
+  is(await codeOf(() => StoreRuntime.leadOrJoin(node, parts, closing.signal)), "KRON_STOPPED");
   await node.close();
 });
 
-test("a runtime that has lost its lease before it is open takes the space again", async () => {
+test("a runtime that has lost its lease before it is open takes the lead again", async () => {
   const { node, parts, told } = await prepare("lost");
   const { lockJournal } = node;
   let opened = 0;
@@ -65,11 +66,10 @@ test("a runtime that has lost its lease before it is open takes the space again"
     return journal;
   };
   Object.assign(node, { lockJournal: openLate });
-  const runtime = await StoreRuntime.open(node, parts, new AbortController().signal);
-  await until(() => opened === 2 && runtime.hasEngine, "the space is opened again");
+  const runtime = await StoreRuntime.leadOrJoin(node, parts, new AbortController().signal);
+  await until(() => opened === 2 && runtime.hasEngine, "it leads again");
   await runtime.closeNow();
   is(told.slice(-2).join(), "lost: The engine has started,lost: The engine has stopped");
-  await node.close();
 });
 
 test.run();

@@ -41,13 +41,13 @@ test("finds no problems in a correct account", () => {
 });
 
 test("finds a key, an id of a run or a token that is used again, and a token that is too small", () => {
-  const first = { kind: "numbered", tenant: null, key: "k", runId: "r", token: 7, order: "a", atMs: 1 } as const;
+  const first = { kind: "numbered", key: "k", runId: "r", token: 7, order: "a", atMs: 1 } as const;
   const second = { ...first, key: "l", runId: "s", token: 8, order: "b", atMs: 3 } as const;
   const ordered = { kind: "ordered", mark: "b", atMs: 2 } as const;
   equal(judge(first, ordered, second), "");
-  match(judge(first, { ...second, key: "k" }), "Key k of null was used for a, and for b");
-  match(judge(first, { ...second, runId: "r" }), "Run r of null was used");
-  match(judge(first, { ...second, token: 7 }), "Token 7 of null was used");
+  match(judge(first, { ...second, key: "k" }), "Key k was used for a, and for b");
+  match(judge(first, { ...second, runId: "r" }), "Run r was used");
+  match(judge(first, { ...second, token: 7 }), "Token 7 was used");
   match(judge(first, ordered, { ...second, token: 6 }), "got the token 6 after 7");
 });
 

@@ -37,7 +37,6 @@ export type ReplicaFact =
   /** The numbers of an attempt. `order` is the mark of its job or trigger, if it has one. */
   | {
       readonly kind: "numbered";
-      readonly tenant: string | null;
       readonly key: string;
       readonly runId: string;
       readonly token: number;
@@ -178,8 +177,7 @@ export class ReplicaBook {
       const row = run === undefined ? rowOfTimer.get(timer) : this.#rows.get(run);
       const isOnce = mark.startsWith("once ");
       if (isOnce && begun > 1) this.problems.push(`Job ${mark} began ${begun} times, with retry: false`);
-      // In a store, the tenants are counted separately.
-      if (isOnce && row?.timer.startsWith("null/") && row.startedMs !== undefined) starts.push(row.startedMs);
+      if (isOnce && row?.startedMs !== undefined) starts.push(row.startedMs);
       if (fate === "undone" && hasBegun) this.problems.push(`Job ${mark} ran, and was rolled back`);
       if ((isOnce && row?.outcome === "DEAD") || this.#doubted.has(mark)) continue;
       if (fate === "made" && (!hasBegun || row?.outcome !== "SUCCEEDED")) {
@@ -224,15 +222,13 @@ export class ReplicaBook {
       if (before !== user) this.problems.push(`${number} was used for ${before}, and for ${user}`);
       users.set(number, user);
     };
-    /** For each tenant: when its greatest token grew. */
-    const records = new Map<string | null, Numbered[]>();
+    /** Each fact that raised the greatest token. */
+    const greatest: Numbered[] = [];
     for (const fact of this.#numbered.sort((one, other) => one.atMs - other.atMs)) {
-      const { tenant, key, runId, token, order, atMs } = fact;
-      use(`Token ${token} of ${tenant}`, `${key} at ${atMs}`);
-      use(`Run ${runId} of ${tenant}`, key);
-      if (order !== undefined) use(`Key ${key} of ${tenant}`, order);
-      const greatest = records.get(tenant) ?? [];
-      records.set(tenant, greatest);
+      const { key, runId, token, order, atMs } = fact;
+      use(`Token ${token}`, `${key} at ${atMs}`);
+      use(`Run ${runId}`, key);
+      if (order !== undefined) use(`Key ${key}`, order);
       const orderedAtMs = this.#orderedAtMs.get(order ?? "") ?? 0;
       const before = greatest.findLast((one) => one.atMs < orderedAtMs);
       if (before !== undefined && token <= before.token)

@@ -207,7 +207,7 @@ async function work({
 }: RunContext): Promise<number> {
   const mark = typeof payload === "string" ? payload : undefined;
   const order = mark ?? (Object(payload) as { readonly order?: string }).order;
-  tell({ kind: "numbered", tenant, key, runId, token, order, atMs: Date.now() });
+  tell({ kind: "numbered", key, runId, token, order, atMs: Date.now() });
   tell({ kind: "began", run: runOf(tenant, timerId, runId), attempt, token, mark });
   const finish = (): number => {
     // After an abort the runtime has already decided to repeat the work. Other timers may time out before the signal arrives.
@@ -276,7 +276,6 @@ async function countSearchResults(timers: TenantTimers): Promise<ReadonlyMap<str
   }
 }
 
-/** Spaces count their runs separately. */
 function runOf(tenant: string | null, timerId: string, runId: string): string {
   return `${tenant}/${timerId} ${runId}`;
 }

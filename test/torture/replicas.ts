@@ -228,7 +228,7 @@ class Fleet {
     this.#heal();
     const expected = this.#book.timersOfJobs;
     const snapshot = await server.openSnapshot();
-    const text = "select string_agg(concat(space, epoch, number), ' ') from kron.snapshot where part = -1";
+    const text = "select string_agg(concat(epoch, number), ' ') from kron.snapshot where part = -1";
     try {
       const copies = await server.sql(text);
       await until(async () => (await server.sql(text)) !== copies, "a state is copied");

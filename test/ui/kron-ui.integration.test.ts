@@ -100,7 +100,7 @@ test("it shows the files while no runtime is running, and then changes nothing",
 });
 
 const inStore =
-  "with a store it shows each tenant, pauses all spaces, and reads the database after the application has ended";
+  "with a store it shows each tenant, pauses everything, and reads the database after the application has ended";
 if (postgresMissing !== undefined) test.skip(inStore, postgresMissing);
 else {
   test(inStore, async () => {

@@ -53,7 +53,7 @@ export async function changeFiles<T>(
     };
     return await act(askOffline(context, files, journal), state);
   });
-  await context.saveFiles?.(context.dataDir);
+  await context.saveFiles?.();
   return result;
 }
 
