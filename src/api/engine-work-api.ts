@@ -9,14 +9,15 @@ import { optionError, readCount } from "../core/options/option-reader.ts";
 import { readTaskName } from "../core/options/target-options.ts";
 import { checkPayload, copyPayload } from "../core/payload.ts";
 import { Kind, type LoggedError, type LogRecord, tokenOf } from "../core/record.ts";
-import { formatRunId, parseRunId, type Run } from "../core/run.ts";
+import { parseRunId, type Run } from "../core/run.ts";
 import { keepLine } from "../core/run-notes.ts";
 import type { Worker } from "../core/state/worker-table.ts";
+import { abortError } from "../engine/attempt.ts";
 import type { Engine } from "../engine/engine.ts";
 import type { Settle } from "../engine/ledger.ts";
 import type { RunEnds } from "../engine/run-ends.ts";
 import type { TenantScope } from "../engine/task-queues.ts";
-import type { Lease } from "../engine/workforce.ts";
+import type { WorkerLease } from "../engine/workforce.ts";
 import { requestKey } from "./implementations.ts";
 import { Pollers } from "./pollers.ts";
 import type {
@@ -78,12 +79,12 @@ export class EngineWorkApi {
     const lost: StopOrder[] = [];
     for (const report of progress) {
       const { runId, fencingToken } = report;
-      const lease = workforce.leases.of(parseRunId(runId) ?? 0);
-      if (lease?.worker !== worker?.number || lease?.token !== fencingToken) {
+      const lease = workforce.leases.get(parseRunId(runId) ?? 0);
+      if (lease?.holder !== worker?.number || lease?.order.fencingToken !== fencingToken) {
         lost.push({ runId, fencingToken, reason: "lost" });
         continue;
       }
-      takeOutput(this.#engine, lease.run, report);
+      takeOutput(this.#engine, lease.order.run, report);
     }
     const stopping = worker === undefined ? [] : this.#tellStops(worker.number);
     return { known: worker !== undefined, stop: [...stopping, ...lost] };
@@ -91,14 +92,10 @@ export class EngineWorkApi {
 
   /** The attempts that a worker has to stop. The grace of each begins now. */
   #tellStops(worker: number): StopOrder[] {
-    const { leases } = this.#engine.workforce;
-    const stopping = [...leases.ofWorker(worker)].filter(({ stopReason, isEnding }) => {
-      return stopReason !== undefined && !isEnding;
-    });
-    for (const lease of stopping) leases.noteStopSent(lease);
+    const stopping = this.#engine.workforce.deliverStops(worker);
     if (stopping.length > 0) this.#engine.rearm();
-    return stopping.map(({ run, token, stopReason }): StopOrder => {
-      return { runId: formatRunId(run.id), fencingToken: token, reason: stopReason ?? "lost" };
+    return stopping.map(({ order, stopReason }): StopOrder => {
+      return { runId: order.runId, fencingToken: order.fencingToken, reason: stopReason ?? "lost" };
     });
   }
 
@@ -244,19 +241,20 @@ class Reports {
    * The lease of the reported attempt, or why the report is refused. Several reasons can apply; the order of the checks says which is
    * given.
    */
-  #judge(worker: number, scope: TenantScope, { runId, fencingToken }: Report): Lease | Refused {
-    const lease = this.#engine.workforce.leases.of(parseRunId(runId) ?? 0);
-    if (lease === undefined || lease.isEnding) return "not-active";
-    const isOther = scope !== undefined && this.#engine.data.timers.tenantOf(lease.run.slot) !== scope;
-    if (isOther) return "other-tenant";
-    if (lease.worker !== worker) return "not-owner";
-    return lease.token === fencingToken ? lease : "stale-token";
+  #judge(worker: number, scope: TenantScope, { runId, fencingToken }: Report): WorkerLease | Refused {
+    const { workforce, data } = this.#engine;
+    const runNumber = parseRunId(runId) ?? 0;
+    const verdict = workforce.leases.verify(worker, runNumber, fencingToken);
+    const run = workforce.leases.get(runNumber)?.order.run;
+    if (verdict === "not-active" || run === undefined) return "not-active";
+    return scope !== undefined && data.timers.tenantOf(run.slot) !== scope ? "other-tenant" : verdict;
   }
 
-  #recordOf(lease: Lease, report: Report): Omit<Ending, "at"> {
-    const { run, token, stopReason } = lease;
-    const { leases } = this.#engine.workforce;
-    const tookUs = leases.tookUs(lease);
+  /** This bypasses `LeaseTable.complete`: if the log rejects the record, the lease must stay active so the worker can report again. */
+  #recordOf(lease: WorkerLease, report: Report): Omit<Ending, "at"> {
+    const { order, stopReason } = lease;
+    const { run, fencingToken: token } = order;
+    const tookUs = this.#engine.workforce.leases.elapsedUs(lease);
     try {
       takeOutput(this.#engine, run, report);
     } catch (error) {
@@ -267,7 +265,8 @@ class Reports {
     if (report.outcome === "succeeded" && stopReason !== "timeout") {
       return this.#ends.of(run, token, { kind: "succeeded", tookUs, result: report.result, note: undefined });
     }
-    const error = report.outcome === "failed" ? loggedErrorOf(report.error) : toLoggedError(leases.timeoutError(lease));
+    const error =
+      report.outcome === "failed" ? loggedErrorOf(report.error) : toLoggedError(abortError(order, "timeout"));
     const isFinal = report.outcome === "failed" && report.noRetry === true;
     return this.#ends.of(run, token, { kind: "failed", tookUs, error, abortReason: stopReason, isFinal });
   }

@@ -16,9 +16,7 @@
  */
 
 import { outlivesRuntime } from "../core/apply.ts";
-import { BusyMap } from "../core/busy-map.ts";
 import { KronError } from "../core/errors.ts";
-import { toLoggedError } from "../core/logged-error.ts";
 import { Kind } from "../core/record.ts";
 import type { Run } from "../core/run.ts";
 import { readingMs } from "../core/standstill.ts";
@@ -37,10 +35,11 @@ import {
   startMessage,
   ToApp,
 } from "./app-protocol.ts";
-import { abortError, nameOf, Order } from "./attempt.ts";
+import { abortError, nameOf, type Order } from "./attempt.ts";
 import { type CallbackGroup, CallbackGroups } from "./callback-groups.ts";
+import { attemptAgeMs, type Lease, LeaseTable } from "./lease-table.ts";
 import type { Ledger } from "./ledger.ts";
-import type { AbortReason, EndReport, RunEnds } from "./run-ends.ts";
+import type { AbortReason, RunEnds } from "./run-ends.ts";
 
 const checkMs = 1_000;
 /** After this many checks without a message, a ping has had no answer for a second. The application gets no new runs. */
@@ -153,30 +152,18 @@ export class App {
   }
 }
 
-/** An attempt that an application has. */
-interface AppAttempt {
-  readonly app: App;
-  readonly order: Order;
-  /** `ending`: its end is proposed and not yet committed. */
-  phase: "executing" | "overdue" | "ending";
-  abortReason: AbortReason | undefined;
-  /** When its timeout and grace are over, on the real monotonic clock; Infinity if it has none. */
-  overMs: number;
-}
-
 /** The applications of an engine, with their attempts and leases. */
 export class Apps {
   readonly #parts: AppsParts;
   readonly #state: State;
   readonly #byId = new Map<string, App>();
   readonly #byWorker = new Map<number, App>();
-  readonly #attempts = new BusyMap<number, AppAttempt>();
+  readonly #leases: LeaseTable<App>;
   readonly #groups: CallbackGroups<App>;
   #ready: readonly App[] = [];
   #isUsed = false;
   #sharedQueues: readonly string[] = [];
   #ownBusyCount = 0;
-  #endingCount = 0;
   #isLeading = false;
   #cancelCheck: CancelWait | undefined;
   #whenIdle: { readonly isAwaited: (app: App) => boolean; readonly resolve: () => void }[] = [];
@@ -185,6 +172,20 @@ export class Apps {
     this.#parts = parts;
     this.#state = parts.ledger.state;
     this.#groups = new CallbackGroups(this.#state.timers, () => this.#update());
+    this.#leases = new LeaseTable({
+      ledger: parts.ledger,
+      ends: parts.ends,
+      clock: parts.realClock,
+      lostKind: Kind.RUN_LOST,
+      onEnding: ({ holder, order, phase }) => {
+        if (phase === "executing") this.#countBusy(holder, -1);
+        countTask(holder, taskOf(order), -1);
+      },
+      onRemoved: ({ holder, order }) => {
+        holder.runCount -= 1;
+        holder.session?.overTokens.push(order.fencingToken);
+      },
+    });
   }
 
   /** The applications that take runs. */
@@ -199,17 +200,17 @@ export class Apps {
 
   /** Their attempts, including those whose end is not durable yet. */
   get runCount(): number {
-    return this.#attempts.size;
+    return this.#leases.size;
   }
 
   /** Those that have not ended, the newest last. */
   get executing(): { readonly order: Order }[] {
-    return this.#attempts.size === 0 ? [] : [...this.#attempts.values()].filter(({ phase }) => phase !== "ending");
+    return this.#leases.size === 0 ? [] : [...this.#leases.values()].filter(({ phase }) => phase !== "ending");
   }
 
   /** The attempts whose end is proposed and not yet committed. */
   get endingCount(): number {
-    return this.#endingCount;
+    return this.#leases.endingCount;
   }
 
   /** The slots of this runtime that applications use. */
@@ -257,13 +258,13 @@ export class Apps {
 
   /** The application in which the attempt of a run uses a slot. */
   executorOf(run: Run): App | undefined {
-    const attempt = this.#attempts.get(run.id);
-    return attempt?.phase === "executing" ? attempt.app : undefined;
+    const lease = this.#leases.get(run.id);
+    return lease?.phase === "executing" ? lease.holder : undefined;
   }
 
   /** Whether an application has the current attempt of a run. */
   has(run: Run): boolean {
-    return this.#attempts.size > 0 && this.#attempts.has(run.id);
+    return this.#leases.get(run.id) !== undefined;
   }
 
   /** The runs of a task that use a slot of this runtime in an application that takes no more. */
@@ -293,7 +294,8 @@ export class Apps {
     for (const run of runs.values()) {
       if (run.state !== "running") continue;
       const id = outlivesRuntime(this.#state, run) ? this.#state.boot : workers.get(run.worker)?.id;
-      if (id !== undefined && isAppId(id)) this.#add(this.#appOf(id), run, this.#parts.clock.nowMs() - run.startedAtMs);
+      if (id === undefined || !isAppId(id)) continue;
+      this.#grant(this.#appOf(id), run, attemptAgeMs(this.#state, run, this.#parts.clock.nowMs()));
     }
     for (const { id, number, isLost } of workers.values()) {
       if (!isLost && isAppId(id) && !this.#byId.has(id)) this.#parts.ledger.propose([Kind.WORKER_LOST, number]);
@@ -307,9 +309,8 @@ export class Apps {
     for (const app of [...this.#byId.values()]) this.#disconnect(app)?.close(undefined, false);
     this.#byId.clear();
     this.#byWorker.clear();
-    this.#attempts.clear();
+    this.#leases.clear();
     this.#ownBusyCount = 0;
-    this.#endingCount = 0;
     this.#cancelCheck?.();
     this.#cancelCheck = undefined;
     this.#noteIdle();
@@ -348,10 +349,10 @@ export class Apps {
 
   /** Gives back the attempts that have never arrived, and tells the application about those that have ended or must stop. */
   #compare(app: App, session: Session, tokens: Set<number>): void {
-    for (const attempt of this.#attemptsOf(app)) {
-      const { fencingToken } = attempt.order;
-      if (!tokens.delete(fencingToken)) this.#giveBack(attempt);
-      else if (attempt.abortReason !== undefined) session.sender.send([ToApp.STOP, fencingToken, attempt.abortReason]);
+    for (const lease of this.#leases.heldBy(app)) {
+      const { fencingToken } = lease.order;
+      if (!tokens.delete(fencingToken)) this.#leases.release(lease);
+      else if (lease.stopReason !== undefined) session.sender.send([ToApp.STOP, fencingToken, lease.stopReason]);
     }
     if (tokens.size > 0) session.sender.send([ToApp.OVER, ...tokens]);
     this.#watch(app);
@@ -440,19 +441,14 @@ export class Apps {
 
   /** Call it for each run that has changed. Sends a new attempt to its application. */
   reconcile(run: Run): void {
-    if (run.worker === 0 && this.#attempts.size === 0) return;
-    const known = this.#attempts.get(run.id);
-    if (known !== undefined) {
-      if (run.state === "running" && known.order.fencingToken === run.token) return;
-      this.#remove(known);
-    }
-    if (run.state !== "running" || !this.#isLeading || !this.#state.workers.isApp(run.worker)) return;
+    if (!this.#leases.reconcile(run) || run.worker === 0 || !this.#isLeading || !this.#state.workers.isApp(run.worker))
+      return;
     const app = this.#byWorker.get(run.worker);
     const session = app?.state === "ready" ? app.session : undefined;
     // It began to shut down or disconnected before the start was committed.
     if (app === undefined || session === undefined) {
       this.#parts.ledger.propose([Kind.RUN_RELEASED, run.id, run.token]);
-    } else session.sender.send(startMessage(this.#add(app, run, 0).order));
+    } else session.sender.send(startMessage(this.#grant(app, run, 0).order));
   }
 
   /** Call it after each batch of entries. */
@@ -466,33 +462,33 @@ export class Apps {
 
   /** Calls `listener` once, when the application has begun the attempt of a run, or is gone. */
   whenBegun(run: Run, listener: () => void): void {
-    const session = this.#attempts.get(run.id)?.app.session;
+    const session = this.#leases.get(run.id)?.holder.session;
     if (session === undefined) listener();
     else ping(session, listener);
   }
 
   /** Asks the attempt of a run to stop. */
   abort(run: Run, reason: AbortReason): void {
-    const attempt = this.#attempts.get(run.id);
-    if (attempt === undefined || attempt.phase === "ending") return;
-    attempt.abortReason ??= reason;
-    attempt.overMs = Math.min(attempt.overMs, this.#parts.realClock.monotonicMs() + attempt.order.graceMs);
-    attempt.app.session?.sender.send([ToApp.STOP, run.token, reason]);
+    const lease = this.#leases.get(run.id);
+    if (lease === undefined || lease.phase === "ending") return;
+    this.#leases.stop(lease, reason, lease.order.graceMs);
+    lease.holder.session?.sender.send([ToApp.STOP, run.token, reason]);
   }
 
   /** The orders of the attempts that a shutdown of this runtime stops: those of its own applications. */
   get ownOrders(): Order[] {
-    const own = [...this.#attempts.values()].filter(({ app, phase }) => app.isOwn && phase !== "ending");
-    return own.map(({ order }) => order);
+    return this.#ownLeases().map(({ order }) => order);
   }
 
   /** Records these attempts as lost. Returns the names of their runs. */
   abandonOwn(): string[] {
-    return this.ownOrders.map((order) => {
-      const attempt = this.#attempts.get(order.runNumber) as AppAttempt;
-      this.#interrupt(attempt, abortError(order, "shutdown"), "given-up");
-      return nameOf(attempt);
-    });
+    const leases = this.#ownLeases();
+    for (const lease of leases) this.#leases.revoke(lease, abortError(lease.order, "shutdown"), "given-up");
+    return leases.map(nameOf);
+  }
+
+  #ownLeases(): Lease<App>[] {
+    return [...this.#leases.values()].filter(({ holder, phase }) => holder.isOwn && phase !== "ending");
   }
 
   /** Records the attempts of an application as lost, and closes its connection. `why` completes "The app …". */
@@ -503,11 +499,12 @@ export class Apps {
     const error = new KronError("KRON_RUNNER_LOST", `${what} ${why}`);
     this.#disconnect(app)?.close(error, isBlocked);
     this.#readLeft(app);
-    for (const attempt of this.#attemptsOf(app)) {
-      if (!isBlocked || !this.#isOver(attempt)) this.#interrupt(attempt, error);
+    for (const lease of this.#leases.heldBy(app)) {
+      if (!isBlocked || !this.#isOver(lease)) this.#leases.revoke(lease, error);
       else {
-        attempt.abortReason ??= "timeout";
-        this.#interrupt(attempt, abortError(attempt.order, attempt.abortReason), "process-killed");
+        const reason = lease.stopReason ?? "timeout";
+        this.#leases.stop(lease, reason, 0);
+        this.#leases.revoke(lease, abortError(lease.order, reason), "process-killed");
       }
     }
     this.#countBusy(app, -app.busyCount);
@@ -524,9 +521,9 @@ export class Apps {
         this.#receiveEnd(app, message);
         break;
       case FromApp.OVERDUE: {
-        const attempt = this.#find(app, message);
-        if (attempt?.phase !== "executing") break;
-        attempt.phase = "overdue";
+        const lease = this.#find(app, message);
+        if (lease?.phase !== "executing") break;
+        lease.phase = "overdue";
         this.#countBusy(app, -1);
         this.#parts.onRoom();
         break;
@@ -544,8 +541,8 @@ export class Apps {
       }
       case FromApp.LINE:
       case FromApp.PROGRESS: {
-        const attempt = this.#find(app, message);
-        if (attempt !== undefined) session.connection.output(attempt.order, message);
+        const lease = this.#find(app, message);
+        if (lease !== undefined) session.connection.output(lease.order, message);
         break;
       }
       case FromApp.PONG:
@@ -565,22 +562,19 @@ export class Apps {
   }
 
   #receiveEnd(app: App, message: Message): void {
-    const attempt = this.#find(app, message);
-    if (attempt !== undefined) this.#end(attempt, readEnd(message));
+    const lease = this.#find(app, message);
+    if (lease !== undefined) this.#leases.complete(lease, readEnd(message));
   }
 
-  /** The attempt that a message names, unless it has ended. */
-  #find(app: App, message: Message): AppAttempt | undefined {
-    const { 1: run, 2: given } = message;
-    const [attempt, token] = [this.#attempts.get(readWhole(run)), readWhole(given)];
-    return attempt?.app === app && attempt.order.fencingToken === token && attempt.phase !== "ending"
-      ? attempt
-      : undefined;
+  /** Returns the lease that a message refers to, if the application still holds it. */
+  #find(app: App, { 1: run, 2: token }: Message): Lease<App> | undefined {
+    const verdict = this.#leases.verify(app, readWhole(run), readWhole(token));
+    return typeof verdict === "string" ? undefined : verdict;
   }
 
   /** The application has reported all attempts that it has begun. */
   #leave(app: App): void {
-    for (const attempt of this.#attemptsOf(app)) this.#giveBack(attempt);
+    for (const lease of this.#leases.heldBy(app)) this.#leases.release(lease);
     this.lose(app, "left");
   }
 
@@ -653,11 +647,11 @@ export class Apps {
   #isBlocked(app: App, condition: ProcessCondition): boolean {
     const isWorking = condition === "unknown" ? app.isComputing : condition !== "stopped";
     const checksMin = app.session !== undefined && isWorking ? silentChecksMin : leaseChecks + 1;
-    return app.silentChecks >= checksMin && this.#attemptsOf(app).some((attempt) => this.#isOver(attempt));
+    return app.silentChecks >= checksMin && [...this.#leases.heldBy(app)].some((lease) => this.#isOver(lease));
   }
 
-  #isOver({ phase, overMs }: AppAttempt): boolean {
-    return phase === "executing" && overMs + reactMsMax <= this.#parts.realClock.monotonicMs();
+  #isOver({ phase, stopByMs }: Lease<App>): boolean {
+    return phase === "executing" && stopByMs + reactMsMax <= this.#parts.realClock.monotonicMs();
   }
 
   async #register(app: App): Promise<void> {
@@ -725,61 +719,15 @@ export class Apps {
     return changed;
   }
 
-  #attemptsOf(app: App): AppAttempt[] {
-    return app.runCount === 0 ? [] : [...this.#attempts.values()].filter((attempt) => attempt.app === app);
-  }
-
-  /** `sinceMs`: how long ago it began. */
-  #add(app: App, run: Run, sinceMs: number): AppAttempt {
-    const order = new Order(this.#state, run, run.startedAtMs);
-    const { timeoutMs, graceMs } = order;
-    const leftMs = Math.max(0, timeoutMs - Math.max(0, sinceMs)) + graceMs;
-    const overMs = timeoutMs === 0 ? Number.POSITIVE_INFINITY : this.#parts.realClock.monotonicMs() + leftMs;
-    const attempt: AppAttempt = { app, order, phase: "executing", abortReason: undefined, overMs };
-    this.#attempts.set(run.id, attempt);
+  #grant(app: App, run: Run, ageMs: number): Lease<App> {
+    const lease = this.#leases.grant(run, app, ageMs);
+    const { timeoutMs, graceMs } = lease.order;
+    // The application enforces the timeout itself. This deadline only tells us when it has failed to.
+    if (timeoutMs > 0) lease.stopByMs = lease.startedMs + Math.max(timeoutMs, ageMs) + graceMs;
     app.runCount += 1;
     this.#countBusy(app, 1);
-    countTask(app, taskOf(order), 1);
-    return attempt;
-  }
-
-  #remove(attempt: AppAttempt): void {
-    const { app, order } = attempt;
-    this.#beginToEnd(attempt);
-    this.#endingCount -= 1;
-    this.#attempts.delete(order.runNumber);
-    app.runCount -= 1;
-    app.session?.overTokens.push(order.fencingToken);
-  }
-
-  /** Frees the slot of an attempt. False if its end was proposed before. */
-  #beginToEnd(attempt: AppAttempt): boolean {
-    const { app, order, phase } = attempt;
-    if (phase === "ending") return false;
-    if (phase === "executing") this.#countBusy(app, -1);
-    countTask(app, taskOf(order), -1);
-    attempt.phase = "ending";
-    this.#endingCount += 1;
-    return true;
-  }
-
-  #end(attempt: AppAttempt, report: EndReport): void {
-    if (!this.#beginToEnd(attempt)) return;
-    const { record, weight } = this.#parts.ends.of(attempt.order.run, attempt.order.fencingToken, report);
-    this.#parts.ledger.propose(record, undefined, weight);
-  }
-
-  /** Ends an attempt without its application. */
-  #interrupt(attempt: AppAttempt, error: KronError, ending?: "given-up" | "process-killed"): void {
-    const { order, abortReason } = attempt;
-    const tookUs = Math.max(0, this.#parts.clock.nowMs() - order.startedAtMs) * 1_000;
-    this.#end(attempt, { kind: "lost", tookUs, error: toLoggedError(error), abortReason, ending });
-  }
-
-  /** An attempt that was never begun does not count, so its run waits again even with `retry: false`. */
-  #giveBack(attempt: AppAttempt): void {
-    const { runNumber, fencingToken } = attempt.order;
-    if (this.#beginToEnd(attempt)) this.#parts.ledger.propose([Kind.RUN_RELEASED, runNumber, fencingToken]);
+    countTask(app, taskOf(lease.order), 1);
+    return lease;
   }
 
   #countBusy(app: App, by: number): void {

@@ -180,7 +180,7 @@ export class Engine implements LedgerListener {
   #makeScheduler(): Scheduler {
     const { state, clock, recurrences, runner, concurrency } = this.#options;
     const { apps } = this;
-    const leasesOf = (worker: number) => this.workforce.leases.ofWorker(worker);
+    const leasesOf = (worker: number) => this.workforce.leases.heldBy(worker);
     const limits = new TaskLimits({ state, clock, runner, apps, leasesOf });
     return new Scheduler({
       ledger: this.ledger,
@@ -386,7 +386,7 @@ export class Engine implements LedgerListener {
     this.#stops.note(run, reason);
     if (this.apps.has(run)) this.apps.abort(run, reason);
     else if (run.worker === 0) this.dispatcher.abort(run, reason);
-    else this.workforce.leases.stop(run, reason);
+    else this.workforce.stop(run, reason);
   }
 
   /** Whether this process or an application can execute the target of the timer in this slot. */

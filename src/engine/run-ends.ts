@@ -36,6 +36,9 @@ export type EndReport =
       readonly isFinal?: boolean;
     };
 
+/** The records for an interrupted attempt. */
+export type LostKind = typeof Kind.RUN_LOST | typeof Kind.RUN_LEASE_EXPIRED;
+
 /** Why an attempt did not succeed. */
 export interface Failure {
   readonly kind: RunFailed[0];
@@ -62,14 +65,19 @@ export class RunEnds {
   }
 
   /** The record for the end of the attempt with this fencing token, and its approximate size. */
-  of(run: Run, token: number, report: EndReport): { record: LogRecord; weight: number } {
+  of(
+    run: Run,
+    token: number,
+    report: EndReport,
+    lostKind: LostKind = Kind.RUN_LOST,
+  ): { record: LogRecord; weight: number } {
     if (report.kind === "succeeded") return this.#success(run, token, report.tookUs, report.result, report.note);
     const { tookUs, error, ending, abortReason, isFinal } = report;
     if (abortReason === "replaced" || abortReason === "requested" || abortReason === "timer-cancelled") {
       return { record: this.cancellation(run, abortReason, ending), weight: 64 };
     }
     const isLost = report.kind === "lost" || abortReason !== undefined;
-    const kind = abortReason === "timeout" ? Kind.RUN_TIMED_OUT : isLost ? Kind.RUN_LOST : Kind.RUN_FAILED;
+    const kind = abortReason === "timeout" ? Kind.RUN_TIMED_OUT : isLost ? lostKind : Kind.RUN_FAILED;
     const record = this.failure(run, {
       kind,
       token,

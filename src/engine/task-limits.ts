@@ -16,6 +16,7 @@ import type { State } from "../core/state/state.ts";
 import { countedAs, formatRate, type TaskLimit } from "../core/task-limit.ts";
 import type { Clock, Runner } from "../ports.ts";
 import type { Apps } from "./apps.ts";
+import type { WorkerLease } from "./workforce.ts";
 
 /** The option of a task that delays a run. */
 type LimitName = "rate" | "concurrency";
@@ -27,7 +28,7 @@ export interface TaskLimitsDeps {
   readonly runner: Runner;
   readonly apps: Apps;
   /** The attempts that a worker has. */
-  readonly leasesOf: (worker: number) => Iterable<{ readonly run: Run }>;
+  readonly leasesOf: (worker: number) => Iterable<WorkerLease>;
 }
 
 interface Rate {
@@ -226,8 +227,8 @@ export class TaskLimits {
     const { 1: concurrency } = limit;
     if (concurrency === 0) return Number.POSITIVE_INFINITY;
     let room = concurrency - startingCount - (app?.executing.get(task) ?? 0);
-    for (const { run } of leasesOf(number)) {
-      const { target } = state.definitionOf(run.slot);
+    for (const { order } of leasesOf(number)) {
+      const { target } = state.definitionOf(order.slot);
       if (target.kind === "task" && target.task === task) room -= 1;
     }
     return room;

@@ -80,7 +80,7 @@ export function timerViewer(state: State): (slot: number, prospect: Prospect) =>
 export function viewRun({ data, workforce, clock, output }: Engine, run: Run): RunView {
   const { retry, target } = data.definitionOf(run.slot);
   const { name, tenant } = splitScopedId(data.timers.idOf(run.slot) ?? "");
-  const lease = workforce.leases.of(run.id);
+  const lease = workforce.leases.get(run.id);
   const worker = lease === undefined ? undefined : data.workers.get(run.worker);
   const notes = output.notesOf(run);
   const leftMs = lease === undefined ? 0 : lease.renewedMs + (worker?.leaseMs ?? 0) - clock.monotonicMs();

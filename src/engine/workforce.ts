@@ -1,17 +1,22 @@
-/** The workers of an engine with their leases: changes, deadlines and messages. `apps.ts` has those of attached applications. */
+/**
+ * Liveness for HTTP workers. Heartbeats renew a worker's leases, and each lease expires separately, because a worker can be alive and still
+ * never have received a claim. Only this process's monotonic clock counts, so every lease starts afresh after a restart or failover.
+ *
+ * Unlike applications, workers aren't trusted to enforce timeouts. A worker learns from its next heartbeat that it must stop an attempt, and
+ * once the grace period has passed, the attempt ends without it.
+ */
 
-import { BusyMap, BusySet } from "../core/busy-map.ts";
 import { TimedSet } from "../core/due-queue.ts";
 import { KronError } from "../core/errors.ts";
 import { splitScopedId } from "../core/ids.ts";
-import { toLoggedError } from "../core/logged-error.ts";
-import { Kind, type LogRecord, type RunCancelled, type RunFailed } from "../core/record.ts";
-import { formatRunId, type Run } from "../core/run.ts";
+import { Kind, type LogRecord } from "../core/record.ts";
+import type { Run } from "../core/run.ts";
 import { ReadingTime } from "../core/standstill.ts";
 import type { State } from "../core/state/state.ts";
 import { isAppId, type Worker } from "../core/state/worker-table.ts";
 import type { Clock } from "../ports.ts";
 import { abortError } from "./attempt.ts";
+import { attemptAgeMs, type Lease, LeaseTable } from "./lease-table.ts";
 import type { Ledger } from "./ledger.ts";
 import type { AbortReason, RunEnds } from "./run-ends.ts";
 import type { TaskSignals } from "./task-offers.ts";
@@ -19,63 +24,76 @@ import type { TaskSignals } from "./task-offers.ts";
 /** Why a worker must stop an attempt. */
 export type StopReason = Exclude<AbortReason, "shutdown" | "lost">;
 
-/** The lease of an attempt that a worker executes. Times are monotonic. */
-export interface Lease {
-  readonly run: Run;
-  readonly token: number;
-  readonly worker: number;
-  readonly startedMs: number;
-  renewedMs: number;
-  /** Set when the worker must stop the attempt. */
-  stopReason: StopReason | undefined;
-  /** When the attempt is ended without its worker; Infinity until it must stop. */
-  endsByMs: number;
-  /** Its end was proposed and is not in the log yet. */
-  isEnding: boolean;
-  /** The handle in the set of deadlines; -1 without a deadline. */
-  deadline: number;
-}
+/** The holder is the worker's number. */
+export type WorkerLease = Lease<number, StopReason>;
 
 /** The workers of an engine. */
 export class Workforce {
-  readonly leases: Leases;
+  readonly leases: LeaseTable<number, StopReason>;
   readonly watch: WorkerWatch;
-  readonly #ledger: Ledger;
+  readonly #state: State;
+  readonly #clock: Clock;
+  readonly #signals: TaskSignals;
   readonly #reading = new ReadingTime();
 
   constructor(ledger: Ledger, clock: Clock, ends: RunEnds, signals: TaskSignals) {
-    this.#ledger = ledger;
-    this.leases = new Leases(ledger, clock, ends, signals);
+    this.#state = ledger.state;
+    this.#clock = clock;
+    this.#signals = signals;
+    this.leases = new LeaseTable({ ledger, ends, clock, lostKind: Kind.RUN_LEASE_EXPIRED });
     this.watch = new WorkerWatch(ledger, clock);
   }
 
   /** Begins to watch all workers that the log says are alive, and gives each lease its full length. */
   start(): void {
-    const { workers, runs } = this.#ledger.state;
+    const { workers, runs } = this.#state;
     for (const worker of workers.values())
       if (!worker.isLost && !workers.isApp(worker.number)) this.watch.begin(worker);
-    for (const run of runs.values()) this.leases.reconcile(run);
+    for (const run of runs.values()) this.reconcile(run);
   }
 
   /** Handles an applied record about a worker. */
   applied(record: LogRecord): void {
     if (record[0] !== Kind.WORKER_REGISTERED) return;
     const [, id] = record;
-    const worker = isAppId(id) ? undefined : this.#ledger.state.workers.withId(id);
+    const worker = isAppId(id) ? undefined : this.#state.workers.withId(id);
     if (worker === undefined) return;
     this.watch.begin(worker);
-    this.leases.measure(worker.number);
+    // The new registration may have changed the lease duration.
+    this.leases.renew(worker.number);
+    for (const lease of this.leases.heldBy(worker.number)) this.#arm(lease);
   }
 
   /** Handles a changed run. */
   reconcile(run: Run): void {
-    if (run.worker !== 0 || this.leases.size > 0) this.leases.reconcile(run);
+    if (!this.leases.reconcile(run) || run.worker === 0 || this.#state.workers.isApp(run.worker)) return;
+    this.#arm(this.leases.grant(run, run.worker, attemptAgeMs(this.#state, run, this.#clock.nowMs())));
   }
 
   /** The worker has sent a message. With `runs`, it has only these attempts. */
   hear(worker: number, runs?: ReadonlySet<number>): void {
     this.leases.renew(worker, runs);
     this.watch.hear(worker);
+  }
+
+  /** Asks a worker to stop an attempt. It has one lease duration to pick up the request, plus the grace period. */
+  stop(run: Run, reason: StopReason): void {
+    const lease = this.leases.get(run.id);
+    if (lease === undefined || lease.stopReason !== undefined) return;
+    this.leases.stop(lease, reason, this.#leaseMs(lease) + lease.order.graceMs);
+    this.#arm(lease);
+  }
+
+  /** Returns the leases whose attempts the worker must stop. The caller is about to notify it, so their grace periods start now. */
+  deliverStops(worker: number): WorkerLease[] {
+    const stopping: WorkerLease[] = [];
+    for (const lease of this.leases.heldBy(worker)) {
+      if (lease.stopReason === undefined || lease.phase === "ending") continue;
+      this.leases.stop(lease, lease.stopReason, lease.order.graceMs);
+      this.#arm(lease);
+      stopping.push(lease);
+    }
+    return stopping;
   }
 
   nextDeadlineMs(): number {
@@ -85,12 +103,45 @@ export class Workforce {
   /** Ends expired leases, then marks their workers as lost. */
   expire(monotonicMs: number): void {
     const untilMs = this.#reading.dueUntilMs(this.#dueMs(), monotonicMs);
-    this.leases.expire(untilMs);
+    for (let lease = this.leases.takeDue(untilMs); lease !== undefined; lease = this.leases.takeDue(untilMs)) {
+      // Heartbeats don't touch the deadline queue, so most leases have been renewed by now.
+      if (this.#deadlineMs(lease) > untilMs) this.#arm(lease);
+      else if (lease.renewedMs + this.#leaseMs(lease) <= untilMs) {
+        this.#revoke(lease);
+        this.#signals.silent(lease.holder);
+      } else if (lease.stopReason !== undefined) this.#revoke(lease, "given-up");
+      else this.stop(lease.order.run, "timeout");
+    }
     this.watch.expire(untilMs);
   }
 
   #dueMs(): number {
     return Math.min(this.leases.nextDeadlineMs(), this.watch.nextDeadlineMs());
+  }
+
+  #revoke(lease: WorkerLease, ending?: "given-up"): void {
+    const { name } = splitScopedId(this.#state.workers.get(lease.holder)?.id ?? "");
+    const error =
+      lease.stopReason === undefined
+        ? new KronError("KRON_LEASE_LOST", `Worker "${name}" sent no heartbeat for ${this.#leaseMs(lease)} ms`)
+        : abortError(lease.order, lease.stopReason);
+    this.leases.revoke(lease, error, ending);
+  }
+
+  #arm(lease: WorkerLease): void {
+    this.leases.setDeadline(lease, this.#deadlineMs(lease));
+  }
+
+  /** When the lease expires, the attempt times out, or its time to stop runs out, whichever comes first. */
+  #deadlineMs(lease: WorkerLease): number {
+    const expiresMs = lease.renewedMs + this.#leaseMs(lease);
+    if (lease.stopReason !== undefined) return Math.min(expiresMs, lease.stopByMs);
+    const { timeoutMs } = lease.order;
+    return timeoutMs === 0 ? expiresMs : Math.min(expiresMs, lease.startedMs + timeoutMs);
+  }
+
+  #leaseMs({ holder }: WorkerLease): number {
+    return this.#state.workers.get(holder)?.leaseMs ?? 0;
   }
 }
 
@@ -201,198 +252,5 @@ class WorkerWatch {
     if (this.#byNumber.has(watched.number)) return;
     this.#byNumber.set(watched.number, watched);
     watched.deadline = this.#deadlines.add(watched, this.#clock.monotonicMs() + notedMsMin);
-  }
-}
-
-const none: Iterable<Lease> = [];
-
-/**
- * The leases of attempts that workers execute. Each message of a worker renews its leases. Only the monotonic clock of this process counts,
- * so after a new start or leader each lease has its full length again.
- *
- * A worker learns with its next message, or at once, that it must stop an attempt. After the grace the attempt ends without the worker.
- */
-class Leases {
-  readonly #ledger: Ledger;
-  readonly #state: State;
-  readonly #clock: Clock;
-  readonly #ends: RunEnds;
-  readonly #signals: TaskSignals;
-  readonly #byRun = new BusyMap<number, Lease>();
-  readonly #byWorker = new BusyMap<number, BusySet<Lease>>();
-  readonly #deadlines = new TimedSet<Lease>();
-
-  constructor(ledger: Ledger, clock: Clock, ends: RunEnds, signals: TaskSignals) {
-    this.#ledger = ledger;
-    this.#state = ledger.state;
-    this.#clock = clock;
-    this.#ends = ends;
-    this.#signals = signals;
-  }
-
-  get size(): number {
-    return this.#byRun.size;
-  }
-
-  of(run: number): Lease | undefined {
-    return this.#byRun.get(run);
-  }
-
-  /** The leases of a worker, in the order in which they began. */
-  ofWorker(worker: number): Iterable<Lease> {
-    return this.#byWorker.get(worker) ?? none;
-  }
-
-  /** Call it for each run that has changed, and for all runs at the start. */
-  reconcile(run: Run): void {
-    const known = this.#byRun.get(run.id);
-    const isLeased = run.state === "running" && run.worker !== 0 && !this.#state.workers.isApp(run.worker);
-    if (isLeased && known?.token === run.token) return;
-    if (known !== undefined) this.#drop(known);
-    if (isLeased) this.#begin(run);
-  }
-
-  #begin(run: Run): void {
-    const nowMs = this.#clock.monotonicMs();
-    // If another process began the attempt, only the wall clock shows how long it has run.
-    const { lived, atMs } = this.#state;
-    const sinceMs = Math.max(0, lived.settledMs(atMs, this.#clock.nowMs()) - run.startedAtMs);
-    const lease: Lease = {
-      run,
-      token: run.token,
-      worker: run.worker,
-      startedMs: nowMs - sinceMs,
-      renewedMs: nowMs,
-      stopReason: undefined,
-      endsByMs: Number.POSITIVE_INFINITY,
-      isEnding: false,
-      deadline: -1,
-    };
-    this.#byRun.set(run.id, lease);
-    const own = this.#byWorker.get(run.worker) ?? new BusySet();
-    own.add(lease);
-    this.#byWorker.set(run.worker, own);
-    this.#arm(lease);
-  }
-
-  /** Renews the leases after a message of the worker; with `runs`, only the leases of these attempts. */
-  renew(worker: number, runs?: ReadonlySet<number>): void {
-    const nowMs = this.#clock.monotonicMs();
-    for (const lease of this.ofWorker(worker)) {
-      if (runs === undefined || runs.has(lease.run.id)) lease.renewedMs = nowMs;
-    }
-  }
-
-  /** The worker registered again, perhaps with another lease length. */
-  measure(worker: number): void {
-    this.renew(worker);
-    for (const lease of this.ofWorker(worker)) this.#arm(lease);
-  }
-
-  /** Asks a worker to stop an attempt. */
-  stop(run: Run, reason: StopReason): void {
-    const lease = this.#byRun.get(run.id);
-    if (lease === undefined || lease.stopReason !== undefined || lease.isEnding) return;
-    lease.stopReason = reason;
-    // It also ends if the worker never asks for attempts to stop.
-    lease.endsByMs = this.#clock.monotonicMs() + this.#leaseMs(lease) + this.#definitionOf(lease).graceMs;
-    this.#arm(lease);
-  }
-
-  /** The worker was asked to stop the attempt, so its grace begins. */
-  noteStopSent(lease: Lease): void {
-    const endsByMs = this.#clock.monotonicMs() + this.#definitionOf(lease).graceMs;
-    if (endsByMs >= lease.endsByMs) return;
-    lease.endsByMs = endsByMs;
-    this.#arm(lease);
-  }
-
-  /** The next deadline, on the monotonic clock; Infinity if there is none. */
-  nextDeadlineMs(): number {
-    return this.#deadlines.peekDueMs();
-  }
-
-  /** Ends the leases that have expired at `monotonicMs`, and asks workers to stop attempts that have reached their timeout. */
-  expire(monotonicMs: number): void {
-    for (let lease = this.#deadlines.takeDue(monotonicMs); lease !== undefined; ) {
-      lease.deadline = -1;
-      // Most were renewed after their deadline was set.
-      if (this.#dueMs(lease) > monotonicMs) this.#arm(lease);
-      else if (lease.renewedMs + this.#leaseMs(lease) <= monotonicMs) {
-        this.#end(lease, monotonicMs, undefined);
-        this.#signals.silent(lease.worker);
-      } else if (lease.stopReason !== undefined) this.#end(lease, monotonicMs, "given-up");
-      else this.stop(lease.run, "timeout");
-      lease = this.#deadlines.takeDue(monotonicMs);
-    }
-  }
-
-  /** Ends an attempt whose worker does not answer. */
-  #end(lease: Lease, monotonicMs: number, ending: "given-up" | undefined): void {
-    lease.isEnding = true;
-    this.#ledger.propose(this.#endRecord(lease, monotonicMs, ending), undefined, 512);
-  }
-
-  #endRecord(lease: Lease, monotonicMs: number, ending: "given-up" | undefined): RunFailed | RunCancelled {
-    const { run, token, stopReason } = lease;
-    if (stopReason !== undefined && stopReason !== "timeout") return this.#ends.cancellation(run, stopReason, ending);
-    const isTimeout = stopReason === "timeout";
-    return this.#ends.failure(run, {
-      kind: isTimeout ? Kind.RUN_TIMED_OUT : Kind.RUN_LEASE_EXPIRED,
-      token,
-      tookUs: this.tookUs(lease, monotonicMs),
-      error: toLoggedError(isTimeout ? this.timeoutError(lease) : this.#lostError(lease)),
-      ending,
-    });
-  }
-
-  /** The error of an attempt that took too long. */
-  timeoutError(lease: Lease): KronError {
-    const { attempt, id } = lease.run;
-    return abortError({ attempt, runId: formatRunId(id), timeoutMs: this.#definitionOf(lease).timeoutMs }, "timeout");
-  }
-
-  #lostError(lease: Lease): KronError {
-    const name = splitScopedId(this.#state.workers.get(lease.worker)?.id ?? "").name;
-    const message = `Worker "${name}" sent no heartbeat for ${this.#leaseMs(lease)} ms`;
-    return new KronError("KRON_LEASE_LOST", message);
-  }
-
-  /** Microseconds since the attempt began. */
-  tookUs(lease: Lease, monotonicMs = this.#clock.monotonicMs()): number {
-    return Math.max(0, Math.round((monotonicMs - lease.startedMs) * 1_000));
-  }
-
-  #drop(lease: Lease): void {
-    this.#disarm(lease);
-    this.#byRun.delete(lease.run.id);
-    const own = this.#byWorker.get(lease.worker);
-    own?.delete(lease);
-    if (own?.size === 0) this.#byWorker.delete(lease.worker);
-  }
-
-  #arm(lease: Lease): void {
-    this.#disarm(lease);
-    lease.deadline = this.#deadlines.add(lease, this.#dueMs(lease));
-  }
-
-  #disarm(lease: Lease): void {
-    if (lease.deadline !== -1) this.#deadlines.remove(lease.deadline);
-    lease.deadline = -1;
-  }
-
-  #dueMs(lease: Lease): number {
-    const expiresMs = lease.renewedMs + this.#leaseMs(lease);
-    if (lease.stopReason !== undefined) return Math.min(expiresMs, lease.endsByMs);
-    const { timeoutMs } = this.#definitionOf(lease);
-    return timeoutMs === 0 ? expiresMs : Math.min(expiresMs, lease.startedMs + timeoutMs);
-  }
-
-  #leaseMs(lease: Lease): number {
-    return this.#state.workers.get(lease.worker)?.leaseMs ?? 0;
-  }
-
-  #definitionOf({ run }: Lease) {
-    return this.#state.definitionOf(run.slot);
   }
 }

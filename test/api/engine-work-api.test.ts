@@ -372,6 +372,20 @@ test("invalid progress in a final report doesn't lose its result", async () => {
   assert.is(rig.view("t").succeededCount, 1);
 });
 
+test("a worker's attempt keeps the timeout it was claimed with when its timer is updated", async () => {
+  const rig = new EngineRig();
+  const work = new WorkerRig(rig);
+  await rig.add("t", { every: "1d", task: "mail", timeout: "1h" });
+  await rig.settle(rig.commands.trigger("t", undefined, 0));
+  const claim = await work.claimOne("w");
+  await rig.add("t", { every: "1d", task: "mail", timeout: "1s" });
+  await rig.clock.advance("20s");
+  await work.api.heartbeat("w", null);
+  await rig.clock.advance("20s");
+  await work.succeed("w", claim);
+  assert.is(rig.runEvents("t").at(-1), "RUN_SUCCEEDED 1");
+});
+
 test.run();
 
 function codeOf(error: unknown): unknown {

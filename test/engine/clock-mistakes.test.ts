@@ -1,6 +1,7 @@
 import * as assert from "uvu/assert";
 import { assertAuditFindsNothing } from "../support/audit-check.ts";
 import { EngineRig, Work } from "../support/engine-rig.ts";
+import { RigApp } from "../support/rig-app.ts";
 import { suite } from "../support/suite.ts";
 import { WorkerRig } from "../support/worker-rig.ts";
 
@@ -169,8 +170,23 @@ test("a worker keeps its run when the process that takes over has a clock years 
   await rig.clock.advance("10s");
   const { data, workforce } = rig.engine;
   const [run = 0] = Array.from(data.runs.values(), ({ id }) => id);
-  assert.is(workforce.leases.of(run)?.stopReason, undefined, "it has not taken too long");
+  assert.is(workforce.leases.get(run)?.stopReason, undefined, "it has not taken too long");
   assert.equal(await work.succeed("w", claim), ["ok"]);
+});
+
+test("a busy application keeps its run when the new leader's clock is a year ahead", async () => {
+  const rig = new EngineRig();
+  const app = await RigApp.start(rig);
+  await app.add("t", { after: 0, timeout: "1h", grace: "1s" }, new Work(rig, 10_000).run);
+  await rig.clock.advance("5s");
+  rig.clock.jumpWall("365d");
+  rig.restart();
+  await app.connect();
+  app.halt("computing");
+  await rig.clock.advance("8s");
+  await app.wake();
+  await rig.clock.advance("1s");
+  assert.equal(rig.runEvents("t"), ["RUN_DUE 0", "RUN_STARTED 1", "RUN_SUCCEEDED 1"]);
 });
 
 test.run();

@@ -41,7 +41,7 @@ export class SimulatedWorkers {
       const claims = await this.#claim(name, life).catch(() => undefined);
       if (claims === undefined) await rig.sleep(500);
       for (const claim of claims ?? []) {
-        const held = () => rig.engine.workforce.leases.of(runNumber(claim))?.token === claim.fencingToken;
+        const held = () => rig.engine.workforce.leases.get(runNumber(claim))?.order.fencingToken === claim.fencingToken;
         this.#host.begun(claim, held);
         void this.#execute(name, claim).catch(() => undefined);
       }
