@@ -5,6 +5,7 @@ import { packValue, unpackValue } from "../journal/codec.ts";
 import {
   bodyChecksum,
   emptyHeader,
+  FRAME_KIND,
   frameBytes,
   frameHeaderBytes,
   paddedBytes,
@@ -157,7 +158,7 @@ export class FrameReader {
     for (let at = bodyEnd; at < end; at += 1) {
       if (bytes[at] !== 0) throw protocolError("Expected zeros behind the body", { fault: "padding" });
     }
-    const body = unpack(bytes, bodyAt, bodyEnd);
+    const body = unpack(header.kind, bytes, bodyAt, bodyEnd);
     if (!Array.isArray(body)) throw protocolError("Expected the body to be a tuple", { fault: "body" });
     const frame = this.#frame;
     frame.kind = header.kind;
@@ -173,9 +174,14 @@ export class FrameReader {
 /** Four times the maximum of a payload. Decoded, they take about 64 MiB. */
 const containersMax = 2 ** 20;
 
-function unpack(bytes: Uint8Array, start: number, end: number): unknown {
+/** Results preserve `undefined`, so a remote caller gets the same object as a local one. In all other frames it becomes null. */
+function allowsUndefined(kind: number): boolean {
+  return kind === FRAME_KIND.response || kind === FRAME_KIND.items;
+}
+
+function unpack(kind: number, bytes: Uint8Array, start: number, end: number): unknown {
   try {
-    return unpackValue(bytes, start, end, containersMax);
+    return unpackValue(bytes, start, end, containersMax, allowsUndefined(kind));
   } catch (cause) {
     const why = cause instanceof KronError ? cause.message : "the decoder failed";
     throw new KronError("KRON_IPC_PROTOCOL", why, { cause, details: { fault: "body" } });
@@ -217,7 +223,7 @@ export class FrameWriter {
 
   /** Adds a frame. Throws `KRON_PAYLOAD_INVALID` when `body` cannot be encoded or is larger than `bytesMax`. */
   frame(kind: number, seq: number, channel: number, body: readonly unknown[], bytesMax: number): void {
-    const { bytes, start, end } = packValue(body);
+    const { bytes, start, end } = packValue(body, allowsUndefined(kind));
     const length = end - start;
     if (length > bytesMax) throw tooLarge(length, bytesMax);
     this.#closeBatch();
@@ -238,7 +244,7 @@ export class FrameWriter {
   append(kind: number, seq: number, channel: number, element: unknown, bytesMax: number): void {
     // Encoded within an array, as the reader will find it, so that the nesting limit is the same. The array's header is
     // one byte.
-    const { bytes, start, end } = packValue([element]);
+    const { bytes, start, end } = packValue([element], allowsUndefined(kind));
     const length = end - start - 1;
     if (length + batchHeadBytes > bytesMax) throw tooLarge(length, bytesMax - batchHeadBytes);
     if (!this.#isInBatch(kind, seq, length)) this.#openBatch(kind, seq, channel);

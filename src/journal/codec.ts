@@ -13,14 +13,15 @@ import { bodyBytesMax } from "./frame.ts";
 import { hasByteOrderMark, type ScanFault, scanMsgpack } from "./msgpack-scan.ts";
 
 // Plain maps in their smallest form, no private extensions; buffers are copied out of the read window.
-const packr = new Packr({
+const packOptions = {
   useRecords: false,
   variableMapSize: true,
-  encodeUndefinedAsNil: true,
   moreTypes: false,
   // Otherwise msgpackr calls the `toJSON` property of any object that has its own `constructor` property, even if both are just data.
   useToJSON: false,
-});
+};
+const packr = new Packr({ ...packOptions, encodeUndefinedAsNil: true });
+const undefinedPackr = new Packr({ ...packOptions, encodeUndefinedAsNil: false });
 const unpackr = new Unpackr({ useRecords: false, mapsAsObjects: true, copyBuffers: true });
 const packMode = REUSE_BUFFER_MODE | RESET_BUFFER_MODE;
 
@@ -40,24 +41,25 @@ interface ReusedBuffer extends Uint8Array {
 const packed = { bytes: new Uint8Array(0) as Uint8Array, start: 0, end: 0 };
 
 /**
- * The bytes of any value, valid until the next call. Lone surrogates become U+FFFD.
+ * The bytes of any value, valid until the next call. Lone surrogates become U+FFFD. `undefined` becomes null, unless
+ * `allowUndefined` is set, in which case the reader must set it too.
  *
  * Throws `KRON_PAYLOAD_INVALID` for values that msgpack cannot encode, or that a reader would refuse (class instances with private
  * extensions, maps with keys that are not strings, nesting over 40), and over 16 MiB.
  */
-export function packValue(value: unknown): PackedBytes {
-  let fault = packAndScan(value);
+export function packValue(value: unknown, allowUndefined = false): PackedBytes {
+  let fault = packAndScan(value, allowUndefined);
   // msgpackr replaces lone surrogates in long strings, but writes them as invalid UTF-8 in short ones.
-  if (fault === "invalid UTF-8") fault = packAndScan(replaceLoneSurrogates(value));
+  if (fault === "invalid UTF-8") fault = packAndScan(replaceLoneSurrogates(value), allowUndefined);
   if (fault === undefined) return packed;
   throw new KronError("KRON_PAYLOAD_INVALID", `Expected plain data that can be read back, got: ${fault}`);
 }
 
 /** Encodes `value` into `packed`, and returns the reason why a reader would reject those bytes, if there is one. */
-function packAndScan(value: unknown): ScanFault | undefined {
+function packAndScan(value: unknown, allowUndefined: boolean): ScanFault | undefined {
   let buffer: ReusedBuffer;
   try {
-    buffer = packr.pack(value, packMode) as unknown as ReusedBuffer;
+    buffer = (allowUndefined ? undefinedPackr : packr).pack(value, packMode) as unknown as ReusedBuffer;
   } catch (cause) {
     throw new KronError("KRON_PAYLOAD_INVALID", "Expected values that msgpack can carry", { cause });
   }
@@ -68,7 +70,7 @@ function packAndScan(value: unknown): ScanFault | undefined {
   if (length > bodyBytesMax) {
     throw new KronError("KRON_PAYLOAD_INVALID", `Expected at most ${bodyBytesMax} bytes, got ${length}`);
   }
-  return scanMsgpack(buffer, packed.start, packed.end);
+  return scanMsgpack(buffer, packed.start, packed.end, undefined, allowUndefined);
 }
 
 function replaceLoneSurrogates(value: unknown): unknown {
@@ -90,8 +92,14 @@ export function packCopy(value: unknown): Uint8Array {
 const range = { start: 0, end: 0 };
 
 /** The value in `bytes[start, end)`, which comes from outside. It may have `containersMax` arrays and maps. Throws `KRON_FRAME_INVALID`. */
-export function unpackValue(bytes: Uint8Array, start: number, end: number, containersMax?: number): unknown {
-  const fault = scanMsgpack(bytes, start, end, containersMax);
+export function unpackValue(
+  bytes: Uint8Array,
+  start: number,
+  end: number,
+  containersMax?: number,
+  allowUndefined?: boolean,
+): unknown {
+  const fault = scanMsgpack(bytes, start, end, containersMax, allowUndefined);
   if (fault !== undefined) throw new KronError("KRON_FRAME_INVALID", `Expected bounded msgpack, got: ${fault}`);
   return decode(bytes, start, end);
 }

@@ -68,6 +68,10 @@ const timestamp12 = 31;
 const reserved = 32;
 const extension = 33;
 
+/** msgpackr encodes `undefined` as a one-byte extension of type 0. */
+const fixExtension1 = 0xd4;
+const undefinedType = 0;
+
 const actions = makeActions();
 /** By action: how many bytes of length follow the first byte. */
 const lengthWidths = new Uint8Array(64);
@@ -91,13 +95,15 @@ function makeActions(): Uint8Array {
 
 /**
  * Scans `bytes[start, end)` as one msgpack value; undefined if it can be decoded. An empty map is one byte, but takes some sixty once
- * decoded, so `containersMax` limits the number of arrays and maps in data from other processes.
+ * decoded, so `containersMax` limits the number of arrays and maps in data from other processes. `allowUndefined` also accepts msgpackr's
+ * extension for `undefined`.
  */
 export function scanMsgpack(
   bytes: Uint8Array,
   start: number,
   end: number,
   containersMax = Number.POSITIVE_INFINITY,
+  allowUndefined = false,
 ): ScanFault | undefined {
   if (start >= end) return "empty";
   hasMark = false;
@@ -130,6 +136,10 @@ export function scanMsgpack(
     if (action >= timestamp4) {
       if (action === reserved) return "reserved byte 0xc1";
       if (keyWanted) return "key is not a string";
+      if (allowUndefined && first === fixExtension1 && at + 2 <= end && bytes[at] === undefinedType) {
+        at += 2;
+        continue;
+      }
       const fault = scanTimestamp(bytes, at, end, action);
       if (fault !== undefined) return fault;
       at += action === timestamp4 ? 5 : action === timestamp8 ? 9 : 14;

@@ -147,10 +147,15 @@ test("39: timestamps with too many nanoseconds, or of 5 bytes", () => {
 
 test("40: msgpackr's own extensions: records, errors, regular expressions, sets, structures", () => {
   for (const type of ["72", "65", "78", "73", "70", "69", "62", "42", "74", "00", "01"]) {
-    refused(hex(`d4 ${type} 00`));
+    if (type !== "00") refused(hex(`d4 ${type} 00`));
     refused(hex(`c7 02 ${type} 91 00`));
     refused(hex(`d5 ${type} 91 00`));
   }
+});
+
+test("undefined is accepted only in results", () => {
+  is(asAnswer(hex("d4 00 00")), "continues");
+  is(asParams(hex("d4 00 00")), "KRON_IPC_PROTOCOL body");
 });
 
 test("41, 42: bytes after the value, and no value", () => {

@@ -19,6 +19,26 @@ const count: IpcMethod = {
   },
 };
 
+test("results and stream items preserve undefined, while parameters turn it into null", async () => {
+  const value = { none: undefined, nil: null, list: [undefined, null] };
+  const rig = await serve({
+    echo: { kind: "unary", call: (params) => ({ params, value }) },
+    once: {
+      kind: "stream",
+      open(_params, stream) {
+        stream.push(value);
+        stream.end();
+      },
+    },
+  });
+  const client = await rig.connect();
+  equal(await client.call("echo", { none: undefined }), { params: { none: null }, value });
+  const items: unknown[] = [];
+  for await (const item of client.stream("once")) items.push(item);
+  equal(items, [value]);
+  await rig.stop();
+});
+
 test("a call gets the answer of its method, now or later, or its error with all that belongs to it", async () => {
   const rig = await serve({
     now: { kind: "unary", call: (params) => ({ got: params }) },

@@ -78,6 +78,16 @@ test("scanMsgpack() counts arrays and maps if there is a limit", () => {
   is(scanMsgpack(bytes, 0, 4, 2), "too many arrays and maps");
 });
 
+test("scanMsgpack() accepts undefined only on request, and never as a key", () => {
+  const lenient = (...bytes: number[]) => scanMsgpack(Uint8Array.from(bytes), 0, bytes.length, undefined, true);
+  is(scan(0xd4, 0, 0), "extension type");
+  is(lenient(0x92, 0xd4, 0, 0, 0xc0), undefined);
+  is(lenient(0x81, 0xd4, 0, 0, 0xc0), "key is not a string");
+  is(lenient(0xd4, 0), "extension type");
+  is(lenient(0xd4, 0x72, 0), "extension type");
+  is(lenient(0xd5, 0, 0, 0), "extension type");
+});
+
 test("scanMsgpack() refuses extensions other than timestamps, and bad timestamps", () => {
   for (const bytes of [
     [0xd4, 0, 0],

@@ -7,7 +7,7 @@ import { defaultRetention } from "../../src/core/history.ts";
 import { EventHub } from "../../src/engine/event-hub.ts";
 import { History } from "../../src/history/history.ts";
 import type { IpcCall, IpcMethod, IpcPeer, IpcStream } from "../../src/ipc/methods.ts";
-import { packCopy, unpackValue } from "../../src/journal/codec.ts";
+import { packValue, unpackValue } from "../../src/journal/codec.ts";
 import { nodeDisk } from "../../src/journal/node-disk.ts";
 import { systemClock } from "../../src/system/system.ts";
 import { EngineRig, type RigOptions } from "./engine-rig.ts";
@@ -37,7 +37,7 @@ export class FakeStream implements IpcStream {
   push(item: unknown): boolean {
     if (this.credit === 0 || this.isOver) return false;
     this.credit -= 1;
-    this.items.push(overTheWire(item));
+    this.items.push(overTheWire(item, true));
     return true;
   }
 
@@ -127,7 +127,7 @@ export class ServiceRig {
     if (method?.kind !== "unary") throw new Error(`Expected a method ${name}`);
     const call: IpcCall = { peer, signal };
     const answer = await this.rig.settle((async () => method.call(overTheWire(params), call))());
-    return overTheWire(answer);
+    return overTheWire(answer, true);
   }
 
   /** Opens a stream. */
@@ -154,8 +154,14 @@ export class ServiceRig {
  * `value` as it arrives at the other side, in the array that answers and items travel in; throws what packing throws,
  * which refuses what the other side would.
  */
-function overTheWire(value: unknown): unknown {
-  const bytes = packCopy([value]);
-  const [arrived] = unpackValue(bytes, 0, bytes.length) as readonly unknown[];
+function overTheWire(value: unknown, allowUndefined = false): unknown {
+  const { bytes, start, end } = packValue([value], allowUndefined);
+  const [arrived] = unpackValue(
+    new Uint8Array(bytes.subarray(start, end)),
+    0,
+    end - start,
+    undefined,
+    allowUndefined,
+  ) as readonly unknown[];
   return arrived;
 }
