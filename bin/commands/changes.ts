@@ -1,7 +1,7 @@
 /** The commands that change one timer or run. With `--wait` they print how the run has ended. */
 
+import { ask } from "../../src/api/call-operation.ts";
 import { type InputOf, operations, optionsOf, type RuntimeClient, type TimerChange } from "../../src/api/operations.ts";
-import { ask } from "../../src/api/wire-views.ts";
 import { isKronError } from "../../src/core/errors.ts";
 import { tookText } from "../../src/core/figures.ts";
 import { loggedPayload } from "../../src/core/payload.ts";

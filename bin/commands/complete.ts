@@ -121,15 +121,14 @@ async function askQuietly<T>(context: CommandContext, ask: (live: Live) => Promi
 }
 
 async function liveTimers({ client }: Live, prefix: string): Promise<Offer[]> {
-  const { viewCodecs } = await import("../../src/api/wire-views.ts");
   // In the list by id, timers with the prefix come after the prefix itself.
   const anchor = prefix === "" ? undefined : ([0, prefix] as const);
   const answer = await client.call("timer.window", { sort: "id", anchor, limit: offersMax });
-  return answer.rows.map(viewCodecs.timer().unpack).map(({ id, timer }) => [id, timer.state]);
+  return answer.rows.map(({ id, timer }) => [id, timer.state]);
 }
 
 async function liveRuns({ client }: Live): Promise<Offer[]> {
-  const { ask } = await import("../../src/api/wire-views.ts");
+  const { ask } = await import("../../src/api/call-operation.ts");
   return (await ask(client, "run.list", { limit: offersMax })).map(runOffer);
 }
 

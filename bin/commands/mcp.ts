@@ -7,16 +7,17 @@
 
 import { type CallToolResult, Server, type Tool } from "@modelcontextprotocol/server";
 import { serveStdio } from "@modelcontextprotocol/server/stdio";
+import { ask, askList } from "../../src/api/call-operation.ts";
 import {
   type Caller,
   type InputOf,
+  isList,
   type MethodName,
   methodNames,
   type Operation,
   operations,
 } from "../../src/api/operations.ts";
 import type { JsonSchema } from "../../src/api/schema.ts";
-import { ask, askList } from "../../src/api/wire-views.ts";
 import { quote } from "../../src/core/describe.ts";
 import { isKronError, messageOf } from "../../src/core/errors.ts";
 import { tenantSeparator } from "../../src/core/ids.ts";
@@ -149,8 +150,7 @@ function offerOf(name: MethodName, mayChange: boolean, targets: readonly string[
 }
 
 function isPaged(name: MethodName): boolean {
-  const { kind, view }: Operation = operations[name];
-  return name === "search" || (kind === "stream" && view !== undefined);
+  return name === "search" || isList(name);
 }
 
 function unknownTool(name: string, offers: readonly Offer[]): Error {
@@ -198,11 +198,11 @@ async function answerIn(context: CommandContext, { name, tool }: Offer, input: R
 
 async function answerOf(asked: Caller, name: MethodName, input: RawOptions, signal: AbortSignal): Promise<unknown> {
   if (name === "run.output") return outputOf(asked, input, signal);
-  const { kind, view }: Operation = operations[name];
-  const shown = (item: unknown): unknown => (view === "timer" && item !== null ? timerOf(item as TimerRow) : item);
+  const returnsTimers = name === "timer.get" || name === "timer.list";
+  const shown = (item: unknown): unknown => (returnsTimers && item !== null ? timerOf(item as TimerRow) : item);
   const options = { deadlineMs, signal };
   // The runtime validates the input.
-  if (kind !== "stream") return shown(await ask(asked, name as "run.list", input, options));
+  if (operations[name].kind !== "stream") return shown(await ask(asked, name as "run.list", input, options));
   const { items, next, gaps } = await askList(asked, name as "run.list", input, options);
   return { items: items.map(shown), next, ...gaps };
 }

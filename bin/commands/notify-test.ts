@@ -3,9 +3,9 @@
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { ask } from "../../src/api/call-operation.ts";
 import type { AnswerOf } from "../../src/api/operations.ts";
 import type { TestNotification } from "../../src/api/results.ts";
-import { ask } from "../../src/api/wire-views.ts";
 import { checkKronOptions } from "../../src/config/kron-options.ts";
 import type { Config } from "../../src/config/read-config.ts";
 import type { HistoryEntry } from "../../src/core/views.ts";

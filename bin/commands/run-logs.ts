@@ -8,8 +8,8 @@
 
 import { existsSync } from "node:fs";
 import { join } from "node:path";
+import { ask, askTimer } from "../../src/api/call-operation.ts";
 import { fillPage } from "../../src/api/search-query.ts";
-import { ask, askTimer } from "../../src/api/wire-views.ts";
 import type { TargetSpec } from "../../src/core/definition.ts";
 import { isKronError } from "../../src/core/errors.ts";
 import { parseRunId } from "../../src/core/run.ts";

@@ -1,8 +1,8 @@
 /** `kron search`, and `kron history` without a timer: find the runs and jobs of all timers. */
 
+import { ask } from "../../src/api/call-operation.ts";
 import type { InputOf } from "../../src/api/operations.ts";
 import { fillPage } from "../../src/api/search-query.ts";
-import { ask } from "../../src/api/wire-views.ts";
 import { tookText } from "../../src/core/figures.ts";
 import { toneOf } from "../../src/core/palette.ts";
 import { readSearchWords } from "../../src/core/search-words.ts";

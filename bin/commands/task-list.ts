@@ -1,7 +1,7 @@
 /** `kron task list`: prints which process has each task, and how many runs wait, run and are dead. */
 
+import { askTimer } from "../../src/api/call-operation.ts";
 import type { TaskView } from "../../src/api/results.ts";
-import { askTimer } from "../../src/api/wire-views.ts";
 import { quote } from "../../src/core/describe.ts";
 import { didYouMean } from "../../src/core/suggest.ts";
 import { answerList } from "../answer.ts";

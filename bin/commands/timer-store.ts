@@ -1,7 +1,7 @@
 /** The timers for `kron sync` and `kron import`: in the runtime, or without one in the files. */
 
+import { ask } from "../../src/api/call-operation.ts";
 import type { Caller } from "../../src/api/operations.ts";
-import { ask } from "../../src/api/wire-views.ts";
 import type { DeclaredTimerOptions } from "../../src/config/kron-options.ts";
 import type { TimerStore } from "../../src/config/sync.ts";
 import { Status } from "../../src/core/outcome.ts";

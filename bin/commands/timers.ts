@@ -1,6 +1,6 @@
 /** `kron timer list`, `status`, `history` and `next`, and `kron run list`: print timers and their runs. */
 
-import { ask, askTimer } from "../../src/api/wire-views.ts";
+import { ask, askTimer } from "../../src/api/call-operation.ts";
 import { isKronError } from "../../src/core/errors.ts";
 import { tookText } from "../../src/core/figures.ts";
 import type { HistoryGaps } from "../../src/core/history.ts";

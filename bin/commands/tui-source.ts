@@ -1,10 +1,10 @@
 /** The data source of the live view: a runtime over its socket, or the files. All strings are safe to show. */
 
+import { ask, askTimer } from "../../src/api/call-operation.ts";
 import { type InputOf, type OutputOf, operations } from "../../src/api/operations.ts";
 import type { DirectorySizes, EventOrGap, ProcessView, RuntimeStats } from "../../src/api/results.ts";
 import { fillPage } from "../../src/api/search-query.ts";
 import { selectionText, timersText } from "../../src/api/selection-words.ts";
-import { ask, askTimer, viewCodecs } from "../../src/api/wire-views.ts";
 import { isKronError } from "../../src/core/errors.ts";
 import { bytesText } from "../../src/core/figures.ts";
 import { lookupId } from "../../src/core/ids.ts";
@@ -135,10 +135,8 @@ type Asks = {
 };
 
 function asksOf(client: FilesCaller, dataDir: string, zone: DisplayZone): Asks {
-  const window = async (query: InputOf<"timer.window">, signal: AbortSignal) => {
-    const answer = await client.call("timer.window", query, { signal });
-    return { ...answer, rows: answer.rows.map(viewCodecs.timer().unpack) };
-  };
+  const window = (query: InputOf<"timer.window">, signal: AbortSignal) =>
+    client.call("timer.window", query, { signal });
   return {
     async timers({ match, state, ...rest }, signal) {
       const params = { ...rest, match: match || undefined, state: state && [state] };

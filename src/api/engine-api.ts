@@ -5,8 +5,8 @@ import { defaultLeaseMs, EngineWorkApi } from "./engine-work-api.ts";
 import { EventFeeds, type ReadPast } from "./event-feeds.ts";
 import { carryOut, type ImplementedName } from "./implementations.ts";
 import { leaderAnswers } from "./leader-answers.ts";
-import { type AnswerOf, type InputOf, type OutputOf, operations } from "./operations.ts";
-import { type ListName, type PageForm, pagesOf } from "./reads.ts";
+import { type AnswerOf, type InputOf, type ListName, type OutputOf, operations } from "./operations.ts";
+import { type PageForm, pagesOf } from "./reads.ts";
 import type { EventFeed, EventsQuery, Page } from "./results.ts";
 import type { ServedRuntime } from "./served-runtime.ts";
 import {

@@ -33,8 +33,9 @@ import { randomId, systemClock, systemRandom } from "../system/system.ts";
 import { TimeSlice } from "../system/time-slice.ts";
 import type { InsightName } from "./insight/insight.ts";
 import type { AnswerOf, InputOf, MethodName, OutputOf, TimerChange } from "./operations.ts";
+import { isList, type ListName } from "./operations.ts";
 import { listPauses, pauseAll, resumeAll } from "./pause-all.ts";
-import { type Asked, getRun, getTimer, isList, type ListName, wholeList } from "./reads.ts";
+import { type Asked, getRun, getTimer, wholeList } from "./reads.ts";
 import type { TestNotification } from "./results.ts";
 import { runEnd } from "./run-end.ts";
 

@@ -83,8 +83,8 @@ export interface Operation {
   /** The input on the socket of a runtime. Operations without it exist only over HTTP. */
   readonly input?: ObjectSchema<object>;
   readonly output?: Schema<unknown>;
-  /** Set if the output is a view, which is a tuple on the socket (`wire-views.ts`). A stream of views is a list, and comes in pages. */
-  readonly view?: "timer" | "history" | "run" | "search";
+  /** Marks a stream that sends its `output` items in pages. */
+  readonly isList?: true;
   /**
    * What `kron timer` and the live view print after a change, and after one that had no effect. Only changes of one timer have these messages;
    * with them, both offer the operation without further code.
@@ -312,8 +312,7 @@ export const operations = {
     ...read,
     summary: "A timer, or null",
     input: object({ id, orNull: optional(flag("Answer null for an unknown timer, instead of an error")) }),
-    output: gives<TimerRow | null>("the tuple of the timer"),
-    view: "timer",
+    output: gives<TimerRow | null>("`{ id, definition, anchorMs, timer }`, see [Views](#views)"),
     http: "GET /v1/timers/:id",
   },
   "timer.next": {
@@ -336,8 +335,8 @@ export const operations = {
       limit,
       cursor,
     }),
-    output: gives<TimerRow>("pages `{ items, next }`: tuples of timers, sorted by id"),
-    view: "timer",
+    output: gives<TimerRow>("pages `{ items, next }`: timers as in `timer.get`, sorted by id"),
+    isList: true,
     http: "GET /v1/timers",
   },
   "timer.history": {
@@ -350,8 +349,8 @@ export const operations = {
       limit,
       cursor,
     }),
-    output: gives<HistoryEntry>("pages `{ items, next, gaps }`: tuples of history entries, the newest first"),
-    view: "history",
+    output: gives<HistoryEntry>("pages `{ items, next, gaps }`: history entries, newest first"),
+    isList: true,
     http: "GET /v1/timers/:id/occurrences",
   },
   "timer.events": {
@@ -372,7 +371,7 @@ export const operations = {
       limit: optional(count("", 1, 500)),
     }),
     output: gives<TimerWindow>(
-      "`{ rows, places, position, total, walkMs }`: a part of the sorted list, as tuples with their places",
+      "`{ rows, places, position, total, walkMs }`: a part of the sorted list, without payloads",
     ),
   },
   "timer.outcomes": {
@@ -540,9 +539,8 @@ export const operations = {
       cursor,
     }),
     output: gives<SearchPage>(
-      "`[next, searchedToMs, prunedUntilMs, isDamaged, …items]`; with `next` there may be more, even after few items",
+      "`{ items, next, searchedToMs, prunedUntilMs, isDamaged }`; with `next` there may be more, even after few items",
     ),
-    view: "search",
     http: "GET /v1/search",
   },
   "run.list": {
@@ -555,16 +553,15 @@ export const operations = {
       limit,
       cursor,
     }),
-    output: gives<RunView>("pages `{ items, next }`: tuples of runs, in the order in which they were made"),
-    view: "run",
+    output: gives<RunView>("pages `{ items, next }`: runs, oldest first"),
+    isList: true,
     http: "GET /v1/runs",
   },
   "run.status": {
     ...read,
     summary: "A run that has not ended, or null",
     input: object({ runId, tenant }),
-    output: gives<RunView | null>("the tuple of the run, or null"),
-    view: "run",
+    output: gives<RunView | null>("the run, or null"),
     http: "GET /v1/runs/:run_id",
   },
   "run.cancel": {
@@ -588,9 +585,8 @@ export const operations = {
     summary: "How a run has ended, by its id or that of its timer; null if it does not end within `wait_ms`",
     input: object({ id: text("The id of a timer, or of a run"), runId: optional(runId) }),
     output: gives<HistoryEntry>(
-      "the tuple of its history entry, once it has ended; without `runId` of the run that is due, or the latest",
+      "its history entry, once it has finished; `runId` defaults to the run that is due, or else the latest",
     ),
-    view: "history",
     http: "GET /v1/finished/:id",
   },
   "run.output": {
@@ -817,20 +813,25 @@ export type VerbOf<Name> = Name extends `timer.${infer Verb}` ? Verb : never;
 /** The output of an operation, or one of its items. */
 export type OutputOf<Name extends MethodName> = ValueOf<(typeof operations)[Name]["output"]>;
 
-/** Operations whose output is a view. */
-export type ViewName<Kind extends Operation["kind"] = Operation["kind"]> = {
-  [Name in MethodName<Kind>]: (typeof operations)[Name] extends { readonly view: unknown } ? Name : never;
-}[MethodName<Kind>];
+/** The operations that return a list in pages. */
+export type ListName = {
+  [Name in MethodName]: (typeof operations)[Name] extends { readonly isList: true } ? Name : never;
+}[MethodName];
+
+/** Whether the operation returns a list in pages. */
+export function isList(name: MethodName): name is ListName {
+  return "isList" in operations[name];
+}
 
 /** The whole answer of an operation: its output, or all items of a list. */
-export type AnswerOf<Name extends MethodName> = Name extends ViewName<"stream"> ? OutputOf<Name>[] : OutputOf<Name>;
+export type AnswerOf<Name extends MethodName> = Name extends ListName ? OutputOf<Name>[] : OutputOf<Name>;
 
 /**
- * Answers operations: a connection to a runtime, or the files of a directory. `null` stands for an input without members. For views, call
- * `ask` of `wire-views.ts`.
+ * Answers operations: a connection to a runtime, or the files of a directory. `null` stands for an input without members. For lists, use
+ * `call-operation.ts`.
  */
 export interface Caller {
-  call<Name extends Exclude<MethodName<"read" | "change">, ViewName>>(
+  call<Name extends MethodName<"read" | "change">>(
     name: Name,
     ...asked: Asking<Name, CallOptions>
   ): Promise<OutputOf<Name>>;
@@ -840,7 +841,7 @@ export interface Caller {
     input?: null,
     options?: CallOptions,
   ): Promise<unknown>;
-  stream<Name extends Exclude<MethodName<"stream">, ViewName>>(
+  stream<Name extends Exclude<MethodName<"stream">, ListName>>(
     name: Name,
     ...asked: Asking<Name, StreamOptions>
   ): AsyncIterableIterator<OutputOf<Name>>;

@@ -32,10 +32,10 @@ import {
 import { stateOf, timerViewer, viewRow, viewRun } from "../engine/views.ts";
 import { systemClock } from "../system/system.ts";
 import { TimeSlice } from "../system/time-slice.ts";
-import type { InputOf, OutputOf, ViewName } from "./operations.ts";
+import type { InputOf, ListName, OutputOf } from "./operations.ts";
 import type { Page } from "./results.ts";
+import { roughBytes } from "./rough-bytes.ts";
 import type { ServedRuntime } from "./served-runtime.ts";
-import { roughBytes } from "./wire-views.ts";
 
 /** What the functions of operations need: an engine, or a state that was read from files. */
 export interface Asked {
@@ -69,9 +69,6 @@ function isOf({ data }: Engine, slot: number, tenant: string | undefined): boole
   return tenant === undefined || (data.timers.tenantOf(slot) ?? "") === tenant;
 }
 
-/** The name of a list. */
-export type ListName = ViewName<"stream">;
-
 /** A part of a list, which ends at its `limit`. Each item has the cursor after it. An empty part is a chance to pause. */
 type Part<Item> = readonly (readonly [item: Item, cursor: string | number])[];
 type Parts<Item> = Iterable<Part<Item>> | AsyncIterable<Part<Item>>;
@@ -85,11 +82,6 @@ const lists: {
   "timer.history": listHistory,
   "run.list": listRuns,
 };
-
-/** Whether an operation is a list. */
-export function isList(name: string): name is ListName {
-  return name in lists;
-}
 
 /** How pages are filled. An item that is larger than a page gets a page of its own. */
 export interface PageForm<Item, Sent> {

@@ -9,7 +9,7 @@ import type { HistoryGaps } from "../core/history.ts";
 import type { Tenant } from "../core/ids.ts";
 import type { Ending } from "../core/outcome.ts";
 import type { Pause } from "../core/state/pauses.ts";
-import type { ErrorInfo, ProcessName, TimerState } from "../core/views.ts";
+import type { ErrorInfo, ProcessName, TimerRow, TimerState } from "../core/views.ts";
 import type { EventName } from "../engine/event-hub.ts";
 import type { EventType, TypesOf } from "../engine/event-types.ts";
 
@@ -21,15 +21,13 @@ export interface Page<Item> {
   readonly gaps?: HistoryGaps;
 }
 
-/** A view on the socket, see `wire-views.ts`. */
-export type Tuple = readonly unknown[];
-
 /** The position of a timer in the list, which is sorted by key and then by id. */
 export type ListPosition = readonly [key: number, id: string];
 
 /** The answer of `timer.window`. */
 export interface TimerWindow {
-  readonly rows: readonly Tuple[];
+  /** Payloads are left out, because a few large ones would exceed the size of a frame. */
+  readonly rows: readonly TimerRow[];
   readonly places: readonly ListPosition[];
   /** The number of timers before the first row, and in the whole list. */
   readonly position: number;

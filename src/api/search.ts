@@ -28,7 +28,7 @@ import { TimeSlice } from "../system/time-slice.ts";
 import { systemZones } from "../system/zone-source.ts";
 import type { InputOf } from "./operations.ts";
 import { type Asked, delayedBy } from "./reads.ts";
-import { roughBytes } from "./wire-views.ts";
+import { roughBytes } from "./rough-bytes.ts";
 
 /** After this time in the history a search answers with what it has, and with a cursor. */
 const budgetMs = 1_000;

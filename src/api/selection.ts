@@ -20,7 +20,7 @@ import { systemClock } from "../system/system.ts";
 import { TimeSlice } from "../system/time-slice.ts";
 import { type InputOf, type OutputOf, selectionMax } from "./operations.ts";
 import { type Asked, getTimer, pagesOf } from "./reads.ts";
-import { roughBytes } from "./wire-views.ts";
+import { roughBytes } from "./rough-bytes.ts";
 
 type Input = InputOf<"selection.change">;
 type Answer = OutputOf<"selection.change">;

@@ -18,8 +18,8 @@ import type { KronEvents, OutputEvent, ProgressEvent } from "../engine/events.ts
 import type { IpcStream } from "../ipc/methods.ts";
 import type { InputOf } from "./operations.ts";
 import type { FeedItem } from "./results.ts";
+import { roughBytes } from "./rough-bytes.ts";
 import type { ServedRuntime } from "./served-runtime.ts";
-import { roughBytes } from "./wire-views.ts";
 
 const itemsMax = 4_096;
 const bytesMax = 1024 * 1024;

@@ -16,15 +16,23 @@ import { followLog, readRunLog } from "../logs/run-log-reader.ts";
 import { missingOfSlots } from "../runners/missing-here.ts";
 import { type ImplementedName, implementations } from "./implementations.ts";
 import { type LeaderAnswers, leaderAnswers } from "./leader-answers.ts";
-import { type InputOf, type MethodName, methodNames, type Operation, type OutputOf, operations } from "./operations.ts";
+import {
+  type InputOf,
+  isList,
+  type ListName,
+  type MethodName,
+  methodNames,
+  type Operation,
+  type OutputOf,
+  operations,
+} from "./operations.ts";
 import { readInput } from "./params.ts";
-import { isList, type ListName, pagesOf, walkTimers } from "./reads.ts";
-import type { MissingOnNode, MissingOnNodes, TaskView, Tuple } from "./results.ts";
+import { pagesOf, walkTimers } from "./reads.ts";
+import type { MissingOnNode, MissingOnNodes, TaskView } from "./results.ts";
 import { sendEvents } from "./send-events.ts";
 import { compact, runtimeStatus, type ServedRuntime, shutdown } from "./served-runtime.ts";
 import { sendStats } from "./stats-feed.ts";
 import { findWindow } from "./timer-window.ts";
-import { viewCodecs } from "./wire-views.ts";
 
 type Calls = {
   readonly [Name in Exclude<MethodName<"read" | "change">, ImplementedName>]: (
@@ -69,7 +77,7 @@ export function serviceMethods(runtime: ServedRuntime): Map<string, IpcMethod> {
 
 // The types follow from the name, but the compiler cannot follow them for a name that is a parameter.
 function methodOf(runtime: ServedRuntime, leader: LeaderAnswers, name: MethodName): IpcMethod {
-  const { kind, view, byLeader }: Operation = operations[name];
+  const { kind, byLeader }: Operation = operations[name];
   if (isList(name)) return { kind: "stream", open: (params, stream) => sendList(runtime, name, params, stream) };
   if (kind === "stream") {
     const send = streams[name as keyof Streams] as Streams["stats"];
@@ -81,16 +89,14 @@ function methodOf(runtime: ServedRuntime, leader: LeaderAnswers, name: MethodNam
     async call(params, { signal }) {
       const input = readInput(name, params);
       const carry = async () => answer(runtime, input, signal);
-      const output = await (byLeader ? leader.of(carry) : carry());
-      return view === undefined || output === null ? output : viewCodecs[view]().pack(output as never);
+      return byLeader ? leader.of(carry) : carry();
     },
   };
 }
 
 /** Sends a list in pages of at most 500 items or 256 KiB, as fast as the client reads them. */
 async function sendList(runtime: ServedRuntime, name: ListName, params: unknown, stream: IpcStream): Promise<void> {
-  const write = viewCodecs[operations[name].view]().pack as (view: unknown) => Tuple;
-  const form = { itemsMax: 500, bytesMax: 256 * 1024, write };
+  const form = { itemsMax: 500, bytesMax: 256 * 1024, write: (item: unknown) => item };
   if (await sendAll(pagesOf(runtime, name, readInput(name, params), form, stream.signal), stream)) stream.end();
 }
 

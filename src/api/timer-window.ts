@@ -9,13 +9,12 @@
 import { describe } from "../core/describe.ts";
 import { optionError } from "../core/options/option-reader.ts";
 import type { State } from "../core/state/state.ts";
-import type { TimerState } from "../core/views.ts";
+import type { TimerRow, TimerState } from "../core/views.ts";
 import { stateOf, timerViewer } from "../engine/views.ts";
 import type { InputOf } from "./operations.ts";
 import { walkTimers } from "./reads.ts";
 import type { ListPosition, TimerWindow } from "./results.ts";
 import type { ServedRuntime } from "./served-runtime.ts";
-import { viewCodecs } from "./wire-views.ts";
 
 type Query = InputOf<"timer.window">;
 type Defaults = { readonly [Name in "sort" | "descending" | "shift" | "limit"]: NonNullable<Query[Name]> };
@@ -128,7 +127,7 @@ class WindowWalk {
   #result(): Omit<TimerWindow, "walkMs"> {
     const { engine } = this.#runtime;
     const { timers } = engine.data;
-    const [view, codec] = [timerViewer(engine.data), viewCodecs.timer()];
+    const view = timerViewer(engine.data);
     const { shift, limit } = this.#query;
     const around = [...this.#before.reverse(), ...this.#after];
     const anchorAt = around.length - this.#after.length;
@@ -136,12 +135,17 @@ class WindowWalk {
     // Meanwhile some timers may have been removed, and others may have their slots.
     const found = around.slice(start, start + limit).filter(({ slot, id }) => timers.slotOf(id) === slot);
     return {
-      rows: found.map(({ slot }) => codec.pack(view(slot, engine.scheduler.prospectOf(slot)))),
+      rows: found.map(({ slot }) => withoutPayload(view(slot, engine.scheduler.prospectOf(slot)))),
       places: found.map(({ key, id }) => [key, id] as const),
       position: this.#rank - anchorAt + start,
       total: this.#total,
     };
   }
+}
+
+function withoutPayload(row: TimerRow): TimerRow {
+  const { payload: _, ...options } = row.timer.options;
+  return { ...row, timer: { ...row.timer, options, payload: undefined } };
 }
 
 /** The time of the last error of a timer; undefined without one. If its run has ended, that is the end of the run. */

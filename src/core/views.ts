@@ -52,8 +52,8 @@ export interface TimerView {
   readonly state: TimerState;
   /**
    * The options with which `schedule()` would create it again, with its payload. Values that may be secrets, in
-   * headers, variables and URLs, are `[redacted]`. They are frozen, as timers with equal options share them. Durations
-   * are strings.
+   * headers, variables and URLs, are `[redacted]`. Durations are strings. Don't modify them: timers with equal options
+   * may share one frozen object.
    */
   readonly options: ScheduleOptions;
   /** A copy of the payload. */

@@ -2,10 +2,10 @@
 
 import type { Socket } from "node:net";
 import { idsMax, packRegistration } from "../api/app-requests.ts";
+import { ask } from "../api/call-operation.ts";
 import { type FinishedOptions, type RunResult, resultOf } from "../api/finished.ts";
 import type { ImplementedName } from "../api/implementations.ts";
 import type { AnswerOf, InputOf, RuntimeClient } from "../api/operations.ts";
-import { ask } from "../api/wire-views.ts";
 import type { KronSettings } from "../config/kron-options.ts";
 import { BusyMap } from "../core/busy-map.ts";
 import { KronError } from "../core/errors.ts";

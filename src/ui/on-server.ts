@@ -1,10 +1,10 @@
 /** The dashboard at `/ui` of a server: with the tokens, roles, tenants, rate limits and audit log of its API. */
 
 import type { IncomingMessage, RequestListener } from "node:http";
+import { ask } from "../api/call-operation.ts";
 import { localCaller } from "../api/local-caller.ts";
 import { operations } from "../api/operations.ts";
 import { type HttpName, routes } from "../api/routes.ts";
-import { ask } from "../api/wire-views.ts";
 import { KronError } from "../core/errors.ts";
 import type { IpcMethod } from "../ipc/methods.ts";
 import type { Logger } from "../ports.ts";

@@ -1,8 +1,8 @@
 import { equal, is, ok } from "uvu/assert";
-import type { FeedItem, Tuple } from "../../src/api/results.ts";
-import { viewCodecs } from "../../src/api/wire-views.ts";
+import type { FeedItem } from "../../src/api/results.ts";
 import { isKronError } from "../../src/core/errors.ts";
 import { Kind } from "../../src/core/record.ts";
+import type { HistoryEntry } from "../../src/core/views.ts";
 import { type EventType, eventTypes } from "../../src/engine/event-types.ts";
 import { ServiceRig } from "../support/service-rig.ts";
 import { suite } from "../support/suite.ts";
@@ -10,8 +10,8 @@ import { suite } from "../support/suite.ts";
 const test = suite("timer.history and events");
 
 async function history(service: ServiceRig, params: unknown) {
-  const pages = (await service.collect("timer.history", params)) as { readonly items: readonly Tuple[] }[];
-  return pages.map(({ items }) => items.map(viewCodecs.history().unpack));
+  const pages = (await service.collect("timer.history", params)) as { readonly items: readonly HistoryEntry[] }[];
+  return pages.map(({ items }) => items);
 }
 
 test("timer.history gives what kron.history() would, in pages", async () => {

@@ -1,15 +1,14 @@
 import { equal, is, match, ok } from "uvu/assert";
-import type { Tuple } from "../../src/api/results.ts";
-import { viewCodecs } from "../../src/api/wire-views.ts";
 import { codeOf, isKronError, KronError, type KronErrorCode } from "../../src/core/errors.ts";
+import type { HistoryEntry, RunView } from "../../src/core/views.ts";
 import { ServiceRig } from "../support/service-rig.ts";
 import { suite } from "../support/suite.ts";
 
 const test = suite("run methods");
 
 async function runs(service: ServiceRig, params: unknown = null) {
-  const pages = (await service.collect("run.list", params)) as { readonly items: readonly Tuple[] }[];
-  return pages.flatMap((page) => page.items.map(viewCodecs.run().unpack));
+  const pages = (await service.collect("run.list", params)) as { readonly items: readonly RunView[] }[];
+  return pages.flatMap((page) => page.items);
 }
 
 async function refused(promise: Promise<unknown>, code: KronErrorCode): Promise<KronError> {
@@ -59,7 +58,7 @@ test("thousands of runs come in pages", async () => {
   await service.rig.add("many", { every: "1d", overlap: "allow" }, () => new Promise(() => undefined));
   const triggered = Array.from({ length: 1_500 }, () => service.rig.commands.trigger("many", undefined, 0));
   await service.rig.settle(Promise.all(triggered));
-  const pages = (await service.collect("run.list")) as { readonly items: readonly Tuple[] }[];
+  const pages = (await service.collect("run.list")) as { readonly items: readonly RunView[] }[];
   equal(
     pages.map((page) => page.items.length),
     [500, 500, 500],
@@ -138,9 +137,9 @@ test("run.wait answers with the end of a run, before and after it", async () => 
   const { runId } = await service.rig.settle(service.rig.commands.trigger("slow", undefined, 0));
   const waiting = service.call("run.wait", { id: "slow", runId });
   await service.rig.clock.advance("6s");
-  const entry = viewCodecs.history().unpack(await waiting);
+  const entry = (await waiting) as HistoryEntry;
   equal([entry.runId, entry.outcome, entry.result], [runId, "SUCCEEDED", "done"]);
-  equal(viewCodecs.history().unpack(await service.call("run.wait", { id: "slow", runId })), entry);
+  equal(await service.call("run.wait", { id: "slow", runId }), entry);
   await refused(service.call("run.wait", { id: "slow", runId: "run_00000000zz" }), "KRON_RUN_NOT_FOUND");
 });
 

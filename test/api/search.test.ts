@@ -2,7 +2,6 @@ import * as assert from "uvu/assert";
 import type { InputOf } from "../../src/api/operations.ts";
 import { search } from "../../src/api/search.ts";
 import { fillPage, readSearchQuery, type SearchQuery } from "../../src/api/search-query.ts";
-import { viewCodecs } from "../../src/api/wire-views.ts";
 import { ofTenant } from "../../src/core/ids.ts";
 import type { ScheduleOptions } from "../../src/core/options/options.ts";
 import type { SearchPage } from "../../src/core/views.ts";
@@ -33,7 +32,7 @@ class Shop extends ServiceRig {
 
   async page(input: InputOf<"search">): Promise<SearchPage> {
     const members = Object.entries(input).filter(([, value]) => value !== undefined);
-    return viewCodecs.search().unpack(await this.call("search", Object.fromEntries(members)));
+    return (await this.call("search", Object.fromEntries(members))) as SearchPage;
   }
 
   async ids(query: string | SearchQuery, tenant?: string): Promise<string> {

@@ -1,8 +1,8 @@
 import { equal } from "uvu/assert";
 import type { TaskView } from "../../src/api/results.ts";
-import { viewCodecs } from "../../src/api/wire-views.ts";
 import { Kind } from "../../src/core/record.ts";
 import { NonRetriableError } from "../../src/core/retry.ts";
+import type { TimerRow } from "../../src/core/views.ts";
 import { ServiceRig } from "../support/service-rig.ts";
 import { suite } from "../support/suite.ts";
 
@@ -85,8 +85,7 @@ test("task.list and timer.get say which limit holds back what waits", async () =
       ["print", 0, null],
     ],
   );
-  const limitOf = async (id: string) =>
-    viewCodecs.timer().unpack(await service.call("timer.get", { id })).timer.delayedBy ?? null;
+  const limitOf = async (id: string) => ((await service.call("timer.get", { id })) as TimerRow).timer.delayedBy ?? null;
   equal(await Promise.all(["encode1", "encode2", "mail3", "print1"].map(limitOf)), [
     null,
     "concurrency",
@@ -99,7 +98,7 @@ test("timer.get says that no process has the task of a due timer", async () => {
   const service = new ServiceRig();
   await service.call("job.enqueue", { jobs: [{ task: "mail", id: "mail" }] });
   await service.rig.clock.advance("1m");
-  const { delayedBy } = viewCodecs.timer().unpack(await service.call("timer.get", { id: "mail" })).timer;
+  const { delayedBy } = ((await service.call("timer.get", { id: "mail" })) as TimerRow).timer;
   equal(delayedBy, 'no process has the task "mail"');
 });
 
@@ -116,7 +115,7 @@ test("timer.get says that all slots are taken, for callbacks, tasks and triggere
   await service.call("timer.trigger", { id: "triggered" });
   await rig.clock.advance("1s");
   const reasonOf = async (id: string) =>
-    viewCodecs.timer().unpack(await service.call("timer.get", { id })).timer.delayedBy ?? null;
+    ((await service.call("timer.get", { id })) as TimerRow).timer.delayedBy ?? null;
   const full = "all slots are taken";
   equal(await Promise.all(["hog", "due", "later", "triggered", "mail"].map(reasonOf)), [null, full, null, full, full]);
 });
@@ -131,10 +130,7 @@ test("task.list and timer.get say which limit holds back a retry, once it is due
   await service.call("job.enqueue", { jobs: [{ task: "mail", id: "mail" }] });
   const limits = async () => {
     const [task] = (await service.call("task.list")) as TaskView[];
-    return [
-      task?.delayedBy,
-      viewCodecs.timer().unpack(await service.call("timer.get", { id: "mail" })).timer.delayedBy ?? null,
-    ];
+    return [task?.delayedBy, ((await service.call("timer.get", { id: "mail" })) as TimerRow).timer.delayedBy ?? null];
   };
   await rig.clock.advance("10s");
   equal(await limits(), [null, null]);

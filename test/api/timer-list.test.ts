@@ -1,7 +1,6 @@
 import { equal, is, ok } from "uvu/assert";
 import { wholeList } from "../../src/api/reads.ts";
-import type { Page, Tuple } from "../../src/api/results.ts";
-import { viewCodecs } from "../../src/api/wire-views.ts";
+import type { Page } from "../../src/api/results.ts";
 import { isKronError } from "../../src/core/errors.ts";
 import type { TimerRow } from "../../src/core/views.ts";
 import { ServiceRig } from "../support/service-rig.ts";
@@ -9,14 +8,14 @@ import { suite } from "../support/suite.ts";
 
 const test = suite("timer.list");
 
-type TimerPage = Page<Tuple>;
+type TimerPage = Page<TimerRow>;
 
 async function list(service: ServiceRig, params: unknown = null): Promise<TimerPage[]> {
   return (await service.collect("timer.list", params)) as TimerPage[];
 }
 
 function rowsOf(pages: readonly TimerPage[]): TimerRow[] {
-  return pages.flatMap(({ items }) => items).map(viewCodecs.timer().unpack);
+  return pages.flatMap(({ items }) => items);
 }
 
 function idsOf(pages: readonly TimerPage[]): string[] {
@@ -49,18 +48,16 @@ test("timers arrive whole, as they were viewed", async () => {
   is(rows[0]?.anchorMs, service.rig.engine.data.timers.anchorMs.get(0));
 });
 
-test("a page has at most 500 timers, and all of them come once, sorted by id", async () => {
+test("pages contain every timer once, sorted by ID", async () => {
   const pages = await list(await withTimers(1_201));
-  equal(
-    pages.map(({ items }) => items.length),
-    [500, 500, 201],
-  );
+  ok(pages.length >= 3 && pages.every(({ items }) => items.length <= 500));
   equal(idsOf(pages), Array.from({ length: 1_201 }, (_, i) => `timer-${i}`).sort());
-  is(pages.at(-1)?.next, null);
+  is(pages.at(-1)?.next, undefined);
 });
 
 test("a page ends before 256 KiB, and a timer that is larger comes by itself", async () => {
-  const service = await withTimers(3, "x".repeat(100 * 1024));
+  // A view contains its payload twice, the second time in `options`.
+  const service = await withTimers(3, "x".repeat(50 * 1024));
   await service.rig.add("large", { every: "1h", payload: "y".repeat(256 * 1024 - 10) });
   await service.rig.add("small", { every: "1h" });
   const pages = await list(service);
@@ -79,7 +76,7 @@ test("a payload as deep as any may be is carried", async () => {
 });
 
 test("without timers there is one empty page", async () => {
-  equal(await list(new ServiceRig()), [{ items: [], next: null }]);
+  equal(await list(new ServiceRig()), [{ items: [], next: undefined }]);
 });
 
 test("state and prefix leave out the others", async () => {
@@ -146,16 +143,15 @@ test("a walk ends when its client disconnects", async () => {
   is(stream.items.length, 1);
 });
 
-test("timers with equal options share them, also across pages, but each has its own instant", async () => {
+test("timers with equal options share them in process, but each has its own instant", async () => {
   const service = await withTimers(501);
   for (const year of [2090, 2091]) await service.rig.add(`at ${year}`, { at: `${year}-01-01T00:00:00.000Z` });
   const own = await wholeList(service.runtime, "timer.list", {});
-  for (const rows of [own, rowsOf(await list(service))]) {
-    const [first, second, ...others] = rows.map(({ timer }) => timer.options);
-    equal([first?.at, second?.at], ["2090-01-01T00:00:00.000Z", "2091-01-01T00:00:00.000Z"]);
-    is(new Set(others).size, 1);
-    ok(Object.isFrozen(others[0]?.retry));
-  }
+  const [first, second, ...others] = own.map(({ timer }) => timer.options);
+  equal([first?.at, second?.at], ["2090-01-01T00:00:00.000Z", "2091-01-01T00:00:00.000Z"]);
+  is(new Set(others).size, 1);
+  ok(Object.isFrozen(others[0]?.retry));
+  equal(rowsOf(await list(service)), own);
 });
 
 function turn(): Promise<void> {

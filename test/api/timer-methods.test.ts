@@ -1,5 +1,4 @@
 import { equal, is, match, ok } from "uvu/assert";
-import { viewCodecs } from "../../src/api/wire-views.ts";
 import { isKronError, type KronErrorCode } from "../../src/core/errors.ts";
 import { ServiceRig } from "../support/service-rig.ts";
 import { suite } from "../support/suite.ts";
@@ -21,7 +20,7 @@ test("timer.get gives a timer, and with orNull no error for an unknown one", asy
   const service = new ServiceRig();
   await service.rig.add("slow", { every: "1m" }, () => new Promise(() => undefined));
   await service.rig.clock.advance("61s");
-  equal(viewCodecs.timer().unpack(await service.call("timer.get", { id: "slow" })), service.rig.row("slow"));
+  equal(await service.call("timer.get", { id: "slow" }), service.rig.row("slow"));
   is(await service.call("timer.get", { id: "fast", orNull: true }), null);
 });
 

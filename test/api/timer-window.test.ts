@@ -1,6 +1,5 @@
 import { equal, is, ok } from "uvu/assert";
 import type { ListPosition, Timeline, TimerWindow } from "../../src/api/results.ts";
-import { viewCodecs } from "../../src/api/wire-views.ts";
 import { isKronError } from "../../src/core/errors.ts";
 import { ServiceRig } from "../support/service-rig.ts";
 import { suite } from "../support/suite.ts";
@@ -20,12 +19,19 @@ async function window(service: ServiceRig, params: object): Promise<TimerWindow 
   const found = (await service.call("timer.window", params)) as TimerWindow;
   return {
     ...found,
-    ids: found.rows
-      .map(viewCodecs.timer().unpack)
-      .map(({ timer }) => timer.id)
-      .join(" "),
+    ids: found.rows.map(({ timer }) => timer.id).join(" "),
   };
 }
+
+test("timer.window leaves out payloads", async () => {
+  const service = new ServiceRig();
+  await service.rig.add("large", { every: "1h", payload: "x".repeat(100_000) });
+  const { rows } = await window(service, {});
+  equal(
+    rows.map(({ timer }) => [timer.id, timer.payload, timer.options.payload]),
+    [["large", undefined, undefined]],
+  );
+});
 
 test("timer.window gives a part of the sorted list", async () => {
   const service = await ten();
@@ -84,7 +90,7 @@ test("timer.window finds the timers that failed last, also those that will be tr
   const found = await window(service, { sort: "failed", descending: true });
   equal([found.ids, found.total], ["again once", 2]);
   equal(
-    found.rows.map(viewCodecs.timer().unpack).map(({ timer }) => timer.lastError?.message),
+    found.rows.map(({ timer }) => timer.lastError?.message),
     ["boom", "boom"],
   );
   const atMs = service.rig.clock.nowMs();

@@ -3,10 +3,10 @@
 import { copyFileSync, symlinkSync } from "node:fs";
 import { join } from "node:path";
 import * as assert from "uvu/assert";
+import { askTimer } from "../../src/api/call-operation.ts";
 import type { Caller } from "../../src/api/operations.ts";
-import type { Tuple } from "../../src/api/results.ts";
-import { askTimer, viewCodecs } from "../../src/api/wire-views.ts";
 import { isKronError } from "../../src/core/errors.ts";
+import type { TimerRow } from "../../src/core/views.ts";
 import { IpcClient } from "../../src/ipc/client.ts";
 import { systemClock } from "../../src/system/system.ts";
 import { copyDirectory } from "../support/copy-directory.ts";
@@ -49,13 +49,12 @@ test("30,000 timers arrive whole, in pages, while jobs continue", async () => {
   const before = await ticks(watcher);
   const during: number[] = [];
   const ids = new Set<string>();
-  const codec = viewCodecs.timer();
   let pages = 0;
   for await (const page of lister.stream("timer.list", null, { window: 4 })) {
     pages += 1;
-    const { items: timers } = page as { items: readonly Tuple[] };
+    const { items: timers } = page as { items: readonly TimerRow[] };
     assert.ok(timers.length <= 500);
-    for (const tuple of timers) ids.add(codec.unpack(tuple).id);
+    for (const { id } of timers) ids.add(id);
     if (pages % 15 === 0) during.push(await ticks(watcher));
   }
   assert.is(ids.size, count + others.length);
@@ -76,14 +75,14 @@ test("kron timer list shows all of them, once and sorted", async () => {
 test("a client that stops reading delays no others", async () => {
   const lazy = await connect();
   const stream = lazy.stream("timer.list", null, { window: 1 });
-  await stream.next();
+  const firstPage = (await stream.next()).value as { items: readonly TimerRow[] };
   const feed = lazy.stream("events", null, { window: 1 });
   await feed.next();
   const busy = await connect();
   await ticksOn(busy);
   assert.is(((await busy.call("runtime.status")) as { state: string }).state, "running");
-  let rest = 500;
-  for await (const page of stream) rest += (page as { items: readonly Tuple[] }).items.length;
+  let rest = firstPage.items.length;
+  for await (const page of stream) rest += (page as { items: readonly TimerRow[] }).items.length;
   assert.is(rest, count + others.length, "and gets the rest when it reads on");
   await Promise.all([lazy.close(), busy.close()]);
 });

@@ -1,10 +1,11 @@
 /** Two runtimes on one directory: one holds it, the other is attached to it over the socket. */
 
+import { deepStrictEqual } from "node:assert";
 import { chmodSync, renameSync } from "node:fs";
 import { connect, createServer } from "node:net";
 import { join } from "node:path";
 import * as assert from "uvu/assert";
-import { payloadDepthMax } from "../../src/core/payload.ts";
+import { payloadBytesMax, payloadDepthMax } from "../../src/core/payload.ts";
 import { isKronError, Kron, type RunEvent } from "../../src/index.ts";
 import { scratchDirectory } from "../bin/command-line.ts";
 import { until } from "../support/deadline.ts";
@@ -26,6 +27,25 @@ test("deeply nested error details don't break reads over the socket", async () =
     assert.is((await attached.list()).length, depth);
     assert.is((await attached.search({ outcome: ["DEAD"] })).items.length, depth);
   }
+  await close(attached, holder);
+});
+
+test("the deepest, largest and emptiest values read the same over the socket as in process", async () => {
+  const { holder, attached } = await pair();
+  let deepest: unknown = 1;
+  for (let depth = 0; depth < payloadDepthMax; depth++) deepest = [deepest];
+  const mostContainers = Array.from({ length: payloadBytesMax - 5 }, () => []);
+  holder.task("echo", ({ payload }) => payload);
+  for (const [at, payload] of [undefined, null, deepest, mostContainers, mostContainers, mostContainers].entries()) {
+    await holder.schedule(`waiting-${at}`, { task: "echo", after: "1d", payload });
+  }
+  for (const payload of [undefined, null, deepest]) {
+    const { timerId } = await holder.enqueue("echo", payload);
+    deepStrictEqual(await attached.finished(timerId), await holder.finished(timerId));
+    deepStrictEqual(await attached.history(timerId), await holder.history(timerId));
+  }
+  deepStrictEqual(await attached.list(), await holder.list());
+  deepStrictEqual((await attached.search({})).items, (await holder.search({})).items);
   await close(attached, holder);
 });
 

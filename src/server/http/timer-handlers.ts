@@ -6,12 +6,12 @@
 import type { ServerApi } from "../../api/engine-api.ts";
 import { type ImplementedName, implementations } from "../../api/implementations.ts";
 import { camelName } from "../../api/json-form.ts";
+import type { ListName } from "../../api/operations.ts";
 import { type InputOf, type OutputOf, operations } from "../../api/operations.ts";
-import type { ListName } from "../../api/reads.ts";
 import type { Page } from "../../api/results.ts";
+import { roughBytes } from "../../api/rough-bytes.ts";
 import type { HttpName, RouteOutput } from "../../api/routes.ts";
 import { pageItemsMax, type TimerAnswer, type TimerBody } from "../../api/timer-forms.ts";
-import { roughBytes } from "../../api/wire-views.ts";
 import { lookupId, scopedId, type Tenant, withName } from "../../core/ids.ts";
 import { scheduleChoices } from "../../core/options/options.ts";
 import type { TimerRow } from "../../core/views.ts";
