@@ -509,7 +509,7 @@ export const operations = {
     summary: "Which process has each task, and how many runs wait for it",
     input: object({}),
     output: gives<readonly TaskView[]>(
-      "`[{ task, pids, workers, waitingCount, … }]`: which process has each task, see [json.md](json.md#timers-and-runs)",
+      "`[{ task, pids, workers, waitingCount, … }]`: which process has each task, see docs/json.md#timers-and-runs",
     ),
   },
   search: {
@@ -655,7 +655,7 @@ export const operations = {
     summary: "The state of the runtime",
     input: object({}),
     output: gives<RuntimeStatus>(
-      "`{ state, mode, dataDir, uuid, pid, version, startedAtMs, … }`, see [json.md](json.md#runtimes)",
+      "`{ state, mode, dataDir, uuid, pid, version, startedAtMs, … }`, see docs/json.md#runtimes",
     ),
   },
   "runtime.metrics": {
@@ -664,7 +664,7 @@ export const operations = {
     audit: "refusals",
     summary: "The metrics of the runtime, of its recurring timers and of its tasks",
     input: object({ tenant, maxTimers }),
-    output: gives<readonly Metric[]>("`[{ kind, name, help, samples }]`, see [metrics.md](metrics.md)"),
+    output: gives<readonly Metric[]>("`[{ kind, name, help, samples }]`, see docs/metrics.md"),
   },
   "runtime.shutdown": {
     ...change,
@@ -713,7 +713,7 @@ export const operations = {
     summary: "The node that answers, and its cluster",
     input: object({}),
     output: gives<ClusterView>(
-      "`{ nodeId, leaderId, term, commitIndex, appliedIndex, nodes }`, see [cluster.md](cluster.md#status)",
+      "`{ nodeId, leaderId, term, commitIndex, appliedIndex, nodes }`, see docs/cluster.md#status",
     ),
     http: "GET /v1/cluster/status",
   },

@@ -286,7 +286,7 @@ export interface TestNotification {
 
 // The events that a server sends to clients. Each client reads at its own speed, and gets the number of events that it missed. Types only.
 
-/** The names of events, as they stand in docs/events.md. */
+/** The event types that the API reports. */
 export type ApiEventType = TypesOf<"timer" | "run" | "missed" | "worker" | "pause">;
 
 /** A durable event. */

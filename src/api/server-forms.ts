@@ -122,7 +122,7 @@ export const serverForms = {
 /** The body of a refusal. */
 export const refusal = object({
   error: text("What went wrong, for programs of Kron for Python too"),
-  code: optional(text("A code of docs/errors.md")),
+  code: optional(text("A code of docs/reference/errors.md")),
   hint: optional(text()),
   details: optional(openObject()),
   message: optional(text("An explanation for people")),

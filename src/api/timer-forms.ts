@@ -29,7 +29,7 @@ const size = either(text("Such as `512MB`", { max: 100 }), count("Bytes"), "A si
 // Clients of Kron for Python send null for missing values. In a PATCH, null removes an option.
 const maybe = <Value>(schema: Schema<Value>) => optional(nullable(schema));
 
-/** The options of a timer, with the names of docs/api.md in snake case. */
+/** The options of a timer, with the names of docs/reference/api.md in snake case. */
 const timerOptions = {
   cron: maybe(text("A cron expression", { max: 1_000 })),
   every: maybe(duration()),

@@ -1,6 +1,6 @@
 import { readFileSync } from "node:fs";
 import * as assert from "uvu/assert";
-import { byErrorCode, CommandError, ExitCode, exitCodeOf, hintOf } from "../../bin/exit-codes.ts";
+import { CommandError, ExitCode, exitCodeOf, hintOf } from "../../bin/exit-codes.ts";
 import { KronError } from "../../src/core/errors.ts";
 import { suite } from "../support/suite.ts";
 import { repositoryPath } from "../tooling/source-files.ts";
@@ -95,23 +95,6 @@ test("usage errors are JSON when that is asked for", () => {
     assert.is(told.exitCode, 2);
     assert.match(told.error.message, /^Expected |needs a command$/);
   }
-});
-
-test("docs/cli.md has each exit code once, with the errors that lead to it", () => {
-  const text = readFileSync(repositoryPath("docs/cli.md"), "utf8");
-  const section = /\n## Exit codes\n([\s\S]*?)\n## /.exec(text)?.[1] ?? "";
-  const rows = section.split("\n").filter((line) => /^\| +\d/.test(line));
-  const told = rows.map((row) => {
-    const [, code, , errors = ""] = row.split("|");
-    return [Number(code), [...errors.matchAll(/KRON_\w+/g)].map(([name]) => name).sort()];
-  });
-  const errorsOf = (exitCode: number): string[] =>
-    Object.entries(byErrorCode)
-      .filter(([, value]) => value === exitCode)
-      .map(([name]) => name)
-      .sort();
-  const wanted = Object.values(ExitCode).map((code) => [code, errorsOf(code)]);
-  assert.equal(told, wanted);
 });
 
 test("colours come only where they are wanted", async () => {

@@ -1,15 +1,8 @@
 import { runInNewContext } from "node:vm";
 import * as assert from "uvu/assert";
 import { AssertionError, assert as insist, unreachable } from "../../src/core/assert.ts";
-import {
-  codeOf,
-  ERROR_CODES,
-  isKronError,
-  isUnanswered,
-  KronError,
-  messageOf,
-  outcomeUnknown,
-} from "../../src/core/errors.ts";
+import { ERROR_CODES } from "../../src/core/error-codes.ts";
+import { codeOf, isKronError, isUnanswered, KronError, messageOf, outcomeUnknown } from "../../src/core/errors.ts";
 import { suite } from "../support/suite.ts";
 
 const test = suite("errors");

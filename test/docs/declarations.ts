@@ -1,4 +1,4 @@
-/** Reads what the package exports from the declarations that ship with it, so that the reference can be compared. */
+/** Reads what the package exports from the declarations that ship with it. */
 
 import { readFileSync } from "node:fs";
 import { eventTypes } from "../../src/engine/event-types.ts";
@@ -92,9 +92,4 @@ export function tablesOf(path: string): Map<string, string[][]> {
     tables.set(heading, [...(tables.get(heading) ?? []), cells.map((cell) => cell.trim().replaceAll("\\|", "|"))]);
   }
   return tables;
-}
-
-/** The text of a cell that is code, without its marks. */
-export function codeOf(cell: string | undefined): string {
-  return /^`(.*)`$/.exec(cell ?? "")?.[1] ?? "";
 }

@@ -21,7 +21,12 @@ const test = suite("documents", 120_000);
 
 /** Run with the real frameworks by `test/registry/frameworks`. */
 const frameworks = "docs/guide/frameworks.md";
-const paths = ["README.md", ...listDocuments("docs").filter((path) => path !== frameworks)];
+/** Its blocks are signatures and help examples, not programs. */
+const generated = "docs/reference/";
+const paths = [
+  "README.md",
+  ...listDocuments("docs").filter((path) => path !== frameworks && !path.startsWith(generated)),
+];
 const pages = await Promise.all(paths.map(readSetPage));
 const wanted = pages.filter(({ path }) => process.argv.slice(2).every((part) => path.includes(part)));
 const runCode = repositoryPath("dist/test/docs/run-code.js");

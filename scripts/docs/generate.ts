@@ -1,0 +1,31 @@
+/** `npm run docs`: writes docs/reference/ from the code. With `--check`, it writes nothing and fails if a page is out of date. */
+
+import { existsSync, readFileSync, writeFileSync } from "node:fs";
+import { parseArgs } from "node:util";
+import { apiPage } from "./api.ts";
+import { cliPage } from "./cli.ts";
+import { errorsPage } from "./errors.ts";
+import { methodsPage, routesPage } from "./operations.ts";
+
+const pages = {
+  api: apiPage,
+  cli: cliPage,
+  errors: errorsPage,
+  "http-routes": routesPage,
+  "socket-methods": methodsPage,
+};
+
+const { check } = parseArgs({ options: { check: { type: "boolean" } } }).values;
+
+for (const [name, render] of Object.entries(pages)) {
+  const path = `docs/reference/${name}.md`;
+  const text = `<!-- Generated from the source code by \`npm run docs\`. Don't edit this file. -->\n\n${render()}\n`;
+  if (existsSync(path) && readFileSync(path, "utf8") === text) continue;
+  if (check) {
+    console.error(`${path} is out of date: run npm run docs`);
+    process.exitCode = 1;
+  } else {
+    writeFileSync(path, text);
+    console.log(`Wrote ${path}`);
+  }
+}
