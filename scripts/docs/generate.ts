@@ -5,6 +5,7 @@ import { parseArgs } from "node:util";
 import { apiPage } from "./api.ts";
 import { cliPage } from "./cli.ts";
 import { errorsPage } from "./errors.ts";
+import { metricsPage } from "./metrics.ts";
 import { methodsPage, routesPage } from "./operations.ts";
 
 const pages = {
@@ -12,6 +13,7 @@ const pages = {
   cli: cliPage,
   errors: errorsPage,
   "http-routes": routesPage,
+  metrics: metricsPage,
   "socket-methods": methodsPage,
 };
 

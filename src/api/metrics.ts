@@ -71,7 +71,7 @@ function channelMetric({ data, clock }: Engine): Metric {
   );
   return gauge(
     "kron_notification_failing_seconds",
-    "How long a rule's deliveries have been failing; 0 if they work.",
+    "How long deliveries have been failing, by rule; 0 if they work.",
     samples,
   );
 }
@@ -82,7 +82,7 @@ type Load = Pick<ApiMetrics, "timers" | "waiting" | "workersAlive" | "workersWai
 export function loadMetrics(load: Load & { readonly running: number | readonly Sample[] }): Metric[] {
   return [
     gauge("kron_timers", "Timers, also those that have ended.", load.timers),
-    gauge("kron_attempts_running", "Running attempts.", load.running),
+    gauge("kron_attempts_running", "Running attempts. The where label is server or workers.", load.running),
     gauge("kron_runs_waiting", "Due runs that wait for a worker or a slot.", load.waiting),
     gauge("kron_workers", "Workers that send heartbeats.", load.workersAlive),
     gauge("kron_workers_waiting", "Workers that wait for work.", load.workersWaiting),
@@ -266,12 +266,12 @@ async function taskMetrics(
   return [
     gauge(
       "kron_task_runs",
-      "Runs that have not ended.",
+      "Unfinished runs, by state.",
       each(({ labels, waiting, running, retrying }) => samplesBy("state", labels, { waiting, running, retrying })),
     ),
     counter(
       "kron_task_ended_total",
-      "Runs that have succeeded or died.",
+      "Succeeded and dead runs, by outcome.",
       each(({ ended }) => ended),
     ),
     gauge(
@@ -336,7 +336,7 @@ async function timerMetrics(
   }
   const each = (member: keyof (typeof rows)[number]): Sample[] => rows.flatMap((row) => row[member]);
   return [
-    counter("kron_timer_ended_total", "Occurrences that have ended.", each("ended")),
+    counter("kron_timer_ended_total", "Finished occurrences, by outcome.", each("ended")),
     gauge("kron_timer_failing", "Whether its last run is dead.", each("failing")),
     gauge("kron_timer_paused", "Whether it is paused, alone or with everything.", each("paused")),
     gauge("kron_timer_created_timestamp_seconds", "When it was created.", each("created")),
@@ -390,7 +390,7 @@ class LastRuns {
   }
 }
 
-// Metrics as plain data, and as the text format of Prometheus, version 0.0.4. docs/metrics.md lists them.
+// Metrics as plain data, and as the text format of Prometheus, version 0.0.4. `npm run docs` lists them in docs/reference/metrics.md.
 
 /** A value that goes up and down. */
 export function gauge(name: string, help: string, samples: number | boolean | readonly Sample[]): Metric {
@@ -416,7 +416,9 @@ export function histogram(name: string, help: string, { bounds, counts, sum }: H
 /** What the process that answers says about its own role. */
 export function roleMetrics(isReady: boolean, isLeader: boolean): Metric[] {
   return [
-    gauge("kron_info", "The version of Kron.", [{ labels: { version: packageVersion() }, value: 1 }]),
+    gauge("kron_info", "Always 1. The version label is the Kron version.", [
+      { labels: { version: packageVersion() }, value: 1 },
+    ]),
     readyMetric(isReady),
     gauge("kron_leader", "Whether this process runs the timers.", isLeader),
   ];

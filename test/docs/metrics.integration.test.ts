@@ -1,4 +1,4 @@
-/** Compares docs/metrics.md, the alert rules and the dashboard with the actual metrics. promtool reads all of them. */
+/** Compares the alert rules and the dashboard with the actual metrics. promtool reads all of them. */
 
 import { spawnSync } from "node:child_process";
 import { readFileSync, writeFileSync } from "node:fs";
@@ -56,13 +56,7 @@ async function shopMetrics(): Promise<string> {
   return await kron.metrics();
 }
 
-test("every metric has its row, and the rules and the dashboard use no others", () => {
-  const rows = read("metrics.md")
-    .split("\n")
-    .filter((line) => line.startsWith("| `"));
-  const described = rows.map((row) => /^\| `(\w+)`.*\| (.*?) +\|$/.exec(row)?.slice(1).join(" "));
-  const told = [...ofServer.matchAll(/^# HELP (\S+) (.*)$/gm)];
-  equal(described.sort(), told.map(([, name, help]) => `${name} ${help}`).sort());
+test("the alert rules and the dashboard use only metrics that exist", () => {
   const used = [read("prometheus-alerts.yml"), ...queries].join("\n").match(/\bkron_\w+[a-z]\b/g) ?? [];
   ok(used.length > 20);
   equal(
