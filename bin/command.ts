@@ -160,7 +160,7 @@ export class KronCommand extends Command {
       const zoneOption = options.tz === undefined ? "KRON_TZ" : "--tz";
       if (zoneName !== undefined) (await import("./commands/times.ts")).checkZone(zoneName, zoneOption);
       if (!output.options.isJson) for (const note of this.#unitNotes()) output.message(note);
-      if (store === undefined) await (await import("./commands/runtime-presence.ts")).whileWrittenAnew(context.dataDir);
+      if (store === undefined) await (await import("../src/admin/presence.ts")).whileWrittenAnew(context.dataDir);
       if (this.#findsService && namesNoPlace(options)) {
         // The shell shows all that a completion prints.
         context = (await import("./commands/installed-services.ts")).atService(context, this.name() === "__complete");

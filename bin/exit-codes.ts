@@ -44,6 +44,7 @@ export const byErrorCode: Partial<Record<KronErrorCode, ExitCodeValue>> = {
   KRON_ID_INVALID: ExitCode.USAGE,
   KRON_JOURNAL_CORRUPT: ExitCode.PROBLEMS,
   KRON_OPTION_INVALID: ExitCode.USAGE,
+  KRON_PATH_NOT_FOUND: ExitCode.NOT_FOUND,
   KRON_PAYLOAD_INVALID: ExitCode.USAGE,
   KRON_RUN_NOT_FOUND: ExitCode.NOT_FOUND,
   KRON_SNAPSHOT_CORRUPT: ExitCode.PROBLEMS,

@@ -3,6 +3,7 @@
 import { existsSync } from "node:fs";
 import { join } from "node:path";
 import { StringDecoder } from "node:string_decoder";
+import { checkDirectory } from "../../src/admin/presence.ts";
 import type { RunLogMark, RunLogPiece } from "../../src/logs/run-log-format.ts";
 import { followLog } from "../../src/logs/run-log-reader.ts";
 import { systemClock } from "../../src/system/system.ts";
@@ -10,7 +11,6 @@ import { type CommandContext, jsonVersion, type Options, readCount } from "../co
 import { CommandError, ExitCode } from "../exit-codes.ts";
 import type { Output } from "../output.ts";
 import { printable, TerminalText } from "../text/printable.ts";
-import { checkDirectory } from "./runtime-presence.ts";
 
 /** Exits with 3 if there is no output. */
 export async function appLogs(

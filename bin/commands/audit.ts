@@ -1,7 +1,7 @@
 /** `kron audit verify`, `tail` and `query`: read the audit log of a server from its files, and check each record by the chain of hashes. */
 
 import { join } from "node:path";
-import { isKronError } from "../../src/core/errors.ts";
+import { checkDirectory } from "../../src/admin/presence.ts";
 import { parseInstant } from "../../src/core/time/instant.ts";
 import { nodeDisk } from "../../src/journal/node-disk.ts";
 import { waitForChange } from "../../src/logs/run-log-reader.ts";
@@ -13,14 +13,13 @@ import {
   auditLine,
   type ChainEnd,
 } from "../../src/server/audit/audit-record.ts";
-import { readAudit, verifyAudit } from "../../src/server/audit/read-audit.ts";
+import { besideWriter, readAudit, verifyAudit } from "../../src/server/audit/read-audit.ts";
 import { systemClock } from "../../src/system/system.ts";
 import { answer } from "../answer.ts";
 import { type CommandContext, jsonVersion, type Options, readCount } from "../context.ts";
 import { CommandError, ExitCode } from "../exit-codes.ts";
 import type { Output } from "../output.ts";
 import { counted, printable, printableJson, shortened } from "../text/printable.ts";
-import { checkDirectory } from "./runtime-presence.ts";
 import { readMoment } from "./times.ts";
 
 const pollMs = 500;
@@ -130,15 +129,4 @@ function readAdded(disk: Disk, dataDir: string, seen: ChainEnd): AuditRecord[] {
 function printRecord(output: Output, record: AuditRecord): void {
   if (output.options.isJson) output.jsonLine({ version: jsonVersion, ...record });
   else output.line(printableJson(auditLine(record)));
-}
-
-/** The result of `read`, which is repeated once, as a server may begin a new file during the first try. */
-export function besideWriter<Result>(read: () => Result): Result {
-  try {
-    return read();
-  } catch (error) {
-    const isMoved = (error as NodeJS.ErrnoException).code === "ENOENT";
-    if (isMoved || isKronError(error, "KRON_AUDIT_TAMPERED")) return read();
-    throw error;
-  }
 }

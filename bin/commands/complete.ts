@@ -10,12 +10,13 @@ import { statSync } from "node:fs";
 import { homedir } from "node:os";
 import { setTimeout as wait } from "node:timers/promises";
 import type { Command, Option } from "commander";
+import { hasEndpoint } from "../../src/admin/presence.ts";
 import { formatRunId } from "../../src/core/run.ts";
 import { dataDirectory } from "../../src/journal/ownership.ts";
 import type { KronCommand } from "../command.ts";
 import type { CommandContext } from "../context.ts";
 import { ExitCode } from "../exit-codes.ts";
-import { connectLive, hasEndpoint, type Live } from "./live.ts";
+import { connectLive, type Live } from "./live.ts";
 
 type Offer = readonly [word: string, description: string];
 

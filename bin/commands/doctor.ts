@@ -1,6 +1,9 @@
 /** `kron doctor`: checks from the files that no acknowledged change and no occurrence is lost. Writes nothing. */
 
 import { basename } from "node:path";
+import { type Examined, examine, type Report, type ReportLine } from "../../src/admin/doctor.ts";
+import { readingJson, type Start, snapshotsJson, verdictText } from "../../src/admin/next-start.ts";
+import { findLockHolder, hasEndpoint, type RuntimePresence } from "../../src/admin/presence.ts";
 import type { TaskView } from "../../src/api/results.ts";
 import { quote } from "../../src/core/describe.ts";
 import { isKronError } from "../../src/core/errors.ts";
@@ -20,13 +23,12 @@ import { CommandError, ExitCode, type ExitCodeValue } from "../exit-codes.ts";
 import type { Output } from "../output.ts";
 import { counted, printable, shortened } from "../text/printable.ts";
 import { type Column, printHanging, printTable, type Table } from "../text/table.ts";
-import { type Examined, examine, type Report, type ReportLine } from "./doctor/doctor-examine.ts";
-import { readingJson, type Start, snapshotsJson, verdictText } from "./doctor/doctor-start.ts";
-import { hasEndpoint, type Live, withLive } from "./live.ts";
-import { type Offline, sourceOfFiles } from "./offline/offline.ts";
-import { findLockHolder, type RuntimePresence } from "./runtime-presence.ts";
+import { type Live, withLive } from "./live.ts";
+import { sourceOfFiles } from "./offline/offline.ts";
 import { delayOf } from "./task-list.ts";
-import { type DisplayZone, localTime, relativeTime, timeInText } from "./times.ts";
+import { type DisplayZone, displayZone, localTime, relativeTime, timeInText } from "./times.ts";
+
+type Diagnosis = Examined & { readonly zone: DisplayZone };
 
 /** The beginning of a message is the most useful part. */
 const messageCharactersMax = 400;
@@ -36,7 +38,7 @@ const indent = "  ";
 export async function doctor(context: CommandContext): Promise<ExitCodeValue> {
   const { output } = context;
   const own = await askRuntime(context);
-  const examined = await examine(context);
+  const examined = { ...(await examine(context)), zone: displayZone(context) };
   reportSilence(own, examined.runtime, examined.report);
   answer(context, reportJson(context, examined, own), () => print(context, examined, own));
   if (examined.report.problemCount > 0) return ExitCode.PROBLEMS;
@@ -47,7 +49,7 @@ export async function doctor(context: CommandContext): Promise<ExitCodeValue> {
   return ExitCode.OK;
 }
 
-function print(context: CommandContext, examined: Examined, own: OwnView | undefined): void {
+function print(context: CommandContext, examined: Diagnosis, own: OwnView | undefined): void {
   const { dataDir, store, output, nowMs } = context;
   const { audit, disk, report, pending, reading, state, runtime, snapshots, start } = examined;
   const { tally: runs } = audit.runs;
@@ -130,12 +132,12 @@ const seriesWords: Readonly<Record<Series, string>> = {
 };
 
 /** The rows that only the journal has, not counting those already dropped. */
-function journalRowsOf({ history, state: { historyCount } }: Examined): number {
+function journalRowsOf({ history, state: { historyCount } }: Diagnosis): number {
   const accounted = history.kept.reduce((sum, { rows }) => sum + rows, goneRowsOf(history) + history.missingRows);
   return Math.max(0, historyCount - Math.max(history.count, accounted));
 }
 
-function keptText(examined: Examined, nowMs: number): string {
+function keptText(examined: Diagnosis, nowMs: number): string {
   const { history, zone } = examined;
   const parts = history.kept.map(
     ({ series, rows, bytes, sinceMs }) =>
@@ -158,7 +160,7 @@ function startText(start: Start): string {
   return `possible, from ${which} and the journal after entry ${start.baseIndex}`;
 }
 
-function replayedText({ audit, state, baseIndex, isSnapshotRight }: Examined): string {
+function replayedText({ audit, state, baseIndex, isSnapshotRight }: Diagnosis): string {
   const records = sum(audit.records);
   const from = baseIndex === 0 ? "" : ` after entry ${baseIndex}, where a snapshot ends,`;
   const agrees = isSnapshotRight === true && baseIndex !== state.appliedIndex ? "; the newest snapshot agrees" : "";
@@ -184,7 +186,7 @@ function sum(counts: ReadonlyMap<string, number>): number {
   return total;
 }
 
-function reportJson({ nowMs: now }: CommandContext, examined: Examined, own: OwnView | undefined): object {
+function reportJson({ nowMs: now }: CommandContext, examined: Diagnosis, own: OwnView | undefined): object {
   const {
     audit,
     disk = null,
@@ -306,7 +308,7 @@ function ownViewJson(own: OwnView | undefined): object | null {
 }
 
 /** The files, and the tasks if the runtime has said what it knows of them. */
-type Looked = Pick<Offline, "state" | "zone" | "runtime"> & { readonly tasks?: readonly TaskView[] | undefined };
+type Looked = Pick<Diagnosis, "state" | "zone" | "runtime"> & { readonly tasks?: readonly TaskView[] | undefined };
 
 function tasksOf(own: OwnView | undefined): readonly TaskView[] | undefined {
   return own?.isReachable === true ? own.tasks : undefined;

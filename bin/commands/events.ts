@@ -1,5 +1,6 @@
 /** `kron events`: prints the latest events from the journal, and with `-f` also new ones, even across restarts of the runtime. */
 
+import { checkDirectory, hasEndpoint } from "../../src/admin/presence.ts";
 import type { FeedItem } from "../../src/api/results.ts";
 import { isKronError } from "../../src/core/errors.ts";
 import { type EventType, eventTypes } from "../../src/engine/event-types.ts";
@@ -8,9 +9,8 @@ import { pause } from "../../src/system/waiting.ts";
 import { type CommandContext, type Options, readCount } from "../context.ts";
 import { CommandError, ExitCode, type ExitCodeValue } from "../exit-codes.ts";
 import { printable } from "../text/printable.ts";
-import { connectLive, hasEndpoint, isGone, type Live } from "./live.ts";
+import { connectLive, isGone, type Live } from "./live.ts";
 import type { EventPosition, PastEvents } from "./offline/past-events.ts";
-import { checkDirectory } from "./runtime-presence.ts";
 import { eventJson, eventLine, type ShownEvent } from "./timer-text.ts";
 import { displayZone, readMoment } from "./times.ts";
 

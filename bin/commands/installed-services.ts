@@ -6,10 +6,10 @@
 import { existsSync, lstatSync, readdirSync, readFileSync, realpathSync } from "node:fs";
 import { homedir } from "node:os";
 import { join, sep } from "node:path";
+import { hasEndpoint } from "../../src/admin/presence.ts";
 import { dataDirectory, userOfProcess } from "../../src/journal/ownership.ts";
 import type { CommandContext } from "../context.ts";
 import { printable, shellWord } from "../text/printable.ts";
-import { hasEndpoint } from "./live.ts";
 
 /** How the units of Kron begin. */
 export const unitMark = "# Written by kron install-service.";

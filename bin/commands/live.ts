@@ -5,16 +5,37 @@
  */
 
 import { existsSync, realpathSync } from "node:fs";
-import { join } from "node:path";
+import { findLockHolder, hasEndpoint, type RuntimePresence } from "../../src/admin/presence.ts";
 import type { Caller, RuntimeClient } from "../../src/api/operations.ts";
 import type { RuntimeStatus } from "../../src/api/results.ts";
 import { isKronError, KronError } from "../../src/core/errors.ts";
-import { portName, socketName } from "../../src/ipc/endpoint.ts";
+import type { Pause } from "../../src/core/state/pauses.ts";
 import { systemClock } from "../../src/system/system.ts";
 import type { CommandContext } from "../context.ts";
-import { CommandError, ExitCode } from "../exit-codes.ts";
+import { CommandError, ExitCode, type ExitCodeValue } from "../exit-codes.ts";
 import { printable } from "../text/printable.ts";
-import { findLockHolder, type Seen, type Source, type With } from "./runtime-presence.ts";
+
+/** The source of an answer. */
+export interface Source {
+  /** The state of the runtime: its own answer, or the one in the log. */
+  readonly state: RuntimePresence["state"] | RuntimeStatus["state"];
+  readonly pid: number | undefined;
+  readonly asOfEntry: number;
+  readonly asOfMs: number;
+  readonly via: "socket" | "files";
+  /** Absent if nothing is paused. */
+  readonly pauses?: readonly Pause[];
+}
+
+/** Facts about an answer. */
+export interface Seen {
+  readonly runtime: Source;
+  /** Call it at the end. Prints what is missing from the answer, and returns the exit code. */
+  report(): ExitCodeValue;
+}
+
+/** An answer with its source. */
+export type With<T> = T & { readonly seen: Seen };
 
 /** A connection to a runtime. */
 export interface Live {
@@ -23,11 +44,6 @@ export interface Live {
 }
 
 const connectMs = 3_000;
-
-/** Whether a file in the directory says where a runtime listens. */
-export function hasEndpoint(dataDir: string): boolean {
-  return [socketName, portName].some((name) => existsSync(join(dataDir, name)));
-}
 
 /** Asks the runtime; undefined if there is none, or if it ends or hangs meanwhile. Then the files give the answer. */
 export async function askLive<T>(context: CommandContext, ask: (live: Live) => Promise<T>): Promise<T | undefined> {

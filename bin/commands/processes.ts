@@ -1,5 +1,6 @@
 /** `kron runtime status` and `shutdown`, `kron ps`, `kron reload` and `kron restart`: commands about a runtime and its processes. */
 
+import { findLockHolder } from "../../src/admin/presence.ts";
 import type { ProcessView, RuntimeStatus } from "../../src/api/results.ts";
 import { isKronError } from "../../src/core/errors.ts";
 import { bytesText, durationText } from "../../src/core/figures.ts";
@@ -17,7 +18,6 @@ import { CommandError, ExitCode, type ExitCodeValue } from "../exit-codes.ts";
 import { counted, printable } from "../text/printable.ts";
 import { type Cell, type Column, type LabelledText, printLabelled } from "../text/table.ts";
 import { type Live, withLive } from "./live.ts";
-import { findLockHolder } from "./runtime-presence.ts";
 import { displayZone, fullTime } from "./times.ts";
 
 /** Prints the state of the runtime. Exits with 4 if there is none. */

@@ -8,6 +8,7 @@
 
 import { existsSync } from "node:fs";
 import { join } from "node:path";
+import { checkDirectory } from "../../src/admin/presence.ts";
 import { ask, askTimer } from "../../src/api/call-operation.ts";
 import { fillPage } from "../../src/api/search-query.ts";
 import type { TargetSpec } from "../../src/core/definition.ts";
@@ -27,7 +28,6 @@ import { CommandError, ExitCode } from "../exit-codes.ts";
 import { counted, printable } from "../text/printable.ts";
 import { logRenderer } from "./app-logs.ts";
 import { look } from "./live.ts";
-import { checkDirectory } from "./runtime-presence.ts";
 import { logLineText, scopedIdOf } from "./timer-text.ts";
 import { displayZone, localTime } from "./times.ts";
 

@@ -1,5 +1,6 @@
 /** `kron runtime start`: a separate runtime, for timers that need no application. */
 
+import { recordedOf, timerStore } from "../../src/admin/timer-store.ts";
 import type { ConfigProblem } from "../../src/config/config-timers.ts";
 import { type Config, readConfig } from "../../src/config/read-config.ts";
 import { type SyncResult, syncTimers, type TimerStore } from "../../src/config/sync.ts";
@@ -18,7 +19,6 @@ import { ExitCode, type ExitCodeValue } from "../exit-codes.ts";
 import { counted } from "../text/printable.ts";
 import { type ConfigOptions, commandConfig, configRequest } from "./command-config.ts";
 import { listenToCommandSignals, logEvents, logShutdown, present, runtimeLogger } from "./terminal.ts";
-import { recordedOf, timerStore } from "./timer-store.ts";
 import { displayZone } from "./times.ts";
 
 /** Runs until it is stopped. */

@@ -12,8 +12,8 @@ import { type CommandContext, type Options, readCount } from "../context.ts";
 import type { ExitCodeValue } from "../exit-codes.ts";
 import { printable } from "../text/printable.ts";
 import { type Column, printLabelled, type Table, withoutEmptyColumns } from "../text/table.ts";
+import type { With } from "./live.ts";
 import { look } from "./live.ts";
-import type { With } from "./runtime-presence.ts";
 import { itemDetail, itemLines, payloadHead, scopedIdOf } from "./timer-text.ts";
 import {
   type DisplayZone,

@@ -21,8 +21,8 @@ import {
   type Table,
   withoutEmptyColumns,
 } from "../text/table.ts";
+import type { With } from "./live.ts";
 import { look, noteNoRuntime } from "./live.ts";
-import type { With } from "./runtime-presence.ts";
 import {
   commandText,
   entryDetail,

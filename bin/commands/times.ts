@@ -10,7 +10,7 @@ import type { Zone, Zones } from "../../src/core/time/zone.ts";
 import { dependsOnZone, localZoneName, systemZones } from "../../src/system/zone-source.ts";
 import type { CommandContext } from "../context.ts";
 import { printable } from "../text/printable.ts";
-import type { Seen } from "./runtime-presence.ts";
+import type { Seen } from "./live.ts";
 
 /** A zone with the usual names of its times. */
 export interface DisplayZone extends Zone {

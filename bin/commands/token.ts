@@ -2,6 +2,7 @@
 
 import { fchmodSync, fstatSync } from "node:fs";
 import { join } from "node:path";
+import { checkDirectory } from "../../src/admin/presence.ts";
 import type { Tone } from "../../src/core/palette.ts";
 import { didYouMean } from "../../src/core/suggest.ts";
 import { parseDuration } from "../../src/core/time/duration.ts";
@@ -29,7 +30,6 @@ import type { CommandContext, Options } from "../context.ts";
 import { CommandError, ExitCode } from "../exit-codes.ts";
 import { counted, printable } from "../text/printable.ts";
 import type { Cell, Column } from "../text/table.ts";
-import { checkDirectory } from "./runtime-presence.ts";
 import { type DisplayZone, displayZone, localTime } from "./times.ts";
 
 const columns: readonly Column[] = [

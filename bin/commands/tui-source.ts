@@ -1,5 +1,6 @@
 /** The data source of the live view: a runtime over its socket, or the files. All strings are safe to show. */
 
+import type { FilesCaller } from "../../src/admin/offline-client.ts";
 import { ask, askTimer } from "../../src/api/call-operation.ts";
 import { type InputOf, type OutputOf, operations } from "../../src/api/operations.ts";
 import type { DirectorySizes, EventOrGap, ProcessView, RuntimeStats } from "../../src/api/results.ts";
@@ -35,7 +36,6 @@ import type {
 import type { CommandContext } from "../context.ts";
 import { jsonText } from "../output.ts";
 import { counted, printable, shortened } from "../text/printable.ts";
-import type { FilesCaller } from "./offline/files-client.ts";
 import {
   errorHead,
   eventDetail,

@@ -2,6 +2,7 @@
 
 import { existsSync } from "node:fs";
 import { setPriority } from "node:os";
+import { findLockHolder } from "../../src/admin/presence.ts";
 import { systemClock } from "../../src/system/system.ts";
 import { Tui } from "../../src/tui/app.ts";
 import { BlessedScreen } from "../../src/tui/blessed-screen.ts";
@@ -9,7 +10,6 @@ import type { ViewName } from "../../src/tui/model/model.ts";
 import type { CommandContext } from "../context.ts";
 import { CommandError, ExitCode, type ExitCodeValue } from "../exit-codes.ts";
 import { connectLive, withLive } from "./live.ts";
-import { findLockHolder } from "./runtime-presence.ts";
 import { displayZone } from "./times.ts";
 import { LiveSource } from "./tui-source.ts";
 

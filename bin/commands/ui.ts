@@ -4,6 +4,7 @@ import { spawn } from "node:child_process";
 import { existsSync, mkdtempSync, readdirSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { homedir, tmpdir } from "node:os";
 import { basename, dirname, join } from "node:path";
+import type { FilesCaller } from "../../src/admin/offline-client.ts";
 import { ask } from "../../src/api/call-operation.ts";
 import { operations } from "../../src/api/operations.ts";
 import { isKronError, KronError, messageOf } from "../../src/core/errors.ts";
@@ -14,7 +15,6 @@ import { type CommandContext, type Options, readCount } from "../context.ts";
 import { CommandError, ExitCode } from "../exit-codes.ts";
 import { printable } from "../text/printable.ts";
 import { connectLive } from "./live.ts";
-import type { FilesCaller } from "./offline/files-client.ts";
 
 /** Serves the dashboard until a signal comes. Exits with 3 if there is neither a runtime nor its files. */
 export async function ui(context: CommandContext, options: Options<"port", "allowChanges" | "open">): Promise<void> {

@@ -31,6 +31,11 @@ export const ERROR_CODES = {
    */
   KRON_BACKLOG_FULL: "too many changes wait for the disk",
   /**
+   * - **When**: `kron backup` or `kron restore`. The message gives the reason. Nothing is left at the destination.
+   * - **What to do**: Follow the hint, or run `kron doctor` on the source.
+   */
+  KRON_BACKUP_FAILED: "a backup could not be written or restored",
+  /**
    * - **When**: The event `warning` and the log, some seconds after the start. A callback ends with its process. So a
    *   one-shot that was made in a request waits after a restart until the application schedules it again. Its state is
    *   `orphaned`.
@@ -282,6 +287,12 @@ export const ERROR_CODES = {
    * - **What to do**: Check the state, or repeat the change. You can repeat all changes safely except `trigger()`.
    */
   KRON_OUTCOME_UNKNOWN: "the change was sent but not confirmed, and may have been made or not",
+  /**
+   * - **When**: A command reads a data directory that doesn't exist or has no journal, or `kron restore` can't find the
+   *   backup.
+   * - **What to do**: Check the path. Set the data directory with `--data-dir` or `KRON_HOME`.
+   */
+  KRON_PATH_NOT_FOUND: "there is no data directory or backup at the given path",
   /**
    * - **When**: `payload` of `schedule()` or `trigger()`, or a body of `http`. `details.path` names the wrong part. For
    *   a result that cannot be stored there is no error: the history has a note instead. A run whose payload does not

@@ -117,3 +117,8 @@ function characterWidth(character: string): number {
     (code >= 0x20000 && code <= 0x3fffd);
   return isWide ? 2 : 1;
 }
+
+/** `1 segment`, `2 segments`. */
+export function counted(count: number, noun: string): string {
+  return `${count} ${noun}${count === 1 ? "" : "s"}`;
+}

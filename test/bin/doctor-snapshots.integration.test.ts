@@ -3,8 +3,8 @@
 import { rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import * as assert from "uvu/assert";
-import { examine } from "../../bin/commands/doctor/doctor-examine.ts";
 import { makeContext } from "../../bin/context.ts";
+import { examine } from "../../src/admin/doctor.ts";
 import { nodeDisk } from "../../src/journal/node-disk.ts";
 import { createJournal } from "../../src/journal/opening.ts";
 import { findJournal } from "../../src/journal/survey.ts";

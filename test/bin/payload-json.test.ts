@@ -1,5 +1,5 @@
 import * as assert from "uvu/assert";
-import { taggedPayload, untaggedPayload } from "../../bin/payload-json.ts";
+import { taggedPayload, untaggedPayload } from "../../src/admin/payload-json.ts";
 import { isKronError } from "../../src/core/errors.ts";
 import { isEqualPayload } from "../../src/core/payload.ts";
 import { fc } from "../support/fast-check.ts";

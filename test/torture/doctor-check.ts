@@ -6,6 +6,7 @@
 import { execFile } from "node:child_process";
 import { fileURLToPath } from "node:url";
 import { doctor } from "../../bin/commands/doctor.ts";
+import { exitCodeOf } from "../../bin/exit-codes.ts";
 import { Output } from "../../bin/output.ts";
 import { plainOutput } from "../bin/plain-output.ts";
 
@@ -90,7 +91,7 @@ async function callDoctor(directory: string): Promise<Answer> {
     });
     return { code, stdout: output.text, stderr: "" };
   } catch (error) {
-    const code = (error as { exitCode?: number }).exitCode ?? 1;
+    const code = exitCodeOf(error);
     return { code, stdout: output.text, stderr: error instanceof Error ? (error.stack ?? "") : String(error) };
   }
 }

@@ -1,32 +1,20 @@
 /** Answers the methods of a runtime from the files, with an engine that never starts. So both give the same answers. */
 
-import { localCaller } from "../../../src/api/local-caller.ts";
-import { type Caller, methodNames, operations, type RuntimeClient } from "../../../src/api/operations.ts";
-import { serviceMethods } from "../../../src/api/service.ts";
-import { KronError } from "../../../src/core/errors.ts";
-import { isPlainObject } from "../../../src/core/options/option-reader.ts";
+import { withLockedDirectory } from "../../../src/admin/locked-directory.ts";
+import { openOffline, retriedBesideWriter } from "../../../src/admin/offline.ts";
+import { createOfflineClient, type FilesCaller } from "../../../src/admin/offline-client.ts";
+import type { Caller } from "../../../src/api/operations.ts";
 import { State } from "../../../src/core/state/state.ts";
-import type { IpcMethod } from "../../../src/ipc/methods.ts";
-import type { OpenedJournal } from "../../../src/journal/journal.ts";
 import { nodeDisk } from "../../../src/journal/node-disk.ts";
-import { filesEngine } from "../../../src/runtime/files-engine.ts";
-import { systemClock } from "../../../src/system/system.ts";
 import type { CommandContext } from "../../context.ts";
 import type { ExitCodeValue } from "../../exit-codes.ts";
+import type { With } from "../live.ts";
 import { makeRecurrences } from "../recurrences.ts";
-import type { With } from "../runtime-presence.ts";
-import { withLockedDirectory } from "./locked-directory.ts";
-import { type Offline, openOffline, reportReading, retriedBesideWriter, sourceOfFiles } from "./offline.ts";
-
-/** The methods that can be answered from files. */
-export type FilesCaller = Caller & Pick<RuntimeClient, "onClose" | "close">;
-
-const readingMethods: ReadonlySet<string> = new Set(methodNames.filter((name) => operations[name].readsFiles));
-const silent = (): void => undefined;
+import { lockOptions, reportReading, sourceOfFiles } from "./offline.ts";
 
 /** Reads the directory of `context`. Rejects as `openOffline` does. Must be closed. */
 export async function askFiles(context: CommandContext): Promise<FilesCaller> {
-  return askOffline(context, await openOffline(context));
+  return createOfflineClient(context.dataDir, await openOffline(context));
 }
 
 /** The state of a directory, read without any change; an empty one if there is no directory. */
@@ -43,7 +31,7 @@ export async function changeFiles<T>(
   context: CommandContext,
   act: (asked: Caller, state: State) => Promise<T>,
 ): Promise<T> {
-  const result = await withLockedDirectory(context, async ({ journal, snapshot, history }) => {
+  const result = await withLockedDirectory(lockOptions(context), async ({ journal, snapshot, history }) => {
     const { state } = snapshot;
     const files = {
       state,
@@ -51,7 +39,7 @@ export async function changeFiles<T>(
       recurrences: makeRecurrences(),
       close: () => Promise.resolve(),
     };
-    return await act(askOffline(context, files, journal), state);
+    return await act(createOfflineClient(context.dataDir, files, journal), state);
   });
   await context.saveFiles?.();
   return result;
@@ -70,50 +58,9 @@ export async function readFiles<T extends object>(
     try {
       const report = (): ExitCodeValue => reportReading(context, offline);
       const seen = { runtime: sourceOfFiles(offline), report };
-      return { seen, ...(await ask(askOffline(context, offline))) };
+      return { seen, ...(await ask(createOfflineClient(context.dataDir, offline))) };
     } finally {
       await offline.close();
     }
   });
-}
-
-type Files = Pick<Offline, "state" | "recurrences" | "history" | "close"> & Partial<Pick<Offline, "runtime">>;
-
-/** With a journal, which is not started yet, it also makes changes. */
-function askOffline(context: CommandContext, files: Files, journal?: OpenedJournal): FilesCaller {
-  const { state, runtime } = files;
-  const clock = systemClock();
-  const asked = filesEngine(files, clock);
-  const { engine } = asked;
-  if (journal !== undefined) {
-    engine.ledger.open(journal, engine);
-    journal.start(engine.ledger);
-  }
-  const methods = serviceMethods({
-    dataDir: context.dataDir,
-    uuid: "",
-    mode: "embedded",
-    startedAtMs: state.atMs,
-    ...asked,
-    disk: nodeDisk,
-    realClock: clock,
-    snapshots: { snapshotIndex: 0, compact: () => Promise.reject(notRunning(context)), onWritten: () => silent },
-    phase: () => (runtime?.state === "never" ? "new" : "stopped"),
-    drainMs: () => 0,
-    shutdown: () => Promise.reject(notRunning(context)),
-    apps: () => [],
-    taskHolders: () => [],
-    hosts: () => [],
-  });
-  const find = (name: string, params: unknown): IpcMethod => {
-    const isRead = readingMethods.has(name) || (isPlainObject(params) && params.dryRun === true);
-    const method = methods.get(name);
-    if (method === undefined || (journal === undefined && !isRead)) throw notRunning(context);
-    return method;
-  };
-  return { ...localCaller(find), onClose: silent, close: () => files.close() };
-}
-
-function notRunning({ dataDir }: CommandContext): KronError {
-  return new KronError("KRON_STOPPED", `No Kron runtime is running in ${dataDir}`);
 }

@@ -1,75 +1,15 @@
-/** Reads the snapshot and journal of a directory into a state, and changes nothing. */
+/** Reports on state that was read from files. */
 
-import { isKronError, messageOf } from "../../../src/core/errors.ts";
-import { everyRow, type HistorySource } from "../../../src/core/history.ts";
-import type { Recurrences } from "../../../src/engine/recurrences.ts";
-import { nodeDisk } from "../../../src/journal/node-disk.ts";
-import { type DirectoryReading, historyOfFiles, readDirectory } from "../../../src/runtime/read-directory.ts";
-import { systemClock } from "../../../src/system/system.ts";
+import type { DirectoryNotice, LockOptions } from "../../../src/admin/locked-directory.ts";
+import { skippedText } from "../../../src/admin/next-start.ts";
+import type { Offline } from "../../../src/admin/offline.ts";
+import { messageOf } from "../../../src/core/errors.ts";
+import { bytesText } from "../../../src/core/figures.ts";
 import type { CommandContext } from "../../context.ts";
 import { ExitCode, type ExitCodeValue } from "../../exit-codes.ts";
 import { printable } from "../../text/printable.ts";
-import { skippedText } from "../doctor/doctor-start.ts";
-import { makeRecurrences } from "../recurrences.ts";
-import { checkDirectory, checkThere, findRuntime, type RuntimePresence, type Source } from "../runtime-presence.ts";
-import { type DisplayZone, displayZone, warnOfDamagedHistory } from "../times.ts";
-
-/** The content of a directory: its state, the snapshot, and the later entries of the journal. */
-export interface Offline extends DirectoryReading {
-  /** All rows, from the journal and from the files of history. */
-  readonly history: HistorySource;
-  readonly recurrences: Recurrences;
-  readonly runtime: RuntimePresence;
-  /** The zone in which times are shown. */
-  readonly zone: DisplayZone;
-  close(): Promise<void>;
-}
-
-/** The most tries: a writer with many checkpoints may change the files several times. */
-const triesMax = 20;
-
-/** Reads the directory of `context`. Rejects with a `CommandError` without a journal, and as `readDirectory` does. */
-export async function openOffline(context: CommandContext): Promise<Offline> {
-  const { dataDir, progress } = context;
-  const zone = displayZone(context);
-  checkDirectory(dataDir);
-  return offlineOf(
-    context,
-    await readDirectory(dataDir, nodeDisk, systemClock(), { progress, withHistory: true }),
-    zone,
-  );
-}
-
-/** A directory that was read, for commands. Throws a `CommandError` if it has no journal. */
-export function offlineOf(context: CommandContext, directory: DirectoryReading, zone: DisplayZone): Offline {
-  const { state, snapshot, reading } = directory;
-  const store = snapshot.file?.store;
-  // A restored directory has a snapshot, and no segment before its first start.
-  if (store === undefined) checkThere(context.dataDir, reading);
-  return {
-    ...directory,
-    zone,
-    recurrences: makeRecurrences(),
-    runtime: findRuntime(context.dataDir, state),
-    history: historyOfFiles(context.dataDir, nodeDisk, { state, retention: everyRow, clock: { nowMs: context.nowMs } }),
-    close: async () => store?.close(),
-  };
-}
-
-/** Repeats `read` if a writer has changed the files meanwhile. Then `read` fails, or `isStale` is true for its result. */
-export async function retriedBesideWriter<T>(
-  read: () => Promise<T>,
-  isStale: (result: T) => boolean = () => false,
-): Promise<T> {
-  for (let tries = triesMax; ; tries -= 1) {
-    try {
-      const result = await read();
-      if (tries === 1 || !isStale(result)) return result;
-    } catch (error) {
-      if (tries === 1 || !isKronError(error, "KRON_SNAPSHOT_FAILED")) throw error;
-    }
-  }
-}
+import type { Source } from "../live.ts";
+import { warnOfDamagedHistory } from "../times.ts";
 
 /** Prints on standard error what is missing from the answer, and returns the exit code for it. */
 export function reportReading(context: CommandContext, { reading, state, snapshot, history }: Offline): ExitCodeValue {
@@ -97,4 +37,41 @@ export function sourceOfFiles({ runtime, state }: Pick<Offline, "runtime" | "sta
   const { appliedIndex, atMs, pauses } = state;
   const paused = pauses.all.length > 0 && { pauses: pauses.all };
   return { ...runtime, asOfEntry: appliedIndex, asOfMs: atMs, via: "files", ...paused };
+}
+
+/** Options for locking the command's data directory. Notices are printed as notes. */
+export function lockOptions({ dataDir, progress, output }: CommandContext): LockOptions {
+  return { dataDir, progress, onNotice: (notice) => output.message(`note: ${noticeText(notice)}`) };
+}
+
+function noticeText(notice: DirectoryNotice): string {
+  const why = "cause" in notice ? printable(messageOf(notice.cause)) : "";
+  switch (notice.kind) {
+    case "torn-tail-cut": {
+      const saved = notice.savedAs === undefined ? "" : `, set aside as ${printable(notice.savedAs)}`;
+      return `an unfinished write of ${bytesText(notice.bytes)} ended the journal${saved}`;
+    }
+    case "damage-skipped":
+      return skippedText(notice);
+    case "modes-not-kept":
+      return `the file system of ${printable(notice.directory)} has no modes: how it is mounted decides who can read it`;
+    case "sidecar-rebuilt":
+      return `${printable(notice.path)} was created again`;
+    case "drop-failed":
+      return `${printable(notice.file)} could not be removed: ${why}`;
+    case "snapshot-set-aside": {
+      const source = notice.rebuiltFrom === "journal" ? "the journal" : "the older snapshot and the journal";
+      return `the newest snapshot could not be used and is now ${printable(notice.path)}; it was created again from ${source} (${why})`;
+    }
+    case "history-damaged":
+      return "some history is damaged";
+    case "history-missing":
+      return `some history is missing (rows: ${notice.rows})`;
+    case "snapshot-in-plain-file":
+      return `a plain file keeps the snapshot: ${printable(notice.reason)}`;
+    case "checkpoint-failed":
+      return `a checkpoint failed: ${why}`;
+    default:
+      return `the journal reports ${notice.kind}`;
+  }
 }

@@ -1,5 +1,7 @@
 /** Creates events from the journal: the same, in the same order, that a runtime emits. */
 
+import { type Offline, offlineOf } from "../../../src/admin/offline.ts";
+import { checkDirectory } from "../../../src/admin/presence.ts";
 import type { LogRecord } from "../../../src/core/record.ts";
 import { typeOfEvent } from "../../../src/engine/event-hub.ts";
 import type { EventType } from "../../../src/engine/event-types.ts";
@@ -8,10 +10,8 @@ import { nodeDisk } from "../../../src/journal/node-disk.ts";
 import { type OnApplied, readByOlder, readDirectory } from "../../../src/runtime/read-directory.ts";
 import { systemClock } from "../../../src/system/system.ts";
 import type { CommandContext } from "../../context.ts";
-import { checkDirectory } from "../runtime-presence.ts";
 import { eventJson, type ShownEvent } from "../timer-text.ts";
 import { displayZone, localTime } from "../times.ts";
-import { type Offline, offlineOf } from "./offline.ts";
 
 /** A position between two events: after `shown` events of an entry (infinity for all of them). */
 export interface EventPosition {
@@ -51,7 +51,7 @@ export async function pastEvents(
     (await readByOlder(dataDir, nodeDisk, clock, watch, true)) ??
     (await readDirectory(dataDir, nodeDisk, clock, watch));
   gathering.end();
-  const offline = offlineOf(context, directory, displayZone(context));
+  const offline = offlineOf(context, directory);
   await offline.close();
   const firstIndex = gathering.firstIndex || offline.state.appliedIndex + 1;
   const { after, untilIndex, sinceMs, count = Number.POSITIVE_INFINITY } = wanted;

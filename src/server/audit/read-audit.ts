@@ -1,6 +1,7 @@
 /** Reads an audit log and checks its hash chain, finds its end after a crash, and finds the files that are too old. */
 
 import { join } from "node:path";
+import { isKronError } from "../../core/errors.ts";
 import { quietly, readFully, replaceFile, unusedPath } from "../../journal/files.ts";
 import type { Disk, Progress } from "../../ports.ts";
 import {
@@ -267,4 +268,15 @@ function expiredEnd({ action, actor, reason }: AuditRecord): ChainEnd | undefine
   if (action !== expireAction || actor !== "kron") return undefined;
   const [, seq, hash] = /^removed up to record (\d{1,15}) with hash ([0-9a-f]{64})$/.exec(reason ?? "") ?? [];
   return seq === undefined || hash === undefined ? undefined : { seq: Number(seq), hash };
+}
+
+/** The result of `read`, which is repeated once, as a server may begin a new file during the first try. */
+export function besideWriter<Result>(read: () => Result): Result {
+  try {
+    return read();
+  } catch (error) {
+    const isMoved = (error as NodeJS.ErrnoException).code === "ENOENT";
+    if (isMoved || isKronError(error, "KRON_AUDIT_TAMPERED")) return read();
+    throw error;
+  }
 }

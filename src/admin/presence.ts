@@ -5,17 +5,14 @@
 
 import { existsSync, readdirSync, readFileSync, realpathSync, statSync } from "node:fs";
 import { basename, dirname, join } from "node:path";
-import type { RuntimeStatus } from "../../src/api/results.ts";
-import type { Pause } from "../../src/core/state/pauses.ts";
-import type { State } from "../../src/core/state/state.ts";
-import { firstSocketPath, socketName } from "../../src/ipc/endpoint.ts";
-import { lockName } from "../../src/journal/files.ts";
-import { isAlive, readHolder } from "../../src/journal/lock.ts";
-import { nodeDisk } from "../../src/journal/node-disk.ts";
-import type { JournalReading } from "../../src/journal/reader.ts";
-import { systemClock } from "../../src/system/system.ts";
-import { CommandError, ExitCode, type ExitCodeValue } from "../exit-codes.ts";
-import { printable } from "../text/printable.ts";
+import { KronError } from "../core/errors.ts";
+import type { State } from "../core/state/state.ts";
+import { firstSocketPath, portName, socketName } from "../ipc/endpoint.ts";
+import { lockName } from "../journal/files.ts";
+import { isAlive, readHolder } from "../journal/lock.ts";
+import { nodeDisk } from "../journal/node-disk.ts";
+import type { JournalReading } from "../journal/reader.ts";
+import { systemClock } from "../system/system.ts";
 
 /** The runtime that wrote last. `ended`: it ended without closing the log. */
 export interface RuntimePresence {
@@ -23,28 +20,6 @@ export interface RuntimePresence {
   /** The process, if it still exists. */
   readonly pid: number | undefined;
 }
-
-/** The source of an answer. */
-export interface Source {
-  /** The state of the runtime: its own answer, or the one in the log. */
-  readonly state: RuntimePresence["state"] | RuntimeStatus["state"];
-  readonly pid: number | undefined;
-  readonly asOfEntry: number;
-  readonly asOfMs: number;
-  readonly via: "socket" | "files";
-  /** Absent if nothing is paused. */
-  readonly pauses?: readonly Pause[];
-}
-
-/** Facts about an answer. */
-export interface Seen {
-  readonly runtime: Source;
-  /** Call it at the end. Prints what is missing from the answer, and returns the exit code. */
-  report(): ExitCodeValue;
-}
-
-/** An answer with its source. */
-export type With<T> = T & { readonly seen: Seen };
 
 /** Uses the end of the log, and the process in the lock file. */
 export function findRuntime(directory: string, state: State): RuntimePresence {
@@ -105,14 +80,21 @@ function holdsLock(pid: number, path: string): boolean {
 /** Throws if there is nothing at the path, or a file. */
 export function checkDirectory(directory: string): void {
   if ((nodeDisk.stat(directory)?.kind ?? "file") === "file") {
-    const message = `There is no data directory at ${printable(directory)}`;
-    throw new CommandError(ExitCode.NOT_FOUND, message, "Give its path with --data-dir or KRON_HOME");
+    const message = `There is no data directory at ${directory}`;
+    throw new KronError("KRON_PATH_NOT_FOUND", message, { hint: "Give its path with --data-dir or KRON_HOME" });
   }
 }
 
 /** Throws if the directory has no journal. */
 export function checkThere(directory: string, reading: JournalReading): void {
   if (reading.verdict.kind !== "missing") return;
-  const message = `${printable(directory)} is not a data directory: it has no journal`;
-  throw new CommandError(ExitCode.NOT_FOUND, message, "Give the path of a data directory with --data-dir or KRON_HOME");
+  const message = `${directory} is not a data directory: it has no journal`;
+  throw new KronError("KRON_PATH_NOT_FOUND", message, {
+    hint: "Give the path of a data directory with --data-dir or KRON_HOME",
+  });
+}
+
+/** Whether a file in the directory says where a runtime listens. */
+export function hasEndpoint(dataDir: string): boolean {
+  return [socketName, portName].some((name) => existsSync(join(dataDir, name)));
 }

@@ -1,12 +1,12 @@
 /** Finds out whether the next start is possible, and from which files, and describes the journal and the snapshots. */
 
 import { basename } from "node:path";
-import { isKronError } from "../../../src/core/errors.ts";
-import { refuseLater } from "../../../src/core/record-shape.ts";
-import { type FoundJournal, hex, type Skipped } from "../../../src/journal/base.ts";
-import { type JournalReading, readJournal } from "../../../src/journal/reader.ts";
-import type { ExaminedSnapshot } from "../../../src/snapshot/examine-snapshots.ts";
-import { baseOf, type ReadingContext, readSnapshot } from "../../../src/snapshot/read-snapshot.ts";
+import { isKronError } from "../core/errors.ts";
+import { refuseLater } from "../core/record-shape.ts";
+import { type FoundJournal, hex, type Skipped } from "../journal/base.ts";
+import { type JournalReading, readJournal } from "../journal/reader.ts";
+import type { ExaminedSnapshot } from "../snapshot/examine-snapshots.ts";
+import { baseOf, type ReadingContext, readSnapshot } from "../snapshot/read-snapshot.ts";
 
 /** The next start, according to the files. */
 export type Start =

@@ -3,55 +3,51 @@
 import { lstatSync, mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { basename, join } from "node:path";
-import { LogAudit } from "../../../src/core/checks/audit.ts";
-import { type Finding, findingsKept } from "../../../src/core/checks/audit-timers.ts";
-import { checkState } from "../../../src/core/checks/invariants.ts";
-import { isKronError, messageOf } from "../../../src/core/errors.ts";
-import { bytesText } from "../../../src/core/figures.ts";
-import { everyRow } from "../../../src/core/history.ts";
-import { findPending, type Pending } from "../../../src/core/pending.ts";
-import { refuseLater } from "../../../src/core/record-shape.ts";
-import { digest } from "../../../src/core/state/digest.ts";
-import { distrustedUntilMs, distrustHint, distrustText } from "../../../src/core/state/lived-time.ts";
-import { State } from "../../../src/core/state/state.ts";
-import { Recurrences } from "../../../src/engine/recurrences.ts";
-import { type ExaminedHistory, examineHistory } from "../../../src/history/archive.ts";
-import { listHistory } from "../../../src/history/history-files.ts";
-import { SegmentFiles } from "../../../src/history/segment-files.ts";
-import { type Base, emptyBase, type FoundJournal, type Skipped } from "../../../src/journal/base.ts";
-import { activeName, nextName, sidecarName } from "../../../src/journal/files.ts";
-import { profileLimits } from "../../../src/journal/limits.ts";
-import { nodeDisk } from "../../../src/journal/node-disk.ts";
-import { exposure, keepsModes, userOfProcess } from "../../../src/journal/ownership.ts";
-import { beginJournal, countedDisk, type JournalReading, readJournal } from "../../../src/journal/reader.ts";
-import { readSidecar } from "../../../src/journal/sidecar.ts";
-import { findJournal } from "../../../src/journal/survey.ts";
-import type { Disk } from "../../../src/ports.ts";
-import { missingOfSlots } from "../../../src/runners/missing-here.ts";
-import { historyOfFiles, readDirectory } from "../../../src/runtime/read-directory.ts";
-import { verifyAudit } from "../../../src/server/audit/read-audit.ts";
-import { connects } from "../../../src/snapshot/choose-snapshot.ts";
+import { LogAudit } from "../core/checks/audit.ts";
+import { type Finding, findingsKept } from "../core/checks/audit-timers.ts";
+import { checkState } from "../core/checks/invariants.ts";
+import { isKronError, messageOf } from "../core/errors.ts";
+import { bytesText, counted } from "../core/figures.ts";
+import { everyRow } from "../core/history.ts";
+import { findPending, type Pending } from "../core/pending.ts";
+import { refuseLater } from "../core/record-shape.ts";
+import { digest } from "../core/state/digest.ts";
+import { distrustedUntilMs, distrustHint, distrustText } from "../core/state/lived-time.ts";
+import { State } from "../core/state/state.ts";
+import { Recurrences } from "../engine/recurrences.ts";
+import { type ExaminedHistory, examineHistory } from "../history/archive.ts";
+import { listHistory } from "../history/history-files.ts";
+import { SegmentFiles } from "../history/segment-files.ts";
+import { type Base, emptyBase, type FoundJournal, type Skipped } from "../journal/base.ts";
+import { activeName, nextName, sidecarName } from "../journal/files.ts";
+import { profileLimits } from "../journal/limits.ts";
+import { nodeDisk } from "../journal/node-disk.ts";
+import { exposure, keepsModes, userOfProcess } from "../journal/ownership.ts";
+import { beginJournal, countedDisk, type JournalReading, readJournal } from "../journal/reader.ts";
+import { readSidecar } from "../journal/sidecar.ts";
+import { findJournal } from "../journal/survey.ts";
+import type { Disk } from "../ports.ts";
+import { missingOfSlots } from "../runners/missing-here.ts";
+import { historyOfFiles, readDirectory } from "../runtime/read-directory.ts";
+import { besideWriter, verifyAudit } from "../server/audit/read-audit.ts";
+import { connects } from "../snapshot/choose-snapshot.ts";
 import {
   type ExaminedSnapshot,
   examineSnapshots,
   loadExamined,
   newestOf,
   olderOf,
-} from "../../../src/snapshot/examine-snapshots.ts";
-import { probeLmdb } from "../../../src/snapshot/lmdb-write.ts";
-import type { SnapshotMeta } from "../../../src/snapshot/meta.ts";
-import { plainBytesMax } from "../../../src/snapshot/open-store.ts";
-import type { ReadingContext } from "../../../src/snapshot/read-snapshot.ts";
-import { type DiskSpace, diskSpace } from "../../../src/system/disk-space.ts";
-import { systemClock } from "../../../src/system/system.ts";
-import { systemZones } from "../../../src/system/zone-source.ts";
-import type { CommandContext } from "../../context.ts";
-import { counted, printable } from "../../text/printable.ts";
-import { besideWriter } from "../audit.ts";
-import { retriedBesideWriter } from "../offline/offline.ts";
-import { checkDirectory, checkThere, findRuntime, type RuntimePresence } from "../runtime-presence.ts";
-import { type DisplayZone, displayZone } from "../times.ts";
-import { isStale, judgeStart, type Start, skippedText, verdictText } from "./doctor-start.ts";
+} from "../snapshot/examine-snapshots.ts";
+import { probeLmdb } from "../snapshot/lmdb-write.ts";
+import type { SnapshotMeta } from "../snapshot/meta.ts";
+import { plainBytesMax } from "../snapshot/open-store.ts";
+import type { ReadingContext } from "../snapshot/read-snapshot.ts";
+import { type DiskSpace, diskSpace } from "../system/disk-space.ts";
+import { systemClock } from "../system/system.ts";
+import { systemZones } from "../system/zone-source.ts";
+import { isStale, judgeStart, type Start, skippedText, verdictText } from "./next-start.ts";
+import { type DirectoryOptions, retriedBesideWriter } from "./offline.ts";
+import { checkDirectory, checkThere, findRuntime, type RuntimePresence } from "./presence.ts";
 
 /** The most pending occurrences in the list; the others are only counted. */
 const pendingListedMax = 100;
@@ -59,7 +55,6 @@ const pendingListedMax = 100;
 /** The results. */
 export interface Examined {
   readonly state: State;
-  readonly zone: DisplayZone;
   readonly runtime: RuntimePresence;
   readonly reading: JournalReading;
   readonly audit: LogAudit;
@@ -78,17 +73,23 @@ export interface Examined {
   readonly history: ExaminedHistory;
 }
 
-/** Examines the directory of `context`. Rejects with a `CommandError` if there is nothing to examine. */
-export async function examine(context: CommandContext): Promise<Examined> {
+/** A directory to examine. */
+export interface ExamineOptions extends DirectoryOptions {
+  /** The URL of the database that the directory is a copy of. */
+  readonly store?: string | undefined;
+  readonly copiedAtMs?: number;
+}
+
+/** Examines a directory. Rejects with `KRON_PATH_NOT_FOUND` if there is nothing to examine. */
+export async function examine(context: ExamineOptions): Promise<Examined> {
   checkDirectory(context.dataDir);
   return await retriedBesideWriter(() => examineOnce(context), isStale);
 }
 
-async function examineOnce(context: CommandContext): Promise<Examined> {
+async function examineOnce(context: ExamineOptions): Promise<Examined> {
   const { dataDir: directory, nowMs, progress } = context;
   const disk = countedDisk(nodeDisk, progress);
-  const zones = systemZones();
-  const recurrences = new Recurrences(zones);
+  const recurrences = new Recurrences(systemZones());
   const recurrenceOf: Recurrences["make"] = (...args) => recurrences.make(...args);
   const found = findJournal(directory, disk);
   progress.begin("verifying snapshots", "bytes");
@@ -154,7 +155,6 @@ async function examineOnce(context: CommandContext): Promise<Examined> {
     disk: space,
     pending,
     history,
-    zone: displayZone(context, zones),
   };
 }
 
@@ -332,17 +332,14 @@ function checkFiles(directory: string, reading: JournalReading, runtime: Runtime
     if (found === undefined) continue;
     files.push({ name, bytes: found.bytes, mode: octal(found.mode) });
     if (unfinishedWrite.test(name)) {
-      report.note("set-aside", `${printable(name)} holds bytes that recovery or repair set aside; Kron never reads it`);
+      report.note("set-aside", `${name} holds bytes that recovery or repair set aside; Kron never reads it`);
     }
     if (setAsideSnapshot.test(name)) {
-      report.note(
-        "set-aside",
-        `${printable(name)} is a snapshot that a start could not use; Kron never reads it again`,
-      );
+      report.note("set-aside", `${name} is a snapshot that a start could not use; Kron never reads it again`);
     }
     // A running runtime may still be writing them.
     if (leftover.test(name) && runtime.state !== "running") {
-      report.note("leftover", `${printable(name)} is an unfinished snapshot; Kron removes it`);
+      report.note("leftover", `${name} is an unfinished snapshot; Kron removes it`);
     }
   }
   for (const name of listHistory(directory, nodeDisk).map((one) => `history/${one}`)) {
@@ -362,7 +359,7 @@ function checkFiles(directory: string, reading: JournalReading, runtime: Runtime
 
 function checkMode(directory: string, name: string, keeps: boolean, report: Report) {
   const found = nodeDisk.stat(name === "" ? directory : join(directory, name));
-  const shown = name === "" ? "The directory" : printable(name);
+  const shown = name === "" ? "The directory" : name;
   if (found === undefined) return undefined;
   if (name !== "" && found.kind !== "file" && name !== "kron.sock") {
     report.problem("not-a-file", `${shown} is not a plain file`);

@@ -1,0 +1,211 @@
+/** Reads the lines of an export, with the same checks as for the options of `schedule`. All errors are collected. */
+
+import type { TimerDefinition } from "../core/definition.ts";
+import { isKronError, KronError } from "../core/errors.ts";
+import { parseExactJson } from "../core/exact-json.ts";
+import { parseScopedId, reservedPrefix, scopedId, splitScopedId } from "../core/ids.ts";
+import { isPlainObject, optionError, type RawOptions, readCount, readOptions } from "../core/options/option-reader.ts";
+import { parseScheduleOptions } from "../core/options/options.ts";
+import { nextOccurrence } from "../core/recurrence.ts";
+import { refuseRedacted } from "../core/redact.ts";
+import { instantMsMax } from "../core/time/instant.ts";
+import type { Recurrences } from "../engine/recurrences.ts";
+import { exportFormat, statusNames } from "./export.ts";
+import { untaggedPayload } from "./payload-json.ts";
+
+/** A timer to be created. */
+export interface ImportedTimer {
+  readonly id: string;
+  /** The options of `schedule`. */
+  readonly options: RawOptions;
+  /** The instant from which its schedule counts, so that its next due time is that of the export; undefined for now. */
+  readonly fromMs: number | undefined;
+  readonly isPaused: boolean;
+  readonly payloadBytes: number;
+}
+
+/** A line and its number, from 1. */
+export interface NumberedLine {
+  readonly number: number;
+  readonly text: string;
+}
+
+/** An error in a line. */
+export interface LineProblem {
+  readonly line: number;
+  readonly message: string;
+}
+
+const problemsKept = 20;
+
+const headNames: ReadonlySet<string> = new Set([
+  ...["kind", "version", "format", "source", "asOfEntry", "asOfMs", "exportedAtMs", "timers", "history"],
+]);
+const timerNames: ReadonlySet<string> = new Set([
+  ...["kind", "id", "status", "options", "anchorMs", "nextAtMs", "createdAtMs", "unfinishedRuns", "redacted"],
+]);
+
+/** Reads the lines of an export, one after another. */
+export class ImportReader {
+  readonly timers: ImportedTimer[] = [];
+  readonly problems: LineProblem[] = [];
+  problemCount = 0;
+  /** The number of ignored lines of history. */
+  historyLines = 0;
+  /** The number of timers that had ended, which are not created. */
+  finishedTimers = 0;
+  /** The number of due times that differ by the time zone rules of this machine. */
+  moved = 0;
+  /** The time of the last entry in the export; undefined if it is not given. */
+  #asOfMs: number | undefined;
+  readonly #recurrences: Recurrences;
+  readonly #lineOfId = new Map<string, number>();
+  #hasHead = false;
+  #timersExpected: number | undefined;
+
+  constructor(recurrences: Recurrences) {
+    this.#recurrences = recurrences;
+  }
+
+  take({ number, text }: NumberedLine): void {
+    try {
+      this.#take(parseLine(text), number);
+    } catch (error) {
+      if (!isKronError(error)) throw error;
+      this.#addProblem(number, error.hint === undefined ? error.message : `${error.message} (${error.hint})`);
+    }
+  }
+
+  /** Call it once, after the last line. */
+  finish(): void {
+    if (!this.#hasHead && this.problemCount === 0) {
+      this.#addProblem(1, 'Expected a first line of kind "export", got nothing');
+    }
+    const expected = this.#timersExpected;
+    if (expected === undefined || expected === this.#lineOfId.size || this.problemCount > 0) return;
+    this.#addProblem(
+      1,
+      `Expected ${expected} timers, as this line says, got ${this.#lineOfId.size}: the file is incomplete`,
+    );
+  }
+
+  #addProblem(line: number, message: string): void {
+    this.problemCount += 1;
+    if (this.problems.length < problemsKept) this.problems.push({ line, message });
+  }
+
+  #take(line: RawOptions, number: number): void {
+    const { kind } = line;
+    if (!this.#hasHead) {
+      this.#hasHead = true;
+      if (kind !== "export") throw wrongKind('"export" in the first line', kind);
+      this.#takeHead(readOptions(line, "the first line", "", headNames));
+    } else if (kind === "timer") this.#takeTimer(readOptions(line, "a timer's line", "", timerNames), number);
+    else if (kind === "history") this.historyLines += 1;
+    else throw wrongKind('"timer" or "history"', kind);
+  }
+
+  #takeHead({ format, timers, asOfMs }: RawOptions): void {
+    if (format !== exportFormat) {
+      throw new KronError("KRON_OPTION_INVALID", `Expected an export of format ${exportFormat}, got another`, {
+        hint: "Use the version of Kron that wrote it, or a later one",
+      });
+    }
+    if (timers !== undefined) this.#timersExpected = readCount(timers, "timers", 0, Number.MAX_SAFE_INTEGER);
+    this.#asOfMs = readTime(asOfMs, "asOfMs");
+  }
+
+  #takeTimer(line: RawOptions, number: number): void {
+    const { status, unfinishedRuns } = line;
+    if (!isPlainObject(line.options)) throw optionError("options", "Expected options to be an object");
+    const options = { ...line.options, payload: untaggedPayload(line.options.payload) };
+    const { tenant, name: exportedName } = splitScopedId(parseScopedId(line.id));
+    // An exported `onDead` job is named after a run ID, which this log may yet assign to a run of its own.
+    const name = exportedName.startsWith(reservedPrefix) ? `imported:${exportedName}` : exportedName;
+    const request = parseScheduleOptions(name, options, (schedule) => this.#recurrences.compile(name, schedule));
+    const id = scopedId(tenant, name);
+    const { definition, atMs, payloadBytes } = request;
+    refuseRedacted(definition.target, "Fill it in, or export with --secrets");
+    const before = this.#lineOfId.get(id);
+    if (before !== undefined) throw optionError("id", `Expected each timer once, line ${before} has the same id`);
+    this.#lineOfId.set(id, number);
+    readTime(line.createdAtMs, "createdAtMs");
+    if (unfinishedRuns !== undefined) readCount(unfinishedRuns, "unfinishedRuns", 0, Number.MAX_SAFE_INTEGER);
+    const anchorMs = readTime(line.anchorMs, "anchorMs");
+    const nextAtMs = readTime(line.nextAtMs, "nextAtMs", 1);
+    checkTimes(definition, atMs, anchorMs, nextAtMs);
+    if (readStatus(status) === "finished") {
+      this.finishedTimers += 1;
+      return;
+    }
+    const fromMs = this.#countsFromMs(id, definition, anchorMs, nextAtMs);
+    this.timers.push({ id, options, fromMs, isPaused: status === "paused", payloadBytes });
+  }
+
+  #countsFromMs(id: string, definition: TimerDefinition, anchorMs?: number, nextAtMs?: number): number | undefined {
+    const { schedule } = definition;
+    if (schedule.kind === "after" && anchorMs !== undefined) return anchorMs;
+    if (nextAtMs === undefined || schedule.kind === "at") return undefined;
+    if (schedule.kind !== "cron") return nextAtMs - (schedule.kind === "every" ? schedule.everyMs : schedule.afterMs);
+    const foundMs = nextOccurrence(this.#recurrences.make(id, definition, nextAtMs - 1), nextAtMs - 1);
+    if (foundMs === nextAtMs) return nextAtMs - 1;
+    // A `@reboot` timer has no next due time.
+    if (foundMs === undefined) return undefined;
+    // The zone rules differ: the timer continues after the occurrences that the export knew.
+    this.moved += 1;
+    return Math.min(nextAtMs - 1, this.#asOfMs ?? nextAtMs);
+  }
+}
+
+function parseLine(text: string): RawOptions {
+  let value: unknown;
+  try {
+    value = parseExactJson(text);
+  } catch (error) {
+    if (error instanceof KronError) throw error;
+    throw new KronError("KRON_OPTION_INVALID", `Expected JSON: ${(error as Error).message}`);
+  }
+  if (isPlainObject(value)) return value;
+  throw new KronError("KRON_OPTION_INVALID", "Expected an object of JSON");
+}
+
+/** The times must agree with the schedule, and all due times must be instants that the log can store. */
+function checkTimes(
+  { schedule }: TimerDefinition,
+  atMs: number | undefined,
+  anchorMs: number | undefined,
+  nextAtMs: number | undefined,
+): void {
+  if (atMs !== undefined && anchorMs !== undefined && anchorMs !== atMs) {
+    throw optionError("anchorMs", `Expected anchorMs to be the instant of at, ${atMs}, got ${anchorMs}`);
+  }
+  const periodMs = schedule.kind === "every" ? schedule.everyMs : schedule.kind === "after" ? schedule.afterMs : 0;
+  if (anchorMs !== undefined && anchorMs + periodMs > instantMsMax) {
+    throw optionError("anchorMs", `Expected anchorMs to be at most ${instantMsMax - periodMs}, got ${anchorMs}`);
+  }
+  if (nextAtMs === undefined) return;
+  const onceMs = atMs ?? (schedule.kind === "after" && anchorMs !== undefined ? anchorMs + schedule.afterMs : nextAtMs);
+  if (onceMs !== nextAtMs) {
+    throw optionError("nextAtMs", `Expected nextAtMs to be the one due time, ${onceMs}, got ${nextAtMs}`);
+  }
+  if (nextAtMs < periodMs) {
+    throw optionError("nextAtMs", `Expected nextAtMs to be at least ${periodMs}, got ${nextAtMs}`);
+  }
+}
+
+/** Milliseconds since 1970. An export writes null for none. */
+function readTime(value: unknown, what: string, min = 0): number | undefined {
+  return value === undefined || value === null ? undefined : readCount(value, what, min, instantMsMax);
+}
+
+function readStatus(value: unknown): "active" | "finished" {
+  if (value === undefined || value === "active" || value === "paused") return "active";
+  if (statusNames.some(([, name]) => name === value)) return "finished";
+  const names = statusNames.map(([, name]) => `"${name}"`).join(", ");
+  throw optionError("status", `Expected status to be one of ${names}`);
+}
+
+function wrongKind(expected: string, got: unknown): KronError {
+  const shown = typeof got === "string" ? `"${got.slice(0, 40)}"` : "none";
+  return optionError("kind", `Expected kind to be ${expected}, got ${shown}`);
+}

@@ -1,0 +1,216 @@
+/** Verifies, scans, repairs and compacts the journal of a data directory, without a runtime. */
+
+import type { DirectorySizes } from "../api/results.ts";
+import { directorySizes } from "../api/served-runtime.ts";
+import { decodeDefinition } from "../core/definition-codec.ts";
+import { isKronError, KronError } from "../core/errors.ts";
+import { everyRow } from "../core/history.ts";
+import { type Entry, kindName, type LogRecord, type NotifyRule } from "../core/record.ts";
+import { isNotifyRule, recordFields, refuseLater } from "../core/record-shape.ts";
+import { redactDefinition } from "../core/redact.ts";
+import { examineHistory } from "../history/archive.ts";
+import { deflatedNow } from "../history/block.ts";
+import { RecentBlocks } from "../history/recent-blocks.ts";
+import { SegmentFiles } from "../history/segment-files.ts";
+import { nodeDisk } from "../journal/node-disk.ts";
+import { beginJournal, countedDisk, type EntryWhere, type JournalReading, readJournal } from "../journal/reader.ts";
+import { type RepairReport, repairJournal } from "../journal/repair.ts";
+import { findJournal } from "../journal/survey.ts";
+import { keepSnapshots } from "../runtime/open-directory.ts";
+import { readBase, readByOlder } from "../runtime/read-directory.ts";
+import { examineSnapshots } from "../snapshot/examine-snapshots.ts";
+import { olderSnapshotPath, snapshotPath, storeKinds } from "../snapshot/snapshot-files.ts";
+import { systemClock } from "../system/system.ts";
+import { type LockOptions, withLockedDirectory } from "./locked-directory.ts";
+import { isStale, judgeStart } from "./next-start.ts";
+import { type DirectoryOptions, retriedBesideWriter } from "./offline.ts";
+import { checkDirectory, checkThere } from "./presence.ts";
+
+/** Checks every frame and snapshot, and whether a runtime could start from them. Rejects with `KRON_PATH_NOT_FOUND`. */
+export async function verifyJournal(options: DirectoryOptions) {
+  checkDirectory(options.dataDir);
+  const verified = await retriedBesideWriter(() => verify(options), isStale);
+  if (verified.snapshots.length === 0) checkThere(options.dataDir, verified.reading);
+  return verified;
+}
+
+async function verify({ dataDir: directory, progress }: DirectoryOptions) {
+  const disk = countedDisk(nodeDisk, progress);
+  const context = { directory, disk, clock: systemClock() };
+  const found = findJournal(directory, disk);
+  progress.begin("verifying snapshots", "bytes");
+  const snapshots = await examineSnapshots(context, found);
+  let records = 0;
+  beginJournal(progress, directory, disk, undefined);
+  const reading = readJournal(directory, disk, (index, term, entry) => {
+    refuseLater(index, term, entry);
+    records += entry.length - 1;
+  });
+  // Whether journal and snapshots together have everything.
+  const start = await judgeStart(context, found, { reading, baseIndex: 0, failedAt: 0 });
+  return { reading, records, snapshots, start };
+}
+
+/** Returns false to stop the scan. */
+export type EntryVisitor = (index: number, term: number, entry: Entry, where: EntryWhere) => boolean;
+
+/** How often a scan resumes after a writer has dropped the next segment. */
+const maxScanAttempts = 20;
+
+class ScanStopped extends Error {}
+
+/** Visits the entries starting at index `from`. Returns undefined if `visit` stopped the scan. Throws `KRON_PATH_NOT_FOUND`. */
+export function scanJournal(dataDir: string, from: number, visit: EntryVisitor): JournalReading | undefined {
+  checkDirectory(dataDir);
+  let next = from;
+  const onEntry = (index: number, term: number, entry: Entry, where: EntryWhere): void => {
+    refuseLater(index, term, entry);
+    if (!visit(index, term, entry, where)) throw new ScanStopped();
+    next = index + 1;
+  };
+  try {
+    for (let attempt = 1; ; attempt += 1) {
+      const reading = readJournal(dataDir, nodeDisk, onEntry, { from: next });
+      if (reading.verdict.kind === "dropped" && attempt < maxScanAttempts) continue;
+      checkThere(dataDir, reading);
+      return reading;
+    }
+  } catch (error) {
+    if (error instanceof ScanStopped) return undefined;
+    throw error;
+  }
+}
+
+/** A record as JSON, with named fields and without secrets. */
+export function recordJson(record: LogRecord): object {
+  const [kind, ...values] = record;
+  const fields = recordFields(kind) ?? [];
+  const members = values.map((value, at) => {
+    const name = fields[at]?.[0] ?? "";
+    if (name === "rules" && Array.isArray(value) && value.every(isNotifyRule))
+      return [name, value.map(ruleJson)] as const;
+    return [name, name === "definition" ? definitionJson(value) : value] as const;
+  });
+  return { kind: kindName(kind), ...Object.fromEntries(members) };
+}
+
+function ruleJson([definition, on, gatherMs, repeatMs, match, name]: NotifyRule): object {
+  return { definition: definitionJson(definition), on, gatherMs, repeatMs, match, name };
+}
+
+/** A definition with names and without secrets, or the number of an earlier one. */
+function definitionJson(field: unknown): unknown {
+  if (typeof field === "number") return field;
+  try {
+    return redactDefinition(decodeDefinition(field));
+  } catch (error) {
+    // A definition that cannot be decoded is shown unchanged.
+    if (isKronError(error)) return field;
+    throw error;
+  }
+}
+
+/** Truncates a damaged journal before the damage, or without `acceptLoss` only reports what that would lose. */
+export async function repairDirectory(
+  dataDir: string,
+  acceptLoss: boolean,
+): Promise<RepairReport & { readonly snapshotIndex: number }> {
+  checkDirectory(dataDir);
+  const clock = systemClock();
+  const base = await readBase(dataDir, nodeDisk, clock);
+  // Checked first, so that no lock file is created in a directory without a journal, and nothing of a later version is cut.
+  const reading = readJournal(dataDir, nodeDisk, refuseLater, { base });
+  if (base === undefined) checkThere(dataDir, reading);
+  return { ...repairJournal(dataDir, nodeDisk, { acceptLoss, clock, base }), snapshotIndex: base?.index ?? 0 };
+}
+
+/** The result of a compaction. */
+export interface Compacted {
+  readonly asOfEntry: number;
+  readonly before: DirectorySizes;
+  readonly after: DirectorySizes;
+}
+
+/** A directory to compact. */
+export interface CompactOptions extends LockOptions {
+  /** Called if history was damaged. */
+  readonly onHistoryRestored: (restoredRows: number, lostRows: number) => void;
+}
+
+/** Compacts a directory under its lock, and restores damaged history. Rejects with `KRON_DIR_LOCKED` if a runtime has it. */
+export async function compactDirectory(options: CompactOptions): Promise<Compacted> {
+  const { dataDir } = options;
+  const snapshots = storeKinds.flatMap((kind) => [snapshotPath(dataDir, kind), olderSnapshotPath(dataDir, kind)]);
+  // Checked first, so that no lock file is created in a directory without a journal.
+  if (!snapshots.some((path) => nodeDisk.exists(path))) {
+    const reading = readJournal(dataDir, nodeDisk, () => undefined, { from: Number.MAX_SAFE_INTEGER });
+    checkThere(dataDir, reading);
+  }
+  const before = directorySizes(dataDir, nodeDisk);
+  const asOfEntry = await compact(options);
+  return { asOfEntry, before, after: directorySizes(dataDir, nodeDisk) };
+}
+
+/** Resolves with the index of the snapshot. */
+async function compact(options: CompactOptions, mayMend = true): Promise<number> {
+  const { dataDir } = options;
+  // The options of the runtime are unknown here. So the kind of snapshot stays.
+  const isPlain = nodeDisk.exists(snapshotPath(dataDir, "file")) && !nodeDisk.exists(snapshotPath(dataDir, "lmdb"));
+  const more = { snapshot: isPlain ? "file" : "auto" } as const;
+  try {
+    const index = await withLockedDirectory(
+      options,
+      async (opened, settings) => {
+        if (mayMend && (await mendHistory(options, opened.history.recent.baseCount))) return undefined;
+        const snapshots = keepSnapshots(dataDir, opened, settings);
+        // Nothing is proposed. The journal is only started to drop segments.
+        const ignore = (): void => undefined;
+        opened.journal.start({ committed: ignore, settled: ignore, refused: ignore, failed: ignore });
+        await snapshots.compact({ writeOffMissing: true });
+        await snapshots.close();
+        return snapshots.snapshotIndex;
+      },
+      more,
+    );
+    // The files of history have changed, so they are opened again.
+    return index ?? (await compact(options, false));
+  } catch (error) {
+    if (!isKronError(error, "KRON_DIR_LOCKED")) throw error;
+    throw new KronError(error.code, error.message, {
+      hint: "A runtime also compacts by itself. This one has no socket for commands, so stop it first",
+      cause: error,
+      details: error.details,
+    });
+  }
+}
+
+/**
+ * If any of the first `count` rows of history are lost, writes all rows again that the journal still has. Resolves with whether it has
+ * written. The caller has the lock.
+ */
+async function mendHistory(
+  { dataDir: directory, onHistoryRestored, progress }: CompactOptions,
+  count: number,
+): Promise<boolean> {
+  const examine = () => examineHistory(new SegmentFiles({ directory, disk: nodeDisk, count }), count);
+  progress.begin("verifying the history", "");
+  const before = await examine();
+  if (before.missingRows === 0 && before.damaged.length === 0) return false;
+  const replayed = await readByOlder(directory, nodeDisk, systemClock(), { progress, withHistory: true }, true);
+  await replayed?.snapshot.file?.store.close();
+  const recent =
+    replayed !== undefined && replayed.state.historyCount >= count ? RecentBlocks.of(replayed.state) : undefined;
+  if (recent !== undefined) {
+    const files = new SegmentFiles({ directory, disk: nodeDisk, count: recent.baseCount, retention: everyRow });
+    try {
+      recent.closeAll();
+      for (const block of recent.waiting) await files.append(deflatedNow(block));
+      await files.sync();
+    } finally {
+      files.close();
+    }
+  }
+  const { missingRows } = await examine();
+  onHistoryRestored(before.missingRows - missingRows, missingRows);
+  return recent !== undefined;
+}

@@ -1,0 +1,60 @@
+/** Opens a directory for changes: locks and recovers it as a start does, but runs nothing. */
+
+import { checkKronOptions } from "../config/kron-options.ts";
+import { apply } from "../core/apply.ts";
+import { everyRow } from "../core/history.ts";
+import { checkEntry } from "../core/record-shape.ts";
+import { lockJournal, type OpenedJournal } from "../journal/journal.ts";
+import type { JournalNotice } from "../journal/problems.ts";
+import { DirectoryOpening, type DirectorySettings, type OpenedDirectory } from "../runtime/open-directory.ts";
+import type { SnapshotNotice } from "../snapshot/problems.ts";
+import type { DirectoryOptions } from "./offline.ts";
+
+/** A problem that was handled while a directory was open. */
+export type DirectoryNotice = JournalNotice | SnapshotNotice;
+
+/** A data directory to lock. */
+export interface LockOptions extends Pick<DirectoryOptions, "dataDir" | "progress"> {
+  readonly onNotice: (notice: DirectoryNotice) => void;
+}
+
+/**
+ * Calls `work` with the data directory, which is created if it is missing, and closes it. Rejects with errors of journal and
+ * snapshot.
+ */
+export async function withLockedDirectory<T>(
+  { dataDir, onNotice, progress }: LockOptions,
+  work: (directory: OpenedDirectory, settings: DirectorySettings) => Promise<T>,
+  more: Partial<DirectorySettings> = {},
+): Promise<T> {
+  // The options of the runtime are unknown here, so no history is dropped that it may want to keep.
+  const settings = {
+    ...checkKronOptions({}),
+    retention: everyRow,
+    reportJournal: onNotice,
+    reportSnapshot: onNotice,
+    progress,
+    ...more,
+  };
+  const directory = await openDirectory(dataDir, settings);
+  try {
+    return await work(directory, settings);
+  } finally {
+    directory.history.archive?.close();
+    await directory.snapshot.store.close();
+    await directory.journal.close();
+  }
+}
+
+async function openDirectory(dataDir: string, settings: DirectorySettings): Promise<OpenedDirectory> {
+  const opening = new DirectoryOpening<OpenedJournal>(dataDir, settings);
+  try {
+    const log = await opening.lock(lockJournal);
+    const snapshot = await opening.loadSnapshot(log);
+    return await opening.recover(log, snapshot, (index, term, entry) => {
+      apply(snapshot.state, index, term, checkEntry(entry, `index ${index}`));
+    });
+  } catch (error) {
+    return await opening.abandon(error);
+  }
+}

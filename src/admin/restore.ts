@@ -1,0 +1,134 @@
+/** Creates a data directory from a backup. */
+
+import { randomBytes } from "node:crypto";
+import { rmSync } from "node:fs";
+import { basename, dirname, join } from "node:path";
+import { hasAlerts } from "../core/apply-alerts.ts";
+import { KronError } from "../core/errors.ts";
+import { everyRow } from "../core/history.ts";
+import { digest } from "../core/state/digest.ts";
+import type { State } from "../core/state/state.ts";
+import { checkBlock } from "../history/block.ts";
+import { SegmentFiles } from "../history/segment-files.ts";
+import { hex } from "../journal/base.ts";
+import { uuidBytes } from "../journal/codec.ts";
+import { nodeDisk } from "../journal/node-disk.ts";
+import { createJournal } from "../journal/opening.ts";
+import type { Progress, SnapshotStore } from "../ports.ts";
+import type { OpenedDirectory } from "../runtime/open-directory.ts";
+import { markAsCopy } from "../runtime/origin-file.ts";
+import { allOf, droppedKey, everything, isHistoryKey, metaKey } from "../snapshot/keys.ts";
+import { encodeMeta, type SnapshotMeta } from "../snapshot/meta.ts";
+import { openStore } from "../snapshot/open-store.ts";
+import { systemClock, systemRandom } from "../system/system.ts";
+import type { OpenedBackup } from "./backup.ts";
+import { withLockedDirectory } from "./locked-directory.ts";
+
+/** The sequence numbers of a restored directory continue this far above those of the backup. */
+const sequenceLeap = 2 ** 40;
+
+/** The result of a restore. */
+export interface RestoredDirectory {
+  /** The id of the new journal, in hexadecimal. */
+  readonly uuid: string;
+  readonly kind: SnapshotStore["kind"];
+}
+
+/**
+ * Makes a data directory from a backup, under another name until it is complete.
+ *
+ * It gets a new journal id, so that files of the original are refused. Run ids and fencing tokens continue far above those of the backup,
+ * as the original may have used more since.
+ */
+export async function restoreBackup(
+  backup: OpenedBackup,
+  directory: string,
+  progress: Progress,
+): Promise<RestoredDirectory> {
+  const unfinished = join(dirname(directory), `${basename(directory)}.restoring-${randomBytes(4).toString("hex")}`);
+  const uuid = systemRandom().bytes(uuidBytes);
+  try {
+    createJournal(unfinished, nodeDisk, { uuid, firstIndex: backup.meta.appliedIndex + 1 });
+    progress.begin("writing the snapshot", "bytes");
+    const kind = await writeStore(backup, unfinished, uuid);
+    progress.begin("writing the history", "bytes");
+    await writeHistory(backup, unfinished, progress);
+    await checkOpens(backup, unfinished, progress);
+    if (hasAlerts(backup.state)) markAsCopy(unfinished);
+    nodeDisk.syncDirectory(unfinished);
+    place(unfinished, directory);
+    return { uuid: hex(uuid), kind };
+  } catch (error) {
+    rmSync(unfinished, { recursive: true, force: true });
+    throw error;
+  }
+}
+
+async function writeStore(backup: OpenedBackup, directory: string, uuid: Uint8Array): Promise<SnapshotStore["kind"]> {
+  const clock = systemClock();
+  const store = await openStore(directory, { disk: nodeDisk, clock, wish: "auto", age: () => 0 });
+  try {
+    await store.write(async (batch) => {
+      backup.store.visit(everything, (key, value) => {
+        if (!isHistoryKey(key)) batch.put(key, value);
+        return true;
+      });
+      batch.put(metaKey, encodeMeta(metaOf(backup.meta, uuid, clock.nowMs())));
+    });
+    return store.kind;
+  } finally {
+    await store.close();
+  }
+}
+
+async function writeHistory({ store }: OpenedBackup, directory: string, progress: Progress): Promise<void> {
+  const keys: Uint8Array[] = [];
+  store.visit(allOf("history"), (key) => keys.push(Uint8Array.from(key)) > 0);
+  const files = new SegmentFiles({ directory, disk: nodeDisk, count: 0, retention: everyRow });
+  try {
+    for (const key of keys) {
+      const block = checkBlock(Buffer.from(store.get(key) ?? []));
+      if (block === undefined) throw new KronError("KRON_BACKUP_FAILED", "The history of the backup is damaged");
+      await files.append(block);
+      progress.add(block.bytes.length, "bytes");
+    }
+    const dropped = store.get(droppedKey);
+    if (dropped !== undefined) files.writeDropped(Buffer.from(dropped).toString());
+    await files.sync();
+  } finally {
+    files.close();
+  }
+}
+
+function metaOf(meta: SnapshotMeta, uuid: Uint8Array, writtenAtMs: number): SnapshotMeta {
+  const leapt = meta.recordCount + sequenceLeap;
+  const recordCount = leapt <= Number.MAX_SAFE_INTEGER / 2 ? leapt : meta.recordCount;
+  // The restored directory belongs to no cluster, even if the original does.
+  return { ...meta, uuid, recordCount, serial: meta.serial + 1, writtenAtMs, members: undefined };
+}
+
+/** Opens the directory as a start does, which also creates the first segment, and checks that it has the same state. */
+async function checkOpens({ state: wanted }: OpenedBackup, dataDir: string, progress: Progress): Promise<void> {
+  const notices: string[] = [];
+  const open = async (directory: OpenedDirectory): Promise<State> => directory.snapshot.state;
+  const onNotice = ({ kind }: { readonly kind: string }): void => void notices.push(kind);
+  const state = await withLockedDirectory({ dataDir, progress, onNotice }, open);
+  state.recordCount = wanted.recordCount;
+  if (notices.length === 0 && digest(state) === digest(wanted)) return;
+  const what = notices.length === 0 ? "it is not" : `opening it reports ${notices.join(", ")}`;
+  throw new KronError("KRON_BACKUP_FAILED", `Expected the restored state to be that of the backup, ${what}`);
+}
+
+/** Gives the finished directory its name. Replaces an empty one. */
+function place(unfinished: string, directory: string): void {
+  try {
+    rmSync(join(directory, ".gitignore"), { force: true });
+    nodeDisk.rename(unfinished, directory);
+  } catch (error) {
+    const { code } = error as NodeJS.ErrnoException;
+    if (code !== "EBUSY" && code !== "EXDEV") throw error;
+    const message = `Expected ${directory} to be a directory that can be replaced, got a mount point`;
+    throw new KronError("KRON_BACKUP_FAILED", message, { hint: "Restore into a directory below it with --data-dir" });
+  }
+  nodeDisk.syncDirectory(dirname(directory));
+}
