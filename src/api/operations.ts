@@ -312,7 +312,7 @@ export const operations = {
     ...read,
     summary: "A timer, or null",
     input: object({ id, orNull: optional(flag("Answer null for an unknown timer, instead of an error")) }),
-    output: gives<TimerRow | null>("`{ id, definition, anchorMs, timer }`, see [Views](#views)"),
+    output: gives<TimerRow | null>("`{ id, definition, anchorMs, timer }`, see [Views](docs/ipc-methods.md#views)"),
     http: "GET /v1/timers/:id",
   },
   "timer.next": {
