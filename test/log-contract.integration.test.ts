@@ -8,14 +8,15 @@ import { openJournal } from "../src/journal/journal.ts";
 import { nodeDisk } from "../src/journal/node-disk.ts";
 import { openReplica } from "../src/journal/replica.ts";
 import type { Log } from "../src/ports.ts";
+import { LeaderLease } from "../src/postgres/leader-lease.ts";
+import type { LogTable } from "../src/postgres/log-table.ts";
 import { PostgresLog } from "../src/postgres/postgres-log.ts";
 import { readLog } from "../src/postgres/read-log.ts";
-import { OwnerLease, type Space } from "../src/postgres/space.ts";
 import { type Member, membersOf } from "../src/raft/log/members.ts";
 import { ReplicatedLog } from "../src/raft/log/replicated-log.ts";
 import { systemClock, systemRandom } from "../src/system/system.ts";
 import { entryOf, TestSink } from "./journal/harness.ts";
-import { freshSpace } from "./postgres/spaces.ts";
+import { freshLogTable } from "./postgres/spaces.ts";
 import { until } from "./support/deadline.ts";
 import { PostgresServer, postgresMissing } from "./support/postgres-server.ts";
 import { freshDirectory, removeDirectories } from "./support/runtimes.ts";
@@ -114,21 +115,21 @@ async function clusterLog(): Promise<OpenLog> {
 }
 
 let server: PostgresServer | undefined;
-const spaces: Space[] = [];
+const tables: LogTable[] = [];
 
 async function postgresLog(): Promise<OpenLog> {
   server ??= await PostgresServer.start("fsync=off");
-  const space = await freshSpace(server);
-  spaces.push(space);
+  const table = await freshLogTable(server);
+  tables.push(table);
   return async () => {
     const replayed: [number, Entry][] = [];
     const sink = new TestSink();
     const takenMs = clock.monotonicMs();
-    const holding = await space.take();
-    ok(holding, "nobody holds the space");
-    const lease = new OwnerLease(space, clock, holding.epoch, takenMs);
-    const { cursor } = await readLog(space, (index, _term, entry) => replayed.push([index, entry]));
-    const log = new PostgresLog({ space, lease, clock, sink, lastIndex: cursor.seq });
+    const holding = await table.take();
+    ok(holding, "nobody holds the log");
+    const lease = new LeaderLease(table, clock, holding.epoch, takenMs);
+    const { cursor } = await readLog(table, (index, _term, entry) => replayed.push([index, entry]));
+    const log = new PostgresLog({ table, lease, clock, sink, lastIndex: cursor.seq });
     const { close } = log;
     log.close = async () => {
       await close.call(log);
@@ -238,7 +239,7 @@ for (const [name, make, missing] of logs) {
 
   test.after(async () => {
     if (name !== "postgres") return;
-    for (const { database } of spaces) await database.close();
+    for (const { database } of tables) await database.close();
     await server?.remove();
     removeDirectories();
   });

@@ -44,7 +44,7 @@ export async function atStore<T>(
   const withCurrentLog = async <T>(read: (copyDir: string) => Promise<T>): Promise<T> => {
     const copyDir = mkdtempSync(join(dataDir, "log-"));
     try {
-      await writeFiles(node.space, copyDir, tools, { withHistory: false });
+      await writeFiles(node.table, copyDir, tools, { withHistory: false });
       return await read(copyDir);
     } finally {
       rmSync(copyDir, { recursive: true, force: true });
@@ -55,7 +55,7 @@ export async function atStore<T>(
     copied.lastIndex = await appendFromFiles(node, copied.lastIndex, tools).catch((error: unknown) => {
       throw isKronError(error, "KRON_STORE_HELD") ? (obstacle ?? error) : error;
     });
-    const loss = await node.space.findLoss(true);
+    const loss = await node.table.findLoss(true);
     if (loss !== undefined) context.output.message(`warning: ${loss.message}\nhint: ${loss.hint}`);
   };
   try {
@@ -83,8 +83,8 @@ interface Copy {
 
 /** Writes the store to the node's directory. */
 async function copy(node: StoreNode): Promise<Copy> {
-  const lastIndex = await writeFiles(node.space, node.directory, tools);
+  const lastIndex = await writeFiles(node.table, node.directory, tools);
   // While the lock file is open, commands see that a runtime is at work, and do not say that it has crashed.
-  const { isOwned } = await node.space.head();
+  const { isOwned } = await node.table.head();
   return { lastIndex, lock: isOwned ? openSync(join(node.directory, lockName), "r") : undefined };
 }

@@ -13,7 +13,7 @@ import { type Block, checkBlock, termsOf } from "../history/block.ts";
 import { type BlockFilter, overlapBit, type Series, type Summary, seriesNames } from "../history/summary.ts";
 import type { PgResult } from "../ports.ts";
 import { type Query, throwStoreError } from "./database.ts";
-import type { Space } from "./space.ts";
+import type { LogTable } from "./log-table.ts";
 
 /** A search first asks for few blocks, as it may need only one. */
 const firstBlocks = 2;
@@ -26,18 +26,18 @@ const probes = [0, 1, 2, 3, 4, 5, 6, 7];
 
 /** The history blocks, as the leader reads and writes them. */
 export class HistoryTable implements Archive {
-  readonly #space: Space;
+  readonly #table: LogTable;
   readonly #epoch: number;
   readonly #rows: string;
   readonly #isOwner: string;
   readonly #waiting = new Set<() => void>();
   #isClosed = false;
 
-  constructor(space: Space, epoch: number) {
-    this.#space = space;
+  constructor(table: LogTable, epoch: number) {
+    this.#table = table;
     this.#epoch = epoch;
-    this.#rows = rowsOf(space);
-    this.#isOwner = `exists (select from "${space.schema}".head where epoch = ${epoch})`;
+    this.#rows = rowsOf(table);
+    this.#isOwner = `exists (select from "${table.schema}".head where epoch = ${epoch})`;
   }
 
   async *find(series: Series, filter: BlockFilter): AsyncGenerator<Passed, void> {
@@ -56,7 +56,7 @@ export class HistoryTable implements Archive {
   }
 
   async append({ header, bytes }: Block): Promise<void> {
-    const { schema, confirmedSeq } = this.#space;
+    const { schema, confirmedSeq } = this.#table;
     const { series, firstN, lastN, rows, outcomes, minMs, maxMs, minRun, maxRun, ageMs } = header;
     // A standby that has taken over may lack the entries of these rows.
     const text = `insert into "${schema}".history
@@ -95,11 +95,11 @@ export class HistoryTable implements Archive {
   }
 
   readDropped(): Promise<string | undefined> {
-    return droppedOf(this.#space, (text) => this.#query(text));
+    return droppedOf(this.#table, (text) => this.#query(text));
   }
 
   async writeDropped(dropped: string): Promise<void> {
-    const { schema } = this.#space;
+    const { schema } = this.#table;
     await this.#query(`update "${schema}".head set dropped = $1 where epoch = $2`, [dropped, this.#epoch]);
   }
 
@@ -110,7 +110,7 @@ export class HistoryTable implements Archive {
   }
 
   #query(text: string, values?: unknown[]): Promise<PgResult> {
-    const { database } = this.#space;
+    const { database } = this.#table;
     return new Promise((resolve, reject) => {
       const stop = (): void => reject(new KronError("KRON_STOPPED", "The log was closed"));
       if (this.#isClosed) return stop();
@@ -125,17 +125,17 @@ export class HistoryTable implements Archive {
 }
 
 /** The `n` of the last row that the database has of each series. Rejects with the error of the driver. */
-export async function storedCounts(space: Space): Promise<ReadonlyMap<Series, number>> {
+export async function storedCounts(table: LogTable): Promise<ReadonlyMap<Series, number>> {
   const counts = seriesNames.map(
-    (series) => `(select max(last_n) ${rowsOf(space)} where series = '${series}') as ${series}`,
+    (series) => `(select max(last_n) ${rowsOf(table)} where series = '${series}') as ${series}`,
   );
-  const [row] = (await space.database.query(`select ${counts.join()}`)).rows;
+  const [row] = (await table.database.query(`select ${counts.join()}`)).rows;
   return new Map(seriesNames.map((series) => [series, Number(row?.[series] ?? 0)]));
 }
 
 /** Copies the history to another archive, without damaged blocks. Rejects with errors of the driver and of `to`. */
-export async function downloadHistory(space: Space, query: Query, to: Archive): Promise<void> {
-  const text = `select series, last_n, block ${rowsOf(space)} where (series, last_n) > ($1, $2)
+export async function downloadHistory(table: LogTable, query: Query, to: Archive): Promise<void> {
+  const text = `select series, last_n, block ${rowsOf(table)} where (series, last_n) > ($1, $2)
     order by series, last_n limit ${4 * blocksMax}`;
   for (let after: unknown[] = ["", 0]; ; ) {
     const { rows } = await query(text, after);
@@ -146,11 +146,11 @@ export async function downloadHistory(space: Space, query: Query, to: Archive): 
       after = [row.series, row.last_n];
     }
   }
-  const dropped = await droppedOf(space, query);
+  const dropped = await droppedOf(table, query);
   if (dropped !== undefined) await to.writeDropped(dropped);
 }
 
-async function droppedOf({ schema }: Space, query: Query): Promise<string | undefined> {
+async function droppedOf({ schema }: LogTable, query: Query): Promise<string | undefined> {
   const [row] = (await query(`select dropped from "${schema}".head`)).rows;
   return typeof row?.dropped === "string" ? row.dropped : undefined;
 }
@@ -176,7 +176,7 @@ function hashOf(term: number, probe: number): number {
   return Math.imul(mixed ^ (mixed >>> 15), 0xc2b2ae35) >>> 1;
 }
 
-function rowsOf({ schema }: Space): string {
+function rowsOf({ schema }: LogTable): string {
   return `from "${schema}".history`;
 }
 

@@ -15,7 +15,7 @@ import type { NetworkAddress } from "../core/options/option-reader.ts";
 import { dialSecure, keyOf } from "../ipc/secure-socket.ts";
 import type { CancelWait, Clock, Logger } from "../ports.ts";
 import type { Database } from "./database.ts";
-import type { OwnerLease } from "./space.ts";
+import type { LeaderLease } from "./leader-lease.ts";
 
 const leasesMax = 30;
 /** How often the event loop notes the time for a thread that listens. */
@@ -32,7 +32,7 @@ interface ThreadAnswer {
   readonly epochs: readonly number[];
 }
 
-/** The program of the thread. It is text, so that it is there also in an application that was bundled. `times`: see `OwnerLease`. */
+/** The program of the thread. It is text, so that it is there also in an application that was bundled. `times`: see `LeaderLease`. */
 const program = `
 const { parentPort, workerData: { connection, turn } } = require("node:worker_threads");
 const ignore = () => undefined;
@@ -117,7 +117,7 @@ export class LeaseThread {
   }
 
   /** Renews `lease` when the main thread does not, until it is lost or closed. */
-  keep(lease: OwnerLease): void {
+  keep(lease: LeaderLease): void {
     this.#send(lease.forThread());
   }
 

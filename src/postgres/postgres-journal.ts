@@ -1,6 +1,6 @@
 /**
- * The log of a runtime whose store is a database. It takes the space, loads the state, and leads while it owns the
- * space. Other nodes need nothing from the directory of the runtime.
+ * The log of a runtime whose store is a database. It acquires the lease, loads the state, and leads until it loses the
+ * lease. Other nodes need nothing from the directory of the runtime.
  */
 
 import type { Beginning, RuntimeJournal } from "../cluster/runtime-journal.ts";
@@ -13,10 +13,11 @@ import type { CancelWait, Disk, SnapshotStore } from "../ports.ts";
 import { olderSnapshotPath, snapshotPath, storeKinds } from "../snapshot/snapshot-files.ts";
 import { throwStoreError } from "./database.ts";
 import { HistoryTable } from "./history-table.ts";
+import { LeaderLease } from "./leader-lease.ts";
+import { type Holding, incomplete, type LogTable, notOwner } from "./log-table.ts";
 import { PostgresLog } from "./postgres-log.ts";
 import { type Ahead, askForReader, type ReadAhead } from "./read-ahead.ts";
 import { hasRow, readLog } from "./read-log.ts";
-import { type Holding, incomplete, notOwner, OwnerLease, type Space } from "./space.ts";
 import { deleteBefore, downloadCopy, findCopy, type StateCopy, uploadCopy } from "./state-copies.ts";
 
 /**
@@ -31,10 +32,10 @@ const calmMs = 500;
 /** When a copy is overdue by these bytes, another process reads ahead: see `read-ahead.ts`. */
 const overdueBytes = 2 << 20;
 
-/** The facts about a space after it was taken and read. */
+/** The facts about the log after it was taken and read. */
 interface Opened {
-  readonly space: Space;
-  readonly lease: OwnerLease;
+  readonly table: LogTable;
+  readonly lease: LeaderLease;
   readonly holding: Holding;
   readonly options: JournalOptions;
   /** Of the entries after the copy. */
@@ -44,10 +45,10 @@ interface Opened {
   readonly copy: StateCopy | undefined;
 }
 
-/** A space that this process owns, as the log of its runtime. */
+/** The log in PostgreSQL, as the leader's runtime uses it. */
 export class PostgresJournal implements RuntimeJournal {
   readonly uuid: Uint8Array;
-  readonly lease: OwnerLease;
+  readonly lease: LeaderLease;
   readonly archive: HistoryTable;
   readonly #opened: Opened;
   #log: PostgresLog | undefined;
@@ -70,31 +71,31 @@ export class PostgresJournal implements RuntimeJournal {
     this.#opened = opened;
     this.uuid = opened.holding.uuid;
     this.lease = opened.lease;
-    this.archive = new HistoryTable(opened.space, opened.lease.epoch);
+    this.archive = new HistoryTable(opened.table, opened.lease.epoch);
     this.#copiedSeq = opened.copy?.seq ?? 0;
     this.#copiedBytes = -opened.bytes;
   }
 
   /**
-   * Takes the space, and puts the newest copy of the state into the directory. `ended` is the epoch of an
+   * Takes the log, and puts the newest copy of the state into the directory. `ended` is the epoch of an
    * owner that has certainly ended, so its lease does not count. Rejects with `KRON_STORE_HELD` while another node owns
-   * the space, with `KRON_STORE_FAILED`, and with errors of the state. `address`: see `Space.take`.
+   * the log, with `KRON_STORE_FAILED`, and with errors of the state. `address`: see `LogTable.take`.
    */
   static async lock(
-    space: Space,
+    table: LogTable,
     ended: number | undefined,
     options: JournalOptions,
     address?: string,
     readAhead?: ReadAhead,
-  ): Promise<LockedLog<PostgresJournal> & { readonly lease: OwnerLease }> {
+  ): Promise<LockedLog<PostgresJournal> & { readonly lease: LeaderLease }> {
     const { clock, disk, directory } = options;
     const takenMs = clock.monotonicMs();
-    const holding = await space.take(ended, address);
+    const holding = await table.take(ended, address);
     if (holding === undefined) throw ownedError();
-    const lease = new OwnerLease(space, clock, holding.epoch, takenMs);
+    const lease = new LeaderLease(table, clock, holding.epoch, takenMs);
     const abandon = async (): Promise<void> => {
       // A process that was frozen meanwhile finds entries and copies of the next owner.
-      const isTaken = await space.head().then(
+      const isTaken = await table.head().then(
         ({ epoch }) => epoch !== holding.epoch,
         () => false,
       );
@@ -107,22 +108,22 @@ export class PostgresJournal implements RuntimeJournal {
       for (const kind of storeKinds) {
         for (const pathOf of [snapshotPath, olderSnapshotPath]) removeIfThere(disk, pathOf(directory, kind));
       }
-      const newest = await findCopy(space);
-      const ahead = await usable(space, await readAhead?.finish(), newest, disk);
+      const newest = await findCopy(table);
+      const ahead = await usable(table, await readAhead?.finish(), newest, disk);
       const copy = ahead === undefined ? newest : ahead.copy;
       if (copy !== undefined) {
         const path = snapshotPath(directory, copy.kind);
-        if (ahead === undefined) await downloadCopy(space, copy, disk, path);
+        if (ahead === undefined) await downloadCopy(table, copy, disk, path);
         else disk.rename(ahead.path, path);
       }
       const { uuid, seq } = holding;
       return {
         found: { uuid, firstIndex: (copy?.seq ?? 0) + 1, durableIndex: seq, hasSegments: true, state: ahead?.state },
         recover: async (_base, replay) => {
-          const { cursor, bytes } = await readLog(space, replay, { from: ahead?.cursor ?? copy });
+          const { cursor, bytes } = await readLog(table, replay, { from: ahead?.cursor ?? copy });
           if (cursor.seq !== seq) throw incomplete(`entries up to ${seq}`, cursor.seq);
           const read = { bytes: bytes + (ahead?.bytes ?? 0), wasReader: ahead !== undefined, copy: newest };
-          return new PostgresJournal({ space, lease, holding, options, ...read });
+          return new PostgresJournal({ table, lease, holding, options, ...read });
         },
         abandon,
         lease,
@@ -134,8 +135,8 @@ export class PostgresJournal implements RuntimeJournal {
   }
 
   get logFields(): object {
-    const { space, lease, wasReader } = this.#opened;
-    return { schema: space.schema, epoch: lease.epoch, wasReader };
+    const { table, lease, wasReader } = this.#opened;
+    return { schema: table.schema, epoch: lease.epoch, wasReader };
   }
 
   readonly isRemote = true;
@@ -158,7 +159,7 @@ export class PostgresJournal implements RuntimeJournal {
     if (excessBytes >= overdueBytes && !this.#hasAskedForReader) {
       this.#hasAskedForReader = true;
       // Without a reader, taking over only takes longer.
-      askForReader(this.#opened.space, this.lease.epoch, true).catch(() => undefined);
+      askForReader(this.#opened.table, this.lease.epoch, true).catch(() => undefined);
     }
     if (!this.#isCalm) this.#watchLoad();
     return this.#isCalm;
@@ -181,12 +182,12 @@ export class PostgresJournal implements RuntimeJournal {
   }
 
   async begin({ engine, boot, lead, snapshot, snapshots }: Beginning): Promise<void> {
-    const { space, options, holding } = this.#opened;
+    const { table, options, holding } = this.#opened;
     this.#store = snapshot.store;
     this.#checkAgain = () => snapshots.note();
     this.lease.onLost(() => engine.step("yield"));
     const log = new PostgresLog({
-      space,
+      table,
       lease: this.lease,
       clock: options.clock,
       sink: engine.ledger,
@@ -218,24 +219,24 @@ export class PostgresJournal implements RuntimeJournal {
     return new Promise((resolve, reject) => {
       this.#stopCopying = () => reject(new KronError("KRON_STOPPED", "The log was closed before the state was copied"));
       if (this.#isDrained) this.#stopCopying();
-      else this.#opened.space.database.whenThere(copy).then(resolve, reject);
+      else this.#opened.table.database.whenThere(copy).then(resolve, reject);
     });
   }
 
   async #copyBefore(index: number, writtenBytes: number): Promise<void> {
-    const { space, options } = this.#opened;
+    const { table, options } = this.#opened;
     const kind = this.#store?.kind;
     const seq = index - 1;
     if (kind === undefined || this.lease.lost !== undefined || seq === this.#copiedSeq) return;
     this.#copyCount += 1;
     const wanted = { epoch: this.lease.epoch, number: this.#copyCount, seq, kind };
     const isWanted = (): boolean => this.lease.lost === undefined;
-    const copy = await uploadCopy(space, wanted, options.disk, olderSnapshotPath(options.directory, kind), isWanted);
+    const copy = await uploadCopy(table, wanted, options.disk, olderSnapshotPath(options.directory, kind), isWanted);
     this.#copiedSeq = seq;
     this.#copiedBytes = writtenBytes;
     this.#isCalm = false;
-    await deleteBefore(space, copy);
-    await askForReader(space, this.lease.epoch, false);
+    await deleteBefore(table, copy);
+    await askForReader(table, this.lease.epoch, false);
     this.#hasAskedForReader = false;
     // The next copy may be due already, and no further entry may come.
     this.isCopyDue();
@@ -256,13 +257,13 @@ export class PostgresJournal implements RuntimeJournal {
 
 /** What was read ahead, unless entries after it were deleted, the database has lost entries of it, or its file is gone. */
 async function usable(
-  space: Space,
+  table: LogTable,
   ahead: Ahead | undefined,
   newest: StateCopy | undefined,
   disk: Disk,
 ): Promise<Ahead | undefined> {
   if (ahead === undefined || ahead.cursor.position < (newest?.position ?? 0)) return undefined;
-  return (ahead.copy === undefined || disk.exists(ahead.path)) && (await hasRow(space, ahead.cursor))
+  return (ahead.copy === undefined || disk.exists(ahead.path)) && (await hasRow(table, ahead.cursor))
     ? ahead
     : undefined;
 }
@@ -277,7 +278,7 @@ function numbersToSkip({ epoch, mayLackEntries }: Holding, recordCount: number):
   return mayLackEntries ? lostNumbersMax : 0;
 }
 
-/** The error for a process that needs the space for itself. */
+/** The error for a process that needs the log for itself. */
 export function ownedError(): KronError {
   return new KronError("KRON_STORE_HELD", "Another process runs the timers of this store", {
     hint: "Stop the applications that use the store",

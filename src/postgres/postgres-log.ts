@@ -17,12 +17,13 @@ import type { CancelWait, Clock, Log, LogSink } from "../ports.ts";
 import { atEndOfTurn } from "../system/system.ts";
 import { pause, within } from "../system/waiting.ts";
 import { isPassing } from "./database.ts";
-import { notOwner, type OwnerLease, type Space, termOf } from "./space.ts";
+import type { LeaderLease } from "./leader-lease.ts";
+import { type LogTable, notOwner, termOf } from "./log-table.ts";
 
 /** The parts that `PostgresLog` needs. */
 export interface PostgresLogParts {
-  readonly space: Space;
-  readonly lease: OwnerLease;
+  readonly table: LogTable;
+  readonly lease: LeaderLease;
   readonly clock: Clock;
   readonly sink: LogSink;
   /** The last entry of the log. It is applied already. */
@@ -129,7 +130,7 @@ export class PostgresLog implements Log {
   }
 
   async #write(batch: Batch): Promise<Outcome> {
-    const { space, lease, clock, isSynced } = this.#parts;
+    const { table, lease, clock, isSynced } = this.#parts;
     const seq = batch.firstIndex - 1;
     const last = lastOf(batch);
     const frames = batch.bytes.subarray(0, batch.frameBytes);
@@ -137,8 +138,8 @@ export class PostgresLog implements Log {
     let isOpen = false;
     for (let pauseMs = pauseMsMin; lease.lost === undefined; pauseMs = Math.min(pauseMsMax, pauseMs * 2)) {
       try {
-        if (await space.append(seq, last, lease.epoch, frames, isSynced)) return { kind: "written" };
-        const end = await space.endOf(lease.epoch);
+        if (await table.append(seq, last, lease.epoch, frames, isSynced)) return { kind: "written" };
+        const end = await table.endOf(lease.epoch);
         if (end.isKnown && end.seq >= last) return { kind: "written" };
         lease.lose(end.isKnown && end.seq >= seq ? undefined : "The database has lost entries that it had confirmed");
         return { kind: "lost", isUnknown: false };
@@ -148,7 +149,7 @@ export class PostgresLog implements Log {
         await pause(clock, pauseMs);
       }
     }
-    const end = await space.endOf(lease.epoch).catch(() => undefined);
+    const end = await table.endOf(lease.epoch).catch(() => undefined);
     if (end?.isKnown === true && end.seq >= last) return { kind: "written" };
     // While the owner is the same, the server may still execute an attempt whose connection was cut.
     return { kind: "lost", isUnknown: end?.isOwner ?? true };
@@ -157,7 +158,7 @@ export class PostgresLog implements Log {
   #settle(batch: Batch, outcome: Outcome): void {
     // `close` has given it up.
     if (this.#writing !== batch) return;
-    const { space, lease, sink, clock } = this.#parts;
+    const { table, lease, sink, clock } = this.#parts;
     const { entries, firstIndex, frameBytes } = batch;
     const last = lastOf(batch);
     this.#writing = undefined;
@@ -167,7 +168,7 @@ export class PostgresLog implements Log {
     switch (outcome.kind) {
       case "written": {
         this.#writtenIndex = last;
-        space.noteConfirmed(lease.epoch, last);
+        table.noteConfirmed(lease.epoch, last);
         this.#writtenBytes += frameBytes;
         this.#backlog.stamp.durable = this.#writtenIndex;
         // Before the entries are applied, so that the next batch is written meanwhile.

@@ -18,13 +18,13 @@ import { loadState } from "../snapshot/choose-snapshot.ts";
 import { openKind } from "../snapshot/open-store.ts";
 import { pause, within } from "../system/waiting.ts";
 import { storedCounts } from "./history-table.ts";
+import type { LogTable } from "./log-table.ts";
 import { type LogCursor, type OnEntry, readLog } from "./read-log.ts";
-import type { Space } from "./space.ts";
 import { downloadCopy, findCopy, type StateCopy } from "./state-copies.ts";
 
 /** The parts that `ReadAhead` needs. */
 export interface ReadAheadParts {
-  readonly space: Space;
+  readonly table: LogTable;
   /** A private directory of this process. */
   readonly directory: string;
   /** Identifies this process. */
@@ -48,12 +48,12 @@ export interface Ahead {
 const pollMs = 250;
 /** The entries of one answer are applied without a pause. */
 const answerBytesMax = 256 << 10;
-/** Time for the reader to take a free space. */
+/** The reader's head start in a failover. */
 const turnMs = 500;
 const leaveMsMax = 1_000;
 
 /** Asks for a reader, or says that none is needed. An earlier reader stops. Rejects with the error of the driver. */
-export async function askForReader({ database, schema }: Space, epoch: number, isNeeded: boolean): Promise<void> {
+export async function askForReader({ database, schema }: LogTable, epoch: number, isNeeded: boolean): Promise<void> {
   const text = `update "${schema}".head set reader = $2 where epoch = $1 and reader is distinct from $2`;
   await database.query(text, [epoch, isNeeded ? "" : null]);
 }
@@ -114,31 +114,31 @@ export class ReadAhead {
   }
 
   async #replaceReader(before: string, after: string): Promise<boolean> {
-    const { database, schema } = this.#parts.space;
+    const { database, schema } = this.#parts.table;
     const text = `update "${schema}".head set reader = $2 where reader = $1`;
     return (await database.query(text, [before, after])).rowCount === 1;
   }
 
   async #isReader(): Promise<boolean> {
-    const { database, schema } = this.#parts.space;
+    const { database, schema } = this.#parts.table;
     const text = `select from "${schema}".head where reader = $1`;
     return (await database.query(text, [this.#parts.id])).rowCount === 1;
   }
 
   async #read(end: AbortSignal): Promise<Ahead | undefined> {
-    const { space, id, clock } = this.#parts;
+    const { table, id, clock } = this.#parts;
     if (!(await this.#replaceReader("", id))) {
       this.#isElsewhere = true;
       return undefined;
     }
-    const copy = await findCopy(space);
+    const copy = await findCopy(table);
     const state = await this.#load(copy);
     const recent = RecentBlocks.of(state);
     const onEntry: OnEntry = (index, term, entry) => apply(state, index, term, checkEntry(entry, `index ${index}`));
     const isWanted = (): boolean => !this.#isClosed;
     let from: LogCursor | undefined = copy;
     for (let bytes = 0; ; ) {
-      const { cursor, bytes: more } = await readLog(space, onEntry, { from, answerBytesMax, isWanted });
+      const { cursor, bytes: more } = await readLog(table, onEntry, { from, answerBytesMax, isWanted });
       from = cursor;
       bytes += more;
       await pause(clock, pollMs, end);
@@ -146,16 +146,16 @@ export class ReadAhead {
       if (!(await this.#isReader())) return undefined;
       if (recent.waiting.length === 0) continue;
       // As the next owner, this process must write only the history that the present one has not.
-      const counts = await storedCounts(space);
+      const counts = await storedCounts(table);
       recent.remove(({ header }) => header.lastN <= (counts.get(header.series) ?? 0));
     }
   }
 
   async #load(copy: StateCopy | undefined): Promise<State> {
-    const { space, clock } = this.#parts;
+    const { table, clock } = this.#parts;
     if (copy === undefined) return new State();
     removeIfThere(disk, this.#path);
-    await downloadCopy(space, copy, disk, this.#path);
+    await downloadCopy(table, copy, disk, this.#path);
     const store = await openKind(this.#path, copy.kind, { disk, clock });
     try {
       return loadState(store, defaultStateLimits, { uuid: undefined, firstIndex: copy.seq + 1, hasSegments: true })

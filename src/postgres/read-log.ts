@@ -15,7 +15,7 @@ import {
   readHeader,
 } from "../journal/frame.ts";
 import { type Query, throwStoreError } from "./database.ts";
-import { incomplete, type Space } from "./space.ts";
+import { incomplete, type LogTable } from "./log-table.ts";
 
 /** Called with each entry. */
 export type OnEntry = (index: number, term: number, entry: Entry) => void;
@@ -31,7 +31,7 @@ export interface LogCursor {
 export interface LogReader {
   /** The row after which the entries begin; default the first one, which has none. */
   readonly from?: LogCursor | undefined;
-  /** Executes the statements; default a connection of the space. */
+  /** Executes the statements; defaults to any pooled connection. */
   readonly query?: Query | undefined;
   /** Size of one answer of the server; default 8 MiB. A single batch may be larger. */
   readonly answerBytesMax?: number;
@@ -52,15 +52,15 @@ const rowsMax = 5_000;
  * Reads at least the entries that the log has now. Rejects with `KRON_STORE_FAILED`, with `KRON_JOURNAL_CORRUPT` if an entry is damaged or
  * missing, and with errors of `onEntry`.
  */
-export async function readLog(space: Space, onEntry: OnEntry, reader: LogReader = {}): Promise<LogReading> {
-  const { query = (text, values) => space.database.query(text, values), answerBytesMax = 8 << 20, isWanted } = reader;
+export async function readLog(table: LogTable, onEntry: OnEntry, reader: LogReader = {}): Promise<LogReading> {
+  const { query = (text, values) => table.database.query(text, values), answerBytesMax = 8 << 20, isWanted } = reader;
   // Each answer begins with the row before, as the database may have been replaced by one with other rows.
   const text = `select position, epoch, last, frames from (
       select *, coalesce(sum(length(frames)) over (order by position rows between unbounded preceding and 1 preceding), 0) as before
-      from (select position, epoch, last, case when position > $1 then frames end as frames from "${space.schema}".log
+      from (select position, epoch, last, case when position > $1 then frames end as frames from "${table.schema}".log
         where position >= $1 order by position limit ${rowsMax}) b
     ) c where before < ${answerBytesMax} order by position`;
-  const expected = await space.lastSeq(query);
+  const expected = await table.lastSeq(query);
   let cursor: LogCursor = reader.from ?? { position: 0, epoch: 0, seq: 0 };
   let bytes = 0;
   const gap = (): KronError => incomplete(`entries up to ${expected}`, `a gap after entry ${cursor.seq}`);
@@ -83,7 +83,7 @@ export async function readLog(space: Space, onEntry: OnEntry, reader: LogReader 
 }
 
 /** Whether the log still has this row. Rejects with `KRON_STORE_FAILED`. */
-export async function hasRow({ database, schema }: Space, { position, epoch, seq }: LogCursor): Promise<boolean> {
+export async function hasRow({ database, schema }: LogTable, { position, epoch, seq }: LogCursor): Promise<boolean> {
   const text = `select from "${schema}".log where position = $1 and epoch = $2 and last = $3`;
   return (await database.query(text, [position, epoch, seq]).catch(throwStoreError)).rowCount === 1;
 }

@@ -20,7 +20,7 @@ import { laterVersionError } from "../core/format.ts";
 import type { Clock, Random } from "../ports.ts";
 import { pause } from "../system/waiting.ts";
 import { type Database, isRowHidden, type Query, throwStoreError } from "./database.ts";
-import { incomplete } from "./space.ts";
+import { incomplete } from "./log-table.ts";
 
 /** The version of the tables. */
 export const schemaVersion = 1;

@@ -11,7 +11,7 @@ import { KronError } from "../core/errors.ts";
 import { readFully, writeFully } from "../journal/files.ts";
 import type { Disk, SnapshotStore } from "../ports.ts";
 import { type Query, throwStoreError } from "./database.ts";
-import { notOwner, type Space } from "./space.ts";
+import { type LogTable, notOwner } from "./log-table.ts";
 
 /** The state as of the entry `seq`. */
 export interface StateCopy {
@@ -36,8 +36,8 @@ const deletedRowsMax = 10_000;
 const zlibOptions = { level: constants.Z_BEST_SPEED, chunkSize: partBytes };
 
 /** The newest complete copy; undefined if there is none. Rejects with `KRON_STORE_FAILED`. */
-export async function findCopy(space: Space, query = queryOf(space)): Promise<StateCopy | undefined> {
-  const text = `select bytes from "${space.schema}".snapshot
+export async function findCopy(table: LogTable, query = queryOf(table)): Promise<StateCopy | undefined> {
+  const text = `select bytes from "${table.schema}".snapshot
     where part = ${headPart} order by epoch desc, number desc limit 1`;
   const [row] = (await query(text).catch(throwStoreError)).rows;
   return row === undefined ? undefined : (JSON.parse(String(row.bytes)) as StateCopy);
@@ -45,13 +45,13 @@ export async function findCopy(space: Space, query = queryOf(space)): Promise<St
 
 /** Writes a copy to a file. Rejects with `KRON_STORE_FAILED`, and `KRON_SNAPSHOT_CORRUPT` when a part is missing or damaged. */
 export async function downloadCopy(
-  space: Space,
+  table: LogTable,
   copy: StateCopy,
   disk: Disk,
   path: string,
-  query = queryOf(space),
+  query = queryOf(table),
 ): Promise<void> {
-  const text = `select part, bytes from "${space.schema}".snapshot
+  const text = `select part, bytes from "${table.schema}".snapshot
     where epoch = $1 and number = $2 and part >= $3 and part < $3 + ${partsAtOnce}`;
   const file = disk.openWrite(path, { create: true });
   try {
@@ -73,16 +73,16 @@ export async function downloadCopy(
 
 /**
  * Uploads the file at `path`, which is the state as of `copy.seq`. Rejects with the error of the driver or the disk, and with
- * `KRON_NOT_LEADER` once the copy is no longer wanted, another process owns the space, or the database has lost entries or parts.
+ * `KRON_NOT_LEADER` once the copy is no longer wanted, another process owns the log, or the database has lost entries or parts.
  */
 export async function uploadCopy(
-  space: Space,
+  table: LogTable,
   copy: Omit<StateCopy, "parts" | "position">,
   disk: Disk,
   path: string,
   isWanted: () => boolean,
 ): Promise<StateCopy> {
-  const { database, schema } = space;
+  const { database, schema } = table;
   const { epoch, number, seq } = copy;
   const log = `from "${schema}".log`;
   const found = await database.query(`select position ${log} where last <= $1 order by position desc limit 1`, [seq]);
@@ -120,9 +120,9 @@ export async function uploadCopy(
 
 /**
  * Deletes the copies and entries that `copy` replaces. Deletes nothing once another process owns
- * the space, as that may be reading them. Rejects with the error of the driver.
+ * the log, as that may be reading them. Rejects with the error of the driver.
  */
-export async function deleteBefore({ database, schema }: Space, copy: StateCopy): Promise<void> {
+export async function deleteBefore({ database, schema }: LogTable, copy: StateCopy): Promise<void> {
   const { epoch, number, position } = copy;
   const isAllowed = `exists (select from "${schema}".head where epoch = $1 for share)
     and exists (select from "${schema}".snapshot where epoch = $1 and number = $2 and part = ${headPart})`;
@@ -142,7 +142,7 @@ export async function deleteBefore({ database, schema }: Space, copy: StateCopy)
   await database.query(copies, [epoch, number]);
 }
 
-function queryOf({ database }: Space): Query {
+function queryOf({ database }: LogTable): Query {
   return (text, values) => database.query(text, values);
 }
 

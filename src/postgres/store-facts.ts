@@ -1,7 +1,7 @@
 /** Facts about a store that need no application: size, owner, and whether the database keeps confirmed changes. */
 
 import { type Database, throwStoreError } from "./database.ts";
-import { Space } from "./space.ts";
+import { LogTable } from "./log-table.ts";
 import { findCopy } from "./state-copies.ts";
 
 /** A summary of a store. */
@@ -34,8 +34,8 @@ export async function readStoreFacts(database: Database, schema: string): Promis
   const text = `select sum(pg_total_relation_size(c.oid))::text as bytes from pg_class c
     join pg_namespace n on n.oid = c.relnamespace where n.nspname = $1 and c.relkind = 'r'`;
   const { rows } = await database.query(text, [schema]).catch(throwStoreError);
-  const space = new Space(database, schema, 0);
-  const { epoch, address, isOwned } = await space.head();
+  const table = new LogTable(database, schema, 0);
+  const { epoch, address, isOwned } = await table.head();
   const { host, port } = JSON.parse(address ?? "{}") as { host?: string; port?: number };
   const owner = isOwned && host !== undefined ? `${host}:${port}` : null;
   return {
@@ -43,8 +43,8 @@ export async function readStoreFacts(database: Database, schema: string): Promis
     bytes: Number(rows[0]?.bytes ?? 0),
     owner,
     epoch,
-    entries: await space.lastSeq(),
-    copiedEntries: (await findCopy(space))?.seq ?? 0,
+    entries: await table.lastSeq(),
+    copiedEntries: (await findCopy(table))?.seq ?? 0,
   };
 }
 

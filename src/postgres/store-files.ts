@@ -17,9 +17,10 @@ import { snapshotPath } from "../snapshot/snapshot-files.ts";
 import { systemClock } from "../system/system.ts";
 import { type Query, throwStoreError } from "./database.ts";
 import { downloadHistory } from "./history-table.ts";
+import { LeaderLease } from "./leader-lease.ts";
+import { type LogTable, termOf } from "./log-table.ts";
 import { PostgresLog, type PostgresLogParts } from "./postgres-log.ts";
 import { readLog } from "./read-log.ts";
-import { OwnerLease, type Space, termOf } from "./space.ts";
 import { downloadCopy, findCopy } from "./state-copies.ts";
 import { StoreNode } from "./store-node.ts";
 
@@ -40,35 +41,35 @@ const ignored: LogSink = {
  * the database, the disk and the journal.
  */
 export async function writeFiles(
-  space: Space,
+  table: LogTable,
   directory: string,
   tools: Tools,
   { withHistory = true } = {},
 ): Promise<number> {
-  const { uuid } = await space.head();
+  const { uuid } = await table.head();
   // The owner may replace the copy and delete entries meanwhile.
   const read = async (query: Query): Promise<number> => {
     await query("set transaction isolation level repeatable read, read only");
     if (withHistory) {
       const history = new SegmentFiles({ directory, disk: nodeDisk, count: 0, retention: everyRow });
-      await downloadHistory(space, query, history).finally(() => history.close());
+      await downloadHistory(table, query, history).finally(() => history.close());
     }
-    return writeFrom(query, space, uuid, directory, tools);
+    return writeFrom(query, table, uuid, directory, tools);
   };
-  return space.database
+  return table.database
     .transaction(read)
     .catch((error) => (isKronError(error) ? Promise.reject(error) : throwStoreError(error)));
 }
 
 async function writeFrom(
   query: Query,
-  space: Space,
+  table: LogTable,
   uuid: Uint8Array,
   directory: string,
   tools: Tools,
 ): Promise<number> {
-  const copy = await findCopy(space, query);
-  if (copy !== undefined) await downloadCopy(space, copy, nodeDisk, snapshotPath(directory, copy.kind), query);
+  const copy = await findCopy(table, query);
+  if (copy !== undefined) await downloadCopy(table, copy, nodeDisk, snapshotPath(directory, copy.kind), query);
   const base = copy === undefined ? undefined : { index: copy.seq, term: termOf(copy.epoch), uuid };
   createJournal(directory, nodeDisk, { uuid, firstIndex: (copy?.seq ?? 0) + 1 });
   const journal = await openJournal(
@@ -87,7 +88,7 @@ async function writeFrom(
     journal.start(ignored);
     const propose = (_index: number, _term: number, entry: Entry): void => journal.propose(entry);
     const isWanted = (): Promise<boolean> => journal.drain().then(() => true);
-    return (await readLog(space, propose, { from: copy, query, isWanted })).cursor.seq;
+    return (await readLog(table, propose, { from: copy, query, isWanted })).cursor.seq;
   } finally {
     await journal.close();
   }
@@ -101,7 +102,7 @@ export async function copyStore(
   const tools = { clock: systemClock(), random };
   const node = await StoreNode.open(settings, tools);
   try {
-    await writeFiles(node.space, node.directory, tools);
+    await writeFiles(node.table, node.directory, tools);
     return { directory: node.directory, remove: () => node.close() };
   } catch (error) {
     await node.close();
@@ -110,23 +111,23 @@ export async function copyStore(
 }
 
 /**
- * Appends the entries of the files of `node` that follow `lastIndex`, the last entry of its space. Returns the new last entry. Rejects, and
- * appends nothing, with `KRON_STORE_HELD` if a node runs the timers, and with `KRON_CONFLICT` if the space has changed.
+ * Appends the entries of the files of `node` that follow `lastIndex`, the last entry of its log. Returns the new last entry. Rejects, and
+ * appends nothing, with `KRON_STORE_HELD` if a node runs the timers, and with `KRON_CONFLICT` if the log has changed.
  */
 export async function appendFromFiles(node: StoreNode, lastIndex: number, { clock }: Tools): Promise<number> {
-  const { space } = node;
+  const { table } = node;
   const entries: Entry[] = [];
   readJournal(node.directory, nodeDisk, (index, _term, entry) => {
     if (index > lastIndex) entries.push(entry);
   });
   if (entries.length === 0) return lastIndex;
   const takenMs = clock.monotonicMs();
-  const holding = await space.take(await node.endedOwner());
+  const holding = await table.take(await node.endedOwner());
   if (holding === undefined) throw changed("KRON_STORE_HELD", "An application ran the timers");
-  const lease = new OwnerLease(space, clock, holding.epoch, takenMs);
+  const lease = new LeaderLease(table, clock, holding.epoch, takenMs);
   try {
     if (holding.seq !== lastIndex) throw changed("KRON_CONFLICT", "Somebody else has changed the timers");
-    await append({ space, lease, clock, lastIndex }, entries);
+    await append({ table, lease, clock, lastIndex }, entries);
     return lastIndex + entries.length;
   } finally {
     await lease.close();

@@ -2,8 +2,8 @@
  * One of the processes that share a store. One of them owns the log and has the engine. The others are attached to it, as on a single
  * machine, and take over when it has ended.
  *
- *     owner       listens, and then takes the space and publishes its address with one statement
- *     the others  find its address in the database, watch its lease, and try to take the space when that has expired
+ *     owner       listens, and then takes the log and publishes its address with one statement
+ *     the others  find its address in the database, watch its lease, and try to take the log when that has expired
  *
  * A copy of the database has the same address and secret. So the owner greets each client with the database that it uses at that moment.
  *
@@ -30,12 +30,13 @@ import type { Clock, Logger, Random } from "../ports.ts";
 import { randomId } from "../system/system.ts";
 import { pause } from "../system/waiting.ts";
 import { Database, onPrimary, type ThreadConnection, throwStoreError } from "./database.ts";
+import type { LeaderLease } from "./leader-lease.ts";
 import { askThread, LeaseThread } from "./lease-thread.ts";
+import { type Head, LogTable } from "./log-table.ts";
 import { isLoopback, NodeListener } from "./node-listener.ts";
 import { ownedError, PostgresJournal } from "./postgres-journal.ts";
 import { ReadAhead } from "./read-ahead.ts";
 import { migrate, readSecret } from "./schema.ts";
-import { type Head, type OwnerLease, Space } from "./space.ts";
 
 /** The parts that a node needs besides its settings. */
 export interface StoreNodeTools {
@@ -96,7 +97,7 @@ interface Failure {
 const dialMs = 5_000;
 /** An owner that has ended is replaced sooner. */
 const warnAfterMs = 3_000;
-/** Another process of this machine may have the port because it is taking the space. */
+/** Another process of this machine may have the port because it is taking the log. */
 const portMs = 500;
 /** How long a command waits for an owner that starts or ends, and how often it looks. */
 const servingWaitMs = 5_000;
@@ -112,7 +113,7 @@ const directoryPrefix = `kron-node-${createHash("sha256")
 export class StoreNode {
   /** A private directory of this process. */
   readonly directory: string;
-  readonly space: Space;
+  readonly table: LogTable;
   readonly #settings: StoreSettings;
   readonly #tools: StoreNodeTools;
   readonly #id: string;
@@ -122,7 +123,7 @@ export class StoreNode {
   #threadAddress: NetworkAddress | undefined;
   readonly #loggedWarnings = new Set<string>();
   /** Of the log that this process opened last. */
-  #lease: OwnerLease | undefined;
+  #lease: LeaderLease | undefined;
   #readAhead: ReadAhead | undefined;
   /** The last owner that this process was connected to. */
   #joinedEpoch = 0;
@@ -134,7 +135,7 @@ export class StoreNode {
   #failure: Failure | undefined;
 
   private constructor(database: Database, secret: Uint8Array, settings: StoreSettings, tools: StoreNodeTools) {
-    this.space = new Space(database, settings.schema, settings.leaseMs);
+    this.table = new LogTable(database, settings.schema, settings.leaseMs);
     this.#settings = settings;
     this.#tools = tools;
     this.#id = randomId(tools.random);
@@ -142,7 +143,7 @@ export class StoreNode {
     const introduce = async () => ({
       node: this.#id,
       application: applicationOf(settings),
-      database: await identify(this.space).catch(() => undefined),
+      database: await identify(this.table).catch(() => undefined),
     });
     this.#listener = new NodeListener({ listen: settings.listen, database, secret, introduce });
     this.#thread = tools.logger && new LeaseThread(database, tools.clock, tools.logger);
@@ -168,11 +169,11 @@ export class StoreNode {
 
   /**
    * Lets other processes ask the thread of this one, if that may be unable to reach the database. Call it before this process joins or owns
-   * a space. Rejects with `KRON_STORE_FAILED`.
+   * the log. Rejects with `KRON_STORE_FAILED`.
    */
   async openThreadPort(): Promise<void> {
     const [settings, listener, thread, secret] = [this.#settings, this.#listener, this.#thread, this.#secret];
-    const { database } = this.space;
+    const { database } = this.table;
     if (!database.hasOwnWay) return;
     this.#threadAddress ??= await thread?.listen(await listener.findHost().catch(throwStoreError), secret);
     const threadAddress = this.#threadAddress;
@@ -186,7 +187,7 @@ export class StoreNode {
   /** From now on this process reads the log ahead if the owner asks for that. Commands do not. */
   offerToRead(logger: Logger): ReadAhead {
     this.#readAhead = new ReadAhead({
-      space: this.space,
+      table: this.table,
       directory: this.directory,
       id: this.#id,
       clock: this.#tools.clock,
@@ -216,7 +217,7 @@ export class StoreNode {
     };
     try {
       const address = JSON.stringify(await this.#listen());
-      const locked = await PostgresJournal.lock(this.space, this.#endedEpoch, options, address, this.#readAhead);
+      const locked = await PostgresJournal.lock(this.table, this.#endedEpoch, options, address, this.#readAhead);
       const { lease, recover, abandon } = locked;
       this.#lease = lease;
       this.#failure = undefined;
@@ -292,7 +293,7 @@ export class StoreNode {
     const { epoch, socket } = found;
     this.#watchLeader(epoch, socket);
     const { host, port } = found.owner;
-    const { database, schema } = this.space;
+    const { database, schema } = this.table;
     const connection = database.forThread();
     const lookup = connection && { ...connection, text: `select address from "${schema}".head` };
     return { socket, owner: { host, port }, secret: this.#secret, lookup };
@@ -309,7 +310,7 @@ export class StoreNode {
       if (head !== undefined) this.#readAhead?.note(head.reader);
       this.#watchLeader(epoch, socket);
     };
-    this.#tools.clock.wakeAfter(Math.ceil(this.space.leaseMs / 4), () => void check(), false);
+    this.#tools.clock.wakeAfter(Math.ceil(this.table.leaseMs / 4), () => void check(), false);
   }
 
   /** Where the thread of this process listens; undefined if it need not. See `lease-thread.ts`. */
@@ -322,17 +323,17 @@ export class StoreNode {
     return (await askThread(address, this.#secret, this.#tools.clock))?.isComputing === true;
   }
 
-  /** As `Space.head`, but first renews the expired lease of an owner whose thread says that it computes. */
+  /** As `LogTable.head`, but first renews the expired lease of an owner whose thread says that it computes. */
   async #head(): Promise<Head> {
-    const head = await this.space.head();
+    const head = await this.table.head();
     const { epoch, address, isOwned } = head;
     if (isOwned) this.#askedEpoch = undefined;
     const { thread } = JSON.parse(address ?? "{}") as Partial<Owner>;
     if (isOwned || thread === undefined || epoch === this.#askedEpoch) return head;
     const answer = await askThread(thread, this.#secret, this.#tools.clock);
-    if (answer?.epochs.includes(epoch)) await this.space.renew(epoch, 0).catch(throwStoreError);
+    if (answer?.epochs.includes(epoch)) await this.table.renew(epoch, 0).catch(throwStoreError);
     else this.#askedEpoch = epoch;
-    return this.space.head();
+    return this.table.head();
   }
 
   /** Writes the address of the owner to the directory, for a command. False if there is no owner. Rejects as `dial` does. */
@@ -376,7 +377,7 @@ export class StoreNode {
     if (!isOwned || address === undefined || epoch !== this.#failure?.epoch) this.#failure = undefined;
     if (!isOwned || address === undefined) return undefined;
     const owner = JSON.parse(address) as Owner;
-    // This process has lost the answer when it took the space, or could not release it.
+    // This process has lost the answer when it took the log, or could not release it.
     const socket = owner.node === this.#id ? undefined : await this.#connect(epoch, owner);
     this.#failure = undefined;
     if (socket === undefined) this.#endedEpoch = epoch;
@@ -394,7 +395,7 @@ export class StoreNode {
     try {
       const hint = "Try again in a moment";
       if (greeting.database === undefined) throw this.#noteFailure(epoch, owner, "it cannot use the database", hint);
-      if (greeting.database !== (await identify(this.space))) {
+      if (greeting.database !== (await identify(this.table))) {
         const copy = "This database is a copy of one that another process uses. Its timers now run here, too";
         this.#warnOnce({ original: addressText(owner) }, copy);
         socket.destroy();
@@ -445,7 +446,7 @@ export class StoreNode {
   #compareApplications({ application: theirs }: Greeting): void {
     const own = this.#tools.logger && applicationOf(this.#settings);
     if (own === undefined || theirs === undefined || own === theirs) return;
-    const message = `The applications "${own}" and "${theirs}" share the schema ${this.space.schema}, and so their timers and tasks`;
+    const message = `The applications "${own}" and "${theirs}" share the schema ${this.table.schema}, and so their timers and tasks`;
     this.#warnOnce({ hint: twoApplicationsHint }, message);
   }
 
@@ -458,7 +459,7 @@ export class StoreNode {
   async close(): Promise<void> {
     this.stopServing();
     await this.#readAhead?.close();
-    await Promise.all([this.#thread?.close(), this.space.database.close()]);
+    await Promise.all([this.#thread?.close(), this.table.database.close()]);
     quietly(() => rmSync(this.directory, { recursive: true, force: true }));
   }
 }
@@ -483,7 +484,7 @@ export function noTables(schema: string): KronError {
  * A text that no copy of the tables has. A copy of the disk keeps all ids, but has a server that was started at another microsecond. So the
  * text changes with each start of the server, and must be read anew for each comparison. Rejects with `KRON_STORE_FAILED`.
  */
-async function identify({ database, schema }: Space): Promise<string> {
+async function identify({ database, schema }: LogTable): Promise<string> {
   const table = `"${schema}".head`;
   const text = `select concat_ws(' ', extract(epoch from pg_postmaster_start_time()), oid, '${table}'::regclass::oid) as identity
     from pg_database where datname = current_database() and ${onPrimary(table)}`;

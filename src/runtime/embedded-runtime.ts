@@ -195,7 +195,7 @@ async function requireJournal(
 ): Promise<void> {
   const { disk = nodeDisk } = settings;
   const inDirectory = () => (disk.exists(dataDir) ? findJournal(dataDir, disk).uuid : undefined);
-  const found = Buffer.from((store === undefined ? inDirectory() : (await store.space.head()).uuid) ?? []).toString(
+  const found = Buffer.from((store === undefined ? inDirectory() : (await store.table.head()).uuid) ?? []).toString(
     "hex",
   );
   if (found === expected) return;

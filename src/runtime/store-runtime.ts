@@ -86,7 +86,7 @@ export class StoreRuntime implements Runtime {
     const { settings } = parts;
     const { random, durability, logger } = settings;
     const node = await StoreNode.open(store, { clock: systemClock(), random, logger, signal });
-    const { database } = node.space;
+    const { database } = node.table;
     const clock = settings.clock.onIdle === undefined ? new StoreClock(settings.clock, database, logger) : undefined;
     try {
       const check = async (): Promise<void> => {
@@ -165,7 +165,7 @@ export class StoreRuntime implements Runtime {
   #warnOfReplacedTimer(timerId: string): void {
     if (this.#startupTimerIds === undefined) return;
     this.#startupTimerIds = undefined;
-    const message = `This process has replaced the timer "${timerId}" of a running one. If it is no new version, two applications share the schema ${this.#node.space.schema}`;
+    const message = `This process has replaced the timer "${timerId}" of a running one. If it is no new version, two applications share the schema ${this.#node.table.schema}`;
     this.#parts.settings.logger.warn({ timerId, hint: twoApplicationsHint }, message);
   }
 
@@ -257,7 +257,7 @@ export class StoreRuntime implements Runtime {
 
   /** Tries again after each pause, until there is an answer or the time is over. A chain of promises would grow with each try. */
   async #repeat<Answer>(make: Make<Answer>, kind: CallKind, calledMs: number, firstError: unknown): Promise<Answer> {
-    const waitMsMax = this.#node.space.leaseMs + startMsMax;
+    const waitMsMax = this.#node.table.leaseMs + startMsMax;
     let [error, sinceMs, askedMs] = [firstError, calledMs, calledMs];
     let unknown: KronError | undefined;
     while (isUnanswered(error) || isNotReceived(error)) {
@@ -297,7 +297,7 @@ export class StoreRuntime implements Runtime {
 
   #joinOrHold(): Promise<EmbeddedRuntime | Attached> {
     const ways = { join: () => this.#join(), hold: () => this.#hold() };
-    const { database, leaseMs } = this.#node.space;
+    const { database, leaseMs } = this.#node.table;
     return database.whenThere(() => joinOrHold(ways, this.#end, leaseMs + startMsMax), this.#end);
   }
 
@@ -398,7 +398,7 @@ export class StoreRuntime implements Runtime {
 
   async #reportLoss(): Promise<void> {
     // If the database is away again, the next change of the owner asks again.
-    const loss = await this.#node.space.findLoss(this.hasEngine).catch(() => undefined);
+    const loss = await this.#node.table.findLoss(this.hasEngine).catch(() => undefined);
     if (loss === undefined) return;
     const { code, hint, details, message } = loss;
     this.#parts.settings.logger.warn({ code, hint, ...details }, message);

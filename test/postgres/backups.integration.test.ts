@@ -4,13 +4,13 @@ import { equal, is, match, ok } from "uvu/assert";
 import type { Kron, KronError, RunContext } from "../../src/index.ts";
 import type { PgPool } from "../../src/ports.ts";
 import { Database } from "../../src/postgres/database.ts";
-import { Space } from "../../src/postgres/space.ts";
+import { LogTable } from "../../src/postgres/log-table.ts";
 import { kron as command } from "../bin/command-line.ts";
 import { until } from "../support/deadline.ts";
 import { type OpenSnapshot, PostgresServer, postgresMissing } from "../support/postgres-server.ts";
 import { codeOf, make } from "../support/runtimes.ts";
 import { suite } from "../support/suite.ts";
-import { freshSpace } from "./spaces.ts";
+import { freshLogTable } from "./spaces.ts";
 
 const test = suite("postgres backups");
 let server: PostgresServer;
@@ -134,7 +134,7 @@ test("missing entries are reported by the start, by calls before it, and by comm
 });
 
 test("no statement of an owner reads more pages after many changes in the time of an open transaction", async () => {
-  const direct = await freshSpace(server);
+  const direct = await freshLogTable(server);
   const { database } = direct;
   let pages = 0;
   // Executes each statement twice, first in a transaction that is rolled back.
@@ -147,7 +147,7 @@ test("no statement of an owner reads more pages after many changes in the time o
     await measured.catch((error) => is(error.message, "undone"));
     return database.query(text, values);
   };
-  const space = new Space(
+  const table = new LogTable(
     Database.open({ query, connect: () => Promise.reject(new Error("unused")) }),
     direct.schema,
     60_000,
@@ -155,7 +155,7 @@ test("no statement of an owner reads more pages after many changes in the time o
   const snapshot = await server.openSnapshot();
   let epoch = (await direct.take())?.epoch ?? 0;
   let seq = 0;
-  const change = async (by: Space): Promise<void> => {
+  const change = async (by: LogTable): Promise<void> => {
     ok(await by.append(seq, seq + 1, epoch, new Uint8Array(200)));
     seq += 1;
     ok(await by.renew(epoch, seq));
@@ -163,9 +163,9 @@ test("no statement of an owner reads more pages after many changes in the time o
   const pagesAfter = async (changes: number): Promise<number> => {
     while (seq < changes) await change(direct);
     pages = 0;
-    await change(space);
-    await space.head();
-    epoch = (await space.take(epoch))?.epoch ?? 0;
+    await change(table);
+    await table.head();
+    epoch = (await table.take(epoch))?.epoch ?? 0;
     return pages;
   };
   const [early, late] = [await pagesAfter(400), await pagesAfter(1_200)];

@@ -4,8 +4,9 @@ import type { Socket } from "node:net";
 import { equal, is, match, ok } from "uvu/assert";
 import type { Kron } from "../../src/index.ts";
 import { Database } from "../../src/postgres/database.ts";
+import { LeaderLease } from "../../src/postgres/leader-lease.ts";
 import { LeaseThread } from "../../src/postgres/lease-thread.ts";
-import { OwnerLease, Space } from "../../src/postgres/space.ts";
+import { LogTable } from "../../src/postgres/log-table.ts";
 import { systemClock } from "../../src/system/system.ts";
 import { VirtualClock } from "../../src/testing.ts";
 import { until } from "../support/deadline.ts";
@@ -16,7 +17,7 @@ import { make } from "../support/runtimes.ts";
 import { suite } from "../support/suite.ts";
 import { end, startApplication } from "./applications.ts";
 import { poolWith } from "./pools.ts";
-import { freshSpace } from "./spaces.ts";
+import { freshLogTable } from "./spaces.ts";
 
 const test = suite("postgres connections");
 let server: PostgresServer;
@@ -160,8 +161,8 @@ test("a callback that computes for longer than the lease succeeds with one attem
   const stores = Object.entries(places).map(async ([schema, place]) => {
     const owner = make({ dataDir: undefined, store: { ...place, schema, lease: "3s" } });
     await owner.start();
-    const space = new Space(database, schema, 0);
-    return { owner, space, before: await space.head(), other: await startApplication(server.url, schema, "3s") };
+    const table = new LogTable(database, schema, 0);
+    return { owner, table, before: await table.head(), other: await startApplication(server.url, schema, "3s") };
   });
   const started = await Promise.all(stores);
   const computing = started.at(-1)?.owner as Kron;
@@ -169,27 +170,27 @@ test("a callback that computes for longer than the lease succeeds with one attem
   await (await computing.enqueue("report", 0, { id: "report" })).finished();
   const { outcome, attempts } = (await computing.history("report"))[0] ?? {};
   equal([outcome, attempts], ["SUCCEEDED", 1]);
-  for (const { owner, space, before, other } of started) {
-    is((await space.head()).epoch, before.epoch, space.schema);
+  for (const { owner, table, before, other } of started) {
+    is((await table.head()).epoch, before.epoch, table.schema);
     await end(other);
     await owner.shutdown();
   }
 });
 
 test("the lease of a main thread that hangs is renewed for 30 times its length, and no longer", async () => {
-  const space = await freshSpace(server, 1_000);
-  const { epoch = 0 } = (await space.take()) ?? {};
-  const isOwned = async (): Promise<boolean> => (await space.head()).isOwned;
+  const table = await freshLogTable(server, 1_000);
+  const { epoch = 0 } = (await table.take()) ?? {};
+  const isOwned = async (): Promise<boolean> => (await table.head()).isOwned;
   await until(async () => !(await isOwned()), "the lease expires");
   await server.addUserWithPassword("renewer", "token");
   const pool = poolWith("password", server.url.replace("postgres@", "renewer:token@"));
   const thread = new LeaseThread(Database.open(pool), systemClock(), quiet);
   // This clock never wakes the main thread, which has hung for 22 s.
-  thread.keep(new OwnerLease(space, new VirtualClock(), epoch, systemClock().monotonicMs() - 22_000));
+  thread.keep(new LeaderLease(table, new VirtualClock(), epoch, systemClock().monotonicMs() - 22_000));
   await until(isOwned, "the thread renews the lease");
-  await until(async () => (await space.take()) !== undefined, "another process takes the space");
+  await until(async () => (await table.take()) !== undefined, "another process takes the log");
   await thread.close();
-  await space.database.close();
+  await table.database.close();
 });
 
 test.run();

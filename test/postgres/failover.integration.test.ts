@@ -8,7 +8,7 @@ import { PostgresServer, postgresMissing } from "../support/postgres-server.ts";
 import { make } from "../support/runtimes.ts";
 import { suite } from "../support/suite.ts";
 import { checkLoad } from "./load.ts";
-import { freshSpace } from "./spaces.ts";
+import { freshLogTable } from "./spaces.ts";
 
 const test = suite("postgres failover", 300_000);
 
@@ -83,19 +83,19 @@ test("no acknowledged job is lost or runs twice when a synchronous standby takes
 
 test("a dump from a standby succeeds however often an idle owner renews its lease", async () => {
   const primary = await PostgresServer.start("fsync=off", "max_standby_streaming_delay=0");
-  const space = await freshSpace(primary);
-  const epoch = (await space.take())?.epoch ?? 0;
+  const table = await freshLogTable(primary);
+  const epoch = (await table.take())?.epoch ?? 0;
   const standby = await primary.startStandby(primary.port);
   const snapshot = await standby.openSnapshot();
-  for (let times = 0; times < 500; times += 1) await space.renew(epoch, 0);
+  for (let times = 0; times < 500; times += 1) await table.renew(epoch, 0);
   // The last statement makes the server send all before it.
   const end = await primary.sql("vacuum; create table last (); select pg_current_wal_flush_lsn()");
   await until(
     async () => (await standby.sql(`select pg_last_wal_replay_lsn() >= '${end}'`)) === "t",
     "the standby has all",
   );
-  match(await standby.dump(space.schema, snapshot), /COPY \w+\.log /);
-  await Promise.all([snapshot.close(), space.database.close()]);
+  match(await standby.dump(table.schema, snapshot), /COPY \w+\.log /);
+  await Promise.all([snapshot.close(), table.database.close()]);
   await standby.remove();
   await primary.remove();
 });

@@ -9,7 +9,7 @@ import { equal, is, match } from "uvu/assert";
 import { readStore } from "../../src/config/store-options.ts";
 import type { PgResult } from "../../src/ports.ts";
 import { Database } from "../../src/postgres/database.ts";
-import { Space } from "../../src/postgres/space.ts";
+import { LogTable } from "../../src/postgres/log-table.ts";
 import { StoreNode } from "../../src/postgres/store-node.ts";
 import { systemClock, systemRandom } from "../../src/system/system.ts";
 import { until } from "../support/deadline.ts";
@@ -116,7 +116,7 @@ test("a shutdown ends a start that waits for the lease of another process", asyn
   await first.start();
   await first.shutdown();
   const database = Database.open(server.url);
-  await new Space(database, "held", 3_600_000).take();
+  await new LogTable(database, "held", 3_600_000).take();
   await database.close();
   const second = make(options);
   const code = codeOf(() => second.start());

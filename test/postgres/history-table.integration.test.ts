@@ -4,22 +4,22 @@ import { examineHistory } from "../../src/history/archive.ts";
 import { History } from "../../src/history/history.ts";
 import { HistoryWriter } from "../../src/history/history-writer.ts";
 import { HistoryTable, storedCounts } from "../../src/postgres/history-table.ts";
-import type { Space } from "../../src/postgres/space.ts";
+import type { LogTable } from "../../src/postgres/log-table.ts";
 import { HistoryLab, known, readAll } from "../history/history-lab.ts";
 import { PostgresServer, postgresMissing } from "../support/postgres-server.ts";
 import { suite } from "../support/suite.ts";
-import { faultySpace, freshSpace } from "./spaces.ts";
+import { faultyLogTable, freshLogTable } from "./spaces.ts";
 
 const test = suite("history in PostgreSQL");
 let server: PostgresServer;
 
 const synced = (): Promise<void> => Promise.resolve();
 
-/** An owner of a space. All owners make the same rows, as they would from the same log. */
-async function own(space: Space, ended?: number, retention = everyRow) {
-  const { epoch = 0 } = (await space.take(ended)) ?? {};
+/** An owner of the log. All owners make the same rows, as they would from the same log. */
+async function own(table: LogTable, ended?: number, retention = everyRow) {
+  const { epoch = 0 } = (await table.take(ended)) ?? {};
   const lab = new HistoryLab();
-  const archive = new HistoryTable(space, epoch);
+  const archive = new HistoryTable(table, epoch);
   const history = new History({ state: lab.state, archive, retention, clock: lab.clock });
   const writer = new HistoryWriter(history, () => undefined);
   /** Makes blocks with this many jobs each. */
@@ -45,13 +45,13 @@ test.before(async () => {
 test.after(() => server.remove());
 
 test("a search finds each row once, although two owners have ended blocks at different rows", async () => {
-  const space = await freshSpace(server);
-  const first = await own(space);
+  const table = await freshLogTable(server);
+  const first = await own(table);
   await first.write(10, 10);
-  const { lab, history, archive, write } = await own(space, first.epoch);
+  const { lab, history, archive, write } = await own(table, first.epoch);
   await write(20, 7);
   await first.write(10, 10);
-  is((await storedCounts(space)).get("jobs"), 140, "a former owner adds nothing");
+  is((await storedCounts(table)).get("jobs"), 140, "a former owner adds nothing");
   const { rows } = lab;
   const cases: readonly (readonly [HistoryFilter, typeof rows])[] = [
     [{}, rows],
@@ -66,23 +66,23 @@ test("a search finds each row once, although two owners have ended blocks at dif
     (await examineHistory(archive, 140)).kept.map((kept) => kept.rows),
     [6, 134],
   );
-  await space.database.close();
+  await table.database.close();
 });
 
 test("old blocks are deleted, and counted", async () => {
-  const space = await freshSpace(server);
-  const { lab, history, archive, writer, write } = await own(space, undefined, { ...everyRow, ageMs: 50_000 });
+  const table = await freshLogTable(server);
+  const { lab, history, archive, writer, write } = await own(table, undefined, { ...everyRow, ageMs: 50_000 });
   await write(10, 10);
   await writer.dropOld(lab.atMs, synced);
   equal(known(await readAll(history)), lab.rows.slice(49));
   const { dropped, missingRows } = await examineHistory(archive, 100);
   equal([dropped.map(({ series, rows }) => `${series} ${rows}`), missingRows], [["dead 2", "jobs 38"], 0]);
   ok(history.droppedThrough.jobs === 40);
-  await space.database.close();
+  await table.database.close();
 });
 
 test("a new leader counts no row twice, whether its replay overlaps stored blocks or recreates dropped ones", async () => {
-  const space = await freshSpace(server);
+  const table = await freshLogTable(server);
   let epoch: number | undefined;
   // Each leader replays the same rows, but ends its blocks elsewhere. The last two drop everything.
   for (const [blocks, jobs, ageMs] of [
@@ -91,7 +91,7 @@ test("a new leader counts no row twice, whether its replay overlaps stored block
     [8, 9, 1],
     [7, 12, 1],
   ] as const) {
-    const leader = await own(space, epoch, { ...everyRow, ageMs });
+    const leader = await own(table, epoch, { ...everyRow, ageMs });
     epoch = leader.epoch;
     await leader.write(blocks, jobs);
     await leader.writer.dropOld(leader.lab.atMs + 10, synced);
@@ -102,24 +102,24 @@ test("a new leader counts no row twice, whether its replay overlaps stored block
     );
     is(leader.history.missingRows, 0);
   }
-  await space.database.close();
+  await table.database.close();
 });
 
 test("overlapping blocks don't hide a deleted one", async () => {
-  const space = await freshSpace(server);
-  const first = await own(space);
+  const table = await freshLogTable(server);
+  const first = await own(table);
   await first.write(4, 10);
-  const { history, write } = await own(space, first.epoch);
+  const { history, write } = await own(table, first.epoch);
   await write(2, 30);
-  await space.database.query(`delete from "${space.schema}".history where series = 'jobs' and last_n = 10`);
+  await table.database.query(`delete from "${table.schema}".history where series = 'jobs' and last_n = 10`);
   equal([await history.gaps(), history.missingRows], [{ isDamaged: true }, 9]);
-  await space.database.close();
+  await table.database.close();
 });
 
 test("no row is missing in a dump between two statements of a drop, nor after a lost answer", async () => {
-  const space = await freshSpace(server);
+  const table = await freshLogTable(server);
   let deletes = 0;
-  const faulty = faultySpace(space, (text) => {
+  const faulty = faultyLogTable(table, (text) => {
     if (!text.includes("delete")) return "none";
     deletes += 1;
     return deletes === 4
@@ -133,7 +133,7 @@ test("no row is missing in a dump between two statements of a drop, nor after a 
   match(await writer.dropOld(lab.atMs, synced).then(String, String), "The owner was killed");
   const { dropped, missingRows } = await examineHistory(archive, 100);
   equal([dropped.map(({ series, rows }) => `${series} ${rows}`), missingRows], [["dead 2", "jobs 38"], 0]);
-  await space.database.close();
+  await table.database.close();
 });
 
 test.run();

@@ -9,10 +9,11 @@ import type { Entry } from "../../src/core/record.ts";
 import { nodeDisk } from "../../src/journal/node-disk.ts";
 import type { Clock, PgPool, PgResult } from "../../src/ports.ts";
 import { Database } from "../../src/postgres/database.ts";
+import { LeaderLease } from "../../src/postgres/leader-lease.ts";
+import { LogTable } from "../../src/postgres/log-table.ts";
 import { PostgresJournal } from "../../src/postgres/postgres-journal.ts";
 import { PostgresLog } from "../../src/postgres/postgres-log.ts";
 import { readLog } from "../../src/postgres/read-log.ts";
-import { OwnerLease, Space } from "../../src/postgres/space.ts";
 import { findCopy, uploadCopy } from "../../src/postgres/state-copies.ts";
 import { systemClock, systemRandom } from "../../src/system/system.ts";
 import { VirtualClock } from "../../src/testing.ts";
@@ -21,47 +22,47 @@ import { until } from "../support/deadline.ts";
 import { PostgresServer, postgresMissing } from "../support/postgres-server.ts";
 import { codeOf } from "../support/runtimes.ts";
 import { suite } from "../support/suite.ts";
-import { type Fault, faultySpace, freshSpace } from "./spaces.ts";
+import { type Fault, faultyLogTable, freshLogTable } from "./spaces.ts";
 
 const test = suite("postgres log");
 const clock = systemClock();
 const diskFull = Object.assign(new Error("could not extend file"), { code: "53100" });
 let server: PostgresServer;
 
-/** An owner of a space, whose statements fail as `faults.next` says. */
+/** An owner of the log, whose statements fail as `faults.next` says. */
 interface Owner {
-  readonly space: Space;
+  readonly table: LogTable;
   readonly log: PostgresLog;
   readonly sink: TestSink;
-  readonly lease: OwnerLease;
+  readonly lease: LeaderLease;
   readonly faults: { next: (text: string) => Fault };
 }
 
-async function own(direct: Space): Promise<Owner> {
+async function own(direct: LogTable): Promise<Owner> {
   const faults = { next: (_text: string): Fault => "none" };
-  const space = faultySpace(direct, (text) => faults.next(text));
+  const table = faultyLogTable(direct, (text) => faults.next(text));
   const takenMs = clock.monotonicMs();
-  const holding = await space.take();
+  const holding = await table.take();
   ok(holding);
-  const lease = new OwnerLease(space, clock, holding.epoch, takenMs);
+  const lease = new LeaderLease(table, clock, holding.epoch, takenMs);
   const sink = new TestSink();
-  return { space, log: new PostgresLog({ space, lease, clock, sink, lastIndex: holding.seq }), sink, lease, faults };
+  return { table, log: new PostgresLog({ table, lease, clock, sink, lastIndex: holding.seq }), sink, lease, faults };
 }
 
-async function entriesOf(space: Space): Promise<Entry[]> {
+async function entriesOf(table: LogTable): Promise<Entry[]> {
   const entries: Entry[] = [];
-  await readLog(space, (_index, _term, entry) => entries.push(entry));
+  await readLog(table, (_index, _term, entry) => entries.push(entry));
   return entries;
 }
 
 /** An owner without a server: `query` answers all statements, and time passes only when the test says so. */
 function ownWithout(query: PgPool["query"]) {
   const database = Database.open({ query, connect: () => Promise.reject(new Error("unused")) });
-  const space = new Space(database, "kron", 3_600_000);
+  const table = new LogTable(database, "kron", 3_600_000);
   const time = new VirtualClock();
-  const lease = new OwnerLease(space, time, 1, time.monotonicMs());
+  const lease = new LeaderLease(table, time, 1, time.monotonicMs());
   const sink = new TestSink();
-  const log = new PostgresLog({ space, lease, clock: time, sink, lastIndex: 0 });
+  const log = new PostgresLog({ table, lease, clock: time, sink, lastIndex: 0 });
   return { log, sink, lease, time };
 }
 
@@ -130,14 +131,18 @@ test("drain() resolves when the lease is lost during the pause after a refusal",
 test("a lease is not lost if the process was too busy to read the answer of the database", async () => {
   const answers: (() => void)[] = [];
   const query = () => new Promise<PgResult>((resolve) => void answers.push(() => resolve({ rows: [], rowCount: 1 })));
-  const space = new Space(Database.open({ query, connect: () => Promise.reject(new Error("unused")) }), "kron", 1_000);
+  const table = new LogTable(
+    Database.open({ query, connect: () => Promise.reject(new Error("unused")) }),
+    "kron",
+    1_000,
+  );
   let nowMs = 0;
   let check = (): void => undefined;
   const wakeAfter: Clock["wakeAfter"] = (_ms, wake) => {
     check = wake;
     return () => undefined;
   };
-  const lease = new OwnerLease(space, { ...clock, monotonicMs: () => nowMs, wakeAfter }, 1, 0);
+  const lease = new LeaderLease(table, { ...clock, monotonicMs: () => nowMs, wakeAfter }, 1, 0);
   nowMs = 300;
   check();
   nowMs = 5_000;
@@ -164,8 +169,8 @@ test.after(() => server.remove());
 
 for (const fault of ["lost", "unsent"] as const) {
   test(`an append whose answer is ${fault} is settled, and its entries exist once`, async () => {
-    const space = await freshSpace(server);
-    const { log, sink, lease, faults } = await own(space);
+    const table = await freshLogTable(server);
+    const { log, sink, lease, faults } = await own(table);
     faults.next = once(fault);
     const entries = [entryOf(1), entryOf(2), entryOf(3)];
     for (const entry of entries) log.propose(entry);
@@ -174,125 +179,125 @@ for (const fault of ["lost", "unsent"] as const) {
       sink.committedEntries.map(([index, , entry]) => [index, entry]),
       entries.map((entry, at) => [at + 1, entry]),
     );
-    equal(await entriesOf(space), entries);
+    equal(await entriesOf(table), entries);
     await lease.close();
-    await space.database.close();
+    await table.database.close();
   });
 }
 
 test("an owner of an earlier epoch cannot complete a copy of the state", async () => {
-  const space = await freshSpace(server);
-  const first = await own(space);
-  const second = await takeFrom(space, first.lease.epoch);
+  const table = await freshLogTable(server);
+  const first = await own(table);
+  const second = await takeFrom(table, first.lease.epoch);
   // Any file.
   const path = fileURLToPath(import.meta.url);
   const copy = { seq: 0, kind: "file", number: 1 } as const;
-  const upload = (epoch: number) => uploadCopy(space, { ...copy, epoch }, nodeDisk, path, () => true);
+  const upload = (epoch: number) => uploadCopy(table, { ...copy, epoch }, nodeDisk, path, () => true);
   is(await codeOf(() => upload(first.lease.epoch)), "KRON_NOT_LEADER");
-  is(await findCopy(space), undefined);
+  is(await findCopy(table), undefined);
   await upload(second);
-  equal(await findCopy(space), { ...copy, epoch: second, parts: 1, position: 2 });
+  equal(await findCopy(table), { ...copy, epoch: second, parts: 1, position: 2 });
   await first.lease.close();
-  await space.database.close();
+  await table.database.close();
 });
 
 test("a log that another process took over while it was read is held, not damaged", async () => {
-  const space = await freshSpace(server);
+  const table = await freshLogTable(server);
   const directory = mkdtempSync(join(tmpdir(), "kron-taken-"));
   const tools = { clock, random: systemRandom(), disk: nodeDisk, report: () => undefined };
   const options = { ...tools, directory, profile: "standard", durability: { kind: "always" } } as const;
-  const locked = await PostgresJournal.lock(space, undefined, options);
-  await space.database.query(`select setval('${space.schema}.lease', 0)`);
-  const next = await own(space);
+  const locked = await PostgresJournal.lock(table, undefined, options);
+  await table.database.query(`select setval('${table.schema}.lease', 0)`);
+  const next = await own(table);
   next.log.propose(entryOf(1));
   await next.log.drain();
   next.lease.lose("the test is over");
   is(await codeOf(async () => locked.recover(undefined, () => undefined)), "KRON_JOURNAL_CORRUPT");
   is(await codeOf(async () => locked.abandon()), "KRON_STORE_HELD");
   rmSync(directory, { recursive: true });
-  await space.database.close();
+  await table.database.close();
 });
 
 test("an owner of an earlier epoch cannot write, and gets an error", async () => {
-  const space = await freshSpace(server);
-  const first = await own(space);
+  const table = await freshLogTable(server);
+  const first = await own(table);
   first.log.propose(entryOf(1));
   await first.log.drain();
-  const second = await takeFrom(space, first.lease.epoch);
+  const second = await takeFrom(table, first.lease.epoch);
   first.log.propose(entryOf(2));
   await first.log.drain();
   equal([first.sink.refusedEntries, first.sink.refusals[0]?.code], [[entryOf(2)], "KRON_NOT_LEADER"]);
   is(first.lease.lost?.code, "KRON_NOT_LEADER");
-  equal(await entriesOf(space), [entryOf(1)]);
-  is(await space.append(1, 2, second + 1, new Uint8Array(0)), false, "a later epoch");
-  is(await space.append(0, 1, second, new Uint8Array(0)), false, "a position before the end");
-  is(await space.append(2, 3, second, new Uint8Array(0)), false, "a position behind the end");
-  await space.database.close();
+  equal(await entriesOf(table), [entryOf(1)]);
+  is(await table.append(1, 2, second + 1, new Uint8Array(0)), false, "a later epoch");
+  is(await table.append(0, 1, second, new Uint8Array(0)), false, "a position before the end");
+  is(await table.append(2, 3, second, new Uint8Array(0)), false, "a position behind the end");
+  await table.database.close();
 });
 
 test("an append waits for the disk of the server also if synchronous_commit is turned off later", async () => {
-  const { database, schema } = await freshSpace(server);
+  const { database, schema } = await freshLogTable(server);
   // A deferred trigger sees the setting that the commit has.
   await database.query(`create table ${schema}.seen (setting text default current_setting('synchronous_commit'));
       create function ${schema}.see() returns trigger language plpgsql as 'begin insert into ${schema}.seen default values; return null; end';
       create constraint trigger see after insert on ${schema}.log initially deferred for each row
         when (new.frames is not null) execute function ${schema}.see()`);
-  const space = new Space(Database.open(`${server.url}?options=-c%20synchronous_commit%3Doff`), schema, 60_000);
-  const epoch = await takeFrom(space, 0);
+  const table = new LogTable(Database.open(`${server.url}?options=-c%20synchronous_commit%3Doff`), schema, 60_000);
+  const epoch = await takeFrom(table, 0);
   for (const [seq, isSynced] of [true, false].entries())
-    ok(await space.append(seq, seq + 1, epoch, new Uint8Array(8), isSynced));
+    ok(await table.append(seq, seq + 1, epoch, new Uint8Array(8), isSynced));
   equal((await database.query(`select setting from ${schema}.seen`)).rows, [{ setting: "on" }, { setting: "off" }]);
-  await Promise.all([database.close(), space.database.close()]);
+  await Promise.all([database.close(), table.database.close()]);
 });
 
 test("an append that began before another owner took over writes nothing", async () => {
-  const space = await freshSpace(server);
-  const first = await takeFrom(space, 0);
+  const table = await freshLogTable(server);
+  const first = await takeFrom(table, 0);
   const waiting = "select from pg_locks where not granted";
-  const { appended } = await space.database.transaction(async (query) => {
+  const { appended } = await table.database.transaction(async (query) => {
     const inside = Database.open({ query, connect: () => Promise.reject(new Error("unused")) });
-    await takeFrom(new Space(inside, space.schema, 60_000), first);
-    const appended = space.append(0, 1, first, new Uint8Array(8));
+    await takeFrom(new LogTable(inside, table.schema, 60_000), first);
+    const appended = table.append(0, 1, first, new Uint8Array(8));
     await until(async () => (await query(waiting)).rows.length > 0, "the append has read the end of the log");
     return { appended };
   });
-  equal([await appended, await space.lastSeq()], [false, 0]);
-  await space.database.close();
+  equal([await appended, await table.lastSeq()], [false, 0]);
+  await table.database.close();
 });
 
 test("the server parses and plans an append once", async () => {
-  const space = await freshSpace(server);
-  const epoch = (await space.take())?.epoch ?? 0;
-  for (let seq = 0; seq < 110; seq += 1) ok(await space.append(seq, seq + 1, epoch, new Uint8Array(8)));
-  const { rows } = await space.database.query("select statement from pg_prepared_statements");
+  const table = await freshLogTable(server);
+  const epoch = (await table.take())?.epoch ?? 0;
+  for (let seq = 0; seq < 110; seq += 1) ok(await table.append(seq, seq + 1, epoch, new Uint8Array(8)));
+  const { rows } = await table.database.query("select statement from pg_prepared_statements");
   is(rows.length, 1);
   match(String(rows[0]?.statement), "insert into");
-  await space.database.close();
+  await table.database.close();
 });
 
 test("an owner gets an epoch that follows from the time, as a standby may not know the last one", async () => {
-  const space = await freshSpace(server);
+  const table = await freshLogTable(server);
   const microseconds = Date.now() * 1_000;
-  ok((await takeFrom(space, 0)) >= microseconds);
-  await space.database.close();
+  ok((await takeFrom(table, 0)) >= microseconds);
+  await table.database.close();
 });
 
 test("an entry that was written just before the log was lost counts as committed", async () => {
-  const space = await freshSpace(server);
-  const { log, sink, lease, faults } = await own(space);
+  const table = await freshLogTable(server);
+  const { log, sink, lease, faults } = await own(table);
   faults.next = (text) => (text.includes("insert into") ? "lost" : "none");
   log.propose(entryOf(1));
-  await until(async () => (await space.lastSeq()) === 1, "it is in the database");
-  await takeFrom(space, lease.epoch);
-  lease.lose("another node has the space");
+  await until(async () => (await table.lastSeq()) === 1, "it is in the database");
+  await takeFrom(table, lease.epoch);
+  lease.lose("another node has the log");
   await log.drain();
   equal([sink.committedEntries.length, sink.refusedEntries.length], [1, 0]);
-  await space.database.close();
+  await table.database.close();
 });
 
 test("entries have an unknown outcome when the database stays away until the lease is over", async () => {
-  const space = await freshSpace(server);
-  const { log, sink, lease, faults } = await own(space);
+  const table = await freshLogTable(server);
+  const { log, sink, lease, faults } = await own(table);
   faults.next = () => "unsent";
   log.propose(entryOf(1));
   await new Promise((resolve) => setImmediate(resolve));
@@ -303,43 +308,43 @@ test("entries have an unknown outcome when the database stays away until the lea
     sink.refusals.map(({ code }) => code),
     ["KRON_NOT_LEADER", "KRON_OUTCOME_UNKNOWN"],
   );
-  await space.database.close();
+  await table.database.close();
 });
 
 test("a database that has lost confirmed entries, as a standby may, is noticed before more are written", async () => {
-  const direct = await freshSpace(server);
-  const { space, log, sink, lease } = await own(direct);
+  const direct = await freshLogTable(server);
+  const { table, log, sink, lease } = await own(direct);
   log.propose(entryOf(1));
   await log.drain();
-  is(await space.renew(lease.epoch, space.confirmedSeq), true);
-  await space.database.query(`delete from ${space.schema}.log where last = 1`);
-  is(await space.renew(lease.epoch, space.confirmedSeq), false, "an idle owner notices it, too");
+  is(await table.renew(lease.epoch, table.confirmedSeq), true);
+  await table.database.query(`delete from ${table.schema}.log where last = 1`);
+  is(await table.renew(lease.epoch, table.confirmedSeq), false, "an idle owner notices it, too");
   log.propose(entryOf(2));
   await log.drain();
-  equal([sink.refusedEntries, await entriesOf(space)], [[entryOf(2)], []]);
+  equal([sink.refusedEntries, await entriesOf(table)], [[entryOf(2)], []]);
   match(String(lease.lost?.message), /lost entries/);
-  match(String((await space.findLoss(false))?.message), /had confirmed: 1 to 1, the changes after 20/);
-  is(await space.findLoss(false), undefined, "it is said once");
+  match(String((await table.findLoss(false))?.message), /had confirmed: 1 to 1, the changes after 20/);
+  is(await table.findLoss(false), undefined, "it is said once");
   await direct.database.close();
 });
 
 test("a full disk refuses entries, and later ones take their place", async () => {
-  const space = await freshSpace(server);
-  const { log, sink, lease, faults } = await own(space);
+  const table = await freshLogTable(server);
+  const { log, sink, lease, faults } = await own(table);
   faults.next = once(diskFull);
   log.propose(entryOf(1));
   await new Promise((resolve) => setImmediate(resolve));
   log.propose(entryOf(2));
   await log.close();
   equal([sink.refusedEntries, sink.refusals[0]?.code], [[entryOf(1)], "KRON_DISK_FULL"]);
-  equal(await entriesOf(space), [entryOf(2)]);
+  equal(await entriesOf(table), [entryOf(2)]);
   await lease.close();
-  await space.database.close();
+  await table.database.close();
 });
 
-/** Another node takes the space although the lease of `epoch` has not expired; returns its epoch. */
-async function takeFrom(space: Space, epoch: number): Promise<number> {
-  const holding = await space.take(epoch);
+/** Another node takes the log although the lease of `epoch` has not expired; returns its epoch. */
+async function takeFrom(table: LogTable, epoch: number): Promise<number> {
+  const holding = await table.take(epoch);
   ok(holding);
   return holding.epoch;
 }

@@ -71,8 +71,8 @@ test("calls keep their order while their process has lost the log", async () => 
   await owner.schedule("t", { task: "none", every: "1h", overlap: "allow" });
   const tools = { clock: systemClock(), random: systemRandom() };
   const other = await StoreNode.open(readStore({ url: stores.url, schema: stores.schema }), tools);
-  const taken = await other.space.take((await other.space.head()).epoch);
-  await other.space.release(taken?.epoch ?? 0);
+  const taken = await other.table.take((await other.table.head()).epoch);
+  await other.table.release(taken?.epoch ?? 0);
   await other.close();
   await owner.schedule("refused", { task: "none", every: "1h" });
   ok(checked !== undefined);
@@ -89,7 +89,7 @@ test("calls that wait for an owner hold no more memory with each try", async () 
   await owner.start();
   const tools = { clock: systemClock(), random: systemRandom() };
   const other = await StoreNode.open(readStore({ url: stores.url, schema: stores.schema }), tools);
-  const taken = await other.space.take((await other.space.head()).epoch);
+  const taken = await other.table.take((await other.table.head()).epoch);
   const first = owner.enqueue("none");
   await until(() => hasLost, "the process has lost the log");
   const calls = Array.from({ length: 1_000 }, () => owner.enqueue("none"));
@@ -100,7 +100,7 @@ test("calls that wait for an owner hold no more memory with each try", async () 
   setFlagsFromString("--expose-gc");
   runInNewContext("gc()");
   const keptCount = made.filter((promise) => promise.deref() !== undefined).length;
-  await other.space.release(taken?.epoch ?? 0);
+  await other.table.release(taken?.epoch ?? 0);
   await other.close();
   await Promise.all([first, ...calls]);
   await owner.shutdown();

@@ -13,11 +13,8 @@
 
 import { codeOf, KronError } from "../core/errors.ts";
 import { formatInstant } from "../core/time/instant.ts";
-import type { Clock } from "../ports.ts";
-import { within } from "../system/waiting.ts";
 import { type Database, type Prepared, prepare, type Query, throwStoreError } from "./database.ts";
 
-const releaseMsMax = 2_000;
 /** A plan that is made for a nearly empty table reads all of it, also when it has grown. So the first appends are planned one by one. */
 const unpreparedAppends = 100;
 const nowUs = "(extract(epoch from clock_timestamp()) * 1000000)::bigint";
@@ -34,7 +31,7 @@ export interface Head {
   readonly reader: string | null;
 }
 
-/** A space that this process owns. */
+/** This process's term as the leader. */
 export interface Holding {
   /** The last entry. */
   readonly seq: number;
@@ -61,8 +58,8 @@ interface Confirmed {
   seq: number;
 }
 
-/** The statements for one space. */
-export class Space {
+/** The SQL statements that append to the log and decide who leads. */
+export class LogTable {
   readonly database: Database;
   readonly schema: string;
   readonly leaseMs: number;
@@ -131,7 +128,7 @@ export class Space {
   }
 
   /**
-   * Takes the space, unless it is owned by a node with another epoch than `ended`; then undefined. `address` says where the others reach
+   * Takes the log, unless it is owned by a node with another epoch than `ended`; then undefined. `address` says where the others reach
    * this process. Rejects as `lastSeq` does.
    */
   async take(ended = 0, address: string | null = null): Promise<Holding | undefined> {
@@ -169,14 +166,14 @@ export class Space {
   }
 
   /**
-   * Extends the lease. False when another node owns the space, or the database has lost the entry `seq`. Rejects with the error of the
+   * Extends the lease. False when another node owns the log, or the database has lost the entry `seq`. Rejects with the error of the
    * driver.
    */
   async renew(epoch: number, seq: number): Promise<boolean> {
     return (await this.database.query(this.renewal, [epoch, seq])).rowCount === 1;
   }
 
-  /** Releases the space, so that another node can take it at once. */
+  /** Releases the log, so that another node can take it at once. */
   async release(epoch: number): Promise<void> {
     const text = `update "${this.schema}".head set address = null, seq = greatest(seq, last) from ${this.#tail}
       where head.epoch = $1 returning setval('${this.#lease}', 0)`;
@@ -276,113 +273,7 @@ function perhapsLost(seq: number, madeAtMs: number): KronError {
   });
 }
 
-/** The error for changes by a process that does not own the space. */
+/** The error for changes by a process that does not own the log. */
 export function notOwner(why = "Another process runs the timers now"): KronError {
   return new KronError("KRON_NOT_LEADER", why, { hint: "Try again in a moment" });
-}
-
-/** The lease of a space that this process owns. */
-export class OwnerLease {
-  readonly epoch: number;
-  readonly #space: Space;
-  readonly #clock: Clock;
-  /** When the main thread and the `LeaseThread` have sent their last renewals. The first is minus infinity when the lease is over. */
-  readonly #times = new Float64Array(new SharedArrayBuffer(16));
-  #isAsking = false;
-  #hasFailed = false;
-  /** Whether the last check found the lease nearly over. */
-  #isLate = false;
-  readonly #listeners: ((error: KronError) => void)[] = [];
-  #lost: KronError | undefined;
-  #cancelCheck = (): void => undefined;
-
-  /** `takenMs`: when the statement that took the space was sent, on the monotonic clock. */
-  constructor(space: Space, clock: Clock, epoch: number, takenMs: number) {
-    this.#space = space;
-    this.#clock = clock;
-    this.epoch = epoch;
-    this.#times.fill(takenMs);
-    this.#checkIn();
-  }
-
-  /** Why this process no longer owns the space. */
-  get lost(): KronError | undefined {
-    return this.#lost;
-  }
-
-  /** Calls `listener` once, when another node owns the space or may soon take it; not after `close`. */
-  onLost(listener: (error: KronError) => void): void {
-    this.#listeners.push(listener);
-    if (this.#lost !== undefined) listener(this.#lost);
-  }
-
-  /** What a `LeaseThread` needs to renew it. Only the main thread looks for lost entries. */
-  forThread(): object {
-    return { text: this.#space.renewal, epoch: this.epoch, leaseMs: this.#space.leaseMs, times: this.#times };
-  }
-
-  /** A statement sent at `sentMs` has extended the lease. */
-  #noteRenewed(sentMs: number): void {
-    if (this.#lost === undefined) this.#times[0] = Math.max(this.#times[0] ?? 0, sentMs);
-    this.#hasFailed = false;
-  }
-
-  /** Another node owns the space, or may soon take it. */
-  lose(why?: string): void {
-    if (this.#lost !== undefined) return;
-    this.#lost = notOwner(why);
-    this.#times[0] = Number.NEGATIVE_INFINITY;
-    this.#cancelCheck();
-    for (const listener of this.#listeners) listener(this.#lost);
-  }
-
-  /** Releases the space, if it is still owned. */
-  async close(): Promise<void> {
-    this.#cancelCheck();
-    if (this.#lost !== undefined) return;
-    this.#lost = new KronError("KRON_STOPPED", "The log was closed");
-    this.#times[0] = Number.NEGATIVE_INFINITY;
-    const release = (): Promise<void> => this.#space.release(this.epoch);
-    // If the database does not answer, other nodes wait until the lease expires.
-    const released = release()
-      .catch(release)
-      .catch(() => undefined);
-    await within(this.#clock, released, releaseMsMax);
-  }
-
-  #checkIn(ms = Math.ceil(this.#space.leaseMs / 10)): void {
-    this.#cancelCheck = this.#clock.wakeAfter(ms, () => this.#check(), false);
-  }
-
-  #check(): void {
-    const nowMs = this.#clock.monotonicMs();
-    const ageMs = nowMs - Math.max(...this.#times);
-    // Other nodes may take the space when the lease expires, so runs are stopped before. After a freeze of this
-    // process, the database is asked first, as no other node may have taken it.
-    const wasLate = this.#isLate;
-    // Without a listener, the state is still being read, and no run depends on the lease.
-    const isUsed = this.#listeners.length > 0;
-    this.#isLate = isUsed && ageMs > this.#space.leaseMs * 0.8 && (this.#isAsking || this.#hasFailed);
-    if (this.#isLate && wasLate) {
-      this.lose("The database has not answered for almost the length of the lease");
-      return;
-    }
-    if (nowMs - (this.#times[0] ?? 0) > this.#space.leaseMs / 4 && !this.#isAsking) void this.#renew();
-    // If this process was busy for long, an answer may be there that is read before the next check.
-    this.#checkIn(this.#isLate ? 0 : undefined);
-  }
-
-  async #renew(): Promise<void> {
-    this.#isAsking = true;
-    const sentMs = this.#clock.monotonicMs();
-    try {
-      if (await this.#space.renew(this.epoch, this.#space.confirmedSeq)) this.#noteRenewed(sentMs);
-      else this.lose();
-    } catch {
-      // The lease is lost unless a later attempt succeeds.
-      this.#hasFailed = true;
-    } finally {
-      this.#isAsking = false;
-    }
-  }
 }
