@@ -15,7 +15,7 @@ const programEntries = [
   "bin/main.js",
   "src/runners/module-thread.js",
   "src/runners/module-host-main.js",
-  "src/runtime/app-speaker-thread.js",
+  "src/runtime/heartbeat-thread.js",
   "src/snapshot/lmdb-thread.js",
   "src/snapshot/lmdb-probe-process.js",
 ];

@@ -43,7 +43,6 @@ const worldPatterns: readonly RegExp[] = [
 /** Files that may use them all the same, each with its reason. Keep this short. */
 const worldAllowed: ReadonlyMap<string, string> = new Map([
   ["src/system/system.ts", "it is the real clock and randomness"],
-  ["src/postgres/lease-thread.ts", "the program of its thread is text, and can import no clock"],
 ]);
 
 /** Rules that the sources cannot switch off. A justified exception is in `biome.json`, where everyone sees it. */

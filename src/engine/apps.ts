@@ -61,8 +61,6 @@ export interface AppSurroundings {
   /** Real time, even if the engine has a virtual clock. */
   readonly realClock: Clock;
   conditionOf(id: string): ProcessCondition;
-  /** Whether a thread of an application answers that it computes. Such a thread cannot find a new engine by itself. Never rejects. */
-  askThread?(id: string): Promise<boolean>;
   /** The last messages of an application that found no engine for them. */
   leftBy(id: string): readonly Message[];
 }
@@ -629,8 +627,6 @@ export class Apps {
       app.isWatched = false;
       return;
     }
-    if (condition === "unknown" && app.silentChecks > silentChecksMin)
-      void this.#parts.askThread?.(app.id).then((isComputing) => isComputing && this.noteComputing(app.id));
     app.silentChecks += 1;
     if (this.#isBlocked(app, condition)) this.lose(app, "did not react", true);
     else if (hasLeaseEnded(app, condition)) this.lose(app, `was silent for ${app.silentChecks - 1} s`);

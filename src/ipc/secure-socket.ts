@@ -92,6 +92,6 @@ export function listenSecure(
 }
 
 /** The key of the connections between those who know `token`. */
-export function keyOf(token: Uint8Array): Buffer {
+function keyOf(token: Uint8Array): Buffer {
   return createHmac("sha256", token).update("kron tls").digest();
 }

@@ -45,7 +45,7 @@ export interface ThreadConnection {
 }
 
 /** A `Pool` of the driver. */
-interface DriverPool extends PgPool {
+export interface DriverPool extends PgPool {
   readonly options: DriverOptions;
   readonly Client: unknown;
   query(statement: string | (Prepared & { readonly values: unknown[] }), values?: unknown[]): Promise<PgResult>;
@@ -278,14 +278,6 @@ export class Database {
     }
   }
 
-  /** Whether the application's code may take part in making a connection. Then a thread may fail where this one succeeds. */
-  get hasOwnWay(): boolean {
-    const own = this.#own;
-    if (own === undefined || this.forThread() === undefined) return true;
-    // The first listener is Kron's.
-    return own.Client !== loadDriver().Client || own.listeners("connect").length > 1 || "onConnect" in own.options;
-  }
-
   #sharePassword(read: () => Promise<string>): Uint8Array {
     const shared = Buffer.from(new SharedArrayBuffer(passwordBytesMax));
     const renew = (): void => {
@@ -336,12 +328,12 @@ const preparedElsewhere: ReadonlySet<unknown> = new Set(["26000", "42P05"]);
 const ignore = (): void => undefined;
 
 /** Loads the driver that is installed beside Kron, or in the working directory if Kron is installed globally. */
-function loadDriver(): { readonly Pool: PoolClass; readonly Client: unknown; readonly path: string } {
+function loadDriver(): { readonly Pool: PoolClass; readonly path: string } {
   let failure: unknown;
   for (const place of [import.meta.url, join(process.cwd(), "from-here.js")]) {
     try {
       const require = createRequire(place);
-      return { Pool: require("pg").Pool, Client: require("pg").Client, path: require.resolve("pg") };
+      return { Pool: require("pg").Pool, path: require.resolve("pg") };
     } catch (error) {
       failure ??= error;
     }

@@ -5,13 +5,37 @@ import { type LogTable, notOwner } from "./log-table.ts";
 
 const releaseMsMax = 2_000;
 
+/** Indexes into `SharedLease.times`. */
+export const RenewalTime = {
+  /** The main thread's last successful renewal; minus infinity once the lease is lost or released. */
+  main: 0,
+  /** The heartbeat thread's last successful renewal. */
+  thread: 1,
+  /** The heartbeat thread's last attempt that didn't reach the database. */
+  threadFailure: 2,
+} as const;
+
+/** What the heartbeat thread needs to renew a lease. */
+export interface SharedLease {
+  /** See `LogTable.renewal`. */
+  readonly statement: string;
+  readonly epoch: number;
+  readonly leaseMs: number;
+  /** When each statement was sent, on the monotonic clock. Backed by shared memory. */
+  readonly times: Float64Array;
+}
+
+/** `byThread` is the outcome of the heartbeat thread's last renewal during the stall. A suspended process has "none". */
+export type StallListener = (blockedMs: number, byThread: "renewed" | "failed" | "none") => void;
+
 /** The leader's lease on the log. It renews itself, and gives up shortly before it would expire if the database doesn't respond. */
 export class LeaderLease {
   readonly epoch: number;
   readonly #table: LogTable;
   readonly #clock: Clock;
-  /** When the main thread and the `LeaseThread` have sent their last renewals. The first is minus infinity when the lease is over. */
-  readonly #times = new Float64Array(new SharedArrayBuffer(16));
+  readonly #times = new Float64Array(new SharedArrayBuffer(3 * Float64Array.BYTES_PER_ELEMENT));
+  #checkedMs: number;
+  #onStall: StallListener | undefined;
   #isAsking = false;
   #hasFailed = false;
   /** Whether the last check found the lease nearly over. */
@@ -26,6 +50,7 @@ export class LeaderLease {
     this.#clock = clock;
     this.epoch = epoch;
     this.#times.fill(takenMs);
+    this.#checkedMs = clock.monotonicMs();
     this.#checkIn();
   }
 
@@ -40,14 +65,18 @@ export class LeaderLease {
     if (this.#lost !== undefined) listener(this.#lost);
   }
 
-  /** What a `LeaseThread` needs to renew it. Only the main thread looks for lost entries. */
-  forThread(): object {
-    return { text: this.#table.renewal, epoch: this.epoch, leaseMs: this.#table.leaseMs, times: this.#times };
+  /** Calls `listener` each time the event loop resumes after being blocked for more than half the lease. */
+  onStall(listener: StallListener): void {
+    this.#onStall = listener;
+  }
+
+  get shared(): SharedLease {
+    return { statement: this.#table.renewal, epoch: this.epoch, leaseMs: this.#table.leaseMs, times: this.#times };
   }
 
   /** A statement sent at `sentMs` has extended the lease. */
   #noteRenewed(sentMs: number): void {
-    if (this.#lost === undefined) this.#times[0] = Math.max(this.#times[0] ?? 0, sentMs);
+    if (this.#lost === undefined) this.#times[RenewalTime.main] = Math.max(this.#times[RenewalTime.main] ?? 0, sentMs);
     this.#hasFailed = false;
   }
 
@@ -55,7 +84,7 @@ export class LeaderLease {
   lose(why?: string): void {
     if (this.#lost !== undefined) return;
     this.#lost = notOwner(why);
-    this.#times[0] = Number.NEGATIVE_INFINITY;
+    this.#times[RenewalTime.main] = Number.NEGATIVE_INFINITY;
     this.#cancelCheck();
     for (const listener of this.#listeners) listener(this.#lost);
   }
@@ -65,7 +94,7 @@ export class LeaderLease {
     this.#cancelCheck();
     if (this.#lost !== undefined) return;
     this.#lost = new KronError("KRON_STOPPED", "The log was closed");
-    this.#times[0] = Number.NEGATIVE_INFINITY;
+    this.#times[RenewalTime.main] = Number.NEGATIVE_INFINITY;
     const release = (): Promise<void> => this.#table.release(this.epoch);
     // If the database does not answer, other nodes wait until the lease expires.
     const released = release()
@@ -80,7 +109,8 @@ export class LeaderLease {
 
   #check(): void {
     const nowMs = this.#clock.monotonicMs();
-    const ageMs = nowMs - Math.max(...this.#times);
+    this.#reportStall(nowMs);
+    const ageMs = nowMs - Math.max(this.#times[RenewalTime.main] ?? 0, this.#times[RenewalTime.thread] ?? 0);
     // Other nodes may take the log when the lease expires, so runs are stopped before. After a freeze of this
     // process, the database is asked first, as no other node may have taken it.
     const wasLate = this.#isLate;
@@ -91,9 +121,18 @@ export class LeaderLease {
       this.lose("The database has not answered for almost the length of the lease");
       return;
     }
-    if (nowMs - (this.#times[0] ?? 0) > this.#table.leaseMs / 4 && !this.#isAsking) void this.#renew();
+    if (nowMs - (this.#times[RenewalTime.main] ?? 0) > this.#table.leaseMs / 4 && !this.#isAsking) void this.#renew();
     // If this process was busy for long, an answer may be there that is read before the next check.
     this.#checkIn(this.#isLate ? 0 : undefined);
+  }
+
+  #reportStall(nowMs: number): void {
+    const sinceMs = this.#checkedMs;
+    this.#checkedMs = nowMs;
+    if (nowMs - sinceMs <= this.#table.leaseMs / 2) return;
+    const { [RenewalTime.thread]: renewedMs = 0, [RenewalTime.threadFailure]: failedMs = 0 } = this.#times;
+    const outcome = failedMs > renewedMs ? "failed" : "renewed";
+    this.#onStall?.(Math.round(nowMs - sinceMs), Math.max(renewedMs, failedMs) > sinceMs ? outcome : "none");
   }
 
   async #renew(): Promise<void> {

@@ -60,7 +60,7 @@ export class NodeListener {
   }
 
   /** The address of this machine at which it listens. Rejects with errors of the database. */
-  async findHost(): Promise<string> {
+  async #findHost(): Promise<string> {
     const { listen, database } = this.#parts;
     if (listen === undefined) return (await database.localAddress()) ?? "127.0.0.1";
     const isEverywhere = listen.host === "0.0.0.0" || listen.host === "::";
@@ -68,7 +68,7 @@ export class NodeListener {
   }
 
   async #listen(): Promise<Listening> {
-    const host = await this.findHost();
+    const host = await this.#findHost();
     const { listen = { host, port: 0 }, secret } = this.#parts;
     const server = await listenSecure(listen, secret, (socket) => void this.#greet(socket));
     server.unref();

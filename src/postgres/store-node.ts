@@ -31,8 +31,7 @@ import { randomId } from "../system/system.ts";
 import { pause } from "../system/waiting.ts";
 import { Database, onPrimary, type ThreadConnection, throwStoreError } from "./database.ts";
 import type { LeaderLease } from "./leader-lease.ts";
-import { askThread, LeaseThread } from "./lease-thread.ts";
-import { type Head, LogTable } from "./log-table.ts";
+import { LogTable } from "./log-table.ts";
 import { isLoopback, NodeListener } from "./node-listener.ts";
 import { ownedError, PostgresJournal } from "./postgres-journal.ts";
 import { ReadAhead } from "./read-ahead.ts";
@@ -45,6 +44,8 @@ export interface StoreNodeTools {
   readonly random: Random;
   /** Only that of a runtime, not of a command. */
   readonly logger?: Logger;
+  /** Keeps a lease alive while the event loop is blocked, until the returned function is called. Commands don't need it. */
+  readonly startHeartbeat?: (lease: LeaderLease, connection: ThreadConnection | undefined) => () => void;
   /** Ends the wait for the database. */
   readonly signal?: AbortSignal;
   /** Whether to refuse a database without tables instead of creating them. */
@@ -67,8 +68,6 @@ interface Owner extends NetworkAddress {
   readonly machine: string;
   /** Where it listens, if it advertises another address. */
   readonly listens?: NetworkAddress;
-  /** Where its `LeaseThread` listens, if that may be unable to reach the database. */
-  readonly thread?: NetworkAddress | undefined;
 }
 
 /** What a node tells each client. */
@@ -119,8 +118,6 @@ export class StoreNode {
   readonly #id: string;
   readonly #secret: Uint8Array;
   readonly #listener: NodeListener;
-  readonly #thread: LeaseThread | undefined;
-  #threadAddress: NetworkAddress | undefined;
   readonly #loggedWarnings = new Set<string>();
   /** Of the log that this process opened last. */
   #lease: LeaderLease | undefined;
@@ -129,8 +126,6 @@ export class StoreNode {
   #joinedEpoch = 0;
   /** An owner whose lease does not count, as it has ended or uses another database. */
   #endedEpoch: number | undefined;
-  /** An owner whose lease has expired, and whose thread did not say that it computes. */
-  #askedEpoch: number | undefined;
   /** The owner that cannot be reached. */
   #failure: Failure | undefined;
 
@@ -146,7 +141,6 @@ export class StoreNode {
       database: await identify(this.table).catch(() => undefined),
     });
     this.#listener = new NodeListener({ listen: settings.listen, database, secret, introduce });
-    this.#thread = tools.logger && new LeaseThread(database, tools.clock, tools.logger);
     this.directory = makeDirectory();
   }
 
@@ -165,23 +159,6 @@ export class StoreNode {
       await database.close();
       throw error;
     }
-  }
-
-  /**
-   * Lets other processes ask the thread of this one, if that may be unable to reach the database. Call it before this process joins or owns
-   * the log. Rejects with `KRON_STORE_FAILED`.
-   */
-  async openThreadPort(): Promise<void> {
-    const [settings, listener, thread, secret] = [this.#settings, this.#listener, this.#thread, this.#secret];
-    const { database } = this.table;
-    if (!database.hasOwnWay) return;
-    this.#threadAddress ??= await thread?.listen(await listener.findHost().catch(throwStoreError), secret);
-    const threadAddress = this.#threadAddress;
-    const mayBeWalled = settings.advertise !== undefined || (settings.listen?.port ?? 0) !== 0;
-    if (threadAddress === undefined || !mayBeWalled || database.forThread() !== undefined) return;
-    const hint = "Let the other processes reach all ports of this one, or give the store a url in place of the pool";
-    const message = `The pool connects in its own way. A callback that computes for longer than the lease is repeated, unless other processes reach ${addressText(threadAddress)}`;
-    this.#warnOnce({ hint }, message);
   }
 
   /** From now on this process reads the log ahead if the owner asks for that. Commands do not. */
@@ -211,7 +188,9 @@ export class StoreNode {
     prepareDirectory(this.directory, options.disk);
     // While the directory is locked, its files come back if a program that cleans the folder removes them.
     const directoryLock = options.acquireLock?.(this.directory);
+    let stopHeartbeat: (() => void) | undefined;
     const release = (): void => {
+      stopHeartbeat?.();
       this.stopServing();
       directoryLock?.release();
     };
@@ -221,7 +200,7 @@ export class StoreNode {
       const { lease, recover, abandon } = locked;
       this.#lease = lease;
       this.#failure = undefined;
-      this.#thread?.keep(lease);
+      stopHeartbeat = this.#tools.startHeartbeat?.(lease, this.table.database.forThread());
       return {
         ...locked,
         abandon: () => Promise.resolve(abandon()).finally(release),
@@ -238,7 +217,7 @@ export class StoreNode {
   };
 
   async #requireFree(): Promise<void> {
-    const { epoch, isOwned } = await this.#head();
+    const { epoch, isOwned } = await this.table.head();
     if (isOwned && epoch !== this.#endedEpoch) throw ownedError();
   }
 
@@ -251,7 +230,7 @@ export class StoreNode {
     });
     const { advertise } = this.#settings;
     const address = advertise === undefined ? listens : { ...advertise, listens };
-    return { ...address, node: this.#id, machine: machineId(), thread: this.threadAddress };
+    return { ...address, node: this.#id, machine: machineId() };
   }
 
   /** Calls `listener` once, when this process loses the log that it opened last; at once if it has already lost it. */
@@ -304,36 +283,13 @@ export class StoreNode {
     const check = async (): Promise<void> => {
       if (socket.destroyed) return;
       // A database outage says nothing about the leader, so keep the connection.
-      const head = await this.#head().catch(() => undefined);
+      const head = await this.table.head().catch(() => undefined);
       if (head !== undefined && (head.epoch !== epoch || !head.isOwned)) socket.destroy();
       if (socket.destroyed) return;
       if (head !== undefined) this.#readAhead?.note(head.reader);
       this.#watchLeader(epoch, socket);
     };
     this.#tools.clock.wakeAfter(Math.ceil(this.table.leaseMs / 4), () => void check(), false);
-  }
-
-  /** Where the thread of this process listens; undefined if it need not. See `lease-thread.ts`. */
-  get threadAddress(): NetworkAddress | undefined {
-    return this.#threadAddress;
-  }
-
-  /** Whether the thread that listens at `address` says that its process computes. */
-  async isComputing(address: NetworkAddress): Promise<boolean> {
-    return (await askThread(address, this.#secret, this.#tools.clock))?.isComputing === true;
-  }
-
-  /** As `LogTable.head`, but first renews the expired lease of an owner whose thread says that it computes. */
-  async #head(): Promise<Head> {
-    const head = await this.table.head();
-    const { epoch, address, isOwned } = head;
-    if (isOwned) this.#askedEpoch = undefined;
-    const { thread } = JSON.parse(address ?? "{}") as Partial<Owner>;
-    if (isOwned || thread === undefined || epoch === this.#askedEpoch) return head;
-    const answer = await askThread(thread, this.#secret, this.#tools.clock);
-    if (answer?.epochs.includes(epoch)) await this.table.renew(epoch, 0).catch(throwStoreError);
-    else this.#askedEpoch = epoch;
-    return this.table.head();
   }
 
   /** Writes the address of the owner to the directory, for a command. False if there is no owner. Rejects as `dial` does. */
@@ -373,7 +329,7 @@ export class StoreNode {
 
   /** A connection to the owner; undefined if there is none, or it has ended. */
   async #reach(): Promise<Reached | undefined> {
-    const { epoch, address, isOwned } = await this.#head();
+    const { epoch, address, isOwned } = await this.table.head();
     if (!isOwned || address === undefined || epoch !== this.#failure?.epoch) this.#failure = undefined;
     if (!isOwned || address === undefined) return undefined;
     const owner = JSON.parse(address) as Owner;
@@ -459,7 +415,7 @@ export class StoreNode {
   async close(): Promise<void> {
     this.stopServing();
     await this.#readAhead?.close();
-    await Promise.all([this.#thread?.close(), this.table.database.close()]);
+    await this.table.database.close();
     quietly(() => rmSync(this.directory, { recursive: true, force: true }));
   }
 }

@@ -5,7 +5,6 @@
 
 import { passOutput } from "../api/app-requests.ts";
 import { BusyMap } from "../core/busy-map.ts";
-import type { NetworkAddress } from "../core/options/option-reader.ts";
 import { processText } from "../core/run-notes.ts";
 import { appLeaseMs } from "../core/state/worker-table.ts";
 import {
@@ -59,8 +58,6 @@ interface AppAttemptsParts {
   /** That of timers, which may be virtual. */
   readonly clock: Clock;
   readonly logger: Logger;
-  /** See `newAppId`. */
-  readonly threadAddress?: NetworkAddress | undefined;
 }
 
 /** A link to an engine. */
@@ -97,8 +94,8 @@ export class AppAttempts {
   #wakeAtMs = Number.POSITIVE_INFINITY;
   readonly #conditions = new Conditions();
 
-  constructor({ clock, logger, threadAddress }: AppAttemptsParts, realClock = systemClock()) {
-    this.id = newAppId(threadAddress);
+  constructor({ clock, logger }: AppAttemptsParts, realClock = systemClock()) {
+    this.id = newAppId();
     this.#clock = clock;
     this.#realClock = realClock;
     this.#watch = new AttemptWatch({

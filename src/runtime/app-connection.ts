@@ -21,7 +21,7 @@ import type { Supervision } from "../supervisor/supervision.ts";
 import { processName } from "../system/process-name.ts";
 import { systemClock } from "../system/system.ts";
 import type { AppAttempts } from "./app-attempts.ts";
-import { type Route, speakTo } from "./app-speaker.ts";
+import { type Route, startAppHeartbeat } from "./heartbeat.ts";
 import type { NamedFunction, Runtime, RuntimeFigures } from "./runtime.ts";
 
 /** A socket to a runtime, and how a thread gets another one. */
@@ -94,15 +94,15 @@ export class AppConnection implements AppCalls {
       };
       const { link, reply } = await client.link("app.attach", params);
       const isRemote = isPlainObject(reply) && reply.isRemote === true;
-      let stopSpeaking: (() => void) | undefined;
-      const speak = (): void => {
-        if (isRemote) stopSpeaking ??= speakTo({ id, route }, logger);
+      let stopHeartbeat: (() => void) | undefined;
+      const ensureHeartbeat = (): void => {
+        if (isRemote) stopHeartbeat ??= startAppHeartbeat(id, route, logger);
       };
-      client.onClose(() => stopSpeaking?.());
-      if (attempts.isExecuting) speak();
+      client.onClose(() => stopHeartbeat?.());
+      if (attempts.isExecuting) ensureHeartbeat();
       attempts.connect(link, {
         callbackOf: (order) => {
-          speak();
+          ensureHeartbeat();
           return functions.of(order);
         },
         free: (timerIds) => functions.free(timerIds),

@@ -8,7 +8,6 @@
 
 import { appendFileSync, readFileSync, rmSync } from "node:fs";
 import { join } from "node:path";
-import type { NetworkAddress } from "../core/options/option-reader.ts";
 import type { State } from "../core/state/state.ts";
 import { appIdPrefix, isAppId } from "../core/state/worker-table.ts";
 import type { Message } from "../engine/app-protocol.ts";
@@ -24,14 +23,10 @@ const spaceCharsMax = 110;
 
 let ownSpace: string | undefined;
 
-/**
- * A new id for an application in this process. Other processes of the machine can see from it whether the process has ended. Those of other
- * machines can ask at `threadAddress` whether it computes.
- */
-export function newAppId(threadAddress?: NetworkAddress): string {
+/** A new id for an application in this process. Other processes of the machine can see from it whether the process has ended. */
+export function newAppId(): string {
   const { pid, startTicks } = markProcess(process.pid);
-  const thread = threadAddress === undefined ? [] : [threadAddress.host, threadAddress.port];
-  return appIdPrefix + [spaceOfThisProcess(), pid, startTicks, randomId(systemRandom(), 4), ...thread].join("/");
+  return appIdPrefix + [spaceOfThisProcess(), pid, startTicks, randomId(systemRandom(), 4)].join("/");
 }
 
 /** The processes among which the system can say what this one does. */
@@ -40,21 +35,11 @@ export function spaceOfThisProcess(): string {
   return ownSpace;
 }
 
-/** The network from which applications can attach. */
-export interface AppNetwork {
-  /** Whether the thread that listens at `address` says that its process computes. Never rejects. */
-  isComputing?(address: NetworkAddress): Promise<boolean>;
-}
-
-/** The surroundings of the runtime of `directory`. Without a `network`, all applications are on this machine. */
-export function appSurroundings(directory: string, network: AppNetwork | undefined): AppSurroundings {
+/** The surroundings of the runtime of `directory`. Without `hasNetwork`, all applications are on this machine. */
+export function appSurroundings(directory: string, hasNetwork: boolean): AppSurroundings {
   return {
     realClock: systemClock(),
-    conditionOf: (id) => conditionOf(id, network !== undefined),
-    askThread: async (id) => {
-      const { 4: host, 5: port } = id.slice(appIdPrefix.length).split("/");
-      return host !== undefined && (await network?.isComputing?.({ host, port: Number(port) })) === true;
-    },
+    conditionOf: (id) => conditionOf(id, hasNetwork),
     leftBy: (id) => readEnds(directory, id),
   };
 }

@@ -86,7 +86,7 @@ export class EmbeddedRuntime implements Runtime {
       isTemporary: store !== undefined,
       startsPaused: true,
       onReplay,
-      network: store,
+      hasNetwork: store !== undefined,
       heir: attempts,
     });
     (attempts ?? successor?.attempts)?.connectHere(embedded.engine.apps, embedded.output);

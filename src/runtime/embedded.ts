@@ -36,7 +36,7 @@ import { processName } from "../system/process-name.ts";
 import { nextTurn, randomId, systemClock } from "../system/system.ts";
 import { within, withRealTime } from "../system/waiting.ts";
 import type { AppAttempts } from "./app-attempts.ts";
-import { type AppNetwork, appSurroundings, removeEnds } from "./app-processes.ts";
+import { appSurroundings, removeEnds } from "./app-processes.ts";
 import { shutdownTimeout } from "./call-arguments.ts";
 import type { DirectoryNews } from "./guarded-directory.ts";
 import { keepingOutput } from "./keeping-output.ts";
@@ -73,8 +73,8 @@ export interface EmbeddedParts {
   readonly tell?: Logger["info"];
   /** Receives the state of the snapshot. The result is called for each later entry of the log. */
   readonly onReplay?: OnReplay | undefined;
-  /** Given if applications on other machines can attach. */
-  readonly network?: AppNetwork | undefined;
+  /** Whether applications on other machines can attach. */
+  readonly hasNetwork?: boolean;
   /**
    * Whether a shutdown waits for the runs of all applications, as none of them takes over. By default it waits only for those that shut down
    * too, and the others get runs until this process has ended its own.
@@ -480,7 +480,7 @@ function makeEngine(
   const targetParts = { ...settings, dataDir, output, settledMs };
   const tools = new TargetTools(targetParts);
   const runners = new RunnerSet(callbacks, makeTargetRunners(targetParts, tools), targetOf, () => tools.close());
-  const { heir, network } = parts;
+  const { heir, hasNetwork = false } = parts;
   let inherited: readonly Attempt[] = [];
   const engine = new Engine({
     history,
@@ -495,7 +495,7 @@ function makeEngine(
     orphanAfterMs,
     keepAlive,
     process: processText(processName()),
-    surroundings: appSurroundings(dataDir, network),
+    surroundings: appSurroundings(dataDir, hasNetwork),
     notify: settings.notify,
     origin,
     missingVariables: (text) => missingVariables(text, process.env),

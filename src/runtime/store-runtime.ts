@@ -26,6 +26,7 @@ import { Attached, type Successor, withRequestId } from "./attached.ts";
 import { AttachedEvents } from "./attached-events.ts";
 import { shutdownTimeout, stoppedEarly } from "./call-arguments.ts";
 import { EmbeddedRuntime, type EmbeddedRuntimeParts } from "./embedded-runtime.ts";
+import { startLeaderHeartbeat } from "./heartbeat.ts";
 import { joinOrHold } from "./join-or-hold.ts";
 import type { NamedFunction, Runtime } from "./runtime.ts";
 
@@ -74,7 +75,7 @@ export class StoreRuntime implements Runtime {
   private constructor(node: StoreNode, parts: EmbeddedRuntimeParts, signal: AbortSignal) {
     this.#end = AbortSignal.any([signal, this.#closing.signal]);
     this.#node = node;
-    this.#attempts = new AppAttempts({ ...parts.settings, threadAddress: node.threadAddress });
+    this.#attempts = new AppAttempts(parts.settings);
     this.#parts = { ...parts, store: node, attempts: this.#attempts };
     this.#readAhead = node.offerToRead(parts.settings.logger);
     this.#storeClock = parts.settings.clock instanceof StoreClock ? parts.settings.clock : undefined;
@@ -85,7 +86,13 @@ export class StoreRuntime implements Runtime {
   static async open(store: StoreSettings, parts: EmbeddedRuntimeParts, signal: AbortSignal): Promise<StoreRuntime> {
     const { settings } = parts;
     const { random, durability, logger } = settings;
-    const node = await StoreNode.open(store, { clock: systemClock(), random, logger, signal });
+    const node = await StoreNode.open(store, {
+      clock: systemClock(),
+      random,
+      logger,
+      signal,
+      startHeartbeat: (lease, connection) => startLeaderHeartbeat(lease, connection, logger),
+    });
     const { database } = node.table;
     const clock = settings.clock.onIdle === undefined ? new StoreClock(settings.clock, database, logger) : undefined;
     try {
@@ -94,7 +101,6 @@ export class StoreRuntime implements Runtime {
         await database.transaction(() => Promise.resolve()).catch(throwStoreError);
         if (durability.kind !== "everysec") await requireSafeCommits(database);
         await clock?.measure();
-        await node.openThreadPort();
       };
       await database.whenThere(check, signal);
       const withClock = { ...parts, settings: { ...settings, clock: clock ?? settings.clock } };

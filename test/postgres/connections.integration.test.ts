@@ -5,8 +5,8 @@ import { equal, is, match, ok } from "uvu/assert";
 import type { Kron } from "../../src/index.ts";
 import { Database } from "../../src/postgres/database.ts";
 import { LeaderLease } from "../../src/postgres/leader-lease.ts";
-import { LeaseThread } from "../../src/postgres/lease-thread.ts";
 import { LogTable } from "../../src/postgres/log-table.ts";
+import { startLeaderHeartbeat } from "../../src/runtime/heartbeat.ts";
 import { systemClock } from "../../src/system/system.ts";
 import { VirtualClock } from "../../src/testing.ts";
 import { until } from "../support/deadline.ts";
@@ -157,7 +157,7 @@ test("a copy of the database, from a dump or from its files, is a store of its o
 });
 
 test("a callback that computes for longer than the lease succeeds with one attempt", async () => {
-  const places = { busy_url: { url: server.url }, busy_stream: { pool: poolWith("stream", server.url) } };
+  const places = { busy_url: { url: server.url }, busy_pool: { pool: poolWith("password", server.url) } };
   const stores = Object.entries(places).map(async ([schema, place]) => {
     const owner = make({ dataDir: undefined, store: { ...place, schema, lease: "3s" } });
     await owner.start();
@@ -177,6 +177,30 @@ test("a callback that computes for longer than the lease succeeds with one attem
   }
 });
 
+test("a leader whose pool can't be copied to a thread warns once when it blocks for half its lease", async () => {
+  const table = await freshLogTable(server, 10_000);
+  const { epoch = 0 } = (await table.take()) ?? {};
+  let nowMs = 0;
+  let check = (): void => undefined;
+  const wakeAfter = (_ms: number, wake: () => void) => {
+    check = wake;
+    return () => undefined;
+  };
+  const lease = new LeaderLease(table, { ...systemClock(), monotonicMs: () => nowMs, wakeAfter }, epoch, 0);
+  const warned: unknown[] = [];
+  const warn = ({ blockedMs }: { blockedMs?: number }): void => void warned.push(blockedMs);
+  const custom = Database.open(poolWith("stream", server.url));
+  const stop = startLeaderHeartbeat(lease, custom.forThread(), { ...quiet, warn });
+  for (const blockedMs of [1_000, 5_000, 5_001, 6_000]) {
+    nowMs += blockedMs;
+    check();
+  }
+  equal(warned, [5_001]);
+  stop();
+  await lease.close();
+  await Promise.all([custom.close(), table.database.close()]);
+});
+
 test("the lease of a main thread that hangs is renewed for 30 times its length, and no longer", async () => {
   const table = await freshLogTable(server, 1_000);
   const { epoch = 0 } = (await table.take()) ?? {};
@@ -184,12 +208,14 @@ test("the lease of a main thread that hangs is renewed for 30 times its length, 
   await until(async () => !(await isOwned()), "the lease expires");
   await server.addUserWithPassword("renewer", "token");
   const pool = poolWith("password", server.url.replace("postgres@", "renewer:token@"));
-  const thread = new LeaseThread(Database.open(pool), systemClock(), quiet);
+  const renewer = Database.open(pool);
   // This clock never wakes the main thread, which has hung for 22 s.
-  thread.keep(new LeaderLease(table, new VirtualClock(), epoch, systemClock().monotonicMs() - 22_000));
+  const lease = new LeaderLease(table, new VirtualClock(), epoch, systemClock().monotonicMs() - 22_000);
+  const stop = startLeaderHeartbeat(lease, renewer.forThread(), quiet);
   await until(isOwned, "the thread renews the lease");
   await until(async () => (await table.take()) !== undefined, "another process takes the log");
-  await thread.close();
+  stop();
+  await renewer.close();
   await table.database.close();
 });
 

@@ -112,9 +112,8 @@ test("the same holds for a pool that connects in its own way, also after its con
   const inner = new Pool({ connectionString: stores.url, max: 3, application_name: "own-way" });
   inner.on("error", () => undefined);
   const pool: PgPool = { connect: () => inner.connect(), query: (text, values) => inner.query(text, values) };
-  const kron = node("own_way", { pool, listen: `127.0.0.1:${await freePort()}` });
+  const kron = node("own_way", { pool });
   await kron.start();
-  match(kron.warnings.join(), /^The pool connects in its own way.* unless other processes reach 127.0.0.1:\d+$/);
   await stores.pool.query(
     "select pg_terminate_backend(pid, 30000) from pg_stat_activity where application_name = 'own-way'",
   );

@@ -64,11 +64,7 @@ else {
     const [first, second] = [make(options), make(options)];
     for (const kron of [first, second]) await kron.start();
     await server.addUserWithPassword("app", "token");
-    const kinds = [
-      {},
-      { poolOption: "stream" },
-      { poolOption: "password", store: server.url.replace("postgres@", "app:token@") },
-    ];
+    const kinds = [{}, { poolOption: "password", store: server.url.replace("postgres@", "app:token@") }];
     const apps = kinds.map((kind) => {
       const args = [appPath, JSON.stringify({ ...options, ...kind }), "{}"];
       return new LiveProcess(spawn(process.execPath, args, { stdio: ["ignore", "pipe", "inherit"] }));

@@ -37,10 +37,12 @@ const skews = [0, 0, -3_600_000, -40_000, 2_000, 40_000, 3_600_000];
 const clock = skewedClock(random.pick(skews));
 /** How long the next callback computes; longer than the lease. */
 let computeMs = 0;
+/** The heartbeat thread can't copy this kind of pool, so a process that has one must not block past its lease. */
+const hasCustomPool = url !== undefined && random.chance(0.3);
 const kron = new Kron({
   ...(url === undefined
     ? { dataDir, disk: faultyDisk(diskPlan, random, silent), ipc: true }
-    : { store: { ...(random.chance(0.3) ? { pool: poolWith("stream", url) } : { url }), lease: "2s" }, clock }),
+    : { store: { ...(hasCustomPool ? { pool: poolWith("stream", url) } : { url }), lease: "2s" }, clock }),
   logger,
   history: { count: 100_000 },
   // Small enough that owners often copy their state to the database.
@@ -65,7 +67,7 @@ process.on("SIGWINCH", () => {
   clock.aheadMs = random.pick(skews);
 });
 process.on("SIGURG", () => {
-  computeMs = random.int(2_500, 5_000);
+  if (!hasCustomPool) computeMs = random.int(2_500, 5_000);
 });
 const task = kron.task("work", { retry: { maxAttempts: 50, maxInterruptions: 1_000, base: 5, maxDelay: 50 } }, work);
 kron.on("warning", ({ code }) => code === "KRON_CHANGES_LOST" && tell({ kind: "warned" }));

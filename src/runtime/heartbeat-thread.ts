@@ -1,0 +1,115 @@
+/**
+ * The worker thread behind `heartbeat.ts`. Most processes never block their event loop for long, so it doesn't load the database driver or
+ * the IPC client, or open a connection, until the main thread falls behind.
+ */
+
+import { createRequire } from "node:module";
+import { parentPort } from "node:worker_threads";
+import type { NetworkAddress } from "../core/options/option-reader.ts";
+import type { IpcClient } from "../ipc/client.ts";
+import type { DriverPool, ThreadConnection } from "../postgres/database.ts";
+import { RenewalTime } from "../postgres/leader-lease.ts";
+import type { OwnerRoute } from "../postgres/store-node.ts";
+import { systemClock } from "../system/system.ts";
+import { pause } from "../system/waiting.ts";
+import type { AppHeartbeat, HeartbeatMessage, LeaderHeartbeat, Route } from "./heartbeat.ts";
+
+/** No runs start anywhere while the leader is blocked, so after this many leases we let another process take over. */
+const maxBlockedLeases = 30;
+/** The thread steps in when this fraction of the lease has passed without a renewal. The main thread renews after a quarter. */
+const lateFraction = 0.4;
+/** The event loop counts as blocked when it has missed this many ticks in a row. */
+const minMissedTicks = 2;
+const deadlineMs = 3_000;
+/** The lookup has to fail early enough to leave time for the heartbeat itself. */
+const lookupTimeouts = { connectionTimeoutMillis: 2_000, query_timeout: 1_000 };
+
+const clock = systemClock();
+const running = new Map<number, AbortController>();
+const ignore = (): undefined => undefined;
+
+parentPort?.on("message", ({ key, heartbeat }: HeartbeatMessage) => {
+  running.get(key)?.abort();
+  running.delete(key);
+  if (heartbeat === undefined) return;
+  const stop = new AbortController();
+  running.set(key, stop);
+  // A rejection ends the thread, and the main thread logs it.
+  void (heartbeat.kind === "leader" ? keepLeaderLease(heartbeat, stop.signal) : keepAppLease(heartbeat, stop.signal));
+});
+
+async function keepLeaderLease(heartbeat: LeaderHeartbeat, signal: AbortSignal): Promise<void> {
+  const { connection, statement, epoch, leaseMs, times } = heartbeat;
+  let pool: DriverPool | undefined;
+  for (; !signal.aborted; await pause(clock, leaseMs / 10, signal)) {
+    const nowMs = clock.monotonicMs();
+    const ageOf = (time: number): number => nowMs - (times[time] ?? 0);
+    if (ageOf(RenewalTime.main) > leaseMs * maxBlockedLeases) break;
+    if (Math.min(ageOf(RenewalTime.main), ageOf(RenewalTime.thread)) <= leaseMs * lateFraction) continue;
+    pool ??= openPool(connection);
+    // Entry 0 always exists. Only the main thread checks whether the database has lost entries.
+    const result = await pool.query(statement, [epoch, 0]).catch(ignore);
+    if (result?.rowCount === 0) break;
+    times[result === undefined ? RenewalTime.threadFailure : RenewalTime.thread] = nowMs;
+  }
+  await pool?.end().catch(ignore);
+}
+
+async function keepAppLease({ appId, route, ticks, tickMs }: AppHeartbeat, signal: AbortSignal): Promise<void> {
+  let client: IpcClient | undefined;
+  const disconnect = async (): Promise<void> => {
+    await client?.close();
+    client = undefined;
+  };
+  let lastTick = 0;
+  let missedTicks = 0;
+  for (; !signal.aborted; await pause(clock, tickMs, signal)) {
+    const tick = Atomics.load(ticks, 0);
+    missedTicks = tick === lastTick ? missedTicks + 1 : 0;
+    lastTick = tick;
+    if (missedTicks < minMissedTicks) {
+      await disconnect();
+      continue;
+    }
+    try {
+      client ??= await connect(route);
+      await client.call("app.alive", { id: appId }, { deadlineMs });
+    } catch {
+      // Reconnect on the next tick. The main thread reports an unreachable runtime once it's free again.
+      await disconnect();
+    }
+  }
+  await disconnect();
+}
+
+async function connect(route: Route): Promise<IpcClient> {
+  const { IpcClient } = await import("../ipc/client.ts");
+  const options = { clock, deadlineMs };
+  if (route.kind === "directory") return IpcClient.connect(route.dataDir, options);
+  const { dialSecure } = await import("../ipc/secure-socket.ts");
+  return IpcClient.over((await dialSecure(await findLeader(route), route.secret, clock, deadlineMs)).socket, options);
+}
+
+/** The leader may have changed while the main thread was blocked. Falls back to the last known one if the database is unreachable. */
+async function findLeader({ owner, lookup }: OwnerRoute): Promise<NetworkAddress> {
+  if (lookup === undefined) return owner;
+  const pool = openPool(lookup, lookupTimeouts);
+  try {
+    const { host, port } = JSON.parse(String((await pool.query(lookup.text)).rows[0]?.address));
+    return { host, port };
+  } catch {
+    return owner;
+  } finally {
+    pool.end().catch(ignore);
+  }
+}
+
+function openPool({ driver, options, password }: ThreadConnection, overrides: object = {}): DriverPool {
+  const { Pool } = createRequire(driver)(driver);
+  const credentials = password && { password: () => Buffer.from(password).toString().split("\0")[0] };
+  const pool: DriverPool = new Pool({ ...options, ...credentials, ...overrides, max: 1 });
+  // Without these listeners, a connection that breaks while idle would crash the thread.
+  pool.on("error", ignore);
+  pool.on("connect", (client) => client.on?.("error", ignore));
+  return pool;
+}

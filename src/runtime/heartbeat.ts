@@ -1,0 +1,141 @@
+/**
+ * Keeps this process's leases alive while a handler blocks the event loop. From another machine, a CPU-bound process looks the same as a
+ * suspended one: it would lose its lease, its result would be rejected, and the next process would repeat the work and fail the same way.
+ *
+ * One worker thread (`heartbeat-thread.ts`) sends both kinds of heartbeat:
+ *
+ * - `leader` renews the leader's lease in PostgreSQL.
+ * - `app` renews this process's lease with a leader on another machine.
+ *
+ * The thread takes about 10 MB, so it only runs while there is a heartbeat to send. Suspending the process suspends the thread too.
+ */
+
+import { Worker } from "node:worker_threads";
+import type { Logger } from "../ports.ts";
+import type { ThreadConnection } from "../postgres/database.ts";
+import type { LeaderLease, SharedLease } from "../postgres/leader-lease.ts";
+import type { OwnerRoute } from "../postgres/store-node.ts";
+import { leaveDeletedFolder, ownFile } from "../system/own-file.ts";
+import { systemClock } from "../system/system.ts";
+
+/** How the thread reaches a runtime, as plain data. */
+export type Route =
+  | { readonly kind: "directory"; readonly dataDir: string }
+  | ({ readonly kind: "store" } & OwnerRoute);
+
+/** Renews the lease directly in the database. */
+export interface LeaderHeartbeat extends SharedLease {
+  readonly kind: "leader";
+  readonly connection: ThreadConnection;
+}
+
+/** Calls `app.alive` on the runtime that granted the lease. */
+export interface AppHeartbeat {
+  readonly kind: "app";
+  readonly appId: string;
+  readonly route: Route;
+  /** A counter in shared memory that the main thread increments every `tickMs`. It stops when the event loop is blocked. */
+  readonly ticks: Int32Array;
+  readonly tickMs: number;
+}
+
+/** Starts the heartbeat with this key, or stops it if `heartbeat` is absent. */
+export interface HeartbeatMessage {
+  readonly key: number;
+  readonly heartbeat?: LeaderHeartbeat | AppHeartbeat;
+}
+
+const tickMs = 1_000;
+const moduleHint = "Move CPU-bound work to a module, which runs in its own thread";
+
+/** The logger of each active heartbeat, by key. */
+const active = new Map<number, Logger>();
+let lastKey = 0;
+let thread: Worker | undefined;
+
+/**
+ * Renews `lease` whenever the main thread can't, and warns when a blocked event loop puts it at risk. `connection` is undefined if the
+ * application's pool can't be copied to a thread, which leaves only the warning. Returns a function that stops the heartbeat.
+ */
+export function startLeaderHeartbeat(
+  lease: LeaderLease,
+  connection: ThreadConnection | undefined,
+  logger: Logger,
+): () => void {
+  let hasWarned = false;
+  const warnOnce = (fields: object, message: string): void => {
+    if (!hasWarned) logger.warn({ ...fields }, message);
+    hasWarned = true;
+  };
+  const { leaseMs } = lease.shared;
+  lease.onStall((blockedMs, byThread) => {
+    if (connection === undefined || byThread === "failed") {
+      warnOnce(
+        { blockedMs, leaseMs, hint: `Pass store.url instead of a pool, or raise store.lease. ${moduleHint}` },
+        "The event loop was blocked for over half the lease, and the heartbeat thread can't reach the database. A handler that blocks past the lease will run again",
+      );
+    } else if (byThread === "renewed" && blockedMs > leaseMs) {
+      warnOnce(
+        { blockedMs, leaseMs, hint: moduleHint },
+        "The leader's event loop was blocked for longer than its lease, so no runs started in any process",
+      );
+    }
+  });
+  return connection === undefined ? () => undefined : start({ kind: "leader", connection, ...lease.shared }, logger);
+}
+
+/** Tells the runtime at `route` that the application is alive whenever the main thread can't. Returns a function that stops the heartbeat. */
+export function startAppHeartbeat(appId: string, route: Route, logger: Logger): () => void {
+  const ticks = new Int32Array(new SharedArrayBuffer(Int32Array.BYTES_PER_ELEMENT));
+  let cancelTick = (): void => undefined;
+  const tick = (): void => {
+    Atomics.add(ticks, 0, 1);
+    cancelTick = systemClock().wakeAfter(tickMs, tick, false);
+  };
+  tick();
+  const stop = start({ kind: "app", appId, route, ticks, tickMs }, logger);
+  return () => {
+    cancelTick();
+    stop();
+  };
+}
+
+function start(heartbeat: LeaderHeartbeat | AppHeartbeat, logger: Logger): () => void {
+  lastKey += 1;
+  const key = lastKey;
+  active.set(key, logger);
+  try {
+    thread ??= startThread();
+    thread.postMessage({ key, heartbeat } satisfies HeartbeatMessage);
+  } catch (error) {
+    warnOfFailure(logger, error);
+  }
+  return () => {
+    if (!active.delete(key)) return;
+    thread?.postMessage({ key } satisfies HeartbeatMessage);
+    if (active.size > 0) return;
+    void thread?.terminate();
+    thread = undefined;
+  };
+}
+
+function startThread(): Worker {
+  const entry = ownFile("./heartbeat-thread.js", () => import.meta.url);
+  if (entry === undefined) throw new Error("Kron was bundled into this application. Mark kron-scheduler as external");
+  leaveDeletedFolder();
+  // An empty `execArgv` keeps the application's `--import` and `--require` hooks out of the thread.
+  const worker = new Worker(entry, { name: "kron-heartbeat", execArgv: [] });
+  worker.on("error", (error) => {
+    if (thread !== worker) return;
+    thread = undefined;
+    for (const logger of new Set(active.values())) warnOfFailure(logger, error);
+  });
+  worker.unref();
+  return worker;
+}
+
+function warnOfFailure(logger: Logger, err: unknown): void {
+  const message =
+    "The heartbeat thread isn't running, so a handler that blocks the event loop past its lease will run again";
+  logger.warn({ err }, message);
+}
