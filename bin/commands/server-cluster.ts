@@ -3,7 +3,7 @@
  * needed.
  */
 
-import type { ClusterView, NodeView } from "../../src/cluster/cluster-control.ts";
+import type { ClusterView, NodeView } from "../../src/core/cluster-view.ts";
 import type { NodeStatus } from "../../src/runtime/server-node.ts";
 import { answer } from "../answer.ts";
 import type { CommandContext } from "../context.ts";

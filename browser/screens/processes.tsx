@@ -2,7 +2,7 @@
 
 import type { VNode } from "preact";
 import type { ProcessList, ProcessRow } from "../../src/api/insight/answers.ts";
-import type { ClusterView, NodeView } from "../../src/cluster/cluster-control.ts";
+import type { ClusterView, NodeView } from "../../src/core/cluster-view.ts";
 import { groupedNumber } from "../../src/core/figures.ts";
 import { processState } from "../causes.ts";
 import { ask } from "../connection.ts";

@@ -5,7 +5,7 @@
  * `implementations.ts` or `service.ts` has a function for each operation with an `input`. The types of the answers are in `results.ts`.
  */
 
-import type { ClusterView } from "../cluster/cluster-control.ts";
+import type { ClusterView } from "../core/cluster-view.ts";
 import { jobsMax } from "../core/options/job-options.ts";
 import { runOutcomes } from "../core/outcome.ts";
 import type { Pause } from "../core/state/pauses.ts";

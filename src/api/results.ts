@@ -4,7 +4,7 @@
  * Timers, runs and history are in `core/views.ts`, as the engine makes them.
  */
 
-import type { ClusterView } from "../cluster/cluster-control.ts";
+import type { ClusterView } from "../core/cluster-view.ts";
 import type { HistoryGaps } from "../core/history.ts";
 import type { Tenant } from "../core/ids.ts";
 import type { Ending } from "../core/outcome.ts";

@@ -1,8 +1,9 @@
 /** What the API needs of its runtime, which may be embedded, supervised or a server. */
 
 import { join } from "node:path";
-import type { ClusterControl } from "../cluster/cluster-control.ts";
+import { KronError } from "../core/errors.ts";
 import type { HistorySource } from "../core/history.ts";
+import type { ClusterControl } from "../engine/cluster-control.ts";
 import type { Commands } from "../engine/commands.ts";
 import type { Engine } from "../engine/engine.ts";
 import type { EventHub } from "../engine/event-hub.ts";
@@ -130,4 +131,13 @@ export function directorySizes(directory: string, disk: Disk): DirectorySizes {
     journalBytes: sum(segments.map((name) => bytesOf(join(directory, name)))),
     snapshotBytes: sum(snapshots.map(bytesOf)),
   };
+}
+
+/** The cluster of a runtime. Throws `KRON_CONFLICT` if there is none. */
+export function clusterOf(runtime: { readonly cluster?: () => ClusterControl | undefined }): ClusterControl {
+  const cluster = runtime.cluster?.();
+  if (cluster !== undefined) return cluster;
+  throw new KronError("KRON_CONFLICT", "This runtime is not a node of a cluster", {
+    hint: "Start it with `kron server join`, or begin a cluster with `kron server start --raft`",
+  });
 }

@@ -1,7 +1,7 @@
 /** What a server says about its state, and the figures for the metrics of any runtime. */
 
-import type { ClusterView } from "../cluster/cluster-control.ts";
 import type { Outcome } from "../core/applied.ts";
+import type { ClusterView } from "../core/cluster-view.ts";
 import { TenantQuota } from "../core/fair-share.ts";
 import type { Tenant } from "../core/ids.ts";
 import { Status } from "../core/outcome.ts";

@@ -1,6 +1,6 @@
 /** The methods on the socket of a runtime: a function for each operation. Each input is checked by the entry of the operation. */
 
-import { type ClusterView, clusterOf } from "../cluster/cluster-control.ts";
+import type { ClusterView } from "../core/cluster-view.ts";
 import { describe } from "../core/describe.ts";
 import { KronError } from "../core/errors.ts";
 import { splitScopedId } from "../core/ids.ts";
@@ -30,7 +30,7 @@ import { readInput } from "./params.ts";
 import { pagesOf, walkTimers } from "./reads.ts";
 import type { MissingOnNode, MissingOnNodes, TaskView } from "./results.ts";
 import { sendEvents } from "./send-events.ts";
-import { compact, runtimeStatus, type ServedRuntime, shutdown } from "./served-runtime.ts";
+import { clusterOf, compact, runtimeStatus, type ServedRuntime, shutdown } from "./served-runtime.ts";
 import { sendStats } from "./stats-feed.ts";
 import { findWindow } from "./timer-window.ts";
 

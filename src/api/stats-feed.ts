@@ -4,7 +4,7 @@
  * timers a walk takes several seconds; `isWhole` is false until the first one is complete.
  */
 
-import type { ClusterView } from "../cluster/cluster-control.ts";
+import type { ClusterView } from "../core/cluster-view.ts";
 import { endStates } from "../core/outcome.ts";
 import { type TimerState, timerStates } from "../core/views.ts";
 import { stateOf } from "../engine/views.ts";

@@ -3,8 +3,10 @@
  * `Log`.
  */
 
+import type { ClusterView, NodeView } from "../core/cluster-view.ts";
 import { isKronError, KronError, type KronErrorCode, messageOf } from "../core/errors.ts";
 import type { Entry } from "../core/record.ts";
+import type { ClusterControl, RequestAnswer } from "../engine/cluster-control.ts";
 import { errorBody, readError, toKronError } from "../ipc/protocol.ts";
 import type { OpenedReplica } from "../journal/replica.ts";
 import type { Clock, Log, LogSink, Random } from "../ports.ts";
@@ -16,8 +18,7 @@ import { ReplicatedLog, type Roles } from "../raft/log/replicated-log.ts";
 import { type Credentials, checkKey } from "../raft/transport/handshake.ts";
 import { callNode, Transport } from "../raft/transport/transport.ts";
 import { askLeader } from "./ask-leader.ts";
-import type { NodeView } from "./cluster-control.ts";
-import { type ClusterControl, type ClusterView, clusterView, type RequestAnswer } from "./cluster-control.ts";
+import { clusterView } from "./cluster-control.ts";
 import { type ClusterSettings, credentialsOf, Membership } from "./membership.ts";
 import type { SnapshotOffers } from "./replace-state.ts";
 

@@ -1,15 +1,15 @@
 /** The log of a runtime in a cluster: the journal of its directory and, after `begin`, the other nodes. */
 
 import { KronError } from "../core/errors.ts";
+import type { ClusterControl } from "../engine/cluster-control.ts";
+import type { Beginning, RuntimeJournal } from "../history/runtime-journal.ts";
 import type { JournalOptions, LockedFiles } from "../journal/journal.ts";
 import { lockReplica, type OpenedReplica } from "../journal/replica.ts";
 import type { NodeIdentity } from "../journal/vote-file.ts";
 import { decodeMembers, encodeMembers, founderId, genesis, membersOf } from "../raft/log/members.ts";
-import type { ClusterControl } from "./cluster-control.ts";
 import { ClusterLog } from "./cluster-log.ts";
 import type { ClusterSettings, Membership } from "./membership.ts";
 import { fetchState, noteBehind, notePeers, type ReplaceContext, SnapshotOffers, whomToAsk } from "./replace-state.ts";
-import type { Beginning, RuntimeJournal } from "./runtime-journal.ts";
 
 const incarnationBytes = 16;
 

@@ -5,6 +5,7 @@
 
 import { join } from "node:path";
 import { isKronError, KronError } from "../core/errors.ts";
+import type { LockRuntimeJournal } from "../history/runtime-journal.ts";
 import { hex } from "../journal/base.ts";
 import { prepareDirectory } from "../journal/directory.ts";
 import { activeName, readSmallFile, replaceFile, sidecarName } from "../journal/files.ts";
@@ -28,7 +29,6 @@ import {
   replaceState,
   whomToAsk,
 } from "./replace-state.ts";
-import type { LockRuntimeJournal } from "./runtime-journal.ts";
 
 /**
  * Opens the log with `open`, once the node has joined and has its state. Rejects with errors of the other nodes and of

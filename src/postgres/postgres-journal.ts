@@ -3,9 +3,9 @@
  * lease. Other nodes need nothing from the directory of the runtime.
  */
 
-import type { Beginning, RuntimeJournal } from "../cluster/runtime-journal.ts";
 import { isKronError, KronError } from "../core/errors.ts";
 import { lostNumbersMax } from "../core/record.ts";
+import type { Beginning, RuntimeJournal } from "../history/runtime-journal.ts";
 import { prepareDirectory } from "../journal/directory.ts";
 import { removeIfThere } from "../journal/files.ts";
 import type { JournalOptions, LockedLog } from "../journal/journal.ts";

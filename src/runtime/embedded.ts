@@ -3,8 +3,6 @@
  * methods for users.
  */
 
-import type { ClusterControl } from "../cluster/cluster-control.ts";
-import { type LockRuntimeJournal, lockOwnJournal, type RuntimeJournal } from "../cluster/runtime-journal.ts";
 import type { KronSettings } from "../config/kron-options.ts";
 import { isFunction } from "../core/definition.ts";
 import type { HistorySource } from "../core/history.ts";
@@ -14,12 +12,14 @@ import type { State } from "../core/state/state.ts";
 import type { App } from "../engine/apps.ts";
 import type { Attempt } from "../engine/attempt.ts";
 import { killMsMax } from "../engine/attempt.ts";
+import type { ClusterControl } from "../engine/cluster-control.ts";
 import { Commands, type ScheduleResult } from "../engine/commands.ts";
 import { Engine } from "../engine/engine.ts";
 import type { EventSink } from "../engine/events.ts";
 import type { DataOrigin } from "../engine/inherited-hooks.ts";
 import type { Recurrences } from "../engine/recurrences.ts";
 import { GivenCallbacks, type Registration } from "../engine/registration.ts";
+import type { LockRuntimeJournal, RuntimeJournal } from "../history/runtime-journal.ts";
 import type { Replay } from "../journal/journal.ts";
 import { asOpenError } from "../journal/opening.ts";
 import type { JournalNotice } from "../journal/problems.ts";
@@ -42,6 +42,7 @@ import type { DirectoryNews } from "./guarded-directory.ts";
 import { keepingOutput } from "./keeping-output.ts";
 import { DirectoryOpening, type DirectorySettings, keepSnapshots, type OpenedDirectory } from "./open-directory.ts";
 import { directoryOrigin } from "./origin-file.ts";
+import { lockOwnJournal } from "./own-journal.ts";
 import type { OnApplied } from "./read-directory.ts";
 import type { NamedFunction } from "./runtime.ts";
 import { workCheck } from "./work-check.ts";

@@ -2,7 +2,7 @@
 
 import { methodNames, operations } from "../api/operations.ts";
 import type { ServedRuntime } from "../api/served-runtime.ts";
-import type { ClusterControl } from "../cluster/cluster-control.ts";
+import type { ClusterControl } from "../engine/cluster-control.ts";
 import type { IpcMethod } from "../ipc/methods.ts";
 import { IpcServer } from "../ipc/server.ts";
 import type { Logger, Random } from "../ports.ts";

@@ -5,7 +5,7 @@
  * A member that is missing is not known: nothing here is a guess, unless it says so.
  */
 
-import type { ClusterView } from "../../cluster/cluster-control.ts";
+import type { ClusterView } from "../../core/cluster-view.ts";
 import type { TimerDefinition } from "../../core/definition.ts";
 import type { RunOutcome } from "../../core/outcome.ts";
 import type { Pause } from "../../core/state/pauses.ts";

@@ -1,13 +1,14 @@
-/** The log under an engine, with its files: a journal for one process, or a node of a cluster. */
+/**
+ * What a runtime needs from its log, whether that's a local journal, a cluster node or PostgreSQL. It ties together the journal, snapshots
+ * and history, so it lives in the lowest layer that can see all three.
+ */
 
-import { lostNumbersMax } from "../core/record.ts";
-import type { State } from "../core/state/state.ts";
+import type { ClusterControl } from "../engine/cluster-control.ts";
 import type { Engine } from "../engine/engine.ts";
-import type { Archive } from "../history/archive.ts";
-import { type JournalOptions, type LockLog, lockJournal } from "../journal/journal.ts";
+import type { LockLog } from "../journal/journal.ts";
 import type { CheckpointedJournal, CheckpointKeeper } from "../snapshot/keeper.ts";
 import type { OpenedSnapshot } from "../snapshot/open-snapshot.ts";
-import type { ClusterControl } from "./cluster-control.ts";
+import type { Archive } from "./archive.ts";
 
 /** The parts that a log needs from its runtime. */
 export interface Beginning {
@@ -48,27 +49,3 @@ export interface RuntimeJournal extends CheckpointedJournal {
 
 /** Locks the log of a runtime. */
 export type LockRuntimeJournal = LockLog<RuntimeJournal>;
-
-/** Whether entries of runs that had begun may be lost: by a crash with `everysec`, or by a repair. */
-function mayLackEntries({ directory, disk, durability }: JournalOptions, { atMs, isRunning }: State): boolean {
-  if (isRunning && durability.kind === "everysec") return true;
-  return disk.list(directory).some((name) => Number(/^kron\.aof\.torn-(\d+)/.exec(name)?.[1]) > atMs);
-}
-
-/** The log of a single process. */
-export const lockOwnJournal: LockRuntimeJournal = (options) => {
-  const locked = lockJournal(options);
-  return {
-    ...locked,
-    recover: (base, replay) => {
-      const journal = locked.recover(base, replay);
-      const begin = async ({ engine, boot, lead }: Beginning): Promise<void> => {
-        const skipped = mayLackEntries(options, engine.data) ? lostNumbersMax : 0;
-        journal.start(engine.ledger);
-        engine.open({ log: journal, boot, skipped });
-        lead();
-      };
-      return Object.assign(journal, { begin });
-    },
-  };
-};
