@@ -1,9 +1,6 @@
 /**
- * The public API of a runtime. The work is done by an engine in this process, or by another process, such as a
- * supervisor, over a connection.
- *
- * Before the start, changes are kept in memory and become durable with it, and reads use the files: see
- * `before-start.ts`.
+ * The public API. `Kron` validates each call and passes it to `Lifecycle`, which routes it to the engine: in this process, or in another
+ * one over a connection. Before the start, changes are queued in memory and reads use the files (`runtime/before-start.ts`).
  */
 
 import { EventEmitter } from "node:events";
@@ -18,8 +15,7 @@ import {
   triggered,
   withFinished,
 } from "./api/finished.ts";
-import type { ImplementedName } from "./api/implementations.ts";
-import { type AnswerOf, type InputOf, type TimerChange, timerChanges } from "./api/operations.ts";
+import { type InputOf, type TimerChange, timerChanges } from "./api/operations.ts";
 import {
   type HistoryQuery,
   type PauseAllOptions,
@@ -41,20 +37,13 @@ import {
 } from "./api/params.ts";
 import type { PauseResult, RuntimeView } from "./api/results.ts";
 import { fillPage, readSearchQuery, type SearchQuery } from "./api/search-query.ts";
-import { checkKronOptions, type KronOptions, type KronSettings, ofConfiguration } from "./config/kron-options.ts";
+import { checkKronOptions, type KronOptions, type KronSettings } from "./config/kron-options.ts";
 import { takeCallback, type WorkChoice, withZone } from "./config/schedule-call.ts";
-import type { StoreSettings } from "./config/store-options.ts";
 import { describe } from "./core/describe.ts";
-import { isKronError, KronError } from "./core/errors.ts";
+import { isKronError } from "./core/errors.ts";
 import { lookupId, ofTenant, parseTimerId, splitScopedId, type Tenant, withName } from "./core/ids.ts";
 import { hasNoIds, type Job, type JobOptions, type TaskOptions } from "./core/options/job-options.ts";
-import {
-  defaultDrainMs,
-  type NetworkAddress,
-  optionError,
-  type RawOptions,
-  readOptions,
-} from "./core/options/option-reader.ts";
+import { optionError, type RawOptions, readOptions } from "./core/options/option-reader.ts";
 import type { PlainData, ScheduleOptions } from "./core/options/options.ts";
 import type { SchemaInput, SchemaOutput, StandardSchema } from "./core/payload.ts";
 import type { Pause } from "./core/state/pauses.ts";
@@ -64,46 +53,32 @@ import { EventHub } from "./engine/event-hub.ts";
 import { checkEventName } from "./engine/event-types.ts";
 import type { KronEvents } from "./engine/events.ts";
 import { Recurrences } from "./engine/recurrences.ts";
-import { isLikeEnqueuedJob, type Registration, readRegistration } from "./engine/registration.ts";
+import { type Registration, readRegistration } from "./engine/registration.ts";
 import type { RetryResult, RunCancelResult } from "./engine/run-commands.ts";
 import { withActiveTrace } from "./engine/tracing.ts";
 import type { Logger, ToDate } from "./ports.ts";
 import type { Callback } from "./runners/callback-context.ts";
-import type { Successor } from "./runtime/attached.ts";
-import { BeforeStart, type ChangeOf } from "./runtime/before-start.ts";
 import {
   checkCallback,
   readId,
   readShutdown,
-  readStart,
   readTrigger,
   type ShutdownOptions,
   type StartOptions,
-  type StartSettings,
   stopped,
-  stoppedEarly,
 } from "./runtime/call-arguments.ts";
-import { drain, OpenCalls } from "./runtime/drain.ts";
-import type { OnReplay } from "./runtime/embedded.ts";
-import { EmbeddedRuntime, type EmbeddedRuntimeParts } from "./runtime/embedded-runtime.ts";
-import { type CodePlace, callingPlace, openInPlace } from "./runtime/hot-reload.ts";
+import { Lifecycle } from "./runtime/lifecycle.ts";
 import { Outbox, type Transaction, type WithinTransaction } from "./runtime/outbox.ts";
-import type { Runtime, TimerCalls } from "./runtime/runtime.ts";
-import { refuseIfReserved } from "./runtime/service-files.ts";
+import type { Runtime } from "./runtime/runtime.ts";
 import { type Task, Tasks } from "./runtime/tasks.ts";
 import { FailureLog, ScheduleNotes } from "./runtime/warnings.ts";
-import { joinSupervision } from "./supervisor/supervision.ts";
 import { withCallerStacks, withStackOfCall } from "./system/caller-stack.ts";
 import { outsideRequests } from "./system/no-request.ts";
 import { lazily } from "./system/own-file.ts";
-import { endBySignals } from "./system/stop-signals.ts";
 import { toDate } from "./system/system.ts";
 import { systemZones } from "./system/zone-source.ts";
 
 export type { Callback, RunContext, RunLog } from "./runners/callback-context.ts";
-
-/** How often a start begins again because one of its changes got no answer. */
-const startRepeatsMax = 5;
 
 /** The methods whose first argument is the id of a timer. */
 const timerMethods = [
@@ -132,9 +107,6 @@ export type TenantTimers = {
 };
 
 const metricsCode = lazily(() => import("./api/metrics.ts"));
-
-/** Read when Kron is loaded, so that child processes do not count as the app itself. */
-const supervision = joinSupervision();
 
 /**
  * Starts a runtime as `start()` does, but lets no run begin before `ready` of the result is called. In between `kron runtime start` brings
@@ -166,32 +138,24 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
     Object.defineProperty(Kron.prototype, watchKey, {
       value(this: Kron): Watched {
         return {
-          ask: (name, input) => this.#ask((runtime) => runtime.ask(name, input)),
-          source: this.#settings.store === undefined ? this.#dataDir : "PostgreSQL",
+          ask: (name, input) => this.#lifecycle.call((runtime) => runtime.ask(name, input)),
+          source: this.#settings.store === undefined ? this.#lifecycle.dataDir : "PostgreSQL",
           logger: this.#settings.logger,
         };
       },
     });
     startPaused = async (kron, drainMs) => {
-      kron.#startsPaused = true;
-      kron.#settings = ofConfiguration(kron.#settings);
-      kron.#drainMs = drainMs;
+      kron.#lifecycle.configureAsService(drainMs);
       await kron.start();
       return {
-        ready: () => kron.#open().ready(),
-        ask: (name, input) => kron.#ask((runtime) => runtime.ask(name, input)),
+        ready: () => kron.#lifecycle.requireRuntime().ready(),
+        ask: (name, input) => kron.#lifecycle.call((runtime) => runtime.ask(name, input)),
       };
     };
   }
 
-  #settings: KronSettings;
+  readonly #lifecycle: Lifecycle;
   readonly #recurrences = new Recurrences(systemZones());
-  /** See `EngineOptions.declaredIds`. */
-  readonly #declaredIds = new Set<string>();
-  readonly #beforeStart = new BeforeStart(async () => {
-    const { FilesCopy } = await import("./runtime/files-engine.ts");
-    return new FilesCopy(readStart({}, this.#settings.dataDir, supervision).dataDir, this.#settings, this.#recurrences);
-  });
   readonly #events = new EventHub({
     has: (name, isUsual) => this.listenerCount(name) > 0 || (name === "run" && isUsual === false),
     emit: (name, event) => this.#emit(name, event),
@@ -200,41 +164,31 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
   readonly #outbox: Outbox | undefined;
   readonly #failures: FailureLog;
   readonly #notes: ScheduleNotes;
-  #phase: "new" | "starting" | "open" | "draining" | "closing" | "stopped" = "new";
-  #runtime: Runtime | undefined;
-  #dataDir: string | undefined;
-  /** Whether another process holds the directory. This one then waits, and takes over when that process has ended. */
-  #mayTakeOver = false;
-  /** Whether runs begin later than the start: see `startPaused`. All timers of such a runtime are declared by its configuration. */
-  #startsPaused = false;
-  #drainMs = (): number => defaultDrainMs;
-  #notesListeners = false;
-  #stopMetrics: (() => void) | undefined;
-  #closing: Promise<void> | undefined;
-  readonly #calls = new OpenCalls();
-  /** After a signal, whether the application still has to close its web servers. Its own call of `shutdown` ends this. */
-  #isLeftToApplication: (() => boolean) | undefined;
-  /** Aborted when a shutdown ends the current start. */
-  #givenUp = new AbortController();
-  /** The code that called `start`, by which a hot reload is recognised. */
-  #startedAt: CodePlace | undefined;
-  /** The current start. Calls wait for it, so that callers need not await `start()` first. */
-  #starting: Promise<void> | undefined;
-  /** The latest `start()`. If a shutdown ends it, it also waits for that. */
-  #started: Promise<void> | undefined;
 
   constructor(options: KronOptions = {}) {
     super();
     EventEmitter.prototype.on.call(this, "newListener", checkEventName);
+    let settings: KronSettings;
     try {
-      this.#settings = checkKronOptions(options);
+      settings = checkKronOptions(options);
     } catch (error) {
       throw withStackOfCall(error, Kron);
     }
-    this.#tasks = new Tasks(this.#settings, this.#recurrences);
-    this.#outbox = this.#openOutbox();
-    this.#failures = new FailureLog(this.#settings.logger);
-    this.#notes = new ScheduleNotes(this.#settings);
+    this.#tasks = new Tasks(settings, this.#recurrences);
+    this.#outbox = this.#createOutbox(settings);
+    this.#failures = new FailureLog(settings.logger);
+    this.#notes = new ScheduleNotes(settings);
+    this.#lifecycle = new Lifecycle(settings, {
+      owner: this,
+      recurrences: this.#recurrences,
+      events: this.#events,
+      tasks: this.#tasks,
+      outbox: this.#outbox,
+    });
+  }
+
+  get #settings(): KronSettings {
+    return this.#lifecycle.settings;
   }
 
   /**
@@ -269,7 +223,7 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
       const given = takeCallback(options, callback, this.#settings.middleware);
       const completed = withZone(given.options, this.#settings.timezone);
       this.#notes.noteZone(id, completed);
-      const isDeclared = this.#phase === "new" || this.#startsPaused;
+      const isDeclared = this.#lifecycle.isDeclaring;
       const { clock } = this.#settings;
       const read = readRegistration(id, completed, this.#recurrences, clock.nowMs(), isDeclared, clock.monotonicMs());
       const registration = withActiveTrace(ofTenant(tenant, read));
@@ -284,17 +238,11 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
   }
 
   #schedule(registration: Registration, callback: Callback | undefined): Promise<ScheduleResult> {
-    const { id } = registration;
-    if (this.#phase === "stopped") throw stopped();
-    if (registration.isDeclared === true && isLikeEnqueuedJob(registration.definition)) this.#declaredIds.add(id);
+    const { state } = this.#lifecycle;
+    if (state === "stopped") throw stopped();
     if (callback === undefined) this.#notes.noteTarget(registration);
-    else if (this.#phase === "open") this.#notes.noteCallback(registration);
-    // An engine in this process needs no count of open calls: it makes all requested changes before it closes.
-    if (this.#starting === undefined && this.#runtime instanceof EmbeddedRuntime)
-      return this.#runtime.schedule(registration, callback);
-    if (this.#phase !== "new") return this.#ask((runtime) => runtime.schedule(registration, callback));
-    this.#beforeStart.schedule(registration, callback);
-    return Promise.resolve({ timerId: id, action: "queued" });
+    else if (state === "open") this.#notes.noteCallback(registration);
+    return this.#lifecycle.schedule(registration, callback);
   }
 
   /**
@@ -318,7 +266,7 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
     callback: Callback<Payload, Result>,
   ): Task<Payload, Awaited<Result>>;
   task(name: string, ...given: readonly unknown[]): Task {
-    const task = this.#tasks.add(name, given, this.#runtime);
+    const task = this.#tasks.add(name, given, this.#lifecycle.runtime);
     return withCallerStacks<Task>({
       name: task,
       enqueue: (payload, options) => this.enqueue(task, payload, options),
@@ -350,20 +298,20 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
     return this.#enqueueOf(null, first, more);
   }
 
-  /** Does what `#ask` does, but is not async: thousands of calls may wait, and each garbage collection would copy their frames. */
+  /** Does what `Lifecycle.call` does, but is not async: thousands of calls may wait, and each garbage collection would copy their frames. */
   #enqueueOf(tenant: Tenant, first: string | readonly Job[], more: readonly unknown[]): Promise<Enqueued> {
     try {
       const jobs = this.#tasks.readJobs(first, more).map((job) => withActiveTrace(ofTenant(tenant, job)));
       const areIdsNew = hasNoIds(first, more[1]);
       const make = (): Promise<Enqueued> => {
-        const making = this.#open().enqueue(jobs, areIdsNew);
-        this.#calls.begin();
+        const making = this.#lifecycle.requireRuntime().enqueue(jobs, areIdsNew);
+        this.#lifecycle.calls.begin();
         return making.then<Enqueued, never>(
           typeof first === "string" ? this.#endOfJob : this.#endOfJobs,
           this.#endOfNone,
         );
       };
-      const ready = this.#tasks.checkAll(jobs)?.then(() => this.#starting) ?? this.#starting;
+      const ready = this.#tasks.checkAll(jobs)?.then(() => this.#lifecycle.starting) ?? this.#lifecycle.starting;
       return ready === undefined ? make() : ready.then(make);
     } catch (error) {
       return Promise.reject(error);
@@ -373,11 +321,11 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
   // These end a call of `#enqueueOf`. They are fields, so that a call needs no closures for them.
   readonly #endOfJob = (results: readonly ScheduleResult[]) => this.#endOfJobs(results)[0] as EnqueuedJob;
   readonly #endOfJobs = (results: readonly ScheduleResult[]): readonly EnqueuedJob[] => {
-    this.#calls.end();
+    this.#lifecycle.calls.end();
     return enqueued(results, (id, options) => this.finished(id, options));
   };
   readonly #endOfNone = (error: unknown): never => {
-    this.#calls.end();
+    this.#lifecycle.calls.end();
     throw error;
   };
 
@@ -405,7 +353,7 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
       run: (runId: string) => this.#runOf(tenant, runId),
       pauseAll: (options: PauseAllOptions = {}) => this.#changePause("all.pause", tenant, options),
       resumeAll: (options: ResumeAllOptions = {}) => this.#changePause("all.resume", tenant, options),
-      pauses: () => this.#read("pause.list", { tenant }),
+      pauses: () => this.#lifecycle.read("pause.list", { tenant }),
       cancelRun: (runId: string) => this.#changeRun("run.cancel", tenant, runId),
       retryRun: (runId: string) => this.#changeRun("run.retry", tenant, runId),
     };
@@ -426,18 +374,18 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
     throw optionError("outbox", "Expected the option outbox or store for within(), got neither", hint);
   }
 
-  #openOutbox(): Outbox | undefined {
-    const { outbox, store } = this.#settings;
+  #createOutbox(settings: KronSettings): Outbox | undefined {
+    const { outbox, store } = settings;
     if (outbox === undefined) return undefined;
     return new Outbox({
       outbox,
-      settings: this.#settings,
+      settings,
       tasks: this.#tasks,
       recurrences: this.#recurrences,
-      ask: (question) => this.#ask(question),
+      ask: (question) => this.#lifecycle.call(question),
       finished: (id, options) => this.finished(id, options),
-      starting: () => this.#starting,
-      isResponsible: () => store === undefined || this.#runtime?.hasEngine === true,
+      starting: () => this.#lifecycle.starting,
+      isResponsible: () => store === undefined || this.#lifecycle.runtime?.hasEngine === true,
     });
   }
 
@@ -452,13 +400,13 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
     const input = { id: readId(id), options: plainOptions(options), timezone: this.#settings.timezone };
     const mayBeRefused = this.#tasks.haveSchemas && (options.task !== undefined || options.payload !== undefined);
     if (mayBeRefused) await this.#checkPayload(id, input.options);
-    await this.#makeChange((runtime) => runtime.ask("timer.update", input), { kind: "one", id: input.id });
-    return ((await this.#read("timer.get", { id })) as TimerRow).timer;
+    await this.#lifecycle.change((runtime) => runtime.ask("timer.update", input), { kind: "one", id: input.id });
+    return ((await this.#lifecycle.read("timer.get", { id })) as TimerRow).timer;
   }
 
   /** Checks the payload that a timer would have with `options`, by the schema of its task. */
   async #checkPayload(id: string, options: RawOptions): Promise<void> {
-    const row = await this.#read("timer.get", { id: readId(id), orNull: true });
+    const row = await this.#lifecycle.read("timer.get", { id: readId(id), orNull: true });
     if (row === null) return;
     const { task = row.timer.options.task, payload = row.timer.payload } = options;
     if (typeof task !== "string") return;
@@ -510,12 +458,12 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
 
   async #changePause(name: "all.pause" | "all.resume", tenant: string | undefined, options: PauseAllOptions) {
     const input = { ...readPauseCall(name, options), tenant };
-    return this.#makeChange((runtime) => runtime.ask(name, input), { kind: "many" });
+    return this.#lifecycle.change((runtime) => runtime.ask(name, input), { kind: "many" });
   }
 
   /** The pauses of everything and of tenants that are in effect. */
   async pauses(): Promise<readonly Pause[]> {
-    return this.#read("pause.list", {});
+    return this.#lifecycle.read("pause.list", {});
   }
 
   /**
@@ -531,7 +479,7 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
     // Read now: during a start the call waits, and the caller may change the object meanwhile.
     const { payload, by } = readTrigger(options);
     if (payload !== undefined && this.#tasks.haveSchemas) await this.#checkPayload(id, { payload });
-    const run = await this.#ask((runtime) =>
+    const run = await this.#lifecycle.call((runtime) =>
       runtime.ask("timer.trigger", withActiveTrace({ id: readId(id), payload, by })),
     );
     return triggered(run, (...asked) => this.finished(...asked)) as TriggeredRun<Result>;
@@ -546,7 +494,7 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
    */
   async finished<Result = unknown>(id: string, options: FinishedOptions = {}): Promise<RunResult<Result>> {
     // A shutdown does not wait for this call, as the run may begin only after the next start.
-    const end = await this.#ask((runtime) => runtime.finished(readId(id), readFinished(options)), null);
+    const end = await this.#lifecycle.call((runtime) => runtime.finished(readId(id), readFinished(options)), null);
     return end as RunResult<Result>;
   }
 
@@ -566,7 +514,7 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
    * @throws `KRON_TIMER_NOT_FOUND`, `KRON_TIMER_STATE`
    */
   async retry(id: string): Promise<RetryResult> {
-    return this.#ask((runtime) => runtime.ask("timer.retry", { id: readId(id) }));
+    return this.#lifecycle.call((runtime) => runtime.ask("timer.retry", { id: readId(id) }));
   }
 
   /**
@@ -584,9 +532,9 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
   async #changeSelectionOf(tenant: Tenant, action: unknown, selection: unknown, options: unknown = {}) {
     const input = { ...readSelection(action, selection, options), tenant: tenant ?? "" };
     // As for one timer, a run can only be made after the start.
-    if (this.#phase === "new" && action !== "trigger" && action !== "retry")
-      return this.#beforeStart.changeSelection(input);
-    return this.#ask((runtime) => runtime.ask("selection.change", input));
+    if (this.#lifecycle.state === "new" && action !== "trigger" && action !== "retry")
+      return this.#lifecycle.beforeStart.changeSelection(input);
+    return this.#lifecycle.call((runtime) => runtime.ask("selection.change", input));
   }
 
   /**
@@ -600,7 +548,7 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
 
   async #changeRun<Name extends "run.cancel" | "run.retry">(name: Name, tenant: string | undefined, runId: string) {
     const input = { runId: readRunId(runId), tenant } as InputOf<Name>;
-    return withName(await this.#ask((runtime) => runtime.ask(name, input)));
+    return withName(await this.#lifecycle.call((runtime) => runtime.ask(name, input)));
   }
 
   /**
@@ -615,7 +563,7 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
   async #runsOf(tenant: Tenant, filter: RunsFilter): Promise<RunView[]> {
     const { timerId, state } = readFilter("run.list", filter);
     const id = timerId && (lookupId(tenant, timerId) ?? "");
-    return this.#read("run.list", { timerId: id, state, tenant: tenant ?? "" });
+    return this.#lifecycle.read("run.list", { timerId: id, state, tenant: tenant ?? "" });
   }
 
   /** A run that has not ended, or undefined. */
@@ -624,15 +572,15 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
   }
 
   async #runOf(tenant: string | undefined, runId: string): Promise<RunView | undefined> {
-    return (await this.#read("run.status", { runId: readRunId(runId), tenant })) ?? undefined;
+    return (await this.#lifecycle.read("run.status", { runId: readRunId(runId), tenant })) ?? undefined;
   }
 
   /** A timer, or undefined if there is none with this id. */
   async status(id: string): Promise<TimerView | undefined> {
-    const read = () => this.#read("timer.get", { id: readId(id), orNull: true });
+    const read = () => this.#lifecycle.read("timer.get", { id: readId(id), orNull: true });
     const found = await read();
     if (found !== null || this.#outbox === undefined) return found?.timer;
-    // The timer may be in the outbox, as in #ask.
+    // The timer may be in the outbox, as in `Lifecycle.call`.
     const failure = await this.#outbox.takeOver();
     const row = await read();
     if (row === null && isKronError(failure)) throw failure;
@@ -645,7 +593,10 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
   }
 
   async #listOf(tenant: Tenant, filter: TimersFilter): Promise<TimerView[]> {
-    const rows = await this.#read("timer.list", { ...readFilter("timer.list", filter), tenant: tenant ?? "" });
+    const rows = await this.#lifecycle.read("timer.list", {
+      ...readFilter("timer.list", filter),
+      tenant: tenant ?? "",
+    });
     return rows.map(({ timer }) => timer);
   }
 
@@ -659,12 +610,12 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
 
   async #searchOf(tenant: Tenant, query: string | SearchQuery): Promise<SearchPage> {
     const input = { ...readSearchQuery(query, this.#settings.timezone), tenant: tenant ?? "" };
-    return fillPage((part) => this.#read("search", part), input);
+    return fillPage((part) => this.#lifecycle.read("search", part), input);
   }
 
   /** Finished occurrences of a timer, newest first. Rejects with `KRON_TIMER_NOT_FOUND`. */
   async history(id: string, query: HistoryQuery = {}): Promise<HistoryEntry[]> {
-    return this.#read("timer.history", readHistoryQuery(readId(id), query));
+    return this.#lifecycle.read("timer.history", readHistoryQuery(readId(id), query));
   }
 
   /**
@@ -672,25 +623,17 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
    * see the option `checkpoint`. Rejects with the error that prevented it.
    */
   async checkpoint(): Promise<void> {
-    await this.#ask((runtime) => runtime.checkpoint());
+    await this.#lifecycle.call((runtime) => runtime.checkpoint());
   }
 
   /** The next `count` (default 10, at most 10,000) due times. Rejects with `KRON_TIMER_NOT_FOUND`. */
   async nextRuns(id: string, count = 10): Promise<ReturnType<ToDate>[]> {
-    return (await this.#read("timer.next", { id: readId(id), count })).map(toDate);
+    return (await this.#lifecycle.read("timer.next", { id: readId(id), count })).map(toDate);
   }
 
   /** The state of the runtime. */
   get state(): RuntimeView["state"] {
-    if (this.#runtime?.isFailed === true) return "failed";
-    switch (this.#phase) {
-      case "open":
-        return "running";
-      case "closing":
-        return "draining";
-      default:
-        return this.#phase;
-    }
+    return this.#lifecycle.publicState;
   }
 
   /**
@@ -699,9 +642,16 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
    */
   async runtime(): Promise<RuntimeView> {
     const { concurrency } = this.#settings;
-    const none = { timers: this.#beforeStart.timerCount, running: 0, concurrency, waiting: 0, due: 0, abandoned: 0 };
-    const figures = (await this.#runtime?.figures()) ?? { ...none, isWritable: false };
-    return { state: this.state, dataDir: this.#dataDir, ...figures };
+    const none = {
+      timers: this.#lifecycle.beforeStart.timerCount,
+      running: 0,
+      concurrency,
+      waiting: 0,
+      due: 0,
+      abandoned: 0,
+    };
+    const figures = (await this.#lifecycle.runtime?.figures()) ?? { ...none, isWritable: false };
+    return { state: this.state, dataDir: this.#lifecycle.dataDir, ...figures };
   }
 
   /**
@@ -714,18 +664,14 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
       readOptions(options, "the options of metrics()", "", new Set(["maxTimers"])),
     );
     const { metricsText, roleMetrics } = await metricsCode();
-    const metrics = await this.#ask((runtime) => runtime.ask("runtime.metrics", input));
+    const metrics = await this.#lifecycle.call((runtime) => runtime.ask("runtime.metrics", input));
     const isWritable = metrics.every(
       ({ name, samples }) => name !== "kron_journal_writable" || samples[0]?.value === 1,
     );
-    return metricsText([...roleMetrics(this.state === "running" && isWritable, this.#open().hasEngine), ...metrics]);
-  }
-
-  async #serveMetrics(address: NetworkAddress): Promise<void> {
-    const { serveMetrics } = await import("./runtime/metrics-address.ts");
-    this.#stopMetrics = await serveMetrics(address, (options) => this.metrics(options), this.#settings.logger);
-    // The counters begin before the first run.
-    await this.#open().ask("runtime.metrics", { maxTimers: 0 });
+    return metricsText([
+      ...roleMetrics(this.state === "running" && isWritable, this.#lifecycle.requireRuntime().hasEngine),
+      ...metrics,
+    ]);
   }
 
   /**
@@ -738,73 +684,7 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
    * `KRON_SNAPSHOT_CORRUPT`, `KRON_UNREACHABLE`
    */
   async start(options: StartOptions = {}): Promise<void> {
-    if (this.#phase !== "starting" && this.#phase !== "open") this.#started = this.#startOnce(options);
-    return this.#started;
-  }
-
-  async #startOnce(options: StartOptions): Promise<void> {
-    if (this.#phase !== "new") {
-      throw new KronError("KRON_ALREADY_STARTED", `This runtime cannot be started again: it is ${this.state}`, {
-        hint: "Create another one with new Kron()",
-      });
-    }
-    const how = readStart(options, this.#settings.dataDir, supervision);
-    this.#startedAt = callingPlace(this.start);
-    this.#givenUp = new AbortController();
-    this.#phase = "starting";
-    this.#starting = this.#start(how);
-    const onSignal = (isLeftToOthers: () => boolean): void => {
-      this.#isLeftToApplication = isLeftToOthers;
-    };
-    const ended = how.signals ? endBySignals(this, this.#starting, this.#settings.logger, onSignal) : undefined;
-    try {
-      await this.#starting;
-    } finally {
-      this.#starting = undefined;
-      this.#beforeStart.endStart(this.#runtime !== undefined);
-      // The application should not continue, or report an error, when a signal ends the process.
-      await ended?.();
-      // An error before the end of the shutdown could end the process too early.
-      if (this.#isStopped) await this.shutdown().catch(() => undefined);
-    }
-    if (this.#isStopped) throw stoppedEarly();
-  }
-
-  /** Whether there was a shutdown since the start began. */
-  get #isStopped(): boolean {
-    return this.#closing !== undefined || this.#givenUp.signal.aborted;
-  }
-
-  async #start(how: StartSettings, repeatsLeft = startRepeatsMax): Promise<void> {
-    let hasJoined = false;
-    try {
-      this.#dataDir = how.dataDir;
-      if (this.#settings.store !== undefined) this.#runtime = await this.#share(this.#settings.store);
-      else this.#runtime = how.attaches ? await this.#join(how.dataDir) : await this.#embed(how.dataDir);
-      this.#phase = "open";
-      hasJoined = how.attaches && this.#mayTakeOver;
-      this.#tasks.giveTo(this.#runtime);
-      if (this.#outbox !== undefined) await this.#outbox.open();
-      if (this.#settings.metrics !== undefined) await this.#serveMetrics(this.#settings.metrics);
-      await this.#beforeStart.carryOut(this.#runtime);
-      if (!this.#startsPaused && !this.#isStopped) await this.#runtime.ready();
-      if (!this.#isStopped) this.#outbox?.begin();
-    } catch (error) {
-      // The changes that got no answer are made again.
-      const isRepeated = isKronError(error, "KRON_OUTCOME_UNKNOWN") && repeatsLeft > 0;
-      // It is loaded first, as a shutdown has no effect in the phase "new".
-      const joining = hasJoined || isRepeated ? await import("./runtime/join-or-hold.ts") : undefined;
-      // A shutdown closes what was opened.
-      if (this.#closing === undefined) await this.#abandonStart();
-      // With another error, an application might start again.
-      if (this.#isStopped) throw stoppedEarly(error);
-      if (isKronError(error, "KRON_DIR_LOCKED")) this.#mayTakeOver = true;
-      if (joining === undefined || !(isRepeated || joining.isAway(error))) throw error;
-      // The other process has ended meanwhile, as in a deployment. This one joins its successor, or takes its place.
-      this.#phase = "starting";
-      await joining.pauseBeforeJoining(this.#givenUp.signal);
-      await this.#start(how, isRepeated ? repeatsLeft - 1 : repeatsLeft);
-    }
+    await this.#lifecycle.start(options);
   }
 
   /**
@@ -814,18 +694,7 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
    * again. A callback or a request must not wait for it, as it waits for them.
    */
   async shutdown(options: ShutdownOptions = {}): Promise<void> {
-    const drainMs = readShutdown(options);
-    this.#isLeftToApplication = undefined;
-    // When the start fails, there is nothing to close.
-    if (this.#phase === "starting") {
-      this.#givenUp.abort();
-      await this.#starting?.catch(() => undefined);
-    }
-    if (this.#phase === "open") {
-      this.#phase = "draining";
-      this.#closing = this.#close(drainMs);
-    }
-    await this.#closing;
+    await this.#lifecycle.shutdown(readShutdown(options));
   }
 
   /** Calls `shutdown()` at the end of an `await using` block. */
@@ -833,172 +702,10 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
     await this.shutdown();
   }
 
-  async #embed(dataDir: string, successor?: Successor, onReplay?: OnReplay): Promise<EmbeddedRuntime> {
-    // `kron runtime start` is a service itself.
-    if (!this.#startsPaused) refuseIfReserved(dataDir);
-    return openInPlace(dataDir, { place: this.#startedAt, runtime: this }, () =>
-      EmbeddedRuntime.open(dataDir, { ...this.#parts(), successor, onReplay }),
-    );
-  }
-
-  #parts(): EmbeddedRuntimeParts {
-    return {
-      settings: this.#settings,
-      recurrences: this.#recurrences,
-      declaredIds: this.#declaredIds,
-      events: this.#events,
-      phase: () => this.state,
-      drainMs: () => this.#drainMs(),
-      shutdown: (ms: number) => this.#shutdownFromOutside(ms),
-    };
-  }
-
-  async #share(store: StoreSettings): Promise<Runtime> {
-    if (supervision !== undefined) {
-      const message = "The option store cannot be used under kron supervise, which keeps timers in files";
-      throw optionError("store", message, "Leave out store, or keep the application alive with systemd or the like");
-    }
-    const { StoreRuntime } = await import("./runtime/store-runtime.ts");
-    const runtime = await StoreRuntime.open(store, this.#parts(), this.#givenUp.signal);
-    this.#dataDir = runtime.directory;
-    this.#noteListeners();
-    return runtime;
-  }
-
-  async #join(dataDir: string): Promise<Runtime> {
-    if (!this.#mayTakeOver) return this.#attach(dataDir);
-    const { joinOrHold } = await import("./runtime/join-or-hold.ts");
-    const ways = { join: () => this.#attach(dataDir), hold: () => this.#embed(dataDir) };
-    return joinOrHold(ways, this.#givenUp.signal);
-  }
-
-  async #attach(dataDir: string): Promise<Runtime> {
-    const [{ Attached }, { AttachedEvents }] = await Promise.all([
-      import("./runtime/attached.ts"),
-      import("./runtime/attached-events.ts"),
-    ]);
-    const remoteEvents = AttachedEvents.withLog(this.#events, this.#settings.logger, { dataDir });
-    const runtime = await Attached.open(dataDir, {
-      settings: this.#settings,
-      events: this.#events,
-      remoteEvents,
-      supervision,
-      takeOver: this.#mayTakeOver
-        ? async (successor) => this.#takeOver(await this.#embed(dataDir, successor, remoteEvents.onReplay), successor)
-        : undefined,
-    });
-    this.#noteListeners();
-    return runtime;
-  }
-
-  #noteListeners(): void {
-    if (this.#notesListeners) return;
-    this.#notesListeners = true;
-    const note = (): void => queueMicrotask(() => this.#runtime?.noteListeners());
-    for (const name of ["newListener", "removeListener"]) EventEmitter.prototype.on.call(this, name, note);
-  }
-
-  async #takeOver(runtime: EmbeddedRuntime, successor: Successor): Promise<Runtime> {
-    if (this.#phase !== "open" && this.#phase !== "draining") {
-      // This process shuts down, and has opened the directory only to record its last ends.
-      await runtime.leave();
-      return runtime;
-    }
-    await runtime.register(successor.callbacks);
-    this.#tasks.giveTo(runtime);
-    this.#runtime = runtime;
-    this.#settings.logger.warn(
-      { dataDir: this.#dataDir },
-      "The process that ran the timers has ended, so this one runs them now",
-    );
-    // The shutdown already waits for the runs, which began before this runtime.
-    if (this.#phase === "open") await runtime.ready();
-    else void runtime.drain();
-    return runtime;
-  }
-
-  #shutdownFromOutside(drainMs: number): void {
-    if (this.#phase !== "open") return;
-    const { clock, logger } = this.#settings;
-    this.#events.emit("shutdown", { atMs: clock.nowMs(), drainMs });
-    this.shutdown({ drain: drainMs }).catch((error: unknown) => {
-      logger.warn({ err: error }, "The requested shutdown failed");
-    });
-  }
-
-  /** Scheduled timers stay queued for a later start. */
-  async #abandonStart(): Promise<void> {
-    this.#phase = "starting";
-    this.#stopMetrics?.();
-    try {
-      if (this.#outbox !== undefined) await this.#outbox.end();
-      await this.#runtime?.closeNow();
-    } catch (error) {
-      this.#settings.logger.error({ err: error }, "The runtime could not be closed properly");
-    }
-    this.#runtime = undefined;
-    this.#phase = "new";
-  }
-
-  async #close(drainMs: number): Promise<void> {
-    try {
-      const leftMs = await drain(this.#open(), drainMs, {
-        ...this.#settings,
-        calls: this.#calls,
-        awaitsServers: () => this.#isLeftToApplication?.() === true,
-      });
-      await this.#outbox?.end();
-      this.#phase = "closing";
-      // This process may have taken over meanwhile.
-      await this.#open().close(leftMs);
-    } finally {
-      this.#stopMetrics?.();
-      this.#phase = "stopped";
-    }
-  }
-
   /** Makes a change of one timer, also before the start. */
   #change(name: TimerChange, id: string, options: object = {}): Promise<ChangeResult> {
     const input = readCall(name, readId(id), options);
-    return this.#makeChange((runtime) => runtime.ask(name, input), { kind: "one", id: readId(id) });
-  }
-
-  #makeChange<Result>(make: (runtime: TimerCalls) => Promise<Result>, of: ChangeOf): Promise<Result> {
-    return this.#phase === "new" ? this.#beforeStart.change(make, of) : this.#ask(make);
-  }
-
-  /** Makes a read, also before the start. */
-  #read<Name extends ImplementedName>(name: Name, input: InputOf<Name>): Promise<AnswerOf<Name>> {
-    const question = (runtime: TimerCalls) => runtime.ask(name, input);
-    return this.#phase === "new" ? this.#beforeStart.ask(question) : this.#ask(question);
-  }
-
-  /** Makes a call to the runtime. During the start, the call waits for its end. A shutdown waits for `calls`. */
-  async #ask<Answer>(
-    question: (runtime: Runtime) => Promise<Answer>,
-    calls: OpenCalls | null = this.#calls,
-  ): Promise<Answer> {
-    if (this.#starting !== undefined) await this.#starting;
-    calls?.begin();
-    try {
-      return await question(this.#open());
-    } catch (error) {
-      if (this.#outbox === undefined || !isKronError(error, "KRON_TIMER_NOT_FOUND")) throw error;
-      // The timer may be in the outbox, as its transaction has just committed.
-      const failure = await this.#outbox.takeOver();
-      return await question(this.#open()).catch((again: unknown) => {
-        // It may still be there, as when the disk is full.
-        throw isKronError(again, "KRON_TIMER_NOT_FOUND") && isKronError(failure) ? failure : again;
-      });
-    } finally {
-      calls?.end();
-    }
-  }
-
-  #open(): Runtime {
-    if (this.#phase === "stopped") throw stopped();
-    if (this.#runtime !== undefined) return this.#runtime;
-    throw new KronError("KRON_NOT_STARTED", "The runtime has not been started", { hint: "await kron.start() first" });
+    return this.#lifecycle.change((runtime) => runtime.ask(name, input), { kind: "one", id: readId(id) });
   }
 
   /** Emits an event. Errors and failures without a listener are logged; other events are not. */

@@ -1,0 +1,122 @@
+/**
+ * The lifecycle of a `Kron` instance, as a table of states and events. Each cell holds the next state and, optionally, an action for
+ * `Lifecycle` to take.
+ *
+ * ```
+ *         start              opened          shutdown             drained            closed
+ *   new ─────────▶ starting ────────▶ open ──────────▶ draining ─────────▶ closing ────────▶ stopped
+ *       ◀─────────          ◀────────
+ *         giveUp           startFailed
+ * ```
+ */
+
+/** The states of a `Kron` instance. */
+export type LifecycleState =
+  /** Changes are queued in memory, and reads use the files. */
+  | "new"
+  /** Opening a runtime, or cleaning up after an attempt that failed. */
+  | "starting"
+  /** It has a runtime. `start()` may still be applying the queued changes. */
+  | "open"
+  /** No new runs start in this process, but calls still work. */
+  | "draining"
+  /** Stopping the remaining runs and closing the runtime. */
+  | "closing"
+  | "stopped";
+
+/** What can happen to a `Kron` instance. */
+export type LifecycleEvent =
+  | "start"
+  | "opened"
+  /** One attempt to start has failed. Another may follow. */
+  | "startFailed"
+  /** No further attempt follows. */
+  | "giveUp"
+  /** The process we were attached to has exited, and this one has opened the data directory in its place. */
+  | "takeOver"
+  | "shutdown"
+  | "drained"
+  | "closed";
+
+/** What `Lifecycle` does in response to an event. */
+export type LifecycleAction =
+  | "open"
+  /** Throws `KRON_ALREADY_STARTED`. */
+  | "reject"
+  /** Closes whatever the failed attempt opened. Queued changes are retained for the next one. */
+  | "cleanUp"
+  /** Aborts the start and waits for it to settle, then repeats the event. */
+  | "abortStart"
+  /** Switches to the new runtime. */
+  | "adopt"
+  /** Closes the new runtime again. It was only needed to record this process's last results. */
+  | "leave"
+  /** Drains the runtime, then closes it. */
+  | "close";
+
+type Row = Readonly<Record<LifecycleEvent, readonly [state: LifecycleState, action?: LifecycleAction]>>;
+
+/** What each event does in each state. */
+export const lifecycleTable: Readonly<Record<LifecycleState, Row>> = {
+  new: {
+    start: ["starting", "open"],
+    opened: ["new"],
+    startFailed: ["new"],
+    giveUp: ["new"],
+    takeOver: ["new", "leave"],
+    shutdown: ["new"],
+    drained: ["new"],
+    closed: ["new"],
+  },
+  starting: {
+    start: ["starting"],
+    opened: ["open"],
+    startFailed: ["starting", "cleanUp"],
+    giveUp: ["new"],
+    takeOver: ["starting", "leave"],
+    shutdown: ["starting", "abortStart"],
+    drained: ["starting"],
+    closed: ["starting"],
+  },
+  open: {
+    start: ["open"],
+    opened: ["open"],
+    startFailed: ["starting", "cleanUp"],
+    giveUp: ["open"],
+    takeOver: ["open", "adopt"],
+    shutdown: ["draining", "close"],
+    drained: ["open"],
+    closed: ["open"],
+  },
+  draining: {
+    start: ["draining", "reject"],
+    opened: ["draining"],
+    // The shutdown closes the runtime, so there is nothing to clean up.
+    startFailed: ["draining"],
+    giveUp: ["draining"],
+    takeOver: ["draining", "adopt"],
+    shutdown: ["draining"],
+    drained: ["closing"],
+    closed: ["stopped"],
+  },
+  closing: {
+    start: ["closing", "reject"],
+    opened: ["closing"],
+    startFailed: ["closing"],
+    giveUp: ["closing"],
+    takeOver: ["closing", "leave"],
+    shutdown: ["closing"],
+    drained: ["closing"],
+    closed: ["stopped"],
+  },
+  stopped: {
+    start: ["stopped", "reject"],
+    opened: ["stopped"],
+    startFailed: ["stopped"],
+    giveUp: ["stopped"],
+    takeOver: ["stopped", "leave"],
+    shutdown: ["stopped"],
+    drained: ["stopped"],
+    closed: ["stopped"],
+  },
+};

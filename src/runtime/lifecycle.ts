@@ -1,0 +1,437 @@
+/**
+ * Starts and stops the runtime behind a `Kron` instance, and routes calls to it. `lifecycle-table.ts` has the state transitions.
+ *
+ * A start opens the data directory in this process, attaches to the process that holds it, or joins a PostgreSQL store. If it finds the
+ * directory locked, a later start with `attach` makes this process a standby, which takes over when the holder exits.
+ */
+
+import { EventEmitter } from "node:events";
+import type { ImplementedName } from "../api/implementations.ts";
+import type { AnswerOf, InputOf } from "../api/operations.ts";
+import type { RuntimeView } from "../api/results.ts";
+import { type KronSettings, ofConfiguration } from "../config/kron-options.ts";
+import type { StoreSettings } from "../config/store-options.ts";
+import { isKronError, KronError } from "../core/errors.ts";
+import { defaultDrainMs, type NetworkAddress, optionError } from "../core/options/option-reader.ts";
+import type { ScheduleResult } from "../engine/commands.ts";
+import type { EventHub } from "../engine/event-hub.ts";
+import type { KronEvents } from "../engine/events.ts";
+import type { Recurrences } from "../engine/recurrences.ts";
+import { isLikeEnqueuedJob, type Registration } from "../engine/registration.ts";
+import type { Callback } from "../runners/callback-context.ts";
+import { joinSupervision } from "../supervisor/supervision.ts";
+import { endBySignals } from "../system/stop-signals.ts";
+import type { Successor } from "./attached.ts";
+import { BeforeStart, type ChangeOf } from "./before-start.ts";
+import {
+  readStart,
+  type ShutdownOptions,
+  type StartOptions,
+  type StartSettings,
+  stopped,
+  stoppedEarly,
+} from "./call-arguments.ts";
+import { drain, OpenCalls } from "./drain.ts";
+import type { OnReplay } from "./embedded.ts";
+import { EmbeddedRuntime, type EmbeddedRuntimeParts } from "./embedded-runtime.ts";
+import { type CodePlace, callingPlace, openInPlace } from "./hot-reload.ts";
+import { type LifecycleAction, type LifecycleEvent, type LifecycleState, lifecycleTable } from "./lifecycle-table.ts";
+import type { Outbox } from "./outbox.ts";
+import type { Runtime, TimerCalls } from "./runtime.ts";
+import { refuseIfReserved } from "./service-files.ts";
+import type { Tasks } from "./tasks.ts";
+
+/** How often a start is retried because the outcome of a queued change is unknown. */
+const maxStartRetries = 5;
+
+/** Read when Kron is loaded, so that child processes aren't mistaken for the supervised app. */
+const supervision = joinSupervision();
+
+/** The `Kron` instance. Signal handlers, hot reloads and the metrics endpoint go through its public methods. */
+interface Owner extends EventEmitter<KronEvents> {
+  start(options?: StartOptions): Promise<void>;
+  shutdown(options?: ShutdownOptions): Promise<void>;
+  runtime(): Promise<RuntimeView>;
+  metrics(options?: { readonly maxTimers?: number | undefined }): Promise<string>;
+}
+
+/** What `Lifecycle` shares with its `Kron` instance. */
+export interface LifecycleDeps {
+  readonly owner: Owner;
+  readonly recurrences: Recurrences;
+  readonly events: EventHub;
+  readonly tasks: Tasks;
+  readonly outbox: Outbox | undefined;
+}
+
+/** Owns the current runtime, which changes when this process takes over from another. */
+export class Lifecycle {
+  /** Calls that a shutdown waits for. */
+  readonly calls = new OpenCalls();
+  readonly beforeStart = new BeforeStart(async () => {
+    const { FilesCopy } = await import("./files-engine.ts");
+    const { dataDir } = readStart({}, this.#settings.dataDir, supervision);
+    return new FilesCopy(dataDir, this.#settings, this.#deps.recurrences);
+  });
+  readonly #deps: LifecycleDeps;
+  /** See `EngineOptions.declaredIds`. */
+  readonly #declaredIds = new Set<string>();
+  #settings: KronSettings;
+  #state: LifecycleState = "new";
+  #runtime: Runtime | undefined;
+  #dataDir: string | undefined;
+  /** Set once a start has found the directory locked by another process. */
+  #canTakeOver = false;
+  #isService = false;
+  #drainMs = (): number => defaultDrainMs;
+  #isForwardingListeners = false;
+  #stopMetrics: (() => void) | undefined;
+  /** After a signal, whether the application has yet to close its web servers. Cleared when it calls `shutdown` itself. */
+  #isLeftToApplication: (() => boolean) | undefined;
+  /** Where `start()` was called, which is how a hot reload is recognized. */
+  #startedAt: CodePlace | undefined;
+  #startAbort = new AbortController();
+  #starting: Promise<void> | undefined;
+  /** The result of the latest `start()`. Unlike `#starting`, it also waits for a shutdown that interrupted the start. */
+  #started: Promise<void> | undefined;
+  #closing: Promise<void> | undefined;
+
+  constructor(settings: KronSettings, deps: LifecycleDeps) {
+    this.#settings = settings;
+    this.#deps = deps;
+  }
+
+  get settings(): KronSettings {
+    return this.#settings;
+  }
+
+  get state(): LifecycleState {
+    return this.#state;
+  }
+
+  /** The value of `kron.state`. */
+  get publicState(): RuntimeView["state"] {
+    if (this.#runtime?.isFailed === true) return "failed";
+    if (this.#state === "open") return "running";
+    return this.#state === "closing" ? "draining" : this.#state;
+  }
+
+  get runtime(): Runtime | undefined {
+    return this.#runtime;
+  }
+
+  get dataDir(): string | undefined {
+    return this.#dataDir;
+  }
+
+  /** The start in progress, if any. Calls wait for it, so callers don't have to await `start()` first. */
+  get starting(): Promise<void> | undefined {
+    return this.#starting;
+  }
+
+  /** Whether a timer that is scheduled now counts as a declaration rather than a request. */
+  get isDeclaring(): boolean {
+    return this.#state === "new" || this.#isService;
+  }
+
+  /** Throws `KRON_NOT_STARTED` or `KRON_STOPPED` if there is no runtime to call. */
+  requireRuntime(): Runtime {
+    if (this.#state === "stopped") throw stopped();
+    if (this.#runtime !== undefined) return this.#runtime;
+    throw new KronError("KRON_NOT_STARTED", "The runtime has not been started", { hint: "await kron.start() first" });
+  }
+
+  /** Calls the runtime, after waiting for a start in progress. With `calls: null`, a shutdown doesn't wait for the call. */
+  async call<Result>(
+    request: (runtime: Runtime) => Promise<Result>,
+    calls: OpenCalls | null = this.calls,
+  ): Promise<Result> {
+    if (this.#starting !== undefined) await this.#starting;
+    calls?.begin();
+    try {
+      return await request(this.requireRuntime());
+    } catch (error) {
+      const { outbox } = this.#deps;
+      if (outbox === undefined || !isKronError(error, "KRON_TIMER_NOT_FOUND")) throw error;
+      // If its transaction has only just committed, the timer may still be in the outbox.
+      const failure = await outbox.takeOver();
+      return await request(this.requireRuntime()).catch((again: unknown) => {
+        // It may be stuck there, for example because the disk is full.
+        throw isKronError(again, "KRON_TIMER_NOT_FOUND") && isKronError(failure) ? failure : again;
+      });
+    } finally {
+      calls?.end();
+    }
+  }
+
+  /** Like `call`, but reads from the files before the start. */
+  read<Name extends ImplementedName>(name: Name, input: InputOf<Name>): Promise<AnswerOf<Name>> {
+    const query = (runtime: TimerCalls) => runtime.ask(name, input);
+    return this.#state === "new" ? this.beforeStart.ask(query) : this.call(query);
+  }
+
+  /** Like `call`, but queues the change before the start. */
+  change<Result>(request: (runtime: TimerCalls) => Promise<Result>, scope: ChangeOf): Promise<Result> {
+    return this.#state === "new" ? this.beforeStart.change(request, scope) : this.call(request);
+  }
+
+  /** Schedules a timer, or queues it before the start. */
+  schedule(registration: Registration, callback: Callback | undefined): Promise<ScheduleResult> {
+    const { id } = registration;
+    if (registration.isDeclared === true && isLikeEnqueuedJob(registration.definition)) this.#declaredIds.add(id);
+    // A local engine applies all pending changes before it closes, so the call doesn't need to be counted.
+    if (this.#starting === undefined && this.#runtime instanceof EmbeddedRuntime)
+      return this.#runtime.schedule(registration, callback);
+    if (this.#state !== "new") return this.call((runtime) => runtime.schedule(registration, callback));
+    this.beforeStart.schedule(registration, callback);
+    return Promise.resolve({ timerId: id, action: "queued" });
+  }
+
+  /**
+   * Call before `start` to run as `kron runtime start`: every timer counts as declared, and no run starts until the caller invokes the
+   * runtime's `ready`. `drainMs` returns the drain timeout for a shutdown requested by a command.
+   */
+  configureAsService(drainMs: () => number): void {
+    this.#isService = true;
+    this.#settings = ofConfiguration(this.#settings);
+    this.#drainMs = drainMs;
+  }
+
+  /** Implements `kron.start()`, which must call it synchronously so that its caller is still on the stack. */
+  async start(options: StartOptions): Promise<void> {
+    const action = this.#step("start");
+    if (action === "reject") {
+      throw new KronError("KRON_ALREADY_STARTED", `This runtime cannot be started again: it is ${this.publicState}`, {
+        hint: "Create another one with new Kron()",
+      });
+    }
+    if (action === "open") this.#started = this.#start(options);
+    await this.#started;
+  }
+
+  /** Implements `kron.shutdown()`. */
+  async shutdown(drainMs: number): Promise<void> {
+    this.#isLeftToApplication = undefined;
+    let action = this.#step("shutdown");
+    if (action === "abortStart") {
+      this.#startAbort.abort();
+      await this.#starting?.catch(() => undefined);
+      action = this.#step("shutdown");
+    }
+    if (action === "close") this.#closing = this.#close(drainMs);
+    await this.#closing;
+  }
+
+  #step(event: LifecycleEvent): LifecycleAction | undefined {
+    const [state, action] = lifecycleTable[this.#state][event];
+    this.#state = state;
+    return action;
+  }
+
+  /** Whether a shutdown has been requested since the latest start began. */
+  get #isStopping(): boolean {
+    return this.#closing !== undefined || this.#startAbort.signal.aborted;
+  }
+
+  async #start(options: StartOptions): Promise<void> {
+    const { owner } = this.#deps;
+    let how: StartSettings;
+    try {
+      how = readStart(options, this.#settings.dataDir, supervision);
+    } catch (error) {
+      this.#step("giveUp");
+      throw error;
+    }
+    this.#startedAt = callingPlace(owner.start);
+    this.#startAbort = new AbortController();
+    this.#starting = this.#openWithRetries(how);
+    const onSignal = (isLeftToOthers: () => boolean): void => {
+      this.#isLeftToApplication = isLeftToOthers;
+    };
+    const signalHandled = how.signals && endBySignals(owner, this.#starting, this.#settings.logger, onSignal);
+    try {
+      await this.#starting;
+    } finally {
+      this.#starting = undefined;
+      this.beforeStart.endStart(this.#runtime !== undefined);
+      // If a signal is terminating the process, the application should neither continue nor see an error.
+      if (signalHandled) await signalHandled();
+      // Rejecting before the shutdown completes could make the process exit too early.
+      if (this.#isStopping) await owner.shutdown().catch(() => undefined);
+    }
+    if (this.#isStopping) throw stoppedEarly();
+  }
+
+  async #openWithRetries(how: StartSettings): Promise<void> {
+    let retriesLeft = maxStartRetries;
+    try {
+      for (;;) {
+        try {
+          return await this.#open(how);
+        } catch (error) {
+          const hasJoined = this.#runtime !== undefined && how.attaches && this.#canTakeOver;
+          // The next attempt resends the changes whose outcome is unknown.
+          const shouldResend = isKronError(error, "KRON_OUTCOME_UNKNOWN") && retriesLeft-- > 0;
+          const joining = hasJoined || shouldResend ? await import("./join-or-hold.ts") : undefined;
+          if (this.#step("startFailed") === "cleanUp") await this.#cleanUp();
+          // Any other error might prompt the application to start again.
+          if (this.#isStopping) throw stoppedEarly(error);
+          if (isKronError(error, "KRON_DIR_LOCKED")) this.#canTakeOver = true;
+          if (joining === undefined || !(shouldResend || joining.isAway(error))) throw error;
+          // The other process has exited, as happens during a deployment. Join its successor, or take its place.
+          await joining.pauseBeforeJoining(this.#startAbort.signal);
+        }
+      }
+    } catch (error) {
+      this.#step("giveUp");
+      throw error;
+    }
+  }
+
+  async #open({ dataDir, attaches }: StartSettings): Promise<void> {
+    const { tasks, outbox } = this.#deps;
+    const { store, metrics } = this.#settings;
+    this.#dataDir = dataDir;
+    if (store !== undefined) this.#runtime = await this.#joinStore(store);
+    else this.#runtime = attaches ? await this.#joinDirectory(dataDir) : await this.#embed(dataDir);
+    this.#step("opened");
+    tasks.giveTo(this.#runtime);
+    if (outbox !== undefined) await outbox.open();
+    if (metrics !== undefined) await this.#serveMetrics(metrics);
+    await this.beforeStart.carryOut(this.#runtime);
+    if (!this.#isService && !this.#isStopping) await this.#runtime.ready();
+    if (!this.#isStopping) outbox?.begin();
+  }
+
+  async #embed(dataDir: string, successor?: Successor, onReplay?: OnReplay): Promise<EmbeddedRuntime> {
+    if (!this.#isService) refuseIfReserved(dataDir);
+    return openInPlace(dataDir, { place: this.#startedAt, runtime: this.#deps.owner }, () =>
+      EmbeddedRuntime.open(dataDir, { ...this.#runtimeDeps(), successor, onReplay }),
+    );
+  }
+
+  async #joinStore(store: StoreSettings): Promise<Runtime> {
+    if (supervision !== undefined) {
+      const message = "The option store cannot be used under kron supervise, which keeps timers in files";
+      throw optionError("store", message, "Leave out store, or keep the application alive with systemd or the like");
+    }
+    const { StoreRuntime } = await import("./store-runtime.ts");
+    const runtime = await StoreRuntime.open(store, this.#runtimeDeps(), this.#startAbort.signal);
+    this.#dataDir = runtime.directory;
+    this.#forwardListenerChanges();
+    return runtime;
+  }
+
+  async #joinDirectory(dataDir: string): Promise<Runtime> {
+    if (!this.#canTakeOver) return this.#attach(dataDir);
+    const { joinOrHold } = await import("./join-or-hold.ts");
+    const strategies = { join: () => this.#attach(dataDir), hold: () => this.#embed(dataDir) };
+    return joinOrHold(strategies, this.#startAbort.signal);
+  }
+
+  async #attach(dataDir: string): Promise<Runtime> {
+    const [{ Attached }, { AttachedEvents }] = await Promise.all([
+      import("./attached.ts"),
+      import("./attached-events.ts"),
+    ]);
+    const { events } = this.#deps;
+    const remoteEvents = AttachedEvents.withLog(events, this.#settings.logger, { dataDir });
+    const runtime = await Attached.open(dataDir, {
+      settings: this.#settings,
+      events,
+      remoteEvents,
+      supervision,
+      takeOver: this.#canTakeOver
+        ? async (successor) => this.#takeOver(await this.#embed(dataDir, successor, remoteEvents.onReplay), successor)
+        : undefined,
+    });
+    this.#forwardListenerChanges();
+    return runtime;
+  }
+
+  async #takeOver(runtime: EmbeddedRuntime, successor: Successor): Promise<Runtime> {
+    if (this.#step("takeOver") === "leave") {
+      await runtime.leave();
+      return runtime;
+    }
+    await runtime.register(successor.callbacks);
+    this.#deps.tasks.giveTo(runtime);
+    this.#runtime = runtime;
+    this.#settings.logger.warn(
+      { dataDir: this.#dataDir },
+      "The process that ran the timers has ended, so this one runs them now",
+    );
+    // A shutdown in progress is already waiting for this process's runs, so there is no need to await the drain.
+    if (this.#state === "open") await runtime.ready();
+    else void runtime.drain();
+    return runtime;
+  }
+
+  #runtimeDeps(): EmbeddedRuntimeParts {
+    return {
+      settings: this.#settings,
+      recurrences: this.#deps.recurrences,
+      declaredIds: this.#declaredIds,
+      events: this.#deps.events,
+      phase: () => this.publicState,
+      drainMs: () => this.#drainMs(),
+      shutdown: (drainMs) => this.#onShutdownRequested(drainMs),
+    };
+  }
+
+  /** A remote engine only sends the events that have listeners here, so the runtime needs to know when those change. */
+  #forwardListenerChanges(): void {
+    if (this.#isForwardingListeners) return;
+    this.#isForwardingListeners = true;
+    const notify = (): void => queueMicrotask(() => this.#runtime?.noteListeners());
+    for (const name of ["newListener", "removeListener"])
+      EventEmitter.prototype.on.call(this.#deps.owner, name, notify);
+  }
+
+  async #serveMetrics(address: NetworkAddress): Promise<void> {
+    const { serveMetrics } = await import("./metrics-address.ts");
+    const { owner } = this.#deps;
+    this.#stopMetrics = await serveMetrics(address, (options) => owner.metrics(options), this.#settings.logger);
+    // Counters start with the first query, which must come before the first run.
+    await this.requireRuntime().ask("runtime.metrics", { maxTimers: 0 });
+  }
+
+  /** Handles a shutdown request from another process, such as the CLI. */
+  #onShutdownRequested(drainMs: number): void {
+    if (this.#state !== "open") return;
+    const { clock, logger } = this.#settings;
+    this.#deps.events.emit("shutdown", { atMs: clock.nowMs(), drainMs });
+    this.#deps.owner.shutdown({ drain: drainMs }).catch((error: unknown) => {
+      logger.warn({ err: error }, "The requested shutdown failed");
+    });
+  }
+
+  async #cleanUp(): Promise<void> {
+    const { outbox } = this.#deps;
+    this.#stopMetrics?.();
+    try {
+      if (outbox !== undefined) await outbox.end();
+      await this.#runtime?.closeNow();
+    } catch (error) {
+      this.#settings.logger.error({ err: error }, "The runtime could not be closed properly");
+    }
+    this.#runtime = undefined;
+  }
+
+  async #close(drainMs: number): Promise<void> {
+    try {
+      const leftMs = await drain(this.requireRuntime(), drainMs, {
+        ...this.#settings,
+        calls: this.calls,
+        awaitsServers: () => this.#isLeftToApplication?.() === true,
+      });
+      await this.#deps.outbox?.end();
+      this.#step("drained");
+      // Look the runtime up again, since this process may have taken over during the drain.
+      await this.requireRuntime().close(leftMs);
+    } finally {
+      this.#stopMetrics?.();
+      this.#step("closed");
+    }
+  }
+}
