@@ -35,8 +35,8 @@ export {
 export type { ConnectionOptions, TokenSource } from "./client/connection-options.ts";
 export { Worker, type WorkerOptions } from "./client/worker.ts";
 export { isKronError, KronError, type KronErrorCode } from "./core/errors.ts";
-export type { AttemptOptions, Job, JobOptions, TaskOptions, WorkerTaskOptions } from "./core/options/job-options.ts";
-export type { ScheduleOptions, TimerOptions } from "./core/options/options.ts";
+export type { Job, JobOptions, TaskOptions, WorkerTaskOptions } from "./core/options/job-options.ts";
+export type { AttemptOptions, ScheduleOptions, TimerOptions } from "./core/options/options.ts";
 export type { StandardSchema } from "./core/payload.ts";
 export { NonRetriableError, RetryAfterError } from "./core/retry.ts";
 export type {

@@ -40,10 +40,11 @@ export type { OutboxOptions, StoreOptions } from "./config/store-options.ts";
 export type { Isolation, OverlapPolicy } from "./core/definition.ts";
 export { isKronError, KronError, type KronErrorCode } from "./core/errors.ts";
 export type { DeadJob, Notification, NotifiedTimer, NotifyEvent } from "./core/notification.ts";
-export type { AttemptOptions, Job, JobOptions, TaskOptions, WorkerTaskOptions } from "./core/options/job-options.ts";
+export type { Job, JobOptions, TaskOptions, WorkerTaskOptions } from "./core/options/job-options.ts";
 export type { NotifyOptions } from "./core/options/notify-options.ts";
 export type { SizeInput } from "./core/options/option-reader.ts";
 export type {
+  AttemptOptions,
   ExpectOptions,
   HistoryOptions,
   InstantInput,

@@ -6,7 +6,6 @@
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import * as assert from "uvu/assert";
-import { flagOf } from "../bin/commands/timer-add.ts";
 import { makeProgram } from "../bin/program.ts";
 import { type Operation, operations } from "../src/api/operations.ts";
 import { readPauseCall } from "../src/api/params.ts";
@@ -40,6 +39,7 @@ const readers: Readonly<Record<string, (options: never) => unknown>> = {
   StartOptions: (options) => new Kron().start(options),
   ShutdownOptions: (options) => new Kron().shutdown(options),
   TimerOptions: (options: object) => ("after" in options ? timer(options) : hourly(options)),
+  AttemptOptions: hourly,
   TargetOptions: (options: object) => hourly({ module: "x.js", ...options }),
   HttpOptions: (http) => hourly({ http }),
   RetryOptions: (retry) => hourly({ retry }),
@@ -179,25 +179,6 @@ test("a flag takes the same kind of value in all commands, and no value is named
   const mixed = [...values].filter(([, kinds]) => kinds.size > 1).map(([flag]) => flag);
   // `kron events --after` takes the index of an entry, and `kron server start --http` the address to listen at.
   assert.equal(mixed, ["--after", "--http"]);
-});
-
-test("each option of a timer has the flag of the same name", () => {
-  const prefixes = { TimerOptions: "", TargetOptions: "", RetryOptions: "retry.", MisfireOptions: "misfire." };
-  const all = {
-    ...prefixes,
-    JitterOptions: "jitter.",
-    ExpectOptions: "expect.",
-    HistoryOptions: "history.",
-    HttpOptions: "http.",
-  };
-  const paths = Object.entries(all).flatMap(([owner, prefix]) =>
-    options.filter(({ kind }) => kind === owner).map(({ name }) => prefix + name),
-  );
-  const own = flags.filter(({ path }) => path === "timer add").map(({ flag }) => flag);
-  // These are no flags of the command: groups, functions, the words after `--`, and `--tz`, which all commands have.
-  const without = ["timezone", "retry", "history", "history.size", "expect", "command", "retry.when"];
-  const wanted = new Set(paths.filter((path) => !without.includes(path)).map(flagOf));
-  assert.equal(own.sort(), [...wanted].sort());
 });
 
 test("only the spellings of Kron for Python and of crontabs are second names of flags", async () => {

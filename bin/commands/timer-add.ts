@@ -7,13 +7,13 @@ import type { CronSpec } from "../../src/core/definition.ts";
 import { isKronError, KronError } from "../../src/core/errors.ts";
 import { parseExactJson } from "../../src/core/exact-json.ts";
 import { oldestToRunMs } from "../../src/core/misfire.ts";
-import { numberIn, type RawOptions } from "../../src/core/options/option-reader.ts";
+import type { RawOptions } from "../../src/core/options/option-reader.ts";
 import { parseScheduleOptions, scheduleChoices } from "../../src/core/options/options.ts";
 import { targetChoices } from "../../src/core/options/target-options.ts";
 import { answer } from "../answer.ts";
-import type { CommandContext, SharedOptions } from "../context.ts";
+import type { CommandContext, Options, SharedOptions } from "../context.ts";
 import { CommandError, ExitCode } from "../exit-codes.ts";
-import { readPayloadOption } from "../payload-json.ts";
+import { type FlagValues, flagOf, optionsFromFlags } from "../option-flags.ts";
 import { printable } from "../text/printable.ts";
 import { change, sayNoRuntime } from "./live.ts";
 import { makeRecurrences } from "./recurrences.ts";
@@ -120,30 +120,7 @@ async function hasOtherNodes(client: Caller): Promise<boolean> {
 }
 
 /** Options of `kron timer add`, as commander returns them. */
-export interface AddOptions extends Readonly<Partial<Record<TextOption, string>>> {
-  readonly retryJitter?: boolean;
-  readonly header?: readonly string[];
-  readonly env?: readonly string[];
-  readonly tag?: readonly string[];
-  readonly shell?: boolean;
-}
-
-type TextOption =
-  | ("cron" | "every" | "after" | "at" | "dst" | "dayMatch" | "overlap" | "timeout" | "grace")
-  | (
-      | "maxAttempts"
-      | "maxInterruptions"
-      | "retryBackoff"
-      | "retryBase"
-      | "retryMaxDelay"
-      | "misfire"
-      | "misfireWithin"
-      | "misfireMax"
-    )
-  | ("jitter" | "jitterMode" | "concurrency" | "historyCount" | "historyAge" | "payload")
-  | ("expectWithin" | "heartbeat" | "onDead")
-  | ("module" | "export" | "isolate" | "maxHeap" | "maxRunsPerThread" | "maxMemory")
-  | ("http" | "method" | "body" | "success" | "cwd" | "task");
+export type AddOptions = FlagValues & Options<"cron" | "cwd" | "module" | "http" | "body" | "success">;
 
 /** The options for `schedule()`; `zoneName` is that of `--tz`. Throws a `CommandError` for arguments that cannot become options. */
 export function addedOptions(options: AddOptions, words: readonly string[], zoneName?: string): RawOptions {
@@ -163,105 +140,30 @@ export function addedOptions(options: AddOptions, words: readonly string[], zone
 }
 
 function givenOptions(options: AddOptions, words: readonly string[], zoneName: string | undefined): RawOptions {
-  const { cron, every, after, at, dst, dayMatch, overlap, timeout, grace } = options;
-  const timezone = cron === undefined ? undefined : zoneName;
-  const given = {
-    cron,
-    every,
-    after,
-    at,
-    timezone,
-    dst,
-    dayMatch,
-    overlap,
-    timeout,
-    grace,
-    concurrency: numberIn(options.concurrency),
-    retry: retryOf(options),
-    misfire: present({
-      mode: options.misfire,
-      within: options.misfireWithin,
-      max: numberIn(options.misfireMax),
-    }),
-    jitter: present({ maxDelay: options.jitter, mode: options.jitterMode }),
-    history: present({
-      count: numberIn(options.historyCount),
-      age: options.historyAge,
-    }),
-    expect: present({ within: options.expectWithin }),
-    heartbeat: options.heartbeat,
-    onDead: options.onDead,
-    payload: readPayloadOption(options.payload),
-    tags: options.tag,
-    ...targetOf(options, words),
-  };
-  return present(given) ?? {};
+  const given = { ...optionsFromFlags(options) };
+  const { cron, module: path, shell, cwd } = options;
+  if (cron !== undefined && zoneName !== undefined) given.timezone = zoneName;
+  // Paths are relative to this process's working directory, which the runtime doesn't know.
+  if (path !== undefined && !path.startsWith("file:")) given.module = pathToFileURL(resolve(path)).href;
+  if (words.length > 0 || shell === true) {
+    given.command = shell === true ? words.join(" ") : words;
+    given.cwd = resolve(cwd ?? ".");
+  }
+  if (given.http !== undefined) given.http = { ...given.http, ...requestOf(options) };
+  return given;
 }
 
-/** The options whose flags have other names. */
-const flagNames: Readonly<Record<string, string>> = {
-  command: "a command",
-  tags: "--tag",
-  "retry.maxAttempts": "--max-attempts",
-  "retry.maxInterruptions": "--max-interruptions",
-  "misfire.mode": "--misfire",
-  "jitter.maxDelay": "--jitter",
-  "http.url": "--http",
-  "http.headers": "--header",
-  "http.method": "--method",
-  "http.body": "--body",
-  "http.success": "--success",
-};
-
-/** The flag for an option of `schedule()`: `--retry-base` for `retry.base`. */
-export function flagOf(option: string): string {
-  return flagNames[option] ?? `--${option.replaceAll(".", "-").replaceAll(/[A-Z]/g, "-$&").toLowerCase()}`;
-}
-
-function retryOf(options: AddOptions): RawOptions | undefined {
-  return present({
-    maxAttempts: numberIn(options.maxAttempts),
-    maxInterruptions: numberIn(options.maxInterruptions),
-    backoff: options.retryBackoff,
-    base: options.retryBase,
-    maxDelay: options.retryMaxDelay,
-    jitter: options.retryJitter,
-  });
-}
-
-function targetOf(options: AddOptions, words: readonly string[]): RawOptions {
-  const { module: path, shell, task } = options;
-  const isCommand = words.length > 0 || shell === true;
+/** The request properties whose flags have a syntax of their own. */
+function requestOf({ http: url, body, success }: AddOptions): RawOptions {
+  if (url === undefined)
+    throw new CommandError(
+      ExitCode.USAGE,
+      "Expected --method, --header, --body and --success only together with --http",
+    );
   return {
-    // The path is relative to the current directory, which the runtime does not know.
-    module: path === undefined || path.startsWith("file:") ? path : pathToFileURL(resolve(path)).href,
-    export: options.export,
-    isolate: options.isolate,
-    maxMemory: options.maxMemory,
-    maxRunsPerThread: numberIn(options.maxRunsPerThread),
-    maxHeap: options.maxHeap,
-    http: requestOf(options),
-    command: isCommand ? (shell === true ? words.join(" ") : words) : undefined,
-    shell,
-    task,
-    cwd: isCommand ? resolve(options.cwd ?? ".") : options.cwd,
-    env:
-      options.env === undefined ? undefined : Object.fromEntries(options.env.map((one) => pairOf(one, "=", "--env"))),
+    ...(body !== undefined && { body: bodyOf(body) }),
+    ...(success !== undefined && { success: success.split(",").map((code) => code.trim()) }),
   };
-}
-
-function requestOf({ http: url, method, header, body, success }: AddOptions): RawOptions | undefined {
-  const headers =
-    header === undefined ? undefined : Object.fromEntries(header.map((one) => pairOf(one, ":", "--header")));
-  const request = present({
-    method: method?.toUpperCase(),
-    headers,
-    body: body === undefined ? undefined : bodyOf(body),
-    success: success?.split(",").map((code) => code.trim()),
-  });
-  if (url !== undefined) return { url, ...request };
-  if (request === undefined) return undefined;
-  throw new CommandError(ExitCode.USAGE, "Expected --method, --header, --body and --success only together with --http");
 }
 
 /** Text that is a JSON object is sent as JSON, any other as it is. */
@@ -273,18 +175,4 @@ function bodyOf(text: string): unknown {
     // The text is not JSON.
     return text;
   }
-}
-
-function pairOf(text: string, separator: string, option: string): [name: string, value: string] {
-  const at = text.indexOf(separator);
-  if (at > 0) return [text.slice(0, at).trim(), separator === ":" ? text.slice(at + 1).trim() : text.slice(at + 1)];
-  // The value may be a misplaced secret, so it is not repeated.
-  const example = separator === ":" ? '"accept: text/plain"' : "PORT=8080";
-  throw new CommandError(ExitCode.USAGE, `Expected ${option} to be a name and a value, such as ${option} ${example}`);
-}
-
-/** The members that are not undefined; undefined if there are none. */
-function present(members: RawOptions): RawOptions | undefined {
-  const entries = Object.entries(members).filter(([, value]) => value !== undefined);
-  return entries.length === 0 ? undefined : Object.fromEntries(entries);
 }

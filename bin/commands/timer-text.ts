@@ -3,7 +3,9 @@
 import { oneShotMisfire, type TargetSpec, type TimerDefinition } from "../../src/core/definition.ts";
 import { tookText } from "../../src/core/figures.ts";
 import { lookupId } from "../../src/core/ids.ts";
+import { formatPolicy } from "../../src/core/options/definition-options.ts";
 import { isPlainObject } from "../../src/core/options/option-reader.ts";
+import { optionalPolicies } from "../../src/core/options/option-table.ts";
 import { type CancelReason, type MissReason, missReasons } from "../../src/core/record.ts";
 import { redacted } from "../../src/core/redact.ts";
 import { waitReasons } from "../../src/core/run-notes.ts";
@@ -44,7 +46,7 @@ export function scheduleText({ schedule }: TimerDefinition, anchorMs: number, zo
 
 /** The policies in one line. */
 export function policyText(definition: TimerDefinition): string {
-  const { overlap, misfire, retry, timeoutMs, jitterMs, concurrency, expectMs, heartbeat, onDead } = definition;
+  const { overlap, misfire, retry, timeoutMs, jitterMs, concurrency } = definition;
   const parts = [
     `overlap ${overlap}`,
     `misfire ${misfire.mode}${misfire.mode === "skip" ? "" : withinText(misfire.withinMs)}`,
@@ -55,9 +57,14 @@ export function policyText(definition: TimerDefinition): string {
   if (timeoutMs > 0) parts.push(`timeout ${formatDuration(timeoutMs)}`);
   if (jitterMs > 0) parts.push(`jitter ${formatDuration(jitterMs)}`);
   if (concurrency > 0) parts.push(`concurrency ${concurrency}`);
-  if (expectMs !== undefined) parts.push(`expect within ${formatDuration(expectMs)}`);
-  if (heartbeat !== undefined) parts.push("heartbeat");
-  if (onDead !== undefined) parts.push(`on dead ${onDead}`);
+  for (const policy of optionalPolicies) {
+    const value = formatPolicy(definition, policy);
+    if (value === undefined) continue;
+    const words = isPlainObject(value) ? Object.entries(value).flat() : [value];
+    const label = policy.name.replaceAll(/[A-Z]/g, " $&").toLowerCase();
+    // The heartbeat URL is a secret.
+    parts.push(policy.name === "heartbeat" ? label : [label, ...words].join(" "));
+  }
   return parts.join("; ");
 }
 

@@ -1,23 +1,18 @@
 /** The commands about timers, runs and tasks. */
 
 import { selectionActions, timerChanges } from "../../src/api/operations.ts";
-import {
-  backoffs,
-  dayMatches,
-  dstPolicies,
-  httpMethods,
-  isolations,
-  jitterModes,
-  misfireModes,
-  overlapPolicies,
-  policyNames,
-} from "../../src/core/definition.ts";
+import { cronOnlyNames, policies } from "../../src/core/options/option-table.ts";
+import { scheduleChoices } from "../../src/core/options/options.ts";
+import { targetOptionNames } from "../../src/core/options/target-options.ts";
 import { runStates, timerStates } from "../../src/core/views.ts";
 import type { KronCommand } from "../command.ts";
+import { addOptionFlags } from "../option-flags.ts";
 
 const timers = () => import("../commands/timers.ts");
 const adding = () => import("../commands/timer-add.ts");
 const changes = () => import("../commands/changes.ts");
+
+const policyNames = policies.filter(({ flag }) => flag !== false).map(({ name }) => name);
 
 /** Adds these commands to `program`. */
 export function addTimerCommands(program: KronCommand): void {
@@ -31,7 +26,7 @@ export function addTimerCommands(program: KronCommand): void {
   addSearch(program);
   addRuns(program);
   addPauses(program);
-  withCronReading(program.command("explain <cron>"))
+  addOptionFlags(program.command("explain <cron>"), cronOnlyNames)
     .description("explain a cron expression: its meaning, its next due times, and clock changes")
     .option("-n, --limit <count>", "how many due times to show (default: 10)")
     .option("--timer <id>", "the timer whose id decides the value of H")
@@ -226,13 +221,6 @@ function addPauses(program: KronCommand): void {
     .does(pauses, "resumeAll");
 }
 
-/** Adds the options for reading a cron expression, except the zone. */
-function withCronReading(command: KronCommand): KronCommand {
-  return command
-    .choice("--dst <policy>", "the rule for clock changes (default: vixie)", dstPolicies)
-    .choice("--day-match <rule>", "whether one (or) or both (and) day fields must match (default: or)", dayMatches);
-}
-
 /** `kron timer add` and `update`. */
 function addSchedule(timer: KronCommand): void {
   withTimerOptions(timer.command("add <timer> [command...]"))
@@ -240,6 +228,7 @@ function addSchedule(timer: KronCommand): void {
     .note(
       "If the timer exists, it is changed: options that are not given get their defaults. kron timer update keeps them.",
     )
+    .note("A command runs in the current directory, unless you pass --cwd.")
     .example('kron timer add backup --cron "0 2 * * *" --tz Europe/Riga -- ./backup.sh --full', "Run a command")
     .example("kron timer add report --every 15m --module ./jobs/report.js --export run", "Call an export of a module")
     .example("kron timer add ping --every 1m --timeout 10s --http https://example.org/health", "Send a request")
@@ -266,51 +255,8 @@ function addSchedule(timer: KronCommand): void {
 
 /** Adds the options of `schedule()`. */
 function withTimerOptions(command: KronCommand): KronCommand {
-  command
-    .optionsGroup("When it is due, one of:")
-    .option("--cron <expression>", "at the times of a cron expression")
-    .option("--every <duration>", "this long after the end of each run; with another --overlap, after each due time")
-    .option("--after <duration>", "once, after this time")
-    .option("--at <instant>", "once, at an instant")
-    .optionsGroup("How --cron is read, besides --tz:");
-  return withCronReading(command)
-    .optionsGroup("Policies:")
-    .choice("--overlap <policy>", "while a run has not ended (default: delay)", overlapPolicies)
-    .option("--max-attempts <count>", "the number of attempts; 1 for no retries")
-    .option("--max-interruptions <count>", "how often a run is repeated after its process has ended (default: 10)")
-    .choice("--retry-backoff <kind>", "how delays grow", backoffs)
-    .option("--retry-base <duration>", "the delay before the second attempt")
-    .option("--retry-max-delay <duration>", "the longest delay")
-    .option("--retry-jitter", "each delay is random, between 0 and its length")
-    .choice("--misfire <mode>", "which missed due times to run", misfireModes)
-    .option("--misfire-within <duration>", "the age up to which they run")
-    .option("--misfire-max <count>", "with --misfire all: the most that run")
-    .option("--timeout <duration>", "the longest an attempt may take")
-    .option("--grace <duration>", "how long it may take to stop after that")
-    .option("--jitter <duration>", "spreads due times by up to this time")
-    .choice("--jitter-mode <mode>", "stable: from the id; random: new for each due time (default: stable)", jitterModes)
-    .option("--concurrency <count>", "with --overlap allow: runs at a time")
-    .option("--history-count <count>", "how many finished occurrences to show")
-    .option("--history-age <duration>", "how long to keep them")
-    .option("--expect-within <duration>", "the timer is late without a success in this time from a due time")
-    .option("--heartbeat <url>", "call this URL of healthchecks.io or Sentry Crons when a run begins and ends")
-    .option("--on-dead <task>", "give each dead run to this task")
-    .option("--payload <json>", "the payload of each run")
-    .repeated("--tag <tag>", "a word by which the timer and its runs are found; may be given again")
-    .optionsGroup("What to execute instead of a command:")
-    .option("--module <path>", "an export of a module")
-    .option("--export <name>", "with --module: the export (default: default)")
-    .choice("--isolate <kind>", "with --module: where it runs", isolations)
-    .option("--max-heap <size>", "with --module: the heap of its thread, such as 256MB")
-    .option("--max-runs-per-thread <count>", "with --module: attempts after which the thread is replaced")
-    .option("--max-memory <size>", "with --module: memory of the hosting process, such as 512MB")
-    .option("--http <url>", "a request")
-    .choice("--method <name>", "with --http: GET, or POST where there is a body", httpMethods)
-    .repeated("--header <name: value>", "with --http: a header; may be given again")
-    .option("--body <text>", "with --http: the body; text that is JSON is sent as such")
-    .option("--success <codes>", "with --http: the statuses that count as success, such as 2xx,404")
-    .option("--task <name>", "a named function of an application or a worker")
-    .option("--cwd <path>", "with a command: its working directory (default: this one)")
-    .repeated("--env <name=value>", "with a command: a variable; may be given again")
-    .option("--shell", "the command is one string for the shell");
+  addOptionFlags(command.optionsGroup("When it is due, one of:"), scheduleChoices);
+  addOptionFlags(command.optionsGroup("How --cron is read, besides --tz:"), cronOnlyNames);
+  addOptionFlags(command.optionsGroup("Policies:"), policyNames);
+  return addOptionFlags(command.optionsGroup("What to execute instead of a command:"), targetOptionNames);
 }

@@ -10,6 +10,7 @@ import { type NotificationFacts, notificationPrefix } from "../core/notification
 import { scheduleOptionsOf } from "../core/options/definition-options.ts";
 import { readJobs } from "../core/options/job-options.ts";
 import { isPlainObject, optionError, type RawOptions, readCount } from "../core/options/option-reader.ts";
+import { cronOnlyNames } from "../core/options/option-table.ts";
 import { scheduleChoices } from "../core/options/options.ts";
 import { targetChoices, targetOptionNames } from "../core/options/target-options.ts";
 import { Status } from "../core/outcome.ts";
@@ -260,12 +261,12 @@ function updateTimer({ engine, commands }: Asked, input: InputOf<"timer.update">
   });
 }
 
-const cronNames = ["timezone", "dst", "dayMatch"];
-
 /** `before` with the options `given`, and without those that are null there. Another kind of schedule, or a target, replaces the old one. */
 function changedOptions(before: RawOptions, given: RawOptions, timezone: string | undefined): RawOptions {
   const dropped = [
-    ...(hasOneOf(given, scheduleChoices) ? [...scheduleChoices, ...(hasOneOf(given, ["cron"]) ? [] : cronNames)] : []),
+    ...(hasOneOf(given, scheduleChoices)
+      ? [...scheduleChoices, ...(hasOneOf(given, ["cron"]) ? [] : cronOnlyNames)]
+      : []),
     ...(hasOneOf(given, targetChoices) ? targetOptionNames : []),
   ];
   const kept = Object.fromEntries(Object.entries(before).filter(([name]) => !dropped.includes(name)));

@@ -31,7 +31,7 @@ export function jsonSchemaOf(schema: JsonSchema): JsonSchema {
 }
 
 /** `maxAttempts` as `max_attempts`, and `p50Ms` as `p50_ms`. */
-function snakeName(name: string): string {
+export function snakeName(name: string): string {
   return name.replace(/[A-Z]|(?<=\D\D)\d+/g, (letter) => `_${letter.toLowerCase()}`);
 }
 

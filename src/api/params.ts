@@ -10,7 +10,8 @@ import {
   readFlag,
   readOptions,
 } from "../core/options/option-reader.ts";
-import { type InstantInput, refuseRetryWhen, type TimerOptions } from "../core/options/options.ts";
+import type { InstantInput, TimerOptions } from "../core/options/options.ts";
+import { refuseRetryWhen } from "../core/options/policy-options.ts";
 import { checkPayload, copyPayload } from "../core/payload.ts";
 import { type DurationInput, parseDuration } from "../core/time/duration.ts";
 import { formatInstant, parseInstant } from "../core/time/instant.ts";

@@ -48,7 +48,7 @@ export type ObjectOf<M extends Members> = {
 /** The limits of a string. */
 export interface TextLimits {
   readonly min?: number;
-  readonly max?: number;
+  readonly max?: number | undefined;
 }
 
 /** A text. Lengths are in code points. */

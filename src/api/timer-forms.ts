@@ -1,17 +1,15 @@
 /** Requests and answers about timers over HTTP. Names are those of Kron for Python where it had one. */
 
-import { dayMatches, dstPolicies, isolations, overlapPolicies } from "../core/definition.ts";
 import { jobsMax } from "../core/options/job-options.ts";
 import { lineLevels, waitReasons } from "../core/run-notes.ts";
-import { tagCharsMax, tagsMax } from "../core/tags.ts";
+import { tagsMax } from "../core/tags.ts";
 import { timerStates, type WaitReason } from "../core/views.ts";
 import { traceparent } from "./operations.ts";
+import { jobSchemas, timerSchemas } from "./option-schemas.ts";
 import {
   anything,
   choice,
   count,
-  duration,
-  either,
   flag,
   instant,
   list,
@@ -25,69 +23,14 @@ import {
   type ValueOf,
 } from "./schema.ts";
 
-const size = either(text("Such as `512MB`", { max: 100 }), count("Bytes"), "A size: text, or bytes");
-// Clients of Kron for Python send null for missing values. In a PATCH, null removes an option.
+// Clients of Kron for Python send null for missing values.
 const maybe = <Value>(schema: Schema<Value>) => optional(nullable(schema));
-
-/** The options of a timer, with the names of docs/reference/api.md in snake case. */
-const timerOptions = {
-  cron: maybe(text("A cron expression", { max: 1_000 })),
-  every: maybe(duration()),
-  after: maybe(duration()),
-  at: maybe(text("An instant with its offset, in the form of RFC 3339", { max: 100 })),
-  timezone: maybe(text("The zone in which `cron` is read; default UTC", { max: 100 })),
-  dst: maybe(choice(dstPolicies)),
-  dayMatch: maybe(choice(dayMatches)),
-  overlap: maybe(choice(overlapPolicies)),
-  maxAttempts: maybe(count("Attempts in all, the first included; default 3", 0, 1_000_000)),
-  retry: maybe(
-    either(
-      flag("`false`: one attempt"),
-      openObject("`max_attempts`, `backoff`, `base`, `max_delay`, `jitter`"),
-      "When to retry failed attempts",
-    ),
-  ),
-  misfire: maybe(
-    either(
-      text("`skip`, `once` or `all`"),
-      openObject("`mode`, `within`, `max`"),
-      "What to do about missed occurrences",
-    ),
-  ),
-  timeout: maybe(duration()),
-  grace: maybe(duration()),
-  jitter: maybe(either(duration(), openObject("`max_delay`, `mode`"))),
-  concurrency: maybe(count("Runs at a time, with `overlap: allow`", 1)),
-  history: maybe(openObject("`count`, `age`")),
-  expect: maybe(openObject("`within`: it is late without a success in this time from a due time")),
-  heartbeat: maybe(text("A URL that is called when a run begins and ends. Needs the rights of the target `http`")),
-  onDead: maybe(text("A task that gets a job for each dead run", { max: 200 })),
-  tags: maybe(list(text("", { max: tagCharsMax }), "Words by which it is found, such as `customer:4711`", tagsMax)),
-  payload: optional(anything("Passed to every run; any JSON of up to 256 KiB")),
-};
-
-/** The target of a timer: one of `task`, `module`, `command` and `http`. */
-const targetOptions = {
-  task: maybe(text("The name of the task, which a worker must have", { max: 200 })),
-  module: maybe(text("A module on the server. Needs an admin without a tenant, as do `command` and `http`")),
-  export: maybe(text()),
-  isolate: maybe(choice(isolations)),
-  maxHeap: maybe(size),
-  maxRunsPerThread: maybe(count("", 1)),
-  maxMemory: maybe(size),
-  command: maybe(either(text("One string, with `shell`"), list(text()), "A program on the server")),
-  cwd: maybe(text()),
-  env: maybe(openObject()),
-  shell: maybe(flag()),
-  http: maybe(either(text("The URL of a GET"), openObject("`method`, `url`, `headers`, `body`, `success`"))),
-};
 
 const tenantId = maybe(text("The tenant of the timer. A token with a tenant can only name its own", { max: 200 }));
 
 const requestId = optional(text("A repeated request with the same id makes no second run", { min: 1, max: 200 }));
 
-const definition = object({ ...timerOptions, ...targetOptions, tenantId });
-const { maxAttempts, retry, timeout, grace, payload, tags, expect, onDead } = timerOptions;
+const definition = object({ ...timerSchemas, tenantId });
 
 /** The body of a request with a timer. */
 export type TimerBody = ValueOf<typeof definition>;
@@ -229,8 +172,7 @@ export const timerForms = {
     body: object({
       id: optional(text("The id of the timer, 1 to 200 bytes; required", { max: 200 })),
       name: optional(text("Only for Kron for Python: in place of `id`", { max: 200 })),
-      ...timerOptions,
-      ...targetOptions,
+      ...timerSchemas,
       tenantId,
     }),
     answer: timer,
@@ -253,14 +195,7 @@ export const timerForms = {
         object({
           task: text("The name of the task, which a worker must have", { max: 200 }),
           id: maybe(text("If a timer with this id exists, no job is created. Default: a random id", { max: 200 })),
-          payload,
-          tags,
-          maxAttempts,
-          retry,
-          timeout,
-          grace,
-          expect,
-          onDead,
+          ...jobSchemas,
         }),
         "Either all are created or none",
         jobsMax,

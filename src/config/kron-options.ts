@@ -20,7 +20,8 @@ import {
   readText,
   type SizeInput,
 } from "../core/options/option-reader.ts";
-import { type HistoryOptions, readRetention, type ScheduleOptions } from "../core/options/options.ts";
+import type { HistoryOptions, ScheduleOptions } from "../core/options/options.ts";
+import { readRetention } from "../core/options/policy-options.ts";
 import type { LogLevel } from "../core/run-notes.ts";
 import { type DurationInput, parseDuration } from "../core/time/duration.ts";
 import type { DeclaredRules } from "../engine/alert-watch.ts";

@@ -21,11 +21,12 @@ import {
   reportRecoveries,
   type Step,
 } from "./apply-notifications.ts";
-import { oneShotMisfire, taskDecides } from "./definition.ts";
+import { oneShotMisfire } from "./definition.ts";
 import { encodeDefinition } from "./definition-codec.ts";
 import { cutText } from "./error-pattern.ts";
 import { lookupId, splitScopedId } from "./ids.ts";
 import type { DeadJob, NotifiedTimer } from "./notification.ts";
+import { policyOptions } from "./options/option-table.ts";
 import { Status } from "./outcome.ts";
 import { checkPayload, givenPayload, payloadOfRun } from "./payload.ts";
 import {
@@ -114,6 +115,8 @@ function handOver(step: Step, run: Run, task: string, error: DeadJob["error"]): 
   const { tenant = null, sinceMs, ...timer } = named(state, run.slot, run.scheduledAtMs);
   const runId = formatRunId(run.id);
   const job: DeadJob = { ...timer, runId, scheduledAtMs: sinceMs, attempts: run.attempt, error };
+  // Listed explicitly, because replaying an old log must create the same job even after options are added.
+  const { retry, timeout, grace, expect } = policyOptions;
   const definition = encodeDefinition({
     schedule: { kind: "at" },
     target: { kind: "task", task },
@@ -125,7 +128,7 @@ function handOver(step: Step, run: Run, task: string, error: DeadJob["error"]): 
     jitterMs: 0,
     jitterMode: "stable",
     concurrency: 0,
-    taskDecides: taskDecides.retry + taskDecides.timeout + taskDecides.grace + taskDecides.expect,
+    taskDecides: retry.inheritBit + timeout.inheritBit + grace.inheritBit + expect.inheritBit,
   });
   const payload = givenPayload(payloadOfRun(run.payload, state.timers.payload(run.slot)));
   createJob(step, lookupId(tenant, `kron:dead:${runId}`) as string, definition, atMs, withPayload(job, payload));

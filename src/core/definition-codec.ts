@@ -8,6 +8,7 @@ import {
   asText,
   asTuple,
   backoffs,
+  corrupt,
   dayMatches,
   decodeTarget,
   defaultMisfire,
@@ -22,39 +23,43 @@ import {
   type ScheduleSpec,
   type TimerDefinition,
   targetKey,
-  taskDecides,
 } from "./definition.ts";
 import { refuseUnreleased } from "./format.ts";
+import { isInherited, optionalPolicies, policyOptions } from "./options/option-table.ts";
 import { defaultRetry, type RetryPolicy } from "./retry.ts";
 
 const scheduleKinds: readonly ScheduleSpec["kind"][] = ["cron", "every", "after", "at"];
 
 const fieldCount = 16;
+/** The position of `notification` among the optional fields. The list always extends at least this far. */
+const notificationIndex = 3;
+const maxOptionalFields = 1 + Math.max(notificationIndex, ...optionalPolicies.map(({ logIndex }) => logIndex));
 
 /** A text that is equal for two definitions exactly when they are equal; for interning, not for storing. */
 export function definitionKey(definition: TimerDefinition): string {
   const { schedule, target, overlap, retry, misfire, timeoutMs, graceMs, jitterMs, concurrency } = definition;
   const decides = definition.taskDecides === undefined ? "" : ` ${definition.taskDecides}`;
   const timing = `${timeoutMs},${graceMs},${jitterMs} ${definition.jitterMode},${concurrency}${decides}`;
-  const alerts = encodeAlerts(definition);
+  const optional = encodeOptionalFields(definition);
   // User text comes last, and as JSON where there are several, so that it cannot look like another field.
-  return `${target.kind},${overlap},${retryKey(retry)},${misfireKey(misfire)},${timing},${historyKey(definition.history)},${alerts === null ? "" : JSON.stringify(alerts)}${targetKey(target)}${scheduleKey(schedule)}`;
+  return `${target.kind},${overlap},${retryKey(retry)},${misfireKey(misfire)},${timing},${historyKey(definition.history)},${optional === undefined ? "" : JSON.stringify(optional)}${targetKey(target)}${scheduleKey(schedule)}`;
 }
 
 /** The definition without the options that its task decides, as these may change at each start of a process. */
 export function ownDefinition(definition: TimerDefinition): TimerDefinition {
-  const { taskDecides: decided = 0, target } = definition;
+  const { target } = definition;
   if (target.kind !== "task") return definition;
-  const { expectMs, onDead, ...others } = definition;
-  return {
-    ...others,
-    ...(expectMs !== undefined && (decided & taskDecides.expect) === 0 && { expectMs }),
-    ...(onDead !== undefined && (decided & taskDecides.onDead) === 0 && { onDead }),
-    target: { kind: "task", task: target.task },
-    ...((decided & taskDecides.retry) !== 0 && { retry: defaultRetry }),
-    ...((decided & taskDecides.timeout) !== 0 && { timeoutMs: 0 }),
-    ...((decided & taskDecides.grace) !== 0 && { graceMs: 0 }),
+  const own = {
+    ...definition,
+    target: { kind: target.kind, task: target.task },
+    ...(isInherited(definition, policyOptions.retry) && { retry: defaultRetry }),
+    ...(isInherited(definition, policyOptions.timeout) && { timeoutMs: 0 }),
+    ...(isInherited(definition, policyOptions.grace) && { graceMs: 0 }),
   };
+  for (const policy of optionalPolicies) {
+    if (isInherited(definition, policy)) delete own[policy.field];
+  }
+  return own;
 }
 
 /** Defaults, which nearly all timers have, are left out: a key is built for every call of `schedule`. */
@@ -100,15 +105,15 @@ function scheduleKey(schedule: ScheduleSpec): string {
 
 /**
  * The definition for the log: `[schedule, target, overlap, maxAttempts, backoff, baseMs, maxDelayMs, jittered (0 or 1), [misfire mode,
- * withinMs, max], timeoutMs, graceMs, [jitterMs, jitterMode], concurrency, [count, ageMs, bytes], maxInterruptions, taskDecides,
- * [expectMs, heartbeat, onDead, notification]]`.
+ * withinMs, max], timeoutMs, graceMs, [jitterMs, jitterMode], concurrency, [count, ageMs], maxInterruptions, taskDecides,
+ * optional fields]`.
  *
- * The last four fields, and each member of the lists among them, are null if they are not set; but the last is then left out. The schedule is `[0, expression, timezone, dst,
- * dayMatch]`, `[1, everyMs]`, `[2, afterMs]` or `[3]`; see also `encodeTarget`.
+ * The history, its elements, `maxInterruptions` and `taskDecides` are null if unset. The schedule is `[0, expression, timezone, dst,
+ * dayMatch]`, `[1, everyMs]`, `[2, afterMs]` or `[3]`. See also `encodeTarget` and `encodeOptionalFields`.
  */
 export function encodeDefinition(definition: TimerDefinition): unknown {
   const { schedule, target, overlap, retry, misfire, history } = definition;
-  const alerts = encodeAlerts(definition);
+  const optional = encodeOptionalFields(definition);
   return [
     encodeSchedule(schedule),
     encodeTarget(target),
@@ -126,24 +131,36 @@ export function encodeDefinition(definition: TimerDefinition): unknown {
     history === undefined ? null : [history.count ?? null, history.ageMs ?? null],
     retry.maxInterruptions ?? null,
     definition.taskDecides ?? null,
-    ...(alerts === null ? [] : [alerts]),
+    ...(optional === undefined ? [] : [optional]),
   ];
 }
 
-function encodeAlerts({ expectMs, heartbeat, onDead, notification }: TimerDefinition): unknown[] | null {
-  if ((expectMs ?? heartbeat ?? onDead ?? notification) === undefined) return null;
-  const format = notification === undefined ? null : notificationFormats.indexOf(notification);
-  return [expectMs ?? null, heartbeat ?? null, onDead ?? null, format];
+/**
+ * Lists the optional fields by `logIndex`, with null for unset ones, or returns undefined if none is set. Trailing nulls after
+ * `notification` are omitted, so a definition that doesn't use a new option keeps its encoding.
+ */
+function encodeOptionalFields(definition: TimerDefinition): unknown[] | undefined {
+  const { notification } = definition;
+  const values: unknown[] = [];
+  if (notification !== undefined) values[notificationIndex] = notificationFormats.indexOf(notification);
+  for (const { field, logIndex } of optionalPolicies) {
+    if (definition[field] !== undefined) values[logIndex] = definition[field];
+  }
+  if (values.length === 0) return undefined;
+  return Array.from({ length: Math.max(values.length, notificationIndex + 1) }, (_, index) => values[index] ?? null);
 }
 
-function decodeAlerts(value: unknown): Partial<TimerDefinition> {
-  const [expectMs, heartbeat, onDead, format] = asTuple(value, 4, "alerts");
-  return {
-    ...(expectMs !== null && { expectMs: asCount(expectMs, "expectMs", 1) }),
-    ...(heartbeat !== null && { heartbeat: asText(heartbeat, "heartbeat") }),
-    ...(onDead !== null && { onDead: asText(onDead, "onDead") }),
-    ...(format !== null && { notification: asChoice(format, notificationFormats, "notification") }),
-  };
+function decodeOptionalFields(value: unknown): Partial<TimerDefinition> {
+  const values = asArray(value, "optional fields");
+  if (values.length <= notificationIndex || values.length > maxOptionalFields)
+    throw corrupt("optional fields", `${notificationIndex + 1} to ${maxOptionalFields} values`, values.length);
+  const fields: Record<string, unknown> = {};
+  for (const { field, logIndex, type } of optionalPolicies) {
+    if (logIndex < values.length && values[logIndex] !== null) fields[field] = type.decode(values[logIndex], field);
+  }
+  const format = values[notificationIndex];
+  if (format !== null) fields.notification = asChoice(format, notificationFormats, "notification");
+  return fields;
 }
 
 /** Reverses `encodeDefinition`. Throws `KRON_JOURNAL_CORRUPT` for a wrong shape, and as `refuseUnreleased` does. */
@@ -155,7 +172,7 @@ export function decodeDefinition(value: unknown): TimerDefinition {
     "definition",
   );
   const [schedule, target, overlap, maxAttempts, backoff, baseMs, maxDelayMs, jittered] = fields;
-  const [misfire, timeoutMs, graceMs, jitter, concurrency, history, maxInterruptions, decided, alerts] =
+  const [misfire, timeoutMs, graceMs, jitter, concurrency, history, maxInterruptions, decided, optional] =
     fields.slice(8);
   const [mode, withinMs, max] = asTuple(misfire, 3, "misfire");
   const [jitterMs, jitterMode] = asTuple(jitter, 2, "jitter");
@@ -183,7 +200,7 @@ export function decodeDefinition(value: unknown): TimerDefinition {
     concurrency: asCount(concurrency, "concurrency"),
     ...(history !== null && { history: decodeHistory(history) }),
     ...(decided !== null && { taskDecides: asCount(decided, "taskDecides", 1) }),
-    ...(alerts !== undefined && decodeAlerts(alerts)),
+    ...(optional !== undefined && decodeOptionalFields(optional)),
   };
 }
 

@@ -2,13 +2,13 @@
  * The definition of a timer: what is stored, compared and shared. Thousands of timers may have equal ones, so id, due
  * time of `at` and payload are not in it.
  *
- * In the log it is an array of numbers and short texts. Choices are stored
- * by their position in the lists below, which can only grow at the end.
+ * `definition-codec.ts` encodes it for the log. Choices are stored by their position in the lists below, which can only grow at the end.
  */
 
 import { unreachable } from "./assert.ts";
 import { describe } from "./describe.ts";
 import { KronError } from "./errors.ts";
+import type { OptionalFields } from "./options/option-table.ts";
 import type { RetryPolicy } from "./retry.ts";
 import type { DayMatch, DstPolicy } from "./time/cron.ts";
 import { durationMsMax } from "./time/duration.ts";
@@ -54,7 +54,13 @@ export interface MisfirePolicy {
 export type JitterMode = "stable" | "random";
 
 /** The part of a timer that timers with equal options share. */
-export interface TimerDefinition {
+export interface TimerDefinition extends FixedFields, OptionalFields {
+  /** Set for the job of a notification: the format for its web hook. Its target is a secret. */
+  readonly notification?: NotificationFormat;
+}
+
+/** The fields that have a position in every encoded definition. The options table declares the rest, such as `expectMs` and `onDead`. */
+export interface FixedFields {
   readonly schedule: ScheduleSpec;
   readonly target: TargetSpec;
   readonly overlap: OverlapPolicy;
@@ -71,20 +77,9 @@ export interface TimerDefinition {
   readonly concurrency: number;
   /** How much history is kept; undefined if the runtime decides. */
   readonly history?: HistoryPolicy;
-  /** The options that the task decides, as a sum of `taskDecides`; undefined for none. */
+  /** The options that are inherited from the task, as the sum of their `inheritBit`s. Undefined if there are none. */
   readonly taskDecides?: number;
-  /** An occurrence is late if the timer has no success within this many milliseconds. */
-  readonly expectMs?: number;
-  /** The URL that is told when a run begins and ends. It is a secret. */
-  readonly heartbeat?: string;
-  /** The task that gets each dead run. */
-  readonly onDead?: string;
-  /** Set for the job of a notification: the format for its web hook. Its target is a secret. */
-  readonly notification?: NotificationFormat;
 }
-
-/** The options that a task decides if the timer does not have them. */
-export const taskDecides = { retry: 1, timeout: 2, grace: 4, expect: 8, onDead: 16 } as const;
 
 /** Every format of the body for a web hook, in the order of their numbers in the log. With `auto` it follows from the URL. */
 export const notificationFormats = ["auto", "json", "slack", "teams", "discord", "google-chat"] as const;
@@ -101,11 +96,6 @@ export function isSlotless({ notification, target }: TimerDefinition): boolean {
 export const dstPolicies: readonly DstPolicy[] = ["vixie", "fixed", "wildcard", "skip"];
 /** Every `DayMatch`, in the order of their numbers in the log. */
 export const dayMatches: readonly DayMatch[] = ["or", "and"];
-/** The options that any timer can have, besides its schedule and its target. */
-export const policyNames = [
-  ...["overlap", "retry", "misfire", "timeout", "grace", "jitter", "concurrency"],
-  ...["history", "expect", "heartbeat", "onDead", "payload", "tags"],
-] as const;
 /** Every `OverlapPolicy`, in the order of their numbers in the log. */
 export const overlapPolicies: readonly OverlapPolicy[] = ["delay", "skip", "allow", "queue", "replace"];
 /** Every backoff, in the order of their numbers in the log. */

@@ -1,10 +1,11 @@
 import { resolve } from "node:path";
 import { pathToFileURL } from "node:url";
 import * as assert from "uvu/assert";
-import { type AddOptions, addedOptions, flagOf } from "../../bin/commands/timer-add.ts";
+import { type AddOptions, addedOptions } from "../../bin/commands/timer-add.ts";
 import { eventJson, eventLine } from "../../bin/commands/timer-text.ts";
 import { labelledZone } from "../../bin/commands/times.ts";
 import { CommandError } from "../../bin/exit-codes.ts";
+import { flagOf } from "../../bin/option-flags.ts";
 import { Output } from "../../bin/output.ts";
 import { parseScheduleOptions } from "../../src/core/options/options.ts";
 import { localZoneName, systemZones } from "../../src/system/zone-source.ts";
@@ -116,7 +117,7 @@ test("a task is a name", () => {
 });
 
 test("a request has its method, headers, body and rule of success", () => {
-  const options = { every: "1h", http: "https://example.org/x", method: "put", success: "2xx, 404" };
+  const options = { every: "1h", http: "https://example.org/x", method: "PUT", success: "2xx, 404" };
   const { target } = read({ ...options, header: ["X-A: b: c", "accept:*/*"], body: '{"a":1}' }).definition;
   assert.ok(target.kind === "http");
   assert.equal([target.method, target.url, target.body], ["PUT", "https://example.org/x", { a: 1 }]);

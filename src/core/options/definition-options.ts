@@ -1,12 +1,13 @@
 /** Converts a definition to the options of `schedule`, with all defaults, for other programs and later versions. */
 
 import { unreachable } from "../assert.ts";
-import { type TargetSpec, type TimerDefinition, taskDecides } from "../definition.ts";
+import type { TargetSpec, TimerDefinition } from "../definition.ts";
 import { copyPayload } from "../payload.ts";
 import { formatDuration } from "../time/duration.ts";
 import { formatInstant } from "../time/instant.ts";
 import { mebi } from "./option-reader.ts";
-import type { MisfireOptions, ScheduleOptions } from "./options.ts";
+import { isInherited, type Policy, policies } from "./option-table.ts";
+import type { ScheduleOptions } from "./options.ts";
 import type { TargetOptions } from "./target-options.ts";
 
 /**
@@ -14,34 +15,19 @@ import type { TargetOptions } from "./target-options.ts";
  * `anchorMs`: the instant of `at`.
  */
 export function scheduleOptionsOf(definition: TimerDefinition, anchorMs: number): ScheduleOptions {
-  const { overlap, retry, timeoutMs, graceMs, jitterMs, jitterMode, concurrency, history } = definition;
-  const { maxAttempts, maxInterruptions, backoff, baseMs, maxDelayMs, jitter } = retry;
-  const { expectMs, heartbeat, onDead } = definition;
-  const isOwn = (option: number): boolean => ((definition.taskDecides ?? 0) & option) === 0;
-  return {
-    ...ruleOf(definition, anchorMs),
-    ...targetOptionsOf(definition.target),
-    overlap,
-    ...(isOwn(taskDecides.retry) && {
-      retry: {
-        maxAttempts,
-        backoff,
-        base: formatDuration(baseMs),
-        maxDelay: formatDuration(maxDelayMs),
-        jitter,
-        ...(maxInterruptions !== undefined && { maxInterruptions }),
-      },
-    }),
-    misfire: misfireOf(definition),
-    ...(isOwn(taskDecides.timeout) && { timeout: formatDuration(timeoutMs) }),
-    ...(isOwn(taskDecides.grace) && { grace: formatDuration(graceMs) }),
-    ...(jitterMs > 0 && { jitter: { maxDelay: formatDuration(jitterMs), mode: jitterMode } }),
-    ...(concurrency > 0 && { concurrency }),
-    ...(history !== undefined && { history: historyOf(history) }),
-    ...(expectMs !== undefined && isOwn(taskDecides.expect) && { expect: { within: formatDuration(expectMs) } }),
-    ...(heartbeat !== undefined && { heartbeat }),
-    ...(onDead !== undefined && isOwn(taskDecides.onDead) && { onDead }),
-  };
+  const options: Record<string, unknown> = { ...ruleOf(definition, anchorMs), ...targetOptionsOf(definition.target) };
+  for (const policy of policies) {
+    const value = isInherited(definition, policy) ? undefined : formatPolicy(definition, policy);
+    if (value !== undefined) options[policy.name] = value;
+  }
+  return options as unknown as ScheduleOptions;
+}
+
+/** Returns one option as a user would write it, or undefined if `definition` doesn't have it. */
+export function formatPolicy(definition: TimerDefinition, policy: Policy): unknown {
+  if (policy.field === undefined) return policy.format?.(definition);
+  const stored = definition[policy.field as keyof TimerDefinition];
+  return stored === undefined ? undefined : policy.type.format(stored);
 }
 
 /** The options of a timer that are not in its definition. */
@@ -87,18 +73,6 @@ function ruleOf({ schedule }: TimerDefinition, anchorMs: number): ScheduleOption
     default:
       return unreachable(schedule);
   }
-}
-
-/** Only the options that the mode allows. */
-function misfireOf({ misfire: { mode, withinMs, max } }: TimerDefinition): MisfireOptions {
-  return { mode, ...(mode !== "skip" && { within: formatDuration(withinMs) }), ...(mode === "all" && { max }) };
-}
-
-function historyOf({ count, ageMs }: NonNullable<TimerDefinition["history"]>): NonNullable<ScheduleOptions["history"]> {
-  return {
-    ...(count !== undefined && { count }),
-    ...(ageMs !== undefined && { age: formatDuration(ageMs) }),
-  };
 }
 
 function targetOptionsOf(target: TargetSpec): TargetOptions {

@@ -5,11 +5,9 @@ import { reservedPrefix, tenantSeparator } from "../ids.ts";
 import { readSchema, type StandardSchema } from "../payload.ts";
 import { readTaskLimit, type TaskLimit } from "../task-limit.ts";
 import { isPlainObject, optionError, type RawOptions, readOptions } from "./option-reader.ts";
-import type { PlainData, RetryOptions, TimerOptions } from "./options.ts";
+import { inheritedPolicies, jobPolicies } from "./option-table.ts";
+import type { AttemptOptions, PlainData, RetryOptions } from "./options.ts";
 import { readTaskName } from "./target-options.ts";
-
-/** How runs are executed. */
-export type AttemptOptions = Pick<TimerOptions, "retry" | "maxAttempts" | "timeout" | "grace" | "expect" | "onDead">;
 
 /** How runs of a task are executed, unless the timer or job says otherwise. */
 export interface TaskOptions extends AttemptOptions {
@@ -59,11 +57,11 @@ interface RandomBytes {
   bytes(count: number): Uint8Array;
 }
 
-const attemptNames = ["retry", "maxAttempts", "timeout", "grace", "expect", "onDead"] as const;
 const workerTaskNames: ReadonlySet<string> = new Set(["payload", "tags", "concurrency", "rate", "retry"]);
-const taskNames: ReadonlySet<string> = new Set([...workerTaskNames, ...attemptNames]);
-const optionNames: ReadonlySet<string> = new Set(["id", "tags", ...attemptNames]);
-const jobNames: ReadonlySet<string> = new Set(["task", "payload", ...optionNames]);
+const taskNames: ReadonlySet<string> = new Set([...workerTaskNames, ...inheritedPolicies.map(({ name }) => name)]);
+const jobNames: ReadonlySet<string> = new Set(["task", "id", ...jobPolicies.map(({ name }) => name)]);
+/** For a single job, the task and payload are separate arguments. */
+const optionNames: ReadonlySet<string> = new Set([...jobNames].filter((name) => name !== "task" && name !== "payload"));
 const later = new Set(["after", "at", "cron", "every", "delay", "startafter", "runat", "run_at"]);
 const laterHint = 'enqueue() is for now; write schedule(id, { task: "remind", after: "2d", payload }) for later';
 /** The most jobs of one call. */

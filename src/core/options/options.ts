@@ -1,34 +1,24 @@
-/** The options of a timer, checked once when they come in. */
+/** The public option types of a timer, and their parser. Each option also has a row in `option-table.ts`. */
 
 import { unreachable } from "../assert.ts";
 import {
-  backoffs,
   type CronSpec,
   dayMatches,
-  defaultMisfire,
   dstPolicies,
-  type HistoryPolicy,
   type JitterMode,
-  jitterModes,
   type MisfirePolicy,
-  misfireModes,
   type OverlapPolicy,
-  oneShotMisfire,
-  overlapPolicies,
-  policyNames,
   type ScheduleSpec,
   type TimerDefinition,
-  taskDecides,
 } from "../definition.ts";
 import { ownDefinition } from "../definition-codec.ts";
 import { describe } from "../describe.ts";
-import type { Retention } from "../history.ts";
 import { parseNewTimerId } from "../ids.ts";
 import { checkPayload } from "../payload.ts";
-import { defaultRetry, noRetry, type RetryPolicy } from "../retry.ts";
+import type { RetryPolicy } from "../retry.ts";
 import { readTags } from "../tags.ts";
 import type { Cron, DayMatch, DstPolicy } from "../time/cron.ts";
-import { type DurationInput, formatDuration, parseDuration } from "../time/duration.ts";
+import { type DurationInput, parseDuration } from "../time/duration.ts";
 import { formatInstant, parseInstant } from "../time/instant.ts";
 import {
   asInCode,
@@ -37,14 +27,20 @@ import {
   optionError,
   type RawOptions,
   readChoice,
-  readCount,
-  readFlag,
   readOptions,
-  readSize,
-  readText,
   type SizeInput,
 } from "./option-reader.ts";
-import { readHookUrl, readTarget, readTaskName, type TargetOptions, targetOptionNames } from "./target-options.ts";
+import {
+  cronOnlyNames,
+  inheritedPolicies,
+  isInherited,
+  type Policy,
+  policies,
+  scheduleOptions,
+  timerOptions,
+} from "./option-table.ts";
+import type { ParseContext } from "./option-types.ts";
+import { readTarget, type TargetOptions } from "./target-options.ts";
 
 /** An instant: RFC 3339 text with an offset, milliseconds since 1970, or a `Date`. */
 export type InstantInput = string | number | { getTime(): number };
@@ -123,8 +119,24 @@ export interface ExpectOptions {
   readonly within: DurationInput;
 }
 
+/** How runs are executed. Timers, jobs and tasks all accept these options. A timer or job inherits the ones it omits from its task. */
+export interface AttemptOptions {
+  /** How failed attempts are tried again; default three attempts. `false`: not at all. */
+  readonly retry?: false | RetryOptions | undefined;
+  /** The same as `retry.maxAttempts`. The first attempt counts, so 1 is no retry. */
+  readonly maxAttempts?: number | undefined;
+  /** The longest an attempt may take; default (and 0) no limit. */
+  readonly timeout?: DurationInput | undefined;
+  /** How long an attempt may take to stop after its signal was aborted; default 5 s. */
+  readonly grace?: DurationInput | undefined;
+  /** When the timer is late, for `notify`. By default a recurring timer is late if its run has not begun after 15 minutes. */
+  readonly expect?: ExpectOptions | undefined;
+  /** A task that gets a job for each dead run, with a `DeadJob` as its payload. */
+  readonly onDead?: string | undefined;
+}
+
 /** The options of a timer. It executes the callback that is passed with them, or one of `module`, `command`, `http` and `task`. */
-export interface TimerOptions<Payload = unknown> extends TargetOptions {
+export interface TimerOptions<Payload = unknown> extends AttemptOptions, TargetOptions {
   /** A cron expression, for instance `"0 9 * * 1-5"`. See [Cron](docs/cron.md). */
   readonly cron?: string | undefined;
   /**
@@ -143,16 +155,8 @@ export interface TimerOptions<Payload = unknown> extends TargetOptions {
   readonly dayMatch?: DayMatch | undefined;
   /** What happens when an occurrence is due during a run; default `"delay"`. */
   readonly overlap?: OverlapPolicy | undefined;
-  /** How failed attempts are tried again; default three attempts. `false`: not at all. */
-  readonly retry?: false | RetryOptions | undefined;
-  /** The same as `retry.maxAttempts`. The first attempt counts, so 1 is no retry. */
-  readonly maxAttempts?: number | undefined;
   /** What happens to occurrences that were due while nothing could run them; default `"once"` within a day. One-shots have no limit. */
   readonly misfire?: MisfirePolicy["mode"] | MisfireOptions | undefined;
-  /** The longest an attempt may take; default (and 0) no limit. */
-  readonly timeout?: DurationInput | undefined;
-  /** How long an attempt may take to stop after its signal was aborted; default 5 s. */
-  readonly grace?: DurationInput | undefined;
   /** The longest delay of due times, so that timers do not start all at once; default none, at most `every`. */
   readonly jitter?: DurationInput | JitterOptions | undefined;
   /** Runs of this timer at a time in all processes, from 1 to 100,000; default no limit. More than 1 only with `overlap: "allow"`. */
@@ -161,12 +165,8 @@ export interface TimerOptions<Payload = unknown> extends TargetOptions {
   readonly history?: Omit<HistoryOptions, "size"> | undefined;
   /** Words by which `search` and `list` find the timer and its runs: up to 20, each of 1 to 100 characters without spaces, commas and quotes. */
   readonly tags?: readonly string[] | undefined;
-  /** When the timer is late, for `notify`. By default a recurring timer is late if its run has not begun after 15 minutes. */
-  readonly expect?: ExpectOptions | undefined;
   /** A URL of healthchecks.io, Sentry Crons or the like, or `"${env:NAME}"`. It is called when a run begins and when it ends. */
   readonly heartbeat?: string | undefined;
-  /** A task that gets a job for each dead run, with a `DeadJob` as its payload. */
-  readonly onDead?: string | undefined;
   /** Given to every run: plain data up to 256 KiB, at most 28 levels deep. Lone surrogates are replaced with U+FFFD. */
   readonly payload?: (Payload & PlainData<Payload>) | undefined;
 }
@@ -210,16 +210,8 @@ export interface TimerRequest {
 }
 
 const everyMsMin = 10;
-/** The largest `retry.maxAttempts` and `retry.maxInterruptions`. */
-const maxAttemptsMax = 1_000_000;
 /** 2000-01-03T00:00Z, a Monday. */
 const measuredFromMs = 946_857_600_000;
-const concurrencyMax = 100_000;
-const historyBytesMin = 4_096;
-const historyCountMax = 10_000_000;
-const defaultGraceMs = 5_000;
-const cronLengthMax = 1_000;
-const zoneLengthMax = 100;
 
 /** For calls as in other libraries: `schedule(expression, callback)`. */
 const callHint = 'Write schedule("report", { cron: "0 9 * * *" }, callback)';
@@ -227,26 +219,7 @@ const atSchedule = Object.freeze({ kind: "at" });
 
 /** The options that say when a timer is due; each timer has one of them. */
 export const scheduleChoices = ["cron", "every", "after", "at"] as const;
-const cronOnly = ["timezone", "dst", "dayMatch"] as const;
-const scheduleNames: ReadonlySet<string> = new Set([
-  ...scheduleChoices,
-  ...cronOnly,
-  "maxAttempts",
-  ...policyNames,
-  ...targetOptionNames,
-]);
-const retryNames: ReadonlySet<string> = new Set([
-  "maxAttempts",
-  "maxInterruptions",
-  "backoff",
-  "base",
-  "maxDelay",
-  "jitter",
-]);
-const misfireNames: ReadonlySet<string> = new Set(["mode", "within", "max"]);
-const historyNames: ReadonlySet<string> = new Set(["count", "age", "size"]);
-const expectNames: ReadonlySet<string> = new Set(["within"]);
-const jitterNames: ReadonlySet<string> = new Set(["maxDelay", "mode"]);
+const optionNames: ReadonlySet<string> = new Set(Object.keys(timerOptions));
 
 /**
  * Reads the options of `schedule`. `compile` checks the expression and zone of a cron schedule.
@@ -265,52 +238,45 @@ export function parseScheduleOptions(
     throw optionError("options", `Expected the options as second argument, got ${describe(options)}`, callHint);
   if (isPlainObject(options) && isPlainObject(options.schedule))
     throw optionError("schedule", "Expected options, got the definition of a timer", "Pass on its `options` instead");
-  const raw = readOptions(options, "the options", "", scheduleNames);
+  const raw = readOptions(options, "the options", "", optionNames);
   const atMs = raw.at === undefined ? undefined : readInstant(raw.at, named("at"));
   const schedule = readSchedule(raw, named);
-  const overlap = raw.overlap === undefined ? "delay" : readChoice(raw.overlap, "overlap", overlapPolicies);
-  const jitter = readJitter(raw.jitter, schedule, named);
   const cron = schedule.kind === "cron" ? compile(schedule) : undefined;
-  const isOnce = schedule.kind === "at" || schedule.kind === "after";
-  const definition: TimerDefinition = {
-    schedule,
-    target: readTarget(raw, named),
-    overlap,
-    retry: readRetry(raw, intervalMs(schedule, cron), named),
-    misfire: readMisfire(raw.misfire, isOnce ? oneShotMisfire : defaultMisfire, named),
-    timeoutMs: readDuration(raw.timeout, named("timeout"), 0),
-    graceMs: readDuration(raw.grace, named("grace"), defaultGraceMs),
-    jitterMs: jitter.ms,
-    jitterMode: jitter.mode,
-    concurrency: readConcurrency(raw.concurrency, overlap, named),
-    ...(raw.history !== undefined && { history: readHistory(raw.history, named) }),
-    ...(raw.task !== undefined && leftToTask(raw)),
-    ...(raw.expect !== undefined && { expectMs: readExpect(raw.expect, named) }),
-    ...(raw.heartbeat !== undefined && { heartbeat: readHookUrl(raw.heartbeat, named("heartbeat")) }),
-    ...(raw.onDead !== undefined && { onDead: readTaskName(raw.onDead, named("onDead")) }),
-  };
+  const context = { schedule, intervalMs: intervalMs(schedule, cron), named };
+  const fields: Record<string, unknown> = { schedule, target: readTarget(raw, named) };
+  for (const policy of policies) parsePolicy(policy, raw, context, fields);
+  const taskDecides = raw.task === undefined ? 0 : inheritedBits(raw);
+  if (taskDecides !== 0) fields.taskDecides = taskDecides;
+  // Every required field has a row with a default or a parser.
+  const definition = fields as unknown as TimerDefinition;
   const payload = raw.payload;
   const payloadBytes = payload === undefined ? 0 : checkPayload(payload, named("payload"));
   const request = { id: timerId, definition, atMs, payload, payloadBytes };
   return raw.tags === undefined ? request : { ...request, tags: readTags(raw.tags, named("tags")) };
 }
 
-/** The options that are left to the task. */
-function leftToTask({
-  retry,
-  maxAttempts,
-  timeout,
-  grace,
-  expect,
-  onDead,
-}: RawOptions): Pick<TimerDefinition, "taskDecides"> {
-  const decided =
-    (retry === undefined && maxAttempts === undefined ? taskDecides.retry : 0) +
-    (timeout === undefined ? taskDecides.timeout : 0) +
-    (grace === undefined ? taskDecides.grace : 0) +
-    (expect === undefined ? taskDecides.expect : 0) +
-    (onDead === undefined ? taskDecides.onDead : 0);
-  return decided === 0 ? {} : { taskDecides: decided };
+/** Parses one option into `fields`, a definition under construction. */
+function parsePolicy(
+  policy: Policy,
+  options: RawOptions,
+  context: ParseContext,
+  fields: Record<string, unknown>,
+): void {
+  const value = options[policy.name];
+  if (policy.field === undefined) Object.assign(fields, policy.parse?.(options, context));
+  else if (value !== undefined) fields[policy.field] = policy.type.parse(value, policy.name, context.named);
+  else if (policy.default !== undefined) fields[policy.field] = policy.default;
+}
+
+/** The bits of the inheritable options that `options` omits. An option and its alias share a bit, and either one clears it. */
+function inheritedBits(options: RawOptions): number {
+  let all = 0;
+  let given = 0;
+  for (const { name, inheritBit } of inheritedPolicies) {
+    all |= inheritBit;
+    if (options[name] !== undefined) given |= inheritBit;
+  }
+  return all & ~given;
 }
 
 /** `definition` with the options that its task decides, and with its tags, taken from the `options` of the task. Throws as `parseScheduleOptions` does. */
@@ -319,21 +285,20 @@ export function withTaskOptions(
   options: RawOptions,
   compile: (schedule: CronSpec) => Cron | undefined,
 ): TimerDefinition {
-  const { schedule, target, taskDecides: decided = 0 } = definition;
+  const { schedule, target } = definition;
   const tags = readTags(options.tags);
   const cron = schedule.kind === "cron" ? compile(schedule) : undefined;
-  const { expect, onDead } = options;
-  return {
+  const context = { schedule, intervalMs: intervalMs(schedule, cron), named: asInCode };
+  const filled = {
     ...ownDefinition(definition),
     ...(target.kind === "task" && {
-      target: { kind: "task", task: target.task, ...(tags.length > 0 && { tags: Object.freeze(tags) }) },
+      target: { kind: target.kind, task: target.task, ...(tags.length > 0 && { tags: Object.freeze(tags) }) },
     }),
-    ...((decided & taskDecides.retry) !== 0 && { retry: readRetry(options, intervalMs(schedule, cron), asInCode) }),
-    ...((decided & taskDecides.timeout) !== 0 && { timeoutMs: readDuration(options.timeout, "timeout", 0) }),
-    ...((decided & taskDecides.grace) !== 0 && { graceMs: readDuration(options.grace, "grace", defaultGraceMs) }),
-    ...((decided & taskDecides.expect) !== 0 && expect !== undefined && { expectMs: readExpect(expect, asInCode) }),
-    ...((decided & taskDecides.onDead) !== 0 && onDead !== undefined && { onDead: readTaskName(onDead, "onDead") }),
   };
+  for (const policy of inheritedPolicies) {
+    if (isInherited(definition, policy)) parsePolicy(policy, options, context, filled);
+  }
+  return filled;
 }
 
 function readSchedule(raw: RawOptions, named: Named): ScheduleSpec {
@@ -348,7 +313,7 @@ function readSchedule(raw: RawOptions, named: Named): ScheduleSpec {
     );
   }
   if (kind === "cron") return readCron(raw, named);
-  const misplaced = cronOnly.find((name) => raw[name] !== undefined);
+  const misplaced = cronOnlyNames.find((name) => raw[name] !== undefined);
   if (misplaced !== undefined)
     throw optionError(
       misplaced,
@@ -372,8 +337,8 @@ function readCron(raw: RawOptions, named: Named): ScheduleSpec {
   return {
     kind: "cron",
     // Equal schedules should be equal texts, so that they are compiled and stored once.
-    expression: readText(cron, named("cron"), cronLengthMax).replace(/\s+/g, " "),
-    timezone: readText(timezone, named("timezone"), zoneLengthMax),
+    expression: scheduleOptions.cron.type.parse(cron, "cron", named).replace(/\s+/g, " "),
+    timezone: scheduleOptions.timezone.type.parse(timezone, "timezone", named),
     dst: readChoice(dst, "dst", dstPolicies),
     dayMatch: readChoice(dayMatch, "dayMatch", dayMatches),
   };
@@ -389,153 +354,6 @@ function intervalMs(schedule: ScheduleSpec, cron: Cron | undefined): number {
   const firstMs = cron?.next(measuredFromMs) ?? 0;
   const secondMs = cron?.next(firstMs);
   return secondMs === undefined ? Number.POSITIVE_INFINITY : secondMs - firstMs;
-}
-
-function readRetry({ retry, maxAttempts }: RawOptions, longestMs: number, named: Named): RetryPolicy {
-  const policy = readRetryPolicy(retry, longestMs, named);
-  if (maxAttempts === undefined) return policy;
-  if (retry === false || (isPlainObject(retry) && retry.maxAttempts !== undefined)) {
-    const got = retry === false ? "retry: false" : "retry.maxAttempts";
-    throw optionError("maxAttempts", `Expected maxAttempts or ${got}, got both`);
-  }
-  return { ...policy, maxAttempts: readCount(maxAttempts, named("maxAttempts"), 1, maxAttemptsMax) };
-}
-
-/** Throws `KRON_OPTION_INVALID` for `retry.when` without a function: the log does not keep `when`. */
-export function refuseRetryWhen(retry: unknown): void {
-  if (!isPlainObject(retry) || retry.when === undefined) return;
-  throw optionError(
-    "retry.when",
-    "Expected retry.when only with a function, which it belongs to",
-    'Give it with the task: kron.task("remind", { retry: { when } }, async (context) => { … })',
-  );
-}
-
-/** The default wait after a failure is at most the time until the next occurrence. */
-function readRetryPolicy(value: unknown, longestMs: number, named: Named): RetryPolicy {
-  const defaultBaseMs = Math.min(defaultRetry.baseMs, longestMs);
-  if (value === undefined)
-    return defaultBaseMs === defaultRetry.baseMs ? defaultRetry : { ...defaultRetry, baseMs: defaultBaseMs };
-  if (value === false) return noRetry;
-  if (!isPlainObject(value))
-    throw optionError(
-      "retry",
-      `Expected retry to be false or an object, got ${describe(value)}`,
-      "Write retry: { maxAttempts: 5 }, or leave it out for the default",
-    );
-  refuseRetryWhen(value);
-  const given = readOptions(value, "retry", "retry.", retryNames);
-  const { maxAttempts = defaultRetry.maxAttempts, maxInterruptions, base, maxDelay } = given;
-  const { backoff = defaultRetry.backoff, jitter = defaultRetry.jitter } = given;
-  const baseMs = readDuration(base, named("retry.base"), defaultBaseMs);
-  const maxDelayMs = readDuration(maxDelay, named("retry.maxDelay"), Math.max(defaultRetry.maxDelayMs, baseMs));
-  if (base !== undefined && baseMs > maxDelayMs)
-    throw optionError(
-      "retry.maxDelay",
-      `Expected ${named("retry.maxDelay")} to be at least ${named("retry.base")}, which is ${formatDuration(baseMs)}, got ${formatDuration(maxDelayMs)}`,
-    );
-  return {
-    maxAttempts: readCount(maxAttempts, named("retry.maxAttempts"), 1, maxAttemptsMax),
-    ...(maxInterruptions !== undefined && {
-      maxInterruptions: readCount(maxInterruptions, named("retry.maxInterruptions"), 0, maxAttemptsMax),
-    }),
-    backoff: readChoice(backoff, "retry.backoff", backoffs),
-    baseMs: Math.min(baseMs, maxDelayMs),
-    maxDelayMs,
-    jitter: readFlag(jitter, "retry.jitter"),
-  };
-}
-
-function readMisfire(value: unknown, usual: MisfirePolicy, named: Named): MisfirePolicy {
-  if (value === undefined) return usual;
-  const given = isPlainObject(value) ? readOptions(value, "misfire", "misfire.", misfireNames) : undefined;
-  if (given === undefined) return { ...usual, mode: readChoice(value, "misfire", misfireModes) };
-  const { mode = usual.mode, within, max = usual.max } = given;
-  const policy = readChoice(mode, "misfire.mode", misfireModes);
-  if (within !== undefined && policy === "skip")
-    throw optionError(
-      "misfire.within",
-      `Expected ${named("misfire.within")} only with mode "once" or "all", got it with "skip"`,
-    );
-  if (given.max !== undefined && policy !== "all")
-    throw optionError("misfire.max", `Expected ${named("misfire.max")} only with mode "all", got it with "${policy}"`);
-  return {
-    mode: policy,
-    withinMs: readDuration(within, named("misfire.within"), usual.withinMs),
-    max: readCount(max, named("misfire.max"), 1, usual.max),
-  };
-}
-
-function readJitter(value: unknown, schedule: ScheduleSpec, named: Named): { ms: number; mode: JitterMode } {
-  const given = isPlainObject(value) ? readOptions(value, "jitter", "jitter.", jitterNames) : undefined;
-  if (given !== undefined && given.maxDelay === undefined)
-    throw optionError("jitter.maxDelay", `Expected ${named("jitter.maxDelay")} to be a duration, got undefined`);
-  const what = named(given === undefined ? "jitter" : "jitter.maxDelay");
-  const ms = readDuration(given === undefined ? value : given.maxDelay, what, 0);
-  const { mode: asked = "stable" } = given ?? {};
-  const mode = readChoice(asked, "jitter.mode", jitterModes);
-  if (schedule.kind === "every" && ms > schedule.everyMs)
-    throw optionError(
-      what,
-      `Expected ${what} to be at most ${named("every")}, which is ${formatDuration(schedule.everyMs)}, got ${formatDuration(ms)}`,
-      "Occurrences put off by more than the interval would overtake each other",
-    );
-  // Without jitter the mode has no effect, and equal behaviour should give equal definitions.
-  return { ms, mode: ms === 0 ? "stable" : mode };
-}
-
-function readConcurrency(value: unknown, overlap: OverlapPolicy, named: Named): number {
-  if (value === undefined) return 0;
-  const concurrency = readCount(value, named("concurrency"), 1, concurrencyMax);
-  if (concurrency > 1 && overlap !== "allow")
-    throw optionError(
-      "concurrency",
-      `Expected ${named("concurrency")} over 1 only with ${named("overlap")} "allow", got ${concurrency} with "${overlap}"`,
-    );
-  return concurrency;
-}
-
-/** Reads the option `history`, of a timer or a runtime. Throws `KRON_OPTION_INVALID` or `KRON_DURATION_INVALID`. */
-export function readHistory(value: unknown, named = asInCode): HistoryPolicy {
-  const { count, age, size } = readOptions(value, "history", "history.", historyNames);
-  if (size !== undefined) {
-    const hint = "All timers share the space: write new Kron({ history: { size } })";
-    throw optionError(
-      "history.size",
-      "Expected history.size only among the options of the runtime, got it for a timer",
-      hint,
-    );
-  }
-  return {
-    ...(count !== undefined && { count: readCount(count, named("history.count"), 1, historyCountMax) }),
-    ...(age !== undefined && { ageMs: parseDuration(age, named("history.age"), { minMs: 1 }) }),
-  };
-}
-
-/** The option `history` of a runtime. Throws as `readHistory` does. */
-export function readRetention(value: unknown): Partial<Retention> {
-  const { size, ...policy } = readOptions(value, "history", "history.", historyNames);
-  return {
-    ...readHistory(policy),
-    ...(size !== undefined && { bytes: readSize(size, "history.size", historyBytesMin) }),
-  };
-}
-
-function readExpect(value: unknown, named: Named): number {
-  if (!isPlainObject(value)) {
-    throw optionError(
-      "expect",
-      `Expected expect to be an object, got ${describe(value)}`,
-      'Write expect: { within: "2h" }',
-    );
-  }
-  return parseDuration(readOptions(value, "expect", "expect.", expectNames).within, named("expect.within"), {
-    minMs: 1_000,
-  });
-}
-
-function readDuration(value: unknown, what: string, otherwiseMs: number): number {
-  return value === undefined ? otherwiseMs : parseDuration(value, what);
 }
 
 /** `parseInstant` checks the type of the value. */

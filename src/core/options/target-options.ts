@@ -31,6 +31,17 @@ import {
   readText,
   type SizeInput,
 } from "./option-reader.ts";
+import {
+  boolean,
+  either,
+  integer,
+  type OptionSpec,
+  type OptionSpecs,
+  object,
+  oneOf,
+  size,
+  string,
+} from "./option-types.ts";
 
 /**
  * The part of `ScheduleOptions` that chooses what a timer executes. Without any of these, it is the callback given to
@@ -86,25 +97,78 @@ export interface HttpOptions {
 export const ownTargets = ["module", "command", "http"] as const;
 /** The options that name what is executed. */
 export const targetChoices = [...ownTargets, "task"] as const;
-const companions: ReadonlyMap<string, (typeof targetChoices)[number]> = new Map([
-  ["export", "module"],
-  ["isolate", "module"],
-  ["maxHeap", "module"],
-  ["maxRunsPerThread", "module"],
-  ["maxMemory", "module"],
-  ["cwd", "command"],
-  ["env", "command"],
-  ["shell", "command"],
-]);
+
+const taskLengthMax = 200;
+
+/** The type of an option that names a task. */
+export const taskName = (label: string) => string(label, taskLengthMax, readTaskName);
+
+const httpProperties = {
+  url: { type: string("url"), help: "send an HTTP request", flag: "--http" },
+  method: {
+    type: oneOf("name", httpMethods),
+    help: "the request method (default: GET, or POST with a body)",
+    requires: "http",
+    flag: "--method",
+  },
+  headers: {
+    type: { kind: "map", label: "name: value", separator: ":" },
+    help: "request headers",
+    requires: "http",
+    flag: "--header",
+  },
+  body: {
+    type: string("text"),
+    help: "the request body; an object or array is sent as JSON",
+    requires: "http",
+    flag: "--body",
+  },
+  success: {
+    type: string("codes"),
+    help: "the status codes that count as success, such as 2xx,404",
+    requires: "http",
+    flag: "--success",
+  },
+} satisfies OptionSpecs;
+
+/** The target section of the options table. `readTarget` parses these options together. */
+export const targetOptions: Readonly<Record<keyof TargetOptions, OptionSpec>> = {
+  module: { type: string("path"), help: "call a function that a module exports" },
+  export: { type: string("name"), help: "the export to call (default: default)", requires: "module" },
+  isolate: { type: oneOf("kind", isolations), help: "where it runs (default: thread)", requires: "module" },
+  maxHeap: { type: size, help: "the thread's heap limit, such as 256MB", requires: "module" },
+  maxRunsPerThread: { type: integer(1), help: "replace the thread after this many attempts", requires: "module" },
+  maxMemory: { type: size, help: "the host process's memory limit, such as 512MB", requires: "module" },
+  http: {
+    type: either(string("url"), object(httpProperties)),
+    help: "send an HTTP request; a string is the URL for a GET",
+  },
+  task: { type: taskName("name"), help: "run a task that an application or worker defines" },
+  // On the command line, this is everything after `--`.
+  command: {
+    type: either(string("line"), { kind: "list", label: "word" }),
+    help: "run a program with its arguments, or one string with shell",
+    flag: false,
+  },
+  cwd: { type: string("path"), help: "the working directory", requires: "command" },
+  env: {
+    type: { kind: "map", label: "name=value", separator: "=" },
+    help: "additional environment variables",
+    requires: "command",
+  },
+  shell: { type: boolean, help: "pass it to the shell as one string", requires: "command" },
+};
 
 /** The names of all options that belong to targets. */
-export const targetOptionNames: readonly string[] = [...targetChoices, ...companions.keys()];
+export const targetOptionNames: readonly string[] = Object.keys(targetOptions);
+const companions = Object.entries(targetOptions).flatMap(([name, { requires }]) =>
+  requires === undefined ? [] : [[name, requires] as const],
+);
 
 /** Maximum size of a target in the log, in bytes: program and arguments, variables, headers and body. */
 export const targetBytesMax = 128 * 1024;
 
 const textLengthMax = 4_096;
-const taskLengthMax = 200;
 const argumentsMax = 1_000;
 const variablesMax = 1_000;
 /** With a heap in which no thread can start, Node 22 and later end the whole process. */
@@ -112,7 +176,7 @@ const heapBytesMin = 16 * 1024 * 1024;
 const heapBytesMax = mebi * mebi;
 const runsMax = 1_000_000_000;
 const callbackTarget: TargetSpec = Object.freeze({ kind: "callback" });
-const httpNames: ReadonlySet<string> = new Set(["url", "method", "headers", "body", "success"]);
+const httpNames: ReadonlySet<string> = new Set(Object.keys(httpProperties));
 const methodsWithoutBody: ReadonlySet<string> = new Set(["GET", "HEAD"]);
 const headersMax = 100;
 const rangesMax = 100;

@@ -4,12 +4,12 @@ import { decodeDefinition, definitionKey, encodeDefinition } from "../../../src/
 import { isKronError, KronError } from "../../../src/core/errors.ts";
 import {
   parseScheduleOptions,
-  readRetention,
   type ScheduleOptions,
   type TimerOptions,
   type TimerRequest,
   withTaskOptions,
 } from "../../../src/core/options/options.ts";
+import { readRetention } from "../../../src/core/options/policy-options.ts";
 import { defaultRetry, noRetry } from "../../../src/core/retry.ts";
 import { compileCron } from "../../../src/core/time/cron.ts";
 import { systemZones } from "../../../src/system/zone-source.ts";

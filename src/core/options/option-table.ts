@@ -1,0 +1,146 @@
+/**
+ * The options table: one row for each option of a timer or job.
+ *
+ * Everything that needs a list of options derives it from here: validation, inheritance from tasks, the definition and its encoding, views
+ * and exports, the HTTP schemas, and the flags of `kron timer add`, `kron timer update` and `kron enqueue`. To add an option, declare it in
+ * `options.ts` and add a row to `policyOptions`. CONTRIBUTING.md has the recipe, and `option-types.ts` explains the columns.
+ */
+
+import { dayMatches, dstPolicies, type FixedFields, overlapPolicies } from "../definition.ts";
+import { tagCharsMax, tagsMax } from "../tags.ts";
+import {
+  duration,
+  integer,
+  json,
+  type OptionalField,
+  type OptionSpec,
+  oneOf,
+  type PolicySpec,
+  string,
+} from "./option-types.ts";
+import type { AttemptOptions, TimerOptions } from "./options.ts";
+import { concurrency, deadline, history, jitter, maxAttemptsLimit, misfire, retry } from "./policy-options.ts";
+import { readHookUrl, type TargetOptions, targetOptions, taskName } from "./target-options.ts";
+
+/** When a timer is due. These options are parsed together, in `options.ts`. */
+export const scheduleOptions = {
+  cron: { type: string("expression", 1_000), help: "run on a cron schedule" },
+  every: { type: duration, help: "run this long after each run finishes (or is due, unless overlap is delay)" },
+  after: { type: duration, help: "run once, after this delay" },
+  at: { type: string("instant", 100), help: "run once, at this time (RFC 3339, with an offset)" },
+  // The command line uses its global --tz.
+  timezone: { type: string("zone", 100), help: "the time zone (default: UTC)", requires: "cron", flag: false },
+  dst: { type: oneOf("policy", dstPolicies), help: "how to handle clock changes (default: vixie)", requires: "cron" },
+  dayMatch: {
+    type: oneOf("rule", dayMatches),
+    help: "whether one (or) or both (and) day fields must match (default: or)",
+    requires: "cron",
+  },
+} satisfies Record<string, OptionSpec>;
+
+/** How a timer's runs are executed. Options are parsed, exported and listed in this order. */
+export const policyOptions = {
+  overlap: {
+    type: oneOf("policy", overlapPolicies),
+    help: "what to do if the previous run hasn't finished (default: delay)",
+    field: "overlap",
+    default: "delay",
+  },
+  retry: { ...retry, help: "how to retry failed attempts; false disables retries", inheritBit: 1 },
+  // An alias that `retry` parses. Its schema accepts 0 because Kron for Python sends that for a single attempt.
+  maxAttempts: {
+    type: integer(0, maxAttemptsLimit),
+    help: "total attempts, including the first (default: 3)",
+    flag: false,
+    inheritBit: 1,
+  },
+  misfire: { ...misfire, help: "what to do about missed occurrences" },
+  timeout: {
+    type: duration,
+    help: "how long an attempt may take (default: no limit)",
+    field: "timeoutMs",
+    default: 0,
+    inheritBit: 2,
+  },
+  grace: {
+    type: duration,
+    help: "how long an aborted attempt may take to stop (default: 5s)",
+    field: "graceMs",
+    default: 5_000,
+    inheritBit: 4,
+  },
+  jitter: { ...jitter, help: "delay due times, so that timers don't all start together" },
+  concurrency: { ...concurrency, help: "maximum concurrent runs, if overlap is allow" },
+  history: { ...history, help: "how much history to keep" },
+  expect: { type: deadline, help: "when the timer counts as late", field: "expectMs", logIndex: 0, inheritBit: 8 },
+  heartbeat: {
+    type: string("url", undefined, readHookUrl),
+    help: "a URL to ping when a run starts and finishes (healthchecks.io, Sentry Crons)",
+    field: "heartbeat",
+    logIndex: 1,
+  },
+  onDead: {
+    type: taskName("task"),
+    help: "a task that gets a job for each dead run",
+    field: "onDead",
+    logIndex: 2,
+    inheritBit: 16,
+  },
+  // logIndex 3 is taken by `notification`, which isn't an option.
+  payload: { type: json, help: "JSON to pass to each run, up to 256 KiB", isJobOption: true },
+  tags: {
+    type: { kind: "list", label: "tag", maxLength: tagCharsMax, maxItems: tagsMax },
+    help: "labels to search by, such as customer:4711",
+    flag: "--tag",
+    isJobOption: true,
+  },
+} as const satisfies PolicyTable;
+
+/** Requires a row for each declared option, and an `inheritBit` for exactly those that tasks accept. */
+type PolicyTable = {
+  readonly [Name in Exclude<keyof TimerOptions, keyof typeof scheduleOptions | keyof TargetOptions>]: PolicySpec &
+    (Name extends keyof AttemptOptions ? { readonly inheritBit: number } : { readonly inheritBit?: never });
+};
+
+/** Every option of `schedule()`. */
+export const timerOptions: Readonly<Record<keyof TimerOptions, OptionSpec>> = {
+  ...scheduleOptions,
+  ...policyOptions,
+  ...targetOptions,
+};
+
+/** The options that are only valid with `cron`. */
+export const cronOnlyNames = Object.entries(timerOptions).flatMap(([name, { requires }]) =>
+  requires === "cron" ? [name] : [],
+);
+
+/** A row of `policyOptions`, with its name. */
+export type Policy = PolicySpec & { readonly name: string };
+
+/** The rows of `policyOptions`, in order. */
+export const policies: readonly Policy[] = Object.entries(policyOptions).map(([name, spec]) => ({ name, ...spec }));
+
+/** The options that a task provides defaults for. */
+export const inheritedPolicies = policies.filter(
+  (policy): policy is Policy & { readonly inheritBit: number } => policy.inheritBit !== undefined,
+);
+
+/** The options that `enqueue` accepts, besides `task` and `id`. */
+export const jobPolicies = policies.filter(({ inheritBit, isJobOption }) => inheritBit !== undefined || isJobOption);
+
+/** The options that are stored in `OptionalFields`. */
+export const optionalPolicies = policies
+  .filter((policy) => policy.logIndex !== undefined)
+  .map((policy) => ({ ...policy, field: policy.field as keyof OptionalFields }));
+
+/** Whether `definition` takes this option from its task. */
+export function isInherited({ taskDecides = 0 }: FixedFields, { inheritBit = 0 }: PolicySpec): boolean {
+  return (taskDecides & inheritBit) !== 0;
+}
+
+/** The fields that rows with a `logIndex` add to `TimerDefinition`. */
+export type OptionalFields = {
+  readonly [Row in OptionalRow as Row["field"]]?: ReturnType<Row["type"]["parse"]>;
+};
+
+type OptionalRow = Extract<(typeof policyOptions)[keyof typeof policyOptions], OptionalField>;

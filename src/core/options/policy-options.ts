@@ -1,0 +1,302 @@
+/** The rows of the options table that need their own parser, because they have properties or depend on other options. */
+
+import {
+  asCount,
+  backoffs,
+  defaultMisfire,
+  type FixedFields,
+  type HistoryPolicy,
+  jitterModes,
+  type MisfirePolicy,
+  misfireModes,
+  oneShotMisfire,
+} from "../definition.ts";
+import { describe } from "../describe.ts";
+import type { Retention } from "../history.ts";
+import { defaultRetry, noRetry, type RetryPolicy } from "../retry.ts";
+import { formatDuration, parseDuration } from "../time/duration.ts";
+import {
+  asInCode,
+  isPlainObject,
+  type Named,
+  optionError,
+  type RawOptions,
+  readChoice,
+  readCount,
+  readFlag,
+  readOptions,
+  readSize,
+} from "./option-reader.ts";
+import {
+  boolean,
+  type Codec,
+  type CustomFields,
+  duration,
+  either,
+  integer,
+  type OptionSpec,
+  type OptionSpecs,
+  type OptionType,
+  object,
+  oneOf,
+  type ParseContext,
+  string,
+} from "./option-types.ts";
+
+type CustomOption = Pick<OptionSpec, "type"> & CustomFields;
+
+/** The upper limit for `retry.maxAttempts` and `retry.maxInterruptions`. */
+export const maxAttemptsLimit = 1_000_000;
+const maxConcurrency = 100_000;
+const maxHistoryCount = 10_000_000;
+const minHistoryBytes = 4_096;
+
+const retryProperties: OptionSpecs = {
+  maxAttempts: { type: integer(1), help: "total attempts; 1 disables retries (default: 3)", flag: "--max-attempts" },
+  maxInterruptions: {
+    type: integer(0),
+    help: "how often to restart a run whose process exited (default: 10)",
+    flag: "--max-interruptions",
+  },
+  backoff: { type: oneOf("kind", backoffs), help: "how retry delays grow (default: exponential)" },
+  base: { type: duration, help: "the delay before the second attempt" },
+  maxDelay: { type: duration, help: "the longest delay between attempts" },
+  jitter: { type: boolean, help: "randomize each retry delay, from 0 to its full length" },
+};
+const retryNames = new Set(Object.keys(retryProperties));
+
+/** The `retry` option. It also parses its alias, `maxAttempts`. */
+export const retry: CustomOption = {
+  type: either(boolean, object(retryProperties)),
+  parse: (options, context) => ({ retry: parseRetry(options, context) }),
+  format: ({ retry: { maxAttempts, maxInterruptions, backoff, baseMs, maxDelayMs, jitter } }) => ({
+    maxAttempts,
+    backoff,
+    base: formatDuration(baseMs),
+    maxDelay: formatDuration(maxDelayMs),
+    jitter,
+    ...(maxInterruptions !== undefined && { maxInterruptions }),
+  }),
+};
+
+function parseRetry({ retry, maxAttempts }: RawOptions, { intervalMs, named }: ParseContext): RetryPolicy {
+  const policy = parseRetryPolicy(retry, intervalMs, named);
+  if (maxAttempts === undefined) return policy;
+  if (retry === false || (isPlainObject(retry) && retry.maxAttempts !== undefined)) {
+    const got = retry === false ? "retry: false" : "retry.maxAttempts";
+    throw optionError("maxAttempts", `Expected maxAttempts or ${got}, got both`);
+  }
+  return { ...policy, maxAttempts: readCount(maxAttempts, named("maxAttempts"), 1, maxAttemptsLimit) };
+}
+
+/** Throws `KRON_OPTION_INVALID` for `retry.when` without a function: the log does not keep `when`. */
+export function refuseRetryWhen(retry: unknown): void {
+  if (!isPlainObject(retry) || retry.when === undefined) return;
+  throw optionError(
+    "retry.when",
+    "Expected retry.when only with a function, which it belongs to",
+    'Give it with the task: kron.task("remind", { retry: { when } }, async (context) => { … })',
+  );
+}
+
+/** The default wait after a failure is at most the time until the next occurrence. */
+function parseRetryPolicy(value: unknown, intervalMs: number, named: Named): RetryPolicy {
+  const defaultBaseMs = Math.min(defaultRetry.baseMs, intervalMs);
+  if (value === undefined)
+    return defaultBaseMs === defaultRetry.baseMs ? defaultRetry : { ...defaultRetry, baseMs: defaultBaseMs };
+  if (value === false) return noRetry;
+  if (!isPlainObject(value))
+    throw optionError(
+      "retry",
+      `Expected retry to be false or an object, got ${describe(value)}`,
+      "Write retry: { maxAttempts: 5 }, or leave it out for the default",
+    );
+  refuseRetryWhen(value);
+  const given = readOptions(value, "retry", "retry.", retryNames);
+  const { maxAttempts = defaultRetry.maxAttempts, maxInterruptions, base, maxDelay } = given;
+  const { backoff = defaultRetry.backoff, jitter = defaultRetry.jitter } = given;
+  const baseMs = durationOr(base, named("retry.base"), defaultBaseMs);
+  const maxDelayMs = durationOr(maxDelay, named("retry.maxDelay"), Math.max(defaultRetry.maxDelayMs, baseMs));
+  if (base !== undefined && baseMs > maxDelayMs)
+    throw optionError(
+      "retry.maxDelay",
+      `Expected ${named("retry.maxDelay")} to be at least ${named("retry.base")}, which is ${formatDuration(baseMs)}, got ${formatDuration(maxDelayMs)}`,
+    );
+  return {
+    maxAttempts: readCount(maxAttempts, named("retry.maxAttempts"), 1, maxAttemptsLimit),
+    ...(maxInterruptions !== undefined && {
+      maxInterruptions: readCount(maxInterruptions, named("retry.maxInterruptions"), 0, maxAttemptsLimit),
+    }),
+    backoff: readChoice(backoff, "retry.backoff", backoffs),
+    baseMs: Math.min(baseMs, maxDelayMs),
+    maxDelayMs,
+    jitter: readFlag(jitter, "retry.jitter"),
+  };
+}
+
+const misfireProperties: OptionSpecs = {
+  mode: {
+    type: oneOf("mode", misfireModes),
+    help: "which missed occurrences to run (default: once)",
+    flag: "--misfire",
+  },
+  within: { type: duration, help: "skip missed occurrences older than this" },
+  max: { type: integer(1), help: "the most missed occurrences to run, if the mode is all" },
+};
+const misfireNames = new Set(Object.keys(misfireProperties));
+
+/** The `misfire` option. */
+export const misfire: CustomOption = {
+  type: either(string("mode"), object(misfireProperties)),
+  parse: (options, { schedule: { kind }, named }) => ({
+    misfire: parseMisfire(options.misfire, kind === "at" || kind === "after" ? oneShotMisfire : defaultMisfire, named),
+  }),
+  // Omits the limits that the mode would reject.
+  format: ({ misfire: { mode, withinMs, max } }) => ({
+    mode,
+    ...(mode !== "skip" && { within: formatDuration(withinMs) }),
+    ...(mode === "all" && { max }),
+  }),
+};
+
+function parseMisfire(value: unknown, defaults: MisfirePolicy, named: Named): MisfirePolicy {
+  if (value === undefined) return defaults;
+  const given = isPlainObject(value) ? readOptions(value, "misfire", "misfire.", misfireNames) : undefined;
+  if (given === undefined) return { ...defaults, mode: readChoice(value, "misfire", misfireModes) };
+  const { mode = defaults.mode, within, max = defaults.max } = given;
+  const policy = readChoice(mode, "misfire.mode", misfireModes);
+  if (within !== undefined && policy === "skip")
+    throw optionError(
+      "misfire.within",
+      `Expected ${named("misfire.within")} only with mode "once" or "all", got it with "skip"`,
+    );
+  if (given.max !== undefined && policy !== "all")
+    throw optionError("misfire.max", `Expected ${named("misfire.max")} only with mode "all", got it with "${policy}"`);
+  return {
+    mode: policy,
+    withinMs: durationOr(within, named("misfire.within"), defaults.withinMs),
+    max: readCount(max, named("misfire.max"), 1, defaults.max),
+  };
+}
+
+const jitterProperties: OptionSpecs = {
+  maxDelay: { type: duration, help: "delay each due time by up to this long", flag: "--jitter" },
+  mode: {
+    type: oneOf("mode", jitterModes),
+    help: "stable derives the delay from the ID; random varies it (default: stable)",
+  },
+};
+const jitterNames = new Set(Object.keys(jitterProperties));
+
+/** The `jitter` option. */
+export const jitter: CustomOption = {
+  type: either(duration, object(jitterProperties)),
+  parse: (options, context) => parseJitter(options.jitter, context),
+  format: ({ jitterMs, jitterMode }) =>
+    jitterMs > 0 ? { maxDelay: formatDuration(jitterMs), mode: jitterMode } : undefined,
+};
+
+function parseJitter(value: unknown, { schedule, named }: ParseContext): Pick<FixedFields, "jitterMs" | "jitterMode"> {
+  const given = isPlainObject(value) ? readOptions(value, "jitter", "jitter.", jitterNames) : undefined;
+  if (given !== undefined && given.maxDelay === undefined)
+    throw optionError("jitter.maxDelay", `Expected ${named("jitter.maxDelay")} to be a duration, got undefined`);
+  const what = named(given === undefined ? "jitter" : "jitter.maxDelay");
+  const ms = durationOr(given === undefined ? value : given.maxDelay, what, 0);
+  const { mode: givenMode = "stable" } = given ?? {};
+  const mode = readChoice(givenMode, "jitter.mode", jitterModes);
+  if (schedule.kind === "every" && ms > schedule.everyMs)
+    throw optionError(
+      what,
+      `Expected ${what} to be at most ${named("every")}, which is ${formatDuration(schedule.everyMs)}, got ${formatDuration(ms)}`,
+      "Occurrences put off by more than the interval would overtake each other",
+    );
+  // The mode has no effect without a delay. Normalize it, so that such timers share a definition.
+  return { jitterMs: ms, jitterMode: ms === 0 ? "stable" : mode };
+}
+
+/** The `concurrency` option. Stored as 0 if there's no limit. */
+export const concurrency: CustomOption = {
+  type: integer(1),
+  parse: (options, { named }) => ({ concurrency: parseConcurrency(options, named) }),
+  format: (definition) => (definition.concurrency > 0 ? definition.concurrency : undefined),
+};
+
+function parseConcurrency({ concurrency: value, overlap = "delay" }: RawOptions, named: Named): number {
+  if (value === undefined) return 0;
+  const limit = readCount(value, named("concurrency"), 1, maxConcurrency);
+  if (limit > 1 && overlap !== "allow")
+    throw optionError(
+      "concurrency",
+      `Expected ${named("concurrency")} over 1 only with ${named("overlap")} "allow", got ${limit} with "${overlap}"`,
+    );
+  return limit;
+}
+
+const historyProperties: OptionSpecs = {
+  count: { type: integer(1), help: "how many finished occurrences to show" },
+  age: { type: duration, help: "how long to keep finished occurrences" },
+};
+const historyNames = new Set([...Object.keys(historyProperties), "size"]);
+
+/** The `history` option of a timer. */
+export const history: CustomOption = {
+  type: object(historyProperties),
+  parse: (options, { named }) =>
+    options.history === undefined ? {} : { history: parseHistory(options.history, named) },
+  format: ({ history: policy }) =>
+    policy && {
+      ...(policy.count !== undefined && { count: policy.count }),
+      ...(policy.ageMs !== undefined && { age: formatDuration(policy.ageMs) }),
+    },
+};
+
+function parseHistory(value: unknown, named = asInCode): HistoryPolicy {
+  const { count, age, size } = readOptions(value, "history", "history.", historyNames);
+  if (size !== undefined) {
+    const hint = "All timers share the space: write new Kron({ history: { size } })";
+    throw optionError(
+      "history.size",
+      "Expected history.size only among the options of the runtime, got it for a timer",
+      hint,
+    );
+  }
+  return {
+    ...(count !== undefined && { count: readCount(count, named("history.count"), 1, maxHistoryCount) }),
+    ...(age !== undefined && { ageMs: parseDuration(age, named("history.age"), { minMs: 1 }) }),
+  };
+}
+
+/** Parses the `history` option of a runtime, which also accepts `size`. Throws `KRON_OPTION_INVALID` or `KRON_DURATION_INVALID`. */
+export function readRetention(value: unknown): Partial<Retention> {
+  const { size, ...policy } = readOptions(value, "history", "history.", historyNames);
+  return {
+    ...parseHistory(policy),
+    ...(size !== undefined && { bytes: readSize(size, "history.size", minHistoryBytes) }),
+  };
+}
+
+const deadlineProperties: OptionSpecs = {
+  within: { type: duration, help: "report it as late unless it succeeds within this long of being due" },
+};
+const deadlineNames = new Set(Object.keys(deadlineProperties));
+
+/** The type of the `expect` option: `{ within }`, stored in milliseconds. */
+export const deadline: OptionType & Codec<number> = {
+  ...object(deadlineProperties),
+  parse(value, name, named) {
+    if (!isPlainObject(value))
+      throw optionError(
+        name,
+        `Expected ${name} to be an object, got ${describe(value)}`,
+        `Write ${name}: { within: "2h" }`,
+      );
+    const { within } = readOptions(value, name, `${name}.`, deadlineNames);
+    return parseDuration(within, named(`${name}.within`), { minMs: 1_000 });
+  },
+  format: (withinMs) => ({ within: formatDuration(withinMs) }),
+  decode: (value, field) => asCount(value, field, 1),
+};
+
+function durationOr(value: unknown, what: string, defaultMs: number): number {
+  return value === undefined ? defaultMs : parseDuration(value, what);
+}

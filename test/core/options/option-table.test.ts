@@ -1,0 +1,68 @@
+import * as assert from "uvu/assert";
+import { decodeDefinition, encodeDefinition } from "../../../src/core/definition-codec.ts";
+import { isKronError } from "../../../src/core/errors.ts";
+import { asInCode } from "../../../src/core/options/option-reader.ts";
+import { inheritedPolicies, optionalPolicies } from "../../../src/core/options/option-table.ts";
+import { type Codec, duration, integer, oneOf, string } from "../../../src/core/options/option-types.ts";
+import { definitionOf } from "../../support/state-lab.ts";
+import { suite } from "../../support/suite.ts";
+
+const test = suite("options table");
+
+const isCorrupt = (error: unknown): boolean => isKronError(error, "KRON_JOURNAL_CORRUPT");
+
+test("no two options share a position in the log", () => {
+  const notificationIndex = 3;
+  const indexes = [notificationIndex, ...optionalPolicies.map(({ logIndex }) => logIndex)];
+  assert.equal(
+    indexes.toSorted((a, b) => a - b),
+    [...indexes.keys()],
+  );
+});
+
+test("each inherited option has its own bit, which only an alias shares", () => {
+  const bits = inheritedPolicies.filter(({ flag }) => flag !== false).map(({ inheritBit }) => inheritBit);
+  assert.equal(
+    bits.toSorted((a, b) => a - b),
+    bits.map((_, index) => 2 ** index),
+  );
+});
+
+test("optional fields keep their positions, and the list is omitted if they're all unset", () => {
+  const optionalFields = (fields: Parameters<typeof definitionOf>[0]) => (encodeDefinition(definitionOf(fields)) as unknown[])[16];
+  assert.is(optionalFields({}), undefined);
+  assert.equal(optionalFields({ heartbeat: "https://a" }), [null, "https://a", null, null]);
+  assert.equal(optionalFields({ expectMs: 5, onDead: "bury", notification: "json" }), [5, null, "bury", 1]);
+});
+
+test("rejects optional fields that are missing, unknown or of the wrong type", () => {
+  const fixed = encodeDefinition(definitionOf()) as unknown[];
+  const unknown = new Array(optionalPolicies.length + 2).fill(null);
+  for (const fields of [[5, null, null], unknown, [0, null, null, null], [null, 5, null, null]])
+    assert.throws(() => decodeDefinition([...fixed, fields]), isCorrupt);
+});
+
+test("each value type round-trips valid input, and rejects invalid input and invalid stored values", () => {
+  const cases: readonly (readonly [type: Codec<unknown>, valid: unknown, stored: unknown, invalid: unknown])[] = [
+    [duration, "1m", 60_000, true],
+    [integer(-5, 5), -5, -5, 1.5],
+    [string("name", 3), "abc", "abc", ""],
+    [oneOf("mode", ["on", "off"]), "off", "off", "auto"],
+  ];
+  for (const [type, valid, stored, invalid] of cases) {
+    assert.is(type.parse(valid, "option", asInCode), stored);
+    assert.is(type.format(type.decode(stored, "field")), valid);
+    assert.throws(
+      () => type.parse(invalid, "option", asInCode),
+      (error: unknown) => isKronError(error) && error.details?.option === "option",
+    );
+    assert.throws(() => type.decode(invalid, "field"), isCorrupt);
+  }
+});
+
+test("a stored value stays readable if it exceeds the option's current limits", () => {
+  assert.is(integer(1, 5).decode(6, "field"), 6);
+  assert.is(string("name", 1).decode("abc", "field"), "abc");
+});
+
+test.run();
